@@ -20,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             schemas.push(path);
         }
     }
-    // The order of a folder's entries is nobody's promise; builds should repeat.
+    // Directory order is unspecified, so sort for reproducible builds.
     schemas.sort();
 
     let descriptors = protox::compile(&schemas, ["schema"])?;
@@ -28,7 +28,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
     tonic_prost_build::configure()
         .bytes(".tandem.raft")
-        // What the operators' API answers is also what `--json` prints.
+        // The replies of the operator API are also what `--json` prints.
         .type_attribute(
             ".tandem.ops",
             "#[derive(serde::Serialize, serde::Deserialize)]",

@@ -66,8 +66,8 @@ pub use control::reconfigure::ConfigHandle;
 pub use control::replication::PendingReport;
 pub use control::replication::ReplicationHandle;
 pub use control::reports::{
-    Counts, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS, PORTS_OF_AN_ADDRESS,
-    ProcessorStatus, Traffic, Work,
+    DataPlaneCounters, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS,
+    NAT_PORTS_PER_ADDRESS, ProcessorStatus, Traffic, WorkerTotals,
 };
 pub use control::routes::RoutesHandle;
 pub use control::sessions::SessionsHandle;
@@ -79,8 +79,8 @@ pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, bytes_at, check as check_device, closing_sysctls,
-    driver, is_used_by_host, link_state, save_device_settings_in, speed,
+    Device, DeviceError, Driver, LinkState, byte_counts_by_address, check as check_device,
+    closing_sysctls, driver, is_used_by_host, link_state, save_device_settings_in, speed,
 };
 pub use io::port::PortKind;
 pub use io::punt_socket::PuntSocket;
@@ -88,15 +88,15 @@ pub use model::error::ReconfigureError;
 pub use model::error::{StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{FastPathPreference, InterfacePlan, Plan};
-pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, Speaker};
+pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, RoutingPuntFilter};
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::NeighborKey;
 pub use neighbors::table::NeighborMap;
-pub use peers::{Count, KnownPath, PathCounters, Peers, RECOVERY_BOUNDS};
+pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_BOUNDS};
 pub use pipeline::{Outcome, flow_of};
 pub use shard::flows::Deletion;
 pub use shard::reader::TableReader;
-pub use shard::reader::{SessionRow, Volumes};
+pub use shard::reader::{SessionRow, SessionTraffic};
 pub use shard::replicate::{RepairCounts, TableReport};
 pub use state::punt::{PuntCandidate, PuntPath, PuntService, PuntVerdict, Punted, Subscription};

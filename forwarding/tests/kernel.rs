@@ -7,7 +7,7 @@
     clippy::expect_used,
     clippy::panic,
     clippy::indexing_slicing,
-    reason = "a test that panics has failed, which is what it is for"
+    reason = "tests panic on failure"
 )]
 
 #[allow(dead_code, reason = "another test makes such frames")]
@@ -25,34 +25,35 @@ use forwarding::{FlowEntry, NeighborKey, Outcome};
 use nix::sched::{CloneFlags, unshare};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use support::frames::Build;
+use support::frames::FrameBuilder;
 use support::{
-    Bench, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN, LAN_VIRTUAL,
-    LAN_VIRTUAL_V6, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server, source_port,
+    CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN, LAN_VIRTUAL_MAC,
+    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client,
+    from_server, source_port,
 };
 use types::{EpochGate, GroupId, Instant};
-use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHops, Place, Program};
+use xdp::{DevicePlace, Flow, Flows, Mode, NextHop, NextHopSlot, NextHops, Program};
 
-/// The loopback device of a new network namespace, which stands for all three of the bench.
-const DEVICE: u32 = 1;
+/// The ifindex of the loopback device in a new network namespace, which stands in for all three test interfaces.
+const LOOPBACK_IFINDEX: u32 = 1;
 
-/// Bytes of a frame without its check sequence; shorter ones are filled up.
-const SHORTEST: usize = 60;
+/// The minimum Ethernet frame length without the FCS; shorter frames are padded.
+const MIN_FRAME_LEN: usize = 60;
 
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 const PSH: u8 = 0x08;
 
-struct Kernel {
+struct KernelFastPath {
     program: Program,
     flows: Flows,
     next_hops: NextHops,
     tap: tap::Tap,
-    /// For XDP and for TC.
+    /// The device slots for XDP and for TC.
     devices: [DevicePlace; 2],
 }
 
-impl Kernel {
+impl KernelFastPath {
     fn new() -> Self {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, next_hops) = Program::load(64).expect("root may load programs");
@@ -60,7 +61,7 @@ impl Kernel {
         gate.copy_to(control.gate(GroupId::First, Instant::START).unwrap());
         gate.open(EPOCH);
         control.set_generation(1);
-        let device = program.attach(DEVICE, Mode::Generic).unwrap();
+        let device = program.attach(LOOPBACK_IFINDEX, Mode::Generic).unwrap();
         let (tap, tc_device) = tap::Tap::attach(&mut program);
         let flows = program.flows().unwrap();
         Self {
@@ -72,28 +73,31 @@ impl Kernel {
         }
     }
 
-    /// The frame that both levels send.
+    /// Runs `frame` through TC and XDP, asserts that both agree, and returns the forwarded frame, if any.
     fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
         let by_tc = self.tap.run(frame);
-        // XDP leaves these to TC.
-        if !partial::is_left_to_card(frame) {
-            assert_eq!(self.program.rehearse(DEVICE, frame).unwrap(), by_tc);
+        // XDP leaves frames with an offloaded checksum to TC.
+        if !partial::has_partial_checksum(frame) {
+            assert_eq!(
+                self.program.test_run(LOOPBACK_IFINDEX, frame).unwrap(),
+                by_tc
+            );
         }
         by_tc
     }
 
-    /// As the data plane does it for its workers.
-    fn learn(&mut self, offloaded: &[FlowEntry]) {
+    /// Installs the offloaded flows and their next hops in the BPF maps, as the data plane does for its workers.
+    fn install_flows(&mut self, offloaded: &[FlowEntry]) {
         let entries = offloaded
             .iter()
             .flat_map(|it| self.devices.map(|device| (device, it)));
-        for (place, (device, entry)) in Place::all().zip(entries) {
+        for (place, (device, entry)) in NextHopSlot::all().zip(entries) {
             let NeighborKey { interface, ip } = entry.neighbor;
             let (dst, src, mtu) = match (interface.0, ip.is_ipv6()) {
-                (1, false) => (CLIENT_MAC, LAN_VIRTUAL, 1500),
-                (1, true) => (CLIENT_MAC, LAN_VIRTUAL_V6, 1500),
-                (2, _) => (SERVER_MAC, WAN_VIRTUAL, 1500),
-                (3, _) => (DMZ_MAC, DMZ_DEVICE, 1000),
+                (1, false) => (CLIENT_MAC, LAN_VIRTUAL_MAC, 1500),
+                (1, true) => (CLIENT_MAC, LAN_VIRTUAL_MAC_V6, 1500),
+                (2, _) => (SERVER_MAC, WAN_VIRTUAL_MAC, 1500),
+                (3, _) => (DMZ_MAC, DMZ_DEVICE_MAC, 1000),
                 (other, _) => panic!("nothing leaves by interface {other}"),
             };
             let next_hop = NextHop {
@@ -109,8 +113,8 @@ impl Kernel {
             self.flows.put(&Flow {
                 ingress: device,
                 mac: entry.mac,
-                arrives: entry.arrives,
-                leaves: entry.leaves,
+                ingress_key: entry.ingress_key,
+                egress_key: entry.egress_key,
                 next_hop: place,
                 generation: 1,
                 groups: entry.groups,
@@ -120,65 +124,65 @@ impl Kernel {
     }
 }
 
-/// Directions of sessions: with UDP, TCP and pings, there and back, through the translation over IPv4 and then over IPv6.
-const KINDS: usize = 12;
+/// The number of test flows: UDP, TCP and ICMP echo in both directions, first over IPv4 with NAT and then over IPv6.
+const FLOW_COUNT: usize = 12;
 
-/// A packet of one of the sessions: which one and in which direction, how, and what has happened to it.
+/// A generated packet of one of the test flows, with its header fields, payload, padding and corruption.
 #[derive(Clone, Debug)]
 struct Packet {
-    which: usize,
+    flow_index: usize,
     ttl: u8,
     flags: u8,
     data: Vec<u8>,
     dont_fragment: bool,
-    /// Bytes behind the packet, of whoever had the frame before.
-    behind: usize,
+    /// The number of trailing bytes in the frame after the IP packet.
+    trailing_len: usize,
     damage: Option<(usize, u8)>,
 }
 
 impl Packet {
-    const fn new(which: usize, flags: u8) -> Self {
+    const fn new(flow_index: usize, flags: u8) -> Self {
         Self {
-            which,
+            flow_index,
             ttl: 64,
             flags,
             data: Vec::new(),
             dont_fragment: false,
-            behind: 0,
+            trailing_len: 0,
             damage: None,
         }
     }
 
     const fn ingress(&self) -> forwarding::model::plan::PortIndex {
-        match self.which {
+        match self.flow_index {
             1 | 3 | 5 => WAN,
             7 | 9 | 11 => DMZ,
             _ => LAN,
         }
     }
 
-    /// What fits beside the longest headers, where it goes.
-    const fn room(&self) -> usize {
-        match self.which {
+    /// The largest payload that fits the egress MTU with the longest headers.
+    const fn max_payload_len(&self) -> usize {
+        match self.flow_index {
             6 | 8 | 10 => 940,
             7 | 9 | 11 => 1440,
             _ => 1460,
         }
     }
 
-    /// `ports` are those that the sessions leave with.
+    /// Builds the frame. The argument has the translated source ports of the UDP, TCP and ICMP echo sessions.
     fn frame(&self, [udp, tcp, ping]: [u16; 3]) -> Vec<u8> {
-        let build = |mut build: Build| {
+        let build = |mut build: FrameBuilder| {
             build.ttl = self.ttl;
             build.dont_fragment = self.dont_fragment;
             build
         };
         let (client, server) = (build(from_client(SERVER)), build(from_server()));
-        let inside = Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, DMZ_HOST_V6);
-        let outside = Build::new(DMZ_MAC, DMZ_DEVICE, DMZ_HOST_V6, CLIENT_V6);
+        let inside = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6);
+        let outside = FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, DMZ_HOST_V6, CLIENT_V6);
         let (inside, outside) = (build(inside), build(outside));
         let (flags, data) = (self.flags, self.data.as_slice());
-        let mut frame = match self.which {
+        let mut frame = match self.flow_index {
             0 => client.udp(40_000, 53, data),
             1 => server.udp(53, udp, data),
             2 => client.tcp((40_001, 443), flags, 1, 1, data),
@@ -192,7 +196,7 @@ impl Packet {
             10 => inside.echo(true, 78, data),
             _ => outside.echo(false, 78, data),
         };
-        frame.resize(frame.len() + self.behind, 0xaa);
+        frame.resize(frame.len() + self.trailing_len, 0xaa);
         if let Some((at, byte)) = self.damage {
             let place = at % frame.len();
             frame[place] = byte;
@@ -200,47 +204,50 @@ impl Packet {
         frame
     }
 
-    /// Nothing about it wants a session processor.
-    fn is_plain(&self) -> bool {
-        let is_data = !matches!(self.which, 2 | 3 | 8 | 9) || self.flags & (SYN | ACK) == ACK;
-        self.damage.is_none() && self.ttl > 1 && self.data.len() <= self.room() && is_data
+    /// Whether the fast path should forward this packet without a session processor.
+    fn is_fast_path_eligible(&self) -> bool {
+        let is_data = !matches!(self.flow_index, 2 | 3 | 8 | 9) || self.flags & (SYN | ACK) == ACK;
+        self.damage.is_none()
+            && self.ttl > 1
+            && self.data.len() <= self.max_payload_len()
+            && is_data
     }
 }
 
 fn any_packet() -> impl Strategy<Value = Packet> {
-    // A FIN or a RST would end the connection for the cases behind it.
+    // A FIN or RST would end the connection for the later test cases.
     let flags = prop_oneof![Just(ACK), Just(ACK | PSH), Just(0), Just(SYN)];
     let data = proptest::collection::vec(any::<u8>(), 0..1600);
     let damage = proptest::option::weighted(0.3, (any::<usize>(), any::<u8>()));
-    let behind = prop_oneof![3 => Just(0), 1 => 1..80_usize];
-    let fate = (any::<bool>(), behind, damage);
-    let parts = (0..KINDS, any::<u8>(), flags, data, fate);
+    let trailing_len = prop_oneof![3 => Just(0), 1 => 1..80_usize];
+    let fate = (any::<bool>(), trailing_len, damage);
+    let parts = (0..FLOW_COUNT, any::<u8>(), flags, data, fate);
     parts.prop_map(
-        |(which, ttl, flags, data, (dont_fragment, behind, damage))| Packet {
-            which,
+        |(flow_index, ttl, flags, data, (dont_fragment, trailing_len, damage))| Packet {
+            flow_index,
             ttl,
             flags,
             data,
             dont_fragment,
-            behind,
+            trailing_len,
             damage,
         },
     )
 }
 
 #[test]
-fn a_packet_that_is_cut_off_at_any_length_passes_on_neither_path() {
-    let mut bench = Bench::active();
+fn truncated_packet_is_forwarded_by_neither_fast_nor_slow_path() {
+    let mut bench = TestBench::active();
     let ports = open_sessions(&mut bench);
-    let mut kernel = Kernel::new();
-    kernel.learn(&bench.offloaded());
-    for which in 0..KINDS {
+    let mut kernel = KernelFastPath::new();
+    kernel.install_flows(&bench.take_offloaded());
+    for flow_index in 0..FLOW_COUNT {
         let packet = Packet {
             data: vec![7; 100],
-            ..Packet::new(which, ACK)
+            ..Packet::new(flow_index, ACK)
         };
         let frame = packet.frame(ports);
-        // The kernel tries nothing shorter than an Ethernet header.
+        // The kernel rejects test frames shorter than an Ethernet header.
         for length in 14..=frame.len() {
             let cut = &frame[..length];
             let by_kernel = kernel.run(cut).is_some();
@@ -249,18 +256,18 @@ fn a_packet_that_is_cut_off_at_any_length_passes_on_neither_path() {
             assert_eq!(
                 [by_kernel, by_processor],
                 [is_whole; 2],
-                "{length} bytes of kind {which}"
+                "{length} bytes of kind {flow_index}"
             );
         }
     }
 }
 
-/// Opens a UDP session, a TCP connection and a ping over each family, with packets both ways; the ports that those over IPv4
-/// leave with.
-fn open_sessions(bench: &mut Bench) -> [u16; 3] {
+/// Opens a UDP, a TCP and an ICMP echo session in each address family, with packets in both directions. Returns the
+/// translated ports of the IPv4 sessions.
+fn open_sessions(bench: &mut TestBench) -> [u16; 3] {
     let mut ports = [0; 3];
-    let mut pass = |ports: [u16; 3], which, flags| {
-        let packet = Packet::new(which, flags);
+    let mut pass = |ports: [u16; 3], flow_index, flags| {
+        let packet = Packet::new(flow_index, flags);
         let outcome = bench.receive(packet.ingress(), packet.frame(ports));
         assert_eq!(outcome, Ok(Outcome::Sent), "{packet:?}");
         bench.only_sent().1
@@ -270,12 +277,12 @@ fn open_sessions(bench: &mut Bench) -> [u16; 3] {
     let ping = pass(ports, 4, 0);
     ports[2] = u16::from_be_bytes([ping[38], ping[39]]);
     pass(ports, 3, SYN | ACK);
-    for (which, flags) in [(6, 0), (8, SYN), (10, 0), (9, SYN | ACK)] {
-        pass(ports, which, flags);
+    for (flow_index, flags) in [(6, 0), (8, SYN), (10, 0), (9, SYN | ACK)] {
+        pass(ports, flow_index, flags);
     }
     for _ in 0..2 {
-        for which in 0..KINDS {
-            pass(ports, which, ACK);
+        for flow_index in 0..FLOW_COUNT {
+            pass(ports, flow_index, ACK);
         }
     }
     ports
@@ -283,22 +290,23 @@ fn open_sessions(bench: &mut Bench) -> [u16; 3] {
 
 #[test]
 fn the_fast_path_sends_what_its_session_processor_would_send() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let ports = open_sessions(&mut bench);
-    let mut kernel = Kernel::new();
-    let offloaded = bench.offloaded();
+    let mut kernel = KernelFastPath::new();
+    let offloaded = bench.take_offloaded();
     assert_eq!(
         offloaded.len(),
-        KINDS,
+        FLOW_COUNT,
         "each direction of each session: {offloaded:#?}"
     );
-    kernel.learn(&offloaded);
+    kernel.install_flows(&offloaded);
 
     let (bench, fast) = (RefCell::new(bench), Cell::new(0_u32));
     let case = |packet: Packet| {
         let frame = packet.frame(ports);
         let by_kernel = kernel.run(&frame);
-        let is_plain = packet.is_plain() && !partial::looks_left_to_card(&frame);
+        let is_plain =
+            packet.is_fast_path_eligible() && !partial::resembles_partial_checksum(&frame);
         let mut bench = bench.borrow_mut();
         let outcome = bench.receive(packet.ingress(), frame);
         let by_processor = bench.sent();
@@ -310,11 +318,11 @@ fn the_fast_path_sends_what_its_session_processor_would_send() {
                 let (packet, filled_up) = sent.split_at(expected.len().min(sent.len()));
                 prop_assert_eq!(expected, packet);
                 prop_assert!(
-                    filled_up.is_empty() || sent.len() <= SHORTEST,
+                    filled_up.is_empty() || sent.len() <= MIN_FRAME_LEN,
                     "more than was asked for"
                 );
             }
-            None => prop_assert!(!is_plain, "it took the long way"),
+            None => prop_assert!(!is_plain, "an eligible packet took the slow path"),
         }
         Ok(())
     };

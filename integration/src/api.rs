@@ -8,25 +8,25 @@ use lab::cluster::Member;
 use lab::host::Change;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{WITNESS, net};
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 
-use crate::pair::{Files, Pair};
+use crate::pair::{Pair, PairOptions};
 use crate::wait;
 
-/// Where both nodes listen.
+/// The HTTPS port of the API on both nodes.
 pub const PORT: u16 = 8443;
 
-/// Starts it with these more `lines` below `config authority`. The client's own address is trusted; it has 198.18.0.64 to .127
-/// besides, which are not.
+/// Starts a pair that serves the API, with the extra `lines` below `config authority`. The client's own address is
+/// trusted; its further addresses 198.18.0.64 to .127 are not.
 pub fn start(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
-    start_with(sandbox, program, Arbiter::Witness, lines)
+    start_with(sandbox, program, QuorumMode::Witness, lines)
 }
 
-/// The same with the members that `arbiter` has.
+/// Like `start`, with the cluster members that `arbiter` selects.
 pub fn start_with(
     sandbox: &Sandbox,
     program: &str,
-    arbiter: Arbiter,
+    quorum_mode: QuorumMode,
     lines: &[String],
 ) -> Result<Pair> {
     let settings = [
@@ -40,7 +40,7 @@ pub fn start_with(
     ];
     let all = settings.map(|it| format!("system api {it}")).into_iter();
     let all = all.chain(
-        arbiter
+        quorum_mode
             .sides()
             .iter()
             .map(|side| format!("node {} api-address {}", side.name(), side.ha0())),
@@ -56,10 +56,10 @@ pub fn start_with(
     let (pair, _) = Pair::start_all(
         sandbox,
         program,
-        Files {
-            arbiter,
+        PairOptions {
+            quorum_mode,
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let others: Vec<_> = (64..128)
@@ -67,7 +67,7 @@ pub fn start_with(
         .collect();
     pair.network.witness.apply(&others)?;
     wait::until_true("the nodes' certificates", || {
-        Ok(arbiter
+        Ok(quorum_mode
             .sides()
             .iter()
             .all(|side| certificate(&pair, *side).exists()))
@@ -75,7 +75,7 @@ pub fn start_with(
     Ok(pair)
 }
 
-/// The one that a node has made for itself.
+/// The path of a node's self-signed API certificate.
 pub fn certificate(pair: &Pair, side: Side) -> PathBuf {
     pair.home(Member::Node(side))
         .join(format!("data/api-{}.crt", side.ha0()))

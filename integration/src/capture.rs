@@ -20,7 +20,7 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Starts it with a capture `filter` and waits until it listens.
+    /// Starts capturing on `device` with the capture `filter`, and waits until dumpcap is ready.
     pub fn start(host: &Host, device: &str, filter: &str, directory: &Path) -> Result<Self> {
         let file = directory.join(format!("{device}.pcapng"));
         let mut command = Command::new(program("dumpcap")?);
@@ -30,12 +30,12 @@ impl Capture {
         let process = Process::start(host, "tshark", command, &directory.join("tshark.log"))?;
         let capture = Self { process, file };
         wait::until_true("tshark to listen", || {
-            Ok(capture.process.last_words(3).contains("Capturing on") && capture.file.exists())
+            Ok(capture.process.log_tail(3).contains("Capturing on") && capture.file.exists())
         })?;
         Ok(capture)
     }
 
-    /// Waits until each filter finds a frame.
+    /// Waits until each display filter matches a captured frame.
     pub fn wait_for(&self, filters: &[(&str, &str)]) -> Result<()> {
         for (what, filter) in filters {
             wait::until_true(&format!("{what} in the capture"), || {
@@ -66,11 +66,11 @@ impl Capture {
             Pid::from_raw(i32::try_from(self.process.id())?),
             Signal::SIGINT,
         )?;
-        wait::until("tshark's end", || Ok(self.process.ended()?))?;
+        wait::until("tshark's end", || Ok(self.process.try_wait()?))?;
         Ok(self)
     }
 
-    /// The frames that a display filter finds, in tshark's words, one a line.
+    /// tshark's one-line summaries of the frames that match a display filter.
     pub fn read(&self, filter: &str) -> Result<String> {
         let output = Command::new(program("tshark")?)
             .args(["-n", "-o", "ip.check_checksum:TRUE", "-Y", filter, "-r"])

@@ -7,55 +7,55 @@ use lab::cluster::Member;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::reply::{list, number, word};
+use crate::reply::{list, number, string_field};
 use crate::{Pair, wait};
 
-/// `show cluster`, as far as it speaks of lineages.
+/// The cluster generation and quorum state from `show cluster`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClusterStatus {
-    /// Which foundation of the control group, and whose.
-    pub lineage: (u64, String),
-    /// `settled`, `waiting`, `frozen`, `surviving` or `yielding`.
+    /// The number of the cluster generation and the name of the node that started it.
+    pub generation: (u64, String),
+    /// The quorum state: `wait_until_settled`, `waiting`, `frozen`, `surviving` or `yielding`.
     pub state: String,
-    /// Why it is not settled.
+    /// The reasons why the state is not `wait_until_settled`.
     pub reasons: Vec<String>,
-    /// When a node went on alone.
-    pub survivals: Vec<Survival>,
-    /// Names of the configurations that lost.
+    /// The recorded forced quorums.
+    pub forced_quorums: Vec<ForcedQuorumRecord>,
+    /// The names of the candidate configurations kept from superseded generations.
     pub candidates: Vec<String>,
 }
 
-/// A node went on alone.
+/// A forced quorum, as listed by `show cluster`.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Survival {
-    /// Which generation it began.
+pub struct ForcedQuorumRecord {
+    /// The cluster generation that the forced quorum started.
     pub generation: u64,
-    /// Its name.
-    pub founder: String,
-    /// `evidence`, `operator` or `thaw`.
+    /// The name of the node that forced the quorum.
+    pub node: String,
+    /// The trigger: `evidence`, `operator` or `thaw`.
     pub reason: String,
-    /// Who ordered it.
+    /// The user or component that requested the forced quorum.
     pub by: String,
-    /// The other node went on, too, and won.
-    pub gave_way: bool,
+    /// Whether this node stepped down because its peer also forced a quorum and won.
+    pub stepped_down: bool,
 }
 
-impl Survival {
+impl ForcedQuorumRecord {
     fn read(one: &Value) -> Self {
-        let [founder, reason, by] = ["founder", "reason", "by"].map(|name| word(one, name));
+        let [node, reason, by] = ["founder", "reason", "by"].map(|name| string_field(one, name));
         Self {
             generation: number(one, "generation"),
-            founder,
+            node,
             reason,
             by,
-            gave_way: one.get("gave_way").and_then(Value::as_bool) == Some(true),
+            stepped_down: one.get("gave_way").and_then(Value::as_bool) == Some(true),
         }
     }
 
-    /// Whether it is this one, and nobody else won.
-    pub fn is(&self, generation: u64, founder: &str, reason: &str) -> bool {
-        let it = (self.generation, self.founder.as_str(), self.reason.as_str());
-        it == (generation, founder, reason) && !self.gave_way
+    /// Whether the record has these values and the node did not step down.
+    pub fn matches(&self, generation: u64, bootstrap_node: &str, reason: &str) -> bool {
+        let it = (self.generation, self.node.as_str(), self.reason.as_str());
+        it == (generation, bootstrap_node, reason) && !self.stepped_down
     }
 }
 
@@ -65,46 +65,49 @@ impl ClusterStatus {
         let quorum = object.get("quorum").context("a word on quorums")?;
         let text = |one: &Value| one.as_str().unwrap_or_default().to_owned();
         Ok(Self {
-            lineage: (number(control, "generation"), word(control, "founder")),
-            state: word(quorum, "state"),
+            generation: (
+                number(control, "generation"),
+                string_field(control, "founder"),
+            ),
+            state: string_field(quorum, "state"),
             reasons: list(quorum, "reasons").iter().map(text).collect(),
-            survivals: list(object, "survivals")
+            forced_quorums: list(object, "survivals")
                 .iter()
-                .map(Survival::read)
+                .map(ForcedQuorumRecord::read)
                 .collect(),
             candidates: list(object, "candidates")
                 .iter()
-                .map(|one| word(one, "name"))
+                .map(|one| string_field(one, "name"))
                 .collect(),
         })
     }
 
-    /// Whether one of the reasons has these words.
-    pub fn says(&self, words: &str) -> bool {
-        self.reasons.iter().any(|reason| reason.contains(words))
+    /// Whether one of the reasons contains `text`.
+    pub fn has_reason(&self, text: &str) -> bool {
+        self.reasons.iter().any(|reason| reason.contains(text))
     }
 }
 
-/// What the client has printed.
+/// The exit status and output of a CLI command.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Printed {
-    /// Its exit status.
+pub struct CliOutput {
+    /// The exit code, or `None` if a signal ended the command.
     pub exit: Option<i32>,
-    /// Its page, and what went wrong.
+    /// Standard output followed by standard error.
     pub text: String,
 }
 
-impl Printed {
-    /// It was done, and the page says this.
-    pub fn did(&self, words: &str) -> Result<()> {
-        self.is(0, &[words])
+impl CliOutput {
+    /// Fails unless the command succeeded and its output contains `expected`.
+    pub fn expect_success(&self, expected: &str) -> Result<()> {
+        self.expect_exit(0, &[expected])
     }
 
-    /// It ended with this status, and says all of these words.
-    pub fn is(&self, exit: i32, words: &[&str]) -> Result<()> {
-        let said = words.iter().all(|words| self.text.contains(words));
+    /// Fails unless the command exited with `exit` and its output contains all of `words`.
+    pub fn expect_exit(&self, exit: i32, words: &[&str]) -> Result<()> {
+        let contains_all = words.iter().all(|words| self.text.contains(words));
         ensure!(
-            self.exit == Some(exit) && said,
+            self.exit == Some(exit) && contains_all,
             "{exit} and {words:?} were expected of {:?}:\n{}",
             self.exit,
             self.text
@@ -113,7 +116,7 @@ impl Printed {
     }
 }
 
-impl From<Output> for Printed {
+impl From<Output> for CliOutput {
     fn from(output: Output) -> Self {
         let texts = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         Self {
@@ -124,95 +127,95 @@ impl From<Output> for Printed {
 }
 
 impl Pair {
-    /// `show cluster` of a node.
-    pub fn agreement(&self, side: Side) -> Result<ClusterStatus> {
+    /// Runs `show cluster` on a node and parses the result.
+    pub fn cluster_status(&self, side: Side) -> Result<ClusterStatus> {
         ClusterStatus::read(&self.show(side, "cluster")?)
     }
 
-    /// The operator's client at a node's socket.
-    pub fn tell(&self, side: Side, words: &[&str]) -> Result<Printed> {
-        let mut command = self.client(words);
+    /// Runs the CLI with `args` against a node's API socket.
+    pub fn run_cli(&self, side: Side, args: &[&str]) -> Result<CliOutput> {
+        let mut command = self.client(args);
         command.arg("--socket").arg(self.socket(side));
         Ok(command.output()?.into())
     }
 
-    /// `configure commit` of a text, based on what is newest at that node.
-    pub fn commit(&self, side: Side, text: &str) -> Result<Printed> {
+    /// Commits `text` with `configure commit`, based on that node's newest revision.
+    pub fn commit(&self, side: Side, text: &str) -> Result<CliOutput> {
         self.commit_with(side, text, &[])
     }
 
-    /// The same with these options.
-    pub fn commit_with(&self, side: Side, text: &str, options: &[&str]) -> Result<Printed> {
+    /// Like `commit`, with extra command-line options.
+    pub fn commit_with(&self, side: Side, text: &str, options: &[&str]) -> Result<CliOutput> {
         let file = self.directory().join("next.conf");
         std::fs::write(&file, text)?;
         let file = file.to_str().context("a path in Unicode")?;
-        self.tell(side, &[&["configure", "commit", file], options].concat())
+        self.run_cli(side, &[&["configure", "commit", file], options].concat())
     }
 
-    /// The site's file with one more tenant, by which a configuration is known again.
+    /// The site configuration with an extra tenant `name`, which identifies that configuration later.
     pub fn with_tenant(&self, name: &str) -> Result<String> {
         let file = self.home(Member::Node(Side::A)).join("site.conf");
         let text = std::fs::read_to_string(file)?;
         let tenant = format!("        tenant  {name}\n            name  {name}\n        exit\n");
-        let place = text.find("        service").context("there are services")?;
-        let (before, after) = text.split_at(place);
+        let position = text.find("        service").context("there are services")?;
+        let (before, after) = text.split_at(position);
         Ok([before, &tenant, after].concat())
     }
 
-    /// The text that a node runs.
-    pub fn runs(&self, side: Side) -> Result<String> {
-        Ok(word(&self.show(side, "config")?, "text"))
+    /// The text of a node's running configuration.
+    pub fn running_config(&self, side: Side) -> Result<String> {
+        Ok(string_field(&self.show(side, "config")?, "text"))
     }
 
-    /// Waits until both nodes run the same text, and gives it.
-    pub fn both_run_the_same(&self) -> Result<String> {
+    /// Waits until both nodes run the same configuration, and returns its text.
+    pub fn wait_for_same_config(&self) -> Result<String> {
         wait::until("one configuration on both nodes", || {
-            let [a, b] = Side::BOTH.map(|side| self.runs(side));
+            let [a, b] = Side::BOTH.map(|side| self.running_config(side));
             let (a, b) = (a?, b?);
             Ok((a == b).then_some(a))
         })
     }
 
-    /// Waits for something that a node says about agreement.
-    pub fn agrees(
+    /// Waits until a node's cluster status satisfies `predicate`, and returns that status.
+    pub fn wait_for_cluster_status(
         &self,
         side: Side,
         what: &str,
-        mut is_so: impl FnMut(&ClusterStatus) -> bool,
+        mut predicate: impl FnMut(&ClusterStatus) -> bool,
     ) -> Result<ClusterStatus> {
         wait::until(&format!("{what} on {}", side.name()), || {
-            let seen = self.agreement(side)?;
-            ensure!(is_so(&seen), "{seen:?}");
+            let seen = self.cluster_status(side)?;
+            ensure!(predicate(&seen), "{seen:?}");
             Ok(Some(seen))
         })
     }
 
-    /// Waits until both nodes say the same about agreement, that it is settled.
-    pub fn settled(&self) -> Result<ClusterStatus> {
+    /// Waits until both nodes report the same cluster status with the state `wait_until_settled`.
+    pub fn wait_until_settled(&self) -> Result<ClusterStatus> {
         wait::until("both nodes to be settled", || {
-            let [a, b] = Side::BOTH.map(|side| self.agreement(side));
+            let [a, b] = Side::BOTH.map(|side| self.cluster_status(side));
             let (a, b) = (a?, b?);
             ensure!(a == b && a.state == "settled", "{a:?}, {b:?}");
             Ok(Some(a))
         })
     }
 
-    /// Waits until a node has an alarm of this kind, and gives the messages of all such.
-    pub fn alarmed(&self, side: Side, kind: &str) -> Result<Vec<String>> {
+    /// Waits until a node has an alarm of `kind`, and returns the messages of all such alarms.
+    pub fn wait_for_alarm(&self, side: Side, kind: &str) -> Result<Vec<String>> {
         wait::until(&format!("the alarm {kind} on {}", side.name()), || {
             let reply = self.show(side, "alarms")?;
             let alarms = crate::reply::list(&reply, "alarms").iter();
-            let alarms = alarms.filter(|alarm| word(alarm, "kind") == kind);
-            let messages: Vec<_> = alarms.map(|it| word(it, "message")).collect();
+            let alarms = alarms.filter(|alarm| string_field(alarm, "kind") == kind);
+            let messages: Vec<_> = alarms.map(|it| string_field(it, "message")).collect();
             Ok(Some(messages).filter(|messages| !messages.is_empty()))
         })
     }
 
-    /// Waits for a verdict of `show ha`.
-    pub fn verdict(&self, side: Side, expected: &str) -> Result<Value> {
+    /// Waits until `show ha` on a node reports the verdict `expected`, and returns the reply.
+    pub fn wait_for_verdict(&self, side: Side, expected: &str) -> Result<Value> {
         wait::until(&format!("{} to say {expected}", side.name()), || {
             let reply = self.show(side, "ha")?;
-            let verdict = word(&reply, "verdict");
+            let verdict = string_field(&reply, "verdict");
             let checks = reply.get("checks").map(ToString::to_string);
             ensure!(verdict == expected, "{verdict}: {checks:?}");
             Ok(Some(reply))

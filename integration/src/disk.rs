@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
-/// The mounted file system. Dropped, it is gone.
+/// A mounted test file system, unmounted on drop.
 #[derive(Debug)]
 pub struct Disk {
-    /// Where it is mounted.
+    /// The mount point.
     pub path: PathBuf,
 }
 
 impl Disk {
-    /// Mounts it, empty, at a folder that it makes if needed.
+    /// Mounts an empty 40 MiB tmpfs at `path`, creating the directory if needed.
     pub fn mount(path: &Path) -> Result<Self> {
         std::fs::create_dir_all(path)?;
         let kind = Some("tmpfs");
@@ -46,7 +46,7 @@ impl Disk {
         Ok(view)
     }
 
-    /// Leaves no byte free.
+    /// Fills the file system with a ballast file until no space is left.
     pub fn fill(&self) -> Result<()> {
         let mut file = std::fs::File::create(self.path.join("ballast"))?;
         let block = vec![1; 65_536];
@@ -54,7 +54,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives everything back.
+    /// Removes the ballast file, which frees the space again.
     pub fn empty(&self) -> Result<()> {
         Ok(std::fs::remove_file(self.path.join("ballast"))?)
     }
@@ -62,7 +62,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // It goes with the sandbox at the latest.
+        // If this fails, the mount ends with the sandbox.
         let _unmounted = umount2(&self.path, MntFlags::MNT_DETACH);
     }
 }

@@ -6,7 +6,7 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use serde_json::Value;
 
-use crate::{Files, Pair};
+use crate::{Pair, PairOptions};
 
 #[derive(Parser)]
 struct TraceLine {
@@ -39,10 +39,10 @@ impl Pair {
         Self::start_all(
             sandbox,
             program,
-            Files {
+            PairOptions {
                 advertisement_ms: 250,
                 edit: &edit,
-                ..Files::default()
+                ..PairOptions::default()
             },
         )
     }

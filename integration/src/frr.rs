@@ -1,4 +1,4 @@
-//! FRR in a host of the laboratory: zebra, and one daemon beside it.
+//! Runs FRR on a lab host: zebra and one protocol daemon.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -12,17 +12,17 @@ use serde_json::Value;
 use crate::packages::program;
 use crate::wait;
 
-/// Its processes. Dropped, they are gone.
+/// A running FRR instance, whose processes are killed on drop.
 #[derive(Debug)]
 pub struct Frr {
     home: PathBuf,
-    /// The one beside zebra.
+    /// The protocol daemon that runs alongside zebra.
     pub daemon: Process,
     _zebra: Process,
 }
 
 impl Frr {
-    /// Starts the daemon `name` in `host`, with its files in a folder of `directory`.
+    /// Starts zebra and the daemon `name` on `host`, with their files in a subdirectory of `directory`.
     pub fn start(host: &Host, directory: &Path, name: &str, configuration: &str) -> Result<Self> {
         let home = directory.join("frr");
         std::fs::create_dir_all(&home)?;
@@ -52,12 +52,12 @@ impl Frr {
 
     /// The list that `show WHAT json` prints.
     pub fn show(&self, what: &str) -> Result<Vec<Value>> {
-        let output = self.tell(&[&format!("show {what} json")])?;
-        serde_json::from_slice(&output).with_context(|| self.daemon.last_words(5))
+        let output = self.vtysh(&[&format!("show {what} json")])?;
+        serde_json::from_slice(&output).with_context(|| self.daemon.log_tail(5))
     }
 
-    /// What these commands print.
-    pub fn tell(&self, commands: &[&str]) -> Result<Vec<u8>> {
+    /// Runs `commands` in vtysh and returns their output.
+    pub fn vtysh(&self, commands: &[&str]) -> Result<Vec<u8>> {
         let output = Command::new(program("vtysh")?)
             .arg("--vty_socket")
             .arg(&self.home)
@@ -68,7 +68,7 @@ impl Frr {
     }
 }
 
-/// FRR's daemons run only as a member of a group of Debian's, and this sandbox knows one user.
+/// Adds root, the sandbox's only user, to the group `frrvty`, which Debian's FRR daemons require.
 fn join_vty_group(home: &Path) -> Result<()> {
     let groups = std::fs::read_to_string("/etc/group")?;
     let line = |line: &str| match line.strip_prefix("frrvty:") {

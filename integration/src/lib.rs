@@ -23,4 +23,4 @@ pub mod wait;
 pub mod wall_clock;
 
 pub use disk::Disk;
-pub use pair::{ALONE_ON_THE_LAN_MS, Files, Pair};
+pub use pair::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS};

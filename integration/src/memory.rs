@@ -5,34 +5,35 @@ use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context as _, Result};
 
-/// A process of this size has other things than sessions there.
-const MOST: usize = 512 << 20;
+/// Maximum number of bytes searched per memory region. Larger regions do not hold a test's sessions.
+const MAX_REGION_BYTES: usize = 512 << 20;
 
-/// Writes `lie` wherever `truth` stands in what the process can write to; gives how often. Both are of one length.
-pub fn falsify(process: u32, truth: &[u8], lie: &[u8]) -> Result<usize> {
+/// Replaces every occurrence of `original` with `replacement`, of equal length, in the writable memory of `process`.
+/// Returns the count.
+pub fn replace_in_memory(process: u32, original: &[u8], replacement: &[u8]) -> Result<usize> {
     let regions = std::fs::read_to_string(format!("/proc/{process}/maps"))?;
     let memory = File::options()
         .read(true)
         .write(true)
         .open(format!("/proc/{process}/mem"))?;
-    let mut places = 0;
+    let mut count = 0;
     for region in regions.lines().filter(|region| region.contains(" rw-p ")) {
-        let (begin, end) = ends(region).with_context(|| region.to_owned())?;
-        let mut bytes = vec![0; usize::try_from(end - begin)?.min(MOST)];
-        // Some regions are the kernel's own, and not to be read.
+        let (begin, end) = region_bounds(region).with_context(|| region.to_owned())?;
+        let mut bytes = vec![0; usize::try_from(end - begin)?.min(MAX_REGION_BYTES)];
+        // Some regions belong to the kernel and cannot be read.
         if memory.read_exact_at(&mut bytes, begin).is_err() {
             continue;
         }
-        let found = bytes.windows(truth.len()).enumerate();
-        for (place, _) in found.filter(|(_, window)| *window == truth) {
-            memory.write_all_at(lie, begin + place as u64)?;
-            places += 1;
+        let found = bytes.windows(original.len()).enumerate();
+        for (offset, _) in found.filter(|(_, window)| *window == original) {
+            memory.write_all_at(replacement, begin + offset as u64)?;
+            count += 1;
         }
     }
-    Ok(places)
+    Ok(count)
 }
 
-fn ends(region: &str) -> Option<(u64, u64)> {
+fn region_bounds(region: &str) -> Option<(u64, u64)> {
     let (begin, end) = region.split_once(' ')?.0.split_once('-')?;
     let number = |text| u64::from_str_radix(text, 16).ok();
     Some((number(begin)?, number(end)?))

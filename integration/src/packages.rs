@@ -4,20 +4,23 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 
-/// Where Debian keeps programs and daemons; a user's PATH often lacks the first folder.
-const FOLDERS: [&str; 5] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/lib/frr"];
+/// The directories where Debian installs programs and daemons. A user's `PATH` often lacks some of them.
+const PROGRAM_DIRECTORIES: [&str; 5] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin", "/usr/lib/frr"];
 
-/// Where a program is.
+/// The path of the installed program `name`.
 pub fn program(name: &str) -> Result<PathBuf> {
-    let files = FOLDERS.iter().map(|folder| Path::new(folder).join(name));
+    let files = PROGRAM_DIRECTORIES
+        .iter()
+        .map(|directory| Path::new(directory).join(name));
     let mut files = files.filter(|file| file.exists());
     files
         .next()
         .with_context(|| format!("{name} is not installed"))
 }
 
-/// Whether these programs are installed, each with its package; names those that are missing, and the way to them.
-pub fn installed(programs: &[(&str, &str)]) -> Result<()> {
+/// Checks that each program of the (program, package) pairs is installed. The error names the missing packages and how
+/// to install them.
+pub fn check_installed(programs: &[(&str, &str)]) -> Result<()> {
     let missing = programs.iter().filter(|(name, _)| program(name).is_err());
     let missing: Vec<_> = missing.map(|(_, package)| *package).collect();
     if missing.is_empty() {

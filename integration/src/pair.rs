@@ -12,76 +12,75 @@ use lab::observe::{HaView, Observer, ha_view};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::files::{self, SiteOptions};
-use lab::topology::{Arbiter, Groups, PairWitness, Side};
+use lab::topology::{GroupLayout, PairWitness, QuorumMode, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::wait;
 
-/// How the files of this pair differ from the laboratory's usual ones.
+/// Options for the generated configuration files of a test pair.
 #[derive(Clone, Copy)]
-pub struct Files<'a> {
+pub struct PairOptions<'a> {
     /// Interval of VRRP advertisements.
     ///
-    /// The product's shortest is 10 ms. A debug build among other programs on two cores is held up
-    /// for longer than the 30 ms after which a silent node is replaced, and no test here is about
-    /// speed, so the default is 100 ms.
+    /// The minimum is 10 ms, but a debug build sharing two cores can stall for longer than the resulting 30 ms failover
+    /// timeout. These tests do not measure speed, so the default is 100 ms.
     pub advertisement_ms: u16,
-    /// Who decides when the nodes have lost each other.
-    pub arbiter: Arbiter,
-    /// Which interfaces move together.
-    pub groups: Groups,
-    /// Changes a file of a member: its name, its text.
+    /// How quorum is handled when the nodes lose contact.
+    pub quorum_mode: QuorumMode,
+    /// How interfaces are assigned to redundancy groups.
+    pub groups: GroupLayout,
+    /// Called with the name and text of each generated file; returns the text to write.
     pub edit: &'a dyn Fn(&str, &str) -> String,
 }
 
-impl Default for Files<'_> {
+impl Default for PairOptions<'_> {
     fn default() -> Self {
         Self {
             advertisement_ms: 100,
-            arbiter: Arbiter::Witness,
-            groups: Groups::One,
+            quorum_mode: QuorumMode::Witness,
+            groups: GroupLayout::One,
             edit: &|_, text| text.to_owned(),
         }
     }
 }
 
-/// Interval of VRRP advertisements where nothing else says that the active node lives: without HA links, a machine that
-/// keeps it from three of them moves the role.
-pub const ALONE_ON_THE_LAN_MS: u16 = 250;
+/// The VRRP advertisement interval for routers without HA links. It is long because, without heartbeats, a stall of
+/// three intervals causes a failover.
+pub const VRRP_ONLY_ADVERTISEMENT_MS: u16 = 250;
 
-/// The network and its processes. Dropped, they are gone.
+/// A test cluster: the lab network and its member processes, all removed on drop.
 #[derive(Debug)]
 pub struct Pair {
     members: Vec<(Member, Process)>,
-    /// The network, for tests that cut it.
+    /// The lab network, in which tests cut links and run traffic.
     pub network: PairWitness,
-    arbiter: Arbiter,
+    quorum_mode: QuorumMode,
     program: PathBuf,
     directory: PathBuf,
 }
 
 impl Pair {
     /// Builds the network and writes all files; starts nothing.
-    pub fn prepare(sandbox: &Sandbox, program: &str, options: Files<'_>) -> Result<Self> {
+    pub fn prepare(sandbox: &Sandbox, program: &str, options: PairOptions<'_>) -> Result<Self> {
         // Cases of one run share the sandbox's directory, and must not share their data.
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let pair = Self {
             members: Vec::new(),
             network: PairWitness::build()?,
-            arbiter: options.arbiter,
+            quorum_mode: options.quorum_mode,
             program: PathBuf::from(program),
             directory: sandbox.directory().join(number.to_string()),
         };
         let site = SiteOptions {
             advertisement_ms: options.advertisement_ms,
-            arbiter: options.arbiter,
+            quorum_mode: options.quorum_mode,
             groups: options.groups,
             ..SiteOptions::default()
         };
-        for member in options.arbiter.members() {
+        for member in options.quorum_mode.members() {
             let home = pair.home(*member);
             std::fs::create_dir_all(&home)?;
             for file in files::files(*member, &home, site) {
@@ -92,23 +91,27 @@ impl Pair {
         Ok(pair)
     }
 
-    /// Builds everything, starts all members and waits until they are ready; gives the active one.
-    pub fn start_all(sandbox: &Sandbox, program: &str, options: Files<'_>) -> Result<(Self, Side)> {
+    /// Builds the network, starts all members and waits until they are ready. Also returns the active side.
+    pub fn start_all(
+        sandbox: &Sandbox,
+        program: &str,
+        options: PairOptions<'_>,
+    ) -> Result<(Self, Side)> {
         let mut pair = Self::prepare(sandbox, program, options)?;
-        for member in options.arbiter.members() {
+        for member in options.quorum_mode.members() {
             pair.start(*member)?;
         }
-        let active = pair.ready()?;
+        let active = pair.wait_until_ready()?;
         Ok((pair, active))
     }
 
-    /// Builds the network for two routers instead, and starts them with their `files`; gives the active one.
-    pub fn of_two_routers(
+    /// Builds the network and starts two independent routers with their `files`. Also returns the active side.
+    pub fn start_dual_router(
         sandbox: &Sandbox,
         program: &str,
         files: impl Fn(Side, &Path) -> Vec<MemberFile>,
     ) -> Result<(Self, Side)> {
-        let mut pair = Self::prepare(sandbox, program, Files::default())?;
+        let mut pair = Self::prepare(sandbox, program, PairOptions::default())?;
         for side in Side::BOTH {
             let home = pair.home(Member::Node(side));
             for file in files(side, &home) {
@@ -116,13 +119,13 @@ impl Pair {
             }
             pair.start(Member::Node(side))?;
             wait::until_true("the router to be ready", || Ok(pair.ha(side)?.ready))?;
-            // The second one is not to take the role for want of a first.
-            pair.active(Side::A)?;
+            // Let the first router become active before the second one starts.
+            pair.wait_until_active(Side::A)?;
         }
         Ok((pair, Side::A))
     }
 
-    /// From now on, members start and commands run with `program`.
+    /// Uses the executable `program` for all later member starts and CLI commands.
     pub fn use_program(&mut self, program: &str) {
         self.program = program.into();
     }
@@ -132,7 +135,7 @@ impl Pair {
         self.directory.join(member.name())
     }
 
-    /// Where a node answers operators.
+    /// The path of a node's API socket.
     pub fn socket(&self, side: Side) -> PathBuf {
         self.home(Member::Node(side)).join("tandem.sock")
     }
@@ -145,20 +148,20 @@ impl Pair {
         }
     }
 
-    /// Starts a member; its links are as they are.
+    /// Starts a member's process without changing its links.
     pub fn start(&mut self, member: Member) -> Result<()> {
-        self.start_by(member, Command::new(&self.program))
+        self.start_with_command(member, Command::new(&self.program))
     }
 
-    /// The same by `command`, which gets the member's arguments.
-    pub fn start_by(&mut self, member: Member, mut command: Command) -> Result<()> {
+    /// Starts a member with `command`, to which the member's arguments are appended.
+    pub fn start_with_command(&mut self, member: Member, mut command: Command) -> Result<()> {
         let home = self.home(member);
-        let word = match member {
+        let subcommand = match member {
             Member::Node(_) => "node",
             Member::Witness => "witness",
         };
         command
-            .arg(word)
+            .arg(subcommand)
             .arg("--config")
             .arg(home.join("node.toml"));
         let log = home.join("log");
@@ -167,10 +170,10 @@ impl Pair {
         Ok(())
     }
 
-    /// Takes a node away as a power cut does: SIGKILL and all its links at once.
+    /// Simulates a power failure of a node: sends `SIGKILL` and cuts all its links.
     pub fn fail(&mut self, side: Side) -> Result<()> {
         let mut process = self.take(Member::Node(side))?;
-        process.strike()?;
+        process.send_sigkill()?;
         self.network.unplug(side)?;
         Ok(process.kill()?)
     }
@@ -180,22 +183,22 @@ impl Pair {
         Ok(self.take(member)?.kill()?)
     }
 
-    /// Asks a member to stop, as an init system does, and waits until it has.
+    /// Sends `SIGTERM` to a member and waits for it to exit. Fails if the shutdown timed out.
     pub fn terminate(&mut self, member: Member) -> Result<ExitStatus> {
         self.signal(member, Signal::SIGTERM)?;
-        let status = self.wait_for_end(member)?;
-        let words = self.last_words(member, 20);
-        if words.contains("did not end in time") {
-            bail!("{} was slow to end:\n{words}", member.name());
+        let status = self.wait_for_exit(member)?;
+        let log_tail = self.log_tail(member, 20);
+        if log_tail.contains("did not end in time") {
+            bail!("{} was slow to end:\n{log_tail}", member.name());
         }
         Ok(status)
     }
 
-    /// Waits until a member has ended by itself.
-    pub fn wait_for_end(&mut self, member: Member) -> Result<ExitStatus> {
+    /// Waits until a member's process exits, without signalling it.
+    pub fn wait_for_exit(&mut self, member: Member) -> Result<ExitStatus> {
         let mut process = self.take(member)?;
         wait::until(&format!("the end of {}", member.name()), || {
-            Ok(process.ended()?)
+            Ok(process.try_wait()?)
         })
     }
 
@@ -212,8 +215,8 @@ impl Pair {
         kill(id, signal).with_context(|| format!("{signal} to {}", member.name()))
     }
 
-    /// The last lines that a member printed.
-    pub fn last_words(&self, member: Member, lines: usize) -> String {
+    /// The last `lines` lines of a member's log.
+    pub fn log_tail(&self, member: Member, lines: usize) -> String {
         let log = self.home(member).join("log");
         let text = std::fs::read(log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -222,83 +225,87 @@ impl Pair {
         last.unwrap_or_default().join("\n")
     }
 
-    /// Fails when a member has ended that nobody ended.
+    /// Fails if a member process has exited unexpectedly.
     pub fn check_running(&mut self) -> Result<()> {
         for (member, process) in &mut self.members {
-            if let Some(status) = process.ended()? {
-                let words = process.last_words(20);
-                bail!("{} ended by itself ({status}):\n{words}", member.name());
+            if let Some(status) = process.try_wait()? {
+                let log_tail = process.log_tail(20);
+                bail!("{} ended by itself ({status}):\n{log_tail}", member.name());
             }
         }
         Ok(())
     }
 
-    /// Waits until one node is active, the other stands by, and any member may fail.
-    pub fn ready(&mut self) -> Result<Side> {
-        if self.arbiter == Arbiter::Alone {
-            let active = self.active(Side::A).map(|_| Side::A);
-            return active.with_context(|| self.last_words(Member::Node(Side::A), 15));
+    /// Waits until one node is active, the other is standby and the cluster tolerates the loss of any member. Returns
+    /// the active side.
+    pub fn wait_until_ready(&mut self) -> Result<Side> {
+        if self.quorum_mode == QuorumMode::SingleNode {
+            let active = self.wait_until_active(Side::A).map(|_| Side::A);
+            return active.with_context(|| self.log_tail(Member::Node(Side::A), 15));
         }
-        let mut told = String::new();
+        let mut last_status = String::new();
         let ready = wait::until("both nodes to be ready", || {
             self.check_running()?;
             let [a, b] = Side::BOTH.map(|side| self.ha(side));
-            told = format!("a: {a:?}\nb: {b:?}");
+            last_status = format!("a: {a:?}\nb: {b:?}");
             let (a, b) = (a?, b?);
             let active = match (a.is_active(), b.is_active()) {
                 (true, false) => Side::A,
                 (false, true) => Side::B,
                 (true, true) | (false, false) => return Ok(None),
             };
-            Ok((a.is_whole() && b.is_whole()).then_some(active))
+            Ok((a.is_fully_redundant() && b.is_fully_redundant()).then_some(active))
         });
         ready.with_context(|| {
-            let words = Side::BOTH.map(|side| self.last_words(Member::Node(side), 15));
-            format!("{told}\nlog of a:\n{}\nlog of b:\n{}", words[0], words[1])
+            let log_tail = Side::BOTH.map(|side| self.log_tail(Member::Node(side), 15));
+            format!(
+                "{last_status}\nlog of a:\n{}\nlog of b:\n{}",
+                log_tail[0], log_tail[1]
+            )
         })
     }
 
-    /// Waits until a node alone says that it is active.
-    pub fn active(&self, side: Side) -> Result<HaView> {
+    /// Waits until the node on `side` reports that it is active, whatever its peer's state.
+    pub fn wait_until_active(&self, side: Side) -> Result<HaView> {
         wait::until(&format!("node {} to be active", side.name()), || {
             let view = self.ha(side)?;
             Ok(view.is_active().then_some(view))
         })
     }
 
-    /// Waits until both nodes have programmed the same sessions, at least so many.
-    pub fn copied(&self, sessions: u64) -> Result<u64> {
+    /// Waits until both nodes have identical session tables with at least `sessions` entries. Returns the count.
+    pub fn wait_for_replication(&self, sessions: u64) -> Result<u64> {
         wait::until(&format!("{sessions} sessions on both nodes"), || {
             let [a, b] = Side::BOTH.map(|side| self.show(side, "ha"));
             let (a, b) = (a?, b?);
-            let proof = |object: &Value| {
+            let count_and_checksum = |object: &Value| {
                 let sum = object.get("sessions_checksum")?.as_str()?.to_owned();
                 Some((object.get("sessions")?.as_u64()?, sum))
             };
-            let (a, b) = (proof(&a), proof(&b));
+            let (a, b) = (count_and_checksum(&a), count_and_checksum(&b));
             let count = a.as_ref().map_or(0, |(count, _)| *count);
             ensure!(a == b && count >= sessions, "a has {a:?}, b has {b:?}");
             Ok(Some(count))
         })
     }
 
-    /// `show ha` of a node.
+    /// A node's HA status from `show ha`.
     pub fn ha(&self, side: Side) -> Result<HaView> {
         Ok(ha_view(&self.show(side, "ha")?))
     }
 
-    /// The object behind any `show` view of a node.
+    /// The JSON reply of a node to `show VIEW`.
     pub fn show(&self, side: Side, view: &str) -> Result<Value> {
         crate::show::show(&self.socket(side), view)
     }
 
-    /// A figure that a node has of its sessions.
-    pub fn of_sessions(&self, side: Side, metric: &str) -> Result<f64> {
-        let figure = Observer::new(&self.program, &self.socket(side)).of_sessions(metric)?;
+    /// The value of one of a node's session metrics.
+    pub fn session_metric(&self, side: Side, metric: &str) -> Result<f64> {
+        let figure = Observer::new(&self.program, &self.socket(side)).session_metric(metric)?;
         figure.with_context(|| format!("node {} tells no {metric}", side.name()))
     }
 
-    /// Packets that a node has dropped for a reason.
+    /// The number of packets that a node has dropped for `reason`.
     pub fn dropped(&self, side: Side, reason: &str) -> Result<u64> {
         let reply = self.show(side, "drops")?;
         let drops = reply.get("drops").and_then(Value::as_array);
@@ -311,15 +318,15 @@ impl Pair {
             .unwrap_or(0))
     }
 
-    /// The operator's client with `arguments`.
+    /// A command that runs the CLI with `arguments`.
     pub fn client(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(arguments);
         command
     }
 
-    /// Holds for `span` that every member runs and that `side` stays active.
-    pub fn nobody_moves(&mut self, side: Side, span: Duration) -> Result<()> {
+    /// Checks for the duration `span` that all members keep running and only `side` is active.
+    pub fn expect_no_failover(&mut self, side: Side, span: Duration) -> Result<()> {
         wait::throughout(span, || {
             self.check_running()?;
             let (active, other) = (self.ha(side)?, self.ha(side.other())?);
@@ -340,7 +347,7 @@ impl Pair {
         Ok(self.members.swap_remove(position).1)
     }
 
-    /// The directory of all members.
+    /// The parent directory of all members' directories.
     pub fn directory(&self) -> &Path {
         &self.directory
     }

@@ -6,18 +6,18 @@ use lab::topology::Side;
 
 use crate::Pair;
 
-/// A network that both nodes are on.
+/// A data network to which both nodes are connected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Shared {
-    /// Where the client is.
+pub enum DataNetwork {
+    /// The LAN, with the client.
     Lan,
-    /// Where the server is.
+    /// The WAN, with the server.
     Wan,
 }
 
 impl Pair {
-    /// Frames of these networks, and of the HA links, end at a node's door.
-    pub fn separate(&self, side: Side, from: &[Shared]) -> Result<()> {
+    /// Cuts a node's HA links, and silently drops its frames on the networks in `from`.
+    pub fn partition(&self, side: Side, from: &[DataNetwork]) -> Result<()> {
         for network in from {
             let port = self.port(side, *network);
             self.network.cut(side, port, Cut::Silent)?;
@@ -25,19 +25,19 @@ impl Pair {
         Ok(self.network.cut_ha(side)?)
     }
 
-    /// Undoes [`Pair::separate`].
-    pub fn reunite(&self, side: Side, with: &[Shared]) -> Result<()> {
+    /// Undoes [`Pair::partition`].
+    pub fn heal_partition(&self, side: Side, with: &[DataNetwork]) -> Result<()> {
         for network in with {
             self.network.restore(side, self.port(side, *network))?;
         }
         Ok(self.network.restore_ha(side)?)
     }
 
-    fn port(&self, side: Side, network: Shared) -> &Port {
+    fn port(&self, side: Side, network: DataNetwork) -> &Port {
         let node = self.network.node(side);
         match network {
-            Shared::Lan => &node.lan,
-            Shared::Wan => &node.wan,
+            DataNetwork::Lan => &node.lan,
+            DataNetwork::Wan => &node.wan,
         }
     }
 }

@@ -46,15 +46,15 @@ impl Release {
 
     /// The committed recording `name`, in which `*` stands for the commit.
     pub fn recorded(self, name: &str) -> PathBuf {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-        folder.join(name.replace('*', self.commit))
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+        directory.join(name.replace('*', self.commit))
     }
 
     /// The path for a new recording: in the directory `TANDEM_GOLDEN_OUTPUT`, or else in `scratch`.
     pub fn output(self, name: &str, scratch: &Path) -> PathBuf {
-        let folder = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
+        let directory = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
             .map_or_else(|| scratch.to_owned(), PathBuf::from);
-        folder.join(name.replace('*', self.commit))
+        directory.join(name.replace('*', self.commit))
     }
 }
 
@@ -73,9 +73,9 @@ pub fn missing_lines(name: &str, current: &BTreeSet<String>) -> Result<BTreeSet<
 }
 
 /// All files below `folder`.
-pub fn contents(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
+pub fn contents(directory: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
-    for entry in folder.read_dir()? {
+    for entry in directory.read_dir()? {
         let path = entry?.path();
         if path.is_dir() {
             files.extend(contents(&path)?);
@@ -136,8 +136,8 @@ impl Pair {
             .into_iter()
             .chain(lines.iter().map(String::as_str))
             .chain(["commit"]);
-        self.tell(side, &words.collect::<Vec<_>>())?
-            .did("is committed")
+        self.run_cli(side, &words.collect::<Vec<_>>())?
+            .expect_success("is committed")
     }
 
     /// The list called `name` in a `show` view, which must not be empty.
@@ -155,7 +155,7 @@ impl Pair {
     pub fn stored_records(&self, side: Side) -> Result<Vec<Value>> {
         let text =
             std::fs::read_to_string(self.home(Member::Node(side)).join("data/running.conf"))?;
-        let mut records = vec![json!({ "file": text, "shown": self.runs(side)? })];
+        let mut records = vec![json!({ "file": text, "shown": self.running_config(side)? })];
         records.extend(self.list(side, "config history", "commits")?);
         records.extend(self.list(side, "events --rows all", "events")?);
         Ok(records)
@@ -201,8 +201,8 @@ impl Pair {
     pub fn has_cluster_version(&self, version: ClusterVersion) -> Result<()> {
         wait::until_true("the cluster version", || {
             for side in Side::BOTH {
-                self.tell(side, &["cluster", "upgrade", "status"])?
-                    .did(&format!("Cluster version {version}\n"))?;
+                self.run_cli(side, &["cluster", "upgrade", "status"])?
+                    .expect_success(&format!("Cluster version {version}\n"))?;
             }
             Ok(true)
         })

@@ -11,15 +11,15 @@ use lab::topology::Side;
 use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 
-use crate::reply::{list, word};
+use crate::reply::{list, string_field};
 use crate::{Pair, sockets, wait};
 
-/// Behind the server, which plays it.
-pub const FAR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
-/// The same.
-pub const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 7, 0, 0, 0, 0, 7);
+/// The IPv4 address of a remote host behind the server, which the server's host simulates.
+pub const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+/// The IPv6 address of the remote host behind the server.
+pub const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 7, 0, 0, 0, 0, 7);
 
-/// A thousand datagrams a second from the client to an address of the server's machine, which answers from that address.
+/// A 1 kHz UDP probe from the client to an address on the server's host, which echoes from that address.
 #[derive(Debug)]
 pub struct Probe {
     probe: UdpProbe,
@@ -27,7 +27,7 @@ pub struct Probe {
 }
 
 impl Probe {
-    /// Gives the server that address, unless it has it.
+    /// Starts the probe to `address`, and adds that address to the server if needed.
     pub fn start(pair: &Pair, address: IpAddr) -> Result<Self> {
         let server = &pair.network.server;
         if !server.has_address(address)? {
@@ -49,17 +49,17 @@ impl Probe {
         Ok(Self { probe, is_over })
     }
 
-    /// Waits until answers come; gives a moment by which they did.
-    pub fn is_answered(&self) -> Result<u64> {
+    /// Waits for a new reply, and returns its arrival time in Unix nanoseconds.
+    pub fn wait_for_reply(&self) -> Result<u64> {
         let since = unix_nanos();
         wait::until("an answer to the probe", || {
             Ok(self.probe.timeline().first_answer_after(since))
         })
     }
 
-    /// How many were lost from the moment `since` until answers come now.
-    pub fn lost(&self, since: u64) -> Result<u64> {
-        let until = self.is_answered()?;
+    /// Waits for a new reply, and returns the number of probes lost between `since` and that reply.
+    pub fn lost_since(&self, since: u64) -> Result<u64> {
+        let until = self.wait_for_reply()?;
         wait::until_true("the last answers", || {
             Ok(self
                 .probe
@@ -81,20 +81,20 @@ impl Pair {
     /// The route of `address` in a node's FIB as `ORIGIN VIA STATE`, one such for each next hop; empty without a route.
     pub fn route(&self, side: Side, address: &str) -> Result<String> {
         let reply = self.show(side, &format!("fib lookup {address}"))?;
-        let words = |route: &Value| {
+        let describe = |route: &Value| {
             ["origin", "via", "state"]
-                .map(|name| word(route, name))
+                .map(|name| string_field(route, name))
                 .join(" ")
         };
         Ok(list(&reply, "routes")
             .iter()
-            .map(words)
+            .map(describe)
             .collect::<Vec<_>>()
             .join(", "))
     }
 
-    /// Waits until that is `expected`, where a link-local gateway is written `fe80`.
-    pub fn routes(&self, side: Side, address: &str, expected: &str) -> Result<()> {
+    /// Waits until a node's route for `address` equals `expected`, in which a link-local gateway is written `fe80`.
+    pub fn wait_for_route(&self, side: Side, address: &str, expected: &str) -> Result<()> {
         wait::until(
             &format!("node {} to have '{expected}' for {address}", side.name()),
             || {
@@ -115,29 +115,31 @@ impl Pair {
         )
     }
 
-    /// Waits until both nodes have learnt the same, or copied it.
-    pub fn have_the_same_routes(&self) -> Result<()> {
+    /// Waits until both nodes have the same FIB, whether learned or replicated.
+    pub fn wait_for_same_routes(&self) -> Result<()> {
         wait::until("both nodes to have the same routes", || {
             let [a, b] = Side::BOTH.map(|side| self.show(side, "fib --rows all"));
             let (a, b) = (a?, b?);
             let routes = |reply: &Value| -> Vec<_> {
                 let routes = list(reply, "routes").iter();
                 routes
-                    .map(|it| ["prefix", "via", "origin"].map(|name| word(it, name)))
+                    .map(|it| ["prefix", "via", "origin"].map(|name| string_field(it, name)))
                     .collect()
             };
-            let is_same = word(&a, "learnt_checksum") == word(&b, "learnt_checksum");
+            let is_same =
+                string_field(&a, "learnt_checksum") == string_field(&b, "learnt_checksum");
             ensure!(is_same && routes(&a) == routes(&b), "a: {a}\nb: {b}");
             Ok(Some(()))
         })
     }
 
-    /// Waits until a node has ended `sweeps` holds and holds nothing; gives `show routing convergence`.
-    pub fn converged(&self, side: Side, sweeps: usize) -> Result<Value> {
+    /// Waits until all routing protocols on a node have converged and it has swept stale routes `sweeps` times. Returns
+    /// `show routing convergence`.
+    pub fn wait_for_convergence(&self, side: Side, sweeps: usize) -> Result<Value> {
         wait::until(&format!("node {} to converge", side.name()), || {
             let reply = self.show(side, "routing convergence")?;
             let mut protocols = list(&reply, "protocols").iter();
-            let is_over = protocols.all(|protocol| word(protocol, "state") == "converged");
+            let is_over = protocols.all(|protocol| string_field(protocol, "state") == "converged");
             ensure!(is_over && list(&reply, "sweeps").len() >= sweeps, "{reply}");
             Ok(Some(reply))
         })

@@ -11,7 +11,7 @@ use pnet_datalink::{Channel, DataLinkSender};
 
 use crate::wait::WAIT_TIMEOUT;
 
-/// A UDP socket of `host` at any port of `address`, which waits for datagrams as long as a test does.
+/// Binds a UDP socket on `host` to an ephemeral port of `address`, with the tests' wait timeout for reads.
 pub fn udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
     let socket = host.run(|| UdpSocket::bind((address, 0)))??;
     // The default holds about 250 datagrams, which a probe exceeds after a scheduling delay.
@@ -20,7 +20,7 @@ pub fn udp(host: &Host, address: IpAddr) -> Result<UdpSocket> {
     Ok(socket)
 }
 
-/// A UDP socket that sends to `target` and hears nobody else.
+/// A UDP socket on `host` that is connected to `target`.
 pub fn udp_to(host: &Host, target: SocketAddr) -> Result<UdpSocket> {
     let any: IpAddr = match target {
         SocketAddr::V4(_) => [0; 4].into(),
@@ -31,12 +31,12 @@ pub fn udp_to(host: &Host, target: SocketAddr) -> Result<UdpSocket> {
     Ok(socket)
 }
 
-/// A listener of `host` at any port of `address`.
+/// Binds a TCP listener on `host` to an ephemeral port of `address`.
 pub fn listener(host: &Host, address: IpAddr) -> Result<TcpListener> {
     Ok(host.run(|| TcpListener::bind((address, 0)))??)
 }
 
-/// A connection of `host` to `target`.
+/// Opens a TCP connection from `host` to `target`.
 pub fn connect(host: &Host, target: SocketAddr) -> Result<TcpStream> {
     let stream = host.run(|| TcpStream::connect_timeout(&target, WAIT_TIMEOUT))??;
     stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
@@ -52,16 +52,16 @@ pub fn receive(socket: &UdpSocket) -> Result<(Vec<u8>, SocketAddr)> {
     Ok((buffer, from))
 }
 
-/// Nothing arrives within `span`.
-pub fn stays_silent(socket: &UdpSocket, span: Duration) -> Result<()> {
+/// Fails if `socket` receives a datagram within `span`.
+pub fn expect_no_datagram(socket: &UdpSocket, span: Duration) -> Result<()> {
     socket.set_read_timeout(Some(span))?;
-    let heard = receive(socket);
+    let received = receive(socket);
     socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
-    ensure!(heard.is_err(), "something arrived: {heard:?}");
+    ensure!(received.is_err(), "something arrived: {received:?}");
     Ok(())
 }
 
-/// Whether `host` has an acknowledgement for all that it has sent by TCP over IPv4: `tx_queue` in the kernel's table.
+/// Whether all TCP data that `host` has sent over IPv4 is acknowledged, according to `tx_queue` in `/proc/net/tcp`.
 pub fn is_all_acknowledged(host: &Host) -> Result<bool> {
     let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/tcp"))??;
     let sockets = table.lines().skip(1);
@@ -69,7 +69,7 @@ pub fn is_all_acknowledged(host: &Host) -> Result<bool> {
     Ok(queues.all(|it| it.starts_with("00000000:")))
 }
 
-/// Bytes that differ from place to place and from `seed` to `seed`.
+/// Generates `length` pseudo-random bytes from `seed`.
 pub fn bytes(seed: u8, length: usize) -> Vec<u8> {
     let mut state = u32::from(seed);
     let next = || {
@@ -80,7 +80,8 @@ pub fn bytes(seed: u8, length: usize) -> Vec<u8> {
     std::iter::from_fn(next).take(length).collect()
 }
 
-/// A connection from the client to the server, both ends, and the client as the server sees it.
+/// Opens a TCP connection from the client to the server. Returns both ends and the client's address as the server sees
+/// it.
 pub fn tcp_pair(
     network: &PairWitness,
     server: IpAddr,
@@ -93,8 +94,8 @@ pub fn tcp_pair(
     Ok((client, server, from))
 }
 
-/// Half a megabyte in each direction at once, compared at both ends.
-pub fn bulk(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
+/// Transfers 512 KiB in each direction at once, and verifies the data at both ends.
+pub fn transfer_bulk(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
     const LENGTH: usize = 512 * 1024;
     let (forth, back) = (bytes(7, LENGTH), bytes(8, LENGTH));
     let read = |mut stream: TcpStream, expected: Vec<u8>| -> Result<()> {
@@ -119,8 +120,9 @@ pub fn bulk(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
     Ok(())
 }
 
-/// A datagram of `length` bytes there, and another one back; gives the client as the server sees it.
-pub fn there_and_back(
+/// Sends a datagram of `length` bytes in each direction and verifies both. Returns the client's address as the server
+/// sees it, which must be on `outside`.
+pub fn udp_round_trip(
     client: &UdpSocket,
     server: &UdpSocket,
     length: usize,
@@ -141,8 +143,8 @@ pub fn there_and_back(
     Ok(source)
 }
 
-/// Sends whatever it is given as frames of `host` at `device`.
-pub fn frames_at(host: &Host, device: &str) -> Result<Box<dyn DataLinkSender>> {
+/// Opens a sender of raw Ethernet frames on `device` of `host`.
+pub fn frame_sender(host: &Host, device: &str) -> Result<Box<dyn DataLinkSender>> {
     host.run(|| {
         let interfaces = pnet_datalink::interfaces();
         let interface = interfaces.iter().find(|interface| interface.name == device);

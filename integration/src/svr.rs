@@ -7,57 +7,62 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
-use lab::topology::svr_peers::{self, FILES, Hub, PeerOptions};
+use lab::topology::svr_peers::{self, FILE_SERVER, Hub, PeerOptions};
 use lab::topology::{Side, SiteOptions};
 use serde_json::Value;
 
-use crate::reply::{list, word};
-use crate::{Files, Pair, sockets, wait};
+use crate::reply::{list, string_field};
+use crate::{Pair, PairOptions, sockets, wait};
 
-/// Both sites.
+/// The two sites of an SVR test: the branch and the hub.
 #[derive(Debug)]
-pub struct Peers {
-    /// The hub.
+pub struct SvrSites {
+    /// The hub router and its server.
     pub hub: Hub,
-    /// The branch.
+    /// The branch, which is the HA pair under test.
     pub branch: Pair,
-    /// Its active node.
+    /// The active node of the branch.
     pub active: Side,
 }
 
-/// Connections on which only the server speaks: the client's end and the server's.
+/// TCP connections on which only the server sends, each as client end and server end.
 #[derive(Debug)]
 pub struct Downloads(Vec<(TcpStream, TcpStream)>);
 
-impl Peers {
-    /// A pair and its hub, with all paths up. The provider is `prepared` before any packet passes it.
+impl SvrSites {
+    /// Starts a branch pair and its hub, and waits until all paths are up. `prepare_provider` configures the provider's
+    /// host before any packet crosses it.
     pub fn start(
         sandbox: &Sandbox,
         program: &str,
         options: PeerOptions,
-        prepared: impl FnOnce(&Host) -> Result<()>,
+        prepare_provider: impl FnOnce(&Host) -> Result<()>,
     ) -> Result<Self> {
         let edit = |name: &str, text: &str| match name {
             "site.conf" => text.to_owned() + &svr_peers::branch("pair", &Side::BOTH, options),
             _ => text.to_owned(),
         };
-        let files = Files {
+        let files = PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         };
         let (branch, active) = Pair::start_all(sandbox, program, files)?;
-        prepared(&branch.network.server)?;
+        prepare_provider(&branch.network.server)?;
         Self::with_hub(branch, active, program, options)
     }
 
-    /// The same with two routers that share nothing for a branch.
-    pub fn of_two_routers(sandbox: &Sandbox, program: &str, options: PeerOptions) -> Result<Self> {
+    /// Like `start`, with two independent routers as the branch.
+    pub fn start_dual_router(
+        sandbox: &Sandbox,
+        program: &str,
+        options: PeerOptions,
+    ) -> Result<Self> {
         let site = SiteOptions {
-            advertisement_ms: crate::ALONE_ON_THE_LAN_MS,
+            advertisement_ms: crate::VRRP_ONLY_ADVERTISEMENT_MS,
             ..SiteOptions::default()
         };
-        let files = |side, home: &_| svr_peers::one_of_two(side, home, site, options);
-        let (branch, active) = Pair::of_two_routers(sandbox, program, files)?;
+        let files = |side, home: &_| svr_peers::dual_router_branch_files(side, home, site, options);
+        let (branch, active) = Pair::start_dual_router(sandbox, program, files)?;
         Self::with_hub(branch, active, program, options)
     }
 
@@ -70,46 +75,47 @@ impl Peers {
             branch,
             active,
         };
-        peers.paths_are(["up"; 3])?;
+        peers.wait_for_paths(["up"; 3])?;
         Ok(peers)
     }
 
-    /// Waits until the branch says so of the first path, its IPv6, and the second.
-    pub fn paths_are(&self, expected: [&str; 3]) -> Result<()> {
+    /// Waits until the branch reports the `expected` statuses for the first path over IPv4, the first path over IPv6
+    /// and the second path.
+    pub fn wait_for_paths(&self, expected: [&str; 3]) -> Result<()> {
         wait::until_true("the paths", || {
             let peers = self.branch.show(self.active, "peers")?;
             let statuses = list(&peers, "paths")
                 .iter()
-                .map(|path| word(path, "status"));
+                .map(|path| string_field(path, "status"));
             ensure!(statuses.eq(expected), "{peers}");
             Ok(true)
         })
     }
 
-    /// The active node of the branch loses its power.
+    /// Cuts the power of the branch's active node, and waits for the takeover.
     pub fn fail_over(&mut self) -> Result<()> {
         self.branch.fail(self.active)?;
         self.active = self.active.other();
-        self.branch.active(self.active).map(drop)
+        self.branch.wait_until_active(self.active).map(drop)
     }
 
-    /// A figure of `show stats` at the branch.
-    pub fn at_branch(&self, family: &str, metric: &str) -> Result<f64> {
-        figure(
+    /// A metric from `show stats` on the branch's active node.
+    pub fn branch_metric(&self, family: &str, metric: &str) -> Result<f64> {
+        metric_value(
             &self.branch.show(self.active, &format!("stats {family}"))?,
             metric,
         )
     }
 
-    /// The same at the hub.
-    pub fn at_hub(&self, family: &str, metric: &str) -> Result<f64> {
-        figure(
+    /// A metric from `show stats` on the hub.
+    pub fn hub_metric(&self, family: &str, metric: &str) -> Result<f64> {
+        metric_value(
             &self.hub.observer().show(&format!("stats {family}"))?,
             metric,
         )
     }
 
-    /// A connection to the server at `address`, both ends.
+    /// Opens a TCP connection from the client to the hub's server at `address`, and returns both ends.
     pub fn connect(&self, address: IpAddr) -> Result<(TcpStream, TcpStream)> {
         let listener = sockets::listener(&self.hub.server, address)?;
         let client = sockets::connect(&self.branch.network.client, listener.local_addr()?)?;
@@ -120,44 +126,44 @@ impl Peers {
         Ok((client, server))
     }
 
-    /// So many that have begun.
-    pub fn downloads(&self, count: usize) -> Result<Downloads> {
-        let all = (0..count).map(|_| self.connect(FILES.into()));
+    /// Opens `count` connections and transfers a first block on each.
+    pub fn start_downloads(&self, count: usize) -> Result<Downloads> {
+        let all = (0..count).map(|_| self.connect(FILE_SERVER.into()));
         let mut downloads = Downloads(all.collect::<Result<_>>()?);
         downloads.send()?;
-        downloads.arrive()?;
+        downloads.receive()?;
         Ok(downloads)
     }
 }
 
 impl Downloads {
-    /// More than one segment.
-    const LENGTH: usize = 4_000;
+    /// The size of a download block, which spans several TCP segments.
+    const BLOCK_BYTES: usize = 4_000;
 
-    /// The server writes on each.
+    /// Writes one block from the server on each connection.
     pub fn send(&mut self) -> Result<()> {
         for (number, (_, server)) in (0..=u8::MAX).cycle().zip(&mut self.0) {
-            server.write_all(&sockets::bytes(number, Self::LENGTH))?;
+            server.write_all(&sockets::bytes(number, Self::BLOCK_BYTES))?;
         }
         Ok(())
     }
 
-    /// The client reads just that on each.
-    pub fn arrive(&mut self) -> Result<()> {
+    /// Reads and verifies one block at the client on each connection.
+    pub fn receive(&mut self) -> Result<()> {
         for (number, (client, _)) in (0..=u8::MAX).cycle().zip(&mut self.0) {
-            let mut arrived = vec![0; Self::LENGTH];
+            let mut arrived = vec![0; Self::BLOCK_BYTES];
             client
                 .read_exact(&mut arrived)
                 .with_context(|| format!("download {number}"))?;
             ensure!(
-                arrived == sockets::bytes(number, Self::LENGTH),
+                arrived == sockets::bytes(number, Self::BLOCK_BYTES),
                 "download {number} has changed"
             );
         }
         Ok(())
     }
 
-    /// Whether something waits to be read on any.
+    /// Whether any connection has unread data at the client.
     pub fn has_any_arrived(&self) -> Result<bool> {
         let mut any = false;
         for (client, _) in &self.0 {
@@ -169,10 +175,10 @@ impl Downloads {
     }
 }
 
-fn figure(reply: &Value, metric: &str) -> Result<f64> {
+fn metric_value(reply: &Value, metric: &str) -> Result<f64> {
     let found = list(reply, "stats")
         .iter()
-        .find(|it| word(it, "metric") == metric);
+        .find(|it| string_field(it, "metric") == metric);
     let value = found.and_then(|it| it.get("value")?.as_f64());
     value.with_context(|| format!("no {metric} in {reply}"))
 }

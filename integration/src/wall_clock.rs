@@ -36,7 +36,7 @@ impl Pair {
                 self.home(member).join("faketime"),
             )
             .envs(options.map(|it| (format!("FAKETIME_{it}"), "1")));
-        self.start_by(member, command)
+        self.start_with_command(member, command)
     }
 
     /// Starts a member whose clock is `offset_s` ahead. Kills it first if it runs.

@@ -11,13 +11,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Crate → the workspace crates it may depend on. Dev-dependencies are free.
-const ARROWS: &[(&str, &[&str])] = &[
-    // vocabulary
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
+    // Shared definitions.
     ("types", &[]),
     ("wire", &["types"]),
     ("config", &["types"]),
     ("proto", &["types"]),
-    // machines
+    // State machines.
     ("svr", &["types", "wire", "bfd"]),
     ("session", &["types", "svr"]),
     ("nat", &["types"]),
@@ -35,11 +35,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("alarms", &["types", "config"]),
     ("import", &["config"]),
     ("recovery", &["types"]),
-    // what shells share
+    // Shared by the I/O crates.
     ("runtime", &["types"]),
-    // what the data plane's shell has in the kernel
+    // The kernel part of the data plane.
     ("xdp", &["types"]),
-    // shells: never each other
+    // I/O crates, which never depend on each other.
     (
         "forwarding",
         &[
@@ -81,7 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("client", &[]),
     ("archive", &["types", "metrics", "alarms"]),
     ("cli", &["types", "proto", "config", "access", "import"]),
-    // proof
+    // Test and benchmark crates.
     ("history", &[]),
     (
         "sim",
@@ -114,11 +114,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("integration", &["types", "lab", "cli"]),
 ];
 
-/// The composition may know everyone.
-const COMPOSITION: &str = "node";
+/// The binary crate, which may depend on all others.
+const BINARY_CRATE: &str = "node";
 
-/// Crates that decide and never touch the world.
-const PURE: &[&str] = &[
+/// Crates that must perform no I/O.
+const PURE_CRATES: &[&str] = &[
     "types",
     "wire",
     "config",
@@ -141,8 +141,8 @@ const PURE: &[&str] = &[
     "history",
 ];
 
-/// What a pure crate must not even be able to call.
-const WORLD: &[&str] = &[
+/// Dependencies that provide I/O, threads or clocks, which pure crates must not have.
+const IO_DEPENDENCIES: &[&str] = &[
     "tokio",
     "libc",
     "nix",
@@ -162,8 +162,8 @@ const WORLD: &[&str] = &[
     "parking_lot",
 ];
 
-/// What the standard library offers of the world.
-const SYSTEM: &[&str] = &[
+/// Standard library items for I/O, threads and clocks, which pure crates must not use.
+const STD_IO_ITEMS: &[&str] = &[
     "std::fs",
     "std::net::Tcp",
     "std::net::Udp",
@@ -178,24 +178,27 @@ const SYSTEM: &[&str] = &[
     "Instant::now",
 ];
 
-/// Where a pure crate keeps what it made: certificates and keys are files of one shape, written as one.
-const KEPT: &[&str] = &["raft/identity/src/files.rs"];
+/// Source files of pure crates that may do I/O: the one that reads and writes certificates and keys.
+const IO_EXEMPT_FILES: &[&str] = &["raft/identity/src/files.rs"];
 
 #[test]
-fn every_crate_depends_only_on_what_lies_below_it() {
+fn crates_depend_only_on_lower_layers() {
     let mut wrong = Vec::new();
     for (name, dependencies) in manifests() {
         let ours: BTreeSet<_> = dependencies
             .iter()
-            .filter(|name| is_ours(name))
+            .filter(|name| is_workspace_crate(name))
             .cloned()
             .collect();
-        if name == COMPOSITION {
+        if name == BINARY_CRATE {
             continue;
         }
-        let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES
+            .iter()
+            .find(|(known, _)| *known == name)
+        else {
             wrong.push(format!(
-                "{name} has no place in the picture: add it to ARROWS"
+                "{name} has no layer: add it to ALLOWED_DEPENDENCIES"
             ));
             continue;
         };
@@ -207,37 +210,40 @@ fn every_crate_depends_only_on_what_lies_below_it() {
 }
 
 #[test]
-fn pure_crates_cannot_touch_the_world() {
-    let (manifests, folders, root) = (manifests(), folders(), root());
+fn pure_crates_use_no_io_threads_or_clocks() {
+    let (manifests, folders, root) = (manifests(), package_directories(), root());
     let mut wrong = Vec::new();
-    for name in PURE {
+    for name in PURE_CRATES {
         for dependency in &manifests[*name] {
-            let world = |known: &&str| {
+            let is_io_dependency = |known: &&str| {
                 let family = format!("{known}-");
                 dependency == *known || dependency.starts_with(&family)
             };
-            if WORLD.iter().any(world) {
+            if IO_DEPENDENCIES.iter().any(is_io_dependency) {
                 wrong.push(format!(
                     "{name} is pure and must not depend on {dependency}"
                 ));
             }
         }
         visit(&folders[*name].join("src"), &mut |path| {
-            let place = path.strip_prefix(&root).expect("below the root");
-            if KEPT.iter().any(|kept| Path::new(kept) == place) {
+            let relative = path.strip_prefix(&root).expect("below the root");
+            if IO_EXEMPT_FILES
+                .iter()
+                .any(|kept| Path::new(kept) == relative)
+            {
                 return;
             }
-            for (number, word) in words_of_the_world(path) {
-                let place = place.display();
-                wrong.push(format!("{name} is pure: {word} in {place}:{number}"));
+            for (number, word) in std_io_uses(path) {
+                let relative = relative.display();
+                wrong.push(format!("{name} is pure: {word} in {relative}:{number}"));
             }
         });
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Lines before a file's tests that name something of [`SYSTEM`].
-fn words_of_the_world(path: &Path) -> Vec<(usize, &'static str)> {
+/// The lines of a file, before its tests, that use an item of [`STD_IO_ITEMS`].
+fn std_io_uses(path: &Path) -> Vec<(usize, &'static str)> {
     if path.file_name().is_some_and(|name| name == "tests.rs")
         || path.components().any(|part| part.as_os_str() == "tests")
     {
@@ -248,15 +254,15 @@ fn words_of_the_world(path: &Path) -> Vec<(usize, &'static str)> {
     let lines = product.lines().enumerate();
     let found = lines.filter_map(|(number, line)| {
         let code = line.split("//").next().unwrap_or_default();
-        let word = SYSTEM.iter().find(|word| code.contains(*word))?;
+        let word = STD_IO_ITEMS.iter().find(|word| code.contains(*word))?;
         Some((number + 1, *word))
     });
     found.collect()
 }
 
 #[test]
-fn unsafe_code_lives_only_where_the_architecture_says() {
-    const HOMES: &[&str] = &[
+fn unsafe_code_appears_only_in_allowed_files() {
+    const UNSAFE_FILES: &[&str] = &[
         "forwarding/src/io/port/packet_socket.rs",
         "forwarding/src/io/device/ethtool.rs",
         "forwarding/src/io/device/lookup.rs",
@@ -290,14 +296,14 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
             .iter()
             .any(|word| code.contains(word))
         });
-        if has_unsafe && !HOMES.contains(&relative.as_str()) {
+        if has_unsafe && !UNSAFE_FILES.contains(&relative.as_str()) {
             wrong.push(relative);
         }
     });
     wrong.retain(|path| path != "integration/tests/architecture.rs");
     assert!(
         wrong.is_empty(),
-        "unsafe code outside its homes: {}",
+        "unsafe code outside the allowed files: {}",
         wrong.join(", ")
     );
 }
@@ -306,29 +312,31 @@ fn unsafe_code_lives_only_where_the_architecture_says() {
 #[test]
 fn every_test_file_is_built() {
     let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();
-    let tests = folders().into_values().map(|folder| folder.join("tests"));
+    let tests = package_directories()
+        .into_values()
+        .map(|directory| directory.join("tests"));
     let suites = ["e2e", "interop"].map(|name| root().join("integration/tests").join(name));
-    for folder in tests.chain(suites).filter(|it| it.join("main.rs").exists()) {
+    for directory in tests.chain(suites).filter(|it| it.join("main.rs").exists()) {
         let (main, manifest) = (
-            read(folder.join("main.rs")),
-            read(folder.join("../Cargo.toml")),
+            read(directory.join("main.rs")),
+            read(directory.join("../Cargo.toml")),
         );
-        for entry in folder.read_dir().unwrap() {
+        for entry in directory.read_dir().unwrap() {
             let file = entry.unwrap().file_name().into_string().unwrap();
             if let Some(name) = file.strip_suffix(".rs").filter(|name| *name != "main") {
                 assert!(
                     main.contains(&format!("mod {name};"))
                         || manifest.contains(&format!("name = \"{name}\"")),
                     "declare {file} in {}/main.rs",
-                    folder.display()
+                    directory.display()
                 );
             }
         }
     }
 }
 
-fn is_ours(name: &str) -> bool {
-    name == COMPOSITION || ARROWS.iter().any(|(known, _)| *known == name)
+fn is_workspace_crate(name: &str) -> bool {
+    name == BINARY_CRATE || ALLOWED_DEPENDENCIES.iter().any(|(known, _)| *known == name)
 }
 
 pub(crate) fn root() -> PathBuf {
@@ -338,27 +346,27 @@ pub(crate) fn root() -> PathBuf {
         .to_owned()
 }
 
-/// Package name → its folder.
-fn folders() -> BTreeMap<String, PathBuf> {
+/// The directory of each workspace package, by name.
+fn package_directories() -> BTreeMap<String, PathBuf> {
     let root = root();
     let workspace = read_toml(&root.join("Cargo.toml"));
     let members = workspace["workspace"]["members"]
         .as_array()
         .expect("members is a list");
-    let folder = |member: &toml::Value| {
-        let folder = root.join(member.as_str().expect("a member is a path"));
-        let manifest = read_toml(&folder.join("Cargo.toml"));
+    let directory = |member: &toml::Value| {
+        let directory = root.join(member.as_str().expect("a member is a path"));
+        let manifest = read_toml(&directory.join("Cargo.toml"));
         let name = manifest["package"]["name"].as_str();
-        (name.expect("a package has a name").to_owned(), folder)
+        (name.expect("a package has a name").to_owned(), directory)
     };
-    members.iter().map(folder).collect()
+    members.iter().map(directory).collect()
 }
 
-/// Package name → names of what it is built with, on any platform and under any other name.
+/// The dependencies of each workspace package, on all platforms and with renames resolved.
 fn manifests() -> BTreeMap<String, Vec<String>> {
-    let folders = folders().into_iter();
-    let read = folders.map(|(name, folder)| {
-        let manifest = read_toml(&folder.join("Cargo.toml"));
+    let folders = package_directories().into_iter();
+    let read = folders.map(|(name, directory)| {
+        let manifest = read_toml(&directory.join("Cargo.toml"));
         let platforms = manifest.get("target").and_then(toml::Value::as_table);
         let platforms = platforms.into_iter().flat_map(toml::Table::values);
         let tables = platforms
@@ -386,8 +394,8 @@ fn read_toml(path: &Path) -> toml::Table {
         .unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-pub(crate) fn visit(folder: &Path, see: &mut impl FnMut(&Path)) {
-    for entry in std::fs::read_dir(folder).expect("a folder of the workspace is readable") {
+pub(crate) fn visit(directory: &Path, see: &mut impl FnMut(&Path)) {
+    for entry in std::fs::read_dir(directory).expect("a folder of the workspace is readable") {
         let path = entry.expect("a directory entry is readable").path();
         let name = path
             .file_name()

@@ -28,23 +28,23 @@ fn every_drop_reason_has_its_line_in_the_manual() {
 }
 
 #[test]
-fn the_table_of_alarms_is_the_catalog() {
-    let row = |it: &alarms::Definition| {
+fn alarm_table_in_the_manual_matches_the_catalog() {
+    let row = |it: &alarms::AlarmDefinition| {
         let (severity, category, (raised, cleared)) =
-            (it.severity.as_str(), it.category.as_str(), it.seconds);
+            (it.severity.as_str(), it.category.as_str(), it.hold_times_s);
         let (kind, cause, impact, next_step) = (it.kind, it.cause, it.impact, it.next_step);
         format!(
             "| `{kind}` | {severity} | {category} | {raised} / {cleared} | {cause} | {impact} | {next_step} |\n"
         )
     };
-    assert_ends_with(
+    assert_last_table_rows(
         "alarms.md",
         &alarms::CATALOG.iter().map(row).collect::<String>(),
     );
 }
 
 #[test]
-fn the_table_of_metrics_is_the_registry() {
+fn metric_table_in_the_manual_matches_the_registry() {
     let row = |it: Metric| {
         let labels = it.family.table().labels.join(", ");
         format!(
@@ -59,15 +59,13 @@ fn the_table_of_metrics_is_the_registry() {
             it.row.help
         )
     };
-    assert_ends_with("metrics.md", &Metric::all().map(row).collect::<String>());
+    assert_last_table_rows("metrics.md", &Metric::all().map(row).collect::<String>());
 }
 
-/// The page's last table has these rows; with `TANDEM_UPDATE_MANUAL` set it gets them.
-#[expect(
-    clippy::expect_used,
-    reason = "a test ends where its files are missing"
-)]
-fn assert_ends_with(page: &str, rows: &str) {
+/// Asserts that the last table of `page` has exactly `rows`. With `TANDEM_UPDATE_MANUAL` set, rewrites the table
+/// instead.
+#[expect(clippy::expect_used, reason = "a missing file fails the test")]
+fn assert_last_table_rows(page: &str, rows: &str) {
     const RULE: &str = "--- |\n";
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../docs/operate")

@@ -5,7 +5,7 @@
 use std::fs::read_to_string;
 use std::path::PathBuf;
 
-use config::secrets::{hide, pretend};
+use config::secrets::{fill_placeholders, hide};
 
 use crate::architecture::root;
 
@@ -34,12 +34,13 @@ fn check_configuration(block: &str) -> Result<(), String> {
         example("dual-router.conf"),
         example("peers.conf"),
     ];
-    let errors = bases.map(
-        |base| match config::parse(&pretend(&hide(&(base + block)))) {
-            Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
-            Err(error) => Some(format!("{error:?}")),
-        },
-    );
+    let errors =
+        bases.map(
+            |base| match config::parse(&fill_placeholders(&hide(&(base + block)))) {
+                Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
+                Err(error) => Some(format!("{error:?}")),
+            },
+        );
     errors
         .into_iter()
         .collect::<Option<Vec<_>>>()

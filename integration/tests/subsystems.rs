@@ -11,17 +11,17 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn subsystems_have_no_import_cycle() {
-    for folder in ["forwarding/src", "node/src", "ops/src", "raft/src"] {
-        let imports = imports(&root().join(folder));
+    for directory in ["forwarding/src", "node/src", "ops/src", "raft/src"] {
+        let imports = imports(&root().join(directory));
         assert!(imports.values().flatten().count() > 5, "{imports:?}");
         for name in imports.values().flatten() {
             // A re-export or a `use crate::{…}` list would hide the subsystem.
             assert!(
                 imports.contains_key(name),
-                "{folder}: write `crate::SUBSYSTEM::…` instead of `crate::{name}`"
+                "{directory}: write `crate::SUBSYSTEM::…` instead of `crate::{name}`"
             );
         }
-        assert_eq!(cycles(imports), Imports::new(), "{folder}");
+        assert_eq!(cycles(imports), Imports::new(), "{directory}");
     }
 }
 

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use self::merge::Merged;
 use self::state::State;
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::peer::rpc::PeerClient;
 use crate::plan::firewall::Fetched;
 use crate::roles::Roles;
@@ -43,13 +43,13 @@ pub(crate) struct SetStatus {
     pub(crate) ranges: u64,
     /// When the list was last downloaded or, without a list, the addresses last changed; `None` without a copy.
     pub(crate) fetched_unix_ms: Option<u64>,
-    /// Why the last attempt failed.
+    /// The error of the last fetch, if it failed.
     pub(crate) error: Option<String>,
-    /// Equal on nodes with the same addresses.
+    /// A checksum of the addresses, which is equal on nodes with the same ones.
     pub(crate) checksum: u64,
 }
 
-/// This node's copies. Clones share them.
+/// This node's copies of the fetched lists and resolved host names. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct AddressSets {
     directory: PathBuf,
@@ -104,21 +104,21 @@ impl AddressSets {
     }
 }
 
-/// Fetches, replicates and stores the copies.
+/// The task that fetches address sets, replicates them with the peer and stores them on disk.
 pub(crate) struct AddressSetTask {
     pub(crate) sets: AddressSets,
     pub(crate) clock: Clock,
     pub(crate) punt: PuntHandle,
     pub(crate) roles: Roles,
     pub(crate) peer: PeerClient,
-    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
     /// The resolvers of an expired lease, which the DNS forwarder also falls back on.
     pub(crate) last_resolvers: watch::Receiver<Vec<IpAddr>>,
 }
 
 impl AddressSetTask {
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        // Only the last branch ends.
+        // Only the shutdown branch completes.
         tokio::select! {
             () = self.follow_configuration() => {}
             () = fetcher::supervise(&self) => {}
@@ -152,7 +152,7 @@ impl AddressSetTask {
     }
 
     /// Returns once a set has a host name or a URL.
-    async fn until_needed(&self) {
+    async fn wait_for_sources(&self) {
         let mut state = self.sets.state.subscribe();
         let _the_sender_is_in_self = state.wait_for(|it| !it.sources.is_empty()).await.is_ok();
     }

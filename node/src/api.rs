@@ -17,9 +17,9 @@ mod web;
 
 use std::sync::Arc;
 
-use ops::ports::Answer;
+use ops::ports::ReplyFuture;
 use ops::{
-    Commit, Drill, FibFilter, Header, Maintain, QuorumRecovery, RibFilter, SessionFilter,
+    Commit, Drill, FibFilter, Header, MaintenanceAction, QuorumRecovery, RibFilter, SessionFilter,
     SwitchOver,
 };
 use proto::ops::{
@@ -29,7 +29,7 @@ use proto::ops::{
     ProcessorsReply, RedundancyGroupsReply, RestartRoutingReply, RibReply, RoutingReply,
     SessionsReply, Stat, SwitchoverReply, VersionReply, VrrpReply,
 };
-use runtime::Outlet;
+use runtime::MailboxSender;
 use tracing::Instrument as _;
 use types::stat::Family;
 
@@ -57,7 +57,7 @@ use crate::status::stats::answer_stats;
 use crate::status::threads::answer_processors;
 use crate::status::vrrp::answer_vrrp;
 use crate::telemetry::Telemetry;
-use crate::telemetry::measures::services::count_commit;
+use crate::telemetry::collect::services::count_commit;
 use crate::telemetry::spans::{commit_span, record_commit};
 use configure::commit::{answer_config, commit_config};
 use request::candidates::drop_candidates;
@@ -76,12 +76,13 @@ pub(crate) struct Api {
     pub(crate) records: Records,
     pub(crate) peer: PeerClient,
     pub(crate) telemetry: Telemetry,
-    pub(crate) drills: Outlet<crate::redundancy::drill::Job>,
-    pub(crate) routing_orders: Outlet<crate::routing::Order>,
+    pub(crate) drills: MailboxSender<crate::redundancy::drill::DrillJob>,
+    pub(crate) routing_requests: MailboxSender<crate::routing::RoutingCommand>,
     /// Held for the duration of a switchover or drill.
-    pub(crate) turn: Arc<tokio::sync::Mutex<()>>,
-    /// One password is checked at a time: each takes memory, and counts before the next one is looked at.
-    /// The socket has one and the network another, so that a remote client cannot lock an operator out of the shell.
+    pub(crate) role_change_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Password checks run one at a time, because each is memory-intensive and a failure must be counted before the
+    /// next check. The Unix socket and the network have separate authenticators, so that a remote client cannot lock an
+    /// operator out of the shell.
     pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) pair_key: wire::PairKey,
     pub(crate) capture: CaptureSlot,
@@ -112,58 +113,58 @@ impl ops::Node for Api {
         }
     }
 
-    fn ha(&self) -> Answer<'_, HaReply> {
+    fn ha(&self) -> ReplyFuture<'_, HaReply> {
         Box::pin(async {
             await_role_status(&self.view).await;
             Ok(answer_ha(&self.view))
         })
     }
 
-    fn ha_drift(&self) -> Answer<'_, HaDriftReply> {
+    fn ha_drift(&self) -> ReplyFuture<'_, HaDriftReply> {
         Box::pin(async { Ok(answer_drift(&self.view)) })
     }
 
-    fn ha_links(&self) -> Answer<'_, HaLinksReply> {
+    fn ha_links(&self) -> ReplyFuture<'_, HaLinksReply> {
         Box::pin(async { Ok(answer_links(&self.view)) })
     }
 
-    fn ha_explain(&self) -> Answer<'_, HaExplainReply> {
+    fn ha_explain(&self) -> ReplyFuture<'_, HaExplainReply> {
         Box::pin(answer_explain(&self.view))
     }
 
-    fn ha_history(&self) -> Answer<'_, HaHistoryReply> {
+    fn ha_history(&self) -> ReplyFuture<'_, HaHistoryReply> {
         Box::pin(async { Ok(answer_history(&self.view)) })
     }
 
-    fn vrrp(&self) -> Answer<'_, VrrpReply> {
+    fn vrrp(&self) -> ReplyFuture<'_, VrrpReply> {
         Box::pin(async { Ok(answer_vrrp(&self.view)) })
     }
 
-    fn redundancy_groups(&self) -> Answer<'_, RedundancyGroupsReply> {
+    fn redundancy_groups(&self) -> ReplyFuture<'_, RedundancyGroupsReply> {
         Box::pin(async { Ok(answer_redundancy_groups(&self.view)) })
     }
 
-    fn interfaces(&self) -> Answer<'_, InterfacesReply> {
+    fn interfaces(&self) -> ReplyFuture<'_, InterfacesReply> {
         Box::pin(async { Ok(answer_interfaces(&self.view)) })
     }
 
-    fn sessions(&self, filter: SessionFilter) -> Answer<'_, SessionsReply> {
+    fn sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, SessionsReply> {
         Box::pin(answer_sessions(&self.view, filter))
     }
 
-    fn cluster(&self) -> Answer<'_, ClusterReply> {
+    fn cluster(&self) -> ReplyFuture<'_, ClusterReply> {
         Box::pin(async { Ok(answer_cluster(&self.view)) })
     }
 
-    fn fib(&self, filter: FibFilter) -> Answer<'_, FibReply> {
+    fn fib(&self, filter: FibFilter) -> ReplyFuture<'_, FibReply> {
         Box::pin(read_routes(&self.view, move |routes| routes.fib(filter)))
     }
 
-    fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply> {
+    fn rib(&self, filter: RibFilter) -> ReplyFuture<'_, RibReply> {
         Box::pin(read_routes(&self.view, move |routes| routes.rib(&filter)))
     }
 
-    fn routing(&self) -> Answer<'_, RoutingReply> {
+    fn routing(&self) -> ReplyFuture<'_, RoutingReply> {
         Box::pin(async { Ok(answer_routing(&self.view)) })
     }
 
@@ -172,15 +173,15 @@ impl ops::Node for Api {
         neighbor: Option<std::net::IpAddr>,
         soft: bool,
         by: String,
-    ) -> Answer<'_, proto::ops::ClearBgpReply> {
+    ) -> ReplyFuture<'_, proto::ops::ClearBgpReply> {
         Box::pin(async move { clear_bgp(self, neighbor, soft, &by).await })
     }
 
-    fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply> {
+    fn restart_routing(&self, by: String) -> ReplyFuture<'_, RestartRoutingReply> {
         Box::pin(async move { restart_routing(self, &by) })
     }
 
-    fn drops(&self) -> Answer<'_, DropsReply> {
+    fn drops(&self) -> ReplyFuture<'_, DropsReply> {
         let drops = self.view.data_plane.status().drops();
         Box::pin(async {
             Ok(ops::view::drops(
@@ -189,54 +190,58 @@ impl ops::Node for Api {
         })
     }
 
-    fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply> {
+    fn config(&self, candidate: Option<String>) -> ReplyFuture<'_, ConfigReply> {
         Box::pin(async move { answer_config(&self.view, candidate.as_deref()) })
     }
 
-    fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply> {
+    fn commit(&self, commit: Commit, by: String) -> ReplyFuture<'_, CommitConfigReply> {
         Box::pin(async move {
-            let begun = self.view.clock.now();
+            let started = self.view.clock.now();
             let span = commit_span(&commit, &by);
             let reply = commit_config(self, commit, by)
                 .instrument(span.clone())
                 .await;
             record_commit(&span, reply.as_ref().ok());
             let reply = reply?;
-            let (outcome, took) = (reply.outcome.as_str(), self.view.clock.now() - begun);
+            let (outcome, took) = (reply.outcome.as_str(), self.view.clock.now() - started);
             count_commit(&self.telemetry, outcome, took);
             Ok(reply)
         })
     }
 
-    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
-        Box::pin(force_quorum(self, order, by))
+    fn recover_quorum(&self, request: QuorumRecovery, by: String) -> ReplyFuture<'_, LineageReply> {
+        Box::pin(force_quorum(self, request, by))
     }
 
-    fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply> {
-        Box::pin(switch_over(self, order, by))
+    fn switch_over(&self, request: SwitchOver, by: String) -> ReplyFuture<'_, SwitchoverReply> {
+        Box::pin(switch_over(self, request, by))
     }
 
-    fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply> {
-        Box::pin(set_maintenance(self, order, by))
+    fn maintain(
+        &self,
+        request: MaintenanceAction,
+        by: String,
+    ) -> ReplyFuture<'_, MaintenanceReply> {
+        Box::pin(set_maintenance(self, request, by))
     }
 
-    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply> {
-        Box::pin(run_drill(self, order, by))
+    fn drill(&self, request: Drill, by: String) -> ReplyFuture<'_, DrillReply> {
+        Box::pin(run_drill(self, request, by))
     }
 
-    fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
+    fn drop_candidates(&self, names: Vec<String>) -> ReplyFuture<'_, DropCandidatesReply> {
         Box::pin(drop_candidates(self, names))
     }
 
-    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply> {
+    fn multicast(&self) -> ReplyFuture<'_, proto::ops::MulticastReply> {
         Box::pin(async { Ok(answer_multicast(&self.view)) })
     }
 
-    fn dhcp(&self) -> Answer<'_, DhcpReply> {
+    fn dhcp(&self) -> ReplyFuture<'_, DhcpReply> {
         Box::pin(async { Ok(answer_dhcp(&self.view).await) })
     }
 
-    fn neighbors(&self) -> Answer<'_, NeighborsReply> {
+    fn neighbors(&self) -> ReplyFuture<'_, NeighborsReply> {
         Box::pin(async {
             let records = self.view.data_plane.status().neighbors();
             Ok(ops::view::neighbors(records, |giid| {
@@ -245,27 +250,27 @@ impl ops::Node for Api {
         })
     }
 
-    fn processors(&self) -> Answer<'_, ProcessorsReply> {
+    fn processors(&self) -> ReplyFuture<'_, ProcessorsReply> {
         Box::pin(async { Ok(answer_processors(&self.view)) })
     }
 
-    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply> {
+    fn service_paths(&self) -> ReplyFuture<'_, proto::ops::ServicePathsReply> {
         Box::pin(async { Ok(answer_service_paths(&self.view)) })
     }
 
-    fn peers(&self) -> Answer<'_, PeersReply> {
+    fn peers(&self) -> ReplyFuture<'_, PeersReply> {
         Box::pin(async { Ok(answer_peers(&self.view)) })
     }
 
-    fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>> {
+    fn stats(&self, family: Family) -> ReplyFuture<'_, Vec<Stat>> {
         Box::pin(async move { Ok(answer_stats(&self.view, family)) })
     }
 
-    fn platform(&self) -> Answer<'_, PlatformReply> {
+    fn platform(&self) -> ReplyFuture<'_, PlatformReply> {
         Box::pin(answer_platform(&self.view))
     }
 
-    fn version(&self) -> Answer<'_, VersionReply> {
+    fn version(&self) -> ReplyFuture<'_, VersionReply> {
         Box::pin(async {
             Ok(VersionReply {
                 version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -10,7 +10,7 @@ use crate::bootstrap;
 #[derive(Debug, Parser)]
 #[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
-    /// What to do; without it, the shell.
+    /// The command to run; without one, the shell opens.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
     #[command(flatten)]
@@ -18,20 +18,22 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Those of this process, which ends here if they make no sense.
-    pub(crate) fn read() -> Self {
+    /// Parses the arguments of this process, and exits if they are invalid.
+    pub(crate) fn parse_or_exit() -> Self {
         Self::try_parse().unwrap_or_else(|error| {
             let words = std::env::args_os().map(|word| word.into_string().ok());
             let words: Option<Vec<_>> = words.skip(1).collect();
-            let again = words.and_then(|words| Some(reworded(&words)).filter(|it| *it != words));
+            let again =
+                words.and_then(|words| Some(normalize_args(&words)).filter(|it| *it != words));
             let again = again.unwrap_or_else(|| error.exit());
             Self::parse_from(["tandem".to_owned()].into_iter().chain(again))
         })
     }
 }
 
-/// `words` as the table reads them: `--socket` may come before the command, and `show` and `request` may be written as in the shell.
-fn reworded(words: &[String]) -> Vec<String> {
+/// Rewrites `words` into the form that clap expects: `--socket` may precede the command, and `show` and `request` may
+/// use the shell's syntax.
+fn normalize_args(words: &[String]) -> Vec<String> {
     let (socket, command) = words.split_at(match words {
         [option, _, _, ..] if option == "--socket" => 2,
         [option, _, ..] if option.starts_with("--socket=") => 1,
@@ -75,7 +77,7 @@ pub(crate) enum Command {
     #[cfg(feature = "lab")]
     #[command(subcommand)]
     Lab(bench::LabCommand),
-    /// Stands in for `demo` and `lab`, to say why they are missing.
+    /// Placeholder for `demo` and `lab` that explains why this build lacks them.
     #[cfg(not(feature = "lab"))]
     #[command(alias = "demo", hide = true, disable_help_flag = true)]
     Lab {
@@ -155,9 +157,9 @@ pub(crate) struct ProcessArgs {
 mod tests {
     use super::*;
 
-    /// Those of `show` and `request` are run in the tests of the shell.
+    /// The examples of `show` and `request` are executed by the shell's tests.
     #[test]
-    fn every_command_has_an_example_and_all_that_end_have_json() {
+    fn every_command_has_an_example_and_one_shot_commands_have_json() {
         let mut open = vec![("tandem".to_owned(), Arguments::command())];
         while let Some((words, command)) = open.pop() {
             let inner = command.get_subcommands().filter(|it| !it.is_hide_set());
@@ -170,24 +172,24 @@ mod tests {
                 help.is_some_and(|it| it.contains(&format!("\n  {words}"))),
                 "{words} has no example"
             );
-            let goes_on = ["tandem", "tandem node", "tandem witness", "tandem shell"]
+            let is_long_running = ["tandem", "tandem node", "tandem witness", "tandem shell"]
                 .contains(&words.as_str());
             let has_json = command
                 .get_arguments()
                 .any(|it| it.get_long() == Some("json"));
-            assert!(has_json || goes_on, "{words} has no --json");
+            assert!(has_json || is_long_running, "{words} has no --json");
         }
     }
 
     #[test]
-    fn the_socket_may_come_first_and_options_without_dashes() {
+    fn socket_option_may_precede_the_command_and_options_may_omit_dashes() {
         for (typed, read) in [
             ("--socket s show ha json", "show ha --json --socket s"),
             ("--socket=s cluster status", "cluster status --socket=s"),
             ("--socket s", "--socket s"),
         ] {
             let words: Vec<_> = typed.split(' ').map(str::to_owned).collect();
-            let words = reworded(&words);
+            let words = normalize_args(&words);
             assert_eq!(words.join(" "), read);
             Arguments::try_parse_from(["tandem".to_owned()].into_iter().chain(words)).unwrap();
         }

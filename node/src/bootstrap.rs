@@ -1,7 +1,7 @@
 //! Creates and maintains the files that a member needs to start.
 //!
-//! `tandem cluster init` and `join` write `node.toml` and the `identity` folder beside it. A running member
-//! keeps the member list in `node.toml` equal to the committed membership.
+//! `tandem cluster init` and `join` write `node.toml` and the `identity` directory beside it. A running member keeps
+//! the member list in `node.toml` equal to the committed membership.
 
 pub(crate) mod backup;
 pub(crate) mod heartbeat_key;
@@ -26,21 +26,21 @@ use serde_json::{Value, json};
 
 use crate::process::client::{client, client_runtime};
 
-pub(crate) use inspect::{exposed, inspect};
-pub(crate) use seeds::keep_members;
+pub(crate) use inspect::{inspect, world_readable_keys};
+pub(crate) use seeds::sync_member_list;
 
-/// What belongs to a cluster's certificates, beside node.toml.
-const FOLDER: &str = "identity";
-/// What is in it. An authority's key that is lost is lost for the whole cluster.
-const IDENTITY: [&str; 4] = ["member.pem", "ca-key.pem", "ca.pem", "heartbeat.key"];
-/// In it, the key of a machine that is about to join.
-const KEY: &str = "newcomer.pem";
+/// Name of the directory beside node.toml that holds the member's certificates and keys.
+const IDENTITY_DIR: &str = "identity";
+/// The files in the identity directory. They are never overwritten: losing the CA key affects the whole cluster.
+const IDENTITY_FILES: [&str; 4] = ["member.pem", "ca-key.pem", "ca.pem", "heartbeat.key"];
+/// The file in the identity directory that holds a joining member's private key until the join completes.
+const JOIN_KEY_FILE: &str = "newcomer.pem";
 
-/// Nothing was made.
-const FAILED: u8 = 1;
+/// Exit status of a failed command.
+const EXIT_FAILED: u8 = 1;
 
-/// More than all files of a member need.
-const ROOM: usize = 64 << 10;
+/// Free disk space required before a join. It exceeds the total size of a member's files.
+const REQUIRED_FREE_BYTES: usize = 64 << 10;
 
 /// Runs `tandem cluster …`.
 pub(crate) fn run(command: ClusterCommand) -> ExitCode {
@@ -74,9 +74,12 @@ fn report(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
             let what = format!("{error:#}");
             eprintln!("tandem: {what}");
             if json {
-                println!("{}", json!({ "error": { "what": what, "exit": FAILED } }));
+                println!(
+                    "{}",
+                    json!({ "error": { "what": what, "exit": EXIT_FAILED } })
+                );
             }
-            return ExitCode::from(FAILED);
+            return ExitCode::from(EXIT_FAILED);
         }
     }
     ExitCode::SUCCESS
@@ -86,60 +89,62 @@ fn report(made: anyhow::Result<CommandOutput>, json: bool) -> ExitCode {
 struct MemberPaths {
     directory: PathBuf,
     node_toml: PathBuf,
-    folder: PathBuf,
-    /// From the root on: node.toml is read with paths that begin at its own folder.
+    identity_dir: PathBuf,
+    /// Always absolute, because relative paths in node.toml are resolved against that file's directory.
     data_directory: PathBuf,
 }
 
 impl MemberPaths {
-    /// The same where a cluster is founded: nothing may be there, not even of a join that was cut short.
-    fn untouched(machine: &MachineArgs) -> anyhow::Result<Self> {
-        let folder = machine.directory.join(FOLDER);
-        let mut files = IDENTITY.iter().map(|name| folder.join(name));
+    /// Like `new`, for `cluster init`: also fails on identity files left by an interrupted join.
+    fn for_init(machine: &MachineArgs) -> anyhow::Result<Self> {
+        let directory = machine.directory.join(IDENTITY_DIR);
+        let mut files = IDENTITY_FILES.iter().map(|name| directory.join(name));
         match files.find(|file| file.exists()) {
-            Some(file) => bail!(already(&file)),
+            Some(file) => bail!(already_member_message(&file)),
             None => Self::new(machine),
         }
     }
 
-    /// As `machine` says; none of them may be there yet: what is there may be another cluster's.
+    /// Builds the paths from `machine` and creates the identity directory. Fails if member files already exist, because
+    /// they may belong to another cluster.
     fn new(machine: &MachineArgs) -> anyhow::Result<Self> {
         let given = &machine.data_directory;
         let directory = machine.directory.clone();
-        let places = Self {
+        let paths = Self {
             node_toml: directory.join("node.toml"),
-            folder: directory.join(FOLDER),
+            identity_dir: directory.join(IDENTITY_DIR),
             data_directory: std::path::absolute(given)
                 .with_context(|| format!("{} is not a valid path", given.display()))?,
             directory,
         };
-        // What lies beside the newcomer's key is of a join that was cut short.
-        let identity = IDENTITY.iter().map(|name| places.file(name));
-        let identity = identity.filter(|_| !places.file(KEY).exists());
-        let mut taken = identity.chain([places.node_toml.clone()]);
+        // If the join key exists, the identity files are from an interrupted join and may be overwritten.
+        let identity = IDENTITY_FILES.iter().map(|name| paths.identity_file(name));
+        let identity = identity.filter(|_| !paths.identity_file(JOIN_KEY_FILE).exists());
+        let mut taken = identity.chain([paths.node_toml.clone()]);
         if let Some(path) = taken.find(|path| path.exists()) {
-            bail!(already(&path));
+            bail!(already_member_message(&path));
         }
-        if places.data_directory.is_file() {
+        if paths.data_directory.is_file() {
             bail!(
                 "{} is a file: name another --data-directory",
-                places.data_directory.display()
+                paths.data_directory.display()
             );
         }
         let mut states = ["control", "removed"].into_iter();
-        if let Some(state) = states.find(|state| places.data_directory.join(state).exists()) {
+        if let Some(state) = states.find(|state| paths.data_directory.join(state).exists()) {
             bail!(
                 "{}/{state} belongs to an earlier membership: name another --data-directory, or move that away",
-                places.data_directory.display()
+                paths.data_directory.display()
             );
         }
-        files::make_folder(&places.folder)?;
-        Ok(places)
+        files::create_private_directory(&paths.identity_dir)?;
+        Ok(paths)
     }
 
-    /// The newcomer's key, kept until it is a member: whoever asks again has to have the same one.
-    fn key(&self) -> anyhow::Result<MemberKey> {
-        let path = self.file(KEY);
+    /// Loads or generates the joining member's key. The key is kept until the join completes, because a retry must use
+    /// the same one.
+    fn load_or_create_join_key(&self) -> anyhow::Result<MemberKey> {
+        let path = self.identity_file(JOIN_KEY_FILE);
         if path.exists() {
             let kept = MemberKey::from_pem(&files::read(&path)?);
             return kept.with_context(|| {
@@ -150,16 +155,20 @@ impl MemberPaths {
             });
         }
         let key = MemberKey::generate()?;
-        self.secret(KEY, &key.to_pem())?;
+        self.write_secret(JOIN_KEY_FILE, &key.to_pem())?;
         Ok(key)
     }
 
-    /// Writes as much as there will be to write, and takes it away again.
-    fn prove_room(&self) -> anyhow::Result<()> {
-        for folder in [&self.directory, &self.folder] {
-            let path = folder.join("room");
-            let written = files::replace(&path, &" ".repeat(ROOM), files::Readers::Owner);
-            // What a write that was cut short has left takes room, too.
+    /// Checks for free disk space by writing and deleting a file of `REQUIRED_FREE_BYTES` bytes in both directories.
+    fn check_free_space(&self) -> anyhow::Result<()> {
+        for directory in [&self.directory, &self.identity_dir] {
+            let path = directory.join("room");
+            let written = files::replace(
+                &path,
+                &" ".repeat(REQUIRED_FREE_BYTES),
+                files::Readers::Owner,
+            );
+            // Also remove the temporary file that a failed write leaves behind.
             for left in [path.with_file_name("room.new"), path] {
                 match std::fs::remove_file(&left) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -169,43 +178,48 @@ impl MemberPaths {
                     Ok(()) | Err(_) => {}
                 }
             }
-            written
-                .with_context(|| format!("{} kB are needed in {}", ROOM >> 10, folder.display()))?;
+            written.with_context(|| {
+                format!(
+                    "{} kB are needed in {}",
+                    REQUIRED_FREE_BYTES >> 10,
+                    directory.display()
+                )
+            })?;
         }
         Ok(())
     }
 
-    /// The newcomer is a member, and its key lies beside its certificate.
-    fn forget_key(&self) -> anyhow::Result<()> {
-        let path = self.file(KEY);
+    /// Deletes the join key after a successful join. The key is then stored with the member's certificate.
+    fn remove_join_key(&self) -> anyhow::Result<()> {
+        let path = self.identity_file(JOIN_KEY_FILE);
         std::fs::remove_file(&path).with_context(|| format!("cannot remove {}", path.display()))
     }
 
-    fn file(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+    fn identity_file(&self, name: &str) -> PathBuf {
+        self.identity_dir.join(name)
     }
 
-    fn secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
-        let path = self.file(name);
+    fn write_secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
+        let path = self.identity_file(name);
         files::replace(&path, content, files::Readers::Owner)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    fn open(&self, name: &str, content: &str) -> anyhow::Result<()> {
-        let path = self.file(name);
+    fn write_public(&self, name: &str, content: &str) -> anyhow::Result<()> {
+        let path = self.identity_file(name);
         files::replace(&path, content, files::Readers::Everybody)
             .with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
-fn already(path: &Path) -> String {
+fn already_member_message(path: &Path) -> String {
     format!(
         "{} exists: this machine is or was a member already; name another --directory, or move it away",
         path.display()
     )
 }
 
-/// Addresses at which this machine is to be reached, before anybody is asked.
+/// Validates `--address` and `--ha-link` locally, before any member is contacted.
 fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
     for address in &machine.addresses {
         if let Err(why) = raft::check_address(*address) {
@@ -213,7 +227,7 @@ fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
         }
     }
     for link in &machine.ha_links {
-        if is_absent(&link.local) && !is_absent(&link.remote) {
+        if is_unassigned(&link.local) && !is_unassigned(&link.remote) {
             bail!(
                 "--ha-link {}={},{} has its ends the wrong way round: {} is this machine's own address, and comes first",
                 link.name,
@@ -226,23 +240,23 @@ fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether this machine does not have that address now.
-fn is_absent(address: &SocketAddr) -> bool {
+/// Whether `address` is not currently assigned to this machine.
+fn is_unassigned(address: &SocketAddr) -> bool {
     let bound = UdpSocket::bind((address.ip(), 0));
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-/// What a person should know who has just made a member.
-fn notes(machine: &MachineArgs) -> String {
-    absent(machine) + &spare_links(machine)
+/// Warnings to print after `cluster init` or `cluster join`.
+fn setup_warnings(machine: &MachineArgs) -> String {
+    unassigned_address_warning(machine) + &heartbeat_only_links_warning(machine)
 }
 
-/// What to say of addresses that this machine does not have, perhaps not yet.
-fn absent(machine: &MachineArgs) -> String {
+/// A warning about local addresses that are not assigned to this machine, or an empty string.
+fn unassigned_address_warning(machine: &MachineArgs) -> String {
     let links = machine.ha_links.iter().map(|link| link.local);
     let own = machine.addresses.iter().copied().chain(links);
     let absent: BTreeSet<_> = own
-        .filter(is_absent)
+        .filter(is_unassigned)
         .map(|own| own.ip().to_string())
         .collect();
     if absent.is_empty() {
@@ -254,8 +268,9 @@ fn absent(machine: &MachineArgs) -> String {
     )
 }
 
-/// What to say of HA links that heartbeats use alone: the members' agreement takes the ways of `--address`.
-fn spare_links(machine: &MachineArgs) -> String {
+/// A warning if there are more HA links than `--address` options, or an empty string. Raft uses only those addresses,
+/// so the extra links carry only heartbeats.
+fn heartbeat_only_links_warning(machine: &MachineArgs) -> String {
     let (links, addresses) = (machine.ha_links.len(), machine.addresses.len());
     if links <= addresses {
         return String::new();
@@ -281,64 +296,69 @@ mod tests {
     }
 
     #[test]
-    fn a_join_that_was_cut_short_goes_on_with_its_key() {
-        let folder = std::env::temp_dir().join(format!("tandem-places-{}", std::process::id()));
-        let machine = machine(&folder);
+    fn interrupted_join_resumes_with_the_same_key() {
+        let directory = std::env::temp_dir().join(format!("tandem-places-{}", std::process::id()));
+        let machine = machine(&directory);
         let refused = |machine: &MachineArgs| MemberPaths::new(machine).err().unwrap().to_string();
-        let places = MemberPaths::new(&machine).unwrap();
-        let key = places.key().unwrap().to_pem();
-        places.prove_room().unwrap();
-        places.secret("member.pem", "as far as it came").unwrap();
+        let paths = MemberPaths::new(&machine).unwrap();
+        let key = paths.load_or_create_join_key().unwrap().to_pem();
+        paths.check_free_space().unwrap();
+        paths
+            .write_secret("member.pem", "as far as it came")
+            .unwrap();
         let again = MemberPaths::new(&machine).unwrap();
-        assert_eq!(again.key().unwrap().to_pem(), key);
+        assert_eq!(again.load_or_create_join_key().unwrap().to_pem(), key);
 
-        again.forget_key().unwrap();
+        again.remove_join_key().unwrap();
         assert!(refused(&machine).contains("a member already"));
-        std::fs::remove_dir_all(&folder).unwrap();
+        std::fs::remove_dir_all(&directory).unwrap();
         for state in ["control", "removed"] {
-            files::make_folder(&machine.data_directory.join(state)).unwrap();
+            files::create_private_directory(&machine.data_directory.join(state)).unwrap();
             assert!(refused(&machine).contains("an earlier membership"));
-            std::fs::remove_dir_all(&folder).unwrap();
+            std::fs::remove_dir_all(&directory).unwrap();
         }
     }
 
     #[test]
-    fn a_data_directory_is_written_down_from_the_root_on() {
-        let folder = std::env::temp_dir().join(format!("tandem-root-{}", std::process::id()));
+    fn relative_data_directory_is_made_absolute() {
+        let directory = std::env::temp_dir().join(format!("tandem-root-{}", std::process::id()));
         let machine = MachineArgs {
             data_directory: "a/var".into(),
-            ..machine(&folder)
+            ..machine(&directory)
         };
-        let places = MemberPaths::new(&machine).unwrap();
+        let paths = MemberPaths::new(&machine).unwrap();
         let here = std::env::current_dir().unwrap();
-        assert_eq!(places.data_directory, here.join("a/var"));
-        std::fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(paths.data_directory, here.join("a/var"));
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
-    fn an_authority_that_is_there_is_not_overwritten() {
-        let folder = std::env::temp_dir().join(format!("tandem-authority-{}", std::process::id()));
-        let machine = machine(&folder);
-        let places = MemberPaths::new(&machine).unwrap();
-        places.secret("ca-key.pem", "of the whole cluster").unwrap();
-        for refused in [MemberPaths::new(&machine), MemberPaths::untouched(&machine)] {
+    fn existing_ca_key_is_not_overwritten() {
+        let directory =
+            std::env::temp_dir().join(format!("tandem-authority-{}", std::process::id()));
+        let machine = machine(&directory);
+        let paths = MemberPaths::new(&machine).unwrap();
+        paths
+            .write_secret("ca-key.pem", "of the whole cluster")
+            .unwrap();
+        for refused in [MemberPaths::new(&machine), MemberPaths::for_init(&machine)] {
             let refused = refused.err().unwrap().to_string();
             assert!(refused.contains("ca-key.pem exists"), "{refused}");
         }
-        // A join that was refused has left its key.
-        places.key().unwrap();
+        // Simulate the key file left by a refused join.
+        paths.load_or_create_join_key().unwrap();
         assert!(MemberPaths::new(&machine).is_ok());
-        assert!(MemberPaths::untouched(&machine).is_err());
-        std::fs::remove_dir_all(&folder).unwrap();
+        assert!(MemberPaths::for_init(&machine).is_err());
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 
     #[test]
-    fn addresses_that_the_machine_lacks_are_named() {
+    fn unassigned_local_addresses_and_swapped_link_ends_are_reported() {
         let mut machine = machine(std::path::Path::new("/nowhere"));
         machine.addresses = vec!["127.0.0.1:7400".parse().unwrap()];
-        assert_eq!(notes(&machine), "");
+        assert_eq!(setup_warnings(&machine), "");
         machine.ha_links = vec!["ha0=192.0.2.77:7401,192.0.2.78:7401".parse().unwrap()];
-        assert!(notes(&machine).contains("does not have 192.0.2.77 now"));
+        assert!(setup_warnings(&machine).contains("does not have 192.0.2.77 now"));
         assert!(check_addresses(&machine).is_ok());
         machine.ha_links = vec!["ha0=192.0.2.77:7401,127.0.0.1:7401".parse().unwrap()];
         let swapped = check_addresses(&machine).unwrap_err().to_string();
@@ -346,13 +366,15 @@ mod tests {
     }
 
     #[test]
-    fn links_without_an_address_are_named() {
+    fn ha_links_without_a_raft_address_cause_a_warning() {
         let mut machine = machine(std::path::Path::new("/nowhere"));
         let link = |name| format!("{name}=198.18.0.1:7401,198.18.0.2:7401").parse();
         machine.ha_links = vec![link("ha0").unwrap(), link("ha1").unwrap()];
         machine.addresses = vec!["198.18.0.1:7400".parse().unwrap()];
-        assert!(spare_links(&machine).starts_with("Note: 2 HA links and 1 --address"));
+        assert!(
+            heartbeat_only_links_warning(&machine).starts_with("Note: 2 HA links and 1 --address")
+        );
         machine.addresses.push("198.18.1.1:7400".parse().unwrap());
-        assert_eq!(spare_links(&machine), "");
+        assert_eq!(heartbeat_only_links_warning(&machine), "");
     }
 }

@@ -13,9 +13,9 @@ use runtime::{Clock, Subsystem};
 use tokio::sync::watch;
 
 use self::network::DataPlane;
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::peer::rpc::PeerClient;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
 /// The name of the lease file in the data directory.
 pub(crate) const LEASE_FILE: &str = "dhcp.leases";
@@ -26,7 +26,7 @@ pub(crate) type Dhcp = Arc<::dhcp::Handle<DataPlane>>;
 pub(crate) fn start(
     settings: Settings,
     (handle, peer): (forwarding::Handle, PeerClient),
-    mut running: watch::Receiver<Running>,
+    mut running: watch::Receiver<RunningConfig>,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Dhcp {
@@ -72,7 +72,10 @@ pub(crate) fn start(
 
 /// Describes the default route for `show ha`, if a DHCP client lacks a lease and nothing else can
 /// provide an IPv4 gateway.
-pub(crate) fn missing_default_route(running: &Running, site: &Site) -> Option<String> {
+pub(crate) fn missing_default_route(
+    running: &RunningConfig,
+    site: &NodeIdentity,
+) -> Option<String> {
     let (router, node) = crate::plan::locate(&running.valid, &site.router, &site.node).ok()?;
     let mut interfaces = node
         .device_interfaces
@@ -95,7 +98,7 @@ pub(crate) fn missing_default_route(running: &Running, site: &Site) -> Option<St
         .then(|| format!("the default route ({} has no DHCP lease)", unbound.name))
 }
 
-fn compile(running: &Running, site: &Site, last_resolvers: &[IpAddr]) -> Arc<Plan> {
+fn compile(running: &RunningConfig, site: &NodeIdentity, last_resolvers: &[IpAddr]) -> Arc<Plan> {
     let located = crate::plan::locate(&running.valid, &site.router, &site.node);
     Arc::new(
         located

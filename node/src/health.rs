@@ -16,57 +16,57 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
-use ha::readiness::{GroupFacts, MAX_LAG, TableProof};
-use ha::verdict::{Judgement, NodeFacts, PairFacts, Verdict as Word};
-use ha::{Assessment, Facts, NodeRole};
+use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
+use ha::verdict::{NodeFacts, PairFacts, Verdict as Word, VerdictReport};
+use ha::{Assessment, NodeRole, ReadinessFacts};
 use raft::{Cluster, GroupStatus, Health, MemberRole};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, Name, Revision};
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
-use crate::process::site::Site;
-use crate::process::threads::{Census, Meter};
+use crate::process::site::NodeIdentity;
+use crate::process::threads::{ThreadSampler, ThreadStats};
 use crate::replication::drift::DriftStatus;
 use crate::roles::Roles;
-use candidates::Alarms;
+use candidates::CandidateAlarms;
 use conditions::ConditionStatus;
-use storage::Alarm;
-use traffic::tally;
+use storage::DiskAlarm;
+use traffic::accepted_packet_counts;
 
-/// How often the facts are looked at.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// Between two looks at the threads.
-const METERED: Duration = Duration::from_secs(1);
-/// Tables under load differ at any moment by what is on its way. They have proven equal when they
-/// were so at some moment of the last few seconds.
-const PROOF_HOLDS: Duration = Duration::from_secs(3);
+/// How often readiness and the HA verdict are evaluated.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often thread statistics are sampled.
+const THREAD_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the committed and installed session tables count as equal after they last matched. Under load they usually
+/// differ by the changes in flight.
+const TABLE_MATCH_VALIDITY: Duration = Duration::from_secs(3);
 
-/// The latest verdict with the figures behind it.
+/// The latest readiness assessment and HA verdict, with their inputs.
 #[derive(Clone, Debug)]
-pub(crate) struct Verdict {
+pub(crate) struct HealthSnapshot {
     pub(crate) assessment: Assessment,
-    pub(crate) agreed: TableProof,
-    pub(crate) programmed: TableProof,
+    pub(crate) committed_table: TableSummary,
+    pub(crate) installed_table: TableSummary,
     pub(crate) lag: Duration,
-    pub(crate) judgement: Judgement,
-    /// What it was made from; `None` before the first look.
+    pub(crate) judgement: VerdictReport,
+    /// The status of both nodes that the verdict is based on; `None` before the first poll.
     pub(crate) pair: Option<Arc<PairFacts>>,
 }
 
-impl Default for Verdict {
+impl Default for HealthSnapshot {
     fn default() -> Self {
         Self {
             assessment: Assessment {
                 role: NodeRole::Joining,
                 ready: false,
-                reasons: vec![ha::Reason::NoConfiguration],
+                reasons: vec![ha::NotReadyReason::NoConfiguration],
             },
-            agreed: TableProof::default(),
-            programmed: TableProof::default(),
+            committed_table: TableSummary::default(),
+            installed_table: TableSummary::default(),
             lag: Duration::ZERO,
-            judgement: Judgement {
+            judgement: VerdictReport {
                 verdict: Word::Unprotected,
                 failed: Vec::new(),
             },
@@ -77,20 +77,20 @@ impl Default for Verdict {
 
 /// Polls all subsystems, and publishes readiness and the HA verdict.
 pub(crate) struct HealthMonitor {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
-    pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
-    pub(crate) verdict: watch::Sender<Verdict>,
-    pub(crate) census: watch::Sender<Census>,
+    pub(crate) verdict: watch::Sender<HealthSnapshot>,
+    pub(crate) thread_stats: watch::Sender<ThreadStats>,
     pub(crate) data_directory: PathBuf,
     pub(crate) started_with: Arc<Valid>,
-    /// Virtual addresses that the kernel has as well.
+    /// Virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
     pub(crate) services: watch::Receiver<Arc<measured::ServiceReport>>,
 }
@@ -99,145 +99,159 @@ pub(crate) struct HealthMonitor {
 #[derive(Debug, Default)]
 struct PollState {
     drops: traffic::RecentDrops,
-    /// When the tables were last seen equal.
-    equal_at: Option<Instant>,
-    /// An entry of the state group that waits to be applied, and when it was seen first.
-    awaited: Option<(u64, Instant)>,
-    /// Since when another configuration is committed than runs.
-    old_since: Option<Instant>,
-    /// When the peer was last silent on every HA link: it may have been restarted, and is what it says since.
-    silent_at: Option<Instant>,
-    /// When it was last heard on one.
-    heard_at: Option<Instant>,
-    /// What the other node was told first of all: role, links, and which of them lead nowhere.
-    posted: Option<(NodeRole, [Vec<Name>; 3])>,
-    /// The faults in that message.
-    posted_faults: ha::verdict::TrafficFaults,
-    /// When hosts were last told who has the virtual addresses, because somebody else had said so.
+    /// When the committed and installed session tables last matched.
+    tables_matched_at: Option<Instant>,
+    /// The index of an unapplied state group entry, and when it was first seen. Used to measure replication lag.
+    unapplied_entry: Option<(u64, Instant)>,
+    /// Since when the running configuration has differed from the committed one.
+    config_outdated_since: Option<Instant>,
+    /// When the peer was last down on all HA links. Reports from before then are ignored, because the peer may have
+    /// restarted.
+    peer_down_at: Option<Instant>,
+    /// When the peer was last up on at least one HA link.
+    peer_seen_at: Option<Instant>,
+    /// The role and interface lists in the last status message to the peer. A change triggers a new message at once.
+    last_sent_status: Option<(NodeRole, [Vec<Name>; 3])>,
+    /// The traffic faults in the last status message to the peer.
+    last_sent_faults: ha::verdict::TrafficFaults,
+    /// When the virtual addresses were last announced because of an address conflict.
     defended_at: Option<Instant>,
-    /// When that was last written into the log.
-    contest_told_at: Option<Instant>,
-    /// The last verdict that was told, and the one of the last look.
-    told: Option<Word>,
-    seen: Option<Word>,
-    /// Whether the disk was low at the last look.
-    disk: Alarm,
-    /// Configurations that lost, as they were at the last look.
-    candidates: Alarms,
-    /// Since when the other node runs another configuration.
-    differs_since: Option<Instant>,
-    /// Datagrams on the HA links that were no heartbeats, and when there were more of them last.
-    garbage: (u64, Option<Instant>),
-    /// Damaged stores beside the present one.
+    /// When an address conflict was last logged.
+    conflict_logged_at: Option<Instant>,
+    /// The last logged verdict, and the verdict of the previous poll.
+    logged_verdict: Option<Word>,
+    previous_verdict: Option<Word>,
+    /// The state of the low-disk-space alarm.
+    disk: DiskAlarm,
+    /// The superseded configurations seen at the last poll.
+    candidates: CandidateAlarms,
+    /// Since when the peer has been running a different configuration.
+    peer_config_differs_since: Option<Instant>,
+    /// The number of invalid datagrams received on the HA links, and when it last increased.
+    invalid_datagrams: (u64, Option<Instant>),
+    /// Paths of damaged Raft stores that remain in the data directory.
     damaged_stores: Vec<PathBuf>,
 }
 
 impl HealthMonitor {
-    /// Judges until the subsystem stops.
+    /// Evaluates the node's health periodically until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut memory = PollState::default();
-        let mut meter = Meter::default();
+        let mut poll_state = PollState::default();
+        let mut meter = ThreadSampler::default();
         let mut metered = Instant::START;
         loop {
             let now = self.clock.now();
-            let (verdict, facts) = self.look(&mut memory);
-            let is_metered = now - metered >= METERED;
-            // Whoever has the role decides by what is news.
-            if memory.is_news(&facts) || is_metered || self.is_tried() {
-                let tally = tally(&self.data_plane, self.clock);
+            let (verdict, facts) = self.evaluate(&mut poll_state);
+            let is_metered = now - metered >= THREAD_SAMPLE_INTERVAL;
+            // Send changes at once: the active node bases placement decisions on them.
+            if poll_state.needs_immediate_report(&facts) || is_metered || self.is_active_for_drill()
+            {
+                let tally = accepted_packet_counts(&self.data_plane, self.clock);
                 let report = pair::report(facts, &self.drift.borrow(), tally);
-                status_message::post(&self.cluster.state, report);
+                status_message::send(&self.cluster.state, report);
             }
             let valid = Arc::clone(&self.running.borrow().valid);
             let limits = valid.router(&self.site.router).map(|it| &it.monitoring);
             if is_metered {
-                memory.damaged_stores = raft::damaged_stores(&self.data_directory);
+                poll_state.damaged_stores = raft::damaged_stores(&self.data_directory);
                 let (processors, opened) = (
                     self.data_plane.status().processors(),
                     self.data_plane.status().counts().opened,
                 );
-                self.census
+                self.thread_stats
                     .send_replace(meter.sample(now, processors, opened, limits));
                 metered = now;
             } else if let Some(limits) = limits {
-                self.census
-                    .send_if_modified(|census| meter.end_windows(census, limits, now));
+                self.thread_stats
+                    .send_if_modified(|stats| meter.end_windows(stats, limits, now));
             }
-            self.avoid_deaf_links();
-            self.report(&verdict);
-            memory.tell(&verdict.judgement);
+            self.update_fabric_link_health();
+            self.log_readiness_change(&verdict);
+            poll_state.log_verdict_change(&verdict.judgement);
             self.verdict.send_replace(verdict);
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             tokio::select! {
-                () = self.clock.tick(INTERVAL) => {}
+                () = self.clock.tick(POLL_INTERVAL) => {}
                 () = shutdown.requested() => return,
             }
         }
     }
 
-    fn look(&self, memory: &mut PollState) -> (Verdict, NodeFacts) {
+    fn evaluate(&self, poll_state: &mut PollState) -> (HealthSnapshot, NodeFacts) {
         let now = self.clock.now();
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
         let drift = self.drift.borrow().clone();
-        let total = self.cluster.state.total();
-        let agreed = TableProof {
+        let total = self.cluster.state.total_digest();
+        let committed_table = TableSummary {
             sessions: total.sessions,
             checksum: total.sum,
         };
         let counts = self.data_plane.status().counts();
-        let programmed = TableProof {
+        let installed_table = TableSummary {
             sessions: counts.sessions,
             checksum: counts.digest,
         };
-        if agreed == programmed {
-            memory.equal_at = Some(now);
+        if committed_table == installed_table {
+            poll_state.tables_matched_at = Some(now);
         }
-        memory.equal_at = memory.equal_at.max(pair::proven_at(&drift));
-        let proven = memory.equal_at.is_some_and(|at| now - at <= PROOF_HOLDS);
-        let lag = memory.lag(state.applied, state.last_log, now);
+        poll_state.tables_matched_at = poll_state
+            .tables_matched_at
+            .max(pair::tables_verified_at(&drift));
+        let proven = poll_state
+            .tables_matched_at
+            .is_some_and(|at| now - at <= TABLE_MATCH_VALIDITY);
+        let lag = poll_state.lag(state.applied, state.last_log, now);
         let storage = self.cluster.control.storage();
-        memory.room(&storage);
+        poll_state.check_disk_space(&storage);
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let revision = self.cluster.control.state().revision();
         let running_revision = self.running.borrow().revision;
-        let facts = Facts {
+        let facts = ReadinessFacts {
             revision,
-            running: memory.runs(revision, running_revision, now),
+            running: poll_state.effective_running_revision(revision, running_revision, now),
             active: self.roles.epoch(),
-            groups_elsewhere: self.roles.elsewhere(),
-            peer_heard: peer.is_none() || self.roles.hears_peer(),
-            control: self.group(&control, Duration::ZERO),
-            state: self.group(&state, lag),
-            peer_tells: drift.peer_tells(peer.as_ref(), state.generation, now),
-            active_is_mute: pair::is_mute(&statuses, peer.as_ref(), &state),
+            standby_groups: self.roles.standby_group_count(),
+            is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
+            control: self.group_facts(&control, Duration::ZERO),
+            state: self.group_facts(&state, lag),
+            is_peer_republishing: drift.is_peer_republishing(peer.as_ref(), state.generation, now),
+            is_active_peer_unresponsive: pair::is_active_peer_unresponsive(
+                &statuses,
+                peer.as_ref(),
+                &state,
+            ),
             start_hold: start_hold(&statuses, now),
             interfaces_down: self.interfaces_down(&statuses),
             unavailable: self.unavailable(&self.interfaces_down(&statuses)),
-            lacks_room: storage.trouble(now),
-            agreed,
-            programmed: if proven { agreed } else { programmed },
+            storage_error: storage.fault(now),
+            committed: committed_table,
+            installed: if proven {
+                committed_table
+            } else {
+                installed_table
+            },
         };
         let assessment = ha::readiness::assess(&facts);
         let (own, groups) = ((&facts, &assessment), [&control, &state]);
-        memory.hear(statuses.first().map(Arc::as_ref), now);
+        poll_state.record_peer_liveness(statuses.first().map(Arc::as_ref), now);
         let beside = (&drift, statuses.as_slice());
-        let storage = memory.storage(&storage, &facts);
-        let here = self.node_facts(own, groups, storage, beside, memory, now);
-        let pair = self.pair_facts(here.clone(), (peer, memory), groups, beside, now);
-        memory.lost(&pair.candidates);
-        let verdict = Verdict {
+        let storage = poll_state.storage(&storage, &facts);
+        let here = self.node_facts(own, groups, storage, beside, poll_state, now);
+        let pair = self.pair_facts(here.clone(), (peer, poll_state), groups, beside, now);
+        poll_state.log_candidate_changes(&pair.candidates);
+        let verdict = HealthSnapshot {
             assessment,
-            agreed,
-            programmed,
+            committed_table,
+            installed_table,
             lag,
-            judgement: ha::verdict::judge(&pair),
+            judgement: ha::verdict::evaluate(&pair),
             pair: Some(Arc::new(pair)),
         };
         (verdict, here)
     }
 
-    fn group(&self, status: &GroupStatus, lag: Duration) -> GroupFacts {
+    fn group_facts(&self, status: &GroupStatus, lag: Duration) -> GroupFacts {
         GroupFacts {
             stopped: match &status.health {
                 Health::Stopped(why) => Some(why.clone()),
@@ -251,7 +265,7 @@ impl HealthMonitor {
         }
     }
 
-    fn report(&self, next: &Verdict) {
+    fn log_readiness_change(&self, next: &HealthSnapshot) {
         let before = self.verdict.borrow().assessment.clone();
         let now = &next.assessment;
         if before.role == now.role && before.ready == now.ready {
@@ -270,61 +284,68 @@ impl HealthMonitor {
 }
 
 impl PollState {
-    /// How long an entry has waited. Under load there is always one that waits: that alone is no lag.
+    /// Returns how long the tracked log entry has been waiting to be applied. A backlog alone is not lag, because there
+    /// is always one under load.
     fn lag(&mut self, applied: u64, last_log: u64, now: Instant) -> Duration {
         let still = self
-            .awaited
+            .unapplied_entry
             .filter(|(entry, _)| (applied + 1..=last_log).contains(entry));
-        self.awaited = still.or((applied < last_log).then_some((last_log, now)));
-        self.awaited
+        self.unapplied_entry = still.or((applied < last_log).then_some((last_log, now)));
+        self.unapplied_entry
             .map_or(Duration::ZERO, |(_, since)| now - since)
     }
 
-    /// The revision that runs. Between a commit and the moment at which it runs there is always a little time, in
-    /// which nobody needs to hear that the standby is not ready.
-    fn runs(&mut self, committed: Revision, running: Revision, now: Instant) -> Revision {
+    /// The running revision to report. A new commit counts as running for up to `MAX_LAG`, so that a normal commit does
+    /// not make the standby unready.
+    fn effective_running_revision(
+        &mut self,
+        committed: Revision,
+        running: Revision,
+        now: Instant,
+    ) -> Revision {
         if running == committed {
-            self.old_since = None;
+            self.config_outdated_since = None;
             return running;
         }
-        let waits = now - *self.old_since.get_or_insert(now);
+        let waits = now - *self.config_outdated_since.get_or_insert(now);
         let is_taken_over = waits < MAX_LAG && running != Revision::default();
         if is_taken_over { committed } else { running }
     }
 
-    /// Whether the other node should not have to wait for the next report.
-    fn is_news(&mut self, facts: &NodeFacts) -> bool {
+    /// Records the role, interface states and faults in `facts`, and returns whether they changed, so that the peer
+    /// needs an immediate report.
+    fn needs_immediate_report(&mut self, facts: &NodeFacts) -> bool {
         let links = [
             &facts.interfaces_down,
-            &facts.interfaces_deaf,
-            &facts.interfaces_reached,
+            &facts.missing_adverts_on,
+            &facts.filtered_adverts_on,
         ];
         let now = (facts.role, links.map(Clone::clone));
-        let faults = std::mem::replace(&mut self.posted_faults, facts.traffic.clone());
-        self.posted.replace(now.clone()) != Some(now) || faults != self.posted_faults
+        let faults = std::mem::replace(&mut self.last_sent_faults, facts.traffic.clone());
+        self.last_sent_status.replace(now.clone()) != Some(now) || faults != self.last_sent_faults
     }
 
-    fn hear(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) {
+    fn record_peer_liveness(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) {
         let mut links = redundancy.iter().flat_map(|status| &status.links);
         let last = if links.any(|link| link.up) {
-            &mut self.heard_at
+            &mut self.peer_seen_at
         } else {
-            &mut self.silent_at
+            &mut self.peer_down_at
         };
         *last = Some(now);
     }
 
-    /// Tells of each configuration that was committed and does not run, until somebody has dropped it.
-    fn lost(&mut self, names: &[Name]) {
-        for change in self.candidates.see(names) {
+    /// Logs each superseded configuration once when it appears, and once when an operator drops it.
+    fn log_candidate_changes(&mut self, names: &[Name]) {
+        for change in self.candidates.update(names) {
             match change {
-                candidates::Change::Raised(name) => tracing::warn!(
+                candidates::CandidateAlarmChange::Raised(name) => tracing::warn!(
                     event = "candidate",
                     %name,
                     "a configuration committed during a partition was superseded: read it with 'tandem show config \
                      --candidate {name}'"
                 ),
-                candidates::Change::Cleared(name) => tracing::info!(
+                candidates::CandidateAlarmChange::Cleared(name) => tracing::info!(
                     event = "candidate-over",
                     %name,
                     "candidate configuration dropped"
@@ -333,14 +354,17 @@ impl PollState {
         }
     }
 
-    /// Tells a change of the verdict once it has been seen twice: between two heartbeats of a
-    /// switchover both nodes or neither may seem active.
-    fn tell(&mut self, judgement: &Judgement) {
+    /// Logs a verdict change once two consecutive polls show it. During a switchover, both nodes or neither may briefly
+    /// appear active.
+    fn log_verdict_change(&mut self, judgement: &VerdictReport) {
         let now = judgement.verdict;
-        if self.seen.replace(now) != Some(now) || self.told == Some(now) {
+        if self.previous_verdict.replace(now) != Some(now) || self.logged_verdict == Some(now) {
             return;
         }
-        let before = self.told.replace(now).unwrap_or(Word::Unprotected);
+        let before = self
+            .logged_verdict
+            .replace(now)
+            .unwrap_or(Word::Unprotected);
         let checks: Vec<_> = judgement
             .failed
             .iter()
@@ -365,34 +389,55 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replication_is_late_by_its_oldest_entry_and_not_by_being_busy() {
-        let mut memory = PollState::default();
+    fn replication_lag_is_the_age_of_the_oldest_unapplied_entry() {
+        let mut poll_state = PollState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         for entry in 1..=20 {
             assert_eq!(
-                memory.lag(entry - 1, entry, at(entry * 200)),
+                poll_state.lag(entry - 1, entry, at(entry * 200)),
                 Duration::ZERO
             );
         }
-        assert_eq!(memory.lag(19, 25, at(4_900)), Duration::from_millis(900));
-        assert_eq!(memory.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
+        assert_eq!(
+            poll_state.lag(19, 25, at(4_900)),
+            Duration::from_millis(900)
+        );
+        assert_eq!(poll_state.lag(2, 2, at(5_000)), Duration::ZERO, "a new log");
     }
 
     #[test]
-    fn a_configuration_is_behind_when_it_stays_behind() {
-        let mut memory = PollState::default();
+    fn running_revision_is_reported_as_outdated_only_after_a_grace_period() {
+        let mut poll_state = PollState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         let (first, second) = (Revision(1), Revision(2));
         assert_eq!(
-            memory.runs(first, Revision(0), at(0)),
+            poll_state.effective_running_revision(first, Revision(0), at(0)),
             Revision(0),
             "none runs yet"
         );
-        assert_eq!(memory.runs(first, first, at(100)), first);
-        assert_eq!(memory.runs(second, first, at(200)), second);
-        assert_eq!(memory.runs(second, first, at(1_199)), second);
-        assert_eq!(memory.runs(second, first, at(1_200)), first);
-        assert_eq!(memory.runs(second, second, at(1_300)), second);
-        assert_eq!(memory.runs(Revision(3), second, at(9_000)), Revision(3));
+        assert_eq!(
+            poll_state.effective_running_revision(first, first, at(100)),
+            first
+        );
+        assert_eq!(
+            poll_state.effective_running_revision(second, first, at(200)),
+            second
+        );
+        assert_eq!(
+            poll_state.effective_running_revision(second, first, at(1_199)),
+            second
+        );
+        assert_eq!(
+            poll_state.effective_running_revision(second, first, at(1_200)),
+            first
+        );
+        assert_eq!(
+            poll_state.effective_running_revision(second, second, at(1_300)),
+            second
+        );
+        assert_eq!(
+            poll_state.effective_running_revision(Revision(3), second, at(9_000)),
+            Revision(3)
+        );
     }
 }

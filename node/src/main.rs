@@ -58,11 +58,11 @@ use crate::bootstrap::node_toml::read_bootstrap;
 use crate::process::client::client;
 use args::{Arguments, Command};
 
-/// For what the kernel was asked when the process ended.
+/// How long process exit waits for blocking system calls that are still running.
 const RUNTIME_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    let arguments = Arguments::read();
+    let arguments = Arguments::parse_or_exit();
     let shell = Command::Shell {
         lines: Vec::new(),
         args: arguments.shell,
@@ -73,10 +73,9 @@ fn main() -> ExitCode {
         Command::Diagnostic(command) => client(cli::run_diagnostic(command)),
         Command::Doctor(args) => client(doctor::run(args)),
         Command::Top(args) => client(cli::run_top(args)),
-        Command::Node(args) => process(&args.config, Kind::Node),
-        Command::Witness(args) => process(&args.config, Kind::Witness),
-        // The laboratory enters namespaces of its own, which the kernel allows only to a process
-        // that has no other thread yet.
+        Command::Node(args) => run_process(&args.config, ProcessKind::Node),
+        Command::Witness(args) => run_process(&args.config, ProcessKind::Witness),
+        // The lab enters new namespaces, which the kernel allows only while the process has a single thread.
         #[cfg(feature = "lab")]
         Command::Demo(args) => lab::demo::run(&args),
         #[cfg(feature = "lab")]
@@ -105,17 +104,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// What a long-lived process is.
+/// The kind of long-running process to start.
 #[derive(Clone, Copy)]
-enum Kind {
+enum ProcessKind {
     Node,
     Witness,
 }
 
-fn process(file: &Path, kind: Kind) -> ExitCode {
-    crate::telemetry::subscriber::install(matches!(kind, Kind::Node));
-    if matches!(kind, Kind::Node)
-        && let Err(refusal) = runtime::resident::stay_in_memory()
+fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
+    crate::telemetry::subscriber::install(matches!(kind, ProcessKind::Node));
+    if matches!(kind, ProcessKind::Node)
+        && let Err(refusal) = runtime::resident::lock_process_memory()
     {
         tracing::warn!(
             %refusal,
@@ -126,23 +125,23 @@ fn process(file: &Path, kind: Kind) -> ExitCode {
     match run(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(contradicted) = error.downcast_ref::<replication::divergence::Diverged>() {
-                let refused = contradicted.start_again();
+            if let Some(diverged) = error.downcast_ref::<replication::divergence::Diverged>() {
+                let refused = diverged.exec_self();
                 eprintln!("error: automatic restart failed: {refused}; start the node manually");
             }
             eprintln!("error: {error:#}");
             match error.downcast_ref::<bootstrap::removed::Removed>() {
-                Some(_) => ExitCode::from(bootstrap::removed::EXIT),
+                Some(_) => ExitCode::from(bootstrap::removed::EXIT_REMOVED),
                 None => ExitCode::FAILURE,
             }
         }
     }
 }
 
-fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
+fn run(file: &Path, kind: ProcessKind) -> anyhow::Result<()> {
     let bootstrap = read_bootstrap(file)?;
-    bootstrap::removed::check(&bootstrap.data_directory)?;
-    for problem in bootstrap::exposed(&bootstrap) {
+    bootstrap::removed::check_not_removed(&bootstrap.data_directory)?;
+    for problem in bootstrap::world_readable_keys(&bootstrap) {
         tracing::warn!(%problem, "node.toml");
     }
     // Two providers in one process would panic at the first handshake; this one is chosen here.
@@ -152,10 +151,10 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
     {
         anyhow::bail!("another TLS provider was installed before ours");
     }
-    // A witness has hardly anything to do beside agreement, which has a thread of its own.
+    // A witness needs only a single-threaded runtime: its main work is Raft, which has its own thread.
     let mut builder = match kind {
-        Kind::Node => tokio::runtime::Builder::new_multi_thread(),
-        Kind::Witness => tokio::runtime::Builder::new_current_thread(),
+        ProcessKind::Node => tokio::runtime::Builder::new_multi_thread(),
+        ProcessKind::Witness => tokio::runtime::Builder::new_current_thread(),
     };
     let runtime = builder
         .worker_threads(2)
@@ -165,11 +164,11 @@ fn run(file: &Path, kind: Kind) -> anyhow::Result<()> {
         .context("cannot start the async runtime")?;
     let ended = runtime.block_on(async {
         match kind {
-            Kind::Node => wiring::run(&bootstrap, file).await,
-            Kind::Witness => witness::run(&bootstrap, file).await,
+            ProcessKind::Node => wiring::run(&bootstrap, file).await,
+            ProcessKind::Witness => witness::run(&bootstrap, file).await,
         }
     });
-    // A question to a device's driver may take longer than anybody waits.
+    // A call into a device driver may block indefinitely.
     runtime.shutdown_timeout(RUNTIME_STOP_TIMEOUT);
     ended
 }

@@ -45,10 +45,10 @@ pub(crate) fn start(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
     let RecordChannels {
-        board,
-        kept,
-        shares,
-        posts,
+        snapshot,
+        store_stats,
+        traffic,
+        journal_inputs,
         jobs,
     } = ends;
     let (found, journal) = oneshot::channel();
@@ -56,27 +56,28 @@ pub(crate) fn start(
     started.context("cannot start the archive thread")?;
     let (ctx, mut shutdown) = (ctx.clone(), subsystem.shutdown());
     subsystem.spawn("oversight", async move {
-        // Cancel safe: each goes on from what is on the disk and agreed on.
+        // Cancel safe: each task resumes from the state on disk and in the control group.
         tokio::select! {
             () = services::run(&ctx.view) => {}
-            () = journal::run(&ctx, journal, posts, &board) => {}
+            () = journal::run(&ctx, journal, journal_inputs, &snapshot) => {}
             () = journal::follow_peer(&ctx) => {}
-            () = writer::keep_journal(&ctx.records) => {}
-            () = recorder::record(&ctx, &kept) => {}
+            () = writer::persist_journal(&ctx.records) => {}
+            () = recorder::record(&ctx, &store_stats) => {}
             () = recorder::follow_peer(&ctx) => {}
-            () = traffic::follow(&ctx.view.site, ctx.view.clock, &ctx.view.data_plane, &ctx.view.running, &shares) => {}
+            () = traffic::follow(&ctx.view.site, ctx.view.clock, &ctx.view.data_plane, &ctx.view.running, &traffic) => {}
             () = confirm::watch(ctx.view.cluster.control.clone(), ctx.view.clock) => {}
             () = peer_rpc => {}
             () = shutdown.requested() => {}
         }
-        // A part may end because the node does, before it is told: that is no reason to call it broken.
+        // A task may end during shutdown before the request arrives here. Wait, so that this is not reported as a
+        // failure.
         shutdown.requested().await;
-        // The last order may be the one that ends the node.
-        let journal = Arc::clone(&board.borrow().journal);
-        // An empty one has not been read yet.
+        // Save the journal once more: its last entry may be the request that stopped the node.
+        let journal = Arc::clone(&snapshot.borrow().journal);
+        // An empty journal has not been loaded yet, and must not overwrite the file.
         if journal.entries().next().is_some() {
             let _or_lost = ctx.records
-                .archive(move |archive| archive.journal.keep(&journal))
+                .archive(move |archive| archive.journal.persist(&journal))
                 .await;
         }
     });

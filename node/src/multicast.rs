@@ -14,18 +14,18 @@ use types::{DropReason, GroupId};
 use wire::Frame;
 use wire::membership::Message;
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::peer::rpc::{PeerClient, Request};
 use crate::plan;
 use crate::roles::Roles;
 
-/// The interval of the timers. Forwarding does not wait for it at a takeover.
+/// The polling interval of the IGMP and MLD timers. Forwarding after a takeover does not wait for a tick.
 const TICK: Duration = Duration::from_millis(20);
-/// The same while multicast is not configured.
+/// The polling interval while multicast is not configured.
 const IDLE_TICK: Duration = Duration::from_millis(500);
 const MESSAGES_PER_TICK: usize = 512;
 const PIMD_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The shortest pause between two snapshots, and the further wait if nothing changes.
+/// Minimum delay between two snapshots to the peer. Without changes, the next one waits a further `SNAPSHOT_INTERVAL`.
 const SNAPSHOT_GAP: Duration = Duration::from_millis(50);
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,14 +39,14 @@ pub(crate) struct MulticastTask {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
     pub(crate) peer: PeerClient,
-    pub(crate) running: watch::Receiver<Running>,
-    pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
 }
 
 impl MulticastTask {
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let changed = Notify::new();
-        // Only the last branch ends.
+        // Only the shutdown branch completes.
         tokio::select! {
             () = self.serve(&changed) => {}
             () = self.replicate(&changed) => {}
@@ -76,7 +76,7 @@ impl MulticastTask {
             }
             self.tick(changed);
             let is_idle = self.router.lock().table().plan.is_empty();
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             tokio::select! {
                 Ok(()) = running.changed() => applied = None,
                 () = sleep(if is_idle { IDLE_TICK } else { TICK }) => {}
@@ -133,7 +133,8 @@ impl MulticastTask {
         }
     }
 
-    /// Each snapshot is complete, so the next one repairs a loss or a restart of the peer.
+    /// Sends snapshots of the multicast state to the peer. Each is complete, so the next one repairs a lost message or
+    /// a peer restart.
     async fn replicate(&self, changed: &Notify) {
         loop {
             let _or_elapsed = timeout(SNAPSHOT_INTERVAL, changed.notified()).await;
@@ -163,7 +164,7 @@ impl MulticastTask {
                 Some(home) => frr::pim_state(&home).await,
                 None => None,
             };
-            // A new pimd's empty table must not pass for a withdrawal by the old one.
+            // Discard the result if pimd restarted meanwhile: its empty table is not a withdrawal of routes.
             let observed = process
                 .zip(state)
                 .filter(|_| process == self.pimd_process());

@@ -32,26 +32,26 @@ pub(crate) mod virtual_routers;
 use config::valid::{DeviceInterface, Node, Router, Valid};
 use types::Giid;
 
-/// The committed configuration does not mention this process.
+/// The committed configuration lacks the router or node that node.toml names.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotConfigured {
-    /// The authority has no such router.
+    /// The configuration has no router of that name.
     #[error("the configuration has no router {router}: correct 'router' in node.toml or add it")]
     Router {
-        /// The name in node.toml.
+        /// The router name in node.toml.
         router: String,
     },
     /// The router has no such node.
     #[error("router {router} has no node {node}: correct 'node' in node.toml or add it")]
     Node {
-        /// The router.
+        /// The router name in node.toml.
         router: String,
-        /// The name in node.toml.
+        /// The node name in node.toml.
         node: String,
     },
 }
 
-/// The parts of the tree that are about this node.
+/// Looks up a router and one of its nodes in the configuration, by name.
 pub(crate) fn locate<'a>(
     valid: &'a Valid,
     router: &str,

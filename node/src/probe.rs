@@ -17,51 +17,51 @@ use socket2::{Domain, Protocol, Socket, Type};
 use types::{Name, VlanId};
 use wire::icmp::Echo;
 
-/// A neighbour that takes longer does not answer.
+/// How long a probe waits for a reply.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// Between two looks whether patience is over.
-const SLICE: Duration = Duration::from_millis(20);
+/// Socket read timeout, which determines how often the probe's deadline is checked.
+const READ_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// A neighbour, and the way to it.
+/// An address to probe, and the path by which it is reached.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Neighbour {
+pub(crate) struct ProbeDestination {
     pub(crate) address: IpAddr,
-    way: ProbePath,
+    path: ProbePath,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 enum ProbePath {
-    /// Directly, on a data-plane interface.
+    /// Probed by ARP or Neighbor Discovery on a data-plane interface.
     OnLink(OnLink),
-    /// By the kernel's own routes.
+    /// Probed by ICMP echo through the kernel's routing table.
     Kernel,
-    /// It is one of the router's own addresses: whether it answers says nothing about the network.
-    Ours,
+    /// One of the router's own addresses. It is not probed, because a reply would prove nothing about the network.
+    OwnAddress,
 }
 
-/// A data-plane interface, and who this node is there.
+/// The data-plane interface and source address from which an on-link target is probed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct OnLink {
     /// The Linux device.
     pub(crate) device: String,
     pub(crate) vlan: VlanId,
-    /// This node's own address there; unspecified without one.
+    /// This node's own address on the interface, or the unspecified address if it has none.
     pub(crate) source: IpAddr,
 }
 
-impl Neighbour {
-    /// Finds the way to the anchor `address` from `node` of `router`.
-    pub(crate) fn anchor(address: IpAddr, router: &Router, node: &Node) -> Self {
-        let way = if is_ours(address, router) {
-            ProbePath::Ours
+impl ProbeDestination {
+    /// Chooses the probe path from `node` of `router` to the tie-breaker `address`.
+    pub(crate) fn tie_breaker(address: IpAddr, router: &Router, node: &Node) -> Self {
+        let path = if is_own_address(address, router) {
+            ProbePath::OwnAddress
         } else {
             on_link(address, node).map_or(ProbePath::Kernel, ProbePath::OnLink)
         };
-        Self { address, way }
+        Self { address, path }
     }
 
-    /// The other node at its own addresses on the shared interfaces, each with the device of `node` where
-    /// it is asked. Its process answers there whatever its role, and nobody else does.
+    /// The peer's utility addresses on the shared interfaces, each with the local device on which to probe it. Only the
+    /// peer's process replies there, in any role.
     pub(crate) fn of_peer(node: &Node, peer: &Node) -> Vec<(Name, Self)> {
         let devices = peer.device_interfaces.iter();
         let interfaces = devices.filter_map(DeviceInterface::advertising_interface);
@@ -70,22 +70,23 @@ impl Neighbour {
         own.filter_map(|address| {
             let link = on_link(address, node)?;
             let device = Name::from(link.device.as_str());
-            let way = ProbePath::OnLink(link);
-            Some((device, Self { address, way }))
+            let path = ProbePath::OnLink(link);
+            Some((device, Self { address, path }))
         })
         .collect()
     }
 
-    /// Asks, and waits for the answer: not for a thread that others wait for.
-    pub(crate) fn answers(&self, clock: Clock) -> bool {
-        let asked = match &self.way {
+    /// Sends a probe and returns whether a reply arrived. Blocks for up to `PROBE_TIMEOUT`, so call it on a blocking
+    /// thread.
+    pub(crate) fn probe(&self, clock: Clock) -> bool {
+        let asked = match &self.path {
             ProbePath::OnLink(OnLink {
                 device,
                 vlan,
                 source,
-            }) => link::ask(device, &[(*vlan, *source, self.address)], clock),
-            ProbePath::Ours => Ok(false),
-            ProbePath::Kernel => ask_kernel(self.address, clock),
+            }) => link::probe_any(device, &[(*vlan, *source, self.address)], clock),
+            ProbePath::OwnAddress => Ok(false),
+            ProbePath::Kernel => ping_via_kernel(self.address, clock),
         };
         asked.unwrap_or_else(|error| {
             tracing::debug!(neighbour = %self.address, %error, "cannot probe the neighbour");
@@ -94,7 +95,7 @@ impl Neighbour {
     }
 }
 
-/// The asker without an address (RFC 5227, RFC 4862), which is answered.
+/// The unspecified address of the target's family, the probe source for a node without an address (RFC 5227, RFC 4862).
 const fn unspecified(asked: IpAddr) -> IpAddr {
     match asked {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -102,7 +103,7 @@ const fn unspecified(asked: IpAddr) -> IpAddr {
     }
 }
 
-/// The way to `address` on a data-plane interface of `node` that has its subnet.
+/// Finds the data-plane interface of `node` whose subnet contains `address`.
 pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
     let interfaces = node.device_interfaces.iter().flat_map(|device| {
         let interfaces = device.network_interfaces.iter();
@@ -125,23 +126,23 @@ pub(crate) fn on_link(address: IpAddr, node: &Node) -> Option<OnLink> {
     })
 }
 
-fn is_ours(address: IpAddr, router: &Router) -> bool {
+fn is_own_address(address: IpAddr, router: &Router) -> bool {
     let devices = router.nodes.iter().flat_map(|node| &node.device_interfaces);
     let interfaces = devices.flat_map(|device| &device.network_interfaces);
     let mut addresses = interfaces.flat_map(|interface| &interface.addresses);
     addresses.any(|own| own.interface.ip == address || own.interface.utility == Some(address))
 }
 
-fn ask_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
+fn ping_via_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
     let (domain, protocol) = match target {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4),
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
     };
     let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(SLICE))?;
+    socket.set_read_timeout(Some(READ_TIMEOUT))?;
     let remote = SocketAddr::new(target, 0);
     socket.connect(&remote.into())?;
-    // Tells our own questions from other programs', which is all that it has to do.
+    // The identifier only has to distinguish these echo requests from those of other programs.
     let id = u16::try_from(std::process::id() & 0xffff).unwrap_or_default();
     let sequence = u16::try_from(clock.unix_millis() & 0xffff).unwrap_or_default();
     let echo = Echo::new(remote.ip(), id);
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_anchor_on_a_data_plane_subnet_is_asked_there_and_every_other_one_by_the_kernel() {
+    fn tie_breaker_is_probed_on_link_in_a_data_plane_subnet_and_otherwise_by_the_kernel() {
         let text = include_str!("../../proto/config/examples/site.conf");
         let valid = config::check(text).unwrap();
         let router = valid.routers().first().unwrap();
@@ -184,23 +185,29 @@ mod tests {
         let subnet = own.subnet().unwrap();
         let neighbour = subnet.hosts().last().unwrap();
 
-        let anchor = Neighbour::anchor(neighbour, router, node);
+        let tie_breaker = ProbeDestination::tie_breaker(neighbour, router, node);
         assert_eq!(
-            anchor.way,
+            tie_breaker.path,
             ProbePath::OnLink(OnLink {
                 device: device.interface_name.clone(),
                 vlan: VlanId::UNTAGGED,
                 source: own.utility.unwrap_or(own.ip),
             })
         );
-        assert_eq!(Neighbour::anchor(own.ip, router, node).way, ProbePath::Ours);
+        assert_eq!(
+            ProbeDestination::tie_breaker(own.ip, router, node).path,
+            ProbePath::OwnAddress
+        );
         let far = "198.18.77.1".parse().unwrap();
-        assert_eq!(Neighbour::anchor(far, router, node).way, ProbePath::Kernel);
+        assert_eq!(
+            ProbeDestination::tie_breaker(far, router, node).path,
+            ProbePath::Kernel
+        );
     }
 
-    /// The active node hears nothing of a standby on the shared interfaces, unless it asks there.
+    /// A standby sends nothing on the shared interfaces, so the active node must probe it there.
     #[test]
-    fn the_other_node_is_asked_at_its_own_address_on_each_shared_interface() {
+    fn peer_is_probed_at_its_utility_address_on_each_shared_interface() {
         let text = include_str!("../../proto/config/examples/site.conf");
         let valid = config::check(text).unwrap();
         let router = valid.routers().first().unwrap();
@@ -219,7 +226,7 @@ mod tests {
             own.collect()
         };
 
-        let asked = Neighbour::of_peer(node, peer);
+        let asked = ProbeDestination::of_peer(node, peer);
 
         let seen: Vec<_> = asked.iter().map(|(_, asked)| asked.address).collect();
         let expected: Vec<_> = shared(peer).into_iter().map(|(_, own)| own).collect();
@@ -229,7 +236,7 @@ mod tests {
             assert_eq!(name.as_str(), device);
             let source = own;
             assert_eq!(
-                asked.way,
+                asked.path,
                 ProbePath::OnLink(OnLink {
                     device,
                     vlan: VlanId::UNTAGGED,

@@ -1,4 +1,4 @@
-//! Handles a loss of quorum: collects evidence about the peer, and forces a quorum if `ha::survivor` allows
+//! Handles a loss of quorum: collects evidence about the peer, and forces a quorum if `ha::quorum_policy` allows
 //! it.
 
 mod probes;
@@ -9,34 +9,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::bootstrap::WithoutQuorum;
-use ha::survivor::{Action, Event, Facts, Policy, Survivor, Verdict, WaitReason};
+use ha::quorum_policy::{
+    Action, Event, ForceQuorumMachine, QuorumDecision, QuorumFacts, QuorumLossPolicy, WaitReason,
+};
 use raft::{Control, Health, MemberKind};
-use raft_state::SurvivalReason;
+use raft_state::ForcedQuorumReason;
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, Name};
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::plan;
-use crate::probe::Neighbour;
-use crate::process::site::{Peer, Site};
+use crate::probe::ProbeDestination;
+use crate::process::site::{NodeIdentity, Peer};
 use crate::roles::Roles;
 use probes::{ProbeTarget, Probes};
 
-/// Between two looks.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// A word of the peer counts for so long.
-const FRESH: Duration = Duration::from_secs(2);
-/// The peer's name among the places where it may be heard.
+/// How often the quorum and the peer are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a message from the peer counts as evidence that it is alive.
+const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
+/// The name under which the Raft connection is listed among the paths on which the peer was seen.
 pub(crate) const RAFT_CONNECTION: &str = "the Raft connection";
 
-/// What an operator is shown, and what orders are judged by.
+/// The quorum monitor's state, which operators see and against which their requests are checked.
 #[derive(Clone, Debug)]
-pub(crate) struct View {
-    pub(crate) policy: Policy,
-    pub(crate) verdict: Verdict,
-    /// Where the peer has been heard lately.
-    pub(crate) heard_on: Vec<Name>,
+pub(crate) struct QuorumStatus {
+    pub(crate) policy: QuorumLossPolicy,
+    pub(crate) verdict: QuorumDecision,
+    /// The links and devices on which the peer was recently seen.
+    pub(crate) peer_seen_on: Vec<Name>,
 }
 
 /// Watches the quorum and the peer, and applies the quorum-loss policy.
@@ -44,78 +46,79 @@ pub(crate) struct QuorumMonitor {
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<Running>,
-    pub(crate) site: Site,
-    /// What holds while there is no witness.
-    pub(crate) policy: Policy,
-    pub(crate) anchors: Vec<IpAddr>,
-    /// Empty while there is no other node.
-    pub(crate) view: watch::Sender<Option<View>>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) site: NodeIdentity,
+    /// The configured quorum-loss policy, which applies while the cluster has no witness.
+    pub(crate) policy: QuorumLossPolicy,
+    pub(crate) tie_breakers: Vec<IpAddr>,
+    /// Publishes the quorum status; `None` while this node has no peer.
+    pub(crate) view: watch::Sender<Option<QuorumStatus>>,
 }
 
 /// State that the quorum monitor keeps between polls.
 #[derive(Default)]
 struct PollState {
-    /// Advertisements of each shared device, as counted at the last look.
+    /// The number of advertisements received on each shared device, as of the last poll.
     adverts: BTreeMap<String, u64>,
-    /// When the peer was last heard at each place.
-    heard: BTreeMap<Name, Instant>,
-    questions: Probes,
+    /// When the peer was last seen on each link or device.
+    last_seen: BTreeMap<Name, Instant>,
+    probes: Probes,
 }
 
-/// The policy of `node.toml`, and whom it relies on.
-pub(crate) fn policy(without_quorum: &WithoutQuorum) -> (Policy, Vec<IpAddr>) {
+/// Converts the quorum-loss setting of `node.toml` into a policy and its tie-breaker addresses.
+pub(crate) fn policy(without_quorum: &WithoutQuorum) -> (QuorumLossPolicy, Vec<IpAddr>) {
     match without_quorum {
-        WithoutQuorum::Freeze => (Policy::Freeze, Vec::new()),
-        WithoutQuorum::Survive { hold_time, anchors } => {
-            (Policy::Survive { hold: *hold_time }, anchors.clone())
-        }
+        WithoutQuorum::Freeze => (QuorumLossPolicy::Freeze, Vec::new()),
+        WithoutQuorum::Survive { hold_time, anchors } => (
+            QuorumLossPolicy::Survive { hold: *hold_time },
+            anchors.clone(),
+        ),
     }
 }
 
 impl QuorumMonitor {
-    /// Judges until the subsystem stops, each other node by what is known of that one alone.
+    /// Monitors the peer until the subsystem stops. The collected evidence is discarded when the peer changes.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         loop {
             let peer = self.site.peer();
-            // Cancel safe: a judgement that is given up is made anew, about somebody else.
+            // Cancel safe: monitoring restarts from scratch for the new peer.
             tokio::select! {
-                () = self.attend(peer.as_ref()) => {}
-                () = self.site.other_than(peer.as_ref()) => {}
+                () = self.monitor_peer(peer.as_ref()) => {}
+                () = self.site.wait_for_peer_change(peer.as_ref()) => {}
                 () = shutdown.requested() => return,
             }
         }
     }
 
-    /// Never returns.
-    async fn attend(&self, peer: Option<&Peer>) {
+    /// Polls `peer` and applies the quorum-loss policy. Never returns.
+    async fn monitor_peer(&self, peer: Option<&Peer>) {
         let Some(peer) = peer else {
             self.view.send_replace(None);
             return std::future::pending().await;
         };
-        let mut policy = self.policy_now();
-        let mut machine = Survivor::new(policy);
-        let mut memory = PollState::default();
+        let mut policy = self.effective_policy();
+        let mut machine = ForceQuorumMachine::new(policy);
+        let mut poll_state = PollState::default();
         loop {
-            // A witness comes or goes while everybody runs: who decides changes at once.
-            if policy != self.policy_now() {
-                policy = self.policy_now();
-                machine = Survivor::new(policy);
+            // A witness may join or leave at run time, which changes the policy at once.
+            if policy != self.effective_policy() {
+                policy = self.effective_policy();
+                machine = ForceQuorumMachine::new(policy);
             }
-            let facts = self.look(peer, &mut memory).await;
-            let actions = machine.handle(Event::Looked(facts), self.clock.now());
-            self.show(policy, &machine, &memory);
+            let facts = self.collect_facts(peer, &mut poll_state).await;
+            let actions = machine.handle(Event::Sample(facts), self.clock.now());
+            self.publish_status(policy, &machine, &poll_state);
             for action in actions {
                 match action {
                     Action::Report(verdict) => report(&verdict),
-                    Action::Survive { silent_for } => self.survive(silent_for).await,
+                    Action::ForceQuorum { silent_for } => self.force_quorum(silent_for).await,
                 }
             }
-            self.clock.tick(INTERVAL).await;
+            self.clock.tick(POLL_INTERVAL).await;
         }
     }
 
-    async fn look(&self, peer: &Peer, memory: &mut PollState) -> Facts {
+    async fn collect_facts(&self, peer: &Peer, poll_state: &mut PollState) -> QuorumFacts {
         let now = self.clock.now();
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
@@ -130,58 +133,68 @@ impl QuorumMonitor {
             .control
             .status()
             .member(peer.id)
-            .and_then(|peer| peer.heard_ago);
-        let word = heard_ago.filter(|ago| *ago < FRESH);
-        if word.is_some() {
+            .and_then(|peer| peer.last_seen_ago);
+        let raft_message_age = heard_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
+        if raft_message_age.is_some() {
             links_up.push(Name::from(RAFT_CONNECTION));
         }
         let mut adverts_on = Vec::new();
         for member in redundancy.iter().flat_map(|status| &status.members) {
             let device = format!("{} {}", member.device, member.family);
-            let before = memory.adverts.insert(device, member.adverts_received);
-            let heard = before.is_some_and(|before| before != member.adverts_received);
+            let before = poll_state.adverts.insert(device, member.adverts_received);
+            let received = before.is_some_and(|before| before != member.adverts_received);
             let device = Name::from(member.device.as_str());
-            // Once for both families.
-            if heard && !adverts_on.contains(&device) {
+            // List a device once, although IPv4 and IPv6 have separate virtual routers.
+            if received && !adverts_on.contains(&device) {
                 adverts_on.push(device);
             }
         }
-        memory.questions.collect(now).await;
-        if !quorum && memory.questions.is_due(now) {
-            memory.questions.ask(self.round(peer), self.clock, now);
+        poll_state.probes.collect(now).await;
+        if !quorum && poll_state.probes.is_due(now) {
+            poll_state
+                .probes
+                .start_round(self.probe_targets(peer), self.clock, now);
         }
-        // Only an active node advertises: a standby that is there answers.
-        for device in memory.questions.peer() {
+        // Only an active node advertises, so a live standby is detected by its probe replies.
+        for device in poll_state.probes.peer_reply_devices() {
             if !adverts_on.contains(device) {
                 adverts_on.push(device.clone());
             }
         }
         for place in links_up.iter().chain(&adverts_on) {
-            memory.heard.insert(place.clone(), now);
+            poll_state.last_seen.insert(place.clone(), now);
         }
-        // Its last word is as old as it is, however late it is looked at.
-        if let Some(ago) = word {
+        // Record when the last Raft message arrived, not the time of this poll.
+        if let Some(ago) = raft_message_age {
             let now = now.as_nanos();
             let ago = u64::try_from(ago.as_nanos()).unwrap_or(u64::MAX);
             let at = Instant::from_nanos(now.saturating_sub(ago));
-            memory.heard.insert(Name::from(RAFT_CONNECTION), at);
+            poll_state.last_seen.insert(Name::from(RAFT_CONNECTION), at);
         }
-        memory.heard.retain(|_, at| now - *at < FRESH);
-        Facts {
+        poll_state
+            .last_seen
+            .retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
+        QuorumFacts {
             quorum,
             links_up,
             adverts_on,
-            anchors: self
-                .anchors
+            tie_breakers: self
+                .tie_breakers
                 .iter()
-                .map(|address| (*address, memory.questions.anchor(*address)))
+                .map(|address| {
+                    (
+                        *address,
+                        poll_state.probes.has_tie_breaker_replied(*address),
+                    )
+                })
                 .collect(),
         }
     }
 
-    /// A group that does not run here, or not yet, lacks no quorum: there is nothing to survive with.
+    /// Whether the control group has a quorum. A starting or stopped group counts as having one, because a quorum
+    /// cannot be forced on it.
     fn has_quorum(&self) -> bool {
-        if self.control.lineage().frozen {
+        if self.control.cluster_generation().frozen {
             return false;
         }
         match self.control.status().health {
@@ -190,90 +203,102 @@ impl QuorumMonitor {
         }
     }
 
-    /// Whom to ask, and how.
-    fn round(&self, peer: &Peer) -> Vec<(ProbeTarget, Neighbour)> {
+    /// The targets of one round of probes: the tie-breakers, and the peer on each shared interface.
+    fn probe_targets(&self, peer: &Peer) -> Vec<(ProbeTarget, ProbeDestination)> {
         let running = self.running.borrow().clone();
         let Ok((router, node)) = plan::locate(&running.valid, &self.site.router, &self.site.node)
         else {
             return Vec::new();
         };
-        let anchors = self.anchors.iter().map(|address| {
-            let anchor = Neighbour::anchor(*address, router, node);
-            (ProbeTarget::Anchor(*address), anchor)
+        let tie_breakers = self.tie_breakers.iter().map(|address| {
+            let tie_breaker = ProbeDestination::tie_breaker(*address, router, node);
+            (ProbeTarget::TieBreaker(*address), tie_breaker)
         });
         let peer = router.node(peer.name.as_str());
-        let peer = peer.map(|peer| Neighbour::of_peer(node, peer));
+        let peer = peer.map(|peer| ProbeDestination::of_peer(node, peer));
         let peer = peer.into_iter().flatten();
         let peer = peer.map(|(device, neighbour)| (ProbeTarget::Peer(device), neighbour));
-        anchors.chain(peer).collect()
+        tie_breakers.chain(peer).collect()
     }
 
-    /// A witness decides, as long as there is one: also where node.toml alone says who is a member.
-    fn policy_now(&self) -> Policy {
+    /// The policy in effect: `QuorumLossPolicy::Witness` while the member list has a witness, even if the list comes
+    /// only from node.toml.
+    fn effective_policy(&self) -> QuorumLossPolicy {
         let members = self.control.members();
         let view = Arc::clone(&members.borrow());
         let mut members = view.members().iter();
         if members.any(|member| member.kind == MemberKind::Witness) {
-            Policy::Witness
+            QuorumLossPolicy::Witness
         } else {
             self.policy
         }
     }
 
-    fn show(&self, policy: Policy, machine: &Survivor, memory: &PollState) {
-        self.view.send_replace(Some(View {
+    fn publish_status(
+        &self,
+        policy: QuorumLossPolicy,
+        machine: &ForceQuorumMachine,
+        poll_state: &PollState,
+    ) {
+        self.view.send_replace(Some(QuorumStatus {
             policy,
             verdict: machine.verdict().clone(),
-            heard_on: memory.heard.keys().cloned().collect(),
+            peer_seen_on: poll_state.last_seen.keys().cloned().collect(),
         }));
     }
 
-    async fn survive(&self, silent_for: Duration) {
+    async fn force_quorum(&self, silent_for: Duration) {
         tracing::warn!(
             ?silent_for,
             "all checks show that the peer is down; forcing a quorum"
         );
         let by = "policy".to_owned();
-        match self.control.survive(SurvivalReason::Evidence, by).await {
-            Ok(lineage) => tracing::warn!(%lineage, "quorum forced"),
-            // The verdict is made again soon, and another attempt with it.
+        match self
+            .control
+            .force_quorum(ForcedQuorumReason::Evidence, by)
+            .await
+        {
+            Ok(cluster_generation) => tracing::warn!(%cluster_generation, "quorum forced"),
+            // The next poll evaluates the policy again, and retries.
             Err(error) => tracing::warn!(%error, "cannot force quorum"),
         }
     }
 }
 
-fn report(verdict: &Verdict) {
+fn report(verdict: &QuorumDecision) {
     match verdict {
-        Verdict::Settled => tracing::info!("the control group has a quorum"),
-        Verdict::Waiting(doubts) => {
+        QuorumDecision::HasQuorum => tracing::info!("the control group has a quorum"),
+        QuorumDecision::Waiting(doubts) => {
             let doubts: Vec<_> = doubts.iter().map(ToString::to_string).collect();
             tracing::warn!(doubts = doubts.join("; "), "no quorum");
         }
-        Verdict::Frozen => tracing::error!(
+        QuorumDecision::Frozen => tracing::error!(
             "the configuration is frozen: there is no quorum. 'tandem show cluster' shows the missing members and \
              how to recover"
         ),
-        Verdict::Surviving => tracing::warn!("no quorum, and the other node is down"),
+        QuorumDecision::Forcing => tracing::warn!("no quorum, and the other node is down"),
     }
 }
 
-impl View {
-    /// Why this node does not go on by itself.
-    pub(crate) fn doubts(&self) -> Vec<String> {
+impl QuorumStatus {
+    /// The reasons why this node has not forced a quorum yet.
+    pub(crate) fn wait_reasons(&self) -> Vec<String> {
         match &self.verdict {
-            Verdict::Waiting(doubts) => doubts.iter().map(ToString::to_string).collect(),
-            Verdict::Settled | Verdict::Frozen | Verdict::Surviving => Vec::new(),
+            QuorumDecision::Waiting(doubts) => doubts.iter().map(ToString::to_string).collect(),
+            QuorumDecision::HasQuorum | QuorumDecision::Frozen | QuorumDecision::Forcing => {
+                Vec::new()
+            }
         }
     }
 
-    /// Whether the lack of a quorum is more than an election.
-    pub(crate) fn stands_still(&self) -> bool {
+    /// Whether the quorum is lost for longer than a leader election.
+    pub(crate) fn is_stalled(&self) -> bool {
         match &self.verdict {
-            Verdict::Frozen => true,
-            Verdict::Waiting(doubts) => !doubts
+            QuorumDecision::Frozen => true,
+            QuorumDecision::Waiting(doubts) => !doubts
                 .iter()
                 .any(|doubt| matches!(doubt, WaitReason::Election { .. })),
-            Verdict::Settled | Verdict::Surviving => false,
+            QuorumDecision::HasQuorum | QuorumDecision::Forcing => false,
         }
     }
 }

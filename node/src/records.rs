@@ -8,74 +8,77 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Entry, Fact, Journal, JournalView};
+use alarms::{Condition, Entry, EntryPayload, Journal, JournalView};
 use ops::ApiError;
 use parking_lot::Mutex;
 use recovery::{Cursor, Position};
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, Outlet};
+use runtime::{Mailbox, MailboxSender};
 use tokio::sync::{oneshot, watch};
 use types::Instant;
 
-use traffic::Shares;
+use traffic::TrafficSummary;
 use writer::{Archive, Job};
 
-/// Notes that wait for the journal task. Those of the audit trail never wait for room: one too many is counted, and the count is noted.
-const POSTS: usize = 1_024;
+/// Capacity of the journal task's input queue. Audit entries never wait for space: excess ones are dropped, and their
+/// number is recorded.
+const JOURNAL_QUEUE_CAPACITY: usize = 1_024;
 
-/// Jobs that wait for the disk; who has one more waits, for as long as it has patience.
-const JOBS: usize = 16;
+/// Capacity of the archive thread's job queue. Senders wait while it is full.
+const ARCHIVE_QUEUE_CAPACITY: usize = 16;
 
-/// Refusals, logins, recoveries, flaps and roles go on record so many at once, and then one in this time: it takes them days to fill the journal.
-const STRAYS: u32 = 1_000;
+/// Burst size of the rate limit on refusals, logins, recoveries, link flaps and role changes. After a burst, one event
+/// is recorded per `RATE_LIMIT_INTERVAL`, so filling the journal takes days.
+const RATE_LIMIT_BURST: u32 = 1_000;
 
-const STRAY: Duration = Duration::from_secs(30);
+const RATE_LIMIT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// What their entries of the audit trail begin with.
-pub(crate) const LOGGING_IN: &str = "Login";
+/// Prefixes of the audit entries for logins and WebSocket session recoveries.
+pub(crate) const AUDIT_LOGIN: &str = "Login";
 
-pub(crate) const RECOVERING: &str = "RecoverSession";
+pub(crate) const AUDIT_RECOVER_SESSION: &str = "RecoverSession";
 
-/// What the events of one begin with.
-pub(crate) const PEER_PATH: &str = "the path to peer";
+/// The message prefix of events about an SVR peer path.
+pub(crate) const PEER_PATH_PREFIX: &str = "the path to peer";
 
 /// Input to the journal task.
 pub(crate) enum JournalInput {
-    /// Of this node, and who waits for it to be on the board.
-    Own(Fact, Option<oneshot::Sender<()>>),
-    /// The other node has answered.
-    Theirs(Vec<Entry>),
+    /// An entry from this node, with an optional channel that is notified once the entry is published.
+    Local(EntryPayload, Option<oneshot::Sender<()>>),
+    /// Entries fetched from the peer.
+    FromPeer(Vec<Entry>),
 }
 
 /// Events are rate-limited per class, so that failed logins cannot hide successful ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum RateClass {
-    Known,
+    Authenticated,
     Unauthenticated,
-    /// A loose cable's.
+    /// Brief link losses, as from a loose cable.
     Flap,
-    /// That of a role which goes to and fro.
+    /// VRRP role changes and dual-active conflicts.
     Role,
 }
 
 /// Read and write access to the journal and the metric store. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Records {
-    pub(crate) board: watch::Receiver<JournalSnapshot>,
-    pub(crate) kept: watch::Receiver<StoreStats>,
-    pub(crate) shares: watch::Receiver<Arc<Shares>>,
-    pub(crate) posts: Outlet<JournalInput>,
-    jobs: Outlet<Job>,
-    /// When the strays that are on record are paid for, and how many were skipped since the last.
-    strays: Arc<Mutex<BTreeMap<RateClass, (Instant, u64)>>>,
+    pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
+    pub(crate) store_stats: watch::Receiver<StoreStats>,
+    pub(crate) traffic: watch::Receiver<Arc<TrafficSummary>>,
+    pub(crate) journal_inputs: MailboxSender<JournalInput>,
+    jobs: MailboxSender<Job>,
+    /// The rate limiter of each class: the time until which its budget is spent, and the number of events skipped since
+    /// the last recorded one.
+    rate_limits: Arc<Mutex<BTreeMap<RateClass, (Instant, u64)>>>,
 }
 
 /// The journal, and the alarms and events derived from it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JournalSnapshot {
     pub(crate) journal: Arc<Journal>,
-    pub(crate) picture: Arc<JournalView>,
-    /// What this node finds wrong now, for long enough or not.
+    pub(crate) view: Arc<JournalView>,
+    /// The alarm conditions that currently hold on this node, including those not yet raised as alarms.
     pub(crate) conditions: Arc<[Condition]>,
     /// Entries that this node has added to the audit trail since its start.
     pub(crate) audited: u64,
@@ -86,24 +89,24 @@ pub(crate) struct JournalSnapshot {
 pub(crate) struct StoreStats {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
-    /// The work on the last sample.
-    pub(crate) took: std::time::Duration,
-    /// That on each.
-    pub(crate) times: types::Durations,
-    /// Samples that were taken a second after their time, or later.
+    /// The time taken to store the last sample.
+    pub(crate) last_write_time: std::time::Duration,
+    /// The distribution of the times taken to store each sample.
+    pub(crate) write_times: types::DurationHistogram,
+    /// The number of samples taken one second or more after they were due.
     pub(crate) late: u64,
-    /// Values, since the start.
+    /// The number of metric values dropped since the process started.
     pub(crate) dropped: u64,
-    /// Some of the last sample were.
+    /// Whether values of the last sample were dropped.
     pub(crate) is_dropping: bool,
 }
 
 /// The channel ends of [`Records`] that the monitoring tasks own.
 pub(crate) struct RecordChannels {
-    pub(crate) board: watch::Sender<JournalSnapshot>,
-    pub(crate) kept: watch::Sender<StoreStats>,
-    pub(crate) shares: watch::Sender<Arc<Shares>>,
-    pub(crate) posts: Mailbox<JournalInput>,
+    pub(crate) snapshot: watch::Sender<JournalSnapshot>,
+    pub(crate) store_stats: watch::Sender<StoreStats>,
+    pub(crate) traffic: watch::Sender<Arc<TrafficSummary>>,
+    pub(crate) journal_inputs: Mailbox<JournalInput>,
     pub(crate) jobs: Mailbox<Job>,
 }
 
@@ -111,73 +114,82 @@ impl Records {
     /// Returns a handle that cannot write.
     pub(crate) fn reader(&self) -> RecordsReader {
         RecordsReader {
-            board: self.board.clone(),
-            kept: self.kept.clone(),
-            shares: self.shares.clone(),
-            posts: self.posts.clone(),
+            snapshot: self.snapshot.clone(),
+            store_stats: self.store_stats.clone(),
+            traffic: self.traffic.clone(),
+            journal_inputs: self.journal_inputs.clone(),
         }
     }
 
     pub(crate) fn new() -> (Self, RecordChannels) {
-        let ((board_sender, board), (kept_sender, kept)) = (
+        let ((board_sender, snapshot), (kept_sender, store_stats)) = (
             watch::channel(JournalSnapshot::default()),
             watch::channel(StoreStats::default()),
         );
-        let (shares_sender, shares) = watch::channel(Arc::default());
-        let ((posts, posted), (jobs, queued)) = (mailbox(POSTS), mailbox(JOBS));
+        let (shares_sender, traffic) = watch::channel(Arc::default());
+        let ((journal_inputs, posted), (jobs, queued)) = (
+            mailbox(JOURNAL_QUEUE_CAPACITY),
+            mailbox(ARCHIVE_QUEUE_CAPACITY),
+        );
         (
             Self {
-                board,
-                kept,
-                shares,
-                posts,
+                snapshot,
+                store_stats,
+                traffic,
+                journal_inputs,
                 jobs,
-                strays: Arc::default(),
+                rate_limits: Arc::default(),
             },
             RecordChannels {
-                board: board_sender,
-                kept: kept_sender,
-                shares: shares_sender,
-                posts: posted,
+                snapshot: board_sender,
+                store_stats: kept_sender,
+                traffic: shares_sender,
+                journal_inputs: posted,
                 jobs: queued,
             },
         )
     }
 
-    /// Puts `note` into the journal soon.
-    pub(crate) fn note(&self, note: impl Into<Fact>) {
-        let _counted = self.posts.offer(JournalInput::Own(note.into(), None));
+    /// Queues `enqueue` for the journal without waiting. If the queue is full, it is dropped and counted.
+    pub(crate) fn enqueue(&self, note: impl Into<EntryPayload>) {
+        let _counted = self
+            .journal_inputs
+            .offer(JournalInput::Local(note.into(), None));
     }
 
-    /// Whether one more of what anybody can cause at will may go on record; if so, how many before it did not.
-    pub(crate) fn stray(&self, kind: RateClass, now: Instant) -> Option<u64> {
-        let mut strays = self.strays.lock();
-        let (paid, skipped) = strays.entry(kind).or_default();
-        if *paid > now + STRAY * STRAYS {
+    /// Applies the rate limit of class `kind`. Returns `None` if the event must be skipped, or else the number skipped
+    /// before it.
+    pub(crate) fn check_rate_limit(&self, kind: RateClass, now: Instant) -> Option<u64> {
+        let mut rate_limits = self.rate_limits.lock();
+        let (paid, skipped) = rate_limits.entry(kind).or_default();
+        if *paid > now + RATE_LIMIT_INTERVAL * RATE_LIMIT_BURST {
             *skipped += 1;
             return None;
         }
-        *paid = now.max(*paid) + STRAY;
+        *paid = now.max(*paid) + RATE_LIMIT_INTERVAL;
         Some(std::mem::take(skipped))
     }
 
-    /// Puts `fact` into the journal, and waits until it is on the board.
-    pub(crate) async fn write(&self, fact: Fact) -> Result<(), ApiError> {
+    /// Writes `fact` to the journal, and waits until it appears in the published snapshot.
+    pub(crate) async fn write(&self, fact: EntryPayload) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
-        let _or_dropped = self.posts.send(JournalInput::Own(fact, Some(done))).await;
+        let _or_dropped = self
+            .journal_inputs
+            .send(JournalInput::Local(fact, Some(done)))
+            .await;
         written
             .await
             .map_err(|_| ApiError::NotRunning { part: "journal" })
     }
 
-    /// What `work` makes of the files, on their thread. Cancelled, it may not be done.
+    /// Runs `work` on the archive thread and returns its result. If the future is cancelled, `work` may not run.
     pub(crate) async fn archive<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Archive) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let (done, result) = oneshot::channel();
         let job: Job = Box::new(move |archive| {
-            // Who has given up waiting is owed nothing.
+            // Skip the work if the caller has stopped waiting.
             if !done.is_closed() {
                 drop(done.send(work(archive)));
             }
@@ -189,17 +201,17 @@ impl Records {
     }
 }
 
-/// The events of `picture` that `cursor` has not passed, each with its position; it has passed them afterwards.
-pub(crate) fn news<'a>(
-    picture: &'a JournalView,
+/// Returns the events of `view` after `cursor`, each with its position, and advances `cursor` past them.
+pub(crate) fn events_after<'a>(
+    view: &'a JournalView,
     cursor: &mut Cursor,
 ) -> Vec<(&'a alarms::Event, Position)> {
-    let mut strands = BTreeMap::new();
+    let mut epochs = BTreeMap::new();
     let mut news = Vec::new();
-    for event in &picture.events {
-        let epoch = strands
-            .entry((&event.node, event.life))
-            .or_insert_with(|| format!("{}-{:x}", event.node, event.life));
+    for event in &view.events {
+        let epoch = epochs
+            .entry((&event.node, event.incarnation))
+            .or_insert_with(|| format!("{}-{:x}", event.node, event.incarnation));
         if cursor.is_before(epoch, event.sequence) {
             let (_, position) = news.push_mut((
                 event,
@@ -208,7 +220,7 @@ pub(crate) fn news<'a>(
                     offset: event.sequence,
                 },
             ));
-            cursor.pass(position);
+            cursor.advance(position);
         }
     }
     news
@@ -217,15 +229,15 @@ pub(crate) fn news<'a>(
 /// Read access to the journal, the metric store's statistics and the traffic totals.
 #[derive(Clone)]
 pub(crate) struct RecordsReader {
-    pub(crate) board: watch::Receiver<JournalSnapshot>,
-    pub(crate) kept: watch::Receiver<StoreStats>,
-    pub(crate) shares: watch::Receiver<Arc<Shares>>,
-    posts: Outlet<JournalInput>,
+    pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
+    pub(crate) store_stats: watch::Receiver<StoreStats>,
+    pub(crate) traffic: watch::Receiver<Arc<TrafficSummary>>,
+    journal_inputs: MailboxSender<JournalInput>,
 }
 
 impl RecordsReader {
-    /// Notes that have found no room to wait in.
-    pub(crate) fn lost(&self) -> u64 {
-        self.posts.lost()
+    /// The number of journal entries dropped because the input queue was full.
+    pub(crate) fn dropped_entries(&self) -> u64 {
+        self.journal_inputs.lost()
     }
 }

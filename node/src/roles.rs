@@ -7,29 +7,30 @@ pub(crate) mod switchover;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::placement::STRAY;
+use ha::placement::FABRIC_TIMEOUT;
 use raft_state::ControlState;
-use types::{Epoch, Gates, GroupId, Instant, Name, PeerState, SwitchoverReason};
+use types::{Epoch, GroupGates, GroupId, Instant, Name, PeerState, SwitchoverReason};
 use vrrp::GroupStatus;
 
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 use switchover::{Role, failover_target};
 
-/// For the fabric to come back while heartbeats pass: its thread is an ordinary one, and may be kept waiting.
-const FILTERED: Duration = Duration::from_secs(2);
-/// What is heard so soon after the fabric's last word may be the last words of a node that has died.
+/// How long the fabric may be down while heartbeats still arrive. Its thread has normal priority and may be delayed.
+const FABRIC_TIMEOUT_WITH_HEARTBEATS: Duration = Duration::from_secs(2);
+/// Advertisements that arrive this soon after the fabric last worked may be the final ones of a failed node, and are
+/// ignored.
 const IN_FLIGHT_GRACE: Duration = Duration::from_millis(100);
 
-/// All of them, in the order of the configuration that the node started with. Clones are the same.
+/// All redundancy groups of this node, in the order of the startup configuration. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Roles {
     groups: Arc<[Role]>,
-    gates: Gates,
+    gates: GroupGates,
 }
 
 impl Roles {
-    /// Without groups, the first gate is the node's.
-    pub(crate) fn new(groups: Vec<Role>, gates: Gates) -> Self {
+    /// Creates the set. If `groups` is empty, the first epoch fence controls the whole node.
+    pub(crate) fn new(groups: Vec<Role>, gates: GroupGates) -> Self {
         Self {
             groups: groups.into(),
             gates,
@@ -40,62 +41,68 @@ impl Roles {
         self.groups.iter()
     }
 
-    /// The one whose heartbeats speak for the HA links, and with which the others stay when those are lost.
+    /// The first redundancy group. Its heartbeats determine the state of the HA links, and the other groups move to its
+    /// node if those fail.
     pub(crate) fn first(&self) -> Option<&Role> {
         self.groups.first()
     }
 
     /// The groups, if there is more than one.
-    pub(crate) fn several(&self) -> &[Role] {
-        if self.gates.are_several() {
+    pub(crate) fn groups_if_several(&self) -> &[Role] {
+        if self.gates.has_multiple_groups() {
             &self.groups
         } else {
             &[]
         }
     }
 
-    /// What tells `role` from others, if there are any.
+    /// The group's name for display; `None` if it is the only group.
     pub(crate) fn label(&self, role: &Role) -> Option<String> {
-        self.gates.are_several().then(|| role.name.to_string())
+        self.gates
+            .has_multiple_groups()
+            .then(|| role.name.to_string())
     }
 
-    pub(crate) const fn gates(&self) -> &Gates {
+    pub(crate) const fn gates(&self) -> &GroupGates {
         &self.gates
     }
 
-    /// The highest epoch under which this node has a role.
+    /// The highest epoch among the groups for which this node is active.
     pub(crate) fn epoch(&self) -> Option<Epoch> {
         self.gates.iter().filter_map(|(_, gate)| gate.role()).max()
     }
 
-    /// Whether it has any.
+    /// Whether this node is active for any group.
     pub(crate) fn is_active(&self) -> bool {
         self.epoch().is_some()
     }
 
-    /// Of several groups, how many it stands by for.
-    pub(crate) fn elsewhere(&self) -> usize {
-        self.several().iter().filter(|role| !role.is_ours()).count()
+    /// The number of groups for which this node is not active; 0 unless there are several groups.
+    pub(crate) fn standby_group_count(&self) -> usize {
+        self.groups_if_several()
+            .iter()
+            .filter(|role| !role.is_active())
+            .count()
     }
 
-    /// The newest snapshot of each.
+    /// The latest status of each group.
     pub(crate) fn statuses(&self) -> Vec<Arc<GroupStatus>> {
         self.iter().map(|role| role.redundancy.status()).collect()
     }
 
-    /// That of the first.
-    pub(crate) fn status(&self) -> Option<Arc<GroupStatus>> {
+    /// The latest status of the first group.
+    pub(crate) fn first_status(&self) -> Option<Arc<GroupStatus>> {
         self.first().map(|role| role.redundancy.status())
     }
 
-    /// Whether the other node is heard on any HA link.
-    pub(crate) fn hears_peer(&self) -> bool {
-        let status = self.status();
+    /// Whether the peer's heartbeats arrive on any HA link.
+    pub(crate) fn is_peer_reachable(&self) -> bool {
+        let status = self.first_status();
         status.is_some_and(|status| status.links.iter().any(|link| link.up))
     }
 
-    /// Tells each group that the data plane is about to run `valid`; see [`vrrp::Handle::expect_interfaces`].
-    pub(crate) fn expect_interfaces(&self, valid: &config::Valid, site: &Site) {
+    /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::Handle::expect_interfaces`].
+    pub(crate) fn expect_interfaces(&self, valid: &config::Valid, site: &NodeIdentity) {
         let Ok((_, node)) = crate::plan::locate(valid, &site.router, &site.node) else {
             return;
         };
@@ -111,42 +118,56 @@ impl Roles {
         }
     }
 
-    /// Tells each group what the cluster has on record.
-    pub(crate) fn follow_epochs(&self, state: &ControlState) {
+    /// Passes the epochs recorded in the control group to each group's heartbeat thread.
+    pub(crate) fn apply_recorded_epochs(&self, state: &ControlState) {
         let names = self.iter().map(|role| &role.name);
         for role in self.iter() {
-            role.redundancy.other_groups_epoch(state.highest_epoch());
+            role.redundancy
+                .report_other_groups_epoch(state.highest_epoch());
             let seen = seen_epoch(state, &role.name, &names.clone());
-            role.redundancy.seen_epoch(seen);
+            role.redundancy.report_recorded_epoch(seen);
         }
     }
 
-    /// Whether packets could not cross now, if they had to; they last could at `worked_at`.
-    pub(crate) fn lack_fabric(&self, worked_at: Instant, now: Instant) -> bool {
-        let timeout = if self.hears_peer() { FILTERED } else { STRAY };
-        self.gates.are_several() && now.saturating_since(worked_at) > timeout
+    /// Whether this node has several groups and the fabric, which last worked at `worked_at`, has timed out.
+    pub(crate) fn is_fabric_down(&self, worked_at: Instant, now: Instant) -> bool {
+        let timeout = if self.is_peer_reachable() {
+            FABRIC_TIMEOUT_WITH_HEARTBEATS
+        } else {
+            FABRIC_TIMEOUT
+        };
+        self.gates.has_multiple_groups() && now.saturating_since(worked_at) > timeout
     }
 
-    /// Whether `role` is cut off from the first group. A node that has died is no reason to go anywhere: so the other one must
-    /// have been heard with that group since the fabric fell silent, unless there is no link to hear it by.
-    pub(crate) fn is_stray(&self, role: &Role, worked_at: Instant, now: Instant) -> bool {
+    /// Whether `role` is cut off from the first group, because the peer has that group and the fabric is down. A dead
+    /// peer does not count: it must have been seen active since the fabric failed, unless this node has no link on
+    /// which to see it.
+    pub(crate) fn is_split_from_first_group(
+        &self,
+        role: &Role,
+        worked_at: Instant,
+        now: Instant,
+    ) -> bool {
         let is_there = |first: &Role| {
             let status = first.redundancy.status();
-            let mut heard = status.members.iter().filter_map(|member| member.heard_at);
+            let mut received = status
+                .members
+                .iter()
+                .filter_map(|member| member.last_advert_at);
             let is_heard = status
                 .peer
                 .is_some_and(|peer| peer.state == PeerState::Active)
-                || heard.any(|at| at > worked_at + IN_FLIGHT_GRACE);
+                || received.any(|at| at > worked_at + IN_FLIGHT_GRACE);
             let has_link = status.members.iter().any(|member| member.link_up);
-            !first.is_ours() && (is_heard || !has_link)
+            !first.is_active() && (is_heard || !has_link)
         };
         let is_apart = role.id != GroupId::First && self.first().is_some_and(is_there);
-        is_apart && self.lack_fabric(worked_at, now)
+        is_apart && self.is_fabric_down(worked_at, now)
     }
 
-    /// Before this process ends: whoever stands by goes on without a gap. All go at once: the other node may have them in one
-    /// group already, and take none before it can have all.
-    pub(crate) async fn leave(&self, timeout: Duration) {
+    /// Hands all groups over to the standby before this process exits. They are released together, because the peer may
+    /// run them as one group and take none until all are free.
+    pub(crate) async fn hand_over_all(&self, timeout: Duration) {
         if !self
             .statuses()
             .iter()
@@ -154,20 +175,20 @@ impl Roles {
         {
             return;
         }
-        let ours = self.iter().filter(|role| role.is_ours());
+        let ours = self.iter().filter(|role| role.is_active());
         let leaving: Vec<_> = ours.map(|role| (role, role.clock.now())).collect();
         for (role, _) in &leaving {
             role.redundancy.release(SwitchoverReason::Stop);
         }
-        for (role, begun) in leaving {
-            let outcome = role.watch(begun, timeout, |_| true).await;
+        for (role, started_at) in leaving {
+            let outcome = role.wait_for_outcome(started_at, timeout, |_| true).await;
             tracing::info!(?outcome, group = %role.name, "the role was handed over");
         }
     }
 }
 
-/// The highest epoch on record that counts for `group`, one of a node's `groups`. Those of groups that the node does not
-/// have count for all: it has their interfaces under another name.
+/// The highest recorded epoch that applies to `group`, one of this node's `groups`. Epochs of groups unknown to this
+/// node apply to all, because it has their interfaces under another name.
 pub(crate) fn seen_epoch<'a>(
     state: &ControlState,
     group: &Name,
@@ -186,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_goes_by_its_own_epochs_and_by_those_of_groups_that_are_no_more() {
+    fn group_epoch_includes_epochs_of_removed_groups_but_not_of_siblings() {
         let mut state = ControlState::default();
         for (group, epoch) in [("former", 0x301), ("east", 0x201), ("west", 0x901)] {
             state.apply(&ControlCommand::TakeRole {

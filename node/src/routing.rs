@@ -11,13 +11,13 @@
 //! because a full table occupies it for seconds.
 
 pub(crate) mod convergence;
-mod home;
 mod local;
 pub(crate) mod next_hops;
 mod peer_failures;
 mod reachability;
 mod replica;
 pub(crate) mod service_paths;
+mod socket_directory;
 mod updates;
 mod view;
 
@@ -31,128 +31,130 @@ use config::valid::Placement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use raft::StateGroup;
-use runtime::{Clock, Mailbox, Outlet, Shutdown};
+use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
 use tokio::sync::{oneshot, watch};
 use types::{GroupId, Instant};
-use vrrp::Standing;
+use vrrp::NeighborReachability;
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::plan;
-use crate::plan::routes::Intent;
-use crate::process::site::Site;
+use crate::plan::routes::RoutingIntent;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 use local::LocalStack;
-use updates::Updates;
+use updates::RouteUpdateStats;
 
-pub(crate) use view::{StackView, Swept, View};
+pub(crate) use view::{RoutingSnapshot, StackView, SweepRecord};
 
-/// Between two looks at the role, at tracked gateways and at the agreed routes; and when none of them counts.
+/// How often the role, the tracked gateways and the replicated routes are polled. `IDLE_POLL_INTERVAL` applies if none
+/// of them is relevant.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const IDLE: Duration = Duration::from_secs(1);
-/// Sweeps that are remembered.
-const SWEEPS: usize = 20;
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of recent stale-route sweeps kept for display.
+const SWEEP_HISTORY_LEN: usize = 20;
 
 /// The handles and paths that the routing task uses.
 pub(crate) struct RoutingContext {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) state: StateGroup,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    /// Where FRR's daemons are.
+    /// The location of the FRR daemons' executables.
     pub(crate) programs: frr::Installation,
-    /// The usual directory of their sockets.
+    /// The default directory for the FRR daemons' sockets.
     pub(crate) home: PathBuf,
-    /// The routes that the cluster is to have.
-    pub(crate) shared: watch::Sender<Option<Fib>>,
-    pub(crate) view: watch::Sender<View>,
-    pub(crate) film: Outlet<raft_state::Convergence>,
+    /// The learned routes to replicate through the state group; `None` while this node must not write them.
+    pub(crate) replicated_routes: watch::Sender<Option<Fib>>,
+    pub(crate) view: watch::Sender<RoutingSnapshot>,
+    pub(crate) convergence_records: MailboxSender<raft_state::Convergence>,
 }
 
-/// What it may be told.
-pub(crate) enum Order {
-    /// To start the stack anew.
+/// A command to the routing task.
+pub(crate) enum RoutingCommand {
+    /// Restart the FRR daemons.
     Restart,
-    /// That the node stops, and nobody goes on in its name. It answers when the neighbours know.
+    /// Notify the routing neighbours that this node is stopping and no peer takes over. The reply is sent once that is
+    /// done.
     Leave(oneshot::Sender<()>),
 }
 
-/// The actor.
-pub(crate) struct Router {
-    around: RoutingContext,
-    intent: Arc<Intent>,
+/// The state of the routing task.
+pub(crate) struct RoutingTask {
+    ctx: RoutingContext,
+    intent: Arc<RoutingIntent>,
     dependent: Vec<DependentRoute>,
     next_hops: next_hops::Monitor,
-    /// `None` while the stack is not this node's to run.
-    here: Option<LocalStack>,
-    /// What the other node has learnt.
-    copy: Fib,
-    /// The protocols that the other node spoke, until their first hold here is over.
+    /// The FRR stack and its RIB; `None` while routing is not placed on this node.
+    local_stack: Option<LocalStack>,
+    /// The replica of the routes that the peer has learned.
+    peer_routes: Fib,
+    /// The protocols taken over from the peer whose first hold of stale routes has not ended yet.
     taken_over: BTreeSet<Origin>,
-    sweeps: VecDeque<Swept>,
-    /// Versions that session processors may still read.
+    sweeps: VecDeque<SweepRecord>,
+    /// Old FIB versions that session processors may still be reading.
     retired: Vec<Arc<Routing>>,
-    look_at: Instant,
-    updates: Updates,
+    next_poll_at: Instant,
+    updates: RouteUpdateStats,
 }
 
-impl Router {
-    pub(crate) fn new(around: RoutingContext) -> Self {
+impl RoutingTask {
+    pub(crate) fn new(ctx: RoutingContext) -> Self {
         Self {
-            around,
+            ctx,
             intent: Arc::default(),
             dependent: Vec::new(),
             next_hops: next_hops::Monitor::default(),
-            here: None,
-            copy: Fib::default(),
+            local_stack: None,
+            peer_routes: Fib::default(),
             taken_over: BTreeSet::new(),
             sweeps: VecDeque::new(),
             retired: Vec::new(),
-            look_at: Instant::START,
-            updates: Updates::default(),
+            next_poll_at: Instant::START,
+            updates: RouteUpdateStats::default(),
         }
     }
 
-    /// Until the node stops.
+    /// Handles configuration changes, commands and FRR events until the node stops.
     pub(crate) async fn run(
         mut self,
-        mut running: watch::Receiver<Running>,
-        mut orders: Mailbox<Order>,
+        mut running: watch::Receiver<RunningConfig>,
+        mut commands: Mailbox<RoutingCommand>,
         mut shutdown: Shutdown,
     ) {
         running.mark_changed();
-        let (clock, mut looked_at) = (self.around.clock, Instant::START);
+        let (clock, mut polled_at) = (self.ctx.clock, Instant::START);
         loop {
-            // Cancel safe: all only wait, and take nothing unless they win.
+            // Cancel safe: no branch consumes input until it completes.
             tokio::select! {
                 biased;
                 () = shutdown.requested() => return,
                 Ok(()) = running.changed() => {
                     let running = running.borrow_and_update().clone();
                     self.configure(&running);
-                    self.look_at = clock.now();
+                    self.next_poll_at = clock.now();
                 }
-                Some(order) = orders.next() => match order {
-                    Order::Restart => self.here.iter_mut().for_each(|here| here.stop(clock.now())),
-                    Order::Leave(done) => {
-                        self.take_leave().await;
+                Some(order) = commands.next() => match order {
+                    RoutingCommand::Restart => self.local_stack.iter_mut().for_each(|here| here.stop(clock.now())),
+                    RoutingCommand::Leave(done) => {
+                        self.notify_neighbors_of_shutdown().await;
                         let _waits_or_not = done.send(());
                         return shutdown.requested().await;
                     }
                 },
-                () = clock.wait_until(Some(self.look_at)) => {}
-                event = next(self.here.as_mut()) => {
+                () = clock.wait_until(Some(self.next_poll_at)) => {}
+                event = next_stack_event(self.local_stack.as_mut()) => {
                     self.handle(event);
-                    self.look_at = looked_at + self.updates.pause();
+                    self.next_poll_at = polled_at + self.updates.publish_delay();
                 }
             }
-            if clock.now() >= self.look_at {
-                self.look().await;
-                looked_at = clock.now();
+            if clock.now() >= self.next_poll_at {
+                self.poll().await;
+                polled_at = clock.now();
                 let is_idle = self.intent.protocols.is_none() && self.dependent.is_empty();
-                self.look_at = looked_at
+                self.next_poll_at = polled_at
                     + match (is_idle, self.next_hops.is_idle()) {
-                        (true, true) => IDLE,
+                        (true, true) => IDLE_POLL_INTERVAL,
                         (true, false) => next_hops::POLL,
                         (false, _) => POLL_INTERVAL,
                     };
@@ -160,100 +162,96 @@ impl Router {
         }
     }
 
-    fn configure(&mut self, running: &Running) {
-        let site = &self.around.site;
+    fn configure(&mut self, running: &RunningConfig) {
+        let site = &self.ctx.site;
         if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
-            self.intent = Arc::new(Intent::of(router, node));
+            self.intent = Arc::new(RoutingIntent::of(router, node));
             self.next_hops
                 .configure(&self.intent, running.valid.authority(), router, node);
         }
     }
 
     fn has_role(&self) -> bool {
-        self.around
-            .roles
-            .gates()
-            .of(GroupId::First)
-            .role()
-            .is_some()
+        self.ctx.roles.gates().of(GroupId::First).role().is_some()
     }
 
-    /// Whether one node learns routes for both.
+    /// Whether routing runs only on the active node, which learns routes for both.
     fn is_shared(&self) -> bool {
         let placement = self.intent.protocols.as_ref().map(|it| it.placement);
-        placement == Some(Placement::Active) && self.around.roles.first().is_some()
+        placement == Some(Placement::Active) && self.ctx.roles.first().is_some()
     }
 
-    /// Whether another node would go on with this one's sessions.
+    /// Whether a peer would continue this node's routing sessions after a failure.
     fn has_failover_target(&self) -> bool {
-        self.is_shared() && self.around.site.peer().is_some()
+        self.is_shared() && self.ctx.site.peer().is_some()
     }
 
-    fn is_placed(&self) -> bool {
+    fn should_run_here(&self) -> bool {
         self.intent.protocols.is_some() && (self.has_role() || !self.is_shared())
     }
 
     fn handle(&mut self, event: Event) {
-        // What a stack says that has been cut off from its neighbours is nobody's.
-        let (is_placed, is_shared) = (self.is_placed(), self.is_shared());
-        let Some(here) = self.here.as_mut().filter(|_| is_placed) else {
+        // Ignore events from a stack that should no longer run here: it is cut off from its neighbours.
+        let (is_placed, is_shared) = (self.should_run_here(), self.is_shared());
+        let Some(here) = self.local_stack.as_mut().filter(|_| is_placed) else {
             return;
         };
-        self.updates.hear(&event, self.around.clock.now());
+        self.updates.record_event(&event, self.ctx.clock.now());
         self.updates.hold(here.rib.stale());
-        for swept in here.handle(event, &self.intent, self.around.clock) {
+        for swept in here.handle(event, &self.intent, self.ctx.clock) {
             let ends_takeover = self.taken_over.remove(&swept.sweep.origin);
             let role = self
-                .around
+                .ctx
                 .roles
                 .first()
                 .filter(|_| is_shared && ends_takeover);
-            if let Some(record) = role.and_then(|role| convergence::of(&swept, role)) {
-                let _logged_anyway = self.around.film.offer(record);
+            if let Some(record) = role.and_then(|role| convergence::from_sweep(&swept, role)) {
+                let _logged_anyway = self.ctx.convergence_records.offer(record);
             }
             self.updates.swept(&swept.sweep);
             self.sweeps.push_back(swept);
         }
-        let surplus = self.sweeps.len().saturating_sub(SWEEPS);
+        let surplus = self.sweeps.len().saturating_sub(SWEEP_HISTORY_LEN);
         self.sweeps.drain(..surplus);
     }
 
     /// The directory of the running daemons' sockets.
     fn home(&self) -> &Path {
-        self.here
+        self.local_stack
             .as_ref()
             .and_then(LocalStack::home)
-            .unwrap_or(&self.around.home)
+            .unwrap_or(&self.ctx.home)
     }
 
-    async fn take_leave(&mut self) {
+    async fn notify_neighbors_of_shutdown(&mut self) {
         let daemons = self
-            .here
+            .local_stack
             .iter()
             .flat_map(|here| here.status().daemons.into_keys());
         let daemons: Vec<_> = daemons.collect();
-        frr::take_leave(self.home(), &daemons, self.around.clock).await;
+        frr::shut_down_protocols(self.home(), &daemons, self.ctx.clock).await;
     }
 
-    async fn look(&mut self) {
-        if !self.is_placed() && !self.has_failover_target() {
-            self.take_leave().await;
+    async fn poll(&mut self) {
+        if !self.should_run_here() && !self.has_failover_target() {
+            self.notify_neighbors_of_shutdown().await;
         }
-        self.track();
-        self.next_hops.poll(&self.around);
-        self.place();
+        self.update_tracked_routes();
+        self.next_hops.poll(&self.ctx);
+        self.apply_placement();
         self.publish();
         let stands_by = !self.has_role();
-        if let Some(here) = &mut self.here {
-            here.follow(&self.around, (&self.intent, &self.dependent), stands_by)
+        if let Some(here) = &mut self.local_stack {
+            here.reconcile(&self.ctx, (&self.intent, &self.dependent), stands_by)
                 .await;
         }
     }
 
-    fn track(&mut self) {
-        let statuses = self.around.roles.statuses();
+    fn update_tracked_routes(&mut self) {
+        let statuses = self.ctx.roles.statuses();
         let neighbors = statuses.iter().flat_map(|status| &status.neighbors);
-        let lost = neighbors.filter(|neighbor| neighbor.standing != Standing::Reached);
+        let lost =
+            neighbors.filter(|neighbor| neighbor.reachability != NeighborReachability::Reached);
         let lost: BTreeSet<_> = lost.map(|neighbor| neighbor.address).collect();
         let routes = self.intent.dependent.iter();
         let routes = routes.map(|&(route, is_tracked)| DependentRoute {
@@ -263,42 +261,46 @@ impl Router {
         self.dependent = routes.collect();
     }
 
-    fn place(&mut self) {
+    fn apply_placement(&mut self) {
         let intent = Arc::clone(&self.intent);
-        let Some(protocols) = intent.protocols.as_ref().filter(|_| self.is_placed()) else {
-            if let Some(here) = self.here.take() {
+        let Some(protocols) = intent.protocols.as_ref().filter(|_| self.should_run_here()) else {
+            if let Some(here) = self.local_stack.take() {
                 tracing::info!("stopping the routing stack on this node");
-                self.copy = here.rib.learnt().clone();
+                self.peer_routes = here.rib.learnt().clone();
             }
-            self.taken_over = intent.protocols.iter().flat_map(local::spoken).collect();
-            let agreed = self.around.state.routes();
+            self.taken_over = intent
+                .protocols
+                .iter()
+                .flat_map(local::configured_origins)
+                .collect();
+            let committed = self.ctx.state.routes();
             if !self.is_shared() {
-                self.copy = Fib::default();
-            } else if agreed.was_whole {
-                self.copy = agreed.fib;
+                self.peer_routes = Fib::default();
+            } else if committed.was_complete {
+                self.peer_routes = committed.fib;
             }
             return;
         };
-        let is_new = self.here.is_none();
-        let here = self.here.get_or_insert_default();
+        let is_new = self.local_stack.is_none();
+        let here = self.local_stack.get_or_insert_default();
         let configured = here.configure(protocols);
         self.handle(configured.unwrap_or(Event::Tick));
         if is_new {
-            let copy = std::mem::take(&mut self.copy);
+            let copy = std::mem::take(&mut self.peer_routes);
             tracing::info!(held = copy.len(), "starting the routing stack on this node");
             self.inherit(&copy);
         }
-        // A node that has only just started may have the role before it has heard what the other one had learnt.
-        let (is_shared, around) = (self.is_shared(), &self.around);
-        let here = self.here.as_mut().filter(|_| is_shared);
-        if let Some(agreed) = here.and_then(|here| here.replica.hear(around)) {
-            self.inherit(&agreed);
+        // A node that has just started may become active before it has received the peer's routes.
+        let (is_shared, ctx) = (self.is_shared(), &self.ctx);
+        let here = self.local_stack.as_mut().filter(|_| is_shared);
+        if let Some(committed) = here.and_then(|here| here.replica.take_committed_routes(ctx)) {
+            self.inherit(&committed);
         }
     }
 
-    /// But for routes by interfaces that only the other node has.
+    /// Loads `routes` into the RIB as inherited, except those that use only the peer's own interfaces.
     fn inherit(&mut self, routes: &Fib) {
-        let (foreign, mut usable) = (&self.intent.foreign, routes.clone());
+        let (foreign, mut usable) = (&self.intent.peer_only_interfaces, routes.clone());
         if !foreign.is_empty() {
             for route in routes.iter() {
                 let hops = route.path.target().hops();
@@ -311,29 +313,29 @@ impl Router {
     }
 
     fn publish(&mut self) {
-        let began = self.around.clock.now();
+        let began = self.ctx.clock.now();
         let (is_shared, has_role) = (self.is_shared(), self.has_role());
         let learnt = self
-            .here
+            .local_stack
             .as_ref()
-            .map_or(&self.copy, |here| here.rib.learnt());
+            .map_or(&self.peer_routes, |here| here.rib.learnt());
         let learnt = learnt.clone();
-        let shared = match &mut self.here {
-            Some(here) if is_shared => here.replica.offer(&learnt, &self.around),
-            // Or they would be held as stale if the protocols came back next year.
+        let shared = match &mut self.local_stack {
+            Some(here) if is_shared => here.replica.offer(&learnt, &self.ctx),
+            // Clear the replicated routes, or they would be held as stale whenever the protocols are enabled again.
             Some(_) | None if !is_shared && has_role => {
-                (!self.around.state.routes().fib.is_empty()).then(Fib::default)
+                (!self.ctx.state.routes().fib.is_empty()).then(Fib::default)
             }
             Some(_) | None => None,
         };
-        self.around.shared.send_if_modified(|before| {
+        self.ctx.replicated_routes.send_if_modified(|before| {
             let is_news = before.as_ref().map(Fib::checksum) != shared.as_ref().map(Fib::checksum);
             *before = shared;
             is_news
         });
-        let mut view = View::of(self, learnt);
+        let mut view = RoutingSnapshot::of(self, learnt);
         view.unreachable = self.next_hops.unreachable(&view.routing, &self.dependent);
-        let before = self.around.view.borrow().routing.clone();
+        let before = self.ctx.view.borrow().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new
             && before.speaker == view.routing.speaker
@@ -341,24 +343,20 @@ impl Router {
         {
             view.routing = before;
         } else {
-            self.retired.push(
-                self.around
-                    .data_plane
-                    .routes()
-                    .publish(view.routing.clone()),
-            );
+            self.retired
+                .push(self.ctx.data_plane.routes().publish(view.routing.clone()));
         }
         self.updates
-            .looked(began, is_new.then(|| self.around.clock.now()));
+            .finish_poll(began, is_new.then(|| self.ctx.clock.now()));
         view.updates = self.updates;
         self.retired
             .retain(|version| Arc::strong_count(version) > 1);
-        self.around.view.send_replace(view);
+        self.ctx.view.send_replace(view);
     }
 }
 
-/// Cancel safe.
-async fn next(here: Option<&mut LocalStack>) -> Event {
+/// Waits for the next event of the local stack, or forever if there is none. Cancel safe.
+async fn next_stack_event(here: Option<&mut LocalStack>) -> Event {
     match here {
         Some(here) => here.next().await,
         None => std::future::pending().await,

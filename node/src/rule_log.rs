@@ -7,7 +7,7 @@ use runtime::Shutdown;
 use tokio::sync::watch;
 use types::{DropReason, Name};
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::process::format;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -15,12 +15,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Empties the session processors' logs while a rule has `log true`. Otherwise it waits for a commit.
 pub(crate) async fn run(
     data_plane: forwarding::Handle,
-    mut running: watch::Receiver<Running>,
+    mut running: watch::Receiver<RunningConfig>,
     mut shutdown: Shutdown,
 ) {
     while !shutdown.is_requested() {
         let is_logging = has_logging_rule(&running.borrow_and_update());
-        // Cancel safe: all only wait.
+        // Cancel safe: all branches only wait.
         tokio::select! {
             () = tokio::time::sleep(INTERVAL), if is_logging => {}
             Ok(()) = running.changed(), if !is_logging => {}
@@ -32,7 +32,7 @@ pub(crate) async fn run(
     }
 }
 
-fn has_logging_rule(running: &Running) -> bool {
+fn has_logging_rule(running: &RunningConfig) -> bool {
     running
         .valid
         .authority()

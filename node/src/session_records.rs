@@ -155,7 +155,7 @@ impl Export {
             queued,
             lost,
             error: if exporter.exports(telemetry::Signal::Logs) {
-                exporter.trouble()
+                exporter.error()
             } else {
                 Some("no endpoint is configured".to_owned())
             },

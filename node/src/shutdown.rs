@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use runtime::{Outlet, Subsystem, SubsystemEnd};
+use runtime::{MailboxSender, Subsystem, SubsystemEnd};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 use types::SwitchoverReason;
@@ -13,63 +13,70 @@ use crate::replication::divergence::{Diverged, DivergenceMonitor};
 use crate::roles::Roles;
 use crate::routing;
 
-/// What the parts get to drain: the redundancy group resigns within one of its intervals, the stores
-/// have nothing that is not on disk.
+/// Time allowed for the tasks to stop. A redundancy group resigns within one advertisement interval, and the stores
+/// have no unwritten data.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For the other node to take the role. One message is enough, and packets go on through this node meanwhile.
-const HAND_OVER: Duration = Duration::from_millis(500);
+/// How long shutdown waits for the peer to become active. That takes one message, and this node forwards meanwhile.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// For another router to take it, at most.
-const SKEW: Duration = Duration::from_secs(1);
-/// For the routing stack to tell its neighbours.
+/// The longest that a single-node router waits at shutdown for another VRRP router to take over.
+const MAX_SKEW_WAIT: Duration = Duration::from_secs(1);
+/// Time allowed for FRR to notify its neighbours at shutdown.
 const ROUTING_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Releases the roles and notifies routing neighbours before the node stops.
 pub(crate) struct ShutdownSteps {
     pub(crate) roles: Roles,
-    /// Its router has no other node.
+    /// Whether this is a single-node router.
     pub(crate) is_alone: bool,
-    pub(crate) routing: (watch::Receiver<routing::View>, Outlet<routing::Order>),
+    pub(crate) routing: (
+        watch::Receiver<routing::RoutingSnapshot>,
+        MailboxSender<routing::RoutingCommand>,
+    ),
 }
 
 impl ShutdownSteps {
-    /// The role goes first: until then neighbours are right to send their packets here.
-    async fn take_leave(self) {
+    /// Hands over the active role, then notifies the routing neighbours. In that order, because they must keep sending
+    /// here until the role has moved.
+    async fn run(self) {
         let (view, orders) = self.routing;
-        self.roles.leave(HAND_OVER).await;
+        self.roles.hand_over_all(HANDOVER_TIMEOUT).await;
         let role = self.roles.first();
-        if let Some(role) = role.filter(|role| self.is_alone && role.is_ours()) {
+        if let Some(role) = role.filter(|role| self.is_alone && role.is_active()) {
             // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
-            let skew = role.redundancy.status().interval.min(SKEW);
+            let skew = role.redundancy.status().interval.min(MAX_SKEW_WAIT);
             role.hand_over(SwitchoverReason::Stop, skew).await;
         }
-        if !view.borrow().speaks_for_itself {
+        if !view.borrow().must_notify_neighbors {
             return;
         }
         let (done, is_done) = oneshot::channel();
-        let told = async {
-            orders.send(routing::Order::Leave(done)).await.ok()?;
+        let notified = async {
+            orders
+                .send(routing::RoutingCommand::Leave(done))
+                .await
+                .ok()?;
             is_done.await.ok()
         };
-        let _in_time = tokio::time::timeout(ROUTING_STOP_TIMEOUT, told).await;
+        let _in_time = tokio::time::timeout(ROUTING_STOP_TIMEOUT, notified).await;
     }
 }
 
-/// Why a process ends.
-enum End {
-    /// Somebody wants it to.
-    Asked,
-    /// This machine is a member no more.
+/// Why the process stops.
+enum StopReason {
+    /// SIGTERM or SIGINT was received.
+    Signal,
+    /// This member was removed from the cluster.
     Removed(Removed),
-    /// It has to start again.
+    /// The replicated state has diverged, and the process must restart.
     Diverged(Diverged),
-    /// A part of it did.
-    Part(Option<SubsystemEnd>),
+    /// A task exited unexpectedly.
+    TaskExited(Option<SubsystemEnd>),
 }
 
-/// Waits for SIGTERM or SIGINT, or for the first part that ends on its own, which is an error: a
-/// process without one of its parts is worth less than its peer. Or until this machine is a member no more.
+/// Runs until SIGTERM, SIGINT, removal from the cluster, diverged state or the exit of any task, then stops the
+/// subsystem. A task's exit is an error, so that the peer replaces an incomplete process.
 pub(crate) async fn run_until_stopped(
     mut subsystem: Subsystem,
     mut removal: RemovalWatch,
@@ -78,49 +85,49 @@ pub(crate) async fn run_until_stopped(
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
-    // Cancel safe: all five only wait.
+    // Cancel safe: all five branches only wait.
     let end = tokio::select! {
         biased;
-        _ = terminate.recv() => End::Asked,
-        _ = interrupt.recv() => End::Asked,
-        removed = removal.come() => End::Removed(removed),
-        contradicted = comes(divergence) => End::Diverged(contradicted),
-        end = subsystem.first_end() => End::Part(end),
+        _ = terminate.recv() => StopReason::Signal,
+        _ = interrupt.recv() => StopReason::Signal,
+        removed = removal.wait_for_removal() => StopReason::Removed(removed),
+        diverged = wait_for_optional_divergence(divergence) => StopReason::Diverged(diverged),
+        end = subsystem.first_end() => StopReason::TaskExited(end),
     };
     tracing::info!("stopping");
-    if let Some(departure) = departure.filter(|_| !matches!(end, End::Part(_))) {
-        departure.take_leave().await;
+    if let Some(departure) = departure.filter(|_| !matches!(end, StopReason::TaskExited(_))) {
+        departure.run().await;
     }
     let late = subsystem.stop(STOP_TIMEOUT).await;
     if !late.is_empty() {
         tracing::warn!(?late, "tasks did not stop in time");
     }
-    // Somebody may have wanted it to end for good meanwhile.
-    let is_asked = tokio::select! {
+    // A signal received while stopping cancels the restart.
+    let is_signalled = tokio::select! {
         biased;
         _ = terminate.recv() => true,
         _ = interrupt.recv() => true,
         () = std::future::ready(()) => false,
     };
     match end {
-        End::Asked => Ok(()),
-        End::Removed(removed) => Err(removed.into()),
-        End::Diverged(_) if is_asked => Ok(()),
-        End::Diverged(contradicted) => Err(contradicted.into()),
-        End::Part(end) => ended(end),
+        StopReason::Signal => Ok(()),
+        StopReason::Removed(removed) => Err(removed.into()),
+        StopReason::Diverged(_) if is_signalled => Ok(()),
+        StopReason::Diverged(diverged) => Err(diverged.into()),
+        StopReason::TaskExited(end) => task_exit_error(end),
     }
 }
 
-/// Cancel safe.
-async fn comes(divergence: Option<DivergenceMonitor>) -> Diverged {
+/// Waits for a divergence, or forever if there is no monitor. Cancel safe.
+async fn wait_for_optional_divergence(divergence: Option<DivergenceMonitor>) -> Diverged {
     match divergence {
-        Some(mut divergence) => divergence.come().await,
+        Some(mut divergence) => divergence.wait_for_divergence().await,
         None => std::future::pending().await,
     }
 }
 
-/// What is said of a part that ended by itself.
-pub(crate) fn ended(end: Option<SubsystemEnd>) -> anyhow::Result<()> {
+/// Builds the error for a task that exited unexpectedly.
+pub(crate) fn task_exit_error(end: Option<SubsystemEnd>) -> anyhow::Result<()> {
     match end {
         None => bail!("all tasks exited unexpectedly"),
         Some(SubsystemEnd {

@@ -40,14 +40,14 @@ use runtime::Clock;
 use tokio::sync::watch;
 use types::Giid;
 
-use crate::configuration::running::Running;
-use crate::health::Verdict;
+use crate::configuration::running::RunningConfig;
+use crate::health::HealthSnapshot;
 use crate::health::conditions::ConditionStatus;
-use crate::peer::rpc::is_heard;
+use crate::peer::rpc::is_reachable;
 use crate::plan;
 use crate::process::format;
-use crate::process::site::Site;
-use crate::process::threads::Census;
+use crate::process::site::NodeIdentity;
+use crate::process::threads::ThreadStats;
 
 use crate::records::RecordsReader;
 use crate::redundancy::placement;
@@ -59,25 +59,25 @@ use crate::roles::Roles;
 /// It holds no command channel of the node's tasks. Its handles to other crates are shared; this module only reads them.
 #[derive(Clone)]
 pub(crate) struct NodeView {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) config_cache: crate::configuration::cache::ConfigCache,
-    /// What the parts that cannot change while they run were made from.
+    /// The configuration at startup, from which the parts that need a restart to change were built.
     pub(crate) started_with: Arc<Valid>,
-    pub(crate) verdict: watch::Receiver<Verdict>,
+    pub(crate) verdict: watch::Receiver<HealthSnapshot>,
     pub(crate) drift: watch::Receiver<DriftStatus>,
-    /// Of each redundancy group, in their order.
+    /// The failover timeline of each redundancy group, in group order.
     pub(crate) timelines: Vec<watch::Receiver<Timeline>>,
-    pub(crate) census: watch::Receiver<Census>,
-    /// Empty while the router has one node.
-    pub(crate) survivor: watch::Receiver<Option<crate::quorum::View>>,
-    /// Of each redundancy group, too.
-    pub(crate) placements: Vec<watch::Receiver<placement::View>>,
-    pub(crate) routing: watch::Receiver<crate::routing::View>,
+    pub(crate) thread_stats: watch::Receiver<ThreadStats>,
+    /// The quorum monitor's status; `None` on a single-node router.
+    pub(crate) quorum: watch::Receiver<Option<crate::quorum::QuorumStatus>>,
+    /// The placement status of each redundancy group, in group order.
+    pub(crate) placements: Vec<watch::Receiver<placement::PlacementStatus>>,
+    pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
     pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::Dhcp,
@@ -98,7 +98,7 @@ impl NodeView {
         Arc::clone(&self.running.borrow().valid)
     }
 
-    /// The tiers of metrics that it enables.
+    /// The metric retention tiers that the running configuration enables.
     pub(crate) fn tiers(&self) -> Vec<types::retention::Retention> {
         let valid = self.valid();
         let router = valid.router(&self.site.router);
@@ -107,7 +107,7 @@ impl NodeView {
             .unwrap_or_default()
     }
 
-    /// The operators' name of an interface; its number when the running plan has none.
+    /// The configured name of an interface, or its global ID if the running plan lacks it.
     pub(crate) fn interface_name(&self, giid: Giid) -> String {
         format::interface(&self.data_plane, giid)
     }
@@ -117,8 +117,8 @@ impl NodeView {
     }
 
     /// Whether member `name` has answered recently.
-    pub(crate) fn is_heard(&self, name: &str) -> bool {
-        is_heard(&self.cluster, name)
+    pub(crate) fn is_reachable(&self, name: &str) -> bool {
+        is_reachable(&self.cluster, name)
     }
 
     /// The settings of the HTTPS API, if it is enabled.

@@ -3,11 +3,11 @@
 //! Each node exports only its own data. It reads state that the node keeps anyway, so export delays no other
 //! task.
 
+pub(crate) mod collect;
 mod failover;
 mod failover_counts;
 mod failover_trace;
 mod logs;
-pub(crate) mod measures;
 mod moved_sessions;
 mod settings;
 pub(crate) mod spans;
@@ -22,17 +22,17 @@ use telemetry::{MetricValue, Resource};
 use tokio::sync::watch;
 use types::Instant;
 
-use crate::process::format::exact;
-use crate::records::news;
+use crate::process::format::count_to_f64;
+use crate::records::events_after;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
-use measures::all_measures;
+use collect::all_measures;
 use moved_sessions::MovedSessions;
 use spans::{trace_apply, trace_setups};
 
-/// Between two looks at what has happened.
+/// How often new events, failovers and metric samples are checked for export.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// For what waits when the node stops.
+/// Time allowed for exporting queued data when the node stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Accumulates the counters and host metrics that exist only for export. Clones share their state.
@@ -63,20 +63,20 @@ pub(crate) fn start(ctx: &Telemetry, subsystem: &mut Subsystem) {
         let mut task = ExportTask {
             ctx: &ctx,
             logs: logs::ExportState::default(),
-            alarms: measures::AlarmCounter::new(&ctx),
+            alarms: collect::AlarmCounter::new(&ctx),
             failovers: failover::ExportState::default(),
             counted: failover_counts::Counted::new(&ctx),
         };
-        measures::expect_rare(&ctx);
-        // Cancel safe: what is taken from the queue goes back into it.
+        collect::init_rare_series(&ctx);
+        // Cancel safe: a cancelled export returns its data to the queue.
         tokio::select! {
             () = ctx.view.exporter.run(ctx.view.clock) => {}
             () = follow_configuration(&ctx) => {}
-            () = measures::follow_machine(&ctx) => {}
+            () = collect::poll_host_metrics(&ctx) => {}
             () = task.run() => {}
             () = shutdown.requested() => {}
         }
-        task.tell(true);
+        task.export_pending(true);
         let _or_lost =
             tokio::time::timeout(FLUSH_TIMEOUT, ctx.view.exporter.flush(ctx.view.clock)).await;
         shutdown.requested().await;
@@ -103,24 +103,21 @@ async fn follow_configuration(ctx: &Telemetry) {
     }
 }
 
-/// How far the journal is read, and the picture in which that was looked up.
+/// A read position in the journal, with the journal view that was last read.
 #[derive(Default)]
-struct Reader(Cursor, Arc<alarms::JournalView>);
+struct JournalReader(Cursor, Arc<alarms::JournalView>);
 
-impl Reader {
-    /// Shows `take` what this node has put on record in this life, and is not read yet.
-    fn each(&mut self, ctx: &Telemetry, take: impl FnMut(&alarms::Event)) {
-        let picture = Arc::clone(&ctx.view.records.board.borrow().picture);
-        if Arc::ptr_eq(
-            &std::mem::replace(&mut self.1, Arc::clone(&picture)),
-            &picture,
-        ) {
+impl JournalReader {
+    /// Calls `take` for each unread event that this node has recorded since the process started.
+    fn for_each_new(&mut self, ctx: &Telemetry, take: impl FnMut(&alarms::Event)) {
+        let view = Arc::clone(&ctx.view.records.snapshot.borrow().view);
+        if Arc::ptr_eq(&std::mem::replace(&mut self.1, Arc::clone(&view)), &view) {
             return;
         }
         let started = ctx.view.clock.unix_nanos(Instant::START);
-        let news = news(&picture, &mut self.0).into_iter();
+        let news = events_after(&view, &mut self.0).into_iter();
         news.map(|(event, _)| event)
-            .filter(|event| event.node == ctx.view.site.node && event.life >= started)
+            .filter(|event| event.node == ctx.view.site.node && event.incarnation >= started)
             .for_each(take);
     }
 }
@@ -128,7 +125,7 @@ impl Reader {
 struct ExportTask<'a> {
     ctx: &'a Telemetry,
     logs: logs::ExportState,
-    alarms: measures::AlarmCounter,
+    alarms: collect::AlarmCounter,
     failovers: failover::ExportState,
     counted: failover_counts::Counted,
 }
@@ -138,11 +135,11 @@ impl ExportTask<'_> {
         let (ctx, mut sampled) = (self.ctx, 0);
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            self.tell(false);
+            self.export_pending(false);
             let step = settings::metrics_interval(&ctx.view)
                 .map(|it| ctx.view.clock.unix_millis() / 1_000 / it.as_secs().max(1));
             if step.is_some_and(|step| std::mem::replace(&mut sampled, step) != step) {
-                ctx.view.exporter.figures(
+                ctx.view.exporter.metrics(
                     &metric_values(&ctx.view),
                     &all_measures(ctx),
                     unix_nanos(&ctx.view),
@@ -151,34 +148,34 @@ impl ExportTask<'_> {
         }
     }
 
-    /// What has happened here in this life, and is not told yet.
-    fn tell(&mut self, is_last: bool) {
+    /// Exports the failovers, log records and spans that are new since the last call. `is_last` is set at shutdown.
+    fn export_pending(&mut self, is_last: bool) {
         let ctx = self.ctx;
-        // Prometheus is no collector.
+        // Update these counters even without an OTLP collector, because Prometheus reads them too.
         self.counted.look(ctx);
-        self.alarms.look(ctx);
+        self.alarms.update(ctx);
         if !ctx.view.exporter.is_enabled() {
             return;
         }
-        self.failovers.tell(ctx, is_last);
-        self.logs.tell(ctx, is_last);
+        self.failovers.export(ctx, is_last);
+        self.logs.export(ctx, is_last);
         trace_setups(ctx);
     }
 }
 
 fn seconds(us: i64) -> f64 {
-    exact(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 }
+    count_to_f64(us.unsigned_abs()) / if us < 0 { -1e6 } else { 1e6 }
 }
 
-/// Of a file of one line; empty without it.
-fn line_of(path: &str) -> String {
+/// The trimmed content of a one-line file; empty if it cannot be read.
+fn read_trimmed(path: &str) -> String {
     std::fs::read_to_string(path)
         .unwrap_or_default()
         .trim()
         .to_owned()
 }
 
-/// As OpenTelemetry's conventions call it.
+/// The CPU architecture, named according to the OpenTelemetry semantic conventions.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -187,11 +184,11 @@ fn architecture() -> &'static str {
     }
 }
 
-/// Who this node is to a monitoring system.
+/// The OpenTelemetry resource attributes that identify this node.
 pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
     let (cluster, router, node) = (ctx.cluster.id(), &ctx.site.router, &ctx.site.node);
-    let host = line_of("/etc/machine-id");
-    // Machines that were cloned have one id.
+    let host = read_trimmed("/etc/machine-id");
+    // Include the node's names, because cloned machines share a machine ID.
     let instance = telemetry::instance_id(&format!("{host}/{cluster}/{router}/{node}"));
     let attributes = [
         ("service.namespace", ctx.valid().authority().name.as_str()),
@@ -203,7 +200,7 @@ pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
         ("host.name", node),
         ("host.arch", architecture()),
         ("os.type", std::env::consts::OS),
-        ("os.version", &line_of("/proc/sys/kernel/osrelease")),
+        ("os.version", &read_trimmed("/proc/sys/kernel/osrelease")),
         ("tandem.cluster.id", cluster),
         ("tandem.router.name", router),
         ("tandem.node.name", node),

@@ -26,11 +26,11 @@
 //! Each redundancy group has its own heartbeat thread and takeover, timeline and placement tasks.
 
 mod address_sets;
+mod control_tasks;
 mod dhcp;
-mod inward;
 mod local;
 mod multicast;
-mod outward;
+mod publishers;
 mod routing;
 
 use std::path::{Path, PathBuf};
@@ -41,23 +41,23 @@ use ops::NodeSlot;
 use raft::Cluster;
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Subsystem};
-use types::Gates;
+use types::GroupGates;
 use wire::PairKey;
 
 use crate::address_sets::AddressSets;
 use crate::api::peer_rpc::serve_peer;
 use crate::api::{Api, startup};
 use crate::bootstrap::removed::RemovalWatch;
-use crate::bootstrap::{heartbeat_key, keep_members};
+use crate::bootstrap::{heartbeat_key, sync_member_list};
 use crate::configuration::cache::ConfigCache;
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
 use crate::monitoring;
 use crate::monitoring::Monitor;
 use crate::plan;
-use crate::plan::forwarding::Process;
-use crate::plan::redundancy::Grouping;
-use crate::process::site::Site;
+use crate::plan::forwarding::ProcessParams;
+use crate::plan::redundancy::GroupAssignment;
+use crate::process::site::NodeIdentity;
 use crate::quorum;
 use crate::records::{RecordChannels, Records};
 use crate::replication::divergence::DivergenceMonitor;
@@ -67,12 +67,12 @@ use crate::shutdown;
 use crate::shutdown::ShutdownSteps;
 use crate::telemetry;
 
-/// Runs a node until it is told to stop or a part of it ends.
+/// Runs a node until it receives a stop signal or one of its tasks exits.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
     if bootstrap.is_witness() {
         bail!("this member is the witness, not a node: start it with 'tandem witness'");
     }
-    // Before this node has a vote that others rely on.
+    // Load the key first, so that a failure occurs before other members rely on this node's vote.
     let heartbeat_key = PairKey::from(heartbeat_key::load(bootstrap)?);
     let clock = Clock::start();
     let mut subsystem = Subsystem::default();
@@ -80,39 +80,42 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
         .await
         .context("cannot start Raft on this node")?;
     forwarding::save_device_settings_in(&bootstrap.data_directory);
-    let site = Site::of(bootstrap, cluster.control.members());
-    let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
+    let site = NodeIdentity::of(bootstrap, cluster.control.members());
+    let seeds = sync_member_list(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
-    let operators = NodeSlot::empty(startup::waits_for(site.clone(), cluster.control.clone()));
+    let operators = NodeSlot::empty(startup::startup_message_fn(
+        site.clone(),
+        cluster.control.clone(),
+    ));
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("cannot serve the API socket")?;
     let first = bootstrap.configuration.as_deref();
     let mut removal = RemovalWatch::new(bootstrap, &cluster.control);
-    // Cancel safe: what was proposed may be proposed again.
+    // Cancel safe: the initial configuration can be proposed again.
     let running = tokio::select! {
         running = running::obtain(&cluster.control, first, &site, clock) => running?,
-        removed = removal.come() => return Err(removed.into()),
-        end = subsystem.first_end() => return shutdown::ended(end),
+        removed = removal.wait_for_removal() => return Err(removed.into()),
+        end = subsystem.first_end() => return shutdown::task_exit_error(end),
     };
     for problem in bootstrap.check_against(&running.valid) {
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
     crate::local_services::prepare(&running.valid, &site).await;
-    let agreed = (cluster, running);
+    let committed = (cluster, running);
     let (records, ends) = Records::new();
     let parts = start(
         bootstrap,
         site,
         clock,
-        agreed,
+        committed,
         &heartbeat_key,
         records,
         &mut subsystem,
     )?;
-    heartbeat_key::follow(
+    heartbeat_key::spawn_reloader(
         bootstrap,
         &parts.view.cluster,
         heartbeat_key,
@@ -123,15 +126,15 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     subsystem.spawn("node.sysctl", sysctls);
     let directory = bootstrap.data_directory.clone();
     start_management(&parts, ends, &operators, directory, &mut subsystem)?;
-    let (divergence, departure) = (divergence(&parts), departure(&parts));
-    operators.take(parts);
+    let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
+    operators.fill(parts);
     // Tasks stop when their command channels close, so no clone of the API backend may remain here.
     drop(operators);
     tracing::info!(socket = %bootstrap.api_socket.display(), "node runs");
     shutdown::run_until_stopped(subsystem, removal, Some(divergence), Some(departure)).await
 }
 
-/// Starts all that looks at the node for people and programs.
+/// Starts monitoring, telemetry, the firewall log, session record export and the HTTPS API.
 fn start_management(
     api: &Api,
     ends: RecordChannels,
@@ -163,18 +166,18 @@ fn start_management(
 }
 
 /// The started subsystems and the handles that all tasks share.
-struct Parts {
+struct SharedHandles {
     data_directory: PathBuf,
     frr_directory: PathBuf,
     dnsmasq_program: PathBuf,
     unchecked_devices: Vec<String>,
-    process: Process,
-    site: Site,
+    process: ProcessParams,
+    site: NodeIdentity,
     clock: Clock,
     cluster: Cluster,
     data_plane: forwarding::Handle,
     roles: Roles,
-    grouping: Grouping,
+    grouping: GroupAssignment,
     config_cache: ConfigCache,
     hooks: Vec<config::bootstrap::Hook>,
     pair_key: PairKey,
@@ -184,44 +187,44 @@ struct Parts {
 
 fn start(
     bootstrap: &Bootstrap,
-    site: Site,
+    site: NodeIdentity,
     clock: Clock,
-    (cluster, mut running): (Cluster, Running),
+    (cluster, mut running): (Cluster, RunningConfig),
     heartbeat_key: &PairKey,
     records: Records,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
-    let (packets, packet_events) = mailbox(publish::BOUND);
+    let (packets, packet_events) = mailbox(publish::EVENT_QUEUE_CAPACITY);
     let process = process(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
     running.fetched = address_sets.fetched();
     let (router, node) = plan::locate(&running.valid, &site.router, &site.node)?;
-    let gates = Gates::closed(router.redundancy_groups.len());
-    let grouping = Grouping::of(router, node);
+    let gates = GroupGates::closed(router.redundancy_groups.len());
+    let grouping = GroupAssignment::of(router, node);
     let policy = (running.valid.authority(), &*running.fetched);
     let planned = plan::forwarding::compile((process, &grouping), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    reconcile::share_reserve(&data_plane, &site.nodes(), &site, &running);
+    reconcile::assign_preassigned_blocks(&data_plane, &site.nodes(), &site, &running);
     local::warn_about_cores(node, process.cores);
     let state = cluster.control.state();
-    let heard = (site.peer().map(|peer| peer.id), heartbeat_key);
+    let peer_and_key = (site.peer().map(|peer| peer.id), heartbeat_key);
     let found = data_plane.interfaces().devices();
     let names = router.redundancy_groups.iter().map(|group| &group.name);
     let planned = plan::redundancy::groups(router).filter_map(|group @ (_, configured)| {
         let seen = seen_epoch(&state, &configured.name, &names);
-        plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, heard)
+        plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
     });
     let alone = state.highest_epoch().next_for(process.node);
     let (roles, role_events) =
         local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
     if let Some(first) = roles.first() {
-        let life = cluster.state.incarnation().0;
-        let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, life);
+        let incarnation = cluster.state.incarnation().0;
+        let fabric = plan::redundancy::fabric(bootstrap, &first.name, heartbeat_key, incarnation);
         if let Err(error) = data_plane.fabric().join(&fabric, subsystem) {
             tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
         }
     }
-    let parts = Parts {
+    let parts = SharedHandles {
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
@@ -239,18 +242,17 @@ fn start(
         records,
         address_sets,
     };
-    let (traces, followed) = mailbox(latency::BOUND);
-    let timelines = outward::start(&parts, (packet_events, traces), role_events, subsystem);
+    let (traces, followed) = mailbox(latency::MAX_TRACES);
+    let timelines = publishers::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = quorum::policy(&bootstrap.without_quorum);
-    let told = (timelines, followed);
-    inward::start(&parts, running, told, without_quorum, subsystem)
+    let receivers = (timelines, followed);
+    control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
 }
 
-fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {
-    Process {
+fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
+    ProcessParams {
         node: bootstrap.local,
-        // Differs between nodes and between the lives of one node, which is all it is for; hash seeds
-        // get the system's randomness in addition.
+        // The seed only has to differ between nodes and between restarts. Hash seeds also mix in system randomness.
         seed: u64::from(bootstrap.local.0) << 32 | u64::from(cluster.state.incarnation().0),
         cores: plan::forwarding::cores(),
         port: bootstrap.port,
@@ -259,7 +261,7 @@ fn process(bootstrap: &Bootstrap, cluster: &Cluster) -> Process {
 }
 
 /// Builds the monitor that restarts a node whose state has diverged.
-fn divergence(api: &Api) -> DivergenceMonitor {
+fn divergence_monitor(api: &Api) -> DivergenceMonitor {
     DivergenceMonitor {
         clock: api.view.clock,
         role: api.view.roles.first().cloned(),
@@ -269,10 +271,10 @@ fn divergence(api: &Api) -> DivergenceMonitor {
 }
 
 /// Builds the steps that precede a shutdown.
-fn departure(api: &Api) -> ShutdownSteps {
+fn shutdown_steps(api: &Api) -> ShutdownSteps {
     ShutdownSteps {
         roles: api.view.roles.clone(),
         is_alone: api.view.site.peer().is_none(),
-        routing: (api.view.routing.clone(), api.routing_orders.clone()),
+        routing: (api.view.routing.clone(), api.routing_requests.clone()),
     }
 }

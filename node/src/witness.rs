@@ -6,12 +6,12 @@ use anyhow::{Context, bail};
 use config::bootstrap::Bootstrap;
 use runtime::{Clock, Subsystem};
 
-use crate::bootstrap::keep_members;
 use crate::bootstrap::removed::RemovalWatch;
+use crate::bootstrap::sync_member_list;
 use crate::plan;
 use crate::shutdown;
 
-/// Votes until it is told to stop.
+/// Runs the witness until it receives a stop signal, is removed, or one of its tasks exits.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
     if !bootstrap.is_witness() {
         bail!("this member is a node, not a witness: start it with 'tandem node'");
@@ -21,7 +21,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let cluster = raft::start(plan::cluster::compile(bootstrap), clock, &mut subsystem)
         .await
         .context("cannot start Raft on this witness")?;
-    let seeds = keep_members(file.to_owned(), bootstrap.local, cluster.control.clone());
+    let seeds = sync_member_list(file.to_owned(), bootstrap.local, cluster.control.clone());
     subsystem.spawn("node.toml", seeds);
     tracing::info!(cluster = %bootstrap.cluster, "witness votes");
     let removal = RemovalWatch::new(bootstrap, &cluster.control);

@@ -20,13 +20,13 @@ pub use backend::flows::FlowsPort;
 pub use backend::management::{EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
 pub use backend::members::{MembersPort, Removal};
 pub use backend::ports::{
-    self, Answer, ApiError, Commit, Drill, DrillKind, Header, Maintain, Node, QuorumRecovery,
-    SwitchOver,
+    self, ApiError, Commit, Drill, DrillKind, Header, MaintenanceAction, Node, QuorumRecovery,
+    ReplyFuture, SwitchOver,
 };
 pub use backend::slot::NodeSlot;
 pub use query::flows::{DropFilter, NameFilter, TracedFlow};
 pub use query::view::{FibFilter, RibFilter, SessionFilter};
 pub use query::{stats, view};
-pub use rpc::error::is_unseen;
+pub use rpc::error::is_nonprinting;
 pub use unix::serve;
 pub use unix::socket::ServeError;

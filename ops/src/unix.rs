@@ -15,25 +15,25 @@ use crate::backend::slot::NodeSlot;
 use crate::rpc::dispatch;
 use socket::ServeError;
 
-/// Questions of one connection that are worked on at once; more wait in the connection.
+/// Maximum number of concurrent calls per connection. Further calls wait.
 const CALLS_PER_CONNECTION: usize = 8;
 
-/// For open connections to end when the node stops; who says nothing, or asks for longer, is cut off.
+/// Time allowed for open connections to finish at shutdown, after which they are closed.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// The pause between attempts to create the socket on an unwritable disk.
 const REBIND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Answers operators at the Unix socket `path` until `subsystem` stops.
+/// Serves the operator API on the Unix socket `path` until `subsystem` stops.
 ///
-/// The socket exists, with its permissions, when this returns. It is removed at the end. If its disk is
-/// unwritable, the node listens at [`proto::socket_path::fallback`], and also at `path` once that is possible.
+/// The socket exists, with its permissions, when this returns. It is removed at shutdown. If its disk is unwritable,
+/// the node listens at [`proto::socket_path::fallback`], and also at `path` once that is possible.
 pub async fn serve(
     path: &Path,
-    place: impl Into<NodeSlot>,
+    slot: impl Into<NodeSlot>,
     subsystem: &mut Subsystem,
 ) -> Result<(), ServeError> {
-    let (place, path, shutdown) = (place.into(), path.to_owned(), subsystem.shutdown());
+    let (slot, path, shutdown) = (slot.into(), path.to_owned(), subsystem.shutdown());
     let listener = match socket::bind(&path).await {
         Ok(listener) => Some(listener),
         Err(error) if error.is_disk_fault() => None,
@@ -46,13 +46,13 @@ pub async fn serve(
     subsystem.spawn("ops", async move {
         let usual = async {
             if let Some(listener) = rebind(listener, &path, shutdown.clone()).await {
-                run(listener, &path, place.clone(), shutdown.clone()).await;
+                run(listener, &path, slot.clone(), shutdown.clone()).await;
             }
         };
         if let Some((listener, fallback)) = fallback {
             tokio::join!(
                 usual,
-                run(listener, &fallback, place.clone(), shutdown.clone())
+                run(listener, &fallback, slot.clone(), shutdown.clone())
             );
         } else {
             usual.await;
@@ -61,7 +61,7 @@ pub async fn serve(
     Ok(())
 }
 
-/// A node that can open neither socket still forwards.
+/// Binds the fallback socket. A failure is only logged, because the node must keep forwarding.
 async fn bind_fallback(path: &Path) -> Option<(UnixListener, PathBuf)> {
     let fallback = proto::socket_path::fallback(path);
     match socket::bind(&fallback).await {
@@ -92,13 +92,13 @@ async fn rebind(
     listener
 }
 
-async fn run(listener: UnixListener, path: &Path, place: NodeSlot, mut shutdown: Shutdown) {
+async fn run(listener: UnixListener, path: &Path, slot: NodeSlot, mut shutdown: Shutdown) {
     let server =
         tonic::transport::Server::builder().concurrency_limit_per_connection(CALLS_PER_CONNECTION);
     let service = tower::service_fn(move |request| {
-        dispatch::pass(place.clone(), request).map(Ok::<_, Infallible>)
+        dispatch::handle_socket_call(slot.clone(), request).map(Ok::<_, Infallible>)
     });
-    let incoming = limits::watch(listener, limits::MAX_CONNECTIONS);
+    let incoming = limits::limited_incoming(listener, limits::MAX_CONNECTIONS);
     let mut late = shutdown.clone();
     let late = async move {
         late.requested().await;
@@ -106,7 +106,7 @@ async fn run(listener: UnixListener, path: &Path, place: NodeSlot, mut shutdown:
     };
     let stop = async move { shutdown.requested().await };
     let serving = server.serve_with_incoming_shutdown(service, incoming, stop);
-    // Cancel safe: who has not taken leave by then is cut off.
+    // Cancel safe: connections still open after the grace period are meant to be dropped.
     tokio::select! {
         end = serving => {
             if let Err(error) = end {

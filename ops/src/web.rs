@@ -27,17 +27,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use recovery::Census;
+use recovery::HubStats;
 use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{oneshot, watch};
 
 use crate::backend::slot::NodeSlot;
-use context::{Calls, Context, DriverMessage, Status};
-pub use port::{Served, Settings, WebPort};
+use context::{CallCounter, Context, DriverMessage, Status};
+pub use port::{CompletedCall, Settings, WebPort};
 pub use rest::openapi::openapi;
 use ws::{driver, feeder};
 
-/// Between two looks at the configuration, and two tries to listen.
+/// Interval for polling the configuration and for retrying a failed listen.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
@@ -45,36 +45,38 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Web(watch::Sender<Status>);
 
 impl Web {
-    /// Its WebSocket sessions, counted a moment ago.
-    pub fn census(&self) -> Census {
-        self.0.borrow().census
+    /// Recent statistics of the WebSocket sessions.
+    pub fn hub_stats(&self) -> HubStats {
+        self.0.borrow().hub_stats
     }
 
-    /// How many REST calls are being answered.
+    /// The number of REST calls in progress.
     pub fn calls(&self) -> usize {
         self.0.borrow().calls.receiver_count()
     }
 
-    /// Why it does not listen, if it should.
-    pub fn trouble(&self) -> Option<String> {
-        self.0.borrow().trouble.clone()
+    /// The reason why the server is not listening although it is configured to.
+    pub fn error(&self) -> Option<String> {
+        self.0.borrow().error.clone()
     }
 
-    /// The answer to a letter of the other node; `None` if it is none, or nobody is here to answer.
-    pub async fn deliver(&self, letter: Vec<u8>) -> Option<Vec<u8>> {
+    /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
+    /// invalid or the server is not running.
+    pub async fn deliver(&self, message: Vec<u8>) -> Option<Vec<u8>> {
         let (driver, (answer, answered)) = (self.0.borrow().driver.clone()?, oneshot::channel());
         driver
-            .send(DriverMessage::Letter(letter, answer))
+            .send(DriverMessage::PeerRequest(message, answer))
             .await
             .ok()?;
         answered.await.ok()
     }
 
-    /// Serves whenever `port` says so, until `subsystem` stops. The certificate is in `directory`.
+    /// Starts the server thread, which serves while `port` has settings, until `subsystem` stops. The certificate is
+    /// stored in `directory`.
     pub fn start(
         &self,
         port: impl WebPort,
-        place: NodeSlot,
+        slot: NodeSlot,
         (clock, directory): (Clock, PathBuf),
         subsystem: &mut Subsystem,
     ) -> std::io::Result<()> {
@@ -85,7 +87,7 @@ impl Web {
         let supervisor = Supervisor {
             web: self.clone(),
             port: Arc::new(port),
-            place,
+            slot,
             clock,
             directory,
         };
@@ -100,7 +102,7 @@ impl Web {
 struct Supervisor {
     web: Web,
     port: Arc<dyn WebPort>,
-    place: NodeSlot,
+    slot: NodeSlot,
     clock: Clock,
     directory: PathBuf,
 }
@@ -108,28 +110,28 @@ struct Supervisor {
 impl Supervisor {
     async fn run(self, mut shutdown: Shutdown) {
         while !shutdown.is_requested() {
-            let mut trouble = None;
+            let mut error = None;
             if let Some(settings) = self.port.settings() {
-                // Whatever a client has caused, it costs sessions of the API and never the node.
+                // A panic caused by a client ends only the API sessions, never the node.
                 let served = std::panic::AssertUnwindSafe(self.serve(settings, shutdown.clone()))
                     .catch_unwind()
                     .await;
-                trouble = served
+                error = served
                     .unwrap_or_else(|_| Err("the server panicked and is restarting".to_owned()))
                     .err();
             }
-            if let Some(why) = trouble.as_ref().filter(|_| trouble != self.web.trouble()) {
+            if let Some(why) = error.as_ref().filter(|_| error != self.web.error()) {
                 tracing::warn!(why, "HTTPS API unavailable");
             }
             self.web.0.send_replace(Status {
-                trouble,
+                error,
                 ..Status::default()
             });
-            let _or_again = tokio::time::timeout(POLL_INTERVAL, shutdown.requested()).await;
+            let _timed_out = tokio::time::timeout(POLL_INTERVAL, shutdown.requested()).await;
         }
     }
 
-    /// Until the node stops, or is to listen elsewhere.
+    /// Serves until the node stops or the listen address changes.
     async fn serve(&self, settings: Settings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
         // Host-service addresses are served even while the node lacks its API address.
@@ -137,22 +139,22 @@ impl Supervisor {
             .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = tls::Certificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
-        let ((configured, settings), (driver, posts)) =
+        let ((configured, settings), (driver, messages)) =
             (watch::channel(Arc::new(settings)), driver::mailbox());
         let context = Arc::new(Context {
             port: Arc::clone(&self.port),
-            place: self.place.clone(),
+            slot: self.slot.clone(),
             clock: self.clock,
             settings,
             driver,
             sockets: watch::Sender::new(()),
-            calls: Calls::default(),
+            calls: CallCounter::default(),
         });
         let (driver, wanted) = driver::Driver::new(&context, self.web.0.clone())?;
         self.web.0.send_replace(Status {
             driver: Some(context.driver.clone()),
             calls: context.calls.clone(),
-            trouble: listener::absence(listen),
+            error: listener::missing_address_error(listen),
             ..Status::default()
         });
         let following = async {
@@ -162,29 +164,29 @@ impl Supervisor {
                 && let Some(now) = self.port.settings().filter(|now| now.listen == listen)
             {
                 configured.send_replace(Arc::new(now));
-                if self.web.trouble().is_some() {
-                    self.web
-                        .0
-                        .send_modify(|status| status.trouble = listener::absence(listen));
+                if self.web.error().is_some() {
+                    self.web.0.send_modify(|status| {
+                        status.error = listener::missing_address_error(listen)
+                    });
                 }
             }
         };
         let working = async {
-            let (feeder, log) = feeder::Feeder::begin(&context).await;
+            let (feeder, log) = feeder::Feeder::start(&context).await;
             tokio::join!(
                 listener::run(listener, certificate, &context),
                 feeder.run(log, wanted)
             );
         };
         let serving = async {
-            // Cancel safe: the connections that are left are the driver's.
+            // Cancel safe: the remaining connections are WebSockets, which the driver owns.
             tokio::select! {
                 () = working => {}
                 () = following => {}
             }
-            let _or_gone = context.driver.send(DriverMessage::Leave).await;
+            let _driver_stopped = context.driver.send(DriverMessage::Shutdown).await;
         };
-        tokio::join!(driver.run(posts), serving);
+        tokio::join!(driver.run(messages), serving);
         Ok(())
     }
 }

@@ -1,9 +1,6 @@
 //! Tests gRPC calls over a real Unix socket.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its site cannot be built"
-)]
+#![expect(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 mod sample;
 
@@ -16,7 +13,7 @@ use ops::{ApiError, NodeSlot, ServeError};
 use proto::ops::operator_client::OperatorClient;
 use proto::ops::{CommitConfigRequest, ShowClusterRequest, ShowHaRequest, ShowSessionsRequest};
 use runtime::Subsystem;
-use sample::{NOW_MS, Sample};
+use sample::{NOW_MS, SampleNode};
 use tokio::net::UnixStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
@@ -24,8 +21,8 @@ use tonic::transport::{Channel, Endpoint};
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
-async fn every_reply_says_who_answered_and_when() {
-    let site = Site::open(Sample::default()).await;
+async fn reply_has_node_name_router_name_and_time() {
+    let site = TestNode::open(SampleNode::default()).await;
 
     let reply = site
         .client()
@@ -44,8 +41,8 @@ async fn every_reply_says_who_answered_and_when() {
 }
 
 #[tokio::test]
-async fn a_filter_reaches_the_node() {
-    let site = Site::open(Sample::default()).await;
+async fn session_filter_is_applied_and_an_invalid_one_rejected() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut client = site.client().await;
 
     let asked = ShowSessionsRequest {
@@ -68,13 +65,13 @@ async fn a_filter_reaches_the_node() {
 }
 
 #[tokio::test]
-async fn a_part_that_is_gone_is_named() {
+async fn stopped_subsystem_is_named_in_an_unavailable_status() {
     let broken = ApiError::NotRunning {
         part: "control group",
     };
-    let site = Site::open(Sample {
+    let site = TestNode::open(SampleNode {
         cluster: Some(broken),
-        ..Sample::default()
+        ..SampleNode::default()
     })
     .await;
 
@@ -91,25 +88,25 @@ async fn a_part_that_is_gone_is_named() {
 }
 
 #[tokio::test]
-async fn a_commit_reaches_the_node_with_its_base_and_comes_back_with_its_outcome() {
-    let site = Site::open(Sample::default()).await;
+async fn commit_passes_its_base_revision_and_returns_the_outcome() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut client = site.client().await;
     let commit = |base| CommitConfigRequest {
         text: "config\nexit\n".to_owned(),
         base,
         ..CommitConfigRequest::default()
     };
-    let told = client.commit_config(commit(None)).await.unwrap();
-    let told = told.into_inner();
+    let reply = client.commit_config(commit(None)).await.unwrap();
+    let reply = reply.into_inner();
     assert_eq!(
-        (&*told.outcome, told.base, told.revision),
+        (&*reply.outcome, reply.base, reply.revision),
         ("committed", 3, 4)
     );
-    assert_eq!((&*told.node, told.unix_ms), ("b", NOW_MS));
-    let told = client.commit_config(commit(Some(1))).await.unwrap();
-    let told = told.into_inner();
-    assert_eq!((&*told.outcome, told.since.len()), ("stale", 2));
-    // What may be done is told by a code of its own.
+    assert_eq!((&*reply.node, reply.unix_ms), ("b", NOW_MS));
+    let reply = client.commit_config(commit(Some(1))).await.unwrap();
+    let reply = reply.into_inner();
+    assert_eq!((&*reply.outcome, reply.since.len()), ("stale", 2));
+    // An unknown outcome has a different status code from a rejection.
     for (base, code) in [(99, Code::Unknown), (98, Code::FailedPrecondition)] {
         let refused = client.commit_config(commit(Some(base))).await;
         assert_eq!(refused.unwrap_err().code(), code);
@@ -118,8 +115,8 @@ async fn a_commit_reaches_the_node_with_its_base_and_comes_back_with_its_outcome
 }
 
 #[tokio::test]
-async fn a_text_that_no_cluster_takes_does_not_reach_the_node() {
-    let site = Site::open(Sample::default()).await;
+async fn oversized_configuration_is_rejected_by_the_server() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut client = site.client().await;
     let commit = |bytes| CommitConfigRequest {
         text: "#".repeat(bytes),
@@ -134,11 +131,11 @@ async fn a_text_that_no_cluster_takes_does_not_reach_the_node() {
 }
 
 #[tokio::test]
-async fn a_second_node_on_the_same_socket_is_refused_and_the_end_removes_it() {
-    let site = Site::open(Sample::default()).await;
+async fn second_server_on_a_socket_is_rejected_and_shutdown_removes_the_socket() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut second = Subsystem::default();
 
-    let refused = ops::serve(&site.path(), Sample::default(), &mut second)
+    let refused = ops::serve(&site.path(), SampleNode::default(), &mut second)
         .await
         .unwrap_err();
     assert!(
@@ -148,7 +145,7 @@ async fn a_second_node_on_the_same_socket_is_refused_and_the_end_removes_it() {
 
     let path = site.path();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
-    let Site { parts, folder } = site;
+    let TestNode { parts, folder } = site;
     parts.stop(TIMEOUT).await;
     assert!(
         !path.exists(),
@@ -158,13 +155,13 @@ async fn a_second_node_on_the_same_socket_is_refused_and_the_end_removes_it() {
 }
 
 #[tokio::test]
-async fn who_asks_before_there_is_a_node_hears_what_it_waits_for() {
+async fn call_during_startup_fails_with_the_reason_for_the_wait() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tandem.sock");
     let mut parts = Subsystem::default();
-    let place = NodeSlot::empty(|| "it waits for b".to_owned());
-    ops::serve(&path, place.clone(), &mut parts).await.unwrap();
-    let site = Site { parts, folder };
+    let slot = NodeSlot::empty(|| "it waits for b".to_owned());
+    ops::serve(&path, slot.clone(), &mut parts).await.unwrap();
+    let site = TestNode { parts, folder };
     let mut client = site.client().await;
     let early = client.show_ha(ShowHaRequest {}).await.unwrap_err();
     assert_eq!(
@@ -172,35 +169,32 @@ async fn who_asks_before_there_is_a_node_hears_what_it_waits_for() {
         (Code::Unavailable, "it waits for b")
     );
 
-    place.take(Sample::default());
+    slot.fill(SampleNode::default());
 
     client.show_ha(ShowHaRequest {}).await.unwrap();
     site.close().await;
 }
 
 #[tokio::test]
-async fn who_says_nothing_does_not_hold_up_the_end() {
-    let site = Site::open(Sample::default()).await;
+async fn idle_connection_does_not_delay_shutdown() {
+    let site = TestNode::open(SampleNode::default()).await;
     let path = site.path();
     let _silent = UnixStream::connect(&path).await.unwrap();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
-    let Site { parts, folder } = site;
+    let TestNode { parts, folder } = site;
     let stopped = tokio::time::timeout(TIMEOUT / 2, parts.stop(TIMEOUT)).await;
-    assert!(
-        stopped.is_ok(),
-        "the end waits for a connection that says nothing"
-    );
+    assert!(stopped.is_ok(), "shutdown waits for an idle connection");
     assert!(!path.exists(), "the socket stays behind");
     drop(folder);
 }
 
-struct Site {
+struct TestNode {
     parts: Subsystem,
     folder: tempfile::TempDir,
 }
 
-impl Site {
-    async fn open(node: Sample) -> Self {
+impl TestNode {
+    async fn open(node: SampleNode) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut parts = Subsystem::default();
         let path = folder.path().join("tandem.sock");

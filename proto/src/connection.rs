@@ -13,36 +13,37 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
-/// For the first words. A client of ours speaks first and at once.
-const SILENCE: Duration = Duration::from_secs(3);
-/// The preface of HTTP/2, and less than any greeting of TLS: with fewer bytes nothing has been said.
-const FIRST_WORDS: usize = 24;
+/// The time limit for a new connection's first bytes. Tandem's clients send them immediately.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The bytes that a client must send before the deadline: the length of the HTTP/2 preface, and less than any TLS
+/// `ClientHello`.
+const PREFACE_LEN: usize = 24;
 
 /// The connection `S` with its admission permit `P`.
 pub struct AdmittedConnection<S, P> {
     stream: S,
-    /// Bytes that it has said, up to [`FIRST_WORDS`].
-    said: usize,
-    /// Runs out unless the first words are said.
-    patience: Option<Pin<Box<Sleep>>>,
-    place: P,
+    /// The number of bytes received, counted until it reaches [`PREFACE_LEN`].
+    received_bytes: usize,
+    /// The deadline for the first bytes; `None` once they have arrived.
+    deadline: Option<Pin<Box<Sleep>>>,
+    permit: P,
 }
 
 impl<S, P> AdmittedConnection<S, P> {
-    /// Lets `stream` in. It has three seconds for its first words; then reads fail with
+    /// Wraps an admitted `stream`. Unless its first bytes arrive within three seconds, reads fail with
     /// [`io::ErrorKind::TimedOut`].
-    pub fn new(stream: S, place: P) -> Self {
+    pub fn new(stream: S, permit: P) -> Self {
         Self {
             stream,
-            said: 0,
-            patience: Some(Box::pin(tokio::time::sleep(SILENCE))),
-            place,
+            received_bytes: 0,
+            deadline: Some(Box::pin(tokio::time::sleep(PREFACE_TIMEOUT))),
+            permit,
         }
     }
 
-    /// What it holds as long as it is open.
-    pub const fn place(&self) -> &P {
-        &self.place
+    /// The admission permit, which is held until the connection is dropped.
+    pub const fn permit(&self) -> &P {
+        &self.permit
     }
 }
 
@@ -60,16 +61,16 @@ impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for AdmittedConnection<S, P> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        let Some(patience) = &mut self.patience else {
+        let Some(deadline) = &mut self.deadline else {
             return read;
         };
         if read.is_pending() {
-            ready!(patience.as_mut().poll(context));
+            ready!(deadline.as_mut().poll(context));
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        self.said += buffer.filled().len() - before;
-        if self.said >= FIRST_WORDS {
-            self.patience = None;
+        self.received_bytes += buffer.filled().len() - before;
+        if self.received_bytes >= PREFACE_LEN {
+            self.deadline = None;
         }
         read
     }
@@ -122,26 +123,26 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_says_nothing_is_shown_out_and_gives_its_place_back() {
-        let place = Arc::new(());
+    async fn silent_connection_times_out_and_releases_its_permit() {
+        let permit = Arc::new(());
         let (_silent, stream) = tokio::io::duplex(64);
-        let mut guest = AdmittedConnection::new(stream, Arc::clone(&place));
-        let early = tokio::time::timeout(SILENCE / 2, guest.read_u8()).await;
-        assert!(early.is_err(), "it has not said anything yet");
-        let end = guest.read_u8().await.unwrap_err();
+        let mut connection = AdmittedConnection::new(stream, Arc::clone(&permit));
+        let early = tokio::time::timeout(PREFACE_TIMEOUT / 2, connection.read_u8()).await;
+        assert!(early.is_err(), "the deadline has not passed yet");
+        let end = connection.read_u8().await.unwrap_err();
         assert_eq!(end.kind(), io::ErrorKind::TimedOut);
-        assert_eq!(Arc::strong_count(&place), 2);
-        drop(guest);
-        assert_eq!(Arc::strong_count(&place), 1);
+        assert_eq!(Arc::strong_count(&permit), 2);
+        drop(connection);
+        assert_eq!(Arc::strong_count(&permit), 1);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_said_something_may_be_silent() {
+    async fn connection_may_idle_after_sending_its_preface() {
         let (mut speaker, stream) = tokio::io::duplex(64);
-        let mut guest = AdmittedConnection::new(stream, ());
-        speaker.write_all(&[b'x'; FIRST_WORDS]).await.unwrap();
-        guest.read_exact(&mut [0; FIRST_WORDS]).await.unwrap();
-        let more = tokio::time::timeout(2 * SILENCE, guest.read_u8()).await;
+        let mut connection = AdmittedConnection::new(stream, ());
+        speaker.write_all(&[b'x'; PREFACE_LEN]).await.unwrap();
+        connection.read_exact(&mut [0; PREFACE_LEN]).await.unwrap();
+        let more = tokio::time::timeout(2 * PREFACE_TIMEOUT, connection.read_u8()).await;
         assert!(more.is_err());
     }
 }

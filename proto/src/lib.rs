@@ -4,7 +4,7 @@
 //! Generated types stop at the transport (`raft`) and at the operators' API (`ops`, `cli`, `node`); state machines
 //! never see them.
 
-/// Peers of a cluster talking about agreement: `schema/raft.proto`.
+/// The RPCs between cluster members: `schema/raft.proto`.
 #[allow(
     missing_docs,
     clippy::pedantic,
@@ -15,7 +15,7 @@ pub mod raft {
     tonic::include_proto!("tandem.raft");
 }
 
-/// Operators asking a node: `schema/ops.proto`, `members.proto` and `management.proto`.
+/// The operator API: `schema/ops.proto`, `members.proto` and `management.proto`.
 #[allow(
     missing_docs,
     clippy::pedantic,
@@ -26,13 +26,13 @@ pub mod ops {
     tonic::include_proto!("tandem.ops");
 }
 
-pub mod badge;
+pub mod call_metadata;
 mod connection;
 pub mod socket_path;
 mod stamp;
 
 pub use connection::AdmittedConnection;
-pub use stamp::{Stamp, Stamped};
+pub use stamp::{HasReplyHeader, ReplyHeader};
 
 /// All schemas as an encoded `FileDescriptorSet`, for reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -1,36 +1,36 @@
 //! The header of every operator reply: the answering node and the time.
 
-/// The three fields that every reply has.
+/// The header of every operator reply: node, router and time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Stamp<'a> {
+pub struct ReplyHeader<'a> {
     /// The node's name.
     pub node: &'a str,
     /// The router's name.
     pub router: &'a str,
-    /// When it answered, in milliseconds of Unix time.
+    /// The time of the reply, in milliseconds of Unix time.
     pub unix_ms: u64,
 }
 
-/// A reply with these fields.
-pub trait Stamped {
-    /// Says who answers, and when.
-    fn set_stamp(&mut self, stamp: Stamp<'_>);
+/// An operator reply that carries the node, router and time fields.
+pub trait HasReplyHeader {
+    /// Sets the replying node, its router and the time.
+    fn set_stamp(&mut self, stamp: ReplyHeader<'_>);
 
-    /// Who answered, and when.
-    fn stamp(&self) -> Stamp<'_>;
+    /// The replying node, its router and the time.
+    fn stamp(&self) -> ReplyHeader<'_>;
 }
 
 macro_rules! stamped {
     ($($reply:ident),* $(,)?) => {
-        $(impl Stamped for crate::ops::$reply {
-            fn set_stamp(&mut self, stamp: Stamp<'_>) {
+        $(impl HasReplyHeader for crate::ops::$reply {
+            fn set_stamp(&mut self, stamp: ReplyHeader<'_>) {
                 stamp.node.clone_into(&mut self.node);
                 stamp.router.clone_into(&mut self.router);
                 self.unix_ms = stamp.unix_ms;
             }
 
-            fn stamp(&self) -> Stamp<'_> {
-                Stamp { node: &self.node, router: &self.router, unix_ms: self.unix_ms }
+            fn stamp(&self) -> ReplyHeader<'_> {
+                ReplyHeader { node: &self.node, router: &self.router, unix_ms: self.unix_ms }
             }
         })*
     };

@@ -4,21 +4,21 @@ use crate::handle::{Control, StateGroup};
 use crate::membership::admin::Membership;
 use crate::network::peer_rpc::PeerRpc;
 
-/// Both groups of this member. Cheap to clone.
+/// This member's handles to both Raft groups. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster {
-    /// What must survive everything.
+    /// The durable Raft group: configuration, members, roles and port blocks.
     pub control: Control,
-    /// What must survive a node.
+    /// The in-memory Raft group: sessions, neighbours and learned routes.
     pub state: StateGroup,
-    /// Who is a member, on a cluster whose members show certificates.
+    /// Membership administration; `None` if the cluster does not use TLS certificates.
     pub membership: Option<Membership>,
-    /// Questions beside agreement, where members have real connections.
-    pub counsel: Option<PeerRpc>,
+    /// Node-to-node RPCs outside Raft; `None` with a simulated transport.
+    pub peer_rpc: Option<PeerRpc>,
 }
 
 impl Cluster {
-    /// The cluster's id.
+    /// The cluster ID.
     pub fn id(&self) -> &str {
         &self.control.local.cluster_id
     }

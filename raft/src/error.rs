@@ -12,10 +12,10 @@ use crate::plan::StoreKind;
 /// The reason why the Raft groups did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The plan does not list this process among the members.
+    /// The local node ID is not in the configured member list.
     #[error("node {0} is not among the members of the cluster")]
     NotAMember(NodeId),
-    /// Two members share a number.
+    /// Two members have the same node ID.
     #[error("two members have the ID {0}")]
     DuplicateMember(NodeId),
     /// The data directory cannot be used.
@@ -23,130 +23,130 @@ pub enum StartError {
         "the data directory {path} cannot be used: make it writable, or name another data-directory in node.toml"
     )]
     DataDir {
-        /// The directory.
+        /// The path of the data directory.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The durable store cannot be opened, and there is nobody to get its content from.
+    /// The durable store is damaged, and no other node exists from which to restore it.
     #[error(
         "the store {path} cannot be read and no other member can restore it: restore the data \
          directory from a backup, or create a new cluster (see docs/operate/recovery.md)"
     )]
     OnlyStoreDamaged {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The error from opening the store.
         #[source]
         source: StoreError,
     },
-    /// The durable store cannot be opened for a reason that is not its content.
+    /// The durable store cannot be opened, for a reason other than damaged content.
     #[error("the store cannot be opened")]
     Store(#[from] StoreError),
-    /// An address cannot be listened on.
+    /// A listening socket cannot be bound.
     #[error("cannot listen on {address} for other members")]
     Listen {
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// A listener that was handed over cannot be used.
+    /// A bound listener cannot be registered with the async runtime.
     #[error("cannot use the listeners for other members")]
     Listener(#[source] std::io::Error),
-    /// A file of the transport's TLS cannot be read.
+    /// A TLS certificate or key file cannot be read.
     #[error("cannot read {path}")]
     TlsFile {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What the operating system says.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// A file of the transport's TLS is not what it was.
+    /// A TLS certificate or key file is damaged, or does not belong to this member.
     #[error("{path} cannot be used: {reason}. Next: {next}")]
     TlsFileDamaged {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the defect.
         reason: String,
-        /// What to do about it.
+        /// The remedy for the operator.
         next: String,
     },
-    /// The certificates do not fit.
+    /// The certificates and the key do not form valid TLS credentials.
     #[error("the certificates in {cert} and {ca} cannot be used")]
     Tls {
-        /// The member's.
+        /// The path of the member's certificate.
         cert: PathBuf,
-        /// The authority's.
+        /// The path of the CA certificate.
         ca: PathBuf,
-        /// What is wrong.
+        /// The error from loading the credentials.
         #[source]
         source: identity::CredentialsError,
     },
-    /// The authority's files do not fit.
+    /// The CA key is invalid, or does not match the CA certificate.
     #[error("the CA key {path} cannot be used: {reason}")]
     Authority {
-        /// The key.
+        /// The path of the CA key.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the defect.
         reason: String,
     },
-    /// No threads.
+    /// A thread or the async runtime could not be started.
     #[error("cannot start threads")]
     Threads(#[source] std::io::Error),
-    /// The consensus itself did not start.
+    /// A Raft group failed to start.
     #[error("the {group} group did not start: {reason}")]
     Group {
-        /// Which group.
+        /// The group that failed.
         group: GroupName,
-        /// What it said.
+        /// A description of the failure.
         reason: String,
     },
 }
 
-/// Why a proposal has no outcome.
+/// The reason why a Raft proposal returned no outcome.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ProposeError {
-    /// Nobody leads, or the leader has no quorum. Nothing was proposed.
+    /// The group had no leader with a quorum. The command was not appended.
     #[error("the {group} group had no leader with a quorum for {:.1} s", waited.as_secs_f32())]
     NoLeader {
-        /// Which group.
+        /// The group that received the proposal.
         group: GroupName,
-        /// For how long it was tried.
+        /// The time spent retrying.
         waited: Duration,
     },
-    /// It was proposed and may still be agreed on: look before proposing something else.
+    /// The command may still commit. Check the state before proposing a different one.
     #[error("the {group} group did not answer within {:.1} s; the outcome is unknown", waited.as_secs_f32())]
     Unknown {
-        /// Which group.
+        /// The group that received the proposal.
         group: GroupName,
-        /// For how long it was tried.
+        /// The time spent waiting for a reply.
         waited: Duration,
     },
-    /// Two nodes went on apart, and this one may have to give way: nothing was proposed.
+    /// Both nodes forced quorum, and this one may have to step down. The command was not appended.
     #[error(
         "the {group} group is frozen: both nodes forced quorum, and neither has stepped down yet"
     )]
     Frozen {
-        /// Which group.
+        /// The group that is frozen.
         group: GroupName,
     },
-    /// The group does not run on this member.
+    /// The group has stopped on this member.
     #[error("the {group} group has stopped here: {reason}")]
     Stopped {
-        /// Which group.
+        /// The group that has stopped.
         group: GroupName,
-        /// Why, with the path if a disk is to blame.
+        /// The reason for the stop, including the path after a disk failure.
         reason: String,
     },
 }
 
 impl ProposeError {
-    /// Whether the same proposal may succeed later without anybody's help. All commands say what they
-    /// are based on, so that proposing one again is safe even if its outcome was unknown.
+    /// Whether the same proposal may succeed later without operator action. Each command names the state that it is
+    /// based on, so a retry is safe even after an unknown outcome.
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::NoLeader { .. } | Self::Unknown { .. } | Self::Frozen { .. } => true,
@@ -155,74 +155,74 @@ impl ProposeError {
     }
 }
 
-/// Too many changes wait already: the cluster has had no leader for too long, or is too slow.
+/// The queue of session changes is full, because the state group has had no leader for too long or commits too slowly.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{refused} changes were refused: {pending} are waiting to be committed")]
 pub struct PublishRefused {
-    /// How many of those that were handed over.
+    /// The number of submitted changes that were rejected.
     pub refused: usize,
-    /// How many wait.
+    /// The number of changes in the queue.
     pub pending: usize,
 }
 
-/// Why the store did not do what it was asked. Once it has failed to write for any other reason than a
-/// full disk, it writes no more.
+/// The reason why a store operation failed. After a write error other than `NoSpace` or `Unwritable`, the store accepts
+/// no more writes.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The disk has no room left. Nothing was written.
+    /// The disk is full. Nothing was written.
     #[error("no room for the store {path}: {free_bytes} bytes are free, {needed_bytes} are needed")]
     NoSpace {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
-        /// What is left.
+        /// The free disk space.
         free_bytes: u64,
-        /// What must be left.
+        /// The free disk space that the write requires.
         needed_bytes: u64,
     },
     /// The disk is read-only or fails. The call may be repeated.
     #[error("the store {path} cannot be written: {reason}")]
     Unwritable {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
         /// The latest error.
         reason: String,
     },
-    /// Another library than the chosen one has written it. Nothing was touched.
+    /// The store was written by a different storage engine than the configured one. It was not modified.
     #[error(
         "the store {path} was written by {found}, but {wanted} is configured: choose {found}, \
          or move the store away so that the other members restore it"
     )]
     OtherKind {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
-        /// The library that has written it.
+        /// The engine that wrote the store.
         found: StoreKind,
-        /// The one that was to open it.
+        /// The configured engine.
         wanted: StoreKind,
     },
-    /// The store can be opened but its content is damaged, or it has forgotten what it had confirmed.
+    /// The store's content is corrupt, or the store has lost writes that it had synced.
     #[error("the store {path} is damaged: {reason}")]
     Damaged {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         reason: String,
     },
     /// A newer build has written the store.
     #[error("the store has {0}; its content is unchanged. Start the newer build again")]
-    Unsupported(Unsupported),
+    Unsupported(UnsupportedFormat),
     /// Another process has the store open.
     #[error("{path} is in use by another process: stop that one first")]
     InUse {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
     },
-    /// The operating system refused.
+    /// A file system operation on the store failed.
     #[error("the store {path} cannot be used: it must be a directory that this process can write")]
     Io {
-        /// The store.
+        /// The path of the store.
         path: PathBuf,
-        /// What it says.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
@@ -231,7 +231,7 @@ pub enum StoreError {
 /// A format version that this build does not know.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{format} version {found}, and the newest that this build supports is {supported}")]
-pub struct Unsupported {
+pub struct UnsupportedFormat {
     pub(crate) format: &'static str,
     pub(crate) found: u64,
     pub(crate) supported: u64,

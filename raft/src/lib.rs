@@ -2,7 +2,7 @@
 //!
 //! Two groups share one process and one transport. The *control* group is durable (configuration,
 //! roles, port blocks). The *state* group is in memory (sessions, neighbours). [`Cluster`] hides
-//! openraft, and [`seam`] lets tests replace the store and the transport.
+//! openraft, and [`test_support`] lets tests replace the store and the transport.
 //!
 //! An *incarnation* is one run of a member's process. A *lineage* is the control group since its
 //! bootstrap or its last forced quorum; messages call it the cluster generation.
@@ -41,15 +41,15 @@ mod plan;
 mod protocol;
 mod recovery;
 mod replication;
-pub mod seam;
 mod server;
 mod startup;
 mod store;
+pub mod test_support;
 
 pub use cluster::Cluster;
 pub use consensus::health::Health;
 pub use consensus::status::{GroupStatus, MemberRole, MemberStatus};
-pub use error::{ProposeError, PublishRefused, StartError, StoreError, Unsupported};
+pub use error::{ProposeError, PublishRefused, StartError, StoreError, UnsupportedFormat};
 pub use group::GroupName;
 pub use handle::upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
 pub use handle::{Control, StateGroup};
@@ -58,15 +58,15 @@ pub use membership::join::client::{JoinError, Joined, join};
 pub use membership::join::validate::check_address;
 pub use membership::maintenance::RenewError;
 pub use network::peer_rpc::PeerRpc;
-pub use peers::removal::Dismissed;
-pub use peers::roster::View;
+pub use peers::removal::RemovalNotice;
+pub use peers::roster::RosterView;
 pub use peers::rpc_handler::PeerRequest;
 pub use peers::stats::RaftStats;
 pub use plan::{
-    Applicant, ClusterPlan, GroupTiming, HasPlace, Issuing, Limits, Listen, Member, MemberKind,
-    Pace, StoreKind, Timing, TlsFiles,
+    Applicant, ApplicantCheck, ClusterPlan, GroupTiming, IssuerConfig, Limits, Listen, Member,
+    MemberKind, StoreKind, TimerSettings, Timing, TlsFiles,
 };
-pub use recovery::lineage::{ForceQuorumError, LineageView};
-pub use replication::changes::{Changes, Committed};
+pub use recovery::cluster_generation::{ClusterGenerationStatus, ForceQuorumError};
+pub use replication::changes::{ChangeStream, CommittedUpdate};
 pub use startup::start::{check_identity, damaged_stores, start};
-pub use store::{Headroom, NoRoom, StorageHealth};
+pub use store::{BlockedWrite, Headroom, StorageHealth};

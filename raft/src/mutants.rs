@@ -4,55 +4,55 @@
 
 use std::cell::Cell;
 
-/// A mistake that somebody could make.
+/// A deliberate bug that the simulator must detect.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Mutant {
-    /// Entries are acknowledged before they are on the disk.
+    /// Entries are acknowledged before they are synced to disk.
     AppendBeforeSync,
-    /// A vote is given before it is on the disk.
+    /// A vote is granted before it is synced to disk.
     VoteBeforeSync,
-    /// A node that returns with an empty log takes part as the member that it was.
+    /// A node that restarts with an empty log reuses its previous Raft node ID.
     OldMemberId,
-    /// Every node founds a generation of the state group, whoever was to do it.
-    TwoFounders,
-    /// A claim of port blocks is granted although an earlier one was.
+    /// Every node bootstraps a new state generation, not only the designated one.
+    EveryNodeBootstraps,
+    /// A port block claim is granted again although an earlier attempt succeeded.
     ClaimIgnoresHeld,
-    /// A role is taken whatever epoch it was claimed under.
+    /// The active role is granted even for an outdated epoch.
     EpochUnchecked,
-    /// A configuration replaces one that it was not based on.
+    /// A configuration is committed even if its base revision is outdated.
     BaseUnchecked,
-    /// A proposal without an answer is called failed.
+    /// A proposal that got no reply is reported as failed instead of unknown.
     UnknownAsFailed,
-    /// The witness is sent what is agreed on.
-    ToldWitness,
-    /// The witness hears of an entry at once, whoever else has it.
-    WitnessToldFirst,
-    /// What was answered for is forgotten before it was applied here.
-    AnsweredForgotten,
-    /// Whoever has an older disk goes on as if nobody had gone on without it.
-    OlderDiskBelieved,
-    /// Who gives way forgets what only it has.
-    AsideForgotten,
-    /// What no other node has is forgotten with the log that it was in.
-    UnsharedForgotten,
-    /// A new generation is told of its founder's own sessions alone, and not of those of a node that died.
-    OthersForgotten,
-    /// A new generation is not told what has ended.
-    EndsForgotten,
-    /// A commit is called stale although a node that may go on alone still has its first try.
-    TailsForgotten,
+    /// The witness receives entries with their payload.
+    WitnessGetsPayload,
+    /// The witness receives an entry before any node has it safely.
+    WitnessReceivesFirst,
+    /// A committed batch is dropped by its publisher before it is applied locally.
+    UnappliedBatchDropped,
+    /// A store that was restored from a backup is treated as current.
+    RestoredStoreTrusted,
+    /// A node that steps down discards its quarantined data instead of handing it over.
+    QuarantineDropped,
+    /// Configuration entries that no other node has are deleted when the log is purged.
+    UnreplicatedCommitsPurged,
+    /// A node republishes only its own sessions to a new state generation, and not those of a failed node.
+    PeerSessionsNotRepublished,
+    /// Session removals are not republished to a new state generation.
+    RemovalsNotRepublished,
+    /// A commit is reported as stale although another node, which could force quorum, still holds its first attempt.
+    UncommittedTailIgnored,
 }
 
 thread_local! {
     static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
 }
 
-/// From now on members on this thread make that mistake, or none.
+/// Enables `mutant` for the members on this thread; `None` disables it.
 pub fn choose(mutant: Option<Mutant>) {
     CHOSEN.set(mutant);
 }
 
-/// Whether members on this thread make that mistake.
-pub(crate) fn is(mutant: Mutant) -> bool {
+/// Whether `mutant` is enabled on this thread.
+pub(crate) fn is_enabled(mutant: Mutant) -> bool {
     CHOSEN.get() == Some(mutant)
 }

@@ -6,109 +6,110 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use types::MemberKind;
-use types::{Edition, Name, NodeId};
+use types::{MembershipVersion, Name, NodeId};
 
 use crate::group::GroupName;
 
-/// The members, addresses, storage and timers to start with.
+/// The members, addresses, storage and timers with which the Raft groups start.
 #[derive(Debug)]
 pub struct ClusterPlan {
-    /// Two clusters that share a wire never hear each other.
+    /// The cluster ID. Requests with another ID are rejected, so that clusters can share a network.
     pub cluster_id: String,
-    /// This process.
-    pub me: NodeId,
-    /// Everybody, this process included.
+    /// The node ID of the local member.
+    pub local_id: NodeId,
+    /// All members, including the local one.
     pub members: Vec<Member>,
-    /// Of which list they are; those of older lists do not count.
-    pub edition: Edition,
-    /// Where peers reach this process.
+    /// The membership version of `members`. Older lists in the log are ignored.
+    pub membership_version: MembershipVersion,
+    /// The sockets on which this member accepts connections from other members.
     pub listen: Listen,
-    /// Folder of the durable group's store and of the incarnation; made if it is missing.
+    /// The directory of the control group's store and the incarnation file. It is created if missing.
     pub data_dir: PathBuf,
-    /// The library that keeps the durable group's data; what the other one wrote is refused.
+    /// The storage engine of the control group. A store written by the other engine is rejected.
     pub store: StoreKind,
-    /// Certificates; without them the transport is plain text, for labs.
+    /// The TLS files. Without them the transport is unencrypted, which is only for labs.
     pub tls: Option<TlsFiles>,
-    /// How patient everybody is.
+    /// The Raft timers and timeouts.
     pub timing: Timing,
-    /// How much may wait to be agreed on.
+    /// The size limits of queues, batches and logs.
     pub limits: Limits,
 }
 
 /// One member of the cluster.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Member {
-    /// Its number in `node.toml`.
+    /// The member's node ID, as in `node.toml`.
     pub id: NodeId,
-    /// Its name, which is also the name in its certificate.
+    /// The member's name, which is also the name in its certificate.
     pub name: Name,
-    /// Whether it forwards.
+    /// Whether the member is a node or a witness.
     pub kind: MemberKind,
-    /// One address for each HA link; see `network::grpc::peer` for what goes by which.
+    /// One address per HA link; `network::grpc::peer` describes which traffic uses which.
     pub addresses: Vec<SocketAddr>,
 }
 
 /// Sockets that peers connect to.
 #[derive(Debug)]
 pub enum Listen {
-    /// To be bound.
+    /// Addresses to bind at startup.
     Addresses(Vec<SocketAddr>),
-    /// Bound already, for tests that let the kernel choose ports.
+    /// Listeners that are already bound, for tests that let the kernel choose ports.
     Bound(Vec<TcpListener>),
 }
 
-/// Files of mutual TLS, in PEM.
+/// The paths of the PEM files for mutual TLS.
 #[derive(Clone, Debug)]
 pub struct TlsFiles {
     /// The certificate authority that signed every member's certificate.
     pub ca: PathBuf,
     /// This member's certificate; its name is the member's name.
     pub cert: PathBuf,
-    /// The private key of `cert`; may be the same file, which is then replaced as one.
+    /// The private key of `cert`. If both are in the same file, a renewal replaces them atomically.
     pub key: PathBuf,
-    /// What a member needs that signs others' certificates; without it the files are made by hand.
-    pub issuing: Option<Issuing>,
+    /// The settings for signing other members' certificates; `None` on a witness, or with externally issued
+    /// certificates.
+    pub issuing: Option<IssuerConfig>,
 }
 
-/// What a node needs to make members: every node of a cluster that was made by `init` has it.
+/// The CA key and settings that a node needs to admit members. Every node of a cluster created by `init` has them.
 #[derive(Clone, Debug)]
-pub struct Issuing {
-    /// The private key of the authority.
+pub struct IssuerConfig {
+    /// The path of the CA's private key.
     pub authority_key: PathBuf,
-    /// What a newcomer is told: the router that the cluster is.
+    /// The name of the router that the cluster implements, which is sent to joining members.
     pub router: Name,
-    /// What a new node is told: the file with the key of the heartbeats. It gets another key for each node that joins a single
-    /// one.
+    /// The file with the HA heartbeat key, which is sent to joining nodes. The key is rotated when a node joins a
+    /// single-node cluster.
     pub heartbeat_key: Option<PathBuf>,
-    /// What a newcomer is told of the timers.
-    pub pace: Pace,
-    /// Asked before anything is agreed on.
-    pub has_place: HasPlace,
+    /// The timer settings that are sent to joining members.
+    pub timers: TimerSettings,
+    /// Checks that the configuration allows a joining member, before anything is committed.
+    pub check_applicant: ApplicantCheck,
 }
 
 /// The timer settings from node.toml, equal on all members; 0 means unset.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Pace {
-    /// How long the farthest member takes to answer.
+pub struct TimerSettings {
+    /// The round-trip time to the most distant member.
     pub rtt_ms: u32,
-    /// How patient the control group is.
+    /// The election timeout of the control group.
     pub election_timeout_ms: u32,
 }
 
 /// Checks that the running configuration allows a joining member. The error gives the reason and
 /// remedy.
-pub type HasPlace = fn(&Applicant<'_>) -> Result<(), String>;
+pub type ApplicantCheck = fn(&Applicant<'_>) -> Result<(), String>;
 
 /// A joining machine with a valid token.
 #[derive(Clone, Copy, Debug)]
 pub struct Applicant<'a> {
-    /// The name that it will have.
+    /// The member name that the machine requests.
     pub name: &'a str,
-    /// What it will be.
+    /// Whether the machine joins as a node or a witness.
     pub kind: MemberKind,
-    /// The router that the cluster is.
+    /// The name of the router that the cluster implements.
     pub router: &'a str,
-    /// The configuration's text; `None` before the first one.
+    /// The text of the running configuration; `None` before the first commit.
     pub configuration: Option<&'a str>,
 }
 
@@ -118,37 +119,37 @@ pub struct Applicant<'a> {
 /// and `election_max`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct GroupTiming {
-    /// Between two signs of life of a leader.
+    /// The interval of the leader's Raft heartbeats.
     pub heartbeat: Duration,
-    /// Lower end of the random time before a candidacy.
+    /// The lower bound of the randomized election timeout.
     pub election_min: Duration,
-    /// Upper end.
+    /// The upper bound of the randomized election timeout.
     pub election_max: Duration,
 }
 
-/// All timers.
+/// The timers of both Raft groups, and of proposals and batching.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timing {
-    /// The durable group: patient, because disks have bad moments.
+    /// The timers of the control group. They are longer, to tolerate slow disk syncs.
     pub control: GroupTiming,
-    /// The group in memory.
+    /// The timers of the in-memory state group.
     pub state: GroupTiming,
-    /// How long session changes gather before they become a batch.
-    pub linger: Duration,
-    /// How long one proposal is tried before its outcome is called unknown.
-    pub propose: Duration,
-    /// How long the state group may lack a quorum before a new generation is begun.
-    pub reform: Duration,
-    /// How long a message to the farthest member and its answer take; [`Timing::across`] sets it.
+    /// How long session changes are collected before they are proposed as a batch.
+    pub batch_delay: Duration,
+    /// How long a proposal is retried before it fails or its outcome is reported as unknown.
+    pub propose_timeout: Duration,
+    /// How long the state group may lack a quorum before a new generation is started.
+    pub new_generation_delay: Duration,
+    /// The round-trip time to the most distant member; [`Timing::with_rtt`] sets it.
     pub rtt: Duration,
 }
 
 impl Timing {
-    /// These timers for members of which one is so far away that it answers after `rtt`: a heartbeat is
-    /// given up when the next one is due, so there has to be time for its answer, and an election asks
-    /// twice. Every member has to be told the same.
+    /// Extends these timers for a member at the round-trip time `rtt`. A heartbeat times out when the next is due, so
+    /// its interval grows by one round trip; an election needs two (pre-vote and vote). All members must use the same
+    /// value.
     #[must_use]
-    pub fn across(self, rtt: Duration) -> Self {
+    pub fn with_rtt(self, rtt: Duration) -> Self {
         let group = |timing: GroupTiming| GroupTiming {
             heartbeat: timing.heartbeat + rtt,
             election_min: timing.election_min + 2 * rtt,
@@ -157,8 +158,8 @@ impl Timing {
         Self {
             control: group(self.control),
             state: group(self.state),
-            // Beyond the slowest election: a lease, a candidacy, two questions.
-            reform: self.reform + 8 * rtt,
+            // Longer than the slowest election: the leader lease, the election timeout and two round trips.
+            new_generation_delay: self.new_generation_delay + 8 * rtt,
             rtt,
             ..self
         }
@@ -184,31 +185,33 @@ impl Default for Timing {
         Self {
             control: group(100, 400, 800),
             state: group(50, 150, 300),
-            linger: Duration::from_millis(5),
-            propose: Duration::from_secs(5),
+            batch_delay: Duration::from_millis(5),
+            propose_timeout: Duration::from_secs(5),
             // Well above the slowest election of the state group, 540 ms measured.
-            reform: Duration::from_millis(1_500),
-            // Beside each other, or a few streets apart.
+            new_generation_delay: Duration::from_millis(1_500),
+            // The members are on one site, or close to each other.
             rtt: Duration::ZERO,
         }
     }
 }
 
-/// Bounds of what waits.
+/// The size limits of the replication queues, batches and logs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Limits {
-    /// Changes that wait to be agreed on; beyond, new sessions are refused and counted.
+    /// The maximum number of queued session and neighbour changes. Beyond it, changes to further sessions are rejected
+    /// and counted.
     pub pending: usize,
-    /// Changes in one batch, while there is another node to send it to.
+    /// The maximum number of changes per batch while the other node is reachable.
     pub batch: usize,
-    /// Entries of a log between two snapshots. The logs are in memory and snapshots are frozen clones: so
-    /// they are frequent, and the logs short.
-    pub log: u64,
-    /// Bytes of configurations that no other node is known to have; beyond, further ones are refused until that one has them
-    /// or is removed. Each counts as 16 KiB at least.
-    pub unshared: usize,
-    /// Committed batches that wait for the local consumer; beyond, it gets the whole state instead.
-    pub unread: usize,
+    /// The number of log entries between two snapshots. Logs are in memory and snapshots are cheap clones, so the value
+    /// is small.
+    pub snapshot_interval: u64,
+    /// The maximum size of the configurations that no other node is known to have, each counted as at least 16 KiB.
+    /// Beyond it, commits are rejected until the other node has them or is removed.
+    pub unreplicated_config_bytes: usize,
+    /// The maximum number of committed batches queued for a local consumer. A slower consumer gets the whole state
+    /// instead.
+    pub unread_batches: usize,
 }
 
 impl Default for Limits {
@@ -216,18 +219,18 @@ impl Default for Limits {
         Self {
             // Two seconds at 100 000 changes a second: an election and a half.
             pending: 200_000,
-            // A batch takes one round trip, at sixty bytes a change: half a megabyte.
+            // About half a megabyte per round trip, at sixty bytes per change.
             batch: 8_000,
-            // Two seconds of batches and more.
-            log: 512,
-            // Four thousand configurations of a common size: weeks of work, or a script that runs amok.
-            unshared: 64 << 20,
-            unread: 1_024,
+            // At least two seconds of batches.
+            snapshot_interval: 512,
+            // Four thousand configurations of typical size: weeks of work, or a runaway script.
+            unreplicated_config_bytes: 64 << 20,
+            unread_batches: 1_024,
         }
     }
 }
 
-/// Which library keeps the durable group's data.
+/// The storage engine of the control group's store.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum StoreKind {
     /// sled: an append-only log of pages.

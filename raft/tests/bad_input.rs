@@ -8,115 +8,122 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message;
 use proto::raft::{Header, HelloRequest, Kind, Request};
-use raft::seam::Failure;
-use raft_state::yielding::Question;
-use raft_state::{ControlLineage, Incarnation, Standing};
+use raft::test_support::RpcFailure;
+use raft_state::step_down::StepDownRequest;
+use raft_state::{ClusterGeneration, GenerationRank, Incarnation};
 use types::{Name, NodeId};
 
-use crate::bad::{FOLLOWER, LEADER, RpcDefect, RpcFixture, absurdity, cases, damage};
-use crate::memory::mirror::{self, Append, Candidacy, Entry, LeaderId, LogId, Payload};
+use crate::bad::{
+    FOLLOWER, LEADER, RpcDefect, RpcFixture, any_rpc_defect, damage, deterministic_runner,
+};
+use crate::memory::mirror::{self, Append, Entry, LeaderId, LogId, Payload, VoteRequest};
 use crate::memory::{A, B, W};
 
 #[test]
-fn bytes_that_are_no_message_change_nothing() {
-    let stage = RpcFixture::new();
+fn random_bytes_do_not_change_raft_state() {
+    let fixture = RpcFixture::new();
     let input = (0..6_usize, 0..8_i32, vec(any::<u8>(), 0..300));
-    cases(60)
+    deterministic_runner(60)
         .run(&input, |(seed, kind, noise)| {
-            for victim in [A, B, W] {
-                // As the whole message, as a sealed payload of any kind, and on a stream.
+            for target in [A, B, W] {
+                // Send the bytes as a whole message, on a stream, and as a payload with a valid checksum.
                 if let Ok(request) = Request::decode(&*noise) {
-                    stage.refuses(victim, &request);
+                    fixture.assert_refused(target, &request);
                 }
-                let header = stage.header(victim, seed);
+                let header = fixture.header(target, seed);
                 let kind = Kind::try_from(kind).unwrap();
                 let versioned = [&[1], &*noise].concat();
                 for payload in [noise.clone(), versioned] {
-                    stage.leaves_alone(victim, &mirror::sealed(&header, kind, payload));
+                    fixture.assert_has_no_effect(
+                        target,
+                        &mirror::checksummed_request(&header, kind, payload),
+                    );
                 }
             }
             Ok(())
         })
         .unwrap();
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
 #[test]
-fn damaged_messages_of_true_members_are_refused() {
-    let stage = RpcFixture::new();
-    let letters = stage.letters();
-    assert!(letters.len() > 10, "{} messages", letters.len());
-    cases(400)
-        .run(&damage(letters.len()), |damage| {
-            let (to, original) = &letters[damage.which];
-            let other = &letters[damage.other % letters.len()].1;
-            let bytes = damage.done_to(&original.encode_to_vec(), &other.encode_to_vec());
+fn corrupted_messages_from_real_members_are_refused() {
+    let fixture = RpcFixture::new();
+    let recorded = fixture.recorded_requests();
+    assert!(recorded.len() > 10, "{} messages", recorded.len());
+    deterministic_runner(400)
+        .run(&damage(recorded.len()), |damage| {
+            let (to, original) = &recorded[damage.which];
+            let other = &recorded[damage.other % recorded.len()].1;
+            let bytes = damage.apply(&original.encode_to_vec(), &other.encode_to_vec());
             if let Ok(request) = Request::decode(&*bytes)
                 && request != *original
                 && request != *other
             {
-                stage.refuses(*to, &request);
+                fixture.assert_refused(*to, &request);
             }
             Ok(())
         })
         .unwrap();
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
 #[test]
-fn whole_messages_that_no_honest_member_sends_are_refused_by_name() {
-    let stage = RpcFixture::new();
-    cases(120)
-        .run(&absurdity(), |absurdity| {
-            for victim in [FOLLOWER, W] {
+fn protocol_violations_with_valid_checksums_are_refused_with_the_reason() {
+    let fixture = RpcFixture::new();
+    deterministic_runner(120)
+        .run(&any_rpc_defect(), |defect| {
+            for target in [FOLLOWER, W] {
                 for group in [1, 2] {
-                    let Some((request, reason)) = stage.made_up(victim, group, &absurdity) else {
+                    let Some((request, reason)) = fixture.defective_request(target, group, &defect)
+                    else {
                         continue;
                     };
-                    let refusal = stage.refuses(victim, &request);
-                    let Failure::Invalid(said) = &refusal else {
-                        panic!("{absurdity:?}: {refusal}");
+                    let refusal = fixture.assert_refused(target, &request);
+                    let RpcFailure::Invalid(message) = &refusal else {
+                        panic!("{defect:?}: {refusal}");
                     };
-                    assert!(said.contains(reason), "{absurdity:?}: {said}");
+                    assert!(message.contains(reason), "{defect:?}: {message}");
                 }
             }
             Ok(())
         })
         .unwrap();
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
-/// A term may rise as far as elections can have made it, and no further.
+/// A plausible term increase is accepted.
 #[test]
-fn a_higher_vote_of_a_true_member_raises_the_term_and_nothing_else() {
-    let stage = RpcFixture::new();
-    let before = stage.look(W);
-    let header = stage.header_between(FOLLOWER, W, 2);
-    let current = stage.vote(W, 2);
+fn vote_request_with_a_higher_term_changes_only_the_term() {
+    let fixture = RpcFixture::new();
+    let before = fixture.observe(W);
+    let header = fixture.header_between(FOLLOWER, W, 2);
+    let current = fixture.vote(W, 2);
     let mut vote = current;
     vote.leader.term += 7;
     vote.leader.node = header.source;
     vote.committed = false;
-    // As in the election that a leader asked for: the lease of the present one does not protect it.
-    let candidacy = Candidacy {
+    // Mark the request as a leadership transfer, which overrides the current leader's lease.
+    let candidacy = VoteRequest {
         vote,
-        last: stage.last(W, 2),
+        last: fixture.last_log_id(W, 2),
         transfer: true,
     };
-    let request = mirror::sealed(&header, Kind::Vote, mirror::bytes(&candidacy));
-    stage.ask(W, &request).unwrap();
-    let after = stage.look(W);
+    let request =
+        mirror::checksummed_request(&header, Kind::Vote, mirror::encode_payload(&candidacy));
+    fixture.send_request(W, &request).unwrap();
+    let after = fixture.observe(W);
     assert_eq!(after.state.term, current.leader.term + 7);
     assert_eq!(after.control, before.control);
     assert_eq!(after.state.checksum, before.state.checksum);
     assert_eq!(after.state.members, before.state.members);
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
 #[test]
-fn strangers_and_strays_are_turned_away() {
-    let stage = RpcFixture::new();
-    let right = stage.header(FOLLOWER, 0);
+fn requests_from_non_members_or_with_wrong_headers_are_refused() {
+    let fixture = RpcFixture::new();
+    let right = fixture.header(FOLLOWER, 0);
     let wrong = |change: fn(&mut Header)| {
         let mut header = right.clone();
         change(&mut header);
@@ -135,12 +142,18 @@ fn strangers_and_strays_are_turned_away() {
     ] {
         for kind in 0..8 {
             let kind = Kind::try_from(kind).unwrap();
-            for payload in [Vec::new(), mirror::bytes(&(header.source, FOLLOWER.0))] {
-                // Whoever asks to be taken in names no life of the other one.
+            for payload in [
+                Vec::new(),
+                mirror::encode_payload(&(header.source, FOLLOWER.0)),
+            ] {
+                // A join request does not specify the recipient's incarnation.
                 if kind == Kind::Join && header.target != right.target {
                     continue;
                 }
-                stage.refuses(FOLLOWER, &mirror::sealed(&header, kind, payload));
+                fixture.assert_refused(
+                    FOLLOWER,
+                    &mirror::checksummed_request(&header, kind, payload),
+                );
             }
         }
     }
@@ -149,78 +162,85 @@ fn strangers_and_strays_are_turned_away() {
         node,
         notice_seen: Some(u64::MAX),
         source,
-        protocol: raft::seam::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL,
     };
-    let server = stage.server(FOLLOWER);
+    let server = fixture.server(FOLLOWER);
     assert!(server.hello(&hello(2, 1, "memory")).is_ok());
-    for question in [
+    for request in [
         hello(9, 1, "memory"),
         hello(u32::MAX, 1, "memory"),
         hello(2, 3, "memory"),
         hello(2, 1, "another"),
     ] {
-        assert!(server.hello(&question).is_err());
+        assert!(server.hello(&request).is_err());
     }
     let too_old = HelloRequest {
-        protocol: raft::seam::PROTOCOL - 1,
+        protocol: raft::test_support::PROTOCOL - 1,
         ..hello(2, 1, "memory")
     };
     let refused = server.hello(&too_old).unwrap_err().to_string();
     assert!(refused.contains("upgrade that member first"), "{refused}");
-    assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER]);
-    stage.goes_on();
+    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    fixture.assert_still_works();
 }
 
-/// A question whether `from` may give way, of somebody who is said to be in `lineage`.
-fn giving_way(stage: &RpcFixture, from: NodeId, lineage: ControlLineage) -> Request {
-    let mut header = stage.header_between(from, LEADER, 1);
-    header.generation = lineage.wire();
-    let question = Question {
-        ask: 1,
-        standing: Standing {
-            lineage,
+/// Builds a step-down request from `from`, which claims to be in `cluster_generation`.
+fn step_down_request(
+    fixture: &RpcFixture,
+    from: NodeId,
+    cluster_generation: ClusterGeneration,
+) -> Request {
+    let mut header = fixture.header_between(from, LEADER, 1);
+    header.generation = cluster_generation.to_wire();
+    let request = StepDownRequest {
+        request_id: 1,
+        rank: GenerationRank {
+            cluster_generation,
             committed: 1_000_000,
             name: Name::from(format!("node-{from}").as_str()),
         },
     };
-    mirror::sealed(&header, Kind::Yield, mirror::bytes(&question))
+    mirror::checksummed_request(&header, Kind::Yield, mirror::encode_payload(&request))
 }
 
-/// Whoever believed them would leave a group that works for one that nobody holds.
+/// A node that accepted these requests would leave a working group for one that does not exist.
 #[test]
-fn nobody_follows_a_witness_or_a_leap_into_another_lineage() {
-    let stage = RpcFixture::new();
-    let own = stage.header_between(FOLLOWER, LEADER, 1).generation;
-    let own = ControlLineage::from_wire(own).unwrap();
+fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused() {
+    let fixture = RpcFixture::new();
+    let own = fixture.header_between(FOLLOWER, LEADER, 1).generation;
+    let own = ClusterGeneration::from_wire(own).unwrap();
     let next = own.next(FOLLOWER, Incarnation(7));
-    let far = ControlLineage {
-        generation: next.generation + 2 * ControlLineage::LEAP,
+    let far = ClusterGeneration {
+        generation: next.generation + 2 * ClusterGeneration::MAX_JUMP,
         ..next
     };
-    for (from, lineage, reason) in [
+    for (from, cluster_generation, reason) in [
         (W, next, "a witness cannot send a yield request"),
         (W, far, "a witness cannot send a yield request"),
         (FOLLOWER, far, "implausibly high"),
     ] {
-        let refusal = stage.refuses(LEADER, &giving_way(&stage, from, lineage));
+        let refusal = fixture.assert_refused(
+            LEADER,
+            &step_down_request(&fixture, from, cluster_generation),
+        );
         assert!(refusal.to_string().contains(reason), "{refusal}");
     }
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
 #[test]
-fn a_stream_is_of_the_sender_that_began_it() {
-    let stage = RpcFixture::new();
-    let letters = stage.letters();
-    let is_true = |(to, letter): &&(NodeId, Request)| {
+fn append_stream_refuses_a_change_of_sender() {
+    let fixture = RpcFixture::new();
+    let recorded = fixture.recorded_requests();
+    let is_true = |(to, request): &&(NodeId, Request)| {
         *to == FOLLOWER
-            && letter.kind() == Kind::Append
-            && letter.header.as_ref().unwrap().group == 2
+            && request.kind() == Kind::Append
+            && request.header.as_ref().unwrap().group == 2
     };
-    let letter = &letters.iter().find(is_true).unwrap().1;
-    let mut other = letter.clone();
-    other.header.as_mut().unwrap().source = stage.life(W, 2);
-    let replies = stage.ask_in_turn(FOLLOWER, &[letter.clone(), other]);
+    let request = &recorded.iter().find(is_true).unwrap().1;
+    let mut other = request.clone();
+    other.header.as_mut().unwrap().source = fixture.raft_member_id(W, 2);
+    let replies = fixture.send_all_on_stream(FOLLOWER, &[request.clone(), other]);
     let [Ok(()), Err(refusal)] = replies.as_slice() else {
         panic!("{replies:?}");
     };
@@ -228,32 +248,32 @@ fn a_stream_is_of_the_sender_that_began_it() {
         refusal.to_string().contains("sender or group changed"),
         "{refusal}"
     );
-    assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER]);
-    stage.goes_on();
+    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    fixture.assert_still_works();
 }
 
 #[test]
-fn absurd_snapshots_are_refused_before_anything_of_them_is_kept() {
-    let stage = RpcFixture::new();
-    for victim in [FOLLOWER, W] {
+fn snapshots_with_invalid_metadata_are_refused_without_effect() {
+    let fixture = RpcFixture::new();
+    for target in [FOLLOWER, W] {
         for group in [1, 2] {
-            for (spoiled, reason) in stage.absurd_snapshots(victim, group) {
-                let refusal = stage.send_snapshot(victim, &spoiled, &[]).unwrap_err();
-                let Failure::Invalid(said) = &refusal else {
+            for (spoiled, reason) in fixture.invalid_snapshots(target, group) {
+                let refusal = fixture.send_snapshot(target, &spoiled, &[]).unwrap_err();
+                let RpcFailure::Invalid(message) = &refusal else {
                     panic!("{reason}: {refusal}");
                 };
-                assert!(said.contains(reason), "{said}, not {reason}");
-                assert_eq!(stage.look(victim), stage.before[&victim], "{reason}");
+                assert!(message.contains(reason), "{message}, not {reason}");
+                assert_eq!(fixture.observe(target), fixture.before[&target], "{reason}");
             }
         }
     }
-    stage.goes_on();
+    fixture.assert_still_works();
 }
 
 #[test]
-fn chunks_that_do_not_belong_there_are_refused() {
-    let stage = RpcFixture::new();
-    let (first, data) = stage.old_snapshot(FOLLOWER, 2);
+fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
+    let fixture = RpcFixture::new();
+    let (first, data) = fixture.old_snapshot(FOLLOWER, 2);
     let half = data.len() / 2;
     let at = u64::try_from(half).unwrap();
     let (front, back) = (
@@ -273,31 +293,35 @@ fn chunks_that_do_not_belong_there_are_refused() {
         vec![front.clone(), bare],
         vec![front.clone(), back.clone(), mirror::chunk(2 * at, b"more")],
         vec![front.clone(), mirror::chunk(at, &data[..data.len() - half])],
-        // The last one would need a gigabyte to hold.
+        // This offset would require a 1 GiB buffer.
         vec![front.clone(), mirror::chunk(1 << 30, b"far")],
     ] {
         assert!(
-            stage.send_snapshot(FOLLOWER, &first, &chunks).is_err(),
+            fixture.send_snapshot(FOLLOWER, &first, &chunks).is_err(),
             "{chunks:?}"
         );
-        assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER], "{chunks:?}");
+        assert_eq!(
+            fixture.observe(FOLLOWER),
+            fixture.before[&FOLLOWER],
+            "{chunks:?}"
+        );
     }
-    // A whole one of long ago is taken note of, and changes nothing either.
-    stage
+    // A complete but obsolete snapshot is accepted, and also has no effect.
+    fixture
         .send_snapshot(FOLLOWER, &first, &[front, back])
         .unwrap();
-    assert_eq!(stage.look(FOLLOWER), stage.before[&FOLLOWER]);
-    stage.goes_on();
+    assert_eq!(fixture.observe(FOLLOWER), fixture.before[&FOLLOWER]);
+    fixture.assert_still_works();
 }
 
-/// What `leader` says of the entries behind the victim's last one: the terms in which they were proposed.
-/// All of them are agreed on, it says.
-fn newly_elected(stage: &RpcFixture, victim: NodeId, terms: &[u64]) -> Request {
-    let header = stage.header_between(LEADER, victim, 2);
-    let look = &stage.before[&victim].state;
-    let mut vote = look.vote;
+/// Builds an append request from the leader in the next term. It adds one entry per element of `terms` after the
+/// target's last entry, and marks all as committed.
+fn append_from_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) -> Request {
+    let header = fixture.header_between(LEADER, target, 2);
+    let observed = &fixture.before[&target].state;
+    let mut vote = observed.vote;
     vote.leader.term += 1;
-    let previous = look.last.unwrap();
+    let previous = observed.last.unwrap();
     let entries: Vec<_> = (previous.index + 1..)
         .zip(terms)
         .map(|(index, term)| {
@@ -315,72 +339,74 @@ fn newly_elected(stage: &RpcFixture, victim: NodeId, terms: &[u64]) -> Request {
     let append = Append {
         vote,
         previous: Some(previous),
-        agreed: entries.last().map(|entry| entry.at),
+        leader_commit: entries.last().map(|entry| entry.at),
         entries,
     };
-    mirror::sealed(&header, Kind::Append, mirror::bytes(&append))
+    mirror::checksummed_request(&header, Kind::Append, mirror::encode_payload(&append))
 }
 
-/// Each of the two can be said, but not both: the second one is compared with what the first one made.
+/// Each request is valid alone, but they conflict: the second is validated against the result of the first.
 #[test]
-fn of_two_words_at_once_the_second_does_not_contradict_the_first() {
-    let stage = RpcFixture::new();
-    let term = stage.before[&FOLLOWER].state.vote.leader.term;
-    let [new, old] = [term + 1, term].map(|term| newly_elected(&stage, FOLLOWER, &[term]));
-    let [first, second] = stage.ask_both(FOLLOWER, &new, &old);
+fn second_of_two_conflicting_concurrent_appends_is_refused() {
+    let fixture = RpcFixture::new();
+    let term = fixture.before[&FOLLOWER].state.vote.leader.term;
+    let [new, old] =
+        [term + 1, term].map(|term| append_from_next_term(&fixture, FOLLOWER, &[term]));
+    let [first, second] = fixture.send_concurrently(FOLLOWER, &new, &old);
     first.unwrap();
     let refusal = second.unwrap_err().to_string();
     assert!(
         refusal.contains("conflict with the committed entry"),
         "{refusal}"
     );
-    let after = stage.look(FOLLOWER).state;
+    let after = fixture.observe(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
     assert_eq!(after.last.map(|last| last.leader.term), Some(term + 1));
 }
 
-/// A snapshot takes its time to arrive, and is compared with what there is when it is complete.
+/// The log can change during a snapshot transfer, so the snapshot is validated again when it is complete.
 #[test]
-fn a_snapshot_that_has_come_to_contradict_is_refused_in_the_end() {
-    let stage = RpcFixture::new();
-    let look = stage.before[&FOLLOWER].state.clone();
-    let term = look.vote.leader.term;
-    let (first, data) = stage.spoilt_snapshot(FOLLOWER, 2, |description| {
+fn snapshot_conflicting_with_entries_committed_during_its_transfer_is_refused() {
+    let fixture = RpcFixture::new();
+    let observed = fixture.before[&FOLLOWER].state.clone();
+    let term = observed.vote.leader.term;
+    let (first, data) = fixture.modified_snapshot(FOLLOWER, 2, |description| {
         description.vote.leader.term += 1;
         let last = description.last.as_mut().unwrap();
         last.leader.term += 1;
         last.index += 1;
     });
-    let three = newly_elected(&stage, FOLLOWER, &[term; 3]);
+    let three = append_from_next_term(&fixture, FOLLOWER, &[term; 3]);
     let chunks = [mirror::chunk(0, &data)];
-    let [sent, asked] = stage.interrupted_snapshot(FOLLOWER, (&first, &chunks), &three);
+    let [sent, asked] = fixture.interrupted_snapshot(FOLLOWER, (&first, &chunks), &three);
     asked.unwrap();
     let refusal = sent.unwrap_err().to_string();
     assert!(
         refusal.contains("conflict with the committed entry"),
         "{refusal}"
     );
-    let after = stage.look(FOLLOWER).state;
+    let after = fixture.observe(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
-    assert_eq!(after.applied, look.applied + 3);
+    assert_eq!(after.applied, observed.applied + 3);
 }
 
-/// The product's own bytes and the test's are the same: else all of the above would prove nothing.
+/// The tests' encoder must produce the same bytes as the production code, or the other tests prove nothing.
 #[test]
-fn what_a_test_makes_up_is_what_members_send() {
-    let stage = RpcFixture::new();
-    for (_, letter) in stage.letters() {
+fn test_built_messages_match_the_production_encoding() {
+    let fixture = RpcFixture::new();
+    for (_, letter) in fixture.recorded_requests() {
         let header = letter.header.clone().unwrap();
         let payload = letter.payload.to_vec();
-        let made = mirror::sealed_in(&header, letter.kind(), letter.form, payload);
+        let made =
+            mirror::checksummed_request_in_form(&header, letter.kind(), letter.form, payload);
         assert_eq!(made, letter);
     }
     let honest = RpcDefect::None;
-    for victim in [FOLLOWER, W] {
+    for target in [FOLLOWER, W] {
         for group in [1, 2] {
-            let (request, _) = stage.made_up(victim, group, &honest).unwrap();
-            stage.ask(victim, &request).unwrap();
-            assert_eq!(stage.look(victim), stage.before[&victim]);
+            let (request, _) = fixture.defective_request(target, group, &honest).unwrap();
+            fixture.send_request(target, &request).unwrap();
+            assert_eq!(fixture.observe(target), fixture.before[&target]);
         }
     }
 }

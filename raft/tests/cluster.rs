@@ -3,15 +3,15 @@
 use std::io::Write;
 use std::time::Duration;
 
-use raft::{Committed, Health, MemberKind, MemberRole};
+use raft::{CommittedUpdate, Health, MemberKind, MemberRole};
 use raft_state::{ControlCommand, ControlOutcome};
 use types::{Revision, SessionId};
 
-use crate::support::{A, B, Lab, STORES, W, eventually, put, set_config};
+use crate::support::{A, B, LoopbackCluster, STORES, W, eventually, put_session, set_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_nodes_and_a_witness_form_agree_and_replicate() {
-    let lab = Lab::formed().await;
+async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
+    let lab = LoopbackCluster::formed().await;
 
     let outcome = lab.cluster(B).control.propose(set_config(0, "one")).await;
     assert_eq!(
@@ -30,15 +30,18 @@ async fn two_nodes_and_a_witness_form_agree_and_replicate() {
     );
 
     let mut changes = lab.cluster(B).state.changes();
-    assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
-    lab.publish(A, vec![put(7, 1)]);
+    assert!(matches!(
+        changes.next().await,
+        Some(CommittedUpdate::Snapshot(_))
+    ));
+    lab.publish(A, vec![put_session(7, 1)]);
     loop {
         match changes.next().await.unwrap() {
-            Committed::Snapshot(all) if all.session(SessionId(7)).is_some() => break,
-            Committed::Snapshot(_) => {}
-            Committed::Batch { own, sessions, .. } => {
+            CommittedUpdate::Snapshot(all) if all.session(SessionId(7)).is_some() => break,
+            CommittedUpdate::Snapshot(_) => {}
+            CommittedUpdate::Batch { own, sessions, .. } => {
                 assert!(!own);
-                assert_eq!(sessions, [put(7, 1)]);
+                assert_eq!(sessions, [put_session(7, 1)]);
                 break;
             }
         }
@@ -50,13 +53,13 @@ async fn two_nodes_and_a_witness_form_agree_and_replicate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_that_was_agreed_on_is_lost_with_the_leader() {
-    let mut lab = Lab::formed().await;
+async fn committed_data_survives_leader_failure() {
+    let mut lab = LoopbackCluster::formed().await;
     for number in 0..20 {
         let command = set_config(number, &format!("configuration {number}"));
         lab.cluster(A).control.propose(command).await.unwrap();
     }
-    let sessions: Vec<_> = (0..500).map(|id| put(id, 1)).collect();
+    let sessions: Vec<_> = (0..500).map(|id| put_session(id, 1)).collect();
     lab.publish(A, sessions);
     eventually("sessions on both", || {
         [A, B].map(|node| lab.cluster(node).state.state().session_count()) == [500, 500]
@@ -79,7 +82,10 @@ async fn nothing_that_was_agreed_on_is_lost_with_the_leader() {
         })
     );
     let survivor = lab.cluster(other).clone();
-    survivor.state.publish(vec![put(1000, 1)], vec![]).unwrap();
+    survivor
+        .state
+        .publish(vec![put_session(1000, 1)], vec![])
+        .unwrap();
     eventually("the survivor's new session", || {
         survivor.state.state().session_count() == 501
     })
@@ -87,18 +93,18 @@ async fn nothing_that_was_agreed_on_is_lost_with_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_returns_gets_every_session_under_a_new_incarnation() {
-    let mut lab = Lab::formed().await;
-    let first_life = lab.cluster(A).state.incarnation();
+async fn restarted_node_receives_all_sessions_under_a_new_incarnation() {
+    let mut lab = LoopbackCluster::formed().await;
+    let first_incarnation = lab.cluster(A).state.incarnation();
     lab.stop(A).await;
-    let sessions: Vec<_> = (0..3_000).map(|id| put(id, 1)).collect();
+    let sessions: Vec<_> = (0..3_000).map(|id| put_session(id, 1)).collect();
     lab.publish(B, sessions);
     lab.commit(B, 0, "while away").await;
 
     lab.start(A).await;
 
     let returned = lab.cluster(A).clone();
-    assert!(returned.state.incarnation() > first_life);
+    assert!(returned.state.incarnation() > first_incarnation);
     eventually("all sessions are back", || {
         returned.state.state().session_count() == 3_000
             && returned.state.status().checksum == lab.cluster(B).state.status().checksum
@@ -108,16 +114,19 @@ async fn a_node_that_returns_gets_every_session_under_a_new_incarnation() {
         returned.control.state().revision() == Revision(1)
     })
     .await;
-    eventually("its new life is a voter", || {
+    eventually("the new incarnation is a voter", || {
         let status = lab.cluster(B).state.status();
         let member = status.member(A).unwrap();
         member.incarnation == Some(returned.state.incarnation()) && member.role == MemberRole::Voter
     })
     .await;
 
-    // And the other way round: what was agreed on while A was back survives B.
+    // The reverse case: what was committed after A's return survives B's failure.
     lab.stop(B).await;
-    returned.state.publish(vec![put(9_999, 1)], vec![]).unwrap();
+    returned
+        .state
+        .publish(vec![put_session(9_999, 1)], vec![])
+        .unwrap();
     eventually("A goes on alone with the witness", || {
         returned.state.state().session_count() == 3_001
     })
@@ -125,12 +134,12 @@ async fn a_node_that_returns_gets_every_session_under_a_new_incarnation() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_votes_and_keeps_nothing() {
-    let mut lab = Lab::formed().await;
+async fn witness_votes_but_stores_no_configuration_or_sessions() {
+    let mut lab = LoopbackCluster::formed().await;
     lab.commit(A, 0, "secret-of-the-nodes").await;
-    lab.publish(A, vec![put(1, 1)]);
+    lab.publish(A, vec![put_session(1, 1)]);
     let applied = |group: raft::GroupStatus| (group.applied, group.last_log);
-    eventually("the witness is level", || {
+    eventually("the witness has caught up", || {
         let (node, witness) = (lab.cluster(A), lab.cluster(W));
         node.state.state().session_count() == 1
             && applied(witness.control.status()) == applied(node.control.status())
@@ -150,20 +159,23 @@ async fn a_witness_votes_and_keeps_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_survive_when_the_state_group_loses_its_majority() {
-    let mut lab = Lab::formed().await;
-    lab.publish(A, vec![put(1, 1), put(2, 1)]);
+    let mut lab = LoopbackCluster::formed().await;
+    lab.publish(A, vec![put_session(1, 1), put_session(2, 1)]);
     eventually("sessions on B", || {
         lab.cluster(B).state.state().session_count() == 2
     })
     .await;
 
-    // Node and witness at once: of the three lives that could agree, one is left.
+    // Stop a node and the witness together, so that one of three voters keeps its state.
     lab.stop(A).await;
     lab.stop(W).await;
     lab.start(W).await;
 
     let survivor = lab.cluster(B).clone();
-    survivor.state.publish(vec![put(3, 1)], vec![]).unwrap();
+    survivor
+        .state
+        .publish(vec![put_session(3, 1)], vec![])
+        .unwrap();
     eventually("a new generation with all sessions", || {
         survivor.state.state().session_count() == 3 && survivor.state.status().health == Health::Ok
     })
@@ -177,13 +189,13 @@ async fn sessions_survive_when_the_state_group_loses_its_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_alone_agrees_with_itself_and_remembers() {
+async fn single_node_cluster_commits_and_keeps_its_config_across_restart() {
     for kind in STORES {
-        let mut lab = Lab::alone();
-        lab.keep_in(kind);
+        let mut lab = LoopbackCluster::single_node();
+        lab.set_store_kind(kind);
         lab.start(A).await;
         lab.commit(A, 0, "one").await;
-        lab.publish(A, vec![put(1, 1)]);
+        lab.publish(A, vec![put_session(1, 1)]);
         eventually("the session", || {
             lab.cluster(A).state.state().session_count() == 1
         })
@@ -201,40 +213,40 @@ async fn a_node_alone_agrees_with_itself_and_remembers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_and_strangers_do_not_hurt() {
-    let lab = Lab::formed().await;
+async fn garbage_bytes_and_foreign_cluster_members_do_not_disturb_the_cluster() {
+    let lab = LoopbackCluster::formed().await;
     for garbage in [
         &b"GET / HTTP/1.1\r\n\r\n"[..],
         &[0xff; 4096],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00",
     ] {
         let mut socket = std::net::TcpStream::connect(lab.address(A)).unwrap();
-        // The other end may hang up in the middle.
+        // The server may close the connection during the write.
         let _cut = socket.write_all(garbage);
     }
-    let mut stranger = Lab::stranger_to(&lab);
-    stranger.start(B).await;
+    let mut foreign = LoopbackCluster::foreign_cluster_for(&lab);
+    foreign.start(B).await;
 
     lab.commit(B, 0, "undisturbed").await;
     assert_eq!(lab.cluster(A).control.status().health, Health::Ok);
-    let refused = stranger
+    let refused = foreign
         .cluster(B)
         .control
         .propose(set_config(0, "other cluster"))
         .await;
     assert!(refused.unwrap_err().is_retryable());
     assert_eq!(
-        stranger.cluster(B).control.status().member(A).unwrap().role,
+        foreign.cluster(B).control.status().member(A).unwrap().role,
         MemberRole::Absent
     );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_for_long_is_brought_up_by_a_snapshot() {
-    let mut lab = Lab::pair_with_witness();
+async fn lagging_node_catches_up_from_a_snapshot() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     lab.snapshot_often();
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     lab.stop(A).await;
     lab.stop(W).await;
     lab.start(W).await;
@@ -244,7 +256,7 @@ async fn a_node_that_was_away_for_long_is_brought_up_by_a_snapshot() {
         survivor.control.propose(command).await.unwrap();
         survivor
             .state
-            .publish(vec![put(number.into(), 1)], vec![])
+            .publish(vec![put_session(number.into(), 1)], vec![])
             .unwrap();
         let count = usize::try_from(number).unwrap() + 1;
         eventually("the session", || {
@@ -262,10 +274,10 @@ async fn a_node_that_was_away_for_long_is_brought_up_by_a_snapshot() {
             && returned.state.status().checksum == survivor.state.status().checksum
     })
     .await;
-    // And once more from what is on the disks: the snapshot and the few entries after it.
+    // Restart all members, which recover from the stored snapshot and the entries after it.
     lab.stop_all().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     for node in [A, B] {
         let control = lab.cluster(node).control.clone();
         eventually("the configuration", || {
@@ -276,11 +288,11 @@ async fn a_node_that_was_away_for_long_is_brought_up_by_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pair_without_a_witness_freezes_alone_and_goes_on_together() {
-    let mut lab = Lab::pair();
+async fn pair_without_a_witness_refuses_commits_until_the_peer_returns() {
+    let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
-    lab.publish(A, vec![put(1, 1)]);
+    lab.wait_for_voters(&[A, B]).await;
+    lab.publish(A, vec![put_session(1, 1)]);
     eventually("the session on B", || {
         lab.cluster(B).state.state().session_count() == 1
     })
@@ -290,7 +302,7 @@ async fn a_pair_without_a_witness_freezes_alone_and_goes_on_together() {
     let left = lab.cluster(B).clone();
     let frozen = left.control.propose(set_config(0, "alone")).await;
     assert!(frozen.unwrap_err().is_retryable());
-    left.state.publish(vec![put(2, 1)], vec![]).unwrap();
+    left.state.publish(vec![put_session(2, 1)], vec![]).unwrap();
     lab.start(A).await;
 
     eventually("both sessions on both", || {
@@ -298,29 +310,32 @@ async fn a_pair_without_a_witness_freezes_alone_and_goes_on_together() {
     })
     .await;
     eventually("agreement", || left.control.status().health == Health::Ok).await;
-    // What was proposed alone may have been agreed on meanwhile: any answer will do.
+    // The proposal made without quorum may have been committed since, so any outcome is valid.
     let together = lab.cluster(A).control.propose(set_config(0, "both")).await;
     assert!(together.is_ok(), "{together:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_link_of_four_is_enough() {
-    let mut lab = Lab::pair_with_witness().with_dead_links(3);
+async fn cluster_works_with_three_of_four_ha_links_down() {
+    let mut lab = LoopbackCluster::pair_with_witness().with_dead_links(3);
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     lab.commit(A, 0, "over the link that is left").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_quorum_changes_merge_and_are_refused_beyond_the_bound() {
-    let mut lab = Lab::pair_with_witness();
+async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     lab.limit_pending(10);
     lab.start(A).await;
     let alone = lab.cluster(A).clone();
     for version in 1..=100 {
-        alone.state.publish(vec![put(1, version)], vec![]).unwrap();
+        alone
+            .state
+            .publish(vec![put_session(1, version)], vec![])
+            .unwrap();
     }
-    let many: Vec<_> = (0..20).map(|id| put(id, 1)).collect();
+    let many: Vec<_> = (0..20).map(|id| put_session(id, 1)).collect();
     let refused = alone.state.publish(many, vec![]).unwrap_err();
     assert!(refused.refused >= 9, "{refused}");
     assert_eq!(
@@ -345,7 +360,7 @@ async fn without_a_quorum_changes_merge_and_are_refused_beyond_the_bound() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn port_blocks_are_claimed_through_either_node_and_never_twice() {
-    let lab = Lab::formed().await;
+    let lab = LoopbackCluster::formed().await;
     let claim = |node| ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
@@ -366,32 +381,32 @@ async fn port_blocks_are_claimed_through_either_node_and_never_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn status_names_everybody_and_a_silent_member_grows_old() {
-    let mut lab = Lab::formed().await;
+async fn status_lists_all_members_and_the_time_since_each_was_last_seen() {
+    let mut lab = LoopbackCluster::formed().await;
     let status = lab.cluster(B).control.status();
     let kinds: Vec<_> = status.members.iter().map(|member| member.kind).collect();
     assert_eq!(
         kinds,
         [MemberKind::Node, MemberKind::Node, MemberKind::Witness]
     );
-    // Also those who have nothing to say to each other.
+    // This includes members that exchange no Raft messages with each other.
     for node in [A, B, W] {
         let cluster = lab.cluster(node).clone();
-        eventually("everybody is heard", || {
-            let heard =
-                |member: &raft::MemberStatus| member.id == node || member.heard_ago.is_some();
-            cluster.control.status().members.iter().all(heard)
+        eventually("every member has been seen", || {
+            let received =
+                |member: &raft::MemberStatus| member.id == node || member.last_seen_ago.is_some();
+            cluster.control.status().members.iter().all(received)
         })
         .await;
     }
     lab.stop(A).await;
     let survivor = lab.cluster(B).clone();
-    eventually("A is not heard any more", || {
+    eventually("A has not been seen for 900 ms", || {
         survivor
             .state
             .status()
             .member(A)
-            .and_then(|member| member.heard_ago)
+            .and_then(|member| member.last_seen_ago)
             .is_some_and(|ago| ago > Duration::from_millis(900))
     })
     .await;

@@ -1,27 +1,27 @@
 //! Cluster behaviour when a store is replaced, damaged or written by another engine.
 
 use raft::{Health, MemberRole, StoreKind};
-use raft_state::{ControlLineage, SurvivalReason};
+use raft_state::{ClusterGeneration, ForcedQuorumReason};
 use types::Revision;
 
-use crate::force_quorum::{commit, survive, text};
+use crate::force_quorum::{commit, config_text, force_quorum_with_retry};
 use crate::support::backup::Backup;
-use crate::support::{A, B, Lab, STORES, W, eventually, next_second, put};
+use crate::support::{A, B, LoopbackCluster, STORES, W, eventually, next_second, put_session};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn everybody_may_restart_and_the_configuration_is_there() {
+async fn configuration_survives_a_restart_of_all_members() {
     for kind in STORES {
-        let mut lab = Lab::pair_with_witness();
-        lab.keep_in(kind);
+        let mut lab = LoopbackCluster::pair_with_witness();
+        lab.set_store_kind(kind);
         lab.start_all().await;
-        lab.all_voters(&[A, B, W]).await;
+        lab.wait_for_voters(&[A, B, W]).await;
         lab.commit(A, 0, "durable").await;
         let generation = lab.cluster(A).state.status().generation;
 
         lab.stop_all().await;
         lab.start_all().await;
 
-        lab.all_voters(&[A, B, W]).await;
+        lab.wait_for_voters(&[A, B, W]).await;
         for node in [A, B] {
             let control = lab.cluster(node).control.clone();
             eventually("the configuration", || {
@@ -33,7 +33,7 @@ async fn everybody_may_restart_and_the_configuration_is_there() {
             .await;
         }
         assert!(lab.cluster(A).state.status().generation > generation);
-        lab.publish(B, vec![put(1, 1)]);
+        lab.publish(B, vec![put_session(1, 1)]);
         eventually("sessions again", || {
             lab.cluster(A).state.state().session_count() == 1
         })
@@ -43,7 +43,7 @@ async fn everybody_may_restart_and_the_configuration_is_there() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
-    let mut lab = Lab::formed().await;
+    let mut lab = LoopbackCluster::formed().await;
     lab.commit(A, 0, "kept by B").await;
     let before = lab
         .cluster(B)
@@ -62,7 +62,7 @@ async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
         returned.control.state().revision() == Revision(1)
     })
     .await;
-    eventually("its new life is a voter", || {
+    eventually("the new incarnation is a voter", || {
         let status = lab.cluster(B).control.status();
         let member = status.member(A).unwrap();
         member.incarnation > before && member.role == MemberRole::Voter
@@ -70,16 +70,17 @@ async fn a_node_whose_disk_was_replaced_joins_as_a_new_member() {
     .await;
 }
 
-/// Its old vote was half of the quorum, and nobody can give it any more: the other node, which has everything that was
-/// agreed on, needs nobody to tell it to go on.
+/// The lost store held one of the two votes. The other node has all committed entries, so it continues without an
+/// operator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pair_takes_a_node_back_whose_disk_was_lost_or_damaged() {
-    let mut lab = Lab::pair();
+async fn node_with_a_lost_or_damaged_disk_rejoins_a_pair_without_a_witness() {
+    let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     lab.commit(A, 0, "kept by the other one").await;
     for (node, other, revision) in [(B, A, 1), (A, B, 2)] {
-        // Only who has met the old member goes on: they greet each other a few times a second.
+        // A node continues automatically only if it has seen the old incarnation. Hellos are sent several times per
+        // second.
         next_second().await;
         next_second().await;
         lab.stop(node).await;
@@ -89,7 +90,7 @@ async fn a_pair_takes_a_node_back_whose_disk_was_lost_or_damaged() {
             lab.damage(node);
         }
         lab.start(node).await;
-        lab.all_voters(&[A, B]).await;
+        lab.wait_for_voters(&[A, B]).await;
         let returned = lab.cluster(node).control.clone();
         eventually("the configuration is back", || {
             returned.state().revision() == Revision(revision)
@@ -100,12 +101,12 @@ async fn a_pair_takes_a_node_back_whose_disk_was_lost_or_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_store_is_moved_aside_and_restored_by_the_others() {
+async fn damaged_store_is_quarantined_and_restored_from_the_peer() {
     for kind in STORES {
-        let mut lab = Lab::pair_with_witness();
-        lab.keep_in(kind);
+        let mut lab = LoopbackCluster::pair_with_witness();
+        lab.set_store_kind(kind);
         lab.start_all().await;
-        lab.all_voters(&[A, B, W]).await;
+        lab.wait_for_voters(&[A, B, W]).await;
         lab.commit(A, 0, "kept by B").await;
         lab.stop(A).await;
         lab.damage(A);
@@ -122,13 +123,15 @@ async fn a_damaged_store_is_moved_aside_and_restored_by_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whom_nobody_could_restore_refuses_to_start_on_a_damaged_store_and_touches_nothing()
-{
+async fn only_node_refuses_to_start_on_a_damaged_store_and_leaves_it_in_place() {
     for kind in STORES {
-        for mut lab in [Lab::alone(), Lab::node_and_witness()] {
-            lab.keep_in(kind);
+        for mut lab in [
+            LoopbackCluster::single_node(),
+            LoopbackCluster::node_and_witness(),
+        ] {
+            lab.set_store_kind(kind);
             lab.start_all().await;
-            lab.all_voters(&lab.everybody()).await;
+            lab.wait_for_voters(&lab.member_ids()).await;
             lab.commit(A, 0, "only here").await;
             lab.stop(A).await;
             lab.damage(A);
@@ -145,11 +148,11 @@ async fn a_node_whom_nobody_could_restore_refuses_to_start_on_a_damaged_store_an
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_refuses_to_start_on_a_store_of_the_other_library() {
-    let mut lab = Lab::alone();
+async fn node_refuses_to_start_on_a_store_of_another_engine() {
+    let mut lab = LoopbackCluster::single_node();
     lab.start(A).await;
     lab.stop(A).await;
-    lab.keep_in(StoreKind::Redb);
+    lab.set_store_kind(StoreKind::Redb);
 
     let error = lab.try_start(A).await.unwrap_err();
 
@@ -161,19 +164,22 @@ async fn a_node_refuses_to_start_on_a_store_of_the_other_library() {
         text.contains("written by sled, but redb is configured"),
         "{text}"
     );
-    lab.keep_in(StoreKind::Sled);
+    lab.set_store_kind(StoreKind::Sled);
     lab.start(A).await;
 }
 
-/// What was agreed on is not given up because nobody has it any more: an empty cluster would pass for a whole one.
+/// Committed data is not discarded just because no member has it: an empty cluster would look healthy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_every_node_has_lost_its_store_nothing_begins_before_a_backup_is_back() {
-    for mut lab in [Lab::pair(), Lab::pair_with_witness()] {
+async fn cluster_that_lost_all_node_stores_waits_for_a_restored_backup() {
+    for mut lab in [
+        LoopbackCluster::pair(),
+        LoopbackCluster::pair_with_witness(),
+    ] {
         lab.start_all().await;
-        lab.all_voters(&lab.everybody()).await;
+        lab.wait_for_voters(&lab.member_ids()).await;
         lab.commit(A, 0, "on both nodes").await;
         lab.stop_all().await;
-        let backup = Backup::of(lab.data_dir(A));
+        let backup = Backup::take(lab.data_dir(A));
         lab.damage(A);
         lab.damage(B);
 
@@ -190,11 +196,11 @@ async fn where_every_node_has_lost_its_store_nothing_begins_before_a_backup_is_b
         }
 
         lab.stop_all().await;
-        backup.put_back();
+        backup.restore();
         lab.start_all().await;
-        if !lab.everybody().contains(&W) {
-            // The other node's vote is gone, and it has not been met: an operator has to say so.
-            lab.go_on_alone(A).await;
+        if !lab.member_ids().contains(&W) {
+            // The peer's vote is lost and its old incarnation was not seen, so an operator must force quorum.
+            lab.force_quorum(A).await;
         }
         for node in [A, B] {
             let control = lab.cluster(node).control.clone();
@@ -206,92 +212,117 @@ async fn where_every_node_has_lost_its_store_nothing_begins_before_a_backup_is_b
     }
 }
 
-/// What a node has agreed on alone is only on its disk. If that is damaged, the other one's older configuration must not take its place
-/// without a word: neither does this one join it, nor does the other one go on by itself, as it does where nothing can be lost.
+/// Commits made after a forced quorum exist only on that node's disk. If it is damaged, the peer's older configuration
+/// must not silently replace them: the node does not join the peer, and the peer does not force quorum automatically.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_that_lost_its_store_joins_what_is_older_only_by_an_order() {
-    for lab in [Lab::pair(), Lab::pair_with_witness()] {
-        let mut lab = lab.on_cables().await;
+async fn node_that_lost_its_store_after_forced_quorum_needs_an_operator_to_rejoin() {
+    for lab in [
+        LoopbackCluster::pair(),
+        LoopbackCluster::pair_with_witness(),
+    ] {
+        let mut lab = lab.with_proxies().await;
         lab.start_all().await;
-        lab.all_voters(&lab.everybody()).await;
+        lab.wait_for_voters(&lab.member_ids()).await;
         lab.commit(A, 0, "together").await;
-        // The nodes greet each other a few times a second: B has met A as it was.
+        // Wait for hellos, which are sent several times per second, so that B has seen A's incarnation.
         next_second().await;
         next_second().await;
-        lab.cut();
-        let alone = survive(lab.cluster(A)).await;
+        lab.partition();
+        let alone = force_quorum_with_retry(lab.cluster(A)).await;
         commit(lab.cluster(A), 1, "alone").await;
         lab.stop(A).await;
         lab.damage(A);
-        lab.mend();
+        lab.heal_partition();
 
         lab.start(A).await;
 
         assert!(lab.data_dir(A).join("control.damaged").exists());
-        let begun = joins_only_by_an_order(&lab, alone).await;
-        assert!(begun.generation < alone.generation, "{begun}");
+        let generation_of_b = assert_rejoin_needs_forced_quorum(&lab, alone).await;
+        assert!(
+            generation_of_b.generation < alone.generation,
+            "{generation_of_b}"
+        );
     }
 }
 
-/// A, which lost what it had agreed on in the lineage `alone`, waits for an order at B. Returns the lineage that B was in.
-async fn joins_only_by_an_order(lab: &Lab, alone: ControlLineage) -> ControlLineage {
+/// Asserts that A, which lost its commits of cluster generation `alone`, rejoins only after an operator forces quorum
+/// on B. Returns B's generation before that.
+async fn assert_rejoin_needs_forced_quorum(
+    lab: &LoopbackCluster,
+    alone: ClusterGeneration,
+) -> ClusterGeneration {
     let (a, b) = (lab.cluster(A).clone(), lab.cluster(B).clone());
-    eventually("A to say why it waits", || {
-        let why = a.control.awaits();
+    eventually("A to report why it waits", || {
+        let why = a.control.wait_reason();
         why.is_some_and(|why| why.contains("lacks commits made here"))
     })
     .await;
-    eventually("B to hear of it", || b.control.is_outdone()).await;
+    eventually("B to detect A's higher generation", || {
+        b.control.peer_lost_later_generation()
+    })
+    .await;
     for _ in 0..3 {
         next_second().await;
     }
-    assert_eq!(text(&a), "");
-    let begun = b.control.lineage().lineage.unwrap();
+    assert_eq!(config_text(&a), "");
+    let generation_of_b = b.control.cluster_generation().cluster_generation.unwrap();
 
-    // With a witness B has a quorum, and the order is no mistake for all that.
-    let order = b.control.survive(SurvivalReason::Operator, "root".into());
+    // Forcing quorum is allowed here even if B has a quorum with the witness.
+    let order = b
+        .control
+        .force_quorum(ForcedQuorumReason::Operator, "root".into());
     assert!(order.await.unwrap().generation > alone.generation);
-    lab.all_voters(&lab.everybody()).await;
-    eventually("A to hold what B does", || text(&a) == "together").await;
-    begun
+    lab.wait_for_voters(&lab.member_ids()).await;
+    eventually("A to hold what B does", || config_text(&a) == "together").await;
+    generation_of_b
 }
 
-/// Both have gone on alone: the one that still has its store begins no later generation than the other one did, and lacks what that
-/// one had agreed on all the same.
+/// Both nodes forced quorum into the same generation number. The node that kept its store still lacks the other's
+/// commits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_survivors_the_one_that_lost_its_store_does_not_join_the_other_without_a_word() {
-    let mut lab = Lab::pair().on_cables().await;
+async fn after_both_nodes_forced_quorum_a_lost_store_needs_an_operator_to_rejoin() {
+    let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     lab.commit(A, 0, "together").await;
-    lab.cut();
-    let founded = [survive(lab.cluster(A)).await, survive(lab.cluster(B)).await];
+    lab.partition();
+    let founded = [
+        force_quorum_with_retry(lab.cluster(A)).await,
+        force_quorum_with_retry(lab.cluster(B)).await,
+    ];
     assert_eq!(founded[0].generation, founded[1].generation);
     commit(lab.cluster(A), 1, "alone").await;
     lab.stop(A).await;
     lab.damage(A);
-    lab.mend();
+    lab.heal_partition();
 
     lab.start(A).await;
 
-    assert_eq!(joins_only_by_an_order(&lab, founded[0]).await, founded[1]);
+    assert_eq!(
+        assert_rejoin_needs_forced_quorum(&lab, founded[0]).await,
+        founded[1]
+    );
 }
 
-/// As docs/operate/cluster.md says: with the number of the last life it passes for the newest store, which it is.
+/// The procedure of docs/operate/cluster.md: with the latest incarnation number copied in, the store is accepted as the
+/// newest.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_that_was_moved_aside_can_be_put_back() {
-    for mut lab in [Lab::pair(), Lab::pair_with_witness()] {
+async fn quarantined_store_can_be_restored_manually() {
+    for mut lab in [
+        LoopbackCluster::pair(),
+        LoopbackCluster::pair_with_witness(),
+    ] {
         lab.start_all().await;
-        lab.all_voters(&lab.everybody()).await;
+        lab.wait_for_voters(&lab.member_ids()).await;
         lab.commit(A, 0, "on both nodes").await;
         lab.stop_all().await;
         let data = lab.data_dir(A);
-        // Its disk was unwell for a while.
+        // Simulate a quarantine after a transient disk fault.
         std::fs::rename(data.join("control"), data.join("control.damaged")).unwrap();
         lab.damage(B);
         lab.start_all().await;
         next_second().await;
-        assert_eq!(text(lab.cluster(A)), "");
+        assert_eq!(config_text(lab.cluster(A)), "");
         lab.stop_all().await;
 
         std::fs::rename(data.join("control"), data.join("control.empty")).unwrap();
@@ -299,13 +330,13 @@ async fn a_store_that_was_moved_aside_can_be_put_back() {
         std::fs::copy(data.join("incarnation"), data.join("control/incarnation")).unwrap();
         lab.start_all().await;
 
-        if !lab.everybody().contains(&W) {
-            lab.go_on_alone(A).await;
+        if !lab.member_ids().contains(&W) {
+            lab.force_quorum(A).await;
         }
         for node in [A, B] {
             let cluster = lab.cluster(node).clone();
             eventually("the configuration is back", || {
-                text(&cluster) == "on both nodes"
+                config_text(&cluster) == "on both nodes"
             })
             .await;
         }

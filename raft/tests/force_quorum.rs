@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use raft::{Cluster, ForceQuorumError, Health, ProposeError};
-use raft_state::{ControlCommand, ControlLineage, ControlOutcome, SurvivalReason};
+use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ForcedQuorumReason};
 use types::{Name, Revision};
 
-use crate::support::{A, B, Lab, W, eventually, put, set_config};
+use crate::support::{A, B, LoopbackCluster, W, eventually, put_session, set_config};
 
 pub(crate) async fn commit(cluster: &Cluster, base: u64, text: &str) {
     let outcome = cluster.control.propose(set_config(base, text)).await;
@@ -18,26 +18,26 @@ pub(crate) async fn commit(cluster: &Cluster, base: u64, text: &str) {
     );
 }
 
-pub(crate) async fn survive(cluster: &Cluster) -> ControlLineage {
-    let order = || {
+pub(crate) async fn force_quorum_with_retry(cluster: &Cluster) -> ClusterGeneration {
+    let request = || {
         cluster
             .control
-            .survive(SurvivalReason::Evidence, "policy".to_owned())
+            .force_quorum(ForcedQuorumReason::Evidence, "policy".to_owned())
     };
-    // Losing a quorum takes a moment to be noticed.
+    // Loss of quorum takes a moment to detect.
     for _ in 0..200 {
-        match order().await {
-            Ok(lineage) => return lineage,
+        match request().await {
+            Ok(cluster_generation) => return cluster_generation,
             Err(ForceQuorumError::HasQuorum) => {
                 tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             }
             Err(error) => panic!("{error}"),
         }
     }
-    panic!("it has a quorum");
+    panic!("the node still has a quorum");
 }
 
-pub(crate) fn text(cluster: &Cluster) -> String {
+pub(crate) fn config_text(cluster: &Cluster) -> String {
     let state = cluster.control.state();
     state
         .config()
@@ -45,13 +45,15 @@ pub(crate) fn text(cluster: &Cluster) -> String {
         .unwrap_or_default()
 }
 
-/// Both are voters of one lineage and hold the same.
-async fn together(lab: &Lab, expected: ControlLineage) {
-    lab.all_voters(&[A, B]).await;
-    eventually("one lineage", || {
+/// Waits until both nodes are voters in the `expected` cluster generation and have equal state.
+async fn wait_until_reunited(lab: &LoopbackCluster, expected: ClusterGeneration) {
+    lab.wait_for_voters(&[A, B]).await;
+    eventually("one cluster generation", || {
         [A, B].iter().all(|node| {
-            let view = lab.cluster(*node).control.lineage();
-            view.lineage == Some(expected) && !view.frozen && view.aside == 0
+            let view = lab.cluster(*node).control.cluster_generation();
+            view.cluster_generation == Some(expected)
+                && !view.frozen
+                && view.quarantined_generations == 0
         })
     })
     .await;
@@ -63,25 +65,28 @@ async fn together(lab: &Lab, expected: ControlLineage) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_peer_goes_on_alone_and_the_peer_joins_it_when_it_returns() {
-    let mut lab = Lab::pair();
+async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
+    let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     commit(lab.cluster(A), 0, "together").await;
     let refused = lab
         .cluster(A)
         .control
-        .survive(SurvivalReason::Operator, "root".to_owned());
+        .force_quorum(ForcedQuorumReason::Operator, "root".to_owned());
     assert_eq!(refused.await, Err(ForceQuorumError::HasQuorum));
     lab.stop(B).await;
 
     let left = lab.cluster(A).clone();
-    // Frozen: nothing is agreed on without the other one.
+    // Without the peer there is no quorum, so commits are frozen.
     let frozen = left.control.propose(set_config(1, "frozen")).await;
     assert!(frozen.unwrap_err().is_retryable());
-    let begun = survive(&left).await;
-    assert_eq!((begun.generation, begun.founder), (2, A));
-    // What was proposed while frozen is in the log, and may count now.
+    let new_generation = force_quorum_with_retry(&left).await;
+    assert_eq!(
+        (new_generation.generation, new_generation.bootstrap_node),
+        (2, A)
+    );
+    // The proposal made while frozen is in the log, and may be committed now.
     let base = left.control.state().revision().0;
     commit(&left, base, "alone").await;
     assert_eq!(left.control.status().health, Health::Ok);
@@ -94,33 +99,45 @@ async fn a_node_that_lost_its_peer_goes_on_alone_and_the_peer_joins_it_when_it_r
     );
 
     lab.start(B).await;
-    together(&lab, begun).await;
+    wait_until_reunited(&lab, new_generation).await;
     let state = lab.cluster(B).control.state();
-    assert_eq!(text(lab.cluster(B)), "alone");
+    assert_eq!(config_text(lab.cluster(B)), "alone");
     assert!(state.candidates().is_empty(), "{:?}", state.candidates());
-    let survivals: Vec<_> = state
-        .survivals()
+    let forced_quorums: Vec<_> = state
+        .forced_quorums()
         .iter()
-        .map(|survival| (survival.lineage, survival.reason, survival.by.as_str()))
+        .map(|forced_quorum| {
+            (
+                forced_quorum.cluster_generation,
+                forced_quorum.reason,
+                forced_quorum.by.as_str(),
+            )
+        })
         .collect();
-    assert_eq!(survivals, [(begun, SurvivalReason::Evidence, "policy")]);
+    assert_eq!(
+        forced_quorums,
+        [(new_generation, ForcedQuorumReason::Evidence, "policy")]
+    );
     let base = state.revision().0;
     commit(lab.cluster(B), base, "together again").await;
-    eventually("it on A", || text(lab.cluster(A)) == "together again").await;
+    eventually("it on A", || {
+        config_text(lab.cluster(A)) == "together again"
+    })
+    .await;
 }
 
-/// Should it lose, each of its commits has to become a candidate.
+/// If the node later steps down, each of its commits must become a candidate, so all must be retained.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_commits_no_more_than_it_can_keep_for_the_other_node() {
-    let mut lab = Lab::pair();
+async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the_peer() {
+    let mut lab = LoopbackCluster::pair();
     lab.snapshot_often();
     lab.limit_unshared(1 << 20);
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     commit(lab.cluster(A), 0, "together").await;
     lab.stop(B).await;
     let left = lab.cluster(A).clone();
-    let begun = survive(&left).await;
+    let new_generation = force_quorum_with_retry(&left).await;
     let mut base = 1;
     let count = loop {
         match left.control.propose(set_config(base, "alone")).await {
@@ -133,7 +150,7 @@ async fn a_survivor_commits_no_more_than_it_can_keep_for_the_other_node() {
     assert!(base > count);
 
     lab.start(B).await;
-    together(&lab, begun).await;
+    wait_until_reunited(&lab, new_generation).await;
     let other_has_all = async || {
         let outcome = lab
             .cluster(B)
@@ -144,19 +161,19 @@ async fn a_survivor_commits_no_more_than_it_can_keep_for_the_other_node() {
     while !other_has_all().await {}
 }
 
-/// An operator may be wrong about a node that was cut off: the other one and the witness have gone on.
+/// An operator may force quorum on an isolated node while its peer and the witness continue to commit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_majority_committed_meanwhile_becomes_candidates_once_however_much_it_is() {
+async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once() {
     const COMMITS: u64 = 200;
-    let mut lab = Lab::pair_with_witness();
+    let mut lab = LoopbackCluster::pair_with_witness();
     lab.snapshot_often();
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     commit(lab.cluster(A), 0, "together").await;
-    eventually("it on B", || text(lab.cluster(B)) == "together").await;
+    eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(B).await;
     lab.stop(W).await;
-    let begun = survive(lab.cluster(A)).await;
+    let new_generation = force_quorum_with_retry(lab.cluster(A)).await;
     lab.stop(A).await;
     lab.start(B).await;
     lab.start(W).await;
@@ -169,8 +186,8 @@ async fn what_a_majority_committed_meanwhile_becomes_candidates_once_however_muc
     let winner = lab.cluster(A).clone();
     let mut kept = BTreeSet::new();
     while kept.len() < usize::try_from(COMMITS).unwrap() {
-        let has_news = || !winner.control.state().candidates().is_empty();
-        eventually("candidates", has_news).await;
+        let has_candidates = || !winner.control.state().candidates().is_empty();
+        eventually("candidates", has_candidates).await;
         let state = winner.control.state();
         for (name, candidate) in state.candidates().iter() {
             assert!(kept.insert(candidate.record.text.clone()), "{name} again");
@@ -180,22 +197,22 @@ async fn what_a_majority_committed_meanwhile_becomes_candidates_once_however_muc
         }
     }
     eventually("nothing left", || {
-        let view = lab.cluster(B).control.lineage();
-        view.lineage == Some(begun) && view.aside == 0
+        let view = lab.cluster(B).control.cluster_generation();
+        view.cluster_generation == Some(new_generation) && view.quarantined_generations == 0
     })
     .await;
     assert!(winner.control.state().candidates().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_that_is_restarted_is_still_the_survivor() {
-    let mut lab = Lab::pair();
+async fn forced_quorum_persists_across_a_restart() {
+    let mut lab = LoopbackCluster::pair();
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     commit(lab.cluster(A), 0, "together").await;
-    eventually("it on B", || text(lab.cluster(B)) == "together").await;
+    eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(A).await;
-    let begun = survive(lab.cluster(B)).await;
+    let new_generation = force_quorum_with_retry(lab.cluster(B)).await;
     commit(lab.cluster(B), 1, "alone").await;
 
     lab.stop(B).await;
@@ -203,8 +220,8 @@ async fn a_survivor_that_is_restarted_is_still_the_survivor() {
 
     let cluster = lab.cluster(B);
     assert!(
-        !text(cluster).is_empty(),
-        "what is on the disk is known at once"
+        !config_text(cluster).is_empty(),
+        "the stored configuration is available at startup"
     );
     eventually("a quorum of one", || {
         cluster.control.status().health == Health::Ok
@@ -212,37 +229,44 @@ async fn a_survivor_that_is_restarted_is_still_the_survivor() {
     .await;
     commit(cluster, 2, "alone again").await;
     lab.start(A).await;
-    together(&lab, begun).await;
+    wait_until_reunited(&lab, new_generation).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_survivors_exactly_one_wins_and_the_other_s_commits_are_kept_by_name() {
-    let mut lab = Lab::pair().on_cables().await;
+async fn after_both_nodes_force_quorum_one_wins_and_keeps_the_losers_commits_as_candidates() {
+    let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     commit(lab.cluster(A), 0, "together").await;
-    eventually("it on B", || text(lab.cluster(B)) == "together").await;
-    lab.cut();
-    let of_a = survive(lab.cluster(A)).await;
-    let of_b = survive(lab.cluster(B)).await;
+    eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
+    lab.partition();
+    let of_a = force_quorum_with_retry(lab.cluster(A)).await;
+    let of_b = force_quorum_with_retry(lab.cluster(B)).await;
     commit(lab.cluster(A), 1, "A 2").await;
     for base in 1..8 {
         commit(lab.cluster(B), base, &format!("B {}", base + 1)).await;
     }
 
-    lab.mend();
+    lab.heal_partition();
 
-    together(&lab, of_b).await;
+    wait_until_reunited(&lab, of_b).await;
     for node in [A, B] {
         let state = lab.cluster(node).control.state();
-        assert_eq!(text(lab.cluster(node)), "B 8");
+        assert_eq!(config_text(lab.cluster(node)), "B 8");
         let candidates: Vec<_> = state
             .candidates()
             .iter()
             .map(|(name, candidate)| (name.as_str().to_owned(), candidate.record.text.clone()))
             .collect();
         assert_eq!(candidates, [("node-1-r2".to_owned(), "A 2".to_owned())]);
-        assert_eq!(state.candidates().get("node-1-r2").unwrap().lineage, of_a);
+        assert_eq!(
+            state
+                .candidates()
+                .get("node-1-r2")
+                .unwrap()
+                .cluster_generation,
+            of_a
+        );
     }
     let drop = ControlCommand::DropCandidate {
         name: Name::from("node-1-r2"),
@@ -252,34 +276,38 @@ async fn of_two_survivors_exactly_one_wins_and_the_other_s_commits_are_kept_by_n
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_loser_that_is_killed_while_it_gives_way_finishes_in_its_next_life() {
-    let mut lab = Lab::pair().on_cables().await;
+async fn node_killed_while_stepping_down_completes_it_after_restart() {
+    let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
+    lab.wait_for_voters(&[A, B]).await;
     commit(lab.cluster(A), 0, "both").await;
-    eventually("B has it, too", || text(lab.cluster(B)) == "both").await;
-    lab.cut();
-    survive(lab.cluster(A)).await;
-    let of_b = survive(lab.cluster(B)).await;
+    eventually("B has it, too", || config_text(lab.cluster(B)) == "both").await;
+    lab.partition();
+    force_quorum_with_retry(lab.cluster(A)).await;
+    let of_b = force_quorum_with_retry(lab.cluster(B)).await;
     commit(lab.cluster(A), 1, "A 2").await;
     for base in 1..7 {
         commit(lab.cluster(B), base, "B").await;
     }
-    lab.mend();
-    eventually("A gives way", || {
-        lab.cluster(A).control.lineage().lineage == Some(of_b)
+    lab.heal_partition();
+    eventually("A steps down", || {
+        lab.cluster(A)
+            .control
+            .cluster_generation()
+            .cluster_generation
+            == Some(of_b)
     })
     .await;
-    // Most likely before anything was handed over; the test holds wherever it was.
-    lab.cut();
+    // This most likely interrupts A before it has transferred its commits; the test holds at any point.
+    lab.partition();
     lab.stop(A).await;
     lab.start(A).await;
     assert!(
-        !text(lab.cluster(A)).is_empty(),
-        "it goes on with what it had, or with what both had"
+        !config_text(lab.cluster(A)).is_empty(),
+        "A runs its own or the last common configuration"
     );
-    lab.mend();
-    together(&lab, of_b).await;
+    lab.heal_partition();
+    wait_until_reunited(&lab, of_b).await;
     let state = lab.cluster(B).control.state();
     assert_eq!(
         state.candidates().get("node-1-r2").unwrap().record.text,
@@ -288,16 +316,16 @@ async fn a_loser_that_is_killed_while_it_gives_way_finishes_in_its_next_life() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_higher_generation_wins_however_little_it_has() {
-    let mut lab = Lab::pair().on_cables().await;
+async fn higher_cluster_generation_wins_regardless_of_commit_index() {
+    let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
-    lab.cut();
-    let begun = survive(lab.cluster(A)).await;
+    lab.wait_for_voters(&[A, B]).await;
+    lab.partition();
+    let new_generation = force_quorum_with_retry(lab.cluster(A)).await;
     for base in 0..5 {
         commit(lab.cluster(A), base, "A").await;
     }
-    // B never went on: what A committed is younger by its generation alone.
+    // B did not force quorum, so A wins by its generation number alone.
     let waiting = lab
         .cluster(B)
         .control
@@ -307,66 +335,73 @@ async fn the_higher_generation_wins_however_little_it_has() {
         waiting,
         Err(ProposeError::NoLeader { .. } | ProposeError::Unknown { .. })
     ));
-    lab.mend();
-    together(&lab, begun).await;
-    assert_eq!(text(lab.cluster(B)), "A");
+    lab.heal_partition();
+    wait_until_reunited(&lab, new_generation).await;
+    assert_eq!(config_text(lab.cluster(B)), "A");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_follows_the_survivor_and_can_be_none() {
-    let mut lab = Lab::pair_with_witness();
+async fn witness_cannot_force_quorum_and_follows_the_node_that_does() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     commit(lab.cluster(A), 0, "together").await;
-    eventually("it on B", || text(lab.cluster(B)) == "together").await;
+    eventually("it on B", || config_text(lab.cluster(B)) == "together").await;
     lab.stop(A).await;
     lab.stop(B).await;
-    let order = |cluster: &Cluster| {
+    let request = |cluster: &Cluster| {
         let control = cluster.control.clone();
         async move {
             let by = "root".to_owned();
-            control.survive(SurvivalReason::Operator, by).await
+            control.force_quorum(ForcedQuorumReason::Operator, by).await
         }
     };
-    assert_eq!(order(lab.cluster(W)).await, Err(ForceQuorumError::Witness));
+    assert_eq!(
+        request(lab.cluster(W)).await,
+        Err(ForceQuorumError::Witness)
+    );
     lab.stop(W).await;
 
     lab.start(B).await;
-    let begun = survive(lab.cluster(B)).await;
+    let new_generation = force_quorum_with_retry(lab.cluster(B)).await;
     commit(lab.cluster(B), 1, "alone").await;
     lab.start(W).await;
     lab.start(A).await;
 
-    lab.all_voters(&[A, B, W]).await;
-    eventually("one lineage", || {
+    lab.wait_for_voters(&[A, B, W]).await;
+    eventually("one cluster generation", || {
         [A, B, W].iter().all(|node| {
-            let view = lab.cluster(*node).control.lineage();
-            view.lineage == Some(begun) && view.aside == 0
+            let view = lab.cluster(*node).control.cluster_generation();
+            view.cluster_generation == Some(new_generation) && view.quarantined_generations == 0
         })
     })
     .await;
-    assert_eq!(text(lab.cluster(A)), "alone");
-    assert_eq!(text(lab.cluster(W)), "", "a witness holds no configuration");
+    assert_eq!(config_text(lab.cluster(A)), "alone");
+    assert_eq!(
+        config_text(lab.cluster(W)),
+        "",
+        "a witness holds no configuration"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_of_both_survivors_are_there_when_they_are_together_again() {
-    let mut lab = Lab::pair().on_cables().await;
+async fn sessions_of_both_nodes_are_merged_after_a_split_brain_heals() {
+    let mut lab = LoopbackCluster::pair().with_proxies().await;
     lab.start_all().await;
-    lab.all_voters(&[A, B]).await;
-    lab.cut();
-    survive(lab.cluster(A)).await;
-    survive(lab.cluster(B)).await;
+    lab.wait_for_voters(&[A, B]).await;
+    lab.partition();
+    force_quorum_with_retry(lab.cluster(A)).await;
+    force_quorum_with_retry(lab.cluster(B)).await;
     let publish = |node, id| {
         let state = &lab.cluster(node).state;
-        assert!(state.publish(vec![put(id, 1)], vec![]).is_ok());
+        assert!(state.publish(vec![put_session(id, 1)], vec![]).is_ok());
     };
     publish(A, 1);
     publish(B, 2);
     let count = |node| lab.cluster(node).state.state().session_count();
     eventually("each its own", || [A, B].map(count) == [1, 1]).await;
 
-    lab.mend();
+    lab.heal_partition();
 
     eventually("both on both", || [A, B].map(count) == [2, 2]).await;
 }

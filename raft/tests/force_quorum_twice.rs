@@ -1,61 +1,68 @@
-//! A node forces quorum again after a restore, creating two lineages with the same generation and
-//! founder.
+//! A node forces quorum again after a restore, creating two cluster generations with the same number and bootstrap
+//! node.
 
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 
 use crate::support::backup::Backup;
-use crate::support::{A, B, Lab, eventually};
+use crate::support::{A, B, LoopbackCluster, eventually};
 
-/// A went on alone twice from one and the same backup: the lineage that it began first, with B and whoever else is
-/// started, and then A alone in the second one.
-async fn two_survivals_of_one_backup(mut lab: Lab) -> (Lab, [ControlLineage; 2]) {
+/// Makes A force quorum twice from the same backup. All members join the first generation; only A runs in the second.
+/// Returns both generations.
+async fn force_quorum_twice_from_one_backup(
+    mut lab: LoopbackCluster,
+) -> (LoopbackCluster, [ClusterGeneration; 2]) {
     lab.start_all().await;
-    let everybody = lab.everybody();
-    lab.all_voters(&everybody).await;
+    let everybody = lab.member_ids();
+    lab.wait_for_voters(&everybody).await;
     lab.commit(A, 0, "in the backup").await;
     lab.stop_all().await;
-    let old = Backup::of(lab.data_dir(A));
+    let old = Backup::take(lab.data_dir(A));
 
     lab.start(A).await;
-    let first = lab.go_on_alone(A).await;
+    let first = lab.force_quorum(A).await;
     start_the_others(&mut lab).await;
-    lab.all_voters(&everybody).await;
+    lab.wait_for_voters(&everybody).await;
     lab.commit(A, 1, "acknowledged by everybody").await;
     lab.stop_all().await;
 
-    old.put_back();
-    // Lives follow the clock, which members that start again and again outrun.
-    lab.count_on(A, 100);
+    old.restore();
+    // Incarnation numbers follow the clock, but rapid restarts run ahead of it.
+    lab.advance_incarnation(A, 100);
     lab.start(A).await;
-    let second = lab.go_on_alone(A).await;
+    let second = lab.force_quorum(A).await;
     lab.commit(A, 1, "acknowledged by A alone").await;
     (lab, [first, second])
 }
 
-async fn start_the_others(lab: &mut Lab) {
-    for member in lab.everybody().into_iter().filter(|member| *member != A) {
+async fn start_the_others(lab: &mut LoopbackCluster) {
+    for member in lab.member_ids().into_iter().filter(|member| *member != A) {
         lab.start(member).await;
     }
 }
 
-/// Everybody votes in `lineage`, which has `runs`; the other one is a candidate.
-async fn one_is_left(lab: &Lab, lineage: ControlLineage, (runs, kept): (&str, &str)) {
-    let everybody = lab.everybody();
-    eventually("one lineage", || {
+/// Waits until all members vote in `cluster_generation`, with the configuration `runs` and the other one, `kept`, as a
+/// candidate.
+async fn assert_generation_wins(
+    lab: &LoopbackCluster,
+    cluster_generation: ClusterGeneration,
+    (runs, kept): (&str, &str),
+) {
+    let everybody = lab.member_ids();
+    eventually("one cluster generation", || {
         everybody.iter().all(|member| {
             let control = &lab.cluster(*member).control;
-            // Whoever gives way is on its way to the others, and needs nobody for that.
-            let awaits = control.awaits().unwrap_or_default();
+            // A member that steps down rejoins on its own, and must not request a forced quorum.
+            let awaits = control.wait_reason().unwrap_or_default();
             assert!(!awaits.contains("force-quorum"), "{member}: {awaits}");
-            let view = control.lineage();
-            view.lineage == Some(lineage) && view.aside == 0
+            let view = control.cluster_generation();
+            view.cluster_generation == Some(cluster_generation) && view.quarantined_generations == 0
         })
     })
     .await;
-    lab.all_voters(&everybody).await;
+    lab.wait_for_voters(&everybody).await;
     for node in [A, B] {
         let control = lab.cluster(node).control.clone();
-        eventually("what runs, and what is kept", || {
+        eventually("the running configuration and the candidate", || {
             let state = control.state();
             let candidates = state.candidates().iter();
             let texts: Vec<_> = candidates.map(|(_, kept)| &kept.record.text).collect();
@@ -67,17 +74,18 @@ async fn one_is_left(lab: &Lab, lineage: ControlLineage, (runs, kept): (&str, &s
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_survivals_of_one_backup_the_one_that_got_further_wins() {
-    let (mut lab, [first, second]) = two_survivals_of_one_backup(Lab::pair_with_witness()).await;
+async fn of_two_forced_quorums_from_one_backup_the_higher_commit_index_wins() {
+    let (mut lab, [first, second]) =
+        force_quorum_twice_from_one_backup(LoopbackCluster::pair_with_witness()).await;
     assert_ne!(first, second);
     assert_eq!(
-        (first.generation, first.founder),
-        (second.generation, second.founder)
+        (first.generation, first.bootstrap_node),
+        (second.generation, second.bootstrap_node)
     );
 
     start_the_others(&mut lab).await;
 
-    one_is_left(
+    assert_generation_wins(
         &lab,
         first,
         ("acknowledged by everybody", "acknowledged by A alone"),
@@ -85,14 +93,14 @@ async fn of_two_survivals_of_one_backup_the_one_that_got_further_wins() {
     .await;
 }
 
-/// B can come to no agreement without A in the first one.
+/// Without a witness, B has no quorum in the first generation, so it cannot win.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_pair_without_a_witness_the_later_one_wins() {
-    let (mut lab, [_, second]) = two_survivals_of_one_backup(Lab::pair()).await;
+async fn without_a_witness_the_later_of_two_forced_quorums_from_one_backup_wins() {
+    let (mut lab, [_, second]) = force_quorum_twice_from_one_backup(LoopbackCluster::pair()).await;
 
     start_the_others(&mut lab).await;
 
-    one_is_left(
+    assert_generation_wins(
         &lab,
         second,
         ("acknowledged by A alone", "acknowledged by everybody"),

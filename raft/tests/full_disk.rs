@@ -4,24 +4,24 @@
 
 use std::time::Duration;
 
-use raft::seam::Key;
+use raft::test_support::Key;
 use raft::{ForceQuorumError, Health, Limits, ProposeError};
-use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
+use raft_state::{ControlCommand, ControlOutcome, ForcedQuorumReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
 
 use crate::disk_fixture::{DiskFixture, Topology};
 
-/// For a commit when nothing is in its way.
-const SOON: Duration = Duration::from_millis(500);
-/// For somebody else to lead: an election and the wait for it, both at their longest.
-const ELECTION: Duration = Duration::from_millis(2_500);
-/// Far longer than anybody waits for anybody.
-const LONG: Duration = Duration::from_secs(20);
+/// Time limit for a commit that nothing blocks.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Upper bound for a change of leader: the longest election timeout plus the longest election.
+const MAX_ELECTION_TIME: Duration = Duration::from_millis(2_500);
+/// A wait far longer than any timeout in the cluster.
+const LONG_WAIT: Duration = Duration::from_secs(20);
 
-/// A configuration on top of what the node knows, and the revision that it became.
-async fn commit(room: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
-    let control = &room.cluster(node).control;
+/// Commits a configuration through `node`, based on its current revision. Returns the new revision.
+async fn commit(fixture: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
+    let control = &fixture.cluster(node).control;
     let command = ControlCommand::SetConfig {
         base: control.state().revision(),
         text: "router r {}".to_owned(),
@@ -35,89 +35,92 @@ async fn commit(room: &DiskFixture, node: NodeId) -> Result<Revision, ProposeErr
     Ok(revision)
 }
 
-/// Commits that nothing holds up, each above all that were acknowledged before.
-async fn commits(room: &DiskFixture, node: NodeId, count: u64) {
+/// Makes `count` commits through `node`, and asserts that each completes promptly with a higher revision.
+async fn assert_commits_succeed(fixture: &DiskFixture, node: NodeId, count: u64) {
     for _ in 0..count {
-        let newest = room.newest_revision();
-        room.eventually("the node knows what there is", || {
-            room.revision(node) == newest
-        })
-        .await;
-        let before = room.revision(node);
-        let committed = tokio::time::timeout(SOON, commit(room, node)).await;
+        let newest = fixture.newest_revision();
+        fixture
+            .eventually("the node has the newest revision", || {
+                fixture.revision(node) == newest
+            })
+            .await;
+        let before = fixture.revision(node);
+        let committed = tokio::time::timeout(COMMIT_TIMEOUT, commit(fixture, node)).await;
         assert!(committed.unwrap().unwrap() > before);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_with_a_full_disk_holds_up_nobody_and_catches_up() {
-    let room = DiskFixture::of(Topology::PairWitness, 1).await;
-    let (leader, full) = room.leader_and_other().await;
-    commits(&room, full, 3).await;
-    room.fill(full);
-    commits(&room, leader, 5).await;
-    // What reaches it is applied, and so it can propose.
-    commits(&room, full, 1).await;
-    commits(&room, leader, 30).await;
+async fn follower_with_a_full_disk_does_not_block_commits_and_catches_up() {
+    let fixture = DiskFixture::start_all(Topology::PairWitness, 1).await;
+    let (leader, full) = fixture.leader_and_other().await;
+    assert_commits_succeed(&fixture, full, 3).await;
+    fixture.fill_disk(full);
+    assert_commits_succeed(&fixture, leader, 5).await;
+    // The follower still applies the entries it receives, so it can propose.
+    assert_commits_succeed(&fixture, full, 1).await;
+    assert_commits_succeed(&fixture, leader, 30).await;
 
-    tokio::time::sleep(LONG).await;
-    let of_leader = room.cluster(leader).control.status();
+    tokio::time::sleep(LONG_WAIT).await;
+    let of_leader = fixture.cluster(leader).control.status();
     assert_eq!(
         (of_leader.health, of_leader.leader),
         (Health::Ok, Some(leader))
     );
-    // What is not on its disk counts nowhere.
-    let held = room.last_on_disk(full);
+    // Entries that are not on its disk do not count as replicated.
+    let held = fixture.last_on_disk(full);
     assert!(held + 36 <= of_leader.last_log, "{held}");
     let matched = |node| {
-        let of_leader = room.cluster(leader).control.status();
+        let of_leader = fixture.cluster(leader).control.status();
         of_leader.member(node).unwrap().matched
     };
     assert!(matched(full).unwrap() <= held);
-    let storage = room.cluster(full).control.storage();
-    assert!(storage.full.unwrap().error.contains("no room"));
-    // It can answer nobody, and sees that the others agree without it.
-    let of_full = room.cluster(full).control.status();
+    let storage = fixture.cluster(full).control.storage();
+    assert!(storage.blocked.unwrap().error.contains("no room"));
+    // It cannot acknowledge entries, but sees that the others commit without it.
+    let of_full = fixture.cluster(full).control.status();
     assert_eq!((of_full.health, of_full.leader), (Health::Ok, Some(leader)));
     assert_eq!(
         of_full.last_log, of_leader.applied,
-        "it knows what it lacks"
+        "the follower reports the leader's last index"
     );
     assert!(of_full.applied < of_full.last_log, "{}", of_full.applied);
 
-    room.empty(full);
-    room.eventually("everything is on the disk", || {
-        let last = room.cluster(leader).control.status().last_log;
-        room.last_on_disk(full) == last && matched(full) == Some(last)
-    })
-    .await;
-    assert_eq!(room.revision(leader), Revision(39));
-    assert_eq!(room.cluster(full).control.storage().full, None);
-    commits(&room, full, 3).await;
-    commits(&room, leader, 3).await;
+    fixture.free_disk(full);
+    fixture
+        .eventually("everything is on the disk", || {
+            let last = fixture.cluster(leader).control.status().last_log;
+            fixture.last_on_disk(full) == last && matched(full) == Some(last)
+        })
+        .await;
+    assert_eq!(fixture.revision(leader), Revision(39));
+    assert_eq!(fixture.cluster(full).control.storage().blocked, None);
+    assert_commits_succeed(&fixture, full, 3).await;
+    assert_commits_succeed(&fixture, leader, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_with_a_full_disk_leads_as_long_as_it_can_and_then_another_does() {
-    let room = DiskFixture::of(Topology::PairWitness, 2).await;
-    let (full, other) = room.leader_and_other().await;
-    room.fill(full);
-    commits(&room, full, 50).await;
-    commits(&room, other, 50).await;
-    assert_eq!(room.cluster(full).control.status().leader, Some(full));
+async fn leader_with_a_full_disk_is_replaced_once_its_write_queue_fills() {
+    let fixture = DiskFixture::start_all(Topology::PairWitness, 2).await;
+    let (full, other) = fixture.leader_and_other().await;
+    fixture.fill_disk(full);
+    assert_commits_succeed(&fixture, full, 50).await;
+    assert_commits_succeed(&fixture, other, 50).await;
+    assert_eq!(fixture.cluster(full).control.status().leader, Some(full));
 
-    // Its queue fills. Whoever proposes meanwhile is told the truth, and nothing is lost: each commit
-    // names the one before as its base.
-    let mut acknowledged = room.revision(other);
+    // The leader's write queue fills. Proposers get accurate results and no commit is lost: each is based on the
+    // previous one.
+    let mut acknowledged = fixture.revision(other);
     let mut longest = Duration::ZERO;
     for _ in 0..1_000 {
-        // A follower hears of its commit a moment after the leader has answered.
-        room.eventually("it knows what it was told", || {
-            room.revision(other) >= acknowledged
-        })
-        .await;
+        // A follower applies its commit shortly after the leader has replied.
+        fixture
+            .eventually("the node has applied the acknowledged revision", || {
+                fixture.revision(other) >= acknowledged
+            })
+            .await;
         let clock = Clock::start();
-        match commit(&room, other).await {
+        match commit(&fixture, other).await {
             Ok(revision) => {
                 assert!(revision > acknowledged);
                 acknowledged = revision;
@@ -127,163 +130,175 @@ async fn a_leader_with_a_full_disk_leads_as_long_as_it_can_and_then_another_does
             Err(error) => panic!("{error}"),
         }
     }
-    let status = room.cluster(other).control.status();
+    let status = fixture.cluster(other).control.status();
     assert_eq!((status.health, status.leader), (Health::Ok, Some(other)));
-    assert!(room.revision(other) >= acknowledged);
+    assert!(fixture.revision(other) >= acknowledged);
     println!("the longest commit took {longest:?}, revision {acknowledged}");
     assert!(acknowledged >= Revision(1_050), "{acknowledged}");
-    assert!(longest <= ELECTION, "{longest:?}");
-    // It waits with a vote or an entry, and knows of no leader.
-    let status = room.cluster(full).control.status();
+    assert!(longest <= MAX_ELECTION_TIME, "{longest:?}");
+    // The former leader is blocked on writing a vote or an entry, and has no leader.
+    let status = fixture.cluster(full).control.status();
     assert_eq!(status.health, Health::NoQuorum);
 
-    room.empty(full);
-    room.eventually("it has caught up", || {
-        room.revision(full) == room.revision(other)
-            && room.cluster(full).control.status().health == Health::Ok
-    })
-    .await;
-    commits(&room, full, 3).await;
-    commits(&room, other, 3).await;
+    fixture.free_disk(full);
+    fixture
+        .eventually("it has caught up", || {
+            fixture.revision(full) == fixture.revision(other)
+                && fixture.cluster(full).control.status().health == Health::Ok
+        })
+        .await;
+    assert_commits_succeed(&fixture, full, 3).await;
+    assert_commits_succeed(&fixture, other, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_vote_is_given_that_is_not_on_the_disk() {
-    let mut room = DiskFixture::of(Topology::PairWitness, 3).await;
-    let (leader, full) = room.leader_and_other().await;
-    commits(&room, full, 5).await;
-    let before = room.on_disk(full, Key::Vote);
-    room.fill(full);
-    room.crash(leader);
+async fn no_vote_is_granted_before_it_is_written_to_disk() {
+    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 3).await;
+    let (leader, full) = fixture.leader_and_other().await;
+    assert_commits_succeed(&fixture, full, 5).await;
+    let before = fixture.on_disk(full, Key::Vote);
+    fixture.fill_disk(full);
+    fixture.crash(leader);
 
-    // Alone with the witness, its own vote is the one that is missing.
-    room.eventually("the leader is given up", || {
-        let ids = [full, DiskFixture::WITNESS];
-        let leaders = ids.map(|id| room.cluster(id).control.status().leader);
-        leaders == [None, None]
-    })
-    .await;
+    // With only the witness left, the quorum needs this node's own vote.
+    fixture
+        .eventually("the leader is given up", || {
+            let ids = [full, DiskFixture::WITNESS];
+            let leaders = ids.map(|id| fixture.cluster(id).control.status().leader);
+            leaders == [None, None]
+        })
+        .await;
     for _ in 0..20 {
-        tokio::time::sleep(LONG / 20).await;
-        let status = room.cluster(full).control.status();
+        tokio::time::sleep(LONG_WAIT / 20).await;
+        let status = fixture.cluster(full).control.status();
         assert_eq!(status.leader, None);
-        let witness = room.cluster(DiskFixture::WITNESS).control.status();
+        let witness = fixture.cluster(DiskFixture::WITNESS).control.status();
         assert_eq!(witness.leader, None);
     }
-    assert_eq!(room.on_disk(full, Key::Vote), before);
-    let refused = commit(&room, full).await.unwrap_err();
+    assert_eq!(fixture.on_disk(full, Key::Vote), before);
+    let refused = commit(&fixture, full).await.unwrap_err();
     assert!(matches!(
         refused,
         ProposeError::NoLeader { .. } | ProposeError::Unknown { .. }
     ));
-    assert_eq!(room.revision(full), Revision(5));
+    assert_eq!(fixture.revision(full), Revision(5));
 
-    room.empty(full);
-    room.eventually("it leads", || {
-        room.cluster(full).control.status().leader == Some(full)
-    })
-    .await;
-    assert_ne!(room.on_disk(full, Key::Vote), before);
-    commits(&room, full, 3).await;
+    fixture.free_disk(full);
+    fixture
+        .eventually("it leads", || {
+            fixture.cluster(full).control.status().leader == Some(full)
+        })
+        .await;
+    assert_ne!(fixture.on_disk(full, Key::Vote), before);
+    assert_commits_succeed(&fixture, full, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_witness_with_a_full_disk_is_missed_only_when_its_vote_is() {
-    let mut room = DiskFixture::of(Topology::PairWitness, 4).await;
-    let (leader, other) = room.leader_and_other().await;
-    room.fill(DiskFixture::WITNESS);
-    commits(&room, leader, 5).await;
-    commits(&room, other, 5).await;
-    room.crash(leader);
-    tokio::time::sleep(LONG).await;
-    assert_eq!(room.cluster(other).control.status().leader, None);
-    room.empty(DiskFixture::WITNESS);
-    room.eventually("the other node leads", || {
-        room.cluster(other).control.status().leader == Some(other)
-    })
-    .await;
-    assert_eq!(room.revision(other), Revision(10));
-    commits(&room, other, 3).await;
+async fn witness_with_a_full_disk_matters_only_when_its_vote_is_needed() {
+    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 4).await;
+    let (leader, other) = fixture.leader_and_other().await;
+    fixture.fill_disk(DiskFixture::WITNESS);
+    assert_commits_succeed(&fixture, leader, 5).await;
+    assert_commits_succeed(&fixture, other, 5).await;
+    fixture.crash(leader);
+    tokio::time::sleep(LONG_WAIT).await;
+    assert_eq!(fixture.cluster(other).control.status().leader, None);
+    fixture.free_disk(DiskFixture::WITNESS);
+    fixture
+        .eventually("the other node leads", || {
+            fixture.cluster(other).control.status().leader == Some(other)
+        })
+        .await;
+    assert_eq!(fixture.revision(other), Revision(10));
+    assert_commits_succeed(&fixture, other, 3).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_nodes_without_a_witness_wait_for_each_others_disk_and_for_nothing_else() {
+async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_is_freed() {
     for leads in [true, false] {
-        let room = DiskFixture::of(Topology::Pair, 5).await;
-        let (leader, other) = room.leader_and_other().await;
+        let fixture = DiskFixture::start_all(Topology::Pair, 5).await;
+        let (leader, other) = fixture.leader_and_other().await;
         let full = if leads { leader } else { other };
-        commits(&room, leader, 3).await;
-        room.fill(full);
+        assert_commits_succeed(&fixture, leader, 3).await;
+        fixture.fill_disk(full);
         for node in [leader, other] {
-            let unheard = commit(&room, node).await.unwrap_err();
+            let error = commit(&fixture, node).await.unwrap_err();
             assert!(matches!(
-                unheard,
+                error,
                 ProposeError::Unknown { .. } | ProposeError::NoLeader { .. }
             ));
-            assert_eq!(room.revision(node), Revision(3));
+            assert_eq!(fixture.revision(node), Revision(3));
         }
-        tokio::time::sleep(LONG).await;
-        let health = |node| room.cluster(node).control.status().health;
+        tokio::time::sleep(LONG_WAIT).await;
+        let health = |node| fixture.cluster(node).control.status().health;
         assert_eq!(
             [leader, other].map(health),
             [Health::NoQuorum, Health::NoQuorum]
         );
-        room.empty(full);
-        // What was unknown may come true now, and does not come twice.
-        room.eventually("both agree", || {
-            let both = [leader, other].map(|node| room.revision(node));
-            let status = room.cluster(other).control.status();
-            both[0] == both[1] && status.health == Health::Ok && status.applied == status.last_log
-        })
-        .await;
-        assert!(room.revision(other) <= Revision(4));
-        tokio::time::sleep(LONG).await;
-        commits(&room, leader, 3).await;
-        commits(&room, other, 3).await;
+        fixture.free_disk(full);
+        // A proposal with an unknown outcome may commit now, but only once.
+        fixture
+            .eventually("both agree", || {
+                let both = [leader, other].map(|node| fixture.revision(node));
+                let status = fixture.cluster(other).control.status();
+                both[0] == both[1]
+                    && status.health == Health::Ok
+                    && status.applied == status.last_log
+            })
+            .await;
+        assert!(fixture.revision(other) <= Revision(4));
+        tokio::time::sleep(LONG_WAIT).await;
+        assert_commits_succeed(&fixture, leader, 3).await;
+        assert_commits_succeed(&fixture, other, 3).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_goes_on_alone_with_a_full_disk() {
-    let mut room = DiskFixture::of(Topology::Pair, 6).await;
-    let (leader, full) = room.leader_and_other().await;
-    commits(&room, leader, 3).await;
-    room.fill(full);
-    room.crash(leader);
-    tokio::time::sleep(LONG).await;
-    let control = &room.cluster(full).control;
-    let order = || control.survive(SurvivalReason::Operator, "test".to_owned());
-    // Nothing need be written before somebody is to be elected.
-    let refused = tokio::time::timeout(SOON, order()).await.unwrap();
+async fn force_quorum_is_refused_on_a_full_disk() {
+    let mut fixture = DiskFixture::start_all(Topology::Pair, 6).await;
+    let (leader, full) = fixture.leader_and_other().await;
+    assert_commits_succeed(&fixture, leader, 3).await;
+    fixture.fill_disk(full);
+    fixture.crash(leader);
+    tokio::time::sleep(LONG_WAIT).await;
+    let control = &fixture.cluster(full).control;
+    let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
+    // No write has failed yet, because none is needed before an election.
+    let refused = tokio::time::timeout(COMMIT_TIMEOUT, force_quorum())
+        .await
+        .unwrap();
     assert!(
         matches!(&refused, Err(ForceQuorumError::Stopped(why)) if why.contains("no room")),
         "{refused:?}"
     );
-    room.empty(full);
-    room.eventually("there is room", || {
-        control.storage().trouble(types::Instant::START).is_none()
-    })
-    .await;
-    order().await.unwrap();
-    room.eventually("it leads", || control.status().leader == Some(full))
+    fixture.free_disk(full);
+    fixture
+        .eventually("there is room", || {
+            control.storage().fault(types::Instant::START).is_none()
+        })
+        .await;
+    force_quorum().await.unwrap();
+    fixture
+        .eventually("it leads", || control.status().leader == Some(full))
         .await;
     assert_eq!(control.state().revision(), Revision(3));
-    commits(&room, full, 3).await;
+    assert_commits_succeed(&fixture, full, 3).await;
 }
 
-/// To go on alone is to write down everything. An order that waits for room would be carried out when the other node is
-/// long back.
+/// Forcing quorum writes the whole state. A request that waited for space could run long after the peer has returned.
 #[tokio::test(start_paused = true)]
-async fn nobody_goes_on_alone_with_room_for_less_than_everything() {
-    let mut room = DiskFixture::of(Topology::Pair, 7).await;
-    let (leader, full) = room.leader_and_other().await;
-    commits(&room, leader, 3).await;
-    room.crash(leader);
-    room.leave(full, 100);
-    tokio::time::sleep(LONG).await;
-    let control = &room.cluster(full).control;
-    let order = || control.survive(SurvivalReason::Operator, "test".to_owned());
-    let refused = tokio::time::timeout(SOON, order()).await.unwrap();
+async fn force_quorum_is_refused_without_space_for_the_whole_state() {
+    let mut fixture = DiskFixture::start_all(Topology::Pair, 7).await;
+    let (leader, full) = fixture.leader_and_other().await;
+    assert_commits_succeed(&fixture, leader, 3).await;
+    fixture.crash(leader);
+    fixture.set_free_bytes(full, 100);
+    tokio::time::sleep(LONG_WAIT).await;
+    let control = &fixture.cluster(full).control;
+    let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
+    let refused = tokio::time::timeout(COMMIT_TIMEOUT, force_quorum())
+        .await
+        .unwrap();
     assert!(
         matches!(&refused, Err(ForceQuorumError::Stopped(why)) if why.contains("no room")),
         "{refused:?}"
@@ -291,51 +306,55 @@ async fn nobody_goes_on_alone_with_room_for_less_than_everything() {
     assert_eq!(control.status().health, Health::NoQuorum, "it runs on");
 }
 
-/// The others agree without the one that leads while its disk is full. What it never had on its disk it has lost with its
-/// power, whoever led.
+/// While the leader's disk is full, the others commit without it. After a power loss the former leader lacks those
+/// entries, although it proposed them.
 #[tokio::test(start_paused = true)]
-async fn what_a_leader_led_to_and_never_held_is_kept_for_it() {
+async fn commits_that_a_full_leader_never_stored_become_candidates_after_it_forces_quorum() {
     let limits = Limits {
-        log: 8,
+        snapshot_interval: 8,
         ..Limits::default()
     };
-    let mut room = DiskFixture::with(Topology::PairWitness, limits, 8).await;
-    let (full, other) = room.leader_and_other().await;
-    commits(&room, full, 3).await;
-    tokio::time::sleep(LONG).await;
-    room.fill(full);
-    commits(&room, full, 4).await;
-    room.eventually("the other node knows", || {
-        room.revision(other) == Revision(7)
-    })
-    .await;
+    let mut fixture = DiskFixture::start_all_with_limits(Topology::PairWitness, limits, 8).await;
+    let (full, other) = fixture.leader_and_other().await;
+    assert_commits_succeed(&fixture, full, 3).await;
+    tokio::time::sleep(LONG_WAIT).await;
+    fixture.fill_disk(full);
+    assert_commits_succeed(&fixture, full, 4).await;
+    fixture
+        .eventually("the other node knows", || {
+            fixture.revision(other) == Revision(7)
+        })
+        .await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    room.crash(full);
-    room.eventually("the other node leads", || {
-        room.cluster(other).control.status().leader == Some(other)
-    })
-    .await;
-    commits(&room, other, 100).await;
+    fixture.crash(full);
+    fixture
+        .eventually("the other node leads", || {
+            fixture.cluster(other).control.status().leader == Some(other)
+        })
+        .await;
+    assert_commits_succeed(&fixture, other, 100).await;
 
-    room.crash(other);
-    room.crash(DiskFixture::WITNESS);
-    room.restart(full).await;
-    let control = &room.cluster(full).control;
-    room.eventually("it can be told to go on alone", || {
-        control.status().health == Health::NoQuorum
-    })
-    .await;
-    assert_eq!(room.revision(full), Revision(3));
-    let order = control.survive(SurvivalReason::Operator, "test".to_owned());
-    order.await.unwrap();
-    room.restart(other).await;
+    fixture.crash(other);
+    fixture.crash(DiskFixture::WITNESS);
+    fixture.restart(full).await;
+    let control = &fixture.cluster(full).control;
+    fixture
+        .eventually("the node has no quorum", || {
+            control.status().health == Health::NoQuorum
+        })
+        .await;
+    assert_eq!(fixture.revision(full), Revision(3));
+    let force_quorum = control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
+    force_quorum.await.unwrap();
+    fixture.restart(other).await;
     let kept = || {
-        let state = room.cluster(full).control.state();
+        let state = fixture.cluster(full).control.state();
         let candidates = state.candidates().iter();
         let revisions = candidates.map(|(_, candidate)| candidate.record.revision.0);
         revisions.collect::<std::collections::BTreeSet<_>>()
     };
-    // There is room for some, and the first ones come first.
-    room.eventually("candidates", || kept().is_superset(&(4..8).collect()))
+    // The number of candidates is limited, and the oldest are transferred first.
+    fixture
+        .eventually("candidates", || kept().is_superset(&(4..8).collect()))
         .await;
 }

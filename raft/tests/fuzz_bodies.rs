@@ -27,36 +27,36 @@ mod snapshot;
 mod yields;
 
 #[test]
-fn questions_hold_their_claims_on_changed_seeds() {
+fn rpc_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("rpc", 300, rpc::run);
 }
 
 #[test]
-fn greetings_hold_their_claims_on_changed_seeds() {
+fn hello_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("hellos", 5_000, hellos::run);
 }
 
 #[test]
-fn snapshots_hold_their_claims_on_changed_seeds() {
+fn snapshot_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("snapshot", 1_500, snapshot::run);
 }
 
 #[test]
-fn newcomers_hold_their_claims_on_changed_seeds() {
+fn join_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("members", 1_000, members::run);
 }
 
 #[test]
-fn reports_hold_their_claims_on_changed_seeds() {
+fn status_message_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("notices", 5_000, notices::run);
 }
 
 #[test]
-fn questions_of_who_would_give_way_hold_their_claims_on_changed_seeds() {
+fn step_down_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("yields", 300, yields::run);
 }
 
 #[test]
-fn the_backup_parser_survives_changed_seeds() {
+fn backup_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("backup", 2_000, backup::run);
 }

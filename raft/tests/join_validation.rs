@@ -8,67 +8,73 @@ use prost::Message;
 use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
-use crate::bad::join_fixture::{JoinFixture, NAME, place, signed};
-use crate::bad::{Damage, cases, damage};
+use crate::bad::join_fixture::{JoinFixture, WITNESS_NAME, certificate_request, test_address};
+use crate::bad::{Damage, damage, deterministic_runner};
 use crate::memory::{A, B};
 
 #[test]
-fn bytes_that_are_no_question_change_nothing() {
-    let mut hall = JoinFixture::new();
-    cases(300)
+fn random_bytes_as_join_or_renewal_request_have_no_effect() {
+    let mut fixture = JoinFixture::new();
+    deterministic_runner(300)
         .run(&vec(any::<u8>(), 0..400), |noise| {
-            if let Ok(question) = JoinRequest::decode(&*noise) {
-                hall.refuses(&question);
+            if let Ok(request) = JoinRequest::decode(&*noise) {
+                fixture.assert_join_refused(&request);
             }
-            if let Ok(question) = RenewRequest::decode(&*noise) {
-                hall.refuses_renewal(B, &question);
+            if let Ok(request) = RenewRequest::decode(&*noise) {
+                fixture.assert_renewal_refused(B, &request);
             }
             Ok(())
         })
         .unwrap();
-    hall.goes_on();
+    fixture.assert_still_works();
 }
 
-/// Whatever is damaged of a true question but where the newcomer is reached and what it runs, which it
-/// may say as it likes. A good token serves whoever has it: with another's signed key it is a true question too.
+/// Corruption of the addresses or the software version is exempt, because the joining machine chooses them. A valid
+/// token with another validly signed key is also a valid request.
 #[test]
-fn damaged_questions_are_refused() {
-    let mut hall = JoinFixture::new();
-    let is_true = |question: &JoinRequest| {
-        let (honest, earlier) = (&hall.honest, &hall.earlier);
+fn corrupted_join_and_renewal_requests_are_refused() {
+    let mut fixture = JoinFixture::new();
+    let is_valid = |request: &JoinRequest| {
+        let (honest, earlier) = (&fixture.valid_request, &fixture.redeemed_request);
         let by = |who: &JoinRequest| {
-            question.public_key == who.public_key && question.signature == who.signature
+            request.public_key == who.public_key && request.signature == who.signature
         };
-        let good = question.secret == honest.secret && (by(honest) || by(earlier));
-        let again = question.secret == earlier.secret && by(earlier);
-        (good || again) && question.name == honest.name && question.cluster_id == honest.cluster_id
+        let good = request.secret == honest.secret && (by(honest) || by(earlier));
+        let again = request.secret == earlier.secret && by(earlier);
+        (good || again) && request.name == honest.name && request.cluster_id == honest.cluster_id
     };
-    cases(300)
+    deterministic_runner(300)
         .run(&damage(1), |damage: Damage| {
-            let (honest, earlier) = (hall.honest.encode_to_vec(), hall.earlier.encode_to_vec());
-            let bytes = damage.done_to(&honest, &earlier);
-            if let Ok(question) = JoinRequest::decode(&*bytes)
-                && !is_true(&question)
+            let (honest, earlier) = (
+                fixture.valid_request.encode_to_vec(),
+                fixture.redeemed_request.encode_to_vec(),
+            );
+            let bytes = damage.apply(&honest, &earlier);
+            if let Ok(request) = JoinRequest::decode(&*bytes)
+                && !is_valid(&request)
             {
-                hall.refuses(&question);
+                fixture.assert_join_refused(&request);
             }
-            let (mine, noise) = (hall.renewal.encode_to_vec(), hall.honest.encode_to_vec());
-            if let Ok(question) = RenewRequest::decode(&*damage.done_to(&mine, &noise))
-                && (question.public_key != hall.renewal.public_key
-                    || question.signature != hall.renewal.signature
-                    || question.cluster_id != hall.renewal.cluster_id)
+            let (mine, noise) = (
+                fixture.renewal.encode_to_vec(),
+                fixture.valid_request.encode_to_vec(),
+            );
+            if let Ok(request) = RenewRequest::decode(&*damage.apply(&mine, &noise))
+                && (request.public_key != fixture.renewal.public_key
+                    || request.signature != fixture.renewal.signature
+                    || request.cluster_id != fixture.renewal.cluster_id)
             {
-                hall.refuses_renewal(B, &question);
+                fixture.assert_renewal_refused(B, &request);
             }
             Ok(())
         })
         .unwrap();
-    hall.goes_on();
+    fixture.assert_still_works();
 }
 
-/// What is wrong with a question that is right otherwise.
+/// The single defect of an otherwise valid join request.
 #[derive(Clone, Debug)]
-enum Wrong {
+enum JoinDefect {
     Cluster(String),
     Version,
     SecretOfLength(usize),
@@ -76,19 +82,19 @@ enum Wrong {
     UsedToken,
     ExpiredToken,
     Name(String),
-    AnothersName,
+    NameOfOtherMember,
     Key(Vec<u8>),
-    AnothersKey,
+    KeyOfOtherMember,
     Signature(Index, u8),
     SignatureOfLength(usize),
     Addresses(usize),
     Address(String),
-    MembersAddress,
-    Twice,
+    AddressInUse,
+    DuplicateAddress,
     Software(String),
 }
 
-fn wrong() -> impl Strategy<Value = Wrong> {
+fn any_join_defect() -> impl Strategy<Value = JoinDefect> {
     let text = || {
         prop_oneof![
             "\\PC{0,80}",
@@ -98,7 +104,7 @@ fn wrong() -> impl Strategy<Value = Wrong> {
     };
     let key = prop_oneof![
         vec(any::<u8>(), 0..200),
-        // A point that is on no curve, one at infinity, one in another form.
+        // A point not on the curve, degenerate points, and a compressed point.
         vec(any::<u8>(), 64).prop_map(|point| [&[4], &*point].concat()),
         Just([&[4][..], &[0; 64]].concat()),
         Just([&[4][..], &[0xff; 64]].concat()),
@@ -106,102 +112,103 @@ fn wrong() -> impl Strategy<Value = Wrong> {
         Just(vec![4; 12_000]),
     ];
     prop_oneof![
-        text().prop_map(Wrong::Cluster),
-        Just(Wrong::Version),
-        prop_oneof![0..20_usize, 21..12_000_usize].prop_map(Wrong::SecretOfLength),
-        vec(any::<u8>(), 20).prop_map(Wrong::UnknownSecret),
-        Just(Wrong::UsedToken),
-        Just(Wrong::ExpiredToken),
-        text().prop_map(Wrong::Name),
-        Just(Wrong::AnothersName),
-        key.prop_map(Wrong::Key),
-        Just(Wrong::AnothersKey),
-        (any::<Index>(), 1..=u8::MAX).prop_map(|(at, bits)| Wrong::Signature(at, bits)),
-        prop_oneof![Just(0), 1..60_usize, 200..9_000_usize].prop_map(Wrong::SignatureOfLength),
-        prop_oneof![Just(0), 9..600_usize].prop_map(Wrong::Addresses),
-        text().prop_map(Wrong::Address),
-        Just(Wrong::MembersAddress),
-        Just(Wrong::Twice),
-        text().prop_map(Wrong::Software),
+        text().prop_map(JoinDefect::Cluster),
+        Just(JoinDefect::Version),
+        prop_oneof![0..20_usize, 21..12_000_usize].prop_map(JoinDefect::SecretOfLength),
+        vec(any::<u8>(), 20).prop_map(JoinDefect::UnknownSecret),
+        Just(JoinDefect::UsedToken),
+        Just(JoinDefect::ExpiredToken),
+        text().prop_map(JoinDefect::Name),
+        Just(JoinDefect::NameOfOtherMember),
+        key.prop_map(JoinDefect::Key),
+        Just(JoinDefect::KeyOfOtherMember),
+        (any::<Index>(), 1..=u8::MAX).prop_map(|(at, bits)| JoinDefect::Signature(at, bits)),
+        prop_oneof![Just(0), 1..60_usize, 200..9_000_usize].prop_map(JoinDefect::SignatureOfLength),
+        prop_oneof![Just(0), 9..600_usize].prop_map(JoinDefect::Addresses),
+        text().prop_map(JoinDefect::Address),
+        Just(JoinDefect::AddressInUse),
+        Just(JoinDefect::DuplicateAddress),
+        text().prop_map(JoinDefect::Software),
     ]
 }
 
-impl Wrong {
-    /// Changes one thing, and says what must be said to it; `None` if it is not wrong after all.
-    #[expect(clippy::too_many_lines, reason = "a table is as long as it is")]
-    fn done_to(&self, question: &mut JoinRequest, hall: &JoinFixture) -> Option<&'static str> {
+impl JoinDefect {
+    /// Injects the defect into `request`, and returns the expected error text. Returns `None` if the generated value is
+    /// valid.
+    #[expect(clippy::too_many_lines, reason = "one match arm per defect")]
+    fn inject(&self, request: &mut JoinRequest, fixture: &JoinFixture) -> Option<&'static str> {
         Some(match self {
             Self::Cluster(text) => {
-                question.cluster_id.clone_from(text);
+                request.cluster_id.clone_from(text);
                 "the token is for cluster"
             }
             Self::Version => {
-                question.protocol = 0;
+                request.protocol = 0;
                 "upgrade that member first"
             }
             Self::SecretOfLength(length) => {
-                question.secret = vec![9; *length].into();
+                request.secret = vec![9; *length].into();
                 "the secret has an invalid length"
             }
             Self::UnknownSecret(secret) => {
-                question.secret = secret.clone().into();
+                request.secret = secret.clone().into();
                 "does not know this token"
             }
             Self::UsedToken => {
-                question.secret = hall.secrets.used.to_bytes().into();
+                request.secret = fixture.secrets.used.to_bytes().into();
                 "used already"
             }
             Self::ExpiredToken => {
-                question.secret = hall.secrets.expired.to_bytes().into();
+                request.secret = fixture.secrets.expired.to_bytes().into();
                 "expired"
             }
-            Self::Name(text) if text == NAME => return None,
+            Self::Name(text) if text == WITNESS_NAME => return None,
             Self::Name(text) => {
-                question.name.clone_from(text);
+                request.name.clone_from(text);
                 ""
             }
-            Self::AnothersName => {
-                "node-2".clone_into(&mut question.name);
+            Self::NameOfOtherMember => {
+                "node-2".clone_into(&mut request.name);
                 "the token is for node-3"
             }
             Self::Key(key) => {
-                question.public_key = key.clone().into();
+                request.public_key = key.clone().into();
                 ""
             }
-            Self::AnothersKey => {
-                question.public_key = hall.renewal.public_key.clone();
+            Self::KeyOfOtherMember => {
+                request.public_key = fixture.renewal.public_key.clone();
                 "signature does not match the key"
             }
             Self::Signature(at, bits) => {
-                let mut signature = question.signature.to_vec();
+                let mut signature = request.signature.to_vec();
                 *at.get_mut(&mut signature) ^= bits;
-                question.signature = signature.into();
+                request.signature = signature.into();
                 "signature does not match the key"
             }
             Self::SignatureOfLength(length) => {
-                question.signature = vec![0x30; *length].into();
+                request.signature = vec![0x30; *length].into();
                 "signature does not match the key"
             }
             Self::Addresses(count) => {
                 let number = |at| u16::try_from(at).unwrap();
-                question.addresses = (0..*count).map(|at| place(number(at))).collect();
+                request.addresses = (0..*count).map(|at| test_address(number(at))).collect();
                 "1 to 8 addresses"
             }
             Self::Address(text) if text.parse::<std::net::SocketAddr>().is_ok() => return None,
             Self::Address(text) => {
-                question.addresses.push(text.clone());
+                request.addresses.push(text.clone());
                 "is not an address and port"
             }
-            Self::MembersAddress => {
-                question.addresses = vec![place(2)];
+            Self::AddressInUse => {
+                request.addresses = vec![test_address(2)];
                 "member 2 already uses the address"
             }
-            Self::Twice => {
-                question.addresses = vec![place(9); 2];
+            Self::DuplicateAddress => {
+                request.addresses = vec![test_address(9); 2];
                 "named twice"
             }
             Self::Software(text) => {
-                question.software = format!("{text} ");
+                request.software = format!("{text} ");
                 "not a valid software version"
             }
         })
@@ -209,69 +216,73 @@ impl Wrong {
 }
 
 #[test]
-fn whoever_has_no_right_to_it_is_refused_by_name() {
-    let mut hall = JoinFixture::new();
-    cases(400)
-        .run(&wrong(), |wrong| {
-            let mut question = hall.honest.clone();
-            if let Some(reason) = wrong.done_to(&mut question, &hall) {
-                let said = hall.refuses(&question).to_string();
-                assert!(said.contains(reason), "{wrong:?}: {said}");
+fn each_invalid_join_request_is_refused_with_its_reason() {
+    let mut fixture = JoinFixture::new();
+    deterministic_runner(400)
+        .run(&any_join_defect(), |wrong| {
+            let mut request = fixture.valid_request.clone();
+            if let Some(reason) = wrong.inject(&mut request, &fixture) {
+                let message = fixture.assert_join_refused(&request).to_string();
+                assert!(message.contains(reason), "{wrong:?}: {message}");
             }
             Ok(())
         })
         .unwrap();
-    hall.goes_on();
+    fixture.assert_still_works();
 }
 
-/// Who was taken in and asks again gets its answer again, but can neither leave nor spread.
+/// A joined member may retry its request, but its addresses are validated again.
 #[test]
-fn a_token_that_was_used_moves_nobody() {
-    let hall = JoinFixture::new();
+fn retried_join_with_invalid_or_conflicting_addresses_is_refused() {
+    let fixture = JoinFixture::new();
     let again = |addresses: Vec<String>| {
-        let mut question = hall.earlier.clone();
-        question.addresses = addresses;
-        hall.refuses(&question).to_string()
+        let mut request = fixture.redeemed_request.clone();
+        request.addresses = addresses;
+        fixture.assert_join_refused(&request).to_string()
     };
     assert!(again(vec![]).contains("not 0"));
-    assert!(again((10..30).map(place).collect()).contains("not 20"));
-    assert!(again(vec![place(1)]).contains("member 1 already uses"));
-    hall.join(hall.earlier.clone()).unwrap();
+    assert!(again((10..30).map(test_address).collect()).contains("not 20"));
+    assert!(again(vec![test_address(1)]).contains("member 1 already uses"));
+    fixture.join(fixture.redeemed_request.clone()).unwrap();
 }
 
 #[test]
-fn a_certificate_is_for_the_member_that_asks() {
-    let mut hall = JoinFixture::new();
-    let asks = |change: &dyn Fn(&mut RenewRequest)| {
-        let mut question = hall.renewal.clone();
-        change(&mut question);
-        question
+fn renewal_requires_a_request_signed_for_the_requesting_member() {
+    let mut fixture = JoinFixture::new();
+    let modified = |change: &dyn Fn(&mut RenewRequest)| {
+        let mut request = fixture.renewal.clone();
+        change(&mut request);
+        request
     };
-    for (id, question, reason) in [
-        (B, asks(&|q| q.cluster_id.push('x')), "another cluster"),
-        (B, asks(&|q| q.cluster_id.clear()), "another cluster"),
-        (A, asks(&|_| {}), "signature does not match"),
-        (NodeId(9), asks(&|_| {}), "not a member"),
-        (NodeId(0), asks(&|_| {}), "not a member"),
-        (B, asks(&|q| q.public_key = vec![4; 64].into()), "64 bytes"),
+    for (id, request, reason) in [
+        (B, modified(&|q| q.cluster_id.push('x')), "another cluster"),
+        (B, modified(&|q| q.cluster_id.clear()), "another cluster"),
+        (A, modified(&|_| {}), "signature does not match"),
+        (NodeId(9), modified(&|_| {}), "not a member"),
+        (NodeId(0), modified(&|_| {}), "not a member"),
         (
             B,
-            asks(&|q| q.public_key = vec![4; 65].into()),
+            modified(&|q| q.public_key = vec![4; 64].into()),
+            "64 bytes",
+        ),
+        (
+            B,
+            modified(&|q| q.public_key = vec![4; 65].into()),
             "signature does not match",
         ),
         (
             B,
-            asks(&|q| q.signature = vec![].into()),
+            modified(&|q| q.signature = vec![].into()),
             "signature does not match",
         ),
         (
             B,
-            asks(&|q| q.public_key = signed("node-2").public_key.into()),
+            modified(&|q| q.public_key = certificate_request("node-2").public_key.into()),
             "signature does not match",
         ),
     ] {
-        let said = hall.refuses_renewal(id, &question).to_string();
-        assert!(said.contains(reason), "{said}, not {reason}");
+        let message = fixture.assert_renewal_refused(id, &request).to_string();
+        assert!(message.contains(reason), "{message}, not {reason}");
     }
-    hall.goes_on();
+    fixture.assert_still_works();
 }

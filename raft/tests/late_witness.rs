@@ -2,14 +2,14 @@
 
 use raft::MemberKind;
 
-use crate::machines::{A, found, join};
+use crate::machines::{A, init_cluster, join};
 use crate::support::eventually;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_joins_under_a_leader_that_came_after_it() {
-    let mut a = found("west", "a");
+    let mut a = init_cluster("west", "a");
     a.start().await;
-    a.listed().await;
+    a.wait_for_member_list().await;
     let mut w = join(&a.invite(MemberKind::Witness).await, "w")
         .await
         .unwrap();
@@ -25,14 +25,18 @@ async fn a_witness_joins_under_a_leader_that_came_after_it() {
         control.status().health == raft::Health::NoQuorum
     })
     .await;
-    let reason = raft_state::SurvivalReason::Operator;
-    let lineage = control.survive(reason, "uid 0".to_owned()).await.unwrap();
+    let reason = raft_state::ForcedQuorumReason::Operator;
+    let cluster_generation = control
+        .force_quorum(reason, "uid 0".to_owned())
+        .await
+        .unwrap();
     a.start().await;
     eventually("a follows b", || {
-        a.cluster().control.lineage().lineage == Some(lineage) && votes(&a)
+        a.cluster().control.cluster_generation().cluster_generation == Some(cluster_generation)
+            && votes(&a)
     })
     .await;
 
     w.start().await;
-    w.voters_are(&[A, w.id, b.id]).await;
+    w.wait_for_voters(&[A, w.id, b.id]).await;
 }

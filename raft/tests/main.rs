@@ -36,6 +36,6 @@ mod restored_witness;
 mod retried_commit;
 mod snapshot;
 mod transport;
-mod two_lineages;
+mod two_cluster_generations;
 mod witness_ahead;
 mod witness_traffic;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use identity::{Certificate, Label, MemberKey, Secret, Token, client_of_token};
+use identity::{Certificate, Label, MemberKey, Secret, Token, join_client_config};
 use raft::{JoinError, MemberKind};
 use raft_state::ControlOutcome;
 use types::{Fingerprint, NodeId, Revision};
 
 use crate::machines::{
-    A, B, HEARTBEAT_KEY, Machine, W, found, found_before, join, join_with, led_by,
-    pair_with_witness,
+    A, B, HEARTBEAT_KEY, Machine, W, init_cluster, init_cluster_in_the_past, join, join_with,
+    make_leader, pair_with_witness,
 };
-use crate::support::{eventually, put, set_config};
+use crate::support::{eventually, put_session, set_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
@@ -23,7 +23,10 @@ async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
     let outcome = b.cluster().control.propose(set_config(0, "one")).await;
     let revision = Revision(1);
     assert_eq!(outcome, Ok(ControlOutcome::ConfigSet { revision }));
-    a.cluster().state.publish(vec![put(7, 1)], vec![]).unwrap();
+    a.cluster()
+        .state
+        .publish(vec![put_session(7, 1)], vec![])
+        .unwrap();
     eventually("the session on B", || {
         b.cluster().state.state().session_count() == 1
     })
@@ -34,17 +37,17 @@ async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
     })
     .await;
 
-    // node.toml of the first node still names itself alone: the agreed list says more.
+    // The first node's `node.toml` still lists only itself; the committed member list takes precedence.
     a.stop().await;
     a.start().await;
     for machine in [&a, &b, &w] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_is_good_once_and_in_time_and_nowhere_else() {
-    let mut a = found("west", "a");
+async fn used_revoked_expired_and_unknown_tokens_are_refused() {
+    let mut a = init_cluster("west", "a");
     a.start().await;
     let used = a.invite(MemberKind::Node).await;
     join(&used, "b").await.unwrap();
@@ -80,8 +83,8 @@ async fn a_token_is_good_once_and_in_time_and_nowhere_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newcomer_talks_to_the_cluster_of_its_token_alone() {
-    let (mut a, mut other) = (found("west", "a"), found("west", "a"));
+async fn joining_node_trusts_only_the_cluster_in_its_token() {
+    let (mut a, mut other) = (init_cluster("west", "a"), init_cluster("west", "a"));
     a.start().await;
     other.start().await;
     let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
@@ -94,13 +97,13 @@ async fn a_newcomer_talks_to_the_cluster_of_its_token_alone() {
         );
         refused.to_string()
     };
-    let wrong_print = Token {
+    let wrong_fingerprint = Token {
         authority: Fingerprint([7; 32]),
         ..token.clone()
     };
-    let reason = refused(&wrong_print).await;
+    let reason = refused(&wrong_fingerprint).await;
     assert!(reason.contains("not from the CA in the token"), "{reason}");
-    // Names are the same there, the authority is not.
+    // That cluster has the same names but a different CA.
     let astray = Token {
         addresses: vec![other.address],
         ..token.clone()
@@ -119,17 +122,17 @@ async fn a_newcomer_talks_to_the_cluster_of_its_token_alone() {
     };
     let reason = refused(&nobody).await;
     assert!(reason.contains("127.0.0.1:9"), "{reason}");
-    // All that used nothing up.
+    // The failed attempts did not consume the token.
     assert!(join_with(&token, "b", address).await.is_ok());
 }
 
-/// A newcomer learns the past from whoever leads, and in the past that one was not always a member.
+/// A joining member replays the leader's log, whose early member lists may not include that leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_joins_under_either_leader() {
     let fourth = NodeId(4);
     for leader in [A, B] {
         let mut machines = pair_with_witness().await;
-        led_by(&mut machines, leader).await;
+        make_leader(&mut machines, leader).await;
         let [a, b, gone] = machines;
         let inviter = if leader == A { &b } else { &a };
         inviter.membership().remove("w", "uid 0").await.unwrap();
@@ -139,10 +142,10 @@ async fn a_witness_joins_under_either_leader() {
         assert_eq!(w.id, fourth);
         let name = if leader == A { "b" } else { "a" };
         let by = format!("uid 0 on {name}");
-        assert_eq!(gone.dismissal().await.by, Some(by));
+        assert_eq!(gone.wait_for_removal().await.by, Some(by));
         w.start().await;
         for machine in [&a, &b, &w] {
-            machine.voters_are(&[A, B, fourth]).await;
+            machine.wait_for_voters(&[A, B, fourth]).await;
         }
     }
 }
@@ -159,8 +162,10 @@ async fn certificates_are_renewed_while_traffic_goes_on() {
         async move {
             while !stop.load(Ordering::Relaxed) {
                 let base = committed.load(Ordering::Relaxed);
-                state.publish(vec![put(base.into(), 1)], vec![]).unwrap();
-                // Every single one must be answered: a gap would show here.
+                state
+                    .publish(vec![put_session(base.into(), 1)], vec![])
+                    .unwrap();
+                // Every proposal must succeed, so an interruption would fail the test.
                 let outcome = control.propose(set_config(base, "load")).await;
                 let revision = Revision(base + 1);
                 assert_eq!(outcome, Ok(ControlOutcome::ConfigSet { revision }));
@@ -192,39 +197,39 @@ async fn certificates_are_renewed_while_traffic_goes_on() {
         stop.store(true, Ordering::Relaxed);
     };
     tokio::join!(load, renewing);
-    assert_eq!(terms(), before, "nobody lost its leader on the way");
+    assert_eq!(terms(), before, "renewal caused no election");
     let published = usize::try_from(committed.load(Ordering::Relaxed)).unwrap();
     eventually("every session on B", || {
         b.cluster().state.state().session_count() >= published
     })
     .await;
 
-    // And from the files.
+    // The renewed certificates also work after a restart, when they are read from disk.
     let [mut a, mut b, w] = machines;
     for machine in [&mut a, &mut b] {
         machine.stop().await;
         machine.start().await;
     }
     for machine in [&a, &b, &w] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
     }
 }
 
-/// Nobody asks for it: two thirds of its life are over.
+/// Renewal starts without a request once two thirds of the certificate's lifetime have passed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_certificate_is_renewed_by_itself() {
+async fn certificate_is_renewed_automatically_when_due() {
     const DAY: u64 = 24 * 3_600;
     let own = |machine: &Machine| {
         let file = std::fs::read(machine.path("member.pem")).unwrap();
         Certificate::all_from_pem(&file).unwrap()
     };
     for (days, is_due) in [(240, false), (250, true)] {
-        let mut machine = found_before("west", "a", Duration::from_secs(days * DAY));
+        let mut machine = init_cluster_in_the_past("west", "a", Duration::from_secs(days * DAY));
         let before = own(&machine);
         machine.start().await;
-        machine.voters_are(&[A]).await;
+        machine.wait_for_voters(&[A]).await;
         if is_due {
-            // It is on the disk before it is used.
+            // The new certificate is written to disk before it is used.
             let is_new = || before != [machine.membership().certificate()];
             eventually("a new certificate", is_new).await;
         } else {
@@ -237,40 +242,40 @@ async fn an_old_certificate_is_renewed_by_itself() {
     }
 }
 
-/// Whoever was refused, or did not hear the answer, asks again with the same token.
+/// After a refusal or a lost reply, the machine can retry with the same token.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_a_member_costs_no_token() {
-    let mut a = found("west", "a");
+async fn refused_join_does_not_consume_the_token() {
+    let mut a = init_cluster("west", "a");
     a.start().await;
     let token = Token::parse(&a.invite(MemberKind::Witness).await).unwrap();
     let address = "127.0.0.1:9".parse().unwrap();
     let key = MemberKey::generate().unwrap();
-    let ask = async |name: &str, address: &str, key| {
+    let try_join = async |name: &str, address: &str, key| {
         let name = Label::new(name).unwrap();
         let addresses = [address.parse().unwrap()];
         let joined = raft::join(&token, &name, &addresses, key).await;
         joined.map_err(|error| error.to_string())
     };
-    let refused = ask("nobody", "127.0.0.1:9", &key).await.unwrap_err();
+    let refused = try_join("nobody", "127.0.0.1:9", &key).await.unwrap_err();
     assert!(refused.contains("there is no node nobody"), "{refused}");
-    let refused = ask("w", "0.0.0.0:9", &key).await.unwrap_err();
+    let refused = try_join("w", "0.0.0.0:9", &key).await.unwrap_err();
     assert!(refused.contains("is a wildcard address"), "{refused}");
     assert_eq!(a.membership().records().len(), 1);
     assert_eq!(a.membership().open_tokens().len(), 1);
 
-    let first = ask("w", "127.0.0.1:9", &key).await.unwrap();
+    let first = try_join("w", "127.0.0.1:9", &key).await.unwrap();
     assert_eq!(first.members.last().unwrap().addresses, [address]);
-    let again = ask("w", "127.0.0.1:9", &key).await.unwrap();
+    let again = try_join("w", "127.0.0.1:9", &key).await.unwrap();
     assert_eq!((first.id, &first.members), (again.id, &again.members));
     let stolen = MemberKey::generate().unwrap();
-    let refused = ask("w", "127.0.0.1:9", &stolen).await.unwrap_err();
+    let refused = try_join("w", "127.0.0.1:9", &stolen).await.unwrap_err();
     assert!(refused.contains("used already, by w"), "{refused}");
 }
 
-/// A node without the key of the heartbeats could not run, and would have a vote.
+/// A node without the heartbeat key could not run, but would count as a voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_taken_in_with_the_key_of_the_heartbeats_or_not_at_all() {
-    let mut a = found("west", "a");
+async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
+    let mut a = init_cluster("west", "a");
     let key = a.path("heartbeat.key");
     a.start().await;
     let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
@@ -291,23 +296,23 @@ async fn a_node_is_taken_in_with_the_key_of_the_heartbeats_or_not_at_all() {
     assert_eq!(a.membership().records().len(), 1);
 
     std::fs::write(&key, HEARTBEAT_KEY).unwrap();
-    let newcomer = MemberKey::generate().unwrap();
-    let ask = async || {
+    let joining_key = MemberKey::generate().unwrap();
+    let join_for_key = async || {
         let name = Label::new("b").unwrap();
-        let joined = raft::join(&token, &name, &[address], &newcomer).await;
+        let joined = raft::join(&token, &name, &[address], &joining_key).await;
         joined.unwrap().heartbeat_key.unwrap()
     };
-    let given = ask().await;
-    assert_eq!(ask().await, given, "it has not heard the answer");
-    // Whoever has a machine that was there before has the old one.
+    let given = join_for_key().await;
+    assert_eq!(join_for_key().await, given, "a retry gets the same key");
+    // The key is rotated, because a former member may still have the old one.
     assert_ne!(given, HEARTBEAT_KEY);
     assert_eq!(std::fs::read_to_string(&key).unwrap(), given);
-    a.membership().heartbeats_rekeyed().await;
+    a.membership().heartbeat_key_rotated().await;
 }
 
-/// Each signed certificate takes the place of an earlier one in the list, at last of the one that is in use.
+/// Each issued certificate displaces an older one from the member list, and eventually the one in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_renewal_that_could_not_be_kept_asks_for_no_certificate() {
+async fn renewal_requests_no_certificate_if_it_could_not_be_saved() {
     let [a, b, _w] = pair_with_witness().await;
     let known = || {
         let records = a.membership().records();
@@ -332,9 +337,9 @@ async fn a_renewal_that_could_not_be_kept_asks_for_no_certificate() {
     assert_ne!(known(), before);
 }
 
-/// Whoever was away knows its peers by certificates that they show no more.
+/// The offline member's list has only certificates that its peers no longer present.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_away_while_the_others_renewed_comes_back() {
+async fn member_rejoins_after_its_peers_renewed_certificates_while_it_was_offline() {
     let [a, mut b, w] = pair_with_witness().await;
     b.stop().await;
     for machine in [&a, &w] {
@@ -342,20 +347,20 @@ async fn a_member_that_was_away_while_the_others_renewed_comes_back() {
     }
     b.start().await;
     for machine in [&a, &b, &w] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
     }
 }
 
-/// Joining is the one thing that may be asked without a certificate.
+/// Join is the only RPC that is allowed without a client certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stranger_may_ask_to_join_and_nothing_else() {
+async fn unauthenticated_client_may_only_request_to_join() {
     use proto::raft::peering_client::PeeringClient;
     use proto::raft::{Header, HelloRequest, Request};
 
-    let mut a = found("west", "a");
+    let mut a = init_cluster("west", "a");
     a.start().await;
     let token = Token::parse(&a.invite(MemberKind::Node).await).unwrap();
-    let (config, name) = client_of_token(&token).unwrap();
+    let (config, name) = join_client_config(&token).unwrap();
     let address = a.address;
     let connector = tower::service_fn(move |_uri| {
         let (config, name) = (Arc::clone(&config), name.clone());
@@ -376,7 +381,7 @@ async fn a_stranger_may_ask_to_join_and_nothing_else() {
         cluster_id: "west".to_owned(),
         node: 1,
         source: 1,
-        protocol: raft::seam::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL,
     };
     let refused = client.hello(hello).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unauthenticated, "{refused}");
@@ -386,7 +391,7 @@ async fn a_stranger_may_ask_to_join_and_nothing_else() {
         target: 0,
         source: 1 << 32,
         generation: 0,
-        protocol: raft::seam::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL,
     };
     let call = Request {
         header: Some(header),

@@ -8,94 +8,100 @@ use raft::Health;
 use types::{Giid, MacAddr, NeighborRecord, NodeId};
 
 use crate::disk_fixture::{DiskFixture, Topology};
-use crate::support::{put, set_config};
+use crate::support::{put_session, set_config};
 
-/// Generation of the state group, where it has a quorum.
-fn generation(room: &DiskFixture, node: NodeId) -> Option<u64> {
-    let status = room.cluster(node).state.status();
+/// The state generation of `node`, or `None` if its state group has no quorum.
+fn generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
+    let status = fixture.cluster(node).state.status();
     (status.health == Health::Ok).then_some(status.generation)
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_state_group_outlives_a_member_that_was_cut_off() {
+async fn state_generation_is_unchanged_by_the_isolation_of_one_node() {
     for number in 0..10 {
-        let mut room = DiskFixture::of(Topology::PairWitness, number).await;
-        let (leader, other) = room.leader_and_other().await;
-        room.eventually("the state group", || generation(&room, leader).is_some())
+        let mut fixture = DiskFixture::start_all(Topology::PairWitness, number).await;
+        let (leader, other) = fixture.leader_and_other().await;
+        fixture
+            .eventually("the state group", || generation(&fixture, leader).is_some())
             .await;
-        let before = generation(&room, leader);
+        let before = generation(&fixture, leader);
         for _ in 0..3 {
-            room.cut(other);
+            fixture.isolate(other);
             tokio::time::sleep(Duration::from_secs(4 + number)).await;
-            assert_eq!(generation(&room, other), None);
-            room.mend(other);
-            room.eventually("it is back", || generation(&room, other).is_some())
+            assert_eq!(generation(&fixture, other), None);
+            fixture.reconnect(other);
+            fixture
+                .eventually("it is back", || generation(&fixture, other).is_some())
                 .await;
             tokio::time::sleep(Duration::from_secs(3)).await;
-            let now = [leader, other].map(|node| generation(&room, node));
+            let now = [leader, other].map(|node| generation(&fixture, node));
             assert_eq!(now, [before, before], "{number}");
         }
     }
 }
 
-/// It has enough votes with the witness and gets none: operators have to be told why.
+/// The node and the witness would form a majority, but the witness refuses its vote. Operators need to see the reason.
 #[tokio::test(start_paused = true)]
-async fn who_lacks_what_was_agreed_on_knows_who_knows_of_it() {
-    let mut room = DiskFixture::of(Topology::PairWitness, 1).await;
-    let (leader, other) = room.leader_and_other().await;
-    room.crash(other);
-    let control = room.cluster(leader).control.clone();
+async fn node_lacking_committed_entries_reports_the_member_that_is_ahead() {
+    let mut fixture = DiskFixture::start_all(Topology::PairWitness, 1).await;
+    let (leader, other) = fixture.leader_and_other().await;
+    fixture.crash(other);
+    let control = fixture.cluster(leader).control.clone();
     let before = control.state().revision().0;
     let committed = control.propose(set_config(before, "without the other one"));
     committed.await.unwrap();
 
-    room.crash(leader);
-    room.restart(other).await;
-    room.eventually("the witness to refuse it", || {
-        room.cluster(other).control.knows_more() == Some(NodeId(3))
-    })
-    .await;
-    assert_eq!(
-        room.cluster(other).control.status().health,
-        Health::NoQuorum
-    );
-    room.restart(leader).await;
-    room.eventually("a quorum", || {
-        let control = &room.cluster(other).control;
-        control.status().health == Health::Ok && control.knows_more().is_none()
-    })
-    .await;
-}
-
-/// A pair has no quorum while it is cut in two. Nothing was lost, so nothing begins anew.
-#[tokio::test(start_paused = true)]
-async fn the_state_group_of_a_pair_outlives_a_cut() {
-    for number in 0..10 {
-        let mut room = DiskFixture::of(Topology::Pair, number).await;
-        let both = [NodeId(1), NodeId(2)];
-        room.eventually("the state group", || {
-            both.iter().all(|node| generation(&room, *node).is_some())
+    fixture.crash(leader);
+    fixture.restart(other).await;
+    fixture
+        .eventually("the witness to refuse it", || {
+            fixture.cluster(other).control.member_with_newer_log() == Some(NodeId(3))
         })
         .await;
-        let before = generation(&room, NodeId(1));
-        room.cut(NodeId(2));
+    assert_eq!(
+        fixture.cluster(other).control.status().health,
+        Health::NoQuorum
+    );
+    fixture.restart(leader).await;
+    fixture
+        .eventually("a quorum", || {
+            let control = &fixture.cluster(other).control;
+            control.status().health == Health::Ok && control.member_with_newer_log().is_none()
+        })
+        .await;
+}
+
+/// A partitioned pair has no quorum, but loses no state, so it needs no new state generation.
+#[tokio::test(start_paused = true)]
+async fn state_generation_of_a_pair_is_unchanged_by_a_partition() {
+    for number in 0..10 {
+        let mut fixture = DiskFixture::start_all(Topology::Pair, number).await;
+        let both = [NodeId(1), NodeId(2)];
+        fixture
+            .eventually("the state group", || {
+                both.iter()
+                    .all(|node| generation(&fixture, *node).is_some())
+            })
+            .await;
+        let before = generation(&fixture, NodeId(1));
+        fixture.isolate(NodeId(2));
         tokio::time::sleep(Duration::from_secs(4 + number)).await;
-        assert_eq!(both.map(|node| generation(&room, node)), [None, None]);
-        room.mend(NodeId(2));
+        assert_eq!(both.map(|node| generation(&fixture, node)), [None, None]);
+        fixture.reconnect(NodeId(2));
         tokio::time::sleep(Duration::from_secs(5)).await;
-        let now = both.map(|node| generation(&room, node));
+        let now = both.map(|node| generation(&fixture, node));
         assert_eq!(now, [before, before], "{number}");
     }
 }
 
-/// The group in memory begins anew when too few remember it. Who does tells the others everything: an address that is not
-/// known after a takeover is asked for while packets wait.
+/// A new state generation starts when too few members have kept their state. The node that has it republishes
+/// everything, including neighbours: after a takeover, packets would wait for address resolution.
 #[tokio::test(start_paused = true)]
-async fn a_new_generation_is_told_sessions_and_neighbors() {
-    let mut room = DiskFixture::of(Topology::Pair, 1).await;
+async fn sessions_and_neighbors_are_republished_to_a_new_state_generation() {
+    let mut fixture = DiskFixture::start_all(Topology::Pair, 1).await;
     let [a, b] = [1, 2].map(NodeId);
-    let known = |room: &DiskFixture, node| {
-        let state = room.cluster(node).state.state();
+    let known = |fixture: &DiskFixture, node| {
+        let state = fixture.cluster(node).state.state();
         (state.session_count(), state.neighbors().collect::<Vec<_>>())
     };
     let neighbor = NeighborRecord {
@@ -104,19 +110,28 @@ async fn a_new_generation_is_told_sessions_and_neighbors() {
         mac: MacAddr([2, 0, 0, 0, 0, 9]),
     };
     let everything = (1, vec![neighbor]);
-    let publishing = &room.cluster(a).state;
-    publishing.publish(vec![put(7, 1)], vec![neighbor]).unwrap();
-    room.eventually("both know", || {
-        [a, b].iter().all(|node| known(&room, *node) == everything)
-    })
-    .await;
-    let before = generation(&room, a);
-    room.crash(b);
-    room.restart(b).await;
-    room.eventually("it begins anew", || {
-        generation(&room, b).is_some() && generation(&room, b) > before
-    })
-    .await;
-    room.eventually("it is told", || known(&room, b) == everything)
+    let publishing = &fixture.cluster(a).state;
+    publishing
+        .publish(vec![put_session(7, 1)], vec![neighbor])
+        .unwrap();
+    fixture
+        .eventually("both know", || {
+            [a, b]
+                .iter()
+                .all(|node| known(&fixture, *node) == everything)
+        })
+        .await;
+    let before = generation(&fixture, a);
+    fixture.crash(b);
+    fixture.restart(b).await;
+    fixture
+        .eventually("a new state generation", || {
+            generation(&fixture, b).is_some() && generation(&fixture, b) > before
+        })
+        .await;
+    fixture
+        .eventually("the restarted node has the state", || {
+            known(&fixture, b) == everything
+        })
         .await;
 }

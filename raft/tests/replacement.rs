@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use raft::{JoinError, MemberKind, MembersError};
-use raft_state::{ControlCommand, ControlOutcome, SurvivalReason};
+use raft_state::{ControlCommand, ControlOutcome, ForcedQuorumReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
 
-use crate::machines::{A, B, Machine, W, found, join, led_by, pair_with_witness};
+use crate::machines::{A, B, Machine, W, init_cluster, join, make_leader, pair_with_witness};
 use crate::support::backup::Backup;
-use crate::support::{eventually, put, set_config};
+use crate::support::{eventually, put_session, set_config};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_member_is_not_heard_any_more_and_its_name_is_free() {
+async fn removed_member_is_rejected_and_its_name_can_be_reused() {
     let [a, mut b, _w] = pair_with_witness().await;
     let nobody = a.membership().remove("nobody", "uid 0").await.unwrap_err();
     assert!(
@@ -20,50 +20,51 @@ async fn a_removed_member_is_not_heard_any_more_and_its_name_is_free() {
         "{nobody}"
     );
     let itself = a.membership().remove("a", "uid 0").await.unwrap_err();
-    assert!(matches!(itself, MembersError::Itself(_)), "{itself}");
+    assert!(matches!(itself, MembersError::LocalMember(_)), "{itself}");
 
     assert_eq!(a.membership().remove("b", "uid 0").await.unwrap(), B);
 
-    a.voters_are(&[A, W]).await;
+    a.wait_for_voters(&[A, W]).await;
     let outcome = a
         .cluster()
         .control
         .propose(set_config(0, "without B"))
         .await;
     assert!(outcome.is_ok(), "{outcome:?}");
-    // It is told why, also after a restart; nobody takes it in or tells it anything else.
+    // The removed member is notified of the reason, also after a restart. It cannot rejoin and receives no further
+    // entries.
     let proposal = b.cluster().control.propose(set_config(0, "by B")).await;
     assert!(proposal.is_err(), "{proposal:?}");
-    assert_eq!(b.dismissal().await.by.as_deref(), Some("uid 0 on a"));
+    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
     b.stop().await;
     b.start().await;
-    assert_eq!(b.dismissal().await.by.as_deref(), Some("uid 0 on a"));
+    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
     let proposal = b.cluster().control.propose(set_config(0, "by B")).await;
     assert!(proposal.is_err(), "{proposal:?}");
     assert_eq!(b.cluster().control.state().revision(), Revision(0));
-    a.voters_are(&[A, W]).await;
+    a.wait_for_voters(&[A, W]).await;
 
     let mut again = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
     again.start().await;
-    a.voters_are(&[A, W, NodeId(4)]).await;
+    a.wait_for_voters(&[A, W, NodeId(4)]).await;
 }
 
-/// Its certificate may be easier to steal than a node's, and what it says would end a machine for good.
+/// A witness's certificate may be easier to steal than a node's, and a removal notice stops a machine permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_alone_dismisses_nobody() {
+async fn removal_reported_only_by_a_witness_is_ignored() {
     let [mut a, mut b, _w] = pair_with_witness().await;
     b.stop().await;
     a.membership().remove("b", "uid 0").await.unwrap();
-    a.voters_are(&[A, W]).await;
+    a.wait_for_voters(&[A, W]).await;
     a.stop().await;
 
     b.start().await;
-    let dismissed = b.cluster().control.dismissed();
+    let removed = b.cluster().control.watch_removal();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(dismissed.borrow().is_none());
+    assert!(removed.borrow().is_none());
 
     a.start().await;
-    assert_eq!(b.dismissal().await.by.as_deref(), Some("uid 0 on a"));
+    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -95,7 +96,7 @@ async fn port_blocks_of_a_removed_node_are_free_for_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replaced_machine_is_followed_by_one_with_its_name_and_number() {
+async fn replacement_machine_takes_over_the_member_name_and_id() {
     let [a, mut b, _w] = pair_with_witness().await;
     a.cluster()
         .control
@@ -103,8 +104,8 @@ async fn a_replaced_machine_is_followed_by_one_with_its_name_and_number() {
         .await
         .unwrap();
     b.stop().await;
-    let life = Duration::from_mins(10);
-    let invitation = a.membership().replace("b", life).await.unwrap();
+    let ttl = Duration::from_mins(10);
+    let invitation = a.membership().replace("b", ttl).await.unwrap();
     let other_name = join(&invitation.token, "c").await.err().unwrap();
     assert!(
         matches!(other_name, JoinError::OtherName { .. }),
@@ -114,7 +115,7 @@ async fn a_replaced_machine_is_followed_by_one_with_its_name_and_number() {
     let mut new = join(&invitation.token, "b").await.unwrap();
     assert_eq!(new.id, B);
     new.start().await;
-    new.voters_are(&[A, B, W]).await;
+    new.wait_for_voters(&[A, B, W]).await;
     eventually("the configuration on the new machine", || {
         new.cluster().control.state().revision() == Revision(1)
     })
@@ -122,7 +123,11 @@ async fn a_replaced_machine_is_followed_by_one_with_its_name_and_number() {
 
     // The old machine comes back with its old certificate and its old disk.
     b.start().await;
-    assert_eq!(b.dismissal().await.by, None, "another one took its place");
+    assert_eq!(
+        b.wait_for_removal().await.by,
+        None,
+        "the machine was replaced"
+    );
     let proposal = b
         .cluster()
         .control
@@ -130,17 +135,17 @@ async fn a_replaced_machine_is_followed_by_one_with_its_name_and_number() {
         .await;
     assert!(proposal.is_err(), "{proposal:?}");
     for machine in [&a, &new] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
         assert_eq!(machine.cluster().control.state().revision(), Revision(1));
     }
 }
 
-/// Whoever is lost is followed by a new machine, whoever else leads meanwhile.
+/// Any failed member can be replaced by a new machine, whichever node leads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_is_replaced_under_either_leader() {
+async fn any_member_can_be_replaced_under_either_leader() {
     for (lost, leader) in [(A, B), (B, A), (W, A), (W, B)] {
         let mut machines = pair_with_witness().await;
-        led_by(&mut machines, leader).await;
+        make_leader(&mut machines, leader).await;
         let [a, b, w] = machines;
         let (mut rest, mut old): (Vec<_>, Vec<_>) = [a, b, w]
             .into_iter()
@@ -154,21 +159,21 @@ async fn every_member_is_replaced_under_either_leader() {
         } else {
             "w"
         };
-        let life = Duration::from_mins(10);
-        let invited = at_leader.membership().replace(name, life).await.unwrap();
+        let ttl = Duration::from_mins(10);
+        let invited = at_leader.membership().replace(name, ttl).await.unwrap();
         let mut new = join(&invited.token, name).await.unwrap();
         assert_eq!(new.id, lost);
         new.start().await;
         rest.push(new);
         for machine in &rest {
-            machine.voters_are(&[A, B, W]).await;
+            machine.wait_for_voters(&[A, B, W]).await;
         }
     }
 }
 
-/// Clocks of machines are set by hand, or by nobody.
+/// Incarnation numbers follow the clock, which may be set wrongly or not at all.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_machine_under_a_slower_clock_begins_a_later_life() {
+async fn replacement_with_an_earlier_clock_still_gets_a_higher_incarnation() {
     let [a, mut b, _w] = pair_with_witness().await;
     b.stop().await;
     let ahead = u32::try_from(Clock::start().unix_millis() / 1_000).unwrap() + 100_000;
@@ -178,22 +183,22 @@ async fn a_new_machine_under_a_slower_clock_begins_a_later_life() {
     b.start().await;
     let before = b.cluster().state.incarnation();
     assert!(before.0 > ahead);
-    eventually("this life among the members", || {
+    eventually("this incarnation among the members", || {
         let members = a.cluster().state.status().members;
         members.iter().any(|b| b.incarnation == Some(before))
     })
     .await;
     b.stop().await;
-    let life = Duration::from_mins(10);
-    let invited = a.membership().replace("b", life).await.unwrap();
+    let ttl = Duration::from_mins(10);
+    let invited = a.membership().replace("b", ttl).await.unwrap();
     let mut new = join(&invited.token, "b").await.unwrap();
     new.start().await;
     assert!(new.cluster().state.incarnation() > before);
-    a.voters_are(&[A, B, W]).await;
-    // Lives order what nodes say: of an earlier one nothing would be taken any more.
+    a.wait_for_voters(&[A, B, W]).await;
+    // Batches are ordered by incarnation, so those of a lower one would be ignored.
     new.cluster()
         .state
-        .publish(vec![put(7, 1)], vec![])
+        .publish(vec![put_session(7, 1)], vec![])
         .unwrap();
     eventually("its session on A", || {
         a.cluster().state.state().session_count() == 1
@@ -201,20 +206,20 @@ async fn a_new_machine_under_a_slower_clock_begins_a_later_life() {
     .await;
 }
 
-/// Whoever took the quorum with it is removed after all.
+/// A failed member whose vote the quorum needs can be removed after a forced quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_took_the_quorum_away_is_removed_by_who_goes_on_alone() {
-    let mut a = found("west", "a");
+async fn failed_voter_can_be_removed_after_forcing_quorum() {
+    let mut a = init_cluster("west", "a");
     a.start().await;
     let never = join(&a.invite(MemberKind::Node).await, "never").await;
     assert_eq!(never.unwrap().id, B);
-    // It has never voted: nobody misses it.
+    // This member never became a voter, so the quorum does not need it.
     a.membership().remove("never", "uid 0").await.unwrap();
-    a.voters_are(&[A]).await;
+    a.wait_for_voters(&[A]).await;
 
     let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
     b.start().await;
-    a.voters_are(&[A, b.id]).await;
+    a.wait_for_voters(&[A, b.id]).await;
     b.stop().await;
     let stuck = a.membership().remove("b", "uid 0").await.unwrap_err();
     let stuck = stuck.to_string();
@@ -223,21 +228,21 @@ async fn a_member_that_took_the_quorum_away_is_removed_by_who_goes_on_alone() {
     let alone = a
         .cluster()
         .control
-        .survive(SurvivalReason::Operator, by)
+        .force_quorum(ForcedQuorumReason::Operator, by)
         .await;
     assert!(alone.is_ok(), "{alone:?}");
     a.membership().remove("b", "uid 0").await.unwrap();
-    a.voters_are(&[A]).await;
+    a.wait_for_voters(&[A]).await;
 }
 
-/// A node that was the only one for a while had nobody to keep anything for. That ends when another one joins.
+/// A single node need not retain configurations for a peer. That changes once a second node has joined.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_alone_keeps_what_the_one_that_joined_lacks() {
-    let mut a = found("west", "a");
-    a.limits.log = 8;
-    a.limits.unshared = 1 << 20;
+async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
+    let mut a = init_cluster("west", "a");
+    a.limits.snapshot_interval = 8;
+    a.limits.unreplicated_config_bytes = 1 << 20;
     a.start().await;
-    a.listed().await;
+    a.wait_for_member_list().await;
     for base in 0..100 {
         let committed = a.cluster().control.propose(set_config(base, "alone")).await;
         let revision = Revision(base + 1);
@@ -245,12 +250,12 @@ async fn a_node_that_was_alone_keeps_what_the_one_that_joined_lacks() {
     }
     let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
     b.start().await;
-    a.voters_are(&[A, B]).await;
+    a.wait_for_voters(&[A, B]).await;
     let mut w = join(&a.invite(MemberKind::Witness).await, "w")
         .await
         .unwrap();
     w.start().await;
-    a.voters_are(&[A, B, W]).await;
+    a.wait_for_voters(&[A, B, W]).await;
 
     b.stop().await;
     let mut alone = 100..300;
@@ -270,12 +275,12 @@ async fn a_node_that_was_alone_keeps_what_the_one_that_joined_lacks() {
     assert!((64..80).contains(&count), "{count}");
 }
 
-/// The restarted node is a new member of the group in memory: half way out, the vote of its earlier life would be
-/// missing, and the one that leaves would say that all is well.
+/// The restarted node is a new member of the state group. Midway through the removal, its old incarnation's vote would
+/// be missing, while the leaving member would still report a healthy group.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_leaves_while_another_one_restarts() {
+async fn member_removal_completes_while_another_member_restarts() {
     let mut machines = pair_with_witness().await;
-    led_by(&mut machines, A).await;
+    make_leader(&mut machines, A).await;
     let [a, mut b, _w] = machines;
     b.stop().await;
     let restart = async {
@@ -285,11 +290,11 @@ async fn a_member_leaves_while_another_one_restarts() {
     let (removed, ()) = tokio::join!(a.membership().remove("w", "uid 0"), restart);
     assert_eq!(removed.unwrap(), W);
     for machine in [&a, &b] {
-        machine.voters_are(&[A, B]).await;
+        machine.wait_for_voters(&[A, B]).await;
     }
 }
 
-/// A whole cluster goes back to a backup of its data directories, and node.toml knows of what came later.
+/// All data directories are restored from backups, while `node.toml` has a later member list.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     let mut machines = pair_with_witness().await;
@@ -298,18 +303,18 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     }
     let backups = machines
         .each_ref()
-        .map(|machine| Backup::of(machine.path("data")));
+        .map(|machine| Backup::take(machine.path("data")));
     for machine in &mut machines {
         machine.start().await;
     }
     let [a, b, w] = &mut machines;
-    a.voters_are(&[A, B, W]).await;
+    a.wait_for_voters(&[A, B, W]).await;
     for revision in 0..30 {
         let commit = a.cluster().control.propose(set_config(revision, "later"));
         commit.await.unwrap();
     }
     a.membership().remove("w", "uid 0").await.unwrap();
-    a.voters_are(&[A, B]).await;
+    a.wait_for_voters(&[A, B]).await;
     eventually("both nodes know", || {
         [&*a, &*b]
             .iter()
@@ -317,25 +322,25 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     })
     .await;
     for node in [&mut *a, &mut *b] {
-        node.keep_list();
+        node.save_member_list();
         node.stop().await;
     }
     w.stop().await;
 
     for backup in &backups {
-        backup.put_back();
+        backup.restore();
     }
     for machine in &mut machines {
         machine.start().await;
     }
 
     let [a, b, _w] = &machines;
-    a.voters_are(&[A, B, W]).await;
-    // The removal is undone, and can be ordered again, on either node.
+    a.wait_for_voters(&[A, B, W]).await;
+    // The restore undid the removal, which can be requested again on either node.
     b.membership().remove("w", "uid 0").await.unwrap();
-    a.voters_are(&[A, B]).await;
-    let newcomer = join(&a.invite(MemberKind::Witness).await, "v").await;
-    let mut newcomer = newcomer.unwrap();
-    newcomer.start().await;
-    a.voters_are(&[A, B, newcomer.id]).await;
+    a.wait_for_voters(&[A, B]).await;
+    let new_witness = join(&a.invite(MemberKind::Witness).await, "v").await;
+    let mut new_witness = new_witness.unwrap();
+    new_witness.start().await;
+    a.wait_for_voters(&[A, B, new_witness.id]).await;
 }

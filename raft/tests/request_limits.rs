@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use identity::{Secret, Token, client_of_token};
+use identity::{Secret, Token, join_client_config};
 use proto::raft::admission_client::AdmissionClient;
 use proto::raft::peering_client::PeeringClient;
 use proto::raft::{JoinReply, JoinRequest, Request};
@@ -13,22 +13,22 @@ use tonic::Code;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 
-use crate::machines::{Machine, found, join};
+use crate::machines::{Machine, init_cluster, join};
 
-/// Only a failing test takes so long.
+/// Time limit that only a failing test reaches.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// A node, and somebody who knows a token of its cluster and has no certificate.
-async fn node_and_stranger() -> (Machine, Token, Channel) {
-    let mut node = found("west", "a");
+/// Starts a node, and returns it with a join token and a TLS connection without a client certificate.
+async fn node_and_unauthenticated_client() -> (Machine, Token, Channel) {
+    let mut node = init_cluster("west", "a");
     node.start().await;
     let token = Token::parse(&node.invite(MemberKind::Node).await).unwrap();
-    let channel = stranger(&node, &token).await;
+    let channel = connect_unauthenticated(&node, &token).await;
     (node, token, channel)
 }
 
-async fn stranger(node: &Machine, token: &Token) -> Channel {
-    let (config, name) = client_of_token(token).unwrap();
+async fn connect_unauthenticated(node: &Machine, token: &Token) -> Channel {
+    let (config, name) = join_client_config(token).unwrap();
     let address = node.address;
     let connector = tower::service_fn(move |_uri| {
         let (config, name) = (Arc::clone(&config), name.clone());
@@ -45,10 +45,10 @@ async fn stranger(node: &Machine, token: &Token) -> Channel {
         .unwrap()
 }
 
-fn question(token: &Token) -> JoinRequest {
+fn join_request(token: &Token) -> JoinRequest {
     JoinRequest {
         cluster_id: token.cluster.to_string(),
-        protocol: raft::seam::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL,
         secret: token.secret.to_bytes().into(),
         name: "b".to_owned(),
         addresses: vec!["192.0.2.1:4000".to_owned()],
@@ -57,8 +57,8 @@ fn question(token: &Token) -> JoinRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_waits_for_what_a_stranger_has_to_say_to_members() {
-    let (_node, _token, channel) = node_and_stranger().await;
+async fn unauthenticated_raft_streams_are_refused_before_their_first_message() {
+    let (_node, _token, channel) = node_and_unauthenticated_client().await;
     let mut client = PeeringClient::new(channel);
     let snapshot = client.snapshot(futures::stream::pending());
     let refused = tokio::time::timeout(DEADLINE, snapshot).await;
@@ -71,13 +71,13 @@ async fn nobody_waits_for_what_a_stranger_has_to_say_to_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_question_is_short_and_comes_at_once() {
-    let (node, token, channel) = node_and_stranger().await;
+async fn oversized_or_stalled_join_request_is_refused() {
+    let (node, token, channel) = node_and_unauthenticated_client().await;
     let before = node.membership().records();
     let mut client = AdmissionClient::new(channel.clone());
     let long = JoinRequest {
         software: "x".repeat(16 << 10),
-        ..question(&token)
+        ..join_request(&token)
     };
     let refused = client.join(long).await.unwrap_err();
     assert_eq!(refused.code(), Code::OutOfRange, "{refused}");
@@ -100,24 +100,27 @@ async fn a_question_is_short_and_comes_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_is_told_to_ask_again_and_keeps_nobody_out_for_long() {
-    let (node, token, channel) = node_and_stranger().await;
+async fn flood_of_join_requests_is_limited_and_a_valid_join_still_succeeds() {
+    let (node, token, channel) = node_and_unauthenticated_client().await;
     let unknown = Token {
         secret: Secret::random().unwrap(),
         ..token.clone()
     };
-    let crowd = (0..100).map(|_| {
-        let (mut client, question) = (AdmissionClient::new(channel.clone()), question(&unknown));
-        async move { client.join(question).await.unwrap_err().code() }
+    let requests = (0..100).map(|_| {
+        let (mut client, request) = (
+            AdmissionClient::new(channel.clone()),
+            join_request(&unknown),
+        );
+        async move { client.join(request).await.unwrap_err().code() }
     });
-    let told: Vec<_> = futures::stream::iter(crowd)
+    let codes: Vec<_> = futures::stream::iter(requests)
         .buffer_unordered(100)
         .collect()
         .await;
-    let count = |code| told.iter().filter(|told| **told == code).count();
-    // Each of them is looked at for two seconds, in case that its token is on its way.
-    assert!(count(Code::ResourceExhausted) > 50, "{told:?}");
-    assert!(count(Code::FailedPrecondition) > 0, "{told:?}");
+    let count = |code| codes.iter().filter(|codes| **codes == code).count();
+    // Each admitted request is held for two seconds, in case its token has not been replicated yet.
+    assert!(count(Code::ResourceExhausted) > 50, "{codes:?}");
+    assert!(count(Code::FailedPrecondition) > 0, "{codes:?}");
     assert_eq!(
         count(Code::ResourceExhausted) + count(Code::FailedPrecondition),
         100

@@ -4,13 +4,13 @@
 use proto::raft::{Kind, Request};
 use raft::Health;
 
-use crate::memory::{A, B, Carried, Trio, W, eventually, virtual_time};
+use crate::memory::{A, B, MemoryCluster, RecordedMessage, W, eventually, virtual_time_runtime};
 
-/// A question of B for the witness's vote in the control group.
-fn candidacy(trio: &Trio) -> Option<Request> {
-    let recorded = trio.wires.recorded();
+/// A recorded control group vote or pre-vote request from B to the witness.
+fn recorded_vote_request(trio: &MemoryCluster) -> Option<Request> {
+    let recorded = trio.network.recorded();
     recorded.into_iter().find_map(|(from, to, carried)| {
-        let Carried::Call(request) = carried else {
+        let RecordedMessage::Call(request) = carried else {
             return None;
         };
         let asks = matches!(request.kind(), Kind::Vote | Kind::PreVote);
@@ -20,27 +20,27 @@ fn candidacy(trio: &Trio) -> Option<Request> {
 }
 
 #[test]
-fn it_votes_when_another_node_knows_of_nothing_newer() {
-    virtual_time().block_on(async {
-        let mut trio = Trio::new().formed().await;
+fn restored_witness_votes_only_after_a_node_confirms_its_store_is_current() {
+    virtual_time_runtime().block_on(async {
+        let mut trio = MemoryCluster::new().formed().await;
         let older = trio.backup(W);
-        trio.wires.record();
+        trio.network.record();
         trio.kill(A).await;
         trio.kill(W).await;
         eventually("B asks for the witness's vote", || {
-            candidacy(&trio).is_some()
+            recorded_vote_request(&trio).is_some()
         })
         .await;
-        let question = candidacy(&trio).unwrap();
+        let vote_request = recorded_vote_request(&trio).unwrap();
         trio.kill(B).await;
 
-        trio.put_back(W, older);
+        trio.restore(W, older);
         trio.start(W).await;
         eventually("the witness has what is on its disk", || {
             trio.cluster(W).control.status().last_log > 0
         })
         .await;
-        let refused = trio.server(W).call(question).await.unwrap_err();
+        let refused = trio.server(W).call(vote_request).await.unwrap_err();
         assert!(
             refused
                 .to_string()

@@ -8,9 +8,9 @@ use types::Revision;
 
 use crate::disk_fixture::{DiskFixture, Topology};
 
-type Told = Result<ControlOutcome, ProposeError>;
+type ProposeResult = Result<ControlOutcome, ProposeError>;
 
-fn on(base: Revision, text: &str) -> ControlCommand {
+fn config_commit(base: Revision, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base,
         text: text.to_owned(),
@@ -19,63 +19,66 @@ fn on(base: Revision, text: &str) -> ControlCommand {
     }
 }
 
-/// Waits for `what` while the commit is under way.
-async fn meanwhile<T>(
-    first: &mut Pin<&mut impl Future<Output = Told>>,
+/// Awaits `what` while polling the `first` commit, and panics if that commit completes earlier.
+async fn while_pending<T>(
+    first: &mut Pin<&mut impl Future<Output = ProposeResult>>,
     what: impl Future<Output = T>,
 ) -> T {
     tokio::select! {
         biased;
-        told = first => panic!("{told:?}"),
+        result = first => panic!("{result:?}"),
         done = what => done,
     }
 }
 
-/// What is told about a commit that another one was quicker than; the former leader is there again if it `returns`.
-async fn told(number: u64, returns: bool) -> Told {
-    let mut room = DiskFixture::of(Topology::PairWitness, number).await;
-    let (leader, other) = room.leader_and_other().await;
-    let asker = room.cluster(other).clone();
-    let base = room.revision(other);
-    let before = room.last_on_disk(leader);
-    room.mute(leader);
-    let mut first = pin!(asker.control.propose(on(base, "first")));
-    let is_written = room.eventually("it is on the disk", || room.last_on_disk(leader) > before);
-    meanwhile(&mut first, is_written).await;
-    room.cut(leader);
-    let leads = || room.cluster(other).control.status().leader == Some(other);
-    meanwhile(&mut first, room.eventually("the other one leads", leads)).await;
-    let second = asker.control.propose(on(base, "second"));
-    let second = meanwhile(&mut first, second).await;
+/// Returns the result of a commit that a later one overtakes after a leader change. If `returns`, the former leader is
+/// reconnected.
+async fn overtaken_commit_result(number: u64, returns: bool) -> ProposeResult {
+    let mut fixture = DiskFixture::start_all(Topology::PairWitness, number).await;
+    let (leader, other) = fixture.leader_and_other().await;
+    let proposer = fixture.cluster(other).clone();
+    let base = fixture.revision(other);
+    let before = fixture.last_on_disk(leader);
+    fixture.block_sending(leader);
+    let mut first = pin!(proposer.control.propose(config_commit(base, "first")));
+    let is_written = fixture.eventually("it is on the disk", || {
+        fixture.last_on_disk(leader) > before
+    });
+    while_pending(&mut first, is_written).await;
+    fixture.isolate(leader);
+    let leads = || fixture.cluster(other).control.status().leader == Some(other);
+    while_pending(&mut first, fixture.eventually("the other one leads", leads)).await;
+    let second = proposer.control.propose(config_commit(base, "second"));
+    let second = while_pending(&mut first, second).await;
     assert!(
         matches!(second, Ok(ControlOutcome::ConfigSet { .. })),
         "{second:?}"
     );
     if returns {
-        room.mend(leader);
+        fixture.reconnect(leader);
     }
     first.await
 }
 
-/// That node may go on alone, and then with it.
+/// The isolated node has the first attempt in its log, and would commit it if it forced quorum.
 #[tokio::test(start_paused = true)]
-async fn nobody_is_told_what_a_silent_node_may_undo() {
+async fn retried_commit_has_an_unknown_outcome_while_the_old_leader_is_unreachable() {
     for number in 1..6 {
-        let told = told(number, false).await;
+        let result = overtaken_commit_result(number, false).await;
         assert!(
-            matches!(told, Err(ProposeError::Unknown { .. })),
-            "{told:?}"
+            matches!(result, Err(ProposeError::Unknown { .. })),
+            "{result:?}"
         );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn once_both_nodes_follow_one_leader_it_is_certain() {
+async fn retried_commit_is_reported_stale_once_both_nodes_follow_one_leader() {
     for number in 1..6 {
-        let told = told(number, true).await;
+        let result = overtaken_commit_result(number, true).await;
         assert!(
-            matches!(told, Ok(ControlOutcome::ConfigStale { .. })),
-            "{told:?}"
+            matches!(result, Ok(ControlOutcome::ConfigStale { .. })),
+            "{result:?}"
         );
     }
 }

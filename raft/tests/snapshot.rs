@@ -3,16 +3,18 @@
 use proto::raft::SnapshotChunk;
 use raft::{Health, MemberRole};
 
-use crate::memory::{A, B, Carried, Cut, Trio, W, eventually, virtual_time};
-use crate::support::put;
+use crate::memory::{
+    A, B, MemoryCluster, RecordedMessage, StreamBreak, W, eventually, virtual_time_runtime,
+};
+use crate::support::put_session;
 
-/// Enough for several chunks.
+/// Enough sessions for a snapshot of several chunks.
 const SESSIONS: u128 = 24_000;
 
-/// A pair that holds sessions; its logs are short, so that a newcomer gets a snapshot.
-async fn loaded() -> Trio {
-    let mut trio = Trio::new();
-    trio.limits.log = 8;
+/// A cluster with many sessions and A stopped. Its logs are short, so A needs a snapshot when it returns.
+async fn cluster_with_sessions() -> MemoryCluster {
+    let mut trio = MemoryCluster::new();
+    trio.limits.snapshot_interval = 8;
     let mut trio = trio.formed().await;
     trio.kill(A).await;
     eventually("the other node leads", || {
@@ -21,26 +23,26 @@ async fn loaded() -> Trio {
     })
     .await;
     for some in 0..24 {
-        open(&trio, some * SESSIONS / 24..(some + 1) * SESSIONS / 24).await;
+        open_sessions(&trio, some * SESSIONS / 24..(some + 1) * SESSIONS / 24).await;
     }
-    trio.wires.record();
+    trio.network.record();
     trio
 }
 
-/// Opens the sessions `ids`, which follow all that there are.
-async fn open(trio: &Trio, ids: std::ops::Range<u128>) {
+/// Publishes the sessions `ids`, which continue the existing ones, and waits until they are committed.
+async fn open_sessions(trio: &MemoryCluster, ids: std::ops::Range<u128>) {
     let state = &trio.cluster(B).state;
     let all = usize::try_from(ids.end).unwrap();
     state
-        .publish(ids.map(|id| put(id, 1)).collect(), vec![])
+        .publish(ids.map(|id| put_session(id, 1)).collect(), vec![])
         .unwrap();
     let are_agreed = || state.state().session_count() == all;
     eventually("the sessions are agreed on", are_agreed).await;
-    // Virtual time, in which whatever is still on its way arrives.
+    // Advance virtual time, so that all messages in flight arrive.
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
 }
 
-async fn returned(trio: &Trio) {
+async fn wait_until_a_caught_up(trio: &MemoryCluster) {
     eventually("the node that was away holds everything", || {
         let [a, b] = [A, B].map(|id| trio.cluster(id).state.status());
         a.checksum == b.checksum
@@ -50,17 +52,17 @@ async fn returned(trio: &Trio) {
     .await;
 }
 
-/// Streams with the state group's snapshot to A: their first messages and what followed.
-fn streams(trio: &Trio) -> Vec<(SnapshotChunk, Vec<SnapshotChunk>)> {
+/// The recorded state group snapshot streams to A, each as its first message and its chunks.
+fn snapshot_streams(trio: &MemoryCluster) -> Vec<(SnapshotChunk, Vec<SnapshotChunk>)> {
     let mut streams: Vec<(SnapshotChunk, Vec<SnapshotChunk>)> = Vec::new();
-    for (_, to, carried) in trio.wires.recorded() {
-        let Carried::Chunk(chunk) = carried else {
+    for (_, to, carried) in trio.network.recorded() {
+        let RecordedMessage::Chunk(chunk) = carried else {
             continue;
         };
         match &chunk.header {
             Some(_) if to != A || chunk.asks => {}
             Some(header) if header.group == 2 => streams.push((chunk, Vec::new())),
-            // The control group's are small, and begin and end in between.
+            // The control group's snapshots are small, and complete between the others.
             Some(_) => streams.push((chunk, Vec::new())),
             None if to == A => streams.last_mut().unwrap().1.push(chunk),
             None => {}
@@ -71,66 +73,69 @@ fn streams(trio: &Trio) -> Vec<(SnapshotChunk, Vec<SnapshotChunk>)> {
 }
 
 #[test]
-fn a_node_that_is_left_alone_keeps_up_in_large_batches_and_does_not_hoard_them() {
-    virtual_time().block_on(async {
-        let mut trio = Trio::new();
+fn leader_without_its_peer_uses_large_batches_and_purges_its_log() {
+    virtual_time_runtime().block_on(async {
+        let mut trio = MemoryCluster::new();
         trio.limits.batch = 10;
         let mut trio = trio.formed().await;
         trio.kill(A).await;
-        // Virtual time, until it is given up.
+        // Advance virtual time until A counts as unreachable.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
         let before = trio.cluster(B).state.status();
-        open(&trio, 0..1_600).await;
+        open_sessions(&trio, 0..1_600).await;
         let entries = trio.cluster(B).state.status().last_log - before.last_log;
         assert_eq!(entries, 20);
 
-        trio.wires.record();
+        trio.network.record();
         trio.start(A).await;
-        returned(&trio).await;
+        wait_until_a_caught_up(&trio).await;
         assert_eq!(trio.cluster(A).state.state().session_count(), 1_600);
-        assert!(!streams(&trio).is_empty(), "all of it was still in the log");
+        assert!(
+            !snapshot_streams(&trio).is_empty(),
+            "all of it was still in the log"
+        );
     });
 }
 
 #[test]
-fn no_snapshot_is_made_for_a_node_that_is_not_there() {
-    virtual_time().block_on(async {
-        let mut trio = loaded().await;
-        // Virtual time, until it is given up.
+fn no_snapshot_is_sent_to_an_unreachable_node() {
+    virtual_time_runtime().block_on(async {
+        let mut trio = cluster_with_sessions().await;
+        // Advance virtual time until A counts as unreachable.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-        let before = trio.wires.snapshots_begun();
+        let before = trio.network.snapshots_started();
         tokio::time::sleep(std::time::Duration::from_secs(10)).await;
-        assert_eq!(trio.wires.snapshots_begun(), before);
+        assert_eq!(trio.network.snapshots_started(), before);
 
         trio.start(A).await;
-        returned(&trio).await;
-        assert!(trio.wires.snapshots_begun() > before);
+        wait_until_a_caught_up(&trio).await;
+        assert!(trio.network.snapshots_started() > before);
     });
 }
 
 #[test]
-fn a_stream_that_is_cut_anywhere_is_gone_on_with_where_it_was_cut() {
-    let runtime = virtual_time();
+fn broken_snapshot_transfer_resumes_at_the_break() {
+    let runtime = virtual_time_runtime();
     runtime.block_on(async {
-        let mut trio = loaded().await;
+        let mut trio = cluster_with_sessions().await;
         trio.start(A).await;
-        returned(&trio).await;
-        let whole = streams(&trio);
+        wait_until_a_caught_up(&trio).await;
+        let whole = snapshot_streams(&trio);
         assert_eq!(whole.len(), 1);
         let count = whole[0].1.len();
         assert!(count > 3, "{count} chunks");
         for number in 0..=count {
-            for cut in [Cut::After(number), Cut::Within(number)] {
+            for cut in [StreamBreak::After(number), StreamBreak::Within(number)] {
                 trio.kill(A).await;
-                trio.wires.forget();
-                trio.wires.cut([cut]);
+                trio.network.clear_recording();
+                trio.network.break_snapshot_streams([cut]);
                 trio.start(A).await;
-                returned(&trio).await;
-                let streams = streams(&trio);
+                wait_until_a_caught_up(&trio).await;
+                let streams = snapshot_streams(&trio);
                 assert_eq!(streams.len(), 2, "{cut:?}");
                 let before = &streams[0].1;
                 let arrived = &before[..before.len().min(number)];
-                // All that was sent before the cut, and from there on the rest, once.
+                // The chunks before the break and those of the second stream cover the snapshot exactly once.
                 let pieces = arrived.iter().chain(&streams[1].1);
                 let mut end = 0;
                 for piece in pieces {
@@ -144,18 +149,23 @@ fn a_stream_that_is_cut_anywhere_is_gone_on_with_where_it_was_cut() {
 }
 
 #[test]
-fn a_stream_that_breaks_again_and_again_gets_there_as_long_as_it_gets_on() {
-    let runtime = virtual_time();
+fn snapshot_transfer_survives_repeated_breaks_while_it_makes_progress() {
+    let runtime = virtual_time_runtime();
     runtime.block_on(async {
-        let mut trio = loaded().await;
-        // More than a stream may break in vain, but each gets one chunk further.
-        trio.wires
-            .cut([Cut::After(0), Cut::After(1), Cut::Within(1), Cut::After(1)]);
-        trio.wires.cut([Cut::Within(0), Cut::After(1)]);
+        let mut trio = cluster_with_sessions().await;
+        // More breaks than the retry limit allows without progress, but the transfer keeps advancing.
+        trio.network.break_snapshot_streams([
+            StreamBreak::After(0),
+            StreamBreak::After(1),
+            StreamBreak::Within(1),
+            StreamBreak::After(1),
+        ]);
+        trio.network
+            .break_snapshot_streams([StreamBreak::Within(0), StreamBreak::After(1)]);
         trio.start(A).await;
-        returned(&trio).await;
-        let streams = streams(&trio);
-        assert_eq!(trio.wires.cuts_left(), 0);
+        wait_until_a_caught_up(&trio).await;
+        let streams = snapshot_streams(&trio);
+        assert_eq!(trio.network.pending_stream_breaks(), 0);
         assert_eq!(streams.len(), 7);
         let chunk = streams[1].1[0].data.len();
         let begins: Vec<_> = streams
@@ -163,7 +173,7 @@ fn a_stream_that_breaks_again_and_again_gets_there_as_long_as_it_gets_on() {
             .map(|(first, _)| usize::try_from(first.position).unwrap() / chunk)
             .collect();
         assert_eq!(begins, [0, 0, 1, 2, 3, 3, 4]);
-        // All of it was one snapshot.
+        // All streams carried the same snapshot.
         assert!(
             streams
                 .iter()
@@ -173,20 +183,23 @@ fn a_stream_that_breaks_again_and_again_gets_there_as_long_as_it_gets_on() {
 }
 
 #[test]
-fn a_snapshot_that_has_changed_begins_anew() {
-    let runtime = virtual_time();
+fn snapshot_transfer_restarts_when_the_snapshot_has_changed() {
+    let runtime = virtual_time_runtime();
     runtime.block_on(async {
-        let mut trio = loaded().await;
-        trio.wires.cut([Cut::After(2)]);
+        let mut trio = cluster_with_sessions().await;
+        trio.network.break_snapshot_streams([StreamBreak::After(2)]);
         trio.start(A).await;
-        eventually("the first stream breaks", || trio.wires.cuts_left() == 0).await;
-        trio.wires.forbid_snapshots(true);
-        open(&trio, SESSIONS..SESSIONS + 10).await;
-        // Long enough for the consensus to read another snapshot.
+        eventually("the first stream breaks", || {
+            trio.network.pending_stream_breaks() == 0
+        })
+        .await;
+        trio.network.forbid_snapshots(true);
+        open_sessions(&trio, SESSIONS..SESSIONS + 10).await;
+        // Wait long enough for openraft to take a new snapshot.
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
-        trio.wires.forbid_snapshots(false);
-        returned(&trio).await;
-        let streams = streams(&trio);
+        trio.network.forbid_snapshots(false);
+        wait_until_a_caught_up(&trio).await;
+        let streams = snapshot_streams(&trio);
         let ([(old, _)], [(new, _), ..]) = streams.split_at(1) else {
             unreachable!("{} streams", streams.len());
         };
@@ -196,24 +209,24 @@ fn a_snapshot_that_has_changed_begins_anew() {
     });
 }
 
-/// What goes to a witness is another snapshot than what goes to a node.
+/// A witness receives a stripped snapshot, unlike a node.
 #[test]
 fn a_witness_gets_a_snapshot_without_content() {
-    let runtime = virtual_time();
+    let runtime = virtual_time_runtime();
     runtime.block_on(async {
-        let mut trio = loaded().await;
+        let mut trio = cluster_with_sessions().await;
         trio.start(A).await;
-        returned(&trio).await;
+        wait_until_a_caught_up(&trio).await;
         trio.kill(W).await;
-        trio.wires.forget();
+        trio.network.clear_recording();
         trio.start(W).await;
-        trio.all_vote().await;
+        trio.wait_until_all_vote().await;
         let to_witness = trio
-            .wires
+            .network
             .recorded()
             .into_iter()
             .filter_map(|carried| match carried {
-                (_, W, Carried::Chunk(chunk)) => Some(chunk),
+                (_, W, RecordedMessage::Chunk(chunk)) => Some(chunk),
                 _ => None,
             });
         let chunks: Vec<_> = to_witness.collect();
@@ -230,21 +243,21 @@ fn a_witness_gets_a_snapshot_without_content() {
 
 #[test]
 fn a_node_whose_join_stalls_becomes_a_voter_in_a_new_generation() {
-    virtual_time().block_on(async {
-        let mut trio = Trio::new();
-        trio.limits.log = 32;
+    virtual_time_runtime().block_on(async {
+        let mut trio = MemoryCluster::new();
+        trio.limits.snapshot_interval = 32;
         let mut trio = trio.formed().await;
         trio.kill(A).await;
         for id in 0..80 {
-            open(&trio, id..id + 1).await;
+            open_sessions(&trio, id..id + 1).await;
         }
         // The log is purged, so the node cannot catch up in this generation.
-        trio.wires.forbid_snapshots(true);
+        trio.network.forbid_snapshots(true);
         trio.start(A).await;
         eventually("the node has every session", || {
             trio.cluster(A).state.state().session_count() == 80
         })
         .await;
-        returned(&trio).await;
+        wait_until_a_caught_up(&trio).await;
     });
 }

@@ -4,70 +4,70 @@ use raft::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use types::NodeId;
 
-use crate::support::{A, B, Lab, W, eventually, put};
+use crate::support::{A, B, LoopbackCluster, W, eventually, put_session};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_with_certificates_of_one_authority_form_a_cluster() {
-    let mut lab = Lab::pair_with_witness();
+    let mut lab = LoopbackCluster::pair_with_witness();
     let authority = Authority::new();
     for node in [A, B, W] {
         let files = authority.files(&lab, node, &format!("node-{node}"));
-        lab.secure(node, files);
+        lab.set_tls_files(node, files);
     }
     lab.start_all().await;
-    lab.all_voters(&[A, B, W]).await;
+    lab.wait_for_voters(&[A, B, W]).await;
     lab.commit(B, 0, "over TLS").await;
-    lab.publish(A, vec![put(1, 1)]);
+    lab.publish(A, vec![put_session(1, 1)]);
     eventually("the session on B", || {
         lab.cluster(B).state.state().session_count() == 1
     })
     .await;
 }
 
-/// The third member has a certificate of the right authority, but it is the second member's.
+/// The witness has a certificate of the right CA, but it was issued to node 2.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_anothers_certificate_is_not_taken_in() {
-    let mut lab = Lab::pair_with_witness();
+async fn member_with_another_members_certificate_is_rejected() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     let authority = Authority::new();
     for (node, name) in [(A, "node-1"), (B, "node-2"), (W, "node-2")] {
         let files = authority.files(&lab, node, name);
-        lab.secure(node, files);
+        lab.set_tls_files(node, files);
     }
     lab.start(A).await;
     lab.start(B).await;
     let refused = lab.try_start(W).await.unwrap_err().to_string();
     assert!(refused.contains("not for member node-3"), "{refused}");
-    // One that does not look at its own certificate.
-    lab.calls_itself(W, "node-2");
+    // Bypass the member's check of its own certificate, so that its peers must reject it.
+    lab.set_alias(W, "node-2");
     lab.start(W).await;
-    lab.refused(W, &[A, B]).await;
+    lab.assert_member_rejected(W, &[A, B]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_of_another_authority_is_not_taken_in() {
-    let mut lab = Lab::pair_with_witness();
+async fn member_with_a_certificate_of_another_ca_is_rejected() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     let (authority, other) = (Authority::new(), Authority::new());
     for (node, signer) in [(A, &authority), (B, &authority), (W, &other)] {
         let files = signer.files(&lab, node, &format!("node-{node}"));
-        lab.secure(node, files);
+        lab.set_tls_files(node, files);
     }
     lab.start_all().await;
-    lab.refused(W, &[A, B]).await;
+    lab.assert_member_rejected(W, &[A, B]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_in_plain_text_is_not_taken_in() {
-    let mut lab = Lab::pair_with_witness();
+async fn member_without_tls_is_rejected() {
+    let mut lab = LoopbackCluster::pair_with_witness();
     let authority = Authority::new();
     for node in [A, B] {
         let files = authority.files(&lab, node, &format!("node-{node}"));
-        lab.secure(node, files);
+        lab.set_tls_files(node, files);
     }
     lab.start_all().await;
-    lab.refused(W, &[A, B]).await;
+    lab.assert_member_rejected(W, &[A, B]).await;
 }
 
-/// Signs certificates.
+/// An external test CA that issues member certificates.
 struct Authority {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
@@ -85,13 +85,13 @@ impl Authority {
         }
     }
 
-    /// Writes the files of `node`, whose certificate says `name`.
-    fn files(&self, lab: &Lab, node: NodeId, name: &str) -> TlsFiles {
+    /// Writes the TLS files of `node`, with a certificate issued to `name`.
+    fn files(&self, lab: &LoopbackCluster, node: NodeId, name: &str) -> TlsFiles {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         let write = |kind: &str, text: &str| {
-            let path = lab.folder().join(format!("{node}-{kind}.pem"));
+            let path = lab.directory().join(format!("{node}-{kind}.pem"));
             std::fs::write(&path, text).unwrap();
             path
         };

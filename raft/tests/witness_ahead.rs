@@ -3,22 +3,23 @@
 use raft::Health;
 use types::NodeId;
 
-use crate::restored_store::after_a_backup;
-use crate::support::{A, B, Lab, W, eventually};
+use crate::restored_store::cluster_with_backup_of_b;
+use crate::support::{A, B, LoopbackCluster, W, eventually};
 
-/// What it and B agreed on is lost. It follows nobody, the two nodes do without it, and they know that they do.
+/// The entries that the witness and B committed are lost. The witness follows no leader; the nodes continue without it
+/// and report why.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_nodes_agree_on_sessions_whatever_a_witness_remembers() {
-    let (mut lab, old) = after_a_backup(Lab::pair_with_witness(), "").await;
+async fn nodes_replicate_sessions_although_the_witness_log_is_ahead() {
+    let (mut lab, old) = cluster_with_backup_of_b(LoopbackCluster::pair_with_witness(), "").await;
     lab.stop(A).await;
     for _ in 0..2 {
         lab.stop(B).await;
         lab.start(B).await;
-        lab.all_voters(&[B, W]).await;
+        lab.wait_for_voters(&[B, W]).await;
     }
     lab.stop(B).await;
     lab.stop(W).await;
-    old.put_back();
+    old.restore();
     lab.start(A).await;
     lab.start(B).await;
     lab.commit(A, 0, "by both nodes").await;
@@ -38,8 +39,8 @@ async fn both_nodes_agree_on_sessions_whatever_a_witness_remembers() {
     eventually("both to know why the witness does not vote", || {
         [A, B].iter().all(|node| {
             let status = lab.cluster(*node).control.status();
-            let trouble = status.member(W).and_then(|member| member.trouble.clone());
-            trouble.is_some_and(|why| why.contains("remove it"))
+            let fault = status.member(W).and_then(|member| member.fault.clone());
+            fault.is_some_and(|why| why.contains("remove it"))
         })
     })
     .await;

@@ -7,41 +7,41 @@ use prost::Message;
 use proto::raft::Request;
 use types::NodeId;
 
-use crate::memory::{A, B, Carried, Trio, W, virtual_time};
-use crate::support::put;
+use crate::memory::{A, B, MemoryCluster, RecordedMessage, W, virtual_time_runtime};
+use crate::support::put_session;
 
-/// How long is counted.
-const SECONDS: u64 = 10;
-/// Between two batches of the node: more than any pair makes.
-const BATCHES: Duration = Duration::from_millis(5);
-/// Ethernet, IP, TCP with timestamps, and the same for every other acknowledgement.
-const SEGMENT: usize = (14 + 20 + 32) * 3 / 2;
-/// Frame of HTTP/2, prefix of gRPC.
-const FRAMED: usize = 9 + 5;
-/// Headers and trailers of a call that is no part of a stream, both ways, in HPACK; an upper bound.
-const CALL: usize = 250;
-/// Largest answer: a log id and a digest, or what is told to those who ask how one is.
-const REPLY: usize = 120;
-/// What the links may carry.
-const MOST_KBIT: usize = 1_000;
+/// Duration of the measurement, in seconds.
+const MEASURED_SECONDS: u64 = 10;
+/// Interval between the node's session batches; shorter than in any real pair.
+const BATCH_INTERVAL: Duration = Duration::from_millis(5);
+/// Overhead per TCP segment: Ethernet, IP and TCP headers with timestamps, plus one ACK for every two segments.
+const SEGMENT_OVERHEAD_BYTES: usize = (14 + 20 + 32) * 3 / 2;
+/// Overhead per message: the HTTP/2 frame header and the gRPC length prefix.
+const FRAMING_BYTES: usize = 9 + 5;
+/// Upper bound for the HPACK headers and trailers of a unary call, in both directions.
+const CALL_HEADER_BYTES: usize = 250;
+/// Size of the largest reply: a log ID with a checksum, or a hello reply.
+const MAX_REPLY_BYTES: usize = 120;
+/// Maximum allowed traffic to and from the witness, in kbit/s.
+const MAX_KBIT_PER_S: usize = 1_000;
 
-/// What went to the witness.
+/// Message and byte counts of the traffic with the witness.
 #[derive(Debug, Default)]
-struct Count {
+struct WitnessTraffic {
     entries: usize,
     heartbeats: usize,
     others: usize,
-    /// With headers, both ways.
+    /// Total bytes in both directions, including headers.
     bytes: usize,
     largest: usize,
 }
 
-impl Count {
-    fn of(carried: impl Iterator<Item = Carried>) -> Self {
+impl WitnessTraffic {
+    fn of(carried: impl Iterator<Item = RecordedMessage>) -> Self {
         let mut count = Self::default();
         for message in carried {
             let (length, extra) = match &message {
-                Carried::Append(request) => {
+                RecordedMessage::Append(request) => {
                     if has_entries(request) {
                         count.entries += 1;
                     } else {
@@ -49,76 +49,83 @@ impl Count {
                     }
                     (request.encoded_len(), 0)
                 }
-                Carried::Call(request) => {
+                RecordedMessage::Call(request) => {
                     count.others += 1;
-                    (request.encoded_len(), CALL)
+                    (request.encoded_len(), CALL_HEADER_BYTES)
                 }
-                Carried::Hello(question) => {
+                RecordedMessage::Hello(question) => {
                     count.others += 1;
-                    (question.encoded_len(), CALL)
+                    (question.encoded_len(), CALL_HEADER_BYTES)
                 }
-                Carried::Chunk(chunk) => {
+                RecordedMessage::Chunk(chunk) => {
                     count.others += 1;
-                    (chunk.encoded_len(), CALL)
+                    (chunk.encoded_len(), CALL_HEADER_BYTES)
                 }
             };
             count.largest = count.largest.max(length);
-            count.bytes += length + REPLY + extra + 2 * (FRAMED + SEGMENT);
+            count.bytes +=
+                length + MAX_REPLY_BYTES + extra + 2 * (FRAMING_BYTES + SEGMENT_OVERHEAD_BYTES);
         }
         count
     }
 }
 
-/// Entries go to a witness as runs, and nothing else does.
+/// Whether an append to a witness has entries. Only those use the run-length form.
 fn has_entries(request: &Request) -> bool {
     request.form == 1
 }
 
 #[test]
-fn a_witness_hears_little_of_a_busy_pair() {
-    virtual_time().block_on(async {
-        let trio = Trio::new().formed().await;
-        trio.wires.record();
-        let agreed = || trio.cluster(A).state.status().last_log;
-        let before = agreed();
-        load(&trio, SECONDS).await;
-        let entries = agreed() - before;
-        assert!(entries > 50 * SECONDS, "{entries} entries are no load");
-        let count = with_witness(&trio);
-        let seconds = usize::try_from(SECONDS).unwrap();
+fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
+    virtual_time_runtime().block_on(async {
+        let trio = MemoryCluster::new().formed().await;
+        trio.network.record();
+        let committed = || trio.cluster(A).state.status().last_log;
+        let before = committed();
+        load(&trio, MEASURED_SECONDS).await;
+        let entries = committed() - before;
+        assert!(
+            entries > 50 * MEASURED_SECONDS,
+            "{entries} entries are no load"
+        );
+        let count = witness_traffic(&trio);
+        let seconds = usize::try_from(MEASURED_SECONDS).unwrap();
         println!("{entries} entries: {count:?}");
         assert!(count.largest < 200, "{count:?}");
         let kbit = count.bytes * 8 / 1_000 / seconds;
-        assert!(kbit < MOST_KBIT, "{kbit} kbit/s: {count:?}");
+        assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
     });
 }
 
 #[test]
-fn a_witness_hears_no_more_of_a_node_that_is_left_alone() {
-    virtual_time().block_on(async {
-        let mut trio = Trio::new().formed().await;
+fn witness_traffic_stays_below_1_mbit_per_second_when_one_node_is_down() {
+    virtual_time_runtime().block_on(async {
+        let mut trio = MemoryCluster::new().formed().await;
         trio.kill(B).await;
         load(&trio, 4).await;
-        trio.wires.record();
+        trio.network.record();
         let status = || trio.cluster(A).state.status();
         let before = status();
-        load(&trio, SECONDS).await;
+        load(&trio, MEASURED_SECONDS).await;
         let entries = status().last_log - before.last_log;
-        assert!(entries >= 4 * SECONDS, "{entries} entries are no load");
+        assert!(
+            entries >= 4 * MEASURED_SECONDS,
+            "{entries} entries are no load"
+        );
         assert_eq!(status().term, before.term);
-        let count = with_witness(&trio);
-        let kbit = count.bytes * 8 / 1_000 / usize::try_from(SECONDS).unwrap();
-        assert!(kbit < MOST_KBIT, "{kbit} kbit/s: {count:?}");
+        let count = witness_traffic(&trio);
+        let kbit = count.bytes * 8 / 1_000 / usize::try_from(MEASURED_SECONDS).unwrap();
+        assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
     });
 }
 
-fn with_witness(trio: &Trio) -> Count {
-    let recorded = trio.wires.recorded().into_iter();
+fn witness_traffic(trio: &MemoryCluster) -> WitnessTraffic {
+    let recorded = trio.network.recorded().into_iter();
     let with_witness = recorded.filter(|(from, to, _)| [*from, *to].contains(&W));
-    Count::of(with_witness.map(|(_, _, carried)| carried))
+    WitnessTraffic::of(with_witness.map(|(_, _, carried)| carried))
 }
 
-async fn load(trio: &Trio, seconds: u64) {
+async fn load(trio: &MemoryCluster, seconds: u64) {
     let leader = trio.cluster(A).state.status().leader.unwrap();
     assert!([A, B].contains(&leader), "{leader}");
     let (state, clock) = (&trio.cluster(NodeId(1)).state, runtime::Clock::start());
@@ -127,12 +134,12 @@ async fn load(trio: &Trio, seconds: u64) {
     while clock.now() < end {
         state
             .publish(
-                vec![put(id % 500, 1 + u32::try_from(id / 500).unwrap())],
+                vec![put_session(id % 500, 1 + u32::try_from(id / 500).unwrap())],
                 vec![],
             )
             .unwrap();
         id += 1;
-        // Virtual time, which is what is counted by.
-        tokio::time::sleep(BATCHES).await;
+        // The measurement uses virtual time.
+        tokio::time::sleep(BATCH_INTERVAL).await;
     }
 }

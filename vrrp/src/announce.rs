@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// The rounds of announcements after the start, in order.
-pub const ROUNDS: [Duration; 6] = [
+/// The times of the announcement rounds, as offsets from the start of the schedule.
+pub const ROUND_OFFSETS: [Duration; 6] = [
     Duration::ZERO,
     Duration::from_millis(100),
     Duration::from_millis(500),
@@ -18,64 +18,65 @@ pub const ROUNDS: [Duration; 6] = [
     Duration::from_millis(5_100),
     Duration::from_millis(5_500),
 ];
-/// Between the last round and the first refresh.
-pub const REFRESH: Duration = Duration::from_secs(10);
-/// A conflict asks for announcements with every advert; a new burst begins at most this often.
-pub const RESTART_GAP: Duration = Duration::from_secs(1);
-/// Frames that may go out at once, and each second.
-pub const RATE: u32 = 100;
-/// What each further VLAN of a trunk adds to [`RATE`]: three rounds of two addresses.
+/// The time between the last round and the first refresh.
+pub const FIRST_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum time between the starts of two bursts. During a conflict, every advertisement requests one.
+pub const MIN_BURST_INTERVAL: Duration = Duration::from_secs(1);
+/// The rate limit for announcements in frames per second, which is also the burst size.
+pub const FRAMES_PER_SECOND: u32 = 100;
+/// What each further VLAN of a trunk adds to [`FRAMES_PER_SECOND`]: three rounds of two addresses.
 const RATE_PER_VLAN: u32 = 6;
 
-/// What a schedule has done.
+/// The counters of an announcement schedule.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Announcements {
-    /// Bursts with which a schedule has begun.
+pub struct AnnouncementCounts {
+    /// Bursts that started a schedule.
     pub first_bursts: u64,
-    /// Those that were asked for while one was under way: somebody else had claimed the addresses.
+    /// Bursts that restarted a running schedule, because another router had claimed the addresses.
     pub repeated_bursts: u64,
     /// Frames that were sent as refreshes, long after a burst.
     pub refreshes: u64,
-    /// Frames of rounds that came due while the one before still waited for the token bucket.
+    /// Frames skipped because the previous round was still waiting for the token bucket.
     pub over_rate: u64,
-    /// First frames of bursts that were asked for while another one waited for [`RESTART_GAP`].
+    /// First-round frames of bursts that were skipped because another burst was already waiting for
+    /// [`MIN_BURST_INTERVAL`].
     pub too_soon: u64,
 }
 
-/// The schedule of one member.
+/// The schedule of one member's gratuitous ARP and unsolicited neighbour advertisements.
 #[derive(Clone, Debug)]
 pub struct Announcer {
     addresses: usize,
     /// The longest time between two refreshes.
-    most: Duration,
+    max_refresh_interval: Duration,
     run: Option<Run>,
-    tokens: Tokens,
-    pub(crate) counts: Announcements,
+    tokens: TokenBucket,
+    pub(crate) counts: AnnouncementCounts,
 }
 
-/// A schedule that is under way.
+/// The state of a running announcement schedule.
 #[derive(Clone, Debug)]
 struct Run {
     started_at: Instant,
     /// When the next round is due.
     next_at: Instant,
-    /// The next of [`ROUNDS`]; beyond them, refreshes.
+    /// The index of the next round in [`ROUND_OFFSETS`]; higher values are refreshes.
     round: u32,
-    /// Addresses of due rounds that the bucket has not let through yet.
+    /// The indexes of addresses that are due but still waiting for the token bucket.
     queue: VecDeque<usize>,
-    /// A burst was asked for before [`RESTART_GAP`] had passed.
-    again: bool,
+    /// Whether another burst was requested before [`MIN_BURST_INTERVAL`] had passed.
+    restart_pending: bool,
 }
 
 impl Announcer {
-    /// A schedule for this many addresses, not started, which are never left for longer than `most`.
-    pub fn new(addresses: usize, most: Duration) -> Self {
+    /// Creates a stopped schedule for this many addresses, with at most `max_refresh_interval` between two refreshes.
+    pub fn new(addresses: usize, max_refresh_interval: Duration) -> Self {
         Self {
             addresses,
-            most,
+            max_refresh_interval,
             run: None,
-            tokens: Tokens::full(RATE),
-            counts: Announcements::default(),
+            tokens: TokenBucket::full(FRAMES_PER_SECOND),
+            counts: AnnouncementCounts::default(),
         }
     }
 
@@ -84,25 +85,25 @@ impl Announcer {
     pub fn for_vlans(self, vlans: usize) -> Self {
         let further = u16::try_from(vlans.saturating_sub(1)).unwrap_or(u16::MAX);
         Self {
-            tokens: Tokens::full(RATE + RATE_PER_VLAN * u32::from(further)),
+            tokens: TokenBucket::full(FRAMES_PER_SECOND + RATE_PER_VLAN * u32::from(further)),
             ..self
         }
     }
 
-    /// Begins with the first round now; soon after another start it begins a little later.
+    /// Starts a burst now, or defers it if the previous burst started too recently.
     pub fn start(&mut self, now: Instant) {
         match &mut self.run {
-            Some(run) if now - run.started_at < RESTART_GAP => {
-                if std::mem::replace(&mut run.again, true) {
+            Some(run) if now - run.started_at < MIN_BURST_INTERVAL => {
+                if std::mem::replace(&mut run.restart_pending, true) {
                     self.counts.too_soon += self.addresses as u64;
                 }
             }
             Some(run) => {
-                *run = Run::at(now);
+                *run = Run::starting_at(now);
                 self.counts.repeated_bursts += 1;
             }
             None => {
-                self.run = Some(Run::at(now));
+                self.run = Some(Run::starting_at(now));
                 self.counts.first_bursts += 1;
             }
         }
@@ -112,15 +113,15 @@ impl Announcer {
     pub fn is_refreshing(&self) -> bool {
         self.run
             .as_ref()
-            .is_some_and(|run| run.round as usize > ROUNDS.len())
+            .is_some_and(|run| run.round as usize > ROUND_OFFSETS.len())
     }
 
-    /// Not Active any more: not one frame more.
+    /// Stops all announcements, when the node is no longer Active.
     pub fn stop(&mut self) {
         self.run = None;
     }
 
-    /// When [`Announcer::due`] has something again; `None` when nothing is under way.
+    /// When to call [`Announcer::next_due_address`] next; `None` while the schedule is stopped.
     pub fn next_deadline(&self) -> Option<Instant> {
         let run = self.run.as_ref()?;
         if run.queue.is_empty() {
@@ -130,16 +131,16 @@ impl Announcer {
         }
     }
 
-    /// The next address to announce now, by its place in the member's list.
-    pub fn due(&mut self, now: Instant) -> Option<usize> {
+    /// Returns the next address to announce now, as an index into the member's list.
+    pub fn next_due_address(&mut self, now: Instant) -> Option<usize> {
         let run = self.run.as_mut()?;
-        if run.again && now - run.started_at >= RESTART_GAP {
-            *run = Run::at(now);
+        if run.restart_pending && now - run.started_at >= MIN_BURST_INTERVAL {
+            *run = Run::starting_at(now);
             self.counts.repeated_bursts += 1;
         }
-        // A round that comes due while the one before still waits adds nothing to it.
+        // A round that comes due while the previous one is still queued is skipped.
         if run.next_round_at() <= now {
-            run.go_on(now, self.most);
+            run.advance(now, self.max_refresh_interval);
             if run.queue.is_empty() {
                 run.queue.extend(0..self.addresses);
             } else {
@@ -154,49 +155,51 @@ impl Announcer {
 }
 
 impl Run {
-    const fn at(now: Instant) -> Self {
+    const fn starting_at(now: Instant) -> Self {
         Self {
             started_at: now,
             next_at: now,
             round: 0,
             queue: VecDeque::new(),
-            again: false,
+            restart_pending: false,
         }
     }
 
     fn next_round_at(&self) -> Instant {
-        if self.again {
-            self.next_at.min(self.started_at + RESTART_GAP)
+        if self.restart_pending {
+            self.next_at.min(self.started_at + MIN_BURST_INTERVAL)
         } else {
             self.next_at
         }
     }
 
-    /// A round is served: when is the next one?
-    fn go_on(&mut self, now: Instant, most: Duration) {
+    /// Advances to the next round, and computes when it is due.
+    fn advance(&mut self, now: Instant, max_refresh_interval: Duration) {
         self.round = self.round.saturating_add(1);
         let round = self.round as usize;
-        self.next_at = if let Some(after) = ROUNDS.get(round) {
+        self.next_at = if let Some(after) = ROUND_OFFSETS.get(round) {
             self.started_at + *after
         } else {
-            let doublings = u32::try_from(round - ROUNDS.len()).unwrap_or(u32::MAX);
+            let doublings = u32::try_from(round - ROUND_OFFSETS.len()).unwrap_or(u32::MAX);
             let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
-            now + REFRESH.saturating_mul(factor).min(most)
+            now + FIRST_REFRESH_INTERVAL
+                .saturating_mul(factor)
+                .min(max_refresh_interval)
         };
     }
 }
 
 /// A token bucket of `rate` frames, refilled evenly.
 #[derive(Clone, Copy, Debug)]
-struct Tokens {
+struct TokenBucket {
     rate: u32,
     left: u32,
-    /// Up to when refills have been counted.
+    /// The time up to which refills have been added.
     counted_at: Instant,
 }
 
-impl Tokens {
-    fn gap(&self) -> Duration {
+impl TokenBucket {
+    fn refill_interval(&self) -> Duration {
         Duration::from_secs(1) / self.rate
     }
 
@@ -212,14 +215,14 @@ impl Tokens {
         if self.left > 0 {
             self.counted_at
         } else {
-            self.counted_at + self.gap()
+            self.counted_at + self.refill_interval()
         }
     }
 
     fn take(&mut self, now: Instant) -> bool {
-        let refill = (now - self.counted_at).as_nanos() / self.gap().as_nanos();
+        let refill = (now - self.counted_at).as_nanos() / self.refill_interval().as_nanos();
         let refill = u32::try_from(refill).unwrap_or(u32::MAX);
-        self.counted_at += self.gap().saturating_mul(refill);
+        self.counted_at += self.refill_interval().saturating_mul(refill);
         self.left = self.left.saturating_add(refill).min(self.rate);
         match self.left.checked_sub(1) {
             Some(left) => {
@@ -235,18 +238,19 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    const MOST: Duration = Duration::from_mins(5);
+    const MAX_REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 
     fn at(millis: u64) -> Instant {
         Instant::START + Duration::from_millis(millis)
     }
 
-    /// Serves every deadline until `end`; what went out, in milliseconds and places.
+    /// Runs the schedule from `from` to `end` milliseconds, and returns the time and address index of each
+    /// announcement.
     fn run(announcer: &mut Announcer, from: u64, end: u64) -> Vec<(u64, usize)> {
         let mut sent = Vec::new();
         let mut now = at(from);
         while now <= at(end) {
-            while let Some(place) = announcer.due(now) {
+            while let Some(place) = announcer.next_due_address(now) {
                 sent.push((now.as_nanos() / 1_000_000, place));
             }
             let Some(next) = announcer.next_deadline() else {
@@ -276,26 +280,26 @@ mod tests {
 
     #[test]
     fn a_stopped_schedule_sends_nothing() {
-        let mut announcer = Announcer::new(1, MOST);
+        let mut announcer = Announcer::new(1, MAX_REFRESH_INTERVAL);
         announcer.start(at(0));
-        assert_eq!(announcer.due(at(0)), Some(0));
+        assert_eq!(announcer.next_due_address(at(0)), Some(0));
         announcer.stop();
-        assert_eq!(announcer.due(at(100)), None);
+        assert_eq!(announcer.next_due_address(at(100)), None);
         assert_eq!(announcer.next_deadline(), None);
     }
 
     #[test]
-    fn a_conflict_that_asks_with_every_advert_gets_one_burst_a_second() {
-        let mut announcer = Announcer::new(1, MOST);
+    fn repeated_start_requests_are_limited_to_one_burst_per_second() {
+        let mut announcer = Announcer::new(1, MAX_REFRESH_INTERVAL);
         let mut sent = Vec::new();
         for millis in (0..2_000).step_by(10) {
             announcer.start(at(millis));
-            while announcer.due(at(millis)).is_some() {
+            while announcer.next_due_address(at(millis)).is_some() {
                 sent.push(millis);
             }
         }
         assert_eq!(sent, [0, 100, 500, 1_000, 1_100, 1_500]);
-        let Announcements {
+        let AnnouncementCounts {
             first_bursts,
             repeated_bursts,
             too_soon,
@@ -305,8 +309,8 @@ mod tests {
     }
 
     #[test]
-    fn many_addresses_are_spread_to_a_hundred_frames_a_second() {
-        let mut announcer = Announcer::new(250, MOST);
+    fn announcements_are_limited_to_100_frames_per_second() {
+        let mut announcer = Announcer::new(250, MAX_REFRESH_INTERVAL);
         announcer.start(at(10_000));
         let sent = run(&mut announcer, 10_000, 14_000);
         let at_once = sent.iter().filter(|(millis, _)| *millis == 10_000).count();
@@ -318,18 +322,18 @@ mod tests {
             let frames = sent.iter().filter(|(millis, _)| within(*millis)).count();
             assert!(frames <= 101, "{frames} frames in second {second}");
         }
-        // Every address has its turn before any has its second one.
+        // Every address is announced once before any is repeated.
         let first: Vec<_> = sent.iter().take(250).map(|(_, place)| *place).collect();
         assert_eq!(first, (0..250).collect::<Vec<_>>());
     }
 
     #[test]
     fn all_vlans_of_a_trunk_are_announced_in_each_round() {
-        let mut announcer = Announcer::new(400, MOST).for_vlans(200);
+        let mut announcer = Announcer::new(400, MAX_REFRESH_INTERVAL).for_vlans(200);
         announcer.start(Instant::START);
-        for after in ROUNDS {
+        for after in ROUND_OFFSETS {
             assert_eq!(
-                std::iter::from_fn(|| announcer.due(Instant::START + after)).count(),
+                std::iter::from_fn(|| announcer.next_due_address(Instant::START + after)).count(),
                 400
             );
         }

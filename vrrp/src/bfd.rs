@@ -1,5 +1,5 @@
-//! BFD with one tracked neighbour (RFC 5881), or with a host behind one (RFC 5883). Its packets travel as frames: on these
-//! interfaces the kernel has no address.
+//! BFD with one tracked neighbour (RFC 5881), or with a host behind one (RFC 5883). It uses raw frames, because the
+//! kernel has no address on these interfaces.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,33 +11,34 @@ use bfd::{Action, Change, Event, Plan, Session, Status};
 use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
 use wire::bfd::{FIRST_SOURCE_PORT, Hops, parse};
-use wire::build::{Ends, bfd_control};
+use wire::build::{BfdEndpoints, bfd_control};
 
 use crate::filter::Filter;
 use crate::plan::BfdPlan;
 use crate::socket::{Device, FramePort};
 
-/// Packets that may be read before others have their turn.
-const BATCH: usize = 16;
-/// For a node that does not hear the same packets to doubt by its questions.
-const UNANSWERED: Duration = Duration::from_millis(150);
-/// A farewell is said so many times.
-const FAREWELLS: u32 = 3;
+/// The maximum number of packets read from the socket in one iteration.
+const MAX_READS_PER_POLL: usize = 16;
+/// The minimum time allowed for a node that does not receive the same BFD packets to notice the failure by its own
+/// probes.
+const MIN_DETECTION_SKEW: Duration = Duration::from_millis(150);
+/// How many times the final `AdminDown` packet is sent.
+const ADMIN_DOWN_COPIES: u32 = 3;
 
-/// What the session makes of its neighbour.
+/// The neighbour's reachability according to its BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Verdict {
-    /// Nothing yet: it has not been Up.
+pub(crate) enum BfdReachability {
+    /// Unknown, because the session has not been Up yet.
     Unknown,
-    /// Nothing: the neighbour has switched it off, which is no failure (RFC 5882 §4.1).
-    SwitchedOff,
-    /// Both hear each other.
+    /// Unknown, because the session is administratively down, which is not a failure (RFC 5882 §4.1).
+    AdminDown,
+    /// The session is Up.
     Up,
-    /// They did, and do not any more.
+    /// The session was Up and has failed.
     Down,
 }
 
-/// A session with its socket.
+/// A BFD session with its packet socket.
 #[derive(Debug)]
 pub(crate) struct Bfd {
     session: Session,
@@ -46,36 +47,37 @@ pub(crate) struct Bfd {
     ends: (IpAddr, IpAddr),
     hops: Hops,
     src_port: u16,
-    verdict: Verdict,
-    /// The node plays dead: nothing is sent.
-    pub(crate) is_mute: bool,
-    /// The silence that would have been a failure when the session was last Up.
+    reachability: BfdReachability,
+    /// Whether sending is suppressed, because the node simulates a failure.
+    pub(crate) is_send_suppressed: bool,
+    /// The detection time that applied when the session was last Up.
     detection_time: Duration,
     frame: Vec<u8>,
 }
 
 impl Bfd {
-    /// Begins a session between these ends, ours first; `number` differs from those of this system's other sessions.
+    /// Starts a session between two addresses, the local one first. `discriminator` must be unique among this system's
+    /// sessions.
     pub(crate) fn open(
         device: Device,
         (ends, hops): ((IpAddr, IpAddr), Hops),
         timers: BfdPlan,
-        number: NonZeroU32,
+        discriminator: NonZeroU32,
         now: Instant,
     ) -> io::Result<Self> {
         let session = Session::new(
             Plan {
-                discriminator: number,
+                discriminator,
                 desired_min_tx: timers.desired_min_tx,
                 required_min_rx: timers.required_min_rx,
                 detect_mult: timers.detect_mult,
                 is_far: hops == Hops::Many,
-                seed: number.get().into(),
+                seed: discriminator.get().into(),
             },
             now,
         );
         let places = u32::from(u16::MAX - FIRST_SOURCE_PORT) + 1;
-        let place = u16::try_from(number.get() % places).unwrap_or(0);
+        let place = u16::try_from(discriminator.get() % places).unwrap_or(0);
         Ok(Self {
             session,
             port: FramePort::open(device, &Filter::bfd(ends.1, hops))?,
@@ -83,92 +85,97 @@ impl Bfd {
             ends,
             hops,
             src_port: FIRST_SOURCE_PORT + place,
-            verdict: Verdict::Unknown,
-            is_mute: false,
+            reachability: BfdReachability::Unknown,
+            is_send_suppressed: false,
             detection_time: Duration::ZERO,
             frame: Vec::new(),
         })
     }
 
-    /// Hears the other end, then lets time pass. `mac` is where it is, or who passes its packets on.
-    pub(crate) fn turn(&mut self, buffer: &mut [u8], mac: MacAddr, now: Instant) {
-        for _ in 0..BATCH {
+    /// Reads pending packets, then runs the timers. `mac` is the address of the neighbour or of the next hop towards
+    /// it.
+    pub(crate) fn poll(&mut self, buffer: &mut [u8], mac: MacAddr, now: Instant) {
+        for _ in 0..MAX_READS_PER_POLL {
             let Ok(length) = self.port.receive(buffer) else {
                 break;
             };
-            // Anything else than a control packet was sent to annoy.
-            if let Ok(heard) = parse(buffer.get(..length).unwrap_or(&[]))
-                && (heard.dst, heard.src, heard.hops) == (self.ends.0, self.ends.1, self.hops)
+            // Ignore everything but this session's control packets.
+            if let Ok(received) = parse(buffer.get(..length).unwrap_or(&[]))
+                && (received.dst, received.src, received.hops)
+                    == (self.ends.0, self.ends.1, self.hops)
             {
-                self.give(Event::Received(heard.control), mac, now);
+                self.dispatch(Event::Received(received.control), mac, now);
             }
         }
         if self.session.next_deadline().is_some_and(|due| due <= now) {
-            self.give(Event::Tick, mac, now);
+            self.dispatch(Event::Tick, mac, now);
         }
     }
 
-    /// Tells the neighbour that this end is no failure; often enough for a frame to get lost.
-    pub(crate) fn leave(&mut self, mac: MacAddr, now: Instant) {
-        self.give(Event::Disable, mac, now);
-        for _ in 1..FAREWELLS {
+    /// Sends `AdminDown`, so that the neighbour does not treat the end as a failure. The packet is repeated in case one
+    /// is lost.
+    pub(crate) fn shut_down(&mut self, mac: MacAddr, now: Instant) {
+        self.dispatch(Event::Disable, mac, now);
+        for _ in 1..ADMIN_DOWN_COPIES {
             let _unsent = self.port.send(&self.frame);
         }
     }
 
-    fn give(&mut self, event: Event, mac: MacAddr, now: Instant) {
+    fn dispatch(&mut self, event: Event, mac: MacAddr, now: Instant) {
         for action in self.session.handle(event, now) {
             match action {
                 Action::Send(control) => {
-                    let ends = Ends {
+                    let ends = BfdEndpoints {
                         from: (self.device.mac, self.ends.0),
                         to: (mac, self.ends.1),
                         src_port: self.src_port,
                         hops: self.hops,
                     };
-                    if bfd_control(&mut self.frame, &ends, &control) && !self.is_mute {
-                        // What is not sent is not heard, and that is what it means.
+                    if bfd_control(&mut self.frame, &ends, &control) && !self.is_send_suppressed {
+                        // A failed send counts as packet loss, which BFD detects.
                         let _unsent = self.port.send(&self.frame);
                     }
                 }
-                Action::Report(change) => self.judge(change),
+                Action::Report(change) => self.update_reachability(change),
             }
         }
         let status = self.session.status();
-        // It may say so at any time, also after a silence.
+        // The neighbour may report `AdminDown` at any time, even after a timeout.
         if status.remote_state == State::AdminDown {
-            self.verdict = Verdict::SwitchedOff;
+            self.reachability = BfdReachability::AdminDown;
         }
         if let Some(time) = status.detection_time
-            && self.verdict == Verdict::Up
+            && self.reachability == BfdReachability::Up
         {
             self.detection_time = time;
         }
     }
 
-    fn judge(&mut self, change: Change) {
-        self.verdict = match (change.to, self.verdict) {
-            (State::Up, _) => Verdict::Up,
-            (State::AdminDown, _) => Verdict::SwitchedOff,
-            (State::Down | State::Init, Verdict::Up | Verdict::Down) => Verdict::Down,
+    fn update_reachability(&mut self, change: Change) {
+        self.reachability = match (change.to, self.reachability) {
+            (State::Up, _) => BfdReachability::Up,
+            (State::AdminDown, _) => BfdReachability::AdminDown,
+            (State::Down | State::Init, BfdReachability::Up | BfdReachability::Down) => {
+                BfdReachability::Down
+            }
             (State::Down | State::Init, before) => before,
         };
     }
 
-    pub(crate) const fn verdict(&self) -> Verdict {
-        self.verdict
+    pub(crate) const fn reachability(&self) -> BfdReachability {
+        self.reachability
     }
 
-    /// For how long nothing came, if that is why it is down.
-    pub(crate) fn silence(&self) -> Option<Duration> {
+    /// The detection time, if the session is down because that time expired.
+    pub(crate) fn expired_detection_time(&self) -> Option<Duration> {
         let has_expired = self.status().diagnostic == Diagnostic::DetectionTimeExpired;
-        (self.verdict == Verdict::Down && has_expired).then_some(self.detection_time)
+        (self.reachability == BfdReachability::Down && has_expired).then_some(self.detection_time)
     }
 
-    /// How much later than this node another one may notice the same failure: a packet's time and some of the next, or a
-    /// question that is not answered.
-    pub(crate) fn doubt(&self) -> Duration {
-        (self.detection_time / 2).max(UNANSWERED)
+    /// How much later the peer node may detect the same failure: one and a half packet intervals, or the time for one
+    /// unanswered probe.
+    pub(crate) fn detection_skew(&self) -> Duration {
+        (self.detection_time / 2).max(MIN_DETECTION_SKEW)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {

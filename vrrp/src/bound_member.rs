@@ -13,8 +13,8 @@ use crate::socket::FramePort;
 use crate::unicast::PeerPort;
 
 impl MemberPlan {
-    /// The address that stands for the virtual router in conflict probes.
-    pub(crate) fn probed(&self) -> Option<IpAddr> {
+    /// The virtual address that identifies this virtual router in conflict probes.
+    pub(crate) fn probe_address(&self) -> Option<IpAddr> {
         self.addresses
             .virtual_addresses()
             .first()
@@ -31,12 +31,12 @@ pub(crate) struct BoundSettings {
 }
 
 impl BoundSettings {
-    /// Opens the sockets that the members did not have `before`.
+    /// Opens the members' sockets, reusing those in `before` that still apply.
     pub(crate) fn open(settings: GroupSettings, before: &[BoundMember]) -> Self {
         let open = |plan: &MemberPlan| {
             BoundMember::open(
                 plan.clone(),
-                before.iter().find(|it| plan.continues(&it.plan)),
+                before.iter().find(|it| plan.is_same_router(&it.plan)),
             )
         };
         Self {
@@ -50,22 +50,23 @@ impl BoundSettings {
 #[derive(Clone, Debug)]
 pub(crate) struct BoundMember {
     pub(crate) plan: MemberPlan,
-    /// `None` while there is no device, or the kernel refuses.
+    /// The advertisement socket; `None` while the device is missing or the socket cannot be opened.
     pub(crate) port: Option<Arc<FramePort>>,
     pub(crate) peers: Vec<PeerPort>,
-    /// Where conflict probes for its address are heard.
+    /// The socket that receives conflict probes for the member's virtual address.
     pub(crate) probes: Option<Arc<FramePort>>,
-    /// For liveness probes and link hellos.
+    /// The socket for liveness probes and link hellos.
     pub(crate) liveness: Option<Arc<FramePort>>,
-    /// For the replies of hosts to link checks.
+    /// The socket for the replies of hosts to link checks.
     pub(crate) replies: Option<Arc<FramePort>>,
 }
 
 impl BoundMember {
-    /// Opens what the same virtual router did not have `before`. No two share a socket: each frame is handed over once.
+    /// Opens the member's sockets, reusing those that the same virtual router had `before`. Members never share a
+    /// socket, because each frame is delivered only once.
     pub(crate) fn open(plan: MemberPlan, before: Option<&Self>) -> Self {
         let family = plan.addresses.family();
-        let before = before.filter(|known| known.plan.found == plan.found);
+        let before = before.filter(|known| known.plan.resolved_device == plan.resolved_device);
         let shared = |opened: io::Result<FramePort>| {
             let opened = opened.inspect_err(|error| {
                 tracing::warn!(device = plan.device, %error, "cannot open VRRP sockets on the device");
@@ -75,38 +76,43 @@ impl BoundMember {
         let port = before.and_then(|known| known.port.clone());
         let port = port.or_else(|| {
             shared(if plan.advertises {
-                FramePort::of_vrrp(plan.found?, family)
+                FramePort::open_vrrp(plan.resolved_device?, family)
             } else {
-                FramePort::open(plan.found?, &Filter::nothing())
+                FramePort::open(plan.resolved_device?, &Filter::nothing())
             })
         });
         let peers = plan.unicast_peers.iter().map(|&address| {
             let mut known = before.iter().flat_map(|known| &known.peers);
             let known = known.find(|known| known.address == address);
-            let answers = known.and_then(|known| known.answers.clone());
-            let open = || shared(FramePort::open(plan.found?, &Filter::answers(address)));
+            let answers = known.and_then(|known| known.reply_socket.clone());
+            let open = || {
+                shared(FramePort::open(
+                    plan.resolved_device?,
+                    &Filter::neighbor_replies(address),
+                ))
+            };
             PeerPort {
                 address,
-                answers: answers.or_else(open),
+                reply_socket: answers.or_else(open),
             }
         });
         let peers = peers.collect();
-        let probes = before.filter(|known| known.plan.probed() == plan.probed());
+        let probes = before.filter(|known| known.plan.probe_address() == plan.probe_address());
         let probes = probes.and_then(|known| known.probes.clone());
         let open = || {
             shared(FramePort::open(
-                plan.found?,
-                &Filter::probes(plan.probed()?),
+                plan.resolved_device?,
+                &Filter::probes(plan.probe_address()?),
             ))
         };
         let probes = probes.or_else(open);
         let liveness = before.and_then(|known| known.liveness.clone());
-        let liveness =
-            liveness.or_else(|| shared(FramePort::open(plan.found?, &Filter::liveness())));
+        let liveness = liveness
+            .or_else(|| shared(FramePort::open(plan.resolved_device?, &Filter::liveness())));
         let replies = before.and_then(|known| known.replies.clone());
         let replies = replies.or_else(|| {
             shared(FramePort::open(
-                plan.found?,
+                plan.resolved_device?,
                 &Filter::replies(family, plan.device_mac()),
             ))
         });
@@ -120,14 +126,14 @@ impl BoundMember {
         }
     }
 
-    /// Whether no socket is left to open.
+    /// Whether all required sockets are open.
     pub(crate) fn is_open(&self) -> bool {
         let mut ports = self
             .peers
             .iter()
-            .map(|peer| &peer.answers)
+            .map(|peer| &peer.reply_socket)
             .chain([&self.port, &self.liveness, &self.replies])
-            .chain(self.plan.probed().map(|_| &self.probes));
-        self.plan.found.is_none() || ports.all(Option::is_some)
+            .chain(self.plan.probe_address().map(|_| &self.probes));
+        self.plan.resolved_device.is_none() || ports.all(Option::is_some)
     }
 }

@@ -3,7 +3,7 @@
 //! The clock is read before draining and deadlines are checked after it, so a queued advert counts as
 //! received however late the thread runs.
 
-mod act;
+mod actions;
 mod devices;
 mod fault_injection;
 mod flooded;
@@ -25,7 +25,7 @@ use arc_swap::ArcSwap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll, ppoll};
 use nix::sys::time::TimeSpec;
 use runtime::scheduling::{run_in_real_time, run_in_short_slices};
-use runtime::{Clock, Outlet, Shutdown};
+use runtime::{Clock, MailboxSender, Shutdown};
 use types::{Epoch, EpochGate, Instant};
 use vrrp_machine::{
     Cause, DualActive, Event as MachineEvent, Group, MemberId, PeerClaim, PriorityPenalty,
@@ -42,26 +42,26 @@ use crate::neighbors::Neighbors;
 use crate::plan::{GroupPlan, NeighborPlan, StartError};
 use crate::status::{GroupStatus, Handover, Scheduling};
 
-/// Above other real-time programs of a usual system, below the kernel's own threads.
+/// The heartbeat thread's `SCHED_FIFO` priority: above typical real-time programs, and below the kernel's own threads.
 const FIFO_PRIORITY: i32 = 50;
-/// Lateness is reported at most this often.
-const LATENESS_EVERY: Duration = Duration::from_secs(1);
-/// How many times [`GroupPlan::pace`] the gate counts where it is read while this thread stands still. The next step
-/// comes within one of them, and the peer takes over after the third (RFC 9568 §6.1).
-const VOUCHED_INTERVALS: u32 = 2;
-/// Frames that one socket may hand over before the others have their turn.
-const BATCH: usize = 64;
+/// The minimum time between two reports that the heartbeat thread woke late.
+const LATENESS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// For how many intervals of [`GroupPlan::liveness_interval`] the epoch fence stays valid if this thread stalls. The
+/// next renewal comes within one interval, and the peer takes over after the third (RFC 9568 §6.1).
+const FENCE_LEASE_INTERVALS: u32 = 2;
+/// The maximum number of frames read from one socket in one iteration.
+const MAX_READS_PER_SOCKET: usize = 64;
 
-/// Where the thread's effects go.
+/// The heartbeat thread's outputs, such as the epoch fence and the event queue, and its clock.
 #[derive(Debug)]
 pub(crate) struct Outputs {
     pub(crate) gate: EpochGate,
     pub(crate) forwards_flooded: Arc<AtomicBool>,
     pub(crate) clock: Clock,
-    pub(crate) events: Outlet<Event>,
+    pub(crate) events: MailboxSender<Event>,
 }
 
-/// The thread's whole state.
+/// The state of one redundancy group's heartbeat thread.
 #[derive(Debug)]
 pub(crate) struct Driver {
     plan: GroupPlan,
@@ -70,19 +70,19 @@ pub(crate) struct Driver {
     links: HaLinks,
     link_checks: LinkChecks,
     neighbors: Neighbors,
-    /// The list that `neighbors` follows.
+    /// The configured tracked neighbours, from which `neighbors` was built.
     tracked: Arc<Vec<NeighborPlan>>,
-    /// What the machine knows of them.
-    handicap: PriorityPenalty,
+    /// The tracking penalty that was last passed to the state machine.
+    penalty: PriorityPenalty,
     in_maintenance: bool,
     is_paired: bool,
     injected_fault: Option<fault_injection::InjectedFault>,
     /// The settings that were last requested.
-    followed: Arc<BoundSettings>,
+    last_settings: Arc<BoundSettings>,
     monitor: Monitor,
-    orders: Arc<Requests>,
+    requests: Arc<Requests>,
     outputs: Outputs,
-    /// The last word of the peer, while it is heard.
+    /// The peer's latest heartbeat; `None` after a heartbeat timeout.
     peer: Option<PeerClaim>,
     watch: peer_failure::PeerWatch,
     /// When the next heartbeat or advertisement is overdue; `None` once it is.
@@ -90,11 +90,11 @@ pub(crate) struct Driver {
     seen_epoch: Epoch,
     /// When this node last stayed active although the cluster had recorded a higher epoch.
     past_epoch_at: Option<Instant>,
-    /// Resignations to be said again.
+    /// Pending repeats of priority 0 advertisements, with their due times.
     resignations: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
     next_status_at: Instant,
-    next_vouch_at: Instant,
+    next_fence_renewal_at: Instant,
     last_transition: Option<Transition>,
     last_departure: Option<Cause>,
     last_handover: Option<Handover>,
@@ -106,7 +106,7 @@ pub(crate) struct Driver {
     buffer: Vec<u8>,
 }
 
-/// How punctual the thread is.
+/// Statistics on how late the heartbeat thread wakes.
 #[derive(Debug, Default)]
 struct Lateness {
     count: u64,
@@ -121,7 +121,7 @@ impl Driver {
         group: Group,
         members: Vec<Member>,
         monitor: Monitor,
-        orders: Arc<Requests>,
+        requests: Arc<Requests>,
         outputs: Outputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
@@ -130,24 +130,24 @@ impl Driver {
         let scheduling = Scheduling::Normal {
             refusal: "not asked yet".to_owned(),
         };
-        let status = snapshot::first(&plan, &group, scheduling.clone(), now);
+        let status = snapshot::initial_status(&plan, &group, scheduling.clone(), now);
         Ok(Self {
-            neighbors: Neighbors::new(group.question_interval(), number_of(boot)),
+            neighbors: Neighbors::new(group.tracking_interval(), first_bfd_discriminator(boot)),
             link_checks: LinkChecks::new(&plan),
             past_epoch_at: None,
             tracked: Arc::default(),
-            handicap: PriorityPenalty::default(),
+            penalty: PriorityPenalty::default(),
             in_maintenance: false,
             is_paired: false,
             injected_fault: None,
-            followed: orders.settings(),
+            last_settings: requests.settings(),
             seen_epoch: plan.initial_epoch,
             plan,
             group,
             members,
             links,
             monitor,
-            orders,
+            requests,
             outputs,
             peer: None,
             suspect_at: None,
@@ -155,7 +155,7 @@ impl Driver {
             resignations: VecDeque::new(),
             status: Arc::new(ArcSwap::from_pointee(status)),
             next_status_at: now,
-            next_vouch_at: now,
+            next_fence_renewal_at: now,
             last_transition: None,
             last_departure: None,
             last_handover: None,
@@ -168,14 +168,14 @@ impl Driver {
         })
     }
 
-    /// Where snapshots appear.
+    /// The shared cell in which the thread publishes status snapshots.
     pub(crate) fn status(&self) -> Arc<ArcSwap<GroupStatus>> {
         Arc::clone(&self.status)
     }
 
-    /// The thread's body.
+    /// Runs the heartbeat thread until shutdown is requested.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
-        self.scheduling = schedule();
+        self.scheduling = raise_thread_priority();
         if let Scheduling::ShortSlices { refusal } | Scheduling::Normal { refusal } =
             &self.scheduling
         {
@@ -185,12 +185,12 @@ impl Driver {
                  Grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit"
             );
         }
-        // The default slack of ordinary threads, 50 µs, adds up; a refusal costs only those.
+        // The default timer slack of 50 µs accumulates. If the call fails, timers are only that much less precise.
         let _slack_stays = nix::sys::prctl::set_timerslack(1);
         let mut now = self.outputs.clock.now();
-        self.vouch(now);
+        self.renew_fence_lease(now);
         self.check_devices(now);
-        self.give(MachineEvent::Startup, now);
+        self.dispatch(MachineEvent::Startup, now);
         while !shutdown.is_requested() {
             let due = self.next_deadline().max(now);
             self.wait_until(due);
@@ -198,16 +198,16 @@ impl Driver {
             self.step(now, now - due);
         }
         let now = self.outputs.clock.now();
-        self.give(MachineEvent::Shutdown, now);
-        self.neighbors.leave(now);
+        self.dispatch(MachineEvent::Shutdown, now);
+        self.neighbors.shut_down(now);
         self.finish_resigning();
         self.publish(self.outputs.clock.now());
     }
 
     fn step(&mut self, now: Instant, late: Duration) {
         // The read fails unless another thread has sent a wake-up.
-        let is_woken = self.orders.wake.read().is_ok();
-        self.take_orders(now);
+        let is_woken = self.requests.wake.read().is_ok();
+        self.handle_requests(now);
         if self.monitor.wants_check(&mut self.buffer, now) || is_woken {
             self.check_devices(now);
         }
@@ -222,32 +222,34 @@ impl Driver {
         }
         self.clear_expired_fault(now);
         self.run_link_checks(now);
-        self.look_at_neighbors(now);
-        self.note_lateness(late, now);
+        self.poll_neighbors(now);
+        self.record_lateness(late, now);
         self.check_links(now);
         self.probe_peer(now);
         if self.group.next_deadline().is_some_and(|due| due <= now) {
-            self.give(MachineEvent::Tick, now);
+            self.dispatch(MachineEvent::Tick, now);
         }
         if self.links.send_due(now) {
             self.send_heartbeats(now);
         }
         for member in &mut self.members {
             member.announce_due(now);
-            member.look_for_peers(&mut self.buffer, now);
+            member.resolve_unicast_peers(&mut self.buffer, now);
         }
-        self.resign_again(now);
+        self.repeat_resignations(now);
         self.allow_flooded(now);
         if now >= self.next_status_at {
             self.publish(now);
         }
-        self.vouch(now);
+        self.renew_fence_lease(now);
     }
 
-    fn vouch(&mut self, now: Instant) {
-        let pace = self.plan.pace();
-        self.outputs.gate.vouch(now + pace * VOUCHED_INTERVALS);
-        self.next_vouch_at = now + pace;
+    fn renew_fence_lease(&mut self, now: Instant) {
+        let pace = self.plan.liveness_interval();
+        self.outputs
+            .gate
+            .renew_lease(now + pace * FENCE_LEASE_INTERVALS);
+        self.next_fence_renewal_at = now + pace;
     }
 
     fn next_deadline(&self) -> Instant {
@@ -255,7 +257,7 @@ impl Driver {
         let announcements = announcers.filter_map(|member| member.announcer.next_deadline());
         [
             Some(self.next_status_at),
-            Some(self.next_vouch_at),
+            Some(self.next_fence_renewal_at),
             Some(self.watch.next_at),
             Some(self.link_checks.next_at),
             self.suspect_at,
@@ -271,10 +273,9 @@ impl Driver {
         .unwrap_or(self.next_status_at)
     }
 
-    /// Sleeps until `due`, or until a socket has something. Which one does not matter: the step
-    /// that follows looks at all of them.
+    /// Sleeps until `due`, or until any socket is readable. The following step reads all sockets.
     fn wait_until(&self, due: Instant) {
-        let fixed = [self.orders.wake.as_fd(), self.monitor.readable()];
+        let fixed = [self.requests.wake.as_fd(), self.monitor.readable()];
 
         let mut polled: Vec<_> = fixed
             .into_iter()
@@ -295,14 +296,15 @@ impl Driver {
             .flat_map(|it| {
                 [
                     it.readable(),
-                    it.probes(),
+                    it.probe_fd(),
                     it.liveness.port.as_ref().map(|port| port.readable()),
                 ]
             })
             .flatten()
     }
 
-    /// Saves a read of each socket in most steps. The wait's result cannot serve, because it is older than the step's time.
+    /// Whether any member socket is readable, which saves a read of each socket in most steps. The result of the
+    /// preceding wait cannot be used, because it is older than the step's time.
     fn members_have_frames(&self) -> bool {
         let mut polled: Vec<_> = self
             .member_sockets()
@@ -312,64 +314,65 @@ impl Driver {
     }
 
     fn drain_members(&mut self, now: Instant) {
-        for place in 0..self.members.len() {
-            for _ in 0..BATCH {
-                let Some(member) = self.members.get_mut(place) else {
+        for index in 0..self.members.len() {
+            for _ in 0..MAX_READS_PER_SOCKET {
+                let Some(member) = self.members.get_mut(index) else {
                     break;
                 };
                 let id = member.id;
                 match member.next_advert(&mut self.buffer, now) {
-                    member::Next::Advert(advert) => {
+                    member::AdvertRead::Advert(advert) => {
                         if self.peer.is_none() {
                             self.expect_message(advert.interval.duration(), now);
                         }
-                        self.give(MachineEvent::Heard { member: id, advert }, now);
+                        self.dispatch(MachineEvent::Heard { member: id, advert }, now);
                     }
-                    member::Next::Invalid => {}
-                    member::Next::Empty => break,
+                    member::AdvertRead::Invalid => {}
+                    member::AdvertRead::Empty => break,
                 }
             }
         }
     }
 
     fn drain_probes(&mut self, now: Instant) {
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         for member in &self.members {
-            member.each_probe(&mut self.buffer, |probe| heard.push((member.id, probe)));
+            member.each_probe(&mut self.buffer, |probe| received.push((member.id, probe)));
         }
-        for (member, probe) in heard {
-            self.give(MachineEvent::Probed { member, probe }, now);
+        for (member, probe) in received {
+            self.dispatch(MachineEvent::Probed { member, probe }, now);
         }
     }
 
     fn drain_links(&mut self, now: Instant) {
-        for place in 0..self.links.len() {
-            for _ in 0..BATCH {
-                match self.links.next(place, &mut self.buffer, now) {
-                    ha_links::Next::Fresh(fresh) => {
+        for index in 0..self.links.len() {
+            for _ in 0..MAX_READS_PER_SOCKET {
+                match self.links.next(index, &mut self.buffer, now) {
+                    ha_links::LinkRead::Heartbeat(fresh) => {
                         if let Some(sources) = fresh.sources {
-                            self.give(MachineEvent::PeerSources(sources), now);
+                            self.dispatch(MachineEvent::PeerSources(sources), now);
                         }
                         let says = |claim: PeerClaim| (claim.state, claim.lost, claim.parting);
                         if self.peer.map(says) != Some(says(fresh.claim)) {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.claim);
-                        self.expect_message(self.links.pace(), now);
-                        self.give(MachineEvent::PeerHeartbeat(fresh.claim), now);
+                        self.expect_message(self.links.send_interval(), now);
+                        self.dispatch(MachineEvent::PeerHeartbeat(fresh.claim), now);
                     }
-                    ha_links::Next::Noted => {}
-                    ha_links::Next::Empty => break,
+                    ha_links::LinkRead::Consumed => {}
+                    ha_links::LinkRead::Empty => break,
                 }
             }
         }
     }
 
-    /// "I was late" is not "the peer is dead": machine and links are told before they look at time.
-    fn note_lateness(&mut self, late: Duration, now: Instant) {
+    /// Reports a late wake-up to the HA links and the state machine before their timers run, so that it is not mistaken
+    /// for a peer failure.
+    fn record_lateness(&mut self, late: Duration, now: Instant) {
         self.links.allow_for_lateness(late, now);
         if late >= self.plan.settings.interval {
-            self.give(MachineEvent::Late(late), now);
+            self.dispatch(MachineEvent::Late(late), now);
         }
         let lateness = &mut self.lateness;
         lateness.worst = lateness.worst.max(late);
@@ -377,36 +380,38 @@ impl Driver {
             lateness.count += 1;
             lateness.unreported = lateness.unreported.max(late);
         }
-        if lateness.unreported > Duration::ZERO && now - lateness.reported_at >= LATENESS_EVERY {
+        if lateness.unreported > Duration::ZERO
+            && now - lateness.reported_at >= LATENESS_REPORT_INTERVAL
+        {
             let by = std::mem::take(&mut lateness.unreported);
             lateness.reported_at = now;
-            self.tell(Event::Lateness { by, at: now });
+            self.emit_event(Event::Lateness { by, at: now });
         }
     }
 
     fn check_links(&mut self, now: Instant) {
-        let (audible, changes) = self.links.check(now);
-        if !audible && self.peer.take().is_some() {
-            self.give(MachineEvent::PeerSilent, now);
+        let (is_receiving, changes) = self.links.check(now);
+        if !is_receiving && self.peer.take().is_some() {
+            self.dispatch(MachineEvent::PeerSilent, now);
         }
         for change in changes {
-            self.tell(Event::HaLink {
+            self.emit_event(Event::HaLink {
                 name: change.name,
                 up: change.up,
                 rtt: change.rtt,
             });
         }
-        if let Some(ends) = self.links.dead_ways(now) {
-            self.tell(Event::DeadWays(ends));
+        if let Some(ends) = self.links.failed_peer_addresses(now) {
+            self.emit_event(Event::FailedPeerAddresses(ends));
         }
     }
 
     fn send_heartbeats(&mut self, now: Instant) {
-        if self.group.is_silent() {
-            return self.links.pass_over(now);
+        if self.group.is_simulating_failure() {
+            return self.links.skip_heartbeat(now);
         }
         let claim = self.group.claim(self.peer.is_some(), now);
-        // An address that follows from a device is not known without it.
+        // A source address that is derived from the device is unknown while the device is missing.
         let speaking = self.members.iter();
         let speaking =
             speaking.filter(|member| member.plan.advertises && member.readable().is_some());
@@ -415,15 +420,16 @@ impl Driver {
     }
 }
 
-/// Where the numbers of a run's BFD sessions begin: nobody who remembers the last run takes one for the other.
-fn number_of(boot: u64) -> NonZeroU32 {
+/// The first BFD discriminator of this process, derived from its start time so that neighbours do not confuse it with
+/// the previous run's.
+fn first_bfd_discriminator(boot: u64) -> NonZeroU32 {
     let millis = boot / 1_000_000 % u64::from(u32::MAX);
     let number = u32::try_from(millis).ok().and_then(NonZeroU32::new);
     number.unwrap_or(NonZeroU32::MIN)
 }
 
-/// The best that the kernel grants this thread.
-fn schedule() -> Scheduling {
+/// Requests the best scheduling class that the kernel grants this thread, and returns it.
+fn raise_thread_priority() -> Scheduling {
     let Err(error) = run_in_real_time(FIFO_PRIORITY) else {
         return Scheduling::Fifo(FIFO_PRIORITY);
     };
@@ -434,7 +440,7 @@ fn schedule() -> Scheduling {
     }
 }
 
-/// Whatever ends the thread, a panic too, ends the role: nobody would advertise any more.
+/// Closes the epoch fence however the thread ends, even by a panic, because no more advertisements would be sent.
 impl Drop for Driver {
     fn drop(&mut self) {
         self.outputs.gate.close();

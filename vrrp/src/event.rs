@@ -5,69 +5,69 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{Epoch, Instant, Name, NodeId};
-use vrrp_machine::{Cause, DualActive, Standing, StateName};
+use vrrp_machine::{Cause, DualActive, NeighborReachability, StateName};
 
 /// An event from the heartbeat thread.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The group's state changed, and everything that follows at once has been done.
+    /// The group's state changed, and the immediate actions have been performed.
     Transition(Transition),
-    /// The peer is Active too, under a lower epoch; it is told.
+    /// The peer is Active too, under a lower epoch. A heartbeat has been sent to make it step down.
     Conflict {
-        /// Our epoch.
-        ours: Epoch,
-        /// The peer's.
-        theirs: Epoch,
+        /// The local epoch, which wins.
+        local_epoch: Epoch,
+        /// The peer's lower epoch.
+        peer_epoch: Epoch,
     },
-    /// The conflict is over and our addresses have been announced again.
+    /// The dual-active conflict has ended, and the virtual addresses have been announced again.
     ConflictOver,
-    /// Somebody has taken the role that we had given away.
+    /// Another router has taken the active role that this node released.
     HandedOver {
-        /// How long that took; packets went on through us meanwhile.
+        /// The time between the release and the takeover, during which this node kept forwarding.
         after: Duration,
     },
-    /// We stay Active under a newer epoch.
+    /// This node stays Active under a newly claimed epoch.
     EpochRaised {
-        /// The epoch until now.
+        /// The previous epoch.
         from: Epoch,
-        /// The epoch from now on.
+        /// The newly claimed epoch.
         to: Epoch,
     },
-    /// The peer is Active by its own word, but its adverts reach no member.
-    AdvertsUnheard {
-        /// The peer.
+    /// The peer's heartbeats report Active, but no member receives its advertisements.
+    AdvertsMissing {
+        /// The peer's node ID.
         peer: NodeId,
     },
     /// A member's device gained or lost its link.
     LinkState {
-        /// The device.
+        /// The name of the network device.
         device: String,
-        /// Whether frames can pass.
+        /// Whether the link is up.
         up: bool,
     },
-    /// A tracked neighbour is lost, answers again, or is relied on again.
+    /// A tracked neighbour's reachability changed.
     Neighbor {
-        /// Who.
+        /// The neighbour's IP address.
         address: IpAddr,
-        /// What is known of it now.
-        standing: Standing,
+        /// The neighbour's new reachability.
+        reachability: NeighborReachability,
     },
-    /// The peer became audible or silent on an HA link.
+    /// The peer's heartbeats started or stopped arriving on an HA link.
     HaLink {
-        /// The link.
+        /// The name of the HA link.
         name: Name,
-        /// Whether it is heard.
+        /// Whether the peer's heartbeats arrive on the link.
         up: bool,
-        /// The last round trip, when one was measured.
+        /// The smoothed round-trip time, if one has been measured.
         rtt: Option<Duration>,
     },
-    /// Nothing passes to these addresses of the peer, or nothing comes back, while another HA link carries both ways.
-    DeadWays(BTreeSet<IpAddr>),
-    /// Our own thread woke too late; at most one report a second, of the worst.
+    /// The peer's HA link addresses whose links have failed in either direction, while another HA link works in both.
+    FailedPeerAddresses(BTreeSet<IpAddr>),
+    /// The heartbeat thread woke late. Only the worst delay is reported, at most once a second.
     Lateness {
-        /// How late.
+        /// How late the thread woke.
         by: Duration,
-        /// When it woke.
+        /// When the thread woke.
         at: Instant,
     },
 }
@@ -75,27 +75,27 @@ pub enum Event {
 /// A state change with its timestamps for the failover timeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Transition {
-    /// The state until now.
+    /// The previous state.
     pub from: StateName,
-    /// The state from now on.
+    /// The new state.
     pub to: StateName,
     /// The epoch that begins or ends, else the highest one known.
     pub epoch: Epoch,
-    /// Why.
+    /// The reason for the transition.
     pub cause: Cause,
-    /// The peer says that its process ends, or its machine that it is gone.
+    /// Whether the peer reported that it is shutting down, or its kernel reported that the process is gone.
     pub is_peer_process_gone: bool,
-    /// The node that the role goes from lacks a link.
+    /// Whether the node that loses the active role has a link down.
     pub is_link_lost: bool,
-    /// It ends a time in which both nodes were Active.
+    /// The dual-active incident that this transition ends, if any.
     pub dual_active: Option<DualActive>,
-    /// When the Active router was last heard, by advert or heartbeat.
-    pub last_heard_at: Option<Instant>,
-    /// When the first evidence for the cause came in.
+    /// When the last advertisement or heartbeat of the Active router was received.
+    pub last_seen_at: Option<Instant>,
+    /// When the cause was first detected.
     pub detected_at: Instant,
-    /// When the decision fell.
+    /// When the transition was decided.
     pub decided_at: Instant,
-    /// When the gate opened or closed; `None` when it stayed as it was.
+    /// When the epoch fence opened or closed; `None` if it did not change.
     pub gate_at: Option<Instant>,
     /// When the first gratuitous ARP or unsolicited NA had been sent.
     pub announced_at: Option<Instant>,

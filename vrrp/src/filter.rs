@@ -17,7 +17,7 @@ const RETURN: u16 = 0x06;
 const AND: u16 = 0x54;
 const ETH_P_ALL: u16 = 3;
 
-/// How much of a frame a condition looks at: the opcodes of classic BPF's loads.
+/// The classic BPF load opcodes, by operand size.
 #[derive(Clone, Copy)]
 enum Load {
     Word = 0x20,
@@ -25,7 +25,7 @@ enum Load {
     Byte = 0x30,
 }
 
-/// What a frame must have behind its Ethernet header.
+/// A value that a frame must have at an offset from the end of its Ethernet header.
 #[derive(Clone, Copy)]
 struct Condition {
     load: Load,
@@ -34,7 +34,7 @@ struct Condition {
 }
 
 impl Load {
-    const fn is(self, at: u32, value: u32) -> Condition {
+    const fn equals(self, at: u32, value: u32) -> Condition {
         Condition {
             load: self,
             at,
@@ -43,7 +43,7 @@ impl Load {
     }
 }
 
-/// Frames of one kind.
+/// A socket filter for one kind of frame: an Ethernet type, and conditions on the payload.
 pub(crate) struct Filter {
     ether_type: EtherType,
     /// Whether frames pass on every VLAN of the device, or only on that of the port.
@@ -61,7 +61,7 @@ impl Filter {
         }
     }
 
-    /// ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
+    /// Passes ARP replies to the device `mac`, or neighbour advertisements to its link-local address.
     pub(crate) fn replies(family: Family, mac: types::MacAddr) -> Self {
         let (ether_type, conditions) = match family {
             Family::V4 => {
@@ -69,8 +69,8 @@ impl Filter {
                 (
                     EtherType::ARP,
                     vec![
-                        Load::Half.is(6, 2),
-                        Load::Word.is(20, u32::from_be_bytes(tail)),
+                        Load::Half.equals(6, 2),
+                        Load::Word.equals(20, u32::from_be_bytes(tail)),
                     ],
                 )
             }
@@ -79,9 +79,9 @@ impl Filter {
                 (
                     EtherType::IPV6,
                     vec![
-                        Load::Byte.is(6, Protocol::ICMPV6.0.into()),
-                        Load::Byte.is(40, ndp::NEIGHBOR_ADVERTISEMENT.into()),
-                        Load::Word.is(36, u32::from_be_bytes([a, b, c, d])),
+                        Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
+                        Load::Byte.equals(40, ndp::NEIGHBOR_ADVERTISEMENT.into()),
+                        Load::Word.equals(36, u32::from_be_bytes([a, b, c, d])),
                     ],
                 )
             }
@@ -93,7 +93,7 @@ impl Filter {
         }
     }
 
-    /// Liveness probes and link hellos.
+    /// Passes liveness probes and link hellos.
     pub(crate) const fn liveness() -> Self {
         Self {
             ether_type: wire::liveness::ETHER_TYPE,
@@ -112,7 +112,8 @@ impl Filter {
         }
     }
 
-    /// VRRP of one family. Extension headers before it have no sender (RFC 9568 §5.1.2.4 knows "next header").
+    /// Passes VRRP packets of one address family. IPv6 extension headers are not expected (RFC 9568 §5.1.2.4 specifies
+    /// the next header).
     pub(crate) fn vrrp(family: Family) -> Self {
         let (ether_type, next_header_at) = match family {
             Family::V4 => (EtherType::IPV4, 9),
@@ -121,80 +122,87 @@ impl Filter {
         Self {
             ether_type,
             any_vlan: false,
-            conditions: vec![Load::Byte.is(next_header_at, Protocol::VRRP.0.into())],
+            conditions: vec![Load::Byte.equals(next_header_at, Protocol::VRRP.0.into())],
         }
     }
 
-    /// The answers of one neighbour, by ARP or Neighbor Discovery.
-    pub(crate) fn answers(neighbor: IpAddr) -> Self {
+    /// Passes the ARP replies or neighbour advertisements of one neighbour.
+    pub(crate) fn neighbor_replies(neighbor: IpAddr) -> Self {
         match neighbor {
             IpAddr::V4(ip) => Self {
                 ether_type: EtherType::ARP,
                 any_vlan: false,
-                conditions: vec![Load::Half.is(6, 2), Load::Word.is(14, ip.to_bits())],
+                conditions: vec![Load::Half.equals(6, 2), Load::Word.equals(14, ip.to_bits())],
             },
-            IpAddr::V6(ip) => Self::about(ip, ndp::NEIGHBOR_ADVERTISEMENT),
+            IpAddr::V6(ip) => Self::ndp_for_target(ip, ndp::NEIGHBOR_ADVERTISEMENT),
         }
     }
 
-    /// Whoever asks as nobody whether `address` is taken.
+    /// Passes ARP probes or duplicate address detection solicitations for `address`, which have an unspecified sender
+    /// address.
     pub(crate) fn probes(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(ip) => Self {
                 ether_type: EtherType::ARP,
                 any_vlan: false,
-                conditions: vec![Load::Word.is(14, 0), Load::Word.is(24, ip.to_bits())],
+                conditions: vec![
+                    Load::Word.equals(14, 0),
+                    Load::Word.equals(24, ip.to_bits()),
+                ],
             },
             IpAddr::V6(ip) => {
-                let mut filter = Self::about(ip, ndp::NEIGHBOR_SOLICITATION);
-                filter.conditions.push(Load::Word.is(8, 0));
+                let mut filter = Self::ndp_for_target(ip, ndp::NEIGHBOR_SOLICITATION);
+                filter.conditions.push(Load::Word.equals(8, 0));
                 filter
             }
         }
     }
 
-    /// Neighbor Discovery of one type. The end of the target tells addresses apart; all of it is read later.
-    fn about(target: Ipv6Addr, kind: u8) -> Self {
+    /// Passes Neighbor Discovery messages of type `kind` for `target`. Only the target's last four bytes are compared;
+    /// the parser checks the rest.
+    fn ndp_for_target(target: Ipv6Addr, kind: u8) -> Self {
         let [.., a, b, c, d] = target.octets();
         Self {
             ether_type: EtherType::IPV6,
             any_vlan: false,
             conditions: vec![
-                Load::Byte.is(6, Protocol::ICMPV6.0.into()),
-                Load::Byte.is(40, kind.into()),
-                Load::Word.is(60, u32::from_be_bytes([a, b, c, d])),
+                Load::Byte.equals(6, Protocol::ICMPV6.0.into()),
+                Load::Byte.equals(40, kind.into()),
+                Load::Word.equals(60, u32::from_be_bytes([a, b, c, d])),
             ],
         }
     }
 
-    /// A host's answers to our pings (RFC 792, RFC 4443 §4.2).
+    /// Passes a host's replies to this node's pings (RFC 792, RFC 4443 §4.2).
     pub(crate) fn echoes(host: IpAddr) -> Self {
         let protocol = match host {
             IpAddr::V4(_) => Protocol::ICMP,
             IpAddr::V6(_) => Protocol::ICMPV6,
         };
-        Self::of_host(host, protocol, (4, presence::PING))
+        Self::of_host(host, protocol, (4, presence::PING_IDENTIFIER))
     }
 
-    /// What a service of a host says to `asker`: what it says to others may be the site's whole traffic.
-    pub(crate) fn service((host, port): (IpAddr, u16), asker: IpAddr) -> Self {
+    /// Passes TCP segments from a host's port to the address `local` only, because the host may be serving the whole
+    /// site's traffic.
+    pub(crate) fn service((host, port): (IpAddr, u16), local: IpAddr) -> Self {
         let mut filter = Self::of_host(host, Protocol::TCP, (0, port));
-        let (at, octets) = match asker {
+        let (at, octets) = match local {
             IpAddr::V4(ip) => (16, ip.octets().to_vec()),
             IpAddr::V6(ip) => (24, ip.octets().to_vec()),
         };
         let words = (at..).step_by(4).zip(octets.as_chunks().0);
-        let whole = words.map(|(at, word)| Load::Word.is(at, u32::from_be_bytes(*word)));
+        let whole = words.map(|(at, word)| Load::Word.equals(at, u32::from_be_bytes(*word)));
         filter.conditions.extend(whole);
         filter
     }
 
-    /// BFD control packets of one host (RFC 5881 §4, RFC 5883 §5).
+    /// Passes the BFD control packets of one host (RFC 5881 §4, RFC 5883 §5).
     pub(crate) fn bfd(host: IpAddr, hops: Hops) -> Self {
         Self::of_host(host, Protocol::UDP, (2, hops.port()))
     }
 
-    /// Packets of one host, without IP options, with 16 bits of this value at a place of the transport's header.
+    /// Passes packets from `host` that have no IP options, and the 16-bit `value` at offset `at` of the transport
+    /// header.
     fn of_host(host: IpAddr, protocol: Protocol, (at, value): (u32, u16)) -> Self {
         let protocol = protocol.0.into();
         match host {
@@ -202,10 +210,10 @@ impl Filter {
                 ether_type: EtherType::IPV4,
                 any_vlan: false,
                 conditions: vec![
-                    Load::Byte.is(0, 0x45),
-                    Load::Byte.is(9, protocol),
-                    Load::Word.is(12, ip.to_bits()),
-                    Load::Half.is(20 + at, value.into()),
+                    Load::Byte.equals(0, 0x45),
+                    Load::Byte.equals(9, protocol),
+                    Load::Word.equals(12, ip.to_bits()),
+                    Load::Half.equals(20 + at, value.into()),
                 ],
             },
             IpAddr::V6(ip) => {
@@ -214,9 +222,9 @@ impl Filter {
                     ether_type: EtherType::IPV6,
                     any_vlan: false,
                     conditions: vec![
-                        Load::Byte.is(6, protocol),
-                        Load::Word.is(20, u32::from_be_bytes([a, b, c, d])),
-                        Load::Half.is(40 + at, value.into()),
+                        Load::Byte.equals(6, protocol),
+                        Load::Word.equals(20, u32::from_be_bytes([a, b, c, d])),
+                        Load::Half.equals(40 + at, value.into()),
                     ],
                 }
             }
@@ -236,7 +244,7 @@ impl Filter {
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {
             let at = u32::try_from(ethernet::HEADER_LEN).unwrap_or(u32::MAX) + condition.at;
             program.push(SockFilter::new(condition.load as u16, 0, 0, at));
-            // To the end: behind the other conditions, two instructions each, and the first return.
+            // On a mismatch, jump past the remaining conditions (two instructions each) and the accepting return.
             let refuse = u8::try_from(left * 2 - 1).unwrap_or(u8::MAX);
             program.push(SockFilter::new(JUMP_IF_EQUAL, 0, refuse, condition.value));
         }

@@ -4,14 +4,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::{MacAddr, Protocol, Vrid};
 use vrrp_machine::{Advert, AdvertInterval, Family, Priority};
-use wire::vrrp::{Carrier, ChecksumForm, Header, ReceiveError, VersionTwo};
+use wire::vrrp::{AdvertisementV2, ChecksumForm, Header, IpHeaderFields, ReceiveError};
 use wire::{arp, build, ethernet, ipv4, ipv6, ndp, rewrite, vrrp};
 
 use crate::plan::Addresses;
 
 macro_rules! invalid_reasons {
     ($($variant:ident $text:literal $help:literal,)*) => {
-        /// Why a received VRRP frame was not heard.
+        /// Why a received VRRP frame was discarded.
         #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
         #[repr(u8)]
         pub enum Invalid { $(#[doc = $help] $variant,)* }
@@ -20,7 +20,7 @@ macro_rules! invalid_reasons {
             /// Every reason, in the order of the enum.
             pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The name operators read.
+            /// The reason's name in operator output.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
@@ -44,7 +44,7 @@ invalid_reasons! {
     NotLinkLocal "not-link-local" "Its first IPv6 address is not link-local.",
 }
 
-/// A frame that is none of our members', for its reason.
+/// Maps a failed receive check to its discard reason.
 impl From<ReceiveError> for Invalid {
     fn from(error: ReceiveError) -> Self {
         match error {
@@ -64,17 +64,18 @@ impl From<ReceiveError> for Invalid {
 /// A valid advert with diagnostic details.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Received {
-    /// For the machine.
+    /// The fields that the state machine uses.
     pub advert: Advert,
-    /// How its checksum was taken.
+    /// The form in which the sender computed the checksum.
     pub checksum: ChecksumForm,
-    /// Whether its address list is ours; one that only overlaps is obeyed too.
+    /// Whether the advertised address list equals the local one. An advertisement whose list only overlaps is accepted
+    /// too.
     pub same_addresses: bool,
-    /// It has none of our addresses: another virtual router uses the same VRID.
+    /// Whether the list has none of the local addresses, which means that another virtual router uses the same VRID.
     pub is_foreign: bool,
 }
 
-/// The sending and receiving side of one virtual router.
+/// Builds and parses the frames of one virtual router.
 #[derive(Clone, Debug)]
 pub struct Framer {
     vrid: Vrid,
@@ -82,12 +83,13 @@ pub struct Framer {
     source: IpAddr,
     addresses: Addresses,
     checksum: ChecksumForm,
-    /// Where adverts may be sent to, beside the group and `source`.
-    own: Vec<IpAddr>,
+    /// Local addresses at which unicast advertisements are accepted, in addition to `source`.
+    unicast_addresses: Vec<IpAddr>,
 }
 
 impl Framer {
-    /// For a virtual router that answers by `mac` and whose adverts come from `source` (IPv6: the device's link-local).
+    /// Creates the framer of a virtual router with the MAC address `mac`, whose advertisements come from `source` (for
+    /// IPv6, the device's link-local address).
     pub fn new(
         (vrid, mac): (Vrid, MacAddr),
         source: IpAddr,
@@ -100,29 +102,32 @@ impl Framer {
             source,
             addresses: addresses.advertised(vrid),
             checksum,
-            own: Vec::new(),
+            unicast_addresses: Vec::new(),
         }
     }
 
-    /// The same that also hears what is sent to these addresses of this node.
+    /// Also accepts advertisements that are sent to the local addresses `unicast_addresses`.
     #[must_use]
-    pub fn hearing_at(self, own: Vec<IpAddr>) -> Self {
-        Self { own, ..self }
+    pub fn with_unicast_addresses(self, unicast_addresses: Vec<IpAddr>) -> Self {
+        Self {
+            unicast_addresses,
+            ..self
+        }
     }
 
-    fn is_meant(&self, dst: IpAddr) -> bool {
+    fn accepts_destination(&self, dst: IpAddr) -> bool {
         dst == vrrp::GROUP_V4
             || dst == vrrp::GROUP_V6
             || dst == self.source
-            || self.own.contains(&dst)
+            || self.unicast_addresses.contains(&dst)
     }
 
-    /// Where our adverts come from.
+    /// The source address of the local advertisements.
     pub const fn source(&self) -> IpAddr {
         self.source
     }
 
-    /// Reads a frame that carries protocol 112.
+    /// Parses and validates a frame that carries VRRP (IP protocol 112).
     pub fn parse(&self, frame: &[u8]) -> Result<Received, Invalid> {
         let (_, packet) = ethernet::Header::parse(frame).ok_or(Invalid::Malformed)?;
         match self.addresses.family() {
@@ -137,10 +142,10 @@ impl Framer {
             .get(ip.header_len..ip.total_len)
             .filter(|_| ip.protocol == Protocol::VRRP && !ip.more_fragments)
             .ok_or(Invalid::Malformed)?;
-        if !self.is_meant(ip.dst.into()) {
+        if !self.accepts_destination(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
-        let carrier = Carrier {
+        let carrier = IpHeaderFields {
             src: ip.src,
             dst: ip.dst,
             ttl: ip.ttl,
@@ -156,13 +161,15 @@ impl Framer {
         self.received(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
-    /// Who speaks VRRPv2 in a frame for this very virtual router: it has the same MAC address, and neither side obeys the other.
-    pub fn version_two(&self, frame: &[u8]) -> Option<(Ipv4Addr, VersionTwo)> {
+    /// The sender and content of a VRRP version 2 advertisement for this VRID. Such a router uses the same virtual MAC
+    /// address, and the two versions ignore each other's advertisements.
+    pub fn parse_version_two(&self, frame: &[u8]) -> Option<(Ipv4Addr, AdvertisementV2)> {
         let (_, packet) = ethernet::Header::parse(frame)?;
         let ip = ipv4::Header::parse(packet).ok()?;
         let message = packet.get(ip.header_len..ip.total_len)?;
         let older = vrrp::parse_v2(message).filter(|older| older.vrid == self.vrid)?;
-        (ip.protocol == Protocol::VRRP && self.is_meant(ip.dst.into())).then_some((ip.src, older))
+        (ip.protocol == Protocol::VRRP && self.accepts_destination(ip.dst.into()))
+            .then_some((ip.src, older))
     }
 
     fn parse_v6(&self, packet: &[u8]) -> Result<Received, Invalid> {
@@ -172,10 +179,10 @@ impl Framer {
             .and_then(|payload| payload.get(..ip.payload_len))
             .filter(|_| Protocol(ip.next_header) == Protocol::VRRP)
             .ok_or(Invalid::Malformed)?;
-        if !self.is_meant(ip.dst.into()) {
+        if !self.accepts_destination(ip.dst.into()) {
             return Err(Invalid::NotGroup);
         }
-        let carrier = Carrier {
+        let carrier = IpHeaderFields {
             src: ip.src,
             dst: ip.dst,
             ttl: ip.hop_limit,
@@ -191,7 +198,8 @@ impl Framer {
         self.received(read.header, ip.src.into(), read.checksum_form, comparison)
     }
 
-    /// The link-local address that follows from the VRID counts only where a list has no other address.
+    /// Whether two IPv6 address lists are disjoint. The link-local address derived from the VRID counts only if one
+    /// list has no other address.
     fn is_foreign_v6(&self, ours: &[Ipv6Addr], theirs: &[Ipv6Addr]) -> bool {
         let counts = |ip| {
             ip != crate::plan::virtual_link_local(self.vrid) || ours.len().min(theirs.len()) == 1
@@ -241,7 +249,7 @@ impl Framer {
             }
             (Addresses::V4 { .. }, IpAddr::V6(_)) | (Addresses::V6 { .. }, IpAddr::V4(_)) => false,
         };
-        // Switches learn by it where the addresses are.
+        // Switches learn the virtual MAC address's port from this source address.
         rewrite::set_source_mac(out, self.mac);
         is_whole
     }
@@ -256,7 +264,7 @@ impl Framer {
     }
 }
 
-/// Lists as sets: routers write the same addresses in different orders.
+/// Compares two address lists as sets, because routers list the same addresses in different orders.
 fn same_set<A: Copy + Ord>(ours: &[A], theirs: &[A]) -> bool {
     let sorted = |list: &[A]| {
         let mut list = list.to_vec();

@@ -13,7 +13,7 @@ use types::{Instant, NodeId};
 use vrrp_machine::{PeerClaim, Priority};
 use wire::heartbeat::{Codec, Datagram};
 
-use crate::link::{LinkTracker, Taken};
+use crate::link::{Freshness, LinkTracker};
 use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
@@ -21,42 +21,43 @@ use failure_detection::FailureDetector;
 pub(crate) use one_link::LinkChange;
 use one_link::{Arrival, Link};
 
-/// A heartbeat that is newer than all before it.
+/// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
-pub(crate) struct Fresh {
+pub(crate) struct NewHeartbeat {
     pub(crate) claim: PeerClaim,
     /// The peer's advert addresses, when they have changed.
     pub(crate) sources: Option<Vec<IpAddr>>,
 }
 
-/// What a receive brought.
+/// The result of one read from an HA link.
 #[derive(Debug)]
-pub(crate) enum Next {
-    /// For the machine.
-    Fresh(Fresh),
-    /// Noted on its link; there may be more behind it.
-    Noted,
-    /// Nothing waits.
+pub(crate) enum LinkRead {
+    /// A new heartbeat to pass to the state machine.
+    Heartbeat(NewHeartbeat),
+    /// A duplicate, an invalid datagram or an error, which only updated the link's state. More datagrams may be
+    /// pending.
+    Consumed,
+    /// No datagram is pending.
     Empty,
 }
 
-/// The HA links.
+/// The heartbeat sockets and state of all of a group's HA links.
 #[derive(Debug)]
 pub(crate) struct HaLinks {
     links: Vec<Link>,
-    /// Whose heartbeats count.
+    /// The node whose heartbeats are accepted; with `None`, any node's are.
     peer: Option<NodeId>,
     codec: Codec,
-    /// What heartbeats promise, and the peer's patience is counted in.
+    /// The interval that heartbeats announce, on which the peer bases its timeout.
     interval: Duration,
-    /// See [`GroupPlan::stall_interval`].
+    /// The interval that applies to a stalled peer; see [`GroupPlan::stall_interval`].
     stall_interval: Duration,
     /// The interval in the peer's last heartbeat.
     peer_interval: Duration,
-    race: FailureDetector,
+    failure_detector: FailureDetector,
     boot: u64,
     sequence: u64,
-    /// Run and sequence of the newest heartbeat of the peer on any link.
+    /// The incarnation and sequence number of the peer's newest heartbeat on any link.
     newest: Option<(u64, u64)>,
     peer_sources: Vec<IpAddr>,
     next_send_at: Instant,
@@ -64,7 +65,7 @@ pub(crate) struct HaLinks {
 }
 
 impl HaLinks {
-    /// Opens a socket for each link; `boot` is the number of this run of the process.
+    /// Opens a socket for each link. `boot` identifies this incarnation of the process.
     pub(crate) fn open(plan: &GroupPlan, boot: u64) -> Result<Self, StartError> {
         let links = plan.links.iter().map(|link| Link::open(link, boot));
         let links = links.collect::<Result<_, _>>()?;
@@ -79,7 +80,7 @@ impl HaLinks {
             interval: plan.heartbeat_interval(),
             stall_interval: plan.stall_interval(),
             peer_interval: Duration::ZERO,
-            race: FailureDetector::default(),
+            failure_detector: FailureDetector::default(),
             boot,
             sequence: 0,
             newest: None,
@@ -89,7 +90,7 @@ impl HaLinks {
         })
     }
 
-    /// Another node than before knows nothing of this one, and what the earlier one said means nothing.
+    /// Sets the expected peer. If it is a different node, all state from the previous peer's heartbeats is discarded.
     pub(crate) fn expect_peer(&mut self, peer: Option<NodeId>) {
         if peer.is_some() && peer != self.peer {
             self.newest = None;
@@ -106,15 +107,16 @@ impl HaLinks {
         (self.interval, self.stall_interval) = (plan.heartbeat_interval(), plan.stall_interval());
     }
 
-    /// Whether heartbeats are sent.
-    fn has_listener(&self) -> bool {
+    /// Whether heartbeats are sent, which requires a peer and at least one HA link.
+    fn sends_heartbeats(&self) -> bool {
         self.peer.is_some() && !self.links.is_empty()
     }
 
-    /// Between two heartbeats. More of them than were promised make nobody dead sooner, but a link.
-    pub(crate) fn pace(&self) -> Duration {
+    /// The time between two heartbeats. With several links it may be shorter than the announced interval, which detects
+    /// a failed link sooner without changing the peer's node timeout.
+    pub(crate) fn send_interval(&self) -> Duration {
         if self.links.len() > 1 {
-            self.interval.min(failure_detection::PACE)
+            self.interval.min(failure_detection::MAX_SEND_INTERVAL)
         } else {
             self.interval
         }
@@ -122,27 +124,27 @@ impl HaLinks {
 
     /// Whether the periodic heartbeat is due.
     pub(crate) fn send_due(&self, now: Instant) -> bool {
-        self.has_listener() && now >= self.next_send_at
+        self.sends_heartbeats() && now >= self.next_send_at
     }
 
-    /// Sends nothing, until the next one is due.
-    pub(crate) fn pass_over(&mut self, now: Instant) {
-        self.next_send_at = now + self.pace();
+    /// Skips the heartbeat that is due, and schedules the next one.
+    pub(crate) fn skip_heartbeat(&mut self, now: Instant) {
+        self.next_send_at = now + self.send_interval();
     }
 
-    /// Sends one heartbeat on every link, if there is somebody to hear it.
+    /// Sends one heartbeat on every link, if there is a peer.
     pub(crate) fn send(&mut self, claim: PeerClaim, sources: Vec<IpAddr>, now: Instant) {
-        if !self.has_listener() {
+        if !self.sends_heartbeats() {
             return;
         }
-        self.next_send_at = now + self.pace();
+        self.next_send_at = now + self.send_interval();
         self.sequence += 1;
         let mut datagram = Datagram {
             node: claim.node,
             state: claim.state,
             priority: claim.priority.get(),
-            lost: claim.lost,
-            parting: claim.parting,
+            penalty: claim.lost,
+            switchover_reason: claim.parting,
             epoch: claim.epoch,
             // The peer rejects an echo that is older than six of these intervals, and an older release sends rarely.
             interval: self.interval.max(self.peer_interval / 4),
@@ -159,55 +161,61 @@ impl HaLinks {
         }
     }
 
-    /// What has arrived on the link at `place`.
-    pub(crate) fn next(&mut self, place: usize, buffer: &mut [u8], now: Instant) -> Next {
-        let Some(link) = self.links.get_mut(place) else {
-            return Next::Empty;
+    /// Reads the next datagram from the link with this `index`.
+    pub(crate) fn next(&mut self, index: usize, buffer: &mut [u8], now: Instant) -> LinkRead {
+        let Some(link) = self.links.get_mut(index) else {
+            return LinkRead::Empty;
         };
         let length = match link.receive(buffer) {
             Arrival::Datagram(length) => length,
-            Arrival::Refusal => return Next::Noted,
-            Arrival::Nothing => return Next::Empty,
+            Arrival::Refusal => return LinkRead::Consumed,
+            Arrival::Nothing => return LinkRead::Empty,
         };
         let bytes = buffer.get(..length).unwrap_or(&[]);
         let Ok(datagram) = self.codec.decode(bytes) else {
             link.undecoded += 1;
-            return Next::Noted;
+            return LinkRead::Consumed;
         };
         if self.peer.is_some_and(|peer| peer != datagram.node) {
             link.undecoded += 1;
-            return Next::Noted;
+            return LinkRead::Consumed;
         }
-        match link.tracker.take(&datagram, now) {
-            Ok(taken) if self.is_newest(&datagram, taken) => Next::Fresh(self.fresh(datagram)),
-            Ok(_) | Err(_) => Next::Noted,
+        match link.tracker.accept(&datagram, now) {
+            Ok(taken) if self.is_newest(&datagram, taken) => {
+                LinkRead::Heartbeat(self.accept_heartbeat(datagram))
+            }
+            Ok(_) | Err(_) => LinkRead::Consumed,
         }
     }
 
-    /// The same heartbeat comes on every link, and a slow link brings old ones: each counts once.
-    fn is_newest(&self, datagram: &Datagram, taken: Taken) -> bool {
+    /// Whether `datagram` is the newest heartbeat so far. Each one arrives on every link, and late on a slow one, but
+    /// must count only once.
+    fn is_newest(&self, datagram: &Datagram, taken: Freshness) -> bool {
         let this = (datagram.boot, datagram.sequence);
         self.newest.is_none_or(|newest| {
-            this > newest || (datagram.boot < newest.0 && taken == Taken::Proven)
+            this > newest || (datagram.boot < newest.0 && taken == Freshness::Proven)
         })
     }
 
-    fn fresh(&mut self, datagram: Datagram) -> Fresh {
+    fn accept_heartbeat(&mut self, datagram: Datagram) -> NewHeartbeat {
         self.newest = Some((datagram.boot, datagram.sequence));
         self.peer_interval = datagram.interval;
-        let hears_us = self.links.iter().any(|link| link.tracker.peer_hears_us());
+        let hears_us = self
+            .links
+            .iter()
+            .any(|link| link.tracker.is_bidirectional());
         let sources = (datagram.sources != self.peer_sources).then(|| {
             self.peer_sources.clone_from(&datagram.sources);
             datagram.sources
         });
-        Fresh {
+        NewHeartbeat {
             claim: PeerClaim {
                 node: datagram.node,
                 state: datagram.state,
                 epoch: datagram.epoch,
                 priority: Priority::received(datagram.priority),
-                lost: datagram.lost,
-                parting: datagram.parting,
+                lost: datagram.penalty,
+                parting: datagram.switchover_reason,
                 hears_us,
                 boot: datagram.boot,
             },
@@ -215,7 +223,7 @@ impl HaLinks {
         }
     }
 
-    /// Our own thread was late; the peer is not to blame for what we did not read in time.
+    /// Extends the links' timeouts if the local thread was late, so that unread heartbeats do not count as missing.
     pub(crate) fn allow_for_lateness(&mut self, late: Duration, now: Instant) {
         if late >= self.interval {
             for link in &mut self.links {
@@ -224,7 +232,7 @@ impl HaLinks {
         }
     }
 
-    /// Looks at every link's silence; whether the peer is heard on any, and what has changed.
+    /// Checks every link's timeout. Returns whether any link is up, and the links whose state changed.
     pub(crate) fn check(&mut self, now: Instant) -> (bool, Vec<LinkChange>) {
         let mut any = false;
         let mut changes = Vec::new();
@@ -237,17 +245,17 @@ impl HaLinks {
         (any, changes)
     }
 
-    /// The peer's ends of the links that carry nothing while others do, if they are others than before.
-    pub(crate) fn dead_ways(&mut self, now: Instant) -> Option<BTreeSet<IpAddr>> {
+    /// The peer's addresses on links that have failed while others work; `None` if that set is unchanged.
+    pub(crate) fn failed_peer_addresses(&mut self, now: Instant) -> Option<BTreeSet<IpAddr>> {
         let boot = self.newest.map_or(0, |(boot, _)| boot);
-        self.race
-            .look(&self.links.iter().map(|link| link.runner(boot)), now)
+        self.failure_detector
+            .update(&self.links.iter().map(|link| link.sample(boot)), now)
     }
 
-    /// When something must be sent or somebody called silent.
+    /// When the next heartbeat or ping is due, or a link times out.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let silent = self.links.iter().filter_map(Link::next_deadline);
-        let send = self.has_listener().then_some(self.next_send_at);
+        let send = self.sends_heartbeats().then_some(self.next_send_at);
         silent.chain(send).min()
     }
 
@@ -255,12 +263,12 @@ impl HaLinks {
         self.links.len()
     }
 
-    /// What to poll.
+    /// The descriptors to poll for input.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.links.iter().flat_map(Link::readable)
     }
 
-    /// Whether the peer's kernel says that its process is gone.
+    /// Whether the peer's kernel has reported that the peer process is gone.
     pub(crate) fn is_refused(&self) -> bool {
         self.links.iter().any(|link| link.tracker.is_refused())
     }

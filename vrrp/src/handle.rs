@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU32, AtomicU64, O
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use nix::sys::eventfd::{EfdFlags, EventFd};
-use runtime::{Clock, Outlet, Subsystem};
+use runtime::{Clock, MailboxSender, Subsystem};
 use types::{Epoch, EpochGate, Giid, Instant, NodeId, PerGroup, SwitchoverReason};
 use vrrp_machine::{Group, MemberId, PriorityPenalty};
 
@@ -20,12 +20,14 @@ use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError
 use crate::socket::LinkProbe;
 use crate::status::GroupStatus;
 
-/// Each group has a thread, sockets and heartbeats of its own: none can hold up another.
-const THREADS: PerGroup<&str> =
+/// The heartbeat thread's name for each group. Each group has its own thread, sockets and heartbeats, so that none can
+/// delay another.
+const THREAD_NAMES: PerGroup<&str> =
     PerGroup(["heartbeat", "heartbeat-2", "heartbeat-3", "heartbeat-4"]);
 
-/// The reasons for a release, in the form in which they travel. Of two at once the first one of these counts.
-const PARTINGS: [SwitchoverReason; 7] = [
+/// The switchover reasons by precedence. A request is stored as an index into this list, and the lowest pending index
+/// wins.
+const RELEASE_REASONS: [SwitchoverReason; 7] = [
     SwitchoverReason::Stop,
     SwitchoverReason::Order,
     SwitchoverReason::Maintenance,
@@ -36,8 +38,8 @@ const PARTINGS: [SwitchoverReason; 7] = [
 ];
 const NO_RELEASE: u8 = u8::MAX;
 
-/// Beyond every node's number.
-const NOBODY: u16 = u16::MAX;
+/// The stored value for "no peer", which is outside the range of node IDs.
+const NO_PEER: u16 = u16::MAX;
 
 /// Pending requests to the thread. Each is a single value rather than a queue: the highest epoch wins,
 /// repeated releases merge, and the newest peer and neighbour list replace older ones.
@@ -45,20 +47,20 @@ const NOBODY: u16 = u16::MAX;
 pub(crate) struct Requests {
     seen_epoch: AtomicU64,
     other_groups_epoch: AtomicU64,
-    /// A place in [`PARTINGS`].
+    /// The pending release request: an index into [`RELEASE_REASONS`], or `NO_RELEASE`.
     release: AtomicU8,
     peer: AtomicU16,
     neighbors: ArcSwap<Vec<NeighborPlan>>,
     settings: ArcSwap<BoundSettings>,
     expected: ArcSwapOption<BTreeMap<Giid, String>>,
-    handicap: ArcSwap<PriorityPenalty>,
+    penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
     announce: AtomicBool,
-    play_dead: AtomicBool,
-    /// The number of an interface, or one that none has.
+    simulate_node_failure: AtomicBool,
+    /// The ID of the interface whose link failure is to be simulated; `u32::MAX` for none.
     injected_fault: AtomicU32,
     recall: AtomicBool,
-    /// The findings of [`crate::carrier`].
+    /// The devices that [`crate::carrier`] has found without a carrier.
     pub(crate) without_carrier: ArcSwap<Vec<String>>,
     pub(crate) link_checks: ArcSwap<LinkCheckPlan>,
     pub(crate) wake: EventFd,
@@ -71,14 +73,14 @@ impl Requests {
             seen_epoch: AtomicU64::new(plan.initial_epoch.0),
             other_groups_epoch: AtomicU64::new(0),
             release: AtomicU8::new(NO_RELEASE),
-            peer: AtomicU16::new(number_of(plan.peer)),
+            peer: AtomicU16::new(encode_peer(plan.peer)),
             neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
             settings: ArcSwap::from_pointee(bound),
             expected: ArcSwapOption::empty(),
-            handicap: ArcSwap::default(),
+            penalty: ArcSwap::default(),
             in_maintenance: AtomicBool::new(false),
             announce: AtomicBool::new(false),
-            play_dead: AtomicBool::new(false),
+            simulate_node_failure: AtomicBool::new(false),
             injected_fault: AtomicU32::new(u32::MAX),
             recall: AtomicBool::new(false),
             without_carrier: ArcSwap::default(),
@@ -87,21 +89,21 @@ impl Requests {
         })
     }
 
-    /// The highest epoch that was handed in.
+    /// The highest epoch that the node has reported from the control group.
     pub(crate) fn seen_epoch(&self) -> Epoch {
         Epoch(self.seen_epoch.load(Ordering::Acquire))
     }
 
-    /// The highest epoch of other groups that was handed in since the last call.
+    /// The highest epoch of other groups that was reported since the last call.
     pub(crate) fn take_other_groups_epoch(&self) -> Option<Epoch> {
         let epoch = Epoch(self.other_groups_epoch.swap(0, Ordering::AcqRel));
         (epoch != Epoch::NONE).then_some(epoch)
     }
 
-    /// Why a release was ordered since the last call, if so.
+    /// Takes the reason of the pending release request, if there is one.
     pub(crate) fn take_release(&self) -> Option<SwitchoverReason> {
-        let place = self.release.swap(NO_RELEASE, Ordering::AcqRel);
-        PARTINGS.get(usize::from(place)).copied()
+        let index = self.release.swap(NO_RELEASE, Ordering::AcqRel);
+        RELEASE_REASONS.get(usize::from(index)).copied()
     }
 
     /// The node that is expected on the HA links.
@@ -123,106 +125,108 @@ impl Requests {
             .is_some_and(|expected| expected.get(&member.giid) != Some(&member.device))
     }
 
-    /// What the node lacks beside neighbours.
-    pub(crate) fn handicap(&self) -> PriorityPenalty {
-        **self.handicap.load()
+    /// The priority penalty that the node sets for conditions other than tracked neighbours.
+    pub(crate) fn penalty(&self) -> PriorityPenalty {
+        **self.penalty.load()
     }
 
-    /// Whether somebody works on this node.
+    /// Whether the node is in maintenance mode.
     pub(crate) fn in_maintenance(&self) -> bool {
         self.in_maintenance.load(Ordering::Acquire)
     }
 
-    /// Whether the virtual addresses are to be announced anew.
+    /// Takes the pending request to announce the virtual addresses again.
     pub(crate) fn take_announce(&self) -> bool {
         self.announce.swap(false, Ordering::AcqRel)
     }
 
-    /// Whether the peer is to take over as if this node were dead.
-    pub(crate) fn take_play_dead(&self) -> bool {
-        self.play_dead.swap(false, Ordering::AcqRel)
+    /// Takes the pending request to simulate a node failure.
+    pub(crate) fn take_simulate_node_failure(&self) -> bool {
+        self.simulate_node_failure.swap(false, Ordering::AcqRel)
     }
 
-    /// The interface whose link is to seem down.
+    /// Takes the pending request to simulate a link failure, and returns its interface.
     pub(crate) fn take_injected_fault(&self) -> Option<Giid> {
         let number = self.injected_fault.swap(u32::MAX, Ordering::AcqRel);
         u16::try_from(number).ok().map(Giid)
     }
 
-    /// Whether a lent role is wanted back.
+    /// Takes the pending request to reclaim the active role after a drill.
     pub(crate) fn take_recall(&self) -> bool {
         self.recall.swap(false, Ordering::AcqRel)
     }
 
-    /// The neighbours that are to be tracked; another list is another `Arc`.
+    /// The neighbours to track. Each change is a new `Arc`.
     pub(crate) fn neighbors(&self) -> Arc<Vec<NeighborPlan>> {
         self.neighbors.load_full()
     }
 }
 
-/// The form in which the expected node travels.
-fn number_of(peer: Option<NodeId>) -> u16 {
-    peer.map_or(NOBODY, |peer| peer.0.into())
+/// Encodes the expected peer for storage in an atomic.
+fn encode_peer(peer: Option<NodeId>) -> u16 {
+    peer.map_or(NO_PEER, |peer| peer.0.into())
 }
 
 /// A handle to the heartbeat thread; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    orders: Arc<Requests>,
+    requests: Arc<Requests>,
     status: Arc<ArcSwap<GroupStatus>>,
 }
 
 impl Handle {
-    /// The cluster knows of this epoch; an Active node with a lower one withdraws at once.
-    pub fn seen_epoch(&self, epoch: Epoch) {
-        self.orders.seen_epoch.fetch_max(epoch.0, Ordering::AcqRel);
+    /// Reports an epoch that the control group has recorded. An Active node with a lower epoch steps down at once.
+    pub fn report_recorded_epoch(&self, epoch: Epoch) {
+        self.requests
+            .seen_epoch
+            .fetch_max(epoch.0, Ordering::AcqRel);
         self.wake();
     }
 
-    /// Another group of the router has got as far as this epoch: the next claim of this one is above it.
-    pub fn other_groups_epoch(&self, epoch: Epoch) {
-        let highest = &self.orders.other_groups_epoch;
+    /// Reports the epoch that another redundancy group of the router has reached, so that this group's next claim is
+    /// higher.
+    pub fn report_other_groups_epoch(&self, epoch: Epoch) {
+        let highest = &self.requests.other_groups_epoch;
         highest.fetch_max(epoch.0, Ordering::AcqRel);
     }
 
-    /// The pair's other node is `peer` from now on: what others say on the HA links does not count. Without
-    /// one no heartbeats are sent; a node that forwards all the same, such as one that has not heard yet
-    /// that it was removed, is still heard.
+    /// Sets the pair's other node; heartbeats of any other node are ignored. With `None`, no heartbeats are sent, but
+    /// any node's are accepted, because a removed node may still be forwarding.
     pub fn expect_peer(&self, peer: Option<NodeId>) {
-        let number = number_of(peer);
-        if self.orders.peer.swap(number, Ordering::AcqRel) != number {
+        let number = encode_peer(peer);
+        if self.requests.peer.swap(number, Ordering::AcqRel) != number {
             self.wake();
         }
     }
 
-    /// Tracks these neighbours from now on, and nobody else.
+    /// Replaces the list of tracked neighbours.
     pub fn track(&self, neighbors: Vec<NeighborPlan>) {
-        if *self.orders.neighbors() != neighbors {
-            self.orders.neighbors.store(Arc::new(neighbors));
+        if *self.requests.neighbors() != neighbors {
+            self.requests.neighbors.store(Arc::new(neighbors));
             self.wake();
         }
     }
 
     /// Replaces the inputs of the link checks, from their next tick on.
     pub fn check_links(&self, plan: LinkCheckPlan) {
-        if **self.orders.link_checks.load() != plan {
-            self.orders.link_checks.store(Arc::new(plan));
+        if **self.requests.link_checks.load() != plan {
+            self.requests.link_checks.store(Arc::new(plan));
         }
     }
 
-    /// What else the node lacks counts like tracked neighbours.
-    pub fn weigh(&self, handicap: PriorityPenalty) {
-        if self.orders.handicap() != handicap {
-            self.orders.handicap.store(Arc::new(handicap));
+    /// Sets the priority penalty for other conditions, which is added to that of the tracked neighbours.
+    pub fn set_penalty(&self, penalty: PriorityPenalty) {
+        if self.requests.penalty() != penalty {
+            self.requests.penalty.store(Arc::new(penalty));
             self.wake();
         }
     }
 
     /// Changes the running group. Opening sockets may block for some milliseconds. A repeated call retries those that failed.
     pub fn reconfigure(&self, settings: GroupSettings) {
-        let before = self.orders.settings();
+        let before = self.requests.settings();
         if before.settings != settings || !before.members.iter().all(BoundMember::is_open) {
-            self.orders
+            self.requests
                 .settings
                 .store(Arc::new(BoundSettings::open(settings, &before.members)));
             self.wake();
@@ -231,7 +235,7 @@ impl Handle {
 
     /// Stops all advertisements and announcements, for a group that has lost its last interface.
     pub fn retire(&self) {
-        let mut settings = self.orders.settings().settings.clone();
+        let mut settings = self.requests.settings().settings.clone();
         for member in &mut settings.members {
             member.advertises = false;
             member.announced.clear();
@@ -243,56 +247,59 @@ impl Handle {
     /// Names the device of each interface in the configuration that the data plane is about to apply. The group ignores the
     /// link state of other members, because releasing a device can take its link down.
     pub fn expect_interfaces(&self, devices: BTreeMap<Giid, String>) {
-        self.orders.expected.store(Some(Arc::new(devices)));
+        self.requests.expected.store(Some(Arc::new(devices)));
     }
 
-    /// Somebody works on this node, or no longer: meanwhile it has the role only when the peer is gone or lacks a link that it
-    /// has.
-    pub fn maintain(&self, begins: bool) {
-        if self.orders.in_maintenance.swap(begins, Ordering::AcqRel) != begins {
+    /// Starts or ends maintenance mode, in which this node is Active only if the peer is down or lacks a link that this
+    /// node has.
+    pub fn set_maintenance(&self, begins: bool) {
+        if self.requests.in_maintenance.swap(begins, Ordering::AcqRel) != begins {
             self.wake();
         }
     }
 
-    /// Tells all neighbours again where the virtual addresses are. A node that is not Active says nothing.
+    /// Announces the virtual addresses to all neighbours again. Does nothing unless this node is Active.
     pub fn announce(&self) {
-        self.orders.announce.store(true, Ordering::Release);
+        self.requests.announce.store(true, Ordering::Release);
         self.wake();
     }
 
-    /// Hands the role over. A node that is not Active does nothing. Packets go on through this node until another one has the role; when nobody takes it
-    /// within a few down intervals it comes back.
-    pub fn release(&self, parting: SwitchoverReason) {
-        tracing::info!(reason = ?parting, "redundancy group is asked to hand over");
-        let place = PARTINGS.iter().position(|known| *known == parting);
-        let place = place.and_then(|place| u8::try_from(place).ok());
-        let place = place.unwrap_or(NO_RELEASE);
-        self.orders.release.fetch_min(place, Ordering::AcqRel);
+    /// Releases the active role; does nothing unless this node is Active. The node keeps forwarding until another one
+    /// takes over, and reclaims the role if none does within a few down intervals.
+    pub fn release(&self, reason: SwitchoverReason) {
+        tracing::info!(reason = ?reason, "redundancy group is asked to hand over");
+        let index = RELEASE_REASONS.iter().position(|known| *known == reason);
+        let index = index.and_then(|index| u8::try_from(index).ok());
+        let index = index.unwrap_or(NO_RELEASE);
+        self.requests.release.fetch_min(index, Ordering::AcqRel);
         self.wake();
     }
 
-    /// Says nothing any more on any link, for [`REHEARSAL`](crate::REHEARSAL) advertisement intervals at most, and forwards until the
-    /// other node has taken over, which cannot tell this from a dead one. A node that is not Active, or not heard, does nothing.
-    pub fn play_dead(&self) {
+    /// Simulates a node failure: stops advertisements and heartbeats for at most
+    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals, but forwards until
+    /// the peer has taken over. Does nothing unless this node is Active and in contact with its peer.
+    pub fn simulate_node_failure(&self) {
         tracing::info!("redundancy group is asked to simulate a node failure");
-        self.orders.play_dead.store(true, Ordering::Release);
+        self.requests
+            .simulate_node_failure
+            .store(true, Ordering::Release);
         self.wake();
     }
 
     /// Behaves as if `interface` had lost its carrier until the other node has taken over, for
-    /// [`REHEARSAL`](crate::REHEARSAL) advertisement intervals at most, and forwards meanwhile. A node that is not Active does
+    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals at most, and forwards meanwhile. A node that is not Active does
     /// nothing.
-    pub fn feign_link_loss(&self, interface: Giid) {
+    pub fn simulate_link_failure(&self, interface: Giid) {
         tracing::info!(%interface, "redundancy group is asked to simulate a link failure");
-        self.orders
+        self.requests
             .injected_fault
             .store(interface.0.into(), Ordering::Release);
         self.wake();
     }
 
-    /// Tells the other node that a role which it has for a drill is wanted back now.
+    /// Requests the active role back from the peer after a drill.
     pub fn recall(&self) {
-        self.orders.recall.store(true, Ordering::Release);
+        self.requests.recall.store(true, Ordering::Release);
         self.wake();
     }
 
@@ -303,7 +310,7 @@ impl Handle {
 
     fn wake(&self) {
         // It fails only when the counter is at its limit, and then the thread wakes anyway.
-        let _woken_already = self.orders.wake.write(1);
+        let _woken_already = self.requests.wake.write(1);
     }
 }
 
@@ -315,7 +322,7 @@ pub fn start(
     gate: EpochGate,
     forwards_flooded: Arc<AtomicBool>,
     clock: Clock,
-    events: Outlet<Event>,
+    events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     gate.close();
@@ -324,7 +331,8 @@ pub fn start(
         .zip(&bound.members)
         .map(|(id, it)| Member::new(MemberId(id), it.clone(), plan.checksum))
         .collect();
-    // Wall time makes later runs greater without a file that counts them. With the time since, it tells the peer this clock.
+    // The start time makes each incarnation's ID greater without a stored counter. Adding a heartbeat's timestamp to it
+    // gives the peer this node's wall clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
     let group = Group::new(plan.for_machine(&plan.settings, boot)?).map_err(StartError::Group)?;
     let orders = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
@@ -335,20 +343,23 @@ pub fn start(
         clock,
         events,
     };
-    let name = THREADS[plan.place];
+    let name = THREAD_NAMES[plan.group_id];
     let driver = Driver::new(plan, group, members, monitor, Arc::clone(&orders), outputs)?;
     let status = driver.status();
     subsystem
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
-    let (probe, requests) = (
+    let (probe, carrier_requests) = (
         LinkProbe::open().map_err(StartError::Thread)?,
         Arc::clone(&orders),
     );
     subsystem
         .spawn_thread("carrier", move |shutdown| {
-            crate::carrier::watch(&probe, &requests, &shutdown);
+            crate::carrier::watch(&probe, &carrier_requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
-    Ok(Handle { orders, status })
+    Ok(Handle {
+        requests: orders,
+        status,
+    })
 }

@@ -46,11 +46,12 @@ pub use plan::{
 };
 pub use socket::Device;
 pub use status::{
-    GroupStatus, Handover, LinkStatus, MemberStatus, NeighborStatus, OlderRouter, PeerStatus,
-    Scheduling, Step,
+    GroupStatus, Handover, LinkStatus, MemberStateChange, MemberStatus, NeighborStatus, PeerStatus,
+    Scheduling, Vrrpv2Router,
 };
 pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
-    Cause, DualActive, Family, GroupState, MemberId, PROBE_HOLDS, Priority, PriorityPenalty,
-    REHEARSAL, SETTLE_TIME, Standing, StateName, Tracked, Tracker,
+    Cause, DualActive, Family, GroupState, MemberId, NeighborPenaltyInput, NeighborReachability,
+    PROBE_HOLD_TIME, Priority, PriorityPenalty, SETTLE_TIME, SIMULATED_FAILURE_INTERVALS,
+    StateName, Tracker,
 };

@@ -2,99 +2,99 @@
 
 use std::time::Duration;
 
-use types::{Durations, Instant};
+use types::{DurationHistogram, Instant};
 use wire::heartbeat::{Datagram, Echo};
 
-/// This many of the intervals that heartbeats promise must pass without one before the peer counts as silent on the link.
-pub const MISSED: u32 = 3;
-/// So many missing in a row are an outage, and say nothing about a link that is up.
-const OUTAGE: u64 = 10;
-/// This many when the peer's kernel vouches for its process: with the skew that follows, no sooner
-/// than the adverts' own timer.
-pub const MISSED_VOUCHED: u32 = 6;
-/// After this many the peer's kernel is asked.
-const SUSPECT: u32 = 2;
+/// The peer times out on a link after this many of its announced heartbeat intervals without a heartbeat.
+pub const TIMEOUT_INTERVALS: u32 = 3;
+/// A gap of this many consecutive heartbeats is an outage, and does not count as scattered loss.
+const MIN_OUTAGE_GAP: u64 = 10;
+/// The link timeout in heartbeat intervals while the peer's kernel answers pings. With the skew time added, it is no
+/// shorter than the VRRP down interval.
+pub const EXTENDED_TIMEOUT_INTERVALS: u32 = 6;
+/// The peer's kernel is pinged after this many heartbeat intervals without a heartbeat.
+const PING_AFTER_INTERVALS: u32 = 2;
 
-/// No HA link has a longer way there and back: what is older was recorded.
-const FARTHEST: Duration = Duration::from_millis(250);
+/// The longest round-trip time of an HA link. An older echo counts as replayed.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 
 /// A rejected heartbeat: replayed, or from an earlier incarnation.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("the heartbeat has been seen before or is older than what has been seen")]
 pub struct Replayed;
 
-/// How sure it is that a heartbeat was sent a moment ago.
+/// The evidence that an accepted heartbeat was sent recently.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Taken {
-    /// It echoes one that we have just sent.
+pub enum Freshness {
+    /// The heartbeat echoes one that this node has just sent.
     Proven,
-    /// Its numbers are new.
+    /// The heartbeat only has a new incarnation or sequence number.
     Plausible,
 }
 
-/// How far heartbeats have come on a link; nowhere while it is down.
+/// The newest heartbeats delivered on a link in each direction; both are `None` while the link is down.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
-    /// When the newest one of the peer was sent, on its clock.
-    pub(crate) heard: Option<Duration>,
-    /// When the newest one of ours was sent that the peer has, on our clock.
+    /// The send time of the peer's newest heartbeat, on the peer's clock.
+    pub(crate) received: Option<Duration>,
+    /// The send time of the newest local heartbeat that the peer has echoed, on the local clock.
     pub(crate) echoed: Option<Duration>,
 }
 
-/// The last heartbeat that was taken.
+/// The last heartbeat accepted on a link.
 #[derive(Clone, Copy, Debug)]
-struct Last {
+struct LastHeartbeat {
     boot: u64,
     sequence: u64,
     at: Instant,
     sent_at: u64,
     interval: Duration,
-    /// When ours was sent that it gave back, if that was a moment ago.
+    /// The send time of the local heartbeat that this one echoed, if that echo was recent.
     echoed: Option<u64>,
 }
 
-/// One HA link.
+/// Tracks the liveness, round-trip time and loss of one HA link from the peer's heartbeats.
 #[derive(Clone, Debug)]
 pub struct LinkTracker {
     own_boot: u64,
-    last: Option<Last>,
+    last: Option<LastHeartbeat>,
     up: bool,
-    /// Not silent before this moment, because our own thread was late.
+    /// The link does not time out before this, because the local thread was late.
     grace_until: Instant,
-    /// The peer's kernel has answered since the last heartbeat.
-    vouched: bool,
-    /// When the peer's kernel was asked in this silence, first and last.
-    asked: Option<(Instant, Instant)>,
+    /// Whether the peer's kernel has answered a ping since the last heartbeat.
+    kernel_replied: bool,
+    /// When the peer's kernel was first and last pinged since the last heartbeat.
+    ping_times: Option<(Instant, Instant)>,
     /// When the oldest ping since the last reply was sent.
     unanswered_since: Option<Instant>,
-    /// See [`LinkTracker::tolerate_stalls`].
+    /// The interval that applies to a stalled peer; see [`LinkTracker::tolerate_stalls`].
     stall_interval: Duration,
-    /// Its kernel has said since the last heartbeat that the peer's process is gone.
+    /// Whether the peer's kernel has reported since the last heartbeat that the process is gone.
     is_refused: bool,
     rtt: Option<Duration>,
-    round_trips: Durations,
+    round_trips: DurationHistogram,
     received: u64,
     lost: u64,
-    /// Those of them that were missing among others that came.
+    /// The lost heartbeats that were missing in short gaps, as opposed to outages.
     scattered: u64,
     replayed: u64,
 }
 
 impl LinkTracker {
-    /// A link on which nothing has been heard; `own_boot` is the number of our own run.
+    /// Creates the tracker of a link that has received no heartbeat. `own_boot` identifies the local incarnation.
     pub const fn new(own_boot: u64) -> Self {
         Self {
             own_boot,
             last: None,
             up: false,
             grace_until: Instant::START,
-            vouched: false,
-            asked: None,
+            kernel_replied: false,
+            ping_times: None,
             unanswered_since: None,
             stall_interval: Duration::ZERO,
             is_refused: false,
             rtt: None,
-            round_trips: Durations::NONE,
+            round_trips: DurationHistogram::EMPTY,
             received: 0,
             lost: 0,
             scattered: 0,
@@ -102,10 +102,10 @@ impl LinkTracker {
         }
     }
 
-    /// Takes a heartbeat. Within a run only a greater sequence is new. A run with a smaller number
-    /// (the peer's wall clock was set back) must prove by a fresh echo that it lives.
-    pub fn take(&mut self, datagram: &Datagram, now: Instant) -> Result<Taken, Replayed> {
-        let hears_us = self.is_fresh_echo(datagram, now);
+    /// Accepts a heartbeat unless it is a replay. Within an incarnation the sequence number must increase. An
+    /// incarnation with a smaller ID, after the peer's wall clock was set back, must prove itself with a recent echo.
+    pub fn accept(&mut self, datagram: &Datagram, now: Instant) -> Result<Freshness, Replayed> {
+        let has_fresh_echo = self.is_fresh_echo(datagram, now);
         match self.last {
             Some(last) if last.boot == datagram.boot => {
                 let Some(step) = datagram
@@ -117,11 +117,11 @@ impl LinkTracker {
                     return Err(Replayed);
                 };
                 self.lost += step - 1;
-                if step <= OUTAGE {
+                if step <= MIN_OUTAGE_GAP {
                     self.scattered += step - 1;
                 }
             }
-            Some(last) if datagram.boot < last.boot && !hears_us => {
+            Some(last) if datagram.boot < last.boot && !has_fresh_echo => {
                 self.replayed += 1;
                 return Err(Replayed);
             }
@@ -130,122 +130,130 @@ impl LinkTracker {
         self.received += 1;
         self.up = true;
         self.is_refused = false;
-        self.vouched = false;
-        self.asked = None;
-        if hears_us {
+        self.kernel_replied = false;
+        self.ping_times = None;
+        if has_fresh_echo {
             self.measure(datagram, now);
         }
-        self.last = Some(Last {
+        self.last = Some(LastHeartbeat {
             boot: datagram.boot,
             sequence: datagram.sequence,
             at: now,
             sent_at: datagram.sent_at,
             interval: datagram.interval,
-            echoed: datagram.echo.filter(|_| hears_us).map(|echo| echo.sent_at),
+            echoed: datagram
+                .echo
+                .filter(|_| has_fresh_echo)
+                .map(|echo| echo.sent_at),
         });
-        Ok(if hears_us {
-            Taken::Proven
+        Ok(if has_fresh_echo {
+            Freshness::Proven
         } else {
-            Taken::Plausible
+            Freshness::Plausible
         })
     }
 
-    /// The kernel says that nobody listens at the other end: the peer's process is gone.
-    pub const fn refused(&mut self) {
+    /// Marks the link down after a port unreachable error, which shows that the peer's process is gone.
+    pub const fn on_refused(&mut self) {
         self.up = false;
         self.is_refused = true;
     }
 
-    /// Whether that is the last that was heard.
+    /// Whether a port unreachable error has arrived since the last heartbeat.
     pub const fn is_refused(&self) -> bool {
         self.is_refused
     }
 
-    /// Each that was measured.
-    pub const fn round_trips(&self) -> Durations {
+    /// The distribution of all measured round-trip times.
+    pub const fn round_trips(&self) -> DurationHistogram {
         self.round_trips
     }
 
-    /// Our thread was late: one more heartbeat's time before anybody is called silent.
+    /// Delays the link's timeout by one heartbeat interval, because the local thread was late.
     pub fn allow_for_lateness(&mut self, now: Instant) {
         if let Some(last) = self.last {
-            // Granted once: without a new heartbeat the next grace would begin where this one did.
+            // The grace period is granted only once per received heartbeat.
             if self.grace_until < last.at {
                 self.grace_until = now + last.interval;
             }
         }
     }
 
-    /// Whether the link is up, after [`MISSED`] heartbeats' time without one it is not.
+    /// Marks the link down after [`TIMEOUT_INTERVALS`] intervals without a heartbeat, and returns whether it is up.
     pub fn check(&mut self, now: Instant) -> bool {
-        if self.silent_at().is_none_or(|silent_at| now >= silent_at) {
+        if self.timeout_at().is_none_or(|silent_at| now >= silent_at) {
             self.up = false;
         }
         self.up
     }
 
-    /// When the peer will count as silent unless it is heard.
-    pub fn silent_at(&self) -> Option<Instant> {
-        let missed = if self.vouched { MISSED_VOUCHED } else { MISSED };
+    /// When the link times out unless a heartbeat arrives; `None` while it is down.
+    pub fn timeout_at(&self) -> Option<Instant> {
+        let missed = if self.kernel_replied {
+            EXTENDED_TIMEOUT_INTERVALS
+        } else {
+            TIMEOUT_INTERVALS
+        };
         let last = self.last.filter(|_| self.up)?;
         let mut silent_at = (last.at + last.interval * missed).max(self.grace_until);
-        if self.vouched {
-            let stalled_at = last.at + self.stall_interval * MISSED_VOUCHED;
-            let failed_at = self
-                .unanswered_since
-                .map_or(stalled_at, |since| since + last.interval * MISSED);
+        if self.kernel_replied {
+            let stalled_at = last.at + self.stall_interval * EXTENDED_TIMEOUT_INTERVALS;
+            let failed_at = self.unanswered_since.map_or(stalled_at, |since| {
+                since + last.interval * TIMEOUT_INTERVALS
+            });
             silent_at = silent_at.max(stalled_at.min(failed_at));
         }
-        // Whoever was asked gets the time to answer, even if we came late to ask.
-        let answered_by = self.asked.map(|(first, _)| first + last.interval);
+        // Allow one interval for the reply to the first ping, even if that was sent late.
+        let answered_by = self.ping_times.map(|(first, _)| first + last.interval);
         Some(answered_by.map_or(silent_at, |at| at.max(silent_at)))
     }
 
-    /// When the peer's kernel should be asked whether it lives; each answerless interval again.
-    pub fn ask_at(&self) -> Option<Instant> {
-        let last = self
-            .last
-            .filter(|last| self.up && (!self.vouched || self.stall_interval > last.interval))?;
-        Some(match self.asked {
-            None => last.at + last.interval * SUSPECT,
+    /// When to ping the peer's kernel next. Pings repeat once per heartbeat interval.
+    pub fn next_ping_at(&self) -> Option<Instant> {
+        let last = self.last.filter(|last| {
+            self.up && (!self.kernel_replied || self.stall_interval > last.interval)
+        })?;
+        Some(match self.ping_times {
+            None => last.at + last.interval * PING_AFTER_INTERVALS,
             Some((_, again)) => again + last.interval,
         })
     }
 
-    /// The peer's kernel has been asked.
-    pub fn asked(&mut self, now: Instant) {
-        let first = self.asked.map_or(now, |(first, _)| first);
-        self.asked = Some((first, now));
+    /// Records that the peer's kernel was pinged.
+    pub fn on_ping_sent(&mut self, now: Instant) {
+        let first = self.ping_times.map_or(now, |(first, _)| first);
+        self.ping_times = Some((first, now));
         self.unanswered_since.get_or_insert(now);
     }
 
-    /// The peer's kernel has answered, and has not refused a heartbeat: its process exists.
-    pub const fn vouch(&mut self) {
-        self.vouched = true;
+    /// Records an echo reply from the peer's kernel. Without a port unreachable error, it shows that the peer's process
+    /// exists.
+    pub const fn on_ping_reply(&mut self) {
+        self.kernel_replied = true;
         self.unanswered_since = None;
     }
 
-    /// Keeps the link up for [`MISSED_VOUCHED`] times `interval` without heartbeats, as long as the peer's kernel answers.
+    /// Keeps the link up for [`EXTENDED_TIMEOUT_INTERVALS`] times `interval` without heartbeats, as long as the peer's kernel answers.
     pub const fn tolerate_stalls(&mut self, interval: Duration) {
         self.stall_interval = interval;
     }
 
-    /// Whether the last heartbeat proved that the peer hears us, too.
-    pub fn peer_hears_us(&self) -> bool {
+    /// Whether the last heartbeat proved by its echo that the peer receives this node's heartbeats.
+    pub fn is_bidirectional(&self) -> bool {
         self.last
             .is_some_and(|last| self.up && last.echoed.is_some())
     }
 
-    /// How far the heartbeats of the peer's run `boot` have come.
+    /// The link's heartbeat progress in the peer's incarnation `boot`.
     pub(crate) fn progress(&self, boot: u64) -> Progress {
         let last = self.last.filter(|last| self.up && last.boot == boot);
         Progress {
-            heard: last.map(|last| Duration::from_nanos(last.sent_at)),
+            received: last.map(|last| Duration::from_nanos(last.sent_at)),
             echoed: last.and_then(|last| last.echoed).map(Duration::from_nanos),
         }
     }
 
-    /// What our next heartbeat gives back.
+    /// The echo of the peer's last heartbeat, to include in the next local one.
     pub fn echo(&self, now: Instant) -> Option<Echo> {
         self.last.filter(|_| self.up).map(|last| Echo {
             boot: last.boot,
@@ -254,18 +262,19 @@ impl LinkTracker {
         })
     }
 
-    /// Whether the peer is heard.
+    /// Whether the peer's heartbeats arrive on the link.
     pub const fn is_up(&self) -> bool {
         self.up
     }
 
-    /// The smoothed round trip.
+    /// The smoothed round-trip time.
     pub const fn rtt(&self) -> Option<Duration> {
         self.rtt
     }
 
-    /// By how many microseconds the peer's wall clock was ahead of ours at its last heartbeat, if that echoed one of ours: right
-    /// to half a round trip. The number of a run is the wall time at which its clock began.
+    /// How many microseconds the peer's wall clock was ahead of the local one at its last heartbeat, if that had a
+    /// recent echo. It is accurate to half a round trip, and relies on an incarnation ID being the wall time at which
+    /// the process's clock started.
     pub fn clock_ahead_us(&self) -> Option<i64> {
         let last = self.last.filter(|last| last.echoed.is_some())?;
         let way = i128::try_from(self.rtt?.as_nanos() / 2).ok()?;
@@ -274,34 +283,34 @@ impl LinkTracker {
         i64::try_from((theirs - ours) / 1_000).ok()
     }
 
-    /// Heartbeats taken.
+    /// The number of heartbeats accepted.
     pub const fn received(&self) -> u64 {
         self.received
     }
 
-    /// Heartbeats that gaps in the sequence tell of.
+    /// The number of heartbeats lost, from gaps in the sequence numbers.
     pub const fn lost(&self) -> u64 {
         self.lost
     }
 
-    /// Those of them that were missing among others that came, and not in an outage.
+    /// The number of heartbeats lost in short gaps, as opposed to outages.
     pub const fn scattered(&self) -> u64 {
         self.scattered
     }
 
-    /// Heartbeats refused as old.
+    /// The number of heartbeats rejected as replays.
     pub const fn replayed(&self) -> u64 {
         self.replayed
     }
 
-    /// An echo of a heartbeat that we sent a moment ago; nobody can have recorded it before.
+    /// Whether `datagram` echoes a recent local heartbeat, which proves that it is not an old replay.
     fn is_fresh_echo(&self, datagram: &Datagram, now: Instant) -> bool {
         datagram.echo.is_some_and(|echo| {
             let age = now - Instant::from_nanos(echo.sent_at);
             echo.boot == self.own_boot
                 && echo.sent_at <= now.as_nanos()
-                // A peer that does not hear us any more says so itself, by no echo.
-                && age <= datagram.interval * MISSED * 2 + FARTHEST
+                // A peer that no longer receives heartbeats reports that by omitting the echo.
+                && age <= datagram.interval * TIMEOUT_INTERVALS * 2 + MAX_ROUND_TRIP
         })
     }
 

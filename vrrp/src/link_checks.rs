@@ -117,7 +117,9 @@ impl LinkChecks {
 
     pub(crate) fn receive(&mut self, member: &Member, (src, hello): (MacAddr, Hello)) {
         let check = self.devices.get_mut(member.device());
-        if let Some(reply) = check.and_then(|it| it.hello(hello.interface, src, hello.hears_peer)) {
+        if let Some(reply) =
+            check.and_then(|it| it.hello(hello.interface, src, hello.receives_peer))
+        {
             self.send(member, reply);
         }
         self.suggest(&hello.unanswered);
@@ -148,7 +150,7 @@ impl LinkChecks {
                 .get_mut(member.device())
                 .zip(member.replies.as_ref())
             {
-                port.each(buffer, |frame| {
+                port.for_each_frame(buffer, |frame| {
                     if let Some((host, _)) = presence::responder(frame) {
                         check.answered(host);
                     }
@@ -212,12 +214,14 @@ impl LinkChecks {
         let mac = member.plan.device_mac();
         let frame = match transmit {
             Transmit::Hello {
-                dst, hears_peer, ..
+                dst,
+                hears_peer: receives_peer,
+                ..
             } => {
                 let hello = Hello {
                     node: self.node,
                     interface,
-                    hears_peer,
+                    receives_peer,
                     reached: self.status.reached.clone(),
                     unanswered: self.status.unanswered.clone(),
                 };
@@ -230,7 +234,8 @@ impl LinkChecks {
                     mac.link_local().into()
                 };
                 let mut frame = Vec::new();
-                let _same_family = presence::question(&mut frame, (mac, source), (None, host));
+                let _same_family =
+                    presence::neighbor_request(&mut frame, (mac, source), (None, host));
                 frame
             }
         };

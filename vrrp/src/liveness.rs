@@ -108,7 +108,7 @@ impl Liveness {
             return false;
         };
         let (path, mut has_replied) = (&mut self.path, false);
-        port.each(buffer, |frame| {
+        port.for_each_frame(buffer, |frame| {
             let Some((src, message)) = liveness::parse(frame) else {
                 return;
             };

@@ -18,22 +18,22 @@ use crate::frame::{Framer, Invalid};
 use crate::liveness::{Liveness, Path};
 use crate::plan::MemberPlan;
 use crate::socket::FramePort;
-use crate::status::{MemberStatus, OlderRouter, Step};
+use crate::status::{MemberStateChange, MemberStatus, Vrrpv2Router};
 use crate::unicast::UnicastPeers;
 
-/// A warning about received frames at most this often.
-const WARN_GAP: Duration = Duration::from_secs(10);
-/// Announcements that one member sends before the thread serves the others and its timers.
+/// The minimum time between two warnings about received VRRP frames.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of announcements that one member sends before the thread serves the other members and its timers.
 const ANNOUNCEMENT_BATCH: usize = 128;
 
-/// One member.
+/// The sockets, announcement schedule and counters of one virtual router.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: MemberId,
     pub(crate) plan: MemberPlan,
     checksum: ChecksumForm,
     framer: Framer,
-    /// `None` while the device is gone.
+    /// The advertisement socket; `None` while the device is missing.
     port: Option<Arc<FramePort>>,
     unicast: UnicastPeers,
     probes: Option<Arc<FramePort>>,
@@ -41,14 +41,14 @@ pub(crate) struct Member {
     /// Receives the replies of hosts to link checks.
     pub(crate) replies: Option<Arc<FramePort>>,
     pub(crate) has_carrier: bool,
-    /// The device has a carrier, and the link check has not found it dead.
+    /// Whether the device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
     pub(crate) announcer: Announcer,
-    figures: Counters,
+    counters: Counters,
     frame: Vec<u8>,
 }
 
-/// What `show vrrp` counts.
+/// A virtual router's counters and last events, for `show vrrp`.
 #[derive(Debug, Default)]
 struct Counters {
     adverts_sent: u64,
@@ -56,15 +56,15 @@ struct Counters {
     adverts_received: u64,
     resignations_received: u64,
     invalid: [u64; Invalid::ALL.len()],
-    other_addresses: u64,
+    address_list_mismatches: u64,
     pseudo_header_checksums: u64,
     announcements_sent: u64,
     became_active: u64,
-    steps: Vec<(Step, u64)>,
+    state_changes: Vec<(MemberStateChange, u64)>,
     resignations_sent: u64,
-    heard_from: Option<IpAddr>,
-    heard_at: Option<Instant>,
-    older_router: Option<OlderRouter>,
+    last_advert_source: Option<IpAddr>,
+    last_advert_at: Option<Instant>,
+    vrrpv2_router: Option<Vrrpv2Router>,
     foreign_router: Option<(IpAddr, Instant)>,
     state: Option<StateName>,
     last_change: Option<Instant>,
@@ -82,7 +82,7 @@ impl Member {
             replies,
         } = placed;
         let mut unicast = UnicastPeers::default();
-        unicast.follow(peers);
+        unicast.set_peers(peers);
         let framer = framer(&plan, checksum);
         Self {
             id,
@@ -98,14 +98,14 @@ impl Member {
             replies,
             has_carrier: false,
             link_up: false,
-            figures: Counters::default(),
+            counters: Counters::default(),
             frame: Vec::with_capacity(2_048),
             plan,
             checksum,
         }
     }
 
-    /// Where its adverts come from.
+    /// The source address of the member's advertisements.
     pub(crate) const fn source(&self) -> IpAddr {
         self.framer.source()
     }
@@ -114,17 +114,17 @@ impl Member {
         &self.plan.device
     }
 
-    /// Does as `next` says from now on; whether neighbours have to hear of it.
-    pub(crate) fn follow(&mut self, next: &BoundMember) -> bool {
-        let told = |plan: &MemberPlan| {
+    /// Applies the plan and sockets of `next`. Returns whether the virtual addresses must be announced again.
+    pub(crate) fn reconfigure(&mut self, next: &BoundMember) -> bool {
+        let announced_state = |plan: &MemberPlan| {
             (
-                plan.found,
+                plan.resolved_device,
                 plan.mac,
                 plan.max_refresh,
                 plan.announced.clone(),
             )
         };
-        let is_news = told(&next.plan) != told(&self.plan);
+        let has_changed = announced_state(&next.plan) != announced_state(&self.plan);
         let BoundMember {
             plan,
             port,
@@ -133,72 +133,74 @@ impl Member {
             liveness,
             replies,
         } = next.clone();
-        if (plan.found, plan.mac) != (self.plan.found, self.plan.mac) {
+        if (plan.resolved_device, plan.mac) != (self.plan.resolved_device, self.plan.mac) {
             self.liveness.path = Path::default();
         }
         self.liveness.port = liveness;
         self.probes = probes;
         self.replies = replies;
-        self.unicast.follow(peers);
+        self.unicast.set_peers(peers);
         self.plan = plan;
         self.port = port;
         self.framer = framer(&self.plan, self.checksum);
-        if is_news {
-            // That may have been the peer, which applied the new addresses first.
-            self.figures.foreign_router = None;
+        if has_changed {
+            // The foreign router may have been the peer, which applied the new addresses first.
+            self.counters.foreign_router = None;
             let counts = self.announcer.counts;
             self.announcer = announcer(&self.plan);
             self.announcer.counts = counts;
         }
-        is_news
+        has_changed
     }
 
-    /// Where it speaks; nowhere without a device.
+    /// The advertisement socket; `None` while the device is missing.
     pub(crate) fn port(&self) -> Option<&FramePort> {
         self.port.as_deref()
     }
 
-    /// Takes note of whether frames can pass; whether that has changed.
-    pub(crate) const fn look(&mut self, up: bool) -> bool {
+    /// Sets the link state, and returns whether it changed.
+    pub(crate) const fn set_link_up(&mut self, up: bool) -> bool {
         std::mem::replace(&mut self.link_up, up) != up
     }
 
-    /// What to poll.
+    /// The descriptor to poll for advertisements.
     pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
         self.port.as_deref().map(FramePort::readable)
     }
 
-    /// What to poll for [`Member::each_probe`].
-    pub(crate) fn probes(&self) -> Option<BorrowedFd<'_>> {
+    /// The descriptor to poll for conflict probes, which [`Member::each_probe`] reads.
+    pub(crate) fn probe_fd(&self) -> Option<BorrowedFd<'_>> {
         self.probes.as_deref().map(FramePort::readable)
     }
 
-    /// Shows `take` the conflict probes for its address that have come.
+    /// Calls `take` for each pending conflict probe for the member's virtual address.
     pub(crate) fn each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(Probe)) {
         let Some(port) = &self.probes else { return };
-        port.each(buffer, |frame| {
-            // The filter has only the end of an IPv6 address.
-            let ours = probe::parse(frame).filter(|it| Some(it.0) == self.plan.probed());
+        port.for_each_frame(buffer, |frame| {
+            // The socket filter compares only the last four bytes of an IPv6 address.
+            let ours = probe::parse(frame).filter(|it| Some(it.0) == self.plan.probe_address());
             if let Some((_, probe)) = ours {
                 take(probe);
             }
         });
     }
 
-    /// Sends one of its own.
-    pub(crate) fn probe(&mut self, probe: Probe) {
-        if let (Some(device), Some(address)) = (self.plan.found, self.plan.probed()) {
+    /// Sends a conflict probe for the member's virtual address.
+    pub(crate) fn send_probe(&mut self, probe: Probe) {
+        if let (Some(device), Some(address)) =
+            (self.plan.resolved_device, self.plan.probe_address())
+        {
             probe::write(&mut self.frame, device.mac, address, probe);
             self.send();
         }
     }
 
-    /// The next valid advert that has arrived; invalid frames before it are counted.
-    pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> Next {
-        // Any error is consumed by asking: a device that goes down reports itself once this way.
+    /// Reads and validates the next VRRP frame, and updates the counters.
+    pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> AdvertRead {
+        // The read consumes any socket error, such as the one that a device reports once when it goes down.
         let received = self.port.as_ref().map(|port| port.receive(buffer));
         let Some(Ok(length)) = received else {
-            return Next::Empty;
+            return AdvertRead::Empty;
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
@@ -206,56 +208,61 @@ impl Member {
                 let Advert {
                     source, interval, ..
                 } = received.advert;
-                self.figures.other_addresses += 1;
-                self.figures.foreign_router = Some((source, now + interval.duration() * 4));
+                self.counters.address_list_mismatches += 1;
+                self.counters.foreign_router = Some((source, now + interval.duration() * 4));
                 self.warn(
                     now,
                     "it has our VRID but none of our addresses, and is ignored",
                 );
-                Next::Invalid
+                AdvertRead::Invalid
             }
             Ok(received) => {
-                self.figures.adverts_received += 1;
-                self.figures.other_addresses += u64::from(!received.same_addresses);
+                self.counters.adverts_received += 1;
+                self.counters.address_list_mismatches += u64::from(!received.same_addresses);
                 let pseudo = received.checksum == ChecksumForm::PseudoHeader;
-                self.figures.pseudo_header_checksums += u64::from(pseudo);
+                self.counters.pseudo_header_checksums += u64::from(pseudo);
                 if received.advert.priority == Priority::RELEASE {
-                    self.figures.resignations_received += 1;
+                    self.counters.resignations_received += 1;
                 } else {
-                    self.figures.heard_from = Some(received.advert.source);
-                    self.figures.heard_at = Some(now);
+                    self.counters.last_advert_source = Some(received.advert.source);
+                    self.counters.last_advert_at = Some(now);
                 }
                 if !received.same_addresses {
                     self.warn(now, "its address list differs from ours");
                 }
-                Next::Advert(received.advert)
+                AdvertRead::Advert(received.advert)
             }
             Err(reason) => {
-                if let Some(count) = self.figures.invalid.get_mut(reason as usize) {
+                if let Some(count) = self.counters.invalid.get_mut(reason as usize) {
                     *count += 1;
                 }
                 if reason == Invalid::Version
-                    && let Some((address, older)) = self.framer.version_two(frame)
+                    && let Some((address, older)) = self.framer.parse_version_two(frame)
                 {
-                    self.figures.older_router = Some(OlderRouter {
+                    self.counters.vrrpv2_router = Some(Vrrpv2Router {
                         address,
                         priority: older.priority,
                         interval: Duration::from_secs(older.interval_s.into()),
-                        heard_at: now,
+                        last_seen_at: now,
                     });
                 }
-                // Other virtual routers on the same LAN are nobody's fault, nor is what is meant for other peers.
+                // Other VRIDs on the same LAN, and unicast advertisements for other routers, are normal and get no
+                // warning.
                 if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
                     self.warn(now, reason.as_str());
                 }
-                Next::Invalid
+                AdvertRead::Invalid
             }
         }
     }
 
     fn warn(&mut self, now: Instant, what: &str) {
-        if self.figures.warned_at.is_none_or(|at| now - at >= WARN_GAP) {
-            self.figures.warned_at = Some(now);
+        if self
+            .counters
+            .warned_at
+            .is_none_or(|at| now - at >= WARNING_INTERVAL)
+        {
+            self.counters.warned_at = Some(now);
             tracing::warn!(
                 device = self.plan.device,
                 vrid = %self.plan.vrid,
@@ -279,30 +286,30 @@ impl Member {
                 is_sent |= written.is_some() && self.send();
             }
         }
-        self.figures.adverts_sent += u64::from(is_sent);
-        self.figures.resignations_sent += u64::from(is_sent && priority == Priority::RELEASE);
+        self.counters.adverts_sent += u64::from(is_sent);
+        self.counters.resignations_sent += u64::from(is_sent && priority == Priority::RELEASE);
     }
 
-    /// Keeps track of where its unicast peers are.
-    pub(crate) fn look_for_peers(&mut self, buffer: &mut [u8], now: Instant) {
-        if let Some(device) = self.plan.found {
+    /// Keeps the MAC addresses of the member's unicast peers resolved.
+    pub(crate) fn resolve_unicast_peers(&mut self, buffer: &mut [u8], now: Instant) {
+        if let Some(device) = self.plan.resolved_device {
             self.unicast
-                .look_for((device.mac, &self.plan.own), buffer, now);
+                .resolve((device.mac, &self.plan.local_addresses), buffer, now);
         }
     }
 
-    /// Sends what the schedule wants now; whether anything went out.
+    /// Sends the announcements that are due, and returns whether any was sent.
     pub(crate) fn announce_due(&mut self, now: Instant) -> bool {
         let mut any = false;
         for _ in 0..ANNOUNCEMENT_BATCH {
-            let due = self.announcer.due(now);
+            let due = self.announcer.next_due_address(now);
             let Some(&(vlan, address)) = due.and_then(|place| self.plan.announced.get(place))
             else {
                 break;
             };
             self.framer.announcement(address, &mut self.frame);
             if self.send_on(vlan) {
-                self.figures.announcements_sent += 1;
+                self.counters.announcements_sent += 1;
                 self.announcer.counts.refreshes += u64::from(self.announcer.is_refreshing());
                 any = true;
             }
@@ -311,37 +318,47 @@ impl Member {
     }
 
     fn send(&mut self) -> bool {
-        self.send_on(self.plan.found.map_or(VlanId::UNTAGGED, |it| it.vlan))
+        self.send_on(
+            self.plan
+                .resolved_device
+                .map_or(VlanId::UNTAGGED, |it| it.vlan),
+        )
     }
 
     fn send_on(&mut self, vlan: VlanId) -> bool {
         let port = self.port.as_ref().filter(|_| self.link_up);
         let sent = port.is_some_and(|port| port.send_on(vlan, &self.frame).is_ok());
-        self.figures.send_errors += u64::from(!sent);
+        self.counters.send_errors += u64::from(!sent);
         sent
     }
 
-    /// Keeps the figures that follow from the state.
-    pub(crate) fn note_state(
+    /// Updates the state change counters from the virtual router's current state.
+    pub(crate) fn record_state(
         &mut self,
         router: &VirtualRouter,
         cause: Option<Cause>,
         now: Instant,
     ) {
-        let (to, figures) = (self.state(router), &mut self.figures);
-        let from = figures.state.replace(to);
+        let (to, counters) = (self.state(router), &mut self.counters);
+        let from = counters.state.replace(to);
         if from != Some(to) {
-            figures.last_change = Some(now);
-            figures.became_active += u64::from(to == StateName::Active);
+            counters.last_change = Some(now);
+            counters.became_active += u64::from(to == StateName::Active);
         }
-        let step = Step {
+        let step = MemberStateChange {
             from: from.unwrap_or(StateName::Initialize),
             to,
-            cause: cause.map_or("link", Cause::word),
+            cause: cause.map_or("link", Cause::label),
         };
-        match figures.steps.iter_mut().find(|(known, _)| *known == step) {
+        match counters
+            .state_changes
+            .iter_mut()
+            .find(|(known, _)| *known == step)
+        {
             Some((_, count)) => *count += 1,
-            None => figures.steps.extend((step.from != to).then_some((step, 1))),
+            None => counters
+                .state_changes
+                .extend((step.from != to).then_some((step, 1))),
         }
     }
 
@@ -357,11 +374,14 @@ impl Member {
     pub(crate) fn status(&self, router: &VirtualRouter) -> MemberStatus {
         let (interval, active_router) = match router.state() {
             RouterState::Active { .. } => (router.plan().interval, Some(self.source())),
-            RouterState::Backup { .. } => (router.active_adver_interval(), self.figures.heard_from),
+            RouterState::Backup { .. } => (
+                router.active_adver_interval(),
+                self.counters.last_advert_source,
+            ),
             RouterState::Initialize => (router.plan().interval, None),
         };
-        let figures = &self.figures;
-        let invalid = Invalid::ALL.iter().zip(figures.invalid);
+        let counters = &self.counters;
+        let invalid = Invalid::ALL.iter().zip(counters.invalid);
         MemberStatus {
             giid: self.plan.giid,
             device: self.plan.device.clone(),
@@ -377,37 +397,37 @@ impl Member {
             priority: router.plan().priority.get(),
             interval,
             active_router: active_router.filter(|_| self.plan.advertises),
-            became_active: figures.became_active,
-            steps: figures.steps.clone(),
-            resignations_sent: figures.resignations_sent,
+            became_active: counters.became_active,
+            state_changes: counters.state_changes.clone(),
+            resignations_sent: counters.resignations_sent,
             announcements: self.announcer.counts,
-            adverts_sent: figures.adverts_sent,
-            send_errors: figures.send_errors,
-            adverts_received: figures.adverts_received,
-            resignations_received: figures.resignations_received,
+            adverts_sent: counters.adverts_sent,
+            send_errors: counters.send_errors,
+            adverts_received: counters.adverts_received,
+            resignations_received: counters.resignations_received,
             invalid: invalid
                 .filter(|(_, count)| *count > 0)
                 .map(|(reason, count)| (*reason, count))
                 .collect(),
-            other_addresses: figures.other_addresses,
-            pseudo_header_checksums: figures.pseudo_header_checksums,
-            announcements_sent: figures.announcements_sent,
-            heard_at: figures.heard_at,
-            older_router: figures.older_router,
-            foreign_router: figures.foreign_router,
-            last_change: figures.last_change,
+            address_list_mismatches: counters.address_list_mismatches,
+            pseudo_header_checksums: counters.pseudo_header_checksums,
+            announcements_sent: counters.announcements_sent,
+            last_advert_at: counters.last_advert_at,
+            vrrpv2_router: counters.vrrpv2_router,
+            foreign_router: counters.foreign_router,
+            last_change: counters.last_change,
         }
     }
 }
 
-/// What a receive brought.
+/// The result of one read from a member's advertisement socket.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Next {
-    /// For the machine.
+pub(crate) enum AdvertRead {
+    /// A valid advertisement to pass to the state machine.
     Advert(Advert),
-    /// Counted; there may be more behind it.
+    /// An invalid frame, which was counted. More frames may be pending.
     Invalid,
-    /// Nothing waits.
+    /// No frame is pending.
     Empty,
 }
 
@@ -423,5 +443,5 @@ fn framer(plan: &MemberPlan, checksum: ChecksumForm) -> Framer {
         plan.addresses.clone(),
         checksum,
     )
-    .hearing_at(plan.own.clone())
+    .with_unicast_addresses(plan.local_addresses.clone())
 }

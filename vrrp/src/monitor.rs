@@ -8,10 +8,10 @@ use types::Instant;
 
 use crate::socket::{LinkEvents, LinkProbe};
 
-/// The flags are also read this often without an event.
-const RECHECK: Duration = Duration::from_millis(100);
+/// The interval at which device flags are read even without a link event.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The kernel's word on links.
+/// Monitors the link state of devices, by netlink events and interface flags.
 #[derive(Debug)]
 pub(crate) struct Monitor {
     events: LinkEvents,
@@ -28,17 +28,17 @@ impl Monitor {
         })
     }
 
-    /// Whether the links should be looked at now; empties the event queue.
+    /// Drains the netlink events, and returns whether the link states should be read now.
     pub(crate) fn wants_check(&mut self, buffer: &mut [u8], now: Instant) -> bool {
         let event = self.events.drain(buffer);
         let due = now >= self.next_check_at;
         if event || due {
-            self.next_check_at = now + RECHECK;
+            self.next_check_at = now + RECHECK_INTERVAL;
         }
         event || due
     }
 
-    /// Whether frames can pass through a device that is there.
+    /// Whether `device` is up and running; `false` if it does not exist.
     pub(crate) fn is_up(&self, device: &str) -> bool {
         self.probe.is_up(device).unwrap_or(false)
     }

@@ -9,38 +9,40 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use types::{Instant, MacAddr};
-use vrrp_machine::tracking::SHORTEST;
-use vrrp_machine::{PriorityPenalty, Standing, Tracked, Tracker};
+use vrrp_machine::tracking::MIN_TRACKING_INTERVAL;
+use vrrp_machine::{NeighborPenaltyInput, NeighborReachability, PriorityPenalty, Tracker};
 use wire::bfd::Hops;
 
-use crate::bfd::{Bfd, Verdict};
+use crate::bfd::{Bfd, BfdReachability};
 use crate::plan::NeighborPlan;
-use crate::socket::close_elsewhere;
+use crate::socket::close_in_background;
 use crate::status::NeighborStatus;
 use prober::Prober;
 
-/// A host behind a neighbour, or a service, is not asked more often: its network is somebody else's.
+/// The minimum time between two probes of a remote host or a service, which may belong to a third party.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Sessions of BFD come up within this time of each other: packets go out once a second until then (RFC 5880 §6.8.3).
-const BRING_UP: Duration = Duration::from_secs(3);
+/// The two nodes' BFD sessions come up within this time of each other, because packets are sent once a second until
+/// then (RFC 5880 §6.8.3).
+const BFD_BRING_UP_SKEW: Duration = Duration::from_secs(3);
 
-/// A neighbour of which something else is known now.
+/// A change of a tracked neighbour's reachability.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Change {
+pub(crate) struct NeighborChange {
     pub(crate) address: IpAddr,
-    pub(crate) standing: Standing,
-    /// The device on which it was the other router, if its BFD has fallen silent, and for how long.
-    pub(crate) deserted: Option<(String, Duration)>,
+    pub(crate) reachability: NeighborReachability,
+    /// Set if the neighbour is the other VRRP router and its BFD session has just timed out: its device, and the
+    /// detection time.
+    pub(crate) router_timeout: Option<(String, Duration)>,
 }
 
-/// All that are tracked.
+/// All tracked neighbours of a redundancy group.
 #[derive(Debug)]
 pub(crate) struct Neighbors {
     interval: Duration,
     tracked: Vec<Neighbor>,
-    /// The number of the next BFD session.
-    number: NonZeroU32,
+    /// The counter from which BFD discriminators are allocated.
+    discriminator: NonZeroU32,
     frame: Vec<u8>,
 }
 
@@ -48,49 +50,52 @@ pub(crate) struct Neighbors {
 struct Neighbor {
     plan: NeighborPlan,
     tracker: Tracker,
-    /// `None` while there is no device, or the kernel refuses.
-    way: Option<Prober>,
-    /// From where it answered last.
+    /// The probe sockets; `None` while the device is missing or they cannot be opened.
+    prober: Option<Prober>,
+    /// The MAC address from which the neighbour last replied.
     mac: Option<MacAddr>,
-    /// The last question by ARP or Neighbor Discovery is open.
-    is_asked: bool,
-    /// The one before it never got an answer.
-    is_silent: bool,
-    /// Begins once it is known where the neighbour is.
+    /// Whether the latest probe is still unanswered.
+    awaiting_reply: bool,
+    /// Whether the probe before the latest one went unanswered.
+    missed_previous_probe: bool,
+    /// The BFD session, which starts once the neighbour's MAC address is resolved.
     bfd: Option<Bfd>,
-    asked: u64,
-    answered: u64,
-    answered_at: Option<Instant>,
-    /// What has been told.
-    told: Standing,
+    probes_sent: u64,
+    replies_received: u64,
+    last_reply_at: Option<Instant>,
+    /// The reachability that was last reported.
+    reported: NeighborReachability,
 }
 
 impl Neighbors {
-    /// Nobody yet; each will be asked once in an `interval`. `number` differs from one run of the process to the next.
-    pub(crate) const fn new(interval: Duration, number: NonZeroU32) -> Self {
+    /// Creates an empty set whose neighbours will be probed once per `interval`. `first_discriminator` must differ
+    /// between runs of the process.
+    pub(crate) const fn new(interval: Duration, first_discriminator: NonZeroU32) -> Self {
         Self {
             interval,
             tracked: Vec::new(),
-            number,
+            discriminator: first_discriminator,
             frame: Vec::new(),
         }
     }
 
-    /// Sets the probe interval for the next call of [`Neighbors::follow`].
+    /// Sets the probe interval for the next call of [`Neighbors::reconfigure`].
     pub(crate) const fn set_interval(&mut self, interval: Duration) {
         self.interval = interval;
     }
 
-    /// Tracks those of `plans` from now on. What is known of one that was tracked the same way is kept.
-    pub(crate) fn follow(&mut self, plans: &[NeighborPlan], now: Instant) {
+    /// Replaces the tracked neighbours with `plans`. A neighbour that is still probed the same way keeps its state.
+    pub(crate) fn reconfigure(&mut self, plans: &[NeighborPlan], now: Instant) {
         let mut before = std::mem::take(&mut self.tracked);
         let interval = self.interval;
         let neighbor = |plan: &NeighborPlan| {
-            let known = before.iter().position(|known| known.plan.asks_like(plan));
+            let known = before
+                .iter()
+                .position(|known| known.plan.has_same_target(plan));
             let known = known.map(|place| before.swap_remove(place));
             known.map_or_else(
                 || Neighbor::new(plan.clone(), interval, now),
-                |known| known.following(plan),
+                |known| known.with_plan(plan),
             )
         };
         self.tracked = plans.iter().map(neighbor).collect();
@@ -99,83 +104,87 @@ impl Neighbors {
                 .iter()
                 .filter(|plan| plan.device == tracked.plan.device);
             let beside = u32::try_from(beside.count()).unwrap_or(u32::MAX);
-            // Together no more often than one alone: there are switches that close a port at which too much ARP comes in.
-            let polite = if tracked.plan.asks_a_host() {
+            // The neighbours on one device share the probe rate of a single one, because some switches disable a port
+            // that sends too much ARP.
+            let polite = if tracked.plan.probes_host() {
                 PING_INTERVAL
             } else {
                 Duration::ZERO
             };
-            let interval = interval.max(SHORTEST * beside).max(polite);
+            let interval = interval.max(MIN_TRACKING_INTERVAL * beside).max(polite);
             tracked.tracker.set_interval(interval);
         }
         for left in &mut before {
-            left.leave(now);
+            left.shut_down(now);
         }
         if !before.is_empty() {
-            close_elsewhere(before);
+            close_in_background(before);
         }
     }
 
-    /// Hears who has answered, then asks whose time has come; gives back of whom something else is known.
-    pub(crate) fn turn(&mut self, buffer: &mut [u8], now: Instant) -> Vec<Change> {
+    /// Reads replies, then sends the probes that are due. Returns the neighbours whose reachability changed.
+    pub(crate) fn poll(&mut self, buffer: &mut [u8], now: Instant) -> Vec<NeighborChange> {
         let mut changes = Vec::new();
         for neighbor in &mut self.tracked {
-            neighbor.hear(buffer, &mut self.frame, now);
-            let had_deserted = neighbor.desertion().is_some();
-            neighbor.speak_bfd(buffer, &mut self.number, now);
-            // A session that has just come back may end again before anybody relies on it.
-            let deserted = neighbor.desertion().filter(|_| !had_deserted);
-            if neighbor.tracker.ask_at() <= now {
-                neighbor.ask(&mut self.frame, now);
+            neighbor.read_replies(buffer, &mut self.frame, now);
+            let had_timed_out = neighbor.router_bfd_timeout().is_some();
+            neighbor.poll_bfd(buffer, &mut self.discriminator, now);
+            // Report the timeout separately, because a session that has just recovered may fail again without a change
+            // of reachability.
+            let router_timeout = neighbor.router_bfd_timeout().filter(|_| !had_timed_out);
+            if neighbor.tracker.next_probe_at() <= now {
+                neighbor.send_probe(&mut self.frame, now);
             }
-            let standing = neighbor.tracker.standing();
-            if standing != neighbor.told || deserted.is_some() {
-                neighbor.told = standing;
-                changes.push(Change {
+            let reachability = neighbor.tracker.reachability();
+            if reachability != neighbor.reported || router_timeout.is_some() {
+                neighbor.reported = reachability;
+                changes.push(NeighborChange {
                     address: neighbor.plan.address,
-                    standing,
-                    deserted,
+                    reachability,
+                    router_timeout,
                 });
             }
         }
         changes
     }
 
-    /// While the node plays dead the other one hears no BFD either.
-    pub(crate) fn play_dead(&mut self, is_silent: bool) {
+    /// Suppresses or resumes BFD packets to the other VRRP router, for a simulated node failure.
+    pub(crate) fn set_simulating_failure(&mut self, is_silent: bool) {
         let others = self.tracked.iter_mut().filter(|it| it.plan.is_other_router);
         for bfd in others.filter_map(|it| it.bfd.as_mut()) {
-            bfd.is_mute = is_silent;
+            bfd.is_send_suppressed = is_silent;
         }
     }
 
-    /// The process ends: whoever speaks BFD with it need not count that as a failure.
-    pub(crate) fn leave(&mut self, now: Instant) {
+    /// Shuts down all BFD sessions at process exit, so that the neighbours do not count a failure.
+    pub(crate) fn shut_down(&mut self, now: Instant) {
         for neighbor in &mut self.tracked {
-            neighbor.leave(now);
+            neighbor.shut_down(now);
         }
     }
 
-    /// What those that are out of reach take from this node's priority. Behind a link that is down nobody can be reached, and
-    /// that link has a weight of its own.
-    pub(crate) fn handicap(&self, has_link: impl Fn(&str) -> bool) -> PriorityPenalty {
+    /// The priority penalty for unreachable neighbours. Those on a link that is down are skipped, because that link has
+    /// its own penalty.
+    pub(crate) fn penalty(&self, has_link: impl Fn(&str) -> bool) -> PriorityPenalty {
         let tracked = self.tracked.iter();
         let tracked = tracked.filter(|neighbor| has_link(&neighbor.plan.device));
-        PriorityPenalty::of(tracked.map(|neighbor| Tracked {
-            standing: neighbor.tracker.standing(),
+        PriorityPenalty::of(tracked.map(|neighbor| NeighborPenaltyInput {
+            reachability: neighbor.tracker.reachability(),
             is_doubtful: neighbor.is_doubtful(),
             weight: neighbor.plan.weight,
         }))
     }
 
-    /// How long after a loss it is sure that the other node would have said so if it had the same. Questions are doubted
-    /// there before they are given up here, so that is only the way of a word; a session of BFD ends there a packet later.
-    pub(crate) fn doubt(&self) -> Duration {
+    /// How long after a neighbour's loss the peer would have reported the same loss. With probes this is only a
+    /// heartbeat's delay, because the standby doubts a neighbour before the active node loses it; a BFD session may
+    /// fail one packet later.
+    pub(crate) fn detection_skew(&self) -> Duration {
         let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
-        let lost = tracked.filter(|neighbor| neighbor.tracker.standing() == Standing::Lost);
+        let lost = tracked
+            .filter(|neighbor| neighbor.tracker.reachability() == NeighborReachability::Lost);
         let doubts = lost.map(|lost| {
-            lost.spoken()
-                .map_or(lost.tracker.interval() / 4, Bfd::doubt)
+            lost.decisive_bfd()
+                .map_or(lost.tracker.interval() / 4, Bfd::detection_skew)
         });
         doubts.max().unwrap_or_default()
     }
@@ -184,16 +193,16 @@ impl Neighbors {
         let tracked = self.tracked.iter();
         let deadlines = tracked.flat_map(|neighbor| {
             let session = neighbor.bfd.as_ref().and_then(Bfd::next_deadline);
-            [Some(neighbor.tracker.ask_at()), session]
+            [Some(neighbor.tracker.next_probe_at()), session]
         });
         deadlines.flatten().min()
     }
 
-    /// What to poll.
+    /// The descriptors to poll for input.
     pub(crate) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         self.tracked.iter().flat_map(|neighbor| {
-            let way = neighbor.way.iter().flat_map(Prober::readable);
-            way.chain(neighbor.bfd.as_ref().map(Bfd::readable))
+            let prober = neighbor.prober.iter().flat_map(Prober::readable);
+            prober.chain(neighbor.bfd.as_ref().map(Bfd::readable))
         })
     }
 
@@ -204,92 +213,101 @@ impl Neighbors {
 
 impl Neighbor {
     fn new(plan: NeighborPlan, interval: Duration, now: Instant) -> Self {
-        let apart = plan.bfd.map_or(Duration::ZERO, |_| BRING_UP);
-        let tracker = Tracker::new(interval, apart, now);
-        let told = tracker.standing();
+        let detection_skew = plan.bfd.map_or(Duration::ZERO, |_| BFD_BRING_UP_SKEW);
+        let tracker = Tracker::new(interval, detection_skew, now);
+        let reported = tracker.reachability();
         Self {
             plan,
             tracker,
-            way: None,
+            prober: None,
             mac: None,
-            is_asked: false,
-            is_silent: false,
+            awaiting_reply: false,
+            missed_previous_probe: false,
             bfd: None,
-            asked: 0,
-            answered: 0,
-            answered_at: None,
-            told,
+            probes_sent: 0,
+            replies_received: 0,
+            last_reply_at: None,
+            reported,
         }
     }
 
-    /// The same neighbour, perhaps with another weight or behind a device that was made again.
-    fn following(mut self, plan: &NeighborPlan) -> Self {
-        if self.plan.found != plan.found {
-            close_elsewhere((self.way.take(), self.bfd.take()));
+    /// Applies a plan for the same neighbour, which may have another weight or a recreated device.
+    fn with_plan(mut self, plan: &NeighborPlan) -> Self {
+        if self.plan.resolved_device != plan.resolved_device {
+            close_in_background((self.prober.take(), self.bfd.take()));
         }
         self.plan = plan.clone();
         self
     }
 
-    /// The session, while it says something about the neighbour: then only that counts.
-    fn spoken(&self) -> Option<&Bfd> {
+    /// The BFD session if it is Up or has failed, in which case it alone determines the reachability.
+    fn decisive_bfd(&self) -> Option<&Bfd> {
         let bfd = self.bfd.as_ref();
-        bfd.filter(|bfd| matches!(bfd.verdict(), Verdict::Up | Verdict::Down))
+        bfd.filter(|bfd| {
+            matches!(
+                bfd.reachability(),
+                BfdReachability::Up | BfdReachability::Down
+            )
+        })
     }
 
-    /// Whether anything speaks against it, for a node that might get the role. A session of BFD that has not been up yet may be
-    /// one that cannot come up, because nobody forwards there.
+    /// Whether a standby must treat the neighbour as possibly unreachable. That includes a BFD session that has not
+    /// been Up yet, because its path may not forward at all.
     fn is_doubtful(&self) -> bool {
-        let is_silent = self.is_silent && self.spoken().is_none();
+        let is_silent = self.missed_previous_probe && self.decisive_bfd().is_none();
         self.tracker.is_doubtful() || is_silent || self.lacks_bfd()
     }
 
-    /// One that ends the session itself is alive, and may have missed this node.
-    fn desertion(&self) -> Option<(String, Duration)> {
+    /// The device and detection time, if this is the other VRRP router and its BFD session timed out. A router that
+    /// ends the session itself is alive, and may only have missed this node's packets.
+    fn router_bfd_timeout(&self) -> Option<(String, Duration)> {
         let bfd = self.bfd.as_ref().filter(|_| self.plan.is_other_router)?;
-        Some((self.plan.device.clone(), bfd.silence()?))
+        Some((self.plan.device.clone(), bfd.expired_detection_time()?))
     }
 
     fn lacks_bfd(&self) -> bool {
-        let is_up = |bfd: &Bfd| bfd.verdict() != Verdict::Unknown;
+        let is_up = |bfd: &Bfd| bfd.reachability() != BfdReachability::Unknown;
         self.plan.bfd.is_some() && !self.bfd.as_ref().is_some_and(is_up)
     }
 
-    fn hear(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
-        let by_answers = self.spoken().is_none();
-        let Some(way) = &mut self.way else { return };
-        let heard = way.hear(&self.plan, buffer, frame);
-        if let Some(mac) = heard.mac {
+    fn read_replies(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
+        let by_answers = self.decisive_bfd().is_none();
+        let Some(prober) = &mut self.prober else {
+            return;
+        };
+        let received = prober.read_replies(&self.plan, buffer, frame);
+        if let Some(mac) = received.mac {
             if self.mac != Some(mac) {
-                // The question to whoever is behind it has been waiting for that, or went nowhere.
-                way.call(&self.plan, mac, self.asked, frame);
+                // Probe the tracked host now, because its earlier probe lacked this MAC address or went to the old one.
+                prober.probe_host(&self.plan, mac, self.probes_sent, frame);
             }
             self.mac = Some(mac);
         }
-        if heard.is_answered {
-            self.answered += u64::from(std::mem::take(&mut self.is_asked));
-            self.is_silent = false;
-            self.answered_at = Some(now);
+        if received.is_answered {
+            self.replies_received += u64::from(std::mem::take(&mut self.awaiting_reply));
+            self.missed_previous_probe = false;
+            self.last_reply_at = Some(now);
             if by_answers {
-                self.tracker.answered();
+                self.tracker.on_reply();
             }
         }
     }
 
-    fn speak_bfd(&mut self, buffer: &mut [u8], number: &mut NonZeroU32, now: Instant) {
-        let (Some(timers), Some(mac), Some(way)) = (self.plan.bfd, self.mac, &self.way) else {
+    fn poll_bfd(&mut self, buffer: &mut [u8], number: &mut NonZeroU32, now: Instant) {
+        let (Some(timers), Some(mac), Some(prober)) = (self.plan.bfd, self.mac, &self.prober)
+        else {
             return;
         };
-        // Once for each question: a socket that cannot be had now would be tried at every step.
-        if self.bfd.is_none() && self.tracker.ask_at() <= now {
+        // Try once per probe interval, so that a socket that cannot be opened is not retried at every step.
+        if self.bfd.is_none() && self.tracker.next_probe_at() <= now {
             *number = number.checked_add(1).unwrap_or(NonZeroU32::MIN);
             let hops = match self.plan.gateway {
                 None => Hops::One,
                 Some(_) => Hops::Many,
             };
             self.bfd = Bfd::open(
-                way.device,
-                ((way.source, self.plan.address), hops),
+                prober.device,
+                ((prober.source, self.plan.address), hops),
                 timers,
                 *number,
                 now,
@@ -297,38 +315,49 @@ impl Neighbor {
             .ok();
         }
         let Some(bfd) = &mut self.bfd else { return };
-        let before = bfd.verdict();
-        bfd.turn(buffer, mac, now);
-        match (before, bfd.verdict()) {
-            (Verdict::Up, Verdict::Down) => self.tracker.lose(),
-            // Steadily: once for each question.
-            (_, Verdict::Up) if self.tracker.ask_at() <= now => self.tracker.answered(),
-            (Verdict::Unknown | Verdict::SwitchedOff | Verdict::Up | Verdict::Down, _) => {}
+        let before = bfd.reachability();
+        bfd.poll(buffer, mac, now);
+        match (before, bfd.reachability()) {
+            (BfdReachability::Up, BfdReachability::Down) => self.tracker.mark_lost(),
+            // While BFD is Up, count one reply per probe interval.
+            (_, BfdReachability::Up) if self.tracker.next_probe_at() <= now => {
+                self.tracker.on_reply()
+            }
+            (
+                BfdReachability::Unknown
+                | BfdReachability::AdminDown
+                | BfdReachability::Up
+                | BfdReachability::Down,
+                _,
+            ) => {}
         }
     }
 
-    /// Asks, whether or not that is possible: a device that is gone reaches nobody.
-    fn ask(&mut self, frame: &mut Vec<u8>, now: Instant) {
-        // Everybody is asked when one has not answered: another machine may have its address now, as that of a gateway
-        // that has a standby as well.
-        let known = self.mac.filter(|_| !self.is_asked);
-        self.tracker.ask(now);
-        self.is_silent = self.is_asked;
-        self.is_asked = true;
-        self.asked += 1;
-        if self.way.is_none() {
-            self.way = Prober::open(&self.plan);
+    /// Sends a probe. It counts as sent even if that is impossible, so that a missing device makes the neighbour
+    /// unreachable.
+    fn send_probe(&mut self, frame: &mut Vec<u8>, now: Instant) {
+        // Broadcast after a missed reply, because another machine may have the address now, such as a gateway's
+        // standby.
+        let known = self.mac.filter(|_| !self.awaiting_reply);
+        self.tracker.on_probe_sent(now);
+        self.missed_previous_probe = self.awaiting_reply;
+        self.awaiting_reply = true;
+        self.probes_sent += 1;
+        if self.prober.is_none() {
+            self.prober = Prober::open(&self.plan);
         }
-        let Some(way) = &mut self.way else { return };
-        way.ask(&self.plan, known, frame);
+        let Some(prober) = &mut self.prober else {
+            return;
+        };
+        prober.probe_link_layer(&self.plan, known, frame);
         if let Some(mac) = self.mac {
-            way.call(&self.plan, mac, self.asked, frame);
+            prober.probe_host(&self.plan, mac, self.probes_sent, frame);
         }
     }
 
-    fn leave(&mut self, now: Instant) {
+    fn shut_down(&mut self, now: Instant) {
         if let (Some(bfd), Some(mac)) = (&mut self.bfd, self.mac) {
-            bfd.leave(mac, now);
+            bfd.shut_down(mac, now);
         }
     }
 
@@ -338,14 +367,14 @@ impl Neighbor {
             gateway: self.plan.gateway,
             tcp_port: self.plan.tcp_port,
             http_path: self.plan.http_path.clone(),
-            http_status: self.way.as_ref().and_then(|way| way.http_status),
+            http_status: self.prober.as_ref().and_then(|prober| prober.http_status),
             device: self.plan.device.clone(),
             weight: self.plan.weight,
             is_other_router: self.plan.is_other_router,
-            standing: self.tracker.standing(),
-            asked: self.asked,
-            answered: self.answered,
-            answered_at: self.answered_at,
+            reachability: self.tracker.reachability(),
+            probes_sent: self.probes_sent,
+            replies_received: self.replies_received,
+            last_reply_at: self.last_reply_at,
             lacks_bfd: self.lacks_bfd(),
             bfd: self.bfd.as_ref().map(Bfd::status),
         }

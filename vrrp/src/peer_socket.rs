@@ -13,13 +13,13 @@ use crate::socket::{PRIORITY_CONTROL, receive};
 /// DSCP CS6, as routing protocols use it.
 const TOS_CONTROL: u32 = 0xc0;
 
-/// A socket towards the other end of an HA link. It is connected as soon as there is a route: only then does the
-/// kernel report that nobody listens there, and drop what others send.
+/// A socket towards the other end of an HA link. It is connected as soon as there is a route, because only a connected
+/// socket reports port unreachable errors and drops packets from other senders.
 #[derive(Debug)]
 struct PeerSocket {
     socket: Socket,
     remote: SockAddr,
-    /// Our own end, where it can be bound only once it is there.
+    /// The local address, if the socket can be bound only once that address exists.
     unbound: Option<SockAddr>,
     connected: bool,
     /// The device that packets must use.
@@ -47,7 +47,8 @@ impl PeerSocket {
         if let (Err(error), Some(device)) = (&sent, &self.device)
             && error.kind() != io::ErrorKind::ConnectionRefused
         {
-            // It may have been made anew: the kernel knows the socket's by number. Without one by that name the next try is soon.
+            // Bind again by name, because a recreated device has a new index. If the device is missing, the next send
+            // retries.
             let _is_gone = self.socket.bind_device(Some(device.as_bytes()));
         }
         sent
@@ -117,13 +118,13 @@ impl HeartbeatPort {
         self.0.send(datagram)
     }
 
-    /// The next datagram; `WouldBlock` when there is none, `ConnectionRefused` when the peer's
-    /// kernel said that nobody listens. Nothing is read before the socket is connected.
+    /// Reads the next datagram. Fails with `WouldBlock` if there is none or the socket is not connected yet, and with
+    /// `ConnectionRefused` after a port unreachable error from the peer.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.receive(buffer)
     }
 
-    /// What to poll; `None` while nothing would be read.
+    /// The descriptor to poll; `None` until the socket is connected.
     pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
         self.0.readable()
     }
@@ -153,7 +154,7 @@ impl EchoPort {
         }))
     }
 
-    /// Sends one request, from the link's own address and to its other end.
+    /// Sends an echo request from the link's local address to its remote end.
     pub(crate) fn send(&mut self, message: &[u8]) -> io::Result<()> {
         self.0.send(message)
     }
@@ -163,13 +164,13 @@ impl EchoPort {
         self.0.receive(buffer)
     }
 
-    /// What to poll; `None` while nothing would be read.
+    /// The descriptor to poll; `None` until the socket is connected.
     pub(crate) fn readable(&self) -> Option<BorrowedFd<'_>> {
         self.0.readable()
     }
 }
 
-/// Raw sockets of IPv6 refuse addresses with a port.
+/// Clears the port, because raw IPv6 sockets reject addresses that have one.
 fn without_port(mut address: SocketAddr) -> SockAddr {
     address.set_port(0);
     SockAddr::from(address)

@@ -11,27 +11,27 @@ use vrrp_machine::{
 use wire::PairKey;
 use wire::vrrp::ChecksumForm;
 
-use crate::link::MISSED;
+use crate::link::TIMEOUT_INTERVALS;
 use crate::socket::Device;
 
-/// Keeps failure detection fast with slow advertisements.
+/// The upper limit of the heartbeat interval, which keeps failure detection fast with slow advertisements.
 const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A redundancy group of this node.
+/// The configuration of one redundancy group on this node.
 #[derive(Clone, Debug)]
 pub struct GroupPlan {
-    /// This node.
+    /// The local node's ID.
     pub node: NodeId,
     /// The group's name.
     pub group: Name,
-    /// Which one of the router's it is.
-    pub place: GroupId,
+    /// The group's ID among the router's redundancy groups.
+    pub group_id: GroupId,
     /// The initial settings; see [`crate::Handle::reconfigure`].
     pub settings: GroupSettings,
-    /// Neighbours that this node must reach to be worth its whole priority; see [`crate::Handle::track`].
+    /// The tracked neighbours, whose loss lowers this node's priority; see [`crate::Handle::track`].
     pub neighbors: Vec<NeighborPlan>,
 
-    /// The other node, as far as it is known at the start; see [`crate::Handle::expect_peer`].
+    /// The peer node, if it is known at startup; see [`crate::Handle::expect_peer`].
     pub peer: Option<NodeId>,
     /// The HA links.
     pub links: Vec<LinkPlan>,
@@ -41,9 +41,9 @@ pub struct GroupPlan {
     pub heartbeat_key: PairKey,
     /// The cluster's name; heartbeats of another cluster or group are ignored.
     pub cluster: String,
-    /// The highest epoch that this node remembers.
+    /// The highest epoch that this node has stored from earlier runs.
     pub initial_epoch: Epoch,
-    /// How long after its start this node leaves the role to others.
+    /// How long after startup this node waits before it may take over.
     pub start_hold: Duration,
     /// What the checksum of IPv4 adverts covers; keepalived's default is the pseudo-header.
     pub checksum: ChecksumForm,
@@ -52,7 +52,7 @@ pub struct GroupPlan {
 /// The settings that a commit can change while the group runs.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct GroupSettings {
-    /// 1 to 254; 255 for the address owner, which has no peer.
+    /// The VRRP priority: 1 to 254, or 255 for the address owner, which has no peer.
     pub priority: u8,
     /// Whether a higher priority takes the role from a running peer.
     pub preempt: bool,
@@ -71,12 +71,12 @@ pub struct GroupSettings {
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum ForwardFlooded {
-    /// It drops them (RFC 9568 §6.4.2).
+    /// The standby always drops such frames (RFC 9568 §6.4.2).
     #[default]
     Never,
-    /// While the active node's heartbeat is overdue.
+    /// The standby forwards such frames while the active node's heartbeat is overdue.
     Suspect,
-    /// Whenever they arrive.
+    /// The standby forwards such frames whenever they arrive.
     Always,
 }
 
@@ -118,7 +118,7 @@ impl GroupPlan {
         })
     }
 
-    /// Half an advertisement interval, and never more than 5 ms while adverts are fast.
+    /// The default heartbeat interval: half the advertisement `interval`, or 5 ms if that is at most 20 ms.
     pub fn default_heartbeat_interval(interval: Duration) -> Duration {
         if interval <= Duration::from_millis(20) {
             Duration::from_millis(5)
@@ -132,20 +132,22 @@ impl GroupPlan {
         self.stall_interval().min(MAX_HEARTBEAT_INTERVAL)
     }
 
-    /// Replaces the heartbeat interval in the timeout of a peer whose kernel still answers. It is no longer than that of BFD,
-    /// because heartbeats forbid a takeover until they time out.
+    /// The interval that replaces the heartbeat interval in the timeout of a stalled peer whose kernel still answers
+    /// pings. It does not exceed BFD's, because heartbeats block a takeover until they time out.
     pub(crate) fn stall_interval(&self) -> Duration {
         let chosen = self.heartbeat_interval;
         let chosen =
             chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.interval));
-        chosen.min(self.pace())
+        chosen.min(self.liveness_interval())
     }
 
-    /// A third of the silence after which another router may take over: the advertisement interval, unless its BFD is quicker.
-    pub(crate) fn pace(&self) -> Duration {
+    /// A third of the time after which another router may take over: the advertisement interval, or less if BFD with
+    /// that router is faster.
+    pub(crate) fn liveness_interval(&self) -> Duration {
         let others = self.neighbors.iter().filter(|it| it.is_other_router);
         let paces = others.filter_map(|it| it.bfd).map(|bfd| {
-            bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult) / MISSED
+            bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult)
+                / TIMEOUT_INTERVALS
         });
         paces.fold(self.settings.interval, Duration::min)
     }
@@ -154,41 +156,42 @@ impl GroupPlan {
 /// One virtual router: a VRID of one family on one device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberPlan {
-    /// The network-interface of the election, or the device's first one if it has no election.
+    /// The network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
     pub interfaces: Vec<Giid>,
-    /// The Linux device that adverts leave by.
+    /// The name of the Linux device that sends the advertisements.
     pub device: String,
-    /// The one of that name that the data plane has the packets of. `None` while it has none: then the link counts as down,
-    /// since nobody would forward behind it.
-    pub found: Option<Device>,
-    /// Which virtual router.
+    /// The device of that name that the data plane has opened. While it is `None` the link counts as down, because
+    /// nothing would be forwarded.
+    pub resolved_device: Option<Device>,
+    /// The virtual router ID.
     pub vrid: Vrid,
-    /// The MAC address that neighbours learn for its addresses, and advertisements come from; `None` is the device's own.
+    /// The MAC address that neighbours learn for the virtual addresses, and that advertisements come from; `None` for
+    /// the device's own.
     pub mac: Option<MacAddr>,
-    /// Whether it sends and receives advertisements. Otherwise it follows its group.
+    /// Whether the virtual router sends and receives advertisements. Otherwise it follows its group's state.
     pub advertises: bool,
     /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
     pub announced: Vec<(VlanId, IpAddr)>,
-    /// The longest time between two announcements of its addresses.
+    /// The longest time between two announcements of the virtual addresses.
     pub max_refresh: Duration,
-    /// Its addresses on the interface `giid`.
+    /// The virtual addresses on the interface `giid`.
     pub addresses: Addresses,
-    /// This node's own addresses of that family there: other routers may send their advertisements to them.
-    pub own: Vec<IpAddr>,
-    /// Routers that get advertisements of their own, in place of the multicast group.
+    /// This node's own addresses of that family on the interface, at which it accepts unicast advertisements.
+    pub local_addresses: Vec<IpAddr>,
+    /// The routers that receive unicast advertisements instead of multicast ones.
     pub unicast_peers: Vec<IpAddr>,
 }
 
 impl MemberPlan {
     /// Whether `other` is the same virtual router, so that its timers and counters carry over.
-    pub(crate) fn continues(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_router(&self, other: &Self) -> bool {
         let key = |it: &Self| (it.giid, it.vrid, it.addresses.family(), it.advertises);
         self.device == other.device && key(self) == key(other)
     }
 
-    /// The source address of its advertisements; unspecified if it sends none.
+    /// The source address of the virtual router's advertisements; unspecified if it sends none.
     pub(crate) fn source(&self) -> IpAddr {
         match (&self.addresses, self.advertises) {
             (Addresses::V4 { source, .. }, true) => (*source).into(),
@@ -198,9 +201,10 @@ impl MemberPlan {
         }
     }
 
-    /// Zero without a device, when nothing is sent.
+    /// The device's own MAC address; zero while the device is missing, in which case nothing is sent.
     pub(crate) fn device_mac(&self) -> MacAddr {
-        self.found.map_or(MacAddr::ZERO, |device| device.mac)
+        self.resolved_device
+            .map_or(MacAddr::ZERO, |device| device.mac)
     }
 }
 
@@ -216,14 +220,14 @@ pub enum Addresses {
     },
     /// IPv6; adverts come from the link-local address that follows from the device's own MAC.
     V6 {
-        /// The virtual addresses. Unless one of them is link-local, adverts begin with
-        /// [`virtual_link_local`], as RFC 9568 §5.2.9 wants one.
+        /// The virtual addresses. Unless one of them is link-local, advertisements begin with [`virtual_link_local`],
+        /// because RFC 9568 §5.2.9 requires one.
         addresses: Vec<Ipv6Addr>,
     },
 }
 
 impl Addresses {
-    /// Their family.
+    /// The address family.
     pub const fn family(&self) -> Family {
         match self {
             Self::V4 { .. } => Family::V4,
@@ -247,12 +251,13 @@ impl Addresses {
         }
     }
 
-    /// Whether there is none.
+    /// Whether there are no virtual addresses.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether an advert can carry them (RFC 9568 §5.2.5), with a link-local one before them.
+    /// Whether one advertisement can carry the addresses (RFC 9568 §5.2.5), with space for a leading link-local
+    /// address.
     pub(crate) const fn fit_an_advert(&self) -> bool {
         !self.is_empty() && self.len() <= 254
     }
@@ -284,58 +289,61 @@ pub const fn virtual_link_local(vrid: Vrid) -> Ipv6Addr {
     ])
 }
 
-/// A neighbour on a shared interface, or a host behind one, that tells whether its network is reached.
+/// A tracked neighbour on a shared interface, or a host behind one, which is probed to test the network's reachability.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NeighborPlan {
-    /// Who is asked.
+    /// The IP address to probe.
     pub address: IpAddr,
-    /// The neighbour behind which it is; `None` if it is one itself.
+    /// The on-link gateway through which the address is reached; `None` if the address is on-link.
     pub gateway: Option<IpAddr>,
-    /// The service that has to accept connections there; `None` if it is enough that the host is there.
+    /// The TCP port that must accept connections; `None` if it is enough that the host replies.
     pub tcp_port: Option<u16>,
-    /// The page that it has to serve.
+    /// The HTTP path that the service must serve, if any.
     pub http_path: Option<String>,
-    /// The Linux device that leads there.
+    /// The name of the Linux device through which the neighbour is reached.
     pub device: String,
-    /// The one of that name that the data plane has the packets of; without it nobody is reached there.
-    pub found: Option<Device>,
-    /// This node's own address there; unspecified to ask as nobody, which no host behind a neighbour can answer.
+    /// The device of that name that the data plane has opened; while it is `None`, the neighbour is unreachable.
+    pub resolved_device: Option<Device>,
+    /// This node's own address on the interface. If it is unspecified, probes have no sender address, and only on-link
+    /// neighbours can reply.
     pub source: IpAddr,
-    /// What is taken from the priority while it is out of reach.
+    /// The amount subtracted from the priority while the neighbour is unreachable.
     pub weight: u8,
-    /// How to speak BFD with it; `None` to ask only.
+    /// The timers of the BFD session with the neighbour; `None` to use probes only.
     pub bfd: Option<BfdPlan>,
-    /// It is the other router of the virtual routers on its device: when its BFD falls silent, so has the Active router.
+    /// Whether the neighbour is the other VRRP router on its device, so that a BFD timeout means that the Active router
+    /// is down.
     pub is_other_router: bool,
 }
 
 /// Timers of a BFD session (RFC 5880 §6.8.1).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct BfdPlan {
-    /// How often we want to send.
+    /// The desired minimum transmit interval.
     pub desired_min_tx: Duration,
-    /// How often we can take packets.
+    /// The required minimum receive interval.
     pub required_min_rx: Duration,
-    /// So many missing packets of ours in a row are a failure for the neighbour.
+    /// The detection multiplier: the neighbour declares a failure after missing this many consecutive packets.
     pub detect_mult: u8,
 }
 
 impl NeighborPlan {
-    /// Who has to be found on the link.
+    /// The on-link address to resolve: the gateway, or else the neighbour itself.
     pub(crate) fn on_link(&self) -> IpAddr {
         self.gateway.unwrap_or(self.address)
     }
 
-    /// Whether more is asked than whether a neighbour is on the link.
-    pub(crate) const fn asks_a_host(&self) -> bool {
+    /// Whether a remote host or a service is probed, in addition to ARP or Neighbor Discovery.
+    pub(crate) const fn probes_host(&self) -> bool {
         self.gateway.is_some() || self.tcp_port.is_some()
     }
 
-    /// Whether what is known by `other` is known by this one: only their weights differ, or the device was made again.
-    pub(crate) fn asks_like(&self, other: &Self) -> bool {
+    /// Whether `other` probes the same target in the same way, so that its state carries over. The weight, the resolved
+    /// device and `is_other_router` may differ.
+    pub(crate) fn has_same_target(&self, other: &Self) -> bool {
         Self {
             weight: other.weight,
-            found: other.found,
+            resolved_device: other.resolved_device,
             is_other_router: other.is_other_router,
             ..self.clone()
         } == *other
@@ -347,9 +355,9 @@ impl NeighborPlan {
 pub struct LinkPlan {
     /// The link's name.
     pub name: Name,
-    /// Our endpoint.
+    /// The local UDP endpoint.
     pub local: SocketAddr,
-    /// The peer's endpoint.
+    /// The peer's UDP endpoint.
     pub remote: SocketAddr,
     /// The device that heartbeats must use.
     pub device: Option<String>,
@@ -358,37 +366,37 @@ pub struct LinkPlan {
 /// Why a redundancy group did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// 0 means something else.
+    /// The priority is 0, which is reserved.
     #[error("the group's priority is not usable")]
     Priority(#[source] ReservedPriority),
-    /// Not an interval that an advert can carry.
+    /// The interval cannot be encoded in an advertisement.
     #[error("the group's interval is not usable")]
     Interval(#[source] InvalidInterval),
-    /// No or too many members.
+    /// The group has no members, or too many.
     #[error("the group's members are not usable")]
     Group(#[source] InvalidGroup),
-    /// An advert carries 1 to 255 addresses.
+    /// A virtual router has no addresses, or more than an advertisement can carry.
     #[error("virtual router {vrid} on {device} has {count} addresses; 1 to 254 are possible")]
     Addresses {
-        /// The device.
+        /// The name of the virtual router's device.
         device: String,
-        /// The virtual router.
+        /// The virtual router's ID.
         vrid: Vrid,
-        /// How many there are.
+        /// The number of configured addresses.
         count: usize,
     },
-    /// The socket of an HA link could not be made.
+    /// The socket of an HA link could not be opened.
     #[error("HA link {link} from {local} cannot be opened")]
     Link {
-        /// The link.
+        /// The name of the HA link.
         link: Name,
-        /// Its local endpoint.
+        /// The link's local endpoint.
         local: SocketAddr,
-        /// What the kernel said.
+        /// The error that the kernel returned.
         #[source]
         cause: io::Error,
     },
-    /// The thread or its wake-up could not be made.
+    /// The heartbeat thread or one of its descriptors could not be created.
     #[error("the heartbeat thread cannot be started")]
     Thread(#[source] io::Error),
 }

@@ -19,21 +19,22 @@ use crate::filter::Filter;
 /// The kernel's queueing class for control traffic: first band of `pfifo_fast` and its like.
 pub(crate) const PRIORITY_CONTROL: u32 = 7;
 
-/// Room for the announcements of a trunk, as far as `net.core.wmem_max` allows.
+/// The requested send buffer size, large enough for the announcements of a trunk. `net.core.wmem_max` may limit it.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 
-/// One VLAN of a device, as the kernel knows the device now.
+/// One VLAN of a network device, with the device's current index and MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Device {
-    /// The kernel's number for it; one that is made again by the same name has another.
+    /// The kernel's interface index, which changes when the device is recreated.
     pub index: u32,
-    /// Its own MAC address.
+    /// The device's own MAC address.
     pub mac: MacAddr,
     /// The VLAN on which frames are sent and received.
     pub vlan: VlanId,
 }
 
-/// Frames of one device in and out: in come those that it was opened for, out goes what is given.
+/// A pair of packet sockets on one device: one receives the frames that a filter selects, and the other sends arbitrary
+/// frames.
 #[derive(Debug)]
 pub(crate) struct FramePort {
     receiver: Socket,
@@ -42,8 +43,8 @@ pub(crate) struct FramePort {
 }
 
 impl FramePort {
-    /// For VRRP of one family.
-    pub(crate) fn of_vrrp(device: Device, family: Family) -> io::Result<Self> {
+    /// Opens a port for VRRP of one address family, and joins its multicast group.
+    pub(crate) fn open_vrrp(device: Device, family: Family) -> io::Result<Self> {
         let port = Self::open(device, &Filter::vrrp(family))?;
         let group = match family {
             Family::V4 => MacAddr::multicast_v4(vrrp::GROUP_V4),
@@ -53,7 +54,8 @@ impl FramePort {
         Ok(port)
     }
 
-    /// The receiver is bound last, so that nothing comes in unfiltered.
+    /// Opens both sockets on `device`. The receiver is bound only after `filter` is attached, so that no unfiltered
+    /// frame is queued.
     pub(crate) fn open(device: Device, filter: &Filter) -> io::Result<Self> {
         let receiver = packet_socket()?;
         receiver.attach_filter(&filter.program(device))?;
@@ -71,27 +73,27 @@ impl FramePort {
         })
     }
 
-    /// Whether the device is still there. One that is made again by the same name is another one to the socket. Neither needs a
-    /// lock that others could hold, nor lets the kernel look for a module by the name.
+    /// Whether the socket's device still exists; a recreated device of the same name does not count. The check takes no
+    /// contended kernel lock, and triggers no module load by name.
     pub(crate) fn has_device(&self) -> bool {
         let Ok(address) = self.receiver.local_addr() else {
             return false;
         };
-        // SAFETY: a packet socket's own address is a sockaddr_ll, which the storage behind the pointer has room for.
+        // SAFETY: a packet socket's local address is a `sockaddr_ll`, which fits the storage behind the pointer.
         let index = unsafe { (*address.as_ptr().cast::<libc::sockaddr_ll>()).sll_ifindex };
         index > 0
     }
 
-    /// The next frame, cut to `buffer`; `WouldBlock` when there is none.
+    /// Reads the next frame, truncated to `buffer`; `WouldBlock` if there is none.
     pub(crate) fn receive(&self, buffer: &mut [u8]) -> io::Result<usize> {
         receive(self.receiver.as_fd(), buffer)
     }
 
-    /// Shows `take` the frames that have come, but no more than lets other sockets have their turn.
-    pub(crate) fn each(&self, buffer: &mut [u8], mut take: impl FnMut(&[u8])) {
+    /// Calls `take` for each pending frame, up to a batch limit that keeps other sockets from starving.
+    pub(crate) fn for_each_frame(&self, buffer: &mut [u8], mut take: impl FnMut(&[u8])) {
         const BATCH: usize = 16;
         for _ in 0..BATCH {
-            // Nothing there, or a device that went down: what it means shows when nobody answers.
+            // No frame is pending, or the device went down, which shows up as missing replies.
             let Ok(length) = self.receive(buffer) else {
                 return;
             };
@@ -111,17 +113,17 @@ impl FramePort {
         self.sender.send(&tagged).map(drop)
     }
 
-    /// What to poll.
+    /// The descriptor to poll for input.
     pub(crate) fn readable(&self) -> BorrowedFd<'_> {
         self.receiver.as_fd()
     }
 }
 
-/// The kernel lets whoever closes a packet socket wait for all its processors, several milliseconds each, and the heartbeat
-/// thread vouches for the node.
-pub(crate) fn close_elsewhere(left: impl Send + 'static) {
+/// Drops `sockets` on another thread. Closing a packet socket waits for all CPUs, which takes several milliseconds and
+/// would keep the heartbeat thread from renewing the epoch fence.
+pub(crate) fn close_in_background(sockets: impl Send + 'static) {
     let closing = std::thread::Builder::new().name("retire".to_owned());
-    if let Err(error) = closing.spawn(move || drop(left)) {
+    if let Err(error) = closing.spawn(move || drop(sockets)) {
         tracing::warn!(%error, "sockets were closed by the heartbeat thread");
     }
 }
@@ -149,7 +151,7 @@ fn socket_length<T>() -> libc::socklen_t {
     libc::socklen_t::try_from(size_of::<T>()).unwrap_or(0)
 }
 
-/// The NIC must pass the group's frames up; membership ends with the socket.
+/// Joins the multicast `group`, so that the NIC accepts its frames. The membership ends with the socket.
 fn join(socket: &Socket, index: u32, group: MacAddr) -> io::Result<()> {
     let [a, b, c, d, e, f] = group.0;
     let request = libc::packet_mreq {
@@ -161,7 +163,7 @@ fn join(socket: &Socket, index: u32, group: MacAddr) -> io::Result<()> {
     set_packet_option(socket, libc::PACKET_ADD_MEMBERSHIP, &request)
 }
 
-/// Our own frames, and those of everybody else on this host, are none of the receiver's business.
+/// Keeps the socket from receiving frames that this host sends.
 fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
     let on: libc::c_int = 1;
@@ -179,10 +181,10 @@ fn set_packet_option<T>(socket: &Socket, option: libc::c_int, value: &T) -> io::
             socket_length::<T>(),
         )
     };
-    succeeded(result)
+    check_result(result)
 }
 
-fn succeeded(result: libc::c_int) -> io::Result<()> {
+fn check_result(result: libc::c_int) -> io::Result<()> {
     if result < 0 {
         Err(io::Error::last_os_error())
     } else {
@@ -190,12 +192,12 @@ fn succeeded(result: libc::c_int) -> io::Result<()> {
     }
 }
 
-/// The next packet, cut to `buffer`; `WouldBlock` when there is none.
+/// Reads the next packet, truncated to `buffer`; `WouldBlock` if there is none.
 pub(crate) fn receive(socket: BorrowedFd<'_>, buffer: &mut [u8]) -> io::Result<usize> {
     Ok(recv(socket.as_raw_fd(), buffer, MsgFlags::MSG_DONTWAIT)?)
 }
 
-/// Wakes us when any link of this network namespace changes.
+/// A netlink socket that becomes readable when any link of this network namespace changes.
 #[derive(Debug)]
 pub(crate) struct LinkEvents(OwnedFd);
 
@@ -212,27 +214,27 @@ impl LinkEvents {
         Ok(Self(socket))
     }
 
-    /// Empties the queue; whether anything, or the news of a loss, was in it.
+    /// Discards all queued events, and returns whether there were any or the queue had overflowed.
     pub(crate) fn drain(&self, buffer: &mut [u8]) -> bool {
         let mut any = false;
         loop {
             match receive(self.0.as_fd(), buffer) {
                 Ok(_) => any = true,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return any,
-                // Overrun: something changed and we do not know what, which is all we need.
+                // The queue overflowed, which also means that a link changed.
                 Err(_) => return true,
             }
         }
     }
 
-    /// What to poll.
+    /// The descriptor to poll for input.
     pub(crate) fn readable(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }
 
-/// Asks whether a device is up and running. `SIOCGIFFLAGS` takes no lock of the kernel's that a slow
-/// network command elsewhere could hold; ethtool and netlink requests do.
+/// Reads whether a device is up and running. `SIOCGIFFLAGS` takes no kernel lock that a slow network command could
+/// hold, unlike ethtool and netlink requests.
 #[derive(Debug)]
 pub(crate) struct LinkProbe(Socket);
 
@@ -241,39 +243,41 @@ impl LinkProbe {
         Socket::new(Domain::IPV4, Type::DGRAM, None).map(Self)
     }
 
-    /// Whether frames can pass; an error when the device is gone.
+    /// Whether `device` is up and running; an error if it does not exist.
     pub(crate) fn is_up(&self, device: &str) -> io::Result<bool> {
-        let mut request = request_about(device)?;
+        let mut request = ifreq_for(device)?;
         // SAFETY: SIOCGIFFLAGS reads the name from and writes the flags to the request it is given.
         let result =
             unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SIOCGIFFLAGS, &raw mut request) };
-        succeeded(result)?;
+        check_result(result)?;
         // SAFETY: the call above has filled in the flags.
         let flags = unsafe { request.ifr_ifru.ifru_flags };
         let needed = libc::IFF_UP | libc::IFF_RUNNING;
         Ok(i32::from(flags) & needed == needed)
     }
 
-    /// Asks the driver whether the device has a carrier. Waits for the kernel's RTNL lock.
+    /// Queries the driver for the device's carrier. Waits for the kernel's RTNL lock.
     pub(crate) fn has_carrier(&self, device: &str) -> io::Result<bool> {
         const ETHTOOL_GLINK: u32 = 0x0a;
         let mut value = [ETHTOOL_GLINK, 0];
-        let mut request = request_about(device)?;
+        let mut request = ifreq_for(device)?;
         request.ifr_ifru.ifru_data = value.as_mut_ptr().cast();
         // SAFETY: the request points to a `struct ethtool_value`, two 32-bit words, which outlives the call.
-        succeeded(unsafe { libc::ioctl(self.0.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) })?;
+        check_result(unsafe {
+            libc::ioctl(self.0.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request)
+        })?;
         let [_, carrier] = value;
         Ok(carrier != 0)
     }
 }
 
-/// What an `ioctl` about a device is asked with.
-fn request_about(device: &str) -> io::Result<libc::ifreq> {
+/// Builds the `ifreq` for an `ioctl` on `device`.
+fn ifreq_for(device: &str) -> io::Result<libc::ifreq> {
     // SAFETY: ifreq is plain data, and all zeroes are a valid one.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     // The last byte stays zero: names that do not fit do not exist.
-    let room = request.ifr_name.len() - 1;
-    if device.len() > room {
+    let max_len = request.ifr_name.len() - 1;
+    if device.len() > max_len {
         return Err(io::ErrorKind::NotFound.into());
     }
     for (to, from) in request.ifr_name.iter_mut().zip(device.bytes()) {

@@ -6,11 +6,15 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::{Durations, Epoch, Giid, Instant, Name, NodeId, PeerState, SwitchoverReason, Vrid};
+use types::{
+    DurationHistogram, Epoch, Giid, Instant, Name, NodeId, PeerState, SwitchoverReason, Vrid,
+};
 use vrrp_machine::group::links_down;
-use vrrp_machine::{AdvertInterval, DualActive, Family, GroupState, Standing, StateName};
+use vrrp_machine::{
+    AdvertInterval, DualActive, Family, GroupState, NeighborReachability, StateName,
+};
 
-use crate::announce::Announcements;
+use crate::announce::AnnouncementCounts;
 use crate::event::Transition;
 use crate::frame::Invalid;
 use crate::link_checks::LinkCheckStatus;
@@ -19,68 +23,70 @@ use crate::liveness::{CONFIRM_INTERVAL, CONFIRM_PROBES, PathState};
 /// How the heartbeat thread is scheduled.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Scheduling {
-    /// Real time, by this priority.
+    /// Real-time scheduling (`SCHED_FIFO`) with this priority.
     Fifo(i32),
-    /// Like everybody else, but in the shortest slices, because the kernel refused real time.
+    /// Normal scheduling with the shortest time slices, because the kernel refused real-time scheduling.
     ShortSlices {
-        /// What the kernel said.
+        /// The error with which the kernel refused real-time scheduling.
         refusal: String,
     },
-    /// Like everybody else, because the kernel refused both.
+    /// Normal scheduling, because the kernel refused both real-time scheduling and short time slices.
     Normal {
-        /// What the kernel said.
+        /// The error with which the kernel refused real-time scheduling.
         refusal: String,
     },
 }
 
 impl fmt::Display for Scheduling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const NEXT: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
+        const REMEDY: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
         match self {
             Self::Fifo(priority) => write!(f, "in real time, priority {priority}"),
             Self::ShortSlices { refusal } => {
                 write!(
                     f,
-                    "in the shortest slices, real time is refused ({refusal}): {NEXT}"
+                    "in the shortest slices, real time is refused ({refusal}): {REMEDY}"
                 )
             }
             Self::Normal { refusal } => {
                 write!(
                     f,
-                    "as any other thread, real time is refused ({refusal}): {NEXT}"
+                    "as any other thread, real time is refused ({refusal}): {REMEDY}"
                 )
             }
         }
     }
 }
 
-/// The group.
+/// A status snapshot of one redundancy group on this node.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub struct GroupStatus {
-    /// Its name.
+    /// The group's name.
     pub group: Name,
-    /// This node.
+    /// The local node's ID.
     pub node: NodeId,
-    /// Its state.
+    /// The group's state on this node.
     pub state: GroupState,
-    /// It plays dead, see [`Handle::play_dead`](crate::Handle::play_dead).
-    pub is_silent: bool,
-    /// The nodes may run different priorities or members, because a commit has just changed them.
+    /// Whether this node is simulating its failure; see
+    /// [`Handle::simulate_node_failure`](crate::Handle::simulate_node_failure).
+    pub is_simulating_failure: bool,
+    /// Whether the nodes may run different priorities or members, because a commit has just changed them.
     pub is_settling: bool,
-    /// When the hold time after startup is over, and a heartbeat has told the peer.
+    /// When the hold time after startup has ended, and a heartbeat has reported that to the peer.
     pub ready_at: Instant,
-    /// The highest epoch known; while Active, ours.
+    /// The highest known epoch, which is this node's own while it is Active.
     pub epoch: Epoch,
-    /// Election weight as configured.
+    /// The configured VRRP priority.
     pub priority: u8,
-    /// The same as advertisements carry it: what tracking leaves of it, a little after the peer knows.
+    /// The priority in advertisements, after penalties. A tracking penalty applies slightly later than heartbeats
+    /// report it.
     pub effective_priority: u8,
-    /// The weight of what this node does not reach: tracked neighbours, and links that are down.
-    pub lost: u16,
-    /// How long after a loss it is sure that the peer would have said so if it had the same.
-    pub doubt: Duration,
-    /// Whether a better priority takes the role from a living peer.
+    /// This node's total priority penalty for unreachable tracked neighbours and links that are down.
+    pub penalty: u16,
+    /// How long after a neighbour's loss the peer would have reported the same loss, if it had it too.
+    pub detection_skew: Duration,
+    /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt: bool,
     /// Time between two advertisements.
     pub interval: Duration,
@@ -88,19 +94,19 @@ pub struct GroupStatus {
     pub heartbeat: Duration,
     /// The last change of state.
     pub last_transition: Option<Transition>,
-    /// Why this node left the role last.
+    /// Why this node last left the active role.
     pub last_departure: Option<vrrp_machine::Cause>,
-    /// The last time that this node gave the role away and another one took it.
+    /// The last switchover in which this node released the active role and another router took it.
     pub last_handover: Option<Handover>,
-    /// When this node last gave way to a peer that was Active too.
+    /// The last dual-active incident that this node ended by stepping down.
     pub last_dual_active: Option<DualActive>,
-    /// It stands by, and conflict probes are all that it hears of the active node.
+    /// Whether this node stays standby only because of the active node's conflict probes.
     pub is_held_by_probes: bool,
-    /// When both nodes were last active at the same time, and no more.
+    /// When the last dual-active conflict that this node won ended.
     pub conflict_over_at: Option<Instant>,
     /// How often the state changed.
     pub transitions: u64,
-    /// What the peer said last, while it is heard.
+    /// The peer's state from its latest heartbeat; `None` after a heartbeat timeout.
     pub peer: Option<PeerStatus>,
     /// The virtual routers.
     pub members: Vec<MemberStatus>,
@@ -112,9 +118,9 @@ pub struct GroupStatus {
     pub link_checks: Arc<LinkCheckStatus>,
     /// How the thread is scheduled.
     pub scheduling: Scheduling,
-    /// How often the thread woke later than half an advertisement interval.
-    pub late: u64,
-    /// The worst lateness since the start.
+    /// How often the thread woke at least half an advertisement interval late.
+    pub late_wakeups: u64,
+    /// The longest wake-up delay since startup.
     pub worst_lateness: Duration,
     /// When this snapshot was taken.
     pub at: Instant,
@@ -123,45 +129,48 @@ pub struct GroupStatus {
 /// A coordinated switchover from this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Handover {
-    /// When the other one was first heard with it.
+    /// When the successor was first seen to be Active.
     pub at: Instant,
-    /// How long that was after this node had given it away.
+    /// The time from this node's release of the role until then.
     pub after: Duration,
 }
 
-/// The other node, as it says over the HA links.
+/// The peer node's state, as its heartbeats report it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PeerStatus {
-    /// Its number.
+    /// The peer's node ID.
     pub node: NodeId,
-    /// Its role.
+    /// The peer's state in the redundancy group.
     pub state: PeerState,
-    /// Its epoch while Active, else the highest that it has seen.
+    /// The peer's epoch while it is Active, or else the highest that it has seen.
     pub epoch: Epoch,
-    /// Its election weight as configured.
+    /// The peer's configured VRRP priority.
     pub priority: u8,
-    /// The weight of what it does not reach: tracked neighbours, and links that are down.
-    pub lost: u16,
-    /// Why it has given the role away, if it has not had it since.
-    pub parting: Option<SwitchoverReason>,
+    /// The peer's total priority penalty for unreachable tracked neighbours and links that are down.
+    pub penalty: u16,
+    /// Why the peer released the active role, if it has not been Active since.
+    pub switchover_reason: Option<SwitchoverReason>,
 }
 
 impl GroupStatus {
-    /// How far the peer's clock is ahead, in microseconds, by the quickest HA link that has measured it.
+    /// How far the peer's clock is ahead, in microseconds, as measured on the HA link with the lowest round-trip time.
     pub fn clock_ahead_us(&self) -> Option<i64> {
-        let told = self
+        let measured = self
             .links
             .iter()
             .filter(|link| link.clock_ahead_us.is_some());
-        told.min_by_key(|link| (!link.up, link.rtt))?.clock_ahead_us
+        measured
+            .min_by_key(|link| (!link.up, link.rtt))?
+            .clock_ahead_us
     }
 
     /// The time in which liveness probes or BFD detect a failure of the active node, if either works on every link.
-    pub fn missed_after(&self) -> Option<Duration> {
+    pub fn failure_detection_time(&self) -> Option<Duration> {
         let mut members = self.members.iter().filter(|it| it.advertises);
         let is_probed = self.peer.is_some() && members.all(|it| it.liveness != PathState::Unknown);
-        let by_probes = is_probed
-            .then(|| self.heartbeat * crate::link::MISSED + CONFIRM_INTERVAL * CONFIRM_PROBES);
+        let by_probes = is_probed.then(|| {
+            self.heartbeat * crate::link::TIMEOUT_INTERVALS + CONFIRM_INTERVAL * CONFIRM_PROBES
+        });
         by_probes.into_iter().chain(self.bfd_detection_time()).min()
     }
 
@@ -192,99 +201,100 @@ impl GroupStatus {
         devices.flat_map(|it| it.interfaces.iter().copied())
     }
 
-    /// The neighbours by which a node is weighed.
-    pub fn weighed_by(&self) -> impl Iterator<Item = &NeighborStatus> {
+    /// The tracked neighbours whose loss lowers the node's priority, which excludes the other VRRP router.
+    pub fn weighted_neighbors(&self) -> impl Iterator<Item = &NeighborStatus> {
         self.neighbors.iter().filter(|it| !it.is_other_router)
     }
 
-    /// How many virtual routers have no link here.
+    /// The number of this node's virtual routers whose link is down.
     pub const fn links_down(&self) -> u16 {
-        links_down(self.lost)
+        links_down(self.penalty)
     }
 }
 
 impl PeerStatus {
-    /// How many virtual routers have no link there.
+    /// The number of the peer's virtual routers whose link is down.
     pub const fn links_down(&self) -> u16 {
-        links_down(self.lost)
+        links_down(self.penalty)
     }
 }
 
-/// One tracked neighbour.
+/// The status of one tracked neighbour.
 #[derive(Clone, Debug)]
 pub struct NeighborStatus {
-    /// Its address.
+    /// The IP address that is probed.
     pub address: IpAddr,
-    /// The neighbour behind which it is, if it is none itself.
+    /// The on-link gateway through which the address is reached; `None` if the address is on-link.
     pub gateway: Option<IpAddr>,
-    /// The service that has to answer there.
+    /// The TCP port that must accept connections, if any.
     pub tcp_port: Option<u16>,
-    /// The page that it has to serve.
+    /// The HTTP path that the service must serve, if any.
     pub http_path: Option<String>,
-    /// The status with which that came last.
+    /// The status code of the last HTTP response.
     pub http_status: Option<u16>,
-    /// The Linux device that leads there.
+    /// The name of the Linux device through which the neighbour is reached.
     pub device: String,
-    /// What is taken from the priority while it is out of reach.
+    /// The amount subtracted from the priority while the neighbour is unreachable.
     pub weight: u8,
-    /// It shares the virtual addresses with this node: that it is missed says nothing of what either of them reaches.
+    /// Whether the neighbour is the other VRRP router, whose loss does not indicate a reachability problem of either
+    /// node.
     pub is_other_router: bool,
-    /// What is known of it.
-    pub standing: Standing,
-    /// Questions that it was sent.
-    pub asked: u64,
-    /// Answers that came.
-    pub answered: u64,
-    /// When it answered last.
-    pub answered_at: Option<Instant>,
-    /// BFD is configured, and no session has come up yet.
+    /// The neighbour's current reachability.
+    pub reachability: NeighborReachability,
+    /// The number of probes sent.
+    pub probes_sent: u64,
+    /// The number of probes that were answered.
+    pub replies_received: u64,
+    /// When the last reply arrived.
+    pub last_reply_at: Option<Instant>,
+    /// Whether BFD is configured, but no session has come up yet.
     pub lacks_bfd: bool,
-    /// The BFD session with it, if there is one.
+    /// The status of the BFD session with the neighbour, if there is one.
     pub bfd: Option<bfd::Status>,
 }
 
-/// One virtual router.
+/// The status and counters of one virtual router.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {
-    /// The network-interface of the election, or the device's first one if it has no election.
+    /// The network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
     pub interfaces: Vec<Giid>,
     /// The Linux device.
     pub device: String,
-    /// Which virtual router.
+    /// The virtual router ID.
     pub vrid: Vrid,
-    /// Of which family.
+    /// The virtual router's address family.
     pub family: Family,
-    /// Its state, as RFC 9568 names it; Fault when its link is down.
+    /// The virtual router's RFC 9568 state, or Fault while its link is down.
     pub state: StateName,
     /// Whether the device has a carrier and passes traffic.
     pub link_up: bool,
-    /// Whether it sends and receives advertisements. Otherwise it follows its group.
+    /// Whether the virtual router sends and receives advertisements. Otherwise it follows its group's state.
     pub advertises: bool,
     /// The result of the standby's liveness probes.
     pub liveness: PathState,
     /// The virtual addresses.
     pub addresses: Vec<IpAddr>,
-    /// Where our adverts come from.
+    /// The source address of the local advertisements.
     pub source: IpAddr,
-    /// Our election weight after tracking.
+    /// The local VRRP priority after penalties.
     pub priority: u8,
-    /// The interval that it counts with: ours while Active, else the Active router's.
+    /// The advertisement interval in use: the local one while Active, or else the Active router's.
     pub interval: AdvertInterval,
-    /// Where the Active router's adverts come from, as far as it has been heard.
+    /// The source address of the Active router's advertisements, if known.
     pub active_router: Option<IpAddr>,
-    /// When an Active router was last heard.
-    pub heard_at: Option<Instant>,
-    /// Who was last heard to speak VRRPv2 for the same virtual router.
-    pub older_router: Option<OlderRouter>,
+    /// When the last advertisement of an Active router was received.
+    pub last_advert_at: Option<Instant>,
+    /// The last VRRP version 2 router seen with the same VRID.
+    pub vrrpv2_router: Option<Vrrpv2Router>,
     /// The last router with this VRID but none of its addresses, and until when it counts as present.
     pub foreign_router: Option<(IpAddr, Instant)>,
-    /// How often it became Active.
+    /// How often the virtual router became Active.
     pub became_active: u64,
-    /// How often its state has changed in each way.
-    pub steps: Vec<(Step, u64)>,
-    /// Priority 0 sent.
+    /// The number of state changes of each kind.
+    pub state_changes: Vec<(MemberStateChange, u64)>,
+    /// The number of priority 0 advertisements sent.
     pub resignations_sent: u64,
     /// Adverts sent.
     pub adverts_sent: u64,
@@ -292,80 +302,81 @@ pub struct MemberStatus {
     pub send_errors: u64,
     /// Valid adverts received.
     pub adverts_received: u64,
-    /// Priority 0 received.
+    /// The number of priority 0 advertisements received.
     pub resignations_received: u64,
-    /// Frames not heard, by reason; reasons that never occurred are left out.
+    /// The number of discarded frames by reason; reasons that never occurred are omitted.
     pub invalid: Vec<(Invalid, u64)>,
-    /// Adverts whose address list differs from ours.
-    pub other_addresses: u64,
+    /// The number of advertisements whose address list differs from the local one.
+    pub address_list_mismatches: u64,
     /// Adverts whose IPv4 checksum covers the pseudo-header.
     pub pseudo_header_checksums: u64,
     /// Gratuitous ARPs and unsolicited NAs sent.
     pub announcements_sent: u64,
-    /// What their schedule has done.
-    pub announcements: Announcements,
-    /// When its state last changed.
+    /// The counters of the announcement schedule.
+    pub announcements: AnnouncementCounts,
+    /// When the virtual router's state last changed.
     pub last_change: Option<Instant>,
 }
 
 /// A virtual router's change of state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Step {
-    /// The state until then.
+pub struct MemberStateChange {
+    /// The previous state.
     pub from: StateName,
-    /// The state from then on.
+    /// The new state.
     pub to: StateName,
-    /// The [word](vrrp_machine::Cause::word) for its group's change; `link` where it has changed alone.
+    /// The [label](vrrp_machine::Cause::word) of the cause of the group's transition, or `link` if only this virtual
+    /// router changed.
     pub cause: &'static str,
 }
 
-/// A router that speaks VRRPv2 (RFC 3768), which ours does not answer and is not obeyed by.
+/// A router that uses VRRP version 2 (RFC 3768). It and the local version 3 router ignore each other's advertisements.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct OlderRouter {
-    /// Where its advertisements come from.
+pub struct Vrrpv2Router {
+    /// The source address of the router's advertisements.
     pub address: Ipv4Addr,
-    /// Its election weight.
+    /// The router's VRRP priority.
     pub priority: u8,
-    /// Between two of its advertisements.
+    /// The router's advertisement interval.
     pub interval: Duration,
-    /// When it was last heard.
-    pub heard_at: Instant,
+    /// When the router's last advertisement was received.
+    pub last_seen_at: Instant,
 }
 
-/// One HA link.
+/// The status and counters of one HA link.
 #[derive(Clone, Debug)]
 pub struct LinkStatus {
-    /// Its name.
+    /// The link's name.
     pub name: Name,
-    /// Our endpoint.
+    /// The local UDP endpoint.
     pub local: SocketAddr,
-    /// The peer's endpoint.
+    /// The peer's UDP endpoint.
     pub remote: SocketAddr,
-    /// Whether the peer is heard.
+    /// Whether the peer's heartbeats arrive on the link.
     pub up: bool,
-    /// How often it has begun to be.
+    /// How often the link has come up.
     pub up_transitions: u64,
-    /// Whether the peer says that it hears us.
-    pub peer_hears_us: bool,
-    /// The smoothed round trip.
+    /// Whether the peer's echoes show that it receives this node's heartbeats on the link.
+    pub is_bidirectional: bool,
+    /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// Each that was measured.
-    pub round_trips: Durations,
-    /// By how many microseconds the peer's wall clock was ahead of ours when it was last heard here.
+    /// The distribution of all measured round-trip times.
+    pub round_trips: DurationHistogram,
+    /// How many microseconds the peer's wall clock was ahead of the local one at its last heartbeat on this link.
     pub clock_ahead_us: Option<i64>,
     /// Heartbeats sent.
     pub sent: u64,
     /// Heartbeats that could not be sent.
     pub send_errors: u64,
-    /// Heartbeats taken.
+    /// Heartbeats received and accepted.
     pub received: u64,
     /// Heartbeats of the peer that did not arrive.
     pub lost: u64,
-    /// The share of the peer's heartbeats that did not arrive in the last 10 to 20 seconds, 0 to 1; 1 while
-    /// nothing is heard.
+    /// The share of the peer's heartbeats lost in the last 10 to 20 seconds, from 0 to 1; 1 while the link is down.
     pub loss: f64,
-    /// The same in a hundred, without outages: what got lost among heartbeats that arrived; 0 while it is a few.
+    /// The percentage of recent heartbeats lost in short gaps, excluding outages; 0 while too few were lost to be
+    /// significant.
     pub scattered_percent: u8,
-    /// Datagrams that were no heartbeat of our pair, or an old one.
+    /// The number of datagrams rejected as unauthenticated, from another node, or replayed.
     pub refused: u64,
 }

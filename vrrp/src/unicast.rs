@@ -13,24 +13,24 @@ use wire::presence;
 
 use crate::socket::FramePort;
 
-/// Between two questions to a peer, and for its answer.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The time between two address resolution requests to a peer, which is also the reply timeout.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A peer's address, and the socket on which its answers come.
+/// A unicast peer's address, and the socket that receives its ARP replies or neighbour advertisements.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerPort {
     pub(crate) address: IpAddr,
-    /// `None` while there is no device, or the kernel refuses.
-    pub(crate) answers: Option<Arc<FramePort>>,
+    /// The socket for the peer's replies; `None` while the device is missing or the socket cannot be opened.
+    pub(crate) reply_socket: Option<Arc<FramePort>>,
 }
 
-/// The peers of one virtual router.
+/// The unicast peers of one virtual router.
 #[derive(Debug, Default)]
-pub(crate) struct UnicastPeers(Vec<(PeerPort, PeerLocation)>);
+pub(crate) struct UnicastPeers(Vec<(PeerPort, PeerResolution)>);
 
 impl UnicastPeers {
-    /// These from now on; what is known of one is kept.
-    pub(crate) fn follow(&mut self, ports: Vec<PeerPort>) {
+    /// Replaces the peers with `ports`, keeping the resolved MAC addresses of those that remain.
+    pub(crate) fn set_peers(&mut self, ports: Vec<PeerPort>) {
         let before = std::mem::take(&mut self.0);
         self.0.extend(ports.into_iter().map(|port| {
             let known = before
@@ -44,37 +44,50 @@ impl UnicastPeers {
         self.0.is_empty()
     }
 
-    /// Hears who has answered, and asks from an `own` address whose time has come. Nothing of it is worth waking up for.
-    pub(crate) fn look_for(
+    /// Reads replies, and sends the resolution requests that are due, each from the closest address in `own`. It sets
+    /// no deadline, because resolution is not urgent.
+    pub(crate) fn resolve(
         &mut self,
         (mac, own): (MacAddr, &[IpAddr]),
         buffer: &mut [u8],
         now: Instant,
     ) {
-        for (PeerPort { address, answers }, known) in &mut self.0 {
-            let Some(port) = answers else { continue };
-            port.each(buffer, |frame| {
-                known.hear(presence::answer(frame, *address));
+        for (
+            PeerPort {
+                address,
+                reply_socket,
+            },
+            known,
+        ) in &mut self.0
+        {
+            let Some(port) = reply_socket else { continue };
+            port.for_each_frame(buffer, |frame| {
+                known.record_reply(presence::neighbor_reply(frame, *address));
             });
             let mut frame = Vec::new();
-            if known.asks(now)
+            if known.take_due_request(now)
                 && let Some(source) = own.iter().min_by_key(|own| bits(**own) ^ bits(*address))
-                && presence::question(&mut frame, (mac, *source), (known.sure(), *address)).is_ok()
+                && presence::neighbor_request(
+                    &mut frame,
+                    (mac, *source),
+                    (known.confirmed_mac(), *address),
+                )
+                .is_ok()
             {
-                // An error is a question without an answer.
+                // A failed send counts as an unanswered request.
                 let _unsent = port.send(&frame);
             }
         }
     }
 
-    /// Where the copies of one advertisement go.
+    /// The destination MAC and IP address of each copy of an advertisement.
     pub(crate) fn destinations(&self) -> impl Iterator<Item = (MacAddr, IpAddr)> {
         let peers = self.0.iter();
         peers.flat_map(|(port, known)| known.macs().map(|mac| (mac, port.address)))
     }
 }
 
-/// Of several addresses, that in a peer's subnet differs least from the peer's.
+/// The address as an integer. By XOR, the local address in a peer's subnet differs least from the peer's.
 fn bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(ip) => ip.to_bits().into(),
@@ -82,41 +95,41 @@ fn bits(address: IpAddr) -> u128 {
     }
 }
 
-/// Where a peer is.
+/// The address resolution state of a unicast peer.
 #[derive(Clone, Copy, Debug, Default)]
-struct PeerLocation {
-    /// From where it answered last.
+struct PeerResolution {
+    /// The MAC address from which the peer last replied.
     mac: Option<MacAddr>,
-    /// Questions since then.
+    /// The number of requests sent since the last reply.
     unanswered: u8,
-    ask_at: Instant,
+    next_request_at: Instant,
 }
 
-impl PeerLocation {
-    const fn hear(&mut self, answer: Option<MacAddr>) {
+impl PeerResolution {
+    const fn record_reply(&mut self, answer: Option<MacAddr>) {
         if answer.is_some() {
             (self.mac, self.unanswered) = (answer, 0);
         }
     }
 
-    /// Whether it is asked `now`.
-    fn asks(&mut self, now: Instant) -> bool {
-        let is_due = now >= self.ask_at;
+    /// Returns whether a resolution request is due at `now`, and if so records it as sent.
+    fn take_due_request(&mut self, now: Instant) -> bool {
+        let is_due = now >= self.next_request_at;
         if is_due {
-            self.ask_at = now + ASK_EVERY;
+            self.next_request_at = now + RESOLVE_INTERVAL;
             self.unanswered = self.unanswered.saturating_add(1);
         }
         is_due
     }
 
-    /// Its MAC address, unless another machine may have taken its place.
-    fn sure(&self) -> Option<MacAddr> {
+    /// The peer's MAC address, unless a request has gone unanswered and another machine may have its address.
+    fn confirmed_mac(&self) -> Option<MacAddr> {
         self.mac.filter(|_| self.unanswered <= 1)
     }
 
     fn macs(&self) -> impl Iterator<Item = MacAddr> {
-        let everybody = self.sure().is_none().then_some(MacAddr::BROADCAST);
-        self.mac.into_iter().chain(everybody)
+        let broadcast = self.confirmed_mac().is_none().then_some(MacAddr::BROADCAST);
+        self.mac.into_iter().chain(broadcast)
     }
 }
 
@@ -125,13 +138,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_answer_is_spoken_to_where_it_was_and_everywhere() {
+    fn unresponsive_peer_gets_adverts_at_its_last_mac_and_by_broadcast() {
         const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
-        let mut known = PeerLocation::default();
+        let mut known = PeerResolution::default();
         let mut after = |seconds, answer| {
-            assert!(known.asks(Instant::START + ASK_EVERY * seconds));
-            assert!(!known.asks(Instant::START + ASK_EVERY * seconds));
-            known.hear(answer);
+            assert!(known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
+            assert!(!known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
+            known.record_reply(answer);
             known.macs().collect::<Vec<_>>()
         };
         assert_eq!(after(0, None), [MacAddr::BROADCAST]);

@@ -24,57 +24,57 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 use types::bfd::{Control, Diagnostic, State};
 
-use crate::timers::{IDLE, jittered};
+use crate::timers::{SLOW_TX_INTERVAL, jittered};
 
 /// The configuration of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Our name for the session; other sessions of this system have others.
+    /// The local discriminator (`bfd.LocalDiscr`), unique among this system's sessions.
     pub discriminator: NonZeroU32,
-    /// How often we want to send while Up.
+    /// The desired minimum transmit interval while Up (`bfd.DesiredMinTxInterval`).
     pub desired_min_tx: Duration,
-    /// How often we can take packets.
+    /// The required minimum receive interval (`bfd.RequiredMinRxInterval`).
     pub required_min_rx: Duration,
-    /// So many missing packets of ours in a row are a failure for the other system; at least 1.
+    /// The number of consecutive missed packets after which the remote system declares a failure; at least 1.
     pub detect_mult: u8,
-    /// The other system is several hops away (RFC 5883): anybody may write its address on a packet.
+    /// Whether the session is multihop (RFC 5883), so that its source address can be spoofed.
     pub is_far: bool,
-    /// Where the jitter begins; not 0.
+    /// The seed of the jitter generator; not 0.
     pub seed: u64,
 }
 
 /// An input to a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Event {
-    /// A valid control packet of the other system.
+    /// A valid control packet from the remote system.
     Received(Control),
-    /// Time has passed, and everything that had arrived by then has been handed over.
+    /// A timer tick. The caller must first deliver all packets that arrived before it.
     Tick,
-    /// An operator switches the session off; the other system is told that this is no failure.
+    /// Administratively disables the session, which signals `AdminDown` to the remote system.
     Disable,
 }
 
 /// An output of a session, for the caller to perform.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
-    /// Send this to the other system.
+    /// Send this control packet to the remote system.
     Send(Control),
-    /// Tell people and other parts of the node.
+    /// Report a state change to operators and other subsystems.
     Report(Change),
 }
 
-/// A change of state.
+/// A change of a BFD session's state.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Change {
-    /// The state until now.
+    /// The previous state.
     pub from: State,
-    /// The state from now on.
+    /// The new state.
     pub to: State,
-    /// Why, where it is not Up.
+    /// The diagnostic code, if the new state is not Up.
     pub diagnostic: Diagnostic,
 }
 
-/// What the other system said last.
+/// The remote system's parameters, from its last control packet.
 #[derive(Clone, Copy, Debug)]
 struct Remote {
     discriminator: Option<NonZeroU32>,
@@ -86,7 +86,7 @@ struct Remote {
 }
 
 impl Remote {
-    /// RFC 5880 §6.8.1: nothing is known, but that it takes packets.
+    /// The initial values of RFC 5880 §6.8.1, which assume only that the remote system accepts packets.
     const UNKNOWN: Self = Self {
         discriminator: None,
         state: State::Down,
@@ -100,15 +100,15 @@ impl Remote {
 /// The operational state of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Status {
-    /// Our state.
+    /// The local state.
     pub state: State,
-    /// What the other system says of itself.
+    /// The state that the remote system last reported.
     pub remote_state: State,
-    /// Why the session was last left.
+    /// The diagnostic code of the last local state change.
     pub diagnostic: Diagnostic,
-    /// The agreed time between two packets of ours; `None` while none are wanted.
+    /// The negotiated transmit interval; `None` while the remote system wants no periodic packets.
     pub tx_interval: Option<Duration>,
-    /// The silence after which the other system counts as gone; `None` while nothing is heard.
+    /// The detection time; `None` while no packets are being received.
     pub detection_time: Option<Duration>,
 }
 
@@ -119,12 +119,12 @@ pub struct Session {
     state: State,
     diagnostic: Diagnostic,
     remote: Remote,
-    /// Our timers have changed, and the other system has not confirmed that it knows.
-    polls: bool,
+    /// Whether a Poll Sequence is in progress: the local timers have changed, and no Final has arrived yet.
+    is_polling: bool,
     sent_at: Option<Instant>,
-    /// The next periodic packet.
+    /// When the next periodic packet is due.
     send_at: Instant,
-    /// Nothing heard until then is a failure; `None` while nothing is expected.
+    /// When the detection time expires; `None` while no packet is expected.
     detect_at: Option<Instant>,
     random: u64,
     missed: u64,
@@ -138,7 +138,7 @@ impl Session {
             state: State::Down,
             diagnostic: Diagnostic::None,
             remote: Remote::UNKNOWN,
-            polls: false,
+            is_polling: false,
             sent_at: None,
             send_at: now,
             detect_at: None,
@@ -147,12 +147,12 @@ impl Session {
         }
     }
 
-    /// Its state.
+    /// The local session state.
     pub const fn state(&self) -> State {
         self.state
     }
 
-    /// The figures that operators read.
+    /// The session's states and timers, for operator output.
     pub fn status(&self) -> Status {
         Status {
             state: self.state,
@@ -163,21 +163,21 @@ impl Session {
         }
     }
 
-    /// How many packets of the other system have not come while the session was Up, since this was last asked.
+    /// The estimated number of remote packets lost while the session was Up, since the previous call.
     pub fn take_missed(&mut self) -> u64 {
         core::mem::take(&mut self.missed)
     }
 
-    /// When the next [`Event::Tick`] is due; `None` while only the other system can change anything.
+    /// When the next [`Event::Tick`] is due; `None` while only a received packet can change the session.
     pub fn next_deadline(&self) -> Option<Instant> {
         let send_at = self.tx_interval().map(|_| self.send_at);
         send_at.into_iter().chain(self.detect_at).min()
     }
 
-    /// One step.
+    /// Processes one event, and returns the actions for the caller to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
-            Event::Received(control) => self.received(control, now),
+            Event::Received(control) => self.on_control(control, now),
             Event::Tick => self.tick(now),
             Event::Disable => {
                 if self.state == State::AdminDown {
@@ -189,11 +189,12 @@ impl Session {
         }
     }
 
-    /// RFC 5880 §6.8.6, from where the session has been found.
-    fn received(&mut self, control: Control, now: Instant) -> Vec<Action> {
+    /// Processes a control packet as in RFC 5880 §6.8.6, from the step after session selection.
+    fn on_control(&mut self, control: Control, now: Instant) -> Vec<Action> {
         let is_for_us = match control.your_discriminator {
             Some(ours) => ours == self.plan.discriminator,
-            // From afar only who knows our number ends what is up: if it has begun anew, silence says so.
+            // Only a packet with the local discriminator may take down a multihop session that is Up. A remote restart
+            // is detected by timeout.
             None if self.plan.is_far && self.state == State::Up => false,
             None => matches!(control.state, State::Down | State::AdminDown),
         };
@@ -209,7 +210,7 @@ impl Session {
             desired_min_tx: control.desired_min_tx,
             required_min_rx: control.required_min_rx,
         };
-        self.polls &= !control.answers_poll;
+        self.is_polling &= !control.answers_poll;
         let next = self.next_state(control.state);
         self.detect_at = Some(now + self.detection_time());
         let mut actions = match next {
@@ -217,7 +218,7 @@ impl Session {
             None => Vec::new(),
         };
         if control.poll {
-            // At once, whatever the timers say. A change of state has been told in the same moment.
+            // Reply to a Poll at once, regardless of the timers. The reply also carries any state change.
             actions.retain(|action| !matches!(action, Action::Send(_)));
             let answer = Control {
                 poll: false,
@@ -226,15 +227,15 @@ impl Session {
             };
             actions.push(Action::Send(answer));
         }
-        self.hurry(now);
+        self.reschedule_tx(now);
         actions
     }
 
-    /// The table of RFC 5880 §6.8.6: our state, the other system's, and what follows.
+    /// The state transition table of RFC 5880 §6.8.6: the next state for the local and the remote state.
     #[expect(clippy::match_same_arms, reason = "one arm for each row of the table")]
-    const fn next_state(&self, theirs: State) -> Option<(State, Diagnostic)> {
+    const fn next_state(&self, remote_state: State) -> Option<(State, Diagnostic)> {
         use State as S;
-        match (self.state, theirs) {
+        match (self.state, remote_state) {
             (S::AdminDown, S::AdminDown | S::Down | S::Init | S::Up) => None,
             (S::Down, S::AdminDown) => None,
             (S::Down, S::Down) => Some((S::Init, self.diagnostic)),
@@ -248,7 +249,8 @@ impl Session {
         }
     }
 
-    /// Packets have no numbers, so the silence tells: with their jitter they are 7/8 of an interval apart on average.
+    /// Estimates the packets lost since the last one. Packets have no sequence numbers, but with jitter they are 7/8 of
+    /// an interval apart on average.
     fn missed_until(&self, now: Instant) -> u64 {
         let is_up = [self.state, self.remote.state] == [State::Up; 2];
         let Some(detect_at) = self.detect_at.filter(|_| is_up) else {
@@ -265,7 +267,8 @@ impl Session {
     fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.detect_at.is_some_and(|at| at <= now) {
-            // RFC 5880 §6.8.1 and §6.8.4: whoever is silent that long may come back as somebody else.
+            // RFC 5880 §6.8.1 and §6.8.4: after the detection time, the remote system may return with another
+            // discriminator.
             if self.state == State::Up {
                 self.missed += u64::from(self.remote.detect_mult);
             }
@@ -285,13 +288,13 @@ impl Session {
         actions
     }
 
-    /// A new state is told at once, whatever the timers say (RFC 5880 §6.8.7).
+    /// Enters a new state, and sends it at once regardless of the timers (RFC 5880 §6.8.7).
     fn enter(&mut self, to: State, diagnostic: Diagnostic, now: Instant) -> Vec<Action> {
         let from = self.state;
         self.state = to;
         self.diagnostic = diagnostic;
-        // Only then do we send at another pace than before (RFC 5880 §6.8.3).
-        self.polls = to == State::Up && self.plan.desired_min_tx != IDLE;
+        // Poll only if the transmit interval changes (RFC 5880 §6.8.3).
+        self.is_polling = to == State::Up && self.plan.desired_min_tx != SLOW_TX_INTERVAL;
         let change = Change {
             from,
             to,
@@ -300,16 +303,16 @@ impl Session {
         vec![self.send(now), Action::Report(change)]
     }
 
-    /// One packet, and the time of the next periodic one.
+    /// Builds a control packet, and schedules the next periodic one.
     fn send(&mut self, now: Instant) -> Action {
         self.sent_at = Some(now);
-        let interval = self.tx_interval().unwrap_or(IDLE);
+        let interval = self.tx_interval().unwrap_or(SLOW_TX_INTERVAL);
         self.send_at = now + jittered(interval, self.plan.detect_mult, &mut self.random);
         Action::Send(self.control())
     }
 
-    /// The other system may want packets sooner than it did when the next one was planned.
-    fn hurry(&mut self, now: Instant) {
+    /// Brings the next periodic packet forward if the transmit interval has become shorter.
+    fn reschedule_tx(&mut self, now: Instant) {
         if let (Some(interval), Some(sent_at)) = (self.tx_interval(), self.sent_at) {
             self.send_at = self.send_at.min((sent_at + interval).max(now));
         }
@@ -319,7 +322,7 @@ impl Session {
         Control {
             state: self.state,
             diagnostic: self.diagnostic,
-            poll: self.polls,
+            poll: self.is_polling,
             answers_poll: false,
             demand: false,
             detect_mult: self.plan.detect_mult,
@@ -333,20 +336,22 @@ impl Session {
     fn desired_min_tx(&self) -> Duration {
         match self.state {
             State::Up => self.plan.desired_min_tx,
-            State::AdminDown | State::Down | State::Init => self.plan.desired_min_tx.max(IDLE),
+            State::AdminDown | State::Down | State::Init => {
+                self.plan.desired_min_tx.max(SLOW_TX_INTERVAL)
+            }
         }
     }
 
-    /// Between two periodic packets, before jitter; `None` while the other system wants none.
+    /// The interval between periodic packets, before jitter; `None` while the remote system wants none.
     fn tx_interval(&self) -> Option<Duration> {
         let remote = &self.remote;
         let both_up = self.state == State::Up && remote.state == State::Up;
         let wants_none =
-            remote.required_min_rx.is_zero() || (remote.demand && both_up && !self.polls);
+            remote.required_min_rx.is_zero() || (remote.demand && both_up && !self.is_polling);
         (!wants_none).then(|| self.desired_min_tx().max(remote.required_min_rx))
     }
 
-    /// RFC 5880 §6.8.4: by the other system's multiplier and the slower of the two.
+    /// The remote multiplier times the larger of the local receive and the remote transmit interval (RFC 5880 §6.8.4).
     fn detection_time(&self) -> Duration {
         let interval = self.plan.required_min_rx.max(self.remote.desired_min_tx);
         interval * u32::from(self.remote.detect_mult)

@@ -2,12 +2,11 @@
 
 use core::time::Duration;
 
-/// A session that is not Up does not send faster than this (RFC 5880 §6.8.3): nobody may be listening.
-pub(crate) const IDLE: Duration = Duration::from_secs(1);
+/// The minimum transmit interval of a session that is not Up (RFC 5880 §6.8.3).
+pub(crate) const SLOW_TX_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a packet at one moment, how much later the next one goes: the interval less a quarter of it at most, so that
-/// many sessions do not fall into step. With a multiplier of 1 at least a tenth is left out, or one late packet would be a
-/// failure (RFC 5880 §6.8.7).
+/// Reduces `interval` by a random 0 to 25%, so that sessions do not synchronize. With a multiplier of 1 the reduction
+/// is at least 10%, or one late packet would cause a failure (RFC 5880 §6.8.7).
 pub(crate) fn jittered(interval: Duration, detect_mult: u8, random: &mut u64) -> Duration {
     // Marsaglia's xorshift: its quality is more than jitter needs.
     *random ^= *random << 13;
@@ -16,8 +15,8 @@ pub(crate) fn jittered(interval: Duration, detect_mult: u8, random: &mut u64) ->
     let (least, most) = if detect_mult == 1 { (10, 25) } else { (0, 25) };
     // In hundredths of a percent, so that steps are small.
     let part = u32::try_from(*random % ((most - least) * 100 + 1)).unwrap_or(0);
-    let left_out = u32::try_from(least * 100).unwrap_or(0) + part;
-    interval * (10_000 - left_out) / 10_000
+    let reduction = u32::try_from(least * 100).unwrap_or(0) + part;
+    interval * (10_000 - reduction) / 10_000
 }
 
 #[cfg(test)]
@@ -25,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_leave_within_the_last_quarter_of_their_interval() {
+    fn jitter_reduces_the_interval_by_at_most_a_quarter() {
         let interval = Duration::from_millis(100);
         for (mult, most) in [(3, 100), (1, 90)] {
             let mut random = 7;

@@ -1,6 +1,6 @@
-//! Sections of RFC 5880, each with what it demands of a session.
+//! Conformance tests of a BFD session, by section of RFC 5880.
 
-#![expect(clippy::unwrap_used, reason = "a test ends where it is wrong")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -9,9 +9,9 @@ use bfd::{Action, Change, Event, Plan, Session};
 use types::Instant;
 use types::bfd::{Control, Diagnostic, State};
 
-const OURS: u32 = 7;
-const THEIRS: u32 = 9;
-const FAST: Duration = Duration::from_millis(50);
+const LOCAL_DISCRIMINATOR: u32 = 7;
+const REMOTE_DISCRIMINATOR: u32 = 9;
+const FAST_INTERVAL: Duration = Duration::from_millis(50);
 
 fn ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
@@ -20,16 +20,16 @@ fn ms(millis: u64) -> Instant {
 fn plan(discriminator: u32) -> Plan {
     Plan {
         discriminator: NonZeroU32::new(discriminator).unwrap(),
-        desired_min_tx: FAST,
-        required_min_rx: FAST,
+        desired_min_tx: FAST_INTERVAL,
+        required_min_rx: FAST_INTERVAL,
         detect_mult: 3,
         is_far: false,
         seed: u64::from(discriminator),
     }
 }
 
-/// A packet of the other system that knows us.
-fn theirs(state: State) -> Control {
+/// A control packet from the remote system that carries the local discriminator.
+fn remote_packet(state: State) -> Control {
     Control {
         state,
         diagnostic: Diagnostic::None,
@@ -37,10 +37,10 @@ fn theirs(state: State) -> Control {
         answers_poll: false,
         demand: false,
         detect_mult: 3,
-        my_discriminator: NonZeroU32::new(THEIRS).unwrap(),
-        your_discriminator: NonZeroU32::new(OURS),
-        desired_min_tx: FAST,
-        required_min_rx: FAST,
+        my_discriminator: NonZeroU32::new(REMOTE_DISCRIMINATOR).unwrap(),
+        your_discriminator: NonZeroU32::new(LOCAL_DISCRIMINATOR),
+        desired_min_tx: FAST_INTERVAL,
+        required_min_rx: FAST_INTERVAL,
     }
 }
 
@@ -60,16 +60,16 @@ fn reported(actions: &[Action]) -> Vec<Change> {
     reported.collect()
 }
 
-/// A session that has come to `state` by the shortest way.
+/// A session brought to `state` by the shortest sequence of events.
 fn session_in(state: State) -> Session {
-    let mut session = Session::new(plan(OURS), ms(0));
-    let way: &[State] = match state {
+    let mut session = Session::new(plan(LOCAL_DISCRIMINATOR), ms(0));
+    let remote_states: &[State] = match state {
         State::AdminDown | State::Down => &[],
         State::Init => &[State::Down],
         State::Up => &[State::Down, State::Init],
     };
-    for theirs_state in way {
-        session.handle(Event::Received(theirs(*theirs_state)), ms(0));
+    for remote_state in remote_states {
+        session.handle(Event::Received(remote_packet(*remote_state)), ms(0));
     }
     if state == State::AdminDown {
         session.handle(Event::Disable, ms(0));
@@ -79,7 +79,7 @@ fn session_in(state: State) -> Session {
 }
 
 #[test]
-fn section_6_8_6_every_pair_of_states() {
+fn section_6_8_6_transitions_match_for_every_local_and_remote_state() {
     use State::{AdminDown, Down, Init, Up};
     let signaled = Diagnostic::NeighborSignaledDown;
     let table = [
@@ -107,76 +107,77 @@ fn section_6_8_6_every_pair_of_states() {
     ];
     for (ours, of_theirs, next, diagnostic) in table {
         let mut session = session_in(ours);
-        let actions = session.handle(Event::Received(theirs(of_theirs)), ms(1));
+        let actions = session.handle(Event::Received(remote_packet(of_theirs)), ms(1));
         let status = session.status();
         assert_eq!(
             (status.state, status.diagnostic),
             (next, diagnostic),
-            "{ours} hears {of_theirs}"
+            "{ours} receives {of_theirs}"
         );
-        // A new state is told at once, an old one is not.
+        // Only a state change is sent and reported at once.
         assert_eq!(sent(&actions).len(), usize::from(ours != next));
         assert_eq!(reported(&actions).len(), usize::from(ours != next));
     }
 }
 
 #[test]
-fn section_6_8_6_a_packet_of_another_session_is_none_of_ours() {
+fn section_6_8_6_packet_with_a_wrong_discriminator_is_discarded() {
     let mut session = session_in(State::Up);
-    let stranger = Control {
-        your_discriminator: NonZeroU32::new(OURS + 1),
-        ..theirs(State::Down)
+    let foreign = Control {
+        your_discriminator: NonZeroU32::new(LOCAL_DISCRIMINATOR + 1),
+        ..remote_packet(State::Down)
     };
-    assert!(session.handle(Event::Received(stranger), ms(1)).is_empty());
-    // Who does not know us yet can be neither Init nor Up.
+    assert!(session.handle(Event::Received(foreign), ms(1)).is_empty());
+    // A packet without Your Discriminator is invalid in Init or Up.
     let confused = Control {
         your_discriminator: None,
-        ..theirs(State::Init)
+        ..remote_packet(State::Init)
     };
     assert!(session.handle(Event::Received(confused), ms(1)).is_empty());
     assert_eq!(session.state(), State::Up);
-    // After a restart it begins anew, and we hear that at once.
+    // A restarted remote system sends Down without a discriminator, which takes effect at once.
     let restarted = Control {
         your_discriminator: None,
-        ..theirs(State::Down)
+        ..remote_packet(State::Down)
     };
     session.handle(Event::Received(restarted), ms(1));
     assert_eq!(session.state(), State::Down);
 }
 
-/// RFC 5883 §6: anybody may write a far system's address on a packet, and nobody else knows our number.
+/// RFC 5883 §6: the source address of a multihop packet can be spoofed, so only the discriminator identifies the remote
+/// system.
 #[test]
-fn who_does_not_know_our_number_ends_no_session_from_afar() {
+fn multihop_session_ignores_down_without_the_local_discriminator() {
     let plan = Plan {
         is_far: true,
-        ..plan(OURS)
+        ..plan(LOCAL_DISCRIMINATOR)
     };
     let mut session = Session::new(plan, ms(0));
-    let stranger = Control {
+    let foreign = Control {
         your_discriminator: None,
-        ..theirs(State::Down)
+        ..remote_packet(State::Down)
     };
-    session.handle(Event::Received(stranger), ms(0));
+    session.handle(Event::Received(foreign), ms(0));
     assert_eq!(session.state(), State::Init);
-    session.handle(Event::Received(theirs(State::Init)), ms(0));
+    session.handle(Event::Received(remote_packet(State::Init)), ms(0));
     assert_eq!(session.state(), State::Up);
-    assert!(session.handle(Event::Received(stranger), ms(1)).is_empty());
+    assert!(session.handle(Event::Received(foreign), ms(1)).is_empty());
     assert_eq!(session.state(), State::Up);
-    // A system that has begun anew says nothing else, and that is silence.
+    // A restarted remote system sends only such packets, so the detection time expires.
     session.handle(Event::Tick, ms(150));
     assert_eq!(session.state(), State::Down);
-    session.handle(Event::Received(stranger), ms(151));
+    session.handle(Event::Received(foreign), ms(151));
     assert_eq!(session.state(), State::Init);
 }
 
 #[test]
-fn section_6_8_4_silence_is_a_failure_after_their_multiplier_of_the_slower_interval() {
+fn section_6_8_4_detection_time_is_remote_multiplier_times_slower_interval() {
     for (their_tx, mult, expected) in [(50, 3, 150), (300, 4, 1_200), (10, 3, 150)] {
         let mut session = session_in(State::Up);
         let packet = Control {
             desired_min_tx: Duration::from_millis(their_tx),
             detect_mult: mult,
-            ..theirs(State::Up)
+            ..remote_packet(State::Up)
         };
         session.handle(Event::Received(packet), ms(1_000));
         session.handle(Event::Tick, ms(1_000 + expected - 1));
@@ -190,13 +191,16 @@ fn section_6_8_4_silence_is_a_failure_after_their_multiplier_of_the_slower_inter
         assert_eq!(reported(&actions), [change]);
         let first = sent(&actions)[0];
         assert_eq!(first.diagnostic, Diagnostic::DetectionTimeExpired);
-        assert_eq!(first.your_discriminator, None, "it may return as another");
+        assert_eq!(
+            first.your_discriminator, None,
+            "the remote discriminator is reset"
+        );
     }
 }
 
 #[test]
-fn section_6_8_3_who_is_not_up_sends_once_a_second() {
-    let mut session = Session::new(plan(OURS), ms(0));
+fn section_6_8_3_session_that_is_not_up_sends_once_a_second() {
+    let mut session = Session::new(plan(LOCAL_DISCRIMINATOR), ms(0));
     let mut sent_at = Vec::new();
     while let Some(due) = session.next_deadline().filter(|due| *due < ms(60_000)) {
         let actions = session.handle(Event::Tick, due);
@@ -209,15 +213,15 @@ fn section_6_8_3_who_is_not_up_sends_once_a_second() {
 }
 
 #[test]
-fn section_6_5_a_new_pace_is_polled_until_it_is_confirmed() {
+fn section_6_5_interval_change_sets_poll_until_final_is_received() {
     let mut session = session_in(State::Up);
     let due = session.next_deadline().unwrap();
     let polled = sent(&session.handle(Event::Tick, due))[0];
     assert!(polled.poll && !polled.answers_poll);
-    assert_eq!(polled.desired_min_tx, FAST);
+    assert_eq!(polled.desired_min_tx, FAST_INTERVAL);
     let confirmed = Control {
         answers_poll: true,
-        ..theirs(State::Up)
+        ..remote_packet(State::Up)
     };
     assert!(session.handle(Event::Received(confirmed), due).is_empty());
     let next = session.next_deadline().unwrap();
@@ -225,12 +229,12 @@ fn section_6_5_a_new_pace_is_polled_until_it_is_confirmed() {
 }
 
 #[test]
-fn section_6_8_6_a_poll_is_answered_at_once_and_once() {
+fn section_6_8_6_poll_gets_exactly_one_immediate_final() {
     for state in [State::Down, State::Init, State::Up] {
         let mut session = session_in(state);
         let asks = Control {
             poll: true,
-            ..theirs(State::Init)
+            ..remote_packet(State::Init)
         };
         let answers = sent(&session.handle(Event::Received(asks), ms(1)));
         assert_eq!(answers.len(), 1, "{state}");
@@ -240,55 +244,58 @@ fn section_6_8_6_a_poll_is_answered_at_once_and_once() {
 }
 
 #[test]
-fn section_6_8_7_the_slower_side_sets_the_pace_and_may_ask_for_silence() {
+fn section_6_8_7_remote_min_rx_sets_the_tx_interval_and_zero_stops_sending() {
     let mut session = session_in(State::Up);
-    let pace = |session: &mut Session, required_min_rx| {
+    let tx_interval = |session: &mut Session, required_min_rx| {
         let packet = Control {
             required_min_rx,
             answers_poll: true,
-            ..theirs(State::Up)
+            ..remote_packet(State::Up)
         };
         session.handle(Event::Received(packet), ms(10));
         session.status().tx_interval
     };
     let slow = Duration::from_millis(400);
-    assert_eq!(pace(&mut session, slow), Some(slow));
-    assert_eq!(pace(&mut session, Duration::ZERO), None);
+    assert_eq!(tx_interval(&mut session, slow), Some(slow));
+    assert_eq!(tx_interval(&mut session, Duration::ZERO), None);
     let due = session.next_deadline().unwrap();
-    assert_eq!(due, ms(10 + 150), "only its silence is left to wait for");
-    assert_eq!(pace(&mut session, FAST), Some(FAST));
-    assert!(session.next_deadline().unwrap() <= ms(10) + FAST);
+    assert_eq!(due, ms(10 + 150), "only the detection timer remains");
+    assert_eq!(
+        tx_interval(&mut session, FAST_INTERVAL),
+        Some(FAST_INTERVAL)
+    );
+    assert!(session.next_deadline().unwrap() <= ms(10) + FAST_INTERVAL);
 }
 
 #[test]
-fn section_6_6_a_system_in_demand_mode_gets_packets_only_when_something_is_new() {
+fn section_6_6_remote_demand_mode_stops_periodic_packets() {
     let mut session = session_in(State::Up);
     let demands = Control {
         demand: true,
         answers_poll: true,
-        ..theirs(State::Up)
+        ..remote_packet(State::Up)
     };
     session.handle(Event::Received(demands), ms(10));
     assert_eq!(session.status().tx_interval, None);
 }
 
 #[test]
-fn section_6_8_16_an_order_is_told_and_stays() {
+fn section_6_8_16_admin_down_is_signalled_and_ignores_received_packets() {
     let mut session = session_in(State::Up);
     let actions = session.handle(Event::Disable, ms(10));
-    let told = sent(&actions)[0];
-    assert_eq!(told.state, State::AdminDown);
-    assert_eq!(told.diagnostic, Diagnostic::AdministrativelyDown);
+    let packet = sent(&actions)[0];
+    assert_eq!(packet.state, State::AdminDown);
+    assert_eq!(packet.diagnostic, Diagnostic::AdministrativelyDown);
     assert!(session.handle(Event::Disable, ms(10)).is_empty());
-    session.handle(Event::Received(theirs(State::Down)), ms(20));
+    session.handle(Event::Received(remote_packet(State::Down)), ms(20));
     assert_eq!(session.state(), State::AdminDown);
 }
 
-/// §6.8.7 lets packets come from 75 to 100 % of an interval apart.
+/// §6.8.7 allows packets to be 75 to 100% of an interval apart.
 #[test]
-fn the_length_of_a_silence_tells_how_many_packets_are_missing() {
+fn missed_packets_are_estimated_from_the_gap_between_packets() {
     let (mut session, mut now) = (session_in(State::Up), 0);
-    session.handle(Event::Received(theirs(State::Up)), ms(now));
+    session.handle(Event::Received(remote_packet(State::Up)), ms(now));
     for (silence, missed) in [
         (0, 0),
         (38, 0),
@@ -299,7 +306,7 @@ fn the_length_of_a_silence_tells_how_many_packets_are_missing() {
         (149, 2),
     ] {
         now += silence;
-        session.handle(Event::Received(theirs(State::Up)), ms(now));
+        session.handle(Event::Received(remote_packet(State::Up)), ms(now));
         assert_eq!(session.take_missed(), missed, "{silence}");
     }
     session.handle(Event::Tick, ms(now + 150));

@@ -3,7 +3,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "a test ends where it is wrong"
+    reason = "a panic is how a test fails"
 )]
 
 use std::num::NonZeroU32;
@@ -14,13 +14,13 @@ use proptest::prelude::*;
 use types::Instant;
 use types::bfd::{Control, State};
 
-struct World {
+struct SimulatedLink {
     now: Instant,
     systems: [Session; 2],
     wire: Vec<(Instant, usize, Control)>,
     latency: Duration,
-    /// Whether what this one sends arrives.
-    open: [bool; 2],
+    /// For each system, whether its packets are delivered.
+    delivers: [bool; 2],
     steps: u32,
 }
 
@@ -35,14 +35,14 @@ fn plan(discriminator: u32, tx_ms: u64, rx_ms: u64, detect_mult: u8) -> Plan {
     }
 }
 
-impl World {
+impl SimulatedLink {
     fn new(plans: [Plan; 2], latency: Duration) -> Self {
         Self {
             now: Instant::START,
             systems: plans.map(|plan| Session::new(plan, Instant::START)),
             wire: Vec::new(),
             latency,
-            open: [true; 2],
+            delivers: [true; 2],
             steps: 0,
         }
     }
@@ -63,24 +63,24 @@ impl World {
                 .partition(|(at, ..)| *at <= now);
             self.wire = later;
             for (_, to, control) in due {
-                self.give(to, Event::Received(control));
+                self.dispatch(to, Event::Received(control));
             }
             for system in 0..2 {
                 if self.systems[system]
                     .next_deadline()
                     .is_some_and(|at| at <= now)
                 {
-                    self.give(system, Event::Tick);
+                    self.dispatch(system, Event::Tick);
                 }
             }
         }
         self.now = end;
     }
 
-    fn give(&mut self, system: usize, event: Event) {
+    fn dispatch(&mut self, system: usize, event: Event) {
         for action in self.systems[system].handle(event, self.now) {
             if let Action::Send(control) = action
-                && self.open[system]
+                && self.delivers[system]
             {
                 self.wire
                     .push((self.now + self.latency, 1 - system, control));
@@ -94,8 +94,8 @@ impl World {
 }
 
 #[test]
-fn fifty_milliseconds_by_three_notice_a_cut_within_a_hundred_and_fifty() {
-    let mut world = World::new(
+fn link_failure_is_detected_within_150_ms_at_50_ms_times_3() {
+    let mut world = SimulatedLink::new(
         [plan(1, 50, 50, 3), plan(2, 50, 50, 3)],
         Duration::from_micros(200),
     );
@@ -103,18 +103,18 @@ fn fifty_milliseconds_by_three_notice_a_cut_within_a_hundred_and_fifty() {
     assert_eq!(world.states(), [State::Up; 2]);
     world.run_for(Duration::from_mins(1));
     assert_eq!(world.states(), [State::Up; 2]);
-    // One direction is enough: the other system is told.
-    world.open[0] = false;
+    // Cutting one direction suffices, because the failure is signalled in the other.
+    world.delivers[0] = false;
     world.run_for(Duration::from_millis(151));
     assert_eq!(world.states(), [State::Down; 2]);
-    world.open[0] = true;
+    world.delivers[0] = true;
     world.run_for(Duration::from_secs(3));
     assert_eq!(world.states(), [State::Up; 2]);
 }
 
 proptest! {
     #[test]
-    fn any_two_systems_come_up_and_neither_floods(
+    fn sessions_with_any_timers_come_up_and_keep_the_negotiated_rate(
         first in (1_u64..2_000, 1_u64..2_000, 1_u8..20),
         second in (1_u64..2_000, 1_u64..2_000, 1_u8..20),
         latency_us in 0_u64..1_000,
@@ -123,21 +123,21 @@ proptest! {
             plan(1, first.0, first.1, first.2),
             plan(2, second.0, second.1, second.2),
         ];
-        let mut world = World::new(plans, Duration::from_micros(latency_us));
+        let mut world = SimulatedLink::new(plans, Duration::from_micros(latency_us));
         world.run_for(Duration::from_secs(8));
         prop_assert_eq!(world.states(), [State::Up; 2]);
         let fastest = first.0.max(second.1).min(second.0.max(first.1));
         world.steps = 0;
         world.run_for(Duration::from_secs(10));
-        prop_assert_eq!(world.states(), [State::Up; 2], "calm stays calm");
-        // Two systems, each packet sent and received, and a quarter of jitter.
+        prop_assert_eq!(world.states(), [State::Up; 2], "the sessions stay up");
+        // The bound counts two systems, a send and a receive step per packet, and up to 25% jitter.
         let most = 10_000 / fastest * 2 * 2 * 4 / 3 + 20;
         prop_assert!(u64::from(world.steps) <= most, "{} steps, {most} expected", world.steps);
     }
 
-    /// A deadline that has been served lies in the future: the shell must not spin.
+    /// After a tick the next deadline must be in the future, or the caller would busy-loop.
     #[test]
-    fn serving_a_deadline_moves_it(
+    fn next_deadline_is_in_the_future_after_a_tick(
         events in proptest::collection::vec((0_u64..2_000, event()), 1..100),
     ) {
         let mut session = Session::new(plan(1, 10, 10, 3), Instant::START);
@@ -154,7 +154,7 @@ proptest! {
     }
 
     #[test]
-    fn events_survive_a_recording(event in event()) {
+    fn events_round_trip_through_json(event in event()) {
         let text = serde_json::to_string(&event).unwrap();
         prop_assert_eq!(serde_json::from_str::<Event>(&text).unwrap(), event);
     }

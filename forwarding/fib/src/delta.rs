@@ -7,53 +7,55 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use crate::node::{NOTHING, Node};
+use crate::node::{EMPTY_NODE, Node};
 use crate::path::{NextHop, Path};
 use crate::position::NodePath;
 use crate::table::Fib;
 
-/// Routes that are set or taken away. Applying it twice changes nothing more.
+/// A batch of route additions, replacements and removals. Applying it is idempotent.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Delta {
     paths: Vec<Arc<Path>>,
-    /// Each with the number of its path, from 1. Any other number means none.
+    /// Each prefix with its 1-based index into `paths`. Any other index removes the route.
     routes: Vec<(IpNet, usize)>,
 }
 
 impl Delta {
-    /// How many routes it is about.
+    /// The number of changed routes.
     pub const fn len(&self) -> usize {
         self.routes.len()
     }
 
-    /// Whether it changes nothing.
+    /// Whether there are no changes.
     pub const fn is_empty(&self) -> bool {
         self.routes.is_empty()
     }
 
-    /// How many bytes it takes at most when it is written.
-    pub fn written_len(&self) -> usize {
+    /// An upper bound on the encoded size in bytes.
+    pub fn max_encoded_len(&self) -> usize {
         let hops = self.paths.iter().map(|path| path.target().hops().len() + 1);
         self.routes.len() * size_of::<(IpNet, usize)>() + hops.sum::<usize>() * size_of::<NextHop>()
     }
 }
 
 impl Fib {
-    /// Changes towards `wanted`, and whether those are all: they end after some `most` routes and next hops. Each `turn` begins
-    /// elsewhere, so that routes that never come to rest keep no others waiting.
-    pub fn delta_to(&self, wanted: &Self, most: usize, turn: u8) -> (Delta, bool) {
-        let mut writer = Writer::new(most, turn);
+    /// Computes the changes from this table to `wanted`, limited to about `limit` routes and next hops, and returns
+    /// whether they are complete. `rotation` selects where the comparison starts, so that flapping routes cannot starve
+    /// others.
+    pub fn delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
+        let mut writer = DeltaBuilder::new(limit, rotation);
         let mut roots = [(&self.v4, &wanted.v4), (&self.v6, &wanted.v6)]
             .into_iter()
             .zip(NodePath::ROOTS)
             .cycle()
-            .skip(usize::from(turn % 2))
+            .skip(usize::from(rotation % 2))
             .take(2);
-        let is_all = roots.all(|((known, wanted), trail)| writer.compare(trail, known, wanted));
-        (writer.delta, is_all)
+        let is_complete =
+            roots.all(|((known, wanted), node_path)| writer.compare(node_path, known, wanted));
+        (writer.delta, is_complete)
     }
 
-    /// Makes these changes.
+    /// Applies the changes in `delta`.
     pub fn apply(&mut self, delta: &Delta) {
         for (prefix, number) in &delta.routes {
             let path = number.checked_sub(1).and_then(|at| delta.paths.get(at));
@@ -76,52 +78,57 @@ impl From<Fib> for Delta {
     }
 }
 
-struct Writer<'a> {
+struct DeltaBuilder<'a> {
     delta: Delta,
     numbers: BTreeMap<&'a Path, usize>,
-    room: usize,
-    turn: usize,
+    budget: usize,
+    rotation: usize,
 }
 
-impl<'a> Writer<'a> {
-    fn new(room: usize, turn: u8) -> Self {
+impl<'a> DeltaBuilder<'a> {
+    fn new(budget: usize, rotation: u8) -> Self {
         Self {
             delta: Delta::default(),
             numbers: BTreeMap::new(),
-            room,
-            turn: turn.into(),
+            budget,
+            rotation: rotation.into(),
         }
     }
 
-    /// Whether there was room for all that differs.
-    fn compare(&mut self, trail: NodePath, known: &Node, wanted: &'a Node) -> bool {
-        if known.sum == wanted.sum {
+    /// Appends the differences between two subtrees. Returns `false` if the budget ran out.
+    fn compare(&mut self, node_path: NodePath, known: &Node, wanted: &'a Node) -> bool {
+        if known.checksum == wanted.checksum {
             return true;
         }
-        for slot in known.routes.places_with(&wanted.routes) {
+        for slot in known.routes.union_positions(&wanted.routes) {
             let paths = [known, wanted].map(|node| node.routes.get(slot));
             let [was, is] = paths.map(|path| path.map(|path| path.fingerprint()));
-            if was != is && !self.write(trail.prefix(slot), wanted.routes.get(slot)) {
+            if was != is && !self.write(node_path.prefix(slot), wanted.routes.get(slot)) {
                 return false;
             }
         }
-        let (bytes, turn) = (known.below.places_with(&wanted.below), self.turn);
-        let first = bytes.clone().filter(|byte| *byte >= turn);
-        first.chain(bytes.filter(|byte| *byte < turn)).all(|byte| {
-            let known = known.below.get(byte).map_or(&NOTHING, Arc::as_ref);
-            let wanted = wanted.below.get(byte).map_or(&NOTHING, Arc::as_ref);
-            self.compare(trail.by(byte), known, wanted)
-        })
+        let (bytes, rotation) = (
+            known.children.union_positions(&wanted.children),
+            self.rotation,
+        );
+        let first = bytes.clone().filter(|byte| *byte >= rotation);
+        first
+            .chain(bytes.filter(|byte| *byte < rotation))
+            .all(|byte| {
+                let known = known.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
+                let wanted = wanted.children.get(byte).map_or(&EMPTY_NODE, Arc::as_ref);
+                self.compare(node_path.child(byte), known, wanted)
+            })
     }
 
     fn write(&mut self, prefix: IpNet, path: Option<&'a Arc<Path>>) -> bool {
-        let Some(room) = self.room.checked_sub(1) else {
+        let Some(budget) = self.budget.checked_sub(1) else {
             return false;
         };
-        self.room = room;
+        self.budget = budget;
         let number = path.map_or(0, |path| {
             *self.numbers.entry(path).or_insert_with(|| {
-                self.room = room.saturating_sub(path.target().hops().len());
+                self.budget = budget.saturating_sub(path.target().hops().len());
                 self.delta.paths.push(Arc::clone(path));
                 self.delta.paths.len()
             })

@@ -8,9 +8,9 @@ use types::{FlowKey, Giid, Hop};
 
 /// The target, origin and age of a route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
-#[serde(from = "Written", into = "Written")]
+#[serde(from = "SerializedPath", into = "SerializedPath")]
 pub struct Path {
-    /// Of all but the time; first, because it tells most paths apart.
+    /// A hash of all fields but the time. It comes first, so that most comparisons end here.
     fingerprint: u64,
     origin: Origin,
     distance: u8,
@@ -18,16 +18,16 @@ pub struct Path {
     since_unix_s: u32,
 }
 
-/// A path without what is derived from it.
+/// The serialized form of a path, without the fingerprint.
 #[derive(Deserialize, Serialize)]
-struct Written(Origin, u8, Target, u32);
+struct SerializedPath(Origin, u8, Target, u32);
 
-/// What happens to packets of a route.
+/// The forwarding action of a route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Target {
-    /// They leave by one of these, all packets of a session by the same.
+    /// Forward to one of these next hops, the same for all packets of a session.
     Hops(Vec<NextHop>),
-    /// They are dropped on purpose.
+    /// Discard the packets.
     Blackhole,
 }
 
@@ -36,18 +36,18 @@ pub enum Target {
 pub struct NextHop {
     /// Egress network-interface.
     pub interface: Giid,
-    /// The neighbour that gets the packets; `None` when the destination itself is on link.
+    /// The gateway's address; `None` if the destination is on link.
     pub gateway: Option<IpAddr>,
-    /// Its share of the sessions, beside the weights of the others; from 1.
+    /// The relative weight for multipath load sharing; at least 1.
     pub weight: u16,
 }
 
-/// Who put a route into the FIB. The order breaks ties between equal distances.
+/// The source protocol of a route. The order breaks ties between equal distances.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Origin {
-    /// A subnet of one of our interfaces.
+    /// A subnet of one of the router's interfaces.
     Connected,
-    /// Typed by hand.
+    /// A configured static route.
     Static,
     /// BGP, internal or external.
     Bgp,
@@ -55,14 +55,14 @@ pub enum Origin {
     Ospf,
     /// IS-IS.
     Isis,
-    /// RIP of either family.
+    /// RIP or its IPv6 variant.
     Rip,
-    /// Any other protocol, or one that the routing stack does not name.
+    /// Any other or unknown protocol.
     Other,
 }
 
 impl Origin {
-    /// All of them, in their order.
+    /// All origins, in order of preference.
     pub const ALL: [Self; 7] = [
         Self::Connected,
         Self::Static,
@@ -73,7 +73,7 @@ impl Origin {
         Self::Other,
     ];
 
-    /// The name operators read.
+    /// The name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Connected => "connected",
@@ -88,7 +88,7 @@ impl Origin {
 }
 
 impl Target {
-    /// One way out.
+    /// A target with a single next hop.
     pub fn hop(interface: Giid, gateway: Option<IpAddr>) -> Self {
         Self::Hops(vec![NextHop {
             interface,
@@ -97,7 +97,7 @@ impl Target {
         }])
     }
 
-    /// The ways out; none of a blackhole.
+    /// The next hops; empty for a blackhole.
     pub fn hops(&self) -> &[NextHop] {
         match self {
             Self::Hops(hops) => hops,
@@ -107,7 +107,7 @@ impl Target {
 }
 
 impl Path {
-    /// A path of unknown age. The order of its next hops does not count.
+    /// Creates a path of unknown age. Next hops are sorted and deduplicated, so their order is irrelevant.
     pub fn new(origin: Origin, distance: u8, mut target: Target) -> Self {
         if let Target::Hops(hops) = &mut target {
             hops.sort_unstable();
@@ -115,7 +115,10 @@ impl Path {
         }
         let mut fingerprint = mix((origin as u64) << 8 | u64::from(distance));
         for hop in target.hops() {
-            fingerprint = then(then(fingerprint, hop.identity()), u64::from(hop.weight));
+            fingerprint = hash_combine(
+                hash_combine(fingerprint, hop.identity()),
+                u64::from(hop.weight),
+            );
         }
         Self {
             fingerprint,
@@ -126,39 +129,39 @@ impl Path {
         }
     }
 
-    /// The same, learnt in this second of Unix time.
+    /// Sets the time at which the path was learned, in seconds of Unix time.
     #[must_use]
     pub const fn learnt_at(mut self, unix_s: u32) -> Self {
         self.since_unix_s = unix_s;
         self
     }
 
-    /// Who says so.
+    /// The protocol that provided the route.
     pub const fn origin(&self) -> Origin {
         self.origin
     }
 
-    /// Administrative distance; of several paths to one prefix the lowest counts.
+    /// The administrative distance. Among paths to one prefix, the lowest wins.
     pub const fn distance(&self) -> u8 {
         self.distance
     }
 
-    /// What happens to packets.
+    /// The forwarding action.
     pub const fn target(&self) -> &Target {
         &self.target
     }
 
-    /// The second of Unix time in which it was learnt; `None` of what the configuration says.
+    /// When the path was learned, in seconds of Unix time; `None` for a configured route.
     pub fn since_unix_s(&self) -> Option<u32> {
         Some(self.since_unix_s).filter(|since| *since != 0)
     }
 
-    /// Whether both say the same, since whenever.
-    pub fn says_the_same(&self, other: &Self) -> bool {
+    /// Whether both paths are equal, ignoring when they were learned.
+    pub fn eq_ignoring_age(&self, other: &Self) -> bool {
         self.rank() == other.rank()
     }
 
-    /// Of two paths to one prefix the lower one is the better one; none depends on the order in which they came.
+    /// The sort key among paths to one prefix: lower is better. It is independent of arrival order.
     pub(crate) const fn rank(&self) -> (u8, Origin, &Target) {
         (self.distance, self.origin, &self.target)
     }
@@ -167,17 +170,17 @@ impl Path {
         self.fingerprint
     }
 
-    /// The way of the session `key` to `destination`, among the next hops that `suit`; `None` if there is none.
+    /// Selects the next hop of the flow `key` towards `destination`, among those whose interface `is_allowed` accepts.
     ///
-    /// Each next hop draws a lot for the session, and the best lot wins (rendezvous hashing, RFC 2991 §4). So both nodes choose
-    /// alike, and when a next hop comes or goes no session moves between the others.
+    /// Each next hop gets a pseudo-random score for the flow, and the lowest wins (rendezvous hashing, RFC 2991 §4).
+    /// Both nodes therefore choose alike, and adding or removing a next hop moves no flow between the others.
     pub fn hop(
         &self,
         destination: IpAddr,
         key: &FlowKey,
-        suit: impl Fn(Giid) -> bool,
+        is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        self.hop_where(destination, key, |hop| suit(hop.interface))
+        self.hop_where(destination, key, |hop| is_allowed(hop.interface))
     }
 
     /// [`Path::hop`] with a condition on the neighbour as well as the interface.
@@ -185,21 +188,21 @@ impl Path {
         &self,
         destination: IpAddr,
         key: &FlowKey,
-        suit: impl Fn(Hop) -> bool,
+        is_allowed: impl Fn(Hop) -> bool,
     ) -> Option<Hop> {
         let resolved = |hop: &NextHop| Hop {
             interface: hop.interface,
             neighbor: hop.gateway.unwrap_or(destination),
         };
         let hops = self.target.hops();
-        let mut suitable = hops.iter().filter(|hop| suit(resolved(hop)));
+        let mut suitable = hops.iter().filter(|hop| is_allowed(resolved(hop)));
         let chosen = if hops.len() == 1 {
             suitable.next()
         } else {
             let ports = u64::from(key.src.port) << 16 | u64::from(key.dst.port);
             let session = mix(mix(hash(key.src.ip) ^ ports) ^ hash(key.dst.ip));
-            let lots = suitable.map(|hop| (hop.lot(session), hop));
-            let best = lots.min_by(|(one, _), (other, _)| one.total_cmp(other));
+            let scores = suitable.map(|hop| (hop.score(session), hop));
+            let best = scores.min_by(|(one, _), (other, _)| one.total_cmp(other));
             best.map(|(_, hop)| hop)
         };
         chosen.map(resolved)
@@ -211,27 +214,28 @@ impl NextHop {
         mix(self.gateway.map_or(0, hash) ^ u64::from(self.interface.0))
     }
 
-    /// Exponentially distributed with the weight as its rate: the least of such lots is each one's in proportion to it.
-    fn lot(&self, session: u64) -> f64 {
+    /// The rendezvous score for a flow hash. It is exponentially distributed with the weight as its rate, so a next hop
+    /// has the lowest score with a probability proportional to its weight.
+    fn score(&self, session: u64) -> f64 {
         let [a, b, c, d, ..] = mix(session ^ self.identity()).to_be_bytes();
         let uniform = (f64::from(u32::from_be_bytes([a, b, c, d])) + 0.5) / 2_f64.powi(32);
         -uniform.ln() / f64::from(self.weight)
     }
 }
 
-impl From<Written> for Path {
-    fn from(Written(origin, distance, target, since): Written) -> Self {
+impl From<SerializedPath> for Path {
+    fn from(SerializedPath(origin, distance, target, since): SerializedPath) -> Self {
         Self::new(origin, distance, target).learnt_at(since)
     }
 }
 
-impl From<Path> for Written {
+impl From<Path> for SerializedPath {
     fn from(path: Path) -> Self {
         Self(path.origin, path.distance, path.target, path.since_unix_s)
     }
 }
 
-/// Two nodes must agree on these numbers, so there is no random seed and no standard hasher.
+/// Hashes an address. Both nodes must get the same value, so this uses neither a random seed nor the standard hasher.
 pub(crate) fn hash(address: IpAddr) -> u64 {
     match address {
         IpAddr::V4(ip) => mix(u64::from(ip.to_bits())),
@@ -244,8 +248,8 @@ pub(crate) fn hash(address: IpAddr) -> u64 {
     }
 }
 
-/// Adds `next` to what `sum` is of. The two do not commute: else a distance and an interface that change places, or that
-/// are equal, would leave the same number.
-pub(crate) const fn then(sum: u64, next: u64) -> u64 {
+/// Combines `next` into the hash `sum`. The operation is not commutative, so that swapped or equal inputs do not
+/// collide.
+pub(crate) const fn hash_combine(sum: u64, next: u64) -> u64 {
     mix(sum.rotate_left(23).wrapping_mul(0xd6e8_feb8_6659_fd93) ^ next)
 }

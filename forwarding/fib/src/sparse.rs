@@ -2,13 +2,13 @@
 
 use smallvec::SmallVec;
 
-/// `64 * WORDS` places. Whatever lies beyond them is empty, and stays so.
+/// A sparse array of `64 * WORDS` entries. Indexes beyond that are always empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Sparse<T, const WORDS: usize> {
-    taken: [u64; WORDS],
-    /// Items before each word: one count of bits finds an item, and not one for each word.
+    occupied: [u64; WORDS],
+    /// The number of items before each bitmap word, so that a lookup needs only one population count.
     before: [u16; WORDS],
-    /// Most of the nodes of IPv6 have one, which is not fetched from elsewhere.
+    /// The items in index order. They are stored inline if few, because most IPv6 nodes have only one.
     items: SmallVec<[T; 2]>,
 }
 
@@ -21,7 +21,7 @@ impl<T, const WORDS: usize> Default for Sparse<T, WORDS> {
 impl<T, const WORDS: usize> Sparse<T, WORDS> {
     pub(crate) const fn new() -> Self {
         Self {
-            taken: [0; WORDS],
+            occupied: [0; WORDS],
             before: [0; WORDS],
             items: SmallVec::new_const(),
         }
@@ -33,77 +33,77 @@ impl<T, const WORDS: usize> Sparse<T, WORDS> {
     }
 
     #[inline]
-    pub(crate) fn has(&self, place: usize) -> bool {
-        let word = self.taken.get(place / 64);
-        word.is_some_and(|word| word >> (place % 64) & 1 == 1)
+    pub(crate) fn has(&self, position: usize) -> bool {
+        let word = self.occupied.get(position / 64);
+        word.is_some_and(|word| word >> (position % 64) & 1 == 1)
     }
 
-    /// Where the item of `place` stands, or would.
+    /// The index in `items` at which the item of `position` is, or would be inserted.
     #[inline]
-    fn rank(&self, place: usize) -> Option<usize> {
-        let below = self.taken.get(place / 64)? & !(u64::MAX << (place % 64));
-        Some(usize::from(*self.before.get(place / 64)?) + below.count_ones() as usize)
+    fn rank(&self, position: usize) -> Option<usize> {
+        let below = self.occupied.get(position / 64)? & !(u64::MAX << (position % 64));
+        Some(usize::from(*self.before.get(position / 64)?) + below.count_ones() as usize)
     }
 
     #[inline]
-    pub(crate) fn get(&self, place: usize) -> Option<&T> {
-        if !self.has(place) {
+    pub(crate) fn get(&self, position: usize) -> Option<&T> {
+        if !self.has(position) {
             return None;
         }
-        self.items.get(self.rank(place)?)
+        self.items.get(self.rank(position)?)
     }
 
-    pub(crate) fn get_mut(&mut self, place: usize) -> Option<&mut T> {
-        let rank = self.rank(place).filter(|_| self.has(place))?;
+    pub(crate) fn get_mut(&mut self, position: usize) -> Option<&mut T> {
+        let rank = self.rank(position).filter(|_| self.has(position))?;
         self.items.get_mut(rank)
     }
 
-    pub(crate) fn insert(&mut self, place: usize, item: T) {
-        if let Some(known) = self.get_mut(place) {
+    pub(crate) fn insert(&mut self, position: usize, item: T) {
+        if let Some(known) = self.get_mut(position) {
             *known = item;
-        } else if let Some(rank) = self.rank(place) {
+        } else if let Some(rank) = self.rank(position) {
             // Doubling would leave a third of a full table's memory empty.
             if self.items.len() == self.items.capacity() {
                 self.items.reserve_exact(self.items.len() / 4 + 1);
             }
             self.items.insert(rank, item);
-            self.flip(place);
+            self.flip(position);
         }
     }
 
-    pub(crate) fn remove(&mut self, place: usize) {
-        if let Some(rank) = self.rank(place).filter(|_| self.has(place)) {
+    pub(crate) fn remove(&mut self, position: usize) {
+        if let Some(rank) = self.rank(position).filter(|_| self.has(position)) {
             self.items.remove(rank);
-            self.flip(place);
+            self.flip(position);
         }
     }
 
-    fn flip(&mut self, place: usize) {
-        let change = if self.has(place) { -1 } else { 1 };
-        if let Some(word) = self.taken.get_mut(place / 64) {
-            *word ^= 1 << (place % 64);
+    fn flip(&mut self, position: usize) {
+        let change = if self.has(position) { -1 } else { 1 };
+        if let Some(word) = self.occupied.get_mut(position / 64) {
+            *word ^= 1 << (position % 64);
         }
-        for before in self.before.iter_mut().skip(place / 64 + 1) {
+        for before in self.before.iter_mut().skip(position / 64 + 1) {
             *before = before.wrapping_add_signed(change);
         }
     }
 
-    /// The places that are taken, rising, with their items.
+    /// The occupied positions in ascending order, with their items.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
-        ones(self.taken).zip(&self.items)
+        set_bits(self.occupied).zip(&self.items)
     }
 
-    /// The places that are taken here or in `other`, rising.
-    pub(crate) fn places_with(&self, other: &Self) -> impl Iterator<Item = usize> + Clone {
-        let mut taken = self.taken;
-        for (word, others) in taken.iter_mut().zip(other.taken) {
+    /// The positions occupied in this array or in `other`, in ascending order.
+    pub(crate) fn union_positions(&self, other: &Self) -> impl Iterator<Item = usize> + Clone {
+        let mut occupied = self.occupied;
+        for (word, others) in occupied.iter_mut().zip(other.occupied) {
             *word |= others;
         }
-        ones(taken)
+        set_bits(occupied)
     }
 }
 
-fn ones<const WORDS: usize>(words: [u64; WORDS]) -> impl Iterator<Item = usize> + Clone {
+fn set_bits<const WORDS: usize>(words: [u64; WORDS]) -> impl Iterator<Item = usize> + Clone {
     words.into_iter().enumerate().flat_map(|(index, word)| {
         let rest = |word: u64| Some(word).filter(|word| *word != 0);
         core::iter::successors(rest(word), move |word| rest(word & (word - 1)))

@@ -10,26 +10,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::delta::Delta;
 use crate::node::{Match, Node};
-use crate::path::{Origin, Path, hash, then};
+use crate::path::{Origin, Path, hash, hash_combine};
 use crate::position::{NodePath, network};
-use crate::walk::Walk;
+use crate::walk::RouteIter;
 
-/// Longest-prefix match over IPv4 and IPv6. A clone is cheap, and stays as it is.
+/// A longest-prefix match table for IPv4 and IPv6. Clones are cheap, independent snapshots.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "Delta", into = "Delta")]
 pub struct Fib {
     pub(crate) v4: Arc<Node>,
     pub(crate) v6: Arc<Node>,
-    /// Routes by their origin.
+    /// The number of routes per origin.
     counts: [usize; Origin::ALL.len()],
 }
 
-/// One entry.
+/// A route in the FIB.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Route<'a> {
-    /// The destinations; host bits are zero.
+    /// The destination prefix, with zero host bits.
     pub prefix: IpNet,
-    /// Where their packets go.
+    /// The route's next hops and attributes.
     pub path: &'a Arc<Path>,
 }
 
@@ -41,12 +41,12 @@ impl<'a> Route<'a> {
 }
 
 impl Fib {
-    /// The most specific route of a destination. Allocates nothing.
+    /// The most specific route for `destination`. Does not allocate.
     pub fn lookup(&self, destination: IpAddr) -> Option<Route<'_>> {
         Some(Route::of(destination, self.longest(&destination)?))
     }
 
-    /// The same in this table and `other` as if they were one.
+    /// The most specific route for `destination` in the union of this table and `other`.
     pub fn lookup_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<Route<'a>> {
         Some(Route::of(
             destination,
@@ -54,7 +54,7 @@ impl Fib {
         ))
     }
 
-    /// Its path alone, which is all that packets need.
+    /// Like `lookup_with`, but returns only the path, which is all that forwarding needs.
     #[inline]
     pub fn path_with<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
         Some(self.longest_with(other, &destination)?.1)
@@ -63,8 +63,8 @@ impl Fib {
     #[inline]
     fn longest(&self, destination: &IpAddr) -> Option<Match<'_>> {
         match destination {
-            IpAddr::V4(ip) => self.v4.longest(ip.octets()),
-            IpAddr::V6(ip) => self.v6.longest(ip.octets()),
+            IpAddr::V4(ip) => self.v4.longest_match(ip.octets()),
+            IpAddr::V6(ip) => self.v6.longest_match(ip.octets()),
         }
     }
 
@@ -84,15 +84,15 @@ impl Fib {
 
     /// The path of exactly this prefix.
     pub fn get(&self, prefix: IpNet) -> Option<&Arc<Path>> {
-        let (trail, slot) = NodePath::to(prefix);
+        let (node_path, slot) = NodePath::locate(prefix);
         let root = match prefix {
             IpNet::V4(_) => &self.v4,
             IpNet::V6(_) => &self.v6,
         };
-        root.get(trail.steps(), slot)
+        root.get(node_path.steps(), slot)
     }
 
-    /// From now on `prefix` has this path, or none. Gives the one before.
+    /// Sets or removes the route of `prefix`, and returns its previous path.
     pub fn set(&mut self, prefix: IpNet, path: Option<Arc<Path>>) -> Option<Arc<Path>> {
         let before = self.get(prefix).cloned();
         if before.is_none() && path.is_none() {
@@ -107,16 +107,16 @@ impl Fib {
             change = change.wrapping_add(fingerprint(prefix, path));
             self.count(path.origin(), 1);
         }
-        let (trail, slot) = NodePath::to(prefix);
+        let (node_path, slot) = NodePath::locate(prefix);
         let root = match prefix {
             IpNet::V4(_) => &mut self.v4,
             IpNet::V6(_) => &mut self.v6,
         };
-        Arc::make_mut(root).set(trail.steps(), slot, path, change);
+        Arc::make_mut(root).set(node_path.steps(), slot, path, change);
         before
     }
 
-    /// Takes `path` unless `prefix` has a better one: by distance, then by origin, then by target.
+    /// Installs `path` unless `prefix` has a better one: by distance, then by origin, then by target.
     pub fn offer(&mut self, prefix: IpNet, path: Path) {
         let known = self.get(prefix);
         if known.is_none_or(|known| path.rank() < known.rank()) {
@@ -133,10 +133,10 @@ impl Fib {
     /// All routes, IPv4 first, each family in the order of its prefixes.
     pub fn iter(&self) -> impl Iterator<Item = Route<'_>> {
         let [v4, v6] = NodePath::ROOTS;
-        Walk::new(v4, &self.v4).chain(Walk::new(v6, &self.v6))
+        RouteIter::new(v4, &self.v4).chain(RouteIter::new(v6, &self.v6))
     }
 
-    /// The same of this table and `other` as if they were one.
+    /// Iterates over the union of this table and `other`, with the better path of each prefix.
     pub fn iter_with<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Route<'a>> {
         let (mut ours, mut others) = (self.iter().peekable(), other.iter().peekable());
         core::iter::from_fn(move || {
@@ -156,12 +156,12 @@ impl Fib {
         })
     }
 
-    /// How many routes there are.
+    /// The number of routes.
     pub fn len(&self) -> usize {
         self.counts.iter().sum()
     }
 
-    /// How many of them are of `origin`.
+    /// The number of routes from `origin`.
     pub fn len_of(&self, origin: Origin) -> usize {
         self.counts.get(origin as usize).map_or(0, |count| *count)
     }
@@ -171,15 +171,15 @@ impl Fib {
         self.len() == 0
     }
 
-    /// Equal on two nodes when their routes are equal, whenever and in whatever order they were learnt; 0 without routes.
+    /// A checksum of all routes, independent of when and in what order they were learned; 0 for an empty table.
     pub fn checksum(&self) -> u64 {
-        self.v4.sum.wrapping_add(self.v6.sum)
+        self.v4.checksum.wrapping_add(self.v6.checksum)
     }
 }
 
 fn fingerprint(prefix: IpNet, path: &Path) -> u64 {
-    let prefix = then(hash(prefix.network()), u64::from(prefix.prefix_len()));
-    then(prefix, path.fingerprint())
+    let prefix = hash_combine(hash(prefix.network()), u64::from(prefix.prefix_len()));
+    hash_combine(prefix, path.fingerprint())
 }
 
 impl PartialEq for Fib {

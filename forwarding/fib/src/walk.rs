@@ -8,42 +8,48 @@ use crate::path::Path;
 use crate::position::{NodePath, span};
 use crate::table::Route;
 
-/// What is still to be visited, the next one last.
-pub(crate) struct Walk<'a>(Vec<Stop<'a>>);
+/// An iterator over the routes of a tree. It is a stack of the entries still to be visited.
+pub(crate) struct RouteIter<'a>(Vec<PendingEntry<'a>>);
 
-enum Stop<'a> {
+enum PendingEntry<'a> {
     Route(NodePath, usize, &'a Arc<Path>),
     Node(NodePath, &'a Node),
 }
 
-impl<'a> Walk<'a> {
-    pub(crate) fn new(trail: NodePath, root: &'a Node) -> Self {
-        Self(vec![Stop::Node(trail, root)])
+impl<'a> RouteIter<'a> {
+    pub(crate) fn new(node_path: NodePath, root: &'a Node) -> Self {
+        Self(vec![PendingEntry::Node(node_path, root)])
     }
 
-    fn enter(&mut self, trail: NodePath, node: &'a Node) {
+    fn enter(&mut self, node_path: NodePath, node: &'a Node) {
         let routes = node.routes.iter();
-        let routes = routes.map(|(slot, path)| (span(slot), Stop::Route(trail, slot, path)));
-        // What lies below a byte is longer than every route that ends in it.
-        let below = node.below.iter();
-        let below = below.map(|(byte, below)| ((byte, u8::MAX), Stop::Node(trail.by(byte), below)));
+        let routes =
+            routes.map(|(slot, path)| (span(slot), PendingEntry::Route(node_path, slot, path)));
+        // A child's prefixes are longer than every route that ends in its byte, so it sorts after them.
+        let below = node.children.iter();
+        let below = below.map(|(byte, below)| {
+            (
+                (byte, u8::MAX),
+                PendingEntry::Node(node_path.child(byte), below),
+            )
+        });
         let mut stops: Vec<_> = routes.chain(below).collect();
         stops.sort_by_key(|(order, _)| Reverse(*order));
         self.0.extend(stops.into_iter().map(|(_, stop)| stop));
     }
 }
 
-impl<'a> Iterator for Walk<'a> {
+impl<'a> Iterator for RouteIter<'a> {
     type Item = Route<'a>;
 
     fn next(&mut self) -> Option<Route<'a>> {
         loop {
             match self.0.pop()? {
-                Stop::Route(trail, slot, path) => {
-                    let prefix = trail.prefix(slot);
+                PendingEntry::Route(node_path, slot, path) => {
+                    let prefix = node_path.prefix(slot);
                     return Some(Route { prefix, path });
                 }
-                Stop::Node(trail, node) => self.enter(trail, node),
+                PendingEntry::Node(node_path, node) => self.enter(node_path, node),
             }
         }
     }

@@ -14,7 +14,7 @@ type Model = BTreeMap<IpNet, Path>;
 
 proptest! {
     #[test]
-    fn lookups_find_what_a_search_of_all_routes_finds(
+    fn lookup_matches_a_linear_search(
         changes in changes(),
         destinations in prop::collection::vec(address(), 30),
     ) {
@@ -31,7 +31,7 @@ proptest! {
     }
 
     #[test]
-    fn a_version_stays_as_it_is_whatever_becomes_of_the_next(first in changes(), then in changes()) {
+    fn changing_a_clone_leaves_the_original_table_unchanged(first in changes(), then in changes()) {
         let (version, model) = build(&first);
         let mut next = version.clone();
         for (prefix, path) in then.into_iter().chain(first.into_iter().map(|(prefix, _)| (prefix, None))) {
@@ -41,7 +41,7 @@ proptest! {
     }
 
     #[test]
-    fn two_tables_are_read_as_one_with_the_better_path_of_each_prefix(
+    fn combined_lookup_uses_the_better_path_of_each_prefix(
         one in changes(),
         other in changes(),
         destinations in prop::collection::vec(address(), 30),
@@ -64,20 +64,20 @@ proptest! {
     }
 
     #[test]
-    fn the_checksum_is_of_the_routes_and_not_of_how_they_came(changes in changes(), at: prop::sample::Index) {
+    fn checksum_depends_on_the_routes_but_not_on_their_order_or_age(changes in changes(), at: prop::sample::Index) {
         let (fib, model) = build(&changes);
         let later = |(prefix, path): (IpNet, Path)| (prefix, Some(path.learnt_at(7)));
-        let mut anew: Vec<_> = model.into_iter().rev().map(later).collect();
-        prop_assert_eq!(build(&anew).0.checksum(), fib.checksum());
-        prop_assume!(!anew.is_empty());
-        let (prefix, _) = anew.swap_remove(at.index(anew.len()));
-        prop_assert_ne!(build(&anew).0.checksum(), fib.checksum());
-        anew.push((prefix, Some(Path::new(Origin::Rip, 120, Target::Blackhole))));
-        prop_assert_ne!(build(&anew).0.checksum(), fib.checksum());
+        let mut rebuilt: Vec<_> = model.into_iter().rev().map(later).collect();
+        prop_assert_eq!(build(&rebuilt).0.checksum(), fib.checksum());
+        prop_assume!(!rebuilt.is_empty());
+        let (prefix, _) = rebuilt.swap_remove(at.index(rebuilt.len()));
+        prop_assert_ne!(build(&rebuilt).0.checksum(), fib.checksum());
+        rebuilt.push((prefix, Some(Path::new(Origin::Rip, 120, Target::Blackhole))));
+        prop_assert_ne!(build(&rebuilt).0.checksum(), fib.checksum());
     }
 
     #[test]
-    fn deltas_of_any_size_lead_to_the_wanted_table_and_touch_nothing_else(
+    fn deltas_of_any_size_converge_and_contain_only_changed_routes(
         known in changes(),
         then in changes(),
         most in 1..20_usize,
@@ -87,22 +87,22 @@ proptest! {
         let (wanted, after) = build(&[known, then].concat());
         let prefixes: std::collections::BTreeSet<_> = before.keys().chain(after.keys()).collect();
         let different = prefixes.into_iter().filter(|prefix| before.get(prefix) != after.get(prefix)).count();
-        let mut told = 0;
+        let mut transferred = 0;
         for turn in (first_turn..=u8::MAX).chain(0..first_turn) {
             let (delta, is_all) = fib.delta_to(&wanted, most, turn);
             let written = postcard::to_stdvec(&delta)?;
-            prop_assert!(delta.len() <= most && written.len() <= delta.written_len() + 2);
+            prop_assert!(delta.len() <= most && written.len() <= delta.max_encoded_len() + 2);
             fib.apply(&postcard::from_bytes(&written)?);
-            told += delta.len();
+            transferred += delta.len();
             prop_assert_eq!(is_all, fib == wanted);
         }
-        prop_assert_eq!(told, different);
+        prop_assert_eq!(transferred, different);
         prop_assert_eq!(postcard::from_bytes::<Fib>(&postcard::to_stdvec(&fib)?)?, wanted);
     }
 }
 
 #[test]
-fn no_two_paths_of_small_numbers_have_one_checksum() {
+fn paths_with_small_field_values_have_distinct_checksums() {
     let mut seen = std::collections::BTreeMap::new();
     for (distance, interface) in (0..32).flat_map(|distance| (0..32).map(move |it| (distance, it)))
     {
@@ -120,7 +120,7 @@ fn no_two_paths_of_small_numbers_have_one_checksum() {
 }
 
 #[test]
-fn a_default_route_catches_its_own_family_only() {
+fn default_route_matches_only_its_own_address_family() {
     let mut fib = Fib::default();
     let nowhere = Path::new(Origin::Static, 1, Target::Blackhole);
     fib.offer(Ipv4Net::default().into(), nowhere);
@@ -129,7 +129,7 @@ fn a_default_route_catches_its_own_family_only() {
 }
 
 #[test]
-fn a_hop_names_the_gateway_or_the_destination_itself() {
+fn next_hop_is_the_gateway_or_the_on_link_destination() {
     let (key, gateway) = (session(1), IpAddr::from([192, 0, 2, 1]));
     let neighbor = |target| {
         let hop = Path::new(Origin::Static, 1, target).hop(key.dst.ip, &key, |_| true);
@@ -148,17 +148,17 @@ fn sessions_spread_by_weight_and_only_those_of_a_lost_next_hop_move() {
         weight,
     });
     let path = Path::new(Origin::Bgp, 20, Target::Hops(hops.to_vec()));
-    let way = |port, without| {
+    let egress = |port, without| {
         let key = session(port);
         let hop = path.hop(key.dst.ip, &key, |interface| interface != Giid(without));
         hop.map(|hop| hop.interface.0)
     };
     for (interface, share) in [(1, 1_000), (2, 3_000), (3, 4_000)] {
-        let ports = (0..8_000).filter(|port| way(*port, 0) == Some(interface));
+        let ports = (0..8_000).filter(|port| egress(*port, 0) == Some(interface));
         assert!(ports.count().abs_diff(share) < 150, "{interface}");
     }
     for port in 0..8_000 {
-        let (before, after) = (way(port, 0), way(port, 3));
+        let (before, after) = (egress(port, 0), egress(port, 3));
         assert!(after != Some(3) && (before == after || before == Some(3)));
     }
 }
@@ -172,7 +172,7 @@ fn session(port: u16) -> FlowKey {
 }
 
 fn address() -> impl Strategy<Value = IpAddr> {
-    // Few bits vary, so that prefixes nest and meet.
+    // Few bits vary, so that prefixes nest and overlap.
     prop_oneof![
         any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(0xc612_0000 | bits & 0x0001_8187).into()),
         any::<u32>().prop_map(|bits| Ipv4Addr::from_bits(bits).into()),

@@ -35,7 +35,7 @@ impl CollisionGuard {
                     return true;
                 };
                 if session.up_for.is_some() || session.state.starts_with("Open") {
-                    return !session.is_whole();
+                    return !session.is_converged();
                 }
                 let since = before.get(neighbor).copied().unwrap_or(now);
                 self.unconnected_since.insert(*neighbor, since);
@@ -75,7 +75,7 @@ mod tests {
                 up_for: (state == "Established").then_some(Duration::ZERO),
                 accepted: 0,
                 sent: 0,
-                helps: true,
+                has_graceful_restart: true,
                 has_sent_end_of_rib,
                 last_reset: None,
             };

@@ -15,22 +15,22 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::Instant;
 
-use crate::namespace::{CONFIGURATION, Namespace, PRIVATE};
+use crate::namespace::{CONFIG_DIR, Namespace, PRIVATE_DIR};
 use crate::plan::{Stanza, lines};
 
-/// The restart delay. It doubles each time a daemon exits soon after its start.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// The initial restart delay. It doubles each time a daemon exits soon after its start.
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(250);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
 
-/// A daemon that is silent for this long is restarted. watchfrr uses the same timeout.
+/// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
 const HANG_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The daemons that are used, in the order in which they start.
+/// The FRR daemons that Tandem runs, in start order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Daemon {
     /// Configures staticd from FRR 9, and parts of zebra from FRR 10.
     Mgmt,
-    /// Selects among the routes of the others.
+    /// Selects the best routes among those of the other daemons.
     Zebra,
     /// Static routes.
     Static,
@@ -49,18 +49,18 @@ pub enum Daemon {
 /// The state of a daemon.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DaemonState {
-    /// Its process and since when it runs; `None` while it does not.
+    /// The process ID and start time; `None` while the daemon is not running.
     pub running: Option<(u32, Instant)>,
-    /// When it started, or last answered a poll.
+    /// When the daemon started, or last replied to a poll.
     pub answered_at: Instant,
-    /// How often it has ended by itself, or could not be started.
+    /// How often the daemon has exited unexpectedly, or failed to start.
     pub failures: u32,
-    /// When that was last, and what is known of it.
+    /// The time and description of the last failure.
     pub last_failure: Option<(Instant, String)>,
 }
 
 impl Daemon {
-    /// Those without which `protocols` are not spoken.
+    /// The daemons required to run `protocols`.
     pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
         let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
         let ospf = protocols.ospf.iter().map(|ospf| Self::of(ospf.version));
@@ -78,7 +78,7 @@ impl Daemon {
         }
     }
 
-    /// The protocol whose routes go when it does.
+    /// The protocol whose routes this daemon provides.
     pub(crate) const fn origin(self) -> Option<Origin> {
         match self {
             Self::Bgp => Some(Origin::Bgp),
@@ -117,33 +117,33 @@ impl fmt::Display for Daemon {
     }
 }
 
-/// A daemon that is wanted, whether it runs or not.
+/// The supervision state of a configured daemon, whether or not it is running.
 #[derive(Default)]
-pub(crate) struct Supervised {
+pub(crate) struct SupervisedDaemon {
     pub(crate) state: DaemonState,
     process: Option<Process>,
-    /// Not before then.
-    due: Instant,
-    pause: Duration,
+    /// The earliest time for the next start.
+    restart_at: Instant,
+    restart_delay: Duration,
 }
 
-/// Killed when it is dropped.
+/// A running daemon process, which is killed on drop.
 struct Process {
     child: Child,
-    /// What it has been told.
-    text: Vec<Stanza>,
-    last_words: watch::Receiver<String>,
+    /// The configuration that the process currently has.
+    config: Vec<Stanza>,
+    last_output: watch::Receiver<String>,
     _log: JoinSet<()>,
 }
 
-impl Supervised {
+impl SupervisedDaemon {
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        self.process.is_none() && now >= self.due
+        self.process.is_none() && now >= self.restart_at
     }
 
-    /// What it has been told, if it runs.
-    pub(crate) fn text(&mut self) -> Option<&mut Vec<Stanza>> {
-        self.process.as_mut().map(|process| &mut process.text)
+    /// The daemon's current configuration, if it is running.
+    pub(crate) fn config_mut(&mut self) -> Option<&mut Vec<Stanza>> {
+        self.process.as_mut().map(|process| &mut process.config)
     }
 
     pub(crate) async fn start(
@@ -161,20 +161,20 @@ impl Supervised {
             .await
         {
             Ok((child, output)) => {
-                let (words, last_words) = watch::channel(String::new());
+                let (output_tx, last_output) = watch::channel(String::new());
                 let mut log = JoinSet::new();
                 log.spawn(crate::log::forward(
                     daemon.to_string(),
                     output,
-                    words,
+                    output_tx,
                     clock,
                 ));
                 self.state.running = child.id().map(|id| (id, now));
                 self.state.answered_at = now;
                 self.process = Some(Process {
                     child,
-                    text: text.to_vec(),
-                    last_words,
+                    config: text.to_vec(),
+                    last_output,
                     _log: log,
                 });
             }
@@ -182,8 +182,8 @@ impl Supervised {
         }
     }
 
-    /// Whether it has ended since this was asked last.
-    pub(crate) fn has_ended(&mut self, daemon: Daemon, now: Instant) -> bool {
+    /// Checks whether the process has exited since the last call, and records that as a failure.
+    pub(crate) fn check_exited(&mut self, daemon: Daemon, now: Instant) -> bool {
         let Some(process) = &mut self.process else {
             return false;
         };
@@ -191,15 +191,20 @@ impl Supervised {
             return false;
         };
         let why = match status.code() {
-            Some(_) => format!("exited with {status}: {}", *process.last_words.borrow()),
+            Some(_) => format!("exited with {status}: {}", *process.last_output.borrow()),
             None => format!("was terminated by {status}"),
         };
         self.fail(daemon, why, now);
         true
     }
 
-    /// It was asked, and `has_answered` or not. Whether it hangs, and has been killed for it.
-    pub(crate) fn hangs(&mut self, daemon: Daemon, has_answered: bool, now: Instant) -> bool {
+    /// Records the result of a poll. Kills the daemon and returns `true` if it has not replied for `HANG_TIMEOUT`.
+    pub(crate) fn kill_if_hung(
+        &mut self,
+        daemon: Daemon,
+        has_answered: bool,
+        now: Instant,
+    ) -> bool {
         if has_answered {
             self.state.answered_at = now;
         }
@@ -214,19 +219,19 @@ impl Supervised {
         hangs
     }
 
-    /// Kills it; it is started again when that has been done.
+    /// Kills the process, and schedules a restart after a short delay.
     pub(crate) fn kill(&mut self, now: Instant) {
         if self.process.take().is_some() {
             self.state.running = None;
-            self.due = now + FIRST_PAUSE;
+            self.restart_at = now + MIN_RESTART_DELAY;
         }
     }
 
     fn fail(&mut self, daemon: Daemon, why: String, now: Instant) {
         let lived = self.state.running.take().map(|(_, since)| now - since);
-        self.pause = match lived {
-            Some(lived) if lived > LONGEST_PAUSE => FIRST_PAUSE,
-            Some(_) | None => (self.pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE),
+        self.restart_delay = match lived {
+            Some(lived) if lived > MAX_RESTART_DELAY => MIN_RESTART_DELAY,
+            Some(_) | None => (self.restart_delay * 2).clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY),
         };
         if self
             .state
@@ -234,9 +239,9 @@ impl Supervised {
             .as_ref()
             .is_none_or(|(_, last)| lived.is_some() || *last != why)
         {
-            tracing::warn!(event = "routing-daemon", again_in = ?self.pause, "{daemon} {why}");
+            tracing::warn!(event = "routing-daemon", again_in = ?self.restart_delay, "{daemon} {why}");
         }
-        (self.process, self.due) = (None, now + self.pause);
+        (self.process, self.restart_at) = (None, now + self.restart_delay);
         self.state.failures += 1;
         self.state.last_failure = Some((now, why));
     }
@@ -264,17 +269,18 @@ fn spawn(
     }
     // mgmtd has no -f option. It would also read the files of zebra and staticd if they were beside its own.
     let directory = if daemon == Daemon::Mgmt {
-        CONFIGURATION
+        CONFIG_DIR
     } else {
-        PRIVATE
+        PRIVATE_DIR
     };
     let (configuration, pid) = (
         format!("{directory}/{daemon}.conf"),
-        format!("{PRIVATE}/{daemon}.pid"),
+        format!("{PRIVATE_DIR}/{daemon}.pid"),
     );
-    // Another daemon may have created a symbolic link here, and the previous process may still hold its lock.
+    // Remove the files first: another daemon may have created a symbolic link here, and the previous process may still
+    // hold its lock.
     for file in [&configuration, &pid] {
-        let _there_or_not = std::fs::remove_file(file);
+        let _may_be_absent = std::fs::remove_file(file);
     }
     let mut options = std::fs::File::options();
     let mut file = options
@@ -287,7 +293,7 @@ fn spawn(
     if daemon == Daemon::Mgmt {
         // mgmtd logs two errors for each of these files that is missing.
         for backend in ["zebra", "ripd", "ripngd", "staticd"] {
-            if let Ok(empty) = options.open(format!("{CONFIGURATION}/{backend}.conf")) {
+            if let Ok(empty) = options.open(format!("{CONFIG_DIR}/{backend}.conf")) {
                 fchown(&empty, None, Some(group))?;
             }
         }

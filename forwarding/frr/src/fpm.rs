@@ -9,25 +9,25 @@ use wire::fpm::{Malformed, Message, PORT, read};
 
 use crate::namespace::{Namespace, NamespaceError, during};
 
-/// Bytes that are read at once: some thousand routes, and more than the longest frame.
-const BUFFER: usize = 128 << 10;
+/// The read buffer's size: a few thousand routes, and more than the longest frame.
+const READ_BUFFER_BYTES: usize = 128 << 10;
 
 /// An event on zebra's FPM connection.
 pub(crate) enum FpmEvent {
     Connected,
-    /// Whole frames.
-    Said(Vec<Message>),
-    /// By zebra, or by us for this reason.
+    /// The messages of one or more complete frames.
+    Messages(Vec<Message>),
+    /// The connection was closed by zebra (`None`), or by this side because of a malformed frame.
     Closed(Option<Malformed>),
 }
 
-pub(crate) struct Manager {
+pub(crate) struct FpmServer {
     listener: TcpListener,
-    /// With the beginning of a frame.
+    /// The current connection, with any incomplete frame read from it.
     connection: Option<(TcpStream, Vec<u8>)>,
 }
 
-impl Manager {
+impl FpmServer {
     pub(crate) async fn listen(namespace: &Namespace) -> Result<Self, NamespaceError> {
         let listen = || {
             let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, PORT))?;
@@ -43,39 +43,39 @@ impl Manager {
         })
     }
 
-    /// Whether there was a connection.
+    /// Closes the connection, and returns whether there was one.
     pub(crate) fn close(&mut self) -> bool {
         self.connection.take().is_some()
     }
 
-    /// Cancel safe: what is read stays in the buffer until it is given.
+    /// Waits for the next event. Cancel safe: bytes stay in the buffer until they are returned as messages.
     pub(crate) async fn next(&mut self) -> FpmEvent {
         let Self {
             listener,
             connection,
         } = self;
-        let hear = async {
+        let receive = async {
             match connection {
-                Some((stream, buffer)) => hear(stream, buffer).await,
+                Some((stream, buffer)) => read_frames(stream, buffer).await,
                 None => std::future::pending().await,
             }
         };
-        // Cancel safe: so are both.
-        let news = tokio::select! {
-            news = hear => news,
+        // Cancel safe: both branches are.
+        let event = tokio::select! {
+            event = receive => event,
             Ok((stream, _)) = listener.accept() => {
-                self.connection = Some((stream, Vec::with_capacity(BUFFER)));
+                self.connection = Some((stream, Vec::with_capacity(READ_BUFFER_BYTES)));
                 return FpmEvent::Connected;
             }
         };
-        if matches!(news, FpmEvent::Closed(_)) {
+        if matches!(event, FpmEvent::Closed(_)) {
             self.close();
         }
-        news
+        event
     }
 }
 
-async fn hear(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> FpmEvent {
+async fn read_frames(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> FpmEvent {
     loop {
         let (mut messages, mut done) = (Vec::new(), 0);
         let end = loop {
@@ -86,9 +86,9 @@ async fn hear(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> FpmEvent {
             }
         };
         buffer.drain(..done);
-        // What came before a malformed frame counts, and that one is met again.
+        // Return the messages before a malformed frame first. The next call reports the error.
         if !messages.is_empty() {
-            return FpmEvent::Said(messages);
+            return FpmEvent::Messages(messages);
         }
         if end.is_some() || !stream.read_buf(buffer).await.is_ok_and(|count| count > 0) {
             return FpmEvent::Closed(end);

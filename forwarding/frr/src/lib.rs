@@ -11,7 +11,7 @@
 //!
 //! FRR sees neither the host's devices nor its processes. Zebra installs routes in a namespace that
 //! forwards nothing, and FRR exits whenever the node does. Daemons are always killed, which
-//! neighbours treat as a graceful restart. For a permanent shutdown, call [`take_leave`] first.
+//! neighbours treat as a graceful restart. For a permanent shutdown, call [`shut_down_protocols`] first.
 
 mod clear;
 mod collision;
@@ -37,7 +37,7 @@ pub use installation::{Installation, Missing, Version};
 pub use namespace::{Namespace, NamespaceError, THREAD};
 pub use observation::{BgpSession, Observation, OspfAdjacency};
 pub use pim::pim_state;
-pub use plan::{Plan, Setting, Twin};
-pub use punt_interfaces::Ends;
-pub use shutdown::take_leave;
-pub use stack::{Orders, Stack, Status};
+pub use plan::{Plan, PlanInputs, PuntInterface};
+pub use punt_interfaces::VethPair;
+pub use shutdown::shut_down_protocols;
+pub use stack::{DesiredState, Stack, Status};

@@ -16,7 +16,7 @@ use types::{Giid, Instant};
 
 use crate::daemon::Daemon;
 use crate::grace::Announcer;
-use crate::namespace::{HOME, Namespace, STATE};
+use crate::namespace::{Namespace, SOCKET_DIR, STATE_DIR};
 use crate::plan::RestartLink;
 
 /// An interface, and the address that OSPF uses on it.
@@ -109,8 +109,8 @@ impl Restart {
 
 fn write_state(daemon: Daemon, state: Option<String>) -> io::Result<()> {
     // FRR 10 reads the older file only if its own is missing.
-    let path = format!("{HOME}/{daemon}-gr.json");
-    for old in [&path, &format!("{STATE}/{daemon}.json")] {
+    let path = format!("{SOCKET_DIR}/{daemon}-gr.json");
+    for old in [&path, &format!("{STATE_DIR}/{daemon}.json")] {
         let _may_be_absent = std::fs::remove_file(old);
     }
     let Some(state) = state else { return Ok(()) };

@@ -20,40 +20,40 @@ use crate::installation::Version;
 pub(crate) use ospf::RestartLink;
 pub(crate) use stanza::{Stanza, changes, difference, lines};
 
-/// A network-interface as FRR is to see it.
+/// The veth that represents a network-interface in FRR's namespace.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Twin {
-    /// The interface; the device is `g` and this number.
+pub struct PuntInterface {
+    /// The interface's ID. FRR's device is named `g` followed by this number.
     pub giid: Giid,
-    /// The largest IP packet that leaves.
+    /// The IP MTU.
     pub mtu: u16,
-    /// The addresses that it speaks from, each with the length of its subnet.
+    /// The addresses that FRR uses on this interface, with their prefix lengths.
     pub addresses: Vec<IpNet>,
-    /// Where neighbours in these subnets are to send packets instead: the virtual addresses, if it speaks from others.
+    /// The next hops to advertise to neighbours in these subnets: the virtual addresses, if FRR uses other ones.
     pub next_hops: Vec<IpNet>,
 }
 
-/// All that FRR's configuration depends on.
+/// The inputs from which FRR's configuration is generated.
 #[derive(Clone, Copy, Debug)]
-pub struct Setting<'a> {
-    /// What the router speaks.
+pub struct PlanInputs<'a> {
+    /// The configured routing protocols.
     pub protocols: &'a Protocols,
-    /// The interfaces of this node.
-    pub twins: &'a [Twin],
-    /// Their configured names, for messages.
+    /// The punt interfaces of this node.
+    pub interfaces: &'a [PuntInterface],
+    /// The configured interface names, for messages.
     pub names: &'a BTreeMap<Giid, Name>,
-    /// Its static routes, but for those whose gateway is lost.
+    /// The static routes, except those whose gateway is down.
     pub statics: &'a [StaticRoute],
-    /// The node is not the active one.
-    pub stands_by: bool,
-    /// The installed FRR.
+    /// Whether this node is the standby.
+    pub is_standby: bool,
+    /// The installed FRR version.
     pub version: Version,
 }
 
 /// The daemons to run, their configuration, and the neighbours that convergence waits for.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
-    pub(crate) texts: BTreeMap<Daemon, Vec<Stanza>>,
+    pub(crate) configs: BTreeMap<Daemon, Vec<Stanza>>,
     /// The interfaces on which each version of OSPF forms adjacencies, with their names.
     pub(crate) adjacent: BTreeMap<(OspfVersion, Giid), String>,
     /// For each OSPF daemon, the links on which it restarts gracefully.
@@ -62,55 +62,58 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// The plan of `setting`.
-    pub fn new(setting: Setting<'_>) -> Self {
+    /// Generates the plan from `inputs`.
+    pub fn new(inputs: PlanInputs<'_>) -> Self {
         let mut plan = Self {
-            texts: essential_daemons(setting),
-            adjacent: setting
+            configs: essential_daemons(inputs),
+            adjacent: inputs
                 .adjacent()
-                .map(|(version, giid)| ((version, giid), setting.name(giid)))
+                .map(|(version, giid)| ((version, giid), inputs.name(giid)))
                 .collect(),
-            restart_links: setting
+            restart_links: inputs
                 .protocols
                 .ospf
                 .iter()
-                .map(|it| (Daemon::of(it.version), ospf::restart_links(setting, it)))
+                .map(|it| (Daemon::of(it.version), ospf::restart_links(inputs, it)))
                 .collect(),
-            loopbacks: setting.protocols.loopbacks.iter().copied().collect(),
+            loopbacks: inputs.protocols.loopbacks.iter().copied().collect(),
         };
-        if let Some(config) = &setting.protocols.bgp {
-            plan.texts.insert(Daemon::Bgp, bgp::text(setting, config));
-            plan.texts
-                .extend(bgp::bfd(setting).map(|text| (Daemon::Bfd, text)));
+        if let Some(config) = &inputs.protocols.bgp {
+            plan.configs
+                .insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
+            plan.configs
+                .extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
         }
-        if let Some(config) = &setting.protocols.pim {
-            plan.texts.insert(Daemon::Pim, pim::text(setting, config));
+        if let Some(config) = &inputs.protocols.pim {
+            plan.configs.insert(Daemon::Pim, pim::text(inputs, config));
         }
-        for config in &setting.protocols.ospf {
-            let text = ospf::text(setting, config);
-            plan.texts.insert(Daemon::of(config.version), text);
+        for config in &inputs.protocols.ospf {
+            let text = ospf::ospf_config(inputs, config);
+            plan.configs.insert(Daemon::of(config.version), text);
         }
         plan
     }
 
-    /// The daemons that it needs.
+    /// The daemons that the plan requires.
     pub(crate) fn daemons(&self) -> impl Iterator<Item = Daemon> {
-        self.texts.keys().copied()
+        self.configs.keys().copied()
     }
 }
 
-impl<'a> Setting<'a> {
-    /// The BGP neighbours that this node has a way to.
+impl<'a> PlanInputs<'a> {
+    /// The BGP neighbours that this node can reach: multihop ones, and those in a connected subnet.
     pub fn neighbors(self) -> impl Iterator<Item = &'a BgpNeighbor> {
         let all = self.protocols.bgp.iter().flat_map(|bgp| &bgp.neighbors);
-        all.filter(move |it| it.multihop_ttl.is_some() || self.twin_towards(it.address).is_some())
+        all.filter(move |it| {
+            it.multihop_ttl.is_some() || self.interface_towards(it.address).is_some()
+        })
     }
 
-    /// Where each version of OSPF is spoken on this node.
+    /// The interfaces on which each version of OSPF forms adjacencies on this node.
     pub fn adjacent(self) -> impl Iterator<Item = (OspfVersion, Giid)> {
         self.protocols.ospf.iter().flat_map(move |ospf| {
             let interfaces = ospf.interfaces.iter();
-            let spoken = interfaces.filter(move |it| !it.is_passive && self.has(it.giid));
+            let spoken = interfaces.filter(move |it| !it.is_passive && self.has_interface(it.giid));
             spoken.map(|interface| (ospf.version, interface.giid))
         })
     }
@@ -121,33 +124,41 @@ impl<'a> Setting<'a> {
             .map_or_else(|| device(giid), ToString::to_string)
     }
 
-    fn has(self, giid: Giid) -> bool {
-        self.twins.iter().any(|twin| twin.giid == giid)
+    fn has_interface(self, giid: Giid) -> bool {
+        self.interfaces
+            .iter()
+            .any(|interface| interface.giid == giid)
     }
 
-    fn twin_towards(self, neighbor: IpAddr) -> Option<&'a Twin> {
-        let is_near = |twin: &&Twin| twin.addresses.iter().any(|net| net.contains(&neighbor));
-        self.twins.iter().find(is_near)
+    fn interface_towards(self, neighbor: IpAddr) -> Option<&'a PuntInterface> {
+        let is_near = |interface: &&PuntInterface| {
+            interface
+                .addresses
+                .iter()
+                .any(|net| net.contains(&neighbor))
+        };
+        self.interfaces.iter().find(is_near)
     }
 }
 
 /// The configuration of zebra, staticd and mgmtd. Commands move to mgmtd from one release to the next.
-fn essential_daemons(setting: Setting<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
+fn essential_daemons(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     // zebra reconnects whenever this line is repeated.
-    let mut zebra =
-        vec![Stanza::line(format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT)).initial()];
-    let mut routes = static_routes(setting.statics);
+    let mut zebra = vec![
+        Stanza::line(format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT)).startup_only(),
+    ];
+    let mut routes = static_routes(inputs.statics);
     // A multihop neighbour may be behind the default route.
-    let tracking =
-        ["ip", "ipv6"].map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).initial());
-    let filters = setting.protocols.ospf.iter().flat_map(ospf::inbound_filter);
+    let tracking = ["ip", "ipv6"]
+        .map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).startup_only());
+    let filters = inputs.protocols.ospf.iter().flat_map(ospf::inbound_filter);
     let moved = tracking.into_iter().chain(filters);
-    if setting.version.major >= 10 {
+    if inputs.version.major >= 10 {
         routes.extend(moved);
     } else {
         zebra.extend(moved);
     }
-    if setting.version.has_mgmtd() {
+    if inputs.version.has_mgmtd() {
         [
             (Daemon::Mgmt, routes),
             (Daemon::Zebra, zebra),
@@ -164,20 +175,21 @@ pub(crate) fn device(giid: Giid) -> String {
     format!("g{}", giid.0)
 }
 
-/// The index of that device. OSPFv3 uses it as the interface ID, which must survive a takeover (RFC 5187).
+/// The index of FRR's device for an interface. OSPFv3 uses it as the interface ID, which must survive a takeover (RFC
+/// 5187).
 pub(crate) fn ifindex(giid: Giid) -> u32 {
     // The kernel numbers the other devices from 1.
     0x1_0000 + u32::from(giid.0)
 }
 
-/// FRR keeps one distance for each prefix and next hop, which has to be the lowest.
+/// The commands for static routes. FRR keeps one distance per prefix and next hop, so the lowest is used.
 fn static_routes(routes: &[StaticRoute]) -> Vec<Stanza> {
     let mut lowest = BTreeMap::new();
     for route in routes {
         let distance = lowest.entry(static_route(route)).or_insert(route.distance);
         *distance = route.distance.min(*distance);
     }
-    let line = |(line, distance)| Stanza::line(line).valued(&distance).lingering();
+    let line = |(line, distance)| Stanza::line(line).with_value(&distance).removed_last();
     lowest.into_iter().map(line).collect()
 }
 
@@ -191,7 +203,7 @@ fn static_route(route: &StaticRoute) -> String {
         StaticTarget::OnLink(via) => device(via),
         StaticTarget::Blackhole => "blackhole".to_owned(),
     };
-    let (ip, prefix) = (ip(route.prefix.addr()), route.prefix);
+    let (ip, prefix) = (ip_keyword(route.prefix.addr()), route.prefix);
     format!("{ip} route {prefix} {target}")
 }
 
@@ -206,8 +218,8 @@ const fn source_name(source: RouteSource, is_v6: bool) -> &'static str {
     }
 }
 
-/// The word that commands about this family begin with.
-const fn ip(family: IpAddr) -> &'static str {
+/// The keyword (`ip_keyword` or `ipv6`) that starts commands for this address family.
+const fn ip_keyword(family: IpAddr) -> &'static str {
     match family {
         IpAddr::V4(_) => "ip",
         IpAddr::V6(_) => "ipv6",

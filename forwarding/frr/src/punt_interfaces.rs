@@ -11,86 +11,91 @@ use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
 use crate::namespace::{Namespace, NamespaceError, during};
-use crate::plan::{Twin, device, ifindex};
+use crate::plan::{PuntInterface, device, ifindex};
 
-/// The first device of every namespace.
-const LOOPBACK: u32 = 1;
+/// The index of the loopback device in every namespace.
+const LOOPBACK_IFINDEX: u32 = 1;
 
-/// The indexes of a twin's devices.
+/// The interface indexes of a punt interface's veth pair.
 #[derive(Clone, Copy, Debug)]
-pub struct Ends {
-    /// The interface.
+pub struct VethPair {
+    /// The network-interface that the pair represents.
     pub giid: Giid,
-    /// The end that FRR speaks by.
-    pub(crate) inner: u32,
-    /// The data plane's.
-    pub outer: u32,
+    /// The index of FRR's end.
+    pub(crate) frr_ifindex: u32,
+    /// The index of the data plane's end.
+    pub data_plane_ifindex: u32,
 }
 
 /// The punt interfaces in FRR's namespace.
 pub(crate) struct PuntInterfaces {
-    pub(crate) ends: Vec<Ends>,
+    pub(crate) pairs: Vec<VethPair>,
     loopbacks: BTreeSet<IpAddr>,
     netlink: Handle,
     _connection: JoinSet<()>,
 }
 
 impl PuntInterfaces {
-    pub(crate) async fn make(
+    pub(crate) async fn create(
         namespace: &Namespace,
-        twins: &[Twin],
+        interfaces: &[PuntInterface],
     ) -> Result<Self, NamespaceError> {
         let opened = namespace.run(rtnetlink::new_connection).await;
         let (socket, netlink, _) = opened.map_err(during("open a netlink socket"))?;
         let mut connection = JoinSet::new();
         connection.spawn(socket);
         let mut all = Self {
-            ends: Vec::new(),
+            pairs: Vec::new(),
             loopbacks: BTreeSet::new(),
             netlink,
             _connection: connection,
         };
-        all.set(LOOPBACK, true)
+        all.set_link_state(LOOPBACK_IFINDEX, true)
             .await
             .map_err(during("set FRR's loopback up"))?;
-        for twin in twins {
-            let made = all.add(namespace, twin).await;
-            all.ends
+        for interface in interfaces {
+            let made = all.add(namespace, interface).await;
+            all.pairs
                 .push(made.map_err(during("create a veth pair for FRR"))?);
         }
         Ok(all)
     }
 
-    async fn add(&self, namespace: &Namespace, twin: &Twin) -> io::Result<Ends> {
-        let names = [device(twin.giid), format!("t{}", twin.giid.0)];
+    async fn add(&self, namespace: &Namespace, interface: &PuntInterface) -> io::Result<VethPair> {
+        let names = [device(interface.giid), format!("t{}", interface.giid.0)];
         let pair = LinkVeth::new(&names[0], &names[1])
-            .index(ifindex(twin.giid))
+            .index(ifindex(interface.giid))
             .build();
         let link = || self.netlink.link();
         link().add(pair).execute().await.map_err(io::Error::other)?;
         let indexes = move || Ok((if_nametoindex(&*names[0])?, if_nametoindex(&*names[1])?));
-        let (inner, outer) = namespace.run(indexes).await?;
-        let ours = LinkUnspec::new_with_index(inner).address(MacAddr::TWIN.0.to_vec());
+        let (frr_ifindex, data_plane_ifindex) = namespace.run(indexes).await?;
+        let ours =
+            LinkUnspec::new_with_index(frr_ifindex).address(MacAddr::PUNT_INTERFACE.0.to_vec());
         let ends = [
-            ours.mtu(twin.mtu.into()).arp(false),
-            LinkUnspec::new_with_index(outer).mtu(u16::MAX.into()),
+            ours.mtu(interface.mtu.into()).arp(false),
+            LinkUnspec::new_with_index(data_plane_ifindex).mtu(u16::MAX.into()),
         ];
         for end in ends {
             let set = link().set(end.up().build()).execute().await;
             set.map_err(io::Error::other)?;
         }
-        for address in &twin.addresses {
-            let request = self
-                .netlink
-                .address()
-                .add(inner, address.addr(), address.prefix_len());
+        for address in &interface.addresses {
+            let request =
+                self.netlink
+                    .address()
+                    .add(frr_ifindex, address.addr(), address.prefix_len());
             request.execute().await.map_err(io::Error::other)?;
         }
-        let giid = twin.giid;
-        Ok(Ends { giid, inner, outer })
+        let giid = interface.giid;
+        Ok(VethPair {
+            giid,
+            frr_ifindex,
+            data_plane_ifindex,
+        })
     }
 
-    /// Gives the loopback device these addresses.
+    /// Sets the loopback device's addresses to `wanted`.
     pub(crate) async fn set_loopbacks(&mut self, wanted: &BTreeSet<IpAddr>) {
         for &address in self.loopbacks.symmetric_difference(wanted) {
             let (addresses, len) = (
@@ -98,15 +103,18 @@ impl PuntInterfaces {
                 ipnet::IpNet::from(address).prefix_len(),
             );
             let result = if wanted.contains(&address) {
-                addresses.add(LOOPBACK, address, len).execute().await
+                addresses
+                    .add(LOOPBACK_IFINDEX, address, len)
+                    .execute()
+                    .await
             } else {
                 let message = match address {
                     IpAddr::V4(ip) => AddressMessageBuilder::<Ipv4Addr>::new()
-                        .index(LOOPBACK)
+                        .index(LOOPBACK_IFINDEX)
                         .address(ip, len)
                         .build(),
                     IpAddr::V6(ip) => AddressMessageBuilder::<Ipv6Addr>::new()
-                        .index(LOOPBACK)
+                        .index(LOOPBACK_IFINDEX)
                         .address(ip, len)
                         .build(),
                 };
@@ -119,15 +127,16 @@ impl PuntInterfaces {
         self.loopbacks.clone_from(wanted);
     }
 
-    /// From now on these have no carrier, and all others have.
-    pub(crate) async fn cut(&self, down: &BTreeSet<Giid>) -> io::Result<()> {
-        for ends in &self.ends {
-            self.set(ends.outer, !down.contains(&ends.giid)).await?;
+    /// Takes the carrier away from the interfaces in `down`, and restores it on all others.
+    pub(crate) async fn set_links_down(&self, down: &BTreeSet<Giid>) -> io::Result<()> {
+        for ends in &self.pairs {
+            self.set_link_state(ends.data_plane_ifindex, !down.contains(&ends.giid))
+                .await?;
         }
         Ok(())
     }
 
-    async fn set(&self, index: u32, is_up: bool) -> io::Result<()> {
+    async fn set_link_state(&self, index: u32, is_up: bool) -> io::Result<()> {
         let link = LinkUnspec::new_with_index(index);
         let link = if is_up { link.up() } else { link.down() };
         let request = self.netlink.link().set(link.build());

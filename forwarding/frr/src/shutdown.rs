@@ -8,15 +8,15 @@ use runtime::Clock;
 use crate::daemon::Daemon;
 use crate::vty::Vty;
 
-/// For a daemon to take the order.
+/// The time limit for a daemon to accept the shutdown command.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
-/// For its last words to leave.
+/// The time allowed for the daemons to send their final messages.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 
-/// Has `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its LSAs
-/// (RFC 2328 §14.1). Of one that does not answer the neighbours learn by their timers.
-pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
-    let mut has_spoken = false;
+/// Makes `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its
+/// LSAs (RFC 2328 §14.1). If a daemon does not reply, its neighbours detect the loss by timeout.
+pub async fn shut_down_protocols(home: &Path, daemons: &[Daemon], clock: Clock) {
+    let mut any_succeeded = false;
     for &daemon in daemons {
         let lines: &[&str] = match daemon {
             Daemon::Bgp => &["router bgp", "bgp shutdown"],
@@ -25,16 +25,16 @@ pub async fn take_leave(home: &Path, daemons: &[Daemon], clock: Clock) {
             Daemon::Mgmt | Daemon::Zebra | Daemon::Static | Daemon::Bfd | Daemon::Pim => continue,
         };
         let lines: Vec<_> = lines.iter().map(|&line| line.to_owned()).collect();
-        let told = async { Vty::open(home, daemon).await?.configure(&lines).await };
-        match tokio::time::timeout(COMMAND_TIMEOUT, told).await {
-            Ok(Ok(())) => has_spoken = true,
+        let request = async { Vty::open(home, daemon).await?.configure(&lines).await };
+        match tokio::time::timeout(COMMAND_TIMEOUT, request).await {
+            Ok(Ok(())) => any_succeeded = true,
             failure => tracing::warn!(
                 ?failure,
                 "{daemon} could not notify its neighbours of the shutdown"
             ),
         }
     }
-    if has_spoken {
+    if any_succeeded {
         clock.wait_until(Some(clock.now() + SHUTDOWN_DELAY)).await;
     }
 }

@@ -8,83 +8,84 @@ use std::time::Duration;
 
 use fib::Origin;
 use routing::{Event, Progress};
-use runtime::{Clock, Outlet};
+use runtime::{Clock, MailboxSender};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
-use crate::daemon::{Daemon, DaemonState, Supervised};
-use crate::fpm::{FpmEvent, Manager};
+use crate::daemon::{Daemon, DaemonState, SupervisedDaemon};
+use crate::fpm::{FpmEvent, FpmServer};
 use crate::namespace::{Namespace, NamespaceError};
 use crate::observation::Observation;
 use crate::ospf_restart::Restart;
-use crate::plan::{Plan, Twin, changes, difference};
-use crate::punt_interfaces::{Ends, PuntInterfaces};
-use crate::shutdown::take_leave;
+use crate::plan::{Plan, PuntInterface, changes, difference};
+use crate::punt_interfaces::{PuntInterfaces, VethPair};
+use crate::shutdown::shut_down_protocols;
 use crate::vty::{Vty, VtyError};
 
-/// Between two looks at the processes.
+/// The interval at which the daemon processes are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Between two questions to the daemons while a protocol converges, and afterwards.
-const EAGER: Duration = Duration::from_millis(250);
-const CALM: Duration = Duration::from_millis(500);
-/// For a daemon to read its file and answer.
-const START: Duration = Duration::from_secs(5);
+/// The interval between vty polls while a protocol is converging.
+const CONVERGING_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const STABLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The time a new daemon may take to read its configuration and accept vty connections.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The desired state of the routing stack.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Orders {
-    /// Which daemons run, and how.
+pub struct DesiredState {
+    /// The daemons to run, and their configuration.
     pub plan: Arc<Plan>,
     /// Whether daemons may be started, which requires a supported FRR.
     pub may_start: bool,
     /// Interfaces without a link.
     pub down: BTreeSet<Giid>,
-    /// Protocols whose progress is wanted.
+    /// The protocols whose convergence progress should be reported.
     pub converging: Vec<Origin>,
 }
 
 /// The observed state of the routing stack.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// Each daemon of the plan.
+    /// The state of each daemon in the plan.
     pub daemons: BTreeMap<Daemon, DaemonState>,
-    /// What they said last.
+    /// The result of the last poll.
     pub observation: Observation,
     /// The interfaces and addresses on which OSPF is restarting gracefully.
     pub restarting: BTreeSet<(Giid, IpAddr)>,
 }
 
-/// FRR's namespaces, and everything in them. Dropped, they are gone.
+/// FRR's namespaces with their daemons and punt interfaces. All are destroyed on drop.
 pub struct Stack {
     namespace: Namespace,
-    twins: PuntInterfaces,
-    manager: Manager,
+    punt_interfaces: PuntInterfaces,
+    fpm: FpmServer,
     programs: PathBuf,
     home: PathBuf,
     clock: Clock,
-    daemons: BTreeMap<Daemon, Supervised>,
+    daemons: BTreeMap<Daemon, SupervisedDaemon>,
     restarts: BTreeMap<Daemon, Restart>,
     down: BTreeSet<Giid>,
-    /// At most one. What it finds is of the daemons that ran when it began: it goes when one of them does.
+    /// The running poll, if any. It is cancelled when a daemon exits, because its result would be outdated.
     observing: JoinSet<(Observation, Vec<(Origin, Progress)>)>,
     observe_at: Instant,
     observation: Observation,
-    /// For the RIB.
+    /// Events to be sent to the RIB.
     events: Vec<Event>,
 }
 
 impl Stack {
-    /// Makes the namespaces with `twins`; starts nothing yet. The daemons are among `programs`, their sockets will be in `home`.
+    /// Creates the namespaces and the punt `interfaces`, without starting any daemon. The binaries are in `programs`,
+    /// and the sockets will be in `home`.
     pub async fn prepare(
         (programs, home): (&Path, &Path),
-        twins: &[Twin],
+        interfaces: &[PuntInterface],
         clock: Clock,
     ) -> Result<Self, NamespaceError> {
         let namespace = Namespace::new(home).await?;
         Ok(Self {
-            twins: PuntInterfaces::make(&namespace, twins).await?,
-            manager: Manager::listen(&namespace).await?,
+            punt_interfaces: PuntInterfaces::create(&namespace, interfaces).await?,
+            fpm: FpmServer::listen(&namespace).await?,
             namespace,
             programs: programs.to_owned(),
             home: home.to_owned(),
@@ -99,31 +100,31 @@ impl Stack {
         })
     }
 
-    /// Where the data plane finds its ends of the twins.
-    pub fn twins(&self) -> (&Namespace, &[Ends]) {
-        (&self.namespace, &self.twins.ends)
+    /// The namespace and veth pairs, on which the data plane opens its sockets.
+    pub fn veth_pairs(&self) -> (&Namespace, &[VethPair]) {
+        (&self.namespace, &self.punt_interfaces.pairs)
     }
 
-    /// Until nobody takes `events`. They wait for room, and zebra for them.
+    /// Supervises FRR until the receiver of `events` is dropped. A full queue applies backpressure to zebra.
     pub async fn run(
         mut self,
-        orders: watch::Receiver<Orders>,
-        events: Outlet<Event>,
+        desired: watch::Receiver<DesiredState>,
+        events: MailboxSender<Event>,
         status: watch::Sender<Status>,
     ) {
-        let mut look_at = Instant::START;
+        let mut poll_at = Instant::START;
         loop {
-            // Cancel safe: each only waits, and takes nothing unless it wins.
+            // Cancel safe: each branch only waits, and consumes nothing unless it wins.
             tokio::select! {
-                news = self.manager.next() => self.hear(news),
+                fpm_event = self.fpm.next() => self.on_fpm_event(fpm_event),
                 Some(Ok((observation, progress))) = self.observing.join_next() => {
                     self.observe(observation, progress);
                 }
-                () = self.clock.wait_until(Some(look_at)) => {
-                    let orders = orders.borrow().clone();
-                    self.follow(orders).await;
+                () = self.clock.wait_until(Some(poll_at)) => {
+                    let desired = desired.borrow().clone();
+                    self.reconcile(desired).await;
                     status.send_replace(self.status());
-                    look_at = self.clock.now() + POLL_INTERVAL;
+                    poll_at = self.clock.now() + POLL_INTERVAL;
                 }
             }
             for event in std::mem::take(&mut self.events) {
@@ -134,17 +135,21 @@ impl Stack {
         }
     }
 
-    fn hear(&mut self, news: FpmEvent) {
-        let event = match news {
+    fn on_fpm_event(&mut self, fpm_event: FpmEvent) {
+        let event = match fpm_event {
             FpmEvent::Connected => {
-                let devices = self.twins.ends.iter().map(|ends| (ends.inner, ends.giid));
+                let devices = self
+                    .punt_interfaces
+                    .pairs
+                    .iter()
+                    .map(|ends| (ends.frr_ifindex, ends.giid));
                 Event::Connected(devices.collect())
             }
-            FpmEvent::Said(messages) => {
-                // Zebra withdraws the routes of a daemon that has ended: the RIB has to know of that first.
-                self.bury();
+            FpmEvent::Messages(messages) => {
+                // Zebra withdraws the routes of a daemon that has exited. The RIB must learn of the exit first.
+                self.reap_exited();
                 let second = u32::try_from(self.clock.unix_millis() / 1000);
-                Event::Told(messages, second.unwrap_or(u32::MAX))
+                Event::FpmMessages(messages, second.unwrap_or(u32::MAX))
             }
             FpmEvent::Closed(None) => Event::Disconnected,
             FpmEvent::Closed(Some(why)) => {
@@ -156,16 +161,17 @@ impl Stack {
     }
 
     fn observe(&mut self, observation: Observation, progress: Vec<(Origin, Progress)>) {
-        if self.bury() {
+        if self.reap_exited() {
             return;
         }
         let (now, mut daemons) = (self.clock.now(), self.daemons.iter_mut());
         let hung = daemons.find_map(|(daemon, it)| {
-            let has_answered = observation.awake.contains(daemon);
-            it.hangs(*daemon, has_answered, now).then_some(*daemon)
+            let has_answered = observation.responsive.contains(daemon);
+            it.kill_if_hung(*daemon, has_answered, now)
+                .then_some(*daemon)
         });
         if let Some(daemon) = hung {
-            return self.end(daemon);
+            return self.kill_with_dependents(daemon);
         }
         self.observation = observation;
         let events = progress
@@ -174,74 +180,82 @@ impl Stack {
         self.events.extend(events);
     }
 
-    /// Notices the daemons that have ended; whether there are any.
-    fn bury(&mut self) -> bool {
+    /// Handles the daemons that have exited, and returns whether there were any.
+    fn reap_exited(&mut self) -> bool {
         let now = self.clock.now();
         let daemons = self.daemons.iter_mut();
         let ended =
-            daemons.filter_map(|(daemon, it)| it.has_ended(*daemon, now).then_some(*daemon));
+            daemons.filter_map(|(daemon, it)| it.check_exited(*daemon, now).then_some(*daemon));
         let ended: Vec<_> = ended.collect();
         for daemon in &ended {
-            self.end(*daemon);
+            self.kill_with_dependents(*daemon);
         }
         !ended.is_empty()
     }
 
-    /// Kills a daemon, unless it has ended, with those that would go wrong without it.
-    fn end(&mut self, gone: Daemon) {
+    /// Kills a daemon, if it still runs, and the daemons that depend on it.
+    fn kill_with_dependents(&mut self, gone: Daemon) {
         let now = self.clock.now();
         // A daemon sends zebra its whole table only at startup, and recursive routes depend on static ones.
-        let goes = |daemon| daemon == gone || gone.is_essential();
-        for (daemon, supervised) in self.daemons.iter_mut().filter(|(it, _)| goes(**it)) {
+        let is_affected = |daemon| daemon == gone || gone.is_essential();
+        for (daemon, supervised) in self.daemons.iter_mut().filter(|(it, _)| is_affected(**it)) {
             supervised.kill(now);
-            self.events.extend(daemon.origin().map(Event::Ended));
+            self.events.extend(daemon.origin().map(Event::DaemonExited));
         }
-        if goes(Daemon::Zebra) && self.manager.close() {
+        if is_affected(Daemon::Zebra) && self.fpm.close() {
             self.events.push(Event::Disconnected);
         }
         (self.observing, self.observation) = Default::default();
     }
 
-    async fn follow(&mut self, orders: Orders) {
-        self.bury();
-        let is_wanted = |daemon: &Daemon| orders.plan.texts.contains_key(daemon);
+    async fn reconcile(&mut self, desired: DesiredState) {
+        self.reap_exited();
+        let is_wanted = |daemon: &Daemon| desired.plan.configs.contains_key(daemon);
         let unwanted: Vec<_> = self
             .daemons
             .keys()
             .copied()
             .filter(|it| !is_wanted(it))
             .collect();
-        take_leave(&self.home, &unwanted, self.clock).await;
+        shut_down_protocols(&self.home, &unwanted, self.clock).await;
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.restarts.retain(|daemon, _| is_wanted(daemon));
-        self.twins.set_loopbacks(&orders.plan.loopbacks).await;
-        for &daemon in orders.plan.texts.keys() {
-            if orders.may_start {
-                self.start_if_due(daemon, &orders.plan).await;
+        self.punt_interfaces
+            .set_loopbacks(&desired.plan.loopbacks)
+            .await;
+        for &daemon in desired.plan.configs.keys() {
+            if desired.may_start {
+                self.start_if_due(daemon, &desired.plan).await;
             }
-            if let Err(error) = self.reconfigure(daemon, &orders.plan).await {
+            if let Err(error) = self.reconfigure(daemon, &desired.plan).await {
                 tracing::warn!(%error, "restarting {daemon} to apply its new configuration");
-                self.end(daemon);
+                self.kill_with_dependents(daemon);
                 if let Some(restart) = self.restarts.get_mut(&daemon) {
                     // The router ID may have changed, and the old adjacencies would then never return.
                     *restart = Restart::default();
                 }
             }
         }
-        if orders.down != self.down && self.twins.cut(&orders.down).await.is_ok() {
-            self.down.clone_from(&orders.down);
+        if desired.down != self.down
+            && self
+                .punt_interfaces
+                .set_links_down(&desired.down)
+                .await
+                .is_ok()
+        {
+            self.down.clone_from(&desired.down);
         }
         let now = self.clock.now();
         if self.observing.is_empty() && now >= self.observe_at {
             self.observe_at = now
-                + if orders.converging.is_empty() {
-                    CALM
+                + if desired.converging.is_empty() {
+                    STABLE_POLL_INTERVAL
                 } else {
-                    EAGER
+                    CONVERGING_POLL_INTERVAL
                 };
             let home = self.home.clone();
             self.observing.spawn(async move {
-                Observation::make(&home, &orders.plan, &orders.converging).await
+                Observation::poll_daemons(&home, &desired.plan, &desired.converging).await
             });
         }
     }
@@ -270,7 +284,7 @@ impl Stack {
                 supervised.state.running.is_some() && self.home.join(it.socket()).exists()
             })
             && let Some((supervised, text)) =
-                self.daemons.get_mut(&daemon).zip(plan.texts.get(&daemon))
+                self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
         {
             if let Some(restart) = self.restarts.get_mut(&daemon)
                 && !restart.finish(&self.namespace, daemon).await
@@ -279,22 +293,22 @@ impl Stack {
             }
             let _may_be_absent = std::fs::remove_file(self.home.join(daemon.socket()));
             let place = (&self.namespace, self.programs.as_path());
-            let has_mgmtd = plan.texts.contains_key(&Daemon::Mgmt);
+            let has_mgmtd = plan.configs.contains_key(&Daemon::Mgmt);
             supervised
                 .start(place, (daemon, text), has_mgmtd, self.clock)
                 .await;
         }
     }
 
-    /// Tells a daemon that runs what has changed, so that its sessions go on.
+    /// Sends configuration changes to a running daemon, so that its sessions stay up.
     async fn reconfigure(&mut self, daemon: Daemon, plan: &Plan) -> Result<(), VtyError> {
-        let Some((supervised, new)) = self.daemons.get_mut(&daemon).zip(plan.texts.get(&daemon))
+        let Some((supervised, new)) = self.daemons.get_mut(&daemon).zip(plan.configs.get(&daemon))
         else {
             return Ok(());
         };
         let running = supervised.state.running;
-        let is_young = running.is_some_and(|(_, since)| self.clock.now() < since + START);
-        let Some(old) = supervised.text().filter(|old| *old != new) else {
+        let is_young = running.is_some_and(|(_, since)| self.clock.now() < since + STARTUP_TIMEOUT);
+        let Some(old) = supervised.config_mut().filter(|old| *old != new) else {
             return Ok(());
         };
         // mgmtd's stanzas are independent, and it validates the whole configuration after each line.
@@ -303,7 +317,7 @@ impl Stack {
         } else {
             changes(old, new)
         };
-        let changes = changes.ok_or(VtyError::TooLate)?;
+        let changes = changes.ok_or(VtyError::NeedsRestart)?;
         match Vty::open(&self.home, daemon).await {
             Ok(mut vty) => vty.configure(&changes).await?,
             Err(_) if is_young => return Ok(()),

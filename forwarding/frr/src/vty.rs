@@ -13,22 +13,22 @@ use tokio::net::UnixStream;
 
 use crate::daemon::Daemon;
 
-/// For one command. A daemon with a full table may be busy for seconds.
+/// The time limit for one command. A daemon with a full table may be busy for seconds.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Bytes of an answer; some kilobytes for each neighbour are asked for.
-const LONGEST: usize = 16 << 20;
+/// The maximum size of a reply. The queries return a few kilobytes per neighbour.
+const MAX_REPLY_BYTES: usize = 16 << 20;
 
-/// Why a daemon did not do as it was told.
+/// Why a vty command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VtyError {
     #[error("no reply on the vty socket: {0}")]
-    Silent(#[from] io::Error),
+    NoReply(#[from] io::Error),
     #[error("command rejected: {0}")]
     Refused(String),
     #[error("a changed setting requires a daemon restart")]
-    TooLate,
+    NeedsRestart,
     #[error("cannot parse the vty reply: {0}")]
-    Garbled(#[from] serde_json::Error),
+    InvalidReply(#[from] serde_json::Error),
 }
 
 /// A connection to one daemon.
@@ -36,17 +36,21 @@ pub(crate) struct Vty(UnixStream);
 
 impl Vty {
     pub(crate) async fn open(home: &Path, daemon: Daemon) -> Result<Self, VtyError> {
-        // The path of a socket has 107 bytes at most, and that of the folder any number.
-        let folder = File::open(home)?;
-        let path = format!("/proc/self/fd/{}/{daemon}.vty", folder.as_raw_fd());
+        // A socket path is limited to 107 bytes and `home` may be longer, so connect through its descriptor.
+        let directory = File::open(home)?;
+        let path = format!("/proc/self/fd/{}/{daemon}.vty", directory.as_raw_fd());
         let mut vty = Self(UnixStream::connect(path).await?);
-        vty.tell("enable").await?;
+        vty.send_command("enable").await?;
         Ok(vty)
     }
 
-    /// What `show WHAT json` prints; `null` if that is nothing.
+    /// Runs `show WHAT json` and parses the output; `null` if there is none.
     pub(crate) async fn show(&mut self, what: &str) -> Result<Value, VtyError> {
-        match self.tell(&format!("show {what} json")).await?.trim() {
+        match self
+            .send_command(&format!("show {what} json"))
+            .await?
+            .trim()
+        {
             "" => Ok(Value::Null),
             text => Ok(serde_json::from_str(text)?),
         }
@@ -54,17 +58,17 @@ impl Vty {
 
     /// Runs a command that prints nothing unless it fails.
     pub(crate) async fn execute(&mut self, command: &str) -> Result<(), VtyError> {
-        match self.tell(command).await?.trim() {
+        match self.send_command(command).await?.trim() {
             "" => Ok(()),
             text => Err(VtyError::Refused(text.to_owned())),
         }
     }
 
-    /// Changes the configuration; ends at the first line that is refused.
+    /// Sends configuration commands, and stops at the first that is rejected.
     pub(crate) async fn configure(&mut self, lines: &[String]) -> Result<(), VtyError> {
-        self.tell("configure terminal").await?;
+        self.send_command("configure terminal").await?;
         for line in lines {
-            let answer = self.tell(line).await?;
+            let answer = self.send_command(line).await?;
             if !answer.trim().is_empty() && !is_secret(line) {
                 tracing::info!(
                     line,
@@ -73,13 +77,13 @@ impl Vty {
                 );
             }
         }
-        self.tell("end").await.map(drop)
+        self.send_command("end").await.map(drop)
     }
 
-    async fn tell(&mut self, command: &str) -> Result<String, VtyError> {
+    async fn send_command(&mut self, command: &str) -> Result<String, VtyError> {
         let exchange = tokio::time::timeout(COMMAND_TIMEOUT, self.exchange(command)).await;
         let (answer, status) = exchange.map_err(io::Error::from)??;
-        // 1 is a warning, as of what is so already.
+        // Status 1 is only a warning, for example that the setting already exists.
         if status <= 1 {
             return Ok(answer);
         }
@@ -98,14 +102,14 @@ impl Vty {
                 return Ok((String::from_utf8_lossy(text).into_owned(), *status));
             }
             answer.reserve(4096);
-            if answer.len() > LONGEST || self.0.read_buf(&mut answer).await? == 0 {
+            if answer.len() > MAX_REPLY_BYTES || self.0.read_buf(&mut answer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
     }
 }
 
-/// An answer may quote the line.
+/// Whether a command contains a secret. If so, its reply must not be logged either, because it may quote the command.
 fn is_secret(command: &str) -> bool {
     before_secret(command) != command
 }

@@ -5,17 +5,17 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// (S,G), or (*,G) without a source.
+/// A multicast channel: (S,G), or (*,G) without a source.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Channel {
-    /// The group.
+    /// The group address.
     pub group: IpAddr,
-    /// The source.
+    /// The source address; `None` for any source.
     pub source: Option<IpAddr>,
 }
 
 impl Channel {
-    /// (*,G).
+    /// The (*,G) channel of `group`.
     pub const fn any(group: IpAddr) -> Self {
         Self {
             group,
@@ -23,7 +23,7 @@ impl Channel {
         }
     }
 
-    /// (S,G).
+    /// The (S,G) channel of `source` and `group`.
     pub const fn of(source: IpAddr, group: IpAddr) -> Self {
         Self {
             group,
@@ -31,7 +31,7 @@ impl Channel {
         }
     }
 
-    /// All keys of `group`.
+    /// The range of all channels of `group`.
     pub(crate) fn all(group: IpAddr) -> RangeInclusive<Self> {
         Self::any(group)..=Self::of([u8::MAX; 16].into(), group)
     }

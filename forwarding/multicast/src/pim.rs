@@ -1,4 +1,4 @@
-//! The routes that pimd has computed, and their hold while it restarts.
+//! The routes that pimd has computed, which are retained while it restarts.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,27 +9,27 @@ use types::{Giid, Instant};
 
 use crate::channel::Channel;
 
-/// A route of pimd.
+/// A multicast route computed by pimd.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PimRoute {
     /// The interface towards the source or the rendezvous point.
     pub ingress: Giid,
     /// The outgoing interfaces.
     pub egress: BTreeSet<Giid>,
-    /// pimd sends the packets to the rendezvous point in Register messages.
+    /// Whether pimd sends the packets to the rendezvous point in Register messages.
     pub is_registering: bool,
 }
 
 /// The routes and neighbours of pimd.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PimState {
-    /// The routes.
+    /// The multicast routes, by channel.
     pub routes: BTreeMap<Channel, PimRoute>,
-    /// The neighbours.
+    /// The PIM neighbours, by interface and address.
     pub neighbors: BTreeSet<(Giid, IpAddr)>,
 }
 
-/// The state of the running pimd, and what it has not yet confirmed of its predecessor's.
+/// The state of the running pimd, plus the stale state from before its restart that it has not confirmed yet.
 #[derive(Debug, Default)]
 pub(crate) struct HeldState {
     pub(crate) fresh: PimState,
@@ -60,7 +60,8 @@ impl HeldState {
         self.fresh = fresh;
     }
 
-    /// Returns whether the hold has ended now.
+    /// Drops the stale state once it is all confirmed or the deadline has passed. Returns whether the hold ended in
+    /// this call.
     pub(crate) fn sweep(&mut self, now: Instant) -> bool {
         let is_converged = self.stale == PimState::default();
         let has_ended = self

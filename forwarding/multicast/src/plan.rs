@@ -39,9 +39,9 @@ pub type Link = (Giid, Family);
 /// The IGMP or MLD settings of an interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LinkPlan {
-    /// The router reports here, instead of querying.
+    /// Whether this is the proxy's upstream interface, where the router sends reports instead of queries.
     pub is_upstream: bool,
-    /// It sends IGMP version 2 or MLD version 1.
+    /// Whether the router uses IGMP version 2 or MLD version 1.
     pub is_legacy: bool,
     /// The time between general queries.
     pub query_interval: Duration,
@@ -71,24 +71,24 @@ pub struct Service {
     pub name: Name,
     /// Its protocols and ports; empty for all.
     pub transports: Vec<Transport>,
-    /// Who may send.
+    /// The access policy for senders.
     pub senders: Access,
-    /// Who may join.
+    /// The access policy for receivers.
     pub receivers: Access,
 }
 
-/// Everything that a commit determines.
+/// The multicast configuration of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     /// The IGMP and MLD interfaces.
     pub links: BTreeMap<Link, LinkPlan>,
-    /// `None` without PIM.
+    /// The PIM settings; `None` if PIM is disabled.
     pub pim: Option<PimPlan>,
     /// The services, by group prefix.
     pub services: JointPrefixMap<IpNet, Service>,
-    /// The tenants that interfaces name.
+    /// The tenants configured on interfaces.
     pub tenants: BTreeMap<Giid, Name>,
-    /// Finds the tenant on other interfaces.
+    /// Determines the tenant on interfaces without a configured one.
     pub policy: Arc<session::Policy>,
 }
 

@@ -19,7 +19,7 @@ pub struct Route {
     pub ingress: Option<Giid>,
     /// The interfaces with permitted receivers.
     pub egress: BTreeSet<Giid>,
-    /// pimd needs every packet, for Register messages.
+    /// Whether every packet is also punted to pimd, for Register messages.
     pub is_registering: bool,
     /// The packets that this node has forwarded. All versions of the table share the counter.
     pub packets: Arc<AtomicU64>,
@@ -28,9 +28,9 @@ pub struct Route {
 /// One immutable version of the multicast FIB.
 #[derive(Debug, Default)]
 pub struct Table {
-    /// The plan that it was built for.
+    /// The plan that the table was built for.
     pub plan: Arc<Plan>,
-    /// The routes.
+    /// The routes, by channel.
     pub routes: BTreeMap<Channel, Route>,
 }
 
@@ -42,7 +42,7 @@ impl Table {
             .or_else(|| self.routes.get(&Channel::any(group)))
     }
 
-    /// Builds the next version.
+    /// Builds the next version of the table from memberships and PIM routes, keeping the packet counters.
     pub(crate) fn rebuilt(
         &self,
         plan: &Arc<Plan>,

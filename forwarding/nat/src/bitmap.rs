@@ -5,7 +5,7 @@ use crate::random::Random;
 
 const WORDS: usize = Block::PORTS as usize / 64;
 
-/// Which of a port's neighbours will do. RTP and RTCP want even and odd (RFC 4787 REQ-4).
+/// Whether a port is even or odd. NAT preserves this for RTP and RTCP (RFC 4787 REQ-4).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Parity {
     Even,
@@ -28,7 +28,8 @@ impl Parity {
         }
     }
 
-    /// Blocks begin at even ports, so a port's parity is its bit's.
+    /// The bits of a bitmap word that have this parity. Blocks start at even ports, so a port has the parity of its
+    /// bit.
     const fn mask(self) -> u64 {
         match self {
             Self::Even => 0x5555_5555_5555_5555,
@@ -71,16 +72,16 @@ impl Bitmap {
         self.0.iter().map(|word| word.count_ones()).sum()
     }
 
-    /// A free offset of this parity, searched from a random place on.
+    /// Finds a free offset with this parity, searching from a random position.
     pub(crate) fn pick(&self, parity: Parity, random: &mut Random) -> Option<u16> {
         let start = random.below(u32::from(Block::PORTS)) as usize / 64;
-        let turn = random.below(64);
+        let rotation = random.below(64);
         let words = (0..WORDS).map(|step| (start + step) % WORDS);
         words
             .filter_map(|at| Some((at, self.0.get(at)? & parity.mask())))
             .find(|(_, word)| *word != 0)
             .and_then(|(at, word)| {
-                let bit = (word.rotate_right(turn).trailing_zeros() + turn) % 64;
+                let bit = (word.rotate_right(rotation).trailing_zeros() + rotation) % 64;
                 u16::try_from(at * 64 + bit as usize).ok()
             })
     }
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn picking_finds_the_last_free_port_of_a_parity_wherever_it_is() {
+    fn pick_finds_the_only_free_port_at_any_offset() {
         let mut random = Random::new(1);
         for offset in 0..Block::PORTS {
             let mut bitmap = Bitmap([0; WORDS]);

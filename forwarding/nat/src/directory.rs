@@ -15,10 +15,10 @@ use crate::port_block::Block;
 use crate::port_space::SpaceKind;
 use crate::shared_ports::SharedFlows;
 
-/// From outside endpoint to inside endpoint, read without a lock by any thread.
+/// Maps outside NAT endpoints to inside ones. Any thread can read it without a lock.
 #[derive(Debug, Default)]
 pub struct Directory {
-    /// Sorted by address.
+    /// The directory of each external address, sorted by address.
     addresses: Vec<(IpAddr, Arc<AddressDirectory>)>,
 }
 
@@ -34,7 +34,7 @@ impl Directory {
         self.find(address).is_some()
     }
 
-    /// Who is behind an outside endpoint; also for a while after its last session has ended.
+    /// The inside endpoint mapped to `outside`. A mapping stays visible for a while after its last session has ended.
     #[inline]
     pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = SpaceKind::of(protocol)?;
@@ -68,10 +68,10 @@ impl Directory {
     }
 }
 
-/// The cells of one block, made when its first port is used.
+/// The cells of one port block, allocated when its first port is used.
 type Cells = OnceLock<Box<[Cell]>>;
 
-/// The part of one external address.
+/// The directory entries of one external address.
 #[derive(Debug)]
 pub(crate) struct AddressDirectory {
     blocks: Box<[Cells]>,
@@ -87,12 +87,12 @@ impl AddressDirectory {
         }
     }
 
-    /// Only the one writer calls this.
+    /// Sets or clears the inside endpoint of `port`. Only the single writer may call this.
     pub(crate) fn write(&self, kind: SpaceKind, port: u16, inside: Option<Endpoint>) {
         let Some((block, offset)) = Block::of(port) else {
             return;
         };
-        let Some(cells) = self.blocks.get(place(kind, block)) else {
+        let Some(cells) = self.blocks.get(block_index(kind, block)) else {
             return;
         };
         let cells = cells.get_or_init(|| (0..Block::PORTS).map(|_| Cell::default()).collect());
@@ -104,16 +104,18 @@ impl AddressDirectory {
     #[inline]
     fn cell(&self, kind: SpaceKind, block: Block, offset: u16) -> Option<&Cell> {
         self.blocks
-            .get(place(kind, block))?
+            .get(block_index(kind, block))?
             .get()?
             .get(usize::from(offset))
     }
 }
 
-const fn place(kind: SpaceKind, block: Block) -> usize {
+const fn block_index(kind: SpaceKind, block: Block) -> usize {
     kind.index() * Block::COUNT as usize + block.index() as usize
 }
 
+/// The inside endpoint of one outside port, protected like a seqlock.
+///
 /// ```text
 ///  head  63 62 | 61      48 | 47  32 | 31         0
 ///        kind  |  version   |  port  | IPv4 address      high, low: IPv6 address
@@ -129,7 +131,7 @@ const KIND_SHIFT: u32 = 62;
 const EMPTY: u64 = 0;
 const V4: u64 = 1;
 const V6: u64 = 2;
-/// The IPv6 address is being written.
+/// The kind of a cell whose IPv6 address is being written.
 const BUSY: u64 = 3;
 const VERSION: u64 = 0x3fff << 48;
 const ONE_VERSION: u64 = 1 << 48;
@@ -178,8 +180,8 @@ impl Cell {
         }
     }
 
-    /// Tries a few times, then gives up: the writer needs nanoseconds unless its thread was suspended,
-    /// and then the packet's sender will send again.
+    /// Reads an IPv6 entry, with a bounded number of retries. A write takes nanoseconds unless its thread was
+    /// preempted; the packet is then lost, and its sender retransmits.
     fn read_v6(&self) -> Option<Endpoint> {
         const TRIES: usize = 64;
         for _ in 0..TRIES {
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_holds_what_was_written_last() {
+    fn cell_returns_the_last_written_endpoint() {
         let cell = Cell::default();
         let v4 = Endpoint::new([192, 0, 2, 7].into(), 40_000);
         for inside in [
@@ -250,10 +252,10 @@ mod tests {
         }
     }
 
-    /// Both halves of what a reader sees come from one write, while a writer changes them as fast as
-    /// it can.
+    /// Both halves of an address that a reader sees come from the same write, while a writer updates the cell at full
+    /// speed.
     #[test]
-    fn readers_never_see_half_of_an_address() {
+    fn concurrent_reader_never_sees_a_torn_ipv6_address() {
         let cell = Cell::default();
         let stop = AtomicBool::new(false);
         cell.write(Some(v6(1, 1)));

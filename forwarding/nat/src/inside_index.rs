@@ -7,10 +7,10 @@
 use ahash::RandomState;
 use types::Endpoint;
 
-/// No mapping has port zero.
+/// Marks an empty slot. No mapping has port zero.
 const EMPTY: u16 = 0;
-/// Slots of the first table.
-const FIRST: usize = 64;
+/// The initial number of slots.
+const INITIAL_SLOTS: usize = 64;
 
 /// Maps inside endpoints to ports. The caller supplies each port's holder, and every indexed port must have one.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl InsideIndex {
         }
     }
 
-    /// The port of `inside`.
+    /// The port mapped to `inside`.
     pub(crate) fn find(
         &self,
         inside: Endpoint,
@@ -39,7 +39,7 @@ impl InsideIndex {
         self.slots.get(at).copied()
     }
 
-    /// From now on `port`, which `inside` holds, is its port.
+    /// Maps `inside` to `port`, which it must already hold.
     pub(crate) fn set(
         &mut self,
         inside: Endpoint,
@@ -59,7 +59,7 @@ impl InsideIndex {
         self.len += 1;
     }
 
-    /// `port`, which `inside` held, is nobody's. Nothing happens if its port is another one.
+    /// Removes the mapping of `inside` to `port`. Does nothing if `inside` is mapped to another port.
     pub(crate) fn remove(
         &mut self,
         inside: Endpoint,
@@ -70,7 +70,7 @@ impl InsideIndex {
             return;
         };
         self.len -= 1;
-        // Ports behind the gap move up as long as that brings them no further than their home.
+        // Backward-shift deletion: later entries move into the gap, unless that would put them before their home slot.
         let mask = self.slots.len() - 1;
         let mut at = gap;
         loop {
@@ -93,13 +93,13 @@ impl InsideIndex {
         usize::try_from(hash).unwrap_or(0) & (self.slots.len().max(1) - 1)
     }
 
-    fn probe(&self, inside: Endpoint, is_it: impl Fn(u16) -> bool) -> Option<(usize, u16)> {
+    fn probe(&self, inside: Endpoint, is_match: impl Fn(u16) -> bool) -> Option<(usize, u16)> {
         let mut at = self.home(inside);
         loop {
-            // A third of the slots is empty, so this ends.
+            // At least a third of the slots are empty, so this terminates.
             match self.slots.get(at).copied() {
                 None | Some(EMPTY) => return None,
-                Some(port) if is_it(port) => return Some((at, port)),
+                Some(port) if is_match(port) => return Some((at, port)),
                 Some(_) => at = (at + 1) & (self.slots.len() - 1),
             }
         }
@@ -120,7 +120,7 @@ impl InsideIndex {
     }
 
     fn grow(&mut self, holder: impl Fn(u16) -> Option<Endpoint>) {
-        let size = (self.slots.len() * 2).max(FIRST);
+        let size = (self.slots.len() * 2).max(INITIAL_SLOTS);
         let old = core::mem::replace(&mut self.slots, vec![EMPTY; size]);
         for port in old.into_iter().filter(|port| *port != EMPTY) {
             if let Some(inside) = holder(port) {
@@ -143,19 +143,19 @@ mod tests {
     }
 
     proptest! {
-        /// Against a map: inside endpoints come, change their port and go.
+        /// Compares the index with a `HashMap` while endpoints are added, change their port and are removed.
         #[test]
-        fn it_is_a_map(steps in prop::collection::vec((0_u16..40, 1_u16..60, any::<bool>()), 0..400)) {
+        fn inside_index_matches_a_hash_map(steps in prop::collection::vec((0_u16..40, 1_u16..60, any::<bool>()), 0..400)) {
             let mut insides = InsideIndex::new(RandomState::with_seeds(1, 2, 3, 4));
             let mut holders = HashMap::<u16, Endpoint>::new();
             let mut model = HashMap::<Endpoint, u16>::new();
-            for (number, port, comes) in steps {
+            for (number, port, is_insert) in steps {
                 let inside = endpoint(number);
-                if comes && !holders.contains_key(&port) {
+                if is_insert && !holders.contains_key(&port) {
                     holders.insert(port, inside);
                     insides.set(inside, port, |port| holders.get(&port).copied());
                     model.insert(inside, port);
-                } else if !comes && let Some(inside) = holders.remove(&port) {
+                } else if !is_insert && let Some(inside) = holders.remove(&port) {
                     insides.remove(inside, port, |port| holders.get(&port).copied());
                     if model.get(&inside) == Some(&port) {
                         model.remove(&inside);

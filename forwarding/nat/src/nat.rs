@@ -1,4 +1,4 @@
-//! All mappings of a node.
+//! The NAT mappings of a node.
 
 mod port_allocation;
 
@@ -11,31 +11,31 @@ use types::{DropReason, Endpoint, Instant, Protocol};
 
 use crate::directory::{AddressDirectory, Directory};
 use crate::port_block::Block;
-use crate::port_space::{Reserved, Space, SpaceKind};
+use crate::port_space::{PortSpace, Reserved, SpaceKind};
 use crate::random::Random;
 use crate::shared_ports::SharedPorts;
 
-/// Ports that may fall free within one call, so that no session's setup pays for thousands.
-const RECLAIM_AT_ONCE: usize = 16;
-/// The same when none is left.
-const RECLAIM_IN_NEED: usize = 1024;
+/// The maximum number of expired ports reclaimed per call, so that no session setup pays for thousands.
+const RECLAIM_LIMIT: usize = 16;
+/// The maximum number of expired ports reclaimed when no port is free.
+const RECLAIM_LIMIT_WHEN_EXHAUSTED: usize = 1024;
 
-/// How a node translates.
+/// The parameters of NAT port allocation.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Random at each start: where the search for a port begins must not be guessed (RFC 6056).
+    /// The seed for port selection. It is random at each start, so that ports cannot be predicted (RFC 6056).
     pub seed: u64,
-    /// How long a mapping keeps its port after its last session has ended, so that no other inside is
-    /// taken for it.
+    /// How long a mapping keeps its port after its last session has ended, so that late packets do not reach another
+    /// inside host.
     ///
-    /// This comes on top of what the session table does: it holds a closed TCP connection for minutes, so here some seconds for packets that are still under way are enough.
+    /// The session table already keeps a closed TCP connection for minutes, so a few seconds suffice here.
     pub linger: Duration,
-    /// Free ports of an address, in its scarcest protocol, below which more blocks are wanted.
+    /// More blocks are requested when an address has fewer free ports than this in any protocol.
     pub low_water: u32,
 }
 
 impl Settings {
-    /// Five seconds and half a block, with this seed.
+    /// The default settings with `seed`: a linger time of five seconds, and a low-water mark of half a block.
     pub const fn with_seed(seed: u64) -> Self {
         Self {
             seed,
@@ -45,38 +45,38 @@ impl Settings {
     }
 }
 
-/// An outside endpoint for an inside one.
+/// The result of mapping an inside endpoint.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Mapping {
-    /// What the outside sees.
+    /// The translated address and port.
     pub outside: Endpoint,
-    /// The inside did not hold it before.
+    /// Whether the mapping was newly created.
     pub fresh: bool,
 }
 
-/// The mappings of a node: one value for all its processors, taken when a session begins or ends and at
-/// no other time.
+/// The NAT mappings of a node. All session processors share one instance, and lock it only when a session starts or
+/// ends.
 #[derive(Debug)]
 pub struct Nat {
     settings: Settings,
-    addresses: Vec<Address>,
+    addresses: Vec<ExternalAddress>,
     random: Random,
     directory: Arc<Directory>,
     low: VecDeque<IpAddr>,
 }
 
 #[derive(Debug)]
-struct Address {
+struct ExternalAddress {
     ip: IpAddr,
-    spaces: [Space; SpaceKind::COUNT],
+    spaces: [PortSpace; SpaceKind::COUNT],
     directory: Arc<AddressDirectory>,
     shared_ports: SharedPorts,
-    /// It needs blocks, and that has been told since the last grant.
-    told_low: bool,
+    /// Whether the address is below the low-water mark, and that has been reported since the last grant.
+    low_reported: bool,
 }
 
 impl Nat {
-    /// No mappings and no grants: every address wants blocks.
+    /// Creates a NAT without mappings or granted blocks, so that every address starts below the low-water mark.
     pub fn new(settings: Settings, addresses: &[IpAddr]) -> Self {
         let mut nat = Self {
             settings,
@@ -89,14 +89,14 @@ impl Nat {
         nat
     }
 
-    /// Replaces the external addresses; mappings and grants of those that stay are kept. End the
-    /// sessions of an address before it goes: it comes back without mappings.
+    /// Replaces the external addresses. Those that remain keep their mappings and grants. End an address's sessions
+    /// before removing it, because its mappings are discarded.
     pub fn set_addresses(&mut self, addresses: &[IpAddr]) {
         self.addresses.retain(|known| addresses.contains(&known.ip));
         self.low.retain(|address| addresses.contains(address));
         for ip in addresses {
             if self.addresses.iter().all(|known| known.ip != *ip) {
-                let address = Address::new(*ip, &mut self.random);
+                let address = ExternalAddress::new(*ip, &mut self.random);
                 self.addresses.push(address);
                 self.check_low_water(*ip);
             }
@@ -109,11 +109,11 @@ impl Nat {
         ));
     }
 
-    /// This node may allocate from the block.
+    /// Allows this node to allocate ports from `block`.
     pub fn grant(&mut self, address: IpAddr, block: Block) {
         if let Some(found) = find(&mut self.addresses, address) {
             found.spaces.iter_mut().for_each(|space| space.grant(block));
-            found.told_low = false;
+            found.low_reported = false;
             self.low.retain(|low| *low != address);
             self.check_low_water(address);
         }
@@ -126,7 +126,7 @@ impl Nat {
         space.is_some_and(|space| space.is_granted(block))
     }
 
-    /// This node may no longer allocate from the block; mappings in it stay.
+    /// Stops this node from allocating ports from `block`. Existing mappings in it stay.
     pub fn revoke(&mut self, address: IpAddr, block: Block) {
         if let Some(found) = find(&mut self.addresses, address) {
             found
@@ -137,14 +137,15 @@ impl Nat {
         }
     }
 
-    /// Revokes all these blocks if the others have enough free ports, and none if they have not: whether it did.
+    /// Revokes all `blocks` if the remaining ones have enough free ports, and otherwise none. Returns whether it did.
     ///
-    /// Enough is [`Settings::low_water`] in every protocol. How many blocks remain says nothing, for they may be full.
-    pub fn give_back(&mut self, address: IpAddr, blocks: &[Block]) -> bool {
+    /// Enough means [`Settings::low_water`] in every protocol. The number of remaining blocks is irrelevant, because
+    /// they may be full.
+    pub fn try_revoke_blocks(&mut self, address: IpAddr, blocks: &[Block]) -> bool {
         let Some(found) = find(&mut self.addresses, address) else {
             return true;
         };
-        let has_enough = |space: &Space| space.free_without(blocks) >= self.settings.low_water;
+        let has_enough = |space: &PortSpace| space.free_without(blocks) >= self.settings.low_water;
         let can = found.spaces.iter().all(has_enough);
         if can {
             for block in blocks {
@@ -154,8 +155,8 @@ impl Nat {
         can
     }
 
-    /// The outside endpoint of `inside` on `external`, for one more session: pair each `Ok` with a
-    /// [`Nat::release`]. An inside endpoint has the same one for all destinations.
+    /// Maps `inside` to an endpoint on `external` for one more session; pair each `Ok` with a [`Nat::release`]. The
+    /// mapping is the same for all destinations.
     pub fn map(
         &mut self,
         protocol: Protocol,
@@ -166,7 +167,7 @@ impl Nat {
         let kind = SpaceKind::of(protocol).ok_or(DropReason::UnsupportedProtocol)?;
         let address = find(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
         let linger = self.settings.linger;
-        address.reclaim(kind, now, linger, RECLAIM_AT_ONCE);
+        address.reclaim(kind, now, linger, RECLAIM_LIMIT);
         if let Some(port) = address.space(kind).join(inside) {
             return Ok(Mapping {
                 outside: Endpoint::new(external, port),
@@ -175,7 +176,7 @@ impl Nat {
         }
         let mut port = address.space(kind).allocate(inside, &mut self.random);
         if port.is_none() {
-            address.reclaim(kind, now, linger, RECLAIM_IN_NEED);
+            address.reclaim(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
             port = address.space(kind).allocate(inside, &mut self.random);
         }
         if let Some(port) = port {
@@ -189,12 +190,11 @@ impl Nat {
         .ok_or(DropReason::NatExhausted)
     }
 
-    /// Takes a replicated session's mapping over, in whose block it may be, for one more session: call
-    /// it once for each session that is added to a table, and [`Nat::release`] once when that session is
-    /// gone.
+    /// Reserves the mapping of a replicated session, whichever node's block it is in. Call this once for each session
+    /// added to a table, and [`Nat::release`] once when that session is removed.
     ///
-    /// Sessions whose mapping conflicts may be released all the same, unless the very same mapping has
-    /// become free and reserved in between; the newer session then loses its claim at worst.
+    /// A session whose reservation conflicted may be released too. That is harmless unless the same mapping was freed
+    /// and reserved in between; at worst the newer session then loses its reservation.
     pub fn reserve(
         &mut self,
         protocol: Protocol,
@@ -203,15 +203,15 @@ impl Nat {
         now: Instant,
     ) -> Reserved {
         let Some(kind) = SpaceKind::of(protocol) else {
-            return Reserved::Foreign;
+            return Reserved::Unmanaged;
         };
         let Some(address) = find(&mut self.addresses, outside.ip) else {
-            return Reserved::Foreign;
+            return Reserved::Unmanaged;
         };
         if Block::of(outside.port).is_none() {
-            return Reserved::Foreign;
+            return Reserved::Unmanaged;
         }
-        address.reclaim(kind, now, self.settings.linger, RECLAIM_AT_ONCE);
+        address.reclaim(kind, now, self.settings.linger, RECLAIM_LIMIT);
         let reserved = address.space(kind).reserve(inside, outside.port);
         if reserved == Reserved::Fresh {
             address.directory.write(kind, outside.port, Some(inside));
@@ -219,7 +219,7 @@ impl Nat {
         reserved
     }
 
-    /// One session less on a mapping; nothing when `inside` does not hold `outside`.
+    /// Releases one session's reference to a mapping. Does nothing if `inside` does not hold `outside`.
     pub fn release(
         &mut self,
         protocol: Protocol,
@@ -231,54 +231,56 @@ impl Nat {
         if let Some(kind) = SpaceKind::of(protocol)
             && let Some(address) = find(&mut self.addresses, outside.ip)
         {
-            address.reclaim(kind, now, linger, RECLAIM_AT_ONCE);
+            address.reclaim(kind, now, linger, RECLAIM_LIMIT);
             address
                 .space(kind)
                 .release(inside, outside.port, now, linger);
         }
     }
 
-    /// Who is behind an outside endpoint; also while it lingers after its last session.
+    /// The inside endpoint mapped to `outside`, including while the mapping lingers after its last session.
     pub fn inside_of(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = SpaceKind::of(protocol)?;
         let address = self.addresses.iter().find(|known| known.ip == outside.ip)?;
         address.spaces.get(kind.index())?.inside_of(outside.port)
     }
 
-    /// Free ports of an address in its scarcest protocol.
+    /// The number of free ports of an address, in the protocol that has the fewest.
     pub fn free_ports(&self, address: IpAddr) -> u32 {
         self.addresses
             .iter()
             .find(|known| known.ip == address)
-            .map_or(0, Address::free)
+            .map_or(0, ExternalAddress::free)
     }
 
-    /// Whether one of our addresses has fewer than [`Settings::low_water`]. If it has not, its next shortage is told.
-    pub fn is_short(&mut self, address: IpAddr) -> bool {
+    /// Whether `address` has fewer free ports than [`Settings::low_water`]. If not, its next shortage will be reported.
+    pub fn is_low_on_ports(&mut self, address: IpAddr) -> bool {
         self.check_low_water(address);
-        find(&mut self.addresses, address).is_some_and(|found| found.told_low)
+        find(&mut self.addresses, address).is_some_and(|found| found.low_reported)
     }
 
-    /// Ports of all addresses that sessions have now.
+    /// The number of ports in use by sessions, over all addresses.
     pub fn ports_in_use(&self) -> u32 {
         let spaces = self.addresses.iter().flat_map(|address| &address.spaces);
-        spaces.map(Space::in_use).sum()
+        spaces.map(PortSpace::in_use).sum()
     }
 
-    /// Each address with the ports that sessions have of it in its busiest protocol.
-    pub fn busiest(&self) -> impl Iterator<Item = (IpAddr, u32)> {
-        let busiest = |address: &Address| address.spaces.iter().map(Space::in_use).max();
+    /// Each address with its number of ports in use, in the protocol that has the most.
+    pub fn max_usage_per_address(&self) -> impl Iterator<Item = (IpAddr, u32)> {
+        let busiest =
+            |address: &ExternalAddress| address.spaces.iter().map(PortSpace::in_use).max();
         let addresses = self.addresses.iter();
         addresses.map(move |address| (address.ip, busiest(address).unwrap_or(0)))
     }
 
-    /// An address that needs more blocks. Each shortage is told once, and again after a grant that was not enough.
+    /// Dequeues an address that needs more blocks. Each shortage is reported once, and again after an insufficient
+    /// grant.
     pub fn take_low_water(&mut self) -> Option<IpAddr> {
         self.low.pop_front()
     }
 
-    /// The lock-free view for steering. [`Nat::set_addresses`] makes a new one, which has to be
-    /// published to the readers; everything else shows in the old one.
+    /// The lock-free view for steering. [`Nat::set_addresses`] creates a new one, which must be published to the
+    /// readers; all other changes appear in the existing one.
     pub fn directory(&self) -> Arc<Directory> {
         Arc::clone(&self.directory)
     }
@@ -288,26 +290,26 @@ impl Nat {
             return;
         };
         let is_low = found.free() < self.settings.low_water;
-        if is_low && !found.told_low {
+        if is_low && !found.low_reported {
             self.low.retain(|low| *low != address);
             self.low.push_back(address);
         }
-        found.told_low = is_low;
+        found.low_reported = is_low;
     }
 }
 
-impl Address {
+impl ExternalAddress {
     fn new(ip: IpAddr, random: &mut Random) -> Self {
         Self {
             ip,
-            spaces: SpaceKind::ALL.map(|_| Space::new(random.hasher())),
+            spaces: SpaceKind::ALL.map(|_| PortSpace::new(random.hasher())),
             directory: Arc::new(AddressDirectory::new(&random.hasher())),
             shared_ports: SharedPorts::new(&random.hasher()),
-            told_low: false,
+            low_reported: false,
         }
     }
 
-    fn space(&mut self, kind: SpaceKind) -> &mut Space {
+    fn space(&mut self, kind: SpaceKind) -> &mut PortSpace {
         let [tcp, udp, icmp] = &mut self.spaces;
         match kind {
             SpaceKind::Tcp => tcp,
@@ -317,7 +319,7 @@ impl Address {
     }
 
     fn free(&self) -> u32 {
-        self.spaces.iter().map(Space::free).min().unwrap_or(0)
+        self.spaces.iter().map(PortSpace::free).min().unwrap_or(0)
     }
 
     fn reclaim(&mut self, kind: SpaceKind, now: Instant, linger: Duration, limit: usize) {
@@ -328,6 +330,6 @@ impl Address {
     }
 }
 
-fn find(addresses: &mut [Address], ip: IpAddr) -> Option<&mut Address> {
+fn find(addresses: &mut [ExternalAddress], ip: IpAddr) -> Option<&mut ExternalAddress> {
     addresses.iter_mut().find(|address| address.ip == ip)
 }

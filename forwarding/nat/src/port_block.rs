@@ -1,20 +1,20 @@
-//! Port blocks: the unit in which the cluster hands an address's ports to its nodes.
+//! Port blocks: the unit in which the cluster assigns an address's ports to its nodes.
 
-/// 512 ports of an external address, from `1024 + 512 * index` on.
+/// A block of 512 ports of an external address, starting at `1024 + 512 * index`.
 ///
-/// Well-known ports are in no block: an inside port below 1024 is translated to one above it, as RFC
-/// 4787 REQ-3 leaves open, because servers on the gateway's own address live there.
+/// Well-known ports are in no block, because the gateway's own services use them. An inside port below 1024 is
+/// therefore translated to a higher one, which RFC 4787 REQ-3 permits.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Block(u16);
 
 impl Block {
-    /// How many blocks an address has: 1024 to 65535.
+    /// The number of blocks per address, which cover the ports 1024 to 65535.
     pub const COUNT: u16 = 126;
-    /// Ports of a block.
+    /// The number of ports per block.
     pub const PORTS: u16 = 512;
     const FIRST_PORT: u16 = 1024;
 
-    /// `None` from [`Block::COUNT`] on.
+    /// The block with `index`; `None` unless that is less than [`Block::COUNT`].
     pub const fn new(index: u16) -> Option<Self> {
         if index < Self::COUNT {
             Some(Self(index))
@@ -23,17 +23,17 @@ impl Block {
         }
     }
 
-    /// Its number, from 0.
+    /// The block's zero-based index.
     pub const fn index(self) -> u16 {
         self.0
     }
 
-    /// Its lowest port.
+    /// The block's lowest port.
     pub const fn first_port(self) -> u16 {
         Self::FIRST_PORT + self.0 * Self::PORTS
     }
 
-    /// The block of a port and the port's place in it; `None` for well-known ports.
+    /// The block that contains `port`, and the port's offset in it; `None` for well-known ports.
     pub const fn of(port: u16) -> Option<(Self, u16)> {
         match port.checked_sub(Self::FIRST_PORT) {
             Some(above) => Some((Self(above / Self::PORTS), above % Self::PORTS)),

@@ -21,43 +21,43 @@ pub(crate) use kind::SpaceKind;
 /// The result of reserving a port.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Reserved {
-    /// A mapping that nobody held.
+    /// A new mapping was created.
     Fresh,
-    /// One more session on a mapping that its inside holds.
+    /// The mapping already existed, and has one more session.
     Shared,
-    /// Sessions of another inside use that outside endpoint; nothing changed.
+    /// Another inside endpoint has sessions on this outside endpoint; nothing changed.
     Conflict {
-        /// The inside that holds it.
+        /// The inside endpoint that holds the port.
         holder: Endpoint,
     },
-    /// Not one of our addresses, protocols or ports; nothing changed.
-    Foreign,
+    /// The address, protocol or port is not managed by this NAT; nothing changed.
+    Unmanaged,
 }
 
-/// One port space.
+/// The ports of one external address and protocol.
 #[derive(Debug)]
-pub(crate) struct Space {
+pub(crate) struct PortSpace {
     holders: Holders,
     /// The port of each inside endpoint (RFC 4787 REQ-1).
     by_inside: InsideIndex,
-    /// Further ports of an inside, which only replication brings: both nodes were active at once. One of
-    /// them takes over when the port above has no session left. Nearly always empty.
+    /// Additional ports of an inside endpoint, which arrive only by replication after both nodes were active. One
+    /// replaces the port in `by_inside` when that has no session left. Nearly always empty.
     spare: HashMap<Endpoint, Vec<u16>, ahash::RandomState>,
     grants: Grants,
-    /// Free ports in granted blocks.
+    /// The number of free ports in granted blocks.
     free: u32,
-    /// Ports that some session has.
+    /// The number of ports that have at least one session.
     in_use: u32,
-    /// Ports without a session, each once, roughly in the order in which they fall free.
+    /// Ports without a session, each listed once, roughly in the order of their expiry.
     lingering: VecDeque<(Instant, u16)>,
 }
 
 const NOT_QUEUED: bool = false;
 
-impl Space {
+impl PortSpace {
     pub(crate) fn new(hasher: ahash::RandomState) -> Self {
         Self {
-            holders: Holders::none(),
+            holders: Holders::new(),
             by_inside: InsideIndex::new(hasher.clone()),
             spare: HashMap::with_hasher(hasher),
             grants: Grants::default(),
@@ -91,11 +91,11 @@ impl Space {
         self.free
     }
 
-    /// Free ports in granted blocks other than these, which are all different.
+    /// The number of free ports in granted blocks other than `blocks`, which must be distinct.
     pub(crate) fn free_without(&self, blocks: &[Block]) -> u32 {
         let granted = blocks.iter().filter(|block| self.grants.has(**block));
-        let theirs = granted.map(|block| self.holders.bitmap(*block).count_free());
-        self.free.saturating_sub(theirs.sum())
+        let excluded = granted.map(|block| self.holders.bitmap(*block).count_free());
+        self.free.saturating_sub(excluded.sum())
     }
 
     pub(crate) const fn in_use(&self) -> u32 {
@@ -127,17 +127,18 @@ impl Space {
         })
     }
 
-    /// The port is hashed too, so that two destinations do not collide on every port.
+    /// The Bloom filter bit of a destination. The port is hashed too, so that two destinations do not collide on every
+    /// port.
     fn filter_bit(&self, port: u16, destination: Endpoint) -> u64 {
         1 << (self.spare.hasher().hash_one((port, destination)) >> 58)
     }
 
-    /// The port that `inside` holds already, with one more session on it.
+    /// Adds a session to the existing mapping of `inside`, and returns its port.
     pub(crate) fn join(&mut self, inside: Endpoint) -> Option<u16> {
         let port = self.port_of(inside)?;
         let granted = Block::of(port).is_some_and(|(block, _)| self.grants.has(block));
         let holder = self.holders.get_mut(port)?;
-        // Without a session a port is its block's owner's again, who may give it away.
+        // An idle port in a block that is not granted here may be reallocated by the block's owner.
         if holder.sessions == 0 && !granted {
             return None;
         }
@@ -146,8 +147,8 @@ impl Space {
         Some(port)
     }
 
-    /// A free port for `inside`, out of granted blocks: its own port, else one of the same parity, else
-    /// any. The order is that of RFC 4787's preferences; where the search begins is random.
+    /// Allocates a free port for `inside` from the granted blocks. As RFC 4787 prefers, it tries the same port, then
+    /// one of the same parity, then any. The search starts at a random position.
     pub(crate) fn allocate(&mut self, inside: Endpoint, random: &mut Random) -> Option<u16> {
         let port = self.choose(inside.port, random)?;
         self.take(port, inside, NOT_QUEUED);
@@ -155,7 +156,7 @@ impl Space {
         Some(port)
     }
 
-    /// Puts a replicated session's port into its holder's hands, granted to this node or not.
+    /// Assigns a replicated session's port to `inside`, whether or not its block is granted to this node.
     pub(crate) fn reserve(&mut self, inside: Endpoint, port: u16) -> Reserved {
         let mut queued = NOT_QUEUED;
         let shared = match self.holders.get_mut(port) {
@@ -170,7 +171,7 @@ impl Space {
                 };
             }
             Some(holder) => {
-                // The cluster has given the port to somebody new while it lingered here.
+                // The other node has reallocated the port while it lingered here.
                 queued = holder.queued;
                 self.vacate(port);
                 false
@@ -200,7 +201,7 @@ impl Space {
         }
     }
 
-    /// One session less on the port, if `inside` holds it.
+    /// Releases one session's reference to `port`, if `inside` holds it.
     pub(crate) fn release(&mut self, inside: Endpoint, port: u16, now: Instant, linger: Duration) {
         let Some(holder) = self
             .holders
@@ -226,7 +227,7 @@ impl Space {
         self.promote_spare(inside, port);
     }
 
-    /// The port of `inside` has no session left: a further one that has some takes its place.
+    /// Replaces the idle primary port of `inside` with a spare port that still has sessions.
     fn promote_spare(&mut self, inside: Endpoint, port: u16) {
         if self.spare.is_empty() || self.port_of(inside) != Some(port) {
             return;
@@ -253,7 +254,7 @@ impl Space {
             .is_some_and(|holder| holder.sessions > 0)
     }
 
-    /// Frees up to `limit` ports that have lingered long enough; tells which.
+    /// Frees up to `limit` ports whose linger time has expired, and calls `freed` for each.
     pub(crate) fn reclaim(
         &mut self,
         now: Instant,
@@ -262,10 +263,10 @@ impl Space {
         mut freed: impl FnMut(u16),
     ) {
         for _ in 0..limit {
-            let Some((turn, port)) = self.lingering.front().copied() else {
+            let Some((queued_until, port)) = self.lingering.front().copied() else {
                 return;
             };
-            if turn > now {
+            if queued_until > now {
                 return;
             }
             self.lingering.pop_front();
@@ -278,7 +279,7 @@ impl Space {
             }
             let due = holder.idle_since + linger;
             if due > now {
-                // It was used again in between.
+                // The port was used again after it was queued.
                 holder.queued = true;
                 self.lingering.push_back((due, port));
             } else {
@@ -333,7 +334,7 @@ impl Space {
         }
     }
 
-    /// Takes the port from its holder.
+    /// Removes the port's mapping and marks it as free.
     fn vacate(&mut self, port: u16) {
         let Some((block, holder)) = self.holders.take(port) else {
             return;

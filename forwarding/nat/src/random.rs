@@ -10,20 +10,25 @@ impl Random {
         Self(seed)
     }
 
-    pub(crate) const fn word(&mut self) -> u64 {
+    pub(crate) const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let word = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         word ^ (word >> 31)
     }
 
-    /// A number below `end`, which is small enough for the bias not to matter.
+    /// A random number below `end`, which must be small enough for the modulo bias not to matter.
     #[expect(clippy::cast_possible_truncation, reason = "a remainder below a u32")]
     pub(crate) const fn below(&mut self, end: u32) -> u32 {
-        (self.word() % end as u64) as u32
+        (self.next_u64() % end as u64) as u32
     }
 
     pub(crate) fn hasher(&mut self) -> ahash::RandomState {
-        ahash::RandomState::with_seeds(self.word(), self.word(), self.word(), self.word())
+        ahash::RandomState::with_seeds(
+            self.next_u64(),
+            self.next_u64(),
+            self.next_u64(),
+            self.next_u64(),
+        )
     }
 }

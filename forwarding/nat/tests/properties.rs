@@ -5,7 +5,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
+    reason = "test helpers panic on unexpected errors"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,14 +23,14 @@ const LINGER: Duration = Duration::from_secs(5);
 enum Step {
     Map(Protocol, Endpoint),
     Reserve(Protocol, Endpoint, u16),
-    /// Ends the session at this place (modulo their number).
+    /// Ends the session at this index, modulo the number of sessions.
     Release(usize),
     Grant(u16),
     Revoke(u16),
-    Pass(u64),
+    AdvanceTime(u64),
 }
 
-/// Few insides, few outside ports, few blocks: they meet all the time.
+/// A random step. Endpoints, ports and blocks come from small sets, so that they collide often.
 fn step() -> impl Strategy<Value = Step> {
     let protocol = || {
         prop_oneof![
@@ -53,11 +53,11 @@ fn step() -> impl Strategy<Value = Step> {
         8 => any::<usize>().prop_map(Step::Release),
         1 => (0..3_u16).prop_map(Step::Grant),
         1 => (0..3_u16).prop_map(Step::Revoke),
-        3 => (0..8_u64).prop_map(Step::Pass),
+        3 => (0..8_u64).prop_map(Step::AdvanceTime),
     ]
 }
 
-/// One session's claim.
+/// The mapping that one session uses.
 #[derive(Clone, Copy, Debug)]
 struct Session {
     protocol: Protocol,
@@ -69,7 +69,7 @@ struct Session {
 struct Model {
     sessions: Vec<Session>,
     granted: BTreeSet<u16>,
-    /// When the last session on an outside endpoint ended, and whose it was.
+    /// For each outside endpoint, its last inside endpoint and when its last session ended.
     ended: BTreeMap<(Protocol, Endpoint), (Endpoint, Instant)>,
 }
 
@@ -97,7 +97,7 @@ impl Model {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn mappings_hold_their_promises(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
+    fn nat_matches_the_model_for_random_operation_sequences(seed: u64, steps in prop::collection::vec(step(), 1..120)) {
         let settings = Settings { linger: LINGER, ..Settings::with_seed(seed) };
         let mut nat = Nat::new(settings, &[EXTERNAL]);
         let directory = nat.directory();
@@ -128,7 +128,7 @@ proptest! {
                     nat.revoke(EXTERNAL, Block::new(block).unwrap());
                     model.granted.remove(&block);
                 }
-                Step::Pass(seconds) => now += Duration::from_secs(seconds),
+                Step::AdvanceTime(seconds) => now += Duration::from_secs(seconds),
             }
             for Session { protocol, inside, outside } in &model.sessions {
                 prop_assert_eq!(nat.inside_of(*protocol, *outside), Some(*inside));
@@ -154,7 +154,7 @@ fn map(
         Ok(mapping) => mapping,
         Err(reason) => {
             prop_assert_eq!(reason, DropReason::NatExhausted);
-            // With some hundred ports a grant never runs dry here.
+            // A block has hundreds of ports, so this test never exhausts one.
             prop_assert!(model.granted.is_empty() && before.is_empty());
             return Ok(());
         }
@@ -175,7 +175,11 @@ fn map(
         );
         if let Some((last, ended)) = model.ended.get(&(protocol, outside)) {
             let rested = *ended + LINGER <= now;
-            prop_assert!(rested || *last == inside, "{} has not rested", outside);
+            prop_assert!(
+                rested || *last == inside,
+                "{} was reused within its linger time",
+                outside
+            );
         }
     } else {
         prop_assert!(before.contains(&outside), "{} has one already", inside);
@@ -202,10 +206,10 @@ fn reserve(
     } = session;
     let reserved = nat.reserve(protocol, inside, outside, now);
     match model.holder(protocol, outside) {
-        _ if outside.port < 1024 => prop_assert_eq!(reserved, Reserved::Foreign),
+        _ if outside.port < 1024 => prop_assert_eq!(reserved, Reserved::Unmanaged),
         Some(holder) if holder != inside => {
             prop_assert_eq!(reserved, Reserved::Conflict { holder });
-            // Releasing what was refused takes nothing from the holder.
+            // Releasing a refused reservation does not affect the holder.
             nat.release(protocol, inside, outside, now);
         }
         Some(_) => prop_assert_eq!(reserved, Reserved::Shared),
@@ -217,14 +221,14 @@ fn reserve(
     Ok(())
 }
 
-/// Once all has rested, exactly the granted ports that no session holds are free: no port leaks.
+/// Checks that no port leaks: after the linger time, exactly the granted ports without a session are free.
 fn check_free_ports(mut nat: Nat, model: &Model, now: Instant) -> Result<(), TestCaseError> {
     let later = now + LINGER * 3;
-    let nobody = Endpoint::new([192, 0, 2, 99].into(), 9);
+    let unmapped = Endpoint::new([192, 0, 2, 99].into(), 9);
     for protocol in [Protocol::TCP, Protocol::UDP, Protocol::ICMP] {
-        // Each call lets some ports fall free.
+        // Each call reclaims only a few ports.
         for _ in 0..200 {
-            nat.release(protocol, nobody, Endpoint::new(EXTERNAL, 2000), later);
+            nat.release(protocol, unmapped, Endpoint::new(EXTERNAL, 2000), later);
         }
     }
     let granted = u32::try_from(model.granted.len()).unwrap() * 512;

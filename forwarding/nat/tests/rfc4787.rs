@@ -1,8 +1,8 @@
-//! RFC 4787 (UDP), RFC 5382 (TCP) and RFC 5508 (ICMP): what a mapping has to be like.
+//! Conformance tests of NAT mappings against RFC 4787 (UDP), RFC 5382 (TCP) and RFC 5508 (ICMP).
 
 #![expect(
     clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
+    reason = "test helpers panic on unexpected errors"
 )]
 
 use std::collections::HashSet;
@@ -14,10 +14,10 @@ use types::{DropReason, Endpoint, Instant, Protocol};
 
 const NOW: Instant = Instant::START;
 
-/// REQ-1: the destination plays no role, not even as an argument.
+/// RFC 4787 REQ-1: the mapping is endpoint-independent; `map` does not even take a destination.
 #[test]
 fn an_inside_endpoint_has_one_outside_endpoint_for_all_sessions() {
-    let mut nat = granted(&[0, 1]);
+    let mut nat = nat_with_blocks(&[0, 1]);
     let first = nat
         .map(Protocol::UDP, inside(1, 5000), external(), NOW)
         .unwrap();
@@ -33,8 +33,8 @@ fn an_inside_endpoint_has_one_outside_endpoint_for_all_sessions() {
 
 /// REQ-3: no port overloading; two hosts with one source port get two outside ports.
 #[test]
-fn a_port_is_preserved_unless_another_inside_holds_it() {
-    let mut nat = granted(&[0]);
+fn source_port_is_preserved_unless_another_host_holds_it() {
+    let mut nat = nat_with_blocks(&[0]);
     let outside = |nat: &mut Nat, host| {
         nat.map(Protocol::UDP, inside(host, 1100), external(), NOW)
             .unwrap()
@@ -45,10 +45,10 @@ fn a_port_is_preserved_unless_another_inside_holds_it() {
     assert_ne!(outside(&mut nat, 2), 1100);
 }
 
-/// REQ-3a: well-known inside ports may leave their range, others stay in theirs.
+/// RFC 4787 REQ-3a: a well-known inside port may be mapped outside its range; other ports stay in theirs.
 #[test]
-fn well_known_ports_go_to_granted_ports_above_1023() {
-    let mut nat = granted(&[3]);
+fn well_known_source_ports_map_to_granted_ports_above_1023() {
+    let mut nat = nat_with_blocks(&[3]);
     let mapping = nat
         .map(Protocol::UDP, inside(1, 53), external(), NOW)
         .unwrap();
@@ -58,10 +58,10 @@ fn well_known_ports_go_to_granted_ports_above_1023() {
     );
 }
 
-/// REQ-4, for RTP and RTCP.
+/// RFC 4787 REQ-4: port parity is preserved, for RTP and RTCP.
 #[test]
-fn parity_is_kept_while_ports_of_that_parity_are_left() {
-    let mut nat = granted(&[0]);
+fn port_parity_is_preserved_while_such_ports_are_free() {
+    let mut nat = nat_with_blocks(&[0]);
     for port in 20_000..20_512 {
         let mapping = nat
             .map(Protocol::UDP, inside(1, port), external(), NOW)
@@ -70,7 +70,7 @@ fn parity_is_kept_while_ports_of_that_parity_are_left() {
     }
     assert_eq!(nat.free_ports(external()), 0);
 
-    let mut nat = granted(&[0]);
+    let mut nat = nat_with_blocks(&[0]);
     let even = (0..512).map(|at| {
         nat.map(Protocol::UDP, inside(1, 20_000 + 2 * at), external(), NOW)
             .unwrap()
@@ -86,8 +86,8 @@ fn parity_is_kept_while_ports_of_that_parity_are_left() {
 
 /// RFC 5508 REQ-1: query identifiers are mapped as ports are.
 #[test]
-fn identifiers_of_queries_are_mapped_and_both_versions_of_icmp_are_known() {
-    let mut nat = granted(&[0]);
+fn icmp_and_icmpv6_query_identifiers_are_mapped_like_ports() {
+    let mut nat = nat_with_blocks(&[0]);
     let mapping = nat
         .map(Protocol::ICMP, inside(1, 7), external(), NOW)
         .unwrap();
@@ -114,7 +114,7 @@ fn identifiers_of_queries_are_mapped_and_both_versions_of_icmp_are_known() {
 
 #[test]
 fn other_protocols_and_addresses_are_not_translated() {
-    let mut nat = granted(&[0]);
+    let mut nat = nat_with_blocks(&[0]);
     let gre = Protocol(47);
     assert_eq!(
         nat.map(gre, inside(1, 0), external(), NOW),
@@ -128,14 +128,14 @@ fn other_protocols_and_addresses_are_not_translated() {
     let foreign = Endpoint::new(other, 1024);
     assert_eq!(
         nat.reserve(Protocol::TCP, inside(1, 1), foreign, NOW),
-        Reserved::Foreign
+        Reserved::Unmanaged
     );
     assert!(nat.directory().is_external(external()) && !nat.directory().is_external(other));
 }
 
-/// RFC 6056: somebody who saw one port does not know the next one.
+/// RFC 6056: one observed port does not predict the next.
 #[test]
-fn ports_that_are_not_preserved_are_spread_and_differ_from_start_to_start() {
+fn allocated_ports_are_spread_over_blocks_and_depend_on_the_seed() {
     let ports = |seed| {
         let mut nat = Nat::new(Settings::with_seed(seed), &[external()]);
         for index in 0..Block::COUNT {
@@ -163,8 +163,8 @@ fn ports_that_are_not_preserved_are_spread_and_differ_from_start_to_start() {
 }
 
 #[test]
-fn an_exhausted_grant_refuses_until_ports_have_rested_and_one_inside_may_come_back_at_once() {
-    let mut nat = granted(&[0]);
+fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
+    let mut nat = nat_with_blocks(&[0]);
     let all: Vec<_> = (0..512)
         .map(|at| {
             let host = inside(1, 30_000 + at);
@@ -190,14 +190,14 @@ fn an_exhausted_grant_refuses_until_ports_have_rested_and_one_inside_may_come_ba
     assert_eq!(
         (back.outside, back.fresh),
         (outside, false),
-        "its last inside may have it"
+        "the previous inside endpoint may reuse it"
     );
 
     nat.release(Protocol::TCP, host, outside, at(15));
     assert_eq!(
         nat.map(Protocol::TCP, inside(2, 1), external(), at(19)),
         Err(DropReason::NatExhausted),
-        "it rests from its last use on"
+        "the linger time restarts after each use"
     );
     let next = nat
         .map(Protocol::TCP, inside(2, 1), external(), at(20))
@@ -209,10 +209,10 @@ fn an_exhausted_grant_refuses_until_ports_have_rested_and_one_inside_may_come_ba
     );
 }
 
-/// A mapping counts its sessions: it goes with the last of them.
+/// A mapping counts its sessions, and is released only after the last one.
 #[test]
 fn a_mapping_lives_as_long_as_its_last_session() {
-    let mut nat = granted(&[0]);
+    let mut nat = nat_with_blocks(&[0]);
     let host = inside(1, 1024);
     let outside = nat
         .map(Protocol::TCP, host, external(), NOW)
@@ -220,10 +220,10 @@ fn a_mapping_lives_as_long_as_its_last_session() {
         .outside;
     nat.map(Protocol::TCP, host, external(), NOW).unwrap();
     nat.release(Protocol::TCP, host, outside, at(1));
-    let stranger = nat
+    let other_host = nat
         .map(Protocol::TCP, inside(2, 1024), external(), at(100))
         .unwrap();
-    assert_ne!(stranger.outside, outside);
+    assert_ne!(other_host.outside, outside);
     nat.release(Protocol::TCP, host, outside, at(100));
     let late = nat
         .map(Protocol::TCP, inside(3, 1024), external(), at(106))
@@ -231,10 +231,10 @@ fn a_mapping_lives_as_long_as_its_last_session() {
     assert_eq!(late.outside, outside);
 }
 
-/// The peer's ports: known after a takeover, never given to anybody else.
+/// A port replicated from the peer's block stays usable after a takeover, and is never allocated to another endpoint.
 #[test]
-fn a_reserved_port_of_the_peers_block_serves_its_inside_and_nobody_else() {
-    let mut nat = granted(&[0]);
+fn reserved_port_in_the_peers_block_serves_only_its_inside_endpoint() {
+    let mut nat = nat_with_blocks(&[0]);
     let peers = Endpoint::new(external(), 40_000);
     assert_eq!(
         nat.reserve(Protocol::UDP, inside(1, 9), peers, NOW),
@@ -264,15 +264,15 @@ fn a_reserved_port_of_the_peers_block_serves_its_inside_and_nobody_else() {
         .unwrap();
     assert!(
         own.fresh && own.outside.port < 1536,
-        "without sessions the peer may give it away"
+        "the peer may reallocate an idle port"
     );
     let next = nat.reserve(Protocol::UDP, inside(2, 9), peers, at(1));
-    assert_eq!(next, Reserved::Fresh, "and has done so");
+    assert_eq!(next, Reserved::Fresh, "the peer has reallocated it");
 }
 
-/// What is granted may hold reserved ports already.
+/// A newly granted block may already contain reserved ports.
 #[test]
-fn a_grant_skips_ports_that_sessions_hold() {
+fn allocation_skips_reserved_ports_in_a_newly_granted_block() {
     let mut nat = Nat::new(Settings::with_seed(1), &[external()]);
     for port in 1024..1535 {
         let outside = Endpoint::new(external(), port);
@@ -287,7 +287,7 @@ fn a_grant_skips_ports_that_sessions_hold() {
 }
 
 #[test]
-fn an_address_asks_for_blocks_once_and_again_when_a_grant_was_not_enough() {
+fn low_water_is_reported_once_and_again_after_an_insufficient_grant() {
     let mut nat = Nat::new(Settings::with_seed(1), &[external()]);
     assert_eq!(
         nat.take_low_water(),
@@ -310,7 +310,7 @@ fn an_address_asks_for_blocks_once_and_again_when_a_grant_was_not_enough() {
     assert_eq!(
         nat.take_low_water(),
         Some(external()),
-        "that brought nothing"
+        "the grant added no free ports"
     );
     nat.grant(external(), block(1));
     assert_eq!(nat.take_low_water(), None);
@@ -321,28 +321,28 @@ fn an_address_asks_for_blocks_once_and_again_when_a_grant_was_not_enough() {
 }
 
 #[test]
-fn blocks_are_not_given_back_while_the_last_free_ports_are_in_them() {
-    let mut nat = granted(&[0, 1]);
+fn blocks_are_not_revoked_while_they_hold_the_last_free_ports() {
+    let mut nat = nat_with_blocks(&[0, 1]);
     let (taken, open) = ([block(1)], |nat: &mut Nat, port| {
         nat.map(Protocol::UDP, inside(1, port), external(), NOW)
     });
-    // Each keeps its port, so the first block is full.
+    // Each mapping preserves its port, so this fills the first block.
     assert!((1024..1536).all(|port| open(&mut nat, port).is_ok()));
-    assert!(!nat.give_back(external(), &taken));
+    assert!(!nat.try_revoke_blocks(external(), &taken));
     assert!(open(&mut nat, 5000).is_ok());
     nat.grant(external(), block(2));
-    assert!(nat.give_back(external(), &taken));
+    assert!(nat.try_revoke_blocks(external(), &taken));
     assert!(!nat.is_granted(external(), block(1)));
 }
 
 #[test]
-fn a_shortage_that_has_passed_by_itself_is_told_when_it_comes_again() {
-    let mut nat = granted(&[0]);
+fn port_shortage_is_reported_again_after_it_cleared_without_a_grant() {
+    let mut nat = nat_with_blocks(&[0]);
     for now in [NOW, at(60)] {
         let all = || (1024..1400).map(|port| inside(1, port));
         let mut map = |inside| nat.map(Protocol::UDP, inside, external(), now).unwrap();
         let outsides: Vec<_> = all().map(|inside| map(inside).outside).collect();
-        assert!(nat.is_short(external()));
+        assert!(nat.is_low_on_ports(external()));
         assert_eq!(nat.take_low_water(), Some(external()));
         for (inside, outside) in all().zip(outsides) {
             nat.release(Protocol::UDP, inside, outside, now);
@@ -351,8 +351,8 @@ fn a_shortage_that_has_passed_by_itself_is_told_when_it_comes_again() {
 }
 
 #[test]
-fn addresses_that_stay_keep_their_mappings() {
-    let mut nat = granted(&[0]);
+fn set_addresses_keeps_the_mappings_of_remaining_addresses() {
+    let mut nat = nat_with_blocks(&[0]);
     let outside = nat
         .map(Protocol::TCP, inside(1, 1), external(), NOW)
         .unwrap()
@@ -369,7 +369,7 @@ fn addresses_that_stay_keep_their_mappings() {
     assert_eq!(nat.free_ports(external()), 0);
 }
 
-fn granted(blocks: &[u16]) -> Nat {
+fn nat_with_blocks(blocks: &[u16]) -> Nat {
     let mut nat = Nat::new(Settings::with_seed(42), &[external()]);
     for index in blocks {
         nat.grant(external(), block(*index));

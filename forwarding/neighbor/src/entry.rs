@@ -1,34 +1,34 @@
-//! One neighbour and its state (RFC 4861 §7.3.2, without DELAY: nothing above us confirms anything,
-//! so waiting for it would only make verification later).
+//! One neighbour and its state (RFC 4861 §7.3.2). There is no DELAY state, because no upper layer confirms reachability
+//! and waiting would only postpone the probe.
 
 use std::net::IpAddr;
 
 use types::{Giid, Instant, MacAddr};
 
-/// Which neighbour.
+/// A neighbour's interface and IP address.
 pub(crate) type Key = (Giid, IpAddr);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Entry {
     pub(crate) state: State,
-    /// We send to it. Entries of those that only asked us give way to it.
+    /// Whether the router sends packets to this neighbour. Entries learned only from requests are evicted first.
     pub(crate) needed: bool,
-    /// When it was last told something about it.
-    pub(crate) heard_at: Instant,
-    /// When the machine has to look at it.
+    /// When the entry was last learned or confirmed.
+    pub(crate) updated_at: Instant,
+    /// When the entry's timer expires.
     pub(crate) deadline: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum State {
-    /// Asked everybody this many times.
-    Incomplete { asked: u8 },
-    /// Confirmed a short while ago.
+    /// Resolution is in progress; this many multicast solicitations have been sent.
+    Incomplete { attempts: u8 },
+    /// Reachability was confirmed recently.
     Reachable(MacAddr),
-    /// Used without confirmation.
+    /// The MAC address is usable, but not confirmed.
     Stale(MacAddr),
-    /// In use and being confirmed: asked this many times.
-    Probe { mac: MacAddr, asked: u8 },
+    /// The MAC address is in use and being confirmed; this many solicitations have been sent.
+    Probe { mac: MacAddr, attempts: u8 },
 }
 
 impl State {

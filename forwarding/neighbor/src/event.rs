@@ -5,23 +5,23 @@ use std::net::IpAddr;
 
 use types::{Giid, MacAddr, NeighborRecord};
 
-/// Bounds and times.
+/// The size limit and timers of the neighbour cache.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Entries at most, over all interfaces.
+    /// The maximum number of entries, over all interfaces.
     pub max_entries: usize,
-    /// How long an answer counts.
+    /// How long a neighbour stays reachable after a confirmation.
     pub reachable: Duration,
-    /// Between two questions.
+    /// The interval between solicitations.
     pub retransmit: Duration,
 }
 
 impl Settings {
-    /// Room for a /20 full of neighbours.
+    /// The default capacity: enough for a full /20 subnet.
     pub const MAX_ENTRIES: usize = 4096;
 }
 
-/// RFC 4861 §10's times.
+/// The default timers of RFC 4861 §10.
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -35,79 +35,79 @@ impl Default for Settings {
 /// An input to the neighbour cache.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Event {
-    /// A packet wants to go there and its sender knows no MAC address.
+    /// A packet is waiting for this neighbour's MAC address.
     Needed {
-        /// Where.
+        /// The neighbour's interface.
         interface: Giid,
-        /// To whom.
+        /// The neighbour's IP address.
         ip: IpAddr,
     },
-    /// The known MAC address is in use. Tell it now and then, such as once a second, not for each packet.
+    /// Packets are being sent to a resolved neighbour. Report this periodically, such as once a second, not for each
+    /// packet.
     Used {
-        /// Where.
+        /// The neighbour's interface.
         interface: Giid,
-        /// To whom.
+        /// The neighbour's IP address.
         ip: IpAddr,
     },
-    /// Somebody said that `ip` is at `mac`.
-    Heard {
-        /// Where.
+    /// An ARP or Neighbor Discovery message has mapped `ip` to `mac`.
+    Received {
+        /// The interface on which the message arrived.
         interface: Giid,
-        /// Who.
+        /// The advertised IP address.
         ip: IpAddr,
-        /// At which address.
+        /// The advertised MAC address.
         mac: MacAddr,
-        /// How.
-        kind: Heard,
+        /// The type of the message.
+        kind: MessageKind,
     },
-    /// The cluster knows this neighbour.
+    /// A neighbour was replicated from the other node.
     Installed(NeighborRecord),
     /// A deadline may have passed.
     Tick,
-    /// The link lost its carrier.
+    /// The interface lost its carrier.
     LinkDown(Giid),
 }
 
-/// How an address was heard.
+/// The type of ARP or Neighbor Discovery message that advertised a neighbour's MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Heard {
-    /// An ARP reply to us, or a solicited advertisement with the override flag.
+pub enum MessageKind {
+    /// An ARP reply to this router, or a solicited advertisement with the override flag.
     Reply,
     /// A solicited advertisement without the override flag.
     ReplyWithoutOverride,
-    /// It asked for one of our addresses.
+    /// The neighbour's own request for one of the router's addresses.
     Request,
-    /// Unasked: a gratuitous ARP, or an unsolicited advertisement with the override flag.
+    /// A gratuitous ARP, or an unsolicited advertisement with the override flag.
     Gratuitous,
 }
 
 /// An output of the neighbour cache, for the caller to perform.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
-    /// Ask for the address.
+    /// Send an ARP request or neighbour solicitation.
     Solicit {
-        /// Where.
+        /// The interface to send on.
         interface: Giid,
-        /// Whose.
+        /// The IP address to resolve.
         ip: IpAddr,
-        /// Ask this MAC address alone; `None` asks everybody (broadcast, or the solicited-node group).
+        /// The MAC address for a unicast probe; `None` for broadcast or the solicited-node group.
         unicast: Option<MacAddr>,
     },
-    /// New or changed: use it, send what waits for it and, on the active node, replicate it.
+    /// A neighbour is new or has changed: use it, send its queued packets and, on the active node, replicate it.
     Learned(NeighborRecord),
-    /// Nobody answers: drop what waits, forget the MAC address.
+    /// Resolution failed: drop the queued packets, and remove the MAC address.
     Unreachable {
-        /// Where.
+        /// The neighbour's interface.
         interface: Giid,
-        /// Who.
+        /// The neighbour's IP address.
         ip: IpAddr,
     },
-    /// Forget the MAC address, for the link went down or others need the place; when it is needed
-    /// again, ask again.
+    /// Remove the MAC address, because the link went down or the entry was evicted. It is resolved again when needed.
     Forget {
-        /// Where.
+        /// The neighbour's interface.
         interface: Giid,
-        /// Whose.
+        /// The neighbour's IP address.
         ip: IpAddr,
     },
 }

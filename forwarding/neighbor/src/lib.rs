@@ -16,5 +16,5 @@ mod event;
 mod machine;
 mod schedule;
 
-pub use event::{Action, Event, Heard, Settings};
+pub use event::{Action, Event, MessageKind, Settings};
 pub use machine::Neighbors;

@@ -8,54 +8,53 @@ use ipnet::IpNet;
 use types::{Giid, Instant, MacAddr, NeighborRecord};
 
 use crate::entry::{Entry, Key, State};
-use crate::event::{Action, Event, Heard, Settings};
-use crate::schedule::Schedule;
+use crate::event::{Action, Event, MessageKind, Settings};
+use crate::schedule::EntryTable;
 
-/// Questions to everybody before a neighbour counts as absent (`MAX_MULTICAST_SOLICIT`).
+/// The number of multicast solicitations before a neighbour is unreachable (`MAX_MULTICAST_SOLICIT`).
 const MULTICAST_TRIES: u8 = 3;
-/// Questions to the known MAC address before everybody is asked again (`MAX_UNICAST_SOLICIT`; asking
-/// everybody afterwards is RFC 7048's advice for routers: the neighbour may have moved).
+/// The number of unicast probes (`MAX_UNICAST_SOLICIT`) before falling back to multicast, as RFC 7048 advises in case
+/// the neighbour has moved.
 const UNICAST_TRIES: u8 = 3;
-/// Part of the table that may wait for first answers, so that a scan through a subnet from inside
-/// cannot push out the neighbours that exist.
-const INCOMPLETE_SHARE: usize = 4;
+/// At most one in this many entries may be incomplete, so that a subnet scan cannot evict real neighbours.
+const INCOMPLETE_LIMIT_DIVISOR: usize = 4;
 
-/// The neighbours of all interfaces.
+/// The neighbour cache of all interfaces, as a state machine without I/O.
 #[derive(Debug)]
 pub struct Neighbors {
     settings: Settings,
     subnets: BTreeMap<Giid, Vec<IpNet>>,
-    entries: Schedule,
+    entries: EntryTable,
 }
 
 impl Neighbors {
-    /// Knows nobody.
+    /// Creates an empty cache.
     pub fn new(settings: Settings) -> Self {
         Self {
             settings,
             subnets: BTreeMap::new(),
-            entries: Schedule::default(),
+            entries: EntryTable::default(),
         }
     }
 
-    /// Sets the subnets of an interface: nobody outside of them is learned merely because it asked us.
+    /// Sets the subnets of an interface. A sender outside them is not learned from its requests.
     pub fn set_subnets(&mut self, interface: Giid, subnets: Vec<IpNet>) {
         self.subnets.insert(interface, subnets);
     }
 
-    /// Feeds the machine. Without something to do the answer allocates nothing.
+    /// Processes one event, and returns the actions for the caller to perform. An empty result does not allocate.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
-            Event::Needed { interface, ip } => self.needed((interface, ip), now),
-            Event::Used { interface, ip } => self.used((interface, ip), now),
-            Event::Heard {
+            Event::Needed { interface, ip } => self.on_needed((interface, ip), now),
+            Event::Used { interface, ip } => self.on_used((interface, ip), now),
+            Event::Received {
                 interface,
                 ip,
                 mac,
                 kind,
             } => {
                 if can_be_neighbor(ip) && mac != MacAddr::ZERO && !mac.is_group() {
-                    self.heard((interface, ip), mac, kind, now)
+                    self.on_received((interface, ip), mac, kind, now)
                 } else {
                     Vec::new()
                 }
@@ -83,7 +82,7 @@ impl Neighbors {
         self.entries.next_deadline()
     }
 
-    /// The MAC address of a neighbour, when one is known.
+    /// The MAC address of a neighbour, if it is resolved.
     pub fn lookup(&self, interface: Giid, ip: IpAddr) -> Option<MacAddr> {
         self.entries.get((interface, ip))?.state.mac()
     }
@@ -95,23 +94,23 @@ impl Neighbors {
             .filter_map(|(key, state)| Some(record(key, state.mac()?)))
     }
 
-    /// How many entries there are, with those that wait for a first answer.
+    /// The number of entries, including incomplete ones.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
+    /// Whether the cache has no entries.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    fn needed(&mut self, key: Key, now: Instant) -> Vec<Action> {
+    fn on_needed(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
-            return self.ask_first(key, now);
+            return self.start_resolution(key, now);
         };
         match entry.state {
             State::Incomplete { .. } => Vec::new(),
-            // Who asks missed the news.
+            // The requester has missed the earlier `Learned`, so repeat it.
             State::Reachable(mac) | State::Probe { mac, .. } => {
                 self.entries.put(
                     key,
@@ -130,24 +129,25 @@ impl Neighbors {
         }
     }
 
-    fn ask_first(&mut self, key: Key, now: Instant) -> Vec<Action> {
+    fn start_resolution(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let (interface, ip) = key;
         if !can_be_neighbor(ip)
-            || self.entries.incomplete() >= (self.settings.max_entries / INCOMPLETE_SHARE).max(1)
+            || self.entries.incomplete()
+                >= (self.settings.max_entries / INCOMPLETE_LIMIT_DIVISOR).max(1)
         {
             return vec![Action::Unreachable { interface, ip }];
         }
-        let Ok(mut actions) = self.make_room(true) else {
+        let Ok(mut actions) = self.evict_if_full(true) else {
             return vec![Action::Unreachable { interface, ip }];
         };
         self.entries.put(
             key,
             Entry {
-                state: State::Incomplete { asked: 1 },
+                state: State::Incomplete { attempts: 1 },
                 needed: true,
-                heard_at: now,
-                // The first question is the one that gets lost: a switch may just be learning us. So
-                // the second comes sooner than RFC 4861 asks.
+                updated_at: now,
+                // The first solicitation is often lost while a switch learns this router's MAC address, so the second
+                // is sent sooner than RFC 4861 specifies.
                 deadline: Some(now + self.settings.retransmit / 5),
             },
         );
@@ -155,7 +155,7 @@ impl Neighbors {
         actions
     }
 
-    fn used(&mut self, key: Key, now: Instant) -> Vec<Action> {
+    fn on_used(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
             return Vec::new();
         };
@@ -176,7 +176,7 @@ impl Neighbors {
     }
 
     fn probe(&mut self, key: Key, entry: Entry, mac: MacAddr, now: Instant) -> Vec<Action> {
-        let state = State::Probe { mac, asked: 1 };
+        let state = State::Probe { mac, attempts: 1 };
         let deadline = Some(now + self.settings.retransmit);
         self.entries.put(
             key,
@@ -190,33 +190,43 @@ impl Neighbors {
         vec![solicit(key, Some(mac))]
     }
 
-    /// RFC 4861 §7.2.3 (requests) and §7.2.5 (answers); ARP's packets are read the same way.
-    fn heard(&mut self, key: Key, mac: MacAddr, kind: Heard, now: Instant) -> Vec<Action> {
+    /// Handles a request (RFC 4861 §7.2.3) or an advertisement (§7.2.5). ARP packets are treated the same way.
+    fn on_received(
+        &mut self,
+        key: Key,
+        mac: MacAddr,
+        kind: MessageKind,
+        now: Instant,
+    ) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
             return match kind {
-                Heard::Request => self.learn_asker(key, mac, now),
-                // Nobody here waits for it: learning it would let anybody fill the table.
-                Heard::Reply | Heard::ReplyWithoutOverride | Heard::Gratuitous => Vec::new(),
+                MessageKind::Request => self.learn_requester(key, mac, now),
+                // No entry awaits this message. Learning it would let any host fill the table.
+                MessageKind::Reply
+                | MessageKind::ReplyWithoutOverride
+                | MessageKind::Gratuitous => Vec::new(),
             };
         };
         let known = entry.state.mac();
         let same = known == Some(mac);
         match kind {
-            Heard::Reply => self.learn(key, entry, State::Reachable(mac), now),
-            Heard::ReplyWithoutOverride if same || known.is_none() => {
+            MessageKind::Reply => self.learn(key, entry, State::Reachable(mac), now),
+            MessageKind::ReplyWithoutOverride if same || known.is_none() => {
                 self.learn(key, entry, State::Reachable(mac), now)
             }
-            Heard::ReplyWithoutOverride => {
+            MessageKind::ReplyWithoutOverride => {
                 if let State::Reachable(old) = entry.state {
-                    // Two claim the address: the old one stays, but has to prove itself.
+                    // Two MAC addresses claim the IP address: keep the old one, but require a new confirmation.
                     self.learn(key, entry, State::Stale(old), now)
                 } else {
                     Vec::new()
                 }
             }
-            // It hears us or not: that it speaks proves nothing new.
-            Heard::Request | Heard::Gratuitous if same => Vec::new(),
-            Heard::Request | Heard::Gratuitous => self.learn(key, entry, State::Stale(mac), now),
+            // A request or announcement does not prove two-way reachability.
+            MessageKind::Request | MessageKind::Gratuitous if same => Vec::new(),
+            MessageKind::Request | MessageKind::Gratuitous => {
+                self.learn(key, entry, State::Stale(mac), now)
+            }
         }
     }
 
@@ -229,7 +239,7 @@ impl Neighbors {
             key,
             Entry {
                 state,
-                heard_at: now,
+                updated_at: now,
                 deadline,
                 ..entry
             },
@@ -242,8 +252,8 @@ impl Neighbors {
         }
     }
 
-    /// Somebody asked us, so we shall answer it soon: knowing it saves a question.
-    fn learn_asker(&mut self, key: Key, mac: MacAddr, now: Instant) -> Vec<Action> {
+    /// Learns the sender of a request, which saves a solicitation when traffic to it follows.
+    fn learn_requester(&mut self, key: Key, mac: MacAddr, now: Instant) -> Vec<Action> {
         if !self.is_on_link(key) {
             return Vec::new();
         }
@@ -256,7 +266,7 @@ impl Neighbors {
         match self.entries.get(key) {
             None => self.learn_new(key, mac, true, now),
             Some(entry) => match entry.state {
-                // What this node has just heard itself is newer than what it is told.
+                // A recent local confirmation takes precedence over the replicated entry.
                 State::Reachable(_) => Vec::new(),
                 State::Stale(known) | State::Probe { mac: known, .. } if known == mac => Vec::new(),
                 State::Incomplete { .. } | State::Stale(_) | State::Probe { .. } => {
@@ -267,7 +277,7 @@ impl Neighbors {
     }
 
     fn learn_new(&mut self, key: Key, mac: MacAddr, needed: bool, now: Instant) -> Vec<Action> {
-        let Ok(mut actions) = self.make_room(needed) else {
+        let Ok(mut actions) = self.evict_if_full(needed) else {
             return Vec::new();
         };
         self.entries.put(
@@ -275,7 +285,7 @@ impl Neighbors {
             Entry {
                 state: State::Stale(mac),
                 needed,
-                heard_at: now,
+                updated_at: now,
                 deadline: None,
             },
         );
@@ -287,18 +297,20 @@ impl Neighbors {
         let mut actions = Vec::new();
         while let Some((key, entry)) = self.entries.due(now) {
             match entry.state {
-                State::Incomplete { asked } if asked < MULTICAST_TRIES => {
-                    let state = State::Incomplete { asked: asked + 1 };
+                State::Incomplete { attempts } if attempts < MULTICAST_TRIES => {
+                    let state = State::Incomplete {
+                        attempts: attempts + 1,
+                    };
                     self.wait(key, entry, state, now + self.settings.retransmit);
                     actions.push(solicit(key, None));
                 }
-                State::Probe { mac, asked } if asked < UNICAST_TRIES + MULTICAST_TRIES => {
+                State::Probe { mac, attempts } if attempts < UNICAST_TRIES + MULTICAST_TRIES => {
                     let state = State::Probe {
                         mac,
-                        asked: asked + 1,
+                        attempts: attempts + 1,
                     };
                     self.wait(key, entry, state, now + self.settings.retransmit);
-                    actions.push(solicit(key, (asked < UNICAST_TRIES).then_some(mac)));
+                    actions.push(solicit(key, (attempts < UNICAST_TRIES).then_some(mac)));
                 }
                 State::Incomplete { .. } | State::Probe { .. } => {
                     self.entries.remove(key);
@@ -347,12 +359,12 @@ impl Neighbors {
         actions
     }
 
-    /// Makes a place free, if one is wanted; the actions tell who gave way.
-    fn make_room(&mut self, needed: bool) -> Result<Vec<Action>, TableFull> {
+    /// Evicts an entry if the table is full, and returns the resulting `Forget` action.
+    fn evict_if_full(&mut self, needed: bool) -> Result<Vec<Action>, TableFull> {
         if self.entries.len() < self.settings.max_entries {
             return Ok(Vec::new());
         }
-        let key = self.entries.gives_way(needed).ok_or(TableFull)?;
+        let key = self.entries.eviction_candidate(needed).ok_or(TableFull)?;
         self.entries.remove(key);
         let (interface, ip) = key;
         Ok(vec![Action::Forget { interface, ip }])
@@ -369,10 +381,10 @@ impl Neighbors {
     }
 }
 
-/// Nobody gives way.
+/// The table is full, and no entry may be evicted.
 struct TableFull;
 
-/// An address that a host on the link can have.
+/// Whether `ip` is a unicast address that a host on the link can have.
 fn can_be_neighbor(ip: IpAddr) -> bool {
     let broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
     !(ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() || broadcast)
@@ -390,9 +402,9 @@ const fn record((interface, ip): Key, mac: MacAddr) -> NeighborRecord {
     NeighborRecord { interface, ip, mac }
 }
 
-/// The longest a packet waits for a neighbour that does not exist, with these settings.
 impl Settings {
-    /// From the first question to [`Action::Unreachable`].
+    /// The time from the first solicitation to [`Action::Unreachable`]: the longest that a packet waits for an absent
+    /// neighbour.
     pub fn resolution_time(&self) -> Duration {
         self.retransmit / 5 + self.retransmit * (u32::from(MULTICAST_TRIES) - 1)
     }

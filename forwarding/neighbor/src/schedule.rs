@@ -6,16 +6,17 @@ use types::{Giid, Instant};
 
 use crate::entry::{Entry, Key, State};
 
-/// Entries, always in step with their orders: change them only through [`Schedule::put`].
+/// The neighbour entries, with indexes by deadline and by eviction order. Change entries only through
+/// [`EntryTable::put`], which keeps the indexes consistent.
 #[derive(Debug, Default)]
-pub(crate) struct Schedule {
+pub(crate) struct EntryTable {
     entries: BTreeMap<Key, Entry>,
     deadlines: BTreeSet<(Instant, Key)>,
-    /// Those with a MAC address: first those that only asked us, each group the longest unheard first.
-    idle: BTreeSet<(bool, Instant, Key)>,
+    /// The resolved entries in eviction order: those learned only from requests first, then by least recent update.
+    eviction_order: BTreeSet<(bool, Instant, Key)>,
 }
 
-impl Schedule {
+impl EntryTable {
     pub(crate) fn get(&self, key: Key) -> Option<Entry> {
         self.entries.get(&key).copied()
     }
@@ -26,7 +27,8 @@ impl Schedule {
             self.deadlines.insert((deadline, key));
         }
         if entry.state.mac().is_some() {
-            self.idle.insert((entry.needed, entry.heard_at, key));
+            self.eviction_order
+                .insert((entry.needed, entry.updated_at, key));
         }
         self.entries.insert(key, entry);
     }
@@ -36,11 +38,12 @@ impl Schedule {
         if let Some(deadline) = entry.deadline {
             self.deadlines.remove(&(deadline, key));
         }
-        self.idle.remove(&(entry.needed, entry.heard_at, key));
+        self.eviction_order
+            .remove(&(entry.needed, entry.updated_at, key));
         Some(entry)
     }
 
-    /// The next entry whose deadline has come.
+    /// The next entry whose deadline has passed.
     pub(crate) fn due(&self, now: Instant) -> Option<(Key, Entry)> {
         let (_, key) = self
             .deadlines
@@ -53,10 +56,10 @@ impl Schedule {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Who gives way to somebody that we need, or to somebody that only asked us.
-    pub(crate) fn gives_way(&self, to_needed: bool) -> Option<Key> {
-        let (needed, _, key) = self.idle.first()?;
-        (to_needed || !needed).then_some(*key)
+    /// The entry to evict for a new one. A needed entry is evicted only for another needed one.
+    pub(crate) fn eviction_candidate(&self, for_needed: bool) -> Option<Key> {
+        let (needed, _, key) = self.eviction_order.first()?;
+        (for_needed || !needed).then_some(*key)
     }
 
     pub(crate) fn keys_on(&self, interface: Giid) -> Vec<Key> {
@@ -75,8 +78,8 @@ impl Schedule {
         self.entries.len()
     }
 
-    /// Entries that wait for a first answer.
+    /// The number of entries that await their first reply.
     pub(crate) fn incomplete(&self) -> usize {
-        self.entries.len() - self.idle.len()
+        self.entries.len() - self.eviction_order.len()
     }
 }

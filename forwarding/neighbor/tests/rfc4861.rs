@@ -1,30 +1,34 @@
-//! The machine against RFC 4861 §7.2–7.3 and, for ARP, RFC 826 and what operators expect of it.
+//! Conformance tests of the neighbour cache against RFC 4861 §7.2–7.3 and, for ARP, RFC 826 and common practice.
 
 #![expect(
     clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
+    reason = "test helpers panic on unexpected errors"
 )]
 
 use std::net::IpAddr;
 use std::time::Duration;
 
-use neighbor::{Action, Event, Heard, Neighbors, Settings};
+use neighbor::{Action, Event, MessageKind, Neighbors, Settings};
 use types::{Giid, Instant, MacAddr, NeighborRecord};
 
 const LAN: Giid = Giid(1);
 const WAN: Giid = Giid(2);
-const A: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xa]);
-const B: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xb]);
+const MAC_A: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xa]);
+const MAC_B: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xb]);
 
-/// §7.2.2: three questions to everybody, the second one early, then the packets are given up.
+/// §7.2.2: three multicast solicitations, the second one early, and then the queued packets are dropped.
 #[test]
-fn an_absent_neighbor_is_asked_three_times_and_then_unreachable() {
-    let mut lab = Lab::new();
-    assert_eq!(lab.at(0, needed(1)), [ask(1, None)]);
-    assert_eq!(lab.at(100, needed(1)), [], "it is being asked already");
+fn absent_neighbor_is_unreachable_after_three_solicitations() {
+    let mut lab = CacheFixture::new();
+    assert_eq!(lab.at(0, needed(1)), [solicit(1, None)]);
+    assert_eq!(
+        lab.at(100, needed(1)),
+        [],
+        "resolution is already in progress"
+    );
     assert_eq!(lab.at(199, Event::Tick), []);
-    assert_eq!(lab.at(200, Event::Tick), [ask(1, None)]);
-    assert_eq!(lab.at(1200, Event::Tick), [ask(1, None)]);
+    assert_eq!(lab.at(200, Event::Tick), [solicit(1, None)]);
+    assert_eq!(lab.at(1200, Event::Tick), [solicit(1, None)]);
     assert_eq!(lab.deadline(), Some(2200));
     assert_eq!(lab.at(2200, Event::Tick), [unreachable(1)]);
     assert_eq!(
@@ -34,104 +38,126 @@ fn an_absent_neighbor_is_asked_three_times_and_then_unreachable() {
     assert_eq!((lab.neighbors.len(), lab.deadline()), (0, None));
     assert_eq!(
         lab.at(2300, needed(1)),
-        [ask(1, None)],
-        "and asked again when needed again"
+        [solicit(1, None)],
+        "a later packet restarts resolution"
     );
 }
 
-/// §7.2.5, first rows: any answer resolves what waits for one.
+/// §7.2.5: any message from the neighbour resolves an incomplete entry.
 #[test]
-fn whoever_is_waited_for_is_learned_from_whatever_it_says() {
+fn incomplete_entry_is_resolved_by_any_message_from_the_neighbor() {
     for (kind, confirmed) in [
-        (Heard::Reply, true),
-        (Heard::ReplyWithoutOverride, true),
-        (Heard::Request, false),
-        (Heard::Gratuitous, false),
+        (MessageKind::Reply, true),
+        (MessageKind::ReplyWithoutOverride, true),
+        (MessageKind::Request, false),
+        (MessageKind::Gratuitous, false),
     ] {
-        let mut lab = Lab::new();
+        let mut lab = CacheFixture::new();
         lab.at(0, needed(1));
-        assert_eq!(lab.at(5, heard(1, A, kind)), [learned(1, A)], "{kind:?}");
-        assert_eq!(lab.mac(1), Some(A));
-        // Only what answered a question counts as confirmed and has a deadline.
+        assert_eq!(
+            lab.at(5, received(1, MAC_A, kind)),
+            [learned(1, MAC_A)],
+            "{kind:?}"
+        );
+        assert_eq!(lab.mac(1), Some(MAC_A));
+        // Only a solicited reply confirms reachability and starts the reachable timer.
         assert_eq!(lab.deadline(), confirmed.then_some(30_005), "{kind:?}");
     }
 }
 
 /// Invariant: packets never wait for a confirmation.
 #[test]
-fn a_reachable_neighbor_becomes_stale_in_silence_and_is_probed_only_in_use() {
-    let mut lab = Lab::resolved(1, A);
+fn reachable_neighbor_becomes_stale_and_is_probed_only_when_used() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
     assert_eq!(lab.at(29_999, used(1)), []);
     assert_eq!(lab.at(30_000, Event::Tick), []);
-    assert_eq!((lab.mac(1), lab.deadline()), (Some(A), None));
-    assert_eq!(lab.at(90_000, used(1)), [ask(1, Some(A))]);
-    assert_eq!(lab.at(90_001, used(1)), [], "one question at a time");
-    assert_eq!(lab.mac(1), Some(A));
+    assert_eq!((lab.mac(1), lab.deadline()), (Some(MAC_A), None));
+    assert_eq!(lab.at(90_000, used(1)), [solicit(1, Some(MAC_A))]);
+    assert_eq!(lab.at(90_001, used(1)), [], "only one probe is outstanding");
+    assert_eq!(lab.mac(1), Some(MAC_A));
     assert_eq!(
-        lab.at(90_002, heard(1, A, Heard::Reply)),
+        lab.at(90_002, received(1, MAC_A, MessageKind::Reply)),
         [],
         "nothing new: nothing to replicate"
     );
     assert_eq!(lab.deadline(), Some(120_002));
 }
 
-/// RFC 7048: before a neighbour in use is given up, everybody is asked where it went.
+/// RFC 7048: unicast probes are followed by multicast ones before a neighbour in use is declared unreachable.
 #[test]
-fn a_silent_neighbor_is_asked_itself_then_everybody_is_then_it_is_unreachable() {
-    let mut lab = Lab::resolved(1, A);
+fn unresponsive_neighbor_gets_unicast_then_multicast_probes_before_failing() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
     lab.at(30_000, Event::Tick);
     let mut asked = lab.at(40_000, used(1));
     for second in 41..46 {
         asked.extend(lab.at(second * 1000, Event::Tick));
-        assert_eq!(lab.mac(1), Some(A), "in use until the end");
+        assert_eq!(lab.mac(1), Some(MAC_A), "in use until the end");
     }
-    let unicast = [ask(1, Some(A)); 3];
-    assert_eq!(asked, [&unicast[..], &[ask(1, None); 3]].concat());
+    let unicast = [solicit(1, Some(MAC_A)); 3];
+    assert_eq!(asked, [&unicast[..], &[solicit(1, None); 3]].concat());
     assert_eq!(lab.at(46_000, Event::Tick), [unreachable(1)]);
     assert_eq!(lab.mac(1), None);
 }
 
-/// §7.2.5: what the override flag decides, and who is believed while confirmed.
+/// §7.2.5: only an advertisement with the override flag replaces a known MAC address.
 #[test]
 fn an_advertisement_without_override_does_not_replace_a_known_address() {
-    let mut lab = Lab::resolved(1, A);
-    assert_eq!(lab.at(10, heard(1, B, Heard::ReplyWithoutOverride)), []);
-    assert_eq!(lab.mac(1), Some(A));
+    let mut lab = CacheFixture::resolved(1, MAC_A);
+    assert_eq!(
+        lab.at(10, received(1, MAC_B, MessageKind::ReplyWithoutOverride)),
+        []
+    );
+    assert_eq!(lab.mac(1), Some(MAC_A));
     assert_eq!(
         lab.deadline(),
         None,
-        "reachable became stale: A has to prove itself"
+        "reachable became stale: the old MAC needs confirmation"
     );
-    assert_eq!(lab.at(20, heard(1, B, Heard::ReplyWithoutOverride)), []);
-    assert_eq!(lab.at(30, heard(1, A, Heard::ReplyWithoutOverride)), []);
-    assert_eq!(lab.deadline(), Some(30_030), "and did");
-    assert_eq!(lab.at(40, heard(1, B, Heard::Reply)), [learned(1, B)]);
+    assert_eq!(
+        lab.at(20, received(1, MAC_B, MessageKind::ReplyWithoutOverride)),
+        []
+    );
+    assert_eq!(
+        lab.at(30, received(1, MAC_A, MessageKind::ReplyWithoutOverride)),
+        []
+    );
+    assert_eq!(lab.deadline(), Some(30_030), "the old MAC is confirmed");
+    assert_eq!(
+        lab.at(40, received(1, MAC_B, MessageKind::Reply)),
+        [learned(1, MAC_B)]
+    );
 }
 
 /// A server that fails over announces itself; the new address is used at once and verified in use.
 #[test]
-fn a_gratuitous_announcement_moves_a_known_neighbor_and_makes_no_new_one() {
-    let mut lab = Lab::resolved(1, A);
-    assert_eq!(lab.at(10, heard(1, B, Heard::Gratuitous)), [learned(1, B)]);
-    assert_eq!(lab.at(11, used(1)), [ask(1, Some(B))]);
-    assert_eq!(lab.at(12, heard(2, B, Heard::Gratuitous)), []);
-    assert_eq!(lab.at(12, heard(3, B, Heard::Reply)), []);
+fn gratuitous_announcement_updates_a_known_neighbor_but_creates_none() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
+    assert_eq!(
+        lab.at(10, received(1, MAC_B, MessageKind::Gratuitous)),
+        [learned(1, MAC_B)]
+    );
+    assert_eq!(lab.at(11, used(1)), [solicit(1, Some(MAC_B))]);
+    assert_eq!(lab.at(12, received(2, MAC_B, MessageKind::Gratuitous)), []);
+    assert_eq!(lab.at(12, received(3, MAC_B, MessageKind::Reply)), []);
     assert_eq!((lab.mac(2), lab.mac(3)), (None, None));
 }
 
 #[test]
-fn a_repeated_announcement_of_the_same_address_confirms_nothing() {
-    let mut lab = Lab::resolved(1, A);
-    for kind in [Heard::Gratuitous, Heard::Request] {
-        assert_eq!(lab.at(10, heard(1, A, kind)), []);
+fn repeated_announcement_does_not_extend_reachability() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
+    for kind in [MessageKind::Gratuitous, MessageKind::Request] {
+        assert_eq!(lab.at(10, received(1, MAC_A, kind)), []);
         assert_eq!(lab.deadline(), Some(30_000), "{kind:?}");
     }
 }
 
 #[test]
-fn who_asks_us_is_learned_if_it_is_on_link() {
-    let mut lab = Lab::new();
-    assert_eq!(lab.at(0, heard(7, A, Heard::Request)), [learned(7, A)]);
+fn sender_of_a_request_is_learned_only_if_on_link() {
+    let mut lab = CacheFixture::new();
+    assert_eq!(
+        lab.at(0, received(7, MAC_A, MessageKind::Request)),
+        [learned(7, MAC_A)]
+    );
     for stranger in [
         "203.0.113.9",
         "2001:db8:ffff::1",
@@ -140,20 +166,20 @@ fn who_asks_us_is_learned_if_it_is_on_link() {
         "::",
         "127.0.0.1",
     ] {
-        let event = Event::Heard {
+        let event = Event::Received {
             interface: LAN,
             ip: stranger.parse().unwrap(),
-            mac: B,
-            kind: Heard::Request,
+            mac: MAC_B,
+            kind: MessageKind::Request,
         };
         assert_eq!(lab.at(1, event), [], "{stranger}");
     }
     let link_local: IpAddr = "fe80::7".parse().unwrap();
-    let event = Event::Heard {
+    let event = Event::Received {
         interface: LAN,
         ip: link_local,
-        mac: B,
-        kind: Heard::Request,
+        mac: MAC_B,
+        kind: MessageKind::Request,
     };
     assert_eq!(
         lab.at(2, event).len(),
@@ -164,15 +190,15 @@ fn who_asks_us_is_learned_if_it_is_on_link() {
 }
 
 #[test]
-fn addresses_that_nobody_can_have_are_neither_learned_nor_asked_for() {
-    let mut lab = Lab::new();
+fn non_unicast_addresses_are_neither_learned_nor_solicited() {
+    let mut lab = CacheFixture::new();
     lab.at(0, needed(1));
     for mac in [
         MacAddr::ZERO,
         MacAddr::BROADCAST,
         MacAddr([1, 0, 0x5e, 0, 0, 1]),
     ] {
-        assert_eq!(lab.at(1, heard(1, mac, Heard::Reply)), [], "{mac}");
+        assert_eq!(lab.at(1, received(1, mac, MessageKind::Reply)), [], "{mac}");
     }
     for ip in ["255.255.255.255", "224.0.0.1", "0.0.0.0", "ff02::1", "::1"] {
         let ip = ip.parse().unwrap();
@@ -181,59 +207,62 @@ fn addresses_that_nobody_can_have_are_neither_learned_nor_asked_for() {
     }
 }
 
-/// Invariant 4 of the design: a takeover asks nobody before it forwards.
+/// Invariant 4: after a takeover, a node forwards without resolving neighbours first.
 #[test]
 fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
-    let mut lab = Lab::new();
-    assert_eq!(lab.at(0, installed(1, A)), [learned(1, A)]);
+    let mut lab = CacheFixture::new();
+    assert_eq!(lab.at(0, installed(1, MAC_A)), [learned(1, MAC_A)]);
     assert_eq!(
-        lab.at(1, installed(1, A)),
+        lab.at(1, installed(1, MAC_A)),
         [],
         "applying twice changes nothing"
     );
     assert_eq!(
         (lab.mac(1), lab.deadline()),
-        (Some(A), None),
-        "a standby asks nobody"
+        (Some(MAC_A), None),
+        "a standby sends no solicitations"
     );
-    assert_eq!(lab.at(60_000, used(1)), [ask(1, Some(A))]);
-    assert_eq!(lab.at(60_001, heard(1, A, Heard::Reply)), []);
+    assert_eq!(lab.at(60_000, used(1)), [solicit(1, Some(MAC_A))]);
+    assert_eq!(lab.at(60_001, received(1, MAC_A, MessageKind::Reply)), []);
     assert_eq!(
-        lab.at(60_002, installed(1, B)),
+        lab.at(60_002, installed(1, MAC_B)),
         [],
-        "what was just heard is newer"
+        "a local confirmation takes precedence"
     );
-    assert_eq!(lab.mac(1), Some(A));
+    assert_eq!(lab.mac(1), Some(MAC_A));
 }
 
 #[test]
-fn a_record_resolves_what_waits_and_replaces_what_is_stale() {
-    let mut lab = Lab::new();
+fn replicated_record_resolves_an_incomplete_entry_and_replaces_a_stale_one() {
+    let mut lab = CacheFixture::new();
     lab.at(0, needed(1));
-    assert_eq!(lab.at(1, installed(1, A)), [learned(1, A)]);
+    assert_eq!(lab.at(1, installed(1, MAC_A)), [learned(1, MAC_A)]);
     assert_eq!(lab.deadline(), None);
-    assert_eq!(lab.at(2, installed(1, B)), [learned(1, B)]);
+    assert_eq!(lab.at(2, installed(1, MAC_B)), [learned(1, MAC_B)]);
 }
 
 #[test]
-fn asking_for_a_known_neighbor_tells_it_again() {
-    let mut lab = Lab::resolved(1, A);
-    assert_eq!(lab.at(1, needed(1)), [learned(1, A)]);
+fn needed_event_for_a_resolved_neighbor_repeats_the_learned_action() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
+    assert_eq!(lab.at(1, needed(1)), [learned(1, MAC_A)]);
     lab.at(30_000, Event::Tick);
-    assert_eq!(lab.at(30_001, needed(1)), [learned(1, A), ask(1, Some(A))]);
-    assert_eq!(lab.at(30_002, needed(1)), [learned(1, A)]);
+    assert_eq!(
+        lab.at(30_001, needed(1)),
+        [learned(1, MAC_A), solicit(1, Some(MAC_A))]
+    );
+    assert_eq!(lab.at(30_002, needed(1)), [learned(1, MAC_A)]);
 }
 
 #[test]
-fn a_link_that_goes_down_takes_its_neighbors_with_it_and_no_others() {
-    let mut lab = Lab::resolved(1, A);
+fn link_down_removes_only_the_neighbors_of_that_interface() {
+    let mut lab = CacheFixture::resolved(1, MAC_A);
     lab.at(1, needed(2));
     lab.at(
         2,
         Event::Installed(NeighborRecord {
             interface: WAN,
             ip: ip(1),
-            mac: B,
+            mac: MAC_B,
         }),
     );
     let forget = Action::Forget {
@@ -242,31 +271,31 @@ fn a_link_that_goes_down_takes_its_neighbors_with_it_and_no_others() {
     };
     assert_eq!(lab.at(3, Event::LinkDown(LAN)), [forget, unreachable(2)]);
     assert_eq!(lab.deadline(), None);
-    assert_eq!(lab.neighbors.lookup(WAN, ip(1)), Some(B));
+    assert_eq!(lab.neighbors.lookup(WAN, ip(1)), Some(MAC_B));
     assert_eq!(lab.neighbors.iter().count(), 1);
 }
 
-/// Who only asks us, however often and under however many names, cannot push out whom we need.
+/// Requests from any number of senders cannot evict the neighbours that the router needs.
 #[test]
-fn a_flood_of_askers_does_not_displace_neighbors_in_use() {
-    let mut lab = Lab::sized(8);
+fn request_flood_does_not_evict_neighbors_in_use() {
+    let mut lab = CacheFixture::sized(8);
     for host in 1..=6 {
-        lab.at(0, installed(host, A));
+        lab.at(0, installed(host, MAC_A));
     }
     for host in 100..200 {
-        lab.at(1, heard(host, B, Heard::Request));
+        lab.at(1, received(host, MAC_B, MessageKind::Request));
     }
-    assert!((1..=6).all(|host| lab.mac(host) == Some(A)));
+    assert!((1..=6).all(|host| lab.mac(host) == Some(MAC_A)));
     assert_eq!(lab.neighbors.len(), 8);
-    assert_eq!(lab.mac(199), Some(B), "among askers the newest stays");
+    assert_eq!(lab.mac(199), Some(MAC_B), "the newest requester is kept");
 
     for host in 7..=8 {
-        lab.at(2, installed(host, A));
+        lab.at(2, installed(host, MAC_A));
     }
     assert_eq!(
-        lab.at(3, heard(201, B, Heard::Request)),
+        lab.at(3, received(201, MAC_B, MessageKind::Request)),
         [],
-        "no place is left for askers"
+        "no entry can be evicted for a requester"
     );
     let answer = lab.at(4, needed(9));
     assert_eq!(
@@ -276,29 +305,29 @@ fn a_flood_of_askers_does_not_displace_neighbors_in_use() {
                 interface: LAN,
                 ip: ip(1)
             },
-            ask(9, None)
+            solicit(9, None)
         ]
     );
 }
 
-/// A scan through the subnet from inside.
+/// An inside host scans the subnet, which starts a resolution for every address.
 #[test]
-fn a_scan_cannot_fill_the_table_with_questions() {
-    let mut lab = Lab::sized(8);
-    lab.at(0, installed(200, A));
+fn subnet_scan_cannot_fill_the_table_with_incomplete_entries() {
+    let mut lab = CacheFixture::sized(8);
+    lab.at(0, installed(200, MAC_A));
     let mut refused = 0;
     for host in 1..=100 {
         refused += usize::from(lab.at(0, needed(host)) == [unreachable(host)]);
     }
     assert_eq!((refused, lab.neighbors.len()), (98, 3));
-    assert_eq!(lab.mac(200), Some(A));
+    assert_eq!(lab.mac(200), Some(MAC_A));
 }
 
-struct Lab {
+struct CacheFixture {
     neighbors: Neighbors,
 }
 
-impl Lab {
+impl CacheFixture {
     fn new() -> Self {
         Self::sized(64)
     }
@@ -313,11 +342,11 @@ impl Lab {
         Self { neighbors }
     }
 
-    /// Host `host` answered at time 0.
+    /// A cache in which `host` was resolved at time 0.
     fn resolved(host: u8, mac: MacAddr) -> Self {
         let mut lab = Self::new();
         lab.at(0, needed(host));
-        lab.at(0, heard(host, mac, Heard::Reply));
+        lab.at(0, received(host, mac, MessageKind::Reply));
         lab
     }
 
@@ -354,8 +383,8 @@ fn used(host: u8) -> Event {
     }
 }
 
-fn heard(host: u8, mac: MacAddr, kind: Heard) -> Event {
-    Event::Heard {
+fn received(host: u8, mac: MacAddr, kind: MessageKind) -> Event {
+    Event::Received {
         interface: LAN,
         ip: ip(host),
         mac,
@@ -371,7 +400,7 @@ fn installed(host: u8, mac: MacAddr) -> Event {
     })
 }
 
-fn ask(host: u8, unicast: Option<MacAddr>) -> Action {
+fn solicit(host: u8, unicast: Option<MacAddr>) -> Action {
     Action::Solicit {
         interface: LAN,
         ip: ip(host),

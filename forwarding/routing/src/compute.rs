@@ -8,24 +8,24 @@ use types::Giid;
 
 use crate::input::{ConnectedInterface, StaticRoute, StaticTarget};
 
-/// Administrative distance of a subnet we are in: nothing is nearer.
+/// The administrative distance of a connected subnet, which is the lowest possible.
 const CONNECTED_DISTANCE: u8 = 0;
 
-/// What routing found.
+/// The result of route computation.
 #[derive(Clone, Debug, Default)]
-pub struct Computed {
-    /// The table to forward by.
+pub struct ComputedRoutes {
+    /// The resulting FIB.
     pub fib: Fib,
-    /// Static routes that are not in it, and why.
+    /// The static routes that are not in the FIB, with the reasons.
     pub unresolved: Vec<Unresolved>,
 }
 
-/// A static route that leads nowhere at the moment.
+/// A static route whose next hop cannot currently be resolved.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Unresolved {
-    /// The route as it was typed.
+    /// The route as configured.
     pub route: StaticRoute,
-    /// What is missing.
+    /// Why the route could not be resolved.
     pub reason: UnresolvedReason,
 }
 
@@ -41,21 +41,21 @@ pub enum UnresolvedReason {
     /// A link-local gateway is on every link: the route must name the interface.
     #[error("link-local gateway {0} needs an interface")]
     AmbiguousLinkLocal(IpAddr),
-    /// The interface is not there (not configured on this node, or down).
+    /// The interface is down, or not configured on this node.
     #[error("interface {0} is not available")]
     NoInterface(Giid),
     /// A recursive gateway needs a route that is neither the default route nor this one.
     #[error("no other route leads to gateway {0}")]
     NoRouteToGateway(IpAddr),
-    /// The gateway is tracked.
+    /// The gateway is tracked, and does not reply.
     #[error("gateway {0} does not answer")]
     GatewayLost(IpAddr),
 }
 
-/// The FIB of these interfaces and static routes. Pass only interfaces that are usable: a subnet of an
-/// interface that is down leads nowhere.
-pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> Computed {
-    let mut computed = Computed::default();
+/// Computes the FIB of connected and static routes. Pass only usable interfaces, because every given subnet is
+/// installed.
+pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> ComputedRoutes {
+    let mut computed = ComputedRoutes::default();
     for interface in interfaces {
         let on_link = Target::hop(interface.interface, None);
         let path = Path::new(Origin::Connected, CONNECTED_DISTANCE, on_link);
@@ -64,13 +64,17 @@ pub fn compute(interfaces: &[ConnectedInterface], statics: &[StaticRoute]) -> Co
         }
     }
     for route in statics {
-        computed.take(route, resolve(route, interfaces));
+        computed.add_static_route(route, resolve(route, interfaces));
     }
     computed
 }
 
-impl Computed {
-    pub(crate) fn take(&mut self, route: &StaticRoute, found: Result<Target, UnresolvedReason>) {
+impl ComputedRoutes {
+    pub(crate) fn add_static_route(
+        &mut self,
+        route: &StaticRoute,
+        found: Result<Target, UnresolvedReason>,
+    ) {
         match found {
             Ok(target) => {
                 let path = Path::new(Origin::Static, route.distance, target);
@@ -100,7 +104,7 @@ fn resolve(
                 None if is_link_local(gateway) => {
                     return Err(UnresolvedReason::AmbiguousLinkLocal(gateway));
                 }
-                None => nearest(interfaces, gateway),
+                None => interface_for_gateway(interfaces, gateway),
             };
             interface
                 .map(|interface| Target::hop(interface, Some(gateway)))
@@ -121,13 +125,13 @@ fn find(
 
 fn gateway_on(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
     let connected = interface.subnets.iter().any(|net| net.contains(&gateway));
-    // A link-local address needs no subnet of ours: each link has it (RFC 4291 §2.5.6).
+    // A link-local address needs no connected subnet, because every link has that prefix (RFC 4291 §2.5.6).
     (connected || is_link_local(gateway)).then_some(interface.interface)
 }
 
-/// The interface whose subnet holds the gateway most specifically; the lowest id among equals, so that
-/// the order of the configuration does not matter.
-fn nearest(interfaces: &[ConnectedInterface], gateway: IpAddr) -> Option<Giid> {
+/// The interface with the most specific subnet that contains `gateway`. Ties go to the lowest ID, so that the
+/// configuration order is irrelevant.
+fn interface_for_gateway(interfaces: &[ConnectedInterface], gateway: IpAddr) -> Option<Giid> {
     interfaces
         .iter()
         .flat_map(|interface| interface.subnets.iter().map(move |net| (net, interface)))

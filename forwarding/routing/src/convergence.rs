@@ -16,67 +16,67 @@ use types::Instant;
 /// The convergence state of a protocol.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Convergence {
-    /// Its stale routes are held.
+    /// The protocol has not converged, and its stale routes are retained.
     Waiting {
-        /// Since when they are.
+        /// When the hold started.
         since: Instant,
-        /// What it waits for, in words.
+        /// Descriptions of the conditions that are still awaited.
         awaited: Vec<String>,
     },
-    /// The same, while the last routes are on their way.
+    /// The daemons have converged, but stale routes are retained while the last updates arrive from zebra.
     Settling {
-        /// Since when they are held.
+        /// When the hold started.
         since: Instant,
-        /// Since when none was confirmed.
+        /// When a stale route was last confirmed, or settling started.
         quiet_since: Instant,
     },
-    /// It has no stale routes.
+    /// The protocol has converged, and has no stale routes.
     Converged {
-        /// Since when.
+        /// When the protocol converged.
         since: Instant,
     },
 }
 
-/// What the daemons of a protocol say of themselves.
+/// The convergence progress that a protocol's daemons report.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Progress {
-    /// They wait for this, in words.
+    /// The daemons still wait for the described conditions.
     Awaits(Vec<String>),
-    /// They have heard everybody: End-of-RIB, or full adjacencies.
+    /// All neighbours have sent their routes: End-of-RIB was received, or the adjacencies are full.
     Complete {
-        /// How many of their routes zebra has selected.
+        /// The number of the protocol's routes that zebra has selected.
         routes: usize,
     },
 }
 
-/// The end of a hold.
+/// A report that a protocol's hold has ended and its stale routes were removed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Sweep {
-    /// Of which protocol.
+    /// The protocol.
     pub origin: Origin,
-    /// Why now.
+    /// Why the hold ended.
     pub cause: SweepCause,
-    /// How long it has lasted.
+    /// How long the stale routes were retained.
     pub held_for: Duration,
-    /// Stale routes that were taken out.
+    /// The number of stale routes removed.
     pub swept: usize,
-    /// Routes that are left.
+    /// The number of the protocol's routes that remain.
     pub kept: usize,
 }
 
-/// Why stale routes were given up.
+/// Why stale routes were removed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum SweepCause {
-    /// Their protocol has converged.
+    /// The protocol has converged.
     Converged,
-    /// It has not, in time: it still waited for this.
+    /// The hold time expired while the protocol still waited for these conditions.
     HoldTime(Vec<String>),
-    /// The configuration has no such protocol.
+    /// The protocol is not configured.
     NotConfigured,
 }
 
 impl Convergence {
-    /// Since when stale routes are held; `None` if none are.
+    /// When the current hold of stale routes started; `None` if there is none.
     pub const fn holds_since(&self) -> Option<Instant> {
         match self {
             Self::Waiting { since, .. } | Self::Settling { since, .. } => Some(*since),
@@ -84,7 +84,7 @@ impl Convergence {
         }
     }
 
-    /// What it waits for.
+    /// Descriptions of the conditions that convergence still waits for.
     pub fn awaited(&self) -> Vec<String> {
         match self {
             Self::Waiting { awaited, .. } => awaited.clone(),
@@ -93,27 +93,29 @@ impl Convergence {
         }
     }
 
-    pub(crate) fn begun(now: Instant) -> Self {
+    pub(crate) fn initial(now: Instant) -> Self {
         Self::Waiting {
             since: now,
             awaited: vec!["the routing stack".to_owned()],
         }
     }
 
-    /// From the beginning, but for the time: a daemon that ends again and again holds nothing for ever.
+    /// Returns to the initial state, but keeps the hold's start time, so that a daemon that keeps crashing cannot
+    /// retain routes forever.
     pub(crate) fn restart(&mut self, now: Instant) {
-        *self = Self::begun(self.holds_since().unwrap_or(now));
+        *self = Self::initial(self.holds_since().unwrap_or(now));
     }
 
-    /// A stale route was confirmed.
+    /// Records that a stale route was confirmed, which restarts the quiet period.
     pub(crate) const fn confirmed(&mut self, now: Instant) {
         if let Self::Settling { quiet_since, .. } = self {
             *quiet_since = now;
         }
     }
 
-    /// Whether the protocol has converged by this word, when `arrived` of its routes are here.
-    pub(crate) fn hear(
+    /// Applies a progress report, given that `arrived` routes have been received from zebra. Returns whether the
+    /// protocol has now converged.
+    pub(crate) fn on_progress(
         &mut self,
         (origin, progress): (Origin, Progress),
         arrived: usize,
@@ -132,16 +134,18 @@ impl Convergence {
                 *self = Self::Settling { since, quiet_since };
             }
             (&Self::Settling { quiet_since, .. }, Progress::Complete { routes }) => {
-                return arrived >= routes && now.saturating_since(quiet_since) >= settling(origin);
+                return arrived >= routes
+                    && now.saturating_since(quiet_since) >= settling_time(origin);
             }
         }
         false
     }
 }
 
-const fn settling(origin: Origin) -> Duration {
+const fn settling_time(origin: Origin) -> Duration {
     match origin {
-        // A neighbour names the new adjacency up to `MinLSInterval` later (RFC 2328 appendix B); then paths are computed.
+        // A neighbour advertises the new adjacency up to `MinLSInterval` later (RFC 2328 appendix B), and only then are
+        // paths computed.
         Origin::Ospf => Duration::from_secs(8),
         Origin::Connected
         | Origin::Static

@@ -8,50 +8,49 @@ use types::Giid;
 /// A network-interface with the subnets it is connected to.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConnectedInterface {
-    /// The interface.
+    /// The interface's ID.
     pub interface: Giid,
-    /// Its subnets; host bits are ignored.
+    /// The connected subnets; host bits are ignored.
     pub subnets: Vec<IpNet>,
 }
 
-/// A route typed by hand.
+/// A configured static route.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct StaticRoute {
-    /// The destinations; host bits are ignored.
+    /// The destination prefix; host bits are ignored.
     pub prefix: IpNet,
     /// Administrative distance, 1 to 255.
     pub distance: u8,
-    /// Where their packets go.
+    /// The route's next hop or action.
     pub target: StaticTarget,
 }
 
-/// Where a static route leads.
+/// The next hop or action of a static route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StaticTarget {
-    /// To a neighbour on one of our subnets.
+    /// Forward to a gateway in a connected subnet.
     Gateway {
-        /// The neighbour.
+        /// The gateway's address.
         gateway: IpAddr,
-        /// The interface it must be on; `None` means whichever is connected to it. A link-local
-        /// gateway needs one.
+        /// The egress interface; `None` selects the one connected to the gateway. Required for a link-local gateway.
         via: Option<Giid>,
     },
-    /// To the destination itself on this interface's link.
+    /// Forward directly to the destination on this interface.
     OnLink(Giid),
-    /// Nowhere, on purpose.
+    /// Discard the packets.
     Blackhole,
 }
 
-/// A static route that holds only while its gateway answers, or while another route leads there.
+/// A tracked or recursive static route, which is valid only while its gateway replies or is reachable by another route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DependentRoute {
-    /// The destinations.
+    /// The destination prefix.
     pub prefix: IpNet,
     /// Administrative distance, 1 to 255.
     pub distance: u8,
-    /// A neighbour, or a host behind one.
+    /// The gateway, which may be on link or behind another router.
     pub gateway: IpAddr,
-    /// It is tracked, and does not answer.
+    /// Whether the gateway is tracked and does not reply.
     pub is_lost: bool,
 }
 

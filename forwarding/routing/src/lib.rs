@@ -17,7 +17,7 @@ mod overlay;
 mod rib;
 mod selected;
 
-pub use compute::{Computed, Unresolved, UnresolvedReason, compute};
+pub use compute::{ComputedRoutes, Unresolved, UnresolvedReason, compute};
 pub use convergence::{Convergence, Progress, Sweep, SweepCause};
 pub use input::{ConnectedInterface, DependentRoute, StaticRoute, StaticTarget};
 pub use overlay::overlay;

@@ -2,15 +2,16 @@
 
 use fib::{Fib, NextHop, Target};
 
-use crate::compute::{Computed, UnresolvedReason};
+use crate::compute::{ComputedRoutes, UnresolvedReason};
 use crate::input::DependentRoute;
 
-/// `learnt` with those of `routes` that lead somewhere now.
+/// Adds those of `routes` that can currently be resolved to a copy of `learnt`.
 ///
-/// A gateway is looked up among all other routes but the default route, which leads everywhere and so proves nothing. A route
-/// is resolved after those that may lead to its gateway; of routes that lead to each other, the first one goes by the rest.
-pub fn overlay(configured: &Fib, learnt: &Fib, routes: &[DependentRoute]) -> Computed {
-    let mut computed = Computed {
+/// A gateway is looked up among all other routes except the default route, which would match any address. A route is
+/// resolved after those that may cover its gateway. In a dependency cycle, the first route is resolved without the
+/// others.
+pub fn overlay(configured: &Fib, learnt: &Fib, routes: &[DependentRoute]) -> ComputedRoutes {
+    let mut computed = ComputedRoutes {
         fib: learnt.clone(),
         unresolved: Vec::new(),
     };
@@ -24,7 +25,7 @@ pub fn overlay(configured: &Fib, learnt: &Fib, routes: &[DependentRoute]) -> Com
         let is_next = |route| !left.iter().any(|other| needs(route, other));
         let route = left.remove(left.iter().position(is_next).unwrap_or_default());
         let target = resolve(&route, configured, &computed.fib);
-        computed.take(&route.into(), target);
+        computed.add_static_route(&route.into(), target);
     }
     computed
 }
@@ -33,18 +34,18 @@ fn resolve(route: &DependentRoute, one: &Fib, other: &Fib) -> Result<Target, Unr
     if route.is_lost {
         return Err(UnresolvedReason::GatewayLost(route.gateway));
     }
-    let way = one.lookup_with(other, route.gateway).filter(|way| {
-        // In the table, this route would be the one to its own gateway.
-        let is_circle = route.prefix.contains(&route.gateway)
-            && route.prefix.prefix_len() >= way.prefix.prefix_len();
-        way.prefix.prefix_len() > 0 && !is_circle
+    let covering = one.lookup_with(other, route.gateway).filter(|covering| {
+        // Once installed, this route would be the best match for its own gateway.
+        let is_self_referential = route.prefix.contains(&route.gateway)
+            && route.prefix.prefix_len() >= covering.prefix.prefix_len();
+        covering.prefix.prefix_len() > 0 && !is_self_referential
     });
-    let way = way.ok_or(UnresolvedReason::NoRouteToGateway(route.gateway))?;
+    let covering = covering.ok_or(UnresolvedReason::NoRouteToGateway(route.gateway))?;
     let further = |hop: &NextHop| NextHop {
         gateway: hop.gateway.or(Some(route.gateway)),
         ..*hop
     };
-    Ok(match way.path.target() {
+    Ok(match covering.path.target() {
         Target::Hops(hops) => Target::Hops(hops.iter().map(further).collect()),
         Target::Blackhole => Target::Blackhole,
     })

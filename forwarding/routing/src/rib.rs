@@ -14,97 +14,100 @@ use types::{Giid, Instant};
 use wire::fpm::Message;
 
 use crate::convergence::{Convergence, Progress, Sweep, SweepCause};
-use crate::selected::{RouteAttributes, Selected, origin};
+use crate::selected::{RouteAttributes, SelectedRoutes, origin};
 
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
-    /// These protocols are spoken from now on, and stale routes held for so long at most.
+    /// Sets the configured protocols, and the maximum hold time of stale routes.
     Configured(BTreeSet<Origin>, Duration),
-    /// The other node had learnt these; those that are not known better are stale.
+    /// The routes that the other node had learnt. Those not already in the RIB are added as stale.
     Inherited(Fib),
-    /// Zebra has connected and will say everything anew; its devices are these interfaces.
+    /// Zebra has connected and will resend all routes. The map translates its interface indexes.
     Connected(BTreeMap<u32, Giid>),
-    /// It is gone.
+    /// The connection to zebra was lost.
     Disconnected,
-    /// What it said, and in which second of Unix time.
-    Told(Vec<Message>, u32),
-    /// A daemon of this protocol has ended.
-    Ended(Origin),
-    /// What those that run say of themselves.
+    /// FPM messages from zebra, with their arrival time in seconds of Unix time.
+    FpmMessages(Vec<Message>, u32),
+    /// A daemon of this protocol has exited.
+    DaemonExited(Origin),
+    /// The convergence progress that a protocol's daemons report.
     Observed(Origin, Progress),
-    /// Time has passed.
+    /// A hold timer may have expired.
     Tick,
 }
 
 /// The routing information base, with stale-route retention.
 #[derive(Debug, Default)]
 pub struct Rib {
-    /// `None` without a connection.
-    selected: Option<Selected>,
+    /// The routes received on the current zebra connection; `None` while disconnected.
+    selected: Option<SelectedRoutes>,
     learnt: Fib,
-    /// A part of `learnt`.
+    /// The stale subset of `learnt`.
     stale: Fib,
     protocols: BTreeMap<Origin, Convergence>,
-    /// How often a daemon of each has ended.
-    lives: BTreeMap<Origin, u32>,
+    /// The number of daemon exits per protocol, which identifies the daemon's current incarnation.
+    incarnations: BTreeMap<Origin, u32>,
     hold: Duration,
 }
 
 impl Rib {
-    /// What packets follow, stale or not.
+    /// All learnt routes that are used for forwarding, including stale ones.
     pub const fn learnt(&self) -> &Fib {
         &self.learnt
     }
 
-    /// Those of them that are stale.
+    /// The learnt routes that are stale.
     pub const fn stale(&self) -> &Fib {
         &self.stale
     }
 
-    /// How far each protocol is.
+    /// The convergence state of each configured protocol.
     pub const fn protocols(&self) -> &BTreeMap<Origin, Convergence> {
         &self.protocols
     }
 
-    /// Routes of `origin` that zebra has selected, whether they can be used or not.
+    /// The number of routes of `origin` that zebra has selected, whether usable or not.
     pub fn len_of(&self, origin: Origin) -> usize {
         self.selected.as_ref().map_or(0, |it| it.len_of(origin))
     }
 
-    /// Whether zebra is there.
+    /// Whether zebra is connected.
     pub const fn is_connected(&self) -> bool {
         self.selected.is_some()
     }
 
-    /// When a hold time is over.
+    /// When the next hold time expires.
     pub fn next_deadline(&self) -> Option<Instant> {
         let holds = self.protocols.values().filter_map(Convergence::holds_since);
         holds.min().map(|since| since + self.hold)
     }
 
-    /// One step; gives the holds that it ends.
+    /// Processes one event, and returns a report for each hold that it ends.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Sweep> {
         match event {
-            Event::Configured(spoken, hold) => {
+            Event::Configured(configured, hold) => {
                 self.hold = hold;
-                self.protocols.retain(|origin, _| spoken.contains(origin));
-                for origin in spoken {
+                self.protocols
+                    .retain(|origin, _| configured.contains(origin));
+                for origin in configured {
                     let protocol = self.protocols.entry(origin);
-                    protocol.or_insert_with(|| Convergence::begun(now));
+                    protocol.or_insert_with(|| Convergence::initial(now));
                 }
                 let all = Origin::ALL.into_iter();
-                let given_up: Vec<_> = all.filter(|it| !self.protocols.contains_key(it)).collect();
-                for origin in given_up {
-                    self.forget(origin);
+                let removed: Vec<_> = all.filter(|it| !self.protocols.contains_key(it)).collect();
+                for origin in removed {
+                    self.mark_stale(origin);
                 }
             }
             Event::Inherited(routes) => self.inherit(&routes),
-            Event::Connected(devices) => self.begin_anew(Some(Selected::new(devices)), now),
-            Event::Disconnected => self.begin_anew(None, now),
-            Event::Told(messages, unix_s) => self.hear(messages, unix_s, now),
-            Event::Ended(origin) => {
-                *self.lives.entry(origin).or_default() += 1;
+            Event::Connected(devices) => {
+                self.mark_all_stale(Some(SelectedRoutes::new(devices)), now)
+            }
+            Event::Disconnected => self.mark_all_stale(None, now),
+            Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),
+            Event::DaemonExited(origin) => {
+                *self.incarnations.entry(origin).or_default() += 1;
                 if let Some(protocol) = self.protocols.get_mut(&origin) {
                     protocol.restart(now);
                 }
@@ -112,7 +115,7 @@ impl Rib {
             Event::Observed(origin, progress) => {
                 let arrived = self.selected.as_ref().map(|it| it.len_of(origin));
                 if let Some((protocol, arrived)) = self.protocols.get_mut(&origin).zip(arrived)
-                    && protocol.hear((origin, progress), arrived, now)
+                    && protocol.on_progress((origin, progress), arrived, now)
                 {
                     return vec![self.sweep(origin, SweepCause::Converged, now)];
                 }
@@ -122,7 +125,7 @@ impl Rib {
         self.sweep_overdue(now)
     }
 
-    fn begin_anew(&mut self, selected: Option<Selected>, now: Instant) {
+    fn mark_all_stale(&mut self, selected: Option<SelectedRoutes>, now: Instant) {
         self.selected = selected;
         self.stale = self.learnt.clone();
         for protocol in self.protocols.values_mut() {
@@ -141,7 +144,7 @@ impl Rib {
         }
         let is_held = |origin| routes.len_of(origin) == 0 || self.holds(origin);
         if self.learnt.is_empty() && Origin::ALL.into_iter().all(is_held) {
-            // A takeover, which copies nothing.
+            // On a takeover the RIB is empty, so the tables are shared instead of copied.
             (self.learnt, self.stale) = (routes.clone(), routes.clone());
             return;
         }
@@ -153,8 +156,8 @@ impl Rib {
         }
     }
 
-    /// Nobody will speak of these routes again.
-    fn forget(&mut self, origin: Origin) {
+    /// Marks all routes of a protocol that is not configured as stale, so that they are swept.
+    fn mark_stale(&mut self, origin: Origin) {
         if self.learnt.len_of(origin) == 0 {
             return;
         }
@@ -163,11 +166,11 @@ impl Rib {
         }
     }
 
-    fn hear(&mut self, messages: Vec<Message>, unix_s: u32, now: Instant) {
+    fn apply_messages(&mut self, messages: Vec<Message>, unix_s: u32, now: Instant) {
         let Some(mut selected) = self.selected.take() else {
             return;
         };
-        selected.begin(unix_s);
+        selected.set_time(unix_s);
         for message in messages {
             match message {
                 Message::Object(id, object) => selected.set_object(id, object),
@@ -179,18 +182,18 @@ impl Rib {
                 } => match origin(protocol) {
                     None => self.withdraw(&mut selected, prefix),
                     Some(origin) => {
-                        let advice = RouteAttributes {
+                        let attributes = RouteAttributes {
                             origin,
-                            life: self.life(origin),
+                            incarnation: self.incarnation(origin),
                             is_v6: prefix.addr().is_ipv6(),
                             via,
                         };
-                        // It may stand in for the route of a daemon that has ended.
+                        // This route may only be replacing one whose daemon has exited.
                         let before = selected.get(prefix);
                         if before.is_some_and(|it| it.origin != origin && self.is_orphan(it)) {
                             self.withdraw(&mut selected, prefix);
                         }
-                        self.install(prefix, selected.insert(prefix, advice), now);
+                        self.install(prefix, selected.insert(prefix, attributes), now);
                     }
                 },
             }
@@ -201,24 +204,27 @@ impl Rib {
         self.selected = Some(selected);
     }
 
-    fn life(&self, origin: Origin) -> u32 {
-        self.lives.get(&origin).map_or(0, |life| *life)
+    fn incarnation(&self, origin: Origin) -> u32 {
+        self.incarnations
+            .get(&origin)
+            .map_or(0, |incarnation| *incarnation)
     }
 
-    /// Whether a daemon has said this that has ended since, and whose successor has not converged.
-    fn is_orphan(&self, advice: &RouteAttributes) -> bool {
-        advice.life < self.life(advice.origin) && self.holds(advice.origin)
+    /// Whether a route came from a daemon that has since exited, and whose successor has not converged.
+    fn is_orphan(&self, attributes: &RouteAttributes) -> bool {
+        attributes.incarnation < self.incarnation(attributes.origin)
+            && self.holds(attributes.origin)
     }
 
     fn install(&mut self, prefix: IpNet, path: Option<Arc<Path>>, now: Instant) {
         let Some(path) = path else {
-            // Its next hops may still come.
+            // Keep a stale route, because the new route's next hops may still arrive.
             if self.stale.get(prefix).is_none() {
                 self.learnt.set(prefix, None);
             }
             return;
         };
-        // BGP's route is not given up for OSPF's, only because that one is back first.
+        // Do not replace a stale BGP route with an OSPF route just because OSPF has reconverged first.
         let stale = self.stale.get(prefix);
         if stale.is_some_and(|stale| stale.distance() < path.distance()) {
             return;
@@ -228,19 +234,20 @@ impl Rib {
         {
             protocol.confirmed(now);
         }
-        // What is only confirmed keeps its age, and nobody hears of it.
+        // An unchanged route keeps its age, and causes no update.
         let known = self.learnt.get(prefix);
-        if !known.is_some_and(|known| known.says_the_same(&path)) {
+        if !known.is_some_and(|known| known.eq_ignoring_age(&path)) {
             self.learnt.set(prefix, Some(path));
         }
     }
 
-    fn withdraw(&mut self, selected: &mut Selected, prefix: IpNet) {
-        let Some(advice) = selected.remove(prefix) else {
+    fn withdraw(&mut self, selected: &mut SelectedRoutes, prefix: IpNet) {
+        let Some(attributes) = selected.remove(prefix) else {
             return;
         };
-        if self.is_orphan(&advice) {
-            // Zebra tidies up behind a daemon that has ended: no neighbour has withdrawn anything.
+        if self.is_orphan(&attributes) {
+            // Zebra withdraws the routes of a daemon that has exited. No neighbour has withdrawn this one, so retain
+            // it.
             self.stale.set(prefix, self.learnt.get(prefix).cloned());
         } else if self.stale.get(prefix).is_none() {
             self.learnt.set(prefix, None);

@@ -7,36 +7,36 @@ use std::sync::Arc;
 use fib::{NextHop, Origin, Path, Target};
 use ipnet::IpNet;
 use types::Giid;
-use wire::fpm::{Hop, Object, Protocol, Via};
+use wire::fpm::{Hop, NextHopObject, Protocol, Via};
 
-/// Next hops of one route that are used; the most that FRR is built for.
-const MOST_HOPS: usize = 256;
+/// The maximum number of next hops used per route, which is FRR's own build limit.
+const MAX_NEXT_HOPS: usize = 256;
 
 /// The attributes that many routes share.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct RouteAttributes {
     pub(crate) origin: Origin,
-    /// How often a daemon of that protocol had ended before.
-    pub(crate) life: u32,
+    /// The incarnation of the protocol's daemon: how often it had exited before.
+    pub(crate) incarnation: u32,
     pub(crate) is_v6: bool,
     pub(crate) via: Via,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Selected {
+pub(crate) struct SelectedRoutes {
     devices: BTreeMap<u32, Giid>,
     routes: BTreeMap<IpNet, Arc<RouteAttributes>>,
     counts: BTreeMap<Origin, usize>,
-    objects: BTreeMap<u32, Object>,
-    /// Objects that are not what they were when routes were last resolved.
+    objects: BTreeMap<u32, NextHopObject>,
+    /// The next-hop objects that have changed since routes were last resolved.
     changed: BTreeSet<u32>,
-    /// Every advice once, with its path if that was made in this second.
-    advices: BTreeMap<Arc<RouteAttributes>, Option<Arc<Path>>>,
+    /// The interned attribute sets, each with its path if that was resolved in the current second.
+    interned: BTreeMap<Arc<RouteAttributes>, Option<Arc<Path>>>,
     unix_s: u32,
 }
 
-impl Selected {
-    /// Nothing said yet, by a zebra whose devices are these interfaces.
+impl SelectedRoutes {
+    /// Creates an empty table for a zebra connection. `devices` maps its interface indexes to interfaces.
     pub(crate) fn new(devices: BTreeMap<u32, Giid>) -> Self {
         Self {
             devices,
@@ -44,39 +44,43 @@ impl Selected {
         }
     }
 
-    /// Routes of `origin`, whether they can be used or not.
+    /// The number of routes of `origin`, whether usable or not.
     pub(crate) fn len_of(&self, origin: Origin) -> usize {
         self.counts.get(&origin).map_or(0, |count| *count)
     }
 
-    /// What comes now is learnt in this second.
-    pub(crate) fn begin(&mut self, unix_s: u32) {
+    /// Sets the timestamp of the routes that follow. A new second clears the cached paths and unused attribute sets.
+    pub(crate) fn set_time(&mut self, unix_s: u32) {
         if core::mem::replace(&mut self.unix_s, unix_s) != unix_s {
-            self.advices.retain(|advice, path| {
+            self.interned.retain(|attributes, path| {
                 *path = None;
-                Arc::strong_count(advice) > 1
+                Arc::strong_count(attributes) > 1
             });
         }
     }
 
-    /// Takes a route; gives its path, if it leads anywhere.
-    pub(crate) fn insert(&mut self, prefix: IpNet, advice: RouteAttributes) -> Option<Arc<Path>> {
-        let known = self.advices.get_key_value(&advice);
-        let advice = known.map_or_else(|| Arc::new(advice), |(known, _)| Arc::clone(known));
-        *self.counts.entry(advice.origin).or_default() += 1;
-        let before = self.routes.insert(prefix, Arc::clone(&advice));
+    /// Inserts a route, and returns its path if it has a usable next hop.
+    pub(crate) fn insert(
+        &mut self,
+        prefix: IpNet,
+        attributes: RouteAttributes,
+    ) -> Option<Arc<Path>> {
+        let known = self.interned.get_key_value(&attributes);
+        let attributes = known.map_or_else(|| Arc::new(attributes), |(known, _)| Arc::clone(known));
+        *self.counts.entry(attributes.origin).or_default() += 1;
+        let before = self.routes.insert(prefix, Arc::clone(&attributes));
         self.uncount(before.as_deref());
-        self.path(&advice)
+        self.path(&attributes)
     }
 
     pub(crate) fn get(&self, prefix: IpNet) -> Option<&RouteAttributes> {
         self.routes.get(&prefix).map(Arc::as_ref)
     }
 
-    /// Where the route of `prefix` leads, if there is one and it does.
+    /// The path of the route for `prefix`, if there is one with a usable next hop.
     pub(crate) fn path_of(&mut self, prefix: IpNet) -> Option<Arc<Path>> {
-        let advice = Arc::clone(self.routes.get(&prefix)?);
-        self.path(&advice)
+        let attributes = Arc::clone(self.routes.get(&prefix)?);
+        self.path(&attributes)
     }
 
     pub(crate) fn remove(&mut self, prefix: IpNet) -> Option<Arc<RouteAttributes>> {
@@ -85,13 +89,15 @@ impl Selected {
         before
     }
 
-    fn uncount(&mut self, advice: Option<&RouteAttributes>) {
-        if let Some(count) = advice.and_then(|advice| self.counts.get_mut(&advice.origin)) {
+    fn uncount(&mut self, attributes: Option<&RouteAttributes>) {
+        if let Some(count) =
+            attributes.and_then(|attributes| self.counts.get_mut(&attributes.origin))
+        {
             *count -= 1;
         }
     }
 
-    pub(crate) fn set_object(&mut self, id: u32, object: Option<Object>) {
+    pub(crate) fn set_object(&mut self, id: u32, object: Option<NextHopObject>) {
         if self.objects.get(&id) != object.as_ref() {
             self.changed.insert(id);
         }
@@ -101,77 +107,81 @@ impl Selected {
         };
     }
 
-    /// The routes whose objects have changed, with the paths that they have now.
+    /// Resolves the routes whose next-hop objects have changed, and returns their new paths.
     pub(crate) fn resolve_again(&mut self) -> Vec<(IpNet, Option<Arc<Path>>)> {
         let changed = core::mem::take(&mut self.changed);
         let is_changed = |id: &u32| match self.objects.get(id) {
             _ if changed.contains(id) => true,
-            Some(Object::Group(members)) => members.iter().any(|(id, _)| changed.contains(id)),
-            Some(Object::Hop(_) | Object::Blackhole) | None => false,
+            Some(NextHopObject::Group(members)) => {
+                members.iter().any(|(id, _)| changed.contains(id))
+            }
+            Some(NextHopObject::Hop(_) | NextHopObject::Blackhole) | None => false,
         };
         let mut paths = BTreeMap::new();
-        for advice in self.advices.keys().filter(|_| !changed.is_empty()) {
-            if matches!(&advice.via, Via::Object(id) if is_changed(id)) {
-                let is_used = Arc::strong_count(advice) > 1;
-                paths.insert(Arc::clone(advice), (self.resolve(advice), is_used));
+        for attributes in self.interned.keys().filter(|_| !changed.is_empty()) {
+            if matches!(&attributes.via, Via::Object(id) if is_changed(id)) {
+                let is_used = Arc::strong_count(attributes) > 1;
+                paths.insert(Arc::clone(attributes), (self.resolve(attributes), is_used));
             }
         }
-        for (advice, (path, _)) in &paths {
-            self.advices.insert(Arc::clone(advice), path.clone());
+        for (attributes, (path, _)) in &paths {
+            self.interned.insert(Arc::clone(attributes), path.clone());
         }
-        // Most objects come before their first route and go after their last one: then no route is looked at.
+        // Most objects are added before their first route and removed after their last, so the routes need no scan.
         if !paths.values().any(|(_, is_used)| *is_used) {
             return Vec::new();
         }
         let routes = self.routes.iter();
-        let again =
-            routes.filter_map(|(prefix, advice)| Some((*prefix, paths.get(advice)?.0.clone())));
+        let again = routes
+            .filter_map(|(prefix, attributes)| Some((*prefix, paths.get(attributes)?.0.clone())));
         again.collect()
     }
 
-    fn path(&mut self, advice: &Arc<RouteAttributes>) -> Option<Arc<Path>> {
-        if let Some(Some(path)) = self.advices.get(advice) {
+    fn path(&mut self, attributes: &Arc<RouteAttributes>) -> Option<Arc<Path>> {
+        if let Some(Some(path)) = self.interned.get(attributes) {
             return Some(Arc::clone(path));
         }
-        let path = self.resolve(advice);
-        self.advices.insert(Arc::clone(advice), path.clone());
+        let path = self.resolve(attributes);
+        self.interned.insert(Arc::clone(attributes), path.clone());
         path
     }
 
-    fn resolve(&self, advice: &RouteAttributes) -> Option<Arc<Path>> {
-        let hops = match &advice.via {
+    fn resolve(&self, attributes: &RouteAttributes) -> Option<Arc<Path>> {
+        let hops = match &attributes.via {
             Via::Blackhole => None,
             Via::Hops(hops) => Some(hops.clone()),
             Via::Object(id) => match self.objects.get(id)? {
-                Object::Blackhole => None,
-                Object::Hop(hop) => Some(vec![*hop]),
-                Object::Group(members) => Some(self.members(members)),
+                NextHopObject::Blackhole => None,
+                NextHopObject::Hop(hop) => Some(vec![*hop]),
+                NextHopObject::Group(members) => Some(self.members(members)),
             },
         };
         let target = match hops {
             None => Target::Blackhole,
             Some(hops) => {
-                let usable = hops.iter().filter_map(|hop| self.usable(hop, advice));
-                let usable: Vec<_> = usable.take(MOST_HOPS).collect();
+                let usable = hops.iter().filter_map(|hop| self.usable(hop, attributes));
+                let usable: Vec<_> = usable.take(MAX_NEXT_HOPS).collect();
                 (!usable.is_empty()).then_some(Target::Hops(usable))?
             }
         };
-        let path = Path::new(advice.origin, distance(advice.origin), target);
+        let path = Path::new(attributes.origin, distance(attributes.origin), target);
         Some(Arc::new(path.learnt_at(self.unix_s)))
     }
 
-    /// Those that are there already.
+    /// The members of a next-hop group that have been received so far.
     fn members(&self, members: &[(u32, u16)]) -> Vec<Hop> {
         let hop = |&(id, weight): &(u32, u16)| match self.objects.get(&id)? {
-            Object::Hop(hop) => Some(Hop { weight, ..*hop }),
-            Object::Blackhole | Object::Group(_) => None,
+            NextHopObject::Hop(hop) => Some(Hop { weight, ..*hop }),
+            NextHopObject::Blackhole | NextHopObject::Group(_) => None,
         };
         members.iter().filter_map(hop).collect()
     }
 
-    /// By an interface of ours, to a neighbour of the route's own family.
-    fn usable(&self, hop: &Hop, advice: &RouteAttributes) -> Option<NextHop> {
-        let suits = hop.gateway.is_none_or(|it| it.is_ipv6() == advice.is_v6);
+    /// Converts a next hop, if it uses a known interface and its gateway is of the route's address family.
+    fn usable(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
+        let suits = hop
+            .gateway
+            .is_none_or(|it| it.is_ipv6() == attributes.is_v6);
         suits.then_some(NextHop {
             interface: *self.devices.get(&hop.device)?,
             gateway: hop.gateway,
@@ -180,7 +190,7 @@ impl Selected {
     }
 }
 
-/// `None` of what the node knows better itself.
+/// The origin of a zebra route; `None` for kernel and static routes, which the node computes itself.
 pub(crate) const fn origin(protocol: Protocol) -> Option<Origin> {
     match protocol {
         Protocol::KERNEL | Protocol::STATIC => None,
@@ -192,8 +202,8 @@ pub(crate) const fn origin(protocol: Protocol) -> Option<Origin> {
     }
 }
 
-/// Zebra does not say it, so these are the least that each protocol has. It knows the static routes, and sends no route that
-/// one of them beats.
+/// The lowest default administrative distance of each protocol, because FPM does not carry the real one. Zebra has the
+/// static routes too, and sends no route that one of them beats.
 const fn distance(origin: Origin) -> u8 {
     match origin {
         Origin::Connected | Origin::Static | Origin::Other => 1,

@@ -2,13 +2,15 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
+    reason = "test helpers panic on unexpected errors"
 )]
 
 use std::net::IpAddr;
 
 use fib::{Origin, Target};
-use routing::{Computed, ConnectedInterface, StaticRoute, StaticTarget, UnresolvedReason, compute};
+use routing::{
+    ComputedRoutes, ConnectedInterface, StaticRoute, StaticTarget, UnresolvedReason, compute,
+};
 use types::Giid;
 
 const LAN: Giid = Giid(1);
@@ -35,7 +37,7 @@ fn connected_subnets_are_on_link() {
 }
 
 #[test]
-fn a_static_route_leaves_by_the_interface_of_its_gateway() {
+fn static_route_uses_the_interface_connected_to_its_gateway() {
     let computed = compute(
         &interfaces(),
         &[
@@ -76,9 +78,9 @@ fn the_lower_distance_wins_and_a_connected_subnet_beats_every_static_route() {
     assert_eq!(hop(&computed, "192.0.2.9"), Some((LAN, "192.0.2.9".into())));
 }
 
-/// The backup route serves as soon as the better one's interface is gone.
+/// The backup route is used as soon as the preferred route's interface is gone.
 #[test]
-fn a_route_whose_interface_is_down_gives_way_to_the_next_one() {
+fn backup_route_is_used_when_the_preferred_interface_is_down() {
     let statics = [
         via("203.0.113.0/24", 10, "198.51.100.1"),
         via("203.0.113.0/24", 20, "192.0.2.1"),
@@ -93,12 +95,12 @@ fn a_route_whose_interface_is_down_gives_way_to_the_next_one() {
 }
 
 #[test]
-fn a_blackhole_is_a_route_without_a_hop() {
+fn blackhole_route_matches_and_has_no_next_hop() {
     let computed = compute(
         &interfaces(),
         &[
             via("203.0.113.0/24", 1, "198.51.100.1"),
-            to("203.0.113.8/29", StaticTarget::Blackhole),
+            static_route("203.0.113.8/29", StaticTarget::Blackhole),
         ],
     );
     let route = computed.fib.lookup("203.0.113.9".parse().unwrap()).unwrap();
@@ -108,7 +110,7 @@ fn a_blackhole_is_a_route_without_a_hop() {
 
 #[test]
 fn an_on_link_route_needs_its_interface() {
-    let statics = [to("203.0.113.0/24", StaticTarget::OnLink(WAN))];
+    let statics = [static_route("203.0.113.0/24", StaticTarget::OnLink(WAN))];
     let computed = compute(&interfaces(), &statics);
     assert_eq!(
         hop(&computed, "203.0.113.5"),
@@ -119,9 +121,9 @@ fn an_on_link_route_needs_its_interface() {
 }
 
 #[test]
-fn what_cannot_be_resolved_is_told_with_its_reason() {
+fn unresolvable_static_routes_are_reported_with_their_reason() {
     let link_local: IpAddr = "fe80::1".parse().unwrap();
-    let stranger: IpAddr = "203.0.113.1".parse().unwrap();
+    let off_link: IpAddr = "203.0.113.1".parse().unwrap();
     let lan_gateway: IpAddr = "192.0.2.1".parse().unwrap();
     let named = |gateway, via| StaticTarget::Gateway {
         gateway,
@@ -130,7 +132,7 @@ fn what_cannot_be_resolved_is_told_with_its_reason() {
     for (route, reason) in [
         (
             via("0.0.0.0/0", 1, "203.0.113.1"),
-            UnresolvedReason::GatewayNotConnected(stranger),
+            UnresolvedReason::GatewayNotConnected(off_link),
         ),
         (
             via("::/0", 1, "192.0.2.1"),
@@ -141,11 +143,11 @@ fn what_cannot_be_resolved_is_told_with_its_reason() {
             UnresolvedReason::AmbiguousLinkLocal(link_local),
         ),
         (
-            to("0.0.0.0/0", named(lan_gateway, WAN)),
+            static_route("0.0.0.0/0", named(lan_gateway, WAN)),
             UnresolvedReason::GatewayNotConnected(lan_gateway),
         ),
         (
-            to("0.0.0.0/0", named(lan_gateway, Giid(9))),
+            static_route("0.0.0.0/0", named(lan_gateway, Giid(9))),
             UnresolvedReason::NoInterface(Giid(9)),
         ),
     ] {
@@ -155,7 +157,7 @@ fn what_cannot_be_resolved_is_told_with_its_reason() {
         assert_eq!(computed.fib.len(), compute(&interfaces(), &[]).fib.len());
     }
     let target = named(link_local, WAN);
-    let computed = compute(&interfaces(), &[to("::/0", target)]);
+    let computed = compute(&interfaces(), &[static_route("::/0", target)]);
     assert_eq!(
         hop(&computed, "2001:db8:ffff::1"),
         Some((WAN, "fe80::1".into()))
@@ -163,7 +165,7 @@ fn what_cannot_be_resolved_is_told_with_its_reason() {
 }
 
 #[test]
-fn a_gateway_in_nested_subnets_belongs_to_the_narrower_one() {
+fn gateway_in_nested_subnets_resolves_to_the_most_specific_one() {
     let mut interfaces = interfaces();
     interfaces.push(ConnectedInterface {
         interface: Giid(3),
@@ -196,11 +198,11 @@ fn via(prefix: &str, distance: u8, gateway: &str) -> StaticRoute {
     };
     StaticRoute {
         distance,
-        ..to(prefix, target)
+        ..static_route(prefix, target)
     }
 }
 
-fn to(prefix: &str, target: StaticTarget) -> StaticRoute {
+fn static_route(prefix: &str, target: StaticTarget) -> StaticRoute {
     StaticRoute {
         prefix: prefix.parse().unwrap(),
         distance: 1,
@@ -208,7 +210,7 @@ fn to(prefix: &str, target: StaticTarget) -> StaticRoute {
     }
 }
 
-fn hop(computed: &Computed, destination: &str) -> Option<(Giid, String)> {
+fn hop(computed: &ComputedRoutes, destination: &str) -> Option<(Giid, String)> {
     let destination = destination.parse().unwrap();
     let route = computed.fib.lookup(destination)?;
     let hop = route.path.target().hops().first()?;
@@ -218,7 +220,7 @@ fn hop(computed: &Computed, destination: &str) -> Option<(Giid, String)> {
     ))
 }
 
-fn reasons(computed: &Computed) -> Vec<UnresolvedReason> {
+fn reasons(computed: &ComputedRoutes) -> Vec<UnresolvedReason> {
     computed
         .unresolved
         .iter()

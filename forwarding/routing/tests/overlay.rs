@@ -1,24 +1,24 @@
-//! Static routes that depend on a gateway's answers, or on a route to it.
+//! Tests of tracked and recursive static routes.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use fib::{Fib, Origin, Path, Target};
-use routing::{Computed, DependentRoute, UnresolvedReason, overlay};
+use routing::{ComputedRoutes, DependentRoute, UnresolvedReason, overlay};
 use types::Giid;
 
 #[test]
-fn a_recursive_route_leaves_where_the_route_to_its_gateway_does_in_whatever_order() {
+fn recursive_route_takes_the_next_hop_of_its_gateway_in_any_order() {
     let routes = [
         via("198.18.2.0/24", "198.18.1.1"),
         via("198.18.1.0/24", "198.51.100.1"),
     ];
-    let computed = over(&[("198.51.100.0/24", "203.0.113.9")], &routes);
+    let computed = overlay_on(&[("198.51.100.0/24", "203.0.113.9")], &routes);
     assert_eq!(gateway(&computed, "198.18.2.7"), Some("203.0.113.9".into()));
-    assert_eq!(over(&[], &routes).unresolved.len(), 2);
+    assert_eq!(overlay_on(&[], &routes).unresolved.len(), 2);
 }
 
 #[test]
-fn neither_the_default_route_nor_the_route_itself_leads_to_a_gateway() {
+fn gateway_is_not_resolved_by_the_default_route_or_the_route_itself() {
     let learnt = [
         ("0.0.0.0/0", "203.0.113.9"),
         ("198.18.0.0/15", "203.0.113.9"),
@@ -28,31 +28,31 @@ fn neither_the_default_route_nor_the_route_itself_leads_to_a_gateway() {
         via("198.18.1.0/24", "198.18.1.1"),
     ] {
         let reason = UnresolvedReason::NoRouteToGateway(route.gateway);
-        assert_eq!(over(&learnt, &[route]).unresolved[0].reason, reason);
+        assert_eq!(overlay_on(&learnt, &[route]).unresolved[0].reason, reason);
     }
     let circle = [
         via("198.18.1.0/24", "198.18.2.1"),
         via("198.18.2.0/24", "198.18.1.1"),
     ];
-    assert_eq!(over(&[], &circle).unresolved.len(), 2);
+    assert_eq!(overlay_on(&[], &circle).unresolved.len(), 2);
 }
 
 #[test]
-fn a_tracked_route_gives_way_while_its_gateway_is_lost() {
+fn tracked_route_is_withdrawn_while_its_gateway_is_down() {
     let learnt = [("0.0.0.0/0", "203.0.113.9")];
     let mut route = via("0.0.0.0/0", "203.0.113.7");
     assert_eq!(
-        gateway(&over(&learnt, &[route]), "192.0.2.1"),
+        gateway(&overlay_on(&learnt, &[route]), "192.0.2.1"),
         Some("203.0.113.7".into())
     );
     route.is_lost = true;
     assert_eq!(
-        gateway(&over(&learnt, &[route]), "192.0.2.1"),
+        gateway(&overlay_on(&learnt, &[route]), "192.0.2.1"),
         Some("203.0.113.9".into())
     );
 }
 
-fn over(learnt: &[(&str, &str)], routes: &[DependentRoute]) -> Computed {
+fn overlay_on(learnt: &[(&str, &str)], routes: &[DependentRoute]) -> ComputedRoutes {
     let (mut configured, mut fib) = (Fib::default(), Fib::default());
     let on_link = Path::new(Origin::Connected, 0, Target::hop(Giid(2), None));
     configured.offer("203.0.113.0/24".parse().unwrap(), on_link);
@@ -72,7 +72,7 @@ fn via(prefix: &str, gateway: &str) -> DependentRoute {
     }
 }
 
-fn gateway(computed: &Computed, destination: &str) -> Option<String> {
+fn gateway(computed: &ComputedRoutes, destination: &str) -> Option<String> {
     let route = computed.fib.lookup(destination.parse().unwrap())?;
     Some(route.path.target().hops().first()?.gateway?.to_string())
 }

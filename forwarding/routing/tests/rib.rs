@@ -1,6 +1,6 @@
 //! Tests that the FIB is retained while the RIB is rebuilt (RFC 4724 §4.1).
 
-#![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,26 +10,26 @@ use ipnet::IpNet;
 use proptest::prelude::*;
 use routing::{Event, Progress, Rib, Sweep, SweepCause};
 use types::{Giid, Instant};
-use wire::fpm::{Hop, Message, Object, Protocol, Via};
+use wire::fpm::{Hop, Message, NextHopObject, Protocol, Via};
 
 const HOLD: Duration = Duration::from_mins(2);
 const DEVICE: u32 = 7;
 
 #[test]
-fn what_vanished_in_a_takeover_goes_after_end_of_rib_and_what_changed_changes_at_once() {
-    let mut node = Node::inheriting(&[(1, 10), (2, 10), (3, 10)]);
-    node.tell([bgp(1, 10), bgp(2, 11), bgp(4, 10)]);
-    assert_eq!(node.ways(), [(1, 10), (2, 11), (3, 10), (4, 10)]);
+fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
+    let mut node = RibFixture::inheriting(&[(1, 10), (2, 10), (3, 10)]);
+    node.receive([bgp(1, 10), bgp(2, 11), bgp(4, 10)]);
+    assert_eq!(node.next_hops(), [(1, 10), (2, 11), (3, 10), (4, 10)]);
     assert_eq!(node.stale(), [3]);
-    node.pass(100);
+    node.advance(100);
     let awaits = Progress::Awaits(vec!["End-of-RIB".to_owned()]);
     assert_eq!(node.handle(Event::Observed(Origin::Bgp, awaits)), []);
     assert_eq!(
         node.complete(Origin::Bgp, 3),
         [],
-        "routes may be on their way"
+        "more routes may still arrive"
     );
-    node.pass(2);
+    node.advance(2);
     let sweep = Sweep {
         origin: Origin::Bgp,
         cause: SweepCause::Converged,
@@ -38,7 +38,7 @@ fn what_vanished_in_a_takeover_goes_after_end_of_rib_and_what_changed_changes_at
         kept: 3,
     };
     assert_eq!(node.complete(Origin::Bgp, 3), [sweep]);
-    assert_eq!(node.ways(), [(1, 10), (2, 11), (4, 10)]);
+    assert_eq!(node.next_hops(), [(1, 10), (2, 11), (4, 10)]);
     let age = |number| {
         node.rib
             .learnt()
@@ -50,30 +50,30 @@ fn what_vanished_in_a_takeover_goes_after_end_of_rib_and_what_changed_changes_at
 }
 
 #[test]
-fn nothing_is_swept_while_routes_come_back_or_zebra_has_more() {
-    let mut node = Node::inheriting(&[(1, 10), (2, 10), (3, 10)]);
+fn sweep_waits_while_stale_routes_are_refreshed_or_zebra_has_more() {
+    let mut node = RibFixture::inheriting(&[(1, 10), (2, 10), (3, 10)]);
     node.complete(Origin::Bgp, 0);
-    node.pass(5);
+    node.advance(5);
     assert_eq!(node.complete(Origin::Bgp, 2), []);
-    node.tell([bgp(1, 10), bgp(2, 10)]);
-    node.pass(1);
+    node.receive([bgp(1, 10), bgp(2, 10)]);
+    node.advance(1);
     assert_eq!(node.complete(Origin::Bgp, 2), []);
-    node.tell([bgp(9, 10)]);
-    node.pass(1);
+    node.receive([bgp(9, 10)]);
+    node.advance(1);
     assert_eq!(
         node.complete(Origin::Bgp, 3).len(),
         1,
-        "news keep nothing waiting"
+        "new routes do not delay the sweep"
     );
 }
 
 #[test]
-fn the_hold_time_ends_it_however_often_the_stack_begins() {
-    let mut node = Node::inheriting(&[(1, 10)]);
+fn hold_time_expires_however_often_frr_restarts() {
+    let mut node = RibFixture::inheriting(&[(1, 10)]);
     for _ in 0..7 {
         node.handle(Event::Disconnected);
         node.complete(Origin::Bgp, 0);
-        assert_eq!(node.pass(17), []);
+        assert_eq!(node.advance(17), []);
         assert_eq!(
             node.complete(Origin::Bgp, 0),
             [],
@@ -83,38 +83,46 @@ fn the_hold_time_ends_it_however_often_the_stack_begins() {
     }
     assert_eq!(node.rib.next_deadline(), Some(Instant::START + HOLD));
     let causes: Vec<_> = node
-        .pass(1)
+        .advance(1)
         .into_iter()
         .map(|it| (it.cause, it.swept))
         .collect();
     let late = SweepCause::HoldTime(vec!["the routing stack".to_owned()]);
     assert_eq!(causes, [(late.clone(), 1), (late, 0)]);
-    assert_eq!((node.ways(), node.rib.next_deadline()), (vec![], None));
+    assert_eq!((node.next_hops(), node.rib.next_deadline()), (vec![], None));
 }
 
 #[test]
-fn what_zebra_removes_behind_a_dead_daemon_is_held_and_what_a_neighbour_withdraws_is_not() {
-    let mut node = Node::inheriting(&[]);
-    node.tell([bgp(1, 10), bgp(2, 10), bgp(3, 10), bgp(4, 10)]);
+fn routes_of_an_exited_daemon_are_retained_but_neighbour_withdrawals_apply() {
+    let mut node = RibFixture::inheriting(&[]);
+    node.receive([bgp(1, 10), bgp(2, 10), bgp(3, 10), bgp(4, 10)]);
     node.converge(Origin::Bgp);
-    node.handle(Event::Ended(Origin::Bgp));
-    node.tell([gone(1), gone(2), route(3, Protocol::OSPF, to(12))]);
-    assert_eq!(node.ways(), [(1, 10), (2, 10), (3, 10), (4, 10)]);
+    node.handle(Event::DaemonExited(Origin::Bgp));
+    node.receive([
+        withdrawal(1),
+        withdrawal(2),
+        route(3, Protocol::OSPF, via_host(12)),
+    ]);
+    assert_eq!(node.next_hops(), [(1, 10), (2, 10), (3, 10), (4, 10)]);
     assert_eq!(node.stale(), [1, 2, 3]);
-    node.tell([bgp(2, 10), gone(2)]);
-    assert_eq!(node.ways(), [(1, 10), (3, 10), (4, 10)]);
+    node.receive([bgp(2, 10), withdrawal(2)]);
+    assert_eq!(node.next_hops(), [(1, 10), (3, 10), (4, 10)]);
     node.converge(Origin::Bgp);
-    assert_eq!(node.ways(), [(3, 12), (4, 10)]);
+    assert_eq!(node.next_hops(), [(3, 12), (4, 10)]);
 }
 
 #[test]
-fn each_protocol_sweeps_its_own_routes_and_one_that_is_given_up_all_of_them() {
-    let mut node = Node::inheriting(&[]);
-    node.tell([bgp(1, 10), route(2, Protocol::OSPF, to(12)), bgp(3, 10)]);
+fn sweep_is_per_protocol_and_removes_all_routes_of_an_unconfigured_one() {
+    let mut node = RibFixture::inheriting(&[]);
+    node.receive([
+        bgp(1, 10),
+        route(2, Protocol::OSPF, via_host(12)),
+        bgp(3, 10),
+    ]);
     node.connect();
-    node.tell([bgp(3, 10)]);
+    node.receive([bgp(3, 10)]);
     node.converge(Origin::Ospf);
-    assert_eq!(node.ways(), [(1, 10), (3, 10)]);
+    assert_eq!(node.next_hops(), [(1, 10), (3, 10)]);
     let sweeps = node.handle(Event::Configured([Origin::Ospf].into(), HOLD));
     assert!(matches!(
         sweeps[..],
@@ -124,21 +132,21 @@ fn each_protocol_sweeps_its_own_routes_and_one_that_is_given_up_all_of_them() {
             ..
         }]
     ));
-    assert_eq!(node.ways(), []);
+    assert_eq!(node.next_hops(), []);
 }
 
 #[test]
-fn a_stale_route_serves_until_the_next_hops_of_its_successor_have_come() {
-    let mut node = Node::inheriting(&[(1, 10)]);
-    node.tell([route(1, Protocol::BGP, Via::Object(12))]);
-    node.tell([Message::Object(
+fn stale_route_is_used_until_the_next_hops_of_its_replacement_arrive() {
+    let mut node = RibFixture::inheriting(&[(1, 10)]);
+    node.receive([route(1, Protocol::BGP, Via::Object(12))]);
+    node.receive([Message::Object(
         12,
-        Some(Object::Group(vec![(11, 1), (13, 3)])),
+        Some(NextHopObject::Group(vec![(11, 1), (13, 3)])),
     )]);
-    assert_eq!((node.ways(), node.stale()), (vec![(1, 10)], vec![1]));
-    node.tell([object(13, 23), object(11, 21)]);
+    assert_eq!((node.next_hops(), node.stale()), (vec![(1, 10)], vec![1]));
+    node.receive([object(13, 23), object(11, 21)]);
     assert_eq!(
-        (node.ways(), node.stale()),
+        (node.next_hops(), node.stale()),
         (vec![(1, 21), (1, 23)], vec![])
     );
     let path = node.rib.learnt().get(prefix(1)).unwrap();
@@ -146,33 +154,33 @@ fn a_stale_route_serves_until_the_next_hops_of_its_successor_have_come() {
 }
 
 #[test]
-fn an_heir_that_hears_late_takes_what_it_lacks_and_nothing_after_convergence() {
-    let mut node = Node::inheriting(&[]);
-    node.tell([bgp(1, 11)]);
+fn late_inherited_routes_fill_gaps_only_before_convergence() {
+    let mut node = RibFixture::inheriting(&[]);
+    node.receive([bgp(1, 11)]);
     node.handle(Event::Inherited(table(&[(1, 10), (2, 10)])));
     assert_eq!(
-        (node.ways(), node.stale()),
+        (node.next_hops(), node.stale()),
         (vec![(1, 11), (2, 10)], vec![2])
     );
     node.converge(Origin::Bgp);
     node.handle(Event::Inherited(table(&[(2, 10)])));
-    assert_eq!(node.ways(), [(1, 11)]);
+    assert_eq!(node.next_hops(), [(1, 11)]);
 }
 
 proptest! {
-    /// Whatever was held and however it was said: in the end the FIB is zebra's last word on each prefix.
+    /// For any inherited routes and event sequence, the converged FIB has zebra's latest route for each prefix.
     #[test]
-    fn after_convergence_the_fib_is_what_zebra_has_said_since_it_connected(
+    fn converged_fib_equals_the_routes_of_the_current_zebra_connection(
         inherited in prop::collection::vec((0..8_u8, 0..4_u8), 0..8),
         events in prop::collection::vec(event(), 0..40),
     ) {
-        let mut node = Node::inheriting(&inherited);
+        let mut node = RibFixture::inheriting(&inherited);
         let (mut routes, mut objects) = (BTreeMap::new(), BTreeMap::new());
         for event in events {
             if matches!(event, Event::Connected(_)) {
                 (routes, objects) = Default::default();
             }
-            if let Event::Told(messages, _) = &event {
+            if let Event::FpmMessages(messages, _) = &event {
                 for message in messages.clone() {
                     match message {
                         Message::Route { prefix, protocol: Protocol::STATIC, .. }
@@ -190,25 +198,25 @@ proptest! {
         node.converge(Origin::Ospf);
         let mut expected = Vec::new();
         for (prefix, via) in routes {
-            let hops = naive(&via, &objects).into_iter().filter(|hop| hop.device == DEVICE);
-            expected.extend(hops.map(|hop| (last(prefix.addr()), last(hop.gateway.unwrap()))));
+            let hops = expected_hops(&via, &objects).into_iter().filter(|hop| hop.device == DEVICE);
+            expected.extend(hops.map(|hop| (last_octet(prefix.addr()), last_octet(hop.gateway.unwrap()))));
         }
         expected.sort_unstable();
         expected.dedup();
-        prop_assert_eq!((node.ways(), node.stale()), (expected, vec![]));
+        prop_assert_eq!((node.next_hops(), node.stale()), (expected, vec![]));
     }
 }
 
-fn naive(via: &Via, objects: &BTreeMap<u32, Option<Object>>) -> Vec<Hop> {
+fn expected_hops(via: &Via, objects: &BTreeMap<u32, Option<NextHopObject>>) -> Vec<Hop> {
     let single = |id: &u32| match objects.get(id) {
-        Some(Some(Object::Hop(hop))) => Some(*hop),
+        Some(Some(NextHopObject::Hop(hop))) => Some(*hop),
         _ => None,
     };
     match via {
         Via::Hops(hops) => hops.clone(),
         Via::Blackhole => Vec::new(),
         Via::Object(id) => match objects.get(id) {
-            Some(Some(Object::Group(members))) => {
+            Some(Some(NextHopObject::Group(members))) => {
                 members.iter().filter_map(|(id, _)| single(id)).collect()
             }
             _ => single(id).into_iter().collect(),
@@ -223,33 +231,33 @@ fn event() -> impl Strategy<Value = Event> {
         ..hop(1)
     }]);
     let via = prop_oneof![
-        (0..4_u8).prop_map(to),
+        (0..4_u8).prop_map(via_host),
         (0..4_u32).prop_map(Via::Object),
         Just(elsewhere)
     ];
-    let group = prop::collection::vec((0..4_u32, Just(1)), 0..3).prop_map(Object::Group);
+    let group = prop::collection::vec((0..4_u32, Just(1)), 0..3).prop_map(NextHopObject::Group);
     let message = prop_oneof![
         4 => (0..8_u8, protocol, via).prop_map(|(number, protocol, via)| route(number, protocol, via)),
-        2 => (0..8_u8).prop_map(gone),
+        2 => (0..8_u8).prop_map(withdrawal),
         2 => (0..4_u32, 0..4_u8).prop_map(|(id, host)| object(id, host)),
         1 => (0..4_u32, prop::option::of(group)).prop_map(|(id, group)| Message::Object(id, group)),
     ];
-    let told = (prop::collection::vec(message, 1..5), 1..3_u32);
+    let batch = (prop::collection::vec(message, 1..5), 1..3_u32);
     prop_oneof![
-        12 => told.prop_map(|(messages, second)| Event::Told(messages, second)),
+        12 => batch.prop_map(|(messages, second)| Event::FpmMessages(messages, second)),
         1 => Just(Event::Connected([(DEVICE, Giid(2))].into())),
-        1 => Just(Event::Ended(Origin::Bgp)),
-        1 => Just(Event::Ended(Origin::Ospf)),
+        1 => Just(Event::DaemonExited(Origin::Bgp)),
+        1 => Just(Event::DaemonExited(Origin::Ospf)),
     ]
 }
 
-/// Prefixes and gateways go by the last byte of their addresses.
-struct Node {
+/// A RIB with a clock. Prefixes and gateways are identified by the last byte of their addresses.
+struct RibFixture {
     rib: Rib,
     now: Instant,
 }
 
-impl Node {
+impl RibFixture {
     fn inheriting(routes: &[(u8, u8)]) -> Self {
         let mut node = Self {
             rib: Rib::default(),
@@ -269,11 +277,11 @@ impl Node {
         self.handle(Event::Connected([(DEVICE, Giid(2))].into()));
     }
 
-    fn tell<const N: usize>(&mut self, messages: [Message; N]) {
-        assert_eq!(self.handle(Event::Told(messages.into(), 2)), []);
+    fn receive<const N: usize>(&mut self, messages: [Message; N]) {
+        assert_eq!(self.handle(Event::FpmMessages(messages.into(), 2)), []);
     }
 
-    fn pass(&mut self, seconds: u64) -> Vec<Sweep> {
+    fn advance(&mut self, seconds: u64) -> Vec<Sweep> {
         self.now += Duration::from_secs(seconds);
         self.handle(Event::Tick)
     }
@@ -284,22 +292,27 @@ impl Node {
 
     fn converge(&mut self, origin: Origin) {
         self.complete(origin, 0);
-        self.pass(10);
+        self.advance(10);
         assert_eq!(self.complete(origin, 0).len(), 1);
     }
 
-    fn ways(&self) -> Vec<(u8, u8)> {
+    fn next_hops(&self) -> Vec<(u8, u8)> {
         let routes = self.rib.learnt().iter();
         let ways = routes.flat_map(|route| {
             let hops = route.path.target().hops().iter();
-            hops.map(move |hop| (last(route.prefix.addr()), last(hop.gateway.unwrap())))
+            hops.map(move |hop| {
+                (
+                    last_octet(route.prefix.addr()),
+                    last_octet(hop.gateway.unwrap()),
+                )
+            })
         });
         ways.collect()
     }
 
     fn stale(&self) -> Vec<u8> {
         let stale = self.rib.stale().iter();
-        stale.map(|route| last(route.prefix.addr())).collect()
+        stale.map(|route| last_octet(route.prefix.addr())).collect()
     }
 }
 
@@ -319,7 +332,7 @@ fn prefix(number: u8) -> IpNet {
     std::net::IpAddr::from([198, 51, 100, number]).into()
 }
 
-fn last(address: std::net::IpAddr) -> u8 {
+fn last_octet(address: std::net::IpAddr) -> u8 {
     let text = address.to_string();
     text.rsplit('.').next().unwrap().parse().unwrap()
 }
@@ -332,12 +345,12 @@ fn hop(host: u8) -> Hop {
     }
 }
 
-fn to(host: u8) -> Via {
+fn via_host(host: u8) -> Via {
     Via::Hops(vec![hop(host)])
 }
 
 fn object(id: u32, host: u8) -> Message {
-    Message::Object(id, Some(Object::Hop(hop(host))))
+    Message::Object(id, Some(NextHopObject::Hop(hop(host))))
 }
 
 fn route(number: u8, protocol: Protocol, via: Via) -> Message {
@@ -350,9 +363,9 @@ fn route(number: u8, protocol: Protocol, via: Via) -> Message {
 }
 
 fn bgp(number: u8, host: u8) -> Message {
-    route(number, Protocol::BGP, to(host))
+    route(number, Protocol::BGP, via_host(host))
 }
 
-fn gone(number: u8) -> Message {
+fn withdrawal(number: u8) -> Message {
     Message::Withdrawal(prefix(number))
 }

@@ -8,23 +8,23 @@ use core::time::Duration;
 
 use types::Instant;
 
-use crate::slab::Chunked;
+use crate::slab::ChunkedVec;
 
-/// Resolution of idle timeouts.
+/// The resolution of idle timeouts.
 const TICK: Duration = Duration::from_millis(100);
 const TICK_NANOS: u64 = 100_000_000;
-/// One turn is 409.6 s; longer timeouts are looked at once a turn.
+/// The number of buckets. One revolution takes 409.6 s; longer timeouts are checked once per revolution.
 const BUCKETS: u32 = 4096;
 const NONE: u32 = u32::MAX;
 
-/// A doubly linked list a bucket; places are those of the session slab.
+/// A timing wheel with one doubly linked list per bucket. Timers are identified by their session's slot in the slab.
 #[derive(Debug)]
-pub(crate) struct Wheel {
+pub(crate) struct TimerWheel {
     heads: Vec<u32>,
-    links: Chunked<Link>,
-    /// The bucket that is emptied next, as a count of ticks since `origin`.
+    links: ChunkedVec<Link>,
+    /// The next bucket to fire, as a count of ticks since `origin`.
     cursor: u64,
-    /// When tick 0 was, as seen by a wheel that stood still on standby.
+    /// The time of tick 0, shifted by the time that the wheel was paused on standby.
     origin: Instant,
     running: bool,
 }
@@ -33,53 +33,53 @@ pub(crate) struct Wheel {
 struct Link {
     next: u32,
     prev: u32,
-    /// `NONE` while it is in no list.
+    /// The timer's bucket; `NONE` while it is not armed.
     bucket: u32,
 }
 
-impl Wheel {
-    /// A wheel that stands still until [`Wheel::resume`].
+impl TimerWheel {
+    /// Creates a wheel that is paused until [`TimerWheel::resume`].
     pub(crate) fn new() -> Self {
         Self {
             heads: vec![NONE; BUCKETS as usize],
-            links: Chunked::new(),
+            links: ChunkedVec::new(),
             cursor: 0,
             origin: Instant::START,
             running: false,
         }
     }
 
-    /// Lets the wheel turn from now on, as if no time had passed while it stood still.
+    /// Starts the wheel, as if no time had passed while it was paused.
     pub(crate) fn resume(&mut self, now: Instant) {
-        // A node that has just started is younger than its wheel's cursor only in theory; saturating
-        // then makes timers late by that difference, never wrong.
+        // The cursor can exceed the node's uptime only in theory. Saturating would then make timers late by the
+        // difference, but lose none.
         let turned = self.cursor.saturating_mul(TICK_NANOS);
         self.origin = Instant::from_nanos(now.as_nanos().saturating_sub(turned));
         self.running = true;
     }
 
-    /// Stops the wheel: on standby nothing is idle.
+    /// Pauses the wheel, because sessions do not expire on standby.
     pub(crate) const fn pause(&mut self) {
         self.running = false;
     }
 
-    /// Arms a place's timer, again if it was armed. While the wheel stands still many are armed for
-    /// the same moment, so they are spread over the ticks until then: early is harmless.
-    pub(crate) fn arm(&mut self, place: u32, deadline: Instant, now: Instant) {
-        self.disarm(place);
+    /// Arms or rearms a slot's timer. While the wheel is paused, many timers get the same deadline, so they are spread
+    /// over the ticks before it; firing early is harmless.
+    pub(crate) fn arm(&mut self, slot: u32, deadline: Instant, now: Instant) {
+        self.disarm(slot);
         let wait = ticks_up(deadline.saturating_since(now)).clamp(1, u64::from(BUCKETS) - 1);
         let ahead = if self.running {
             let lag = self.tick_of(now).saturating_sub(self.cursor);
             wait.saturating_add(lag).min(u64::from(BUCKETS) - 1)
         } else {
-            1 + u64::from(place) % wait
+            1 + u64::from(slot) % wait
         };
-        self.link(place, bucket_of(self.cursor + ahead));
+        self.link(slot, bucket_of(self.cursor + ahead));
     }
 
-    /// Takes a place's timer out.
-    pub(crate) fn disarm(&mut self, place: u32) {
-        let Some(link) = self.links.get_mut(place) else {
+    /// Cancels a slot's timer.
+    pub(crate) fn disarm(&mut self, slot: u32) {
+        let Some(link) = self.links.get_mut(slot) else {
             return;
         };
         let Link { next, prev, bucket } = *link;
@@ -99,7 +99,7 @@ impl Wheel {
         }
     }
 
-    /// The next place whose timer is due, disarmed; `None` once the wheel has caught up with `now`.
+    /// Disarms and returns the next slot whose timer is due; `None` once the wheel has caught up with `now`.
     pub(crate) fn next_due(&mut self, now: Instant) -> Option<u32> {
         if !self.running {
             return None;
@@ -128,8 +128,8 @@ impl Wheel {
             / TICK_NANOS
     }
 
-    fn link(&mut self, place: u32, bucket: u32) {
-        while self.links.len() <= place {
+    fn link(&mut self, slot: u32, bucket: u32) {
+        while self.links.len() <= slot {
             self.links.push(Link {
                 next: NONE,
                 prev: NONE,
@@ -139,8 +139,8 @@ impl Wheel {
         let Some(head) = self.heads.get_mut(bucket as usize) else {
             return;
         };
-        let next = core::mem::replace(head, place);
-        if let Some(link) = self.links.get_mut(place) {
+        let next = core::mem::replace(head, slot);
+        if let Some(link) = self.links.get_mut(slot) {
             *link = Link {
                 next,
                 prev: NONE,
@@ -148,7 +148,7 @@ impl Wheel {
             };
         }
         if let Some(after) = self.links.get_mut(next) {
-            after.prev = place;
+            after.prev = slot;
         }
     }
 }

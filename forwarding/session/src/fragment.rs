@@ -1,8 +1,7 @@
-//! Lets the later fragments of a datagram find the session of its first one.
+//! Associates the later fragments of a datagram with the flow of its first fragment.
 //!
-//! Only a first fragment carries ports. The tracker remembers its flow under what all fragments share;
-//! what comes before its first is told to wait. It holds no frames: the caller does, within its own
-//! bound.
+//! Only the first fragment carries ports. The tracker stores its flow key under the fields that all fragments share. A
+//! fragment that arrives before the first must wait; the caller holds such frames, within its own limit.
 
 use core::time::Duration;
 use std::collections::hash_map::Entry;
@@ -12,32 +11,32 @@ use std::net::IpAddr;
 use types::{FlowKey, Instant, Protocol};
 
 /// The fragments of a datagram normally arrive within this time.
-const BURST: Duration = Duration::from_millis(20);
+const FRAGMENT_ARRIVAL_WINDOW: Duration = Duration::from_millis(20);
 
-/// What all fragments of one datagram have in common (RFC 791 §3.2, RFC 8200 §4.5).
+/// The fields that all fragments of one datagram share (RFC 791 §3.2, RFC 8200 §4.5).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct FragmentKey {
-    /// Sender.
+    /// The source address.
     pub src: IpAddr,
-    /// Destination.
+    /// The destination address.
     pub dst: IpAddr,
-    /// Identification.
+    /// The IP Identification field.
     pub id: u32,
-    /// Protocol; IPv6 does not need it, and it does no harm there.
+    /// The IP protocol. IPv6 does not need it, but including it is harmless.
     pub protocol: Protocol,
 }
 
-/// Bounds of a tracker.
+/// The size and time limits of a fragment tracker.
 #[derive(Clone, Copy, Debug)]
 pub struct FragmentLimits {
-    /// Datagrams remembered at once.
+    /// The maximum number of tracked datagrams.
     pub datagrams: usize,
-    /// How long a datagram is remembered after its first fragment of any kind came.
+    /// How long a datagram is tracked after the earliest of its fragments arrived.
     pub lifetime: Duration,
 }
 
-/// 4096 datagrams for 30 s: what hosts allow for reassembly, give or take (RFC 1122 §3.3.2 asks for
-/// 60 s to 120 s, Linux does 30 s; who has not sent the rest by then will not be reassembled).
+/// 4096 datagrams for 30 s, roughly the reassembly timeout of hosts. RFC 1122 §3.3.2 recommends 60 s to 120 s and Linux
+/// uses 30 s; later fragments would not be reassembled anyway.
 impl Default for FragmentLimits {
     fn default() -> Self {
         Self {
@@ -47,36 +46,36 @@ impl Default for FragmentLimits {
     }
 }
 
-/// What to do with a later fragment.
+/// What to do with a non-first fragment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Later {
-    /// Its first fragment had this key, as on the wire.
+pub enum LaterFragmentAction {
+    /// Forward it in the flow of its first fragment, which had this untranslated key.
     Known(FlowKey),
-    /// The first fragment is not here yet: hold the frame.
+    /// The first fragment has not arrived yet: hold the frame.
     Wait,
-    /// Too many datagrams at once: drop it (`FragmentTableFull`).
+    /// The tracker is full: drop the fragment (`FragmentTableFull`).
     Full,
-    /// It would overwrite the transport header that the policy was asked about: drop it (`Malformed`).
+    /// The fragment would overwrite the transport header that policy has checked: drop it (`Malformed`).
     Overlap,
 }
 
-/// What a first fragment changed.
+/// The result of tracking a first fragment.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum First {
-    /// The datagram is remembered.
+pub enum FirstFragmentResult {
+    /// The datagram is now tracked.
     Remembered,
-    /// It is, and later fragments wait for it: send them behind it.
+    /// The datagram is now tracked, and later fragments are waiting: send them after this one.
     Awaited,
-    /// Too many datagrams at once: its later fragments will not find their way.
+    /// The tracker is full, so the later fragments will not find their flow.
     Full,
 }
 
-/// Remembers which datagram belongs to which flow.
+/// Tracks the flow of each fragmented datagram.
 #[derive(Debug)]
-pub struct Fragments {
+pub struct FragmentTracker {
     datagrams: HashMap<FragmentKey, Datagram, ahash::RandomState>,
-    /// Each datagram once. One that is used again keeps its place here and is put behind the others
-    /// when its turn comes.
+    /// One entry per datagram. If an identification is reused, its entry is moved to the back only when it reaches the
+    /// front.
     deadlines: VecDeque<(Instant, FragmentKey)>,
     limits: FragmentLimits,
     overlaps: u64,
@@ -89,8 +88,8 @@ struct Datagram {
     deadline: Instant,
 }
 
-impl Fragments {
-    /// An empty tracker. The hasher's seeds must be random: senders choose identifications.
+impl FragmentTracker {
+    /// Creates an empty tracker. The hasher's seeds must be random, because senders choose the identifications.
     pub fn new(limits: FragmentLimits, hasher: ahash::RandomState) -> Self {
         Self {
             datagrams: HashMap::with_capacity_and_hasher(limits.datagrams, hasher),
@@ -100,75 +99,89 @@ impl Fragments {
         }
     }
 
-    /// A first fragment (offset 0, more to come) of `flow`.
+    /// Records the first fragment (offset 0, more fragments set) of a datagram of `flow`.
     ///
-    /// Identifications are used again, on fast paths within seconds: a new first fragment stands for a
-    /// new datagram. It cannot smuggle: its own ports are what its session is opened by.
-    pub fn first(&mut self, key: FragmentKey, flow: FlowKey, now: Instant) -> First {
+    /// Identifications are reused, on fast links within seconds, so a new first fragment starts a new datagram. This
+    /// cannot bypass policy, because its own ports select its session.
+    pub fn on_first_fragment(
+        &mut self,
+        key: FragmentKey,
+        flow: FlowKey,
+        now: Instant,
+    ) -> FirstFragmentResult {
         let deadline = now + self.limits.lifetime;
         let known = Datagram {
             flow: Some(flow),
             deadline,
         };
-        let full = !self.make_room(&key, now);
+        let full = !self.ensure_capacity(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(mut datagram) => match datagram.insert(known).flow {
-                None => First::Awaited,
-                Some(_) => First::Remembered,
+                None => FirstFragmentResult::Awaited,
+                Some(_) => FirstFragmentResult::Remembered,
             },
-            Entry::Vacant(_) if full => First::Full,
-            Entry::Vacant(place) => {
-                place.insert(known);
+            Entry::Vacant(_) if full => FirstFragmentResult::Full,
+            Entry::Vacant(vacant) => {
+                vacant.insert(known);
                 self.deadlines.push_back((deadline, key));
-                First::Remembered
+                FirstFragmentResult::Remembered
             }
         }
     }
 
-    /// A later fragment whose data begins `offset` bytes into the datagram's payload.
-    pub fn later(&mut self, key: FragmentKey, offset: u16, now: Instant) -> Later {
+    /// Looks up the flow of a non-first fragment whose data starts `offset` bytes into the datagram's payload.
+    pub fn on_later_fragment(
+        &mut self,
+        key: FragmentKey,
+        offset: u16,
+        now: Instant,
+    ) -> LaterFragmentAction {
         if overlaps_header(key.protocol, offset) {
             self.overlaps += 1;
-            return Later::Overlap;
+            return LaterFragmentAction::Overlap;
         }
-        let full = !self.make_room(&key, now);
+        let full = !self.ensure_capacity(&key, now);
         match self.datagrams.entry(key) {
-            Entry::Occupied(datagram) => datagram.get().flow.map_or(Later::Wait, Later::Known),
-            Entry::Vacant(_) if full => Later::Full,
-            Entry::Vacant(place) => {
+            Entry::Occupied(datagram) => datagram
+                .get()
+                .flow
+                .map_or(LaterFragmentAction::Wait, LaterFragmentAction::Known),
+            Entry::Vacant(_) if full => LaterFragmentAction::Full,
+            Entry::Vacant(vacant) => {
                 let deadline = now + self.limits.lifetime;
-                place.insert(Datagram {
+                vacant.insert(Datagram {
                     flow: None,
                     deadline,
                 });
                 self.deadlines.push_back((deadline, key));
-                Later::Wait
+                LaterFragmentAction::Wait
             }
         }
     }
 
-    /// Whether `key` fits. A full tracker drops its oldest datagram whose first fragment passed at least [`BURST`] ago.
-    fn make_room(&mut self, key: &FragmentKey, now: Instant) -> bool {
-        const SEARCHED: usize = 64;
+    /// Whether `key` fits. A full tracker drops its oldest datagram whose first fragment passed at least [`FRAGMENT_ARRIVAL_WINDOW`] ago.
+    fn ensure_capacity(&mut self, key: &FragmentKey, now: Instant) -> bool {
+        const MAX_SEARCHED: usize = 64;
         if self.datagrams.len() < self.limits.datagrams || self.datagrams.contains_key(key) {
             return true;
         }
-        let is_done =
-            |it: &Datagram| it.flow.is_some() && it.deadline + BURST <= now + self.limits.lifetime;
+        let is_done = |it: &Datagram| {
+            it.flow.is_some() && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.lifetime
+        };
         let oldest = self
             .deadlines
             .iter()
-            .take(SEARCHED)
+            .take(MAX_SEARCHED)
             .position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
         let removed = oldest.and_then(|index| self.deadlines.remove(index));
         removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
     }
 
-    /// Forgets what is too old. `abandoned` is called for each datagram whose fragments waited in vain:
-    /// drop the frames that are held for it (`FragmentWithoutFirst`).
+    /// Removes expired datagrams. Calls `abandoned` for each whose first fragment never arrived; the caller drops its
+    /// held frames (`FragmentWithoutFirst`).
     pub fn expire(&mut self, now: Instant, mut abandoned: impl FnMut(FragmentKey)) {
-        while let Some((turn, key)) = self.deadlines.front().copied() {
-            if turn > now {
+        while let Some((queued_until, key)) = self.deadlines.front().copied() {
+            if queued_until > now {
                 return;
             }
             self.deadlines.pop_front();
@@ -187,7 +200,7 @@ impl Fragments {
         }
     }
 
-    /// When [`Fragments::expire`] has something to do.
+    /// When [`FragmentTracker::expire`] should next be called.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.deadlines.front().map(|(deadline, _)| *deadline)
     }
@@ -197,20 +210,20 @@ impl Fragments {
         self.overlaps
     }
 
-    /// How many datagrams are remembered.
+    /// The number of tracked datagrams.
     pub fn len(&self) -> usize {
         self.datagrams.len()
     }
 
-    /// Whether none is.
+    /// Whether no datagram is tracked.
     pub fn is_empty(&self) -> bool {
         self.datagrams.is_empty()
     }
 }
 
-/// RFC 1858 §4.2 and RFC 3128: a fragment that begins within the transport header would change, at
-/// reassembly, the ports or flags that were looked at. Twenty bytes is TCP's header without options; the
-/// smallest offset is 8, which is behind the headers of UDP and ICMP echo.
+/// Whether a fragment starts inside the transport header, where it would change the checked ports or flags on
+/// reassembly (RFC 1858 §4.2, RFC 3128). Only TCP's 20-byte header is affected: the smallest offset is 8, past the
+/// headers of UDP and ICMP echo.
 fn overlaps_header(protocol: Protocol, offset: u16) -> bool {
     const TCP_HEADER: u16 = 20;
     protocol == Protocol::TCP && offset < TCP_HEADER
@@ -225,47 +238,68 @@ mod tests {
     const LIFETIME: Duration = Duration::from_secs(30);
 
     #[test]
-    fn later_fragments_follow_their_first() {
+    fn later_fragments_get_the_flow_of_their_first_fragment() {
         let mut fragments = tracker(8);
-        assert_eq!(fragments.first(key(1), flow(10), at(0)), First::Remembered);
-        assert_eq!(fragments.later(key(1), 1480, at(1)), Later::Known(flow(10)));
         assert_eq!(
-            fragments.later(key(2), 1480, at(1)),
-            Later::Wait,
+            fragments.on_first_fragment(key(1), flow(10), at(0)),
+            FirstFragmentResult::Remembered
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(1), 1480, at(1)),
+            LaterFragmentAction::Known(flow(10))
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(2), 1480, at(1)),
+            LaterFragmentAction::Wait,
             "another datagram"
         );
     }
 
     #[test]
-    fn a_first_fragment_that_comes_late_frees_those_that_wait() {
+    fn late_first_fragment_releases_the_waiting_fragments() {
         let mut fragments = tracker(8);
-        assert_eq!(fragments.later(key(1), 2960, at(0)), Later::Wait);
-        assert_eq!(fragments.later(key(1), 1480, at(0)), Later::Wait);
-        assert_eq!(fragments.first(key(1), flow(10), at(1)), First::Awaited);
-        assert_eq!(fragments.later(key(1), 4440, at(1)), Later::Known(flow(10)));
-        fragments.expire(at(100), |key| panic!("{key:?} was not in vain"));
+        assert_eq!(
+            fragments.on_later_fragment(key(1), 2960, at(0)),
+            LaterFragmentAction::Wait
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(1), 1480, at(0)),
+            LaterFragmentAction::Wait
+        );
+        assert_eq!(
+            fragments.on_first_fragment(key(1), flow(10), at(1)),
+            FirstFragmentResult::Awaited
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(1), 4440, at(1)),
+            LaterFragmentAction::Known(flow(10))
+        );
+        fragments.expire(at(100), |key| panic!("{key:?} must not be abandoned"));
         assert!(fragments.is_empty());
     }
 
     #[test]
-    fn an_identification_that_is_used_again_means_the_new_flow() {
+    fn reused_identification_maps_to_the_new_flow() {
         let mut fragments = tracker(8);
-        fragments.first(key(1), flow(10), at(0));
-        assert_eq!(fragments.first(key(1), flow(11), at(5)), First::Remembered);
+        fragments.on_first_fragment(key(1), flow(10), at(0));
+        assert_eq!(
+            fragments.on_first_fragment(key(1), flow(11), at(5)),
+            FirstFragmentResult::Remembered
+        );
         fragments.expire(at(32), |_| ());
         assert_eq!(
-            fragments.later(key(1), 1480, at(32)),
-            Later::Known(flow(11))
+            fragments.on_later_fragment(key(1), 1480, at(32)),
+            LaterFragmentAction::Known(flow(11))
         );
         fragments.expire(at(35), |_| ());
         assert!(fragments.is_empty());
     }
 
     #[test]
-    fn waiting_in_vain_is_told_once_and_on_time() {
+    fn datagram_without_a_first_fragment_is_abandoned_once_at_its_deadline() {
         let mut fragments = tracker(8);
-        fragments.later(key(1), 1480, at(0));
-        fragments.first(key(2), flow(10), at(1));
+        fragments.on_later_fragment(key(1), 1480, at(0));
+        fragments.on_first_fragment(key(2), flow(10), at(1));
         assert_eq!(fragments.next_deadline(), Some(at(0) + LIFETIME));
         let mut abandoned = Vec::new();
         fragments.expire(at(29), |key| abandoned.push(key));
@@ -277,16 +311,31 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_those_who_are_in_stay_in() {
+    fn full_tracker_refuses_new_datagrams_and_keeps_existing_ones() {
         let mut fragments = tracker(2);
-        fragments.first(key(1), flow(10), at(0));
-        fragments.later(key(2), 1480, at(0));
-        assert_eq!(fragments.first(key(3), flow(12), at(0)), First::Full);
-        assert_eq!(fragments.later(key(4), 1480, at(0)), Later::Full);
-        assert_eq!(fragments.later(key(1), 1480, at(1)), Later::Known(flow(10)));
-        assert_eq!(fragments.first(key(2), flow(11), at(1)), First::Awaited);
+        fragments.on_first_fragment(key(1), flow(10), at(0));
+        fragments.on_later_fragment(key(2), 1480, at(0));
+        assert_eq!(
+            fragments.on_first_fragment(key(3), flow(12), at(0)),
+            FirstFragmentResult::Full
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(4), 1480, at(0)),
+            LaterFragmentAction::Full
+        );
+        assert_eq!(
+            fragments.on_later_fragment(key(1), 1480, at(1)),
+            LaterFragmentAction::Known(flow(10))
+        );
+        assert_eq!(
+            fragments.on_first_fragment(key(2), flow(11), at(1)),
+            FirstFragmentResult::Awaited
+        );
         fragments.expire(at(31), |_| ());
-        assert_eq!(fragments.first(key(3), flow(12), at(31)), First::Remembered);
+        assert_eq!(
+            fragments.on_first_fragment(key(3), flow(12), at(31)),
+            FirstFragmentResult::Remembered
+        );
     }
 
     /// RFC 3128: a fragment at offset 8 carries TCP's flags byte.
@@ -297,33 +346,33 @@ mod tests {
             protocol: Protocol::TCP,
             ..key(1)
         };
-        fragments.first(tcp, flow(10), at(0));
+        fragments.on_first_fragment(tcp, flow(10), at(0));
         for (offset, expected) in [
-            (0, Later::Overlap),
-            (8, Later::Overlap),
-            (16, Later::Overlap),
-            (24, Later::Known(flow(10))),
+            (0, LaterFragmentAction::Overlap),
+            (8, LaterFragmentAction::Overlap),
+            (16, LaterFragmentAction::Overlap),
+            (24, LaterFragmentAction::Known(flow(10))),
         ] {
             assert_eq!(
-                fragments.later(tcp, offset, at(0)),
+                fragments.on_later_fragment(tcp, offset, at(0)),
                 expected,
                 "offset {offset}"
             );
         }
         assert_eq!(
-            fragments.later(key(1), 8, at(0)),
-            Later::Wait,
+            fragments.on_later_fragment(key(1), 8, at(0)),
+            LaterFragmentAction::Wait,
             "UDP's header is 8 bytes"
         );
         assert_eq!(fragments.overlaps(), 3);
     }
 
-    fn tracker(datagrams: usize) -> Fragments {
+    fn tracker(datagrams: usize) -> FragmentTracker {
         let limits = FragmentLimits {
             datagrams,
             lifetime: LIFETIME,
         };
-        Fragments::new(limits, ahash::RandomState::with_seeds(1, 2, 3, 4))
+        FragmentTracker::new(limits, ahash::RandomState::with_seeds(1, 2, 3, 4))
     }
 
     fn key(id: u32) -> FragmentKey {

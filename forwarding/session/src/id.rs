@@ -2,25 +2,25 @@
 
 use types::{GroupId, NodeId, SessionId};
 
-/// Makes session ids for one processor.
+/// Generates the session IDs of one session processor.
 ///
 /// ```text
 ///  127            64 63  56 55       40 39   38 37   34 33        0
 ///  | boot: random   | node | processor | group | moves |  counter  |
 /// ```
 ///
-/// Two starts of one node differ by `boot`, which the caller draws at random once for each start.
+/// Two runs of one node differ by `boot`, which the caller draws at random at each start.
 #[derive(Clone, Debug)]
-pub struct SessionIds {
+pub struct SessionIdGenerator {
     prefix: u128,
     next: u64,
 }
 
-impl SessionIds {
+impl SessionIdGenerator {
     const COUNTER_BITS: u32 = SessionId::MOVES_BIT;
     const PROCESSOR_BIT: u32 = 40;
 
-    /// Ids of this node's processor number `processor` since this start.
+    /// Creates the generator for one session processor in one run of `node`.
     pub fn new(node: NodeId, processor: u16, boot: u64) -> Self {
         let origin = (u64::from(node.0) << 16 | u64::from(processor)) << Self::PROCESSOR_BIT;
         Self {
@@ -29,13 +29,13 @@ impl SessionIds {
         }
     }
 
-    /// An id of `group` that nobody else makes. A million sessions a second exhaust the counter in five hours of
-    /// that; the carry then goes into the random part, where it meets nobody either.
-    pub fn make(&mut self, group: GroupId) -> SessionId {
+    /// Generates a unique ID in `group`. At a million sessions per second the counter overflows after five hours; it
+    /// then carries into the random part, where a collision is just as unlikely.
+    pub fn generate(&mut self, group: GroupId) -> SessionId {
         let counter = self.next & ((1 << Self::COUNTER_BITS) - 1);
         let carry = u128::from(self.next >> Self::COUNTER_BITS) << 64;
         self.next = self.next.wrapping_add(1);
-        let group = u128::from(group.place()) << SessionId::GROUP_BIT;
+        let group = u128::from(group.ordinal()) << SessionId::GROUP_BIT;
         SessionId(self.prefix.wrapping_add(carry) | group | u128::from(counter))
     }
 }
@@ -47,14 +47,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_processors_and_starts_never_make_the_same_id() {
+    fn ids_are_unique_across_nodes_processors_and_restarts() {
         let mut seen = HashSet::new();
         for node in [1, 2, 255] {
             for processor in [0, 1, u16::MAX] {
                 for boot in [0, 7, u64::MAX] {
-                    let mut ids = SessionIds::new(NodeId(node), processor, boot);
+                    let mut ids = SessionIdGenerator::new(NodeId(node), processor, boot);
                     for group in GroupId::ALL.into_iter().cycle().take(100) {
-                        let id = ids.make(group);
+                        let id = ids.generate(group);
                         assert!(seen.insert(id));
                         assert_eq!(id.group(), group);
                     }
@@ -64,9 +64,9 @@ mod tests {
     }
 
     #[test]
-    fn a_session_moves_fifteen_times_at_most_and_is_known_again_under_every_id() {
-        let mut ids = SessionIds::new(NodeId(1), 0, 5);
-        let (first, other) = (ids.make(GroupId::Second), ids.make(GroupId::Second));
+    fn session_changes_group_at_most_15_times_and_its_ids_stay_related() {
+        let mut ids = SessionIdGenerator::new(NodeId(1), 0, 5);
+        let (first, other) = (ids.generate(GroupId::Second), ids.generate(GroupId::Second));
         let mut groups = [GroupId::First, GroupId::Second].into_iter().cycle();
         let all = core::iter::successors(Some(first), |id| id.moved_to(groups.next()?));
         let all: Vec<_> = all.collect();
@@ -74,15 +74,15 @@ mod tests {
         assert_eq!((all[15].group(), all[15].moves()), (GroupId::First, 15));
         assert!(
             all.iter()
-                .all(|id| id.is_akin_to(first) && !id.is_akin_to(other))
+                .all(|id| id.is_same_flow(first) && !id.is_same_flow(other))
         );
     }
 
     #[test]
-    fn a_worn_out_counter_makes_no_id_twice() {
-        let mut ids = SessionIds::new(NodeId(1), 0, 5);
-        let first = ids.make(GroupId::First);
-        ids.next = 1 << SessionIds::COUNTER_BITS;
-        assert_ne!(ids.make(GroupId::First), first);
+    fn counter_overflow_does_not_repeat_an_id() {
+        let mut ids = SessionIdGenerator::new(NodeId(1), 0, 5);
+        let first = ids.generate(GroupId::First);
+        ids.next = 1 << SessionIdGenerator::COUNTER_BITS;
+        assert_ne!(ids.generate(GroupId::First), first);
     }
 }

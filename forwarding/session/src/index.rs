@@ -1,22 +1,22 @@
 //! A hash index from key to table slot that does not store the key.
 //!
-//! Open addressing with linear probing, sized for the table's limit: it rehashes only when a commit raises
-//! that. An entry is 8 bytes: 32 bits of the hash, which spare nearly all wrong
-//! comparisons, and the place.
+//! It uses open addressing with linear probing, and is sized for the table's limit, so it rehashes only when a commit
+//! raises that. An entry has 8 bytes: the slot, and 32 bits of the hash, which avoid nearly all needless key
+//! comparisons.
 
-/// Entries in a page of memory, or in a part of one.
-const PAGE: usize = 4096 / size_of::<u64>();
+/// The number of entries in 4 KiB, the smallest page size.
+const ENTRIES_PER_PAGE: usize = 4096 / size_of::<u64>();
 
 /// A hash index of fixed size. The caller keeps the keys and compares them.
 #[derive(Debug)]
 pub(crate) struct Index {
-    /// `tag << 32 | place + 1`; zero is empty. Fresh zeroed pages cost nothing until they are used.
+    /// Each entry is `tag << 32 | slot + 1`, or zero if empty. Zeroed pages use no memory until they are written.
     entries: Vec<u64>,
     mask: u32,
 }
 
 impl Index {
-    /// For up to `limit` entries, at a load of two thirds at most.
+    /// Creates an index for up to `limit` entries, with a load factor of at most two thirds.
     pub(crate) fn new(limit: usize) -> Self {
         let size = Self::size(limit);
         Self {
@@ -25,14 +25,14 @@ impl Index {
         }
     }
 
-    /// Makes room for `limit` entries. The index never shrinks.
+    /// Grows the index to hold `limit` entries. It never shrinks.
     pub(crate) fn reserve(&mut self, limit: usize) {
         if Self::size(limit) <= self.entries.len() {
             return;
         }
         for entry in core::mem::replace(self, Self::new(limit)).entries {
-            if let Some(place) = place(entry) {
-                // The upper half of an entry is that of its hash.
+            if let Some(place) = slot_of_entry(entry) {
+                // An entry's upper half equals that of its hash, so it can stand in for the hash.
                 self.insert(entry, place);
             }
         }
@@ -44,51 +44,51 @@ impl Index {
             .next_power_of_two()
     }
 
-    /// What one for up to `limit` entries takes.
+    /// The memory size of an index for up to `limit` entries.
     pub(crate) fn bytes(limit: usize) -> usize {
         Self::size(limit) * size_of::<u64>()
     }
 
-    /// Has the system give all memory now. Entries lie anywhere, so the first few thousand would fetch every page, one by one,
-    /// while packets wait.
-    pub(crate) fn warm_up(&mut self) {
-        for entry in self.entries.iter_mut().step_by(PAGE) {
-            // Written, and not just read, which the system answers with a page of zeros that many share.
+    /// Touches every page now. Entries are scattered, so the first few thousand inserts would otherwise each cause a
+    /// page fault while packets wait.
+    pub(crate) fn prefault(&mut self) {
+        for entry in self.entries.iter_mut().step_by(ENTRIES_PER_PAGE) {
+            // A write is needed, because a read would only map the shared zero page.
             *entry = core::hint::black_box(*entry);
         }
     }
 
-    /// Reads where the search for `hash` begins, so that it is in the processor's cache. Nothing depends on what is read: several of
-    /// these in a row wait for memory together.
+    /// Loads the first entry that a search for `hash` reads into the CPU cache. Nothing depends on the value, so
+    /// consecutive calls overlap their memory latency.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
         core::hint::black_box(self.at(tag(hash) & self.mask));
     }
 
-    /// The place that was inserted under `hash` and that `matches`.
+    /// The slot stored under `hash` for which `matches` is true.
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         self.position(hash, matches).map(|(_, place)| place)
     }
 
-    /// Adds an entry; the caller has made sure that its key is not there and that the limit holds.
+    /// Adds an entry. The caller must ensure that the key is absent and the limit is not exceeded.
     pub(crate) fn insert(&mut self, hash: u64, place: u32) {
         let tag = tag(hash);
         let mut at = tag & self.mask;
-        // The load factor leaves holes, so this ends.
+        // The load factor leaves empty entries, so this terminates.
         while self.at(at) != 0 {
             at = (at + 1) & self.mask;
         }
         self.set(at, entry(tag, place));
     }
 
-    /// Removes the entry of this place.
+    /// Removes the entry for `slot`.
     pub(crate) fn remove(&mut self, hash: u64, place: u32) {
         let Some((mut hole, _)) = self.position(hash, |found| found == place) else {
             return;
         };
-        // Entries behind the hole move up as long as that brings them no further than their home:
-        // probing needs no tombstones, and lookups stay as short as on the first day.
+        // Backward-shift deletion: later entries move into the hole, unless that would put them before their home
+        // position. This needs no tombstones, so lookups do not get slower over time.
         let mut at = hole;
         loop {
             at = (at + 1) & self.mask;
@@ -115,7 +115,7 @@ impl Index {
                 return None;
             }
             if home(entry) == tag
-                && let Some(place) = place(entry)
+                && let Some(place) = slot_of_entry(entry)
                 && matches(place)
             {
                 return Some((at, place));
@@ -148,7 +148,7 @@ const fn home(entry: u64) -> u32 {
     clippy::cast_possible_truncation,
     reason = "an entry's lower half, on purpose"
 )]
-const fn place(entry: u64) -> Option<u32> {
+const fn slot_of_entry(entry: u64) -> Option<u32> {
     (entry as u32).checked_sub(1)
 }
 
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    /// Few distinct hashes, so that probes run long, wrap around and meet equal tags.
+    /// A hash with few distinct tags, so that probes are long, wrap around and meet equal tags.
     fn hash_of(key: u8) -> u64 {
         let clustered = u32::from(key % 5).wrapping_sub(2);
         u64::from(clustered) << 32 | u64::from(key)
@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_what_a_hash_map_finds(steps: Vec<(bool, u8)>) {
+        fn index_matches_a_hash_map(steps: Vec<(bool, u8)>) {
             let mut index = Index::new(256);
             let mut model = HashMap::new();
             for (insert, key) in steps {
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn it_holds_its_limit() {
+    fn index_holds_as_many_entries_as_its_limit() {
         let mut index = Index::new(100);
         for place in 0..100 {
             index.insert(u64::from(place) << 32, place);

@@ -1,8 +1,8 @@
 //! Session policy, state tracking and expiry for one worker.
 //!
-//! [`policy`] decides about first packets, [`table`] holds what was decided, [`tcp_state`] follows
-//! connections, [`fragment`] lets later fragments find their session. All of it is pure: time and
-//! randomness are passed in, and nothing allocates for a packet of a known session.
+//! [`policy`] evaluates first packets, [`table`] stores the resulting sessions, [`tcp_state`] tracks connections, and
+//! [`fragment`] associates later fragments with their session. All of it is pure: time and randomness are passed in,
+//! and nothing allocates for a packet of a known session.
 
 pub mod fragment;
 pub mod id;
@@ -14,11 +14,11 @@ mod expiry;
 mod index;
 mod slab;
 
-pub use fragment::{FragmentKey, FragmentLimits, Fragments};
-pub use id::SessionIds;
+pub use fragment::{FragmentKey, FragmentLimits, FragmentTracker};
+pub use id::SessionIdGenerator;
 pub use policy::{Ingress, Policy, PolicyInput, Route, Verdict};
 pub use table::{
-    Held, Hit, Installed, NewSession, Repair, Repaired, Session, Share, Shortage, Slot, Stamp,
-    Table, Touched, Traffic, Translation,
+    AuditEntry, InstallOutcome, NewSession, Repair, RepairOutcome, Session, SessionBreakdown,
+    SessionMatch, SessionTable, Shortage, Slot, Stamp, Traffic, Transitions, Translation,
 };
 pub use tcp_state::Segment;

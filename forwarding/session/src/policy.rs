@@ -46,8 +46,8 @@ use services::Services;
 pub use services::{Service, ServiceMatch};
 use tenants::Tenants;
 
-/// Timeouts of protocols without ports: ten minutes as in Linux, but less while a mapping is held without any reply.
-const PORTLESS: Timeouts = Timeouts {
+/// The idle timeouts of protocols without ports: ten minutes as in Linux, but shorter until a reply has been seen.
+const PORTLESS_TIMEOUTS: Timeouts = Timeouts {
     initial_ms: 30_000,
     established_ms: 600_000,
 };
@@ -58,16 +58,16 @@ static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Selection<'a> {
-    /// `None` is the global tenant.
+    /// The sender's tenant; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
-    /// The most specific service for its destination and transport. A refusal never falls back to a wider one.
+    /// The most specific service for the flow's destination and transport. A refusal never falls back to a wider one.
     pub service: Option<ServiceMatch<'a>>,
 }
 
 /// Why policy refuses a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Refusal<'a> {
-    /// The reason that is counted.
+    /// The drop reason that is counted.
     pub reason: DropReason,
     /// The firewall rule that matched, if any.
     pub rule: Option<&'a FirewallRule>,
@@ -85,37 +85,37 @@ impl From<Refusal<'_>> for DropReason {
     }
 }
 
-/// Where a first packet came in.
+/// The ingress interface of a first packet, as input to policy.
 #[derive(Clone, Copy, Debug)]
 pub struct Ingress<'a> {
-    /// The network-interface.
+    /// The interface's ID.
     pub interface: Giid,
-    /// The tenant that the interface names; `None` leaves it to the tenants' members.
+    /// The interface's configured tenant; with `None`, the source address determines the tenant.
     pub tenant: Option<&'a Name>,
 }
 
 /// The policy result for a first packet.
 #[derive(Clone, Copy, Debug)]
 pub struct Verdict<'a> {
-    /// The service that was asked for.
+    /// The matching service.
     pub service: &'a Name,
-    /// Who asked; `None` is the global tenant.
+    /// The sender's tenant; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
-    /// The firewall rule or access rule that allows it.
+    /// The firewall rule or access rule that allows the flow.
     pub rule: &'a Rule,
     /// Set if `rule` is a firewall rule.
     pub firewall_rule: Option<&'a FirewallRule>,
-    /// Whether the service allows translation; the egress interface says whether it is done.
+    /// Whether the service allows source NAT. The egress interface determines whether it is applied.
     pub source_nat: bool,
-    /// How the session leaves.
+    /// How the session is routed.
     pub route: &'a Route,
-    /// How long it lives without a packet.
+    /// The session's idle timeouts.
     pub timeouts: Timeouts,
-    /// What to do when the packet is TCP in mid-flow.
+    /// How a mid-flow TCP packet without a session is handled.
     pub enforcement: TransportEnforcement,
 }
 
-/// Everything that decides about first packets, compiled.
+/// The compiled services, tenants, timeouts, NAT rules and firewall rules by which first packets are evaluated.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     services: Services,
@@ -145,13 +145,13 @@ impl Policy {
         Self { nat, ..self }
     }
 
-    /// Adds the ordered rules.
+    /// Adds the ordered firewall rules.
     #[must_use]
     pub fn with_firewall(self, firewall: Firewall) -> Self {
         Self { firewall, ..self }
     }
 
-    /// The ordered rules.
+    /// The ordered firewall rules.
     pub const fn firewall(&self) -> &Firewall {
         &self.firewall
     }
@@ -242,7 +242,7 @@ impl Policy {
         self.services.iter()
     }
 
-    /// The service of this name.
+    /// Looks up a service by name.
     pub fn service(&self, name: &Name) -> Option<&Service> {
         self.services.named(name)
     }
@@ -269,14 +269,15 @@ impl Policy {
             .map_or(&[], |it| it.rules.as_slice())
     }
 
-    /// The tenant of a sender: the interface's, else the one whose members hold it most specifically.
+    /// The tenant of a sender: the interface's, or else the one with the most specific member prefix that contains
+    /// `source`.
     pub fn tenant<'a>(&'a self, ingress: &Ingress<'a>, source: IpAddr) -> Option<&'a Name> {
         ingress
             .tenant
             .or_else(|| self.tenants.find(ingress.interface, source))
     }
 
-    /// The limits that services set to the paths of peers.
+    /// The SLAs that services require of peer paths.
     pub fn slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services
             .iter()
@@ -286,7 +287,7 @@ impl Policy {
             })
     }
 
-    /// The narrowest session-type that covers the transport, else the protocol's own timeouts.
+    /// The idle timeouts of the narrowest session-type that covers the transport, or else the protocol's defaults.
     fn timeouts(&self, protocol: Protocol, port: u16) -> Timeouts {
         let by_type = self
             .session_types
@@ -303,7 +304,7 @@ impl Policy {
             Protocol::TCP => self.defaults.tcp,
             Protocol::UDP => self.defaults.udp,
             Protocol::ICMP | Protocol::ICMPV6 => self.defaults.icmp,
-            Protocol(_) => PORTLESS,
+            Protocol(_) => PORTLESS_TIMEOUTS,
         })
     }
 }

@@ -1,17 +1,16 @@
-//! Storage that grows in chunks: nothing moves when it grows, so no packet ever waits for a copy of a
-//! million sessions.
+//! Storage that grows in chunks. Elements never move, so no packet waits while a million sessions are copied.
 
-/// Elements of a chunk. Large enough to be rare, small enough to be quick to allocate.
-const CHUNK: usize = 1024;
+/// The number of elements per chunk: large enough that allocations are rare, and small enough that each is quick.
+const CHUNK_LEN: usize = 1024;
 
 /// A vector that never moves its elements.
 #[derive(Debug)]
-pub(crate) struct Chunked<T> {
+pub(crate) struct ChunkedVec<T> {
     chunks: Vec<Vec<T>>,
     len: u32,
 }
 
-impl<T> Chunked<T> {
+impl<T> ChunkedVec<T> {
     pub(crate) const fn new() -> Self {
         Self {
             chunks: Vec::new(),
@@ -22,27 +21,31 @@ impl<T> Chunked<T> {
     #[inline]
     pub(crate) fn get(&self, at: u32) -> Option<&T> {
         let at = at as usize;
-        self.chunks.get(at / CHUNK)?.get(at % CHUNK)
+        self.chunks.get(at / CHUNK_LEN)?.get(at % CHUNK_LEN)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, at: u32) -> Option<&mut T> {
         let at = at as usize;
-        self.chunks.get_mut(at / CHUNK)?.get_mut(at % CHUNK)
+        self.chunks.get_mut(at / CHUNK_LEN)?.get_mut(at % CHUNK_LEN)
     }
 
-    /// Appends; returns the element's place for ever.
+    /// Appends `value`, and returns its permanent index.
     pub(crate) fn push(&mut self, value: T) -> u32 {
-        let place = self.len;
-        if let Some(chunk) = self.chunks.last_mut().filter(|chunk| chunk.len() < CHUNK) {
+        let index = self.len;
+        if let Some(chunk) = self
+            .chunks
+            .last_mut()
+            .filter(|chunk| chunk.len() < CHUNK_LEN)
+        {
             chunk.push(value);
         } else {
-            let mut chunk = Vec::with_capacity(CHUNK);
+            let mut chunk = Vec::with_capacity(CHUNK_LEN);
             chunk.push(value);
             self.chunks.push(chunk);
         }
         self.len += 1;
-        place
+        index
     }
 
     pub(crate) const fn len(&self) -> u32 {
@@ -54,28 +57,28 @@ impl<T> Chunked<T> {
     }
 }
 
-/// Values at places that are used again after a removal.
+/// Stores values at stable indexes, which are reused after a removal.
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
-    cells: Chunked<Option<T>>,
+    cells: ChunkedVec<Option<T>>,
     free: Vec<u32>,
 }
 
 impl<T> Slab<T> {
     pub(crate) const fn new() -> Self {
         Self {
-            cells: Chunked::new(),
+            cells: ChunkedVec::new(),
             free: Vec::new(),
         }
     }
 
-    /// How many values there are.
+    /// The number of stored values.
     pub(crate) fn len(&self) -> usize {
         self.cells.len() as usize - self.free.len()
     }
 
-    /// How many places there are, used and free.
-    pub(crate) const fn places(&self) -> u32 {
+    /// The number of slots, used and free.
+    pub(crate) const fn slot_count(&self) -> u32 {
         self.cells.len()
     }
 
@@ -117,14 +120,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_used_again_and_nothing_else_moves() {
+    fn freed_slot_is_reused_and_other_values_stay_in_place() {
         let mut slab = Slab::new();
-        let places: Vec<u32> = (0..3000).map(|value| slab.insert(value)).collect();
-        assert_eq!(slab.remove(places[1500]), Some(1500));
-        assert_eq!(slab.remove(places[1500]), None);
+        let slots: Vec<u32> = (0..3000).map(|value| slab.insert(value)).collect();
+        assert_eq!(slab.remove(slots[1500]), Some(1500));
+        assert_eq!(slab.remove(slots[1500]), None);
         assert_eq!(slab.len(), 2999);
-        assert_eq!(slab.insert(7), places[1500]);
-        assert_eq!(slab.get(places[2999]), Some(&2999));
+        assert_eq!(slab.insert(7), slots[1500]);
+        assert_eq!(slab.get(slots[2999]), Some(&2999));
         assert_eq!(slab.get(3000), None);
         assert_eq!(
             slab.iter().map(|(_, value)| *value).sum::<i32>(),

@@ -1,14 +1,14 @@
-//! The sessions of one processor: found by the wire key of either direction, followed, aged,
-//! replicated.
+//! The session table of one session processor: lookup by either direction's key, state tracking, expiry and
+//! replication.
 //!
-//! One thread owns a table. On standby it only takes what is replicated ([`Table::install`]); becoming
-//! active is [`Table::adopt`], which touches no session. Nothing here allocates for a packet of a known
-//! session, and nothing moves or rehashes while the table grows.
+//! One thread owns a table. On standby it only installs replicated changes ([`SessionTable::install`]).
+//! [`SessionTable::activate`] makes it active without touching any session. Nothing here allocates for a packet of a
+//! known session, and nothing moves or rehashes while the table grows.
 //!
 //! ```text
-//!  key ──► keys: Index ──► place, direction ──► sessions: Slab<Session>
-//!  id  ──► ids:  Index ──► place                wheel: timers by place
-//!                                               changes: places to be replicated, removals
+//!  key ──► keys: Index ──► slot, direction ──► sessions: Slab<Session>
+//!  id  ──► ids:  Index ──► slot                wheel: timers by slot
+//!                                              changes: slots to be replicated, removals
 //! ```
 
 mod accounting;
@@ -35,77 +35,77 @@ use types::{
     SessionLimits, Volume,
 };
 
-use crate::expiry::Wheel;
+use crate::expiry::TimerWheel;
 use crate::index::Index;
 use crate::slab::Slab;
 use crate::tcp_state::{self, Segment};
 
-pub use accounting::Share;
-pub use audit::{Held, Repair, Repaired};
+pub use accounting::SessionBreakdown;
+pub use audit::{AuditEntry, Repair, RepairOutcome};
 pub use eviction::{Opener, Shortage};
-pub use install::Installed;
-pub use migration::Moving;
+pub use install::InstallOutcome;
+pub use migration::MigratingSession;
 pub use offload::{EvictedFlow, OffloadUsage};
-pub use peered::Peered;
+pub use peered::SvrSession;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
 pub use translation::Translation;
 
 use accounting::Accounting;
-use changes::Changes;
+use changes::ChangeQueue;
 use ownership::Ownership;
 use tombstones::Tombstones;
 use traffic_scan::TrafficScan;
 
-/// More sessions than this do not fit into the index of one table.
-const MOST_SESSIONS: usize = 1 << 29;
+/// The most sessions that one table's index can hold.
+const MAX_SESSIONS: usize = 1 << 29;
 
-/// Place of a session in its table; valid until that session is removed.
+/// The position of a session in its table; valid until that session is removed.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Slot(pub(crate) u32);
 
 impl Slot {
-    /// Its number among [`Table::places`].
-    pub const fn place(self) -> u32 {
+    /// The slot's index, which is below [`SessionTable::slot_count`].
+    pub const fn index(self) -> u32 {
         self.0
     }
 }
 
-/// What a wire key belongs to.
+/// The result of looking up a packet's flow key: its session and direction.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Hit {
-    /// The session.
+pub struct SessionMatch {
+    /// The session's slot.
     pub slot: Slot,
-    /// The packet's direction in it.
+    /// The packet's direction in the session.
     pub direction: Direction,
 }
 
-/// What a packet changed.
+/// The state transitions that a packet caused in its session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Touched {
+pub struct Transitions {
     /// The session became established with this packet.
     pub established: bool,
-    /// The connection is over since this packet; the session stays for its idle time.
+    /// This packet closed the connection. The session stays until its idle timeout.
     pub closed: bool,
 }
 
-/// Who writes records, and under which epoch.
+/// The owner and epoch with which published session records are stamped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Stamp {
     /// This node.
     pub owner: NodeId,
-    /// The epoch of the open gate.
+    /// The epoch of this node's open fence.
     pub epoch: Epoch,
 }
 
-/// The sessions of one processor.
+/// The session table of one session processor.
 #[derive(Debug)]
-pub struct Table {
+pub struct SessionTable {
     sessions: Slab<Session>,
     keys: Index,
     ids: Index,
-    wheel: Wheel,
-    changes: Changes,
+    wheel: TimerWheel,
+    changes: ChangeQueue,
     tombstones: Tombstones,
     hasher: ahash::RandomState,
     limits: SessionLimits,
@@ -113,28 +113,28 @@ pub struct Table {
     scans: eviction::Scans,
     ownerships: PerGroup<Ownership>,
     digest: Digest,
-    tally: Accounting,
-    survey: TrafficScan,
-    /// Flows that the fast path must not repeat any more, not yet told.
+    accounting: Accounting,
+    traffic_scan: TrafficScan,
+    /// Flows that are still to be removed from the fast path.
     evicted_flows: Vec<EvictedFlow>,
     collisions: u64,
     moves_in: u64,
 }
 
-impl Table {
-    /// A standby table of at most `max_sessions`. The hasher's seeds must be random: clients choose
-    /// their ports, and must not be able to choose their bucket.
+impl SessionTable {
+    /// Creates a standby table for at most `max_sessions`. The hasher's seeds must be random, so that clients cannot
+    /// select a bucket by their choice of ports.
     pub fn new(max_sessions: usize, hasher: ahash::RandomState) -> Self {
-        let limit = max_sessions.min(MOST_SESSIONS);
+        let limit = max_sessions.min(MAX_SESSIONS);
         Self {
             sessions: Slab::new(),
             keys: Index::new(limit * 2),
             ids: Index::new(limit),
-            wheel: Wheel::new(),
-            changes: Changes::new(limit),
+            wheel: TimerWheel::new(),
+            changes: ChangeQueue::new(limit),
             tombstones: Tombstones::new(hasher.clone()),
-            tally: Accounting::new(hasher.clone()),
-            survey: TrafficScan::new(),
+            accounting: Accounting::new(hasher.clone()),
+            traffic_scan: TrafficScan::new(),
             hosts: hosts::HostCounts::new(hasher.clone()),
             scans: eviction::Scans::default(),
             hasher,
@@ -147,9 +147,9 @@ impl Table {
         }
     }
 
-    /// Which session a packet belongs to, by its key on the wire.
+    /// Finds the session and direction of a packet by its untranslated flow key.
     #[inline]
-    pub fn lookup(&self, key: &FlowKey) -> Option<Hit> {
+    pub fn lookup(&self, key: &FlowKey) -> Option<SessionMatch> {
         let entry = self.keys.find(self.hash_key(key), |entry| {
             let (place, direction) = unpack(entry);
             self.sessions
@@ -157,7 +157,7 @@ impl Table {
                 .is_some_and(|session| session.matches(direction, key))
         })?;
         let (place, direction) = unpack(entry);
-        Some(Hit {
+        Some(SessionMatch {
             slot: Slot(place),
             direction,
         })
@@ -169,12 +169,12 @@ impl Table {
         self.sessions.get(slot.0)
     }
 
-    /// The session at a place, if there is one; see [`Table::places`].
-    pub fn at(&self, place: u32) -> Option<Slot> {
+    /// The slot with `index`, if it holds a session; see [`SessionTable::slot_count`].
+    pub fn slot_at(&self, place: u32) -> Option<Slot> {
         self.sessions.get(place).map(|_| Slot(place))
     }
 
-    /// Where a session is, by its id.
+    /// Finds a session's slot by its ID.
     pub fn find(&self, id: SessionId) -> Option<Slot> {
         let found = self.ids.find(self.hash_id(id), |place| {
             self.sessions
@@ -184,7 +184,7 @@ impl Table {
         found.map(Slot)
     }
 
-    /// Opens a session. The packet that opens it is counted by a [`Table::touch`] afterwards.
+    /// Opens a session. The packet that opens it is counted by a [`SessionTable::touch`] afterwards.
     pub fn open(&mut self, new: NewSession, now: Instant) -> Result<Slot, DropReason> {
         if self.sessions.len() >= self.limits.max_sessions {
             return Err(DropReason::SessionTableFull);
@@ -192,63 +192,62 @@ impl Table {
         let (reverse, id) = (self.hash_key(&new.reverse), self.hash_id(new.id));
         self.keys.prefetch(reverse);
         self.ids.prefetch(id);
-        // With mappings from `nat` this cannot be. Whoever makes it happen asks for packets of a
-        // session that is not his.
+        // Mappings from `nat` never collide. A collision would let the sender receive the packets of another session.
         if self.lookup(&new.forward).is_some() || self.lookup(&new.reverse).is_some() {
             return Err(DropReason::UnsolicitedInbound);
         }
         let session = Session::open(new, now);
-        self.tally.of(&session).share.opened += 1;
+        self.accounting.account_for(&session).breakdown.opened += 1;
         let slot = self.insert(session, now);
         self.changes.mark(slot.0);
         Ok(slot)
     }
 
-    /// A packet of a known session went by. `segment` is what its TCP flags say, `None` for other
+    /// Updates a session's counters and state for one packet. `segment` is its TCP segment type, `None` for other
     /// protocols.
     #[inline]
     pub fn touch(
         &mut self,
-        hit: Hit,
+        hit: SessionMatch,
         segment: Option<Segment>,
         bytes: usize,
         now: Instant,
-    ) -> Touched {
+    ) -> Transitions {
         let Some(session) = self.sessions.get_mut(hit.slot.0) else {
-            return Touched::default();
+            return Transitions::default();
         };
         session.count(hit.direction, Volume::packet(bytes), now);
-        let before = session.progress();
-        session.follow(hit.direction, segment);
-        let after = session.progress();
+        let before = session.connection_state();
+        session.track_state(hit.direction, segment);
+        let after = session.connection_state();
         if before == after {
-            return Touched::default();
+            return Transitions::default();
         }
-        if !session.is_settled() {
+        if !session.is_offloadable() {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
-        let deadline = now + session.idle_timeout_under(&self.limits);
+        let deadline = now + session.effective_idle_timeout(&self.limits);
         self.changes.mark(hit.slot.0);
-        // The new state's timeout may be the shorter one, which no timer of the old one would see.
+        // Rearm the timer, because the new state's timeout may be shorter.
         self.wheel.arm(hit.slot.0, deadline, now);
         let over = |tcp: Option<_>| tcp.is_some_and(tcp_state::is_over);
-        Touched {
+        Transitions {
             established: after.1 && !before.1,
             closed: over(after.0) && !over(before.0),
         }
     }
 
-    /// Lets a session's packets leave elsewhere from now on, because the FIB or the configuration has changed; whether that
-    /// is another way than before.
+    /// Sets a session's next hops after a FIB or configuration change. Returns whether they changed.
     pub fn reroute(&mut self, slot: Slot, hops: Hops, now: Instant) -> bool {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return false;
         };
         let moves = session.hops() != hops;
         if moves {
-            // The fast path repeats the former way, and knows packets by where they arrived before.
+            // The offloaded flows have the old next hops and ingress interfaces.
             offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.tally.follow(session, |it| it.set_hops(hops, now));
+            self.accounting
+                .update_session(session, |it| it.set_hops(hops, now));
             self.changes.mark(slot.0);
         }
         moves
@@ -261,25 +260,26 @@ impl Table {
             .map(|(place, session)| (Slot(place), session))
     }
 
-    /// How many sessions there are.
+    /// The number of sessions.
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether there is none.
+    /// Whether the table has no sessions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The limits that apply.
+    /// The table's current limits.
     #[must_use]
     pub const fn limits(&self) -> &SessionLimits {
         &self.limits
     }
 
-    /// Applies new limits and ends no session. A larger size may rebuild the indexes, which pauses this table's packets.
+    /// Applies new limits without ending any session. A larger size may rebuild the indexes, which pauses this table's
+    /// packets.
     pub fn set_limits(&mut self, limits: SessionLimits) {
-        let max_sessions = limits.max_sessions.min(MOST_SESSIONS);
+        let max_sessions = limits.max_sessions.min(MAX_SESSIONS);
         self.keys.reserve(max_sessions * 2);
         self.ids.reserve(max_sessions);
         self.changes.reserve(max_sessions);
@@ -289,13 +289,13 @@ impl Table {
         };
     }
 
-    /// How many sessions fit.
+    /// The maximum number of sessions.
     pub const fn limit(&self) -> usize {
         self.limits.max_sessions
     }
 
-    /// Equal on two nodes that hold the same replicated sessions in the same versions. Sessions that were
-    /// never replicated do not count. Kept up to date with every change.
+    /// The incrementally updated digest of the replicated sessions. It is equal on nodes that hold the same versions of
+    /// the same sessions; unpublished sessions do not count.
     pub const fn digest(&self) -> &Digest {
         &self.digest
     }
@@ -306,9 +306,9 @@ impl Table {
             self.hash_key(&session.key(Direction::Reverse)),
         );
         let id = self.hash_id(session.id());
-        let deadline = now + session.idle_timeout_under(&self.limits);
+        let deadline = now + session.effective_idle_timeout(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
-        self.tally.add(&session);
+        self.accounting.add(&session);
         self.hosts.add(session.context().src.ip, 1);
         let place = self.sessions.insert(session);
         self.keys.insert(forward, pack(place, Direction::Forward));
@@ -321,7 +321,7 @@ impl Table {
     #[inline]
     fn hash_key(&self, key: &FlowKey) -> u64 {
         use std::net::IpAddr::{V4, V6};
-        // Few wide words hash faster than an address's many small ones.
+        // A few wide integers hash faster than the many bytes of an address.
         let ports = u64::from(key.src.port) << 32
             | u64::from(key.dst.port) << 8
             | u64::from(key.protocol.0);

@@ -14,7 +14,8 @@
 
 use types::{Direction, TcpState};
 
-/// What a segment's flags say. PSH, ECE, CWR and URG say nothing about the connection.
+/// The kind of a TCP segment, by its flags. PSH, ECE, CWR and URG are ignored, because they do not affect the
+/// connection state.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Segment {
     /// SYN alone.
@@ -30,11 +31,11 @@ pub enum Segment {
 }
 
 impl Segment {
-    /// Every kind, for tables.
+    /// All segment kinds.
     pub const ALL: [Self; 5] = [Self::Syn, Self::SynAck, Self::Ack, Self::Fin, Self::Rst];
 
-    /// Reads the flags byte of a TCP header; `None` when no connection sends these together
-    /// (`DropReason::InvalidTcp`): two of SYN, FIN and RST at once, or FIN or data without ACK.
+    /// Classifies the flags byte of a TCP header. Returns `None` for an invalid combination (`DropReason::InvalidTcp`):
+    /// two of SYN, FIN and RST at once, or FIN or data without ACK.
     #[inline]
     pub const fn from_flags(flags: u8) -> Option<Self> {
         const FIN: u8 = 0x01;
@@ -53,9 +54,9 @@ impl Segment {
     }
 }
 
-/// The state of a session that begins with this segment: a SYN opens it, anything else means that the
-/// connection is older than the session (`transport-state-enforcement allow`).
-pub const fn opening(segment: Segment) -> TcpState {
+/// The initial TCP state of a session whose first packet is `segment`. Anything but a SYN means that the connection was
+/// picked up midstream (`transport-state-enforcement allow`).
+pub const fn initial_state(segment: Segment) -> TcpState {
     match segment {
         Segment::Syn => TcpState::SynSent,
         Segment::SynAck | Segment::Ack => TcpState::Established,
@@ -64,7 +65,7 @@ pub const fn opening(segment: Segment) -> TcpState {
     }
 }
 
-/// The state after `segment` went by in `direction`.
+/// The TCP state after `segment` is seen in `direction`.
 pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> TcpState {
     use Direction::{Forward, Reverse};
     use Segment::{Ack, Fin, Rst, Syn, SynAck};
@@ -85,7 +86,7 @@ pub const fn next(state: TcpState, direction: Direction, segment: Segment) -> Tc
     }
 }
 
-/// Whether the connection is over, with or without grace.
+/// Whether the connection has ended, by an orderly close or a reset.
 pub const fn is_over(state: TcpState) -> bool {
     match state {
         TcpState::TimeWait | TcpState::Reset => true,

@@ -4,10 +4,7 @@
 //! takeovers within that time can leave a session on one node only, and the digests differ until it
 //! expires.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
-)]
+#![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 
 mod moves;
 
@@ -16,7 +13,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use session::policy::Timeouts;
-use session::{NewSession, Segment, SessionIds, Stamp, Table};
+use session::{NewSession, Segment, SessionIdGenerator, SessionTable, Stamp};
 use types::{
     Direction, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
     Protocol, SessionChange, SessionId, SessionRecord,
@@ -35,13 +32,13 @@ enum Step {
     Remove {
         host: u8,
     },
-    Pass(u64),
-    /// A node puts up to so many changes into the log; the standby does under its last epoch.
-    Tell {
+    AdvanceMs(u64),
+    /// A node publishes up to `max` changes to the log. The standby uses its last epoch.
+    Publish {
         active: bool,
         max: usize,
     },
-    /// A node applies up to so many entries of the log.
+    /// A node applies up to `max` log entries.
     Apply {
         active: bool,
         max: usize,
@@ -56,8 +53,8 @@ fn step() -> impl Strategy<Value = Step> {
         10 => (0..HOSTS, direction, segment)
             .prop_map(|(host, direction, segment)| Step::Packet { host, direction, segment }),
         2 => (0..HOSTS).prop_map(|host| Step::Remove { host }),
-        1 => (0..20_000_u64).prop_map(Step::Pass),
-        4 => (any::<bool>(), 0..4_usize).prop_map(|(active, max)| Step::Tell { active, max }),
+        1 => (0..20_000_u64).prop_map(Step::AdvanceMs),
+        4 => (any::<bool>(), 0..4_usize).prop_map(|(active, max)| Step::Publish { active, max }),
         6 => (any::<bool>(), 0..6_usize).prop_map(|(active, max)| Step::Apply { active, max }),
         1 => Just(Step::TakeOver),
     ]
@@ -65,27 +62,27 @@ fn step() -> impl Strategy<Value = Step> {
 
 struct Node {
     id: NodeId,
-    table: Table,
+    table: SessionTable,
     epoch: Epoch,
     applied: usize,
-    /// Mappings by the calls that NAT would have got.
+    /// The NAT mappings that the reserve and release calls would have left.
     mappings: BTreeSet<(Endpoint, SessionId)>,
-    ids: SessionIds,
+    ids: SessionIdGenerator,
 }
 
 impl Node {
     fn new(id: u8) -> Self {
         Self {
             id: NodeId(id),
-            table: Table::new(100, ahash::RandomState::with_seeds(id.into(), 2, 3, 4)),
+            table: SessionTable::new(100, ahash::RandomState::with_seeds(id.into(), 2, 3, 4)),
             epoch: Epoch::NONE,
             applied: 0,
             mappings: BTreeSet::new(),
-            ids: SessionIds::new(NodeId(id), 0, 7),
+            ids: SessionIdGenerator::new(NodeId(id), 0, 7),
         }
     }
 
-    fn tell(&mut self, log: &mut Vec<SessionChange>, max: usize) -> usize {
+    fn publish(&mut self, log: &mut Vec<SessionChange>, max: usize) -> usize {
         if self.epoch == Epoch::NONE {
             return 0;
         }
@@ -99,7 +96,8 @@ impl Node {
     fn apply(&mut self, log: &[SessionChange], max: usize, now: Instant) {
         for change in log.iter().skip(self.applied).take(max) {
             let mut gone = Vec::new();
-            if let session::Installed::Added(slot) = self.table.install(change, now, &mut gone) {
+            if let session::InstallOutcome::Added(slot) = self.table.install(change, now, &mut gone)
+            {
                 self.release(&gone);
                 self.reserve(slot);
             } else {
@@ -137,7 +135,7 @@ impl Node {
             self.table.touch(hit, Some(segment), 60, now);
         } else if matches!(direction, Direction::Forward) {
             // Each node translates to ports of its own, so that only the forward keys collide.
-            let new = new(self.ids.make(GroupId::First), host, self.id.0);
+            let new = new_session(self.ids.generate(GroupId::First), host, self.id.0);
             let slot = self.table.open(new, now).unwrap();
             self.reserve(slot);
         }
@@ -151,11 +149,11 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn tables_agree_once_everything_is_told(steps in prop::collection::vec(step(), 1..120)) {
+    fn tables_converge_once_all_changes_are_published(steps in prop::collection::vec(step(), 1..120)) {
         let mut now = Instant::START;
         let mut log = Vec::new();
         let (mut active, mut standby) = (Node::new(1), Node::new(2));
-        active.table.adopt(GroupId::First, now);
+        active.table.activate(GroupId::First, now);
         active.epoch = Epoch::NONE.next_for(active.id);
         let mut settled = true;
         for step in steps {
@@ -169,23 +167,23 @@ proptest! {
                         active.release(&[record]);
                     }
                 }
-                Step::Pass(ms) => {
+                Step::AdvanceMs(ms) => {
                     now += Duration::from_millis(ms);
                     let mut gone = Vec::new();
                     while active.table.expire(now, 8, &mut gone, |_| None) {}
                     active.release(&gone);
                 }
-                Step::Tell { active: true, max } => drop(active.tell(&mut log, max)),
-                Step::Tell { active: false, max } => drop(standby.tell(&mut log, max)),
+                Step::Publish { active: true, max } => drop(active.publish(&mut log, max)),
+                Step::Publish { active: false, max } => drop(standby.publish(&mut log, max)),
                 Step::Apply { active: true, max } => active.apply(&log, max, now),
                 Step::Apply { active: false, max } => standby.apply(&log, max, now),
                 Step::TakeOver => {
                     if !core::mem::replace(&mut settled, false) {
                         settle(&mut active, &mut standby, &mut log, now);
                     }
-                    active.table.pause(GroupId::First);
+                    active.table.deactivate(GroupId::First);
                     standby.epoch = active.epoch.next_for(standby.id);
-                    standby.table.adopt(GroupId::First, now);
+                    standby.table.activate(GroupId::First, now);
                     core::mem::swap(&mut active, &mut standby);
                 }
             }
@@ -199,11 +197,11 @@ proptest! {
     }
 }
 
-/// Everything is told and applied. A refusal is told too, so it takes some rounds.
+/// Publishes and applies all changes. This takes several rounds, because rejecting a record publishes a removal.
 fn settle(active: &mut Node, standby: &mut Node, log: &mut Vec<SessionChange>, now: Instant) {
     for _ in 0..4 {
         for node in [&mut *active, &mut *standby] {
-            node.tell(log, usize::MAX);
+            node.publish(log, usize::MAX);
         }
         for node in [&mut *active, &mut *standby] {
             node.apply(log, usize::MAX, now);
@@ -228,7 +226,7 @@ fn reverse(host: u8, node: u8) -> FlowKey {
     }
 }
 
-fn new(id: SessionId, host: u8, node: u8) -> NewSession {
+fn new_session(id: SessionId, host: u8, node: u8) -> NewSession {
     let (forward, reverse) = (forward(host), reverse(host, node));
     NewSession {
         id,

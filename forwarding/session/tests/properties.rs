@@ -4,25 +4,24 @@
 //! sessions expire on time, the standby holds what was published, and NAT reservations and releases
 //! balance.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
-)]
+#![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use proptest::prelude::*;
 use session::policy::Timeouts;
-use session::{Hit, Installed, NewSession, Segment, SessionIds, Stamp, Table};
+use session::{
+    InstallOutcome, NewSession, Segment, SessionIdGenerator, SessionMatch, SessionTable, Stamp,
+};
 use types::{
     Digest, Direction, DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name,
     NodeId, PerGroup, Protocol, SessionChange, SessionId, SessionRecord,
 };
 
-const LIMIT: usize = 12;
-/// A tick of the wheel and the one that is not over.
-const LATE: Duration = Duration::from_millis(200);
+const TABLE_CAPACITY: usize = 12;
+/// The tolerated expiry delay: one timer wheel tick, plus the tick in progress.
+const MAX_EXPIRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -40,7 +39,7 @@ enum Step {
         host: u8,
         tcp: bool,
     },
-    Pass(u64),
+    AdvanceMs(u64),
     Replicate {
         twice: bool,
     },
@@ -57,17 +56,17 @@ fn step() -> impl Strategy<Value = Step> {
             |(host, tcp, direction, segment)| Step::Packet { host, tcp, direction, segment },
         ),
         1 => (host(), any::<bool>()).prop_map(|(host, tcp)| Step::Remove { host, tcp }),
-        3 => (0..15_000_u64).prop_map(Step::Pass),
-        1 => (0..500_000_u64).prop_map(Step::Pass),
+        3 => (0..15_000_u64).prop_map(Step::AdvanceMs),
+        1 => (0..500_000_u64).prop_map(Step::AdvanceMs),
         2 => any::<bool>().prop_map(|twice| Step::Replicate { twice }),
         1 => Just(Step::TakeOver),
     ]
 }
 
-/// A node: its table and the mappings that NAT would hold for it, by the calls it would have got.
+/// A simulated node: its session table, and the NAT mappings that the reserve and release calls would have left.
 struct Node {
     id: NodeId,
-    table: Table,
+    table: SessionTable,
     mappings: HashMap<Endpoint, SessionId>,
 }
 
@@ -76,7 +75,10 @@ impl Node {
         let seed = u64::from(id);
         Self {
             id: NodeId(id),
-            table: Table::new(LIMIT, ahash::RandomState::with_seeds(seed, 2, 3, 4)),
+            table: SessionTable::new(
+                TABLE_CAPACITY,
+                ahash::RandomState::with_seeds(seed, 2, 3, 4),
+            ),
             mappings: HashMap::new(),
         }
     }
@@ -96,11 +98,11 @@ impl Node {
         let mut gone = Vec::new();
         let installed = self.table.install(change, now, &mut gone);
         self.release(&gone);
-        if let Installed::Added(slot) = installed {
+        if let InstallOutcome::Added(slot) = installed {
             let record = self.table.get(slot).unwrap().record();
             self.reserve(&record);
         }
-        assert_ne!(installed, Installed::Full);
+        assert_ne!(installed, InstallOutcome::Full);
     }
 
     fn records(&self) -> BTreeMap<SessionId, SessionRecord> {
@@ -111,13 +113,13 @@ impl Node {
     }
 }
 
-struct World {
+struct Simulation {
     active: Node,
     standby: Node,
     epoch: Epoch,
     now: Instant,
-    ids: SessionIds,
-    /// What should be in the active table, and since when it has been idle.
+    ids: SessionIdGenerator,
+    /// The sessions expected in the active table, each with the time of its last packet.
     model: BTreeMap<(u8, bool), (SessionId, Instant)>,
 }
 
@@ -128,8 +130,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
     #[test]
-    fn tables_hold_what_they_should(steps in prop::collection::vec(step(), 1..150)) {
-        let mut world = World::new();
+    fn active_and_standby_tables_match_the_model(steps in prop::collection::vec(step(), 1..150)) {
+        let mut world = Simulation::new();
         for step in steps {
             world.step(&step)?;
             world.check()?;
@@ -138,16 +140,16 @@ proptest! {
     }
 }
 
-impl World {
+impl Simulation {
     fn new() -> Self {
         let mut active = Node::new(1);
-        active.table.adopt(GroupId::First, Instant::START);
+        active.table.activate(GroupId::First, Instant::START);
         Self {
             active,
             standby: Node::new(2),
             epoch: Epoch::NONE.next_for(NodeId(1)),
             now: Instant::START,
-            ids: SessionIds::new(NodeId(1), 0, 7),
+            ids: SessionIdGenerator::new(NodeId(1), 0, 7),
             model: BTreeMap::new(),
         }
     }
@@ -180,14 +182,14 @@ impl World {
                     self.model.remove(&(host, tcp));
                 }
             }
-            Step::Pass(ms) => self.pass(Duration::from_millis(ms))?,
+            Step::AdvanceMs(ms) => self.advance_time(Duration::from_millis(ms))?,
             Step::Replicate { twice } => self.replicate(twice)?,
             Step::TakeOver => {
-                // A planned switchover: what was to be told is told, then the gate changes hands.
+                // A planned switchover: pending changes are published, then the active role moves.
                 self.replicate(false)?;
-                self.active.table.pause(GroupId::First);
+                self.active.table.deactivate(GroupId::First);
                 core::mem::swap(&mut self.active, &mut self.standby);
-                self.active.table.adopt(GroupId::First, self.now);
+                self.active.table.activate(GroupId::First, self.now);
                 self.epoch = self.epoch.next_for(self.active.id);
                 for (_, idle_since) in self.model.values_mut() {
                     *idle_since = self.now;
@@ -198,11 +200,11 @@ impl World {
     }
 
     fn open(&mut self, host: u8, tcp: bool) -> Result<(), TestCaseError> {
-        let id = self.ids.make(GroupId::First);
-        let opened = self.active.table.open(new(id, host, tcp), self.now);
+        let id = self.ids.generate(GroupId::First);
+        let opened = self.active.table.open(new_session(id, host, tcp), self.now);
         if self.model.contains_key(&(host, tcp)) {
             prop_assert!(opened.is_err());
-        } else if self.model.len() >= LIMIT {
+        } else if self.model.len() >= TABLE_CAPACITY {
             prop_assert_eq!(opened, Err(DropReason::SessionTableFull));
         } else {
             let record = self
@@ -218,7 +220,7 @@ impl World {
         Ok(())
     }
 
-    fn pass(&mut self, time: Duration) -> Result<(), TestCaseError> {
+    fn advance_time(&mut self, time: Duration) -> Result<(), TestCaseError> {
         self.now += time;
         let timeouts: HashMap<_, _> = self
             .active
@@ -234,7 +236,12 @@ impl World {
             let timeout = *timeouts.get(id).unwrap();
             let ended = gone.iter().any(|record| record.id == *id);
             prop_assert!(!ended || idle >= timeout, "{} ended after {:?}", id, idle);
-            prop_assert!(ended || idle < timeout + LATE, "{} idle for {:?}", id, idle);
+            prop_assert!(
+                ended || idle < timeout + MAX_EXPIRY_DELAY,
+                "{} idle for {:?}",
+                id,
+                idle
+            );
         }
         self.model
             .retain(|_, (id, _)| gone.iter().all(|record| record.id != *id));
@@ -247,7 +254,7 @@ impl World {
             epoch: self.epoch,
         };
         let mut changes = Vec::new();
-        // In pieces, as batches would take them.
+        // Take the changes in small batches, as replication does.
         while self
             .active
             .table
@@ -266,7 +273,7 @@ impl World {
         Ok(())
     }
 
-    /// Each key leads to its session, in its direction, and keys without a session lead nowhere.
+    /// Checks that each key finds its session and direction, and that keys without a session find nothing.
     fn check(&self) -> Result<(), TestCaseError> {
         let table = &self.active.table;
         prop_assert_eq!(table.len(), self.model.len());
@@ -282,7 +289,7 @@ impl World {
                 (reverse(host, tcp), Direction::Reverse),
             ] {
                 let found = table.lookup(&key);
-                prop_assert!(found.is_none_or(|hit: Hit| hit.direction == direction));
+                prop_assert!(found.is_none_or(|hit: SessionMatch| hit.direction == direction));
                 let id = found.map(|hit| table.get(hit.slot).unwrap().id());
                 prop_assert_eq!(id, expected);
             }
@@ -312,7 +319,7 @@ fn reverse(host: u8, tcp: bool) -> FlowKey {
     }
 }
 
-fn new(id: SessionId, host: u8, tcp: bool) -> NewSession {
+fn new_session(id: SessionId, host: u8, tcp: bool) -> NewSession {
     let (forward, reverse) = (forward(host, tcp), reverse(host, tcp));
     NewSession {
         id,

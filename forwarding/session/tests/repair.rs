@@ -1,70 +1,67 @@
 //! Tests that audit and repair make the active, standby and committed tables equal without losing a
 //! session that the active node forwards.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "test helpers stop at the first surprise"
-)]
+#![expect(clippy::unwrap_used, reason = "test helpers panic on failure")]
 
 use std::collections::BTreeMap;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use session::table::Held;
-use session::{Repair, Stamp, Table};
+use session::table::AuditEntry;
+use session::{Repair, SessionTable, Stamp};
 use types::{
     DIGEST_SHARDS, Digest, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
     PerGroup, Protocol, SessionChange, SessionId, SessionRecord, ShardSet,
 };
 
-/// Of the active node; records may also be of the epoch before.
+/// The active node's owner ID and epoch. Records may also have the previous epoch.
 const STAMP: Stamp = Stamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
-const BEFORE: Epoch = Epoch(0x101);
-/// Told, found, mended, told again.
+const PREVIOUS_EPOCH: Epoch = Epoch(0x101);
+/// Rounds allowed for convergence: publish, detect the difference, repair, and publish again.
 const ROUNDS: usize = 4;
 
-/// What one table holds of a session: nothing, or a version of one of the two epochs.
-fn held() -> impl Strategy<Value = Option<(bool, u32)>> {
+/// Generates one table's copy of a session: absent, or whether it has the current epoch and its version.
+fn stored_version() -> impl Strategy<Value = Option<(bool, u32)>> {
     prop::option::of((any::<bool>(), 1..4_u32))
 }
 
 proptest! {
     #[test]
-    fn three_tables_become_one(sessions in vec((held(), held(), held()), 1..40)) {
+    fn repair_makes_active_standby_and_committed_tables_equal(sessions in vec((stored_version(), stored_version(), stored_version()), 1..40)) {
         let (mut active, mut standby) = (table(), table());
-        active.adopt(GroupId::First, Instant::START);
-        let mut agreed = BTreeMap::new();
+        active.activate(GroupId::First, Instant::START);
+        let mut committed = BTreeMap::new();
         let mut gone = Vec::new();
-        for (number, (here, there, told)) in (0_u16..).zip(&sessions) {
+        for (number, (here, there, in_log)) in (0_u16..).zip(&sessions) {
             let record = |of: &Option<(bool, u32)>| {
-                of.map(|(now, version)| record(number, if now { STAMP.epoch } else { BEFORE }, version))
+                of.map(|(now, version)| record(number, if now { STAMP.epoch } else { PREVIOUS_EPOCH }, version))
             };
             for (table, of) in [(&mut active, here), (&mut standby, there)] {
                 if let Some(record) = record(of) {
                     table.install(&SessionChange::Put(record), Instant::START, &mut gone);
                 }
             }
-            if let Some(record) = record(told) {
-                agreed.insert(record.id, record);
+            if let Some(record) = record(in_log) {
+                committed.insert(record.id, record);
             }
         }
-        // What was taken as news has been told, and got lost.
+        // Discard the pending changes, as if they had been published and lost.
         take(&mut active);
         let forwarded: Vec<_> = active.iter().map(|(_, session)| session.id()).collect();
 
         for _ in 0..ROUNDS {
             for table in [&mut active, &mut standby] {
-                apply_repair(table, &agreed);
+                apply_repair(table, &committed);
             }
             for change in take(&mut active) {
-                merge(&mut agreed, &change);
+                merge(&mut committed, &change);
                 standby.install(&change, Instant::START, &mut gone);
             }
         }
-        let expected: Digest = agreed.values().collect();
+        let expected: Digest = committed.values().collect();
         prop_assert_eq!(active.digest(), &expected);
         prop_assert_eq!(standby.digest(), &expected);
         for id in forwarded {
@@ -73,42 +70,46 @@ proptest! {
     }
 }
 
-/// Compares the whole table and mends every difference.
-fn apply_repair(table: &mut Table, agreed: &BTreeMap<SessionId, SessionRecord>) {
+/// Compares the whole table with the committed records and repairs every difference.
+fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, SessionRecord>) {
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let mut held: Vec<Held> = Vec::new();
-    table.held(&all, 0, u32::MAX, &mut held);
-    let mut ranks: BTreeMap<_, _> = agreed.keys().map(|id| (*id, None)).collect();
-    ranks.extend(held.iter().map(|held| (held.id, Some(held.rank))));
-    for (id, held) in ranks {
+    let mut local_rank: Vec<AuditEntry> = Vec::new();
+    table.list_for_audit(&all, 0, u32::MAX, &mut local_rank);
+    let mut ranks: BTreeMap<_, _> = committed.keys().map(|id| (*id, None)).collect();
+    ranks.extend(
+        local_rank
+            .iter()
+            .map(|local_rank| (local_rank.id, Some(local_rank.rank))),
+    );
+    for (id, local_rank) in ranks {
         let repair = Repair {
             id,
-            held,
-            agreed: agreed.get(&id).cloned(),
+            local_rank,
+            committed: committed.get(&id).cloned(),
         };
         table.repair(&repair, Instant::START, &mut Vec::new());
     }
 }
 
-fn merge(agreed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange) {
-    let known = agreed.get(&change.id());
+fn merge(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &SessionChange) {
+    let known = committed.get(&change.id());
     if known.is_some_and(|known| known.rank() >= change.rank()) {
         return;
     }
     match change {
-        SessionChange::Put(record) => agreed.insert(record.id, record.clone()),
-        SessionChange::Remove { id, .. } => agreed.remove(id),
+        SessionChange::Put(record) => committed.insert(record.id, record.clone()),
+        SessionChange::Remove { id, .. } => committed.remove(id),
     };
 }
 
-fn take(table: &mut Table) -> Vec<SessionChange> {
+fn take(table: &mut SessionTable) -> Vec<SessionChange> {
     let mut changes = Vec::new();
     table.take_changes(&PerGroup::all(STAMP), usize::MAX, &mut changes);
     changes
 }
 
-fn table() -> Table {
-    Table::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
+fn table() -> SessionTable {
+    SessionTable::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
 }
 
 fn record(number: u16, epoch: Epoch, version: u32) -> SessionRecord {

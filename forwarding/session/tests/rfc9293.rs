@@ -1,10 +1,7 @@
-//! Following a connection from the middle: every state, direction and kind of segment, then whole
-//! connections as RFC 9293 §3.5–3.6 draws them.
+//! Tests of TCP state tracking: every state, direction and segment kind, then whole connections from the figures of RFC
+//! 9293 §3.5–3.6.
 
-#![expect(
-    clippy::expect_used,
-    reason = "test helpers stop at the first surprise"
-)]
+#![expect(clippy::expect_used, reason = "test helpers panic on failure")]
 
 use session::Segment::{Ack, Fin, Rst, Syn, SynAck};
 use session::{Segment, tcp_state};
@@ -12,10 +9,10 @@ use types::Direction::{Forward, Reverse};
 use types::TcpState::{Closing, Established, FinWait, Reset, SynReceived, SynSent, TimeWait};
 use types::{Direction, TcpState};
 
-/// Rows: state. Columns: what the opener sends, then what comes back, each as
-/// SYN, SYN-ACK, ACK or data, FIN, RST.
+/// Each row has a state, its successors for forward segments, and its successors for reverse segments. The columns are
+/// SYN, SYN-ACK, ACK or data, FIN and RST.
 #[rustfmt::skip]
-const TABLE: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
+const TRANSITIONS: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
     (SynSent,
         [SynSent, SynSent, Established, FinWait(Forward), Reset],
         [SynReceived, SynReceived, SynSent, SynSent, Reset]),
@@ -43,8 +40,8 @@ const TABLE: [(TcpState, [TcpState; 5], [TcpState; 5]); 8] = [
 ];
 
 #[test]
-fn every_state_and_segment_leads_where_the_table_says() {
-    for (state, forward, reverse) in TABLE {
+fn all_tcp_transitions_match_the_expected_table() {
+    for (state, forward, reverse) in TRANSITIONS {
         for (direction, expected) in [(Forward, forward), (Reverse, reverse)] {
             for (segment, expected) in Segment::ALL.into_iter().zip(expected) {
                 let next = tcp_state::next(state, direction, segment);
@@ -54,11 +51,11 @@ fn every_state_and_segment_leads_where_the_table_says() {
     }
 }
 
-/// §3.5, figure 6, with a retransmitted SYN and §3.6, figure 12.
+/// RFC 9293 §3.5, figure 6, with a retransmitted SYN, followed by §3.6, figure 12.
 #[test]
 fn a_connection_opens_carries_data_and_closes() {
     assert_eq!(
-        follow(&[
+        states_after(&[
             (Forward, Syn),
             (Forward, Syn),
             (Reverse, SynAck),
@@ -85,10 +82,10 @@ fn a_connection_opens_carries_data_and_closes() {
     );
 }
 
-/// §3.5, figure 7; RFC 5382 REQ-2.
+/// Simultaneous open: RFC 9293 §3.5, figure 7, and RFC 5382 REQ-2.
 #[test]
 fn both_sides_may_open_at_once() {
-    let states = follow(&[
+    let states = states_after(&[
         (Forward, Syn),
         (Reverse, Syn),
         (Forward, SynAck),
@@ -101,7 +98,7 @@ fn both_sides_may_open_at_once() {
     );
 }
 
-/// §3.6, figure 13.
+/// Simultaneous close: RFC 9293 §3.6, figure 13.
 #[test]
 fn both_sides_may_close_at_once() {
     let open = [(Forward, Syn), (Reverse, SynAck), (Forward, Ack)];
@@ -111,14 +108,14 @@ fn both_sides_may_close_at_once() {
         (Forward, Ack),
         (Reverse, Ack),
     ];
-    let states = follow(&[&open[..], &close[..]].concat());
+    let states = states_after(&[&open[..], &close[..]].concat());
     assert_eq!(states[3..], [FinWait(Forward), Closing, TimeWait, TimeWait]);
 }
 
-/// A half-closed connection goes on in the other direction for as long as it likes.
+/// A half-closed connection can carry data in the other direction indefinitely.
 #[test]
 fn a_half_closed_connection_carries_data_the_other_way() {
-    let states = follow(&[
+    let states = states_after(&[
         (Forward, Syn),
         (Reverse, SynAck),
         (Forward, Ack),
@@ -130,9 +127,9 @@ fn a_half_closed_connection_carries_data_the_other_way() {
     assert_eq!(states[3..], [FinWait(Forward); 4]);
 }
 
-/// RFC 6191: a client that uses its port again need not wait.
+/// RFC 6191: a client may reuse its port without waiting for TIME-WAIT to end.
 #[test]
-fn the_opener_may_open_again_after_the_end_and_nobody_else() {
+fn only_the_initiator_can_reopen_a_closed_connection() {
     for over in [TimeWait, Reset, Closing] {
         assert_eq!(tcp_state::next(over, Forward, Syn), SynSent);
         assert_eq!(tcp_state::next(over, Reverse, Syn), over);
@@ -140,7 +137,7 @@ fn the_opener_may_open_again_after_the_end_and_nobody_else() {
 }
 
 #[test]
-fn a_session_from_mid_flow_takes_the_connection_as_it_is() {
+fn initial_tcp_state_follows_from_the_first_segment() {
     for (segment, state) in [
         (Syn, SynSent),
         (SynAck, Established),
@@ -148,14 +145,13 @@ fn a_session_from_mid_flow_takes_the_connection_as_it_is() {
         (Fin, FinWait(Forward)),
         (Rst, Reset),
     ] {
-        assert_eq!(tcp_state::opening(segment), state);
+        assert_eq!(tcp_state::initial_state(segment), state);
     }
 }
 
-/// Of the 64 combinations of six flags: FIN, SYN and RST exclude each other, and all but SYN and
-/// RST come with ACK.
+/// FIN, SYN and RST are mutually exclusive, and every segment except a SYN or RST must have ACK set.
 #[test]
-fn flags_that_no_connection_sends_together_mean_nothing() {
+fn invalid_tcp_flag_combinations_are_rejected() {
     for flags in 0..=u8::MAX {
         let (fin, syn, rst, ack) = (
             flags & 1 != 0,
@@ -175,11 +171,11 @@ fn flags_that_no_connection_sends_together_mean_nothing() {
     }
 }
 
-fn follow(segments: &[(Direction, Segment)]) -> Vec<TcpState> {
+fn states_after(segments: &[(Direction, Segment)]) -> Vec<TcpState> {
     let ((_, first), rest) = segments
         .split_first()
         .expect("a connection has a first segment");
-    let mut state = tcp_state::opening(*first);
+    let mut state = tcp_state::initial_state(*first);
     let mut states = vec![state];
     for (direction, segment) in rest {
         state = tcp_state::next(state, *direction, *segment);

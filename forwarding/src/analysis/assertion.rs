@@ -115,7 +115,7 @@ fn counterexample(
         decider.policy(),
         crate::pipeline::policy_ingress(sender.interface),
     );
-    let service = policy.select(&from, &decider.classified(&key)).service;
+    let service = policy.select(&from, &decider.service_key(&key)).service;
     Counterexample {
         ingress: sender.interface.plan.name.clone(),
         tenant: sender.tenant.cloned(),

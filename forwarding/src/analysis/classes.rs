@@ -255,7 +255,7 @@ impl Site {
     /// Divides the transports of one address class by service.
     pub(super) fn destination(&self, (addresses, sample): (RangeSet, IpAddr)) -> Destination<'_> {
         let (decider, policy) = (self.decider(), self.decider().policy());
-        let seen = decider.classified(&flow_key(sample, sample, 0)).dst.ip;
+        let seen = decider.service_key(&flow_key(sample, sample, 0)).dst.ip;
         let (services, all) = (policy.services_covering(seen), transports(sample.is_ipv4()));
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
         let unmapped = (seen != sample).then(|| policy.services_covering(sample));
@@ -274,7 +274,7 @@ impl Site {
             let Selection { service, .. } = policy.select(&anywhere, &key);
             // A forward may translate each port differently, and peers carry no portless protocol.
             let part = match service.map(|it| it.service) {
-                Some(it) if it.is_forward() => first,
+                Some(it) if it.is_port_forward() => first,
                 _ if unmapped.is_some() => first,
                 Some(it) if matches!(it.route, Route::Peers(_)) => {
                     key.protocol.is_portless().into()

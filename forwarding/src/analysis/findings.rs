@@ -17,17 +17,17 @@ use super::target::{Target, Translation};
 use super::{Analysis, Site};
 use crate::pipeline::Delivery;
 
-/// The unused rules for which the cause is searched.
-const EXPLAINED_RULES: usize = 100;
+/// Maximum number of unused rules for which the cause is determined.
+const MAX_EXPLAINED_RULES: usize = 100;
 
 /// A likely mistake in a policy.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Finding {
     /// Earlier firewall rules decide every flow that this one matches.
     ShadowedRule {
-        /// Its number.
+        /// The number of the shadowed rule.
         rule: u32,
-        /// One of the earlier rules.
+        /// The number of one earlier rule that shadows it.
         by: u32,
     },
     /// No flow that can arrive meets the conditions of this rule.
@@ -36,14 +36,14 @@ pub enum Finding {
     UndeliverableRule(u32),
     /// A rule refuses the public address or port of a port forward, and so misses the translated flows.
     MissesForward {
-        /// Its number.
+        /// The number of the rule.
         rule: u32,
-        /// The destination that rules see.
+        /// The translated destination, which firewall rules match against.
         target: Endpoint,
     },
     /// An entry of an access policy never decides, because one with the opposite permission outranks it.
     ShadowedEntry {
-        /// The service.
+        /// The service whose access policy has the entry.
         service: Name,
         /// The entry, such as `deny lan`.
         entry: Name,
@@ -54,42 +54,42 @@ pub enum Finding {
     LiftedDenial {
         /// The narrower service.
         service: Name,
-        /// The wider one.
+        /// The wider service.
         wider: Name,
-        /// Its entry.
+        /// The wider service's entry that denies the senders.
         entry: Name,
     },
     /// No destination of this service has a route.
     NoRoute(Name),
-    /// All destinations of this service are inner ones, but it leads to an uplink.
+    /// All destinations of this service are internal networks, but its route leads to an uplink.
     RoutedToUplink(Name),
     /// A service for all destinations follows the FIB into the network of another tenant.
     JoinsTenants {
-        /// The service.
+        /// The name of the service.
         service: Name,
-        /// The tenant that it admits.
+        /// The tenant that the service admits.
         from: Name,
-        /// The tenant whose network that one reaches.
+        /// The tenant whose network becomes reachable through the service.
         to: Name,
     },
 }
 
-/// What the classes of a site show about its services.
+/// Facts about a site's services, collected while its flow classes are evaluated.
 #[derive(Debug, Default)]
 pub(super) struct Observations<'a> {
     services: BTreeMap<&'a Name, ServiceUse<'a>>,
-    /// Narrower and wider service, and whether only the wider one is about specific ports.
+    /// Overlapping services, as (narrower, wider, whether only the wider one is limited to specific ports).
     overlaps: BTreeSet<(&'a Name, &'a Name, bool)>,
 }
 
 #[derive(Debug)]
 struct ServiceUse<'a> {
     service: &'a Service,
-    /// For IPv4 and IPv6, whether it has a destination.
+    /// Whether the service has an IPv4 and an IPv6 destination.
     families: (bool, bool),
     has_route: bool,
     has_inner_destination: bool,
-    /// The first pair of tenants that it joins.
+    /// The first pair of tenants found whose networks the service connects.
     joins: Option<(&'a Name, &'a Name)>,
 }
 
@@ -104,7 +104,7 @@ impl<'a> Observations<'a> {
             let Some(matched) = matched else {
                 continue;
             };
-            let families = &mut self.of(matched.service).families;
+            let families = &mut self.usage_of(matched.service).families;
             families.0 |= destination.sample.is_ipv4();
             families.1 |= destination.sample.is_ipv6();
             for wider in denying
@@ -114,15 +114,15 @@ impl<'a> Observations<'a> {
                 let keys = wider
                     .transport
                     .map_or_else(RangeSet::all, session::policy::Transport::keys);
-                // A denial in an Internet service does not mean inner networks or port forwards.
+                // A denial in an Internet service is not meant to cover internal networks or port forwards.
                 let is_internet = wider.prefix_len == 0
                     && wider.transport.is_none()
                     && !service_routes(wider.service).is_empty();
-                let is_inner =
-                    matched.service.is_forward() || !site.decider().is_external(destination.sample);
+                let is_inner = matched.service.is_port_forward()
+                    || !site.decider().is_external(destination.sample);
                 if keys.intersects(transports) && !(is_internet && is_inner) {
                     let is_about_ports = !transports.difference(&keys).is_empty();
-                    self.of(wider.service);
+                    self.usage_of(wider.service);
                     self.overlaps.insert((
                         &matched.service.name,
                         &wider.service.name,
@@ -133,7 +133,8 @@ impl<'a> Observations<'a> {
         }
     }
 
-    /// `is_open` means that the path works and the access policy admits some of the sender's addresses.
+    /// Records how a flow of a service is delivered. `is_open` means that the path works and the access policy admits
+    /// some of the sender's addresses.
     pub(super) fn note_delivery(
         &mut self,
         site: &'a Site,
@@ -144,7 +145,7 @@ impl<'a> Observations<'a> {
         let Some(matched) = delivery.selection.service else {
             return;
         };
-        let used = self.of(matched.service);
+        let used = self.usage_of(matched.service);
         used.has_inner_destination |= delivery.bypass == Some(DropReason::InnerDestination);
         used.has_route |=
             delivery.bypass.is_none() && (delivery.egress.is_some() || delivery.is_to_peer());
@@ -161,7 +162,7 @@ impl<'a> Observations<'a> {
         }
     }
 
-    fn of(&mut self, service: &'a Service) -> &mut ServiceUse<'a> {
+    fn usage_of(&mut self, service: &'a Service) -> &mut ServiceUse<'a> {
         self.services.entry(&service.name).or_insert(ServiceUse {
             service,
             families: (false, false),
@@ -172,7 +173,8 @@ impl<'a> Observations<'a> {
     }
 }
 
-/// The positions of the entries of `service` that deny on purpose. The default counts if the service admits nobody.
+/// The positions of the access entries of `service` that deny on purpose. The default entry counts if no entry allows
+/// anything.
 fn denials(service: &Service) -> impl Iterator<Item = usize> {
     let (is_closed, entries) = (
         service.rules.iter().all(|it| !it.allows),
@@ -239,7 +241,7 @@ impl Analysis {
         });
         let mut findings = BTreeSet::new();
         for (position, rule) in rules.iter().enumerate() {
-            if findings.len() == EXPLAINED_RULES {
+            if findings.len() == MAX_EXPLAINED_RULES {
                 break;
             } else if !deciding.contains(&position) {
                 findings.insert(
@@ -277,7 +279,7 @@ impl Analysis {
             if !decider.is_uplink(ingress) || !self.diagrams.spend(rules.len() / 8) {
                 continue;
             }
-            for flows in self.diagrams.boxes(region.allowed, EXPLAINED_RULES) {
+            for flows in self.diagrams.boxes(region.allowed, MAX_EXPLAINED_RULES) {
                 for (rule, transports) in rules
                     .iter()
                     .filter(|(it, _)| it.conditions.matches_sender(ingress, sender.tenant))
@@ -293,7 +295,7 @@ impl Analysis {
         findings
     }
 
-    /// The position of the rule that decides some flow of `rule`.
+    /// The position of an earlier rule that decides one of the flows that `rule` matches.
     fn first_shadow(&mut self, reach: &Reach<'_>, rule: &FirewallRule) -> Option<usize> {
         reach.regions().find_map(|(sender, region)| {
             let flows: Node = region.matching(
@@ -386,7 +388,8 @@ impl ServiceUse<'_> {
         unused.filter_map(finding).collect()
     }
 
-    /// An entry that names the same source as the denial is an intended exception, unless the denial is about specific ports.
+    /// Finds a denial of `wider` that this service overrides. An entry that names the same source is an intended
+    /// exception, unless the denial is limited to specific ports.
     fn lifted_denial(
         &self,
         wider: &Service,

@@ -32,16 +32,16 @@ pub use reach::Reach;
 pub use sessions::{SessionEffect, session_effect};
 pub use target::{Target, Translation};
 
-/// One node's plan, with what the analysis must know beyond it.
+/// The input of the analysis: one node's plan, with the context needed to evaluate it offline.
 #[derive(Debug)]
 pub struct Site {
     /// Interfaces, policy and configured routes.
     pub topology: Topology,
-    /// The routes that depend on others.
+    /// The routes that are resolved through other routes.
     pub routing: Routing,
-    /// The addresses of the other node. Traffic to them is traffic to the router, which that node decides.
+    /// The peer node's addresses. Traffic to them is addressed to the router, and the peer decides on it.
     pub peer_addresses: RangeSet,
-    /// For one address and port, the first entry decides.
+    /// The services on the router's own addresses. For each address and port, the first matching entry applies.
     pub local_services: Vec<LocalService>,
     /// The interfaces on which a routing protocol may learn any prefix that has no configured route.
     pub learning: Vec<Giid>,
@@ -52,15 +52,15 @@ pub struct Site {
 /// A service on one of the router's addresses.
 #[derive(Clone, Debug)]
 pub struct LocalService {
-    /// The address.
+    /// The router address on which the service listens.
     pub address: IpAddr,
-    /// Its transport keys.
+    /// The service's protocols and ports, as transport keys.
     pub transports: RangeSet,
-    /// The ingress interfaces that offer it.
+    /// The ingress interfaces on which the service is offered.
     pub interfaces: RangeSet,
-    /// On other interfaces, later entries may take its ports. Otherwise these are closed.
+    /// Whether later entries may use the service's ports on other interfaces. If not, the ports are closed there.
     pub yields_elsewhere: bool,
-    /// Who may use it if no firewall rule matches.
+    /// The senders that may use the service if no firewall rule matches.
     pub access: Access,
 }
 

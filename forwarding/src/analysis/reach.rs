@@ -15,7 +15,7 @@ use super::diagram::{Diagrams, Node};
 use super::findings::Observations;
 use super::target::{Target, Translation};
 use super::{Analysis, LocalService, Site};
-use crate::model::plan::{Own, OwnRole};
+use crate::model::plan::{AddressKind, OwnAddress};
 use crate::pipeline::Delivery;
 
 /// The steps that the routing of one class counts as.
@@ -139,7 +139,10 @@ impl<'a> Builder<'a, '_> {
                 by_transport.insert(transports.clone(), addresses.to_vec());
             }
         };
-        let (own, mut local) = (self.site.topology.own(destination.sample), Vec::new());
+        let (own, mut local) = (
+            self.site.topology.own_address(destination.sample),
+            Vec::new(),
+        );
         for (transports, service) in &destination.groups {
             let key = flow_key(
                 sender.sample,
@@ -173,7 +176,7 @@ impl<'a> Builder<'a, '_> {
     /// Every path that the flow `key` can take.
     fn deliveries(&self, selection: Selection<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
         let decider = self.site.decider();
-        let seen = decider.classified(key);
+        let seen = decider.service_key(key);
         let mut egresses: Vec<_> = decider
             .egresses(selection, &seen)
             .into_iter()
@@ -251,7 +254,7 @@ impl<'a> Builder<'a, '_> {
         if path == Err(DropReason::MartianSource) {
             return None;
         }
-        let seen = decider.classified(key).dst;
+        let seen = decider.service_key(key).dst;
         let translated = delivery.egress.map_or(seen, |it| it.destination);
         let address = if translated.ip != seen.ip {
             Translation::Fixed(translated.ip)
@@ -272,7 +275,7 @@ impl<'a> Builder<'a, '_> {
                 .egress
                 .map(|it| it.hop.interface)
                 .filter(|_| self.has_egress_conditions),
-            is_deliverable: path.is_ok() && delivery.obstacle.is_none(),
+            is_deliverable: path.is_ok() && delivery.drop_reason.is_none(),
             default: admitted.unwrap_or(Node::NONE),
         };
         let is_open = outcome.is_deliverable && outcome.default != Node::NONE;
@@ -285,7 +288,7 @@ impl<'a> Builder<'a, '_> {
     fn add_local(
         &mut self,
         sender: &Sender<'a>,
-        (address, own): (IpAddr, Own),
+        (address, own): (IpAddr, OwnAddress),
         mut transports: RangeSet,
         mut add: impl FnMut(Outcome, &RangeSet),
     ) {
@@ -313,7 +316,7 @@ impl<'a> Builder<'a, '_> {
             }
         }
         let home = self.site.topology.interface(own.port);
-        if own.role == OwnRole::Local || home.is_some_and(|it| it.plan.accept_mode) {
+        if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.accept_mode) {
             let ping = [Protocol::ICMP, Protocol::ICMPV6]
                 .map(protocol_keys)
                 .into_iter()

@@ -23,10 +23,10 @@ pub fn session_effect(
     routing: &Routing,
     session: &SessionRecord,
 ) -> Option<SessionEffect> {
-    match (Decider { topology, routing }).fate(&session.into()) {
-        Revalidated::Ends => Some(SessionEffect::Denied),
+    match (Decider { topology, routing }).revalidate(&session.into()) {
+        Revalidated::Ended => Some(SessionEffect::Denied),
         Revalidated::Aborted => Some(SessionEffect::Retranslated),
-        Revalidated::Moves(hops) if hops.forward.is_closed() => Some(SessionEffect::Stalled),
-        Revalidated::Stays | Revalidated::Moves(_) | Revalidated::Rewired => None,
+        Revalidated::Rerouted(hops) if hops.forward.is_closed() => Some(SessionEffect::Stalled),
+        Revalidated::Unchanged | Revalidated::Rerouted(_) | Revalidated::WaypointsChanged => None,
     }
 }

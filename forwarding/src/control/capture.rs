@@ -86,7 +86,7 @@ impl Capture {
             ..Output::default()
         }));
         let first = context
-            .live
+            .running_plan
             .load()
             .topology
             .interfaces
@@ -186,7 +186,7 @@ impl Collector {
         let options = &self.tap.options;
         let place = options
             .interface
-            .and_then(|it| self.context.shared.fast_path()?.device_place(it));
+            .and_then(|it| self.context.shared.fast_path()?.device_slot(it));
         if std::mem::replace(&mut self.place, place) != place
             && let Some(kernel) = &mut self.kernel
         {
@@ -278,7 +278,7 @@ impl Drop for Collector {
 }
 
 fn interface_name(context: &Context, giid: Giid) -> String {
-    let live = context.live.load();
+    let live = context.running_plan.load();
     live.topology
         .by_giid(giid)
         .map_or_else(|| giid.0.to_string(), |it| it.plan.name.to_string())

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use runtime::Outlet;
+use runtime::MailboxSender;
 use tokio::sync::{Mutex, RwLock};
-use types::{DropReason, Gates, Giid, Instant};
+use types::{DropReason, Giid, GroupGates, Instant};
 
 use crate::control::devices::RunningPlan;
 use crate::control::workers::{SpawnRequest, WorkerFactory, WorkerPool};
@@ -15,27 +15,28 @@ use crate::model::plan::PortIndex;
 use crate::state::outbox::{QueuedFrame, Stage};
 use crate::state::shared::Shared;
 use crate::worker::inbox::HandOver;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 
 /// The state behind every handle.
 pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
     pub(crate) pool: ArcSwap<WorkerPool>,
-    /// For workers to come.
+    /// Creates further workers when their number changes.
     pub(crate) factory: WorkerFactory,
-    pub(crate) spawn_requests: Outlet<SpawnRequest>,
-    pub(crate) neighbors: Outlet<Message>,
-    pub(crate) gates: Gates,
+    pub(crate) spawn_requests: MailboxSender<SpawnRequest>,
+    pub(crate) neighbors: MailboxSender<NeighborMessage>,
+    pub(crate) gates: GroupGates,
     pub(crate) devices: Box<dyn Devices>,
-    pub(crate) live: ArcSwap<RunningPlan>,
-    /// One reconfiguration at a time; held over its awaits, so tokio's.
+    pub(crate) running_plan: ArcSwap<RunningPlan>,
+    /// Serializes reconfigurations. It is a tokio mutex because it is held across awaits.
     pub(crate) reconfiguring: Mutex<()>,
-    /// Whoever speaks to workers about sessions reads, whoever moves sessions between them writes.
-    pub(crate) moving: RwLock<()>,
+    /// Held for reading while sending session commands to workers, and for writing while moving sessions between
+    /// workers.
+    pub(crate) reshard_lock: RwLock<()>,
 }
 
 impl Context {
-    /// Gives the first session processor a frame of `interface` that did not come by its port.
+    /// Queues a frame for the first session processor as if it came from `interface`, bypassing that interface's port.
     pub(crate) fn inject(
         &self,
         (interface, stage): (Giid, Stage),
@@ -47,17 +48,17 @@ impl Context {
             return;
         };
         let input = QueuedFrame {
-            // It goes by the plan that the session processor has by then.
+            // A placeholder: the session processor looks up the port in its current plan.
             ingress: PortIndex(usize::MAX),
             frame: self.shared.pool.copy(frame),
             offload,
             stage,
             queued_at: now,
         };
-        let carried = HandOver::Carried(interface, input);
-        if !worker.peer.has_room(frame, now) || worker.peer.queue.push(carried).is_err() {
+        let carried = HandOver::Injected(interface, input);
+        if !worker.inbox.has_capacity(frame, now) || worker.inbox.queue.push(carried).is_err() {
             worker.counters.drops.count(DropReason::QueueFull);
         }
-        worker.peer.waker.wake();
+        worker.inbox.waker.wake();
     }
 }

@@ -16,8 +16,8 @@ use crate::stats::counters::InterfaceCounters;
 pub(crate) struct PreparedDevices {
     /// In the order of the plan's interfaces; [`Device::NONE`] for an interface that is out of service.
     pub(crate) devices: Vec<Device>,
-    /// Why those are.
-    pub(crate) obstacles: HashMap<Giid, String>,
+    /// The reason why each out-of-service interface is unusable.
+    pub(crate) errors: HashMap<Giid, String>,
 }
 
 impl PreparedDevices {
@@ -26,8 +26,8 @@ impl PreparedDevices {
         self.devices.iter().map(|device| device.mtu)
     }
 
-    /// Takes all devices of `plan` from the kernel, as far as that is possible. What runs on one that is `before` and still
-    /// there goes on, whatever has come up against it since.
+    /// Prepares all devices of `plan` for the data plane, as far as possible. An interface that ran in `before` stays
+    /// in service on the same device even if a check now fails.
     pub(crate) fn prepare(
         devices: &dyn Devices,
         plan: &Plan,
@@ -38,7 +38,9 @@ impl PreparedDevices {
         for interface in &plan.interfaces {
             // A trunk is prepared once, but each VLAN has addresses to check.
             let checked = match prepared.get(&interface.device) {
-                Some(device) => devices.contradicts(interface).map_or(Ok(*device), Err),
+                Some(device) => devices
+                    .kernel_address_conflict(interface)
+                    .map_or(Ok(*device), Err),
                 None => devices.prepare(interface).inspect(|device| {
                     prepared.insert(&interface.device, *device);
                 }),
@@ -47,14 +49,14 @@ impl PreparedDevices {
                 let name = &interface.name;
                 let runs_on = before.and_then(|live| live.device(interface));
                 let runs_on = runs_on.and_then(|device| {
-                    let now = devices.now(interface);
+                    let now = devices.lookup(interface);
                     now.filter(|now| now.ifindex == device.ifindex)
                 });
                 if let Some(device) = runs_on {
                     tracing::error!(interface = %name, %error, "device check failed; interface stays in service");
                     return device;
                 }
-                found.obstacles.insert(interface.giid, error.to_string());
+                found.errors.insert(interface.giid, error.to_string());
                 Device::NONE
             });
             found.devices.push(device);
@@ -62,21 +64,26 @@ impl PreparedDevices {
         found
     }
 
-    /// An interface that runs now and would be out of service, and why.
-    pub(crate) fn stops(&self, plan: &Plan, before: &RunningPlan) -> Option<(Name, String)> {
+    /// The first interface that is in service in `before` and would not be in `plan`, with the reason.
+    pub(crate) fn first_lost_interface(
+        &self,
+        plan: &Plan,
+        before: &RunningPlan,
+    ) -> Option<(Name, String)> {
         let mut stopped = plan.interfaces.iter().filter_map(|interface| {
-            let why = self.obstacles.get(&interface.giid)?;
-            let runs = !before.found.obstacles.contains_key(&interface.giid);
+            let why = self.errors.get(&interface.giid)?;
+            let runs = !before.prepared.errors.contains_key(&interface.giid);
             let is_known = before.topology.by_giid(interface.giid).is_some();
             (runs && is_known).then(|| (interface.name.clone(), why.clone()))
         });
         stopped.next()
     }
 
-    /// Says what is out of service and was not `before`, or for another reason, and which devices take less than configured.
-    pub(crate) fn tell(&self, plan: &Plan, before: Option<&RunningPlan>) {
+    /// Logs the interfaces whose service state has changed since `before`, and the devices whose MTU is below the
+    /// configured one.
+    pub(crate) fn log_changes(&self, plan: &Plan, before: Option<&RunningPlan>) {
         for (interface, device) in plan.interfaces.iter().zip(&self.devices) {
-            let is_known = before.is_some_and(|before| before.has_mtus(interface, *device));
+            let is_known = before.is_some_and(|before| before.has_same_mtus(interface, *device));
             if device.mtu < interface.mtu && !is_known {
                 tracing::warn!(
                     interface = %interface.name,
@@ -85,8 +92,8 @@ impl PreparedDevices {
                     "device MTU is below the configured MTU; using the device MTU"
                 );
             }
-            let why = self.obstacles.get(&interface.giid);
-            let known = before.and_then(|before| before.found.obstacles.get(&interface.giid));
+            let why = self.errors.get(&interface.giid);
+            let known = before.and_then(|before| before.prepared.errors.get(&interface.giid));
             match why {
                 Some(why) if known != Some(why) => {
                     tracing::error!(interface = %interface.name, why, "out of service");
@@ -99,21 +106,21 @@ impl PreparedDevices {
         }
     }
 
-    /// The devices' own addresses.
+    /// The MAC address of each device, in plan order.
     pub(crate) fn macs(&self) -> Vec<MacAddr> {
         self.devices.iter().map(|device| device.mac).collect()
     }
 
-    /// Whether all is still as it was found for the interfaces of `plan`.
-    pub(crate) fn is_still_so(&self, devices: &dyn Devices, plan: &Plan) -> bool {
+    /// Whether the devices of `plan`, and their errors, are unchanged since they were prepared.
+    pub(crate) fn is_up_to_date(&self, devices: &dyn Devices, plan: &Plan) -> bool {
         let mut seen = HashMap::default();
         let mut all = plan.interfaces.iter().zip(&self.devices);
         all.all(
-            |(interface, device)| match self.obstacles.get(&interface.giid) {
+            |(interface, device)| match self.errors.get(&interface.giid) {
                 None => {
                     *seen
                         .entry(&interface.device)
-                        .or_insert_with(|| devices.now(interface))
+                        .or_insert_with(|| devices.lookup(interface))
                         == Some(*device)
                 }
                 Some(why) => {
@@ -133,16 +140,16 @@ pub(crate) fn new_counters(workers: usize) -> Vec<Arc<InterfaceCounters>> {
 /// The running plan with its devices and interface counters.
 pub(crate) struct RunningPlan {
     pub(crate) topology: Arc<Topology>,
-    pub(crate) found: PreparedDevices,
-    /// By interface, then by worker.
+    pub(crate) prepared: PreparedDevices,
+    /// The traffic counters, indexed by interface and then by worker.
     pub(crate) counters: Vec<Vec<Arc<InterfaceCounters>>>,
 }
 
 impl RunningPlan {
-    /// Whether `interface` had this MTU on a device with that of `device`.
-    pub(crate) fn has_mtus(&self, interface: &InterfacePlan, device: Device) -> bool {
+    /// Whether this plan already has the same configured MTU for `interface`, and the same device MTU as `device`.
+    pub(crate) fn has_same_mtus(&self, interface: &InterfacePlan, device: Device) -> bool {
         let plans = self.topology.plan.interfaces.iter();
-        let mut known = plans.zip(&self.found.devices);
+        let mut known = plans.zip(&self.prepared.devices);
         known.any(|(plan, found)| {
             (plan.giid, plan.mtu, found.mtu) == (interface.giid, interface.mtu, device.mtu)
         })
@@ -150,7 +157,7 @@ impl RunningPlan {
 
     /// The device that `interface` runs on; `None` while it is out of service.
     pub(crate) fn device(&self, interface: &InterfacePlan) -> Option<Device> {
-        let running = self.topology.interfaces.iter().zip(&self.found.devices);
+        let running = self.topology.interfaces.iter().zip(&self.prepared.devices);
         let is_its =
             |plan: &InterfacePlan| (plan.giid, &plan.device) == (interface.giid, &interface.device);
         let mut running = running.filter(|(running, _)| is_its(&running.plan));

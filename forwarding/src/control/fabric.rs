@@ -18,7 +18,7 @@ use crate::fabric::FabricPlan;
 pub struct FabricHandle<'a>(pub(super) &'a Arc<Context>);
 
 impl FabricHandle<'_> {
-    /// From now on this node and the other one use each other's links where they have to. Called once.
+    /// Connects the fabric and starts its thread, so that the nodes can use each other's links. Call it once.
     pub fn join(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
         self.0
             .shared
@@ -28,15 +28,16 @@ impl FabricHandle<'_> {
         subsystem.spawn_thread("fabric", move |shutdown| agent.run(&shutdown))
     }
 
-    /// When the fabric was last known to carry both ways, or else was joined. With one redundancy group the nodes are silent
-    /// unless a link is lent, and this says nothing.
+    /// When the fabric was last known to work in both directions, or else when it was started. Meaningless with a
+    /// single redundancy group, where it is idle unless a link is in use for the peer.
     pub fn worked_at(self) -> Instant {
         let channel = self.0.shared.fabric.channel.get();
-        let nanos = channel.map_or(0, |channel| channel.worked_at.load(Ordering::Relaxed));
+        let nanos = channel.map_or(0, |channel| channel.last_two_way_ns.load(Ordering::Relaxed));
         Instant::from_nanos(nanos)
     }
 
-    /// Nothing passes to these addresses of the other node while others are reached: frames need not find that out.
+    /// Marks the HA links to the peer addresses `ends` as dead, so that the fabric avoids them without first losing
+    /// frames.
     pub fn set_dead_links(self, ends: &BTreeSet<IpAddr>) {
         let channel = self.0.shared.fabric.channel.get();
         for link in channel.iter().flat_map(|channel| &channel.links) {
@@ -46,10 +47,10 @@ impl FabricHandle<'_> {
         self.recheck_links();
     }
 
-    /// The other node has the role on these interfaces, and is not heard there: what this one has to send there goes by that
-    /// one's link, from the fabric's next look on.
-    pub fn set_peer_unheard(self, interfaces: Vec<Giid>) {
-        *self.0.shared.fabric.deaf.lock() = interfaces;
+    /// Sets the interfaces on which the active peer's advertisements do not arrive. From the next poll on, this node
+    /// sends on them through the peer's link.
+    pub fn set_missing_advertisements(self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.peer_unreachable.lock() = interfaces;
     }
 
     /// Names the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
@@ -57,24 +58,24 @@ impl FabricHandle<'_> {
         *self.0.shared.fabric.isolated.lock() = interfaces;
     }
 
-    /// What the other node sends by these interfaces is known to arrive, though it stands by there: sessions that leave by
-    /// them may be offered to it.
+    /// Sets the interfaces on which the standby peer's link is known to work. Sessions that leave by them may be
+    /// offered to the peer.
     pub fn set_peer_verified(self, interfaces: Vec<Giid>) {
-        *self.0.shared.reached_from_there.lock() = interfaces;
+        *self.0.shared.peer_verified_interfaces.lock() = interfaces;
     }
 
-    /// Tells hosts beyond borrowed links again where the virtual addresses are.
+    /// Announces the virtual addresses again on the interfaces that use the peer's link.
     pub fn announce(self) {
         if let Some(channel) = self.0.shared.fabric.channel.get() {
-            channel.is_contested.store(true, Ordering::Release);
+            channel.needs_announcement.store(true, Ordering::Release);
         }
         self.recheck_links();
     }
 
-    /// A link or the role has changed: whoever looks after the fabric need not wait for its next look.
+    /// Wakes the fabric thread after a link or role change, ahead of its next poll.
     pub fn recheck_links(self) {
         if let Some(channel) = self.0.shared.fabric.channel.get() {
-            channel.is_news.store(true, Ordering::Release);
+            channel.needs_recheck.store(true, Ordering::Release);
             channel.agent.wake();
         }
     }

@@ -9,50 +9,50 @@ use std::time::Duration;
 use ahash::HashMap;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use runtime::Shutdown;
-use types::{DropReason, Giid, Instant, Part, PerGroup, VlanId};
-use wire::fabric::{Message, OFFLOAD_LEN, RelayReason, Seen, Terms};
+use types::{DropReason, ForwardingState, Giid, Instant, PerGroup, VlanId};
+use wire::fabric::{LinkSharing, Message, OFFLOAD_LEN, RelayReason, ReplayWindow};
 use wire::{arp, build, ndp};
 
 use crate::control::context::Context;
 use crate::control::devices::RunningPlan;
 use crate::fabric::link_selection::LinkSelector;
-use crate::fabric::negotiation::{Facts, HOLDS, Link, Others};
-use crate::fabric::{PeerChannel, Use};
+use crate::fabric::negotiation::{GroupActivity, HOLD_TIME, LocalLinkState, NegotiationInputs};
+use crate::fabric::{LinkUsage, PeerChannel};
 use crate::io::device::Device;
 use crate::io::port::{Offload, Port, Tagger, VnetHeader};
 use crate::model::plan::Interface;
 use crate::state::outbox::Stage;
 
-/// Between two looks at links and role while a link is borrowed or lent. Otherwise news come by themselves.
+/// How often links and roles are polled while either node uses the other's link. Otherwise changes wake the thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// While this node leaves the role: its own links are needed as soon as it has.
-const LEAVING: Duration = Duration::from_millis(5);
-/// The longest wait: the stop of the node is noticed within it.
-const LONGEST_WAIT: Duration = Duration::from_millis(100);
-/// Messages taken from one link before the others have their turn.
+/// The polling interval while this node drains after releasing the role, since it needs its own links right afterwards.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The longest that the thread sleeps, which bounds the time to notice a shutdown.
+const MAX_WAIT: Duration = Duration::from_millis(100);
+/// Maximum number of messages read from one HA link before the next link is served.
 const BATCH: usize = 64;
-/// Looks at which hosts beyond a borrowed link are told where the virtual addresses are, counted from the first.
-const ANNOUNCED: [u32; 4] = [0, 2, 10, 100];
+/// The polls, counted from the first use of the peer's link, at which the virtual addresses are announced on it.
+const ANNOUNCE_AT_POLLS: [u32; 4] = [0, 2, 10, 100];
 
 /// The state of the fabric thread.
 pub(super) struct FabricAgent {
     context: Arc<Context>,
-    /// Which of the other node's messages have come.
-    seen: Seen,
-    /// What the other node said last, and when.
-    heard: Option<(Terms, Instant)>,
+    /// Tracks the peer's message numbers, to reject duplicates.
+    seen: ReplayWindow,
+    /// The peer's latest terms, and when they arrived.
+    peer_terms: Option<(LinkSharing, Instant)>,
     choice: LinkSelector,
-    /// Whether the other node has been told something that it should not believe for ever.
-    has_spoken: bool,
-    /// The use of an interface has changed, and the fast path does not know yet.
+    /// Whether the last terms sent to the peer were not empty, so that they must be withdrawn.
+    has_sent_terms: bool,
+    /// Whether the use of an interface has changed since the fast path was last refreshed.
     has_changed: bool,
-    next_look_at: Instant,
-    /// Looks since each borrowed link was first used.
+    next_poll_at: Instant,
+    /// For each interface that uses the peer's link, the number of polls since it started to.
     borrowed: HashMap<Giid, u32>,
-    /// The device index and VLAN of each lent interface.
+    /// The device index and VLAN of each interface that carries frames for the peer.
     lent: HashMap<Giid, (u32, VlanId)>,
-    /// The ports of those devices.
+    /// The send ports of the devices that carry frames for the peer, by device index.
     senders: HashMap<u32, Sender>,
     tagger: Tagger,
     datagram: Vec<u8>,
@@ -68,12 +68,12 @@ impl FabricAgent {
     pub(super) fn new(context: Arc<Context>, links: usize) -> Self {
         Self {
             context,
-            seen: Seen::default(),
-            heard: None,
-            choice: LinkSelector::among(links),
-            has_spoken: false,
+            seen: ReplayWindow::default(),
+            peer_terms: None,
+            choice: LinkSelector::new(links),
+            has_sent_terms: false,
             has_changed: false,
-            next_look_at: Instant::START,
+            next_poll_at: Instant::START,
             borrowed: HashMap::default(),
             lent: HashMap::default(),
             senders: HashMap::default(),
@@ -82,7 +82,7 @@ impl FabricAgent {
         }
     }
 
-    /// Until the subsystem stops.
+    /// Receives fabric messages and polls the links until the subsystem stops.
     pub(super) fn run(mut self, shutdown: &Shutdown) {
         let shared = Arc::clone(&self.context.shared);
         let Some(channel) = shared.fabric.channel.get() else {
@@ -91,12 +91,12 @@ impl FabricAgent {
         let mut buffer = vec![0; 1 << 16];
         while !shutdown.is_requested() {
             let now = self.now();
-            if channel.is_news.swap(false, Ordering::AcqRel) || now >= self.next_look_at {
-                self.look(channel, now);
+            if channel.needs_recheck.swap(false, Ordering::AcqRel) || now >= self.next_poll_at {
+                self.poll_links(channel, now);
             }
             self.wait(channel);
-            if channel.is_news.load(Ordering::Acquire) {
-                // What has arrived may belong to a link that is this node's own again.
+            if channel.needs_recheck.load(Ordering::Acquire) {
+                // Poll first: a received frame may be for an interface that uses its own link again.
                 continue;
             }
             for (place, link) in channel.links.iter().enumerate() {
@@ -107,9 +107,9 @@ impl FabricAgent {
                     let datagram = buffer.get(..length).filter(|_| from == link.remote);
                     match datagram.map(|datagram| channel.codec.decode(datagram)) {
                         Some(Ok((mark, message))) if self.seen.is_new(mark) => {
-                            self.take(message, place, channel);
+                            self.handle_message(message, place, channel);
                         }
-                        Some(Ok(_) | Err(_)) | None => self.count(DropReason::NotForUs, 1),
+                        Some(Ok(_) | Err(_)) | None => self.count_drops(DropReason::NotForUs, 1),
                     }
                 }
             }
@@ -122,24 +122,24 @@ impl FabricAgent {
     }
 
     fn wait(&self, channel: &PeerChannel) {
-        let rest = self.next_look_at.saturating_since(self.now());
-        let timeout = rest.min(LONGEST_WAIT).as_millis() + 1;
+        let rest = self.next_poll_at.saturating_since(self.now());
+        let timeout = rest.min(MAX_WAIT).as_millis() + 1;
         let timeout = u16::try_from(timeout).unwrap_or(u16::MAX);
         let sockets = channel.links.iter().map(|link| link.socket.as_fd());
         let mut polled: Vec<_> = core::iter::once(channel.agent.as_fd())
             .chain(sockets)
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
-        channel.agent.falls_asleep();
-        if !channel.is_news.load(Ordering::Acquire) {
-            // An interrupted wait is a short wait, and any other error shows up at the sockets.
+        channel.agent.prepare_to_sleep();
+        if !channel.needs_recheck.load(Ordering::Acquire) {
+            // An interrupted `poll` only shortens the wait, and any other error also shows on the sockets.
             let _ready = poll(&mut polled, PollTimeout::from(timeout));
         }
-        channel.agent.is_awake();
+        channel.agent.mark_awake();
     }
 
-    /// What ends here is counted beside what ends at the first session processor.
-    fn count(&self, reason: DropReason, frames: u64) {
+    /// Counts frames dropped by the fabric thread in the first session processor's drop counters.
+    fn count_drops(&self, reason: DropReason, frames: u64) {
         let pool = self.context.pool.load();
         if let Some(worker) = pool.workers.first() {
             for _ in 0..frames {
@@ -148,35 +148,38 @@ impl FabricAgent {
         }
     }
 
-    fn take(&mut self, message: Message<'_>, place: usize, channel: &PeerChannel) {
+    fn handle_message(&mut self, message: Message<'_>, place: usize, channel: &PeerChannel) {
         let now = self.now();
         match message {
-            Message::Terms { terms, hears_us } => {
-                self.choice.hear(channel, place, hears_us, now);
-                let before = self.heard.replace((terms.clone(), now));
+            Message::LinkSharing {
+                terms,
+                receives_peer,
+            } => {
+                self.choice.on_keepalive(channel, place, receives_peer, now);
+                let before = self.peer_terms.replace((terms.clone(), now));
                 if before.is_none_or(|(before, _)| before != terms) {
-                    self.look(channel, now);
+                    self.poll_links(channel, now);
                 }
             }
             Message::Frame {
-                errand,
+                reason: relay_reason,
                 interface,
                 offload,
                 frame,
-            } => self.pass_on((errand, interface), (frame, offload), now),
+            } => self.relay_frame((relay_reason, interface), (frame, offload), now),
         }
     }
 
-    /// Towards the network, or towards the session processors.
-    fn pass_on(
+    /// Relays a frame from the peer: out of a local link that serves the peer, or into the session processors.
+    fn relay_frame(
         &mut self,
-        (errand, interface): (RelayReason, Giid),
+        (relay_reason, interface): (RelayReason, Giid),
         (frame, offload): (&[u8], [u8; OFFLOAD_LEN]),
         now: Instant,
     ) {
         let offload = VnetHeader::from_peer(offload).offload();
-        let stage = match (errand, self.lent.get(&interface)) {
-            (RelayReason::Session, _) => Stage::Crossed,
+        let stage = match (relay_reason, self.lent.get(&interface)) {
+            (RelayReason::Session, _) => Stage::FromPeer,
             (RelayReason::Link, Some(&(device, vlan))) => {
                 if self
                     .senders
@@ -193,23 +196,23 @@ impl FabricAgent {
                     *user = interface;
                     return self.tagger.queue(port.as_mut(), vlan, frame, offload);
                 }
-                return self.count(DropReason::EgressDown, 1);
+                return self.count_drops(DropReason::EgressDown, 1);
             }
             (RelayReason::Link, _) if self.borrowed.contains_key(&interface) => Stage::Arrived,
-            // The last ones of a link that is not used any more.
-            (RelayReason::Link, _) => return self.count(DropReason::EgressDown, 1),
+            // Late frames for a link that is no longer used over the fabric.
+            (RelayReason::Link, _) => return self.count_drops(DropReason::EgressDown, 1),
         };
         self.context
             .inject((interface, stage), (frame, offload), now);
     }
 
-    /// Hands what the other node has sent to the devices of lent links.
+    /// Flushes the peer's queued frames to the local devices, and updates their counters.
     fn flush(&mut self) {
         let (mut refused, mut down) = (0, 0);
         for sender in self.senders.values_mut() {
             if let Ok(port) = &mut sender.port {
                 let flushed = port.flush();
-                let lane = self.context.shared.fabric.lane(sender.user);
+                let lane = self.context.shared.fabric.interface_usage(sender.user);
                 lane.counters.tx_packets.add(flushed.packets);
                 lane.counters.tx_bytes.add(flushed.bytes);
                 lane.counters.tx_drops.add(flushed.refused + flushed.down);
@@ -217,16 +220,16 @@ impl FabricAgent {
                 down += flushed.down;
             }
         }
-        self.count(DropReason::EgressFull, refused);
-        self.count(DropReason::EgressDown, down);
+        self.count_drops(DropReason::EgressFull, refused);
+        self.count_drops(DropReason::EgressDown, down);
     }
 
-    /// Decides about every shared interface, and tells the other node what follows for it.
-    fn look(&mut self, channel: &PeerChannel, now: Instant) {
-        let live = self.context.live.load_full();
-        let parts = self.context.gates.parts();
-        if channel.is_contested.swap(false, Ordering::AcqRel) {
-            self.borrowed.values_mut().for_each(|looks| *looks = 0);
+    /// Decides how each shared interface is used, and sends the resulting terms to the peer.
+    fn poll_links(&mut self, channel: &PeerChannel, now: Instant) {
+        let live = self.context.running_plan.load_full();
+        let parts = self.context.gates.forwarding_states();
+        if channel.needs_announcement.swap(false, Ordering::AcqRel) {
+            self.borrowed.values_mut().for_each(|polls| *polls = 0);
         }
         let terms = self.decide(&live, &parts, now);
         self.senders
@@ -237,27 +240,36 @@ impl FabricAgent {
         {
             fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
         }
-        // Where groups may be apart, the nodes have to know at any time whether packets could cross.
-        let is_silent = terms == Terms::default() && !self.context.gates.are_several();
-        if !is_silent || self.has_spoken {
-            self.choice.tell(channel, &terms, &mut self.datagram, now);
+        // With several groups, keep sending, so that both nodes always know whether the fabric works.
+        let is_silent =
+            terms == LinkSharing::default() && !self.context.gates.has_multiple_groups();
+        if !is_silent || self.has_sent_terms {
+            self.choice
+                .send_keepalives(channel, &terms, &mut self.datagram, now);
         }
-        self.has_spoken = !is_silent;
-        self.choice.choose(channel, now);
+        self.has_sent_terms = !is_silent;
+        self.choice.select_link(channel, now);
         let is_busy = !is_silent || !self.lent.is_empty() || !self.borrowed.is_empty();
-        let is_leaving = parts.any(|part| matches!(part, Part::Leaving(_)));
-        self.next_look_at = now
+        let is_leaving = parts.any(|part| matches!(part, ForwardingState::Draining(_)));
+        self.next_poll_at = now
             + match (is_leaving, is_busy) {
-                (true, _) => LEAVING,
+                (true, _) => DRAIN_POLL_INTERVAL,
                 (false, true) => POLL_INTERVAL,
                 (false, false) => IDLE_INTERVAL,
             };
     }
 
-    fn decide(&mut self, live: &RunningPlan, parts: &PerGroup<Part>, now: Instant) -> Terms {
-        let heard = self.heard.as_ref();
-        let heard = heard.filter(|(_, at)| now.saturating_since(*at) < HOLDS);
-        let heard = heard.map(|(terms, _)| terms.clone()).unwrap_or_default();
+    fn decide(
+        &mut self,
+        live: &RunningPlan,
+        parts: &PerGroup<ForwardingState>,
+        now: Instant,
+    ) -> LinkSharing {
+        let peer_terms = self.peer_terms.as_ref();
+        let peer_terms = peer_terms.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
+        let peer_terms = peer_terms
+            .map(|(terms, _)| terms.clone())
+            .unwrap_or_default();
         let is_shared = |id: &Giid| {
             let found = live.topology.by_giid(*id);
             found.is_some_and(|interface| interface.plan.shared)
@@ -265,20 +277,20 @@ impl FabricAgent {
         // The configuration may have changed.
         self.lent.retain(|id, _| is_shared(id));
         self.borrowed.retain(|id, _| is_shared(id));
-        self.context.shared.fabric.forget_all_but(is_shared);
-        let others = match (self.context.gates.are_several(), parts.has_role()) {
-            (false, _) => Others::None,
-            (true, false) => Others::Elsewhere,
-            (true, true) => Others::Here,
+        self.context.shared.fabric.reset_unshared(is_shared);
+        let groups = match (self.context.gates.has_multiple_groups(), parts.has_role()) {
+            (false, _) => GroupActivity::SingleGroup,
+            (true, false) => GroupActivity::ActiveForNone,
+            (true, true) => GroupActivity::ActiveForSome,
         };
-        let (mut terms, mut carriers) = (Terms::default(), HashMap::default());
-        for (interface, device) in live.topology.interfaces.iter().zip(&live.found.devices) {
+        let (mut terms, mut carriers) = (LinkSharing::default(), HashMap::default());
+        for (interface, device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
             let id = interface.plan.giid;
             if !interface.plan.shared {
                 continue;
             }
-            let is_wanted = heard.wants.contains(&id);
-            let is_of_interest = parts.has_role() || is_wanted;
+            let peer_requests = peer_terms.requested.contains(&id);
+            let is_of_interest = parts.has_role() || peer_requests;
             let inner = &self.context;
             let has_link = is_of_interest
                 && *device != Device::NONE
@@ -286,46 +298,54 @@ impl FabricAgent {
                 && *carriers
                     .entry(device.ifindex)
                     .or_insert_with(|| inner.devices.link_state(&interface.plan).oper_up);
-            let facts = Facts {
+            let facts = NegotiationInputs {
                 part: parts[interface.plan.group],
-                others,
-                link: match (has_link, inner.shared.fabric.deaf.lock().contains(&id)) {
-                    (true, false) => Link::Up,
-                    (true, true) => Link::Deaf,
-                    (false, _) => Link::Down,
+                groups,
+                link: match (
+                    has_link,
+                    inner.shared.fabric.peer_unreachable.lock().contains(&id),
+                ) {
+                    (true, false) => LocalLinkState::Up,
+                    (true, true) => LocalLinkState::PeerUnreachable,
+                    (false, _) => LocalLinkState::Down,
                 },
-                is_wanted,
-                is_offered: heard.lends.contains(&id),
+                peer_requests,
+                peer_offers: peer_terms.offered.contains(&id),
             };
-            // Without a MAC address that moves with the role, switches would not find the way.
-            if facts.wants() && has_moving_mac(interface) {
-                terms.wants.push(id);
+            // Switches can follow an interface to the peer's link only if it has a virtual MAC address.
+            if facts.needs_peer_link() && has_virtual_mac(interface) {
+                terms.requested.push(id);
             }
-            if self.follow(interface, *device, facts).is_offered() {
-                terms.lends.push(id);
+            if self.apply_use(interface, *device, facts).is_offered() {
+                terms.offered.push(id);
             }
         }
         terms
     }
 
-    /// Uses an interface from now on as the facts want it, if it can.
-    fn follow(&mut self, interface: &Interface, device: Device, facts: Facts) -> Use {
+    /// Switches an interface to the use that `facts` call for, if possible, and returns the use in effect.
+    fn apply_use(
+        &mut self,
+        interface: &Interface,
+        device: Device,
+        facts: NegotiationInputs,
+    ) -> LinkUsage {
         let (id, wanted) = (interface.plan.giid, facts.decide());
-        let is_refused = wanted.is_offered() && !self.lends(interface, device);
-        let usage = if is_refused { Use::Own } else { wanted };
+        let is_refused = wanted.is_offered() && !self.open_for_peer(interface, device);
+        let usage = if is_refused { LinkUsage::Local } else { wanted };
         if !wanted.is_offered() {
             self.lent.remove(&id);
         }
         let shared = &self.context.shared;
-        if shared.fabric.lane(id).set(usage) {
-            tell(interface, usage);
+        if shared.fabric.interface_usage(id).set(usage) {
+            log_use_change(interface, usage);
             self.has_changed = true;
         }
-        if usage == Use::Borrowed {
-            let looks = self.borrowed.entry(id).or_default();
+        if usage == LinkUsage::ViaPeer {
+            let polls = self.borrowed.entry(id).or_default();
             let has_role = facts.part.has_role();
-            let is_due = has_role && ANNOUNCED.contains(looks);
-            *looks = if has_role { looks.saturating_add(1) } else { 0 };
+            let is_due = has_role && ANNOUNCE_AT_POLLS.contains(polls);
+            *polls = if has_role { polls.saturating_add(1) } else { 0 };
             if is_due {
                 self.announce(interface);
             }
@@ -335,8 +355,8 @@ impl FabricAgent {
         usage
     }
 
-    /// Whether the other node's frames can leave by this interface.
-    fn lends(&mut self, interface: &Interface, device: Device) -> bool {
+    /// Opens the interface's device for the peer's frames, and returns whether that succeeded.
+    fn open_for_peer(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
         self.lent.insert(id, (device.ifindex, interface.plan.vlan));
         let sender = self.senders.entry(device.ifindex).or_insert_with(|| {
@@ -349,7 +369,7 @@ impl FabricAgent {
         sender.port.is_ok()
     }
 
-    /// Tells hosts and switches at the other node's link that the virtual addresses are there now.
+    /// Sends gratuitous ARP and neighbour advertisements for the virtual addresses through the peer's link.
     fn announce(&mut self, interface: &Interface) {
         let mut frame = Vec::new();
         for address in &interface.plan.addresses {
@@ -366,8 +386,8 @@ impl FabricAgent {
             }
             let whole = (&*frame, Offload::None);
             let fabric = &self.context.shared.fabric;
-            // It is said again.
-            let _lost = fabric.carry(
+            // A lost announcement is repeated at a later poll.
+            let _lost = fabric.send_to_peer(
                 (RelayReason::Link, interface.plan.giid),
                 whole,
                 &mut self.datagram,
@@ -376,21 +396,21 @@ impl FabricAgent {
     }
 }
 
-fn tell(interface: &Interface, usage: Use) {
+fn log_use_change(interface: &Interface, usage: LinkUsage) {
     let interface = &interface.plan.name;
     match usage {
-        Use::Own => tracing::info!(%interface, "interface no longer uses the fabric"),
-        Use::Borrowed => {
+        LinkUsage::Local => tracing::info!(%interface, "interface no longer uses the fabric"),
+        LinkUsage::ViaPeer => {
             tracing::warn!(event = "fabric", %interface, "local link unusable; forwarding through the peer node");
         }
-        Use::Lent | Use::Shared => {
+        LinkUsage::ServingPeer | LinkUsage::Shared => {
             tracing::warn!(event = "fabric", %interface, "active node's link unusable; carrying its traffic on the local link");
         }
     }
 }
 
-/// Whether all its addresses are answered for by a MAC address that is not the device's.
-fn has_moving_mac(interface: &Interface) -> bool {
+/// Whether all addresses of the interface use a virtual MAC address that differs from the device's.
+fn has_virtual_mac(interface: &Interface) -> bool {
     let mut addresses = interface.plan.addresses.iter();
     addresses.all(|address| {
         let mac = interface.plan.virtual_mac(address.ip);

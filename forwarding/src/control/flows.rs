@@ -57,7 +57,7 @@ impl FlowsHandle<'_> {
     }
 
     async fn ask_owner(self, query: &TraceQuery) -> Result<Option<Trace>, Stopped> {
-        let _no_resharding = self.0.moving.read().await;
+        let _no_resharding = self.0.reshard_lock.read().await;
         let mut answers = Vec::new();
         for worker in &self.0.pool.load_full().workers {
             let (reply, answer) = oneshot::channel();
@@ -69,7 +69,7 @@ impl FlowsHandle<'_> {
 
     /// Ends those of `sessions` that this node owns, also on the fast path.
     pub async fn delete(self, sessions: &[SessionId]) -> Result<Deletion, Stopped> {
-        let _no_resharding = self.0.moving.read().await;
+        let _no_resharding = self.0.reshard_lock.read().await;
         let mut total = Deletion::default();
         for worker in &self.0.pool.load_full().workers {
             for chunk in sessions.chunks(DELETIONS) {
@@ -85,7 +85,7 @@ impl FlowsHandle<'_> {
 
     /// The running policy.
     pub fn policy(self) -> Arc<session::Policy> {
-        Arc::clone(&self.0.live.load().topology.plan.policy)
+        Arc::clone(&self.0.running_plan.load().topology.plan.policy)
     }
 
     /// The hit counts of all workers.

@@ -8,7 +8,7 @@ use types::Giid;
 use crate::control::context::Context;
 use crate::control::devices::RunningPlan;
 use crate::control::reports::{InterfaceRole, InterfaceStatus, Traffic};
-use crate::fabric::Use;
+use crate::fabric::LinkUsage;
 use crate::io::device::{Device, DeviceError};
 use crate::model::plan::InterfacePlan;
 use crate::stats::counters::{Counter, InterfaceCounters};
@@ -20,7 +20,7 @@ pub struct InterfacesHandle<'a>(pub(super) &'a Context);
 impl InterfacesHandle<'_> {
     /// The link state of one interface.
     pub fn link(self, interface: Giid) -> Option<crate::io::device::LinkState> {
-        let live = self.0.live.load();
+        let live = self.0.running_plan.load();
         Some(
             self.0
                 .devices
@@ -30,7 +30,7 @@ impl InterfacesHandle<'_> {
 
     /// The interfaces of the running plan.
     pub fn list(self) -> Vec<InterfaceStatus> {
-        let live = self.0.live.load_full();
+        let live = self.0.running_plan.load_full();
         // The VLANs of a trunk share one query.
         let mut links = BTreeMap::new();
         let fast_path = self.0.shared.fast_path();
@@ -39,7 +39,7 @@ impl InterfacesHandle<'_> {
             .iter()
             .zip(&live.counters)
             .map(|(interface, counters)| {
-                let obstacle = live.found.obstacles.get(&interface.plan.giid);
+                let obstacle = live.prepared.errors.get(&interface.plan.giid);
                 let (port, port_reason) = match obstacle {
                     Some(why) => ("none", why.clone()),
                     None => self.port(&live, interface.plan.giid),
@@ -59,7 +59,7 @@ impl InterfacesHandle<'_> {
                     role: self.role(&interface.plan),
                     port,
                     port_reason,
-                    path: self.0.shared.path(interface.plan.giid),
+                    path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_reason: fast_path
                         .map(|it| it.tc_reason(interface.plan.giid))
                         .unwrap_or_default(),
@@ -71,20 +71,20 @@ impl InterfacesHandle<'_> {
 
     /// The devices of all interfaces that are in service.
     pub fn devices(self) -> BTreeMap<Giid, Device> {
-        let live = self.0.live.load();
-        let running = live.topology.interfaces.iter().zip(&live.found.devices);
+        let live = self.0.running_plan.load();
+        let running = live.topology.interfaces.iter().zip(&live.prepared.devices);
         running
             .filter(|(_, device)| **device != Device::NONE)
             .map(|(interface, device)| (interface.plan.giid, *device))
             .collect()
     }
 
-    /// Addresses of ours that the kernel of this machine has as well, each with what to do about it. The kernel may take its
-    /// time for the answer.
+    /// Describes each configured address that this machine's kernel also has, with advice. May block in the kernel.
     pub fn kernel_conflicts(self) -> Vec<String> {
-        let live = self.0.live.load();
+        let live = self.0.running_plan.load();
         let running = live.topology.interfaces.iter();
-        let found = running.filter_map(|interface| self.0.devices.contradicts(&interface.plan));
+        let found =
+            running.filter_map(|interface| self.0.devices.kernel_address_conflict(&interface.plan));
         let is_one = |error: &DeviceError| matches!(error, DeviceError::KernelHasAddress { .. });
         found
             .filter(is_one)
@@ -94,10 +94,10 @@ impl InterfacesHandle<'_> {
 
     /// Interfaces that are out of service, each with the reason.
     pub fn out_of_service(self) -> Vec<String> {
-        let live = self.0.live.load();
+        let live = self.0.running_plan.load();
         let interfaces = live.topology.interfaces.iter();
         let out = interfaces.filter_map(|interface| {
-            let why = live.found.obstacles.get(&interface.plan.giid)?;
+            let why = live.prepared.errors.get(&interface.plan.giid)?;
             Some(format!("{}: {why}", interface.plan.name))
         });
         out.collect()
@@ -108,26 +108,30 @@ impl InterfacesHandle<'_> {
         let role = self.0.gates.of(interface.group).role();
         match (interface.shared, role, usage) {
             (false, _, _) => InterfaceRole::Unshared,
-            (true, Some(_), Use::Borrowed) => InterfaceRole::Borrowed,
-            (true, Some(_), Use::Own | Use::Lent | Use::Shared) => InterfaceRole::Active,
-            (true, None, Use::Lent) => InterfaceRole::Lent,
-            (true, None, Use::Own | Use::Borrowed | Use::Shared) => InterfaceRole::Standby,
+            (true, Some(_), LinkUsage::ViaPeer) => InterfaceRole::ViaPeer,
+            (true, Some(_), LinkUsage::Local | LinkUsage::ServingPeer | LinkUsage::Shared) => {
+                InterfaceRole::Active
+            }
+            (true, None, LinkUsage::ServingPeer) => InterfaceRole::ServingPeer,
+            (true, None, LinkUsage::Local | LinkUsage::ViaPeer | LinkUsage::Shared) => {
+                InterfaceRole::Standby
+            }
         }
     }
 
-    /// How frames of a device come to session processors, and why not by the shortest way.
+    /// The name of the receive backend of `interface`, and the reason if it is not `AF_XDP`.
     fn port(self, live: &RunningPlan, interface: Giid) -> (&'static str, String) {
         let fast_path = self.0.shared.fast_path();
-        match fast_path.map(|it| it.taken(interface)) {
+        match fast_path.map(|it| it.af_xdp_status(interface)) {
             Some(Ok(())) => ("af-xdp", String::new()),
             Some(Err(why)) => (live.topology.plan.port.as_str(), why),
             None => (live.topology.plan.port.as_str(), String::new()),
         }
     }
 
-    /// What workers and the fast path have seen of an interface.
+    /// The traffic counters of an interface, summed over the workers, the fabric and the fast path.
     fn traffic(self, interface: Giid, counters: &[Arc<InterfaceCounters>]) -> Traffic {
-        let lane = self.0.shared.fabric.lane(interface);
+        let lane = self.0.shared.fabric.interface_usage(interface);
         let writers = counters.iter().map(Arc::as_ref);
         let writers: Vec<_> = writers.chain([&lane.counters]).collect();
         let slow = traffic(&writers);

@@ -11,8 +11,8 @@ use crate::control::context::Context;
 pub struct NatPortsHandle<'a>(pub(super) &'a Context);
 
 impl NatPortsHandle<'_> {
-    /// This node may allocate ports of `address` from `blocks`. Numbers beyond the last block are
-    /// ignored, since no record can have granted them.
+    /// Allows this node to allocate ports of `address` from `blocks`. Invalid block numbers are ignored, since no grant
+    /// can contain them.
     pub fn grant(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
         for block in blocks.iter().filter_map(|index| Block::new(*index)) {
@@ -20,7 +20,7 @@ impl NatPortsHandle<'_> {
         }
     }
 
-    /// Those of `blocks` from which this node may allocate ports of `address`.
+    /// Returns the subset of `blocks` from which this node may allocate ports of `address`.
     pub fn granted(self, address: IpAddr, blocks: &[u16]) -> Vec<u16> {
         let nat = self.0.shared.nat.lock();
         let is_granted =
@@ -32,7 +32,7 @@ impl NatPortsHandle<'_> {
             .collect()
     }
 
-    /// This node may no longer allocate from `blocks`; sessions that use them go on.
+    /// Stops the allocation of ports of `address` from `blocks`. Existing sessions keep their ports.
     pub fn revoke(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
         for block in blocks.iter().filter_map(|index| Block::new(*index)) {
@@ -40,24 +40,24 @@ impl NatPortsHandle<'_> {
         }
     }
 
-    /// The same, unless new sessions would be short of ports without them: whether they are revoked.
+    /// Revokes `blocks` unless that would leave too few free ports. Returns whether they were revoked.
     pub fn give_back(self, address: IpAddr, blocks: &[u16]) -> bool {
         let blocks: Vec<_> = blocks.iter().copied().filter_map(Block::new).collect();
-        self.0.shared.nat.lock().give_back(address, &blocks)
+        self.0.shared.nat.lock().try_revoke_blocks(address, &blocks)
     }
 
-    /// Whether `address` has so few free ports that more blocks are wanted.
+    /// Whether `address` has so few free ports that more blocks should be claimed.
     pub fn is_short(self, address: IpAddr) -> bool {
-        self.0.shared.nat.lock().is_short(address)
+        self.0.shared.nat.lock().is_low_on_ports(address)
     }
 
-    /// Free ports of an address that sessions are translated to, in its scarcest protocol.
+    /// The number of free ports of a source NAT address, in the protocol that has the fewest.
     pub fn free_ports(self, address: IpAddr) -> u32 {
         self.0.shared.nat.lock().free_ports(address)
     }
 
-    /// For each address that sessions are translated to: the ports that they have, in its busiest protocol.
+    /// The number of ports in use for each source NAT address, in the protocol that uses the most.
     pub fn in_use(self) -> Vec<(IpAddr, u32)> {
-        self.0.shared.nat.lock().busiest().collect()
+        self.0.shared.nat.lock().max_usage_per_address().collect()
     }
 }

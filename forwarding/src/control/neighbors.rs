@@ -7,7 +7,7 @@ use types::Giid;
 
 use crate::control::context::Context;
 use crate::model::error::Stopped;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 
 /// Changes the neighbour cache.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ impl NeighborsHandle<'_> {
         let (reply, cleared) = oneshot::channel();
         self.0
             .neighbors
-            .send(Message::Clear {
+            .send(NeighborMessage::Clear {
                 interface,
                 ip,
                 reply,

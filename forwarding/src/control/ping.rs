@@ -11,25 +11,25 @@ use wire::build::{self, PingOptions};
 use crate::control::context::Context;
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
 use crate::io::port::Offload;
-use crate::model::plan::{Interface, OwnRole};
+use crate::model::plan::{AddressKind, Interface};
 use crate::neighbors::table::NeighborKey;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Stage;
 use crate::state::steering::ShardIndex;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 
 const NEIGHBOR_POLL: Duration = Duration::from_millis(5);
 
 /// Why an echo request cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum PingError {
-    /// No route or gateway fits.
+    /// No route or gateway leads to the destination.
     #[error("no route to {0}; see 'tandem show fib', or name an egress interface and a gateway")]
     NoRoute(IpAddr),
     /// The destination or gateway is not another host.
     #[error("{0} is an address of this router or a broadcast address")]
     NotAHost(IpAddr),
-    /// A link-local address needs its link.
+    /// A link-local destination requires an egress interface.
     #[error("{0} is link-local: name the egress interface")]
     NoScope(IpAddr),
     /// The egress interface has no usable address.
@@ -40,7 +40,7 @@ pub enum PingError {
     /// Replies to the chosen source would not reach this node.
     #[error("the source {0} is not an active address of this node")]
     ForeignSource(IpAddr),
-    /// The request must not be fragmented.
+    /// The request exceeds the MTU and may not be fragmented.
     #[error("the packet exceeds the MTU of {0} bytes and cannot be fragmented; reduce its size")]
     TooBig(u16),
     /// The table of pending requests is full.
@@ -48,23 +48,23 @@ pub enum PingError {
     Busy,
 }
 
-/// Where echo requests start.
+/// Where echo requests enter the data plane.
 #[derive(Clone, Copy, Debug)]
 pub enum EchoOrigin {
-    /// The router sends them to this next hop.
+    /// The router sends the requests directly to this next hop.
     Router(Hop),
-    /// They enter the pipeline as if a host had sent them on this interface.
+    /// The requests enter the pipeline as if a host had sent them on this interface.
     Host(Giid),
 }
 
 /// The addresses and origin of echo requests.
 #[derive(Clone, Copy, Debug)]
 pub struct EchoPath {
-    /// Of the destination's family.
+    /// The source address, of the same family as the destination.
     pub source: IpAddr,
-    /// A unicast address.
+    /// The unicast destination address.
     pub destination: IpAddr,
-    /// Where they start.
+    /// Where the requests enter the data plane.
     pub origin: EchoOrigin,
 }
 
@@ -87,7 +87,8 @@ impl PingHandle<'_> {
     /// The ICMP identifier of all requests.
     pub const ID: u16 = PING_ID;
 
-    /// The source address and next hop for the router's own requests, as far as the caller has not chosen them.
+    /// Chooses the source address and next hop for the router's own echo requests, unless the caller has specified
+    /// them.
     pub fn route(
         self,
         destination: IpAddr,
@@ -97,9 +98,10 @@ impl PingHandle<'_> {
         let (env, target) = (self.env(), gateway.unwrap_or(destination));
         let topology = &env.topology;
         let usable = |address| {
-            let own = topology.own(address)?;
-            (own.role == OwnRole::Local || env.part(topology.interface(own.port)?).has_role())
-                .then_some(own)
+            let own = topology.own_address(address)?;
+            (own.kind == AddressKind::Local
+                || env.role_on(topology.interface(own.port)?).has_role())
+            .then_some(own)
         };
         if let Some(address) = [destination, target]
             .into_iter()
@@ -132,7 +134,7 @@ impl PingHandle<'_> {
         } else {
             hop.neighbor
         });
-        let is_active = !interface.plan.shared || env.part(interface).has_role();
+        let is_active = !interface.plan.shared || env.role_on(interface).has_role();
         let source = address.and_then(|it| if is_active { Some(it.ip) } else { it.utility });
         Ok((
             source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?,
@@ -149,7 +151,7 @@ impl PingHandle<'_> {
     ) -> Result<EchoOutcome, PingError> {
         let (clock, topology) = (
             self.0.factory.clock,
-            Arc::clone(&self.0.live.load().topology),
+            Arc::clone(&self.0.running_plan.load().topology),
         );
         let deadline = clock.now() + timeout;
         let (EchoOrigin::Router(Hop { interface, .. }) | EchoOrigin::Host(interface)) = path.origin;
@@ -167,8 +169,8 @@ impl PingHandle<'_> {
                     return Ok(EchoOutcome::NeighborUnreachable);
                 };
                 let role = topology
-                    .own(path.source)
-                    .map_or(OwnRole::Local, |it| it.role);
+                    .own_address(path.source)
+                    .map_or(AddressKind::Local, |it| it.kind);
                 (
                     Stage::Verbatim,
                     self.env()
@@ -206,7 +208,8 @@ impl PingHandle<'_> {
         )
     }
 
-    /// Returns the number of fragments.
+    /// Injects `frame`, fragmented to the interface's MTU. Returns the number of fragments, or `None` if it cannot be
+    /// sent.
     fn send(self, interface: &Interface, stage: Stage, frame: &[u8]) -> Option<usize> {
         let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
             return None;
@@ -243,25 +246,28 @@ impl PingHandle<'_> {
                 || self
                     .0
                     .neighbors
-                    .offer(Message::Event(neighbor::Event::Needed { interface, ip }))
+                    .offer(NeighborMessage::Event(neighbor::Event::Needed {
+                        interface,
+                        ip,
+                    }))
                     .is_ok();
             tokio::time::sleep(NEIGHBOR_POLL).await;
         }
     }
 
-    /// What a worker would see now.
-    fn env(self) -> Env {
+    /// Builds a pipeline environment from the current shared state, as a worker would have it.
+    fn env(self) -> BatchEnv {
         let (shared, clock) = (&self.0.shared, self.0.factory.clock);
-        Env {
+        BatchEnv {
             index: ShardIndex(0),
             shared: Arc::clone(shared),
-            topology: Arc::clone(&self.0.live.load().topology),
+            topology: Arc::clone(&self.0.running_plan.load().topology),
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
             peers: shared.peers.load_full(),
             counters: Arc::default(),
             recorded: **shared.recorded.load(),
-            parts: self.0.gates.parts(),
+            parts: self.0.gates.forwarding_states(),
             generation: None,
             now: clock.now(),
             unix_ms: clock.unix_millis(),
@@ -269,14 +275,15 @@ impl PingHandle<'_> {
     }
 }
 
-/// Routes as for other local services. On a chosen `egress`, its gateway serves where it has no route.
-fn next_hop(env: &Env, target: IpAddr, egress: Option<Giid>) -> Option<Hop> {
+/// Looks up the next hop as for other local services. With an explicit `egress` that has no route, uses that
+/// interface's gateway.
+fn next_hop(env: &BatchEnv, target: IpAddr, egress: Option<Giid>) -> Option<Hop> {
     let protocol = if target.is_ipv4() {
         Protocol::ICMP
     } else {
         Protocol::ICMPV6
     };
-    // The source depends on the result, so the target stands in for it.
+    // The source address depends on the result, so the target is used as a placeholder.
     let key = FlowKey {
         src: Endpoint::new(target, 0),
         dst: Endpoint::new(target, 0),

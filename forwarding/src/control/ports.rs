@@ -50,7 +50,7 @@ impl Link<'_> {
 /// The devices of a plan, in the order of each thread's ports.
 pub(crate) fn links(live: &RunningPlan) -> Vec<Link<'_>> {
     let mut links: Vec<Link<'_>> = Vec::new();
-    for (interface, &device) in live.topology.interfaces.iter().zip(&live.found.devices) {
+    for (interface, &device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
         let first = &interface.plan;
         match links.iter_mut().find(|it| it.is_on(&first.device, device)) {
             Some(link) => link.interfaces.push(interface),
@@ -69,7 +69,7 @@ pub(crate) fn links(live: &RunningPlan) -> Vec<Link<'_>> {
     links
 }
 
-/// The interfaces of `links` in plan order, with counters that no status reads.
+/// Builds the interface ports of `links` in plan order, with fresh counters that no status query reads.
 fn interface_ports(links: &[Link<'_>], fabric: &Arc<Fabric>) -> Vec<InterfacePort> {
     let mut all: Vec<_> = links
         .iter()
@@ -100,10 +100,10 @@ pub(crate) struct PortOpener<'a> {
     pub(crate) fast_path: Option<&'a FastPath>,
     pub(crate) fabric: &'a Arc<Fabric>,
     pub(crate) worker: usize,
-    /// Other workers read the same devices.
+    /// Whether other workers read from the same devices.
     pub(crate) is_shared: bool,
     /// The number of workers that share the `AF_XDP` queues; `None` if these are assigned later.
-    pub(crate) dealt_to: Option<usize>,
+    pub(crate) xsk_workers: Option<usize>,
 }
 
 impl PortOpener<'_> {
@@ -148,9 +148,9 @@ impl PortOpener<'_> {
         let fanout = self.is_shared.then(|| fanout(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
         if let Some(fast_path) = self.fast_path {
-            fast_path.filter(port.as_ref(), device);
+            fast_path.attach_socket_filter(port.as_ref(), device);
             let receivers = self
-                .dealt_to
+                .xsk_workers
                 .map(|workers| fast_path.receivers(interface, device, (self.worker, workers)));
             port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
@@ -160,7 +160,7 @@ impl PortOpener<'_> {
     }
 }
 
-/// Opens the neighbour actor's ports, which only send.
+/// Opens the neighbour task's ports, which only send.
 pub(crate) fn open_senders(
     devices: &dyn Devices,
     fabric: &Arc<Fabric>,
@@ -183,8 +183,8 @@ pub(crate) fn open_senders(
     }))
 }
 
-/// Fan-out groups are numbered per network namespace: process and device make a number that no other
-/// process of ours takes for the same device.
+/// Derives a packet fan-out group ID from the process ID and the device index. IDs are per network namespace, so this
+/// keeps Tandem processes on one device apart.
 pub(crate) fn fanout(device: Device) -> Fanout {
     let process = std::process::id().wrapping_mul(31);
     let number = process.wrapping_add(device.ifindex.wrapping_mul(7919)) & 0xffff;

@@ -16,14 +16,14 @@ use wire::Frame;
 use wire::packet::parse;
 
 use crate::control::context::Context;
-use crate::io::port::{BATCH, Offload};
+use crate::io::port::{BATCH_SIZE, Offload};
 use crate::io::punt_socket::PuntSocket;
 use crate::model::plan::Topology;
 use crate::state::outbox::Stage;
 use crate::state::punt::{PuntService, Subscription};
 
-/// Frames that may wait for a punt interface: more than the TCP window of a full BGP table.
-const FRAMES: usize = 1024;
+/// Capacity of a punt interface's frame queue. It exceeds the TCP window used to transfer a full BGP table.
+const PUNT_QUEUE_CAPACITY: usize = 1024;
 
 /// The data plane's end of one of FRR's punt interfaces.
 pub struct PuntPort {
@@ -32,7 +32,7 @@ pub struct PuntPort {
 }
 
 impl PuntPort {
-    /// Opens the device `ifindex` as [`PuntSocket::open`] does. Its peer represents `interface`.
+    /// Opens the veth device `ifindex` as [`PuntSocket::open`] does. Its other end represents `interface` in FRR.
     pub fn open(interface: Giid, ifindex: u32) -> io::Result<Self> {
         Ok(Self {
             interface,
@@ -53,12 +53,12 @@ impl PuntHandle {
 
     /// The running plan, with the devices' MAC addresses and MTUs.
     pub fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.0.live.load().topology)
+        Arc::clone(&self.0.running_plan.load().topology)
     }
 
     /// Whether `interface` is unshared, or this node is active on it.
     pub fn is_active(&self, interface: Giid) -> bool {
-        let live = self.0.live.load();
+        let live = self.0.running_plan.load();
         live.topology
             .by_giid(interface)
             .is_some_and(|it| !it.plan.shared || self.0.gates.of(it.plan.group).role().is_some())
@@ -77,7 +77,7 @@ impl PuntHandle {
         let topology = self.topology();
         let home = match parse(frame) {
             Ok(Frame::Ip(ip)) => topology
-                .own(ip.src)
+                .own_address(ip.src)
                 .and_then(|own| topology.interface(own.port)),
             Ok(Frame::Arp(_)) | Err(_) => None,
         };
@@ -104,10 +104,11 @@ impl PuntHandle {
         }
     }
 
-    /// Leaves half of the hand-over queue to routing protocols and forwarded packets.
+    /// Injects a frame from a local service, or drops it if the hand-over queue is half full. The rest is reserved for
+    /// routing protocols and forwarded packets.
     fn send(&self, target: (Giid, Stage), frame: (&[u8], Offload)) {
         let pool = self.0.pool.load();
-        let queue = pool.workers.first().map(|worker| &worker.peer.queue);
+        let queue = pool.workers.first().map(|worker| &worker.inbox.queue);
         if queue.is_some_and(|queue| queue.len() < queue.capacity() / 2) {
             self.0.inject(target, frame, self.0.factory.clock.now());
         } else {
@@ -121,7 +122,7 @@ impl PuntHandle {
             interface,
             mut socket,
         } = punt_port;
-        let (outlet, mut frames) = mailbox(FRAMES);
+        let (outlet, mut frames) = mailbox(PUNT_QUEUE_CAPACITY);
         self.0.shared.punt_queues.rcu(|punt_queues| {
             let mut punt_queues = Arc::unwrap_or_clone(Arc::clone(punt_queues));
             punt_queues.insert(interface, outlet.clone());
@@ -130,18 +131,18 @@ impl PuntHandle {
         drop(outlet);
         let inject = |frame: &mut [u8], offload| {
             self.0.inject(
-                (interface, Stage::Spoken),
+                (interface, Stage::FromFrr),
                 (frame, offload),
                 self.0.factory.clock.now(),
             );
         };
         loop {
-            // Cancel safe: both only wait, and a frame is taken when its branch wins.
+            // Cancel safe: both branches only wait, and a frame is consumed only when its branch completes.
             tokio::select! {
                 first = frames.next() => {
                     let Some(first) = first else { return Ok(()) };
                     let rest = core::iter::from_fn(|| frames.try_next());
-                    for (frame, offload) in core::iter::once(first).chain(rest).take(BATCH) {
+                    for (frame, offload) in core::iter::once(first).chain(rest).take(BATCH_SIZE) {
                         socket.send(&frame, offload);
                     }
                 }

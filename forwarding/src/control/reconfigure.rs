@@ -15,58 +15,59 @@ use crate::model::error::{ReconfigureError, StartError, Stopped};
 use crate::model::plan::{Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 use crate::worker::command::Command;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 
 /// Applies configuration and device changes.
 #[derive(Clone, Copy)]
 pub struct ConfigHandle<'a>(pub(super) &'a Context);
 
 impl ConfigHandle<'_> {
-    /// Puts a new plan in force: policy, FIB, addresses, interfaces, the number of session processors.
-    /// Sessions stay. Ports of devices that both plans name stay open, so no frame is lost on them.
+    /// Applies a new plan: policy, FIB, addresses, interfaces and the number of session processors. Sessions are kept.
+    /// Ports of devices in both plans stay open, so they lose no frames.
     pub async fn apply(self, plan: Plan) -> Result<(), ReconfigureError> {
         let inner = self.0;
         let _one_at_a_time = inner.reconfiguring.lock().await;
-        let live = inner.live.load_full();
+        let live = inner.running_plan.load_full();
         let found = PreparedDevices::prepare(inner.devices.as_ref(), &plan, Some(&live));
-        if let Some((interface, why)) = found.stops(&plan, &live) {
+        if let Some((interface, why)) = found.first_lost_interface(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
         self.activate(plan, found).await
     }
 
-    /// Takes devices into service that have come or were made again, and interfaces out of it whose device is gone. Says
-    /// whether there were any.
+    /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
+    /// Returns whether anything changed.
     pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {
         let inner = self.0;
         let _one_at_a_time = inner.reconfiguring.lock().await;
-        let live = inner.live.load_full();
+        let live = inner.running_plan.load_full();
         let plan = &live.topology.plan;
         inner.devices.maintain(plan);
-        if live.found.is_still_so(inner.devices.as_ref(), plan) {
+        if live.prepared.is_up_to_date(inner.devices.as_ref(), plan) {
             return Ok(false);
         }
         let found = PreparedDevices::prepare(inner.devices.as_ref(), plan, Some(&live));
         self.activate(plan.clone(), found).await.map(|()| true)
     }
 
-    async fn activate(self, plan: Plan, found: PreparedDevices) -> Result<(), ReconfigureError> {
+    async fn activate(self, plan: Plan, prepared: PreparedDevices) -> Result<(), ReconfigureError> {
         let inner = self.0;
         if plan.workers == 0 {
             return Err(StartError::NoWorkers.into());
         }
         let wanted = plan.workers;
-        let old = inner.live.load_full();
+        let old = inner.running_plan.load_full();
         let pool = inner.pool.load_full();
         let running = pool.workers.len();
-        let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
-        let counters = counters(&old, &topology, &found.devices, running.max(wanted));
+        let topology = Arc::new(Topology::new(plan, &prepared.macs()).clamp_mtus(prepared.mtus()));
+        let counters = counters(&old, &topology, &prepared.devices, running.max(wanted));
         let next = RunningPlan {
             topology: Arc::clone(&topology),
-            found,
+            prepared,
             counters,
         };
-        let (devices, fabric, found) = (inner.devices.as_ref(), &inner.shared.fabric, &next.found);
+        let (devices, fabric, prepared) =
+            (inner.devices.as_ref(), &inner.shared.fabric, &next.prepared);
         let mut changes = Vec::new();
         for worker in 0..running {
             let opener = PortOpener {
@@ -75,50 +76,55 @@ impl ConfigHandle<'_> {
                 fabric,
                 worker,
                 is_shared: running > 1,
-                dealt_to: Some(running),
+                xsk_workers: Some(running),
             };
             changes.push(opener.layout(&next, &links(&old))?);
         }
-        // Closing a packet socket makes its thread wait for the whole kernel: not for nothing.
-        let same =
-            old.topology.interfaces == topology.interfaces && old.found.devices == found.devices;
+        // Reopen the send ports only if needed: closing a packet socket blocks for a kernel grace period.
+        let same = old.topology.interfaces == topology.interfaces
+            && old.prepared.devices == prepared.devices;
         let senders = (!same)
             .then(|| open_senders(devices, fabric, &next))
             .transpose()?;
-        self.serve_addresses(&topology);
-        self.follow(&topology, &found.devices).await?;
+        self.set_nat_addresses(&topology);
+        self.update_fast_path(&topology, &prepared.devices).await?;
         for (worker, ports) in pool.workers.iter().zip(changes) {
             let topology = Arc::clone(&topology);
             worker
                 .send(Command::Reconfigure { topology, ports })
                 .await?;
         }
-        let message = Message::Reconfigure {
+        let message = NeighborMessage::Reconfigure {
             topology: Arc::clone(&topology),
             senders,
         };
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
-        found.tell(&topology.plan, Some(&old));
-        inner.live.store(Arc::new(next));
+        prepared.log_changes(&topology.plan, Some(&old));
+        inner.running_plan.store(Arc::new(next));
         if wanted != running {
             Resharder(inner).reshard(wanted).await?;
         }
         Ok(())
     }
 
-    /// Drivers may take their time to take the fast path's program.
-    async fn follow(self, topology: &Arc<Topology>, found: &[Device]) -> Result<(), Stopped> {
+    /// Updates the fast path for the new topology on a blocking thread, because drivers may be slow to attach its
+    /// program.
+    async fn update_fast_path(
+        self,
+        topology: &Arc<Topology>,
+        found: &[Device],
+    ) -> Result<(), Stopped> {
         let (shared, topology) = (Arc::clone(&self.0.shared), Arc::clone(topology));
         let found = found.to_vec();
         let following = tokio::task::spawn_blocking(move || {
             if let Some(fast_path) = shared.fast_path() {
-                fast_path.follow(&topology, &found, &shared.fabric);
+                fast_path.apply_plan(&topology, &found, &shared.fabric);
             }
         });
         following.await.map_err(|_| Stopped)
     }
 
-    fn serve_addresses(self, topology: &Topology) {
+    fn set_nat_addresses(self, topology: &Topology) {
         let addresses: Vec<_> = topology.translated_addresses().collect();
         let mut nat = self.0.shared.nat.lock();
         nat.set_addresses(&addresses);
@@ -141,7 +147,7 @@ fn counters(
                 .by_giid(interface.plan.giid)
                 .map(|it| it.port.0);
             let before = before.filter(|index| {
-                old.found
+                old.prepared
                     .devices
                     .get(*index)
                     .is_some_and(|it| it.ifindex == device.ifindex)

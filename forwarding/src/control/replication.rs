@@ -3,40 +3,43 @@
 //! Requests are split into small pieces so that they do not delay packets. A worker handles
 //! commands in order, so a digest includes every change installed before it was requested.
 
-use session::table::{Held, Repair};
+use session::table::{AuditEntry, Repair};
 use tokio::sync::oneshot;
-use types::{Coverage, GroupId, Instant, NeighborRecord, SessionChange, ShardSet};
+use types::{GroupId, Instant, NeighborRecord, SessionChange, SessionSyncState, ShardSet};
 
 use crate::control::context::Context;
 use crate::model::error::Stopped;
 use crate::shard::replicate::{RepairCounts, TableReport};
 use crate::state::steering::{Arrival, ShardIndex};
 use crate::worker::command::Command;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 
-/// Repairs in one command.
-const REPAIRS: usize = 512;
+/// Maximum number of repairs in one worker command.
+const REPAIRS_PER_COMMAND: usize = 512;
 
-/// Changes in one command: about half a millisecond of a worker's time.
-const CHANGES_A_COMMAND: usize = 512;
+/// Maximum number of session changes in one worker command, which takes about half a millisecond.
+const CHANGES_PER_COMMAND: usize = 512;
 
 /// Installs replicated state, and audits and repairs the session tables.
 #[derive(Clone, Copy)]
 pub struct ReplicationHandle<'a>(pub(super) &'a Context);
 
 impl ReplicationHandle<'_> {
-    /// Programs sessions as the cluster has them. Waits while the workers are behind: a standby that
-    /// skipped one would lose it at takeover. How late they are in the tables is counted from `agreed_at`.
+    /// Installs committed session changes in the workers. Waits while their queues are full, since a skipped session
+    /// would be lost at takeover. Installation lag is measured from `agreed_at`.
     pub async fn install(
         self,
         changes: Vec<SessionChange>,
-        agreed_at: Instant,
+        committed_at: Instant,
     ) -> Result<(), Stopped> {
-        let install = |changes| Command::Install { changes, agreed_at };
-        let _stay = self.0.moving.read().await;
+        let install = |changes| Command::Install {
+            changes,
+            committed_at,
+        };
+        let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
         // Records are large: each is moved once, into the command that carries it.
-        let room = changes.len().min(CHANGES_A_COMMAND);
+        let room = changes.len().min(CHANGES_PER_COMMAND);
         let workers = pool.workers.iter();
         let mut batches: Vec<_> = workers
             .map(|worker| (worker, Vec::with_capacity(room)))
@@ -51,7 +54,7 @@ impl ReplicationHandle<'_> {
                         batch.push(change);
                     }
                 }
-                // It names no flow: the shard that has the session knows it.
+                // A removal has no flow key to steer by, so it goes to every worker.
                 SessionChange::Remove { .. } => {
                     for (_, batch) in &mut batches {
                         batch.push(change.clone());
@@ -59,7 +62,7 @@ impl ReplicationHandle<'_> {
                 }
             }
             for (worker, batch) in &mut batches {
-                if batch.len() == CHANGES_A_COMMAND {
+                if batch.len() == CHANGES_PER_COMMAND {
                     let full = std::mem::replace(batch, Vec::with_capacity(room));
                     worker.send(install(full)).await?;
                 }
@@ -73,16 +76,16 @@ impl ReplicationHandle<'_> {
         Ok(())
     }
 
-    /// Takes over neighbours as the cluster knows them, so that a takeover asks nobody.
+    /// Installs replicated neighbour entries, so that a takeover needs no address resolution.
     pub async fn install_neighbors(self, records: Vec<NeighborRecord>) -> Result<(), Stopped> {
-        let message = Message::Learn(records);
+        let message = NeighborMessage::Learn(records);
         self.0.neighbors.send(message).await.map_err(|_| Stopped)
     }
 
-    /// The tables hold this much of what the cluster knows. Until it is everything, TCP without a session
-    /// is not reset: see [`Coverage`].
-    pub fn set_coverage(self, group: GroupId, coverage: Coverage) {
-        self.0.shared.cover(group, coverage);
+    /// Sets how complete the session tables are for `group`. Until they are complete, TCP segments without a session
+    /// are not reset: see [`SessionSyncState`].
+    pub fn set_sync_state(self, group: GroupId, sync_state: SessionSyncState) {
+        self.0.shared.set_coverage(group, sync_state);
     }
 
     /// The flag that lets the standby of `group` forward flooded frames of replicated sessions.
@@ -90,23 +93,23 @@ impl ReplicationHandle<'_> {
         self.0.shared.forwards_flooded[group].clone()
     }
 
-    /// Asks every processor for its digest, behind everything that it has been sent so far.
+    /// Requests a digest from every worker. It covers all commands sent to that worker before.
     pub async fn request_digest(self) -> Result<PendingReport, Stopped> {
-        let _stay = self.0.moving.read().await;
+        let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for worker in &pool.workers {
             let (reply, answer) = oneshot::channel();
             worker.send(Command::Digest { reply }).await?;
-            answers.push(answer);
+            replies.push(answer);
         }
-        Ok(PendingReport(answers))
+        Ok(PendingReport(replies))
     }
 
-    /// Lists the sessions of some shards that the cluster has been told and that have nothing new to
-    /// tell. The processors go on with their packets in between, so it is no picture of one moment.
-    pub async fn held(self, shards: &ShardSet) -> Result<Vec<Held>, Stopped> {
-        let _stay = self.0.moving.read().await;
+    /// Lists the published sessions in `shards` that have no unpublished changes. Workers keep forwarding meanwhile, so
+    /// the list is not an atomic snapshot.
+    pub async fn list_sessions(self, shards: &ShardSet) -> Result<Vec<AuditEntry>, Stopped> {
+        let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
         let mut held = Vec::new();
         for worker in &pool.workers {
@@ -114,7 +117,7 @@ impl ReplicationHandle<'_> {
             while let Some(place) = from {
                 let (reply, answer) = oneshot::channel();
                 let shards = shards.clone();
-                let command = Command::List {
+                let command = Command::AuditList {
                     shards,
                     from: place,
                     reply,
@@ -128,16 +131,16 @@ impl ReplicationHandle<'_> {
         Ok(held)
     }
 
-    /// Mends differences, each unless its session has changed since; waits until that is done.
+    /// Applies `repairs`, skipping sessions that have changed since the audit, and waits for the result.
     pub async fn repair(self, repairs: Vec<Repair>) -> Result<RepairCounts, Stopped> {
-        let _stay = self.0.moving.read().await;
+        let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.pool.load_full();
         let mut by_shard = vec![Vec::new(); pool.workers.len()];
         for repair in repairs {
             match &repair {
                 Repair {
-                    held: None,
-                    agreed: Some(record),
+                    local_rank: None,
+                    committed: Some(record),
                     ..
                 } => {
                     let steering = &self.0.shared.steering;
@@ -147,7 +150,7 @@ impl ReplicationHandle<'_> {
                         batch.push(repair);
                     }
                 }
-                // The processor that has the session knows it.
+                // The owner is unknown here, so the repair goes to every worker.
                 Repair { .. } => {
                     for batch in &mut by_shard {
                         batch.push(repair.clone());
@@ -155,18 +158,18 @@ impl ReplicationHandle<'_> {
                 }
             }
         }
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for (worker, batch) in pool.workers.iter().zip(by_shard) {
-            for chunk in batch.chunks(REPAIRS) {
+            for chunk in batch.chunks(REPAIRS_PER_COMMAND) {
                 let (reply, answer) = oneshot::channel();
                 let repairs = chunk.to_vec();
                 worker.send(Command::Repair { repairs, reply }).await?;
-                answers.push(answer);
+                replies.push(answer);
             }
         }
         let mut counts = RepairCounts::default();
-        for answer in answers {
-            counts.join(answer.await.map_err(|_| Stopped)?);
+        for answer in replies {
+            counts.merge(answer.await.map_err(|_| Stopped)?);
         }
         Ok(counts)
     }
@@ -177,17 +180,17 @@ impl ReplicationHandle<'_> {
 pub struct PendingReport(Vec<oneshot::Receiver<TableReport>>);
 
 impl PendingReport {
-    /// Waits until every worker has come to the question.
-    pub async fn answer(self) -> Result<TableReport, Stopped> {
+    /// Waits for every worker's reply, and merges them into one report.
+    pub async fn wait(self) -> Result<TableReport, Stopped> {
         let mut whole = TableReport::default();
         for answer in self.0 {
-            // Without a bound: a worker's turn never waits, and a thread that ends drops the question.
+            // No timeout is needed: a worker's loop never blocks, and an exiting thread drops the reply channel.
             let part = answer.await.map_err(|_| Stopped)?;
             whole.digest.join(&part.digest);
-            whole.waiting += part.waiting;
+            whole.unpublished += part.unpublished;
             whole.lost_removals += part.lost_removals;
             whole.collisions += part.collisions;
-            whole.lags.extend(part.lags);
+            whole.install_lags.extend(part.install_lags);
         }
         Ok(whole)
     }

@@ -7,35 +7,35 @@ use types::{DropReason, Giid, MacAddr, Name};
 use crate::fast_path::FastPathState;
 use crate::io::device::LinkState;
 
-/// Neighbours that there is room for, on all interfaces together.
+/// The capacity of the neighbour table, over all interfaces.
 pub const MAX_NEIGHBORS: usize = neighbor::Settings::MAX_ENTRIES;
-/// Ports that an address has for sessions that are translated to it, in each protocol.
-pub const PORTS_OF_AN_ADDRESS: u64 = nat::Block::COUNT as u64 * nat::Block::PORTS as u64;
+/// The number of source NAT ports per external address and protocol.
+pub const NAT_PORTS_PER_ADDRESS: u64 = nat::Block::COUNT as u64 * nat::Block::PORTS as u64;
 
-/// An interface's part in redundancy, now.
+/// The current redundancy state of an interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum InterfaceRole {
-    /// Its addresses belong to this node alone.
+    /// The interface's addresses belong to this node alone and do not fail over.
     Unshared,
-    /// This node answers for its addresses.
+    /// This node is active, and owns the interface's virtual addresses.
     Active,
-    /// The same, over the link of the other node.
-    Borrowed,
-    /// The peer answers for its addresses.
+    /// This node is active, but sends and receives through the peer's link, over the fabric.
+    ViaPeer,
+    /// The peer is active, and owns the interface's virtual addresses.
     Standby,
-    /// The same, over the link of this node.
-    Lent,
+    /// The peer is active, and sends and receives through this node's link, over the fabric.
+    ServingPeer,
 }
 
 impl InterfaceRole {
-    /// The word operators read.
+    /// The role's name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unshared => "unshared",
             Self::Active => "active",
-            Self::Borrowed => "borrowed",
+            Self::ViaPeer => "borrowed",
             Self::Standby => "standby",
-            Self::Lent => "lent",
+            Self::ServingPeer => "lent",
         }
     }
 }
@@ -43,11 +43,11 @@ impl InterfaceRole {
 /// A row of `show interfaces`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InterfaceStatus {
-    /// The operators' name.
+    /// The configured interface name.
     pub name: Name,
     /// The Linux device.
     pub device: String,
-    /// Its id.
+    /// The global interface ID.
     pub giid: Giid,
     /// The device's MAC address.
     pub mac: MacAddr,
@@ -55,34 +55,34 @@ pub struct InterfaceStatus {
     pub virtual_mac: Option<MacAddr>,
     /// Administrative and operational state.
     pub link: LinkState,
-    /// Its part in redundancy.
+    /// The interface's redundancy state.
     pub role: InterfaceRole,
-    /// How frames come to session processors: `af-xdp`, or the word of the [`PortKind`](crate::PortKind).
+    /// How session processors receive frames: `af-xdp`, or the name of the [`PortKind`](crate::PortKind).
     pub port: &'static str,
-    /// Why they are not taken at the driver, if the fast path is there.
+    /// Why the interface does not use `AF_XDP` although the fast path is loaded.
     pub port_reason: String,
     /// The fast path level.
     pub path: FastPathState,
     /// Why flows use TC instead of XDP, if they do.
     pub tc_reason: String,
-    /// Traffic.
+    /// Packet and byte counters.
     pub traffic: Traffic,
 }
 
-/// Sums over all workers.
+/// The traffic counters of an interface, summed over all workers.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Traffic {
     /// Frames received.
     pub rx_packets: u64,
-    /// Their bytes.
+    /// Bytes received.
     pub rx_bytes: u64,
-    /// Received frames that ended here.
+    /// Received frames that were dropped.
     pub rx_drops: u64,
     /// Frames sent.
     pub tx_packets: u64,
-    /// Their bytes.
+    /// Bytes sent.
     pub tx_bytes: u64,
-    /// Frames the device did not take.
+    /// Frames that the device refused to send.
     pub tx_drops: u64,
     /// The part of `rx_packets` that the fast path forwarded.
     pub fast_path_packets: u64,
@@ -91,95 +91,96 @@ pub struct Traffic {
 /// A row of `show drops`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DropCount {
-    /// Why; it knows its name and its help.
+    /// The drop reason, which provides a name and a help text.
     pub reason: DropReason,
-    /// How many packets.
+    /// The number of dropped packets.
     pub count: u64,
 }
 
-/// A row of the processors' table.
+/// The status of one session processor.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ProcessorStatus {
     /// The thread's name.
     pub thread: &'static str,
     /// Sessions in its shard.
     pub sessions: u64,
-    /// Frames it has processed.
+    /// Frames processed.
     pub packets: u64,
-    /// Packets of sessions it has sent on.
+    /// Session packets forwarded.
     pub forwarded: u64,
-    /// Frames it has handed over to other processors.
+    /// Frames handed over to other processors.
     pub handed_over: u64,
-    /// Frames of other processors that wait for it.
+    /// Frames in its handover and first-packet queues.
     pub queue_depth: usize,
-    /// Frames that wait for a neighbour.
+    /// Frames queued for neighbour resolution.
     pub waiting: u64,
-    /// What it has done since its start.
-    pub work: Work,
-    /// How long frames have waited until it fetched them.
-    pub waits: types::Durations,
-    /// How long it has worked on each; those of one turn have equal shares of that.
-    pub tasks: types::Durations,
+    /// Cumulative counters since the thread started.
+    pub work: WorkerTotals,
+    /// The distribution of the time that frames were queued before the processor read them.
+    pub queue_times: types::DurationHistogram,
+    /// The distribution of the processing time per frame. The time of one loop iteration is split evenly among its
+    /// frames.
+    pub processing_times: types::DurationHistogram,
 }
 
 /// Cumulative counters of a worker. Subtract two samples to get averages.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Work {
-    /// Frames that waited for it, and found room to.
+pub struct WorkerTotals {
+    /// Frames accepted into the worker's queues.
     pub queued: u64,
-    /// Those of them that it gave to another processor, for which they waited again.
+    /// Frames that were passed on to another processor, and so queued a second time.
     pub handed_over: u64,
-    /// How long some of them waited.
-    pub waited: Duration,
-    /// How many these are.
-    pub timed: u64,
-    /// Time in which it found something to do.
+    /// The total queueing time of the sampled frames.
+    pub total_wait: Duration,
+    /// The number of frames whose queueing time was sampled.
+    pub wait_samples: u64,
+    /// Time spent working rather than idle.
     pub busy: Duration,
-    /// Good frames that it lacked room or time for.
+    /// Valid frames dropped for lack of capacity or time.
     pub errors: u64,
-    /// Frames that found its queues full.
+    /// Frames dropped because a queue was full.
     pub refused: u64,
-    /// Frames that waited too long.
+    /// Frames dropped because they were queued for too long.
     pub timeouts: u64,
-    /// Frames that were taken up again when their neighbour was known.
+    /// Frames processed again after their neighbour was resolved.
     pub resumed: u64,
-    /// Plans that it has taken over.
-    pub plans: u64,
+    /// The number of plans (configurations) applied.
+    pub plans_applied: u64,
 }
 
-/// Sums over all processors.
+/// Session and packet counters, summed over all session processors.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
+pub struct DataPlaneCounters {
     /// Sessions in the table.
     pub sessions: u64,
-    /// Sessions opened by packets here.
+    /// Sessions created by packets on this node.
     pub opened: u64,
-    /// Sessions that went on another way, or ended, because the configuration had changed.
+    /// Sessions rerouted or ended by a configuration change.
     pub modified: u64,
-    /// Sessions that the present configuration was not asked about yet, at most.
-    pub to_modify: u64,
-    /// Session changes taken over from the cluster.
+    /// An upper bound on the sessions still to be revalidated against the running configuration.
+    pub pending_revalidation: u64,
+    /// Replicated session changes received for installation.
     pub installed: u64,
-    /// Those of them for which the table had no room.
-    pub unheld: u64,
-    /// Sessions that ended because the other node had given their ports to others.
-    pub collisions: u64,
-    /// TCP connections that came without a session, when none was on its way.
+    /// Replicated sessions that were not installed because the table was full.
+    pub install_failures: u64,
+    /// Sessions ended because the peer had allocated their NAT ports to other sessions.
+    pub nat_collisions: u64,
+    /// Mid-stream TCP connections that had no session, while none was expected from replication.
     pub orphans: u64,
     /// Frames processed.
     pub packets: u64,
-    /// Packets of sessions sent on.
+    /// Session packets forwarded.
     pub forwarded: u64,
-    /// Packets that were given to the other node, which owns their sessions.
-    pub crossed: u64,
-    /// Sessions that it has given to this one, because most of their packets crossed.
+    /// Packets sent over the fabric to the peer, which owns their sessions.
+    pub sent_to_peer: u64,
+    /// Sessions that the peer transferred to this node, because most of their packets crossed the fabric.
     pub moved_in: u64,
-    /// Packets that ended here.
+    /// Packets dropped.
     pub dropped: u64,
-    /// Times a replication batch was refused and offered again.
+    /// How often a replication batch was refused and had to be retried.
     pub replication_refused: u64,
-    /// Equal on two nodes that hold the same sessions in the same versions.
+    /// A digest of the session table. It is equal on nodes that hold the same versions of the same sessions.
     pub digest: u64,
-    /// Ports of all external addresses that sessions have.
+    /// NAT ports in use, over all external addresses.
     pub nat_ports: u32,
 }

@@ -22,28 +22,28 @@ use crate::control::workers::{SpawnRequest, WorkerHandle, WorkerPool};
 
 use crate::model::error::{ReconfigureError, StartError, Stopped};
 
-use crate::shard::QUEUE_LIMIT;
+use crate::shard::MAX_HAND_OVER_DELAY;
 use crate::worker::command::Command;
 use crate::worker::inbox::WorkerInbox;
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 use crate::worker::reshard::ReshardStep;
 
-/// Between two looks whether sessions are still on their way.
+/// The interval between checks for session migrations still in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Changes the number of workers.
 pub(super) struct Resharder<'a>(pub(super) &'a Context);
 
 impl Resharder<'_> {
-    /// Starts the workers that `all` lacks. Until the flows are cut anew they give all frames to the others.
+    /// Starts workers until `all` has `wanted`. New workers hand over all frames until the flows are redistributed.
     async fn spawn(&self, all: &mut WorkerPool, wanted: usize) -> Result<(), ReconfigureError> {
         let missing = all.workers.len()..wanted;
         if missing.is_empty() {
             return Ok(());
         }
-        let live = self.0.live.load_full();
-        self.share_devices(all, &live).await?;
-        let mut peers = all.peers();
+        let live = self.0.running_plan.load_full();
+        self.join_fanout_groups(all, &live).await?;
+        let mut peers = all.inboxes();
         for _ in missing.clone() {
             peers.push(WorkerInbox::new().map_err(StartError::Thread)?);
         }
@@ -54,7 +54,7 @@ impl Resharder<'_> {
         Ok(())
     }
 
-    /// Starts the worker number `index` of `peers`.
+    /// Starts the worker with `index` in `peers`.
     async fn spawn_one(
         &self,
         index: usize,
@@ -69,12 +69,12 @@ impl Resharder<'_> {
             fabric: &inner.factory.shared.fabric,
             worker: index,
             is_shared: true,
-            dealt_to: None,
+            xsk_workers: None,
         };
         let ports = opening.all(live)?;
         let made = inner.factory.worker(index, peers, &live.topology, ports);
         let (worker, handle) = made.map_err(StartError::Thread)?;
-        let (started, answer) = oneshot::channel();
+        let (started, reply_rx) = oneshot::channel();
         let thread = handle.thread;
         let spawn = SpawnRequest {
             thread,
@@ -86,36 +86,36 @@ impl Resharder<'_> {
             .send(spawn)
             .await
             .map_err(|_| Stopped)?;
-        let started = answer.await.map_err(|_| Stopped)?;
+        let started = reply_rx.await.map_err(|_| Stopped)?;
         started.map_err(StartError::Thread)?;
         Ok(handle)
     }
 
-    /// Lets the kernel spread frames over more sockets than those of `crew`.
-    async fn share_devices(
+    /// Makes the sockets of `pool` join their devices' fanout groups, so that new workers can receive frames too.
+    async fn join_fanout_groups(
         &self,
         pool: &WorkerPool,
         live: &RunningPlan,
     ) -> Result<(), ReconfigureError> {
         let groups: Vec<_> = links(live).iter().map(|link| fanout(link.device)).collect();
         for worker in &pool.workers {
-            let (reply, answer) = oneshot::channel();
+            let (reply, reply_rx) = oneshot::channel();
             let groups = groups.clone();
-            let share = ReshardStep::Share { groups, reply };
+            let share = ReshardStep::JoinFanout { groups, reply };
             worker.send(Command::ReshardStep(share)).await?;
-            let joined = answer.await.map_err(|_| Stopped)?;
-            joined.map_err(StartError::Share)?;
+            let joined = reply_rx.await.map_err(|_| Stopped)?;
+            joined.map_err(StartError::Fanout)?;
         }
         Ok(())
     }
 
-    /// Lets `wanted` workers share the flows from now on. Sessions stay; frames on their way between two workers arrive.
+    /// Redistributes the flows over `wanted` workers, without losing sessions or frames in transit between workers.
     pub(crate) async fn reshard(&self, wanted: usize) -> Result<(), ReconfigureError> {
         let inner = self.0;
         let mut all = WorkerPool::clone(&inner.pool.load());
         let running = all.workers.len();
         if let Err(error) = self.spawn(&mut all, wanted).await {
-            leave(all.workers.get(running..).unwrap_or_default()).await?;
+            retire_workers(all.workers.get(running..).unwrap_or_default()).await?;
             return Err(match error {
                 ReconfigureError::Start(cause) => ReconfigureError::Workers {
                     wanted,
@@ -128,22 +128,23 @@ impl Resharder<'_> {
             });
         }
         let listeners = all.workers.iter().take(wanted);
-        let message = Message::Workers(listeners.map(WorkerHandle::listener).collect());
+        let message = NeighborMessage::Workers(listeners.map(WorkerHandle::listener).collect());
         inner.neighbors.send(message).await.map_err(|_| Stopped)?;
         inner.shared.set_resharding(true);
-        let alone = inner.moving.write().await;
-        self.move_all(&all, wanted).await?;
+        let exclusive = inner.reshard_lock.write().await;
+        self.migrate_sessions(&all, wanted).await?;
         let leaving = all.workers.split_off(wanted.min(all.workers.len()));
         let counters = leaving.iter().map(|worker| Arc::clone(&worker.counters));
-        all.left.extend(counters);
+        all.retired_counters.extend(counters);
         let staying = Arc::new(all);
         inner.pool.store(Arc::clone(&staying));
-        drop(alone);
-        self.deal_out_queues(&staying.workers, &leaving).await?;
-        // A frame that still goes by the former number may be on its way there and back. Then there may be another one.
-        tokio::time::sleep(QUEUE_LIMIT * 2).await;
+        drop(exclusive);
+        self.reassign_queues(&staying.workers, &leaving).await?;
+        // A frame steered by the old worker count may still need two handovers. Wait for both before the count can
+        // change again.
+        tokio::time::sleep(MAX_HAND_OVER_DELAY * 2).await;
         inner.shared.set_resharding(false);
-        leave(&leaving).await?;
+        retire_workers(&leaving).await?;
         tracing::info!(
             number = wanted,
             left = leaving.len(),
@@ -152,27 +153,27 @@ impl Resharder<'_> {
         Ok(())
     }
 
-    /// Cuts the flows anew and waits until every session is where it belongs.
-    async fn move_all(&self, all: &WorkerPool, wanted: usize) -> Result<(), Stopped> {
+    /// Redistributes the flows, and waits until every session has reached its new worker.
+    async fn migrate_sessions(&self, all: &WorkerPool, wanted: usize) -> Result<(), Stopped> {
         let shared = &self.0.factory.shared;
         for worker in &all.workers {
-            let (reply, answer) = oneshot::channel();
-            let peers = all.peers();
-            let meet = ReshardStep::Meet { peers, reply };
+            let (reply, reply_rx) = oneshot::channel();
+            let peers = all.inboxes();
+            let meet = ReshardStep::SetWorkers { peers, reply };
             worker.send(Command::ReshardStep(meet)).await?;
-            answer.await.map_err(|_| Stopped)?;
+            reply_rx.await.map_err(|_| Stopped)?;
         }
-        shared.steering.begin_resharding(wanted);
+        shared.steering.start_resharding(wanted);
         let mut empty = Vec::new();
         for worker in &all.workers {
-            let (reply, answer) = oneshot::channel();
+            let (reply, reply_rx) = oneshot::channel();
             worker
-                .send(Command::ReshardStep(ReshardStep::Empty(reply)))
+                .send(Command::ReshardStep(ReshardStep::DrainTable(reply)))
                 .await?;
-            empty.push(answer);
+            empty.push(reply_rx);
         }
-        for answer in empty {
-            let table = answer.await.map_err(|_| Stopped)?;
+        for reply_rx in empty {
+            let table = reply_rx.await.map_err(|_| Stopped)?;
             tokio::task::spawn_blocking(move || drop(table));
         }
         while shared.migrations_in_flight.load(Ordering::SeqCst) > 0 {
@@ -181,61 +182,61 @@ impl Resharder<'_> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        shared.steering.settle();
+        shared.steering.finish_resharding();
         Ok(())
     }
 
-    /// Deals the drivers' queues out to the workers that stay.
-    async fn deal_out_queues(
+    /// Reassigns the devices' `AF_XDP` receive queues to the remaining workers.
+    async fn reassign_queues(
         &self,
         staying: &[WorkerHandle],
         leaving: &[WorkerHandle],
     ) -> Result<(), Stopped> {
         let shared = Arc::clone(&self.0.factory.shared);
-        let live = self.0.live.load_full();
+        let live = self.0.running_plan.load_full();
         let Some(fast_path) = shared.fast_path() else {
             return Ok(());
         };
-        fast_path.leave_frames();
+        fast_path.disable_af_xdp();
         let mut taken = Vec::new();
         for worker in staying.iter().chain(leaving) {
-            let (reply, answer) = oneshot::channel();
+            let (reply, reply_rx) = oneshot::channel();
             worker
-                .send(Command::ReshardStep(ReshardStep::LeaveDrivers(reply)))
+                .send(Command::ReshardStep(ReshardStep::DetachAfXdp(reply)))
                 .await?;
-            taken.extend(answer.await.map_err(|_| Stopped)?);
+            taken.extend(reply_rx.await.map_err(|_| Stopped)?);
         }
-        // The kernel takes its time, to close such sockets and to open them.
+        // Closing and opening `AF_XDP` sockets is slow, so it runs on a blocking thread.
         let (shared, workers) = (Arc::clone(&shared), staying.len());
-        let dealing = tokio::task::spawn_blocking(move || {
+        let reassignment = tokio::task::spawn_blocking(move || {
             drop(taken);
             let Some(fast_path) = shared.fast_path() else {
                 return Vec::new();
             };
-            let dealt = (0..workers).map(|worker| {
+            let assigned = (0..workers).map(|worker| {
                 let of = |link: &Link<'_>| {
                     fast_path.receivers(link.first, link.device, (worker, workers))
                 };
                 links(&live).iter().map(of).collect()
             });
-            let dealt = dealt.collect();
-            fast_path.take_frames(&live.topology);
-            dealt
+            let assigned = assigned.collect();
+            fast_path.enable_af_xdp(&live.topology);
+            assigned
         });
-        let dealt: Vec<Vec<Vec<Receiver>>> = dealing.await.map_err(|_| Stopped)?;
-        for (worker, receivers) in staying.iter().zip(dealt) {
-            let step = ReshardStep::TakeAtDrivers(receivers);
+        let assigned: Vec<Vec<Vec<Receiver>>> = reassignment.await.map_err(|_| Stopped)?;
+        for (worker, receivers) in staying.iter().zip(assigned) {
+            let step = ReshardStep::AttachAfXdp(receivers);
             worker.send(Command::ReshardStep(step)).await?;
         }
         Ok(())
     }
 }
 
-/// Tells `workers` that they are too many.
-async fn leave(workers: &[WorkerHandle]) -> Result<(), Stopped> {
+/// Requests `workers` to stop once their queues are empty.
+async fn retire_workers(workers: &[WorkerHandle]) -> Result<(), Stopped> {
     for worker in workers {
         worker
-            .send(Command::ReshardStep(ReshardStep::Leave))
+            .send(Command::ReshardStep(ReshardStep::Retire))
             .await?;
     }
     Ok(())

@@ -14,12 +14,12 @@ use crate::model::routing::{ProbeResult, ProbeTarget, Routing};
 pub struct RoutesHandle<'a>(pub(super) &'a Context);
 
 impl RoutesHandle<'_> {
-    /// Puts a version in force; known sessions follow it. Gives the one before: who keeps that until nobody else does spares
-    /// the session processors the work of freeing it.
+    /// Replaces the routing state; existing sessions follow it. Returns the previous state. The caller should hold that
+    /// until it has the last reference, so that no session processor has to free it.
     pub fn publish(self, routing: Routing) -> Arc<Routing> {
         let before = self.0.shared.routing.swap(Arc::new(routing));
         for worker in &self.0.pool.load().workers {
-            worker.peer.waker.wake();
+            worker.inbox.waker.wake();
         }
         before
     }
@@ -29,15 +29,16 @@ impl RoutesHandle<'_> {
         self.0.shared.multicast.table.store(table);
     }
 
-    /// Those of [`NextHops::probed`](crate::NextHops::probed) that have stopped answering ARP or neighbour solicitations.
+    /// The gateways in [`NextHops::probed`](crate::NextHops::probed) that no longer reply to ARP requests or neighbour
+    /// solicitations.
     #[must_use]
-    pub fn silent_gateways(self) -> BTreeSet<Hop> {
-        self.0.shared.silent_gateways.lock().clone()
+    pub fn unresponsive_gateways(self) -> BTreeSet<Hop> {
+        self.0.shared.unresponsive_gateways.lock().clone()
     }
 
     /// The probed gateways that answered their last probe.
-    pub fn answering_gateways(self) -> BTreeSet<Hop> {
-        self.0.shared.answering_gateways.lock().clone()
+    pub fn responsive_gateways(self) -> BTreeSet<Hop> {
+        self.0.shared.responsive_gateways.lock().clone()
     }
 
     /// The results for those probe targets that this node can ping in its current role.
@@ -45,9 +46,9 @@ impl RoutesHandle<'_> {
         self.0.shared.path_probes.lock().results()
     }
 
-    /// The routes in force: those of the plan, and those of the moment.
+    /// The current FIBs: first the configured routes, then the dynamic ones.
     pub fn fib(self) -> [Fib; 2] {
-        let configured = Fib::clone(&self.0.live.load().topology.plan.fib);
+        let configured = Fib::clone(&self.0.running_plan.load().topology.plan.fib);
         [configured, self.0.shared.routing.load().fib.clone()]
     }
 }

@@ -6,37 +6,39 @@ use std::sync::Arc;
 use ::nat::Nat;
 use ::neighbor::{Neighbors, Settings};
 use arc_swap::ArcSwap;
-use runtime::{Clock, Outlet, Subsystem};
+use runtime::{Clock, MailboxSender, Subsystem};
 use tokio::sync::{Mutex, RwLock};
-use types::Gates;
+use types::GroupGates;
 
 use crate::control::context::Context;
 use crate::control::devices::{PreparedDevices, RunningPlan, new_counters};
 use crate::control::handle::Handle;
 use crate::control::ports::{PortOpener, open_senders};
-use crate::control::workers::{SPAWN_QUEUE, Threads, WorkerFactory, WorkerHandle, WorkerPool};
+use crate::control::workers::{
+    SPAWN_QUEUE_CAPACITY, WorkerFactory, WorkerHandle, WorkerPool, WorkerThreads,
+};
 use crate::control::xdp_monitor::XdpMonitor;
 use crate::fabric::Fabric;
 use crate::fast_path::FastPath;
 use crate::io::backend::{Devices, HostDevices};
 use crate::io::device::Device;
-use crate::model::error::{StartError, why};
+use crate::model::error::{StartError, error_chain};
 use crate::model::event::Event;
 use crate::model::plan::{Plan, Topology};
 use crate::state::shared::Shared;
 use crate::worker::inbox::WorkerInbox;
-use crate::worker::neighbor_actor::{self, NeighborActor, Progress};
+use crate::worker::neighbor_actor::{self, ActorState, NeighborActor};
 
-/// Free ports of an address below which the cluster is asked for more. They last for an election, and for what a busy cluster
-/// needs for its answer.
-const FEW_PORTS: u32 = 2_048;
+/// More NAT port blocks are requested when an address has fewer free ports than this. The reserve must outlast a leader
+/// election and a busy cluster's reply time.
+const NAT_PORTS_LOW_WATER: u32 = 2_048;
 
 /// Starts the data plane on this host's devices, on standby until one of `gates` opens.
 pub fn start(
     plan: Plan,
-    gates: Gates,
+    gates: GroupGates,
     clock: Clock,
-    events: Outlet<Event>,
+    events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     start_on(
@@ -49,26 +51,31 @@ pub fn start(
     )
 }
 
-/// Starts the data plane on any devices; see [`start`].
+/// Like [`start`], but on the given `devices`.
 pub fn start_on(
     devices: Box<dyn Devices>,
     plan: Plan,
-    gates: Gates,
+    gates: GroupGates,
     clock: Clock,
-    events: Outlet<Event>,
+    events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
 ) -> Result<Handle, StartError> {
     if plan.workers == 0 {
         return Err(StartError::NoWorkers);
     }
     let found = PreparedDevices::prepare(devices.as_ref(), &plan, None);
-    found.tell(&plan, None);
+    found.log_changes(&plan, None);
     let topology = Arc::new(Topology::new(plan, &found.macs()).clamp_mtus(found.mtus()));
-    let live = first_live(&topology, found);
-    let found = &live.found.devices;
+    let live = initial_running_plan(&topology, found);
+    let found = &live.prepared.devices;
     let shared = Arc::new(new_shared(&topology));
-    shared.set_fast_path(fast_path(&topology, found, (&gates, &shared.fabric), clock));
-    let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGES);
+    shared.set_fast_path(start_fast_path(
+        &topology,
+        found,
+        (&gates, &shared.fabric),
+        clock,
+    ));
+    let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGE_QUEUE_CAPACITY);
     let factory = WorkerFactory {
         shared: Arc::clone(&shared),
         gates: gates.clone(),
@@ -77,7 +84,7 @@ pub fn start_on(
         neighbors: neighbors.clone(),
     };
     let senders = open_senders(devices.as_ref(), &shared.fabric, &live)?;
-    let mut threads = Threads::default();
+    let mut threads = WorkerThreads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
         machine: Neighbors::new(Settings::default()),
@@ -89,9 +96,9 @@ pub fn start_on(
         clock,
         events,
         listeners: pool.workers.iter().map(WorkerHandle::listener).collect(),
-        state: Progress::default(),
+        state: ActorState::default(),
     };
-    let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE);
+    let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
     subsystem.spawn(
         "session-processors",
         threads.run(wanted, subsystem.shutdown()),
@@ -111,29 +118,29 @@ pub fn start_on(
         neighbors,
         gates,
         devices,
-        live: ArcSwap::from_pointee(live),
+        running_plan: ArcSwap::from_pointee(live),
         reconfiguring: Mutex::new(()),
-        moving: RwLock::new(()),
+        reshard_lock: RwLock::new(()),
     })))
 }
 
-/// The first plan in force, with nothing counted yet.
-fn first_live(topology: &Arc<Topology>, found: PreparedDevices) -> RunningPlan {
+/// Builds the initial running plan, with zeroed counters.
+fn initial_running_plan(topology: &Arc<Topology>, prepared: PreparedDevices) -> RunningPlan {
     let interfaces = topology.interfaces.iter();
     let counters = interfaces.map(|_| new_counters(topology.plan.workers));
     RunningPlan {
         topology: Arc::clone(topology),
-        found,
+        prepared,
         counters: counters.collect(),
     }
 }
 
-/// The session processors of the first plan, running.
+/// Opens the ports of the initial plan and starts its session processors.
 fn start_workers(
     devices: &dyn Devices,
     live: &RunningPlan,
     factory: &WorkerFactory,
-    threads: &mut Threads,
+    threads: &mut WorkerThreads,
 ) -> Result<WorkerPool, StartError> {
     let workers = live.topology.plan.workers;
     let peers: io::Result<Vec<_>> = (0..workers).map(|_| WorkerInbox::new()).collect();
@@ -148,7 +155,7 @@ fn start_workers(
             fabric: &factory.shared.fabric,
             worker: index,
             is_shared: workers > 1,
-            dealt_to: Some(workers),
+            xsk_workers: Some(workers),
         };
         let ports = opening.all(live)?;
         let made = factory.worker(index, &peers, &live.topology, ports);
@@ -164,18 +171,18 @@ fn start_workers(
     Ok(pool)
 }
 
-/// The fast path, or why there is none: the node goes on without.
-fn fast_path(
+/// Starts the fast path, or returns why it is unavailable. The node can run without it.
+fn start_fast_path(
     topology: &Arc<Topology>,
     found: &[Device],
-    (gates, fabric): (&Gates, &Fabric),
+    (gates, fabric): (&GroupGates, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
     if topology.plan.fast_path.is_none() {
         return Err("switched off".to_owned());
     }
     FastPath::start(topology, found, (gates, fabric), clock).map_err(|error| {
-        let why = why(&error);
+        let why = error_chain(&error);
         tracing::info!(%why, "the fast path is unavailable: all packets go through session processors");
         why
     })
@@ -185,7 +192,7 @@ fn new_shared(topology: &Topology) -> Shared {
     let plan = &topology.plan;
     let addresses: Vec<_> = topology.translated_addresses().collect();
     let settings = ::nat::Settings {
-        low_water: FEW_PORTS,
+        low_water: NAT_PORTS_LOW_WATER,
         ..::nat::Settings::with_seed(plan.seed)
     };
     Shared::new(Nat::new(settings, &addresses), plan.seed, plan.workers)

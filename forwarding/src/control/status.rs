@@ -6,7 +6,7 @@ use std::time::Duration;
 use types::{DropReason, NeighborRecord};
 
 use crate::control::context::Context;
-use crate::control::reports::{Counts, DropCount, ProcessorStatus, Work};
+use crate::control::reports::{DataPlaneCounters, DropCount, ProcessorStatus, WorkerTotals};
 use crate::neighbors::conflicts::AddressConflict;
 use crate::peers::Peers;
 use crate::stats::counters::{Counter, WorkerCounters};
@@ -17,25 +17,25 @@ use crate::stats::sessions::SessionStats;
 pub struct StatusHandle<'a>(pub(super) &'a Context);
 
 impl StatusHandle<'_> {
-    /// Sums over all processors.
-    pub fn counts(self) -> Counts {
+    /// Session and packet counters, summed over all session processors.
+    pub fn counts(self) -> DataPlaneCounters {
         let pool = self.0.pool.load();
         let sum = |counter: fn(&WorkerCounters) -> &Counter| {
             let values = pool.counters().map(|counters| counter(counters).get());
             values.fold(0, u64::wrapping_add)
         };
-        Counts {
+        DataPlaneCounters {
             sessions: sum(|counters| &counters.sessions),
             opened: sum(|counters| &counters.opened),
             modified: sum(|counters| &counters.modified),
-            to_modify: sum(|counters| &counters.to_modify),
+            pending_revalidation: sum(|counters| &counters.pending_revalidation),
             installed: sum(|counters| &counters.installed),
-            unheld: sum(|counters| &counters.unheld),
-            collisions: sum(|counters| &counters.collisions),
+            install_failures: sum(|counters| &counters.install_failures),
+            nat_collisions: sum(|counters| &counters.nat_collisions),
             orphans: sum(|counters| &counters.orphans),
             packets: sum(|counters| &counters.packets),
             forwarded: sum(|counters| &counters.forwarded),
-            crossed: sum(|counters| &counters.crossed),
+            sent_to_peer: sum(|counters| &counters.sent_to_peer),
             moved_in: sum(|counters| &counters.moved_in),
             dropped: self.drops().iter().map(|drop| drop.count).sum(),
             replication_refused: sum(|counters| &counters.replication_refused),
@@ -44,7 +44,7 @@ impl StatusHandle<'_> {
         }
     }
 
-    /// Why packets ended here, every reason there is.
+    /// The number of dropped packets for every drop reason, including zeros.
     pub fn drops(self) -> Vec<DropCount> {
         let pool = self.0.pool.load();
         let count = |reason: DropReason| {
@@ -60,7 +60,7 @@ impl StatusHandle<'_> {
             .collect()
     }
 
-    /// The session processors.
+    /// The status of each session processor.
     pub fn processors(self) -> Vec<ProcessorStatus> {
         let pool = self.0.pool.load();
         let workers = pool.workers.iter();
@@ -71,17 +71,17 @@ impl StatusHandle<'_> {
                 packets: worker.counters.packets.get(),
                 forwarded: worker.counters.forwarded.get(),
                 handed_over: worker.counters.handed_over.get(),
-                queue_depth: worker.peer.queue.len()
+                queue_depth: worker.inbox.queue.len()
                     + usize::try_from(worker.counters.first_packets.get()).unwrap_or(usize::MAX),
                 waiting: worker.counters.waiting.get(),
-                work: work(&worker.counters),
-                waits: worker.counters.waits.get(),
-                tasks: worker.counters.tasks.get(),
+                work: worker_totals(&worker.counters),
+                queue_times: worker.counters.queue_times.get(),
+                processing_times: worker.counters.processing_times.get(),
             })
             .collect()
     }
 
-    /// What `read` finds with each worker, those that have left included.
+    /// Applies `read` to the session statistics of each worker, including stopped workers.
     pub fn session_stats<T>(self, read: impl Fn(&SessionStats) -> T) -> Vec<T> {
         let pool = self.0.pool.load();
         pool.counters().map(|it| read(&it.session_stats)).collect()
@@ -94,31 +94,31 @@ impl StatusHandle<'_> {
         records
     }
 
-    /// Stations that say that an address of ours is theirs, the one that was heard last behind the others.
+    /// Other hosts that claim an address of this node, with the most recently seen last.
     pub fn address_conflicts(self) -> Vec<AddressConflict> {
-        self.0.shared.claims.lock().all()
+        self.0.shared.address_conflicts.lock().all()
     }
 
-    /// The paths to peers as they are now.
+    /// A snapshot of the SVR peer paths.
     pub fn peers(self) -> Arc<Peers> {
         self.0.shared.peers.load_full()
     }
 }
 
-fn work(counters: &WorkerCounters) -> Work {
+fn worker_totals(counters: &WorkerCounters) -> WorkerTotals {
     let drops = &counters.drops;
     let shortages = DropReason::ALL.iter().filter(|reason| reason.is_shortage());
     let refused = drops.get(DropReason::QueueFull);
-    Work {
+    WorkerTotals {
         queued: counters.packets.get().saturating_sub(refused),
         handed_over: counters.handed_over.get(),
-        waited: Duration::from_nanos(counters.waited_ns.get()),
-        timed: counters.timed.get(),
+        total_wait: Duration::from_nanos(counters.total_wait_ns.get()),
+        wait_samples: counters.wait_samples.get(),
         busy: Duration::from_nanos(counters.busy_ns.get()),
         errors: shortages.map(|reason| drops.get(*reason)).sum(),
-        refused: counters.missed.get() + refused,
+        refused: counters.kernel_drops.get() + refused,
         timeouts: drops.get(DropReason::QueueTimeout),
         resumed: counters.resumed.get(),
-        plans: counters.plans.get(),
+        plans_applied: counters.plans_applied.get(),
     }
 }

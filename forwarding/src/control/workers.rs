@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::scheduling::run_in_short_slices;
-use runtime::{Clock, Mailbox, Outlet, Shutdown, Subsystem};
+use runtime::{Clock, Mailbox, MailboxSender, Shutdown, Subsystem};
 use tokio::sync::oneshot;
-use types::Gates;
+use types::GroupGates;
 
 use crate::io::port::RxBatch;
 use crate::model::error::Stopped;
@@ -18,26 +18,26 @@ use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::worker::Worker;
-use crate::worker::command::{COMMANDS, Command};
+use crate::worker::command::{COMMAND_QUEUE_CAPACITY, Command};
 use crate::worker::first_forwarded::FirstForwarded;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::io::WorkerIo;
-use crate::worker::neighbor_actor::{Listener, Message};
+use crate::worker::neighbor_actor::{NeighborMessage, WorkerNotifier};
 use crate::worker::ports::Ports;
 use crate::worker::timers::Timers;
 
-/// Threads that may wait to be started; whoever wants more waits.
-pub(crate) const SPAWN_QUEUE: usize = 4;
-/// What threads get to send what is queued.
+/// The capacity of the queue of thread spawn requests. Senders wait when it is full.
+pub(crate) const SPAWN_QUEUE_CAPACITY: usize = 4;
+/// How long stopping workers may take to send their queued frames.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A worker, from outside.
+/// The control side's handle to a worker thread.
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
     pub(crate) thread: &'static str,
-    pub(crate) commands: Outlet<Command>,
-    pub(crate) peer: WorkerInbox,
+    pub(crate) commands: MailboxSender<Command>,
+    pub(crate) inbox: WorkerInbox,
     pub(crate) counters: Arc<WorkerCounters>,
 }
 
@@ -45,16 +45,16 @@ pub(crate) struct WorkerHandle {
 #[derive(Clone, Default)]
 pub(crate) struct WorkerPool {
     pub(crate) workers: Vec<WorkerHandle>,
-    pub(crate) left: Vec<Arc<WorkerCounters>>,
+    pub(crate) retired_counters: Vec<Arc<WorkerCounters>>,
 }
 
 /// Builds workers from the resources that they share.
 pub(crate) struct WorkerFactory {
     pub(crate) shared: Arc<Shared>,
-    pub(crate) gates: Gates,
+    pub(crate) gates: GroupGates,
     pub(crate) clock: Clock,
-    pub(crate) events: Outlet<Event>,
-    pub(crate) neighbors: Outlet<Message>,
+    pub(crate) events: MailboxSender<Event>,
+    pub(crate) neighbors: MailboxSender<NeighborMessage>,
 }
 
 /// A request to start a worker thread.
@@ -66,41 +66,41 @@ pub(crate) struct SpawnRequest {
 
 /// Owns the workers' threads.
 #[derive(Default)]
-pub(crate) struct Threads(Subsystem);
+pub(crate) struct WorkerThreads(Subsystem);
 
 impl WorkerHandle {
-    /// Waits for room in the worker's queue, then wakes it.
+    /// Queues `command`, waiting while the queue is full, and wakes the worker.
     pub(crate) async fn send(&self, command: Command) -> Result<(), Stopped> {
         let sent = self.commands.send(command).await;
-        self.peer.waker.wake();
+        self.inbox.waker.wake();
         sent.map_err(|_| Stopped)
     }
 
-    /// As the neighbour actor reaches it.
-    pub(crate) fn listener(&self) -> Listener {
-        Listener {
+    /// The handle through which the neighbour actor notifies this worker.
+    pub(crate) fn listener(&self) -> WorkerNotifier {
+        WorkerNotifier {
             commands: self.commands.clone(),
-            waker: self.peer.waker.clone(),
+            waker: self.inbox.waker.clone(),
         }
     }
 }
 
 impl WorkerPool {
-    /// What all have counted since the start.
+    /// The counters of all workers, running and stopped.
     pub(crate) fn counters(&self) -> impl Iterator<Item = &WorkerCounters> {
         let workers = self.workers.iter().map(|worker| &worker.counters);
-        workers.chain(&self.left).map(Arc::as_ref)
+        workers.chain(&self.retired_counters).map(Arc::as_ref)
     }
 
-    /// The ways to all of them, in order.
-    pub(crate) fn peers(&self) -> Vec<WorkerInbox> {
+    /// The inboxes of all workers, by worker index.
+    pub(crate) fn inboxes(&self) -> Vec<WorkerInbox> {
         let workers = self.workers.iter();
-        workers.map(|worker| worker.peer.clone()).collect()
+        workers.map(|worker| worker.inbox.clone()).collect()
     }
 }
 
 impl WorkerFactory {
-    /// The worker number `index` of `peers`, without a thread yet.
+    /// Builds the worker with `index` in `peers`. Does not start its thread.
     pub(crate) fn worker(
         &self,
         index: usize,
@@ -108,11 +108,11 @@ impl WorkerFactory {
         topology: &Arc<Topology>,
         ports: Ports,
     ) -> io::Result<(Worker, WorkerHandle)> {
-        let peer = match peers.get(index) {
-            Some(peer) => peer.clone(),
+        let inbox = match peers.get(index) {
+            Some(inbox) => inbox.clone(),
             None => WorkerInbox::new()?,
         };
-        let (commands, mailbox) = runtime::mailbox::mailbox(COMMANDS);
+        let (commands, mailbox) = runtime::mailbox::mailbox(COMMAND_QUEUE_CAPACITY);
         let counters = Arc::new(WorkerCounters::default());
         let worker = Worker {
             shard: Shard::new(
@@ -135,31 +135,32 @@ impl WorkerFactory {
             },
             batch: RxBatch::default(),
             commands: mailbox,
-            handed_over: Arc::clone(&peer.queue),
-            waker: peer.waker.clone(),
+            handed_over: Arc::clone(&inbox.queue),
+            waker: inbox.waker.clone(),
             gates: self.gates.clone(),
             clock: self.clock,
             events: self.events.clone(),
             timers: Timers::default(),
-            emptied: None,
-            lags: Vec::new(),
-            leaves: false,
+            drained_reply: None,
+            install_lags: Vec::new(),
+            is_retiring: false,
         };
         let handle = WorkerHandle {
             thread: thread_name(index),
             commands,
-            peer,
+            inbox,
             counters,
         };
         Ok((worker, handle))
     }
 }
 
-impl Threads {
+impl WorkerThreads {
     /// Starts a worker's thread.
     pub(crate) fn start(&mut self, thread: &'static str, worker: Worker) -> io::Result<()> {
         self.0.spawn_thread(thread, move |shutdown| {
-            // Packets wait meanwhile. Older kernels know no such thing, and then they wait a little longer.
+            // Short time slices reduce packet latency. Older kernels do not support them, which only adds a little
+            // delay.
             if let Err(error) = run_in_short_slices() {
                 tracing::debug!(thread, %error, "cannot set a short scheduler time slice");
             }
@@ -167,23 +168,24 @@ impl Threads {
         })
     }
 
-    /// Until the subsystem stops, or a thread has failed. Those that were told to leave may.
+    /// Serves spawn requests until the subsystem stops or a thread fails. A retired worker's normal exit is not a
+    /// failure.
     pub(crate) async fn run(
         mut self,
         mut spawn_requests: Mailbox<SpawnRequest>,
         mut shutdown: Shutdown,
     ) {
-        let mut is_asked = true;
+        let mut accepts_requests = true;
         loop {
-            // Cancel safe: each branch only waits, and a hire is taken only by the branch that wins.
+            // Cancel safe: each branch only waits, and a spawn request is dequeued only by the branch that wins.
             tokio::select! {
                 () = shutdown.requested() => break,
-                spawn = spawn_requests.next(), if is_asked => match spawn {
+                spawn = spawn_requests.next(), if accepts_requests => match spawn {
                     Some(SpawnRequest { thread, worker, started }) => {
-                        // Whoever asked may have given up: then the worker waits for frames like the others.
-                        let _unheard = started.send(self.start(thread, worker));
+                        // The requester may have been cancelled. The worker then runs like the others.
+                        let _requester_gone = started.send(self.start(thread, worker));
                     }
-                    None => is_asked = false,
+                    None => accepts_requests = false,
                 },
                 end = self.0.first_end() => match end {
                     Some(end) => if let Err(why) = end.outcome {
@@ -198,7 +200,7 @@ impl Threads {
     }
 }
 
-/// Threads carry their names for the life of the process.
+/// The name of a worker's thread. It is leaked, because thread names must be `'static`.
 fn thread_name(index: usize) -> &'static str {
     String::leak(format!("SessionProc-{index:02}"))
 }

@@ -129,5 +129,5 @@ impl Tap {
 
 /// The fast path's clock, so that its records and those of user space sort together.
 pub(crate) fn now_ns() -> u64 {
-    xdp::monotonic().unwrap_or_default()
+    xdp::monotonic_ns().unwrap_or_default()
 }

@@ -4,76 +4,79 @@
 use core::sync::atomic::Ordering;
 
 use types::Instant;
-use wire::fabric::Terms;
+use wire::fabric::LinkSharing;
 
 use super::PeerChannel;
-use super::negotiation::HOLDS;
+use super::negotiation::HOLD_TIME;
 
 /// Selects the HA link for fabric frames from the state of each link.
 pub(crate) struct LinkSelector(Vec<LinkActivity>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct LinkActivity {
-    /// When it last brought terms.
-    heard_at: Option<Instant>,
-    /// When those said that the other node hears this one there.
-    both_ways_at: Option<Instant>,
+    /// When the peer's last keepalive arrived on this link.
+    last_received_at: Option<Instant>,
+    /// When a keepalive last reported that the peer also receives from this node on this link.
+    last_two_way_at: Option<Instant>,
 }
 
 impl LinkSelector {
-    pub(crate) fn among(links: usize) -> Self {
+    pub(crate) fn new(links: usize) -> Self {
         Self(vec![LinkActivity::default(); links])
     }
 
-    /// Terms have come by the link at `place`.
-    pub(crate) fn hear(
+    /// Records a keepalive received on the link with `index`.
+    pub(crate) fn on_keepalive(
         &mut self,
         channel: &PeerChannel,
-        place: usize,
-        hears_us: bool,
+        index: usize,
+        peer_receives: bool,
         now: Instant,
     ) {
-        let Some(link) = self.0.get_mut(place) else {
+        let Some(link) = self.0.get_mut(index) else {
             return;
         };
-        link.heard_at = Some(now);
-        if hears_us {
-            link.both_ways_at = Some(now);
-            channel.worked_at.store(now.as_nanos(), Ordering::Relaxed);
+        link.last_received_at = Some(now);
+        if peer_receives {
+            link.last_two_way_at = Some(now);
+            channel
+                .last_two_way_ns
+                .store(now.as_nanos(), Ordering::Relaxed);
         }
     }
 
-    /// Says `terms` on every link, and whether the other node is heard there. `datagram` is memory to write them in.
-    pub(crate) fn tell(
+    /// Sends `terms` as a keepalive on every link, with whether that link receives from the peer. `datagram` is a
+    /// scratch buffer.
+    pub(crate) fn send_keepalives(
         &self,
         channel: &PeerChannel,
-        terms: &Terms,
+        terms: &LinkSharing,
         datagram: &mut Vec<u8>,
         now: Instant,
     ) {
-        for (link, news) in channel.links.iter().zip(&self.0) {
-            let hears = is_recent(news.heard_at, now);
-            channel.codec.encode_terms(terms, hears, datagram);
-            // It is said again at the next look.
-            let _has_left = link.send(datagram);
+        for (link, activity) in channel.links.iter().zip(&self.0) {
+            let is_receiving = is_recent(activity.last_received_at, now);
+            channel.codec.encode_terms(terms, is_receiving, datagram);
+            // A failed send is repeated at the next poll.
+            let _sent = link.send(datagram);
         }
     }
 
-    /// Leaves a link that does not work for one that does.
-    pub(crate) fn choose(&self, channel: &PeerChannel, now: Instant) {
+    /// Switches to the first working link if the selected one has failed.
+    pub(crate) fn select_link(&self, channel: &PeerChannel, now: Instant) {
         let links = channel.links.iter().zip(&self.0);
-        let mut works = links.map(|(link, news)| {
-            is_recent(news.both_ways_at, now) && !link.is_dead.load(Ordering::Relaxed)
+        let mut works = links.map(|(link, activity)| {
+            is_recent(activity.last_two_way_at, now) && !link.is_dead.load(Ordering::Relaxed)
         });
-        let chosen = channel.chosen.load(Ordering::Relaxed);
+        let chosen = channel.selected_link.load(Ordering::Relaxed);
         if works.clone().nth(chosen) != Some(true)
             && let Some(next) = works.position(|works| works)
         {
-            channel.chosen.store(next, Ordering::Relaxed);
+            channel.selected_link.store(next, Ordering::Relaxed);
         }
     }
 }
 
 fn is_recent(at: Option<Instant>, now: Instant) -> bool {
-    at.is_some_and(|at| now.saturating_since(at) < HOLDS)
+    at.is_some_and(|at| now.saturating_since(at) < HOLD_TIME)
 }

@@ -35,13 +35,13 @@ use crate::io::port::{Offload, VnetHeader};
 use crate::io::waker::Waker;
 use crate::stats::counters::InterfaceCounters;
 
-pub(crate) use negotiation::Use;
+pub(crate) use negotiation::LinkUsage;
 pub(crate) use relay::LinkRelay;
 
-/// Frames come in bursts, and the thread that takes them has others beside it.
-const BUFFER: usize = 4 << 20;
+/// The socket buffer size. It is large because frames arrive in bursts and the receiving thread shares its CPU.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
-/// The ways to the other node, and whose messages count.
+/// The fabric's configuration: the HA links to the peer, and the data that authenticates messages.
 #[derive(Clone, Debug)]
 pub struct FabricPlan {
     /// The HA links.
@@ -50,32 +50,32 @@ pub struct FabricPlan {
     pub cluster: String,
     /// The redundancy group's name.
     pub group: String,
-    /// What messages are signed with.
+    /// The key that authenticates messages.
     pub key: PairKey,
-    /// This node, and which of its lives it is: later ones have greater numbers.
+    /// This node's ID and incarnation. Later incarnations have higher numbers.
     pub node: (NodeId, u32),
 }
 
 /// One HA link.
 #[derive(Clone, Debug)]
 pub struct FabricLink {
-    /// Our end.
+    /// The local address.
     pub local: SocketAddr,
-    /// The other node's end.
+    /// The peer's address.
     pub remote: SocketAddr,
     /// The network device to send through, where routing alone would not choose it.
     pub device: Option<String>,
 }
 
-/// What ports and their attendant share.
+/// The fabric state that is shared between the ports and the fabric agent.
 #[derive(Default)]
 pub(crate) struct Fabric {
-    lanes: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
-    /// See [`crate::FabricHandle::set_peer_unheard`].
-    pub(crate) deaf: Mutex<Vec<Giid>>,
+    interfaces: Mutex<HashMap<Giid, Arc<InterfaceUsage>>>,
+    /// See [`crate::FabricHandle::set_missing_advertisements`].
+    pub(crate) peer_unreachable: Mutex<Vec<Giid>>,
     /// See [`crate::FabricHandle::set_isolated`].
     pub(crate) isolated: Mutex<Vec<Giid>>,
-    /// Set once, on a node that has a peer.
+    /// The connection to the peer. Set once, and only on a node that has a peer.
     pub(crate) channel: OnceLock<PeerChannel>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Fabric {
 #[derive(Debug, Default)]
 pub(crate) struct InterfaceUsage {
     usage: AtomicU8,
-    /// Frames that the other node has sent by it.
+    /// Counts the frames that the peer has sent through this interface.
     pub(crate) counters: InterfaceCounters,
 }
 
@@ -91,14 +91,14 @@ pub(crate) struct InterfaceUsage {
 pub(crate) struct PeerChannel {
     pub(crate) links: Vec<Link>,
     pub(crate) codec: Codec,
-    /// The link that carries frames.
-    chosen: AtomicUsize,
-    /// When any link was last known to carry both ways, in nanoseconds of the node's clock.
-    pub(crate) worked_at: AtomicU64,
-    /// Links or role have changed.
-    pub(crate) is_news: AtomicBool,
-    /// Somebody else has said that he has the virtual addresses.
-    pub(crate) is_contested: AtomicBool,
+    /// The index of the HA link that carries frames.
+    selected_link: AtomicUsize,
+    /// When any link last worked in both directions, in nanoseconds of the node's clock.
+    pub(crate) last_two_way_ns: AtomicU64,
+    /// A link or the role has changed, so the fabric agent should poll at once.
+    pub(crate) needs_recheck: AtomicBool,
+    /// Another node has claimed the virtual addresses, so they must be announced again.
+    pub(crate) needs_announcement: AtomicBool,
     pub(crate) agent: Waker,
 }
 
@@ -109,22 +109,22 @@ pub(crate) struct Link {
     pub(crate) remote: SocketAddr,
     /// The device that datagrams must use.
     device: Option<String>,
-    /// Heartbeats have found that it carries nothing, while another one does.
+    /// Heartbeats show that this link is down while another one works.
     pub(crate) is_dead: AtomicBool,
 }
 
 impl InterfaceUsage {
-    fn now(&self) -> Use {
+    fn get(&self) -> LinkUsage {
         match self.usage.load(Ordering::Relaxed) {
-            code if code == Use::Borrowed as u8 => Use::Borrowed,
-            code if code == Use::Lent as u8 => Use::Lent,
-            code if code == Use::Shared as u8 => Use::Shared,
-            _ => Use::Own,
+            code if code == LinkUsage::ViaPeer as u8 => LinkUsage::ViaPeer,
+            code if code == LinkUsage::ServingPeer as u8 => LinkUsage::ServingPeer,
+            code if code == LinkUsage::Shared as u8 => LinkUsage::Shared,
+            _ => LinkUsage::Local,
         }
     }
 
-    /// Returns whether that is news.
-    pub(crate) fn set(&self, usage: Use) -> bool {
+    /// Stores `usage`, and returns whether it changed.
+    pub(crate) fn set(&self, usage: LinkUsage) -> bool {
         self.usage.swap(usage as u8, Ordering::Relaxed) != usage as u8
     }
 }
@@ -136,53 +136,58 @@ impl Fabric {
         let channel = PeerChannel {
             links: links?,
             codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
-            chosen: AtomicUsize::new(0),
-            worked_at: AtomicU64::new(now.as_nanos()),
-            is_news: AtomicBool::new(false),
-            is_contested: AtomicBool::new(false),
+            selected_link: AtomicUsize::new(0),
+            last_two_way_ns: AtomicU64::new(now.as_nanos()),
+            needs_recheck: AtomicBool::new(false),
+            needs_announcement: AtomicBool::new(false),
             agent: Waker::new()?,
         };
         let _once = self.channel.set(channel);
         Ok(())
     }
 
-    pub(crate) fn lane(&self, interface: Giid) -> Arc<InterfaceUsage> {
-        let mut lanes = self.lanes.lock();
+    pub(crate) fn interface_usage(&self, interface: Giid) -> Arc<InterfaceUsage> {
+        let mut lanes = self.interfaces.lock();
         Arc::clone(lanes.entry(interface).or_default())
     }
 
-    /// Other interfaces than these are not this router's any more.
-    pub(crate) fn forget_all_but(&self, is_shared: impl Fn(&Giid) -> bool) {
-        let lanes = self.lanes.lock();
+    /// Resets every interface for which `is_shared` is false to local use.
+    pub(crate) fn reset_unshared(&self, is_shared: impl Fn(&Giid) -> bool) {
+        let lanes = self.interfaces.lock();
         for (_, lane) in lanes.iter().filter(|(interface, _)| !is_shared(interface)) {
-            lane.set(Use::Own);
+            lane.set(LinkUsage::Local);
         }
     }
 
-    /// How an interface is used now.
-    pub(crate) fn usage(&self, interface: Giid) -> Use {
-        self.lane(interface).now()
+    /// Which node's link `interface` currently uses.
+    pub(crate) fn usage(&self, interface: Giid) -> LinkUsage {
+        self.interface_usage(interface).get()
     }
 
-    /// Gives the other node a frame; `false` when the link did not take it. `datagram` is memory to write it in.
-    pub(crate) fn carry(
+    /// Sends a frame to the peer over the selected HA link, and returns whether it was sent. `datagram` is a scratch
+    /// buffer.
+    pub(crate) fn send_to_peer(
         &self,
-        errand: (RelayReason, Giid),
+        purpose: (RelayReason, Giid),
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {
         let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME) else {
             return false;
         };
-        let link = channel.links.get(channel.chosen.load(Ordering::Relaxed));
+        let link = channel
+            .links
+            .get(channel.selected_link.load(Ordering::Relaxed));
         let offload = VnetHeader::for_peer(offload);
-        channel.codec.encode_frame(errand, offload, frame, datagram);
+        channel
+            .codec
+            .encode_frame(purpose, offload, frame, datagram);
         link.is_some_and(|link| link.send(datagram))
     }
 }
 
 impl Link {
-    /// One port above the heartbeats. An HA link may come up long after the node.
+    /// Opens the link's UDP socket, on the heartbeat port plus one. The device and address need not exist yet.
     fn open(plan: &FabricLink) -> io::Result<Self> {
         let next = |address: SocketAddr| -> io::Result<SocketAddr> {
             let port = address.port().checked_add(1);
@@ -205,9 +210,9 @@ impl Link {
             SocketAddr::V4(_) => socket.set_freebind_v4(true)?,
             SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
         }
-        // The system's limit may be lower: then bursts are shorter.
-        let _as_far_as_allowed = socket.set_recv_buffer_size(BUFFER);
-        let _as_far_as_allowed = socket.set_send_buffer_size(BUFFER);
+        // The system may cap the buffer size, which only limits the bursts that fit.
+        let _best_effort = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+        let _best_effort = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
         socket.bind(&local.into())?;
         Ok(Self {
             awaits_device: AtomicBool::new(awaits_device),
@@ -218,7 +223,7 @@ impl Link {
         })
     }
 
-    /// Whether it has left.
+    /// Sends `datagram`, and returns whether the kernel accepted it.
     fn send(&self, datagram: &[u8]) -> bool {
         if self.awaits_device.load(Ordering::Relaxed) {
             let device = self.device.as_deref().map(str::as_bytes);
@@ -231,7 +236,7 @@ impl Link {
         if let (Err(error), Some(device)) = (&sent, &self.device)
             && error.kind() != io::ErrorKind::WouldBlock
         {
-            // It may have been made anew: the kernel knows the socket's by number.
+            // The device may have been recreated. The socket is bound by interface index, so bind it again.
             let _is_gone = SockRef::from(&self.socket).bind_device(Some(device.as_bytes()));
         }
         sent.is_ok()

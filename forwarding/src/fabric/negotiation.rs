@@ -1,86 +1,93 @@
-//! Decides which node uses which link. Each node decides locally from the terms that both
-//! advertise.
+//! Negotiates which node's link carries a shared interface's traffic. Each node decides locally from the requests and
+//! offers that both advertise.
 
 use std::time::Duration;
 
-use types::Part;
+use types::ForwardingState;
 
-/// For so long a node believes what the other one said: a few of its looks.
-pub(crate) const HOLDS: Duration = Duration::from_millis(300);
+/// How long a keepalive from the peer stays valid: a few poll intervals.
+pub(crate) const HOLD_TIME: Duration = Duration::from_millis(300);
 
 /// How a node uses the link of a shared interface.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(u8)]
-pub(crate) enum Use {
-    /// As its own, or not at all.
+pub(crate) enum LinkUsage {
+    /// The node uses its own link, or none.
     #[default]
-    Own,
-    /// It has none, and uses the other node's.
-    Borrowed,
-    /// The other node uses it.
-    Lent,
-    /// It has the role there, and the other node, which forwards for another group, sends by it as well.
+    Local,
+    /// The node has no usable link, and uses the peer's over the fabric.
+    ViaPeer,
+    /// The peer uses this node's link over the fabric.
+    ServingPeer,
+    /// This node is active on the interface. The peer, which is active for another group, also sends through this link.
     Shared,
 }
 
-impl Use {
-    /// Whether the other node's frames leave by it.
+impl LinkUsage {
+    /// Whether the peer may send frames through this link.
     pub(crate) const fn is_offered(self) -> bool {
-        matches!(self, Self::Lent | Self::Shared)
+        matches!(self, Self::ServingPeer | Self::Shared)
     }
 }
 
-/// What a node has to do with the router's redundancy groups as a whole.
+/// This node's role in the router's redundancy groups as a whole.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Others {
-    /// There is only one.
-    None,
-    /// There are several, and it has the role of none.
-    Elsewhere,
-    /// It has the role of some: their sessions may leave by any interface.
-    Here,
+pub(crate) enum GroupActivity {
+    /// The router has only one redundancy group.
+    SingleGroup,
+    /// There are several groups, and this node is active for none.
+    ActiveForNone,
+    /// This node is active for at least one of several groups, whose sessions may leave through any interface.
+    ActiveForSome,
 }
 
-/// A node's own link.
+/// The state of this node's own link on a shared interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Link {
+pub(crate) enum LocalLinkState {
     Up,
-    /// It has a carrier, and the node that has the role there is not heard by it.
-    Deaf,
+    /// The link has carrier, but receives nothing from the node that is active on this interface.
+    PeerUnreachable,
     Down,
 }
 
-/// What a node knows about one of its shared interfaces.
+/// The inputs that decide how this node uses one shared interface.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Facts {
-    pub(crate) part: Part,
-    pub(crate) others: Others,
-    pub(crate) link: Link,
-    /// The other node forwards, and has no link there.
-    pub(crate) is_wanted: bool,
-    /// The other node lends its own.
-    pub(crate) is_offered: bool,
+pub(crate) struct NegotiationInputs {
+    pub(crate) part: ForwardingState,
+    pub(crate) groups: GroupActivity,
+    pub(crate) link: LocalLinkState,
+    /// The peer is forwarding, and requests this node's link because it has none on this interface.
+    pub(crate) peer_requests: bool,
+    /// The peer offers its link.
+    pub(crate) peer_offers: bool,
 }
 
-impl Facts {
-    /// Whether the other node's link is needed.
-    pub(crate) fn wants(self) -> bool {
-        let is_guest = !self.part.has_role() && self.others == Others::Here;
+impl NegotiationInputs {
+    /// Whether this node needs the peer's link.
+    pub(crate) fn needs_peer_link(self) -> bool {
+        let active_for_other_group =
+            !self.part.has_role() && self.groups == GroupActivity::ActiveForSome;
         match self.link {
-            Link::Up => false,
-            // Hosts that reach the virtual router are where the other node's link leads.
-            Link::Deaf => is_guest,
-            Link::Down => is_guest || self.part.has_role(),
+            LocalLinkState::Up => false,
+            // The hosts that reach the virtual router are on the peer's side of the partition.
+            LocalLinkState::PeerUnreachable => active_for_other_group,
+            LocalLinkState::Down => active_for_other_group || self.part.has_role(),
         }
     }
 
-    pub(crate) fn decide(self) -> Use {
-        let is_asked = self.link != Link::Down && self.is_wanted;
+    pub(crate) fn decide(self) -> LinkUsage {
+        let can_serve_peer = self.link != LocalLinkState::Down && self.peer_requests;
         match self.part {
-            Part::Standby if is_asked => Use::Lent,
-            Part::Active(_) if is_asked && self.others != Others::None => Use::Shared,
-            _ if self.wants() && self.is_offered => Use::Borrowed,
-            Part::Active(_) | Part::Leaving(_) | Part::Standby => Use::Own,
+            ForwardingState::Standby if can_serve_peer => LinkUsage::ServingPeer,
+            ForwardingState::Active(_)
+                if can_serve_peer && self.groups != GroupActivity::SingleGroup =>
+            {
+                LinkUsage::Shared
+            }
+            _ if self.needs_peer_link() && self.peer_offers => LinkUsage::ViaPeer,
+            ForwardingState::Active(_)
+            | ForwardingState::Draining(_)
+            | ForwardingState::Standby => LinkUsage::Local,
         }
     }
 }
@@ -91,27 +98,39 @@ mod tests {
 
     use super::*;
 
-    const ACTIVE: Part = Part::Active(Epoch(1));
-    const LEAVING: Part = Part::Leaving(Epoch(1));
+    const ACTIVE: ForwardingState = ForwardingState::Active(Epoch(1));
+    const LEAVING: ForwardingState = ForwardingState::Draining(Epoch(1));
 
-    /// Both nodes' decisions about one interface, after each has heard the other.
-    fn both(others: Others, here: (Part, bool), there: (Part, bool)) -> (Use, Use) {
-        let facts = |(part, has_link)| Facts {
+    /// Both nodes' decisions for one interface, after they have exchanged keepalives.
+    fn negotiate(
+        groups: GroupActivity,
+        here: (ForwardingState, bool),
+        there: (ForwardingState, bool),
+    ) -> (LinkUsage, LinkUsage) {
+        let facts = |(part, has_link)| NegotiationInputs {
             part,
-            others,
-            link: if has_link { Link::Up } else { Link::Down },
-            is_wanted: false,
-            is_offered: false,
+            groups,
+            link: if has_link {
+                LocalLinkState::Up
+            } else {
+                LocalLinkState::Down
+            },
+            peer_requests: false,
+            peer_offers: false,
         };
         let (here, there) = (facts(here), facts(there));
-        let hears = |facts: Facts, other: Facts| Facts {
-            is_wanted: other.wants(),
-            ..facts
-        };
-        let (here, there) = (hears(here, there), hears(there, here));
-        let decides = |facts: Facts, other: Facts| {
-            Facts {
-                is_offered: other.decide().is_offered(),
+        let with_peer_request =
+            |facts: NegotiationInputs, other: NegotiationInputs| NegotiationInputs {
+                peer_requests: other.needs_peer_link(),
+                ..facts
+            };
+        let (here, there) = (
+            with_peer_request(here, there),
+            with_peer_request(there, here),
+        );
+        let decides = |facts: NegotiationInputs, other: NegotiationInputs| {
+            NegotiationInputs {
+                peer_offers: other.decide().is_offered(),
                 ..facts
             }
             .decide()
@@ -120,21 +139,25 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_lent_to_the_active_node_that_has_none_and_to_nobody_else() {
-        let lent = (Use::Borrowed, Use::Lent);
-        let own = (Use::Own, Use::Own);
+    fn standby_offers_its_link_only_to_an_active_node_without_one() {
+        let lent = (LinkUsage::ViaPeer, LinkUsage::ServingPeer);
+        let own = (LinkUsage::Local, LinkUsage::Local);
         for (here, there, expected) in [
-            ((ACTIVE, false), (Part::Standby, true), lent),
-            ((ACTIVE, true), (Part::Standby, true), own),
-            ((ACTIVE, false), (Part::Standby, false), own),
-            ((LEAVING, false), (Part::Standby, true), own),
-            ((Part::Standby, false), (Part::Standby, true), own),
-            // Whoever forwards for himself needs his link.
+            ((ACTIVE, false), (ForwardingState::Standby, true), lent),
+            ((ACTIVE, true), (ForwardingState::Standby, true), own),
+            ((ACTIVE, false), (ForwardingState::Standby, false), own),
+            ((LEAVING, false), (ForwardingState::Standby, true), own),
+            (
+                (ForwardingState::Standby, false),
+                (ForwardingState::Standby, true),
+                own,
+            ),
+            // A node that is still forwarding does not offer its link.
             ((ACTIVE, false), (LEAVING, true), own),
             ((ACTIVE, false), (ACTIVE, true), own),
         ] {
             assert_eq!(
-                both(Others::None, here, there),
+                negotiate(GroupActivity::SingleGroup, here, there),
                 expected,
                 "{here:?} {there:?}"
             );
@@ -142,28 +165,35 @@ mod tests {
     }
 
     #[test]
-    fn who_forwards_for_another_group_sends_by_the_active_nodes_link() {
-        let shared = (Use::Borrowed, Use::Shared);
-        for part in [Part::Standby, LEAVING] {
-            assert_eq!(both(Others::Here, (part, false), (ACTIVE, true)), shared);
+    fn node_active_for_another_group_shares_the_active_nodes_link() {
+        let shared = (LinkUsage::ViaPeer, LinkUsage::Shared);
+        for part in [ForwardingState::Standby, LEAVING] {
+            assert_eq!(
+                negotiate(GroupActivity::ActiveForSome, (part, false), (ACTIVE, true)),
+                shared
+            );
         }
-        let idle = both(Others::Elsewhere, (Part::Standby, false), (ACTIVE, true));
-        assert_eq!(idle, (Use::Own, Use::Own));
+        let idle = negotiate(
+            GroupActivity::ActiveForNone,
+            (ForwardingState::Standby, false),
+            (ACTIVE, true),
+        );
+        assert_eq!(idle, (LinkUsage::Local, LinkUsage::Local));
     }
 
     #[test]
-    fn a_link_that_seems_to_lead_nowhere_is_avoided_and_still_lent() {
-        let deaf = |is_wanted| Facts {
-            part: Part::Standby,
-            others: Others::Here,
-            link: Link::Deaf,
-            is_wanted,
-            is_offered: true,
+    fn link_that_cannot_reach_the_peer_is_avoided_but_still_offered() {
+        let unreachable_peer = |peer_requests| NegotiationInputs {
+            part: ForwardingState::Standby,
+            groups: GroupActivity::ActiveForSome,
+            link: LocalLinkState::PeerUnreachable,
+            peer_requests,
+            peer_offers: true,
         };
-        assert_eq!(deaf(false).decide(), Use::Borrowed);
+        assert_eq!(unreachable_peer(false).decide(), LinkUsage::ViaPeer);
         assert_eq!(
-            deaf(true).decide(),
-            Use::Lent,
+            unreachable_peer(true).decide(),
+            LinkUsage::ServingPeer,
             "the active node has no link there"
         );
     }

@@ -6,15 +6,15 @@ use types::{Giid, MacAddr};
 use wire::fabric::RelayReason;
 use wire::{Payload, packet};
 
-use super::{Fabric, InterfaceUsage, Use};
+use super::{Fabric, InterfaceUsage, LinkUsage};
 use crate::io::port::Offload;
 
-const ARP: [u8; 2] = [0x08, 0x06];
+const ETHERTYPE_ARP: [u8; 2] = [0x08, 0x06];
 
 /// One thread's access to the fabric for one shared interface.
 pub(crate) struct LinkRelay {
     interface: Giid,
-    lane: Arc<InterfaceUsage>,
+    usage: Arc<InterfaceUsage>,
     fabric: Arc<Fabric>,
     /// The virtual MAC addresses and multicast groups, whose frames are for the active node.
     accepted: Vec<MacAddr>,
@@ -25,7 +25,7 @@ impl LinkRelay {
     pub(crate) fn new(interface: Giid, accepted: Vec<MacAddr>, fabric: &Arc<Fabric>) -> Self {
         Self {
             interface,
-            lane: fabric.lane(interface),
+            usage: fabric.interface_usage(interface),
             fabric: Arc::clone(fabric),
             accepted,
             datagram: Vec::new(),
@@ -33,22 +33,22 @@ impl LinkRelay {
     }
 
     /// Whether outgoing frames must use the other node's link.
-    pub(crate) fn is_borrowed(&self) -> bool {
-        self.lane.now() == Use::Borrowed
+    pub(crate) fn uses_peer_link(&self) -> bool {
+        self.usage.get() == LinkUsage::ViaPeer
     }
 
     /// Whether the other node needs a copy of a received frame.
-    pub(crate) fn peer_wants(&self, frame: &[u8]) -> bool {
-        match self.lane.now() {
-            Use::Lent => is_for_router(frame, &self.accepted),
-            Use::Shared => is_for_router(frame, &self.accepted) && says_where(frame),
-            Use::Own | Use::Borrowed => false,
+    pub(crate) fn should_relay_to_peer(&self, frame: &[u8]) -> bool {
+        match self.usage.get() {
+            LinkUsage::ServingPeer => is_for_router(frame, &self.accepted),
+            LinkUsage::Shared => is_for_router(frame, &self.accepted) && is_arp_or_nd(frame),
+            LinkUsage::Local | LinkUsage::ViaPeer => false,
         }
     }
 
-    /// Sends a frame to the other node. Returns whether an HA link took it.
-    pub(crate) fn carry(&mut self, frame: &[u8], offload: Offload) -> bool {
-        self.fabric.carry(
+    /// Sends a frame to the peer over the fabric, and returns whether it was sent.
+    pub(crate) fn send_to_peer(&mut self, frame: &[u8], offload: Offload) -> bool {
+        self.fabric.send_to_peer(
             (RelayReason::Link, self.interface),
             (frame, offload),
             &mut self.datagram,
@@ -60,8 +60,8 @@ fn is_dhcp(frame: &[u8]) -> bool {
     matches!(packet::parse(frame), Ok(packet::Frame::Ip(ip)) if matches!(ip.payload, Payload::Udp { dst_port: 67 | 68, .. }))
 }
 
-/// Whether a frame is for one of these addresses, or an ARP or DHCP broadcast. What the active node has said itself, by a
-/// link that is back, is no news to it.
+/// Whether a frame is addressed to one of `accepted`, or is an ARP or DHCP broadcast. Frames from one of `accepted` are
+/// excluded: the active node sent them itself, on a link that has recovered.
 fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
     let Some((destination, rest)) = frame.split_first_chunk::<6>() else {
         return false;
@@ -71,12 +71,12 @@ fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
         || (matches!(destination.0, [0x01, 0x00, 0x5e, ..] | [0x33, 0x33, ..])
             && accepted.contains(&MacAddr::ALL_MULTICAST))
         || (destination == MacAddr::BROADCAST
-            && (frame.get(12..14) == Some(&ARP) || is_dhcp(frame)));
+            && (frame.get(12..14) == Some(&ETHERTYPE_ARP) || is_dhcp(frame)));
     is_wanted && source.is_some_and(|source| !accepted.contains(&MacAddr(*source)))
 }
 
-/// Whether a frame may tell where a neighbour is.
-fn says_where(frame: &[u8]) -> bool {
+/// Whether a frame is ARP or Neighbor Discovery.
+fn is_arp_or_nd(frame: &[u8]) -> bool {
     packet::parse(frame).is_ok_and(|parsed| match parsed {
         packet::Frame::Arp(_) => true,
         packet::Frame::Ip(ip) => matches!(ip.payload, Payload::Ndp(_)),
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_active_node_gets_what_is_for_the_virtual_router_and_what_asks_for_it() {
+    fn only_frames_for_the_virtual_mac_and_arp_broadcasts_are_relayed() {
         let router = MacAddr([0, 0, 0x5e, 0, 1, 7]);
         let from = |source: MacAddr, destination: MacAddr, kind: [u8; 2]| {
             [&destination.0[..], &source.0, &kind, &[0; 46]].concat()
@@ -98,11 +98,11 @@ mod tests {
         let station = MacAddr([2, 0, 0, 0, 0, 1]);
         for (frame, expected) in [
             (frame(router, ip), true),
-            (frame(MacAddr::BROADCAST, ARP), true),
-            (from(router, MacAddr::BROADCAST, ARP), false),
+            (frame(MacAddr::BROADCAST, ETHERTYPE_ARP), true),
+            (from(router, MacAddr::BROADCAST, ETHERTYPE_ARP), false),
             (frame(MacAddr::BROADCAST, ip), false),
             (frame(station, ip), false),
-            (frame(station, ARP), false),
+            (frame(station, ETHERTYPE_ARP), false),
             (Vec::new(), false),
         ] {
             assert_eq!(is_for_router(&frame, &[router]), expected, "{frame:?}");

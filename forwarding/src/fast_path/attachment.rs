@@ -8,7 +8,7 @@ use xdp::{DevicePlace, Mode, Program, has_shaper, xdp_features};
 
 use super::level::{Facts, HIDDEN_TAGS};
 use crate::io::device::{self, Device, FOR_XDP, NO_GRO, driver, strips_tags};
-use crate::model::error::why;
+use crate::model::error::error_chain;
 use crate::model::plan::{FastPathPreference as Preference, InterfacePlan, Topology};
 
 /// The fast path of each interface, or the reason for its absence.
@@ -92,7 +92,7 @@ impl Attacher {
             .map(|(plan, ifindex)| (plan.giid, ifindex, plan.vlan))
             .collect();
         for (_, place) in self.places.extract_if(|key, _| !keys.contains(key)) {
-            self.program.leave(place);
+            self.program.stop_xsk_redirect(place);
             self.program.interfaces.remove(place);
         }
         for (ifindex, _) in self
@@ -101,7 +101,7 @@ impl Attacher {
         {
             self.unfiltered.remove(&ifindex);
             if let Err(error) = self.program.detach(ifindex) {
-                tracing::warn!(ifindex, error = %why(&error), "cannot detach the fast path from a device");
+                tracing::warn!(ifindex, error = %error_chain(&error), "cannot detach the fast path from a device");
             }
         }
         let tagged = keys.iter().filter(|(_, _, vlan)| vlan.is_tagged());
@@ -160,14 +160,14 @@ impl Attacher {
         program
             .interfaces
             .set_trunk(ifindex, is_trunk)
-            .map_err(|error| why(&error))?;
+            .map_err(|error| error_chain(&error))?;
         let key = (plan.giid, ifindex, plan.vlan);
         let place = match self.places.get(&key) {
             Some(place) => *place,
             None => program
                 .interfaces
                 .add(ifindex, plan.vlan)
-                .map_err(|error| why(&error))?,
+                .map_err(|error| error_chain(&error))?,
         };
         self.places.insert(key, place);
 
@@ -247,5 +247,5 @@ fn attach_hook(program: &mut Program, ifindex: u32, mode: Mode) -> Result<Mode, 
     program
         .attach_hook(ifindex, mode)
         .map(|()| mode)
-        .map_err(|error| why(&error))
+        .map_err(|error| error_chain(&error))
 }

@@ -25,70 +25,70 @@ use ahash::HashMap;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::Clock;
-use types::{Epoch, FlowKey, Gates, Giid, GroupId, MacAddr};
+use types::{Epoch, FlowKey, Giid, GroupGates, GroupId, MacAddr};
 use xdp::{Control, DevicePlace, Flow, Flows, Groups, LoadError, Mode, Program, Traffic};
 
-use crate::fabric::{Fabric, Use};
+use crate::fabric::{Fabric, LinkUsage};
 use crate::io::device::Device;
 use crate::io::port::Port;
-use crate::model::error::why;
+use crate::model::error::error_chain;
 use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
 use attachment::{Attacher, Attachment, Attachments};
-use next_hops::Directory;
+use next_hops::NextHopSlots;
 use receive_mode::ReceiveModes;
 
-/// Flows of a session: one for each direction.
-const DIRECTIONS: usize = 2;
+/// Each session has one flow per direction.
+const FLOWS_PER_SESSION: usize = 2;
 
 /// The forwarding decision for one direction of a session, to be offloaded to the kernel.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct FlowEntry {
-    /// The interface that it arrives by.
+    /// The ingress interface.
     pub ingress: Giid,
-    /// Whom its frames are for.
+    /// The destination MAC address of the flow's incoming frames.
     pub mac: MacAddr,
-    /// Its key on arrival.
-    pub arrives: FlowKey,
-    /// Its key when it leaves.
-    pub leaves: FlowKey,
-    /// Whom it leaves to.
+    /// The flow key of incoming packets.
+    pub ingress_key: FlowKey,
+    /// The flow key after rewriting.
+    pub egress_key: FlowKey,
+    /// The next hop.
     pub neighbor: NeighborKey,
-    /// The peer's waypoint, if it goes there.
+    /// The SVR peer's waypoint address, if the flow is sent to a peer.
     pub waypoint: Option<IpAddr>,
-    /// Whose gates it passes.
+    /// The redundancy groups whose epoch fences must be open for the flow.
     pub groups: Groups,
 }
 
 /// Whether an interface uses the kernel fast path.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FastPathState {
-    /// Known flows never reach a session processor.
+    /// The kernel forwards offloaded flows in this mode, bypassing the session processors.
     Fast(Mode),
-    /// All packets do, for this reason.
+    /// All packets go through the session processors, for the given reason.
     Slow(String),
 }
 
-/// The program and what it is told for all flows.
+/// The loaded BPF programs, their attachments, and the maps that all flows share.
 pub(crate) struct FastPath {
     attacher: Mutex<Attacher>,
     /// The interfaces and devices that the programs were last attached for.
-    served: Mutex<(Arc<Topology>, Vec<Device>)>,
+    attached_for: Mutex<(Arc<Topology>, Vec<Device>)>,
     control: Control,
-    gates: Gates,
-    directory: Mutex<Directory>,
-    members: ArcSwap<Attachments>,
-    reception: ReceiveModes,
-    /// `members` has changed since the next hops were written.
+    gates: GroupGates,
+    directory: Mutex<NextHopSlots>,
+    attachments: ArcSwap<Attachments>,
+    receive_modes: ReceiveModes,
+    /// `attachments` has changed since the next hops were written.
     is_outdated: AtomicBool,
 }
 
 impl FastPath {
-    /// Puts the program into the kernel and onto the devices of `topology`; `gates` let it forward.
+    /// Loads the program and attaches it to the devices of `topology`. It forwards only while `gates` are open.
     pub(crate) fn start(
         topology: &Arc<Topology>,
         found: &[Device],
-        (gates, fabric): (&Gates, &Fabric),
+        (gates, fabric): (&GroupGates, &Fabric),
         clock: Clock,
     ) -> Result<Self, LoadError> {
         // The maps cannot grow, so they leave room for a commit that raises a small limit.
@@ -97,7 +97,7 @@ impl FastPath {
             .limits
             .max_sessions
             .max(1 << 20)
-            .saturating_mul(DIRECTIONS);
+            .saturating_mul(FLOWS_PER_SESSION);
         let flows = u32::try_from(flows).unwrap_or(u32::MAX).max(1);
         let (program, control, next_hops) = Program::load(flows).inspect_err(|error| {
             if let LoadError::Rejected { log } = error {
@@ -109,26 +109,26 @@ impl FastPath {
                 program,
                 topology.plan.fast_path.unwrap_or_default(),
             )),
-            served: Mutex::new((Arc::clone(topology), found.to_vec())),
+            attached_for: Mutex::new((Arc::clone(topology), found.to_vec())),
             control,
             gates: gates.clone(),
-            directory: Mutex::new(Directory::new(next_hops, Arc::clone(topology))),
-            members: ArcSwap::default(),
-            reception: ReceiveModes::default(),
+            directory: Mutex::new(NextHopSlots::new(next_hops, Arc::clone(topology))),
+            attachments: ArcSwap::default(),
+            receive_modes: ReceiveModes::default(),
             is_outdated: AtomicBool::new(false),
         };
-        fast_path.serve(topology, found, fabric);
-        fast_path.begin_generation(topology);
-        fast_path.take_frames(topology);
-        for (group, its) in gates.iter() {
-            its.copy_to(control.gate(group, clock.now()).map_err(LoadError::Share)?);
+        fast_path.attach(topology, found, fabric);
+        fast_path.start_generation(topology);
+        fast_path.enable_af_xdp(topology);
+        for (group, fence) in gates.iter() {
+            fence.copy_to(control.gate(group, clock.now()).map_err(LoadError::Share)?);
         }
         Ok(fast_path)
     }
 
     /// Applies a new plan. Offloaded flows stay, unless an interface has changed or is gone.
-    pub(crate) fn follow(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
-        let mut served = self.served.lock();
+    pub(crate) fn apply_plan(&self, topology: &Arc<Topology>, found: &[Device], fabric: &Fabric) {
+        let mut served = self.attached_for.lock();
         let (old, old_found) = &*served;
         let has_its_device = |(interface, device): (&Interface, &Device)| {
             let now = topology
@@ -137,79 +137,82 @@ impl FastPath {
             now.is_some_and(|now| now.ifindex == device.ifindex)
         };
         let keeps_flows = old.interfaces.iter().zip(old_found).all(has_its_device)
-            && self.directory.lock().keeps(topology);
+            && self.directory.lock().adopt_if_compatible(topology);
         if !keeps_flows {
             // No flow has this generation, so none uses a slot while it changes its owner.
             self.control
                 .set_generation(self.control.generation().wrapping_add(1));
-            self.serve(topology, found, fabric);
-            self.begin_generation(topology);
+            self.attach(topology, found, fabric);
+            self.start_generation(topology);
         } else if old.interfaces.len() != topology.interfaces.len() {
-            self.serve(topology, found, fabric);
+            self.attach(topology, found, fabric);
         }
-        self.take_frames(topology);
+        self.enable_af_xdp(topology);
         *served = (Arc::clone(topology), found.to_vec());
     }
 
-    fn serve(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
+    fn attach(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
         let mut members = self.attacher.lock().update(topology, found);
         query_egress(&mut members, fabric);
-        self.members.store(Arc::new(members));
+        self.attachments.store(Arc::new(members));
         self.is_outdated.store(true, Ordering::Release);
     }
 
-    fn begin_generation(&self, topology: &Arc<Topology>) {
+    fn start_generation(&self, topology: &Arc<Topology>) {
         let mut directory = self.directory.lock();
-        directory.begin(Arc::clone(topology));
+        directory.start_generation(Arc::clone(topology));
         self.control.set_generation(directory.generation());
     }
 
     /// Attaches the TC level's filter to the packet socket of a new `port`.
-    pub(crate) fn filter(&self, port: &dyn Port, device: Device) {
+    pub(crate) fn attach_socket_filter(&self, port: &dyn Port, device: Device) {
         let mut sockets = Vec::new();
         port.poll_fds(&mut sockets);
         let mut attacher = self.attacher.lock();
         if let Err(error) = sockets
             .into_iter()
-            .try_for_each(|it| attacher.program.filter(it))
+            .try_for_each(|it| attacher.program.attach_socket_filter(it))
         {
-            attacher.disable_tc(device.ifindex, format!("packet socket: {}", why(&error)));
+            attacher.disable_tc(
+                device.ifindex,
+                format!("packet socket: {}", error_chain(&error)),
+            );
         }
     }
 
     /// Reattaches a TC program that another process has removed.
     pub(crate) fn repair(&self, fabric: &Fabric) {
-        let served = self.served.lock();
+        let served = self.attached_for.lock();
         let is_changed = self.attacher.lock().reattach_stalled();
         if is_changed {
-            self.serve(&served.0, &served.1, fabric);
+            self.attach(&served.0, &served.1, fabric);
         }
     }
 
-    /// Whether devices still take what is redirected to them (the other end of a virtual one may have changed), and
-    /// whether there is room for new neighbours.
+    /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed), and reclaims next-hop
+    /// slots if they are exhausted.
     pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
         let mut directory = self.directory.lock();
-        if directory.grow_old() {
+        if directory.reset_if_exhausted() {
             self.control.set_generation(directory.generation());
         }
         drop(directory);
-        let old = self.members.load_full();
+        let old = self.attachments.load_full();
         let mut members = HashMap::clone(&old);
         query_egress(&mut members, fabric);
         if self.is_outdated.swap(false, Ordering::Acquire) || members != *old {
-            // Another plan may have come meanwhile, with members of its own.
-            let before = self.members.compare_and_swap(&old, Arc::new(members));
+            // A concurrent plan change may have replaced the attachments.
+            let before = self.attachments.compare_and_swap(&old, Arc::new(members));
             if Arc::ptr_eq(&before, &old) {
-                self.learn(neighbors);
+                self.update_next_hops(neighbors);
             }
         }
     }
 
-    /// Says where all neighbours are by now.
-    pub(crate) fn learn(&self, neighbors: &NeighborMap) {
+    /// Rewrites all next-hop slots from the current neighbour table.
+    pub(crate) fn update_next_hops(&self, neighbors: &NeighborMap) {
         let mut directory = self.directory.lock();
-        directory.renew(neighbors, &self.members.load());
+        directory.rewrite_all(neighbors, &self.attachments.load());
     }
 
     /// See [`Outbox::divert`](crate::state::outbox::Outbox::divert).
@@ -217,15 +220,15 @@ impl FastPath {
         let mut directory = self.directory.lock();
         directory.diverted = paths.iter().copied().collect();
         // Read under the lock, or a newer map might be overwritten.
-        directory.renew(&neighbors.load(), &self.members.load());
+        directory.rewrite_all(&neighbors.load(), &self.attachments.load());
     }
 
-    /// Whether packets went to a neighbour since the last call.
+    /// Whether the fast path has sent packets to `neighbor` since the last call.
     pub(crate) fn take_used(&self, neighbor: &NeighborKey) -> bool {
         self.directory.lock().take_used(neighbor)
     }
 
-    /// The configuration under which flows are taught.
+    /// The configuration generation with which new flows are offloaded.
     pub(crate) fn generation(&self) -> u16 {
         self.control.generation()
     }
@@ -235,9 +238,9 @@ impl FastPath {
         self.control.first_packet(group, epoch)
     }
 
-    /// The devices that take part.
+    /// The interface indexes of the devices that the fast path is attached to.
     pub(crate) fn devices(&self) -> Vec<u32> {
-        let members = self.members.load();
+        let members = self.attachments.load();
         let places = members.values().flatten();
         places.map(|member| member.place.ifindex()).collect()
     }
@@ -252,7 +255,7 @@ impl FastPath {
 
     /// The interface that has `slot` in the maps.
     pub(crate) fn interface_at(&self, slot: u16) -> Option<Giid> {
-        let members = self.members.load();
+        let members = self.attachments.load();
         members.iter().find_map(|(giid, member)| {
             (member.as_ref().ok()?.place.slot() == slot).then_some(*giid)
         })
@@ -260,16 +263,20 @@ impl FastPath {
 
     /// The first level that forwards frames from an interface.
     pub(crate) fn path(&self, interface: Giid) -> FastPathState {
-        let level = self.member(interface).and_then(|member| match member.xdp {
-            _ if member.is_borrowed => Err("the interface uses the other node's link".to_owned()),
-            Ok(Mode::Driver) if !self.has_redirect_target() => member.tc,
-            xdp => xdp.or(member.tc),
-        });
+        let level = self
+            .attachment(interface)
+            .and_then(|member| match member.xdp {
+                _ if member.is_borrowed => {
+                    Err("the interface uses the other node's link".to_owned())
+                }
+                Ok(Mode::Driver) if !self.has_redirect_target() => member.tc,
+                xdp => xdp.or(member.tc),
+            });
         level.map_or_else(FastPathState::Slow, FastPathState::Fast)
     }
 
     fn has_redirect_target(&self) -> bool {
-        self.members
+        self.attachments
             .load()
             .values()
             .flatten()
@@ -278,7 +285,7 @@ impl FastPath {
 
     /// Why flows from or to an interface use TC; empty if XDP carries them.
     pub(crate) fn tc_reason(&self, interface: Giid) -> String {
-        match self.member(interface) {
+        match self.attachment(interface) {
             Ok(Attachment { xdp: Err(reason), .. }) => reason,
             Ok(Attachment { xdp: Ok(Mode::Driver), xdp_cpus: 0, .. }) => {
                 "flows to this device use TC, because it has a shaper or is not known to accept redirects".to_owned()
@@ -287,9 +294,9 @@ impl FastPath {
         }
     }
 
-    /// What went in and out by an interface without reaching a session processor.
+    /// The traffic that the fast path has received and sent on `interface`.
     pub(crate) fn traffic(&self, interface: Giid) -> Traffic {
-        match self.members.load().get(&interface) {
+        match self.attachments.load().get(&interface) {
             Some(Ok(member)) => {
                 let place = member.place;
                 self.attacher
@@ -309,34 +316,41 @@ impl FastPath {
         entry: &FlowEntry,
         neighbors: &ArcSwap<NeighborMap>,
     ) -> Option<Flow> {
-        let ingress = self.device_place(entry.ingress)?;
+        let ingress = self.device_slot(entry.ingress)?;
         // A slot is valid for one generation, so both are read under one lock.
         let mut directory = self.directory.lock();
-        let (neighbors, members) = (neighbors.load(), self.members.load());
-        let place = directory.place((entry.neighbor, entry.waypoint), &neighbors, &members);
+        let (neighbors, members) = (neighbors.load(), self.attachments.load());
+        let place = directory.slot_for((entry.neighbor, entry.waypoint), &neighbors, &members);
         let generation = directory.generation();
         drop(directory);
         Some(Flow {
             ingress,
             mac: entry.mac,
-            arrives: entry.arrives,
-            leaves: entry.leaves,
+            ingress_key: entry.ingress_key,
+            egress_key: entry.egress_key,
             next_hop: place?,
             generation,
             groups: Groups {
-                owner: self.gates.stands_for(entry.groups.owner),
+                owner: self.gates.effective_group(entry.groups.owner),
                 ..entry.groups
             },
         })
     }
 
     /// The slot of `interface`, if the program is attached to it.
-    pub(crate) fn device_place(&self, interface: Giid) -> Option<DevicePlace> {
-        Some(self.members.load().get(&interface)?.as_ref().ok()?.place)
+    pub(crate) fn device_slot(&self, interface: Giid) -> Option<DevicePlace> {
+        Some(
+            self.attachments
+                .load()
+                .get(&interface)?
+                .as_ref()
+                .ok()?
+                .place,
+        )
     }
 
-    fn member(&self, interface: Giid) -> Result<Attachment, String> {
-        let member = self.members.load().get(&interface).cloned();
+    fn attachment(&self, interface: Giid) -> Result<Attachment, String> {
+        let member = self.attachments.load().get(&interface).cloned();
         member.unwrap_or_else(|| Err("the fast path is not attached to the device".to_owned()))
     }
 }
@@ -349,7 +363,7 @@ fn query_egress(members: &mut Attachments, fabric: &Fabric) {
             member.xdp_cpus = *devices
                 .entry(member.place.ifindex())
                 .or_insert_with(|| member.query_xdp_cpus());
-            member.is_borrowed = fabric.usage(*interface) == Use::Borrowed;
+            member.is_borrowed = fabric.usage(*interface) == LinkUsage::ViaPeer;
         }
     }
 }

@@ -5,36 +5,37 @@ use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
 use types::Giid;
-use xdp::{NextHop, NextHops, Place};
+use xdp::{NextHop, NextHopSlot, NextHops};
 
 use super::attachment::Attachments;
 use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
 
-/// Places of the neighbours that flows were taught for. A place is given once in a configuration: a flow that was
-/// taught for it must never find another neighbour there. A neighbour has one more for each peer's waypoint behind it, so
-/// that one write takes all flows off a path.
-pub(super) struct Directory {
+/// Allocates the slots of the next-hop map. A slot is assigned only once per generation, so an offloaded flow never
+/// finds another neighbour in it. A neighbour has an extra slot for each SVR waypoint behind it, so that one write
+/// diverts all flows of a path.
+pub(super) struct NextHopSlots {
     next_hops: NextHops,
     topology: Arc<Topology>,
-    places: HashMap<NeighborKey, HashMap<Option<IpAddr>, Place>>,
-    /// The peer paths whose places are empty.
+    slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, NextHopSlot>>,
+    /// The SVR paths whose slots are kept empty, so that their flows go to the session processors.
     pub(super) diverted: HashSet<(Giid, IpAddr)>,
-    free: std::vec::IntoIter<Place>,
+    free: std::vec::IntoIter<NextHopSlot>,
     generation: u16,
-    /// Looks since this configuration began.
+    /// The number of polls since this generation started.
     age: u32,
 }
 
-/// Looks, one a second, before places that are all taken are given anew: a flow is decided again then.
+/// The minimum age of a generation, in one-second polls, before exhausted slots are reclaimed. Every flow must then be
+/// offloaded again.
 const POLLS_BEFORE_RESET: u32 = 600;
 
-impl Directory {
+impl NextHopSlots {
     pub(super) fn new(next_hops: NextHops, topology: Arc<Topology>) -> Self {
         Self {
             next_hops,
             topology,
-            places: HashMap::default(),
+            slots: HashMap::default(),
             diverted: HashSet::default(),
             free: Vec::new().into_iter(),
             generation: 0,
@@ -43,7 +44,7 @@ impl Directory {
     }
 
     /// Adopts `topology` if it only adds interfaces or addresses, so that offloaded flows stay valid.
-    pub(super) fn keeps(&mut self, topology: &Arc<Topology>) -> bool {
+    pub(super) fn adopt_if_compatible(&mut self, topology: &Arc<Topology>) -> bool {
         let is_kept = |old: &Interface| {
             topology
                 .by_giid(old.plan.giid)
@@ -56,23 +57,23 @@ impl Directory {
         are_kept
     }
 
-    /// Begins anew: nothing that was taught before counts.
-    pub(super) fn begin(&mut self, topology: Arc<Topology>) {
+    /// Starts a new generation, which invalidates all offloaded flows and frees all slots.
+    pub(super) fn start_generation(&mut self, topology: Arc<Topology>) {
         self.topology = topology;
-        // The number between was everybody's who had to wait.
+        // Skips one number, which `FastPath` uses to suspend all flows during a change.
         self.generation = self.generation.wrapping_add(2);
         self.age = 0;
-        self.places.clear();
-        self.free = Place::all().collect::<Vec<_>>().into_iter();
+        self.slots.clear();
+        self.free = NextHopSlot::all().collect::<Vec<_>>().into_iter();
     }
 
-    /// Places are never given twice, so years of neighbours that come and go use them up. Returns whether it has
-    /// begun anew for that.
-    pub(super) fn grow_old(&mut self) -> bool {
+    /// Counts one poll, and starts a new generation if the slots are exhausted, as neighbour churn eventually causes.
+    /// Returns whether it did.
+    pub(super) fn reset_if_exhausted(&mut self) -> bool {
         self.age = self.age.saturating_add(1);
         let begins = self.free.len() == 0 && self.age >= POLLS_BEFORE_RESET;
         if begins {
-            self.begin(Arc::clone(&self.topology));
+            self.start_generation(Arc::clone(&self.topology));
         }
         begins
     }
@@ -81,18 +82,18 @@ impl Directory {
         self.generation
     }
 
-    /// The place of a neighbour, a new one if need be; `None` when there is none left.
-    pub(super) fn place(
+    /// The slot of a neighbour, allocated if necessary; `None` if no slot is free.
+    pub(super) fn slot_for(
         &mut self,
         (neighbor, waypoint): (NeighborKey, Option<IpAddr>),
         neighbors: &NeighborMap,
         members: &Attachments,
-    ) -> Option<Place> {
-        if let Some(place) = self.places.get(&neighbor).and_then(|it| it.get(&waypoint)) {
+    ) -> Option<NextHopSlot> {
+        if let Some(place) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*place);
         }
         let place = self.free.next()?;
-        self.places
+        self.slots
             .entry(neighbor)
             .or_default()
             .insert(waypoint, place);
@@ -101,25 +102,25 @@ impl Directory {
         Some(place)
     }
 
-    /// Writes all places again.
-    pub(super) fn renew(&mut self, neighbors: &NeighborMap, members: &Attachments) {
-        let all = std::mem::take(&mut self.places);
-        for (neighbor, places) in &all {
-            for (waypoint, place) in places {
+    /// Rewrites the next hop in every allocated slot.
+    pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, members: &Attachments) {
+        let all = std::mem::take(&mut self.slots);
+        for (neighbor, slots) in &all {
+            for (waypoint, place) in slots {
                 let next_hop = self.next_hop((neighbor, *waypoint), neighbors, members);
                 self.next_hops.set(*place, next_hop);
             }
         }
-        self.places = all;
+        self.slots = all;
     }
 
     pub(super) fn take_used(&self, neighbor: &NeighborKey) -> bool {
-        let places = self
-            .places
+        let slots = self
+            .slots
             .get(neighbor)
             .into_iter()
             .flat_map(|it| it.values());
-        places
+        slots
             .filter(|place| self.next_hops.take_used(**place))
             .count()
             > 0

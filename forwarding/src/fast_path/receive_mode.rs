@@ -10,23 +10,23 @@ use xdp::{LoadError, Mode, Receiver};
 
 use super::FastPath;
 use crate::io::device::{Device, has_vlans, receive_queues};
-use crate::model::error::why;
+use crate::model::error::error_chain;
 use crate::model::plan::{Interface, InterfacePlan, Topology};
 
-/// Frames that may wait for all queues of a device together: 16 MiB, and 100 ms at 150 kpps.
-const FRAMES: u32 = 8_192;
-/// And for each.
-const LEAST: u32 = 1_024;
-/// How often a queue is asked for that is somebody else's, and the time in between.
-const TRIES: usize = 40;
-const BETWEEN_TRIES: Duration = Duration::from_millis(5);
+/// The `AF_XDP` receive buffers of a device, over all its queues: 16 MiB, or 100 ms at 150 kpps.
+const FRAMES_PER_DEVICE: u32 = 8_192;
+/// The minimum number of receive buffers per queue.
+const MIN_FRAMES_PER_QUEUE: u32 = 1_024;
+/// How often binding to a busy receive queue is retried.
+const BIND_RETRIES: usize = 40;
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// By interface index: whether the device has `AF_XDP` sockets, or why not.
 pub(super) type ReceiveModes = Mutex<HashMap<u32, Result<(), String>>>;
 
 impl FastPath {
-    /// Sockets at the driver for what the program does not forward, one for each receive queue of `device` that belongs to
-    /// the session processor `worker` of `workers`. Without any, frames come through the kernel.
+    /// Opens an `AF_XDP` socket for each receive queue of `device` that is assigned to `worker` out of `workers`. If
+    /// the result is empty, frames arrive through the packet socket.
     pub(crate) fn receivers(
         &self,
         interface: &InterfacePlan,
@@ -42,7 +42,7 @@ impl FastPath {
             return Vec::new();
         }
         let opened = self.open_receivers(interface, device, (worker, workers));
-        let mut taken = self.reception.lock();
+        let mut taken = self.receive_modes.lock();
         let before = taken.get(&device.ifindex);
         let is_known = worker > 0 && before.is_some_and(Result::is_err);
         if !is_known {
@@ -71,27 +71,28 @@ impl FastPath {
         }
         let queues = receive_queues(&interface.device);
         if usize::try_from(queues).is_ok_and(|queues| queues < workers) {
-            // The kernel spreads frames over packet sockets, and not over these.
+            // Packet fanout applies only to packet sockets, so each worker needs its own queue.
             return Err(format!(
                 "{queues} receive queues are too few for {workers} session processors"
             ));
         }
-        let frames = (FRAMES / queues.next_power_of_two()).max(LEAST);
+        let frames = (FRAMES_PER_DEVICE / queues.next_power_of_two()).max(MIN_FRAMES_PER_QUEUE);
         let own = (0..queues).skip(worker).step_by(workers);
         let opened = own.map(|queue| self.open_receiver(device, queue, frames));
         let opened: Result<Vec<_>, _> = opened.collect();
-        let opened = opened.map_err(|error| why(&error))?;
+        let opened = opened.map_err(|error| error_chain(&error))?;
         Ok(opened.into_iter().flatten().collect())
     }
 
-    /// The kernel keeps a queue for its former socket until a moment after that was closed.
+    /// Opens the `AF_XDP` socket of one queue. Retries on `EBUSY`, because the kernel releases a queue only shortly
+    /// after its previous socket is closed.
     fn open_receiver(
         &self,
         device: Device,
         queue: u32,
         frames: u32,
     ) -> Result<Option<Receiver>, LoadError> {
-        let mut tries = 0..TRIES;
+        let mut tries = 0..BIND_RETRIES;
         loop {
             let opened = self
                 .attacher
@@ -103,46 +104,50 @@ impl FastPath {
             if !is_busy || tries.next().is_none() {
                 return opened;
             }
-            std::thread::sleep(BETWEEN_TRIES);
+            std::thread::sleep(BIND_RETRY_INTERVAL);
         }
     }
 
     /// Sends the unmatched frames of interfaces with native XDP to the `AF_XDP` sockets.
-    pub(crate) fn take_frames(&self, topology: &Topology) {
+    pub(crate) fn enable_af_xdp(&self, topology: &Topology) {
         let program = &mut self.attacher.lock().program;
-        let members = self.members.load();
+        let members = self.attachments.load();
         for interface in &topology.interfaces {
             let Some(Ok(member)) = members.get(&interface.plan.giid) else {
                 continue;
             };
             if member.xdp != Ok(Mode::Driver) {
-                program.leave(member.place);
-            } else if let Err(error) = program.take_for(member.place, macs(interface)) {
-                tracing::warn!(device = member.device, error = %why(&error), "cannot enable AF_XDP receive");
+                program.stop_xsk_redirect(member.place);
+            } else if let Err(error) = program.redirect_to_xsk(member.place, macs(interface)) {
+                tracing::warn!(device = member.device, error = %error_chain(&error), "cannot enable AF_XDP receive");
             }
         }
     }
 
-    /// Sends all unmatched frames to the packet sockets, until the next [`Self::take_frames`].
-    pub(crate) fn leave_frames(&self) {
+    /// Sends all unmatched frames to the packet sockets, until the next [`Self::enable_af_xdp`].
+    pub(crate) fn disable_af_xdp(&self) {
         let program = &mut self.attacher.lock().program;
-        for member in self.members.load().values().flatten() {
-            program.leave(member.place);
+        for member in self.attachments.load().values().flatten() {
+            program.stop_xsk_redirect(member.place);
         }
     }
 
     /// Whether an interface receives through `AF_XDP`, or why not.
-    pub(crate) fn taken(&self, interface: Giid) -> Result<(), String> {
-        let member = self.member(interface)?;
+    pub(crate) fn af_xdp_status(&self, interface: Giid) -> Result<(), String> {
+        let member = self.attachment(interface)?;
         if member.xdp? != Mode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
-        let known = self.reception.lock().get(&member.place.ifindex()).cloned();
+        let known = self
+            .receive_modes
+            .lock()
+            .get(&member.place.ifindex())
+            .cloned();
         known.unwrap_or_else(|| Err("the device has no AF_XDP socket".to_owned()))
     }
 }
 
-/// The addresses that an interface answers for.
+/// The unicast MAC addresses of an interface: its own, then the virtual ones for IPv4 and IPv6.
 fn macs(interface: &Interface) -> [MacAddr; 3] {
     let own = interface.mac;
     let (v4, v6) = (interface.plan.virtual_mac_v4, interface.plan.virtual_mac_v6);

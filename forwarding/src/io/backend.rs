@@ -16,21 +16,22 @@ use crate::model::plan::{InterfacePlan, Plan, PortKind};
 
 /// The host's network devices.
 pub trait Devices: Send + Sync {
-    /// Checks a device and takes it from the kernel.
+    /// Checks the interface's device, and disables the kernel's IP stack on it.
     fn prepare(&self, plan: &InterfacePlan) -> Result<Device, DeviceError>;
 
-    /// The device that an interface has now, if there is one. Takes nothing from the kernel.
-    fn now(&self, plan: &InterfacePlan) -> Option<Device>;
+    /// Looks up the interface's device without changing it.
+    fn lookup(&self, plan: &InterfacePlan) -> Option<Device>;
 
     /// Restores the devices that left the running `plan`, and corrects the settings of the others.
     fn maintain(&self, _plan: &Plan) {}
 
-    /// Whether the kernel has an address of the interface's by now: then it may answer for it, or end sessions there.
-    fn contradicts(&self, _plan: &InterfacePlan) -> Option<DeviceError> {
+    /// Returns an error if one of the interface's addresses is also configured in the kernel, which could then reply
+    /// for it or reset its sessions.
+    fn kernel_address_conflict(&self, _plan: &InterfacePlan) -> Option<DeviceError> {
         None
     }
 
-    /// A port for everything the device receives, shared with the other members of `fanout`.
+    /// Opens a port that receives the device's frames, sharing them with the other members of `fanout`.
     fn open(
         &self,
         plan: &InterfacePlan,
@@ -39,14 +40,14 @@ pub trait Devices: Send + Sync {
         fanout: Option<Fanout>,
     ) -> io::Result<Box<dyn Port>>;
 
-    /// A port that only sends.
+    /// Opens a transmit-only port.
     fn open_sender(&self, plan: &InterfacePlan, device: Device) -> io::Result<Box<dyn Port>>;
 
-    /// Whether frames can pass now.
+    /// The device's current administrative and operational state.
     fn link_state(&self, plan: &InterfacePlan) -> LinkState;
 }
 
-/// The devices of this host, or of the network namespace we run in.
+/// The devices of the current network namespace.
 #[derive(Debug, Default)]
 pub struct HostDevices {
     upkeep: parking_lot::Mutex<device::Upkeep>,
@@ -57,15 +58,15 @@ impl Devices for HostDevices {
         device::prepare(plan)
     }
 
-    fn now(&self, plan: &InterfacePlan) -> Option<Device> {
-        device::now(plan)
+    fn lookup(&self, plan: &InterfacePlan) -> Option<Device> {
+        device::current_device(plan)
     }
 
     fn maintain(&self, plan: &Plan) {
         self.upkeep.lock().run(plan);
     }
 
-    fn contradicts(&self, plan: &InterfacePlan) -> Option<DeviceError> {
+    fn kernel_address_conflict(&self, plan: &InterfacePlan) -> Option<DeviceError> {
         device::check_kernel_addresses(plan).err()
     }
 
@@ -91,8 +92,8 @@ impl Devices for HostDevices {
     }
 }
 
-/// The MAC addresses, besides the device's own, that an interface must receive: virtual routers', OSPF's, and
-/// the groups of its IPv6 addresses (RFC 4291 §2.8), which the kernel joins for nobody here.
+/// The MAC addresses, besides the device's own, that an interface must receive: virtual MACs, OSPF's groups, and the
+/// multicast groups of its IPv6 addresses (RFC 4291 §2.8), which the kernel does not join on these devices.
 pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
     let all_nodes = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
     let mut macs: Vec<_> = plan
@@ -132,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interface_accepts_its_virtual_macs_and_solicited_node_groups() {
+    fn interface_accepts_its_virtual_macs_and_solicited_node_groups() {
         let plan = InterfacePlan {
             virtual_mac_v4: Some(MacAddr([0, 0, 0x5e, 0, 1, 7])),
             addresses: vec![InterfaceAddress {

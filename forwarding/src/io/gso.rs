@@ -9,16 +9,17 @@ use wire::checksum::Sum;
 
 use crate::io::port::Segments;
 
-/// Writes the sum of the pseudo-header that `packet` leaves with, whatever stood there.
+/// Overwrites the transport checksum field with the pseudo-header sum for the outgoing `addresses` (source,
+/// destination).
 pub(crate) fn seed_checksum(
     frame: &mut [u8],
     packet: &IpPacket,
-    ends: (IpAddr, IpAddr),
+    addresses: (IpAddr, IpAddr),
     segments: Segments,
 ) -> Result<(), DropReason> {
     let length = packet.layout.end.saturating_sub(packet.layout.l4);
     let length = u32::try_from(length).map_err(|_| DropReason::Malformed)?;
-    let sum = match ends {
+    let sum = match addresses {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {
             Sum::new().pseudo_v4((src, dst), packet.protocol, length)
         }
@@ -29,7 +30,7 @@ pub(crate) fn seed_checksum(
             return Err(DropReason::Malformed);
         }
     };
-    // Where the field stands is the kernel's own word, given with the frame.
+    // The kernel's offload header gives the position of the field.
     let (start, offset) = segments.checksum_at();
     let field = frame
         .get_mut(start + offset..)
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
     use crate::io::port::{Offload, VnetHeader};
 
-    /// A TCP segment without data from 192.0.2.9; its checksum field says nothing.
+    /// A TCP segment without data from 192.0.2.9, with an arbitrary checksum.
     const FRAME: [u8; 54] = [
         0, 0, 0x5e, 0, 1, 10, 2, 0, 0, 0, 1, 9, 8, 0, // Ethernet
         0x45, 0, 0, 40, 0, 0, 0x40, 0, 64, 6, 0x4e, 0x8a, 192, 0, 2, 9, 198, 51, 100,
@@ -56,7 +57,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_checksum_field_holds_the_sum_of_the_pseudo_header_that_leaves() {
+    fn checksum_field_holds_the_outgoing_pseudo_header_sum() {
         let mut frame = FRAME;
         let Ok(Frame::Ip(packet)) = parse(&frame) else {
             panic!("{:?}", parse(&frame));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
-/// Cheap to clone; all clones wake the same worker.
+/// Wakes a sleeping worker through an eventfd. Cheap to clone; all clones wake the same worker.
 #[derive(Clone, Debug)]
 pub(crate) struct Waker(Arc<Inner>);
 
@@ -22,7 +22,7 @@ struct Inner {
 }
 
 impl Waker {
-    /// A waker of a worker that is awake.
+    /// Creates a waker, with the worker marked as awake.
     pub(crate) fn new() -> io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         Ok(Self(Arc::new(Inner {
@@ -31,7 +31,7 @@ impl Waker {
         })))
     }
 
-    /// Ends the worker's sleep. Called after the message is in its queue.
+    /// Wakes the worker if it is asleep. Call this after queuing the message.
     pub(crate) fn wake(&self) {
         fence(Ordering::SeqCst);
         if self.0.asleep.load(Ordering::Relaxed) {
@@ -40,16 +40,16 @@ impl Waker {
         }
     }
 
-    /// The worker is about to look at its queues for the last time before it sleeps.
-    pub(crate) fn falls_asleep(&self) {
+    /// Marks the worker as asleep. It must check its queues once more before it blocks.
+    pub(crate) fn prepare_to_sleep(&self) {
         self.0.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
     }
 
-    /// The worker is awake; the descriptor is no longer readable.
-    pub(crate) fn is_awake(&self) {
+    /// Marks the worker as awake, and drains the eventfd.
+    pub(crate) fn mark_awake(&self) {
         self.0.asleep.store(false, Ordering::Relaxed);
-        // Fails only when nobody woke us.
+        // Fails only if no wake-up was signalled.
         let _not_woken = self.0.event.read();
     }
 }
@@ -72,14 +72,14 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sleeping_worker_costs_a_system_call() {
+    fn wake_signals_the_eventfd_only_for_a_sleeping_worker() {
         let waker = Waker::new().unwrap();
         waker.wake();
         assert!(!is_readable(&waker));
-        waker.falls_asleep();
+        waker.prepare_to_sleep();
         waker.clone().wake();
         assert!(is_readable(&waker));
-        waker.is_awake();
+        waker.mark_awake();
         assert!(!is_readable(&waker));
     }
 }

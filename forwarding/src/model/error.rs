@@ -4,25 +4,25 @@ use std::io;
 
 use types::Name;
 
-/// Why the data plane did not come up, or did not take a new plan.
+/// Why the data plane could not start, or could not apply a new plan.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A plan needs a session processor.
+    /// The plan asks for zero session processors.
     #[error("the plan has no session processor")]
     NoWorkers,
     /// A packet socket could not be opened.
     #[error("cannot open a packet socket on network device '{device}'")]
     Port {
-        /// The device.
+        /// The device name.
         device: String,
-        /// Why not.
+        /// The socket error.
         #[source]
         cause: io::Error,
     },
-    /// Another session processor cannot have a part of the frames.
+    /// A packet socket could not join its device's fanout group.
     #[error("cannot enable packet fanout across session processors")]
-    Share(#[source] io::Error),
-    /// The system gave no thread or descriptor.
+    Fanout(#[source] io::Error),
+    /// A thread or file descriptor could not be created.
     #[error("a session processor could not be started")]
     Thread(#[source] io::Error),
 }
@@ -32,39 +32,39 @@ pub enum StartError {
 #[error("the data plane has stopped")]
 pub struct Stopped;
 
-/// An error with its causes.
-pub(crate) fn why(error: &(dyn std::error::Error + 'static)) -> String {
+/// Formats an error and its chain of sources, separated by colons.
+pub(crate) fn error_chain(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
-    let words: Vec<_> = causes.map(ToString::to_string).collect();
-    words.join(": ")
+    let messages: Vec<_> = causes.map(ToString::to_string).collect();
+    messages.join(": ")
 }
 
-/// Why a running data plane did not take a new plan, or not all of it.
+/// Why a running data plane did not apply a new plan, or applied only part of it.
 #[derive(Debug, thiserror::Error)]
 pub enum ReconfigureError {
-    /// An interface that runs would do so no more. The old plan goes on.
+    /// The new plan would take a working interface out of service. The old plan stays in effect.
     #[error("network-interface '{interface}' would be out of service: {why}")]
     OutOfService {
-        /// The interface.
+        /// The interface name.
         interface: Name,
-        /// What is wrong with its device.
+        /// Why its device is unusable.
         why: String,
     },
-    /// Sockets could not be opened. The old plan goes on.
+    /// Sockets could not be opened. The old plan stays in effect.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The new plan is in force, but the number of session processors is what it was.
+    /// The new plan was applied, but the number of session processors could not be changed.
     #[error("there are still {running} session processors instead of {wanted}")]
     Workers {
-        /// What the plan asks for.
+        /// The number of session processors in the plan.
         wanted: usize,
-        /// How many there are.
+        /// The number of running session processors.
         running: usize,
-        /// What the system refused.
+        /// Why a session processor could not be started.
         #[source]
         cause: StartError,
     },
-    /// There is nobody left to take it.
+    /// The data plane has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }

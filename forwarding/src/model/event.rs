@@ -7,22 +7,22 @@ use types::{Epoch, GroupId, Instant, NeighborRecord, SessionChange};
 /// An event for session replication or the failover timeline. Changes are batched, so a burst takes few messages.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Event {
-    /// Sessions this node opened, changed or ended while active. Offered again until it is taken.
+    /// Sessions that this node opened, changed or ended while active. Retried until the receiver accepts the event.
     Sessions(Vec<SessionChange>),
-    /// Neighbours this node learned while active. Offered again until it is taken.
+    /// Neighbours that this node learned while active. Retried until the receiver accepts the event.
     Neighbors(Vec<NeighborRecord>),
-    /// The port blocks of an address run out: grant more.
+    /// A NAT address is running out of free ports, and needs more port blocks.
     NatBlocksLow {
-        /// The address.
+        /// The external NAT address.
         address: IpAddr,
     },
-    /// The first packet under a new epoch was given to its device.
+    /// The first packet of a new epoch was transmitted.
     FirstPacket {
         /// The redundancy group.
         group: GroupId,
-        /// The epoch.
+        /// The new epoch.
         epoch: Epoch,
-        /// When.
+        /// When the packet was transmitted.
         at: Instant,
     },
 }

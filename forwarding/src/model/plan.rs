@@ -6,16 +6,16 @@ use std::sync::Arc;
 use ahash::{HashMap, HashMapExt, HashSet, HashSetExt};
 use types::{EnforcedMss, Giid, GroupId, InterfaceAddress, MacAddr, Name, NodeId, VlanId};
 
-/// Everything a node forwards by. Immutable; a new configuration is a new plan.
+/// The complete data plane configuration of a node. It is immutable; each commit produces a new plan.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// This node: the owner of sessions it opens.
     pub node: NodeId,
     /// Seeds hashes and session ids; differs between starts.
     pub seed: u64,
-    /// How many session processors; a new plan may have more of them, or fewer.
+    /// The number of session processors. It can change at run time.
     pub workers: usize,
-    /// What carries the frames.
+    /// The frame I/O implementation.
     pub port: PortKind,
     /// `None` disables the fast path.
     pub fast_path: Option<FastPathPreference>,
@@ -25,9 +25,9 @@ pub struct Plan {
     pub disabled_devices: Vec<String>,
     /// Tenants, services, access policies, service-routes.
     pub policy: Arc<session::Policy>,
-    /// Where destinations are, as far as the configuration says it.
+    /// The FIB of configured routes.
     pub fib: Arc<fib::Fib>,
-    /// The routers to which sessions go between waypoints.
+    /// The SVR peers and the paths to them.
     pub peers: Arc<svr::Plan>,
     /// Limits of the session table, over all processors.
     pub limits: types::SessionLimits,
@@ -36,7 +36,7 @@ pub struct Plan {
 /// How the fast path level of a device is chosen. TC is the fallback of every choice.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum FastPathPreference {
-    /// Native XDP where it costs no offloads.
+    /// Native XDP on devices where it does not disable offloads.
     #[default]
     Auto,
     /// Native XDP wherever the driver has it.
@@ -47,40 +47,40 @@ pub enum FastPathPreference {
     Untagged,
 }
 
-/// One network-interface.
+/// The data plane configuration of one network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct InterfacePlan {
-    /// Its id, the same on both nodes when it is shared.
+    /// The global interface ID. A shared interface has the same ID on both nodes.
     pub giid: Giid,
-    /// The operators' name.
+    /// The configured interface name.
     pub name: Name,
     /// The Linux device.
     pub device: String,
-    /// Its VLAN, unique on the device.
+    /// The VLAN ID, unique on the device.
     pub vlan: VlanId,
     /// The limit for the MSS option of TCP connections that enter or leave here.
     pub enforced_mss: EnforcedMss,
-    /// Its addresses move with the role.
+    /// Whether the interface's addresses are virtual, and move with the active role.
     pub shared: bool,
-    /// With the role of this redundancy group.
+    /// The redundancy group with which the interface fails over.
     pub group: GroupId,
-    /// What is sent to those addresses themselves is answered: RFC 9568's `Accept_Mode`.
+    /// Whether packets addressed to the virtual addresses are accepted (`Accept_Mode` of RFC 9568).
     pub accept_mode: bool,
-    /// The MAC address that answers for its IPv4 addresses, unless the device's own.
+    /// The virtual MAC address for IPv4; `None` uses the device's own.
     pub virtual_mac_v4: Option<MacAddr>,
-    /// The MAC address that answers for its IPv6 addresses, unless the device's own.
+    /// The virtual MAC address for IPv6; `None` uses the device's own.
     pub virtual_mac_v6: Option<MacAddr>,
-    /// Its addresses with their subnets.
+    /// The interface's addresses and prefix lengths.
     pub addresses: Vec<InterfaceAddress>,
-    /// The largest IP packet that leaves.
+    /// The egress IP MTU.
     pub mtu: u16,
-    /// The tenant of what arrives; `None` is the global one.
+    /// The tenant of incoming traffic; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// Sessions that leave here get one of its addresses as source.
+    /// Whether outgoing sessions are source-translated to an address of this interface.
     pub source_nat: bool,
     /// NAT addresses on its link that are not in `addresses`. They are announced, and their solicited-node groups joined.
     pub nat_addresses: Vec<IpAddr>,
-    /// Group addresses that it receives besides those of the router's own protocols.
+    /// Additional multicast MAC addresses to receive, besides those of the router's own protocols.
     pub group_macs: Vec<MacAddr>,
 }
 
@@ -121,46 +121,46 @@ impl InterfacePlan {
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct PortIndex(pub usize);
 
-/// An interface with what its device adds.
+/// A configured interface, with the properties of its device.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Interface {
-    /// What the configuration says, with the device's MTU if that is smaller.
+    /// The interface's configuration, with the MTU lowered to the device's if that is smaller.
     pub plan: InterfacePlan,
     /// The device's own MAC address.
     pub mac: MacAddr,
-    /// Where it stands in [`Topology::interfaces`].
+    /// The interface's index in [`Topology::interfaces`].
     pub port: PortIndex,
 }
 
-/// How an address is ours.
+/// Whether a router address is virtual or belongs to this node alone.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum OwnRole {
-    /// It is answered for by the active node alone.
+pub enum AddressKind {
+    /// A virtual address, which only the active node serves.
     Virtual,
-    /// It is this node's whatever its role: a utility address, or one of an unshared interface.
+    /// An address that this node has in any role: a utility address, or one of an unshared interface.
     Local,
 }
 
-/// An address of ours.
+/// The properties of one of the router's own IP addresses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Own {
-    /// The interface that has it.
+pub struct OwnAddress {
+    /// The interface that has the address.
     pub port: PortIndex,
-    /// Whether it moves with the role.
-    pub role: OwnRole,
-    /// Sessions are translated to it, so that its ports belong to them.
-    pub translated: bool,
+    /// Whether the address moves with the active role.
+    pub kind: AddressKind,
+    /// Whether this is a source NAT address, whose ports are allocated to sessions.
+    pub is_nat_address: bool,
 }
 
-/// The plan as packets need it: indexed.
+/// A plan with the lookup tables that packet processing needs.
 #[derive(Debug)]
 pub struct Topology {
-    /// The plan it was made of.
+    /// The plan from which the tables were built.
     pub plan: Plan,
     /// All interfaces; [`PortIndex`] is the position.
     pub interfaces: Vec<Interface>,
     by_giid: HashMap<Giid, PortIndex>,
-    own: HashMap<IpAddr, Own>,
+    addresses: HashMap<IpAddr, OwnAddress>,
     broadcasts: HashSet<Ipv4Addr>,
 }
 
@@ -168,17 +168,17 @@ impl Topology {
     /// Indexes `plan`; `macs` are its devices' addresses in the order of its interfaces.
     pub fn new(plan: Plan, macs: &[MacAddr]) -> Self {
         let mut by_giid = HashMap::new();
-        let mut own = HashMap::new();
+        let mut addresses = HashMap::new();
         let mut broadcasts = HashSet::new();
         let mut interfaces = Vec::with_capacity(plan.interfaces.len());
         for (index, (interface, mac)) in plan.interfaces.iter().zip(macs).enumerate() {
             let port = PortIndex(index);
             by_giid.insert(interface.giid, port);
             for address in &interface.addresses {
-                insert_own(&mut own, interface, port, address);
+                insert_interface_address(&mut addresses, interface, port, address);
                 broadcasts.extend(broadcast_of(address));
             }
-            insert_pool_addresses(&mut own, &plan, interface, port);
+            insert_pool_addresses(&mut addresses, &plan, interface, port);
             interfaces.push(Interface {
                 plan: interface.clone(),
                 mac: *mac,
@@ -189,12 +189,12 @@ impl Topology {
             plan,
             interfaces,
             by_giid,
-            own,
+            addresses,
             broadcasts,
         }
     }
 
-    /// What a device does not take is not sent to it, whatever the plan says.
+    /// Lowers each interface's MTU to that of its device.
     pub(crate) fn clamp_mtus(mut self, mtus: impl Iterator<Item = u16>) -> Self {
         for (interface, mtu) in self.interfaces.iter_mut().zip(mtus) {
             interface.plan.mtu = interface.plan.mtu.min(mtu);
@@ -207,7 +207,7 @@ impl Topology {
         self.interfaces.get(port.0)
     }
 
-    /// Where the interface at `port` of an `old` plan is now; nowhere, if it is gone.
+    /// Maps `port` of the `old` topology to this one. Returns an out-of-range index if the interface is gone.
     pub fn port_of(&self, old: &Self, port: PortIndex) -> PortIndex {
         let then = old.interface(port);
         let now = then.and_then(|interface| self.by_giid(interface.plan.giid));
@@ -219,12 +219,12 @@ impl Topology {
         self.interface(*self.by_giid.get(&giid)?)
     }
 
-    /// How `address` is ours, if it is.
-    pub fn own(&self, address: IpAddr) -> Option<Own> {
-        self.own.get(&address).copied()
+    /// Looks up `address` among the router's own addresses.
+    pub fn own_address(&self, address: IpAddr) -> Option<OwnAddress> {
+        self.addresses.get(&address).copied()
     }
 
-    /// Whether `address` means every host of a subnet of ours (RFC 2644: not forwarded).
+    /// Whether `address` is the directed broadcast address of a connected subnet, which is not forwarded (RFC 2644).
     pub fn is_broadcast(&self, address: IpAddr) -> bool {
         let IpAddr::V4(address) = address else {
             return false;
@@ -232,14 +232,14 @@ impl Topology {
         self.broadcasts.contains(&address)
     }
 
-    /// Whether sessions that leave by `interface` get its address or one of a pool.
+    /// Whether sessions that leave through `interface` are source-translated, to its address or to a pool.
     pub fn translates(&self, interface: &Interface) -> bool {
         interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
     }
 
-    /// All addresses for which [`Topology::own`] has a result.
+    /// All of the router's own addresses.
     pub(crate) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        self.own.keys().copied()
+        self.addresses.keys().copied()
     }
 
     /// The broadcast addresses of the interfaces' subnets.
@@ -247,16 +247,16 @@ impl Topology {
         self.broadcasts.iter().copied().map(IpAddr::V4)
     }
 
-    /// All addresses that sessions are translated to.
+    /// All source NAT addresses.
     pub fn translated_addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
-        self.own
+        self.addresses
             .iter()
-            .filter(|(_, own)| own.translated)
+            .filter(|(_, own)| own.is_nat_address)
             .map(|(address, _)| *address)
     }
 }
 
-/// The address of all hosts of a subnet; point-to-point ones (RFC 3021) and IPv6 have none.
+/// The subnet's broadcast address. Point-to-point (RFC 3021) and IPv6 subnets have none.
 fn broadcast_of(address: &InterfaceAddress) -> Option<Ipv4Addr> {
     match address.subnet()?.broadcast() {
         IpAddr::V4(broadcast) if address.prefix_len < 31 => Some(broadcast),
@@ -266,7 +266,7 @@ fn broadcast_of(address: &InterfaceAddress) -> Option<Ipv4Addr> {
 
 /// The addresses of dynamic pools behave like an interface's source NAT address.
 fn insert_pool_addresses(
-    own: &mut HashMap<IpAddr, Own>,
+    own: &mut HashMap<IpAddr, OwnAddress>,
     plan: &Plan,
     interface: &InterfacePlan,
     port: PortIndex,
@@ -277,47 +277,47 @@ fn insert_pool_addresses(
         .pool_entries(interface.giid)
         .filter(|it| it.is_dynamic);
     for address in dynamic.flat_map(|it| session::policy::addresses_of(it.prefix)) {
-        let virtual_address = Own {
+        let virtual_address = OwnAddress {
             port,
-            role: OwnRole::Virtual,
-            translated: true,
+            kind: AddressKind::Virtual,
+            is_nat_address: true,
         };
-        own.entry(address).or_insert(virtual_address).translated = true;
+        own.entry(address).or_insert(virtual_address).is_nat_address = true;
     }
 }
 
-fn insert_own(
-    own: &mut HashMap<IpAddr, Own>,
+fn insert_interface_address(
+    own: &mut HashMap<IpAddr, OwnAddress>,
     interface: &InterfacePlan,
     port: PortIndex,
     address: &InterfaceAddress,
 ) {
-    let role = if interface.shared {
-        OwnRole::Virtual
+    let kind = if interface.shared {
+        AddressKind::Virtual
     } else {
-        OwnRole::Local
+        AddressKind::Local
     };
     own.insert(
         address.ip,
-        Own {
+        OwnAddress {
             port,
-            role,
-            translated: interface.source_nat && !is_link_local(address.ip),
+            kind,
+            is_nat_address: interface.source_nat && !is_link_local(address.ip),
         },
     );
     if let Some(utility) = address.utility {
         own.insert(
             utility,
-            Own {
+            OwnAddress {
                 port,
-                role: OwnRole::Local,
-                translated: false,
+                kind: AddressKind::Local,
+                is_nat_address: false,
             },
         );
     }
 }
 
-/// Nobody outside can answer to a link-local address, so no session is translated to one.
+/// Whether `ip` is link-local. Such an address is not routable, so it is never used for source NAT.
 const fn is_link_local(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
@@ -326,26 +326,26 @@ const fn is_link_local(ip: IpAddr) -> bool {
 }
 
 impl Interface {
-    /// The MAC address that `role`'s packets of `family` carry as source.
-    pub fn mac_for(&self, role: OwnRole, family: IpAddr) -> MacAddr {
+    /// The source MAC address for packets from a virtual or local address in the IP version of `family`.
+    pub fn mac_for(&self, role: AddressKind, family: IpAddr) -> MacAddr {
         match role {
-            OwnRole::Virtual => self.plan.virtual_mac(family).unwrap_or(self.mac),
-            OwnRole::Local => self.mac,
+            AddressKind::Virtual => self.plan.virtual_mac(family).unwrap_or(self.mac),
+            AddressKind::Local => self.mac,
         }
     }
 
-    /// The source MAC address of what is forwarded here.
+    /// The source MAC address of packets forwarded out of this interface.
     pub fn forwarding_mac(&self, family: IpAddr) -> MacAddr {
         let role = if self.plan.shared {
-            OwnRole::Virtual
+            AddressKind::Virtual
         } else {
-            OwnRole::Local
+            AddressKind::Local
         };
         self.mac_for(role, family)
     }
 
-    /// The address that packets of our own carry as source, towards `peer`: of its subnet if there
-    /// is one, else any of its family.
+    /// The source address for locally originated packets to `peer`: one in its subnet if possible, else any of its IP
+    /// version.
     pub fn source_for(&self, peer: IpAddr) -> Option<InterfaceAddress> {
         let mut of_family = self
             .plan
@@ -359,18 +359,18 @@ impl Interface {
     }
 }
 
-/// Which implementation carries a node's frames.
+/// The frame I/O implementation of a node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PortKind {
     /// `AF_PACKET` with `recvmmsg` and `sendmmsg`.
     #[default]
     Raw,
-    /// pnet's data link channel over the same kind of socket, a system call a frame.
+    /// pnet's data link channel over an `AF_PACKET` socket, with one system call per frame.
     Pnet,
 }
 
 impl PortKind {
-    /// The word operators configure and read.
+    /// The name used in the configuration and in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Raw => "raw",
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_is_of_the_peers_subnet_and_family() {
+    fn source_address_matches_the_destination_subnet_and_family() {
         let interface = interface();
         let source = |peer: &str| interface.source_for(peer.parse().unwrap()).unwrap().ip;
         assert_eq!(source("198.51.100.9").to_string(), "198.51.100.1");
@@ -415,15 +415,15 @@ mod tests {
     }
 
     #[test]
-    fn the_virtual_mac_is_for_virtual_addresses_of_its_family() {
+    fn virtual_mac_is_used_only_for_virtual_addresses_of_its_family() {
         let interface = interface();
         let v4 = "192.0.2.1".parse().unwrap();
         let v6 = "2001:db8::1".parse().unwrap();
         assert_eq!(
-            interface.mac_for(OwnRole::Virtual, v4).to_string(),
+            interface.mac_for(AddressKind::Virtual, v4).to_string(),
             "00:00:5e:00:01:0a"
         );
-        assert_eq!(interface.mac_for(OwnRole::Local, v4), interface.mac);
-        assert_eq!(interface.mac_for(OwnRole::Virtual, v6), interface.mac);
+        assert_eq!(interface.mac_for(AddressKind::Local, v4), interface.mac);
+        assert_eq!(interface.mac_for(AddressKind::Virtual, v6), interface.mac);
     }
 }

@@ -10,34 +10,34 @@ use session::policy::{PathId, ServiceRoute};
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
 
-/// RFC 4271 §8.2.1.
-const BGP: u16 = 179;
+/// The TCP port of BGP (RFC 4271 §8.2.1).
+const BGP_PORT: u16 = 179;
 
 /// A snapshot of the dynamic routing state.
 #[derive(Clone, Debug, Default)]
 pub struct Routing {
-    /// Routes beside those of the plan; of both, packets take the longer prefix, then the lower distance.
+    /// Dynamic routes. They compete with the plan's routes by longest prefix, then by lowest distance.
     pub fib: Fib,
-    /// `None` while the routing stack does not run here.
-    pub speaker: Option<Arc<Speaker>>,
+    /// The filter for packets punted to FRR; `None` while FRR does not run on this node.
+    pub speaker: Option<Arc<RoutingPuntFilter>>,
     /// Which next hops are usable.
     pub next_hops: Arc<NextHops>,
 }
 
 impl Routing {
-    /// The next hop of the flow `key` towards `destination`, on an interface that `suits`.
+    /// The next hop of the flow `key` towards `destination`, on an interface for which `is_allowed` is true.
     ///
-    /// A dead next hop yields to a live one of the same prefix, never to a shorter prefix: traffic for a private network must
-    /// not follow the default route.
+    /// A dead next hop is replaced by a live one of the same prefix, never of a shorter prefix: traffic for a private
+    /// network must not follow the default route.
     pub fn hop(
         &self,
         configured: &Fib,
         destination: IpAddr,
         key: &FlowKey,
-        suits: impl Fn(Giid) -> bool,
+        is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
         let path = configured.path_with(&self.fib, destination)?;
-        let is_usable = |hop: Hop| suits(hop.interface) && self.next_hops.is_live(hop);
+        let is_usable = |hop: Hop| is_allowed(hop.interface) && self.next_hops.is_live(hop);
         let backup = || {
             let backup = self
                 .next_hops
@@ -55,16 +55,16 @@ impl Routing {
         };
         path.hop_where(destination, key, is_usable)
             .or_else(backup)
-            .or_else(|| path.hop(destination, key, &suits))
+            .or_else(|| path.hop(destination, key, &is_allowed))
     }
 }
 
 /// The state of next hops, from links, neighbour probes and tracked addresses.
 #[derive(Clone, Debug, Default)]
 pub struct NextHops {
-    /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::silent_gateways`].
+    /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::unresponsive_gateways`].
     pub probed: BTreeSet<Hop>,
-    /// Gateways that do not answer or lead nowhere.
+    /// Gateways that do not reply, or through which a tracked address is unreachable.
     pub dead: BTreeSet<Hop>,
     /// Interfaces without a link.
     pub links_down: BTreeSet<Giid>,
@@ -81,11 +81,11 @@ pub struct NextHops {
 pub struct ProbeTarget {
     /// The destination of the echo requests.
     pub address: IpAddr,
-    /// Their next hop.
+    /// The next hop through which the echo requests are sent.
     pub hop: Hop,
 }
 
-/// What this node's probes of one target have found.
+/// The result of this node's probes of one target.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ProbeResult {
     /// Unanswered probes since the last reply.
@@ -129,28 +129,28 @@ impl PartialEq for NextHops {
     }
 }
 
-/// What reaches the routing stack. Nothing else does, whoever asks.
+/// The filter for routing protocol packets that are punted to FRR. No other packet reaches FRR.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Speaker {
-    /// BGP of these hosts.
+pub struct RoutingPuntFilter {
+    /// The BGP neighbours whose packets are punted.
     pub bgp: BTreeSet<IpAddr>,
-    /// Those of them whose connection attempts are refused, to avoid a collision with FRR's own.
+    /// The BGP neighbours whose incoming connections are refused, to avoid a collision with FRR's outgoing one.
     pub outgoing_only: BTreeSet<IpAddr>,
-    /// FRR's addresses that are on no interface.
+    /// FRR's loopback addresses, which belong to no interface.
     pub loopbacks: BTreeSet<IpAddr>,
     /// The interfaces and source addresses on which OSPF is restarting, and must send no Hello without neighbours.
     pub restarting: BTreeSet<(Giid, IpAddr)>,
-    /// BFD of these.
+    /// The BFD peers whose control packets are punted.
     pub bfd: BTreeSet<IpAddr>,
-    /// OSPF on these interfaces.
+    /// The interfaces on which OSPF packets are punted.
     pub ospf: BTreeSet<Giid>,
-    /// PIM on these interfaces.
+    /// The interfaces on which PIM packets are punted.
     pub pim: BTreeSet<Giid>,
 }
 
-impl Speaker {
-    /// Whether it wants what has come in by `interface`, if that is for this router.
-    pub(crate) fn hears(&self, interface: Giid, ip: &IpPacket) -> bool {
+impl RoutingPuntFilter {
+    /// Whether a packet for this router, received on `interface`, is punted to FRR.
+    pub(crate) fn accepts(&self, interface: Giid, ip: &IpPacket) -> bool {
         match ip.payload {
             Payload::Tcp {
                 src_port,
@@ -158,19 +158,22 @@ impl Speaker {
                 flags,
                 ..
             } => {
-                (src_port == BGP || dst_port == BGP)
+                (src_port == BGP_PORT || dst_port == BGP_PORT)
                     && self.bgp.contains(&ip.src)
-                    && !(dst_port == BGP && flags.syn() && self.outgoing_only.contains(&ip.src))
+                    && !(dst_port == BGP_PORT
+                        && flags.syn()
+                        && self.outgoing_only.contains(&ip.src))
             }
             Payload::Udp { .. } => wire::bfd::is_control(ip) && self.bfd.contains(&ip.src),
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf.contains(&interface)
                     || ip.protocol == Protocol::PIM && self.pim.contains(&interface)
             }
-            // For the path's MTU.
+            // ICMP errors about a BGP connection are needed for path MTU discovery.
             Payload::IcmpError(error) => {
                 let FlowKey { src, dst, protocol } = error.embedded.key;
-                let is_bgp = protocol == Protocol::TCP && (src.port == BGP || dst.port == BGP);
+                let is_bgp =
+                    protocol == Protocol::TCP && (src.port == BGP_PORT || dst.port == BGP_PORT);
                 is_bgp && src.ip == ip.dst && self.bgp.contains(&dst.ip)
             }
             Payload::Echo { .. } | Payload::Ndp(_) | Payload::OtherIcmp | Payload::Vrrp => false,

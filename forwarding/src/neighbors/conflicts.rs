@@ -4,22 +4,22 @@ use std::net::IpAddr;
 
 use types::{Giid, Instant, MacAddr};
 
-/// A network full of liars needs no longer list.
-const MOST: usize = 16;
+/// The maximum number of recorded conflicts. The least recently seen is evicted first.
+const MAX_CONFLICTS: usize = 16;
 
 /// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct AddressConflict {
-    /// Where.
+    /// The interface on which the conflict was seen.
     pub interface: Giid,
-    /// Which address.
+    /// The conflicting IP address.
     pub ip: IpAddr,
-    /// Who.
+    /// The other host's MAC address.
     pub mac: MacAddr,
-    /// It is the MAC address that answers for it here, too.
+    /// Whether the other host also uses the same MAC address as this node for `ip`.
     pub is_our_mac: bool,
-    /// When it was last heard.
-    pub heard_at: Instant,
+    /// When the conflict was last seen.
+    pub last_seen_at: Instant,
 }
 
 /// The most recent address conflicts.
@@ -27,10 +27,10 @@ pub struct AddressConflict {
 pub(crate) struct AddressConflicts(Vec<AddressConflict>);
 
 impl AddressConflicts {
-    pub(crate) fn hear(&mut self, claim: AddressConflict) {
-        let who = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);
-        self.0.retain(|known| who(known) != who(&claim));
-        if self.0.len() == MOST {
+    pub(crate) fn record(&mut self, claim: AddressConflict) {
+        let key = |claim: &AddressConflict| (claim.interface, claim.ip, claim.mac);
+        self.0.retain(|known| key(known) != key(&claim));
+        if self.0.len() == MAX_CONFLICTS {
             self.0.remove(0);
         }
         self.0.push(claim);
@@ -46,22 +46,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_station_counts_once_and_the_one_that_was_silent_longest_is_forgotten() {
+    fn conflicts_are_deduplicated_and_the_least_recently_seen_is_evicted() {
         let claim = |host: u8, second| AddressConflict {
             interface: Giid(1),
             ip: IpAddr::from([192, 0, 2, 1]),
             mac: MacAddr([2, 0, 0, 0, 0, host]),
             is_our_mac: false,
-            heard_at: Instant::from_nanos(second),
+            last_seen_at: Instant::from_nanos(second),
         };
         let mut claims = AddressConflicts::default();
         for host in 0..16 {
-            claims.hear(claim(host, 1));
+            claims.record(claim(host, 1));
         }
-        claims.hear(claim(0, 2));
-        claims.hear(claim(99, 3));
+        claims.record(claim(0, 2));
+        claims.record(claim(99, 3));
         let all = claims.all();
-        assert_eq!(all.len(), MOST);
+        assert_eq!(all.len(), MAX_CONFLICTS);
         assert!(!all.contains(&claim(1, 1)) && !all.contains(&claim(0, 1)));
         assert_eq!(all.last_chunk(), Some(&[claim(0, 2), claim(99, 3)]));
     }

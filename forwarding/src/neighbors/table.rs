@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ahash::HashMap;
 use types::{Giid, MacAddr, NeighborRecord};
 
-/// A neighbour's MAC address, and whether packets went to it lately.
+/// A neighbour's MAC address, and whether packets were sent to it recently.
 #[derive(Debug)]
 pub struct Neighbor {
     mac: MacAddr,
@@ -23,21 +23,21 @@ impl Neighbor {
         }
     }
 
-    /// The address, for a packet that goes there now.
+    /// Returns the MAC address, and marks the neighbour as used.
     pub fn use_mac(&self) -> MacAddr {
-        // A load first: the line stays shared among workers until the actor clears the mark.
+        // Load before storing, so that the cache line stays shared among workers until the actor clears the mark.
         if !self.used.load(Ordering::Relaxed) {
             self.used.store(true, Ordering::Relaxed);
         }
         self.mac
     }
 
-    /// The address, for somebody who will not send there now.
+    /// Returns the MAC address without marking the neighbour as used.
     pub const fn mac(&self) -> MacAddr {
         self.mac
     }
 
-    /// Whether packets went there since the last call.
+    /// Whether packets were sent to the neighbour since the last call.
     pub fn take_used(&self) -> bool {
         self.used.load(Ordering::Relaxed) && self.used.swap(false, Ordering::Relaxed)
     }
@@ -48,7 +48,7 @@ impl Neighbor {
 pub struct NeighborMap(HashMap<NeighborKey, Arc<Neighbor>>);
 
 impl NeighborMap {
-    /// The neighbours of `records`; marks of those that `old` knows with the same address stay.
+    /// Builds the map from `records`. An entry whose MAC address is the same as in `old` keeps its used mark.
     pub fn new(records: impl Iterator<Item = NeighborRecord>, old: &Self) -> Self {
         let entries = records.map(|record| {
             let key = NeighborKey {
@@ -64,17 +64,17 @@ impl NeighborMap {
         Self(entries.collect())
     }
 
-    /// The neighbour, if its address is known.
+    /// Looks up a resolved neighbour.
     pub fn get(&self, key: &NeighborKey) -> Option<&Neighbor> {
         self.0.get(key).map(Arc::as_ref)
     }
 
-    /// All of them.
+    /// Iterates over all neighbours.
     pub fn iter(&self) -> impl Iterator<Item = (NeighborKey, &Neighbor)> {
         self.0.iter().map(|(key, entry)| (*key, entry.as_ref()))
     }
 
-    /// All of them as records, in no order.
+    /// All neighbours as records, in arbitrary order.
     pub fn records(&self) -> impl Iterator<Item = NeighborRecord> + '_ {
         self.0.iter().map(|(key, entry)| NeighborRecord {
             interface: key.interface,
@@ -84,12 +84,12 @@ impl NeighborMap {
     }
 }
 
-/// A neighbour as it is asked for.
+/// The lookup key of a neighbour.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct NeighborKey {
-    /// The interface it is on.
+    /// The interface on which the neighbour is reached.
     pub interface: Giid,
-    /// Its address.
+    /// The neighbour's IP address.
     pub ip: IpAddr,
 }
 
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_survives_a_new_map_and_is_taken_once() {
+    fn used_mark_survives_a_map_rebuild_and_is_cleared_when_read() {
         let record = |mac| NeighborRecord {
             interface: Giid(1),
             ip: [192, 0, 2, 9].into(),

@@ -4,11 +4,11 @@
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 
-use svr::dialogue::Note;
+use svr::session_handshake::HealthEvent;
 
 use crate::stats::counters::Histogram;
 
-/// Upper ends of the classes of the time to recover; a last one has none.
+/// The upper bounds of the histogram buckets for session recovery time. A final bucket is unbounded.
 pub const RECOVERY_BOUNDS: [Duration; 4] = [
     Duration::from_millis(1),
     Duration::from_millis(10),
@@ -16,98 +16,100 @@ pub const RECOVERY_BOUNDS: [Duration; 4] = [
     Duration::from_secs(1),
 ];
 
-/// What is counted.
+/// The events that are counted per peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Count {
-    /// Packets that were given metadata, or made for it.
-    Added,
-    /// Those of the peer.
-    Removed,
-    /// Payloads that begin like metadata and are none.
+pub enum PathCounter {
+    /// Packets sent with SVR metadata, whether inserted or generated to carry it.
+    MetadataAdded,
+    /// Packets from the peer whose metadata was removed.
+    MetadataRemoved,
+    /// Payloads that start like metadata but are not.
     FalsePositive,
-    /// Sessions that have come to this path from another.
-    Moved,
-    /// Copies of packets that were sent on it.
+    /// Sessions that moved to this path from another.
+    SessionMoved,
+    /// Duplicate packets sent on this path.
     Duplicated,
-    /// Packets that had no room for a number, and so no copy.
+    /// Packets not duplicated because a sequence number did not fit.
     TooBigToDuplicate,
-    /// The later one of two of the peer's.
-    Eliminated,
-    /// Metadata in the peer's name with a wrong signature.
+    /// Duplicate packets from the peer that were discarded.
+    DuplicateEliminated,
+    /// Metadata that claims to be from the peer but has an invalid signature.
     Forged,
-    /// Signed words that had come before or were outdated.
+    /// Signed metadata that was replayed or outdated.
     Stale,
-    /// Requests for metadata that were sent.
+    /// Enable-metadata requests sent.
     SentEnable,
-    /// Those that were believed.
+    /// Enable-metadata requests accepted from the peer.
     ReceivedEnable,
-    /// BFD packets that were sent.
+    /// BFD packets sent.
     SentHello,
-    /// Those of the peer that were believed.
-    HeardHello,
-    /// Those that did not come.
+    /// BFD packets accepted from the peer.
+    ReceivedHello,
+    /// BFD packets that were expected from the peer but did not arrive.
     MissedHello,
-    /// Times that the path has failed.
+    /// Failures of the path.
     Flap,
-    /// Times that the peer has begun anew.
+    /// Restarts of the peer without its sessions.
     PeerLost,
-    /// Sessions of which nothing has come for the inactivity timeout.
-    Suspect,
-    /// Those that were asked about.
-    Probing,
-    /// Sessions that the peer has got back from here.
-    Recovered,
-    /// Sessions that this router has got back from the peer.
-    Rebuilt,
-    /// Sessions about which the peer has not answered.
-    Lost,
+    /// Sessions that received nothing for the inactivity timeout.
+    SessionSuspect,
+    /// Inactive sessions for which the peer was probed.
+    SessionProbed,
+    /// Sessions that the peer restored from this router's state.
+    SessionRecovered,
+    /// Sessions that this router restored from the peer's state.
+    SessionRebuilt,
+    /// Sessions whose probes the peer did not answer.
+    SessionLost,
 }
 
 /// The event counters of one peer path.
 #[derive(Debug, Default)]
 pub struct PathCounters {
-    counts: [AtomicU64; Count::Lost as usize + 1],
-    times: [AtomicU64; RECOVERY_BOUNDS.len() + 1],
-    /// Half the round trips of probes; the first shard alone adds.
+    counts: [AtomicU64; PathCounter::SessionLost as usize + 1],
+    recovery_times: [AtomicU64; RECOVERY_BOUNDS.len() + 1],
+    /// One-way latencies, as half the round-trip time of probes. Only the first shard writes them.
     pub latencies: Histogram,
 }
 
 impl PathCounters {
-    /// How often.
-    pub fn get(&self, what: Count) -> u64 {
-        let count = self.counts.get(what as usize);
+    /// The current value of one counter.
+    pub fn get(&self, kind: PathCounter) -> u64 {
+        let count = self.counts.get(kind as usize);
         count.map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// How many recoveries are in each class of [`RECOVERY_BOUNDS`].
-    pub fn times(&self) -> [u64; RECOVERY_BOUNDS.len() + 1] {
-        self.times.each_ref().map(|it| it.load(Ordering::Relaxed))
+    /// The number of session recoveries in each bucket of [`RECOVERY_BOUNDS`].
+    pub fn recovery_times(&self) -> [u64; RECOVERY_BOUNDS.len() + 1] {
+        self.recovery_times
+            .each_ref()
+            .map(|it| it.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn count(&self, what: Count) {
-        self.count_many(what, 1);
+    pub(crate) fn count(&self, kind: PathCounter) {
+        self.count_many(kind, 1);
     }
 
-    pub(crate) fn count_many(&self, what: Count, many: u64) {
-        add(self.counts.get(what as usize), many);
+    pub(crate) fn count_many(&self, kind: PathCounter, amount: u64) {
+        add(self.counts.get(kind as usize), amount);
     }
 
-    pub(crate) fn note(&self, note: Note) {
+    pub(crate) fn count_recovery_event(&self, note: HealthEvent) {
         self.count(match note {
-            Note::Suspect => Count::Suspect,
-            Note::Probing => Count::Probing,
-            Note::Lost => Count::Lost,
-            Note::Recovered(took) => {
+            HealthEvent::Suspect => PathCounter::SessionSuspect,
+            HealthEvent::Probing => PathCounter::SessionProbed,
+            HealthEvent::Lost => PathCounter::SessionLost,
+            HealthEvent::Recovered(took) => {
                 let class = RECOVERY_BOUNDS.partition_point(|bound| *bound < took);
-                add(self.times.get(class), 1);
-                Count::Recovered
+                add(self.recovery_times.get(class), 1);
+                PathCounter::SessionRecovered
             }
         });
     }
 }
 
-fn add(counter: Option<&AtomicU64>, many: u64) {
+fn add(counter: Option<&AtomicU64>, amount: u64) {
     if let Some(counter) = counter {
-        counter.fetch_add(many, Ordering::Relaxed);
+        counter.fetch_add(amount, Ordering::Relaxed);
     }
 }

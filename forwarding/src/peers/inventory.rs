@@ -36,7 +36,7 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Starts an inventory for each peer that has answered since the takeover. Returns whether any is new.
     pub(crate) fn start(&mut self, peers: &Peers) -> bool {
-        let Some(since) = peers.spoken_since.filter(|_| peers.recovers()) else {
+        let Some(since) = peers.active_since.filter(|_| peers.is_recovery_enabled()) else {
             return false;
         };
         let mut is_started = false;

@@ -22,42 +22,43 @@ use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::PORT;
 
-pub use counters::{Count, PathCounters, RECOVERY_BOUNDS};
+pub use counters::{PathCounter, PathCounters, RECOVERY_BOUNDS};
 pub(crate) use restart::InheritedPeers;
 
 /// A snapshot of all peer paths.
 #[derive(Debug, Default)]
 pub struct Peers {
-    /// What it was made of.
+    /// The SVR plan from which the snapshot was built.
     pub plan: Arc<svr::Plan>,
-    /// In the plan's order.
-    pub paths: Vec<KnownPath>,
-    /// Since when this node has the role; `None` on standby.
-    pub spoken_since: Option<Instant>,
+    /// The paths, in the plan's order.
+    pub paths: Vec<PathSnapshot>,
+    /// When this node became active; `None` on standby.
+    pub active_since: Option<Instant>,
 }
 
-/// A path with what is known of it.
+/// The configuration, state and counters of one peer path.
 #[derive(Clone, Debug)]
-pub struct KnownPath {
-    /// What the configuration says.
+pub struct PathSnapshot {
+    /// The path's configuration.
     pub plan: Arc<PathPlan>,
-    /// What its machine does.
+    /// The state reported by the path's state machine.
     pub state: PathState,
-    /// What has happened on it.
-    pub tally: Arc<PathCounters>,
+    /// The path's event counters.
+    pub counters: Arc<PathCounters>,
     pub(crate) mtu: Arc<path_mtu::PathMtu>,
-    /// Shared by all paths to the peer.
+    /// Replay protection, shared by all paths to the peer.
     pub(crate) replay: Arc<replay::ReplayGuard>,
 }
 
 impl Peers {
-    /// Whether lost sessions are asked for.
-    pub(crate) fn recovers(&self) -> bool {
+    /// Whether recovery of lost sessions is enabled.
+    pub(crate) fn is_recovery_enabled(&self) -> bool {
         self.plan.recovery != Recovery::Disabled
     }
 
-    /// When peers, or NATs on the way to them, have last lost sessions. One that is learnt later may have been earlier.
-    pub(crate) fn losses(&self) -> impl Iterator<Item = Instant> {
+    /// The times at which each peer, or a NAT on the path to it, last lost session state. A loss that is detected later
+    /// may have an earlier time.
+    pub(crate) fn state_loss_times(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
         paths
             .flat_map(|it| {
@@ -79,43 +80,44 @@ impl Peers {
     }
 
     /// The paths that end at the address `local` of `interface`.
-    pub(crate) fn at(
+    pub(crate) fn paths_at(
         &self,
         interface: Giid,
         local: IpAddr,
-    ) -> impl Iterator<Item = &KnownPath> + Clone {
+    ) -> impl Iterator<Item = &PathSnapshot> + Clone {
         let paths = self.paths.iter();
         paths.filter(move |it| (it.plan.interface, it.plan.local) == (interface, local))
     }
 
-    /// The path between `local` and `remote`. Of a peer that has one path here only, it is that, wherever its packets come from.
-    pub(crate) fn between(
+    /// The path to `peer` between `local` and `remote`. If the peer has only one path at `local`, that path matches any
+    /// `remote`.
+    pub(crate) fn path_between(
         &self,
         (interface, local): (Giid, IpAddr),
         (peer, remote): (&str, IpAddr),
-    ) -> Option<&KnownPath> {
+    ) -> Option<&PathSnapshot> {
         let mut paths = self
-            .at(interface, local)
+            .paths_at(interface, local)
             .filter(|it| it.plan.peer.as_str() == peer);
         let exact = paths.clone().find(|it| it.leads_to(remote));
         exact.or_else(|| paths.next().filter(|_| paths.next().is_none()))
     }
 
-    /// The paths to `peer` that may work.
-    pub(crate) fn usable<'a>(&'a self, peer: &str) -> impl Iterator<Item = &'a KnownPath> {
+    /// The paths to `peer` that are not down.
+    pub(crate) fn usable<'a>(&'a self, peer: &str) -> impl Iterator<Item = &'a PathSnapshot> {
         let paths = self.paths.iter();
         paths.filter(move |it| it.plan.peer.as_str() == peer && it.state.status != Status::Down)
     }
 }
 
-impl KnownPath {
-    /// What the peer calls it too.
+impl PathSnapshot {
+    /// The path's ID, which both routers compute identically.
     pub(crate) fn id(&self) -> PathId {
         let own = self.state.observed.map_or(self.plan.local, |it| it.ip);
         svr::waypoint::path_id([own, self.state.remote.ip])
     }
 
-    /// Whether the peer sees our hellos come from where they leave.
+    /// Whether the peer sees hellos with their original source address and port, so that there is no NAT.
     pub(crate) fn is_direct(&self) -> bool {
         self.state.observed == Some(Endpoint::new(self.plan.local, PORT))
     }
@@ -124,13 +126,13 @@ impl KnownPath {
     /// its idle TCP connection for UDP.
     pub(crate) fn keepalive(&self, is_encrypted: bool) -> Option<core::time::Duration> {
         self.plan.keepalive.filter(|_| {
-            self.state.takes_checks()
+            self.state.supports_health_checks()
                 && self.state.status != Status::Down
                 && (is_encrypted || !self.is_direct())
         })
     }
 
-    /// Whether the peer is at this address, or is said to be.
+    /// Whether `remote` is the peer's observed or configured address.
     pub(crate) fn leads_to(&self, remote: IpAddr) -> bool {
         self.state.remote.ip == remote || self.plan.remote == remote
     }

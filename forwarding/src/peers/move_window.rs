@@ -5,34 +5,36 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// Of all shards together: half of what waits at a port, and a hundred thousand moves a second over a round trip of 40 ms.
-const MOVES: usize = 4_096;
-/// When a full window has not opened for so long, what is in it has been lost.
+/// The limit on unacknowledged moves over all shards. It is half a port's receive buffer, and allows 100,000 moves per
+/// second at a round-trip time of 40 ms.
+const MAX_UNACKED_MOVES: usize = 4_096;
+/// Outstanding moves are considered lost if no move has been sent for this long.
 const ACK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// One shard's unacknowledged path moves.
 #[derive(Debug, Default)]
 pub(crate) struct MoveWindow {
-    unanswered: usize,
-    lost_at: Instant,
+    unacked: usize,
+    expires_at: Instant,
 }
 
 impl MoveWindow {
-    pub(crate) fn sent(&mut self, now: Instant) {
-        let before = if now < self.lost_at {
-            self.unanswered
+    pub(crate) fn on_sent(&mut self, now: Instant) {
+        let before = if now < self.expires_at {
+            self.unacked
         } else {
             0
         };
-        (self.unanswered, self.lost_at) = (before + 1, now + ACK_TIMEOUT);
+        (self.unacked, self.expires_at) = (before + 1, now + ACK_TIMEOUT);
     }
 
-    pub(crate) const fn answered(&mut self) {
-        self.unanswered = self.unanswered.saturating_sub(1);
+    pub(crate) const fn on_ack(&mut self) {
+        self.unacked = self.unacked.saturating_sub(1);
     }
 
-    /// Until when one of so many `shards` waits with further moves, unless answers come.
+    /// If this shard's share of the window is full, the time until which it must pause moves unless acknowledgements
+    /// arrive.
     pub(crate) fn closed_until(&self, shards: usize) -> Option<Instant> {
-        (self.unanswered * shards >= MOVES).then_some(self.lost_at)
+        (self.unacked * shards >= MAX_UNACKED_MOVES).then_some(self.expires_at)
     }
 }

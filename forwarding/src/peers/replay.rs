@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use types::Instant;
-use wire::svr::Speaker;
+use wire::svr::SenderId;
 
 /// How far the horizon lies behind the latest hello. It exceeds a packet's wait for a neighbour.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ pub(crate) struct ReplayGuard {
 
 #[derive(Debug, Default)]
 struct History {
-    speaker: Option<Speaker>,
+    speaker: Option<SenderId>,
     contexts: BTreeSet<ContextId>,
 }
 
@@ -47,7 +47,7 @@ impl ReplayGuard {
     }
 
     /// Follows a hello that has echoed our random BFD discriminator.
-    pub(crate) fn advance(&self, speaker: Speaker, sent_us: u64, now: Instant) {
+    pub(crate) fn advance(&self, speaker: SenderId, sent_us: u64, now: Instant) {
         // Another process may have accepted what was sent before this guard existed.
         let age = now.saturating_since(self.since).min(MAX_AGE);
         let horizon_us = sent_us.saturating_sub(u64::try_from(age.as_micros()).unwrap_or_default());

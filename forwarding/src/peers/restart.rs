@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use types::{Name, SessionChange};
 
-/// The peers for which sessions were replicated here. Of all packets, only outgoing hellos take the lock.
+/// The SVR peers whose sessions were replicated to this node. In the packet path, only outgoing hellos take the lock.
 #[derive(Debug, Default)]
 pub(crate) struct InheritedPeers(Mutex<BTreeSet<Name>>);
 
 impl InheritedPeers {
-    /// What the active node tells its standby.
-    pub(crate) fn hear(&self, changes: &[SessionChange]) {
+    /// Records the peers named in session changes replicated from the active node.
+    pub(crate) fn record_changes(&self, changes: &[SessionChange]) {
         self.add(changes.iter().filter_map(|change| match change {
             SessionChange::Put(record) => record.peering.as_ref().map(|it| &it.peer),
             SessionChange::Remove { .. } => None,
@@ -31,7 +31,7 @@ impl InheritedPeers {
         }
     }
 
-    pub(crate) fn lacks(&self, peer: &Name) -> bool {
+    pub(crate) fn is_missing(&self, peer: &Name) -> bool {
         !self.0.lock().contains(peer)
     }
 }

@@ -16,8 +16,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match (self.evict(key, shortage), shortage) {
             (Some(record), _) => {
-                self.state.gone.push(record);
-                self.env.shared.release(&mut self.state.gone, self.env.now);
+                self.state.ended.push(record);
+                self.env.shared.release(&mut self.state.ended, self.env.now);
                 Ok(())
             }
             (None, Shortage::Host) => Err(DropReason::HostLimit),
@@ -42,7 +42,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.env
             .counters
             .session_stats
-            .close(&record, why, self.env.unix_ms);
+            .record_end(&record, why, self.env.unix_ms);
         Some(record)
     }
 

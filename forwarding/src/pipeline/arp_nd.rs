@@ -1,66 +1,78 @@
-//! Answers ARP and neighbour discovery, and learns neighbours from them.
+//! Replies to ARP and Neighbor Discovery requests, and learns neighbours from them.
 //!
-//! Virtual addresses answer with the virtual MAC, on the active node alone; the node's own addresses
-//! answer always, with the device's MAC. The Ethernet source is the MAC that the answer names, so
-//! that switches learn where the virtual MAC is (RFC 9568 §8.1.2).
+//! Only the active node replies for virtual addresses, with the virtual MAC. A node always replies for its own
+//! addresses, with the device's MAC. The Ethernet source is the advertised MAC, so that switches learn where the
+//! virtual MAC is (RFC 9568 §8.1.2).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use neighbor::{Event, Heard};
+use neighbor::{Event, MessageKind};
 use types::MacAddr;
 use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
 use super::{Outcome, Pipeline};
-use crate::model::plan::{Interface, OwnRole};
+use crate::model::plan::{AddressKind, Interface};
 use crate::neighbors::conflicts::AddressConflict;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Any ARP packet has done its work here.
-    pub(super) fn arp(&mut self, interface: &Interface, packet: arp::Packet) -> Outcome {
+    /// Handles an ARP packet: learns the sender, and replies to requests for the router's addresses.
+    pub(super) fn handle_arp(&mut self, interface: &Interface, packet: arp::Packet) -> Outcome {
         let sender = packet.sender;
-        self.claimed(interface, IpAddr::V4(sender.ip), sender.mac);
-        // A probe has no sender (RFC 5227), and whoever claims our address is not our neighbour.
-        let anonymous = sender.ip.is_unspecified();
-        let learnable = !anonymous && self.env.topology.own(IpAddr::V4(sender.ip)).is_none();
+        self.check_address_conflict(interface, IpAddr::V4(sender.ip), sender.mac);
+        // An ARP probe has no sender address (RFC 5227), and a host that claims a router address is not learned.
+        let is_probe = sender.ip.is_unspecified();
+        let learnable = !is_probe
+            && self
+                .env
+                .topology
+                .own_address(IpAddr::V4(sender.ip))
+                .is_none();
         let announced = sender.ip == packet.target.ip;
         match packet.operation {
             arp::Operation::Reply => {
                 if learnable {
                     let kind = if announced {
-                        Heard::Gratuitous
+                        MessageKind::Gratuitous
                     } else {
-                        Heard::Reply
+                        MessageKind::Reply
                     };
-                    self.hear(interface, IpAddr::V4(sender.ip), sender.mac, kind);
+                    self.learn_neighbor(interface, IpAddr::V4(sender.ip), sender.mac, kind);
                 }
             }
             arp::Operation::Request if announced => {
                 if learnable {
-                    self.hear(
+                    self.learn_neighbor(
                         interface,
                         IpAddr::V4(sender.ip),
                         sender.mac,
-                        Heard::Gratuitous,
+                        MessageKind::Gratuitous,
                     );
                 }
             }
             arp::Operation::Request => {
-                let asked = IpAddr::V4(packet.target.ip);
-                let Some(mac) = self.answering_mac(interface, asked) else {
+                let target = IpAddr::V4(packet.target.ip);
+                let Some(mac) = self.answering_mac(interface, target) else {
                     return Outcome::Consumed;
                 };
                 if learnable {
-                    self.hear(interface, IpAddr::V4(sender.ip), sender.mac, Heard::Request);
+                    self.learn_neighbor(
+                        interface,
+                        IpAddr::V4(sender.ip),
+                        sender.mac,
+                        MessageKind::Request,
+                    );
                 }
                 let ours = arp::Station {
                     mac,
                     ip: packet.target.ip,
                 };
-                if is_station(sender.mac) && self.env.topology.own(sender.ip.into()).is_none() {
+                if is_unicast_mac(sender.mac)
+                    && self.env.topology.own_address(sender.ip.into()).is_none()
+                {
                     build::arp_reply(&mut self.state.scratch, ours, sender);
-                    self.send_own(interface);
+                    self.send_generated(interface);
                     return Outcome::Sent;
                 }
             }
@@ -68,8 +80,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         Outcome::Consumed
     }
 
-    /// Any message of neighbour discovery has done its work here.
-    pub(super) fn ndp(
+    /// Handles a Neighbor Discovery message: replies to solicitations and learns from advertisements.
+    pub(super) fn handle_ndp(
         &mut self,
         interface: &Interface,
         ip: &IpPacket,
@@ -77,7 +89,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Outcome {
         match message {
             Message::NeighborSolicitation { target, source_mac } => {
-                self.solicited(interface, ip, target, source_mac)
+                self.handle_solicitation(interface, ip, target, source_mac)
             }
             Message::NeighborAdvertisement {
                 target,
@@ -85,14 +97,14 @@ impl<O: Outbox> Pipeline<'_, O> {
                 flags,
             } => {
                 let mac = target_mac.unwrap_or(ip.src_mac);
-                self.claimed(interface, IpAddr::V6(target), mac);
+                self.check_address_conflict(interface, IpAddr::V6(target), mac);
                 let ours = self
                     .env
                     .topology
                     .own_on(interface, IpAddr::V6(target))
                     .is_some();
-                if let (Some(kind), false) = (heard(flags), ours) {
-                    self.hear(interface, IpAddr::V6(target), mac, kind);
+                if let (Some(kind), false) = (advertisement_kind(flags), ours) {
+                    self.learn_neighbor(interface, IpAddr::V6(target), mac, kind);
                 }
                 Outcome::Consumed
             }
@@ -101,74 +113,88 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn solicited(
+    fn handle_solicitation(
         &mut self,
         interface: &Interface,
         ip: &IpPacket,
         target: Ipv6Addr,
         source_mac: Option<MacAddr>,
     ) -> Outcome {
-        let asker_mac = source_mac.unwrap_or(ip.src_mac);
-        self.claimed(interface, ip.src, asker_mac);
+        let requester_mac = source_mac.unwrap_or(ip.src_mac);
+        self.check_address_conflict(interface, ip.src, requester_mac);
         let Some(mac) = self.answering_mac(interface, IpAddr::V6(target)) else {
             return Outcome::Consumed;
         };
         let ours = ndp::Station { mac, ip: target };
-        let IpAddr::V6(asker) = ip.src else {
+        let IpAddr::V6(requester) = ip.src else {
             return Outcome::Consumed;
         };
-        if asker.is_unspecified() {
-            // Somebody probes for our address: everybody shall hear that it is taken.
+        if requester.is_unspecified() {
+            // Duplicate address detection for a router address: defend it with an advertisement to all nodes.
             build::unsolicited_na(&mut self.state.scratch, ours);
-            self.send_own(interface);
+            self.send_generated(interface);
             return Outcome::Sent;
         }
-        if !is_station(asker_mac)
+        if !is_unicast_mac(requester_mac)
             || self
                 .env
                 .topology
-                .own_on(interface, IpAddr::V6(asker))
+                .own_on(interface, IpAddr::V6(requester))
                 .is_some()
         {
             return Outcome::Consumed;
         }
-        self.hear(interface, IpAddr::V6(asker), asker_mac, Heard::Request);
-        let asker = ndp::Station {
-            mac: asker_mac,
-            ip: asker,
+        self.learn_neighbor(
+            interface,
+            IpAddr::V6(requester),
+            requester_mac,
+            MessageKind::Request,
+        );
+        let requester = ndp::Station {
+            mac: requester_mac,
+            ip: requester,
         };
-        build::neighbor_advertisement(&mut self.state.scratch, ours, asker);
-        self.send_own(interface);
+        build::neighbor_advertisement(&mut self.state.scratch, ours, requester);
+        self.send_generated(interface);
         Outcome::Sent
     }
 
-    /// The MAC address that answers for `address` on this interface now, if any does.
+    /// The MAC address with which this node currently replies for `address` on `interface`, if it does.
     fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         match self.env.topology.own_on(interface, address) {
-            Some(own) if self.shows(interface, own) => Some(interface.mac_for(own.role, address)),
+            Some(own) if self.advertises_address(interface, own) => {
+                Some(interface.mac_for(own.kind, address))
+            }
             Some(_) | None => self.env.proxy_mac(interface, address),
         }
     }
 
-    /// Somebody says that it has `address`. Where this node answers for that as the active one, it matters.
-    fn claimed(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
+    /// Reports a conflict if another host claims `address` while this node serves it as a virtual address.
+    fn check_address_conflict(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
         let own = self.env.topology.own_on(interface, address);
-        let is_contested =
-            own.is_some_and(|own| own.role == OwnRole::Virtual && self.shows(interface, own));
-        if is_contested && is_station(mac) {
-            self.out.claimed(AddressConflict {
+        let is_served_here = own.is_some_and(|own| {
+            own.kind == AddressKind::Virtual && self.advertises_address(interface, own)
+        });
+        if is_served_here && is_unicast_mac(mac) {
+            self.out.report_address_conflict(AddressConflict {
                 interface: interface.plan.giid,
                 ip: address,
                 mac,
-                is_our_mac: mac == interface.mac_for(OwnRole::Virtual, address),
-                heard_at: self.env.now,
+                is_our_mac: mac == interface.mac_for(AddressKind::Virtual, address),
+                last_seen_at: self.env.now,
             });
         }
     }
 
-    fn hear(&mut self, interface: &Interface, ip: IpAddr, mac: MacAddr, kind: Heard) {
-        if is_station(mac) && is_unicast(ip) {
-            self.out.notify_neighbors(Event::Heard {
+    fn learn_neighbor(
+        &mut self,
+        interface: &Interface,
+        ip: IpAddr,
+        mac: MacAddr,
+        kind: MessageKind,
+    ) {
+        if is_unicast_mac(mac) && is_unicast(ip) {
+            self.out.notify_neighbors(Event::Received {
                 interface: interface.plan.giid,
                 ip,
                 mac,
@@ -178,18 +204,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-/// RFC 4861 §7.2.5: an unsolicited advertisement that may not override says nothing new.
-const fn heard(flags: AdvertisementFlags) -> Option<Heard> {
+/// Classifies a neighbour advertisement. An unsolicited one without the Override flag is ignored (RFC 4861 §7.2.5).
+const fn advertisement_kind(flags: AdvertisementFlags) -> Option<MessageKind> {
     match (flags.solicited, flags.overrides) {
-        (true, true) => Some(Heard::Reply),
-        (true, false) => Some(Heard::ReplyWithoutOverride),
-        (false, true) => Some(Heard::Gratuitous),
+        (true, true) => Some(MessageKind::Reply),
+        (true, false) => Some(MessageKind::ReplyWithoutOverride),
+        (false, true) => Some(MessageKind::Gratuitous),
         (false, false) => None,
     }
 }
 
-/// Whether a single station can have this MAC address.
-fn is_station(mac: MacAddr) -> bool {
+/// Whether `mac` is a nonzero unicast MAC address.
+fn is_unicast_mac(mac: MacAddr) -> bool {
     !mac.is_group() && mac != MacAddr::ZERO
 }
 

@@ -5,9 +5,10 @@
 
 use session::Segment;
 use session::policy::{Route, TransportEnforcement, Verdict};
-use session::table::{Hit, Hops, NewSession, Slot};
+use session::table::{Hops, NewSession, SessionMatch, Slot};
 use types::{
-    Coverage, Direction, DropReason, End, Endpoint, FlowKey, GroupId, Name, Peering, Protocol,
+    Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Peering, Protocol, SessionSyncState,
+    SvrRole,
 };
 use wire::Payload;
 use wire::build;
@@ -21,8 +22,8 @@ use crate::state::outbox::{Outbox, QueuedFrame, Stage};
 use crate::state::steering::Arrival;
 use crate::stats::sessions::{Setup, Transport};
 
-/// How a session's packets arrive and leave.
-pub(super) struct Wiring {
+/// The ingress interface, flow keys and next hops of a new session.
+pub(super) struct SessionSetup {
     pub(super) ingress: types::Giid,
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
@@ -31,17 +32,18 @@ pub(super) struct Wiring {
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Opens the session that this packet begins; `None` if the packet was queued, here or for another shard.
-    pub(super) fn open(
+    /// Opens a session for the first packet of a flow. Returns `None` if the packet was queued or handed to another
+    /// shard.
+    pub(super) fn open_session(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
         segment: Option<Segment>,
-    ) -> Result<Option<Hit>, DropReason> {
+    ) -> Result<Option<SessionMatch>, DropReason> {
         let env = self.env;
         check_martian(&packet.ip)?;
-        if env.topology.own(key.src.ip).is_some() {
+        if env.topology.own_address(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decider().decide(interface, key);
@@ -51,10 +53,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(None);
         }
         let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
-        let must_wait = self.state.is_crowded && packet.stage != Stage::Hairpin;
+        let must_wait = self.state.is_overloaded && packet.stage != Stage::Hairpin;
         // The first fragment may be queued. A later one follows it, and is checked when it leaves the queue.
         if !(must_wait && decision.is_ok() && packet.ip.is_later_fragment()) {
-            check_opener(packet, is_one_armed)?;
+            check_first_packet(packet, is_one_armed)?;
         }
         let SessionDecision {
             verdict,
@@ -62,36 +64,38 @@ impl<O: Outbox> Pipeline<'_, O> {
             path,
             ..
         } = decision.map_err(|it| env.refuse(&ingress(interface), key, it))?;
-        // The peer may know the connection, and judges it if it does not.
-        let asks_peer = matches!(verdict.route, Route::Peers(_)) && env.peers.recovers();
-        if !asks_peer && !is_one_armed {
+        // The SVR peer may still have the session, and applies the mid-flow check itself if it does not.
+        let peer_decides =
+            matches!(verdict.route, Route::Peers(_)) && env.peers.is_recovery_enabled();
+        if !peer_decides && !is_one_armed {
             self.check_mid_flow(interface, (packet, key), segment, (&verdict, group))?;
         }
         if must_wait {
-            self.let_wait(packet, key, verdict.tenant)?;
+            self.queue_first_packet(packet, key, verdict.tenant)?;
             return Ok(None);
         }
         env.check_rate(interface.plan.giid, key, &verdict)?;
-        let wiring = if let Route::Peers(preference) = verdict.route {
+        let setup = if let Route::Peers(preference) = verdict.route {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
             }
             self.check_limits(key)?;
-            self.wire_to_peer(interface, key, preference, self.encrypts(verdict.service))?
+            self.setup_peer_session(interface, key, preference, self.encrypts(verdict.service))?
         } else {
             if matches!(path, Err(DropReason::NoRoute)) {
                 self.send_icmp_error(packet, Cause::NoRoute);
             }
-            self.wire_locally(interface, key, path?)?
+            self.setup_local_session(interface, key, path?)?
         };
-        let slot = self.establish(wiring, &verdict, segment)?;
-        Ok(Some(Hit {
+        let slot = self.establish(setup, &verdict, segment)?;
+        Ok(Some(SessionMatch {
             slot,
             direction: Direction::Forward,
         }))
     }
 
-    /// With destination NAT, only the decision tells which shard owns a new flow. Returns whether that is another one.
+    /// Hands the packet over if destination NAT puts its flow on another shard, which is known only after the decision.
+    /// Returns whether it did.
     fn hand_to_owner(
         &mut self,
         packet: &mut Packet<'_>,
@@ -106,18 +110,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             .shared
             .steering
             .shard(&FlowKey { dst, ..*key }, Arrival::Inside);
-        Ok(self.give(owner, packet, Stage::Home(*key))?.is_some())
+        Ok(self
+            .hand_to_shard(owner, packet, Stage::AtOwner(*key))?
+            .is_some())
     }
 
     /// Allocates the translation of a session that involves no peer.
-    fn wire_locally(
+    fn setup_local_session(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
         path: SessionPath,
-    ) -> Result<Wiring, DropReason> {
+    ) -> Result<SessionSetup, DropReason> {
         self.check_limits(key)?;
-        Ok(Wiring {
+        Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
             reverse: self.translate(key, path)?,
@@ -126,51 +132,51 @@ impl<O: Outbox> Pipeline<'_, O> {
         })
     }
 
-    /// Puts a session into the table. If that refuses, the mapping of its source is given back.
+    /// Inserts a session into the table. On failure, releases its NAT mapping.
     pub(super) fn establish(
         &mut self,
-        wiring: Wiring,
+        setup: SessionSetup,
         verdict: &Verdict<'_>,
         segment: Option<Segment>,
     ) -> Result<Slot, DropReason> {
-        let original = match wiring.peering.as_deref() {
-            None => Some(wiring.forward),
-            Some(peering) => (peering.end == End::Responder).then_some(peering.context),
+        let original = match setup.peering.as_deref() {
+            None => Some(setup.forward),
+            Some(peering) => (peering.end == SvrRole::Responder).then_some(peering.context),
         };
-        let context = wiring.peering.as_deref().map(|it| it.context);
-        let protocol = context.unwrap_or(wiring.forward).protocol;
+        let context = setup.peering.as_deref().map(|it| it.context);
+        let protocol = context.unwrap_or(setup.forward).protocol;
         let new = NewSession {
             id: self
                 .state
                 .ids
-                .make(self.env.decider().group_of(wiring.hops.forward)),
-            forward: wiring.forward,
-            reverse: wiring.reverse,
-            ingress: wiring.ingress,
-            forward_hop: wiring.hops.forward,
-            reverse_hop: wiring.hops.reverse,
+                .generate(self.env.decider().group_of(setup.hops.forward)),
+            forward: setup.forward,
+            reverse: setup.reverse,
+            ingress: setup.ingress,
+            forward_hop: setup.hops.forward,
+            reverse_hop: setup.hops.reverse,
             service: verdict.service.clone(),
             tenant: verdict.tenant.cloned(),
             segment,
             timeouts: verdict.timeouts,
             opened_unix_ms: self.env.unix_ms,
-            peering: wiring.peering,
+            peering: setup.peering,
         };
         let opened = self.state.table.open(new, self.env.now);
         match (opened, original) {
             (Ok(slot), _) => {
                 self.env.log_start(self.state.table.get(slot), verdict);
                 self.env.counters.opened.add(1);
-                self.note_setup(protocol, true);
+                self.record_setup(protocol, true);
             }
-            (Err(_), Some(key)) => self.untranslate(key, wiring.reverse),
+            (Err(_), Some(key)) => self.release_translation(key, setup.reverse),
             (Err(_), None) => {}
         }
         opened
     }
 
-    /// A first packet has been judged; the worker times that when its turn is over.
-    pub(super) fn note_setup(&mut self, protocol: Protocol, is_opened: bool) {
+    /// Records the outcome of a session setup. The worker measures its duration at the end of the loop iteration.
+    pub(super) fn record_setup(&mut self, protocol: Protocol, is_opened: bool) {
         self.state.setups.push(Setup {
             transport: Transport::of(protocol),
             is_opened,
@@ -178,34 +184,34 @@ impl<O: Outbox> Pipeline<'_, O> {
         });
     }
 
-    /// Sets a first packet aside until its tenant's turn.
-    pub(super) fn let_wait(
+    /// Queues a first packet in its tenant's queue, under overload.
+    pub(super) fn queue_first_packet(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
         tenant: Option<&Name>,
     ) -> Result<(), DropReason> {
         let is_heavy = self.state.table.is_heavy(key.src.ip);
-        if !self.state.first_packets.has_room(tenant, is_heavy) {
+        if !self.state.first_packets.has_capacity(tenant, is_heavy) {
             return Err(DropReason::QueueFull);
         }
-        let input = self.set_aside(packet, key);
+        let input = self.copy_for_queue(packet, key);
         self.state.first_packets.push(tenant, is_heavy, input);
         Ok(())
     }
 
-    /// A copy of a packet that goes on later, in this shard.
-    pub(super) fn set_aside(&self, packet: &Packet<'_>, key: &FlowKey) -> QueuedFrame {
+    /// Copies a packet for later processing in this shard.
+    pub(super) fn copy_for_queue(&self, packet: &Packet<'_>, key: &FlowKey) -> QueuedFrame {
         QueuedFrame {
             ingress: packet.ingress,
             frame: self.env.shared.pool.copy(packet.frame),
             offload: packet.offload,
-            stage: Stage::Home(*key),
+            stage: Stage::AtOwner(*key),
             queued_at: self.env.now,
         }
     }
 
-    /// TCP that does not begin with SYN belongs to a connection whose session is lost.
+    /// Applies `transport-state-enforcement` to a TCP packet that has no session and is not a SYN.
     pub(super) fn check_mid_flow(
         &mut self,
         interface: &Interface,
@@ -219,27 +225,38 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.state.aborted.contains(key) {
             return self.reset_sender(interface, packet);
         }
-        // A node that has released the role does not know the sessions of the next active node.
+        // A node that has released the active role does not have the new active node's sessions.
         let group = group.unwrap_or(interface.plan.group);
-        let coverage = if self.env.parts[group].has_role() && !self.awaits_peers() {
-            self.env.shared.coverage(group)
+        let sync_state = if self.env.parts[group].has_role() && !self.is_awaiting_peer_recovery() {
+            self.env.shared.sync_state(group)
         } else {
-            Coverage::CatchingUp
+            SessionSyncState::CatchingUp
         };
-        if coverage != Coverage::CatchingUp && self.state.orphans.is_new(key) {
+        if sync_state != SessionSyncState::CatchingUp && self.state.orphans.insert(key) {
             self.env.counters.orphans.add(1);
         }
-        match (verdict.enforcement, coverage) {
-            // A session opened now would be another one, with another port; a reset would end it for good.
-            (TransportEnforcement::Allow | TransportEnforcement::Reset, Coverage::CatchingUp)
-            | (TransportEnforcement::Reset, Coverage::Severed) => Err(DropReason::SessionAwaited),
-            // Cut off from everybody, what policy allows is better than nothing.
-            (TransportEnforcement::Allow, Coverage::Complete | Coverage::Severed) => Ok(()),
+        match (verdict.enforcement, sync_state) {
+            // The session may still arrive by replication. A new one would get another NAT port, and a reset would end
+            // the connection.
+            (
+                TransportEnforcement::Allow | TransportEnforcement::Reset,
+                SessionSyncState::CatchingUp,
+            )
+            | (TransportEnforcement::Reset, SessionSyncState::Severed) => {
+                Err(DropReason::SessionAwaited)
+            }
+            // An isolated node cannot expect the session, so it opens a new one if policy allows.
+            (
+                TransportEnforcement::Allow,
+                SessionSyncState::Complete | SessionSyncState::Severed,
+            ) => Ok(()),
             (
                 TransportEnforcement::Block,
-                Coverage::Complete | Coverage::CatchingUp | Coverage::Severed,
+                SessionSyncState::Complete
+                | SessionSyncState::CatchingUp
+                | SessionSyncState::Severed,
             ) => Err(DropReason::MidFlowTcp),
-            (TransportEnforcement::Reset, Coverage::Complete) => {
+            (TransportEnforcement::Reset, SessionSyncState::Complete) => {
                 self.reset_sender(interface, packet)
             }
         }
@@ -251,7 +268,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
     ) -> Result<(), DropReason> {
         if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
-            self.send_own(interface);
+            self.send_generated(interface);
         }
         Err(DropReason::MidFlowTcp)
     }
@@ -270,7 +287,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let is_transit = [ip.src, ip.dst]
             .iter()
-            .all(|it| env.topology.own(*it).is_none())
+            .all(|it| env.topology.own_address(*it).is_none())
             && check_martian(&ip).is_ok();
         let decision = env
             .decider()
@@ -278,13 +295,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             .ok()
             .filter(|it| is_transit && it.is_one_armed());
         let path = decision.ok_or(DropReason::UnsolicitedIcmp)?.path?;
-        let way = self.way(packet, path.hops.forward, ip.dst)?;
+        let way = self.resolve_egress(packet, path.hops.forward, ip.dst)?;
         self.send(packet, way)
     }
 }
 
-/// The key with which answers to `key` arrive, if its source leaves as `source`.
-pub(super) const fn answers(key: &FlowKey, source: Endpoint) -> FlowKey {
+/// The flow key of replies to `key`, when its source is translated to `source`.
+pub(super) const fn reply_key(key: &FlowKey, source: Endpoint) -> FlowKey {
     FlowKey {
         src: key.dst,
         dst: source,
@@ -292,15 +309,14 @@ pub(super) const fn answers(key: &FlowKey, source: Endpoint) -> FlowKey {
     }
 }
 
-/// What can open a session: not a fragment that says nothing of ports, nor an answer to a ping that
-/// nobody sent.
-fn check_opener(packet: &Packet<'_>, is_one_armed: bool) -> Result<(), DropReason> {
+/// Checks that a packet may open a session. Non-first fragments, which have no ports, and unsolicited ICMP may not.
+fn check_first_packet(packet: &Packet<'_>, is_one_armed: bool) -> Result<(), DropReason> {
     match packet.ip.payload {
         Payload::Tcp { .. }
         | Payload::Udp { .. }
         | Payload::Echo { request: true, .. }
         | Payload::Other => Ok(()),
-        // The request went to the host directly.
+        // On a one-armed path, the echo request bypassed the router.
         Payload::Echo { .. } if is_one_armed => Ok(()),
         Payload::LaterFragment => Err(DropReason::FragmentWithoutFirst),
         Payload::Echo { request: false, .. }

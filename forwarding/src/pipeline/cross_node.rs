@@ -10,7 +10,7 @@
 //!  LAN ◄──────────── by its own link, under its own MAC address ─┘◄───────────────── WAN
 //! ```
 
-use session::table::{Hit, Session};
+use session::table::{Session, SessionMatch};
 use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
@@ -18,14 +18,14 @@ use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Whether it is for the other node to handle packets of this session.
-    pub(super) fn is_foreign(&self, hit: Hit) -> bool {
+    /// Whether the session belongs to a redundancy group that this node does not forward for.
+    pub(super) fn is_owned_by_peer(&self, hit: SessionMatch) -> bool {
         let session = self.state.table.get(hit.slot);
         session.is_some_and(|session| !self.env.parts[session.id().group()].forwards())
     }
 
-    /// Whether it is for the other node to open a session for `key`.
-    pub(super) fn begins_elsewhere(&self, interface: &Interface, key: &FlowKey) -> bool {
+    /// Whether a new session for `key` would belong to a redundancy group that this node does not forward for.
+    pub(super) fn would_be_owned_by_peer(&self, interface: &Interface, key: &FlowKey) -> bool {
         let parts = &self.env.parts;
         let is_elsewhere = |group: GroupId| !parts[group].forwards();
         parts.stands_by()
@@ -36,40 +36,55 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .is_ok_and(|it| it.group.is_some_and(is_elsewhere))
     }
 
-    /// Whether the other node has got this packet first.
-    pub(super) fn has_crossed(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
-        !self.env.part(interface).forwards() && packet.ip.dst_mac != interface.mac
+    /// Whether the packet was received by the other node and relayed over the fabric.
+    pub(super) fn came_via_fabric(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
+        !self.env.role_on(interface).forwards() && packet.ip.dst_mac != interface.mac
     }
 
-    /// The session of such a packet may be better off there.
-    pub(super) fn offer_if_it_pays(&mut self, interface: &Interface, hit: Hit) {
+    /// Offers the session of a relayed packet to the other node, if moving it there would reduce fabric traffic.
+    pub(super) fn offer_session_to_peer(&mut self, interface: &Interface, hit: SessionMatch) {
         let out = &mut *self.out;
-        let repeated = |session: &Session, way| {
-            out.repeated(session.arrives_at(way), &session.key(way))
-                .volume
+        let offloaded_volume = |session: &Session, direction| {
+            out.offload_usage(
+                session.ingress_interface(direction),
+                &session.key(direction),
+            )
+            .volume
         };
-        let has_way = |egress| self.env.shared.reached_from_there.lock().contains(&egress);
+        let is_reachable_from_peer = |egress| {
+            self.env
+                .shared
+                .peer_verified_interfaces
+                .lock()
+                .contains(&egress)
+        };
         let table = &mut self.state.table;
-        table.offer_if_it_pays(hit, interface.plan.group, has_way, repeated);
+        table.offer_transfer_if_cheaper(
+            hit,
+            interface.plan.group,
+            is_reachable_from_peer,
+            offloaded_volume,
+        );
     }
 
-    /// Gives the other node a packet as it came. One that has crossed does not go back: nobody has its group just now.
-    pub(super) fn cross(
+    /// Sends a packet unchanged to the other node. A packet that came over the fabric is dropped instead, because
+    /// neither node forwards for its group.
+    pub(super) fn relay_to_owner_node(
         &mut self,
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.has_crossed(interface, packet) {
+        if self.came_via_fabric(interface, packet) {
             return Err(DropReason::Standby);
         }
         if !self
             .out
-            .cross(interface.plan.giid, packet.frame, packet.offload)
+            .relay_to_peer(interface.plan.giid, packet.frame, packet.offload)
         {
             return Err(DropReason::FabricDown);
         }
-        self.env.counters.crossed.add(1);
-        self.note_first(interface.port);
-        Ok(Outcome::Crossed)
+        self.env.counters.sent_to_peer.add(1);
+        self.report_first_packet(interface.port);
+        Ok(Outcome::SentToPeer)
     }
 }

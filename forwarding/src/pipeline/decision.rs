@@ -11,11 +11,11 @@ use session::table::Hops;
 use session::{Ingress, Route, Verdict};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
-use crate::model::plan::{Interface, Own, Topology};
+use crate::model::plan::{Interface, OwnAddress, Topology};
 use crate::model::routing::Routing;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 
-/// Everything that a decision depends on.
+/// Makes forwarding decisions for flows from a topology and a routing snapshot.
 #[derive(Clone, Copy)]
 pub(crate) struct Decider<'a> {
     pub(crate) topology: &'a Topology,
@@ -38,11 +38,11 @@ pub(crate) struct Delivery<'a> {
     pub(crate) egress: Option<Egress<'a>>,
     /// Why no service delivers the flow. Then only a firewall rule can allow it, and `egress` is from the FIB.
     pub(crate) bypass: Option<DropReason>,
-    /// Why the flow is dropped even if policy allows it.
-    pub(crate) obstacle: Option<DropReason>,
+    /// A reason to drop the flow even if policy allows it.
+    pub(crate) drop_reason: Option<DropReason>,
 }
 
-/// What happens to a flow that policy allows.
+/// The policy verdict and path of a permitted flow.
 pub(super) struct SessionDecision<'a> {
     pub(super) verdict: Verdict<'a>,
     /// The service-route of the path, if it has one.
@@ -53,7 +53,7 @@ pub(super) struct SessionDecision<'a> {
     pub(super) path: Result<SessionPath, DropReason>,
 }
 
-/// Where both directions leave, and how they are translated.
+/// The next hops of both directions of a session, and its address translation.
 #[derive(Clone, Copy)]
 pub(crate) struct SessionPath {
     pub(super) hops: Hops,
@@ -61,7 +61,7 @@ pub(crate) struct SessionPath {
     pub(super) external: Option<IpAddr>,
     /// The destination after translation.
     pub(super) destination: Endpoint,
-    /// No failure of the forward path is known.
+    /// Whether the forward path has no known failure.
     pub(super) is_live: bool,
 }
 
@@ -83,7 +83,7 @@ impl CurrentPath {
     }
 }
 
-impl Env {
+impl BatchEnv {
     pub(crate) fn decider(&self) -> Decider<'_> {
         Decider {
             topology: &self.topology,
@@ -164,8 +164,13 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// Whether the address `own` answers on `interface` without a rule. An uplink does not see inner addresses.
-    pub(crate) fn check_exposure(self, interface: &Interface, own: Own) -> Result<(), DropReason> {
+    /// Checks whether the router address `own` accepts packets from `interface` by default. Inside addresses are hidden
+    /// from uplinks.
+    pub(crate) fn check_exposure(
+        self,
+        interface: &Interface,
+        own: OwnAddress,
+    ) -> Result<(), DropReason> {
         let home = self.topology.interface(own.port);
         let is_inner = home.is_some_and(|it| !self.is_uplink(it.plan.giid));
         if is_inner && self.is_uplink(interface.plan.giid) {
@@ -181,7 +186,7 @@ impl<'a> Decider<'a> {
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Delivery<'a> {
-        let classified = self.classified(key);
+        let classified = self.service_key(key);
         let selection = self.policy().select(from, &classified);
         self.delivery_by(selection, key, self.egress(selection, &classified, current))
     }
@@ -194,12 +199,12 @@ impl<'a> Decider<'a> {
         egress: Option<Egress<'a>>,
     ) -> Delivery<'a> {
         let mapped = self.policy().nat().to_local(key.dst.ip);
-        let classified = mapped.map_or(*key, |_| self.classified(key));
+        let classified = mapped.map_or(*key, |_| self.service_key(key));
         let mut delivery = Delivery {
             selection,
             egress,
             bypass: selection.service.is_none().then_some(DropReason::NoService),
-            obstacle: None,
+            drop_reason: None,
         };
         self.apply_fib(&mut delivery, classified.dst);
         if delivery.bypass.is_some() {
@@ -209,13 +214,14 @@ impl<'a> Decider<'a> {
             delivery.bypass = delivery.bypass.map(|_| DropReason::NoService);
             if delivery.is_to_peer() || delivery.egress.is_some_and(|it| it.hop.interface != inner)
             {
-                delivery.obstacle = Some(DropReason::NoService);
+                delivery.drop_reason = Some(DropReason::NoService);
             }
         }
         delivery
     }
 
-    /// A next hop or a peer does not follow the FIB. It must still respect blackhole routes and inner networks.
+    /// Applies blackhole routes and inside networks from the FIB to a service with fixed next hops or peers, which
+    /// otherwise ignores the FIB.
     fn apply_fib(self, delivery: &mut Delivery<'a>, destination: Endpoint) {
         let is_unchecked = |service: &session::policy::Service| {
             matches!(service.route, Route::Hops(_) | Route::Peers(_))
@@ -239,7 +245,7 @@ impl<'a> Decider<'a> {
         match route.path.target() {
             Target::Blackhole if is_narrower => {
                 delivery.egress = None;
-                delivery.obstacle = delivery.is_to_peer().then_some(DropReason::NoRoute);
+                delivery.drop_reason = delivery.is_to_peer().then_some(DropReason::NoRoute);
             }
             Target::Hops(hops) if is_narrower || is_connected => {
                 let exit = delivery.egress.map(|it| it.hop.interface);
@@ -255,7 +261,8 @@ impl<'a> Decider<'a> {
         }
     }
 
-    /// Applies the firewall rules and the access policy. A session that has lost its route is judged by its `current` path.
+    /// Applies the firewall rules and the access policy. A session that has lost its route is evaluated with its
+    /// `current` path.
     pub(super) fn authorize(
         self,
         ingress: Giid,
@@ -269,17 +276,19 @@ impl<'a> Decider<'a> {
             ingress,
             egress: path.map(|(hop, _)| hop.interface),
             tenant: delivery.selection.tenant,
-            key: path.map_or_else(|| self.classified(key), |(_, dst)| FlowKey { dst, ..*key }),
+            key: path.map_or_else(|| self.service_key(key), |(_, dst)| FlowKey { dst, ..*key }),
         };
         let policy = self.policy();
         let verdict =
             policy.authorize(delivery.selection, (&flow, key.dst.port), delivery.bypass)?;
-        delivery.obstacle.map_or(Ok(verdict), |it| Err(it.into()))
+        delivery
+            .drop_reason
+            .map_or(Ok(verdict), |it| Err(it.into()))
     }
 
-    /// `key` as services see it: with the local address of a 1:1 mapping. Otherwise access to the Internet would include
-    /// the mapped hosts.
-    pub(crate) fn classified(self, key: &FlowKey) -> FlowKey {
+    /// `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise access to
+    /// the Internet would include the mapped hosts.
+    pub(crate) fn service_key(self, key: &FlowKey) -> FlowKey {
         let mapped = self.policy().nat().to_local(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
         FlowKey { dst, ..*key }
@@ -305,7 +314,7 @@ impl<'a> Decider<'a> {
         }
         let is_redirected = destination != key.dst;
         // No host has a NAT address, and a 1:1 prefix may include the router's own address.
-        let is_hostless = match self.topology.own(destination.ip) {
+        let is_hostless = match self.topology.own_address(destination.ip) {
             Some(_) => is_redirected,
             None => rules.is_proxied(forward.interface, destination.ip),
         };
@@ -325,7 +334,7 @@ impl<'a> Decider<'a> {
         }
         let external = match rules.to_remote(ingress, forward.interface, key.src.ip) {
             Some(remote) => Some(remote),
-            None => self.external(delivery, (forward, pool), key)?,
+            None => self.source_nat_address(delivery, (forward, pool), key)?,
         };
         // Reflection: without source NAT the server would answer the client directly (RFC 5382 REQ-8).
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
@@ -337,14 +346,14 @@ impl<'a> Decider<'a> {
         })
     }
 
-    /// The group of sessions that leave by `forward`.
+    /// The redundancy group of sessions whose forward next hop is `forward`.
     pub(super) fn group_of(self, forward: Hop) -> GroupId {
         let egress = self.topology.by_giid(forward.interface);
         egress.map_or(GroupId::First, |egress| egress.plan.group)
     }
 
     /// The source NAT address: from the next hop's pool, the interface's pool, or the interface.
-    fn external(
+    fn source_nat_address(
         self,
         delivery: &Delivery<'_>,
         (hop, pool): (Hop, Option<&NatPool>),
@@ -387,7 +396,7 @@ impl<'a> Delivery<'a> {
     }
 }
 
-impl Env {
+impl BatchEnv {
     /// The next hop and source NAT address of a session from an SVR peer, which allows only NAT from port blocks.
     pub(super) fn peer_egress(
         &self,
@@ -396,9 +405,9 @@ impl Env {
     ) -> Result<(Hop, Option<IpAddr>), DropReason> {
         let egress = delivery.egress.filter(|it| it.destination == key.dst);
         let egress = egress.ok_or(DropReason::NoRoute)?;
-        let external = self
-            .decider()
-            .external(delivery, (egress.hop, egress.pool), key)?;
+        let external =
+            self.decider()
+                .source_nat_address(delivery, (egress.hop, egress.pool), key)?;
         if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
             return Err(DropReason::NatNoAddress);
         }
@@ -406,7 +415,7 @@ impl Env {
     }
 }
 
-/// An interface as policy sees it.
+/// The policy input (ID and tenant) for packets that arrive on `interface`.
 pub(crate) const fn ingress(interface: &Interface) -> Ingress<'_> {
     Ingress {
         interface: interface.plan.giid,

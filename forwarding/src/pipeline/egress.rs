@@ -1,11 +1,11 @@
 //! The last stage: checks TTL and MTU, resolves the next hop, rewrites the packet and sends it.
 //!
-//! Everything that can end in an ICMP error or a wait comes before the first byte is changed.
+//! Every check that can cause an ICMP error or queue the packet runs before the packet is modified.
 
 use std::net::IpAddr;
 
 use session::Segment;
-use session::table::Hit;
+use session::table::SessionMatch;
 use types::{DropReason, Hop, MacAddr};
 use wire::icmp::Cause;
 use wire::{Payload, build, rewrite};
@@ -16,62 +16,63 @@ use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::{Outbox, Stage};
-use crate::state::unresolved::{First, Held};
+use crate::state::unresolved::{FirstForNeighbor, UnresolvedFrame};
 
 /// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]
 pub(super) enum EgressMode {
-    /// To a neighbour.
-    Out {
-        /// By this interface.
+    /// Transmit the packet to a resolved neighbour.
+    Transmit {
+        /// The egress interface.
         egress: PortIndex,
-        /// To this station.
+        /// The destination MAC address.
         dst: MacAddr,
-        /// As this one.
+        /// The source MAC address.
         src: MacAddr,
-        /// In one piece or several.
-        size: Size,
+        /// Whether the packet needs fragmentation.
+        size: MtuFit,
     },
-    /// To an address of ours behind which is another inside.
+    /// The destination is one of the router's NAT addresses, so the packet re-enters the pipeline to reach an inside
+    /// host.
     Hairpin {
-        /// Where it would have left.
+        /// The interface through which the packet would have left.
         egress: PortIndex,
     },
-    /// It waits for its neighbour; a copy is held.
-    Waits,
+    /// A copy of the packet is queued until the next hop is resolved.
+    AwaitingNeighbor,
 }
 
 impl EgressMode {
     const fn egress(self) -> Option<PortIndex> {
         match self {
-            Self::Out { egress, .. } => Some(egress),
-            Self::Hairpin { .. } | Self::Waits => None,
+            Self::Transmit { egress, .. } => Some(egress),
+            Self::Hairpin { .. } | Self::AwaitingNeighbor => None,
         }
     }
 }
 
 /// Whether a packet fits through its egress interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Size {
-    /// As it is, or as the segments it is going to be cut into.
+pub(super) enum MtuFit {
+    /// The packet, or each of its GSO segments, fits the MTU.
     Fits,
-    /// In fragments.
-    Fragments,
-    /// Not at all: the sender forbids fragments.
+    /// The packet must be fragmented.
+    NeedsFragmentation,
+    /// The packet exceeds the MTU and may not be fragmented.
     TooBig,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet of a session.
+    /// Translates and sends a packet of an existing session.
     pub(super) fn forward(
         &mut self,
         packet: &mut Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         segment: Option<Segment>,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let arrived = session.key(hit.direction);
-        let leaving = session.outgoing(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
         let hop = session.hop(hit.direction);
         let is_peered = session.peered().is_some();
         if session.is_encrypted() {
@@ -85,23 +86,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         if is_ping && self.env.take_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
         }
-        if is_peered && self.sends_only_the_copy(packet, hit, hop)? {
-            return Ok(self.has_gone(packet, hit, segment, None));
+        if is_peered && self.try_send_duplicate_only(packet, hit, hop)? {
+            return Ok(self.finish_rebuilt_send(packet, hit, segment, None));
         }
-        let way = self.way(packet, hop, leaving.dst.ip)?;
-        if matches!(way, EgressMode::Waits) {
+        let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
+        if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
         super::mss::enforce(&self.env.topology, packet, hop.interface);
-        if is_peered && self.sends_rebuilt(packet, hit, way)? {
-            return Ok(self.has_gone(packet, hit, segment, way.egress()));
+        if is_peered && self.try_send_rebuilt(packet, hit, mode)? {
+            return Ok(self.finish_rebuilt_send(packet, hit, segment, mode.egress()));
         }
         if packet.offload == Offload::ChecksumMissing {
             rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         }
         if arrived != leaving {
             rewrite::translate(packet.frame, &packet.ip, leaving.src, leaving.dst)?;
-            offset_fragments(packet, way, arrived.src.ip, leaving.src.ip)?;
+            offset_fragments(packet, mode, arrived.src.ip, leaving.src.ip)?;
         }
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(
@@ -114,14 +115,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
         // The fast path would deliver later replies of a service-ping to the host.
-        if matches!(way, EgressMode::Out { .. }) && !is_ping {
+        if matches!(mode, EgressMode::Transmit { .. }) && !is_ping {
             self.offload_flow(packet, hit);
         }
-        self.send(packet, way)
+        self.send(packet, mode)
     }
 
-    /// Where a packet with destination `dst` (as it leaves) goes, by `hop`.
-    pub(super) fn way(
+    /// Checks TTL and MTU, and resolves `hop` for a packet whose translated destination is `dst`.
+    pub(super) fn resolve_egress(
         &mut self,
         packet: &Packet<'_>,
         hop: Hop,
@@ -143,14 +144,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let own = env
             .topology
             .translates(egress)
-            .then(|| env.topology.own(dst));
-        if own.flatten().is_some_and(|own| own.translated) {
+            .then(|| env.topology.own_address(dst));
+        if own.flatten().is_some_and(|own| own.is_nat_address) {
             return Ok(EgressMode::Hairpin {
                 egress: egress.port,
             });
         }
-        let size = size(packet, egress.plan.mtu);
-        if size == Size::TooBig {
+        let size = mtu_fit(packet, egress.plan.mtu);
+        if size == MtuFit::TooBig {
             let mtu = egress.plan.mtu;
             self.send_icmp_error(packet, Cause::TooBig { mtu });
             return Err(DropReason::TooBig);
@@ -160,57 +161,64 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: hop.neighbor,
         };
         match env.neighbors.get(&neighbor) {
-            Some(known) => Ok(EgressMode::Out {
+            Some(known) => Ok(EgressMode::Transmit {
                 egress: egress.port,
                 dst: known.use_mac(),
                 src: env.source_mac(egress, egress.forwarding_mac(dst)),
                 size,
             }),
-            None => self.wait_for(neighbor, packet).map(|()| EgressMode::Waits),
+            None => self
+                .queue_for_neighbor(neighbor, packet)
+                .map(|()| EgressMode::AwaitingNeighbor),
         }
     }
 
-    /// Holds a copy of the packet as it arrived until `neighbor` has answered.
-    pub(super) fn wait_for(
+    /// Queues a copy of the unmodified packet until `neighbor` is resolved.
+    pub(super) fn queue_for_neighbor(
         &mut self,
         neighbor: NeighborKey,
         packet: &Packet<'_>,
     ) -> Result<(), DropReason> {
-        let held = Held {
+        let held = UnresolvedFrame {
             ingress: packet.ingress,
             frame: packet.frame.to_vec(),
             offload: packet.offload,
             stage: packet.stage,
         };
         match self.state.pending.hold(neighbor, held, self.env.now) {
-            Some(First::Yes) => {
+            Some(FirstForNeighbor::Yes) => {
                 self.out.notify_neighbors(neighbor::Event::Needed {
                     interface: neighbor.interface,
                     ip: neighbor.ip,
                 });
                 Ok(())
             }
-            Some(First::No) => Ok(()),
+            Some(FirstForNeighbor::No) => Ok(()),
             None => Err(DropReason::NeighborPending),
         }
     }
 
-    /// Sends a packet whose addresses are those it leaves with.
+    /// Decrements the TTL of an already translated packet, and sends it.
     pub(super) fn send(
         &mut self,
         packet: &mut Packet<'_>,
-        way: EgressMode,
+        mode: EgressMode,
     ) -> Result<Outcome, DropReason> {
         rewrite::decrement_ttl(packet.frame, &packet.ip)?;
-        match way {
-            EgressMode::Waits => Ok(Outcome::Waiting),
+        match mode {
+            EgressMode::AwaitingNeighbor => Ok(Outcome::Waiting),
             EgressMode::Hairpin { egress } => {
                 let frame = packet.frame.to_vec();
-                self.state
-                    .follow_up(egress, frame, packet.offload, Stage::Hairpin, self.env.now);
+                self.state.queue_follow_up(
+                    egress,
+                    frame,
+                    packet.offload,
+                    Stage::Hairpin,
+                    self.env.now,
+                );
                 Ok(Outcome::HandedOver)
             }
-            EgressMode::Out {
+            EgressMode::Transmit {
                 egress,
                 dst,
                 src,
@@ -219,8 +227,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 rewrite::set_macs(packet.frame, dst, src);
                 self.transmit(packet, egress, size)?;
                 self.env.counters.forwarded.add(1);
-                self.note_first(packet.ingress);
-                self.note_first(egress);
+                self.report_first_packet(packet.ingress);
+                self.report_first_packet(egress);
                 Ok(Outcome::Sent)
             }
         }
@@ -230,14 +238,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         egress: PortIndex,
-        size: Size,
+        size: MtuFit,
     ) -> Result<(), DropReason> {
         let whole = packet
             .frame
             .get(..packet.ip.layout.end)
             .ok_or(DropReason::Malformed)?;
         match size {
-            Size::Fits => {
+            MtuFit::Fits => {
                 let offload = match packet.offload {
                     Offload::None | Offload::ChecksumMissing => Offload::None,
                     Offload::Segments(segments) => Offload::Segments(segments),
@@ -245,7 +253,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.out.transmit(egress, whole, offload);
                 Ok(())
             }
-            Size::Fragments => {
+            MtuFit::NeedsFragmentation => {
                 let mtu = self
                     .env
                     .topology
@@ -257,12 +265,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 });
                 cut.map(|_| ()).map_err(|_| DropReason::TooBig)
             }
-            Size::TooBig => Err(DropReason::TooBig),
+            MtuFit::TooBig => Err(DropReason::TooBig),
         }
     }
 
-    /// A packet has passed the interface at `port`: the first one of its group's epoch is reported.
-    pub(super) fn note_first(&mut self, port: PortIndex) {
+    /// Reports the first packet that passes an interface in each epoch of its redundancy group.
+    pub(super) fn report_first_packet(&mut self, port: PortIndex) {
         let Some(interface) = self.env.topology.interface(port) else {
             return;
         };
@@ -281,15 +289,15 @@ impl<O: Outbox> Pipeline<'_, O> {
 /// Applies [`identification_offset`] to a translated packet that leaves in fragments.
 fn offset_fragments(
     packet: &mut Packet<'_>,
-    way: EgressMode,
+    mode: EgressMode,
     inside: IpAddr,
     outside: IpAddr,
 ) -> Result<(), DropReason> {
     let is_fragmented = packet.ip.fragment.is_some()
         || matches!(
-            way,
-            EgressMode::Out {
-                size: Size::Fragments,
+            mode,
+            EgressMode::Transmit {
+                size: MtuFit::NeedsFragmentation,
                 ..
             }
         );
@@ -309,8 +317,8 @@ pub(super) const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
     u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)
 }
 
-/// Compares with what the link carries. Of a large frame its segments count, not itself.
-pub(super) fn size(packet: &Packet<'_>, mtu: u16) -> Size {
+/// Compares a packet with the MTU. For a GSO frame, the segment size counts instead of the total length.
+pub(super) fn mtu_fit(packet: &Packet<'_>, mtu: u16) -> MtuFit {
     let whole = packet.ip.ip_len();
     let carried = match (packet.offload, packet.ip.payload) {
         (
@@ -320,10 +328,10 @@ pub(super) fn size(packet: &Packet<'_>, mtu: u16) -> Size {
         (Offload::Segments(_) | Offload::None | Offload::ChecksumMissing, _) => whole,
     };
     if carried <= usize::from(mtu) {
-        Size::Fits
+        MtuFit::Fits
     } else if packet.ip.dont_fragment || matches!(packet.offload, Offload::Segments(_)) {
-        Size::TooBig
+        MtuFit::TooBig
     } else {
-        Size::Fragments
+        MtuFit::NeedsFragmentation
     }
 }

@@ -20,30 +20,30 @@ use crate::model::plan::Interface;
 /// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Revalidated {
-    /// Nothing changes.
-    Stays,
-    /// It continues with other next hops.
-    Moves(Hops),
-    /// It has been given other waypoints.
-    Rewired,
-    /// It cannot continue with its translation, and the initiator is told to reconnect.
+    /// The session is unchanged.
+    Unchanged,
+    /// The session continues with these next hops.
+    Rerouted(Hops),
+    /// The session has moved to other SVR waypoints.
+    WaypointsChanged,
+    /// The session cannot keep its translation. It ends, and a TCP initiator gets a reset.
     Aborted,
-    /// Policy no longer allows it.
-    Ends,
+    /// The session ends, because policy no longer allows it.
+    Ended,
 }
 
-/// A session that involves no peer.
-pub(crate) struct Established {
+/// The keys and next hops of an existing session without an SVR peer, as input to revalidation.
+pub(crate) struct ExistingSession {
     ingress: Giid,
     forward: FlowKey,
     reverse: FlowKey,
     hops: Hops,
 }
 
-impl From<&Session> for Established {
+impl From<&Session> for ExistingSession {
     fn from(session: &Session) -> Self {
         Self {
-            ingress: session.arrives_at(Direction::Forward),
+            ingress: session.ingress_interface(Direction::Forward),
             forward: session.key(Direction::Forward),
             reverse: session.key(Direction::Reverse),
             hops: session.hops(),
@@ -51,7 +51,7 @@ impl From<&Session> for Established {
     }
 }
 
-impl From<&SessionRecord> for Established {
+impl From<&SessionRecord> for ExistingSession {
     fn from(record: &SessionRecord) -> Self {
         Self {
             ingress: record.ingress,
@@ -65,7 +65,7 @@ impl From<&SessionRecord> for Established {
     }
 }
 
-impl Established {
+impl ExistingSession {
     const fn path(&self) -> CurrentPath {
         CurrentPath {
             hop: self.hops.forward,
@@ -73,65 +73,65 @@ impl Established {
         }
     }
 
-    /// Its source NAT address.
+    /// The session's source NAT address, if it has one.
     fn external(&self) -> Option<IpAddr> {
         Some(self.reverse.dst.ip).filter(|it| *it != self.forward.src.ip)
     }
 }
 
 impl<'a> Decider<'a> {
-    pub(crate) fn fate(self, session: &Established) -> Revalidated {
+    pub(crate) fn revalidate(self, session: &ExistingSession) -> Revalidated {
         let Some(interface) = self.topology.by_giid(session.ingress) else {
-            return Revalidated::Ends;
+            return Revalidated::Ended;
         };
-        let (key, now, destination) = (session.forward, session.hops, session.reverse.src);
+        let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
         let Ok(decision) = self.decide_for(interface, &key, Some(session.path())) else {
-            return Revalidated::Ends;
+            return Revalidated::Ended;
         };
         let hops = match decision.path.ok() {
-            // A new port forward leaves hairpinned sessions to its address alone.
+            // A new port forward does not affect existing hairpinned sessions to its address.
             Some(path)
                 if path.destination != destination
                     && destination == key.dst
-                    && self.topology.own(destination.ip).is_some() =>
+                    && self.topology.own_address(destination.ip).is_some() =>
             {
-                now
+                current
             }
             Some(path) if path.destination != destination => return Revalidated::Aborted,
             Some(path) if path.external == session.external() => path.hops,
             None if destination != key.dst && decision.group.is_some()
                 || !self.has_address(session) =>
             {
-                return Revalidated::Ends;
+                return Revalidated::Ended;
             }
             Some(_)
-                if now.forward.is_closed()
+                if current.forward.is_closed()
                     || !self.has_address(session)
                     || !self.may_keep_hop(interface, session) =>
             {
                 return Revalidated::Aborted;
             }
-            Some(path) if path.is_live && self.has_failed(&decision.verdict, now.forward) => {
+            Some(path) if path.is_live && self.has_failed(&decision.verdict, current.forward) => {
                 return Revalidated::Aborted;
             }
             Some(path) => Hops {
-                forward: now.forward,
+                forward: current.forward,
                 ..path.hops
             },
             None => Hops {
-                forward: now.forward.closed(),
-                reverse: now.reverse.closed(),
+                forward: current.forward.closed(),
+                reverse: current.reverse.closed(),
             },
         };
-        if hops == now {
-            Revalidated::Stays
+        if hops == current {
+            Revalidated::Unchanged
         } else {
-            Revalidated::Moves(hops)
+            Revalidated::Rerouted(hops)
         }
     }
 
     /// Whether the service that now matches could use the session's egress interface, and policy allows that.
-    fn may_keep_hop(self, interface: &'a Interface, session: &Established) -> bool {
+    fn may_keep_hop(self, interface: &'a Interface, session: &ExistingSession) -> bool {
         let (key, CurrentPath { hop, destination }) = (&session.forward, session.path());
         let best = self.delivery(&ingress(interface), key, None);
         let Some(egress) = best.egress else {
@@ -140,7 +140,7 @@ impl<'a> Decider<'a> {
         let is_offered = egress.hop.interface == hop.interface
             || match best.service().map(|it| &it.route) {
                 Some(Route::Hops(_)) => self
-                    .egresses(best.selection, &self.classified(key))
+                    .egresses(best.selection, &self.service_key(key))
                     .iter()
                     .any(|it| it.hop.interface == hop.interface),
                 // The FIB holds only the best route, so any uplink counts as a path of an Internet service.
@@ -164,7 +164,7 @@ impl<'a> Decider<'a> {
     }
 
     /// Whether the egress interface of `session` still exists and has its source NAT address.
-    fn has_address(self, session: &Established) -> bool {
+    fn has_address(self, session: &ExistingSession) -> bool {
         let (giid, rules) = (session.hops.forward.interface, self.policy().nat());
         self.topology.by_giid(giid).is_some_and(|egress| {
             session.external().is_none_or(|external| {

@@ -2,7 +2,7 @@
 
 use session::policy::{FirewallRule, Refusal};
 use session::{Ingress, Verdict};
-use types::{Coverage, DropReason, FlowKey, Giid, Name};
+use types::{DropReason, FlowKey, Giid, Name, SessionSyncState};
 use wire::icmp::Cause;
 use wire::{Payload, build};
 
@@ -10,14 +10,14 @@ use super::decision::ingress;
 use super::punt::flow_of;
 use super::{Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::stats::rule_log::RuleEvent;
 
 /// The ingress interface and the tenant of a flow.
 type Sender<'a> = (Giid, Option<&'a Name>);
 
-impl Env {
+impl BatchEnv {
     /// Counts and logs a refusal by a firewall rule, and returns the reason of any refusal.
     pub(super) fn refuse(
         &self,
@@ -135,7 +135,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         // After a takeover, the segment may be a reply of a session that has not arrived yet (invariant 7).
         let is_settled = |group| {
-            !env.parts[group].has_role() || env.shared.coverage(group) == Coverage::Complete
+            !env.parts[group].has_role()
+                || env.shared.sync_state(group) == SessionSyncState::Complete
         };
         let mut groups = env.topology.interfaces.iter().map(|it| it.plan.group);
         let is_opening = flags.syn() && !flags.ack();
@@ -145,7 +146,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.state.limiter.allows(env.now) {
             env.counters.drops.count(DropReason::IcmpRateLimited);
         } else if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
-            self.send_own(interface);
+            self.send_generated(interface);
         }
     }
 }

@@ -25,7 +25,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .ip
             .flow_key()
             .filter(|_| self.accepts_flooded(interface, packet));
-        self.follow(interface, packet, &key.ok_or(DropReason::Standby)?)
+        self.steer_flow(interface, packet, &key.ok_or(DropReason::Standby)?)
     }
 
     /// Forwards it there, if it belongs to an established session.
@@ -40,7 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let passes = self.accepts_flooded(interface, packet)
             && session.is_steady()
             && session.peered().is_none()
-            && session.arrives_at(hit.direction) == interface.plan.giid;
+            && session.ingress_interface(hit.direction) == interface.plan.giid;
         match segment(&packet.ip) {
             Ok(segment @ (None | Some(Segment::Ack))) if passes => {
                 self.forward(packet, hit, segment)

@@ -8,7 +8,7 @@ use wire::packet::{Frame, parse};
 use super::decision::ingress;
 use super::punt::flow_of;
 use crate::model::plan::PortIndex;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::recent_drops::RecentDrop;
@@ -39,10 +39,13 @@ const DENIALS: [DropReason; 14] = [
     DropReason::NatNoAddress,
 ];
 
-impl Env {
+impl BatchEnv {
     pub(super) fn log_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
         if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
-            let sender = (session.arrives_at(Direction::Forward), verdict.tenant);
+            let sender = (
+                session.ingress_interface(Direction::Forward),
+                verdict.tenant,
+            );
             self.record_rule(sender, &session.context(), rule, None);
         }
         let mut log = self.counters.flow_log.lock();
@@ -67,8 +70,11 @@ impl Env {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
                 volume.add(
-                    out.repeated(session.arrives_at(direction), &session.key(direction))
-                        .volume,
+                    out.offload_usage(
+                        session.ingress_interface(direction),
+                        &session.key(direction),
+                    )
+                    .volume,
                 );
             }
             volume
@@ -91,8 +97,9 @@ impl Env {
 
     pub(super) fn log_drop(&self, from: &Ingress<'_>, key: &FlowKey, reason: DropReason) {
         let policy = &self.topology.plan.policy;
-        let is_transit = self.topology.own(key.dst.ip).is_none() || policy.is_forwarded(key);
-        let selection = policy.select(from, &self.decider().classified(key));
+        let is_transit =
+            self.topology.own_address(key.dst.ip).is_none() || policy.is_forwarded(key);
+        let selection = policy.select(from, &self.decider().service_key(key));
         let tenant = selection.tenant;
         let service = selection.service.map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;

@@ -1,7 +1,7 @@
 //! Sends ICMP errors: destination unreachable, time exceeded and packet too big.
 //!
-//! The source is the ingress interface's address of the packet's family, so that traceroute shows the
-//! gateway; each shard has a limit, and an error that it forbids is counted.
+//! The source is the ingress interface's address of the packet's family, so that traceroute shows the gateway. Each
+//! shard has a rate limit, and counts the errors that it suppresses.
 
 use types::DropReason;
 use wire::build;
@@ -11,20 +11,20 @@ use super::{Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Sends an ICMP error about `packet`, which is as it arrived, if one is allowed.
+    /// Sends an ICMP error about the unmodified `packet`, if one is allowed.
     pub(crate) fn send_icmp_error(&mut self, packet: &Packet<'_>, cause: Cause) {
         let env = self.env;
         let Some(interface) = env.topology.interface(packet.ingress) else {
             return;
         };
-        // The source of what hairpins is an address of ours: nobody is there to be told.
-        let pointless = env.topology.own(packet.ip.src).is_some()
+        // A hairpinned packet has a router address as its source, so there is no host to notify.
+        let is_suppressed = env.topology.own_address(packet.ip.src).is_some()
             || packet.stage == Stage::Routed
             || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
-        if pointless {
+        if is_suppressed {
             return;
         }
-        let source = if env.topology.own(packet.ip.dst).is_some() {
+        let source = if env.topology.own_address(packet.ip.dst).is_some() {
             Some(packet.ip.dst)
         } else {
             interface
@@ -40,7 +40,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok()
             && !env.take_own_ping_error(scratch)
         {
-            self.send_own(interface);
+            self.send_generated(interface);
         }
     }
 }

@@ -6,7 +6,7 @@ use types::DropReason;
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
-use crate::model::plan::{Interface, Own, OwnRole};
+use crate::model::plan::{AddressKind, Interface, OwnAddress};
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -18,7 +18,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         ip: &IpPacket,
     ) -> Result<(), DropReason> {
         if ip.dst_mac.is_group() {
-            return group(ip);
+            return check_group_frame(ip);
         }
         if ip.dst_mac == interface.mac {
             return Ok(());
@@ -26,33 +26,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         if interface.plan.virtual_mac(ip.dst) != Some(ip.dst_mac) {
             return Err(DropReason::NotForUs);
         }
-        // Who forwards for another group may have asked for a neighbour by the other node's link.
-        let is_answer = || matches!(ip.payload, Payload::Ndp(_)) && self.env.parts.forwards();
-        if self.env.part(interface).forwards() || is_answer() {
+        // A node that is active for another group may have solicited a neighbour through the other node's link.
+        let is_ndp_reply = || matches!(ip.payload, Payload::Ndp(_)) && self.env.parts.forwards();
+        if self.env.role_on(interface).forwards() || is_ndp_reply() {
             Ok(())
         } else {
             Err(DropReason::Standby)
         }
     }
 
-    /// Whether an address of ours answers what has come in for it.
-    pub(super) fn answers(&self, own: Own) -> bool {
-        match own.role {
-            OwnRole::Local => true,
-            OwnRole::Virtual => self.env.parts.forwards(),
+    /// Whether this node currently handles packets addressed to the router address `own`.
+    pub(super) fn serves_address(&self, own: OwnAddress) -> bool {
+        match own.kind {
+            AddressKind::Local => true,
+            AddressKind::Virtual => self.env.parts.forwards(),
         }
     }
 
-    /// Whether neighbours on `interface` hear from this node where an address of ours is.
-    pub(super) fn shows(&self, interface: &Interface, own: Own) -> bool {
-        let is_ours = own.role == OwnRole::Local || self.env.part(interface).forwards();
+    /// Whether this node replies to ARP and Neighbor Discovery for the router address `own` on `interface`.
+    pub(super) fn advertises_address(&self, interface: &Interface, own: OwnAddress) -> bool {
+        let is_ours = own.kind == AddressKind::Local || self.env.role_on(interface).forwards();
         own.port == interface.port && is_ours
     }
 }
 
-/// Of what is sent to groups we hear neighbour discovery and, with another actor, VRRP. A unicast
-/// packet in a group frame is nobody's (RFC 1122 §3.3.6).
-fn group(ip: &IpPacket) -> Result<(), DropReason> {
+/// Checks a frame with a multicast or broadcast MAC address. Only Neighbor Discovery and VRRP (handled by the heartbeat
+/// thread) pass. Unicast packets in such frames are dropped (RFC 1122 §3.3.6).
+fn check_group_frame(ip: &IpPacket) -> Result<(), DropReason> {
     match ip.payload {
         Payload::Ndp(_) | Payload::Vrrp => Ok(()),
         Payload::Tcp { .. }
@@ -65,14 +65,14 @@ fn group(ip: &IpPacket) -> Result<(), DropReason> {
     }
 }
 
-/// Refuses addresses that no router forwards from or to (RFC 1812 §5.3.7, RFC 4291 §2.5.6).
+/// Refuses martian source and destination addresses (RFC 1812 §5.3.7, RFC 4291 §2.5.6).
 ///
-/// Only first packets of sessions are asked: what passed once has a session.
+/// Only the first packet of a session is checked, because later ones have the same addresses.
 pub(super) fn check_martian(ip: &IpPacket) -> Result<(), DropReason> {
     check_addresses(ip.src, ip.dst)
 }
 
-/// The same for those that a peer names.
+/// Refuses martian addresses, given directly, such as those in an SVR peer's metadata.
 pub(super) fn check_addresses(src: IpAddr, dst: IpAddr) -> Result<(), DropReason> {
     check_source(src)?;
     if is_multicast(dst) {
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_that_no_router_forwards_are_known() {
+    fn martian_and_multicast_addresses_are_recognized() {
         for text in [
             "0.1.2.3",
             "127.0.0.1",

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol};
 use wire::rewrite;
 
-use super::egress::size;
+use super::egress::mtu_fit;
 use super::ingress::check_addresses;
 use super::punt::{finished, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::seed_checksum;
 use crate::io::port::Offload;
-use crate::model::plan::{Interface, OwnRole};
+use crate::model::plan::{AddressKind, Interface};
 use crate::neighbors::table::NeighborKey;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -36,7 +36,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .topology
             .by_giid(hop.interface)
             .ok_or(DropReason::NoRoute)?;
-        let src = match env.topology.own(ip.src) {
+        let src = match env.topology.own_address(ip.src) {
             Some(_) => ip.src,
             None => {
                 egress
@@ -46,8 +46,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         };
         check_addresses(src, ip.dst)?;
-        let own = env.topology.own(src).ok_or(DropReason::MartianSource)?;
-        if !self.answers(own) {
+        let own = env
+            .topology
+            .own_address(src)
+            .ok_or(DropReason::MartianSource)?;
+        if !self.serves_address(own) {
             return Err(DropReason::Standby);
         }
         let neighbor = NeighborKey {
@@ -55,7 +58,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: hop.neighbor,
         };
         let Some(known) = env.neighbors.get(&neighbor) else {
-            return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting);
+            return self
+                .queue_for_neighbor(neighbor, packet)
+                .map(|()| Outcome::Waiting);
         };
         finished(packet)?;
         if src != ip.src {
@@ -69,9 +74,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Offload::Segments(segments) = packet.offload {
             seed_checksum(packet.frame, &ip, (src, ip.dst), segments)?;
         }
-        let mac = env.source_mac(egress, egress.mac_for(own.role, ip.dst));
+        let mac = env.source_mac(egress, egress.mac_for(own.kind, ip.dst));
         rewrite::set_macs(packet.frame, known.use_mac(), mac);
-        self.transmit(packet, egress.port, size(packet, egress.plan.mtu))?;
+        self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu))?;
         Ok(Outcome::Sent)
     }
 
@@ -85,9 +90,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (speaker, src) = (self.env.routing.speaker.as_deref(), packet.ip.src);
         let is_loopback = speaker.is_some_and(|it| it.loopbacks.contains(&src));
         let role = match self.env.topology.own_on(interface, src) {
-            Some(own) => own.role,
-            None if is_loopback && interface.plan.shared => OwnRole::Virtual,
-            None if is_loopback => OwnRole::Local,
+            Some(own) => own.kind,
+            None if is_loopback && interface.plan.shared => AddressKind::Virtual,
+            None if is_loopback => AddressKind::Local,
             // The kernel sends multicast listener reports from the unspecified address.
             None => return Ok(Outcome::Consumed),
         };
@@ -101,7 +106,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             return Ok(Outcome::Consumed);
         }
-        if role == OwnRole::Virtual && !self.env.part(interface).has_role() {
+        if role == AddressKind::Virtual && !self.env.role_on(interface).has_role() {
             return Err(DropReason::Standby);
         }
         if !self.frr_may_send(interface, packet)? {
@@ -118,7 +123,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 )?;
                 match self.env.neighbors.get(&neighbor) {
                     Some(known) => known.use_mac(),
-                    None => return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting),
+                    None => {
+                        return self
+                            .queue_for_neighbor(neighbor, packet)
+                            .map(|()| Outcome::Waiting);
+                    }
                 }
             }
         };
@@ -154,13 +163,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-impl Env {
+impl BatchEnv {
     /// Prefers the interface of the source address, so that a reply leaves by the uplink of its request.
     pub(crate) fn route_from_service(&self, flow: &FlowKey) -> Option<Hop> {
         let topology = &self.topology;
         let through = |interface| self.decider().reply_hop(interface, &flow.reversed()).ok();
         let home = topology
-            .own(flow.src.ip)
+            .own_address(flow.src.ip)
             .and_then(|own| topology.interface(own.port));
         home.and_then(through).or_else(|| {
             let routed = self.route(flow.dst.ip, flow, |giid| topology.by_giid(giid).is_some());

@@ -13,29 +13,29 @@ use wire::{IpPacket, Payload, build, rewrite};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
-use crate::model::plan::{Interface, Own, OwnRole};
+use crate::model::plan::{AddressKind, Interface, OwnAddress};
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet to the address `own`, which belongs to no session.
-    pub(super) fn local(
+    /// Handles a packet that is addressed to the router address `own` and has no session.
+    pub(super) fn handle_local(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
-        own: Own,
+        own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
-        let outcome = self.serve(interface, packet, own);
+        let outcome = self.serve_local(interface, packet, own);
         if outcome == Err(DropReason::FirewallRejected) {
             self.reject(interface, packet);
         }
         outcome
     }
 
-    fn serve(
+    fn serve_local(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
-        own: Own,
+        own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
         let own = if is_link_local(packet.ip.dst) {
             let scoped = self.env.topology.own_on(interface, packet.ip.dst);
@@ -43,14 +43,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             own
         };
-        if !self.answers(own) {
+        if !self.serves_address(own) {
             return Err(DropReason::Standby);
         }
         if self.punt_local(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
         let home = self.env.topology.interface(own.port);
-        if own.role == OwnRole::Virtual && home.is_some_and(|home| !home.plan.accept_mode) {
+        if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.accept_mode) {
             // RFC 9568 §6.4.3.
             return Err(DropReason::NotAccepted);
         }
@@ -62,20 +62,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.env.check_local_rules(interface, packet, exposure)?;
         }
         match packet.ip.payload {
-            Payload::Echo { request: true, .. } => self.echo(interface, packet, own),
+            Payload::Echo { request: true, .. } => self.reply_to_echo(interface, packet, own),
             Payload::Vrrp => Ok(Outcome::Consumed),
             Payload::Echo { request: false, .. }
             | Payload::IcmpError(_)
             | Payload::OtherIcmp
             | Payload::Ndp(_) => Err(DropReason::UnsolicitedIcmp),
             Payload::Tcp { .. } | Payload::Udp { .. } | Payload::LaterFragment | Payload::Other
-                if own.translated =>
+                if own.is_nat_address =>
             {
                 Err(DropReason::UnsolicitedInbound)
             }
             Payload::Tcp { .. } => {
                 if build::tcp_reset(&mut self.state.scratch, &packet.ip) {
-                    self.send_own(interface);
+                    self.send_generated(interface);
                 }
                 Err(DropReason::NoService)
             }
@@ -88,12 +88,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Replies to the MAC address that sent the request, without a route lookup.
-    fn echo(
+    /// Replies to an echo request at the sender's MAC address, without a route lookup.
+    fn reply_to_echo(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
-        own: Own,
+        own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
         if !(is_link_local(packet.ip.src) && is_link_local(packet.ip.dst)) {
             super::ingress::check_martian(&packet.ip)?;
@@ -105,7 +105,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         }
         build::echo_reply_in_place(packet.frame, &packet.ip)?;
-        let mac = interface.mac_for(own.role, packet.ip.dst);
+        let mac = interface.mac_for(own.kind, packet.ip.dst);
         let mac = self.env.source_mac(interface, mac);
         rewrite::set_macs(packet.frame, packet.ip.src_mac, mac);
         let whole = packet
@@ -117,20 +117,20 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-/// The heartbeat thread receives BFD, and the replies to its probes, on its own socket.
-fn is_for_heartbeat_thread(ip: &IpPacket, own: Own) -> bool {
-    !own.translated
+/// Whether a packet is BFD or a probe reply, which the heartbeat thread receives on its own socket.
+fn is_for_heartbeat_thread(ip: &IpPacket, own: OwnAddress) -> bool {
+    !own.is_nat_address
         && (matches!(ip.payload, Payload::Udp { .. }) && wire::bfd::is_control(ip)
             || matches!(
                 ip.payload,
                 Payload::Echo { request: false, .. } | Payload::Tcp { .. }
-            ) && wire::presence::is_ours(ip))
+            ) && wire::presence::is_probe_reply(ip))
 }
 
 /// Whether the firewall rules apply. Mid-flow TCP to a NAT address is a late reply, and must get no reset.
-fn is_request(ip: &IpPacket, own: Own) -> bool {
+fn is_request(ip: &IpPacket, own: OwnAddress) -> bool {
     match ip.payload {
-        Payload::Tcp { flags, .. } => !own.translated || flags.syn() && !flags.ack(),
+        Payload::Tcp { flags, .. } => !own.is_nat_address || flags.syn() && !flags.ack(),
         Payload::Echo { request, .. } => request,
         Payload::Udp { .. } | Payload::Other => true,
         Payload::IcmpError(_)

@@ -8,16 +8,16 @@ use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, Stage};
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Sends a packet of this shard's flow `key` to the flow's former shard, which may still have the session. `None`
-    /// when the session is here, or nowhere else.
-    pub(super) fn fetch(
+    /// Sends a packet of this shard's flow `key` to the flow's previous shard, which may still have the session.
+    /// Returns `None` if the packet stays here.
+    pub(super) fn fetch_from_previous_shard(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
         let steering = &self.env.shared.steering;
-        let Some(former) = steering.former(key, self.arrival(interface, key)) else {
+        let Some(former) = steering.previous_shard(key, self.arrival(interface, key)) else {
             return Ok(None);
         };
         if self.state.table.lookup(key).is_some() {
@@ -25,15 +25,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         if former == self.env.index {
             if let Some(session) = self.state.migration.take(key) {
-                self.state.take_over(vec![session], self.env, self.out);
+                self.state
+                    .accept_migrated(vec![session], self.env, self.out);
             }
             return Ok(None);
         }
-        self.give(former, packet, Stage::Fetching(*key))
+        self.hand_to_shard(former, packet, Stage::Fetching(*key))
     }
 
-    /// A packet whose flow's owner asks for the session: it goes back there, the session before it.
-    pub(super) fn let_go(
+    /// Runs on a flow's previous shard: sends the session to its new owner, followed by the packet that requested it.
+    pub(super) fn release_session_to_owner(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -42,16 +43,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         let steering = &self.env.shared.steering;
         let owner = steering.shard(key, self.arrival(interface, key));
         if let Some(session) = self.state.migration.take(key)
-            && let Err(refused) = self.state.send(owner, vec![session], self.env, self.out)
+            && let Err(refused) = self
+                .state
+                .send_sessions(owner, vec![session], self.env, self.out)
         {
             self.state
                 .migration
-                .restore(refused, self.env.now, &mut self.state.gone);
+                .restore(refused, self.env.now, &mut self.state.ended);
             return Err(DropReason::QueueFull);
         }
-        match self.give(owner, packet, Stage::Home(*key))? {
+        match self.hand_to_shard(owner, packet, Stage::AtOwner(*key))? {
             Some(elsewhere) => Ok(elsewhere),
-            None => self.flow(interface, packet, key),
+            None => self.process_flow(interface, packet, key),
         }
     }
 }

@@ -52,55 +52,55 @@ use wire::{IpPacket, Payload, rewrite};
 
 use crate::io::port::Offload;
 use crate::model::plan::{Interface, PortIndex};
-use crate::state::env::Env;
-use crate::state::local::State;
+use crate::state::env::BatchEnv;
+use crate::state::local::ShardState;
 use crate::state::outbox::{InputFrame, Outbox, Stage};
 
 pub(crate) use decision::{Decider, Delivery, ingress as policy_ingress};
 pub(crate) use fate::Revalidated;
 pub use punt::flow_of;
 
-/// What became of a packet that was not dropped.
+/// The outcome of processing a packet that was not dropped.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Outcome {
-    /// It was sent on, or answered.
+    /// The packet was forwarded, or a reply was sent.
     Sent,
-    /// It was for this node and has done its work.
+    /// The packet was for this node, and has been processed.
     Consumed,
-    /// It waits for a neighbour's MAC address, for the first fragment of its datagram, or for its session.
+    /// The packet is queued until its neighbour is resolved, its first fragment arrives, or its session exists.
     Waiting,
-    /// Another shard has it.
+    /// The packet was handed to another shard.
     HandedOver,
-    /// The other node has it.
-    Crossed,
+    /// The packet was sent to the other node over the fabric.
+    SentToPeer,
 }
 
-/// A packet between two stages.
+/// A parsed packet that passes through the pipeline stages.
 pub(crate) struct Packet<'f> {
-    /// The frame it was parsed from.
+    /// The raw frame.
     pub(crate) frame: &'f mut [u8],
-    /// What it says.
+    /// The parsed IP and transport headers.
     pub(crate) ip: IpPacket,
-    /// Where it came in.
+    /// The ingress interface.
     pub(crate) ingress: PortIndex,
-    /// What the kernel left undone.
+    /// The pending checksum or segmentation work.
     pub(crate) offload: Offload,
-    /// How far it had come.
+    /// The stage at which the packet entered or resumes the pipeline.
     pub(crate) stage: Stage,
 }
 
-/// What stages share: the world as of this batch, the shard's own state, the way out.
+/// The context that all pipeline stages share while they process a batch.
 pub(crate) struct Pipeline<'a, O> {
-    /// Read only.
-    pub(crate) env: &'a Env,
-    /// The shard's.
-    pub(crate) state: &'a mut State,
-    /// Effects.
+    /// The read-only configuration and tables for this batch.
+    pub(crate) env: &'a BatchEnv,
+    /// The shard's mutable state.
+    pub(crate) state: &'a mut ShardState,
+    /// The sink for outgoing frames and events.
     pub(crate) out: &'a mut O,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// All stages.
+    /// Runs one frame through the pipeline.
     pub(crate) fn run(&mut self, input: InputFrame<'_>) -> Result<Outcome, DropReason> {
         let env = self.env;
         let InputFrame {
@@ -114,7 +114,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             .interface(ingress)
             .ok_or(DropReason::NotForUs)?;
         let parsed = parse(frame);
-        // The heartbeat thread answers these.
+        // The heartbeat thread replies to liveness probes.
         if parsed.is_err() && wire::liveness::parse(frame).is_some() {
             return Ok(Outcome::Consumed);
         }
@@ -122,16 +122,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             Frame::Arp(_) if stage == Stage::Verbatim => {
                 return Ok(self.send_verbatim(interface, frame));
             }
-            Frame::Arp(_) if matches!(stage, Stage::Spoken | Stage::Routed) => {
+            Frame::Arp(_) if matches!(stage, Stage::FromFrr | Stage::Routed) => {
                 return Ok(Outcome::Consumed);
             }
-            // The heartbeat thread's business. An answer would call the switches to a node that may be about to give way.
+            // The heartbeat thread handles these probes. A reply from here would make switches learn the virtual MAC on
+            // a node that may be about to step down.
             Frame::Arp(_)
             | Frame::Ip(IpPacket {
                 payload: Payload::Ndp(_),
                 ..
             }) if wire::probe::parse(frame).is_some() => return Ok(Outcome::Consumed),
-            Frame::Arp(packet) => return Ok(self.arp(interface, packet)),
+            Frame::Arp(packet) => return Ok(self.handle_arp(interface, packet)),
             Frame::Ip(ip) => ip,
         };
         let mut packet = Packet {
@@ -142,27 +143,27 @@ impl<O: Outbox> Pipeline<'_, O> {
             stage,
         };
         match stage {
-            Stage::Spoken => self.send_from_frr(interface, &mut packet),
+            Stage::FromFrr => self.send_from_frr(interface, &mut packet),
             Stage::Verbatim => Ok(self.send_verbatim(interface, packet.frame)),
             Stage::Routed => self.send_routed(&mut packet),
-            Stage::Arrived => self.arrived(interface, &mut packet),
-            Stage::Fragment => self.fragment(interface, &mut packet),
-            Stage::Flow(key) => self.follow(interface, &mut packet, &key),
-            // Should it have to wait, it may belong elsewhere when it goes on.
+            Stage::Arrived => self.handle_received(interface, &mut packet),
+            Stage::Fragment => self.steer_fragment(interface, &mut packet),
+            Stage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
+            // If the packet gets queued, it must be steered again when it resumes, because its owner may have changed.
             Stage::Fetching(key) => {
                 packet.stage = Stage::Flow(key);
-                self.let_go(interface, &mut packet, &key)
+                self.release_session_to_owner(interface, &mut packet, &key)
             }
-            Stage::Home(key) => {
+            Stage::AtOwner(key) => {
                 packet.stage = Stage::Flow(key);
-                self.flow(interface, &mut packet, &key)
+                self.process_flow(interface, &mut packet, &key)
             }
-            Stage::Hairpin | Stage::Crossed => self.unicast(interface, &mut packet),
+            Stage::Hairpin | Stage::FromPeer => self.handle_unicast(interface, &mut packet),
         }
     }
 
-    /// A packet as it comes from the link.
-    fn arrived(
+    /// Processes a packet that was just received from a link.
+    fn handle_received(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -179,18 +180,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             checked => checked?,
         }
         if let Payload::Ndp(message) = packet.ip.payload {
-            return Ok(self.ndp(interface, &packet.ip, message));
+            return Ok(self.handle_ndp(interface, &packet.ip, message));
         }
         if matches!(packet.ip.payload, Payload::Vrrp)
-            && (is_group || self.env.topology.own(packet.ip.dst).is_some())
+            && (is_group || self.env.topology.own_address(packet.ip.dst).is_some())
         {
             return Ok(Outcome::Consumed);
         }
-        self.unicast(interface, packet)
+        self.handle_unicast(interface, packet)
     }
 
-    /// A packet to one receiver: what standby answers is its own, everything else goes to its shard.
-    fn unicast(
+    /// Processes a unicast packet. A standby handles only its own addresses; otherwise the packet is steered to its
+    /// shard.
+    fn handle_unicast(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -199,49 +201,49 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Consumed);
         }
         if !self.env.parts.forwards() {
-            return self.standby(interface, packet);
+            return self.handle_on_standby(interface, packet);
         }
         if packet.ip.fragment.is_some() {
-            return self.fragment(interface, packet);
+            return self.steer_fragment(interface, packet);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
-            return self.icmp_error(interface, packet, &error.embedded.key);
+            return self.steer_icmp_error(interface, packet, &error.embedded.key);
         }
         match packet.ip.flow_key() {
-            Some(key) => self.follow(interface, packet, &key),
-            None => self.without_session(interface, packet),
+            Some(key) => self.steer_flow(interface, packet, &key),
+            None => self.handle_without_flow_key(interface, packet),
         }
     }
 
-    /// Sends the frame of our own that stands in the scratch buffer.
-    fn send_own(&mut self, interface: &Interface) {
+    /// Sends the locally generated frame in the scratch buffer.
+    fn send_generated(&mut self, interface: &Interface) {
         let frame = &mut self.state.scratch;
-        if !self.env.part(interface).has_role() {
+        if !self.env.role_on(interface).has_role() {
             rewrite::set_source_mac(frame, interface.mac);
         }
         self.out.transmit(interface.port, frame, Offload::None);
     }
 
-    /// Nothing is forwarded on standby; the node's own addresses still answer.
-    fn standby(
+    /// Handles a packet on the standby, which forwards nothing but still serves the node's own addresses.
+    fn handle_on_standby(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        match self.env.topology.own(packet.ip.dst) {
-            Some(own) if self.answers(own) => self.local(interface, packet, own),
+        match self.env.topology.own_address(packet.ip.dst) {
+            Some(own) if self.serves_address(own) => self.handle_local(interface, packet, own),
             Some(_) | None => Err(DropReason::Standby),
         }
     }
 
-    /// What no session carries: for us, or nowhere.
-    fn without_session(
+    /// Handles a packet that has no flow key: it is delivered locally if it is for the router, and otherwise dropped.
+    fn handle_without_flow_key(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        match self.env.topology.own(packet.ip.dst) {
-            Some(own) => self.local(interface, packet, own),
+        match self.env.topology.own_address(packet.ip.dst) {
+            Some(own) => self.handle_local(interface, packet, own),
             None => Err(match packet.ip.payload {
                 Payload::OtherIcmp | Payload::Ndp(_) => DropReason::UnsolicitedIcmp,
                 Payload::Vrrp

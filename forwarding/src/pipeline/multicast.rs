@@ -9,7 +9,7 @@ use multicast::{Family, Route};
 use types::{DropReason, Giid, MacAddr, Protocol};
 use wire::{IpPacket, rewrite};
 
-use super::egress::size;
+use super::egress::mtu_fit;
 use super::ingress::check_source;
 use super::punt::{finished, flow_of};
 use super::{Outcome, Packet, Pipeline};
@@ -79,7 +79,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         table.plan.check_sender(ingress, &ip)?;
         check_source(ip.src)?;
-        if env.topology.own(ip.src).is_some() || env.topology.is_broadcast(ip.src) {
+        if env.topology.own_address(ip.src).is_some() || env.topology.is_broadcast(ip.src) {
             return Err(DropReason::MartianSource);
         }
         if ip.ttl <= 1 {
@@ -158,15 +158,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (mut is_sent, mut failure, mut unsent) = (false, None, DropReason::MulticastNoReceiver);
         for egress in interfaces.filter_map(|it| env.topology.by_giid(it)) {
             // A draining node must not send, because its successor forwards the same packet.
-            if egress.plan.shared && !env.part(egress).has_role() {
+            if egress.plan.shared && !env.role_on(egress).has_role() {
                 unsent = DropReason::Standby;
                 continue;
             }
             rewrite::set_macs(packet.frame, mac, egress.forwarding_mac(group));
-            match self.transmit(packet, egress.port, size(packet, egress.plan.mtu)) {
+            match self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu)) {
                 Ok(()) => {
                     is_sent = true;
-                    self.note_first(egress.port);
+                    self.report_first_packet(egress.port);
                 }
                 Err(reason) => failure = Some(reason),
             }

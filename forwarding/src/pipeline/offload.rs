@@ -1,6 +1,6 @@
 //! Installs a flow in the fast path's maps after egress.
 
-use session::table::{Hit, Session};
+use session::table::{Session, SessionMatch};
 
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
@@ -11,7 +11,7 @@ use crate::state::outbox::{Outbox, Stage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Offloads the flow of a forwarded packet, if the session table allows it.
-    pub(super) fn offload_flow(&mut self, packet: &Packet<'_>, hit: Hit) {
+    pub(super) fn offload_flow(&mut self, packet: &Packet<'_>, hit: SessionMatch) {
         let Some(generation) = self.env.generation else {
             return;
         };
@@ -19,7 +19,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let env = self.env;
         let entry = |session: &Session| {
             let hop = session.hop(hit.direction);
-            let ingress = session.arrives_at(hit.direction);
+            let ingress = session.ingress_interface(hit.direction);
             // On an asymmetric path, this packet has the MAC address of another interface.
             let expected = env
                 .topology
@@ -28,8 +28,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             FlowEntry {
                 ingress,
                 mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
-                arrives: session.key(hit.direction),
-                leaves: session.outgoing(hit.direction),
+                ingress_key: session.key(hit.direction),
+                egress_key: session.outgoing_key(hit.direction),
                 waypoint: waypoint(session, hit.direction),
                 groups: groups(env, session, hit.direction),
                 neighbor: NeighborKey {

@@ -6,14 +6,14 @@ use wire::{Frame, Payload};
 
 use super::{Packet, flow_of};
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 
 /// Whether `key` may be the reply flow of an operator's echo request.
 pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
     key.dst.port == PING_ID && key.protocol.is_icmp()
 }
 
-impl Env {
+impl BatchEnv {
     /// Consumes a response that is addressed to the router.
     #[inline]
     pub(super) fn take_local_ping_response(&self, packet: &Packet<'_>) -> bool {
@@ -23,7 +23,7 @@ impl Env {
                 request: false,
                 id: PING_ID
             } | Payload::IcmpError(_)
-        ) && self.topology.own(packet.ip.dst).is_some()
+        ) && self.topology.own_address(packet.ip.dst).is_some()
             && self.take_ping_response(packet, &flow_of(&packet.ip), 0)
     }
 

@@ -9,7 +9,7 @@ use wire::{IpPacket, Payload, ndp, rewrite};
 use super::ingress::check_addresses;
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
-use crate::model::plan::{Interface, OwnRole};
+use crate::model::plan::{AddressKind, Interface};
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, Punted};
 
@@ -108,7 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: &packet.ip,
             ports: (!packet.ip.is_later_fragment()).then_some((flow.src.port, flow.dst.port)),
             is_local: self.is_local(interface, &packet.ip),
-            is_active: !plan.shared || env.part(interface).has_role(),
+            is_active: !plan.shared || env.role_on(interface).has_role(),
             tenant: env.topology.plan.policy.tenant(&ingress, flow.src.ip),
         };
         let denied = Err(DropReason::HostServiceDenied);
@@ -133,7 +133,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             PuntService::Dns | PuntService::Host | PuntService::Client
         ) {
             check_addresses(flow.src.ip, flow.dst.ip)?;
-            if env.topology.own(flow.src.ip).is_some() || env.topology.is_broadcast(flow.src.ip) {
+            if env.topology.own_address(flow.src.ip).is_some()
+                || env.topology.is_broadcast(flow.src.ip)
+            {
                 return Err(DropReason::MartianSource);
             }
             env.decider().reply_hop(interface, &flow)?;
@@ -157,17 +159,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(own) = topology.own_on(interface, ip.dst) else {
             return ip.dst == Ipv4Addr::BROADCAST || topology.is_broadcast(ip.dst);
         };
-        own.role == OwnRole::Local
+        own.kind == AddressKind::Local
             || topology
                 .interface(own.port)
-                .is_some_and(|home| self.env.part(home).forwards())
+                .is_some_and(|home| self.env.role_on(home).forwards())
     }
 
     /// Whether FRR runs on this node, and the packet is from one of its neighbours.
     fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
         let speaker = self.env.routing.speaker.as_ref();
         speaker.is_some_and(|speaker| {
-            speaker.hears(interface.plan.giid, ip)
+            speaker.accepts(interface.plan.giid, ip)
                 && (ip.dst.is_multicast()
                     || self.env.topology.own_on(interface, ip.dst).is_some()
                     || speaker.loopbacks.contains(&ip.dst))
@@ -185,7 +187,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             // The reverse path check stops hosts on other interfaces from spoofing the neighbour.
             let back = self.next_hop(interface, (packet.ip.dst, flow.src.ip), packet.ip.protocol);
             back.map_err(|_| DropReason::MartianSource)?;
-            rewrite::set_macs(packet.frame, MacAddr::TWIN, packet.ip.src_mac);
+            rewrite::set_macs(packet.frame, MacAddr::PUNT_INTERFACE, packet.ip.src_mac);
         }
         let service = match flow.protocol {
             Protocol::TCP => PuntService::Bgp,

@@ -11,23 +11,23 @@ use crate::state::outbox::Outbox;
 use crate::stats::sessions::{Ending, Modification};
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Lets the session in `slot` follow the plan, and says what that meant for it. The caller takes its flows back from the
-    /// fast path, with those of others.
-    pub(crate) fn modify(&mut self, slot: Slot) -> Revalidated {
+    /// Revalidates the session in `slot` against the current plan, and applies the result. The caller evicts the
+    /// affected flows from the fast path, in a batch.
+    pub(crate) fn revalidate_session(&mut self, slot: Slot) -> Revalidated {
         let Some(session) = self.state.table.get(slot) else {
-            return Revalidated::Ends;
+            return Revalidated::Ended;
         };
         if !self.env.parts[session.id().group()].forwards() {
-            return Revalidated::Stays;
+            return Revalidated::Unchanged;
         }
-        let fate = match session.peered() {
-            Some(_) => self.follow_paths(slot),
-            None => self.env.decider().fate(&session.into()),
+        let result = match session.peered() {
+            Some(_) => self.revalidate_peer_session(slot),
+            None => self.env.decider().revalidate(&session.into()),
         };
-        let how = match fate {
-            Revalidated::Stays => return fate,
-            Revalidated::Rewired => Modification::PathMove,
-            Revalidated::Moves(hops) => {
+        let modification = match result {
+            Revalidated::Unchanged => return result,
+            Revalidated::WaypointsChanged => Modification::PathMove,
+            Revalidated::Rerouted(hops) => {
                 self.state.table.reroute(slot, hops, self.env.now);
                 Modification::Route
             }
@@ -35,18 +35,18 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.abort(slot);
                 Modification::Policy
             }
-            Revalidated::Ends => {
-                self.end(slot, Ending::Policy);
+            Revalidated::Ended => {
+                self.end_session(slot, Ending::Policy);
                 Modification::Policy
             }
         };
-        self.env.counters.modify(how);
-        fate
+        self.env.counters.count_modification(modification);
+        result
     }
 
-    /// Whether a packet that waited for `dead`, which does not answer, has another way by now. A session that stayed there only
-    /// because the outside knows it by that way's address ends for it.
-    pub(crate) fn has_another_way(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
+    /// Whether a packet that was queued for the unresponsive neighbour `dead` now has another next hop. Ends a session
+    /// that was kept on `dead` only because of its source NAT address.
+    pub(crate) fn has_other_next_hop(&mut self, packet: &Packet<'_>, dead: NeighborKey) -> bool {
         let Some(key) = packet.ip.flow_key().filter(|_| self.env.parts.forwards()) else {
             return false;
         };
@@ -54,12 +54,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                            interface,
                            neighbor: ip,
                        }| NeighborKey { interface, ip } == dead;
-        let known = self.known(&key);
+        let known = self.lookup_current_session(&key);
         let hop = known.and_then(|hit| Some(self.state.table.get(hit.slot)?.hop(hit.direction)));
         if hop.is_some_and(|hop| !is_dead(hop)) {
             return true;
         }
-        // Between waypoints the key says nothing of the service, and paths are chosen by BFD.
+        // The key of an SVR session does not identify the service, and BFD selects its path.
         let session = known.and_then(|hit| self.state.table.get(hit.slot));
         let is_peered = session.is_some_and(|session| session.peered().is_some());
         if is_peered || known.is_some_and(|hit| hit.direction == Direction::Reverse) {
@@ -70,8 +70,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             ingress.and_then(|ingress| self.env.decider().decide(ingress, &key).ok()?.path.ok());
         let leaves = wanted.is_some_and(|it| !is_dead(it.hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
-            self.end(hit.slot, Ending::Policy);
-            self.env.counters.modify(Modification::Policy);
+            self.end_session(hit.slot, Ending::Policy);
+            self.env.counters.count_modification(Modification::Policy);
             self.state.evict_offloaded(self.out);
         }
         leaves
@@ -83,7 +83,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// ACK (RFC 5961 §4), and that ACK is answered with the RST.
     fn abort(&mut self, slot: Slot) {
         let env = self.env;
-        // Leaves the fast path now. The removal of an ended session is batched, and the ACK could come first.
+        // Evict the flow from the fast path now: the removal of an ended session is batched, and the ACK could arrive
+        // first.
         if let Some(hops) = self.state.table.get(slot).map(Session::hops) {
             self.state.table.reroute(
                 slot,
@@ -105,7 +106,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 session.key(Direction::Forward),
                 session.hop(Direction::Reverse),
             );
-            self.state.aborted.is_new(&key);
+            self.state.aborted.insert(&key);
             let neighbor = env.neighbors.get(&NeighborKey {
                 interface: back.interface,
                 ip: back.neighbor,
@@ -115,30 +116,30 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let from = (interface.forwarding_mac(key.dst.ip), key.dst.ip);
                 let (to, ports) = ((neighbor.mac(), key.src.ip), (key.dst.port, key.src.port));
                 if wire::build::tcp_syn(&mut self.state.scratch, from, to, ports, 0).is_some() {
-                    self.send_own(interface);
+                    self.send_generated(interface);
                 }
             }
         }
-        self.end(slot, Ending::Policy);
+        self.end_session(slot, Ending::Policy);
     }
 
-    pub(crate) fn end(&mut self, slot: Slot, why: Ending) {
+    pub(crate) fn end_session(&mut self, slot: Slot, reason: Ending) {
         if let Some(session) = self.state.table.get(slot) {
-            self.env.log_end(session, Some(why), &*self.out);
+            self.env.log_end(session, Some(reason), &*self.out);
         }
         if let Some(record) = self.state.table.remove(slot) {
             self.env
                 .counters
                 .session_stats
-                .close(&record, why, self.env.unix_ms);
-            self.state.gone.push(record);
+                .record_end(&record, reason, self.env.unix_ms);
+            self.state.ended.push(record);
         }
-        self.env.shared.release(&mut self.state.gone, self.env.now);
+        self.env.shared.release(&mut self.state.ended, self.env.now);
     }
 }
 
-/// The address that the outside knows a session by, if it is not the opener's own.
-pub(super) fn hidden_by(session: &Session) -> Option<IpAddr> {
+/// The session's source NAT address, if it differs from the initiator's address.
+pub(super) fn source_nat_address_of(session: &Session) -> Option<IpAddr> {
     let (inside, outside) = session.mapping()?;
     (inside.ip != outside.ip).then_some(outside.ip)
 }

@@ -8,7 +8,7 @@ use wire::Payload;
 use super::Packet;
 use super::decision::{CurrentPath, Decider};
 use crate::neighbors::path_probes::ECHO_ID;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 
 impl<'a> Decider<'a> {
     /// The best live path of a flow. If all are dead it is the best dead one, in case a probe is wrong.
@@ -187,7 +187,7 @@ impl<'a> Decider<'a> {
     }
 }
 
-impl Env {
+impl BatchEnv {
     /// Records `packet` if it answers a reachability probe.
     pub(super) fn take_probe_reply(&self, packet: &Packet<'_>) -> bool {
         let ip = &packet.ip;
@@ -197,7 +197,7 @@ impl Env {
                 request: false,
                 id: ECHO_ID
             }
-        ) || self.topology.own(ip.dst).is_none()
+        ) || self.topology.own_address(ip.dst).is_none()
         {
             return false;
         }

@@ -1,7 +1,7 @@
 //! Finds the session of a packet, or dispatches the packet on a miss.
 
 use session::Segment;
-use session::table::Hit;
+use session::table::SessionMatch;
 use types::{DropReason, FlowKey, Protocol};
 use wire::{IpPacket, Payload};
 
@@ -10,8 +10,8 @@ use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet of the flow `key`, at the shard that owns it.
-    pub(super) fn flow(
+    /// Processes a packet of the flow `key` on the shard that owns the flow.
+    pub(super) fn process_flow(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -24,33 +24,33 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.pass_icmp_error(interface, packet, &error, key);
         }
         let segment = segment(&packet.ip)?;
-        let known = self.known(key);
-        if let Some(done) = self.of_a_peer(interface, packet, key, known) {
+        let known = self.lookup_current_session(key);
+        if let Some(done) = self.handle_peer_packet(interface, packet, key, known) {
             return done;
         }
         let hit = match known {
             Some(hit) => {
-                self.check_side(hit, interface)?;
-                if self.is_foreign(hit) {
-                    return self.cross(interface, packet);
+                self.check_arrival_interface(hit, interface)?;
+                if self.is_owned_by_peer(hit) {
+                    return self.relay_to_owner_node(interface, packet);
                 }
                 hit
             }
-            None => match self.env.topology.own(packet.ip.dst) {
+            None => match self.env.topology.own_address(packet.ip.dst) {
                 Some(own)
-                    if !self.has_inside(interface, key)
+                    if !self.is_hairpin_target(interface, key)
                         && !self.env.topology.plan.policy.is_forwarded(key) =>
                 {
-                    return self.local(interface, packet, own);
+                    return self.handle_local(interface, packet, own);
                 }
-                Some(_) | None if self.begins_elsewhere(interface, key) => {
-                    return self.cross(interface, packet);
+                Some(_) | None if self.would_be_owned_by_peer(interface, key) => {
+                    return self.relay_to_owner_node(interface, packet);
                 }
-                Some(_) | None => match self.open(interface, packet, key, segment) {
+                Some(_) | None => match self.open_session(interface, packet, key, segment) {
                     Ok(Some(hit)) => hit,
                     Ok(None) => return Ok(Outcome::Waiting),
                     Err(reason) => {
-                        self.note_setup(key.protocol, false);
+                        self.record_setup(key.protocol, false);
                         if reason == DropReason::FirewallRejected {
                             self.reject(interface, packet);
                         }
@@ -59,41 +59,47 @@ impl<O: Outbox> Pipeline<'_, O> {
                 },
             },
         };
-        let has_crossed = self.has_crossed(interface, packet);
+        let came_via_fabric = self.came_via_fabric(interface, packet);
         let outcome = self.forward(packet, hit, segment)?;
-        if has_crossed && outcome == Outcome::Sent {
-            self.offer_if_it_pays(interface, hit);
+        if came_via_fabric && outcome == Outcome::Sent {
+            self.offer_session_to_peer(interface, hit);
         }
         Ok(outcome)
     }
 
-    /// The session of `key`, as the present plan has it.
-    pub(super) fn known(&mut self, key: &FlowKey) -> Option<Hit> {
+    /// Looks up the session of `key`, after revalidating it if the plan has changed.
+    pub(super) fn lookup_current_session(&mut self, key: &FlowKey) -> Option<SessionMatch> {
         let hit = self.state.table.lookup(key)?;
         if !self.state.revalidation.is_pending(hit.slot)
-            || self.modify(hit.slot) == Revalidated::Stays
+            || self.revalidate_session(hit.slot) == Revalidated::Unchanged
         {
             return Some(hit);
         }
-        // It may have ended, or have other waypoints.
+        // Revalidation may have ended the session or changed its waypoints.
         self.state.table.lookup(key)
     }
 
-    /// Whether an inside asks for the outside endpoint of another inside (RFC 4787 REQ-9).
-    pub(super) fn has_inside(&self, interface: &Interface, key: &FlowKey) -> bool {
+    /// Whether an inside host addresses the NAT mapping of another inside host, which requires hairpinning (RFC 4787
+    /// REQ-9).
+    pub(super) fn is_hairpin_target(&self, interface: &Interface, key: &FlowKey) -> bool {
         !self.env.topology.translates(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
             && self.env.shared.steering.is_mapped(key)
     }
 
-    /// Refuses a packet of a session on another interface than expected, unless it passes the reverse path check there.
-    pub(super) fn check_side(&self, hit: Hit, interface: &Interface) -> Result<(), DropReason> {
+    /// Refuses a session's packet that arrives on an unexpected interface, unless it passes the reverse path check
+    /// there.
+    pub(super) fn check_arrival_interface(
+        &self,
+        hit: SessionMatch,
+        interface: &Interface,
+    ) -> Result<(), DropReason> {
         let session = self
             .state
             .table
             .get(hit.slot)
             .ok_or(DropReason::MartianSource)?;
-        if session.arrives_at(hit.direction) == interface.plan.giid {
+        if session.ingress_interface(hit.direction) == interface.plan.giid {
             return Ok(());
         }
         if session.peered().is_some() {
@@ -106,7 +112,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-/// What the flags of a TCP packet say; `None` for other protocols and later fragments.
+/// Classifies a TCP packet by its flags; `None` for other protocols and non-first fragments.
 pub(super) fn segment(ip: &IpPacket) -> Result<Option<Segment>, DropReason> {
     match ip.payload {
         Payload::Tcp { flags, .. } => Segment::from_flags(flags.0)

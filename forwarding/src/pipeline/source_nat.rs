@@ -11,24 +11,24 @@ use types::{Direction, DropReason, Endpoint, FlowKey, MacAddr};
 use wire::packet::IcmpError;
 use wire::rewrite;
 
-use super::classify::answers;
+use super::classify::reply_key;
 use super::decision::SessionPath;
 use super::egress::EgressMode;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 
-/// Source ports that are tried on an address without port blocks, and the step between them.
-const STATIC_TRIES: usize = 128;
-const STATIC_STEP: u16 = 4_994;
-const FIRST_UNPRIVILEGED: u16 = 1_024;
+/// The number of source ports tried on a NAT address without port blocks, `STATIC_PORT_STEP` apart.
+const STATIC_PORT_TRIES: usize = 128;
+const STATIC_PORT_STEP: u16 = 4_994;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
-impl Env {
-    /// The MAC address that answers for a NAT address which no interface has. The standby does not answer.
+impl BatchEnv {
+    /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
     pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
-        let is_ours = self.part(interface).forwards();
+        let is_ours = self.role_on(interface).forwards();
         (is_ours
             && self
                 .topology
@@ -64,7 +64,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             None => key.src,
         };
-        let reply = answers(&inside, source);
+        let reply = reply_key(&inside, source);
         if is_redirected {
             steering.aliases.insert(*key, inside);
             if source != key.src {
@@ -75,12 +75,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Releases the translation of a session that was not opened.
-    pub(super) fn untranslate(&self, forward: FlowKey, reverse: FlowKey) {
+    pub(super) fn release_translation(&self, forward: FlowKey, reverse: FlowKey) {
         NatBatch::new(&self.env.shared, self.env.now)
             .release(&Translation::between(forward, reverse));
     }
 
-    /// A source on an address without port blocks: the original port, unless another session has the resulting key.
+    /// Claims a source endpoint on an address without port blocks. Keeps the original port unless another session has
+    /// the resulting key.
     fn claim_source(
         &self,
         key: &FlowKey,
@@ -88,16 +89,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         address: IpAddr,
     ) -> Result<Endpoint, DropReason> {
         let next =
-            |port: &u16| (!key.protocol.is_portless()).then(|| port.wrapping_add(STATIC_STEP));
+            |port: &u16| (!key.protocol.is_portless()).then(|| port.wrapping_add(STATIC_PORT_STEP));
         let is_claimed = |source: &Endpoint| {
-            let reply = answers(inside, *source);
+            let reply = reply_key(inside, *source);
             reply != *key
                 && self.state.table.lookup(&reply).is_none()
                 && self.env.shared.steering.aliases.claim(reply, *inside)
         };
         core::iter::successors(Some(key.src.port), next)
-            .take(STATIC_TRIES)
-            .filter(|port| *port >= FIRST_UNPRIVILEGED || *port == key.src.port)
+            .take(STATIC_PORT_TRIES)
+            .filter(|port| *port >= FIRST_UNPRIVILEGED_PORT || *port == key.src.port)
             .map(|port| Endpoint::new(address, port))
             .find(is_claimed)
             .ok_or(DropReason::NatConflict)
@@ -115,7 +116,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             env.shared
                 .steering
                 .aliases
-                .get(&answers(key, public(port)))
+                .get(&reply_key(key, public(port)))
                 .is_none()
         };
         let has_skipped = Cell::new(false);
@@ -147,31 +148,31 @@ impl<O: Outbox> Pipeline<'_, O> {
         batch.release(&Translation::of(&evicted));
         match batch.nat().reserve_flow(key, outside, self.env.now) {
             nat::Reserved::Fresh | nat::Reserved::Shared => Ok(outside),
-            nat::Reserved::Conflict { .. } | nat::Reserved::Foreign => {
+            nat::Reserved::Conflict { .. } | nat::Reserved::Unmanaged => {
                 Err(DropReason::NatExhausted)
             }
         }
     }
 
-    /// Gives a mapping back whose session was not opened.
+    /// Releases the source NAT mapping of a session that could not be opened.
     pub(super) fn unmap_source(&mut self, key: &FlowKey, outside: Endpoint) {
-        self.untranslate(*key, answers(key, outside));
+        self.release_translation(*key, reply_key(key, outside));
     }
 
-    /// An ICMP error on its way to the shard of the session it is about.
-    pub(super) fn icmp_error(
+    /// Steers an ICMP error to the shard of the session that it quotes.
+    pub(super) fn steer_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         quoted: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        // The error travels against the packet it quotes.
+        // The error travels in the opposite direction to the packet that it quotes.
         let key = quoted.reversed();
-        self.follow(interface, packet, &key)
+        self.steer_flow(interface, packet, &key)
     }
 
-    /// An ICMP error about a packet of the session with key `key`; it neither keeps the session alive
-    /// nor ends it (RFC 5508 REQ-4, RFC 5382 REQ-10).
+    /// Translates and forwards an ICMP error about the session of `key`. The error neither refreshes nor ends the
+    /// session (RFC 5508 REQ-4, RFC 5382 REQ-10).
     pub(super) fn pass_icmp_error(
         &mut self,
         interface: &Interface,
@@ -182,9 +183,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(hit) = self.state.table.lookup(key) else {
             return self.unmatched_icmp_error(interface, packet);
         };
-        self.check_side(hit, interface)?;
-        if self.is_foreign(hit) {
-            return self.cross(interface, packet);
+        self.check_arrival_interface(hit, interface)?;
+        if self.is_owned_by_peer(hit) {
+            return self.relay_to_owner_node(interface, packet);
         }
         let session = self
             .state
@@ -194,8 +195,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if session.is_encrypted() {
             return self.encrypted_icmp_error(packet, hit, error.kind);
         }
-        let FlowKey { src, dst, protocol } = session.outgoing(hit.direction);
-        // An echo travels to a peer in UDP, and what is said of the one is not true of the other.
+        let FlowKey { src, dst, protocol } = session.outgoing_key(hit.direction);
+        // An echo is carried to an SVR peer in UDP, and an error about that UDP packet does not apply to the echo.
         if protocol != key.protocol {
             return Err(DropReason::UnsolicitedIcmp);
         }
@@ -217,8 +218,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             return Ok(Outcome::Consumed);
         }
-        let way = self.way(packet, hop, dst.ip)?;
-        if matches!(way, EgressMode::Waits) {
+        let mode = self.resolve_egress(packet, hop, dst.ip)?;
+        if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
         let quoted = error.embedded.key;
@@ -232,6 +233,6 @@ impl<O: Outbox> Pipeline<'_, O> {
                 (dst, src),
             )?;
         }
-        self.send(packet, way)
+        self.send(packet, mode)
     }
 }

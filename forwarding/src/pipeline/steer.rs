@@ -5,7 +5,7 @@
 //! tagged with the flow key.
 
 use session::FragmentKey;
-use session::fragment::{First, Later};
+use session::fragment::{FirstFragmentResult, LaterFragmentAction};
 use types::{DropReason, FlowKey};
 
 use super::{Outcome, Packet, Pipeline};
@@ -16,8 +16,8 @@ use crate::state::outbox::{InputFrame, Outbox, Stage};
 use crate::state::steering::{Arrival, ShardIndex};
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet of the flow `key`, wherever it is now: on to the flow's owner, and there to its session.
-    pub(super) fn follow(
+    /// Hands a packet to the shard that owns the flow `key`, or processes it if this shard does.
+    pub(super) fn steer_flow(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -28,17 +28,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             .shared
             .steering
             .shard(key, self.arrival(interface, key));
-        if let Some(elsewhere) = self.give(owner, packet, Stage::Flow(*key))? {
+        if let Some(elsewhere) = self.hand_to_shard(owner, packet, Stage::Flow(*key))? {
             return Ok(elsewhere);
         }
-        if let Some(elsewhere) = self.fetch(interface, packet, key)? {
+        if let Some(elsewhere) = self.fetch_from_previous_shard(interface, packet, key)? {
             return Ok(elsewhere);
         }
-        self.flow(interface, packet, key)
+        self.process_flow(interface, packet, key)
     }
 
-    /// A fragment of a datagram, wherever it is now.
-    pub(super) fn fragment(
+    /// Hands a fragment to its datagram's shard, which finds the flow key and then steers it by flow.
+    pub(super) fn steer_fragment(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -51,36 +51,40 @@ impl<O: Outbox> Pipeline<'_, O> {
             protocol: packet.ip.protocol,
         };
         let home = self.env.shared.steering.fragment_shard(&datagram);
-        if let Some(elsewhere) = self.give(home, packet, Stage::Fragment)? {
+        if let Some(elsewhere) = self.hand_to_shard(home, packet, Stage::Fragment)? {
             return Ok(elsewhere);
         }
         let key = if packet.ip.is_later_fragment() {
             match self
                 .state
                 .fragments
-                .later(datagram, fragment.offset, self.env.now)
+                .on_later_fragment(datagram, fragment.offset, self.env.now)
             {
-                Later::Known(key) => key,
-                Later::Wait => return self.hold_fragment(datagram, packet),
-                Later::Full => return Err(DropReason::FragmentTableFull),
-                Later::Overlap => return Err(DropReason::Malformed),
+                LaterFragmentAction::Known(key) => key,
+                LaterFragmentAction::Wait => return self.hold_fragment(datagram, packet),
+                LaterFragmentAction::Full => return Err(DropReason::FragmentTableFull),
+                LaterFragmentAction::Overlap => return Err(DropReason::Malformed),
             }
         } else {
             let Some(key) = packet.ip.flow_key() else {
-                return self.without_session(interface, packet);
+                return self.handle_without_flow_key(interface, packet);
             };
-            match self.state.fragments.first(datagram, key, self.env.now) {
-                First::Remembered => {}
-                First::Awaited => self.release_fragments(datagram),
-                First::Full => return Err(DropReason::FragmentTableFull),
+            match self
+                .state
+                .fragments
+                .on_first_fragment(datagram, key, self.env.now)
+            {
+                FirstFragmentResult::Remembered => {}
+                FirstFragmentResult::Awaited => self.release_fragments(datagram),
+                FirstFragmentResult::Full => return Err(DropReason::FragmentTableFull),
             }
             key
         };
-        self.follow(interface, packet, &key)
+        self.steer_flow(interface, packet, &key)
     }
 
-    /// A copy for another shard; `None` when `to` is this one.
-    pub(super) fn give(
+    /// Hands a copy of the packet to the shard `to`. Returns `None` if that is this shard.
+    pub(super) fn hand_to_shard(
         &mut self,
         to: ShardIndex,
         packet: &mut Packet<'_>,
@@ -97,7 +101,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match self.out.hand_over(to, &input) {
             Ok(()) => Ok(Some(Outcome::HandedOver)),
-            Err(crate::state::outbox::Full) => Err(DropReason::QueueFull),
+            Err(crate::state::outbox::QueueFull) => Err(DropReason::QueueFull),
         }
     }
 
@@ -117,21 +121,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Those that came before their first one follow it.
+    /// Resumes the fragments that arrived before the first fragment of `datagram`.
     fn release_fragments(&mut self, datagram: FragmentKey) {
         for held in self.state.held_fragments.take(&datagram) {
             let (ingress, frame) = (held.ingress, held.frame);
-            self.state
-                .follow_up(ingress, frame, Offload::None, Stage::Fragment, self.env.now);
+            self.state.queue_follow_up(
+                ingress,
+                frame,
+                Offload::None,
+                Stage::Fragment,
+                self.env.now,
+            );
         }
     }
 
-    /// How a packet that has come in by `interface` names its flow.
+    /// Determines how the shard of a packet that arrived on `interface` is derived from its key.
     pub(super) fn arrival(&self, interface: &Interface, key: &FlowKey) -> Arrival {
         if let Some(lane) = self.env.shared.steering.aliased(key) {
             return Arrival::Aliased(lane);
         }
-        match self.lane_of(interface, key) {
+        match self.waypoint_bucket(interface, key) {
             Some(lane) => Arrival::Waypoint(lane),
             None if self.env.topology.translates(interface) => Arrival::Outside,
             None => Arrival::Inside,

@@ -1,18 +1,18 @@
 //! Evaluates a first packet with the pipeline's own checks, without opening a session.
 
-use session::{Hit, Route, Shortage};
+use session::{Route, SessionMatch, Shortage};
 use types::{DropReason, Endpoint, FlowKey, Hop, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload};
 
 use super::Pipeline;
-use super::classify::answers;
+use super::classify::reply_key;
 use super::decision::{CurrentPath, SessionDecision, SessionPath, ingress};
 use super::ingress::check_addresses;
-use crate::model::plan::{Interface, Own, OwnRole, Topology};
+use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
 use crate::neighbors::table::NeighborKey;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
 use crate::state::steering::Arrival;
@@ -36,14 +36,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             ingress: Some(interface.plan.name.clone()),
             tenant: policy.tenant(&ingress(interface), key.src.ip).cloned(),
             is_interface_tenant: interface.plan.tenant.is_some(),
-            is_standby: !env.parts.forwards() || self.begins_elsewhere(interface, key),
+            is_standby: !env.parts.forwards() || self.would_be_owned_by_peer(interface, key),
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
-        let own = env.topology.own(key.dst.ip);
+        let own = env.topology.own_address(key.dst.ip);
         let hop = match (known.filter(|_| query.candidate.is_none()), own) {
             (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
-            (None, Some(own)) if !self.has_inside(interface, key) && !policy.is_forwarded(key) => {
+            (None, Some(own))
+                if !self.is_hairpin_target(interface, key) && !policy.is_forwarded(key) =>
+            {
                 let drop = env.trace_local(interface, key, own, &mut trace).err();
                 return Some(Trace {
                     drop,
@@ -80,12 +82,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn trace_session(
         &self,
         interface: &Interface,
-        hit: Hit,
+        hit: SessionMatch,
         trace: &mut Trace,
     ) -> Result<(Hop, bool), DropReason> {
-        self.check_side(hit, interface)?;
+        self.check_arrival_interface(hit, interface)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let (key, leaving) = (session.key(hit.direction), session.outgoing(hit.direction));
+        let (key, leaving) = (
+            session.key(hit.direction),
+            session.outgoing_key(hit.direction),
+        );
         trace.service = Some(session.service().clone());
         if hit.direction == types::Direction::Forward
             && let Ok(decision) =
@@ -109,7 +114,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok((hop, self.env.routing.next_hops.is_live(hop)))
     }
 
-    /// The same for a new session. The checks have the order of [`Pipeline::open`].
+    /// The same for a new session. The checks have the order of [`Pipeline::open_session`].
     fn trace_transit(
         &mut self,
         interface: &Interface,
@@ -121,10 +126,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::UnsupportedProtocol);
         }
         check_addresses(key.src.ip, key.dst.ip)?;
-        if env.topology.own(key.src.ip).is_some() {
+        if env.topology.own_address(key.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
-        let selection = policy.select(&ingress(interface), &env.decider().classified(key));
+        let selection = policy.select(&ingress(interface), &env.decider().service_key(key));
         let service = selection.service.map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
@@ -148,7 +153,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             self.trace_limits(key)?;
             let is_encrypted = self.encrypts(decision.verdict.service);
-            let wiring = self.wire_to_peer(interface, key, preference, is_encrypted)?;
+            let wiring = self.setup_peer_session(interface, key, preference, is_encrypted)?;
             trace.route = wiring.peering.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
                 is_encrypted,
@@ -187,7 +192,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             },
         );
         if !shared.steering.has_port_blocks(external) {
-            let reply = answers(&inside, Endpoint::new(external, 0));
+            let reply = reply_key(&inside, Endpoint::new(external, 0));
             let is_taken =
                 key.protocol.is_portless() && shared.steering.aliases.get(&reply).is_some();
             return if is_taken {
@@ -226,7 +231,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let egress = egress.ok_or(DropReason::NoRoute)?;
         trace.egress = Some(egress.plan.name.clone());
         // A hairpinned packet does not leave.
-        if env.topology.own(ip).is_some() {
+        if env.topology.own_address(ip).is_some() {
             return Ok(());
         }
         trace.next_hop = Some((ip, NextHopState::Unreachable));
@@ -234,10 +239,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::EgressDown);
         }
         let is_known = env.neighbors.get(&NeighborKey { interface, ip }).is_some();
-        if env.shared.silent_gateways.lock().contains(&hop) || !(is_known || is_live) {
+        if env.shared.unresponsive_gateways.lock().contains(&hop) || !(is_known || is_live) {
             return Err(DropReason::NeighborUnreachable);
         }
-        let can_ask = env.part(egress).forwards()
+        let can_ask = env.role_on(egress).forwards()
             && running
                 .by_giid(interface)
                 .is_some_and(|it| it.plan.addresses == egress.plan.addresses);
@@ -256,7 +261,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-impl Env {
+impl BatchEnv {
     fn trace_ingress(&self, query: &TraceQuery) -> Option<&Interface> {
         let mut all = self.topology.interfaces.iter();
         if let Some(name) = &query.ingress {
@@ -268,7 +273,7 @@ impl Env {
     }
 
     fn trace_route(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
-        let key = self.decider().classified(key);
+        let key = self.decider().service_key(key);
         match decision.verdict.route {
             Route::Hops(_) => {
                 let name = decision.service_route.cloned();
@@ -286,12 +291,12 @@ impl Env {
         }
     }
 
-    /// The result of [`Pipeline::local`] on the active node.
+    /// The result of [`Pipeline::handle_local`] on the active node.
     fn trace_local(
         &self,
         interface: &Interface,
         key: &FlowKey,
-        own: Own,
+        own: OwnAddress,
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
         let decider = self.decider();
@@ -308,7 +313,7 @@ impl Env {
             return result;
         }
         let home = self.topology.interface(own.port);
-        if own.role == OwnRole::Virtual && home.is_some_and(|it| !it.plan.accept_mode) {
+        if own.kind == AddressKind::Virtual && home.is_some_and(|it| !it.plan.accept_mode) {
             return Err(DropReason::NotAccepted);
         }
         if key.protocol != Protocol::VRRP {
@@ -316,7 +321,7 @@ impl Env {
         }
         match key.protocol {
             Protocol::ICMP | Protocol::ICMPV6 | Protocol::VRRP => Ok(()),
-            _ if own.translated => Err(DropReason::UnsolicitedInbound),
+            _ if own.is_nat_address => Err(DropReason::UnsolicitedInbound),
             Protocol::TCP | Protocol::UDP => Err(DropReason::NoService),
             _ => Err(DropReason::UnsupportedProtocol),
         }
@@ -334,7 +339,7 @@ impl Env {
             .routing
             .speaker
             .as_ref()
-            .is_some_and(|it| it.hears(interface.plan.giid, ip))
+            .is_some_and(|it| it.accepts(interface.plan.giid, ip))
         {
             return Some(Ok(()));
         }

@@ -3,69 +3,78 @@
 use std::time::Duration;
 
 use session::FragmentKey;
-use types::{Direction, DropReason, Instant, Part};
+use types::{Direction, DropReason, ForwardingState, Instant};
 
 use crate::neighbors::table::NeighborKey;
 use crate::shard::Shard;
-use crate::state::local::State;
+use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
-/// Session timers looked at between two batches of packets.
-const TIMERS_A_TURN: usize = 512;
-/// Between two questions for the same neighbour to its actor, which knows how often to ask the link.
-const ASK_AGAIN_INTERVAL: Duration = Duration::from_millis(500);
+/// The maximum number of session timers checked between two packet batches.
+const TIMERS_PER_ITERATION: usize = 512;
+/// The interval at which a resolution request is repeated to the neighbour actor, which has its own timers for
+/// solicitations.
+const RESOLUTION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Shard {
-    /// Ends what has waited or idled too long. Returns whether more is due already.
+    /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
     pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
-        let forgotten_at = self.state.forgotten_at;
-        let State { table, gone, .. } = &mut self.state;
-        // Packets that go through the next active node are not seen here.
-        let is_leaving = self.env.parts.any(|part| matches!(part, Part::Leaving(_)));
+        let forgotten_at = self.state.usage_reset_at;
+        let ShardState { table, ended, .. } = &mut self.state;
+        // A draining node does not see the packets that the new active node forwards, so it expires no sessions.
+        let is_leaving = self
+            .env
+            .parts
+            .any(|part| matches!(part, ForwardingState::Draining(_)));
         let more = !is_leaving
             && table.expire_with(
                 now,
-                TIMERS_A_TURN,
-                gone,
+                TIMERS_PER_ITERATION,
+                ended,
                 |session| {
-                    let ways = [Direction::Forward, Direction::Reverse];
-                    let repeated = |way| out.repeated(session.arrives_at(way), &session.key(way));
-                    let seen = ways.map(|way| repeated(way).last);
-                    // One of the two may have been forgotten since.
+                    let directions = [Direction::Forward, Direction::Reverse];
+                    let usage = |direction| {
+                        out.offload_usage(
+                            session.ingress_interface(direction),
+                            &session.key(direction),
+                        )
+                    };
+                    let seen = directions.map(|direction| usage(direction).last_packet_at);
+                    // A generation change may have erased the fast path's timestamp of either direction.
                     seen.into_iter().flatten().chain([forgotten_at]).max()
                 },
                 |session| self.env.log_end(session, None, &*out),
             );
         self.state.evict_offloaded(out);
-        for record in &self.state.gone {
+        for record in &self.state.ended {
             let why = Ending::of_expired(record);
             self.env
                 .counters
                 .session_stats
-                .close(record, why, self.env.unix_ms);
+                .record_end(record, why, self.env.unix_ms);
         }
-        self.env.shared.release(&mut self.state.gone, now);
+        self.env.shared.release(&mut self.state.ended, now);
         for (neighbor, held) in self.state.pending.expire(now) {
-            self.end_held(neighbor, held, out);
+            self.fail_held_frame(neighbor, held, out);
         }
-        self.drain_next(out);
-        self.ask_again(out);
+        self.drain_follow_ups(out);
+        self.retry_resolution(out);
         self.expire_fragments();
         self.log_takeovers();
         self.run_svr_timers(out);
-        self.count_sessions();
+        self.update_session_gauges();
         more
     }
 
-    /// The neighbour actor may have been too busy to hear that somebody is waited for.
-    fn ask_again(&mut self, out: &mut impl Outbox) {
+    /// Repeats the resolution requests for queued frames, because the neighbour actor's queue may have been full.
+    fn retry_resolution(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
-        if self.state.pending.is_empty() || now < self.state.ask_again_at {
+        if self.state.pending.is_empty() || now < self.state.resolution_retry_at {
             return;
         }
-        self.state.ask_again_at = now + ASK_AGAIN_INTERVAL;
+        self.state.resolution_retry_at = now + RESOLUTION_RETRY_INTERVAL;
         for NeighborKey { interface, ip } in self.state.pending.neighbors() {
             out.notify_neighbors(neighbor::Event::Needed { interface, ip });
         }
@@ -84,24 +93,29 @@ impl Shard {
             });
     }
 
-    /// Addresses whose port blocks run out, each until `offer` has taken it.
+    /// Offers each NAT address that is low on ports to `offer`. Refused addresses are kept for the next call.
     pub fn report_low_blocks(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
         self.state.low_blocks.retain(|address| !offer(*address));
     }
 
-    /// When the shard next wants [`Shard::expire`], beside the regular tick.
+    /// The next time at which [`Shard::expire`] must run, apart from the regular tick.
     pub fn next_deadline(&self) -> Option<Instant> {
         let pending = self.state.pending.next_deadline();
         let fragments = self.state.fragments.next_deadline();
-        let peers = self.peers_deadline();
+        let peers = self.svr_deadline();
         [pending, fragments, peers].into_iter().flatten().min()
     }
 
-    /// Looks at what the next few sessions have carried; returns when to go on.
-    pub(crate) fn survey(&mut self, out: &impl Outbox) -> Instant {
-        self.state.table.survey(self.env.now, |session, direction| {
-            out.repeated(session.arrives_at(direction), &session.key(direction))
+    /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
+    pub(crate) fn sample_traffic(&mut self, out: &impl Outbox) -> Instant {
+        self.state
+            .table
+            .scan_traffic(self.env.now, |session, direction| {
+                out.offload_usage(
+                    session.ingress_interface(direction),
+                    &session.key(direction),
+                )
                 .volume
-        })
+            })
     }
 }

@@ -9,35 +9,35 @@ use crate::state::outbox::{Outbox, QueuedFrame, Stage};
 use crate::stats::sessions::{Setup, Transport};
 
 impl Shard {
-    /// Whether `more` frames wait than are about to be processed. Then, and while others wait already, first packets are
-    /// set aside, and known sessions go before them.
-    pub fn crowd(&mut self, more: bool) {
-        self.state.is_crowded = more || !self.state.first_packets.is_empty();
+    /// Sets the overload state; `more` means that more than one batch of frames is pending. Under overload, and until
+    /// their queue is empty, first packets are queued so that existing sessions go first.
+    pub fn set_overloaded(&mut self, more: bool) {
+        self.state.is_overloaded = more || !self.state.first_packets.is_empty();
     }
 
-    /// How many first packets wait for their turn.
-    pub(crate) const fn first_packets(&self) -> usize {
+    /// The number of queued first packets.
+    pub(crate) const fn queued_first_packets(&self) -> usize {
         self.state.first_packets.len()
     }
 
-    /// The first packet whose turn it is, if any waits; it belongs to [`Shard::process_first`].
-    pub fn next_first(&mut self) -> Option<QueuedFrame> {
+    /// Dequeues the next first packet, which the caller must pass to [`Shard::process_first_packet`].
+    pub fn pop_first_packet(&mut self) -> Option<QueuedFrame> {
         let next = self.state.first_packets.next();
         let waiting = self.state.first_packets.len() as u64;
         self.env.counters.first_packets.set(waiting);
         next
     }
 
-    /// Opens the session of a frame that [`Shard::next_first`] gave, unless it has waited for too long.
-    pub fn process_first(
+    /// Opens the session of a frame from [`Shard::pop_first_packet`], or drops the frame if it was queued for too long.
+    pub fn process_first_packet(
         &mut self,
         input: &mut QueuedFrame,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         let waited = self.env.now.saturating_since(input.queued_at);
-        self.env.counters.waited_longer(waited);
+        self.env.counters.add_wait(waited);
         if waited > QUEUE_TIMEOUT {
-            if let Stage::Home(key) = input.stage {
+            if let Stage::AtOwner(key) = input.stage {
                 self.state.setups.push(Setup {
                     transport: Transport::of(key.protocol),
                     is_opened: false,
@@ -49,26 +49,26 @@ impl Shard {
                 .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
-        self.state.is_crowded = false;
+        self.state.is_overloaded = false;
         let before = self.state.setups.len();
-        let result = self.run_counted(input.lend(), out);
+        let result = self.run_counted(input.as_input(), out);
         if let Some(setup) = self.state.setups.get_mut(before) {
             setup.since = input.queued_at;
         }
-        self.drain_next(out);
+        self.drain_follow_ups(out);
         result
     }
 
-    /// Whether [`Shard::time_setups`] has something to do.
+    /// Whether there are session setups for [`Shard::record_setup_times`] to record.
     pub(crate) const fn has_setups(&self) -> bool {
         !self.state.setups.is_empty()
     }
 
-    /// The frames of this turn have left at `now`.
-    pub fn time_setups(&mut self, now: Instant) {
+    /// Records the duration of this iteration's session setups, whose frames were sent at `now`.
+    pub fn record_setup_times(&mut self, now: Instant) {
         let session_stats = &self.env.counters.session_stats;
         for setup in self.state.setups.drain(..) {
-            session_stats.set_up(setup, now);
+            session_stats.record_setup(setup, now);
         }
     }
 }

@@ -47,7 +47,7 @@ impl Shard {
         for id in sessions {
             match self.state.table.find(*id) {
                 Some(slot) if self.env.parts[id.group()].has_role() => {
-                    self.pipeline(out).end(slot, Ending::Deleted);
+                    self.pipeline(out).end_session(slot, Ending::Deleted);
                     result.deleted += 1;
                 }
                 Some(_) => result.replicas.push(*id),
@@ -55,7 +55,7 @@ impl Shard {
             }
         }
         self.state.evict_offloaded(out);
-        self.count_sessions();
+        self.update_session_gauges();
         result
     }
 
@@ -73,7 +73,7 @@ impl Shard {
         for group in GroupId::ALL {
             let pending = &mut self.state.takeover_scans[group];
             let is_wanted = env.recorded.starts && env.parts[group].has_role();
-            pending.take_if(|it| !is_wanted || it.next >= table.places());
+            pending.take_if(|it| !is_wanted || it.next >= table.slot_count());
             let Some(scan) = pending.as_mut().filter(|it| it.due <= env.now) else {
                 continue;
             };
@@ -81,9 +81,11 @@ impl Shard {
             if log.queue.is_busy() {
                 continue;
             }
-            let slots = scan.next..(scan.next + SCAN_SLOTS).min(table.places());
+            let slots = scan.next..(scan.next + SCAN_SLOTS).min(table.slot_count());
             (scan.next, scan.due) = (slots.end, env.now + SCAN_INTERVAL);
-            for session in slots.filter_map(|place| Some(table.get(table.at(place)?)?.record())) {
+            for session in
+                slots.filter_map(|place| Some(table.get(table.slot_at(place)?)?.record()))
+            {
                 if session.id.group() == group && session.opened_unix_ms < scan.unix_ms {
                     log.queue.push(FlowRecord::of_session(
                         FlowEvent::Takeover,

@@ -13,47 +13,47 @@
 
 use core::sync::atomic::Ordering;
 
-use session::table::{Moving, Table};
-use types::{Part, PerGroup};
+use session::table::{MigratingSession, SessionTable};
+use types::{ForwardingState, PerGroup};
 
 use crate::shard::Shard;
-use crate::state::local::share;
+use crate::state::local::shard_limit;
 use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::ShardIndex;
 
 impl Shard {
-    /// Takes over the number of shards, if it is another one. Nothing moves yet.
-    pub(crate) fn follow_shard_count(&mut self) {
+    /// If the shard count has changed, starts a new table and marks the old one for migration.
+    pub(crate) fn apply_shard_count(&mut self) {
         let shards = self.env.shared.steering.shards();
         if shards == self.state.shards {
             return;
         }
         self.state.shards = shards;
-        let limit = share(self.env.topology.plan.limits.max_sessions, shards);
-        let epochs = PerGroup(self.env.parts.0.map(Part::epoch));
+        let limit = shard_limit(self.env.topology.plan.limits.max_sessions, shards);
+        let epochs = PerGroup(self.env.parts.0.map(ForwardingState::epoch));
         let table = self
             .state
             .table
             .replace_with_empty(limit, epochs, self.env.now);
         self.state.migration.start(table);
         self.apply_limits();
-        // Some of the sessions to come may not have followed the plan where they were.
+        // Incoming sessions may not have been revalidated by their previous shard.
         self.revalidate_all();
-        // Their flows may be others' now.
+        // Queued first packets may now belong to other shards, so they must be steered again.
         for input in self.state.first_packets.iter_mut() {
-            if let Stage::Home(key) = input.stage {
+            if let Stage::AtOwner(key) = input.stage {
                 input.stage = Stage::Flow(key);
             }
         }
     }
 
-    /// Sends some sessions of the former table to where they belong. Returns whether there may be more.
+    /// Sends a batch of sessions from the old table to their new shards. Returns whether there may be more.
     pub fn migrate_some(&mut self, out: &mut impl Outbox) -> bool {
         let Self { env, state } = self;
         if state.migration.remaining().is_none() {
             return false;
         }
-        // Packets go between sessions: no owner shall have more to take in than it has time for.
+        // Limits the batches in flight, so that the receiving shards still have time for packets.
         if env.shared.migrations_in_flight.load(Ordering::Relaxed) >= state.shards {
             return true;
         }
@@ -62,36 +62,36 @@ impl Shard {
             .take_batch(&env.shared.steering, state.shards);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
             if !sessions.is_empty()
-                && let Err(refused) = state.send(ShardIndex(owner), sessions, env, out)
+                && let Err(refused) = state.send_sessions(ShardIndex(owner), sessions, env, out)
             {
-                state.migration.restore(refused, env.now, &mut state.gone);
+                state.migration.restore(refused, env.now, &mut state.ended);
             }
         }
-        self.count_sessions();
+        self.update_session_gauges();
         self.state.migration.has_more()
     }
 
-    /// The former table, once it is empty.
-    pub fn take_emptied(&mut self) -> Option<Table> {
+    /// Returns the old table once all its sessions have migrated.
+    pub fn take_drained_table(&mut self) -> Option<SessionTable> {
         self.state.migration.finish()
     }
 
-    /// Sessions that another shard had.
-    pub fn take_over(&mut self, sessions: Vec<Moving>, out: &mut impl Outbox) {
-        self.state.take_over(sessions, &self.env, out);
-        self.count_sessions();
+    /// Inserts sessions that have migrated from another shard.
+    pub fn accept_migrated(&mut self, sessions: Vec<MigratingSession>, out: &mut impl Outbox) {
+        self.state.accept_migrated(sessions, &self.env, out);
+        self.update_session_gauges();
     }
 
-    /// Sends what waits for a neighbour to whom it belongs now, to wait there.
-    pub fn give_up_frames(&mut self, out: &mut impl Outbox) {
+    /// Steers the frames queued for neighbour resolution again, so that they move to their new shards.
+    pub fn hand_over_pending_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
-        for held in state.pending.take_known(|_| true) {
-            state.follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
+        for held in state.pending.take_resolved(|_| true) {
+            state.queue_follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
         }
-        self.drain_next(out);
+        self.drain_follow_ups(out);
     }
 
-    /// Whether nothing is left to do but for packets that come.
+    /// Whether the shard has no queued frames, reports or unreplicated changes.
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
         let waits = !state.pending.is_empty() || !state.first_packets.is_empty();

@@ -1,8 +1,8 @@
 //! The logic of one worker, without threads or I/O.
 //!
 //! A shard has exclusive access to its sessions, fragment tracker and queued frames. The worker
-//! calls [`Shard::begin`] once per batch, [`Shard::process`] for each frame, and then the timers in
-//! `expiry`. Time enters through `begin`, and effects leave through an [`Outbox`].
+//! calls [`Shard::start_batch`] once per batch, [`Shard::process`] for each frame, and then the timers in
+//! `expiry`. Time enters through `start_batch`, and effects leave through an [`Outbox`].
 
 mod expiry;
 mod first_packets;
@@ -16,8 +16,8 @@ mod svr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use session::table::Table;
-use types::{DropReason, Giid, GroupId, Instant, Part, PerGroup};
+use session::table::SessionTable;
+use types::{DropReason, ForwardingState, Giid, GroupId, Instant, PerGroup};
 use wire::icmp::Cause;
 use wire::packet::{Frame, parse};
 
@@ -25,38 +25,39 @@ use crate::model::plan::{PortIndex, Topology};
 use crate::neighbors::table::NeighborKey;
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::shard::reader::TableReader;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::first_packets::QUEUE_TIMEOUT;
-use crate::state::local::{State, share};
+use crate::state::local::{ShardState, shard_limit};
 use crate::state::outbox::{InputFrame, Outbox, QueuedFrame, Stage};
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
-use crate::state::unresolved::Held;
+use crate::state::unresolved::UnresolvedFrame;
 use crate::stats::counters::WorkerCounters;
 
 pub use crate::state::env::BatchContext;
 
 /// How long a frame may wait in the hand-over queue of an overloaded worker.
-pub(crate) const QUEUE_LIMIT: Duration = Duration::from_millis(100);
-/// The queue length that indicates overload. In a shorter queue, an old frame only shows that a thread was not scheduled.
+pub(crate) const MAX_HAND_OVER_DELAY: Duration = Duration::from_millis(100);
+/// The queue length that indicates overload. In a shorter queue, an old frame only means that the thread was not
+/// scheduled.
 const OVERLOAD_BACKLOG: usize = 1_024;
 
 /// The packet processing logic and state of one worker, without I/O.
 pub struct Shard {
-    pub(crate) env: Env,
-    pub(crate) state: State,
+    pub(crate) env: BatchEnv,
+    pub(crate) state: ShardState,
 }
 
 impl Shard {
-    /// An empty shard, on standby.
+    /// Creates an empty shard, on standby.
     pub fn new(
         index: ShardIndex,
         shared: Arc<Shared>,
         topology: Arc<Topology>,
         counters: Arc<WorkerCounters>,
     ) -> Self {
-        let state = State::new(index, &shared, &topology.plan);
-        let env = Env {
+        let state = ShardState::new(index, &shared, &topology.plan);
+        let env = BatchEnv {
             index,
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
@@ -75,53 +76,54 @@ impl Shard {
         new
     }
 
-    /// Gives the table this shard's part of the node's limits.
+    /// Sets the table's limits to this shard's share of the node's.
     pub(crate) fn apply_limits(&mut self) {
         let (limits, shards) = (self.env.topology.plan.limits, self.state.shards);
         self.state.table.set_limits(types::SessionLimits {
-            max_sessions: share(limits.max_sessions, shards),
-            max_per_host: limits.max_per_host.map(|limit| share(limit, shards)),
+            max_sessions: shard_limit(limits.max_sessions, shards),
+            max_per_host: limits.max_per_host.map(|limit| shard_limit(limit, shards)),
             ..limits
         });
     }
 
-    /// Begins a batch: takes over the role and the neighbours as they are now. Becoming active costs
-    /// the same whatever the number of sessions.
-    pub fn begin(&mut self, moment: BatchContext, out: &mut impl Outbox) {
-        self.env.now = moment.now;
-        self.env.unix_ms = moment.unix_ms;
+    /// Starts a batch: loads the current time, roles, routes and neighbours. The cost of becoming active does not
+    /// depend on the number of sessions.
+    pub fn start_batch(&mut self, context: BatchContext, out: &mut impl Outbox) {
+        self.env.now = context.now;
+        self.env.unix_ms = context.unix_ms;
         self.env.recorded = **self.env.shared.recorded.load();
-        if moment.generation != self.env.generation {
-            self.env.generation = moment.generation;
-            self.state.forgotten_at = moment.now;
+        if context.generation != self.env.generation {
+            self.env.generation = context.generation;
+            self.state.usage_reset_at = context.now;
         }
-        if moment.parts != self.env.parts {
-            self.change_roles(moment.parts);
+        if context.parts != self.env.parts {
+            self.change_roles(context.parts);
         }
-        self.follow_shard_count();
-        self.follow_routes();
+        self.apply_shard_count();
+        self.load_routes();
         let neighbors = self.env.shared.neighbors.load();
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
             self.env.neighbors = Arc::clone(&neighbors);
             drop(neighbors);
-            self.resume_known(out);
+            self.resume_resolved(out);
         }
-        self.follow_peers(out);
+        self.load_peers(out);
     }
 
-    /// A frame goes through the pipeline, and those that follow from it. The result is the frame's
-    /// own; drops of all of them are counted.
+    /// Runs a frame through the pipeline, and then any frames that it releases. Returns the first frame's result; all
+    /// drops are counted.
     pub fn process(
         &mut self,
         input: InputFrame<'_>,
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         let result = self.run(input, out);
-        self.drain_next(out);
+        self.drain_follow_ups(out);
         result
     }
 
-    /// These frames are about to be processed. To read each of them twice costs less than to wait for the table's memory once for each.
+    /// Prefetches the session table entries of `frames`. Parsing each frame twice costs less than one cache miss per
+    /// frame.
     pub(crate) fn prefetch<'f>(&self, frames: impl Iterator<Item = &'f [u8]>) {
         let keys = frames.filter_map(|frame| match parse(frame).ok()? {
             Frame::Ip(ip) => ip.flow_key(),
@@ -140,10 +142,10 @@ impl Shard {
         let waited = self.env.now.saturating_since(input.queued_at);
         // These stages are not steered again, so they must not outlast a change of the shard count.
         let is_resharding = || {
-            matches!(input.stage, Stage::Fetching(_) | Stage::Home(_))
+            matches!(input.stage, Stage::Fetching(_) | Stage::AtOwner(_))
                 && self.env.shared.is_resharding()
         };
-        if waited > QUEUE_LIMIT
+        if waited > MAX_HAND_OVER_DELAY
             && (waited > QUEUE_TIMEOUT || backlog >= OVERLOAD_BACKLOG || is_resharding())
         {
             self.env.counters.packets.add(1);
@@ -152,30 +154,31 @@ impl Shard {
                 .capture_drop(input.ingress, &input.frame, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
-        self.process(input.lend(), out)
+        self.process(input.as_input(), out)
     }
 
-    /// Where an interface stands in the plan in force.
+    /// The index of `interface` in the running plan.
     pub(crate) fn port_of(&self, interface: Giid) -> Option<PortIndex> {
         let found = self.env.topology.by_giid(interface)?;
         Some(found.port)
     }
 
-    /// `neighbor` does not answer: what waits for it ends here, and its senders are told.
+    /// Handles a failed neighbour resolution: queued frames are rerouted, or dropped with an ICMP error.
     pub fn neighbor_failed(&mut self, neighbor: NeighborKey, out: &mut impl Outbox) {
         for held in self.state.pending.take_failed(neighbor) {
-            self.end_held(neighbor, held, out);
+            self.fail_held_frame(neighbor, held, out);
         }
-        self.drain_next(out);
+        self.drain_follow_ups(out);
     }
 
-    /// A new configuration, FIB or policy, which known sessions follow. Frames that wait belong to the interface that they came in by, wherever it stands now.
+    /// Applies a new plan, and starts revalidating the sessions. Queued frames keep their ingress interface, even if
+    /// its index changes.
     pub fn reconfigure(&mut self, topology: Arc<Topology>) {
         let old = std::mem::replace(&mut self.env.topology, topology);
         let now = &self.env.topology;
         if old.interfaces != now.interfaces {
             let first = self.state.first_packets.iter_mut();
-            let first = first.chain(self.state.svr.early.iter_mut());
+            let first = first.chain(self.state.svr.reorder_queue.iter_mut());
             let pending = self.state.pending.iter_mut();
             let fragments = self.state.held_fragments.iter_mut();
             let ports = first.map(|it| &mut it.ingress);
@@ -190,7 +193,7 @@ impl Shard {
     }
 
     /// The session table, for queries.
-    pub const fn table(&self) -> &Table {
+    pub const fn table(&self) -> &SessionTable {
         &self.state.table
     }
 
@@ -199,7 +202,7 @@ impl Shard {
         self.run_counted(input, out)
     }
 
-    /// The same for a frame that was counted when it came first.
+    /// Like `run`, for a frame that was already counted on arrival.
     fn run_counted(
         &mut self,
         InputFrame {
@@ -229,32 +232,34 @@ impl Shard {
         result
     }
 
-    /// Terminates: each hairpin costs a hop of the packet's TTL, held frames wait once.
-    pub(crate) fn drain_next(&mut self, out: &mut impl Outbox) {
-        while let Some(mut input) = self.state.next.pop_front() {
-            // Counted like any other; the frame that it followed has its own result.
-            let _counted = self.run(input.lend(), out);
-            self.env.shared.pool.give_back(input.frame);
+    /// Processes the follow-up frames. This terminates, because each hairpin decrements the TTL and a held frame is
+    /// released only once.
+    pub(crate) fn drain_follow_ups(&mut self, out: &mut impl Outbox) {
+        while let Some(mut input) = self.state.follow_ups.pop_front() {
+            // Drops are counted in `run`; the result is not reported to the caller.
+            let _counted = self.run(input.as_input(), out);
+            self.env.shared.pool.recycle(input.frame);
         }
     }
 
-    fn resume_known(&mut self, out: &mut impl Outbox) {
+    fn resume_resolved(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
         let known = state
             .pending
-            .take_known(|neighbor| env.neighbors.get(neighbor).is_some());
+            .take_resolved(|neighbor| env.neighbors.get(neighbor).is_some());
         for held in known {
             env.counters.resumed.add(1);
-            state.follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
+            state.queue_follow_up(held.ingress, held.frame, held.offload, held.stage, env.now);
         }
-        self.drain_next(out);
+        self.drain_follow_ups(out);
     }
 
-    /// Ends a frame whose neighbour does not answer, unless there is another way by now: then it begins anew.
-    pub(crate) fn end_held(
+    /// Handles a frame whose neighbour did not reply: processes it again if it has another next hop, and otherwise
+    /// drops it with an ICMP error.
+    pub(crate) fn fail_held_frame(
         &mut self,
         neighbor: NeighborKey,
-        mut held: Held,
+        mut held: UnresolvedFrame,
         out: &mut impl Outbox,
     ) {
         if let Ok(Frame::Ip(ip)) = parse(&held.frame) {
@@ -270,11 +275,11 @@ impl Shard {
                 state: &mut self.state,
                 out,
             };
-            if pipeline.has_another_way(&packet, neighbor) {
+            if pipeline.has_other_next_hop(&packet, neighbor) {
                 let now = self.env.now;
                 self.env.counters.resumed.add(1);
                 self.state
-                    .follow_up(held.ingress, held.frame, held.offload, held.stage, now);
+                    .queue_follow_up(held.ingress, held.frame, held.offload, held.stage, now);
                 return;
             }
             pipeline.send_icmp_error(&packet, Cause::AddressUnreachable);
@@ -285,8 +290,8 @@ impl Shard {
             .log_dropped_frame(held.ingress, &held.frame, DropReason::NeighborUnreachable);
     }
 
-    /// From now on this node has these parts. Touches no session.
-    fn change_roles(&mut self, parts: PerGroup<Part>) {
+    /// Applies this node's new role in each redundancy group, without touching any session.
+    fn change_roles(&mut self, parts: PerGroup<ForwardingState>) {
         let before = std::mem::replace(&mut self.env.parts, parts);
         let mut has_gained = false;
         for group in GroupId::ALL {
@@ -298,9 +303,9 @@ impl Shard {
                         self.schedule_takeover_records(group);
                     }
                     self.state.replication.activate(group, epoch);
-                    self.state.table.adopt(group, self.env.now);
+                    self.state.table.activate(group, self.env.now);
                 }
-                (_, None) => self.state.table.pause(group),
+                (_, None) => self.state.table.deactivate(group),
             }
         }
         if has_gained && before.forwards() {
@@ -320,13 +325,13 @@ impl Shard {
         }
     }
 
-    pub(crate) fn count_sessions(&self) {
+    pub(crate) fn update_session_gauges(&self) {
         let counters = &self.env.counters;
         let unmoved = self.state.migration.remaining();
-        let sessions = self.state.table.len() + unmoved.map_or(0, Table::len);
+        let sessions = self.state.table.len() + unmoved.map_or(0, SessionTable::len);
         counters.sessions.set(sessions as u64);
         counters.waiting.set(self.state.pending.len() as u64);
-        let digest = |table: &Table| table.digest().total().sum;
+        let digest = |table: &SessionTable| table.digest().total().sum;
         let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
         counters.digest.set(sum);
     }

@@ -1,71 +1,77 @@
 //! Reads a shard's session table for listings and audits, in pieces small enough not to delay
 //! packets.
 
-use session::table::Held;
+use session::table::AuditEntry;
 use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, Volume};
 
 use crate::shard::replicate::TableReport;
-use crate::state::local::State;
+use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
 
-/// Places that are looked at for one piece of a list: some hundred microseconds of a worker's time.
-const PLACES: u32 = 512;
+/// The table slots scanned per chunk of a session list, which takes a worker a few hundred microseconds.
+const LIST_CHUNK_SLOTS: u32 = 512;
 
-/// Places that are looked at for one listing: some fifty microseconds of a worker's time.
-const AUDIT_PLACES: u32 = 1024;
+/// The table slots scanned per chunk of an audit listing, which takes a worker about 50 microseconds.
+const AUDIT_CHUNK_SLOTS: u32 = 1024;
 
 /// One row of the session list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SessionRow {
     /// The session. The timeouts of a closing connection are those that apply on this node.
     pub record: SessionRecord,
-    /// What this node has forwarded of it lately, in bits a second of both directions.
-    pub bandwidth: u64,
+    /// The session's recent rate on this node, in bits per second over both directions.
+    pub bandwidth_bps: u64,
 }
 
-/// What a node has seen of a session, in both directions.
+/// The traffic counters and state of a session on this node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Volumes {
-    /// From the side that opened it.
+pub struct SessionTraffic {
+    /// Traffic from the initiator.
     pub forward: Volume,
-    /// Back to it.
+    /// Traffic to the initiator.
     pub reverse: Volume,
-    /// When it expires unless a packet arrives; `None` on a standby.
+    /// When the session expires unless a packet arrives; `None` on a standby.
     pub expiry: Option<Instant>,
-    /// Where its dialogue with a peer stands, if it has one.
-    pub dialogue: Option<svr::dialogue::State>,
+    /// The state of the SVR handshake, if the session has a peer.
+    pub handshake: Option<svr::session_handshake::State>,
 }
 
 /// Read-only queries of one shard's session table.
-pub struct TableReader<'a>(pub(super) &'a State);
+pub struct TableReader<'a>(pub(super) &'a ShardState);
 
 impl TableReader<'_> {
-    /// A piece of the list of sessions, and where the next one begins.
+    /// Returns one chunk of the session list, starting at slot `from`, and the start of the next chunk.
     pub fn records(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
         let table = &self.0.table;
-        let until = from.saturating_add(PLACES).min(table.places());
-        let slots = (from..until).filter_map(|place| table.at(place));
+        let until = from
+            .saturating_add(LIST_CHUNK_SLOTS)
+            .min(table.slot_count());
+        let slots = (from..until).filter_map(|index| table.slot_at(index));
         let listed = |slot| {
             let session = table.get(slot)?;
             let mut record = session.record();
-            let timeout = session.idle_timeout_under(table.limits());
+            let timeout = session.effective_idle_timeout(table.limits());
             if timeout < record.idle_timeout() {
                 record.timeout_ms = u32::try_from(timeout.as_millis()).ok()?;
                 record.initial_timeout_ms = record.timeout_ms;
             }
             Some(SessionRow {
                 record,
-                bandwidth: table.bandwidth(slot),
+                bandwidth_bps: table.bandwidth(slot),
             })
         };
         (
             slots.filter_map(listed).collect(),
-            (until < table.places()).then_some(until),
+            (until < table.slot_count()).then_some(until),
         )
     }
 
-    /// What has gone by of those sessions that are here, by this shard and by the fast path.
-    pub fn volumes(&self, sessions: &[SessionId], out: &impl Outbox) -> Vec<(SessionId, Volumes)> {
+    /// The traffic of those `sessions` that are in this shard, including what the fast path has forwarded.
+    pub fn volumes(
+        &self,
+        sessions: &[SessionId],
+        out: &impl Outbox,
+    ) -> Vec<(SessionId, SessionTraffic)> {
         let table = &self.0.table;
         let volumes = |id: &SessionId| {
             let session = table.get(table.find(*id)?)?;
@@ -73,40 +79,44 @@ impl TableReader<'_> {
             let mut volume = |direction| {
                 let mut volume = session.volume(direction);
                 if session.is_offloaded(direction) {
-                    let (ingress, key) = (session.arrives_at(direction), session.key(direction));
-                    let usage = out.repeated(ingress, &key);
+                    let (ingress, key) =
+                        (session.ingress_interface(direction), session.key(direction));
+                    let usage = out.offload_usage(ingress, &key);
                     volume.add(usage.volume);
-                    last = last.max(usage.last);
+                    last = last.max(usage.last_packet_at);
                 }
                 volume
             };
-            let volumes = Volumes {
+            let volumes = SessionTraffic {
                 forward: volume(Direction::Forward),
                 reverse: volume(Direction::Reverse),
                 expiry: table.expiry(session, last),
-                dialogue: session.peered().map(|it| it.dialogue.state()),
+                handshake: session.peered().map(|it| it.dialogue.state()),
             };
             Some((*id, volumes))
         };
         sessions.iter().filter_map(volumes).collect()
     }
 
-    /// What this shard's table sums up to.
+    /// The digest and replication counters of this shard's table.
     pub fn report(&self) -> TableReport {
         let table = &self.0.table;
         TableReport {
             digest: table.digest().clone(),
-            waiting: (table.pending_changes() + self.0.replication.unsent()) as u64,
+            unpublished: (table.pending_changes() + self.0.replication.unsent()) as u64,
             lost_removals: table.lost_removals(),
-            lags: Vec::new(),
+            install_lags: Vec::new(),
             collisions: table.collisions(),
         }
     }
 
-    /// A piece of a listing, and where the next one begins.
-    pub fn held(&self, shards: &ShardSet, from: u32) -> (Vec<Held>, Option<u32>) {
+    /// Returns one chunk of the audit listing for `shards`, and the start of the next chunk.
+    pub fn audit_chunk(&self, shards: &ShardSet, from: u32) -> (Vec<AuditEntry>, Option<u32>) {
         let mut held = Vec::new();
-        let next = self.0.table.held(shards, from, AUDIT_PLACES, &mut held);
+        let next = self
+            .0
+            .table
+            .list_for_audit(shards, from, AUDIT_CHUNK_SLOTS, &mut held);
         (held, next)
     }
 }

@@ -2,122 +2,126 @@
 
 use std::time::Duration;
 
-use session::table::{Installed, Repair, Repaired, Slot};
+use session::table::{InstallOutcome, Repair, RepairOutcome, Slot};
 use types::{Digest, DropReason, GroupId, SessionChange};
 
 use crate::shard::Shard;
-use crate::state::local::State;
+use crate::state::local::ShardState;
 use crate::state::nat_batch::NatBatch;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
-/// Changes whose places in the table are fetched together: of many more the processor forgets the first pages again.
-const PREFETCHED: usize = 16;
+/// The number of changes whose table entries are prefetched together. With many more, the CPU would evict the first
+/// ones before use.
+const PREFETCH_BATCH: usize = 16;
 
-/// What the processors' tables sum up to.
+/// The digest and replication counters of the session tables.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TableReport {
-    /// Of the sessions that the cluster has been told.
+    /// The digest of the sessions that have been published to the cluster.
     pub digest: Digest,
-    /// Changes that wait to be handed over to the cluster.
-    pub waiting: u64,
-    /// Ends of sessions that were given up because nobody took them for too long.
+    /// The number of changes not yet published.
+    pub unpublished: u64,
+    /// Session removals that were discarded because they stayed unpublished for too long.
     pub lost_removals: u64,
-    /// Sessions that ended because both nodes had translated different ones to the same ports.
+    /// Sessions ended because both nodes had allocated the same NAT port to different sessions.
     pub collisions: u64,
-    /// From agreement into a table, of each piece since the report before.
-    pub lags: Vec<Duration>,
+    /// The delay from commit to installation, for each batch since the previous report.
+    pub install_lags: Vec<Duration>,
 }
 
-/// What became of repairs.
+/// The outcomes of session table repairs.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RepairCounts {
-    /// Agreed sessions that are in the table now.
+    /// Committed sessions that were installed.
     pub installed: u64,
-    /// Sessions that nobody but this node knew, removed.
+    /// Sessions removed because only this node had them.
     pub removed: u64,
-    /// Sessions that the cluster will be told again.
-    pub told_again: u64,
-    /// Ends of sessions that the cluster will be told again.
-    pub ended_again: u64,
-    /// Agreed sessions that did not fit.
+    /// Sessions that will be published again.
+    pub republished: u64,
+    /// Session removals that will be published again.
+    pub removals_republished: u64,
+    /// Committed sessions that were not installed because the table was full.
     pub full: u64,
 }
 
 impl RepairCounts {
-    /// Counts one more.
-    pub const fn count(&mut self, repaired: Repaired) {
+    /// Counts one repair outcome.
+    pub const fn count(&mut self, repaired: RepairOutcome) {
         match repaired {
-            Repaired::Outdated => {}
-            Repaired::Added(_) | Repaired::Replaced(_) => self.installed += 1,
-            Repaired::Removed => self.removed += 1,
-            Repaired::ToldAgain => self.told_again += 1,
-            Repaired::EndedAgain => self.ended_again += 1,
-            Repaired::Full => self.full += 1,
+            RepairOutcome::Outdated => {}
+            RepairOutcome::Added(_) | RepairOutcome::Replaced(_) => self.installed += 1,
+            RepairOutcome::Removed => self.removed += 1,
+            RepairOutcome::Republished => self.republished += 1,
+            RepairOutcome::RemovalRepublished => self.removals_republished += 1,
+            RepairOutcome::Full => self.full += 1,
         }
     }
 
-    /// Adds what was counted elsewhere.
-    pub const fn join(&mut self, other: Self) {
+    /// Adds the counts of `other`.
+    pub const fn merge(&mut self, other: Self) {
         self.installed += other.installed;
         self.removed += other.removed;
-        self.told_again += other.told_again;
-        self.ended_again += other.ended_again;
+        self.republished += other.republished;
+        self.removals_republished += other.removals_republished;
         self.full += other.full;
     }
 }
 
 impl Shard {
-    /// Mends differences, with their NAT mappings.
+    /// Applies repairs to the session table, and updates the NAT mappings to match.
     pub fn repair(&mut self, repairs: &[Repair], out: &mut impl Outbox) -> RepairCounts {
         let now = self.env.now;
         let mut counts = RepairCounts::default();
         for repair in repairs {
-            let repaired = self.state.table.repair(repair, now, &mut self.state.gone);
+            let repaired = self.state.table.repair(repair, now, &mut self.state.ended);
             counts.count(repaired);
             self.state.evict_offloaded(out);
-            self.env.shared.release(&mut self.state.gone, now);
+            self.env.shared.release(&mut self.state.ended, now);
             let added = match repaired {
-                Repaired::Added(slot) => self.state.table.get(slot),
-                Repaired::Outdated
-                | Repaired::Replaced(_)
-                | Repaired::Removed
-                | Repaired::ToldAgain
-                | Repaired::EndedAgain
-                | Repaired::Full => None,
+                RepairOutcome::Added(slot) => self.state.table.get(slot),
+                RepairOutcome::Outdated
+                | RepairOutcome::Replaced(_)
+                | RepairOutcome::Removed
+                | RepairOutcome::Republished
+                | RepairOutcome::RemovalRepublished
+                | RepairOutcome::Full => None,
             };
             if let Some(session) = added {
                 NatBatch::new(&self.env.shared, now).reserve(&session.translation());
             }
-            if let Repaired::Added(slot) | Repaired::Replaced(slot) = repaired {
+            if let RepairOutcome::Added(slot) | RepairOutcome::Replaced(slot) = repaired {
                 self.revalidate_and_offload(slot, out);
             }
         }
-        self.count_sessions();
+        self.update_session_gauges();
         counts
     }
 
-    /// Takes over what the cluster says of sessions, with their NAT mappings. Both roles do this; what
-    /// is not newer than this shard's own knowledge changes nothing.
+    /// Installs replicated session changes with their NAT mappings, in either role. A change that is not newer than the
+    /// local session is ignored.
     pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         if !self.env.parts[GroupId::First].has_role() {
-            self.env.shared.inherited_peers.hear(changes);
+            self.env.shared.inherited_peers.record_changes(changes);
         }
         let now = self.env.now;
-        let (collisions, moves_in) = (self.state.table.collisions(), self.state.table.moves_in());
+        let (collisions, moves_in) = (
+            self.state.table.collisions(),
+            self.state.table.transfers_in(),
+        );
         let mut nat = NatBatch::new(&self.env.shared, now);
         let (forwards, mut unchecked) = (self.env.parts.forwards(), Vec::new());
-        let mut ahead = changes.chunks(PREFETCHED);
+        let mut ahead = changes.chunks(PREFETCH_BATCH);
         for (number, change) in changes.iter().enumerate() {
-            if number % PREFETCHED == 0 {
+            if number % PREFETCH_BATCH == 0 {
                 self.state
                     .table
                     .prefetch_changes(ahead.next().unwrap_or_default());
             }
-            let installed = self.state.table.install(change, now, &mut self.state.gone);
-            // Before anything is taught: a new session may have the keys of one that has ended.
+            let installed = self.state.table.install(change, now, &mut self.state.ended);
+            // Evict before offloading, because a new session may have the keys of one that has ended.
             self.state.evict_offloaded(out);
-            if let Installed::Added(slot) | Installed::Updated(slot) = installed {
+            if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
                 if forwards {
                     unchecked.push(slot);
                 } else {
@@ -125,15 +129,17 @@ impl Shard {
                 }
             }
             let added = match installed {
-                Installed::Added(slot) => self.state.table.get(slot),
-                Installed::Updated(_) | Installed::Removed | Installed::Stale => None,
-                Installed::Full => {
-                    self.env.counters.unheld.add(1);
+                InstallOutcome::Added(slot) => self.state.table.get(slot),
+                InstallOutcome::Updated(_) | InstallOutcome::Removed | InstallOutcome::Stale => {
+                    None
+                }
+                InstallOutcome::Full => {
+                    self.env.counters.install_failures.add(1);
                     self.env.counters.drops.count(DropReason::SessionTableFull);
                     None
                 }
             };
-            nat.release_all(&mut self.state.gone);
+            nat.release_all(&mut self.state.ended);
             if let Some(session) = added {
                 nat.reserve(&session.translation());
             }
@@ -143,22 +149,22 @@ impl Shard {
             self.revalidate_and_offload(slot, out);
         }
         let collisions = self.state.table.collisions() - collisions;
-        self.env.counters.collisions.add(collisions);
+        self.env.counters.nat_collisions.add(collisions);
         self.env
             .counters
             .session_stats
-            .end(Ending::Failover, collisions);
+            .count_ended(Ending::Failover, collisions);
         self.env
             .counters
             .moved_in
-            .add(self.state.table.moves_in() - moves_in);
+            .add(self.state.table.transfers_in() - moves_in);
         self.env.counters.installed.add(changes.len() as u64);
-        self.count_sessions();
+        self.update_session_gauges();
     }
 
     /// A record that arrives after the takeover may predate the running policy, and no scan would check it.
     fn revalidate_and_offload(&mut self, slot: Slot, out: &mut impl Outbox) {
-        self.pipeline(out).modify(slot);
+        self.pipeline(out).revalidate_session(slot);
         self.state.evict_offloaded(out);
         self.state.offload_replicated(&self.env, slot, out);
     }
@@ -169,7 +175,7 @@ impl Shard {
         &mut self,
         offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) {
-        let State {
+        let ShardState {
             replication, table, ..
         } = &mut self.state;
         if !replication.publish(table, self.env.topology.plan.node, offer) {
@@ -177,7 +183,7 @@ impl Shard {
         }
     }
 
-    /// Whether there is something to replicate.
+    /// Whether there are changes to replicate.
     pub fn is_dirty(&self) -> bool {
         self.state.replication.is_dirty(&self.state.table)
     }

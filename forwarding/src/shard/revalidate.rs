@@ -16,20 +16,21 @@ use crate::pipeline::Revalidated;
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 
-/// For each session that was modified: fifty thousand a second leave the cluster room for new ones.
-const PACE: Duration = Duration::from_micros(20);
-/// For each that has left a peer path: until its turn it has none, and its peer hears of it too.
-const REWIRING_PACE: Duration = Duration::from_micros(8);
+/// The pause per modified session. A rate of 50,000 per second leaves replication capacity for new sessions.
+const MODIFY_INTERVAL: Duration = Duration::from_micros(20);
+/// The pause per session that moves to another peer path. It is shorter, because such a session has no working path
+/// until it is moved; its peer must process the move too.
+const PATH_MOVE_INTERVAL: Duration = Duration::from_micros(8);
 
 impl Shard {
-    /// From now on every session may have to be modified.
+    /// Starts a revalidation pass over all sessions.
     pub(crate) fn revalidate_all(&mut self) {
         self.state.revalidation.start(self.env.now);
         self.count_revalidation_backlog();
     }
 
-    /// Takes over the routes as they are now. A pass that is under way goes on, or it might never come to the last sessions.
-    pub(crate) fn follow_routes(&mut self) {
+    /// Loads the current routes. A running pass is not restarted, or it might never reach the last sessions.
+    pub(crate) fn load_routes(&mut self) {
         let routing = self.env.shared.routing.load();
         if Arc::ptr_eq(&routing, &self.env.routing) {
             return;
@@ -47,48 +48,52 @@ impl Shard {
     pub(super) fn count_revalidation_backlog(&self) {
         let table = &self.state.table;
         let left = if self.env.parts.forwards() {
-            self.state.revalidation.remaining(table.places())
+            self.state.revalidation.remaining(table.slot_count())
         } else {
             0
         };
         let sessions = u64::from(left).min(table.len() as u64);
-        self.env.counters.to_modify.set(sessions);
+        self.env.counters.pending_revalidation.set(sessions);
     }
 
-    /// When [`Shard::revalidate_some`] has something to do.
+    /// When [`Shard::revalidate_some`] should next be called.
     pub fn revalidation_due(&self) -> Option<Instant> {
-        // Sessions that go from one shard to another are asked about where they arrive.
-        let waits = !self.env.parts.forwards() || self.env.shared.steering.is_moving();
+        // Migrating sessions are revalidated by their new shard.
+        let waits = !self.env.parts.forwards() || self.env.shared.steering.is_migrating();
         let due = self.state.revalidation.due().filter(|_| !waits)?;
         let closed = self.state.svr.moves.closed_until(self.state.shards);
         closed.max(Some(due))
     }
 
-    /// Lets some sessions follow the plan. Returns whether more are due.
+    /// Revalidates the next batch of sessions. Returns whether more are due at once.
     pub fn revalidate_some(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
         if self.revalidation_due().is_none_or(|due| due > now) {
             return false;
         }
-        let places = self.state.table.places();
-        let slots = self.state.revalidation.next_slots(places);
+        let slot_count = self.state.table.slot_count();
+        let slots = self.state.revalidation.next_slots(slot_count);
         let until = slots.end;
         let mut pipeline = self.pipeline(out);
-        let pause = |place| match pipeline
+        let pause = |index| match pipeline
             .state
             .table
-            .at(place)
-            .map(|slot| pipeline.modify(slot))
+            .slot_at(index)
+            .map(|slot| pipeline.revalidate_session(slot))
         {
-            None | Some(Revalidated::Stays) => Duration::ZERO,
-            Some(Revalidated::Moves(_) | Revalidated::Ends | Revalidated::Aborted) => PACE,
-            Some(Revalidated::Rewired) => REWIRING_PACE,
+            None | Some(Revalidated::Unchanged) => Duration::ZERO,
+            Some(Revalidated::Rerouted(_) | Revalidated::Ended | Revalidated::Aborted) => {
+                MODIFY_INTERVAL
+            }
+            Some(Revalidated::WaypointsChanged) => PATH_MOVE_INTERVAL,
         };
         let pause: Duration = slots.map(pause).sum();
         self.state.evict_offloaded(out);
-        self.state.revalidation.advance(until, places, now, pause);
+        self.state
+            .revalidation
+            .advance(until, slot_count, now, pause);
         self.count_revalidation_backlog();
-        self.count_sessions();
-        until < places && pause.is_zero()
+        self.update_session_gauges();
+        until < slot_count && pause.is_zero()
     }
 }

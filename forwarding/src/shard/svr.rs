@@ -8,19 +8,19 @@ use types::{DropReason, Instant};
 use crate::peers::Peers;
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
-use crate::state::svr::ROUND;
+use crate::state::svr::MONITOR_INTERVAL;
 
-/// Places of the table that are looked at between two batches of packets.
-const PLACES_A_TURN: u32 = 256;
+/// The table slots that the session monitor scans between two packet batches.
+const SLOTS_PER_ITERATION: u32 = 256;
 
-/// For each packet that the watch makes: a peer opens a hundred thousand sessions a second on one processor.
-const PACE: Duration = Duration::from_micros(20);
+/// The pause per packet that the monitor sends. A peer can open 100,000 sessions per second on one processor.
+const MONITOR_SEND_INTERVAL: Duration = Duration::from_micros(20);
 
 impl Shard {
-    /// Takes over the paths as they are now; the first shard makes them so.
-    pub(crate) fn follow_peers(&mut self, out: &mut impl Outbox) {
+    /// Loads the current snapshot of peer paths. The first shard updates the snapshot first.
+    pub(crate) fn load_peers(&mut self, out: &mut impl Outbox) {
         if self.env.index.0 == 0 {
-            self.pipeline(out).keep_paths();
+            self.pipeline(out).maintain_paths();
         }
         let peers = self.env.shared.peers.load();
         if Arc::ptr_eq(&peers, &self.env.peers) {
@@ -30,23 +30,23 @@ impl Shard {
         drop(peers);
         let (peers, now) = (&self.env.peers, self.env.now);
         if self.state.svr.inventory.start(peers) {
-            self.state.svr.watch = Some((0, now));
+            self.state.svr.monitor_cursor = Some((0, now));
         }
-        if peers.losses().ne(before.losses()) {
-            self.state.svr.keep_watch(now);
-            self.state.svr.watch = Some((0, now));
+        if peers.state_loss_times().ne(before.state_loss_times()) {
+            self.state.svr.keep_monitoring(now);
+            self.state.svr.monitor_cursor = Some((0, now));
         }
         if let Some(pause) = monitor_pause(peers) {
-            let (_, due) = self.state.svr.watch.get_or_insert((0, now));
+            let (_, due) = self.state.svr.monitor_cursor.get_or_insert((0, now));
             *due = (*due).min(now + pause);
         }
-        if self.is_other_choice(&before) {
+        if self.affects_path_selection(&before) {
             self.revalidate_all();
         }
     }
 
-    /// Whether some session may want another path than under `before`.
-    fn is_other_choice(&self, before: &Peers) -> bool {
+    /// Whether the paths have changed since `before` in a way that can affect path selection.
+    fn affects_path_selection(&self, before: &Peers) -> bool {
         let (now, policy) = (&self.env.peers, &self.env.topology.plan.policy);
         if !Arc::ptr_eq(&now.plan, &before.plan) {
             return !(now.paths.is_empty() && before.paths.is_empty());
@@ -56,7 +56,7 @@ impl Shard {
             let is_met = |sla: svr::Sla| {
                 [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
             };
-            let place = |it: &svr::PathState| {
+            let selection_inputs = |it: &svr::PathState| {
                 (
                     it.status,
                     it.remote.ip,
@@ -64,56 +64,61 @@ impl Shard {
                     it.capabilities,
                 )
             };
-            place(now) != place(before)
+            selection_inputs(now) != selection_inputs(before)
                 || policy.slas().map(is_met).any(|[now, before]| now != before)
         })
     }
 
-    /// Timers of paths, and a piece of the watch over sessions.
+    /// Runs the path timers, and the next step of the session monitor.
     pub(crate) fn run_svr_timers(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
         self.pipeline(out).tick_paths();
-        while let Some(input) = self.state.svr.early.next_overdue(now) {
+        while let Some(input) = self.state.svr.reorder_queue.pop_expired(now) {
             self.env.counters.drops.count(DropReason::UnknownWaypoint);
             self.env
                 .capture_drop(input.ingress, &input.frame, DropReason::UnknownWaypoint);
-            self.env.shared.pool.give_back(input.frame);
+            self.env.shared.pool.recycle(input.frame);
         }
-        let Some((next, _)) = self.state.svr.watch.filter(|(_, due)| *due <= now) else {
+        let Some((next, _)) = self.state.svr.monitor_cursor.filter(|(_, due)| *due <= now) else {
             return;
         };
-        let places = self.state.table.places();
-        let until = places.min(next + PLACES_A_TURN);
+        let slot_count = self.state.table.slot_count();
+        let until = slot_count.min(next + SLOTS_PER_ITERATION);
         let mut pipeline = self.pipeline(out);
-        let said = (next..until).filter(|place| pipeline.watch(*place));
-        let said = u32::try_from(said.count()).unwrap_or(u32::MAX);
-        if until == places {
+        let sent = (next..until).filter(|index| pipeline.monitor_session(*index));
+        let sent = u32::try_from(sent.count()).unwrap_or(u32::MAX);
+        if until == slot_count {
             pipeline.finish_inventory();
         }
         self.state.evict_offloaded(out);
         let svr = &mut self.state.svr;
-        svr.watch = if until < places {
-            Some((until, now + PACE * said))
-        } else if now < svr.watches_until || svr.inventory.holds_lists() {
-            Some((0, now + ROUND))
+        svr.monitor_cursor = if until < slot_count {
+            Some((until, now + MONITOR_SEND_INTERVAL * sent))
+        } else if now < svr.monitor_until || svr.inventory.holds_lists() {
+            Some((0, now + MONITOR_INTERVAL))
         } else {
             monitor_pause(&self.env.peers).map(|pause| (0, now + pause))
         };
     }
 
-    /// When that is due.
-    pub(crate) fn peers_deadline(&self) -> Option<Instant> {
+    /// When the next SVR timer is due.
+    pub(crate) fn svr_deadline(&self) -> Option<Instant> {
         let svr = &self.state.svr;
         let paths = svr.machines.iter().filter_map(|(it, _)| it.next_deadline());
-        let watch = svr.watch.map(|(_, due)| due);
-        paths.chain(watch).chain(svr.early.next_deadline()).min()
+        let watch = svr.monitor_cursor.map(|(_, due)| due);
+        paths
+            .chain(watch)
+            .chain(svr.reorder_queue.next_deadline())
+            .min()
     }
 }
 
-/// The time between passes over the table while no session awaits an answer; `None` if none are needed.
+/// The time between monitor passes while no session awaits a reply; `None` if no passes are needed.
 fn monitor_pause(peers: &Peers) -> Option<Duration> {
     if !peers.paths.is_empty() && peers.plan.recovery.timeout().is_some() {
-        return Some(ROUND);
+        return Some(MONITOR_INTERVAL);
     }
-    peers.keepalive().map(|interval| ROUND.max(interval / 10))
+    peers
+        .keepalive()
+        .map(|interval| MONITOR_INTERVAL.max(interval / 10))
 }

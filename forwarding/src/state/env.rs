@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use types::{DropReason, FlowKey, Giid, Hop, Instant, MacAddr, Part, PerGroup};
+use types::{DropReason, FlowKey, ForwardingState, Giid, Hop, Instant, MacAddr, PerGroup};
 
 use crate::model::plan::{Interface, PortIndex, Topology};
 use crate::model::routing::Routing;
@@ -21,15 +21,15 @@ pub struct BatchContext {
     pub now: Instant,
     /// The wall clock, in milliseconds of Unix time, for records and signatures.
     pub unix_ms: u64,
-    /// What the gates say.
-    pub parts: PerGroup<Part>,
-    /// The configuration under which the fast path is taught; `None` without one.
+    /// This node's role in each redundancy group, read from the epoch fences.
+    pub parts: PerGroup<ForwardingState>,
+    /// The configuration generation with which flows are offloaded; `None` without a fast path.
     pub generation: Option<u16>,
 }
 
-/// The world as of this batch; stages only read it.
+/// The configuration, routes, neighbours and time for one batch. Pipeline stages only read it.
 #[derive(Clone)]
-pub(crate) struct Env {
+pub(crate) struct BatchEnv {
     pub(crate) index: ShardIndex,
     pub(crate) shared: Arc<Shared>,
     pub(crate) topology: Arc<Topology>,
@@ -38,24 +38,24 @@ pub(crate) struct Env {
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) recorded: RecordSelection,
-    /// This node's part in each redundancy group.
-    pub(crate) parts: PerGroup<Part>,
-    /// The configuration under which the fast path is taught; `None` without one.
+    /// This node's role in each redundancy group.
+    pub(crate) parts: PerGroup<ForwardingState>,
+    /// The configuration generation with which flows are offloaded; `None` without a fast path.
     pub(crate) generation: Option<u16>,
     pub(crate) now: Instant,
     pub(crate) unix_ms: u64,
 }
 
-impl Env {
-    /// The way of the session `key` to `destination`, by an interface that `suits`.
+impl BatchEnv {
+    /// The next hop of the flow `key` towards `destination`, on an interface for which `is_allowed` is true.
     pub(crate) fn route(
         &self,
         destination: IpAddr,
         key: &FlowKey,
-        suits: impl Fn(Giid) -> bool,
+        is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
         self.routing
-            .hop(&self.topology.plan.fib, destination, key, suits)
+            .hop(&self.topology.plan.fib, destination, key, is_allowed)
     }
 
     /// Passes a dropped frame to the running capture, if any.
@@ -67,15 +67,15 @@ impl Env {
         }
     }
 
-    /// This node's part on `interface`.
-    pub(crate) fn part(&self, interface: &Interface) -> Part {
+    /// This node's role in the redundancy group of `interface`.
+    pub(crate) fn role_on(&self, interface: &Interface) -> ForwardingState {
         self.parts[interface.plan.group]
     }
 
-    /// The source of a frame that leaves by `interface` and would carry `usual`. Switches learn from it where the virtual
-    /// router is, so only who has that role shows it.
+    /// The source MAC address of a frame sent on `interface`: `usual` if this node is active there, else the device's
+    /// own. Switches must learn the virtual MAC only from the active node.
     pub(crate) fn source_mac(&self, interface: &Interface, usual: MacAddr) -> MacAddr {
-        if self.part(interface).has_role() {
+        if self.role_on(interface).has_role() {
             usual
         } else {
             interface.mac

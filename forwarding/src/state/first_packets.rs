@@ -13,75 +13,74 @@ use types::Name;
 
 use crate::state::outbox::QueuedFrame;
 
-/// First packets that wait at a session processor before tenants are held to equal shares: some hundred milliseconds
-/// of its time.
-const ROOM: usize = 16_384;
-/// By then its sender has sent a first packet again (RFC 6298 §2.1).
+/// The number of queued first packets per worker above which tenants are limited to equal shares: a few hundred
+/// milliseconds of work.
+const SOFT_CAPACITY: usize = 16_384;
+/// A queued first packet is dropped after this long, when its sender will have retransmitted it (RFC 6298 §2.1).
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Selects a queue: the tenant (`None` is the global one), and whether the host is [heavy](session::Table::is_heavy).
 /// Heavy hosts queue apart, so that a flood does not delay the other hosts of its tenant.
-type Tenant = (Option<Name>, bool);
+type QueueKey = (Option<Name>, bool);
 
-/// First packets by tenant.
+/// Round-robin queues of first packets, per tenant.
 #[derive(Debug, Default)]
-pub(crate) struct FirstPackets {
-    tenants: HashMap<Tenant, VecDeque<QueuedFrame>>,
-    /// Those of whom some wait, the next one first.
-    turns: VecDeque<Tenant>,
+pub(crate) struct FirstPacketQueue {
+    tenants: HashMap<QueueKey, VecDeque<QueuedFrame>>,
+    /// The keys of the non-empty queues, in service order.
+    rotation: VecDeque<QueueKey>,
     waiting: usize,
 }
 
-impl FirstPackets {
-    /// Whether there is room for another one of `tenant`: for anybody's while there is some, then for whoever has less
-    /// than an equal share of it. So there are never twice as many as there is room for.
-    pub(crate) fn has_room(&self, tenant: Option<&Name>, is_heavy: bool) -> bool {
-        if self.waiting < ROOM {
+impl FirstPacketQueue {
+    /// Whether another packet of `tenant` may be queued: always below `SOFT_CAPACITY`, and above it only if the tenant
+    /// has less than an equal share. The total stays below twice `SOFT_CAPACITY`.
+    pub(crate) fn has_capacity(&self, tenant: Option<&Name>, is_heavy: bool) -> bool {
+        if self.waiting < SOFT_CAPACITY {
             return true;
         }
-        let Some(tenants) = NonZero::new(self.turns.len()) else {
+        let Some(tenants) = NonZero::new(self.rotation.len()) else {
             return true;
         };
         let of_tenant = self.tenants.get(&(tenant.cloned(), is_heavy));
-        of_tenant.map_or(0, VecDeque::len) < ROOM / tenants
+        of_tenant.map_or(0, VecDeque::len) < SOFT_CAPACITY / tenants
     }
 
-    /// Lets `parcel` wait behind others of its tenant.
+    /// Appends a frame to its tenant's queue.
     pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
         let tenant = (tenant.cloned(), is_heavy);
         let queue = self.tenants.entry(tenant.clone()).or_default();
         if queue.is_empty() {
-            self.turns.push_back(tenant);
+            self.rotation.push_back(tenant);
         }
         queue.push_back(input);
         self.waiting += 1;
     }
 
-    /// The longest waiting one of the tenant whose turn it is.
+    /// Dequeues the oldest frame of the next tenant in the rotation.
     pub(crate) fn next(&mut self) -> Option<QueuedFrame> {
-        let tenant = self.turns.pop_front()?;
+        let tenant = self.rotation.pop_front()?;
         let queue = self.tenants.get_mut(&tenant)?;
         let input = queue.pop_front();
         if queue.is_empty() {
             self.tenants.remove(&tenant);
         } else {
-            self.turns.push_back(tenant);
+            self.rotation.push_back(tenant);
         }
         self.waiting -= usize::from(input.is_some());
         input
     }
 
-    /// How many wait.
+    /// The total number of queued frames.
     pub(crate) const fn len(&self) -> usize {
         self.waiting
     }
 
-    /// Whether none waits.
     pub(crate) const fn is_empty(&self) -> bool {
         self.waiting == 0
     }
 
-    /// All of them, to be changed in place.
+    /// Iterates mutably over all queued frames.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut QueuedFrame> {
         self.tenants.values_mut().flatten()
     }
@@ -106,15 +105,15 @@ mod tests {
         }
     }
 
-    fn marks(queue: &mut FirstPackets) -> Vec<usize> {
+    fn marks(queue: &mut FirstPacketQueue) -> Vec<usize> {
         let next = || queue.next().map(|input| input.ingress.0);
         std::iter::from_fn(next).collect()
     }
 
     #[test]
-    fn tenants_take_turns_and_each_ones_packets_stay_in_order() {
+    fn tenants_are_served_round_robin_and_in_fifo_order() {
         let [guests, staff] = ["guests", "staff"].map(Name::from);
-        let mut queue = FirstPackets::default();
+        let mut queue = FirstPacketQueue::default();
         for mark in 0..4 {
             queue.push(Some(&guests), false, input(mark));
         }
@@ -126,21 +125,24 @@ mod tests {
     }
 
     #[test]
-    fn whoever_fills_the_room_leaves_some_for_others() {
+    fn flooding_tenant_leaves_queue_capacity_for_other_tenants() {
         let [flood, staff] = ["flood", "staff"].map(Name::from);
-        let mut queue = FirstPackets::default();
-        let fill = |queue: &mut FirstPackets, tenant: &Name| {
+        let mut queue = FirstPacketQueue::default();
+        let fill = |queue: &mut FirstPacketQueue, tenant: &Name| {
             let mut taken = 0;
-            while queue.has_room(Some(tenant), false) {
+            while queue.has_capacity(Some(tenant), false) {
                 queue.push(Some(tenant), false, input(0));
                 taken += 1;
             }
             taken
         };
-        assert_eq!(fill(&mut queue, &flood), ROOM);
-        assert!(queue.has_room(Some(&staff), false), "it has nothing yet");
-        assert_eq!(fill(&mut queue, &staff), ROOM / 2);
-        assert!(queue.has_room(None, false));
-        assert!(queue.len() < 2 * ROOM);
+        assert_eq!(fill(&mut queue, &flood), SOFT_CAPACITY);
+        assert!(
+            queue.has_capacity(Some(&staff), false),
+            "a tenant with an empty queue is admitted"
+        );
+        assert_eq!(fill(&mut queue, &staff), SOFT_CAPACITY / 2);
+        assert!(queue.has_capacity(None, false));
+        assert!(queue.len() < 2 * SOFT_CAPACITY);
     }
 }

@@ -5,21 +5,21 @@ use session::FragmentKey;
 
 use crate::model::plan::PortIndex;
 
-/// Fragments that may wait for one datagram's first: a 64 KiB datagram over a 1500-byte link has 45.
-const PER_DATAGRAM: usize = 48;
-/// Fragments that may wait in all.
-const IN_ALL: usize = 1024;
+/// The maximum number of held fragments per datagram. A 64 KiB datagram has 45 fragments at an MTU of 1500.
+const MAX_PER_DATAGRAM: usize = 48;
+/// The maximum number of held fragments per shard.
+const MAX_TOTAL: usize = 1024;
 
-/// A fragment as it came.
+/// An unmodified fragment that waits for its datagram's first fragment.
 #[derive(Debug)]
 pub(crate) struct HeldFragment {
-    /// Where it came from.
+    /// The ingress interface.
     pub ingress: PortIndex,
-    /// Its bytes.
+    /// The frame as received.
     pub frame: Vec<u8>,
 }
 
-/// Waiting fragments by datagram.
+/// The held fragments, by datagram.
 #[derive(Debug, Default)]
 pub(crate) struct HeldFragments {
     datagrams: HashMap<FragmentKey, Vec<HeldFragment>>,
@@ -27,13 +27,13 @@ pub(crate) struct HeldFragments {
 }
 
 impl HeldFragments {
-    /// Keeps a fragment; `false` when there is no room.
+    /// Stores a fragment; `false` if a limit is reached.
     pub(crate) fn hold(&mut self, datagram: FragmentKey, fragment: HeldFragment) -> bool {
-        if self.count >= IN_ALL {
+        if self.count >= MAX_TOTAL {
             return false;
         }
         let waiting = self.datagrams.entry(datagram).or_default();
-        if waiting.len() >= PER_DATAGRAM {
+        if waiting.len() >= MAX_PER_DATAGRAM {
             return false;
         }
         waiting.push(fragment);
@@ -41,12 +41,12 @@ impl HeldFragments {
         true
     }
 
-    /// All fragments, to be changed in place.
+    /// Iterates mutably over all held fragments.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut HeldFragment> {
         self.datagrams.values_mut().flatten()
     }
 
-    /// All fragments of a datagram, in the order they came.
+    /// Removes and returns the fragments of a datagram, in arrival order.
     pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<HeldFragment> {
         let taken = self.datagrams.remove(datagram).unwrap_or_default();
         self.count -= taken.len();
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fragments_wait_within_bounds_and_leave_in_order() {
+    fn held_fragments_are_bounded_and_released_in_arrival_order() {
         let datagram = |id| FragmentKey {
             src: [192, 0, 2, 9].into(),
             dst: [198, 51, 100, 9].into(),
@@ -74,7 +74,7 @@ mod tests {
         };
         let mut held = HeldFragments::default();
         let kept = (0..100).filter(|mark| held.hold(datagram(1), fragment(*mark)));
-        assert_eq!(kept.count(), PER_DATAGRAM);
+        assert_eq!(kept.count(), MAX_PER_DATAGRAM);
         assert!(held.hold(datagram(2), fragment(7)));
 
         let marks: Vec<_> = held.take(&datagram(1)).iter().map(|f| f.frame[0]).collect();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// A bucket that fills with time.
+/// A token bucket rate limiter.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limiter {
     interval: Duration,
@@ -15,7 +15,7 @@ pub(crate) struct Limiter {
 }
 
 impl Limiter {
-    /// One token each `interval`, and at most `burst` saved up.
+    /// Creates a full bucket that gains one token per `interval`, up to `burst`.
     pub(crate) const fn new(interval: Duration, burst: u32) -> Self {
         Self {
             interval,
@@ -36,7 +36,7 @@ impl Limiter {
         } else {
             let earned = u32::try_from(earned).unwrap_or(0);
             self.tokens += earned;
-            // Keeps the fraction of a token that has been earned since.
+            // Keeps the partial token that has accrued since the last whole one.
             self.filled_at += self.interval * earned;
         }
         let allowed = self.tokens > 0;
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_passes_and_then_one_for_each_interval() {
+    fn limiter_allows_a_burst_and_then_one_per_interval() {
         let ms = |n: u64| Instant::START + Duration::from_millis(n);
         let mut limiter = Limiter::new(Duration::from_millis(10), 3);
         let allowed = |limiter: &mut Limiter, at| (0..9).filter(|_| limiter.allows(at)).count();

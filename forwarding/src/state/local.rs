@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use ahash::RandomState;
-use session::table::{Moving, Table};
-use session::{FragmentLimits, Fragments, SessionIds};
+use session::table::{MigratingSession, SessionTable};
+use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
 use types::{Epoch, Instant, PerGroup, SessionRecord};
 
 use crate::io::port::Offload;
 use crate::model::plan::{Plan, PortIndex};
-use crate::state::env::Env;
-use crate::state::first_packets::FirstPackets;
+use crate::state::env::BatchEnv;
+use crate::state::first_packets::FirstPacketQueue;
 use crate::state::fragments::HeldFragments;
 use crate::state::limiter::Limiter;
 use crate::state::migration::Migration;
@@ -22,22 +22,22 @@ use crate::state::revalidation::Revalidation;
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::state::svr::SvrState;
-use crate::state::unresolved::Pending;
-use crate::stats::orphans::Orphans;
+use crate::state::unresolved::ResolutionQueue;
+use crate::stats::orphans::RecentConnections;
 use crate::stats::sessions::Setup;
 
-/// ICMP errors of a shard: a thousand a second, as many routers allow, and a tenth of that at once.
+/// The rate limit for a shard's ICMP errors: 1,000 per second, as on many routers, with a burst of 100.
 const ICMP_INTERVAL: Duration = Duration::from_millis(1);
 
 const ICMP_BURST: u32 = 100;
 
-/// Fragmented datagrams under way, and how long one may take (RFC 4963: longer than any real one).
-const FRAGMENTS: FragmentLimits = FragmentLimits {
+/// How many fragmented datagrams a shard tracks, and for how long (RFC 4963: longer than any real reassembly takes).
+const FRAGMENT_LIMITS: FragmentLimits = FragmentLimits {
     datagrams: 4096,
     lifetime: Duration::from_secs(2),
 };
 
-/// The progress of the session records of a takeover.
+/// The progress of the table scan that exports a session record for each session after a takeover.
 pub(crate) struct TakeoverScan {
     /// The time of the takeover.
     pub(crate) unix_ms: u64,
@@ -46,105 +46,112 @@ pub(crate) struct TakeoverScan {
     pub(crate) next: u32,
 }
 
-/// What only this shard has.
-pub(crate) struct State {
-    pub(crate) table: Table,
-    /// How many shards there were when the table began.
+/// The mutable state that one shard owns exclusively.
+pub(crate) struct ShardState {
+    pub(crate) table: SessionTable,
+    /// The shard count when `table` was created.
     pub(crate) shards: usize,
     pub(crate) revalidation: Revalidation,
     pub(crate) takeover_scans: PerGroup<Option<TakeoverScan>>,
-    /// When the fast path forgot when it saw each flow last: with another generation of the configuration.
-    pub(crate) forgotten_at: Instant,
+    /// When a new configuration generation last reset the fast path's last-seen times.
+    pub(crate) usage_reset_at: Instant,
     pub(crate) migration: Migration,
-    pub(crate) fragments: Fragments,
+    pub(crate) fragments: FragmentTracker,
     pub(crate) held_fragments: HeldFragments,
-    pub(crate) pending: Pending,
-    pub(crate) first_packets: FirstPackets,
-    /// Those that have been judged in this turn.
+    pub(crate) pending: ResolutionQueue,
+    pub(crate) first_packets: FirstPacketQueue,
+    /// The session setups of this iteration, which are still to be timed.
     pub(crate) setups: Vec<Setup>,
-    /// More frames wait than this shard keeps up with: first packets are set aside.
-    pub(crate) is_crowded: bool,
-    pub(crate) ids: SessionIds,
-    pub(crate) orphans: Orphans,
+    /// Whether the shard is overloaded, so that first packets are queued.
+    pub(crate) is_overloaded: bool,
+    pub(crate) ids: SessionIdGenerator,
+    pub(crate) orphans: RecentConnections,
     /// TCP connections that this shard ended because their uplink failed.
-    pub(crate) aborted: Orphans,
+    pub(crate) aborted: RecentConnections,
     pub(crate) limiter: Limiter,
     pub(crate) svr: SvrState,
-    /// Where frames of our own are built.
+    /// The buffer in which locally generated frames are built.
     pub(crate) scratch: Vec<u8>,
-    /// Frames that go through the pipeline after the present one.
-    pub(crate) next: VecDeque<QueuedFrame>,
-    /// The epochs whose first packet this shard has sent.
+    /// Frames to be run through the pipeline after the current one.
+    pub(crate) follow_ups: VecDeque<QueuedFrame>,
+    /// The latest epoch of each group in which this shard has sent a packet.
     pub(crate) first_sent: PerGroup<Option<Epoch>>,
     pub(crate) replication: Replication,
-    /// Addresses that want more port blocks, not yet told.
+    /// NAT addresses that need more port blocks and have not been reported yet.
     pub(crate) low_blocks: Vec<IpAddr>,
-    /// When neighbours that are waited for may be asked for again.
-    pub(crate) ask_again_at: Instant,
-    /// Ended sessions, for NAT; reused.
-    pub(crate) gone: Vec<SessionRecord>,
+    /// When neighbour resolution may next be requested again for queued frames.
+    pub(crate) resolution_retry_at: Instant,
+    /// A reusable buffer of ended sessions whose NAT mappings are still to be released.
+    pub(crate) ended: Vec<SessionRecord>,
 }
 
-impl State {
+impl ShardState {
     /// The state of an empty shard.
     pub(crate) fn new(index: ShardIndex, shared: &Shared, plan: &Plan) -> Self {
         let shards = shared.steering.shards();
         let salt = plan.seed ^ (index.0 as u64).rotate_left(32);
         let hasher = |number| RandomState::with_seeds(salt, number, plan.seed, number ^ 0x5eed);
         Self {
-            table: Table::new(share(plan.limits.max_sessions, shards), hasher(1)).warmed_up(),
+            table: SessionTable::new(shard_limit(plan.limits.max_sessions, shards), hasher(1))
+                .prefaulted(),
             shards,
             revalidation: Revalidation::default(),
             takeover_scans: PerGroup::default(),
-            forgotten_at: Instant::START,
+            usage_reset_at: Instant::START,
             migration: Migration::default(),
-            fragments: Fragments::new(FRAGMENTS, hasher(2)),
+            fragments: FragmentTracker::new(FRAGMENT_LIMITS, hasher(2)),
             held_fragments: HeldFragments::default(),
-            pending: Pending::default(),
-            first_packets: FirstPackets::default(),
+            pending: ResolutionQueue::default(),
+            first_packets: FirstPacketQueue::default(),
             setups: Vec::new(),
-            is_crowded: false,
-            ids: SessionIds::new(plan.node, shared.count_shard(), plan.seed),
-            orphans: Orphans::new(hasher(3)),
-            aborted: Orphans::new(hasher(4)),
+            is_overloaded: false,
+            ids: SessionIdGenerator::new(plan.node, shared.next_shard_number(), plan.seed),
+            orphans: RecentConnections::new(hasher(3)),
+            aborted: RecentConnections::new(hasher(4)),
             limiter: Limiter::new(ICMP_INTERVAL, ICMP_BURST),
             svr: SvrState::new(plan.node, salt),
             scratch: Vec::with_capacity(2048),
-            next: VecDeque::new(),
+            follow_ups: VecDeque::new(),
             first_sent: PerGroup::default(),
             replication: Replication::default(),
             low_blocks: Vec::new(),
-            ask_again_at: Instant::START,
-            gone: Vec::new(),
+            resolution_retry_at: Instant::START,
+            ended: Vec::new(),
         }
     }
 
-    /// Gives sessions to their owner, which may be this shard.
-    pub(crate) fn send(
+    /// Sends migrating sessions to their `owner`, which may be this shard. Returns them if its queue is full.
+    pub(crate) fn send_sessions(
         &mut self,
         owner: ShardIndex,
-        sessions: Vec<Moving>,
-        env: &Env,
+        sessions: Vec<MigratingSession>,
+        env: &BatchEnv,
         out: &mut impl Outbox,
-    ) -> Result<(), Vec<Moving>> {
+    ) -> Result<(), Vec<MigratingSession>> {
         if owner == env.index {
-            self.take_over(sessions, env, out);
+            self.accept_migrated(sessions, env, out);
             return Ok(());
         }
         out.hand_sessions(owner, sessions)
     }
 
-    /// Takes sessions over into the table.
-    pub(crate) fn take_over(&mut self, sessions: Vec<Moving>, env: &Env, out: &mut impl Outbox) {
+    /// Inserts migrated sessions into the table.
+    pub(crate) fn accept_migrated(
+        &mut self,
+        sessions: Vec<MigratingSession>,
+        env: &BatchEnv,
+        out: &mut impl Outbox,
+    ) {
         for session in sessions {
-            self.table.take_over(session, env.now, &mut self.gone);
+            self.table
+                .insert_migrated(session, env.now, &mut self.ended);
         }
         self.evict_offloaded(out);
-        env.shared.release(&mut self.gone, env.now);
+        env.shared.release(&mut self.ended, env.now);
     }
 
-    /// Lets a frame go through the pipeline after the present one.
-    pub(crate) fn follow_up(
+    /// Queues a frame to be run through the pipeline after the current one.
+    pub(crate) fn queue_follow_up(
         &mut self,
         ingress: PortIndex,
         frame: Vec<u8>,
@@ -152,7 +159,7 @@ impl State {
         stage: Stage,
         now: Instant,
     ) {
-        self.next.push_back(QueuedFrame {
+        self.follow_ups.push_back(QueuedFrame {
             ingress,
             frame,
             offload,
@@ -162,9 +169,8 @@ impl State {
     }
 }
 
-/// A shard's part of the node's limit: an eighth more than its equal part, because hashing never
-/// spreads evenly.
-pub(crate) fn share(max_sessions: usize, workers: usize) -> usize {
+/// A shard's share of a node-wide limit: an eighth more than an equal share, because hashing is never perfectly even.
+pub(crate) fn shard_limit(max_sessions: usize, workers: usize) -> usize {
     match workers {
         0 | 1 => max_sessions,
         workers => max_sessions / workers + max_sessions / workers / 8 + 1,

@@ -1,18 +1,18 @@
 //! Drains a shard's previous session table during resharding.
 
-use session::table::{Moving, Table};
+use session::table::{MigratingSession, SessionTable};
 use types::{FlowKey, Instant, SessionRecord};
 
 use crate::state::steering::{Arrival, ShardIndex, Steering};
 
-/// Places of a former table that are looked at between two batches of packets: some hundred microseconds.
-const PLACES_A_TURN: u32 = 256;
+/// The slots of the old table scanned between two packet batches, which takes a few hundred microseconds.
+const SLOTS_PER_ITERATION: u32 = 256;
 
 /// The table that a shard had before resharding.
 #[derive(Debug)]
 struct OldTable {
-    table: Table,
-    /// Places before this one are empty.
+    table: SessionTable,
+    /// The next slot to scan. All earlier slots are empty.
     next: u32,
 }
 
@@ -24,31 +24,38 @@ pub(crate) struct Migration {
 
 impl Migration {
     /// Starts to drain `table`.
-    pub(crate) fn start(&mut self, table: Table) {
+    pub(crate) fn start(&mut self, table: SessionTable) {
         self.former = Some(OldTable { table, next: 0 });
     }
 
     /// The sessions that have not moved yet; `None` if no migration is running.
-    pub(crate) fn remaining(&self) -> Option<&Table> {
+    pub(crate) fn remaining(&self) -> Option<&SessionTable> {
         self.former.as_ref().map(|former| &former.table)
     }
 
     /// Whether the scan has slots left to visit.
     pub(crate) fn has_more(&self) -> bool {
         let former = self.former.as_ref();
-        former.is_some_and(|former| former.next < former.table.places())
+        former.is_some_and(|former| former.next < former.table.slot_count())
     }
 
     /// Removes the next few sessions and groups them by their new shard.
-    pub(crate) fn take_batch(&mut self, steering: &Steering, shards: usize) -> Vec<Vec<Moving>> {
+    pub(crate) fn take_batch(
+        &mut self,
+        steering: &Steering,
+        shards: usize,
+    ) -> Vec<Vec<MigratingSession>> {
         let Some(former) = &mut self.former else {
             return Vec::new();
         };
-        let until = former.table.places().min(former.next + PLACES_A_TURN);
-        let mut by_owner: Vec<Vec<Moving>> = Vec::new();
+        let until = former
+            .table
+            .slot_count()
+            .min(former.next + SLOTS_PER_ITERATION);
+        let mut by_owner: Vec<Vec<MigratingSession>> = Vec::new();
         by_owner.resize_with(shards, Vec::new);
-        for place in former.next..until {
-            if let Some(session) = former.table.give_place(place) {
+        for index in former.next..until {
+            if let Some(session) = former.table.extract_at(index) {
                 let ShardIndex(owner) = steering.shard(&session.key(), Arrival::Inside);
                 if let Some(sessions) = by_owner.get_mut(owner) {
                     sessions.push(session);
@@ -60,14 +67,14 @@ impl Migration {
     }
 
     /// Removes the session of `key` ahead of the scan.
-    pub(crate) fn take(&mut self, key: &FlowKey) -> Option<Moving> {
-        self.former.as_mut()?.table.give(key)
+    pub(crate) fn take(&mut self, key: &FlowKey) -> Option<MigratingSession> {
+        self.former.as_mut()?.table.extract(key)
     }
 
     /// Puts back sessions that did not fit their new shard's queue. Sessions that end as a result are added to `gone`.
     pub(crate) fn restore(
         &mut self,
-        sessions: Vec<Moving>,
+        sessions: Vec<MigratingSession>,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) {
@@ -75,14 +82,14 @@ impl Migration {
             return;
         };
         for session in sessions {
-            if let Some(place) = former.table.take_over(session, now, gone) {
-                former.next = former.next.min(place);
+            if let Some(index) = former.table.insert_migrated(session, now, gone) {
+                former.next = former.next.min(index);
             }
         }
     }
 
     /// Ends the migration and returns the old table, once that is empty.
-    pub(crate) fn finish(&mut self) -> Option<Table> {
+    pub(crate) fn finish(&mut self) -> Option<SessionTable> {
         let former = self.former.take_if(|former| former.table.is_empty());
         former.map(|former| former.table)
     }

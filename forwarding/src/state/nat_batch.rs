@@ -36,7 +36,7 @@ impl<'a> NatBatch<'a> {
         if let Reserved::Conflict { holder } = reserved {
             tracing::warn!(inside = %inside.src, outside = %reply.dst, %holder, "NAT port conflict: two inside endpoints map to one port");
         }
-        if reserved == Reserved::Foreign || session.destination.is_some() {
+        if reserved == Reserved::Unmanaged || session.destination.is_some() {
             aliases.insert(reply, inside);
         }
     }

@@ -9,13 +9,13 @@ use xdp::Groups;
 
 use crate::fast_path::FlowEntry;
 use crate::neighbors::table::NeighborKey;
-use crate::state::env::Env;
-use crate::state::local::State;
+use crate::state::env::BatchEnv;
+use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
 
-impl State {
-    /// What the other node has told of a session is repeated from the first packet after a takeover on.
-    pub(crate) fn offload_replicated(&mut self, env: &Env, slot: Slot, out: &mut impl Outbox) {
+impl ShardState {
+    /// Offloads a replicated session, so that the fast path forwards it from the first packet after a takeover.
+    pub(crate) fn offload_replicated(&mut self, env: &BatchEnv, slot: Slot, out: &mut impl Outbox) {
         let Some(generation) = env.generation else {
             return;
         };
@@ -23,8 +23,9 @@ impl State {
             let Some(session) = self.table.get(slot) else {
                 return;
             };
-            let (ingress, hop) = (session.arrives_at(direction), session.hop(direction));
-            let (arrives, leaves) = (session.key(direction), session.outgoing(direction));
+            let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
+            let (ingress_key, egress_key) =
+                (session.key(direction), session.outgoing_key(direction));
             let (groups, waypoint) = (
                 groups(env, session, direction),
                 waypoint(session, direction),
@@ -32,18 +33,18 @@ impl State {
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
-            // An address of ours means another inside behind it, which the session processor finds.
-            let turns_back = env.topology.own(leaves.dst.ip).is_some();
-            if turns_back || hop.is_closed() {
+            // A router address as the destination means hairpinning, which only a session processor can do.
+            let is_hairpin = env.topology.own_address(egress_key.dst.ip).is_some();
+            if is_hairpin || hop.is_closed() {
                 continue;
             }
             if self.table.offload_replicated(slot, direction, generation) {
                 self.evict_offloaded(out);
                 out.offload_flow(&FlowEntry {
                     ingress,
-                    mac: interface.forwarding_mac(arrives.dst.ip),
-                    arrives,
-                    leaves,
+                    mac: interface.forwarding_mac(ingress_key.dst.ip),
+                    ingress_key,
+                    egress_key,
                     waypoint,
                     groups,
                     neighbor: NeighborKey {
@@ -55,11 +56,12 @@ impl State {
         }
     }
 
-    /// Sessions that have ended, or whose packets say something again.
+    /// Removes flows from the fast path whose sessions have ended or must see their packets again. Surviving sessions
+    /// are credited with the flows' traffic.
     pub(crate) fn evict_offloaded(&mut self, out: &mut impl Outbox) {
         let mut wanted = Vec::new();
         while let Some(flow) = self.table.next_evicted_flow() {
-            match self.table.goes_on(&flow) {
+            match self.table.session_of_evicted(&flow) {
                 Some(_) => wanted.push(flow),
                 None => out.evict_offloaded(flow.ingress, &flow.key),
             }
@@ -67,9 +69,9 @@ impl State {
         if wanted.is_empty() {
             return;
         }
-        out.evict_flows(&wanted, |flow, repeated| {
-            if let Some(hit) = self.table.goes_on(flow) {
-                self.table.credit(hit, repeated);
+        out.evict_flows(&wanted, |flow, usage| {
+            if let Some(hit) = self.table.session_of_evicted(flow) {
+                self.table.credit(hit, usage);
             }
         });
     }
@@ -78,17 +80,17 @@ impl State {
 pub(crate) fn waypoint(session: &Session, direction: Direction) -> Option<IpAddr> {
     session
         .goes_to_peer(direction)
-        .then(|| session.outgoing(direction).dst.ip)
+        .then(|| session.outgoing_key(direction).dst.ip)
 }
 
-/// Whose gates one direction of a session passes.
-pub(crate) fn groups(env: &Env, session: &Session, direction: Direction) -> Groups {
+/// The redundancy groups whose epoch fences must be open for one direction of a session.
+pub(crate) fn groups(env: &BatchEnv, session: &Session, direction: Direction) -> Groups {
     let of = |interface: Giid| {
         let found = env.topology.by_giid(interface);
         found.map_or(GroupId::First, |found| found.plan.group)
     };
     Groups {
-        ingress: of(session.arrives_at(direction)),
+        ingress: of(session.ingress_interface(direction)),
         owner: session.id().group(),
         egress: of(session.hop(direction).interface),
     }

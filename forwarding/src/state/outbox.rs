@@ -3,7 +3,7 @@
 
 use std::net::IpAddr;
 
-use session::table::{EvictedFlow, Moving, OffloadUsage};
+use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
 use crate::fast_path::FlowEntry;
@@ -12,25 +12,28 @@ use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
 use crate::state::steering::ShardIndex;
 
-/// How far a frame has come when a shard gets it.
+/// The point at which a frame enters or resumes a shard's pipeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Stage {
-    /// Just received.
+    /// Just received from a link.
     Arrived,
-    /// A fragment that its receiver gave to the home of its datagram.
+    /// A fragment that was handed to the shard that tracks its datagram.
     Fragment,
-    /// Given to the owner of this flow; the key is the wire's, also for a later fragment.
+    /// Handed to the shard that owns this flow. The key is the untranslated one, and is also set for non-first
+    /// fragments.
     Flow(FlowKey),
-    /// Given by the owner of this flow to the shard that had it before, to come back with its session.
+    /// Sent by the flow's new owner to its previous shard, which returns the frame together with the session.
     Fetching(FlowKey),
-    /// With the owner of this flow, and its session is nowhere else: back from there, or known to be the first packet.
-    Home(FlowKey),
-    /// Translated once and sent to another inside (RFC 4787 REQ-9): as if it had arrived outside.
+    /// At the shard that owns this flow, with no further steering needed: no other shard can have the session.
+    AtOwner(FlowKey),
+    /// Translated once and addressed to another inside host (RFC 4787 REQ-9). It is processed as if it had arrived from
+    /// outside.
     Hairpin,
-    /// Received by the other node, which has found that it is for the router, and that this node owns its session.
-    Crossed,
-    /// Sent by the routing stack: its interface is the one to leave by.
-    Spoken,
+    /// Relayed over the fabric by the other node, which has checked that it is for the router and that this node owns
+    /// its session.
+    FromPeer,
+    /// Sent by FRR. The frame's interface is its egress interface.
+    FromFrr,
     /// An IP packet from a local service. The FIB selects its egress interface.
     Routed,
     /// A complete frame from a local service, to be sent on its interface.
@@ -40,34 +43,34 @@ pub enum Stage {
 /// A borrowed frame with its ingress metadata, as a shard receives it.
 #[derive(Debug)]
 pub struct InputFrame<'f> {
-    /// The interface it came in by.
+    /// The ingress interface.
     pub ingress: PortIndex,
-    /// Its bytes.
+    /// The frame's bytes.
     pub frame: &'f mut [u8],
-    /// What the kernel left undone.
+    /// The pending checksum or segmentation work.
     pub offload: Offload,
-    /// How far it has come.
+    /// Where the frame enters the pipeline.
     pub stage: Stage,
 }
 
 /// A frame that is queued for another worker or for later processing.
 #[derive(Debug)]
 pub struct QueuedFrame {
-    /// The interface it came in by.
+    /// The ingress interface.
     pub ingress: PortIndex,
-    /// Its bytes.
+    /// The frame's bytes.
     pub frame: Vec<u8>,
-    /// What the kernel left undone.
+    /// The pending checksum or segmentation work.
     pub offload: Offload,
-    /// How far it has come.
+    /// Where the frame resumes the pipeline.
     pub stage: Stage,
-    /// When it was put into the queue.
+    /// When the frame was queued.
     pub queued_at: Instant,
 }
 
 impl QueuedFrame {
-    /// The frame, lent to a shard.
-    pub fn lend(&mut self) -> InputFrame<'_> {
+    /// Borrows the frame as pipeline input.
+    pub fn as_input(&mut self) -> InputFrame<'_> {
         InputFrame {
             ingress: self.ingress,
             frame: &mut self.frame,
@@ -77,62 +80,67 @@ impl QueuedFrame {
     }
 }
 
-/// The other shard's queue was full.
+/// The destination queue was full.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Full;
+pub struct QueueFull;
 
-/// Effects of processing a packet. Nothing here waits.
+/// The side effects of packet processing. No method blocks.
 pub trait Outbox {
-    /// Sends a finished frame by an interface.
+    /// Queues a finished frame for transmission on `egress`.
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload);
 
-    /// Gives a copy of a frame to another shard.
-    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full>;
+    /// Hands a copy of a frame to another shard.
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull>;
 
-    /// Gives the other node a frame that came in by `ingress`; `false` when no HA link took it.
-    fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool;
+    /// Relays a frame that arrived on `ingress` to the other node; `false` if no HA link accepted it.
+    fn relay_to_peer(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool;
 
-    /// Gives the routing stack a frame that came in by `ingress`.
-    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full>;
+    /// Passes a frame that arrived on `ingress` to FRR.
+    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull>;
 
-    /// Gives sessions to another shard, before all frames that it is handed after them. Refused, they come back.
-    fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>>;
+    /// Hands sessions to another shard, ahead of any frame handed to it later. Returns them if its queue is full.
+    fn hand_sessions(
+        &mut self,
+        to: ShardIndex,
+        sessions: Vec<MigratingSession>,
+    ) -> Result<(), Vec<MigratingSession>>;
 
-    /// Tells the neighbour actor what was heard or is needed; it may be busy, and is told again by
-    /// the next packet.
+    /// Sends an event to the neighbour actor. If its queue is full, the event is dropped and the next packet repeats
+    /// it.
     fn notify_neighbors(&mut self, event: neighbor::Event);
 
     /// An IGMP or MLD query has arrived on `interface`.
     fn membership_queried(&mut self, interface: Giid);
 
-    /// Something has been published that other shards must not sleep through.
+    /// Wakes all other workers, so that they load newly published state.
     fn wake_all(&mut self);
 
-    /// Somebody else says that it has an address for which this node answers.
-    fn claimed(&mut self, claim: AddressConflict);
+    /// Reports that another host claims an address that this node serves.
+    fn report_address_conflict(&mut self, claim: AddressConflict);
 
-    /// The first packet of `group` under `epoch` has been queued for its device.
+    /// Reports that the first packet of `group` in `epoch` has been queued for transmission.
     fn first_packet(&mut self, group: GroupId, epoch: Epoch);
 
-    /// The fast path may repeat this decision. Called only where there is one.
+    /// Offloads a flow to the fast path. Called only if there is a fast path.
     fn offload_flow(&mut self, entry: &FlowEntry);
 
     /// Whether the fast path has exactly this entry, or gets it at the end of the batch.
     fn is_offloaded(&self, entry: &FlowEntry) -> bool;
 
-    /// Packets of this flow come to their shard again; nobody wants to know how many did not.
+    /// Removes a flow from the fast path, and discards its traffic counters.
     fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey);
 
-    /// Packets of these flows come to their shard again; `credit` hears what the fast path has repeated of each.
+    /// Removes flows from the fast path, and passes the traffic counters of each to `credit`.
     fn evict_flows(
         &mut self,
         flows: &[EvictedFlow],
         credit: impl FnMut(&EvictedFlow, OffloadUsage),
     );
 
-    /// Packets that would leave by these interfaces to these waypoints come to their shards, and no longer those of other paths.
+    /// Sets the SVR paths, as egress interface and waypoint, whose flows bypass the fast path and go to their shards.
+    /// Replaces the previous set.
     fn divert(&mut self, paths: &[(Giid, IpAddr)]);
 
-    /// What the fast path has repeated of this flow so far.
-    fn repeated(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;
+    /// The traffic that the fast path has forwarded for this flow so far.
+    fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;
 }

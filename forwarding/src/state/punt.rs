@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::mailbox::mailbox;
-use runtime::{Mailbox, Outlet};
+use runtime::{Mailbox, MailboxSender};
 use types::{DropReason, Giid, Instant, Name};
 use wire::IpPacket;
 
@@ -120,7 +120,7 @@ type Filter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;
 #[derive(Clone)]
 pub(crate) struct Subscriber {
     pub(crate) filter: Arc<Filter>,
-    pub(crate) queue: Outlet<Punted>,
+    pub(crate) queue: MailboxSender<Punted>,
 }
 
 struct Bucket {
@@ -178,7 +178,7 @@ impl PuntPath {
 pub struct Subscription {
     path: Arc<PuntPath>,
     service: PuntService,
-    queue: Outlet<Punted>,
+    queue: MailboxSender<Punted>,
     frames: Mailbox<Punted>,
 }
 

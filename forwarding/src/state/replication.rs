@@ -1,10 +1,10 @@
 //! Batches a shard's session changes for replication and retries refused batches.
 
-use session::table::{Stamp, Table};
+use session::table::{SessionTable, Stamp};
 use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
-/// Changes in one replication batch.
-pub(crate) const CHANGES_A_BATCH: usize = 1024;
+/// The maximum number of changes in one replication batch.
+pub(crate) const MAX_BATCH_CHANGES: usize = 1024;
 
 /// The outbound replication state of one shard.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ impl Replication {
     /// Offers the refused batch, or else the next one from `table`. Returns `false` if `offer` refuses it.
     pub(crate) fn publish(
         &mut self,
-        table: &mut Table,
+        table: &mut SessionTable,
         owner: NodeId,
         offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) -> bool {
@@ -33,8 +33,8 @@ impl Replication {
                 owner,
                 epoch: self.last_epochs[group].unwrap_or(Epoch::NONE),
             });
-            self.unsent = Vec::with_capacity(table.pending_changes().min(CHANGES_A_BATCH));
-            table.take_changes(&stamps, CHANGES_A_BATCH, &mut self.unsent);
+            self.unsent = Vec::with_capacity(table.pending_changes().min(MAX_BATCH_CHANGES));
+            table.take_changes(&stamps, MAX_BATCH_CHANGES, &mut self.unsent);
         }
         if !self.unsent.is_empty()
             && let Err(refused) = offer(std::mem::take(&mut self.unsent))
@@ -46,7 +46,7 @@ impl Replication {
     }
 
     /// Whether [`Self::publish`] has something to offer.
-    pub(crate) fn is_dirty(&self, table: &Table) -> bool {
+    pub(crate) fn is_dirty(&self, table: &SessionTable) -> bool {
         !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0)
     }
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 use session::table::Slot;
 use types::Instant;
 
-/// Places that are looked at between two batches of packets: some hundred microseconds.
-const PLACES_A_TURN: u32 = 256;
+/// The table slots revalidated between two packet batches, which takes a few hundred microseconds.
+const SLOTS_PER_ITERATION: u32 = 256;
 
-/// For each place of the table, between two passes that routes ask for. A full table changes all the time, and gets a quarter of
-/// a processor at most that way.
-const REST: Duration = Duration::from_micros(1);
+/// The pause between two passes caused by route changes, per table slot. It limits revalidation to a quarter of a CPU
+/// when a full routing table changes constantly.
+const PASS_PAUSE_PER_SLOT: Duration = Duration::from_micros(1);
 
-/// By then the active node has done it, and a standby that takes over need not.
-const DONE: Duration = Duration::from_mins(1);
+/// After this long the active node is assumed to have completed a pass, so a standby that takes over skips it.
+const ASSUME_COMPLETE_AFTER: Duration = Duration::from_mins(1);
 
 /// Tracks which sessions have not been checked against the current plan and routes.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Revalidation {
 #[derive(Clone, Copy, Debug)]
 struct Pass {
     /// The time of the change that this pass applies.
-    begun: Instant,
+    started_at: Instant,
     /// The first slot that has not been checked.
     next: u32,
     /// When the scan continues.
@@ -40,9 +40,9 @@ struct Pass {
 }
 
 impl Pass {
-    const fn new(begun: Instant, due: Instant) -> Self {
+    const fn new(started_at: Instant, due: Instant) -> Self {
         Self {
-            begun,
+            started_at,
             next: 0,
             due,
             is_outdated: false,
@@ -67,7 +67,7 @@ impl Revalidation {
         let Some(pass) = &mut self.pass else {
             return false;
         };
-        pass.begun = now;
+        pass.started_at = now;
         pass.is_outdated = pass.next > 0;
         self.changed_at = Some(now);
         true
@@ -75,25 +75,26 @@ impl Revalidation {
 
     /// Repeats the last pass, which skipped the sessions of a group that has since become active here.
     pub(crate) fn rewind(&mut self, now: Instant) {
-        self.pass = self.changed_at.map(|begun| Pass::new(begun, now));
+        self.pass = self.changed_at.map(|started_at| Pass::new(started_at, now));
     }
 
     /// On a role change, drops a pass for routes that the previously active node has had time to complete.
     pub(crate) fn discard_if_old(&mut self, now: Instant) {
-        self.pass = self
-            .pass
-            .filter(|pass| self.has_new_plan || now.saturating_since(pass.begun) < DONE);
+        self.pass = self.pass.filter(|pass| {
+            self.has_new_plan || now.saturating_since(pass.started_at) < ASSUME_COMPLETE_AFTER
+        });
     }
 
     /// Whether the session in `slot` still has to be checked.
     #[inline]
     pub(crate) fn is_pending(&self, slot: Slot) -> bool {
-        self.pass.is_some_and(|pass| slot.place() >= pass.next)
+        self.pass.is_some_and(|pass| slot.index() >= pass.next)
     }
 
     /// The number of unchecked slots in a table of `places` slots.
-    pub(crate) fn remaining(&self, places: u32) -> u32 {
-        self.pass.map_or(0, |pass| places.saturating_sub(pass.next))
+    pub(crate) fn remaining(&self, slot_count: u32) -> u32 {
+        self.pass
+            .map_or(0, |pass| slot_count.saturating_sub(pass.next))
     }
 
     /// When the running pass continues.
@@ -101,19 +102,19 @@ impl Revalidation {
         self.pass.map(|pass| pass.due)
     }
 
-    /// The slots to check in this turn.
-    pub(crate) fn next_slots(&self, places: u32) -> Range<u32> {
+    /// The slots to check in this iteration.
+    pub(crate) fn next_slots(&self, slot_count: u32) -> Range<u32> {
         self.pass.map_or(0..0, |pass| {
-            pass.next..places.min(pass.next + PLACES_A_TURN)
+            pass.next..slot_count.min(pass.next + SLOTS_PER_ITERATION)
         })
     }
 
     /// Records that the slots before `until` are checked. An unfinished pass continues after `pause`.
-    pub(crate) fn advance(&mut self, until: u32, places: u32, now: Instant, pause: Duration) {
+    pub(crate) fn advance(&mut self, until: u32, slot_count: u32, now: Instant, pause: Duration) {
         let Some(pass) = self.pass else {
             return;
         };
-        self.pass = if until < places {
+        self.pass = if until < slot_count {
             Some(Pass {
                 next: until,
                 due: now + pause,
@@ -122,7 +123,7 @@ impl Revalidation {
         } else {
             self.has_new_plan = false;
             pass.is_outdated
-                .then(|| Pass::new(pass.begun, now + REST * places))
+                .then(|| Pass::new(pass.started_at, now + PASS_PAUSE_PER_SLOT * slot_count))
         };
     }
 }

@@ -1,9 +1,8 @@
 //! State that all shards of a node share.
 //!
-//! Only one thing has a lock that packets take: NAT's mappings, because endpoint-independent mapping
-//! (RFC 4787 REQ-1) gives one inside endpoint the same outside one for peers of every shard. Its lock
-//! is taken when a session begins or ends, never for a packet of a known session. Steering, routes and the
-//! neighbour map are read by swapping in whole values.
+//! The NAT mappings are shared and locked, because endpoint-independent mapping (RFC 4787 REQ-1) must give an inside
+//! endpoint the same outside one on every shard. The lock is taken when a session starts or ends, never for a packet of
+//! a known session. Steering, routes and the neighbour map are replaced atomically and read without a lock.
 
 use core::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::collections::BTreeMap;
@@ -12,8 +11,8 @@ use std::sync::{Arc, OnceLock};
 use ::nat::Nat;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use runtime::Outlet;
-use types::{Coverage, Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord};
+use runtime::MailboxSender;
+use types::{Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord, SessionSyncState};
 
 use crate::diagnostics::echo::PendingEchoes;
 use crate::diagnostics::tap::Tap;
@@ -31,11 +30,11 @@ use crate::state::punt::PuntPath;
 use crate::state::steering::Steering;
 use crate::stats::flow_records::RecordSelection;
 
-/// Shared by workers, handle and neighbour actor.
+/// The data plane state that the workers, the control handle and the neighbour actor share.
 pub struct Shared {
-    /// Port mappings.
+    /// The source NAT mappings.
     pub nat: Mutex<Nat>,
-    /// Which shard owns a flow.
+    /// Maps each flow to its shard.
     pub steering: Steering,
     /// Known neighbours, as the actor last published them.
     pub neighbors: ArcSwap<NeighborMap>,
@@ -47,22 +46,22 @@ pub struct Shared {
     pub(crate) recorded: ArcSwap<RecordSelection>,
     /// The paths to peers, as the first shard last published them.
     pub peers: ArcSwap<Peers>,
-    /// Tells this start from all others, for peers.
-    pub(crate) boot: u64,
+    /// A random ID of this process run, by which SVR peers detect a restart.
+    pub(crate) boot_id: u64,
     /// The largest lead of the wall clock over the monotonic clock so far.
     pub(crate) clock_lead_ms: AtomicU64,
-    /// Whose sessions it has from before it got the role.
+    /// The SVR peers whose sessions this node held before it became active.
     pub(crate) inherited_peers: InheritedPeers,
     /// Subscribers and rate limits of local services.
     pub punt: Arc<PuntPath>,
     /// The queues of FRR's punt interfaces.
     pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// See [`crate::FabricHandle::set_peer_verified`].
-    pub reached_from_there: Mutex<Vec<Giid>>,
-    /// Probed gateways that do not answer.
-    pub(crate) silent_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    pub peer_verified_interfaces: Mutex<Vec<Giid>>,
+    /// Probed gateways that do not reply.
+    pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Probed gateways that answered their last probe.
-    pub(crate) answering_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    pub(crate) responsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// The reachability probes of service paths.
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
     /// The unanswered requests of ping and traceroute.
@@ -71,30 +70,30 @@ pub struct Shared {
     pub(crate) tap: ArcSwapOption<Tap>,
     /// Buffers for frames between workers.
     pub pool: BufferPool,
-    /// Who else says that it has our addresses.
-    pub(crate) claims: Mutex<AddressConflicts>,
+    /// Other hosts that claim the router's addresses.
+    pub(crate) address_conflicts: Mutex<AddressConflicts>,
     /// The highest epoch whose first packet has been reported.
     first_packet: PerGroup<AtomicU64>,
-    /// [`Coverage`], as [`code`] numbers it.
-    coverage: PerGroup<AtomicU8>,
+    /// Each group's [`SessionSyncState`], encoded by [`encode_coverage`].
+    sync_state: PerGroup<AtomicU8>,
     /// Set once at the start: the fast path, or why there is none.
     fast_path: OnceLock<Result<FastPath, String>>,
-    /// The way over the other node's links.
+    /// Forwarding over the HA links.
     pub(crate) fabric: Arc<Fabric>,
-    /// Ports that nobody needs any more.
-    retired: Mutex<Vec<Box<dyn Port>>>,
-    /// Shards since the start.
-    shards: AtomicU16,
-    /// While session processors come and go, what the cluster says of sessions waits.
+    /// Ports that are no longer used, and wait to be closed.
+    retired_ports: Mutex<Vec<Box<dyn Port>>>,
+    /// The number of shards created since startup.
+    shards_created: AtomicU16,
+    /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
     /// Whether the standby of each group forwards flooded frames.
     pub(crate) forwards_flooded: PerGroup<Arc<AtomicBool>>,
-    /// Parcels of sessions between two shards.
+    /// The number of session batches in transit between shards.
     pub(crate) migrations_in_flight: AtomicUsize,
 }
 
 impl Shared {
-    /// Nothing known yet.
+    /// Creates the shared state, without routes, neighbours or peers.
     pub fn new(nat: Nat, seed: u64, shards: usize) -> Self {
         let steering = Steering::new(seed, shards, nat.directory());
         Self {
@@ -105,37 +104,39 @@ impl Shared {
             multicast: Multicast::default(),
             recorded: ArcSwap::default(),
             peers: ArcSwap::default(),
-            boot: rand::random(),
+            boot_id: rand::random(),
             clock_lead_ms: AtomicU64::new(0),
             inherited_peers: InheritedPeers::default(),
             punt: Arc::default(),
             punt_queues: ArcSwap::default(),
-            reached_from_there: Mutex::default(),
+            peer_verified_interfaces: Mutex::default(),
             pool: BufferPool::default(),
-            claims: Mutex::default(),
-            silent_gateways: Mutex::default(),
-            answering_gateways: Mutex::default(),
+            address_conflicts: Mutex::default(),
+            unresponsive_gateways: Mutex::default(),
+            responsive_gateways: Mutex::default(),
             path_probes: Mutex::default(),
             echoes: Mutex::default(),
             tap: ArcSwapOption::empty(),
             first_packet: PerGroup::default(),
-            coverage: PerGroup::from_fn(|_| AtomicU8::new(code(Coverage::default()))),
+            sync_state: PerGroup::from_fn(|_| {
+                AtomicU8::new(encode_coverage(SessionSyncState::default()))
+            }),
             fast_path: OnceLock::new(),
             fabric: Arc::default(),
-            retired: Mutex::default(),
-            shards: AtomicU16::new(0),
+            retired_ports: Mutex::default(),
+            shards_created: AtomicU16::new(0),
             is_resharding: AtomicBool::new(false),
             forwards_flooded: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
     }
 
-    /// A number that no shard has had since the start, for what must differ between them.
-    pub(crate) fn count_shard(&self) -> u16 {
-        self.shards.fetch_add(1, Ordering::Relaxed)
+    /// Returns a number that is unique among all shards created since startup.
+    pub(crate) fn next_shard_number(&self) -> u16 {
+        self.shards_created.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// From now on there is a fast path, or it is known why there is none; the first word counts.
+    /// Stores the fast path, or why there is none. Only the first call takes effect.
     pub(crate) fn set_fast_path(&self, fast_path: Result<FastPath, String>) {
         let _once = self.fast_path.set(fast_path);
     }
@@ -145,23 +146,23 @@ impl Shared {
         self.fast_path.get()?.as_ref().ok()
     }
 
-    /// Closes `ports` soon, and not on a session processor's thread: the kernel lets whoever closes a socket at the driver
-    /// wait for all its processors.
+    /// Queues `ports` to be closed off the session processor threads, because closing an `AF_XDP` socket blocks until
+    /// all CPUs have synchronized.
     pub(crate) fn retire(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
-        // Without a fast path nobody looks after them, and there is no such socket.
+        // Without a fast path there is no thread to close them and no `AF_XDP` socket, so they are dropped here.
         if self.fast_path().is_some() {
-            self.retired.lock().extend(ports);
+            self.retired_ports.lock().extend(ports);
         }
     }
 
-    /// Closes them.
+    /// Closes the retired ports.
     pub(crate) fn close_retired(&self) {
-        let ports = std::mem::take(&mut *self.retired.lock());
+        let ports = std::mem::take(&mut *self.retired_ports.lock());
         drop(ports);
     }
 
-    /// How an interface's packets go.
-    pub(crate) fn path(&self, interface: Giid) -> FastPathState {
+    /// Whether an interface uses the fast path, or why not.
+    pub(crate) fn fast_path_state(&self, interface: Giid) -> FastPathState {
         match self.fast_path.get() {
             Some(Ok(fast_path)) => fast_path.path(interface),
             Some(Err(why)) => FastPathState::Slow(why.clone()),
@@ -174,9 +175,9 @@ impl Shared {
         self.first_packet[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 
-    /// From now on the tables hold this much of what the cluster knows of `group`.
-    pub fn cover(&self, group: GroupId, coverage: Coverage) {
-        self.coverage[group].store(code(coverage), Ordering::Relaxed);
+    /// Sets how completely the session tables hold the replicated sessions of `group`.
+    pub fn set_coverage(&self, group: GroupId, sync_state: SessionSyncState) {
+        self.sync_state[group].store(encode_coverage(sync_state), Ordering::Relaxed);
     }
 
     /// Whether the shard count is changing.
@@ -189,13 +190,13 @@ impl Shared {
         self.is_resharding.store(is_resharding, Ordering::Relaxed);
     }
 
-    /// How much of what the cluster knows of `group` the tables hold.
-    pub fn coverage(&self, group: GroupId) -> Coverage {
-        match self.coverage[group].load(Ordering::Relaxed) {
-            0 if self.is_resharding() => Coverage::CatchingUp,
-            0 => Coverage::Complete,
-            1 => Coverage::CatchingUp,
-            _ => Coverage::Severed,
+    /// How completely the session tables hold the replicated sessions of `group`.
+    pub fn sync_state(&self, group: GroupId) -> SessionSyncState {
+        match self.sync_state[group].load(Ordering::Relaxed) {
+            0 if self.is_resharding() => SessionSyncState::CatchingUp,
+            0 => SessionSyncState::Complete,
+            1 => SessionSyncState::CatchingUp,
+            _ => SessionSyncState::Severed,
         }
     }
 
@@ -205,13 +206,13 @@ impl Shared {
     }
 }
 
-const fn code(coverage: Coverage) -> u8 {
-    match coverage {
-        Coverage::Complete => 0,
-        Coverage::CatchingUp => 1,
-        Coverage::Severed => 2,
+const fn encode_coverage(sync_state: SessionSyncState) -> u8 {
+    match sync_state {
+        SessionSyncState::Complete => 0,
+        SessionSyncState::CatchingUp => 1,
+        SessionSyncState::Severed => 2,
     }
 }
 
 /// The sending end of a punt interface's queue.
-pub(crate) type PuntQueue = Outlet<(Vec<u8>, Offload)>;
+pub(crate) type PuntQueue = MailboxSender<(Vec<u8>, Offload)>;

@@ -1,11 +1,11 @@
 //! Maps packets to the shard that owns their session.
 //!
 //! Both directions must reach the same shard, with or without NAT. The shard is chosen by a
-//! symmetric hash bucket ([`Lane`]) of the initiator's inside endpoint and the remote endpoint. For
+//! symmetric hash bucket ([`HashBucket`]) of the initiator's inside endpoint and the remote endpoint. For
 //! a packet to a NAT address, the lock-free NAT directory supplies the inside endpoint. Between
 //! waypoints, a port encodes the bucket. Other translated packets are found by the aliases of their session.
 //!
-//! From [`Steering::begin_resharding`] to [`Steering::settle`], a flow also has a previous shard,
+//! From [`Steering::start_resharding`] to [`Steering::finish_resharding`], a flow also has a previous shard,
 //! which may still hold its session.
 
 use core::sync::atomic::{AtomicU64, Ordering};
@@ -14,93 +14,95 @@ use std::sync::Arc;
 use ahash::RandomState;
 use arc_swap::ArcSwap;
 use nat::Directory;
-use svr::waypoint::Lane;
+use svr::waypoint::HashBucket;
 use types::{Endpoint, FlowKey};
 
 use super::aliases::Aliases;
 
-/// Number of a session processor.
+/// The index of a shard and of its session processor.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct ShardIndex(pub usize);
 
-/// Whether a packet's destination may be one of NAT's ports.
+/// How a packet's flow key is mapped to its shard, which depends on where the packet arrived.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Arrival {
-    /// Its keys are what the inside knows, as on every interface without source NAT.
+    /// The key has inside addresses, as on every interface without source NAT.
     Inside,
-    /// It came in where sessions are translated on their way out.
+    /// The packet arrived on a source NAT interface, so its destination may be a NAT mapping.
     Outside,
-    /// It is a peer's, and its port says which sessions it is of.
-    Waypoint(Lane),
-    /// Its key is an alias of a session in this bucket.
-    Aliased(Lane),
+    /// The packet is from an SVR peer, and its waypoint port encodes this hash bucket.
+    Waypoint(HashBucket),
+    /// The key is an alias of a session in this hash bucket.
+    Aliased(HashBucket),
 }
 
 /// Maps flows to shards, identically on all workers.
 pub struct Steering {
     hasher: RandomState,
     secret: u8,
-    /// How many shards there are and, in the upper half, how many there were while sessions move; zero when none does.
-    cut: AtomicU64,
+    /// The shard count in the low 32 bits. The high 32 bits hold the previous count during a migration, and are
+    /// otherwise zero.
+    shard_counts: AtomicU64,
     directory: ArcSwap<Directory>,
     pub(crate) aliases: Aliases,
 }
 
 impl Steering {
-    /// A rule for `shards` processors.
+    /// Creates the steering for `shards` shards.
     pub fn new(seed: u64, shards: usize, directory: Arc<Directory>) -> Self {
         let [secret, ..] = types::digest::mix(seed).to_be_bytes();
         Self {
             secret,
             hasher: RandomState::with_seeds(seed, 0x7461_6e64, 0x656d_2073, 0x6861_7264),
-            cut: AtomicU64::new(shards.max(1) as u64),
+            shard_counts: AtomicU64::new(shards.max(1) as u64),
             directory: ArcSwap::new(directory),
             aliases: Aliases::new(seed),
         }
     }
 
-    /// From now on `directory` says who is behind a port.
+    /// Replaces the NAT directory, which maps outside endpoints to inside ones.
     pub fn set_directory(&self, directory: Arc<Directory>) {
         self.directory.store(directory);
     }
 
-    /// From now on there are `shards`, and sessions move to where they belong.
-    pub fn begin_resharding(&self, shards: usize) {
-        let (now, _) = self.cut();
+    /// Sets the shard count to `shards`, and marks sessions as migrating.
+    pub fn start_resharding(&self, shards: usize) {
+        let (now, _) = self.shard_counts();
         let shards = (shards.max(1) as u64).min(u64::from(u32::MAX));
-        self.cut.store(now << 32 | shards, Ordering::Release);
+        self.shard_counts
+            .store(now << 32 | shards, Ordering::Release);
     }
 
-    /// All sessions are where they belong.
-    pub fn settle(&self) {
-        let (now, _) = self.cut();
-        self.cut.store(now, Ordering::Release);
+    /// Marks the migration as complete.
+    pub fn finish_resharding(&self) {
+        let (now, _) = self.shard_counts();
+        self.shard_counts.store(now, Ordering::Release);
     }
 
-    /// Whether sessions are on their way to where they belong.
-    pub fn is_moving(&self) -> bool {
-        self.cut().1 > 0
+    /// Whether sessions are migrating between shards.
+    pub fn is_migrating(&self) -> bool {
+        self.shard_counts().1 > 0
     }
 
-    /// How many shards there are.
+    /// The number of shards.
     pub fn shards(&self) -> usize {
-        usize::try_from(self.cut().0).unwrap_or(1)
+        usize::try_from(self.shard_counts().0).unwrap_or(1)
     }
 
-    /// The number of shards, and the one before while sessions move, else zero.
-    fn cut(&self) -> (u64, u64) {
-        let cut = self.cut.load(Ordering::Acquire);
-        (cut & u64::from(u32::MAX), cut >> 32)
+    /// The current shard count, and the previous one during a migration (otherwise zero).
+    fn shard_counts(&self) -> (u64, u64) {
+        let shard_counts = self.shard_counts.load(Ordering::Acquire);
+        (shard_counts & u64::from(u32::MAX), shard_counts >> 32)
     }
 
-    /// The owner of the session with key `key`.
+    /// The shard that owns the flow `key`.
     pub fn shard(&self, key: &FlowKey, arrival: Arrival) -> ShardIndex {
-        self.choose(self.cut().0, key, arrival)
+        self.choose(self.shard_counts().0, key, arrival)
     }
 
-    /// Who may still have the session with key `key`, while sessions move.
-    pub fn former(&self, key: &FlowKey, arrival: Arrival) -> Option<ShardIndex> {
-        let (_, former) = self.cut();
+    /// During a migration, the flow's previous shard, which may still have its session.
+    pub fn previous_shard(&self, key: &FlowKey, arrival: Arrival) -> Option<ShardIndex> {
+        let (_, former) = self.shard_counts();
         (former > 0).then(|| self.choose(former, key, arrival))
     }
 
@@ -109,18 +111,20 @@ impl Steering {
             return ShardIndex(0);
         }
         let lane = match arrival {
-            Arrival::Inside => Lane::of(key),
-            Arrival::Outside => Lane::between(key.src, self.inside_of(key).unwrap_or(key.dst)),
+            Arrival::Inside => HashBucket::of(key),
+            Arrival::Outside => {
+                HashBucket::between(key.src, self.inside_of(key).unwrap_or(key.dst))
+            }
             Arrival::Waypoint(lane) | Arrival::Aliased(lane) => lane,
         };
-        ShardIndex(lane.among(usize::try_from(shards).unwrap_or(1), self.secret))
+        ShardIndex(lane.shard_index(usize::try_from(shards).unwrap_or(1), self.secret))
     }
 
     /// The bucket of the session that has `key` as an alias. A single shard skips the lookup.
-    pub(crate) fn aliased(&self, key: &FlowKey) -> Option<Lane> {
-        (self.cut() != (1, 0))
+    pub(crate) fn aliased(&self, key: &FlowKey) -> Option<HashBucket> {
+        (self.shard_counts() != (1, 0))
             .then(|| self.aliases.get(key))?
-            .map(|inside| Lane::of(&inside))
+            .map(|inside| HashBucket::of(&inside))
     }
 
     /// Whether the ports of `address` are allocated from port blocks.
@@ -128,7 +132,7 @@ impl Steering {
         self.directory.load().is_external(address)
     }
 
-    /// Who is behind the destination of `key`, an outside endpoint.
+    /// The inside endpoint that NAT maps to the destination of the reply `key`.
     pub fn inside_of(&self, key: &FlowKey) -> Option<Endpoint> {
         self.directory.load().inside_of_reply(key)
     }
@@ -138,9 +142,9 @@ impl Steering {
         self.directory.load().is_mapped(key.protocol, key.dst)
     }
 
-    /// The home of a datagram's fragments, which say nothing of ports.
+    /// The shard that tracks a fragmented datagram. It is chosen without ports, which only the first fragment has.
     pub fn fragment_shard(&self, fragment: &session::FragmentKey) -> ShardIndex {
-        let (shards, _) = self.cut();
+        let (shards, _) = self.shard_counts();
         if shards == 1 {
             return ShardIndex(0);
         }
@@ -148,7 +152,7 @@ impl Steering {
     }
 }
 
-/// Scales to the number of shards by the high bits.
+/// Maps a hash to a shard index by its high bits.
 fn reduce(hash: u64, shards: u64) -> ShardIndex {
     let scaled = (u128::from(hash) * u128::from(shards)) >> 64;
     ShardIndex(usize::try_from(scaled).unwrap_or(0))

@@ -6,50 +6,53 @@ use std::net::IpAddr;
 
 use ahash::{HashMap, RandomState};
 use svr::PeerPath;
-use svr::waypoint::Ports;
+use svr::waypoint::InitiatorPorts;
 use types::bfd::Control;
 use types::{FlowKey, Giid, Instant, Name, NodeId};
 
-use super::env::Env;
+use super::env::BatchEnv;
 use super::svr_reorder::ReorderQueue;
 use crate::peers::inventory::Inventory;
 use crate::peers::move_window::MoveWindow;
 use crate::state::limiter::Limiter;
 
-/// Metadata is asked for once in this time for one flow, and a thousand times for one peer.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
-const ASKED: u32 = 1_000;
-/// Between two rounds of the watch.
-pub(crate) const ROUND: Duration = Duration::from_millis(200);
-/// The watch goes on for so long after it has last told a peer something: longer than from one retry to the next.
+/// The minimum interval between metadata requests for one flow. A peer gets at most `MAX_REQUESTS_PER_PEER` in this
+/// time.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_REQUESTS_PER_PEER: u32 = 1_000;
+/// The pause between two passes of the session monitor.
+pub(crate) const MONITOR_INTERVAL: Duration = Duration::from_millis(200);
+/// The session monitor keeps running for this long after it last sent metadata. This exceeds the longest retry
+/// interval.
 const MONITOR_HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// The secure vector routing state of one shard.
 pub(crate) struct SvrState {
-    /// The first shard has one for each path, with the hello that waits for its neighbour; while it has the role.
+    /// Each path's state machine, with any hello that awaits neighbour resolution. Only the first shard of the active
+    /// node has these.
     pub(crate) machines: Vec<(PeerPath, Option<Control>)>,
-    /// The paths that it has taken the fast path off.
+    /// The failed paths whose flows are diverted from the fast path.
     pub(crate) diverted: Vec<(Giid, IpAddr)>,
-    pub(crate) ports: Ports,
-    pub(crate) early: ReorderQueue,
+    pub(crate) ports: InitiatorPorts,
+    pub(crate) reorder_queue: ReorderQueue,
     pub(crate) moves: MoveWindow,
-    /// Where a payload is put together.
+    /// The buffer in which an outgoing payload is built.
     pub(crate) payload: Vec<u8>,
-    /// Where attributes are decrypted.
-    pub(crate) clear: Vec<u8>,
+    /// The buffer for decrypted metadata attributes.
+    pub(crate) plaintext: Vec<u8>,
     /// A frame before encryption or after decryption.
     pub(crate) inner: Vec<u8>,
     /// An encrypted packet.
     pub(crate) sealed: Vec<u8>,
     pub(crate) inventory: Inventory,
     sent_us: u64,
-    /// Hashes of flows that were asked about, and when; each has one place.
-    asked: Vec<(u64, Instant)>,
+    /// The flow hash and time of recent metadata requests, in a direct-mapped table.
+    recent_requests: Vec<(u64, Instant)>,
     hasher: RandomState,
     limiters: HashMap<Name, Limiter>,
-    /// The round that is under way or next: the place at which it goes on, and when.
-    pub(crate) watch: Option<(u32, Instant)>,
-    pub(crate) watches_until: Instant,
+    /// The table slot and time at which the session monitor continues.
+    pub(crate) monitor_cursor: Option<(u32, Instant)>,
+    pub(crate) monitor_until: Instant,
 }
 
 impl SvrState {
@@ -57,26 +60,27 @@ impl SvrState {
         Self {
             machines: Vec::new(),
             diverted: Vec::new(),
-            ports: Ports::new(node, seed),
-            early: ReorderQueue::default(),
+            ports: InitiatorPorts::new(node, seed),
+            reorder_queue: ReorderQueue::default(),
             moves: MoveWindow::default(),
             payload: Vec::new(),
-            clear: Vec::new(),
+            plaintext: Vec::new(),
             inner: Vec::new(),
             sealed: Vec::new(),
             inventory: Inventory::default(),
             sent_us: 0,
-            asked: Vec::new(),
+            recent_requests: Vec::new(),
             hasher: RandomState::with_seeds(seed, 1, 2, 3),
             limiters: HashMap::default(),
-            watch: None,
-            watches_until: Instant::START,
+            monitor_cursor: None,
+            monitor_until: Instant::START,
         }
     }
 
-    /// The time for the next signed word: that of the clock, and later than the last one.
-    pub(crate) fn stamp(&mut self, env: &Env) -> u64 {
-        // The peer compares all shards' times with the hellos, so none follows the clock back by more than a second.
+    /// The timestamp for the next signed message, in microseconds: the wall clock, but strictly increasing.
+    pub(crate) fn next_timestamp(&mut self, env: &BatchEnv) -> u64 {
+        // The peer compares all shards' timestamps with those of the hellos, so they follow a backward clock step by at
+        // most a second.
         let now_ms = env.now.as_nanos() / 1_000_000;
         let lead_ms = env.shared.clock_lead_ms.load(Ordering::Relaxed);
         if env.unix_ms > now_ms + lead_ms {
@@ -89,30 +93,37 @@ impl SvrState {
         self.sent_us
     }
 
-    /// Whether `peer` may be asked about this flow now.
-    pub(crate) fn may_ask(&mut self, peer: &Name, key: &FlowKey, now: Instant) -> bool {
-        const PLACES: u16 = 4_096;
-        self.asked.resize(PLACES.into(), (0, Instant::START));
+    /// Applies the per-flow and per-peer rate limits, and returns whether a metadata request may be sent now.
+    pub(crate) fn may_request(&mut self, peer: &Name, key: &FlowKey, now: Instant) -> bool {
+        const TABLE_SIZE: u16 = 4_096;
+        self.recent_requests
+            .resize(TABLE_SIZE.into(), (0, Instant::START));
         let hash = self.hasher.hash_one(key);
-        let place = usize::try_from(hash % u64::from(PLACES)).unwrap_or_default();
-        let is_due = |(last, at): &&mut (u64, Instant)| *last != hash || *at + ASK_AGAIN <= now;
-        let Some(last) = self.asked.get_mut(place).filter(is_due) else {
+        let index = usize::try_from(hash % u64::from(TABLE_SIZE)).unwrap_or_default();
+        let is_due =
+            |(last, at): &&mut (u64, Instant)| *last != hash || *at + REQUEST_INTERVAL <= now;
+        let Some(last) = self.recent_requests.get_mut(index).filter(is_due) else {
             return false;
         };
         let limiter = self.limiters.entry(peer.clone());
-        let may = limiter
-            .or_insert(Limiter::new(ASK_AGAIN / ASKED, ASKED))
+        let is_allowed = limiter
+            .or_insert(Limiter::new(
+                REQUEST_INTERVAL / MAX_REQUESTS_PER_PEER,
+                MAX_REQUESTS_PER_PEER,
+            ))
             .allows(now);
-        if may {
+        if is_allowed {
             *last = (hash, now);
         }
-        may
+        is_allowed
     }
 
-    /// Some session waits for an answer.
-    pub(crate) fn keep_watch(&mut self, now: Instant) {
-        self.watches_until = now + MONITOR_HOLD_TIME;
-        let (_, due) = self.watch.get_or_insert((0, now + ROUND));
-        *due = (*due).min(now + ROUND);
+    /// Keeps the session monitor running, because a session awaits a reply.
+    pub(crate) fn keep_monitoring(&mut self, now: Instant) {
+        self.monitor_until = now + MONITOR_HOLD_TIME;
+        let (_, due) = self
+            .monitor_cursor
+            .get_or_insert((0, now + MONITOR_INTERVAL));
+        *due = (*due).min(now + MONITOR_INTERVAL);
     }
 }

@@ -10,9 +10,9 @@ use types::{FlowKey, Instant};
 
 use crate::state::outbox::{QueuedFrame, Stage};
 
-/// Two datagrams of the largest size, in fragments.
-const FRAMES: usize = 128;
-/// As long as a first packet may wait for its turn.
+/// The queue capacity: enough for the fragments of two maximum-size datagrams.
+const CAPACITY: usize = 128;
+/// Equal to the first-packet queue's timeout, because the metadata may be queued there.
 const QUEUE_TIMEOUT: Duration = crate::state::first_packets::QUEUE_TIMEOUT;
 
 /// One shard's datagrams that await their metadata, oldest first.
@@ -20,24 +20,28 @@ const QUEUE_TIMEOUT: Duration = crate::state::first_packets::QUEUE_TIMEOUT;
 pub(crate) struct ReorderQueue(VecDeque<QueuedFrame>);
 
 impl ReorderQueue {
-    pub(crate) fn has_room(&self) -> bool {
-        self.0.len() < FRAMES
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.0.len() < CAPACITY
     }
 
-    /// Its stage is [`Stage::Home`] with its key.
+    /// Queues a frame, whose stage must be [`Stage::AtOwner`] with its flow key.
     pub(crate) fn hold(&mut self, input: QueuedFrame) {
         self.0.push_back(input);
     }
 
-    /// Appends those of the flow `key` to `next`.
+    /// Moves the frames of the flow `key` to `next`.
     pub(crate) fn release(&mut self, key: &FlowKey, next: &mut VecDeque<QueuedFrame>) {
-        while let Some(place) = self.0.iter().position(|it| it.stage == Stage::Home(*key)) {
-            next.extend(self.0.remove(place));
+        while let Some(index) = self
+            .0
+            .iter()
+            .position(|it| it.stage == Stage::AtOwner(*key))
+        {
+            next.extend(self.0.remove(index));
         }
     }
 
-    /// One that has waited in vain.
-    pub(crate) fn next_overdue(&mut self, now: Instant) -> Option<QueuedFrame> {
+    /// Dequeues the oldest frame if it has timed out.
+    pub(crate) fn pop_expired(&mut self, now: Instant) -> Option<QueuedFrame> {
         self.0
             .pop_front_if(|it| it.queued_at + QUEUE_TIMEOUT <= now)
     }

@@ -1,8 +1,8 @@
-//! Frames that wait for their next hop's MAC address.
+//! Queues frames until their next hop's MAC address is resolved.
 //!
-//! They wait as they came, before any rewriting: once the neighbour answers they go through the
-//! pipeline again, and if it does not, the sender's ICMP error quotes its own packet. Bounded for
-//! each neighbour and as a whole; what does not fit is dropped as `neighbor-pending`.
+//! Frames are stored unmodified. After resolution they go through the pipeline again; on failure, the ICMP error quotes
+//! the sender's original packet. The queue is bounded per neighbour and in total, and overflow is dropped as
+//! `neighbor-pending`.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,115 +15,124 @@ use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Stage;
 
-/// Frames that may wait for one neighbour.
-const PER_NEIGHBOR: usize = 64;
-/// Frames that may wait for all neighbours of a shard.
-const IN_ALL: usize = 2048;
-/// How long the first frame waits before the neighbour counts as unreachable: the resolution of RFC
-/// 4861 §7.2.2 takes three solicitations, one a second, and this is its last word if nobody says so.
+/// The maximum number of queued frames per neighbour.
+const MAX_PER_NEIGHBOR: usize = 64;
+/// The maximum number of queued frames per shard.
+const MAX_TOTAL: usize = 2048;
+/// A neighbour is considered unreachable this long after its first frame was queued, in case no failure is reported.
+/// Resolution takes three solicitations, one second apart (RFC 4861 §7.2.2).
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// A frame as it came.
+/// An unmodified frame that waits for neighbour resolution.
 #[derive(Debug)]
-pub(crate) struct Held {
-    /// Where it came from.
+pub(crate) struct UnresolvedFrame {
+    /// The ingress interface.
     pub ingress: PortIndex,
-    /// Its bytes.
+    /// The frame as received.
     pub frame: Vec<u8>,
-    /// What the kernel left undone.
+    /// The pending checksum or segmentation work.
     pub offload: Offload,
-    /// How far it had come.
+    /// Where the frame resumes the pipeline.
     pub stage: Stage,
 }
 
-/// Waiting frames by neighbour.
+/// The frames that wait for neighbour resolution, by neighbour.
 #[derive(Debug, Default)]
-pub(crate) struct Pending {
+pub(crate) struct ResolutionQueue {
     neighbors: HashMap<NeighborKey, Queue>,
     frames: usize,
 }
 
 #[derive(Debug)]
 struct Queue {
-    held: VecDeque<Held>,
-    gives_up_at: Instant,
+    held: VecDeque<UnresolvedFrame>,
+    expires_at: Instant,
 }
 
-impl Pending {
-    /// Keeps a copy of `held`; `None` when there is no room, else whether it is the neighbour's
-    /// first, so that somebody must ask.
+impl ResolutionQueue {
+    /// Queues a frame. Returns whether it is the neighbour's first, so that resolution must be requested; `None` if a
+    /// limit is reached.
     pub(crate) fn hold(
         &mut self,
         neighbor: NeighborKey,
-        held: Held,
+        held: UnresolvedFrame,
         now: Instant,
-    ) -> Option<First> {
-        if self.frames >= IN_ALL {
+    ) -> Option<FirstForNeighbor> {
+        if self.frames >= MAX_TOTAL {
             return None;
         }
         let first = !self.neighbors.contains_key(&neighbor);
         let queue = self.neighbors.entry(neighbor).or_insert_with(|| Queue {
             held: VecDeque::with_capacity(4),
-            gives_up_at: now + RESOLUTION_TIMEOUT,
+            expires_at: now + RESOLUTION_TIMEOUT,
         });
-        if queue.held.len() >= PER_NEIGHBOR {
+        if queue.held.len() >= MAX_PER_NEIGHBOR {
             return None;
         }
         queue.held.push_back(held);
         self.frames += 1;
-        Some(if first { First::Yes } else { First::No })
+        Some(if first {
+            FirstForNeighbor::Yes
+        } else {
+            FirstForNeighbor::No
+        })
     }
 
-    /// Frames of neighbours that `is_known` says can be reached now.
-    pub(crate) fn take_known(&mut self, is_known: impl Fn(&NeighborKey) -> bool) -> Vec<Held> {
+    /// Removes and returns the frames of all neighbours for which `is_known` is true.
+    pub(crate) fn take_resolved(
+        &mut self,
+        is_known: impl Fn(&NeighborKey) -> bool,
+    ) -> Vec<UnresolvedFrame> {
         self.take(|neighbor, _| is_known(neighbor))
             .into_iter()
             .map(|(_, held)| held)
             .collect()
     }
 
-    /// Frames of `neighbor`, which does not answer.
-    pub(crate) fn take_failed(&mut self, neighbor: NeighborKey) -> Vec<Held> {
+    /// Removes and returns the frames of `neighbor`, whose resolution has failed.
+    pub(crate) fn take_failed(&mut self, neighbor: NeighborKey) -> Vec<UnresolvedFrame> {
         self.take(|waiting, _| *waiting == neighbor)
             .into_iter()
             .map(|(_, held)| held)
             .collect()
     }
 
-    /// Frames that have waited too long, with the neighbours they wanted.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<(NeighborKey, Held)> {
-        self.take(|_, queue| queue.gives_up_at <= now)
+    /// Removes and returns the frames that have timed out, with their neighbours.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<(NeighborKey, UnresolvedFrame)> {
+        self.take(|_, queue| queue.expires_at <= now)
     }
 
-    /// Everybody who is waited for.
+    /// The neighbours that have queued frames.
     pub(crate) fn neighbors(&self) -> impl Iterator<Item = NeighborKey> + '_ {
         self.neighbors.keys().copied()
     }
 
-    /// When the next queue gives up.
+    /// When the next neighbour's queue times out.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let deadlines = self.neighbors.values().map(|queue| queue.gives_up_at);
+        let deadlines = self.neighbors.values().map(|queue| queue.expires_at);
         deadlines.min()
     }
 
-    /// All frames, to be changed in place.
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Held> {
+    /// Iterates mutably over all queued frames.
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
         self.neighbors
             .values_mut()
             .flat_map(|queue| &mut queue.held)
     }
 
-    /// How many frames wait.
+    /// The total number of queued frames.
     pub(crate) const fn len(&self) -> usize {
         self.frames
     }
 
-    /// Whether none waits.
     pub(crate) const fn is_empty(&self) -> bool {
         self.frames == 0
     }
 
-    fn take(&mut self, wanted: impl Fn(&NeighborKey, &Queue) -> bool) -> Vec<(NeighborKey, Held)> {
+    fn take(
+        &mut self,
+        wanted: impl Fn(&NeighborKey, &Queue) -> bool,
+    ) -> Vec<(NeighborKey, UnresolvedFrame)> {
         let queues = self
             .neighbors
             .extract_if(|neighbor, queue| wanted(neighbor, queue));
@@ -135,12 +144,12 @@ impl Pending {
     }
 }
 
-/// Whether a held frame is the first for its neighbour.
+/// Whether a queued frame is the first for its neighbour.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum First {
-    /// Nobody has asked for the neighbour yet.
+pub(crate) enum FirstForNeighbor {
+    /// Resolution has not been requested yet.
     Yes,
-    /// The question is under way.
+    /// Resolution is already in progress.
     No,
 }
 
@@ -157,8 +166,8 @@ mod tests {
         }
     }
 
-    fn held(mark: u8) -> Held {
-        Held {
+    fn held(mark: u8) -> UnresolvedFrame {
+        UnresolvedFrame {
             ingress: PortIndex(0),
             frame: vec![mark],
             offload: Offload::None,
@@ -166,19 +175,28 @@ mod tests {
         }
     }
 
-    fn marks(held: &[Held]) -> Vec<u8> {
+    fn marks(held: &[UnresolvedFrame]) -> Vec<u8> {
         held.iter().map(|held| held.frame[0]).collect()
     }
 
     #[test]
-    fn frames_leave_in_order_once_their_neighbour_is_known() {
-        let mut pending = Pending::default();
+    fn frames_are_released_in_order_once_their_neighbour_is_resolved() {
+        let mut pending = ResolutionQueue::default();
         let now = Instant::START;
-        assert_eq!(pending.hold(neighbor(1), held(1), now), Some(First::Yes));
-        assert_eq!(pending.hold(neighbor(2), held(2), now), Some(First::Yes));
-        assert_eq!(pending.hold(neighbor(1), held(3), now), Some(First::No));
+        assert_eq!(
+            pending.hold(neighbor(1), held(1), now),
+            Some(FirstForNeighbor::Yes)
+        );
+        assert_eq!(
+            pending.hold(neighbor(2), held(2), now),
+            Some(FirstForNeighbor::Yes)
+        );
+        assert_eq!(
+            pending.hold(neighbor(1), held(3), now),
+            Some(FirstForNeighbor::No)
+        );
 
-        let known = pending.take_known(|waiting| *waiting == neighbor(1));
+        let known = pending.take_resolved(|waiting| *waiting == neighbor(1));
         assert_eq!(marks(&known), [1, 3]);
         assert_eq!(pending.len(), 1);
         assert_eq!(marks(&pending.take_failed(neighbor(2))), [2]);
@@ -186,18 +204,18 @@ mod tests {
     }
 
     #[test]
-    fn one_silent_neighbour_cannot_take_all_the_room() {
-        let mut pending = Pending::default();
+    fn one_unresolved_neighbour_cannot_fill_the_whole_queue() {
+        let mut pending = ResolutionQueue::default();
         let kept = (0..200)
             .filter(|_| pending.hold(neighbor(1), held(1), Instant::START).is_some())
             .count();
-        assert_eq!(kept, PER_NEIGHBOR);
+        assert_eq!(kept, MAX_PER_NEIGHBOR);
         assert!(pending.hold(neighbor(2), held(2), Instant::START).is_some());
     }
 
     #[test]
-    fn frames_do_not_wait_for_ever() {
-        let mut pending = Pending::default();
+    fn queued_frames_expire_after_the_resolution_timeout() {
+        let mut pending = ResolutionQueue::default();
         pending.hold(neighbor(1), held(1), Instant::START);
         let deadline = pending.next_deadline().unwrap();
         assert!(pending.expire(Instant::START).is_empty());

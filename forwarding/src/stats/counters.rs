@@ -1,22 +1,22 @@
 //! Worker counters. Each has one writer and any number of readers, and workers share no cache line.
 //!
-//! A counter's only writer adds by a load and a store, which is cheaper than an atomic addition and
-//! as exact. Readers sum over the workers.
+//! The single writer adds with a load and a store, which is exact and cheaper than an atomic addition. Readers sum over
+//! the workers.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 
-use types::{DropCounters, Durations};
+use types::{DropCounters, DurationHistogram};
 
 use crate::stats::flow_records::RecordQueue;
 use crate::stats::hits::Hits;
 use crate::stats::recent_drops::RecentDrops;
 use crate::stats::sessions::SessionStats;
 
-/// So many nanoseconds of a sum become seconds at once.
-const CARRY: u64 = 10_u64.pow(19);
+/// When a histogram's nanosecond sum reaches this value, it is carried into the seconds.
+const CARRY_NANOS: u64 = 10_u64.pow(19);
 
-/// A number that one thread changes and others read.
+/// A counter or gauge with one writer thread and any number of readers.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
@@ -32,66 +32,67 @@ impl Counter {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// The value now.
+    /// The current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Durations that one thread adds and others read.
+/// A histogram of durations with one writer thread and any number of readers.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    classes: [Counter; Durations::CLASSES],
-    /// Their sum: of nanoseconds the lives of a million sessions would overflow one word within hours.
+    buckets: [Counter; DurationHistogram::BUCKETS],
+    /// The sum of all samples is `seconds` plus `nanos`. In nanoseconds alone, the lifetimes of a million sessions
+    /// would overflow a `u64` within hours.
     seconds: Counter,
     nanos: Counter,
 }
 
 impl Histogram {
-    /// So many have taken so long, each of them; only the histogram's writer calls this.
+    /// Records `count` samples of the duration `each`; only the histogram's writer calls this.
     pub(crate) fn add(&self, count: usize, each: Duration) {
         let times = count as u64;
-        if let Some(class) = self.classes.get(Durations::class(each)) {
+        if let Some(class) = self.buckets.get(DurationHistogram::bucket_index(each)) {
             class.add(times);
         }
         self.seconds.add(each.as_secs().saturating_mul(times));
         self.nanos.add(u64::from(each.subsec_nanos()) * times);
-        // Rarely, so that hardly any reader looks between the two.
-        if self.nanos.get() >= CARRY {
-            self.nanos.set(self.nanos.get() - CARRY);
-            self.seconds.add(CARRY / 1_000_000_000);
+        // The carry is not atomic, but rare enough that a reader hardly ever sees it half done.
+        if self.nanos.get() >= CARRY_NANOS {
+            self.nanos.set(self.nanos.get() - CARRY_NANOS);
+            self.seconds.add(CARRY_NANOS / 1_000_000_000);
         }
     }
 
-    /// All so far.
-    pub fn get(&self) -> Durations {
-        Durations {
-            counts: self.classes.each_ref().map(Counter::get),
+    /// A snapshot of all samples so far.
+    pub fn get(&self) -> DurationHistogram {
+        DurationHistogram {
+            counts: self.buckets.each_ref().map(Counter::get),
             sum: Duration::from_secs(self.seconds.get())
                 .saturating_add(Duration::from_nanos(self.nanos.get())),
         }
     }
 }
 
-/// One interface as one worker sees it; has cache lines of its own.
+/// One worker's traffic counters for one interface, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct InterfaceCounters {
     /// Frames received.
     pub rx_packets: Counter,
-    /// Their bytes.
+    /// Bytes received.
     pub rx_bytes: Counter,
-    /// Received frames that ended here for a [`types::DropReason`], or that nobody fetched in time.
+    /// Received frames dropped with a [`types::DropReason`], or by the kernel because they were not read in time.
     pub rx_drops: Counter,
     /// Frames sent.
     pub tx_packets: Counter,
-    /// Their bytes.
+    /// Bytes sent.
     pub tx_bytes: Counter,
-    /// Frames the device did not take.
+    /// Frames that the device refused to send.
     pub tx_drops: Counter,
 }
 
-/// What one worker records about its decisions.
+/// One worker's policy hit counts, recent drops, session records and rule log.
 #[derive(Debug, Default)]
 pub(crate) struct FlowLog {
     pub(crate) hits: Hits,
@@ -100,23 +101,23 @@ pub(crate) struct FlowLog {
     pub(crate) rules: super::rule_log::RuleLog,
 }
 
-/// One worker; has cache lines of its own.
+/// The counters of one worker, aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct WorkerCounters {
-    /// Why packets ended.
+    /// Dropped packets, by reason.
     pub drops: DropCounters,
     /// Readers hold this lock only for a copy or a swap.
     pub(crate) flow_log: parking_lot::Mutex<FlowLog>,
     /// Frames processed, those handed over by other workers included.
     pub packets: Counter,
-    /// Packets of sessions that were sent on.
+    /// Session packets forwarded.
     pub forwarded: Counter,
     /// Frames handed over to other workers.
     pub handed_over: Counter,
-    /// Packets given to the other node, which owns their sessions.
-    pub crossed: Counter,
-    /// Sessions that the other node has given to this one, because most of their packets crossed.
+    /// Packets sent over the fabric to the other node, which owns their sessions.
+    pub sent_to_peer: Counter,
+    /// Sessions that the other node transferred to this one, because most of their packets crossed the fabric.
     pub moved_in: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
@@ -124,68 +125,69 @@ pub struct WorkerCounters {
     pub digest: Counter,
     /// Sessions opened by this worker's packets.
     pub opened: Counter,
-    /// Sessions that went on another way, or ended, because the plan had changed.
+    /// Sessions rerouted or ended by a plan change.
     pub modified: Counter,
-    /// How sessions have begun, changed and ended.
+    /// Statistics of session setup, modification and removal.
     pub session_stats: SessionStats,
-    /// Sessions that the present plan was not asked about yet, at most.
-    pub to_modify: Counter,
-    /// Session changes taken over from the cluster.
+    /// An upper bound on the sessions still to be revalidated against the running plan.
+    pub pending_revalidation: Counter,
+    /// Replicated session changes received for installation.
     pub installed: Counter,
-    /// Those of them for which the table had no room.
-    pub unheld: Counter,
-    /// Sessions that ended because the other node had given their ports to others.
-    pub collisions: Counter,
-    /// TCP connections that came without a session, when none was on its way.
+    /// Replicated sessions that were not installed because the table was full.
+    pub install_failures: Counter,
+    /// Sessions ended because the other node had allocated their NAT ports to other sessions.
+    pub nat_collisions: Counter,
+    /// Mid-stream TCP connections that had no session, while none was expected from replication.
     pub orphans: Counter,
     /// Frames waiting for a neighbour's MAC address.
     pub waiting: Counter,
     /// First packets waiting for their session to be opened.
     pub first_packets: Counter,
-    /// Times a batch of session changes was refused, and will be offered again.
+    /// How often a batch of session changes was refused and had to be retried.
     pub replication_refused: Counter,
-    /// Nanoseconds that frames waited for the worker, and of how many frames that is known.
-    pub waited_ns: Counter,
-    /// See above.
-    pub timed: Counter,
-    /// How long those frames waited until they were fetched.
-    pub waits: Histogram,
-    /// How long it worked on each frame: those of one turn have equal shares of that.
-    pub tasks: Histogram,
-    /// Nanoseconds in which the worker found something to do.
+    /// The total queueing time of the sampled frames, in nanoseconds.
+    pub total_wait_ns: Counter,
+    /// The number of frames whose queueing time was sampled.
+    pub wait_samples: Counter,
+    /// The distribution of the time that frames were queued before the worker read them.
+    pub queue_times: Histogram,
+    /// The distribution of the processing time per frame. The time of one loop iteration is split evenly among its
+    /// frames.
+    pub processing_times: Histogram,
+    /// Nanoseconds that the worker spent working rather than idle.
     pub busy_ns: Counter,
-    /// Frames that the kernel threw away, because the worker had not fetched earlier ones.
-    pub missed: Counter,
-    /// Frames that were taken up again when their neighbour was known.
+    /// Frames that the kernel dropped because the worker's receive buffer was full.
+    pub kernel_drops: Counter,
+    /// Frames processed again after their neighbour was resolved.
     pub resumed: Counter,
-    /// Plans that the worker has taken over.
-    pub plans: Counter,
+    /// The number of plans that the worker has applied.
+    pub plans_applied: Counter,
 }
 
 impl WorkerCounters {
-    /// So many frames have waited so long, each of them.
-    pub(crate) fn waited(&self, frames: usize, each: Duration) {
+    /// Records that `frames` frames were each queued for the duration `each`.
+    pub(crate) fn record_wait(&self, frames: usize, each: Duration) {
         let nanos = u64::try_from(each.as_nanos()).unwrap_or(u64::MAX);
-        self.waited_ns.add(nanos.saturating_mul(frames as u64));
-        self.timed.add(frames as u64);
-        self.waits.add(frames, each);
+        self.total_wait_ns.add(nanos.saturating_mul(frames as u64));
+        self.wait_samples.add(frames as u64);
+        self.queue_times.add(frames, each);
     }
 
-    /// A turn with so many frames has taken so long.
-    pub(crate) fn worked(&self, frames: usize, spent: Duration) {
+    /// Records a loop iteration that processed `frames` frames in the time `spent`.
+    pub(crate) fn record_iteration(&self, frames: usize, spent: Duration) {
         self.busy_ns
             .add(u64::try_from(spent.as_nanos()).unwrap_or(u64::MAX));
         if let Some(each) = u32::try_from(frames)
             .ok()
             .and_then(|it| spent.checked_div(it))
         {
-            self.tasks.add(frames, each);
+            self.processing_times.add(frames, each);
         }
     }
 
-    /// A frame whose waiting was counted before has waited so much longer.
-    pub(crate) fn waited_longer(&self, time: Duration) {
-        self.waited_ns
+    /// Adds further queueing time for a frame that was already sampled.
+    pub(crate) fn add_wait(&self, time: Duration) {
+        self.total_wait_ns
             .add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
 }
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_of_a_histogram_outgrows_a_word_of_nanoseconds() {
+    fn histogram_sum_can_exceed_u64_nanoseconds() {
         let (histogram, each) = (Histogram::default(), Duration::from_millis(86_400_999));
         for _ in 0..30 {
             histogram.add(1_000_000_000, each);
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_adds_and_a_gauge_sets() {
+    fn counter_add_accumulates_and_set_overwrites() {
         let counter = Counter::default();
         counter.add(2);
         counter.add(3);

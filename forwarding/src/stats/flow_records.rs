@@ -1,4 +1,4 @@
-//! Session records for export, and the bounded queue in which a worker leaves them.
+//! Session records for export, and each worker's bounded queue of them.
 
 use session::Translation;
 use types::{DropReason, FlowKey, Giid, Name, SessionId, SessionRecord, Volume};
@@ -8,53 +8,54 @@ use super::sessions::Ending;
 
 /// Records that wait for the exporter, per worker. Further ones are counted as lost.
 const CAPACITY: usize = 32_768;
-/// Per worker. Any sender can cause denials, and must not displace the records of sessions.
+/// The rate limit for denial records, per worker. Any sender can cause denials, which must not displace session
+/// records.
 const DENIALS_PER_SECOND: u32 = 1_000;
 
-/// The records that the workers produce.
+/// Selects which kinds of session records the workers produce.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RecordSelection {
-    /// Starts and takeovers.
+    /// Record session starts and takeovers.
     pub starts: bool,
-    /// Ends.
+    /// Record session ends.
     pub ends: bool,
-    /// Refused first packets.
+    /// Record refused first packets.
     pub denials: bool,
 }
 
-/// What a record reports.
+/// The event that a session record reports.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum FlowEvent {
     /// This node opened the session.
     Start,
-    /// This node became active for it.
+    /// This node became active for the session.
     Takeover,
-    /// It ended, and this node had forwarded so much from and to its initiator.
+    /// The session ended, with the traffic that this node forwarded from and to its initiator.
     End(Ending, [Volume; 2]),
-    /// A first packet was refused, by this access rule if by any.
+    /// A first packet was refused, with the name of the access rule if one matched.
     Denial(DropReason, Option<Name>),
 }
 
 /// One event of a flow. It is complete without earlier records, which a failed node may have lost.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct FlowRecord {
-    /// What happened.
+    /// The reported event.
     pub event: FlowEvent,
-    /// When it happened.
+    /// When the event occurred.
     pub unix_ms: u64,
     /// When the session was opened, on either node.
     pub opened_unix_ms: u64,
-    /// `None` for a denial.
+    /// The session's ID; `None` for a denial.
     pub session: Option<SessionId>,
     /// The flow as its initiator sends it.
     pub key: FlowKey,
-    /// The same after NAT.
+    /// The flow key after NAT.
     pub translated: FlowKey,
-    /// Where it arrives.
+    /// The ingress interface.
     pub ingress: Giid,
-    /// Where it leaves; `None` for a denial.
+    /// The egress interface; `None` for a denial.
     pub egress: Option<Giid>,
-    /// `None` is the global tenant.
+    /// The flow's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The service of the destination.
     pub service: Option<Name>,
@@ -84,7 +85,7 @@ impl FlowRecord {
 /// Records that never reached the exporter.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RecordLosses {
-    /// A worker's queue was full.
+    /// Records dropped because a worker's queue was full.
     pub overflowed: u64,
     /// Denials beyond the rate limit.
     pub suppressed: u64,
@@ -94,7 +95,7 @@ pub struct RecordLosses {
 pub(crate) struct RecordQueue {
     pub(crate) records: Vec<FlowRecord>,
     pub(crate) losses: RecordLosses,
-    /// A second of Unix time, and the denials in it.
+    /// The current second of Unix time, and the number of denials recorded in it.
     denials: (u64, u32),
 }
 
@@ -130,7 +131,7 @@ impl RecordQueue {
         });
     }
 
-    /// Whether records that can wait should do so.
+    /// Whether the queue is at least a quarter full, so that deferrable records should wait.
     pub(crate) const fn is_busy(&self) -> bool {
         self.records.len() >= CAPACITY / 4
     }

@@ -4,41 +4,41 @@
 use ahash::RandomState;
 use types::FlowKey;
 
-/// Connections that are remembered. One that is pushed out and comes again counts again.
-const REMEMBERED: usize = 4_096;
+/// The size of the table of recently seen connections. An evicted connection is counted again if it reappears.
+const TABLE_SIZE: usize = 4_096;
 
-/// Tells the first packet of such a connection from its retransmissions.
-pub(crate) struct Orphans {
+/// A fixed-size set of recently seen TCP connections, which distinguishes a first packet from its retransmissions.
+pub(crate) struct RecentConnections {
     hasher: RandomState,
     seen: Box<[u64]>,
 }
 
-impl Orphans {
+impl RecentConnections {
     pub(crate) fn new(hasher: RandomState) -> Self {
         Self {
             hasher,
-            seen: vec![0; REMEMBERED].into(),
+            seen: vec![0; TABLE_SIZE].into(),
         }
     }
 
-    /// Whether this is the first that is heard of it, in either direction.
-    pub(crate) fn is_new(&mut self, key: &FlowKey) -> bool {
-        let (place, mark) = self.locate(key);
-        let seen = self.seen.get_mut(place);
-        seen.is_some_and(|seen| core::mem::replace(seen, mark) != mark)
+    /// Records the connection, and returns whether it was not seen before in either direction.
+    pub(crate) fn insert(&mut self, key: &FlowKey) -> bool {
+        let (index, fingerprint) = self.locate(key);
+        let seen = self.seen.get_mut(index);
+        seen.is_some_and(|seen| core::mem::replace(seen, fingerprint) != fingerprint)
     }
 
-    /// Whether [`Orphans::is_new`] has seen this connection lately.
+    /// Whether the connection was recently recorded by [`RecentConnections::insert`].
     pub(crate) fn contains(&self, key: &FlowKey) -> bool {
-        let (place, mark) = self.locate(key);
-        self.seen.get(place) == Some(&mark)
+        let (index, fingerprint) = self.locate(key);
+        self.seen.get(index) == Some(&fingerprint)
     }
 
     fn locate(&self, key: &FlowKey) -> (usize, u64) {
-        let mark = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
+        let fingerprint = self.hasher.hash_one(key) ^ self.hasher.hash_one(key.reversed());
         (
-            usize::try_from(mark % REMEMBERED as u64).unwrap_or_default(),
-            mark,
+            usize::try_from(fingerprint % TABLE_SIZE as u64).unwrap_or_default(),
+            fingerprint,
         )
     }
 }

@@ -6,22 +6,22 @@ use ahash::HashMap;
 use types::{DropReason, Endpoint, FlowKey, Giid, Name};
 
 /// Each reason keeps two generations of this many flows, so that a port scan does not displace drops of other reasons.
-const GENERATION: usize = 128;
+const FLOWS_PER_GENERATION: usize = 128;
 
-/// Dropped packets that differ only in their source port.
+/// A summary of dropped packets that differ only in their source port.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RecentDrop {
-    /// The time of the last one.
+    /// When the last packet was dropped.
     pub unix_ms: u64,
-    /// How many there were.
+    /// The number of dropped packets.
     pub packets: u64,
-    /// Why they were dropped.
+    /// The drop reason.
     pub reason: DropReason,
-    /// Where they arrived.
+    /// The ingress interface.
     pub ingress: Giid,
-    /// The key of the last one.
+    /// The flow key of the last packet.
     pub key: FlowKey,
-    /// `None` is the global tenant.
+    /// The flow's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The service of the destination.
     pub service: Option<Name>,
@@ -47,7 +47,7 @@ impl RecentDrops {
         let identity = drop.identity();
         let known = young.remove(&identity).or_else(|| old.remove(&identity));
         drop.packets += known.map_or(0, |it| it.packets);
-        if young.len() >= GENERATION {
+        if young.len() >= FLOWS_PER_GENERATION {
             std::mem::swap(young, old);
             young.clear();
         }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scan_is_bounded_and_displaces_no_other_reason() {
+    fn port_scan_is_bounded_and_does_not_evict_other_drop_reasons() {
         let end = |port| Endpoint::new([192, 0, 2, 1].into(), port);
         let packet = |reason, from, to| RecentDrop {
             unix_ms: 0,
@@ -92,7 +92,7 @@ mod tests {
         }
         drops.add(packet(DropReason::NoRoute, 2, 53));
         let list = drops.list();
-        assert!(list.len() <= 2 * GENERATION + 1);
+        assert!(list.len() <= 2 * FLOWS_PER_GENERATION + 1);
         assert!(list.contains(&packet(DropReason::NoService, 1, 9_999)));
         assert!(list.contains(&RecentDrop {
             packets: 2,

@@ -1,17 +1,17 @@
 //! Statistics of session setup, modification and removal.
 //!
-//! There is no clock read per session: setups are timed at the end of a turn, and lifetimes come
-//! from the record.
+//! There is no clock read per session: setups are timed at the end of a loop iteration, and lifetimes come from the
+//! record.
 
 use core::ops::Range;
 use core::time::Duration;
 
 use parking_lot::Mutex;
-use types::{Durations, Instant, Protocol, SessionRecord, TcpState};
+use types::{DurationHistogram, Instant, Protocol, SessionRecord, TcpState};
 
 use crate::stats::counters::{Counter, Histogram, WorkerCounters};
 
-/// Declares words by which something is counted.
+/// Declares an enum of metric label values, with `ALL` and `as_str`.
 macro_rules! words {
     ($(#[$about:meta])* $name:ident { $($variant:ident $word:literal $help:literal,)* }) => {
         $(#[$about])*
@@ -19,10 +19,10 @@ macro_rules! words {
         pub enum $name { $(#[doc = $help] $variant,)* }
 
         impl $name {
-            /// All there are.
+            /// All variants.
             pub const ALL: [Self; [$($word),*].len()] = [$(Self::$variant),*];
 
-            /// What monitoring systems read.
+            /// The label value in exported metrics.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word,)* }
             }
@@ -31,35 +31,35 @@ macro_rules! words {
 }
 
 words! {
-    /// What sessions are told apart by.
+    /// The transport protocol class by which session statistics are grouped.
     Transport {
         Tcp "tcp" "TCP.",
         Udp "udp" "UDP.",
-        Icmp "icmp" "Echoes, of either family.",
+        Icmp "icmp" "ICMP echo, in IPv4 or IPv6.",
         Other "other" "Protocols without ports.",
     }
 }
 
 words! {
-    /// Why a session has ended.
+    /// Why a session ended.
     Ending {
         Finished "finished" "Both ends have closed their connection.",
-        Reset "reset" "One has reset it.",
-        Timeout "timeout" "It was idle for too long.",
-        Policy "policy" "It would not be opened like this any more.",
-        Replaced "replaced" "The peer has begun another one in its place.",
-        Failover "failover" "The other node had given its port to another one.",
+        Reset "reset" "One end reset the connection.",
+        Timeout "timeout" "The session was idle for too long.",
+        Policy "policy" "The current policy or routes no longer allow the session.",
+        Replaced "replaced" "The SVR peer replaced the session with another.",
+        Failover "failover" "The other node had allocated its NAT port to another session.",
         Evicted "evicted" "A new session needed its slot or its port.",
         Deleted "deleted" "An operator deleted it.",
     }
 }
 
 words! {
-    /// What has become of a session under another plan.
+    /// How revalidation changed a session.
     Modification {
-        Route "route" "It has another next hop, or waits for a route.",
-        PathMove "path_move" "It has another peer path.",
-        Policy "policy" "It has ended.",
+        Route "route" "The session has another next hop, or waits for a route.",
+        PathMove "path_move" "The session moved to another peer path.",
+        Policy "policy" "The session was ended.",
     }
 }
 
@@ -76,7 +76,7 @@ impl Transport {
 }
 
 impl Ending {
-    /// Of one whose time in the table is over.
+    /// The end reason of a session that has expired, derived from its TCP state.
     pub(crate) const fn of_expired(record: &SessionRecord) -> Self {
         match record.tcp {
             Some(TcpState::Closing | TcpState::TimeWait) => Self::Finished,
@@ -92,65 +92,65 @@ impl Ending {
     }
 }
 
-/// A first packet of this turn that has been judged.
+/// A session setup of the current loop iteration, successful or refused, that is still to be timed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
     pub(crate) transport: Transport,
     pub(crate) is_opened: bool,
-    /// When it was fetched, or began to wait for its tenant's turn.
+    /// When the first packet was read, or entered the first-packet queue.
     pub(crate) since: Instant,
 }
 
-/// Of so many sessions that are opened one is a [`Sample`].
-const SAMPLED: u64 = 10_000;
+/// One in this many opened sessions is kept as a [`Sample`].
+const SAMPLE_INTERVAL: u64 = 10_000;
 
-/// A setup that is traced.
+/// A session setup that was sampled for tracing.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Sample {
-    /// Of its first packet.
+    /// The transport protocol of the first packet.
     pub transport: Transport,
-    /// Else it was refused.
+    /// Whether the session was opened rather than refused.
     pub is_opened: bool,
-    /// Until that packet had left.
+    /// From the arrival of the first packet until it was sent or refused.
     pub time: Range<Instant>,
 }
 
 /// One worker's statistics of session setup, modification and removal.
 #[derive(Debug, Default)]
 pub struct SessionStats {
-    /// Refused, and opened.
+    /// Setup times by transport, indexed by refused (0) or opened (1).
     setups: [[Histogram; 2]; Transport::ALL.len()],
-    /// The last of each that was not taken yet. Nobody waits for these locks.
+    /// The latest uncollected refused and opened samples. These locks are only ever tried, never waited for.
     samples: [Mutex<Option<Sample>>; 2],
     opened: Counter,
     modified: [Counter; Modification::ALL.len()],
     ended: [Counter; Ending::ALL.len()],
-    spans: Histogram,
+    lifetimes: Histogram,
 }
 
 impl SessionStats {
-    /// From first packets until they had left, or were refused.
-    pub fn setups(&self, transport: Transport, is_opened: bool) -> Durations {
-        let found = self.of_setups(transport, is_opened);
+    /// The setup times, from the arrival of a first packet until it was sent or refused.
+    pub fn setups(&self, transport: Transport, is_opened: bool) -> DurationHistogram {
+        let found = self.setup_histogram(transport, is_opened);
         found.map(Histogram::get).unwrap_or_default()
     }
 
-    /// How many have been modified so.
+    /// The number of sessions modified in the given way.
     pub fn modified(&self, how: Modification) -> u64 {
         self.modified.get(how as usize).map_or(0, Counter::get)
     }
 
-    /// How many have ended so.
+    /// The number of sessions that ended for the given reason.
     pub fn ended(&self, why: Ending) -> u64 {
         self.ended.get(why as usize).map_or(0, Counter::get)
     }
 
-    /// For how long those were in the table.
-    pub fn spans(&self) -> Durations {
-        self.spans.get()
+    /// The lifetimes of ended sessions.
+    pub fn lifetimes(&self) -> DurationHistogram {
+        self.lifetimes.get()
     }
 
-    /// The last refusal and the last sampled session since this was called before.
+    /// Takes the latest refusal and the latest sampled session since the previous call.
     pub fn take_samples(&self) -> Vec<Sample> {
         self.samples
             .iter()
@@ -158,7 +158,7 @@ impl SessionStats {
             .collect()
     }
 
-    pub(crate) fn set_up(
+    pub(crate) fn record_setup(
         &self,
         Setup {
             transport,
@@ -167,10 +167,10 @@ impl SessionStats {
         }: Setup,
         now: Instant,
     ) {
-        if let Some(histogram) = self.of_setups(transport, is_opened) {
+        if let Some(histogram) = self.setup_histogram(transport, is_opened) {
             histogram.add(1, now.saturating_since(since));
         }
-        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SAMPLED);
+        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SAMPLE_INTERVAL);
         self.opened.add(is_opened.into());
         if is_sampled
             && let Some(mut slot) = self
@@ -186,27 +186,27 @@ impl SessionStats {
         }
     }
 
-    fn of_setups(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
+    fn setup_histogram(&self, transport: Transport, is_opened: bool) -> Option<&Histogram> {
         let both = self.setups.get(transport as usize)?;
         both.get(usize::from(is_opened))
     }
 
-    pub(crate) fn end(&self, why: Ending, count: u64) {
+    pub(crate) fn count_ended(&self, why: Ending, count: u64) {
         if let Some(counter) = self.ended.get(why as usize) {
             counter.add(count);
         }
     }
 
-    /// This node has ended the session of `record` at `unix_ms`.
-    pub(crate) fn close(&self, record: &SessionRecord, why: Ending, unix_ms: u64) {
-        self.end(why, 1);
+    /// Records that this node ended the session of `record` at `unix_ms`.
+    pub(crate) fn record_end(&self, record: &SessionRecord, why: Ending, unix_ms: u64) {
+        self.count_ended(why, 1);
         let lived = unix_ms.saturating_sub(record.opened_unix_ms);
-        self.spans.add(1, Duration::from_millis(lived));
+        self.lifetimes.add(1, Duration::from_millis(lived));
     }
 }
 
 impl WorkerCounters {
-    pub(crate) fn modify(&self, how: Modification) {
+    pub(crate) fn count_modification(&self, how: Modification) {
         self.modified.add(1);
         if let Some(counter) = self.session_stats.modified.get(how as usize) {
             counter.add(1);
@@ -219,10 +219,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_session_in_ten_thousand_is_a_sample_and_the_last_refusal() {
+    fn every_ten_thousandth_setup_and_the_last_refusal_are_sampled() {
         let (session_stats, since) = (SessionStats::default(), Instant::START);
         let set_up = |transport, is_opened| {
-            session_stats.set_up(
+            session_stats.record_setup(
                 Setup {
                     transport,
                     is_opened,
@@ -232,7 +232,7 @@ mod tests {
             );
         };
         let mut taken = Vec::new();
-        for _ in 0..2 * SAMPLED {
+        for _ in 0..2 * SAMPLE_INTERVAL {
             set_up(Transport::Tcp, true);
             taken.extend(session_stats.take_samples());
         }

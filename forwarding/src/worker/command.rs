@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use session::table::{Held, Repair, Share};
+use session::table::{AuditEntry, Repair, SessionBreakdown};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
@@ -10,76 +10,76 @@ use crate::model::plan::Topology;
 use crate::model::trace::{Trace, TraceQuery};
 use crate::neighbors::table::NeighborKey;
 use crate::shard::flows::Deletion;
-use crate::shard::reader::{SessionRow, Volumes};
+use crate::shard::reader::{SessionRow, SessionTraffic};
 use crate::shard::replicate::{RepairCounts, TableReport};
 use crate::worker::ports::PortLayout;
 use crate::worker::reshard::ReshardStep;
 
-/// Commands that may wait for a worker; then their sender waits.
-pub(crate) const COMMANDS: usize = 256;
+/// The capacity of a worker's command queue. Senders wait when it is full.
+pub(crate) const COMMAND_QUEUE_CAPACITY: usize = 256;
 
-/// What a worker is told.
+/// A command from the control side to a worker.
 pub(crate) enum Command {
-    /// Sessions as the cluster has them.
+    /// Installs replicated session changes.
     Install {
-        /// In the order of the log.
+        /// The changes, in log order.
         changes: Vec<SessionChange>,
-        /// When this node learnt that they are agreed on.
-        agreed_at: Instant,
+        /// When this node learned that the changes were committed.
+        committed_at: Instant,
     },
-    /// A new plan, and where each of its interfaces gets its port from.
+    /// Applies a new plan and its ports.
     Reconfigure {
-        /// The plan.
+        /// The new plan.
         topology: Arc<Topology>,
-        /// Its ports.
+        /// The port of each interface.
         ports: PortLayout,
     },
-    /// A neighbour does not answer.
+    /// Reports that the resolution of a neighbour has failed.
     NeighborFailed(NeighborKey),
-    /// "Which sessions are there?"
+    /// Requests one chunk of the session list.
     Sessions {
-        /// The first place to look at.
+        /// The first table slot to scan.
         from: u32,
-        /// Where to: what was found, and where to go on. A requester that has given up is no error.
+        /// Receives the rows and the start of the next chunk. A dropped receiver is not an error.
         reply: oneshot::Sender<(Vec<SessionRow>, Option<u32>)>,
     },
-    /// "How much has gone by of these sessions?"
+    /// Requests the traffic counters of sessions.
     Volumes {
-        /// Some of them may be another worker's.
+        /// The sessions. Those of other workers are ignored.
         sessions: Vec<SessionId>,
-        /// Where to.
-        reply: oneshot::Sender<Vec<(SessionId, Volumes)>>,
+        /// Receives the counters.
+        reply: oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
     },
-    /// "Whose are they?"
-    Shares {
-        /// Where to.
-        reply: oneshot::Sender<Vec<Share>>,
+    /// Requests the breakdown of the worker's sessions.
+    Breakdown {
+        /// Receives the breakdown.
+        reply: oneshot::Sender<Vec<SessionBreakdown>>,
     },
-    /// "What does the table sum up to?"
+    /// Requests the table's digest and replication counters.
     Digest {
-        /// Where to.
+        /// Receives the report.
         reply: oneshot::Sender<TableReport>,
     },
-    /// "What is held of these shards' sessions?"
-    List {
-        /// Which shards.
+    /// Requests one chunk of the audit listing for some digest shards.
+    AuditList {
+        /// The digest shards to list.
         shards: ShardSet,
-        /// The first place to look at.
+        /// The first table slot to scan.
         from: u32,
-        /// Where to: what was found, and where to go on.
-        reply: oneshot::Sender<(Vec<Held>, Option<u32>)>,
+        /// Receives the entries and the start of the next chunk.
+        reply: oneshot::Sender<(Vec<AuditEntry>, Option<u32>)>,
     },
     /// Evaluates a flow, if this worker owns it.
     Trace(TraceQuery, oneshot::Sender<Option<Trace>>),
     /// Ends sessions.
     Delete(Vec<SessionId>, oneshot::Sender<Deletion>),
-    /// Differences to what the cluster agreed on.
+    /// Repairs differences between the table and the committed sessions.
     Repair {
-        /// The differences.
+        /// The repairs to apply.
         repairs: Vec<Repair>,
-        /// Where to.
+        /// Receives the outcomes.
         reply: oneshot::Sender<RepairCounts>,
     },
-    /// Another number of workers.
+    /// One step of changing the number of workers.
     ReshardStep(ReshardStep),
 }

@@ -1,4 +1,4 @@
-//! Collects a shard's flow entries and writes them to the BPF maps once per turn.
+//! Collects a shard's flow entries and writes them to the BPF maps once per loop iteration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +8,19 @@ use types::{FlowKey, Giid, Instant, Volume};
 use xdp::{DevicePlace, Flows, Usage};
 
 use crate::fast_path::{FastPath, FlowEntry};
-use crate::model::error::why;
+use crate::model::error::error_chain;
 use crate::state::shared::Shared;
 
 /// Writes one worker's flows to the BPF maps.
 pub(crate) struct FlowInstaller {
     flows: Flows,
     shared: Arc<Shared>,
-    /// The last flush was refused; said once.
-    refused: bool,
+    /// Whether the last flush failed, so that the error is logged only once.
+    last_flush_failed: bool,
 }
 
 impl FlowInstaller {
-    /// `None` without a fast path.
+    /// Creates the installer; `None` if there is no fast path.
     pub(crate) fn new(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
         let Some(fast_path) = shared.fast_path() else {
             return Ok(None);
@@ -29,7 +29,7 @@ impl FlowInstaller {
         Ok(Some(Self {
             flows,
             shared: Arc::clone(shared),
-            refused: false,
+            last_flush_failed: false,
         }))
     }
 
@@ -51,57 +51,57 @@ impl FlowInstaller {
         }
     }
 
-    /// The flow's packets come to their session processor again.
+    /// Removes a flow from the fast path, so that its packets reach the session processor again.
     pub(crate) fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
-        if let Some(place) = self.device_place(ingress) {
-            self.flows.remove(place, key);
+        if let Some(slot) = self.device_slot(ingress) {
+            self.flows.remove(slot, key);
         }
     }
 
-    /// The same for all of these and at once; `credit` hears what the fast path has repeated of each.
+    /// Removes flows from the fast path at once, and passes the traffic counters of each to `credit`.
     pub(crate) fn evict_flows(
         &mut self,
         flows: &[EvictedFlow],
         now: Instant,
         mut credit: impl FnMut(&EvictedFlow, OffloadUsage),
     ) {
-        let place = |flow: &EvictedFlow| Some((self.device_place(flow.ingress)?, flow.key));
-        let placed = flows.iter().filter_map(|flow| Some((flow, place(flow)?)));
+        let slot = |flow: &EvictedFlow| Some((self.device_slot(flow.ingress)?, flow.key));
+        let placed = flows.iter().filter_map(|flow| Some((flow, slot(flow)?)));
         let (flows, keys): (Vec<_>, Vec<_>) = placed.unzip();
         for (flow, usage) in flows.into_iter().zip(self.flows.take(&keys)) {
-            credit(flow, repeated(usage, now));
+            credit(flow, to_offload_usage(usage, now));
         }
     }
 
-    /// What the fast path has repeated of a flow so far.
-    pub(crate) fn repeated(&self, ingress: Giid, key: &FlowKey, now: Instant) -> OffloadUsage {
-        let Some(place) = self.device_place(ingress) else {
+    /// The traffic that the fast path has forwarded for a flow so far.
+    pub(crate) fn offload_usage(&self, ingress: Giid, key: &FlowKey, now: Instant) -> OffloadUsage {
+        let Some(slot) = self.device_slot(ingress) else {
             return OffloadUsage::default();
         };
-        let usage = self.flows.usage(place, key);
-        repeated(usage.ok().flatten().unwrap_or_default(), now)
+        let usage = self.flows.usage(slot, key);
+        to_offload_usage(usage.ok().flatten().unwrap_or_default(), now)
     }
 
-    /// Writes what was gathered.
+    /// Writes the pending changes to the BPF maps.
     pub(crate) fn flush(&mut self) {
         if !self.flows.is_dirty() {
             return;
         }
         let result = self.flows.flush();
-        if let (Err(error), false) = (&result, self.refused) {
-            tracing::warn!(error = %why(error), "cannot install more flows in the BPF maps");
+        if let (Err(error), false) = (&result, self.last_flush_failed) {
+            tracing::warn!(error = %error_chain(error), "cannot install more flows in the BPF maps");
         }
-        self.refused = result.is_err();
+        self.last_flush_failed = result.is_err();
     }
 
-    fn device_place(&self, ingress: Giid) -> Option<DevicePlace> {
+    fn device_slot(&self, ingress: Giid) -> Option<DevicePlace> {
         self.shared
             .fast_path()
-            .and_then(|it: &FastPath| it.device_place(ingress))
+            .and_then(|it: &FastPath| it.device_slot(ingress))
     }
 }
 
-fn repeated(usage: Usage, now: Instant) -> OffloadUsage {
+fn to_offload_usage(usage: Usage, now: Instant) -> OffloadUsage {
     let Usage {
         packets,
         bytes,
@@ -113,6 +113,6 @@ fn repeated(usage: Usage, now: Instant) -> OffloadUsage {
     };
     OffloadUsage {
         volume: Volume { packets, bytes },
-        last: idle.map(before),
+        last_packet_at: idle.map(before),
     }
 }

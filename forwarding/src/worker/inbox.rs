@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crossbeam_queue::ArrayQueue;
 use parking_lot::Mutex;
-use session::table::Moving;
+use session::table::MigratingSession;
 use types::{Giid, Instant};
 use wire::svr::is_hello;
 
@@ -14,23 +14,25 @@ use crate::io::waker::Waker;
 use crate::state::limiter::Limiter;
 use crate::state::outbox::QueuedFrame;
 
-/// Frames that may wait for a worker; further ones are dropped as `queue-full`.
-const HAND_OVERS: usize = 4096;
-/// Room beyond it for hellos of peers: load is to take no path down.
-const HELLOS: u16 = 256;
-/// Between two that get it, in the long run: else forged ones would keep all other frames out.
-const BETWEEN_HELLOS: Duration = Duration::from_micros(500);
-/// And for sessions that move, which are never dropped.
-const SESSIONS: usize = 256;
+/// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
+const FRAME_CAPACITY: usize = 4096;
+/// Extra capacity reserved for SVR hellos, so that overload does not take a path down.
+const HELLO_RESERVE: u16 = 256;
+/// The minimum average interval between hellos that use the reserve. Otherwise forged hellos could crowd out all other
+/// frames.
+const HELLO_ADMIT_INTERVAL: Duration = Duration::from_micros(500);
+/// Extra capacity reserved for migrating sessions, which are never dropped.
+const MIGRATION_RESERVE: usize = 256;
 
-/// What one worker gives another, in order.
+/// An item in a worker's hand-over queue. Items are processed in order.
 pub(crate) enum HandOver {
-    /// A frame for the other one's shard, with its ingress: during a commit, the two workers number interfaces differently.
+    /// A frame for the receiving worker's shard. Its ingress is given by ID, because port indexes can differ between
+    /// workers during a commit.
     Frame(Giid, QueuedFrame),
-    /// A frame that came in by that interface's link on the other node, or by its twin.
-    Carried(Giid, QueuedFrame),
-    /// Sessions that belong to the other one's shard.
-    Sessions(Vec<Moving>),
+    /// A frame for this interface that came over the fabric or from its punt interface.
+    Injected(Giid, QueuedFrame),
+    /// Sessions that migrate to the receiving worker's shard.
+    Sessions(Vec<MigratingSession>),
 }
 
 /// The hand-over queue and waker of a worker.
@@ -38,42 +40,47 @@ pub(crate) enum HandOver {
 pub(crate) struct WorkerInbox {
     pub(crate) queue: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
-    /// Of those that come when the queue is full.
-    hellos: Arc<Mutex<Limiter>>,
+    /// Limits the rate of hellos that are admitted to a full queue.
+    hello_limiter: Arc<Mutex<Limiter>>,
 }
 
 impl WorkerInbox {
-    /// The way to a worker that is to come.
+    /// Creates the inbox for a worker that is about to be started.
     pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
-            queue: Arc::new(ArrayQueue::new(HAND_OVERS + usize::from(HELLOS) + SESSIONS)),
-            hellos: Arc::new(Mutex::new(Limiter::new(BETWEEN_HELLOS, HELLOS.into()))),
+            queue: Arc::new(ArrayQueue::new(
+                FRAME_CAPACITY + usize::from(HELLO_RESERVE) + MIGRATION_RESERVE,
+            )),
+            hello_limiter: Arc::new(Mutex::new(Limiter::new(
+                HELLO_ADMIT_INTERVAL,
+                HELLO_RESERVE.into(),
+            ))),
             waker: Waker::new()?,
         })
     }
 
-    /// For one more frame, which is looked at only when that matters.
-    pub(crate) fn has_room(&self, frame: &[u8], now: Instant) -> bool {
+    /// Whether `frame` may be queued. It is parsed only if the queue is full, to admit hellos.
+    pub(crate) fn has_capacity(&self, frame: &[u8], now: Instant) -> bool {
         let waiting = self.queue.len();
-        waiting < HAND_OVERS
-            || waiting < HAND_OVERS + usize::from(HELLOS)
+        waiting < FRAME_CAPACITY
+            || waiting < FRAME_CAPACITY + usize::from(HELLO_RESERVE)
                 && is_hello(frame)
-                && self.hellos.lock().allows(now)
+                && self.hello_limiter.lock().allows(now)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use types::{Endpoint, FlowKey, MacAddr, Protocol};
-    use wire::build::{Remade, Segment, remake};
-    use wire::svr::{COOKIE, Numbers, PORT};
+    use wire::build::{FrameParts, Segment, remake};
+    use wire::svr::{COOKIE, PORT, TcpNumbers};
 
     use super::*;
 
-    /// To the peers' port, with metadata behind so many bytes.
+    /// A datagram to the SVR control port, with the metadata cookie after `front` bytes.
     fn datagram(front: usize) -> Vec<u8> {
         let end = |last| Endpoint::new([198, 51, 100, last].into(), PORT);
-        let remade = Remade {
+        let remade = FrameParts {
             dst_mac: MacAddr::ZERO,
             src_mac: MacAddr::ZERO,
             key: FlowKey {
@@ -83,7 +90,7 @@ mod tests {
             },
             tos: 0,
             ttl: 255,
-            segment: Segment::Own(Numbers::default()),
+            segment: Segment::Own(TcpNumbers::default()),
             data: &[vec![0; front].as_slice(), &COOKIE].concat(),
         };
         let mut frame = Vec::new();
@@ -92,18 +99,18 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_takes_hellos_at_a_pace_and_keeps_room_for_sessions() {
+    fn full_inbox_admits_hellos_at_a_limited_rate_and_reserves_space_for_sessions() {
         let (peer, hello) = (WorkerInbox::new().unwrap(), datagram(wire::bfd::LEN));
-        let fill = |frame: &[u8], turns: u32| {
-            let now = Instant::START + BETWEEN_HELLOS * turns;
+        let fill = |frame: &[u8], intervals: u32| {
+            let now = Instant::START + HELLO_ADMIT_INTERVAL * intervals;
             let push = || peer.queue.push(HandOver::Sessions(Vec::new())).ok();
-            std::iter::from_fn(|| peer.has_room(frame, now).then(push)?).count()
+            std::iter::from_fn(|| peer.has_capacity(frame, now).then(push)?).count()
         };
-        assert_eq!(fill(&datagram(0), 0), HAND_OVERS);
-        assert_eq!(fill(&hello, 0), HELLOS.into());
+        assert_eq!(fill(&datagram(0), 0), FRAME_CAPACITY);
+        assert_eq!(fill(&hello, 0), HELLO_RESERVE.into());
         (0..100).for_each(|_| drop(peer.queue.pop()));
         assert_eq!(fill(&hello, 3), 3);
         assert_eq!(fill(&hello, 1_000), 97);
-        assert_eq!(peer.queue.capacity() - peer.queue.len(), SESSIONS);
+        assert_eq!(peer.queue.capacity() - peer.queue.len(), MIGRATION_RESERVE);
     }
 }

@@ -6,8 +6,8 @@ use core::sync::atomic::Ordering;
 
 use std::sync::Arc;
 
-use runtime::Outlet;
-use session::table::{EvictedFlow, Moving, OffloadUsage};
+use runtime::MailboxSender;
+use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
 use wire::fabric::RelayReason;
 
@@ -15,46 +15,46 @@ use crate::fast_path::{FastPath, FlowEntry};
 use crate::io::port::{Offload, RxBatch};
 use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
-use crate::state::outbox::{Full, InputFrame, Outbox, QueuedFrame};
+use crate::state::outbox::{InputFrame, Outbox, QueueFull, QueuedFrame};
 use crate::state::shared::Shared;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::worker::first_forwarded::FirstForwarded;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::{HandOver, WorkerInbox};
-use crate::worker::neighbor_actor::Message;
+use crate::worker::neighbor_actor::NeighborMessage;
 use crate::worker::ports::Ports;
 
-/// Everything a worker's shard acts through.
+/// A worker's ports, queues and fast path access: the production implementation of `Outbox`.
 pub(crate) struct WorkerIo {
     pub(crate) ports: Ports,
     pub(crate) peers: Vec<WorkerInbox>,
-    pub(crate) neighbors: Outlet<Message>,
+    pub(crate) neighbors: MailboxSender<NeighborMessage>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
     pub(crate) first_forwarded: FirstForwarded,
-    /// Memory to write what crosses the fabric in.
+    /// A scratch buffer for fabric datagrams.
     pub(crate) datagram: Vec<u8>,
-    /// The way to the fast path, if there is one.
+    /// Writes flows to the fast path, if there is one.
     pub(crate) installer: Option<FlowInstaller>,
-    /// Peers that got frames since the last flush.
+    /// The workers that were handed frames since the last flush.
     pub(crate) to_wake: Vec<bool>,
 }
 
 impl WorkerIo {
-    /// A batch begins.
-    pub(crate) fn begin(&mut self, now: Instant) {
+    /// Loads the time and the running capture at the start of a batch.
+    pub(crate) fn start_batch(&mut self, now: Instant) {
         self.ports.tap = self.shared.tap.load_full();
         self.now = now;
     }
 
-    /// The configuration under which the fast path is taught, if there is one.
+    /// The configuration generation with which flows are offloaded; `None` without a fast path.
     pub(crate) fn generation(&self) -> Option<u16> {
         self.shared.fast_path().map(FastPath::generation)
     }
 
-    /// Fetches what waits at a port.
+    /// Reads the pending frames of one device into `batch`.
     pub(crate) fn receive(&mut self, device: usize, batch: &mut RxBatch) {
         batch.clear();
         if let Some(entry) = self.ports.devices.get_mut(device)
@@ -65,14 +65,14 @@ impl WorkerIo {
         }
     }
 
-    /// Hands everything queued to the devices, and wakes the workers that got frames.
+    /// Transmits all queued frames, updates the BPF maps, and wakes the workers that were handed frames.
     pub(crate) fn flush(&mut self) {
         for (reason, frames) in self.ports.flush() {
             if frames > 0 {
                 self.counters.drops.add(reason, frames);
             }
         }
-        // Behind the packets: those that the fast path sends must not come before them.
+        // Offload after transmitting, so that packets from the fast path cannot overtake the queued ones.
         if let Some(installer) = &mut self.installer {
             installer.flush();
         }
@@ -83,8 +83,8 @@ impl WorkerIo {
         }
     }
 
-    /// From now on these are the workers.
-    pub(crate) fn meet(&mut self, peers: Vec<WorkerInbox>) {
+    /// Replaces the list of all workers' inboxes.
+    pub(crate) fn set_inboxes(&mut self, peers: Vec<WorkerInbox>) {
         self.to_wake.resize(peers.len(), false);
         self.peers = peers;
     }
@@ -95,12 +95,12 @@ impl WorkerIo {
         }
     }
 
-    /// A frame's memory comes back.
-    pub(crate) fn give_back(&self, buffer: Vec<u8>) {
-        self.shared.pool.give_back(buffer);
+    /// Returns a frame's buffer to the pool.
+    pub(crate) fn recycle(&self, buffer: Vec<u8>) {
+        self.shared.pool.recycle(buffer);
     }
 
-    /// Counts what a port received.
+    /// Adds received packets and bytes to an interface's counters.
     pub(crate) fn count_received(&self, port: PortIndex, packets: u64, bytes: u64) {
         if let Some(entry) = self.ports.interface(port)
             && packets > 0
@@ -117,10 +117,10 @@ impl WorkerIo {
         }
     }
 
-    /// Counts frames that the kernel threw away.
-    pub(crate) fn count_missed(&mut self) {
+    /// Counts the frames that the kernel dropped since the last call.
+    pub(crate) fn count_kernel_drops(&mut self) {
         let missed = self.ports.missed();
-        self.counters.missed.add(missed);
+        self.counters.kernel_drops.add(missed);
         self.counters.drops.add(DropReason::ReceiveOverrun, missed);
     }
 }
@@ -130,12 +130,12 @@ impl Outbox for WorkerIo {
         self.ports.queue(egress, frame, offload);
     }
 
-    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full> {
-        let peer = self.peers.get(to.0).ok_or(Full)?;
-        if !peer.has_room(input.frame, self.now) {
-            return Err(Full);
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
+        let peer = self.peers.get(to.0).ok_or(QueueFull)?;
+        if !peer.has_capacity(input.frame, self.now) {
+            return Err(QueueFull);
         }
-        let ingress = self.ports.interface(input.ingress).ok_or(Full)?.giid;
+        let ingress = self.ports.interface(input.ingress).ok_or(QueueFull)?.giid;
         let owned = QueuedFrame {
             ingress: input.ingress,
             frame: self.shared.pool.copy(input.frame),
@@ -145,29 +145,35 @@ impl Outbox for WorkerIo {
         };
         if let Err(refused) = peer.queue.push(HandOver::Frame(ingress, owned)) {
             if let HandOver::Frame(_, refused) = refused {
-                self.shared.pool.give_back(refused.frame);
+                self.shared.pool.recycle(refused.frame);
             }
-            return Err(Full);
+            return Err(QueueFull);
         }
         self.counters.handed_over.add(1);
         self.wake(to);
         Ok(())
     }
 
-    fn cross(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
-        let errand = (RelayReason::Session, ingress);
+    fn relay_to_peer(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> bool {
+        let purpose = (RelayReason::Session, ingress);
         let fabric = &self.shared.fabric;
-        fabric.carry(errand, (frame, offload), &mut self.datagram)
+        fabric.send_to_peer(purpose, (frame, offload), &mut self.datagram)
     }
 
-    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), Full> {
+    fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull> {
         let punt_queues = self.shared.punt_queues.load();
-        let punt_port = punt_queues.get(&ingress).ok_or(Full)?;
-        punt_port.offer((frame.to_vec(), offload)).map_err(|_| Full)
+        let punt_port = punt_queues.get(&ingress).ok_or(QueueFull)?;
+        punt_port
+            .offer((frame.to_vec(), offload))
+            .map_err(|_| QueueFull)
     }
 
-    fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
-        // The other one may have something else to say to the fast path, and that must be the last word.
+    fn hand_sessions(
+        &mut self,
+        to: ShardIndex,
+        sessions: Vec<MigratingSession>,
+    ) -> Result<(), Vec<MigratingSession>> {
+        // Flush first, so that the new owner's updates to these flows are applied after this worker's.
         if let Some(installer) = &mut self.installer {
             installer.flush();
         }
@@ -188,19 +194,21 @@ impl Outbox for WorkerIo {
                     .fetch_sub(1, Ordering::SeqCst);
                 match refused {
                     HandOver::Sessions(sessions) => Err(sessions),
-                    HandOver::Frame(..) | HandOver::Carried(..) => Ok(()),
+                    HandOver::Frame(..) | HandOver::Injected(..) => Ok(()),
                 }
             }
         }
     }
 
     fn notify_neighbors(&mut self, event: neighbor::Event) {
-        // Refused when the actor is busy, and counted there: the next packet tells it again.
-        let _told_again = self.neighbors.offer(Message::Event(event));
+        // A full queue refuses and counts the event. The next packet repeats it.
+        let _repeated_later = self.neighbors.offer(NeighborMessage::Event(event));
     }
 
     fn membership_queried(&mut self, interface: Giid) {
-        let _reported_periodically = self.neighbors.offer(Message::MembershipQuery(interface));
+        let _reported_periodically = self
+            .neighbors
+            .offer(NeighborMessage::MembershipQuery(interface));
     }
 
     fn wake_all(&mut self) {
@@ -209,12 +217,12 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn claimed(&mut self, claim: AddressConflict) {
-        self.shared.claims.lock().hear(claim);
+    fn report_address_conflict(&mut self, claim: AddressConflict) {
+        self.shared.address_conflicts.lock().record(claim);
     }
 
     fn first_packet(&mut self, group: GroupId, epoch: Epoch) {
-        self.first_forwarded.queued(group, epoch);
+        self.first_forwarded.on_queued(group, epoch);
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
@@ -251,10 +259,10 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn repeated(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
+    fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
         let installer = self.installer.as_ref();
         installer.map_or_else(OffloadUsage::default, |installer| {
-            installer.repeated(ingress, key, self.now)
+            installer.offload_usage(ingress, key, self.now)
         })
     }
 }

@@ -3,12 +3,12 @@
 //! ```text
 //!  ports ──► RxBatch ─┐                       ┌─► TxQueue of each port ─► device
 //!  inbox (handle) ────┼─► Shard (decides) ────┼─► other workers' inboxes
-//!  hand-overs ────────┘   begin, process,     ├─► neighbour actor
+//!  hand-overs ────────┘   start, process,     ├─► neighbour actor
 //!                         expire, replicate   └─► events ─► node
 //! ```
 //!
-//! Each turn polls every source once without blocking. After an idle turn the worker sleeps in
-//! `ppoll` on its sockets and waker until the next timer.
+//! Each iteration polls every source once without blocking. After an idle iteration the worker sleeps in `ppoll` on its
+//! sockets and waker until the next timer.
 //!
 //! | Queue | Size | When full |
 //! |---|---|---|
@@ -35,12 +35,12 @@ use std::time::Duration;
 use crossbeam_queue::ArrayQueue;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
-use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use session::table::Table;
+use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
+use session::table::SessionTable;
 use tokio::sync::oneshot;
-use types::{DropReason, Gates, Giid, Instant};
+use types::{DropReason, Giid, GroupGates, Instant};
 
-use crate::io::port::{BATCH, RxBatch};
+use crate::io::port::{BATCH_SIZE, RxBatch};
 use crate::io::waker::Waker;
 use crate::model::event::Event;
 
@@ -51,26 +51,27 @@ use crate::worker::inbox::HandOver;
 use crate::worker::io::WorkerIo;
 use crate::worker::timers::Timers;
 
-/// Hand-overs in one turn, so that a busy peer cannot keep our own ports waiting.
-const HAND_OVERS_A_TURN: usize = 4 * BATCH;
-/// Sessions that are opened in each turn while first packets wait, however many frames of known sessions there are. What
-/// those leave of a batch is added: opened by themselves, sessions would cost a turn's system calls for every few.
-const OPENINGS_A_TURN: usize = 16;
-/// The same while frames wait in a receive queue that overflowed within [`OVERRUN_HOLD`].
-const OPENINGS_IN_OVERRUN: usize = 4;
+/// The maximum number of hand-overs per iteration, so that a busy worker cannot starve this worker's ports.
+const HAND_OVERS_PER_ITERATION: usize = 4 * BATCH_SIZE;
+/// The minimum number of queued first packets processed per iteration, whatever the load from existing sessions. They
+/// may also use the rest of a batch, which spreads an iteration's system calls over more setups.
+const SETUPS_PER_ITERATION: usize = 16;
+/// The number of queued first packets processed per iteration while frames are pending in a receive queue that
+/// overflowed within [`OVERRUN_HOLD`].
+const SETUPS_DURING_OVERRUN: usize = 4;
 const OVERRUN_HOLD: Duration = Duration::from_secs(2);
-/// Commands in one turn: an installation of 512 sessions takes about half a millisecond.
-const COMMANDS_A_TURN: usize = 4;
-/// Installations that are timed between two reports, which are a second apart; further ones are not.
-const LAGS: usize = 4_096;
-/// Between two replication batches, so that a burst of sessions travels together.
+/// The maximum number of commands per iteration. Installing 512 sessions takes about half a millisecond.
+const COMMANDS_PER_ITERATION: usize = 4;
+/// The maximum number of installation delays recorded between two reports, which are one second apart.
+const MAX_LAG_SAMPLES: usize = 4_096;
+/// The minimum interval between replication batches, so that a burst of sessions shares one batch.
 const REPLICATION_INTERVAL: Duration = Duration::from_millis(2);
-/// Between two questions to the kernel for frames it threw away.
-const MISSED_INTERVAL: Duration = Duration::from_millis(100);
-/// The longest sleep: the stop of the node is noticed within it.
-const LONGEST_SLEEP: Duration = Duration::from_millis(100);
+/// The interval at which the kernel's drop counters are read.
+const KERNEL_DROPS_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum sleep time, which bounds how late a shutdown is noticed.
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 
-/// A worker, ready to run on its thread.
+/// A session processor: a shard with its I/O, queues and timers.
 pub(crate) struct Worker {
     pub(crate) shard: Shard,
     pub(crate) io: WorkerIo,
@@ -78,96 +79,104 @@ pub(crate) struct Worker {
     pub(crate) commands: Mailbox<Command>,
     pub(crate) handed_over: Arc<ArrayQueue<HandOver>>,
     pub(crate) waker: Waker,
-    pub(crate) gates: Gates,
+    pub(crate) gates: GroupGates,
     pub(crate) clock: Clock,
-    pub(crate) events: Outlet<Event>,
+    pub(crate) events: MailboxSender<Event>,
     pub(crate) timers: Timers,
-    /// Who waits for the former table to be empty.
-    pub(crate) emptied: Option<oneshot::Sender<Table>>,
-    /// How long installations took since the last report, waiting included.
-    pub(crate) lags: Vec<Duration>,
-    /// It is one too many.
-    pub(crate) leaves: bool,
+    /// During resharding, receives the old table once it is drained.
+    pub(crate) drained_reply: Option<oneshot::Sender<SessionTable>>,
+    /// The delay from commit to installation, for each batch since the last report.
+    pub(crate) install_lags: Vec<Duration>,
+    /// Whether the worker is surplus after resharding, and stops once it is idle.
+    pub(crate) is_retiring: bool,
 }
 
 impl Worker {
-    /// Until the subsystem stops, or the worker has left. What is queued then is sent; what arrives later is the peer's.
+    /// Runs the event loop until the subsystem stops or the worker has retired, and then sends the queued frames. Later
+    /// traffic is left to the other node.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
-        while !shutdown.is_requested() && !self.has_left() {
-            if !self.turn() {
+        while !shutdown.is_requested() && !self.has_retired() {
+            if !self.run_iteration() {
                 self.sleep();
             }
         }
         self.io.flush();
     }
 
-    /// One look at everything; whether there was anything.
-    pub(crate) fn turn(&mut self) -> bool {
-        let now = self.look_around();
+    /// Polls every source once. Returns whether there was any work.
+    pub(crate) fn run_iteration(&mut self) -> bool {
+        let now = self.refresh_context();
         self.io
             .first_forwarded
-            .notice(&self.gates, &self.io.shared, now);
-        let mut busy = self.take_commands();
-        let before = self.shard.first_packets();
-        let mut frames = self.take_hand_overs();
+            .poll_fast_path(&self.gates, &self.io.shared, now);
+        let mut busy = self.process_commands();
+        let before = self.shard.queued_first_packets();
+        let mut frames = self.process_hand_overs();
         for device in 0..self.io.ports.devices.len() {
-            frames += self.take_frames(device);
+            frames += self.process_device(device);
         }
-        let set_aside = self.shard.first_packets().saturating_sub(before);
-        let left = BATCH.saturating_sub(frames.saturating_sub(set_aside));
+        let newly_queued = self.shard.queued_first_packets().saturating_sub(before);
+        let left = BATCH_SIZE.saturating_sub(frames.saturating_sub(newly_queued));
         busy |= frames > 0;
-        // The kernel drops frames of any host, and the first-packet queues those of the flooding one: so receive first.
-        let is_overrun = frames >= BATCH && now < self.timers.overrun_until;
+        // Receiving has priority: kernel drops hit every host, while the first-packet queues drop only the flooding
+        // host's packets.
+        let is_overrun = frames >= BATCH_SIZE && now < self.timers.overrun_until;
         busy |= self.open_sessions(if is_overrun {
-            OPENINGS_IN_OVERRUN
+            SETUPS_DURING_OVERRUN
         } else {
-            left.max(OPENINGS_A_TURN)
+            left.max(SETUPS_PER_ITERATION)
         });
-        busy |= self.move_sessions();
+        busy |= self.migrate_sessions();
         busy |= self.shard.revalidate_some(&mut self.io);
         busy |= self.run_timers(now);
         self.io.flush();
-        self.report();
+        self.report_events();
         if busy || self.shard.has_setups() {
             let end = self.clock.now();
-            self.io.counters.worked(frames, end.saturating_since(now));
-            self.shard.time_setups(end);
+            self.io
+                .counters
+                .record_iteration(frames, end.saturating_since(now));
+            self.shard.record_setup_times(end);
         }
         busy
     }
 
-    /// Takes over time, role and neighbours as they are now. Done behind every batch that was fetched: a frame
-    /// is never judged by what was true before it came.
-    pub(crate) fn look_around(&mut self) -> Instant {
+    /// Loads the current time, roles and neighbours. This runs after every read, so that no frame is processed with
+    /// state from before its arrival.
+    pub(crate) fn refresh_context(&mut self) -> Instant {
         let now = self.clock.now();
-        let moment = BatchContext {
+        let context = BatchContext {
             now,
             unix_ms: self.clock.unix_millis(),
-            parts: self.gates.parts(),
+            parts: self.gates.forwarding_states(),
             generation: self.io.generation(),
         };
-        self.io.begin(now);
-        self.shard.begin(moment, &mut self.io);
+        self.io.start_batch(now);
+        self.shard.start_batch(context, &mut self.io);
         now
     }
 
-    fn take_commands(&mut self) -> bool {
+    fn process_commands(&mut self) -> bool {
         let mut taken = 0;
-        while taken < COMMANDS_A_TURN
+        while taken < COMMANDS_PER_ITERATION
             && let Some(command) = self.commands.try_next()
         {
-            self.obey(command);
+            self.handle_command(command);
             taken += 1;
         }
         taken > 0
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         match command {
-            Command::Install { changes, agreed_at } => {
+            Command::Install {
+                changes,
+                committed_at,
+            } => {
                 self.shard.install(&changes, &mut self.io);
-                if self.lags.len() < LAGS {
-                    self.lags.push(self.clock.now().saturating_since(agreed_at));
+                if self.install_lags.len() < MAX_LAG_SAMPLES {
+                    self.install_lags
+                        .push(self.clock.now().saturating_since(committed_at));
                 }
             }
             Command::Reconfigure { topology, ports } => {
@@ -175,33 +184,33 @@ impl Worker {
                 self.io
                     .shared
                     .retire(self.io.ports.change(ports).into_iter());
-                self.io.counters.plans.add(1);
+                self.io.counters.plans_applied.add(1);
                 self.shard.reconfigure(topology);
             }
             Command::NeighborFailed(neighbor) => {
                 self.shard.neighbor_failed(neighbor, &mut self.io);
             }
             Command::Sessions { from, reply } => {
-                // The requester may have given up: nobody wants the answer then.
+                // The requester may have been cancelled, so a failed reply is ignored.
                 let _unwanted = reply.send(self.shard.reader().records(from));
             }
             Command::Volumes { sessions, reply } => {
                 let _unwanted = reply.send(self.shard.reader().volumes(&sessions, &self.io));
             }
-            Command::Shares { reply } => {
-                let _unwanted = reply.send(self.shard.state.table.take_shares());
+            Command::Breakdown { reply } => {
+                let _unwanted = reply.send(self.shard.state.table.take_breakdown());
             }
             Command::Digest { reply } => {
                 let mut report = self.shard.reader().report();
-                report.lags = std::mem::take(&mut self.lags);
+                report.install_lags = std::mem::take(&mut self.install_lags);
                 let _unwanted = reply.send(report);
             }
-            Command::List {
+            Command::AuditList {
                 shards,
                 from,
                 reply,
             } => {
-                let _unwanted = reply.send(self.shard.reader().held(&shards, from));
+                let _unwanted = reply.send(self.shard.reader().audit_chunk(&shards, from));
             }
             Command::Trace(query, reply) => {
                 let _unwanted = reply.send(self.shard.trace(&query, &mut self.io));
@@ -214,28 +223,28 @@ impl Worker {
             Command::Repair { repairs, reply } => {
                 let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
             }
-            Command::ReshardStep(step) => self.take(step),
+            Command::ReshardStep(step) => self.run_reshard_step(step),
         }
     }
 
-    fn take_hand_overs(&mut self) -> usize {
+    fn process_hand_overs(&mut self) -> usize {
         let waiting = self.handed_over.len();
         if waiting == 0 {
             return 0;
         }
-        self.look_around();
-        self.shard.crowd(waiting >= BATCH);
+        self.refresh_context();
+        self.shard.set_overloaded(waiting >= BATCH_SIZE);
         let mut taken = 0;
-        while taken < waiting.min(HAND_OVERS_A_TURN)
+        while taken < waiting.min(HAND_OVERS_PER_ITERATION)
             && let Some(handed_over) = self.handed_over.pop()
         {
-            // Whoever handed it over may go by a new plan already, which waits here since before.
-            self.take_commands();
+            // The sender may already use a new plan, which is then pending in this worker's command queue.
+            self.process_commands();
             match handed_over {
-                HandOver::Frame(interface, input) => self.take_queued(interface, input),
-                HandOver::Carried(interface, input) => self.take_carried(interface, input),
+                HandOver::Frame(interface, input) => self.process_queued(interface, input),
+                HandOver::Injected(interface, input) => self.process_injected(interface, input),
                 HandOver::Sessions(sessions) => {
-                    self.shard.take_over(sessions, &mut self.io);
+                    self.shard.accept_migrated(sessions, &mut self.io);
                     self.io
                         .shared
                         .migrations_in_flight
@@ -248,50 +257,50 @@ impl Worker {
     }
 
     /// Processes a frame from the fabric or from a local service.
-    fn take_carried(&mut self, interface: Giid, input: QueuedFrame) {
+    fn process_injected(&mut self, interface: Giid, input: QueuedFrame) {
         if let Some(tap) = &self.io.ports.tap
-            && matches!(input.stage, Stage::Arrived | Stage::Crossed)
+            && matches!(input.stage, Stage::Arrived | Stage::FromPeer)
         {
             tap.received(interface, &input.frame);
         }
-        // A frame that has crossed to its session's owner was counted by the other node.
+        // A frame that was relayed to its session's owner was counted by the other node.
         if input.stage == Stage::Arrived
             && let Some(port) = self.shard.port_of(interface)
         {
             self.io.count_received(port, 1, input.frame.len() as u64);
         }
-        self.take_queued(interface, input);
+        self.process_queued(interface, input);
     }
 
-    fn take_queued(&mut self, interface: Giid, mut input: QueuedFrame) {
+    fn process_queued(&mut self, interface: Giid, mut input: QueuedFrame) {
         let Some(ingress) = self.shard.port_of(interface) else {
             self.io.counters.drops.count(DropReason::NotForUs);
-            return self.io.give_back(input.frame);
+            return self.io.recycle(input.frame);
         };
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
-        self.io.counters.waited(1, waited);
+        self.io.counters.record_wait(1, waited);
         let result =
             self.shard
                 .process_handed_over(&mut input, self.handed_over.len(), &mut self.io);
         if result.is_err() {
             self.io.count_rx_drop(ingress);
         }
-        self.io.give_back(input.frame);
+        self.io.recycle(input.frame);
     }
 
     /// Processes one batch of a device, and returns its size.
-    pub(crate) fn take_frames(&mut self, device: usize) -> usize {
+    pub(crate) fn process_device(&mut self, device: usize) -> usize {
         self.io.receive(device, &mut self.batch);
         let count = self.batch.len();
         if count == 0 {
             return 0;
         }
-        self.look_around();
-        self.shard.crowd(count >= BATCH);
-        // Of the others it is not known: they came behind the first one, and soon.
-        if let Some(waited) = self.batch.waited() {
-            self.io.counters.waited(count, waited);
+        self.refresh_context();
+        self.shard.set_overloaded(count >= BATCH_SIZE);
+        // Only the first frame's delay is known. The others arrived shortly after it.
+        if let Some(waited) = self.batch.queue_delay() {
+            self.io.counters.record_wait(count, waited);
         }
         self.shard.prefetch(self.batch.frames());
         for index in 0..count {
@@ -318,20 +327,20 @@ impl Worker {
         count
     }
 
-    /// Processes up to `most` queued first packets. Expired ones do not count: otherwise a flood would keep the queue
+    /// Processes up to `limit` queued first packets. Expired ones do not count: otherwise a flood would keep the queue
     /// so long that every packet expires.
-    fn open_sessions(&mut self, most: usize) -> bool {
+    fn open_sessions(&mut self, limit: usize) -> bool {
         let (mut opened, mut expired) = (0, 0);
-        while opened < most
-            && expired < 2 * BATCH
-            && let Some(mut input) = self.shard.next_first()
+        while opened < limit
+            && expired < 2 * BATCH_SIZE
+            && let Some(mut input) = self.shard.pop_first_packet()
         {
             let ingress = input.ingress;
-            let result = self.shard.process_first(&mut input, &mut self.io);
+            let result = self.shard.process_first_packet(&mut input, &mut self.io);
             if result.is_err() {
                 self.io.count_rx_drop(ingress);
             }
-            self.io.give_back(input.frame);
+            self.io.recycle(input.frame);
             if result == Err(DropReason::QueueTimeout) {
                 expired += 1;
             } else {
@@ -346,7 +355,7 @@ impl Worker {
         let due = self.shard.next_deadline().is_some_and(|at| at <= now);
         if due || now >= self.timers.expire {
             more = self.shard.expire(&mut self.io);
-            self.timers.expired(now, more);
+            self.timers.schedule_expiry(now, more);
         }
         if self.shard.is_dirty() && now >= self.timers.replicate {
             let events = &self.events;
@@ -362,22 +371,22 @@ impl Worker {
             });
             self.timers.replicate = now + REPLICATION_INTERVAL;
         }
-        if now >= self.timers.survey {
-            self.timers.survey = self.shard.survey(&self.io);
+        if now >= self.timers.sample_traffic {
+            self.timers.sample_traffic = self.shard.sample_traffic(&self.io);
         }
-        if now >= self.timers.missed {
-            let before = self.io.counters.missed.get();
-            self.io.count_missed();
-            if self.io.counters.missed.get() > before {
+        if now >= self.timers.kernel_drops {
+            let before = self.io.counters.kernel_drops.get();
+            self.io.count_kernel_drops();
+            if self.io.counters.kernel_drops.get() > before {
                 self.timers.overrun_until = now + OVERRUN_HOLD;
             }
-            self.timers.missed = now + MISSED_INTERVAL;
+            self.timers.kernel_drops = now + KERNEL_DROPS_INTERVAL;
         }
         more
     }
 
-    /// Tells the node what it should know soon, after the packets have gone.
-    fn report(&mut self) {
+    /// Sends pending port block requests and first-packet events to the node, after the frames have been transmitted.
+    fn report_events(&mut self) {
         let events = &self.events;
         self.shard
             .report_low_blocks(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
@@ -385,29 +394,29 @@ impl Worker {
         self.io.first_forwarded.report(|| self.clock.now(), offer);
     }
 
-    /// Until a frame, a message or a timer.
+    /// Blocks until a frame or message arrives, or a timer is due.
     fn sleep(&mut self) {
-        self.waker.falls_asleep();
-        // Looks once more: who sent before the flag was set has not woken us.
+        self.waker.prepare_to_sleep();
+        // Check the queues again: a sender that ran before the flag was set did not signal the waker.
         if let Some(command) = self.commands.try_next() {
-            self.obey(command);
+            self.handle_command(command);
         } else if self.handed_over.is_empty() {
             let timeout = TimeSpec::from_duration(self.sleep_time());
             let wakes = |fd| PollFd::new(fd, PollFlags::POLLIN);
             let mut descriptors = vec![wakes(self.waker.as_fd())];
             descriptors.extend(self.io.ports.poll_fds().into_iter().map(wakes));
-            // Interrupted or not, the next turn looks at everything.
+            // Errors such as `EINTR` are harmless, because the next iteration polls every source.
             let _readable = ppoll(&mut descriptors, Some(timeout), None);
         }
-        self.waker.is_awake();
+        self.waker.mark_awake();
     }
 
     fn sleep_time(&self) -> Duration {
         let now = self.clock.now();
         let until = |at: Instant| at.saturating_since(now);
-        let mut time = LONGEST_SLEEP;
+        let mut time = MAX_SLEEP;
         if !self.shard.table().is_empty() {
-            time = time.min(until(self.timers.expire.min(self.timers.survey)));
+            time = time.min(until(self.timers.expire.min(self.timers.sample_traffic)));
         }
         if let Some(deadline) = self.shard.next_deadline() {
             time = time.min(until(deadline));

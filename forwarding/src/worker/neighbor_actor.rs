@@ -19,15 +19,15 @@ use std::time::Duration;
 use ahash::HashMap;
 use ipnet::IpNet;
 use neighbor::{Action, Neighbors};
-use runtime::{Clock, Mailbox, Outlet, Shutdown};
-use types::{Gates, Giid, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
+use runtime::{Clock, Mailbox, MailboxSender, Shutdown};
+use types::{Giid, GroupGates, Hop, Instant, InterfaceAddress, MacAddr, NeighborRecord};
 use wire::{arp, build, ndp};
 
-use crate::fabric::Use;
+use crate::fabric::LinkUsage;
 use crate::io::port::Offload;
 use crate::io::waker::Waker;
 use crate::model::event::Event;
-use crate::model::plan::{Interface, OwnRole, Topology};
+use crate::model::plan::{AddressKind, Interface, Topology};
 use crate::neighbors::gateway_probes::GatewayProbes;
 use crate::neighbors::multicast::Reports;
 use crate::neighbors::table::{NeighborKey, NeighborMap};
@@ -35,20 +35,20 @@ use crate::state::shared::Shared;
 use crate::worker::command::Command;
 use crate::worker::ports::Ports;
 
-/// Messages that may wait for the actor.
-pub(crate) const MESSAGES: usize = 4096;
-/// Messages handled before what they changed is published.
-const MESSAGES_A_TURN: usize = 256;
-/// Between two looks at which neighbours packets went to.
-const USE_INTERVAL: Duration = Duration::from_secs(1);
+/// The capacity of the neighbour actor's message queue.
+pub(crate) const MESSAGE_QUEUE_CAPACITY: usize = 4096;
+/// The maximum number of messages handled before the neighbour table is published.
+const MESSAGES_PER_ITERATION: usize = 256;
+/// The interval between scans for neighbours that packets were sent to.
+const USAGE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the actor is told.
-pub(crate) enum Message {
-    /// By a worker.
+/// A message to the neighbour actor.
+pub(crate) enum NeighborMessage {
+    /// A neighbour event from a worker.
     Event(neighbor::Event),
     /// An IGMP or MLD query has arrived on this interface.
     MembershipQuery(Giid),
-    /// By the cluster.
+    /// Installs neighbours replicated from the other node.
     Learn(Vec<NeighborRecord>),
     /// Removes the matching entries, and replies with their number.
     Clear {
@@ -56,52 +56,52 @@ pub(crate) enum Message {
         ip: Option<IpAddr>,
         reply: tokio::sync::oneshot::Sender<usize>,
     },
-    /// A new plan.
+    /// Applies a new plan.
     Reconfigure {
-        /// The plan.
+        /// The new plan.
         topology: Arc<Topology>,
-        /// The ports, in its order, if they are others than before.
+        /// The new transmit ports, in the plan's order; `None` if they are unchanged.
         senders: Option<Ports>,
     },
-    /// The workers that there are now.
-    Workers(Vec<Listener>),
+    /// Replaces the list of workers to notify.
+    Workers(Vec<WorkerNotifier>),
 }
 
-/// A worker, as the actor reaches it.
-pub(crate) struct Listener {
-    pub(crate) commands: Outlet<Command>,
+/// The handle through which the neighbour actor notifies a worker.
+pub(crate) struct WorkerNotifier {
+    pub(crate) commands: MailboxSender<Command>,
     pub(crate) waker: Waker,
 }
 
-/// Owns the neighbour machine and the sockets it asks through.
+/// The task that owns the neighbour state machine, and the sockets on which it sends solicitations.
 pub(crate) struct NeighborActor {
     pub(crate) machine: Neighbors,
-    pub(crate) messages: Mailbox<Message>,
+    pub(crate) messages: Mailbox<NeighborMessage>,
     pub(crate) topology: Arc<Topology>,
     pub(crate) senders: Ports,
     pub(crate) shared: Arc<Shared>,
-    pub(crate) gates: Gates,
+    pub(crate) gates: GroupGates,
     pub(crate) clock: Clock,
-    pub(crate) events: Outlet<Event>,
-    pub(crate) listeners: Vec<Listener>,
-    pub(crate) state: Progress,
+    pub(crate) events: MailboxSender<Event>,
+    pub(crate) listeners: Vec<WorkerNotifier>,
+    pub(crate) state: ActorState,
 }
 
-/// What the actor has under way.
+/// The neighbour actor's timers and pending work.
 #[derive(Default)]
-pub(crate) struct Progress {
+pub(crate) struct ActorState {
     changed: bool,
     scan_at: Instant,
     probes: GatewayProbes,
     announcements: crate::neighbors::nat_addresses::Announcements,
     reports: Reports,
     scratch: Vec<u8>,
-    /// Learned while active and not yet taken by the node.
+    /// Neighbours learned while active that have not been passed on for replication yet.
     unsent: HashMap<NeighborKey, NeighborRecord>,
 }
 
 impl NeighborActor {
-    /// Until the subsystem stops.
+    /// Handles messages and timers until the subsystem stops.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         self.learn_subnets();
         loop {
@@ -112,24 +112,24 @@ impl NeighborActor {
                 message = self.messages.next() => message,
                 () = self.clock.wait_until(Some(deadline)) => None,
             };
-            self.turn(message);
+            self.run_iteration(message);
         }
     }
 
-    /// Handles what waits, then publishes once.
-    pub(crate) fn turn(&mut self, first: Option<Message>) {
+    /// Handles pending messages and timers, and then publishes the table once.
+    pub(crate) fn run_iteration(&mut self, first: Option<NeighborMessage>) {
         let now = self.clock.now();
         self.senders.tap = self.shared.tap.load_full();
         let mut next = first;
-        for _ in 0..MESSAGES_A_TURN {
+        for _ in 0..MESSAGES_PER_ITERATION {
             let Some(message) = next.or_else(|| self.messages.try_next()) else {
                 break;
             };
-            self.obey(message, now);
+            self.handle_message(message, now);
             next = None;
         }
-        self.mark_used(now);
-        self.feed(neighbor::Event::Tick, Source::Ourselves, now);
+        self.run_periodic_scan(now);
+        self.feed(neighbor::Event::Tick, EventOrigin::Local, now);
         self.publish();
         for interface in &self.topology.interfaces {
             let send = |frame: &[u8]| self.senders.queue(interface.port, frame, Offload::None);
@@ -153,13 +153,13 @@ impl NeighborActor {
             .unwrap_or(self.state.scan_at)
     }
 
-    fn obey(&mut self, message: Message, now: Instant) {
+    fn handle_message(&mut self, message: NeighborMessage, now: Instant) {
         match message {
-            Message::Event(event) => {
-                if let neighbor::Event::Heard {
+            NeighborMessage::Event(event) => {
+                if let neighbor::Event::Received {
                     interface,
                     ip,
-                    kind: neighbor::Heard::Reply | neighbor::Heard::ReplyWithoutOverride,
+                    kind: neighbor::MessageKind::Reply | neighbor::MessageKind::ReplyWithoutOverride,
                     ..
                 } = event
                 {
@@ -168,19 +168,20 @@ impl NeighborActor {
                         neighbor: ip,
                     });
                 }
-                self.feed(event, Source::Ourselves, now);
+                self.feed(event, EventOrigin::Local, now);
             }
-            Message::MembershipQuery(interface) => self.state.reports.queried(interface),
-            Message::Learn(records) => {
-                // The other node has this one for a neighbour.
-                let is_other = |record: &NeighborRecord| self.topology.own(record.ip).is_none();
+            NeighborMessage::MembershipQuery(interface) => self.state.reports.queried(interface),
+            NeighborMessage::Learn(records) => {
+                // The other node may have this node as a neighbour; skip those records.
+                let is_other =
+                    |record: &NeighborRecord| self.topology.own_address(record.ip).is_none();
                 let records: Vec<_> = records.into_iter().filter(is_other).collect();
                 for record in records {
                     let event = neighbor::Event::Installed(record);
-                    self.feed(event, Source::Cluster, now);
+                    self.feed(event, EventOrigin::Cluster, now);
                 }
             }
-            Message::Reconfigure { topology, senders } => {
+            NeighborMessage::Reconfigure { topology, senders } => {
                 self.topology = topology;
                 if let Some(senders) = senders {
                     self.senders = senders;
@@ -188,7 +189,7 @@ impl NeighborActor {
                 }
                 self.learn_subnets();
             }
-            Message::Clear {
+            NeighborMessage::Clear {
                 interface,
                 ip,
                 reply,
@@ -198,11 +199,11 @@ impl NeighborActor {
                 self.publish();
                 let _unwanted = reply.send(cleared);
             }
-            Message::Workers(listeners) => self.listeners = listeners,
+            NeighborMessage::Workers(listeners) => self.listeners = listeners,
         }
     }
 
-    fn feed(&mut self, event: neighbor::Event, source: Source, now: Instant) {
+    fn feed(&mut self, event: neighbor::Event, source: EventOrigin, now: Instant) {
         for action in self.machine.handle(event, now) {
             match action {
                 Action::Solicit {
@@ -212,7 +213,7 @@ impl NeighborActor {
                 } => self.solicit(NeighborKey { interface, ip }, unicast),
                 Action::Learned(record) => {
                     self.state.changed = true;
-                    if source == Source::Ourselves && self.gates.parts().has_role() {
+                    if source == EventOrigin::Local && self.gates.forwarding_states().has_role() {
                         let key = NeighborKey {
                             interface: record.interface,
                             ip: record.ip,
@@ -222,19 +223,20 @@ impl NeighborActor {
                 }
                 Action::Unreachable { interface, ip } => {
                     self.state.changed = true;
-                    self.tell_failed(NeighborKey { interface, ip });
+                    self.notify_failure(NeighborKey { interface, ip });
                 }
                 Action::Forget { .. } => self.state.changed = true,
             }
         }
     }
 
-    /// Neighbours that packets went to since the last look are confirmed before they go stale.
-    fn mark_used(&mut self, now: Instant) {
+    /// Reports the neighbours used since the last scan, so that they are confirmed before they go stale. Also runs the
+    /// periodic probes and announcements.
+    fn run_periodic_scan(&mut self, now: Instant) {
         if now < self.state.scan_at {
             return;
         }
-        self.state.scan_at = now + USE_INTERVAL;
+        self.state.scan_at = now + USAGE_SCAN_INTERVAL;
         self.probe_gateways(now);
         self.probe_paths(now);
         self.announce_nat_addresses();
@@ -245,25 +247,25 @@ impl NeighborActor {
             let is_used = fast_path.is_some_and(|it| it.take_used(&NeighborKey { interface, ip }));
             if entry.take_used() || is_used {
                 let event = neighbor::Event::Used { interface, ip };
-                self.feed(event, Source::Ourselves, now);
+                self.feed(event, EventOrigin::Local, now);
             }
         }
     }
 
-    /// Probes each gateway that this node has an address to ask from: by unicast while it answers.
+    /// Probes each gateway for which this node has a source address, by unicast as long as the gateway replies.
     fn probe_gateways(&mut self, now: Instant) {
         let routing = self.shared.routing.load_full();
-        let can_ask = |hop: &Hop| {
+        let can_probe = |hop: &Hop| {
             let interface = self.topology.by_giid(hop.interface);
-            let identity = interface.and_then(|it| self.identity(it, hop.neighbor));
-            identity.is_some_and(|(ip, _)| self.topology.own(ip).is_some())
+            let identity = interface.and_then(|it| self.solicitation_source(it, hop.neighbor));
+            identity.is_some_and(|(ip, _)| self.topology.own_address(ip).is_some())
         };
         let probed: Vec<_> = routing
             .next_hops
             .probed
             .iter()
             .copied()
-            .filter(can_ask)
+            .filter(can_probe)
             .collect();
         for &hop in &probed {
             let (interface, ip) = (hop.interface, hop.neighbor);
@@ -272,7 +274,7 @@ impl NeighborActor {
                 // Creates the entry that stores the reply.
                 self.feed(
                     neighbor::Event::Needed { interface, ip },
-                    Source::Ourselves,
+                    EventOrigin::Local,
                     now,
                 );
             }
@@ -281,8 +283,8 @@ impl NeighborActor {
                 known.filter(|_| self.state.probes.is_answering(hop)),
             );
         }
-        *self.shared.answering_gateways.lock() = self.state.probes.answering();
-        *self.shared.silent_gateways.lock() = self.state.probes.sent(&probed);
+        *self.shared.responsive_gateways.lock() = self.state.probes.answering();
+        *self.shared.unresponsive_gateways.lock() = self.state.probes.sent(&probed);
     }
 
     fn publish(&mut self) {
@@ -292,7 +294,7 @@ impl NeighborActor {
             let new = Arc::new(new);
             self.shared.neighbors.store(Arc::clone(&new));
             if let Some(fast_path) = self.shared.fast_path() {
-                fast_path.learn(&new);
+                fast_path.update_next_hops(&new);
             }
             for listener in &self.listeners {
                 listener.waker.wake();
@@ -310,10 +312,10 @@ impl NeighborActor {
         }
     }
 
-    fn tell_failed(&self, neighbor: NeighborKey) {
+    fn notify_failure(&self, neighbor: NeighborKey) {
         for listener in &self.listeners {
-            // A worker too busy to hear it ends the frames by its own clock.
-            let _by_its_own_clock = listener.commands.offer(Command::NeighborFailed(neighbor));
+            // If a worker's queue is full, its own timeout drops the frames.
+            let _times_out_anyway = listener.commands.offer(Command::NeighborFailed(neighbor));
             listener.waker.wake();
         }
     }
@@ -326,13 +328,14 @@ impl NeighborActor {
         }
     }
 
-    /// Asks, if this node may show itself: with its utility address whatever its role, with the virtual
-    /// one only while it is active. Who has neither and forwards for another group asks as nobody.
+    /// Sends an ARP request or neighbour solicitation, if this node has a source address: its utility address in any
+    /// role, or the virtual address while active. A node that is active only for another group uses the unspecified
+    /// (IPv4) or link-local (IPv6) address.
     fn solicit(&mut self, neighbor: NeighborKey, unicast: Option<MacAddr>) {
         let Some(interface) = self.topology.by_giid(neighbor.interface) else {
             return;
         };
-        let Some((ip, mac)) = self.identity(interface, neighbor.ip) else {
+        let Some((ip, mac)) = self.solicitation_source(interface, neighbor.ip) else {
             return;
         };
         let scratch = &mut self.state.scratch;
@@ -361,34 +364,38 @@ impl NeighborActor {
         self.senders.queue(interface.port, scratch, Offload::None);
     }
 
-    fn identity(&self, interface: &Interface, peer: IpAddr) -> Option<(IpAddr, MacAddr)> {
+    fn solicitation_source(
+        &self,
+        interface: &Interface,
+        peer: IpAddr,
+    ) -> Option<(IpAddr, MacAddr)> {
         let address = interface.source_for(peer)?;
-        // What leaves by the other node's link has to come back to the virtual router.
-        let is_borrowed = self.shared.fabric.usage(interface.plan.giid) == Use::Borrowed;
-        if let Some(utility) = address.utility.filter(|_| !is_borrowed) {
+        // A request sent through the other node's link must have its reply addressed to the virtual router.
+        let uses_peer_link = self.shared.fabric.usage(interface.plan.giid) == LinkUsage::ViaPeer;
+        if let Some(utility) = address.utility.filter(|_| !uses_peer_link) {
             return Some((utility, interface.mac));
         }
         if !interface.plan.shared {
             return Some((address.ip, interface.mac));
         }
-        let mac = interface.mac_for(OwnRole::Virtual, peer);
-        let parts = self.gates.parts();
-        if parts[interface.plan.group].has_role() || is_borrowed {
+        let mac = interface.mac_for(AddressKind::Virtual, peer);
+        let parts = self.gates.forwarding_states();
+        if parts[interface.plan.group].has_role() || uses_peer_link {
             return Some((address.ip, mac));
         }
-        let nobody = match peer {
+        let anonymous = match peer {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             IpAddr::V6(_) => interface.mac.link_local().into(),
         };
-        parts.has_role().then_some((nobody, interface.mac))
+        parts.has_role().then_some((anonymous, interface.mac))
     }
 }
 
-/// Who knew it first.
+/// Where a neighbour event originated.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Source {
-    /// This node heard it: the others shall know.
-    Ourselves,
-    /// The others know.
+enum EventOrigin {
+    /// This node learned the neighbour, and replicates it.
+    Local,
+    /// The neighbour was replicated from the cluster.
     Cluster,
 }

@@ -12,7 +12,7 @@ use types::{DropReason, Giid, MacAddr, VlanId};
 
 use crate::diagnostics::tap::Tap;
 use crate::fabric::LinkRelay;
-use crate::io::port::{Flushed, Offload, Port, Tagger};
+use crate::io::port::{FlushReport, Offload, Port, Tagger};
 use crate::model::plan::PortIndex;
 use crate::stats::counters::InterfaceCounters;
 
@@ -91,7 +91,7 @@ pub(crate) struct Ports {
     /// The running capture, as of this batch.
     pub(crate) tap: Option<Arc<Tap>>,
     /// Frames that reached no port since the last flush.
-    lost: Flushed,
+    lost: FlushReport,
 }
 
 impl Ports {
@@ -151,8 +151,8 @@ impl Ports {
             tap.received(interface.giid, frame);
         }
         if let Some(relay) = &mut interface.relay
-            && relay.peer_wants(frame)
-            && !relay.carry(frame, offload)
+            && relay.should_relay_to_peer(frame)
+            && !relay.send_to_peer(frame, offload)
         {
             interface.counters.tx_drops.add(1);
             self.lost.refused += 1;
@@ -173,8 +173,8 @@ impl Ports {
         if let Some(tap) = &self.tap {
             tap.sent(interface.giid, frame);
         }
-        if let Some(relay) = interface.relay.as_mut().filter(|it| it.is_borrowed()) {
-            let is_sent = relay.carry(frame, offload);
+        if let Some(relay) = interface.relay.as_mut().filter(|it| it.uses_peer_link()) {
+            let is_sent = relay.send_to_peer(frame, offload);
             self.lost.refused += u64::from(!is_sent);
             return count_sent(&interface.counters, frame.len(), is_sent);
         }
@@ -194,7 +194,7 @@ impl Ports {
             lost.refused += flushed.refused;
             lost.down += flushed.down;
             if let [(_, only)] = *device.interfaces
-                && flushed != Flushed::default()
+                && flushed != FlushReport::default()
                 && let Some(counters) = counters(only)
             {
                 counters.tx_packets.add(flushed.packets);
@@ -218,7 +218,7 @@ impl Ports {
     pub(crate) fn missed(&mut self) -> u64 {
         let mut total = 0;
         for device in &mut self.devices {
-            let missed = device.port.missed();
+            let missed = device.port.take_kernel_drops();
             if let Some(first) = device
                 .interfaces
                 .first()

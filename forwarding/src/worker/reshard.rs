@@ -2,7 +2,7 @@
 
 use std::io;
 
-use session::table::Table;
+use session::table::SessionTable;
 use tokio::sync::oneshot;
 use xdp::Receiver;
 
@@ -10,106 +10,106 @@ use crate::io::port::Fanout;
 use crate::worker::Worker;
 use crate::worker::inbox::WorkerInbox;
 
-/// Batches of frames that a worker fetches from a port before that is taken from it: more than wait there.
-const LAST_BATCHES: usize = 512;
+/// The maximum number of batches read from a port before it is closed. This is more than its buffer holds.
+const MAX_DRAIN_BATCHES: usize = 512;
 
 /// A command to a worker during resharding.
 pub(crate) enum ReshardStep {
-    /// Others will share its ports: one group for each.
-    Share {
-        /// By port.
+    /// Joins each port to its fanout group, so that other workers can share the devices.
+    JoinFanout {
+        /// The fanout group of each port.
         groups: Vec<Fanout>,
-        /// Whether the kernel agrees.
+        /// Receives the result.
         reply: oneshot::Sender<io::Result<()>>,
     },
-    /// These are the workers from now on. The answer is heard once everything said before is done.
-    Meet {
-        /// All of them.
+    /// Replaces the list of workers. The reply also confirms that all earlier commands are done.
+    SetWorkers {
+        /// The inboxes of all workers.
         peers: Vec<WorkerInbox>,
-        /// Where to.
+        /// Receives the acknowledgement.
         reply: oneshot::Sender<()>,
     },
-    /// "Give the former table back when it is empty."
-    Empty(oneshot::Sender<Table>),
-    /// "Give back what takes frames at the driver."
-    LeaveDrivers(oneshot::Sender<Vec<Receiver>>),
-    /// What takes frames at the driver from now on, by port.
-    TakeAtDrivers(Vec<Vec<Receiver>>),
-    /// It is one too many, and ends when nothing waits for it.
-    Leave,
+    /// Migrates the old table's sessions, and replies with that table once it is empty.
+    DrainTable(oneshot::Sender<SessionTable>),
+    /// Drains and detaches the `AF_XDP` sockets, and replies with them.
+    DetachAfXdp(oneshot::Sender<Vec<Receiver>>),
+    /// Attaches new `AF_XDP` sockets, listed per port.
+    AttachAfXdp(Vec<Vec<Receiver>>),
+    /// Makes a surplus worker close its ports, and stop once its queues are empty.
+    Retire,
 }
 
 impl Worker {
-    /// Does as it is told.
-    pub(crate) fn take(&mut self, step: ReshardStep) {
+    /// Executes one resharding step.
+    pub(crate) fn run_reshard_step(&mut self, step: ReshardStep) {
         match step {
-            ReshardStep::Share { groups, reply } => {
+            ReshardStep::JoinFanout { groups, reply } => {
                 let ports = self.io.ports.devices.iter_mut().zip(groups);
                 let joined = ports.map(|(entry, group)| entry.port.join(group));
-                let _given_up = reply.send(joined.collect());
+                let _requester_gone = reply.send(joined.collect());
             }
-            ReshardStep::Meet { peers, reply } => {
-                self.io.meet(peers);
-                let _given_up = reply.send(());
+            ReshardStep::SetWorkers { peers, reply } => {
+                self.io.set_inboxes(peers);
+                let _requester_gone = reply.send(());
             }
-            ReshardStep::Empty(reply) => {
-                // Whoever asks has cut the flows anew before.
-                self.look_around();
-                self.emptied = Some(reply);
+            ReshardStep::DrainTable(reply) => {
+                // The sender has already changed the shard count, so load it first.
+                self.refresh_context();
+                self.drained_reply = Some(reply);
             }
-            ReshardStep::LeaveDrivers(reply) => {
+            ReshardStep::DetachAfXdp(reply) => {
                 for port in 0..self.io.ports.devices.len() {
-                    self.fetch_the_rest(port);
+                    self.drain_port(port);
                 }
                 let ports = self.io.ports.devices.iter_mut();
-                let taken = ports.flat_map(|entry| entry.port.take_at_driver(Vec::new()));
-                let _given_up = reply.send(taken.collect());
+                let taken = ports.flat_map(|entry| entry.port.replace_af_xdp_receivers(Vec::new()));
+                let _requester_gone = reply.send(taken.collect());
             }
-            ReshardStep::TakeAtDrivers(receivers) => {
+            ReshardStep::AttachAfXdp(receivers) => {
                 for (entry, receivers) in self.io.ports.devices.iter_mut().zip(receivers) {
-                    drop(entry.port.take_at_driver(receivers));
+                    drop(entry.port.replace_af_xdp_receivers(receivers));
                 }
             }
-            ReshardStep::Leave => {
-                self.shard.give_up_frames(&mut self.io);
+            ReshardStep::Retire => {
+                self.shard.hand_over_pending_frames(&mut self.io);
                 self.close_ports();
-                self.leaves = true;
+                self.is_retiring = true;
             }
         }
     }
 
-    /// One after the other, each right behind its last frame: the kernel gives an open socket its part of the frames whether
-    /// anybody reads them or not.
+    /// Drains and closes the ports one at a time, because the kernel keeps steering frames to an open socket even if it
+    /// is not read.
     fn close_ports(&mut self) {
         while let Some(last) = self.io.ports.devices.len().checked_sub(1) {
-            self.fetch_the_rest(last);
+            self.drain_port(last);
             drop(self.io.ports.devices.pop());
         }
     }
 
-    fn fetch_the_rest(&mut self, port: usize) {
-        let mut batches = 0..LAST_BATCHES;
-        while batches.next().is_some() && self.take_frames(port) > 0 {
+    fn drain_port(&mut self, port: usize) {
+        let mut batches = 0..MAX_DRAIN_BATCHES;
+        while batches.next().is_some() && self.process_device(port) > 0 {
             self.io.flush();
         }
     }
 
-    /// Lets go of sessions that are others' by now; whether there may be more.
-    pub(crate) fn move_sessions(&mut self) -> bool {
+    /// Migrates a batch of sessions to their new shards. Returns whether there may be more.
+    pub(crate) fn migrate_sessions(&mut self) -> bool {
         let more = self.shard.migrate_some(&mut self.io);
         if !more
-            && self.emptied.is_some()
-            && let Some(table) = self.shard.take_emptied()
-            && let Some(reply) = self.emptied.take()
+            && self.drained_reply.is_some()
+            && let Some(table) = self.shard.take_drained_table()
+            && let Some(reply) = self.drained_reply.take()
         {
-            // To free the memory of a large table takes longer than a packet should wait.
-            let _given_up = reply.send(table);
+            // The requester frees the table, because that would delay packets for too long here.
+            let _requester_gone = reply.send(table);
         }
         more
     }
 
-    /// Whether it was told to leave, and nothing is left to do.
-    pub(crate) fn has_left(&self) -> bool {
-        self.leaves && self.handed_over.is_empty() && self.shard.is_idle()
+    /// Whether the worker is retiring and has no work left.
+    pub(crate) fn has_retired(&self) -> bool {
+        self.is_retiring && self.handed_over.is_empty() && self.shard.is_idle()
     }
 }

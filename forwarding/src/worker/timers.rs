@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// Between two looks at the sessions' timers.
+/// The interval between checks for expired sessions.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// When the periodic work is due.
+/// The next deadline of each periodic task.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     pub(crate) replicate: Instant,
     pub(crate) expire: Instant,
-    pub(crate) missed: Instant,
-    /// Until when receiving goes before opening sessions.
+    pub(crate) kernel_drops: Instant,
+    /// Until this time, receiving has priority over opening sessions.
     pub(crate) overrun_until: Instant,
-    pub(crate) survey: Instant,
+    pub(crate) sample_traffic: Instant,
 }
 
 impl Timers {
-    /// Some timers of sessions were looked at, and `more` are due already. Those come between the next packets: a processor
-    /// that opens more sessions than one look ends would be full one day.
-    pub(crate) fn expired(&mut self, now: Instant, more: bool) {
+    /// Schedules the next expiry run: at once if `more` sessions are due. Otherwise a worker that opens sessions faster
+    /// than one run expires them would fill its table.
+    pub(crate) fn schedule_expiry(&mut self, now: Instant, more: bool) {
         self.expire = if more { now } else { now + EXPIRY_INTERVAL };
     }
 }
@@ -31,12 +31,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_that_are_due_already_do_not_wait_for_the_next_look() {
+    fn expiry_runs_again_at_once_while_more_sessions_are_due() {
         let now = Instant::START + Duration::from_secs(1);
         let mut timers = Timers::default();
-        timers.expired(now, true);
+        timers.schedule_expiry(now, true);
         assert_eq!(timers.expire, now);
-        timers.expired(now, false);
+        timers.schedule_expiry(now, false);
         assert_eq!(timers.expire, now + EXPIRY_INTERVAL);
     }
 }

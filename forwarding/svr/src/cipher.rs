@@ -3,11 +3,11 @@
 //! This state is never replicated, stored or cloned. A counter therefore exists only beside the random salt of its key,
 //! which keeps nonces unique (docs/protocol/svr-encryption.md).
 
-use types::{DropReason, End, Instant};
+use types::{DropReason, Instant, SvrRole};
 use wire::svr::payload::{Header, Salt, Secret, TrafficKey};
 
-use crate::dialogue::Stamp;
-use crate::sequence::Sequence;
+use crate::sequence::DuplicationSequence;
+use crate::session_handshake::MessageStamp;
 
 /// Below the limit for AES-GCM in RFC 8446 §5.5, also with jumbo frames.
 const REKEY_PACKETS: u32 = 1 << 23;
@@ -19,11 +19,11 @@ const RECEIVE_KEYS: usize = 3;
 #[derive(Debug)]
 pub struct Cipher {
     uuid: u128,
-    end: End,
+    end: SvrRole,
     sending: Option<SendKey>,
     receiving: Vec<ReceiveKey>,
     /// No window covers the packets sent until then, so they are refused.
-    floor: Option<Stamp>,
+    floor: Option<MessageStamp>,
 }
 
 #[derive(Debug)]
@@ -36,13 +36,13 @@ struct SendKey {
 #[derive(Debug)]
 struct ReceiveKey {
     key: TrafficKey,
-    window: Sequence,
-    latest: Stamp,
+    window: DuplicationSequence,
+    latest: MessageStamp,
 }
 
 impl Cipher {
     /// For this router's `end` of the session `uuid`.
-    pub const fn new(uuid: u128, end: End) -> Self {
+    pub const fn new(uuid: u128, end: SvrRole) -> Self {
         Self {
             uuid,
             end,
@@ -53,7 +53,7 @@ impl Cipher {
     }
 
     /// Refuses the packets that the peer sent up to `stamp`.
-    pub fn refuse_until(&mut self, stamp: Stamp) {
+    pub fn refuse_until(&mut self, stamp: MessageStamp) {
         self.floor = self.floor.max(Some(stamp));
     }
 
@@ -88,13 +88,13 @@ impl Cipher {
     pub fn open(
         &mut self,
         secrets: &[Secret],
-        horizon: Stamp,
+        horizon: MessageStamp,
         sealed: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
         const FORGED: DropReason = DropReason::PayloadForged;
         let header = Header::read(sealed).ok_or(FORGED)?;
-        let stamp = Stamp {
+        let stamp = MessageStamp {
             sent_us: header.sent_us,
             ..horizon
         };
@@ -113,8 +113,8 @@ impl Cipher {
             return known.admit(header.counter, stamp);
         }
         let sender = match self.end {
-            End::Initiator => End::Responder,
-            End::Responder => End::Initiator,
+            SvrRole::Initiator => SvrRole::Responder,
+            SvrRole::Responder => SvrRole::Initiator,
         };
         let key = secrets
             .iter()
@@ -124,7 +124,7 @@ impl Cipher {
         check_age?;
         let mut new = ReceiveKey {
             key,
-            window: Sequence::default(),
+            window: DuplicationSequence::default(),
             latest: stamp,
         };
         new.admit(header.counter, stamp)?;
@@ -144,16 +144,16 @@ impl Cipher {
 }
 
 impl ReceiveKey {
-    fn admit(&mut self, counter: u32, stamp: Stamp) -> Result<(), DropReason> {
+    fn admit(&mut self, counter: u32, stamp: MessageStamp) -> Result<(), DropReason> {
         // One process wrote all packets of a key, so a takeover at the peer must not make any of them look newer.
-        let order = Stamp {
+        let order = MessageStamp {
             met_at: Instant::START,
             ..stamp
         };
         if !self.window.is_new(counter.into(), order) {
             return Err(DropReason::PayloadReplayed);
         }
-        self.window.deliver(counter.into(), order);
+        self.window.mark_delivered(counter.into(), order);
         self.latest = self.latest.max(stamp);
         Ok(())
     }
@@ -184,7 +184,7 @@ mod tests {
     fn open(cipher: &mut Cipher, sealed: &[u8]) -> Result<Vec<u8>, DropReason> {
         let (mut out, horizon) = (
             Vec::new(),
-            Stamp {
+            MessageStamp {
                 met_at: Instant::START,
                 sent_us: 0,
             },
@@ -194,7 +194,7 @@ mod tests {
     }
 
     fn ends() -> [Cipher; 2] {
-        [End::Initiator, End::Responder].map(|end| Cipher::new(7, end))
+        [SvrRole::Initiator, SvrRole::Responder].map(|end| Cipher::new(7, end))
     }
 
     #[test]
@@ -236,7 +236,7 @@ mod tests {
                 open(&mut receiver, &altered),
                 open(&mut receiver, &sealed[..at]),
                 open(&mut sender, &sealed),
-                open(&mut Cipher::new(8, End::Responder), &sealed),
+                open(&mut Cipher::new(8, SvrRole::Responder), &sealed),
             ] {
                 prop_assert_eq!(refused, Err(DropReason::PayloadForged));
             }

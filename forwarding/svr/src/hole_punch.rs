@@ -6,44 +6,47 @@ use core::time::Duration;
 use types::Instant;
 use types::bfd::Control;
 
-/// Between two knocks: half of it is what the NAT adds to a recovery on average.
-const INTERVAL: Duration = Duration::from_millis(20);
-/// A hello is not missed for coming so much later than its interval.
-const SLACK: Duration = Duration::from_millis(10);
-/// After so long an outage TCP waits for longer than BFD does, and a metered line has paid for half a megabyte.
+/// The time between two hole-punching hellos. On average, a NAT delays a recovery by half of this.
+const PUNCH_INTERVAL: Duration = Duration::from_millis(20);
+/// How much later than its interval a hello may arrive before it counts as missed.
+const HELLO_DELAY_TOLERANCE: Duration = Duration::from_millis(10);
+/// Hole punching stops after this long. By then TCP's retransmission backoff exceeds BFD's interval, and half a
+/// megabyte has been sent on a possibly metered link.
 const MAX_DURATION: Duration = Duration::from_mins(1);
 
 /// The hole-punching state of one path.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HolePunch {
-    /// Our last hello.
-    said: Option<Control>,
-    /// The next one, and the last.
+    /// The last hello sent.
+    last_sent: Option<Control>,
+    /// When the next extra hello is due, and when hole punching ends.
     due: Option<(Instant, Instant)>,
 }
 
 impl HolePunch {
-    /// A hello has come. `interval` is that of the peer's hellos, if the peer could not find us by itself.
-    pub(crate) fn heard(&mut self, interval: Option<Duration>, now: Instant) {
-        self.due = interval.map(|it| (now + it + SLACK, now + it + MAX_DURATION));
+    /// Restarts the timer after a hello was received. `interval` is the peer's hello interval, or `None` if this router
+    /// is not behind NAT.
+    pub(crate) fn on_hello_received(&mut self, interval: Option<Duration>, now: Instant) {
+        self.due = interval.map(|it| (now + it + HELLO_DELAY_TOLERANCE, now + it + MAX_DURATION));
     }
 
-    pub(crate) const fn said(&mut self, control: Control) {
-        self.said = Some(control);
+    pub(crate) const fn on_hello_sent(&mut self, control: Control) {
+        self.last_sent = Some(control);
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.due.map(|(next, _)| next)
     }
 
-    /// The hello that is due. It polls, so that a peer whose own was merely lost ends the knocking at once.
+    /// Returns an extra hello if one is due. Its Poll bit is set, so that a peer whose hello was merely lost replies at
+    /// once and ends the hole punching.
     pub(crate) fn tick(&mut self, now: Instant) -> Option<Control> {
         let (_, last) = self.due.filter(|(next, _)| *next <= now)?;
-        self.due = (now < last).then_some((now + INTERVAL, last));
-        self.said.map(|said| Control {
+        self.due = (now < last).then_some((now + PUNCH_INTERVAL, last));
+        self.last_sent.map(|text| Control {
             poll: true,
             answers_poll: false,
-            ..said
+            ..text
         })
     }
 }

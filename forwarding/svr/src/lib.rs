@@ -5,13 +5,12 @@
 //!  client ──► initiator ══ waypoints; metadata until the peer has answered ══► responder ──► server
 //! ```
 //!
-//! [`PeerPath`] tracks the liveness and quality of a path, [`Preference`] selects a path, and
-//! [`waypoint`] allocates ports. [`Dialogue`] decides which packets carry metadata, [`Security`]
-//! authenticates it, and [`Sequence`] numbers duplicated packets. The protocol is specified in
+//! [`PeerPath`] tracks the liveness and quality of a path, [`PathPreference`] selects a path, and
+//! [`waypoint`] allocates ports. [`MetadataHandshake`] decides which packets carry metadata, [`SecurityPolicy`]
+//! authenticates it, and [`DuplicationSequence`] numbers duplicated packets. The protocol is specified in
 //! docs/protocol/svr-metadata.md.
 
 mod cipher;
-pub mod dialogue;
 mod hole_punch;
 mod link_test;
 pub mod path;
@@ -19,13 +18,14 @@ mod path_selection;
 mod plan;
 mod security;
 mod sequence;
+pub mod session_handshake;
 pub mod waypoint;
 
 pub use cipher::Cipher;
-pub use dialogue::Dialogue;
 pub use link_test::Quality;
 pub use path::{PathState, PeerPath, Status};
-pub use path_selection::{Preference, Resiliency, Sla};
+pub use path_selection::{PathPreference, Resiliency, Sla};
 pub use plan::{PathPlan, Plan, Recovery, Timers};
-pub use security::Security;
-pub use sequence::Sequence;
+pub use security::SecurityPolicy;
+pub use sequence::DuplicationSequence;
+pub use session_handshake::MetadataHandshake;

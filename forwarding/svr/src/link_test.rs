@@ -6,21 +6,21 @@ use std::collections::VecDeque;
 use types::Instant;
 use wire::svr::Probe;
 
-/// Between two probes of a test.
-const SPACING: Duration = Duration::from_millis(10);
-/// A probe that takes longer is lost.
+/// The time between two probes of a link test.
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// A probe without a reply after this long counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Loss is that of so many tests.
-const REMEMBERED: usize = 10;
+/// The number of recent link tests over which loss is computed.
+const LOSS_WINDOW_TESTS: usize = 10;
 
 /// The path quality that link tests measured.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Quality {
-    /// Half the mean round trip of the last test that had an answer.
+    /// Half the mean round-trip time of the last test that received a reply.
     pub latency: Duration,
-    /// The mean difference between two round trips of it that followed each other.
+    /// The mean difference between consecutive round-trip times of the last test that received a reply.
     pub jitter: Duration,
-    /// Probes without an answer in the last ten tests, in hundredths of a percent.
+    /// The share of probes without a reply in the last ten tests, in hundredths of a percent.
     pub loss: u16,
 }
 
@@ -36,28 +36,33 @@ impl Quality {
     }
 }
 
-/// The tests of one path.
+/// The state of the periodic link tests on one path.
 #[derive(Clone, Debug)]
 pub(crate) struct LinkTest {
     interval: Duration,
     length: u8,
-    begun: Instant,
-    /// The sequence number of its first probe.
-    first: u32,
-    /// One for each probe of it that has been sent.
+    started_at: Instant,
+    /// The sequence number of the current test's first probe.
+    first_sequence: u32,
+    /// The round-trip time of each probe sent in the current test; `None` until its reply arrives.
     round_trips: Vec<Option<Duration>>,
-    /// How many each of the last tests has lost.
+    /// The number of probes lost in each recent test, newest first.
     lost: VecDeque<u32>,
     quality: Option<Quality>,
 }
 
 impl LinkTest {
-    pub(crate) const fn new(interval: Duration, length: u8, first: u32, now: Instant) -> Self {
+    pub(crate) const fn new(
+        interval: Duration,
+        length: u8,
+        first_sequence: u32,
+        now: Instant,
+    ) -> Self {
         Self {
             interval,
             length,
-            begun: now,
-            first,
+            started_at: now,
+            first_sequence,
             round_trips: Vec::new(),
             lost: VecDeque::new(),
             quality: None,
@@ -70,52 +75,52 @@ impl LinkTest {
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let sent = u32::try_from(self.round_trips.len()).ok()?;
-        let waits = if self.is_sent() {
+        let waits = if self.all_probes_sent() {
             PROBE_TIMEOUT
         } else {
             Duration::ZERO
         };
-        (self.length > 0).then(|| self.begun + SPACING * sent + waits)
+        (self.length > 0).then(|| self.started_at + PROBE_INTERVAL * sent + waits)
     }
 
-    /// The probe that is due.
+    /// Returns the next probe if one is due, and finishes a test that has timed out.
     pub(crate) fn tick(&mut self, now: Instant) -> Option<Probe> {
         self.next_deadline().filter(|due| *due <= now)?;
-        if self.is_sent() {
-            self.conclude(now);
+        if self.all_probes_sent() {
+            self.finish_test(now);
             return None;
         }
-        let place = u32::try_from(self.round_trips.len()).ok()?;
-        // Whoever was late has not lost anything.
-        self.begun += now.saturating_since(self.begun + SPACING * place);
+        let index = u32::try_from(self.round_trips.len()).ok()?;
+        // Shift the schedule after a late tick, so that the delay does not count as loss.
+        self.started_at += now.saturating_since(self.started_at + PROBE_INTERVAL * index);
         self.round_trips.push(None);
         Some(Probe {
-            sequence: self.first.wrapping_add(place),
+            sequence: self.first_sequence.wrapping_add(index),
             sent_us: now.as_nanos() / 1_000,
         })
     }
 
-    /// Gives its round trip, if it was waited for.
-    pub(crate) fn answered(&mut self, probe: Probe, now: Instant) -> Option<Duration> {
-        let place = probe.sequence.wrapping_sub(self.first) as usize;
+    /// Records the reply to `probe`. Returns the round-trip time, or `None` if the probe is not outstanding.
+    pub(crate) fn on_reply(&mut self, probe: Probe, now: Instant) -> Option<Duration> {
+        let index = probe.sequence.wrapping_sub(self.first_sequence) as usize;
         let took = (now.as_nanos() / 1_000).checked_sub(probe.sent_us);
-        let round_trip = self.round_trips.get_mut(place).filter(|it| it.is_none())?;
+        let round_trip = self.round_trips.get_mut(index).filter(|it| it.is_none())?;
         let took = *round_trip.insert(Duration::from_micros(took?));
-        if self.is_sent() && self.round_trips.iter().all(Option::is_some) {
-            self.conclude(now);
+        if self.all_probes_sent() && self.round_trips.iter().all(Option::is_some) {
+            self.finish_test(now);
         }
         Some(took)
     }
 
-    fn is_sent(&self) -> bool {
+    fn all_probes_sent(&self) -> bool {
         self.length > 0 && self.round_trips.len() == usize::from(self.length)
     }
 
-    fn conclude(&mut self, now: Instant) {
+    fn finish_test(&mut self, now: Instant) {
         let answers: Vec<_> = self.round_trips.drain(..).flatten().collect();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let answered = count(answers.len());
-        self.lost.truncate(REMEMBERED - 1);
+        self.lost.truncate(LOSS_WINDOW_TESTS - 1);
         self.lost.push_front(u32::from(self.length) - answered);
         let sent = u32::from(self.length) * count(self.lost.len());
         let loss = self.lost.iter().sum::<u32>() * 10_000 / sent;
@@ -128,7 +133,7 @@ impl LinkTest {
             quality.latency = answers.iter().sum::<Duration>() / (2 * answered);
         }
         self.quality = Some(quality);
-        self.first = self.first.wrapping_add(self.length.into());
-        self.begun = now.max(self.begun + self.interval);
+        self.first_sequence = self.first_sequence.wrapping_add(self.length.into());
+        self.started_at = now.max(self.started_at + self.interval);
     }
 }

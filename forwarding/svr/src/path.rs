@@ -15,110 +15,111 @@ use std::sync::Arc;
 use types::bfd::{Control, State};
 use types::digest::mix;
 use types::{Endpoint, Instant};
-use wire::svr::{Capabilities, PORT, Probe, Speaker};
+use wire::svr::{Capabilities, PORT, Probe, SenderId};
 
 use crate::hole_punch::HolePunch;
 use crate::link_test::{LinkTest, Quality};
 use crate::plan::PathPlan;
 
-/// BFD says no more than a word a second while it is not up (RFC 5880 §6.8.3).
-const SLOW: Duration = Duration::from_secs(1);
-/// Runs of the peer's nodes whose last words are remembered.
-const SPEAKERS: usize = 8;
-/// A probe may be overtaken by fewer than so many.
-const PROBES: usize = 32;
+/// BFD sends at most one packet per second while its session is not up (RFC 5880 §6.8.3).
+const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of peer processes whose last hello timestamp is kept for replay detection.
+const MAX_TRACKED_SPEAKERS: usize = 8;
+/// The size of the replay window for the peer's probes. A probe is still answered if fewer than this many have
+/// overtaken it.
+const PROBE_REPLAY_WINDOW: usize = 32;
 
 /// Whether a path may be used.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Status {
-    /// Nobody has had the time to find out; its sessions stay.
+    /// BFD has not had time to come up yet. Existing sessions stay on the path.
     Unknown,
-    /// It works.
+    /// BFD is up, and the path is usable.
     Up,
-    /// It does not.
+    /// BFD is down, and the path is not used.
     Down,
-    /// It works again, and is used only if nothing else does.
-    Held,
+    /// BFD is up again, but the hold-down timer is running. The path is used only if no other path works.
+    HoldDown,
 }
 
 impl Status {
-    /// The name operators read.
+    /// The status name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unknown => "init",
             Self::Up => "up",
             Self::Down => "down",
-            Self::Held => "hold-down",
+            Self::HoldDown => "hold-down",
         }
     }
 }
 
-/// What is known of a path.
+/// The observed state of a path to an SVR peer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PathState {
-    /// Whether it may be used.
+    /// Whether the path may be used.
     pub status: Status,
-    /// Since when.
+    /// When `status` last changed.
     pub since: Instant,
-    /// Where the peer is, behind whatever translates on the way.
+    /// The peer's address and port as seen here, after any NAT on the path.
     pub remote: Endpoint,
-    /// Where it sees us.
+    /// The local address and port as seen by the peer.
     pub observed: Option<Endpoint>,
-    /// What it understands; nothing until it has said.
+    /// The capabilities that the peer has announced; empty before its first hello.
     pub capabilities: Capabilities,
-    /// Since when its present process speaks for it.
+    /// When the peer's current process was first seen.
     pub met_at: Instant,
-    /// When it was last found to have lost its sessions.
+    /// When the peer was last found to have lost its sessions.
     pub lost_at: Option<Instant>,
-    /// When its other node last took over, if that node lists the sessions that it holds.
+    /// When the peer's other node last took over, if that node sends an inventory of its sessions.
     pub taken_over_at: Option<Instant>,
-    /// When its hellos last began to come from another port: a NAT on the way has forgotten its mappings.
+    /// When the source port of the peer's hellos last changed, which means that a NAT on the path lost its mappings.
     pub remapped_at: Option<Instant>,
-    /// `None` before the first link test.
+    /// The measured quality; `None` before the first link test.
     pub quality: Option<Quality>,
 }
 
 /// A signed BFD packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Hello {
-    /// What BFD says.
+    /// The BFD control packet.
     pub control: Control,
-    /// From where it has come.
+    /// The source address and port of the hello.
     pub from: Endpoint,
-    /// Who has sent it.
-    pub speaker: Speaker,
-    /// That one has taken over none of our sessions, and has had the role for so long.
-    pub anew: Option<Duration>,
-    /// When, in microseconds of that one's Unix time.
+    /// The peer process that sent the hello.
+    pub speaker: SenderId,
+    /// Set if the sender inherited none of this router's sessions: how long the sender has been the active node.
+    pub fresh_start_age: Option<Duration>,
+    /// The send time in Unix microseconds, on the sender's clock.
     pub sent_us: u64,
-    /// Where it sees us.
+    /// The local address and port as seen by the sender.
     pub observed: Option<Endpoint>,
-    /// What it understands.
+    /// The capabilities that the sender announces.
     pub capabilities: Capabilities,
 }
 
-/// What can happen to a path.
+/// An input to the state machine of a peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Event {
-    /// One that [is news](PeerPath::is_news).
+    /// A hello was received that passed [`PeerPath::accepts_hello`].
     Hello(Hello),
-    /// A probe of ours has come back.
+    /// The reply to a local probe was received.
     Reply(Probe),
-    /// Time has passed, and everything that had arrived by then has been handed over.
+    /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
 }
 
-/// What is to be sent to the peer, or counted.
+/// An output of the path state machine: a packet to send to the peer, or a measurement to record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Action {
-    /// BFD.
+    /// Send this BFD control packet in a hello.
     Hello(Control),
-    /// A link test's.
+    /// Send this link test probe.
     Probe(Probe),
-    /// Half the round trip of a probe.
-    Measured(Duration),
-    /// So many hellos of the peer have not come.
-    Missed(u64),
+    /// Record a latency sample: half the round-trip time of a probe.
+    LatencySample(Duration),
+    /// Record that this many of the peer's hellos were missed.
+    HellosMissed(u64),
 }
 
 /// The state machine of one path to a peer.
@@ -128,29 +129,30 @@ pub struct PeerPath {
     state: PathState,
     bfd: bfd::Session,
     discriminator: NonZeroU32,
-    /// When `Unknown` or `Held` ends.
-    until: Instant,
-    /// Since when this node watches it.
-    begun: Instant,
+    /// When the `Unknown` or `HoldDown` status ends.
+    status_deadline: Instant,
+    /// When this node started to monitor the path.
+    started_at: Instant,
     test: Option<LinkTest>,
     hole_punch: HolePunch,
-    /// With the time in the last word of each; the present one first.
-    speakers: Vec<(Speaker, u64)>,
-    /// The times in the present one's latest probes.
+    /// Recent peer processes, the current one first, each with the timestamp of its last hello.
+    speakers: Vec<(SenderId, u64)>,
+    /// The timestamps of the latest probes from the peer's current process, for replay detection.
     probes: BTreeSet<u64>,
 }
 
 impl PeerPath {
-    /// Its first hello is due at `now`. No other path has had this `seed`.
+    /// Creates a path whose first hello is due at `now`. `seed` determines the BFD discriminator, and must be unique
+    /// among all paths.
     pub fn new(plan: Arc<PathPlan>, seed: u64, now: Instant) -> Self {
         let [a, b, c, d, ..] = mix(seed).to_be_bytes();
         let discriminator = NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]);
         Self {
             state: PathState::unknown(&plan, now),
-            bfd: session(&plan, discriminator, now),
+            bfd: new_bfd_session(&plan, discriminator, now),
             discriminator,
-            until: now + grace(&plan),
-            begun: now,
+            status_deadline: now + startup_grace_period(&plan),
+            started_at: now,
             test: None,
             hole_punch: HolePunch::default(),
             speakers: Vec::new(),
@@ -159,13 +161,13 @@ impl PeerPath {
         }
     }
 
-    /// What the configuration says of it.
+    /// The path's configuration.
     pub const fn plan(&self) -> &Arc<PathPlan> {
         &self.plan
     }
 
-    /// Takes over a new plan, if that is of this path and watches it alike.
-    pub fn follows(&mut self, plan: &Arc<PathPlan>) -> bool {
+    /// Adopts `plan` and returns `true` if it describes the same path with the same timers.
+    pub fn try_update_plan(&mut self, plan: &Arc<PathPlan>) -> bool {
         let follows = plan.is_same(&self.plan) && plan.timers == self.plan.timers;
         if follows {
             self.plan = Arc::clone(plan);
@@ -173,72 +175,73 @@ impl PeerPath {
         follows
     }
 
-    /// What is known of it.
+    /// The observed state of the path.
     pub const fn state(&self) -> PathState {
         self.state
     }
 
-    /// Our name for its BFD session.
+    /// The local discriminator of the path's BFD session.
     pub const fn discriminator(&self) -> NonZeroU32 {
         self.discriminator
     }
 
-    /// Whether a hello may be believed: it has not come before, and it is no other path's.
-    pub fn is_news(&self, hello: &Hello) -> bool {
+    /// Whether `hello` may be accepted: it is not a replay, and does not belong to another path.
+    pub fn accepts_hello(&self, hello: &Hello) -> bool {
         let is_ours = match hello.control.your_discriminator {
             Some(named) if named == self.discriminator => true,
-            // Whoever does not know our number does not move what works.
+            // A hello without the local discriminator must not change the remote endpoint of a path that is up.
             Some(_) | None => self.state.status != Status::Up || hello.from == self.state.remote,
         };
-        is_ours && !self.has_heard(hello)
+        is_ours && !self.is_replay(hello)
     }
 
-    /// Whether this or a later word of its speaker has come on this path.
-    pub fn has_heard(&self, hello: &Hello) -> bool {
+    /// Whether this hello, or a later one from the same process, was already received on this path.
+    pub fn is_replay(&self, hello: &Hello) -> bool {
         let mut known = self.speakers.iter();
         known.any(|(it, last)| *it == hello.speaker && hello.sent_us <= *last)
     }
 
-    /// Whether the peer's probe with this time in it is to be answered; it is not from now on.
-    pub fn answers(&mut self, sent_us: u64) -> bool {
+    /// Records the peer's probe with timestamp `sent_us`, and returns whether to reply. Each probe is answered at most
+    /// once.
+    pub fn accept_probe(&mut self, sent_us: u64) -> bool {
         let is_new = self.probes.insert(sent_us);
-        let oldest = (self.probes.len() > PROBES).then(|| self.probes.pop_first());
+        let oldest = (self.probes.len() > PROBE_REPLAY_WINDOW).then(|| self.probes.pop_first());
         is_new && oldest.flatten() != Some(sent_us)
     }
 
     /// When the next [`Event::Tick`] is due.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let waits = matches!(self.state.status, Status::Unknown | Status::Held);
+        let waits = matches!(self.state.status, Status::Unknown | Status::HoldDown);
         let test = self.test.as_ref().and_then(LinkTest::next_deadline);
         let all = [
             self.bfd.next_deadline(),
-            waits.then_some(self.until),
+            waits.then_some(self.status_deadline),
             test,
             self.hole_punch.next_deadline(),
         ];
         all.into_iter().flatten().min()
     }
 
-    /// One step.
+    /// Processes `event`, and returns the resulting actions.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         let mut round_trip = None;
         let of_bfd = match event {
             Event::Hello(hello) => {
-                self.meet(&hello, now);
+                self.on_hello(&hello, now);
                 self.bfd.handle(bfd::Event::Received(hello.control), now)
             }
             Event::Reply(probe) => {
-                round_trip = self.test.as_mut().and_then(|it| it.answered(probe, now));
+                round_trip = self.test.as_mut().and_then(|it| it.on_reply(probe, now));
                 Vec::new()
             }
             Event::Tick => self.bfd.handle(bfd::Event::Tick, now),
         };
-        self.judge(now);
+        self.update_status(now);
         let hellos = of_bfd.into_iter().filter_map(|action| match action {
             bfd::Action::Send(control) => Some(control),
             bfd::Action::Report(_) => None,
         });
-        let hellos = hellos.inspect(|it| self.hole_punch.said(*it));
+        let hellos = hellos.inspect(|it| self.hole_punch.on_hello_sent(*it));
         let mut actions: Vec<_> = hellos.map(Action::Hello).collect();
         let probe = self.test.as_mut().and_then(|test| test.tick(now));
         if let Some(test) = &self.test {
@@ -247,50 +250,57 @@ impl PeerPath {
         let others = [
             self.hole_punch.tick(now).map(Action::Hello),
             probe.map(Action::Probe),
-            round_trip.map(|it| Action::Measured(it / 2)),
+            round_trip.map(|it| Action::LatencySample(it / 2)),
             Some(self.bfd.take_missed())
                 .filter(|it| *it > 0)
-                .map(Action::Missed),
+                .map(Action::HellosMissed),
         ];
         actions.extend(others.into_iter().flatten());
         actions
     }
 
-    /// Another node of the peer's cluster has its sessions, unless it says that it has none; the same node after a start, or
-    /// another cluster, has not.
-    fn meet(&mut self, hello: &Hello, now: Instant) {
+    /// Updates the path state from a hello, and detects a change of the peer's process. Another node of the same
+    /// cluster has inherited the sessions, unless the hello states otherwise. A restarted node or a different cluster
+    /// has lost them.
+    fn on_hello(&mut self, hello: &Hello, now: Instant) {
         let present = self.speakers.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.speaker) {
             self.state.met_at = now;
             self.probes.clear();
-            let is_heir =
+            let is_takeover =
                 former.cluster == hello.speaker.cluster && former.node != hello.speaker.node;
-            if hello.anew.is_some() || !is_heir {
+            if hello.fresh_start_age.is_some() || !is_takeover {
                 self.state.lost_at = Some(now);
             } else if hello.capabilities.has(Capabilities::INVENTORY) {
                 self.state.taken_over_at = Some(now);
             }
-            self.bfd = session(&self.plan, self.discriminator, now);
+            self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
             if self.state.status == Status::Up {
-                self.enter(Status::Unknown, now + grace(&self.plan), now);
+                self.enter(Status::Unknown, now + startup_grace_period(&self.plan), now);
             }
         }
-        // We are new here ourselves. A start that is longer ago has been seen by whoever watched before.
-        let is_unseen =
-            |age: &Duration| *age <= now.saturating_since(self.begun) + grace(&self.plan);
-        if let Some(age) = hello.anew.filter(|age| present.is_none() && is_unseen(age)) {
+        // This may be the first hello that this node receives. An older restart of the peer was already handled by the
+        // node that monitored the path before.
+        let is_unseen = |age: &Duration| {
+            *age <= now.saturating_since(self.started_at) + startup_grace_period(&self.plan)
+        };
+        if let Some(age) = hello
+            .fresh_start_age
+            .filter(|age| present.is_none() && is_unseen(age))
+        {
             self.state.lost_at = Some(Instant::START + now.saturating_since(Instant::START + age));
         }
         let remote = self.state.remote;
         if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {
             self.state.remapped_at = Some(now);
         }
-        // Our hellos have gone elsewhere until now: the next one is not to wait for its second.
+        // Earlier hellos went to another endpoint. Restart BFD, so that the next hello does not wait for the one-second
+        // slow interval.
         if hello.from != self.state.remote && self.bfd.state() == State::Down {
-            self.bfd = session(&self.plan, self.discriminator, now);
+            self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
         }
         self.speakers.retain(|(it, _)| *it != hello.speaker);
-        self.speakers.truncate(SPEAKERS - 1);
+        self.speakers.truncate(MAX_TRACKED_SPEAKERS - 1);
         self.speakers.insert(0, (hello.speaker, hello.sent_us));
         self.state.remote = hello.from;
         self.state.observed = hello.observed.or(self.state.observed);
@@ -300,28 +310,29 @@ impl PeerPath {
             .timers
             .required_min_rx
             .max(hello.control.desired_min_tx);
-        let is_hidden = self
+        let is_behind_nat = self
             .state
             .observed
             .is_some_and(|it| it != Endpoint::new(self.plan.local, PORT));
-        self.hole_punch.heard(is_hidden.then_some(interval), now);
+        self.hole_punch
+            .on_hello_received(is_behind_nat.then_some(interval), now);
     }
 
-    fn judge(&mut self, now: Instant) {
+    fn update_status(&mut self, now: Instant) {
         let timers = self.plan.timers;
         let works = self.bfd.state() == State::Up;
-        match (self.state.status, works, self.until <= now) {
-            (Status::Unknown, true, _) | (Status::Held, true, true) => {
+        match (self.state.status, works, self.status_deadline <= now) {
+            (Status::Unknown, true, _) | (Status::HoldDown, true, true) => {
                 self.enter(Status::Up, now, now);
             }
-            (Status::Down, true, _) => self.enter(Status::Held, now + timers.hold_down, now),
-            (Status::Up | Status::Held, false, _) | (Status::Unknown, false, true) => {
+            (Status::Down, true, _) => self.enter(Status::HoldDown, now + timers.hold_down, now),
+            (Status::Up | Status::HoldDown, false, _) | (Status::Unknown, false, true) => {
                 self.enter(Status::Down, now, now);
                 self.state.quality = None;
             }
             (Status::Up, true, _)
             | (Status::Down, false, _)
-            | (Status::Held, true, false)
+            | (Status::HoldDown, true, false)
             | (Status::Unknown, false, false) => {}
         }
         let first = u32::try_from(now.as_nanos() >> 10 & 0xffff_ffff).unwrap_or_default();
@@ -332,13 +343,13 @@ impl PeerPath {
     const fn enter(&mut self, status: Status, until: Instant, now: Instant) {
         self.state.status = status;
         self.state.since = now;
-        self.until = until;
+        self.status_deadline = until;
     }
 }
 
 impl PathState {
-    /// Whether the peer has said that it understands health checks.
-    pub fn takes_checks(&self) -> bool {
+    /// Whether the peer has announced support for health checks.
+    pub fn supports_health_checks(&self) -> bool {
         self.capabilities.has(Capabilities::HEALTH_CHECK)
     }
 
@@ -348,7 +359,7 @@ impl PathState {
             || self.capabilities.has(Capabilities::ENCRYPTION)
     }
 
-    /// Of a path that nobody has looked at yet.
+    /// The initial state of a path, before any hello was received.
     pub fn unknown(plan: &PathPlan, now: Instant) -> Self {
         Self {
             status: Status::Unknown,
@@ -365,13 +376,14 @@ impl PathState {
     }
 }
 
-fn session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Session {
+fn new_bfd_session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Session {
     let plan = bfd::Plan {
         discriminator,
         desired_min_tx: plan.timers.desired_min_tx,
         required_min_rx: plan.timers.required_min_rx,
         detect_mult: plan.timers.detect_mult,
-        // A hello that knows nothing of us may be another path's; a peer that has begun anew says so by its speaker.
+        // A hello without the local discriminator may belong to another path. A restart of the peer is detected by its
+        // speaker ID instead.
         is_far: true,
         seed: discriminator.get().into(),
     };
@@ -379,6 +391,6 @@ fn session(plan: &PathPlan, discriminator: NonZeroU32, now: Instant) -> bfd::Ses
 }
 
 /// How long BFD may take to come up.
-fn grace(plan: &PathPlan) -> Duration {
-    SLOW * u32::from(plan.timers.detect_mult)
+fn startup_grace_period(plan: &PathPlan) -> Duration {
+    BFD_SLOW_INTERVAL * u32::from(plan.timers.detect_mult)
 }

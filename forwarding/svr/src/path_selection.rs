@@ -8,60 +8,61 @@ use crate::link_test::Quality;
 use crate::path::{PathState, Status};
 use crate::plan::PathPlan;
 
-/// How a service is delivered by peers.
+/// The policy that selects a peer and a path for the sessions of a service.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Preference {
-    /// Who delivers it, the preferred one first.
+pub struct PathPreference {
+    /// The peers that can deliver the service, the preferred one first.
     pub peers: Vec<Name>,
-    /// What vectors cost; `None` for one that is never used. Those that are not here cost more than all that are.
+    /// The cost of each vector; `None` for a vector that is never used. Unlisted vectors cost more than all listed
+    /// ones.
     pub vectors: Vec<(Name, Option<u32>)>,
-    /// What a path has to be like; `None` if its quality does not count.
+    /// The quality limits that a path must meet; `None` if quality is ignored.
     pub sla: Option<Sla>,
-    /// When sessions move.
+    /// When sessions move to another path.
     pub resiliency: Resiliency,
 }
 
 /// Limits of a path's quality.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Sla {
-    /// One way.
+    /// The maximum one-way latency.
     pub max_latency: Duration,
-    /// See [`Quality::jitter`].
+    /// The maximum jitter; see [`Quality::jitter`].
     pub max_jitter: Duration,
-    /// In hundredths of a percent.
+    /// The maximum loss, in hundredths of a percent.
     pub max_loss: u16,
-    /// A path beyond the limits is better than none.
+    /// Whether a path that exceeds the limits is still used when there is no better one.
     pub is_best_effort: bool,
 }
 
-/// `session-resiliency`.
+/// The `session-resiliency` setting: when a session moves to another path.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Resiliency {
-    /// A session stays where it has begun.
+    /// A session stays on its initial path.
     #[default]
     None,
-    /// It leaves a path that is down or beyond the limits.
+    /// A session leaves a path that is down or exceeds the SLA limits.
     Failover,
-    /// And goes to a better one whenever there is one.
+    /// Like `Failover`, and a session also moves whenever a better path is available.
     RevertibleFailover,
-    /// As `Failover`, and its datagrams take the next best path as well.
+    /// Like `Failover`, and datagrams are also duplicated on the next best path.
     PacketDuplication,
 }
 
-/// What a path is good for, the best first.
+/// The usability class of a path, best first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-enum Class {
+enum PathClass {
     Good,
     Untried,
-    Poor,
-    Held,
+    ViolatesSla,
+    HoldDown,
 }
 
-/// The lower one is the better one: class, cost of the vector, place of the peer, cost of the adjacency.
-type Rank = (Class, u32, usize, u32);
+/// The sort key of a path, lowest first: class, vector cost, position of the peer in the list, and adjacency cost.
+type Rank = (PathClass, u32, usize, u32);
 
-impl Preference {
-    /// The best of `paths` for a new session; `spread` decides among equals.
+impl PathPreference {
+    /// Selects the best of `paths` for a new session. `spread` is a hash that breaks ties.
     pub fn choose<'a, T: Clone>(
         &self,
         paths: impl Iterator<Item = (T, &'a PathPlan, &'a PathState)> + Clone,
@@ -74,8 +75,8 @@ impl Preference {
         equals.nth(place).map(|(it, _)| it)
     }
 
-    /// Whether a session goes `from` its path `to` the best one there is.
-    pub fn moves(&self, from: (&PathPlan, &PathState), to: (&PathPlan, &PathState)) -> bool {
+    /// Whether a session should move from its current path `from` to the best available path `to`.
+    pub fn should_move(&self, from: (&PathPlan, &PathState), to: (&PathPlan, &PathState)) -> bool {
         let Some(to) = self.rank(to.0, to.1) else {
             return false;
         };
@@ -83,19 +84,19 @@ impl Preference {
             return true;
         }
         match (self.resiliency, self.rank(from.0, from.1)) {
-            (Resiliency::None, _) | (_, Some((Class::Untried, ..))) => false,
+            (Resiliency::None, _) | (_, Some((PathClass::Untried, ..))) => false,
             (_, None) => true,
             (Resiliency::Failover | Resiliency::PacketDuplication, Some(from)) => to.0 < from.0,
             (Resiliency::RevertibleFailover, Some(from)) => to < from,
         }
     }
 
-    /// Whether the configuration lets the service's sessions be on this path, however it is doing.
+    /// Whether the configuration allows the service's sessions on this path, whatever its status and quality.
     pub fn allows(&self, plan: &PathPlan) -> bool {
         self.peers.contains(&plan.peer) && self.vector_cost(plan).is_some()
     }
 
-    /// `None` of a path that is not used.
+    /// The sort key of a path; `None` if the path must not be used.
     fn rank(&self, plan: &PathPlan, state: &PathState) -> Option<Rank> {
         let place = self.peers.iter().position(|peer| *peer == plan.peer)?;
         let limits = self.sla.zip(state.quality);
@@ -103,10 +104,10 @@ impl Preference {
         let class = match (state.status, missed) {
             (Status::Down, _) => return None,
             (_, Some((sla, _))) if !sla.is_best_effort => return None,
-            (Status::Held, _) => Class::Held,
-            (Status::Up | Status::Unknown, Some(_)) => Class::Poor,
-            (Status::Unknown, None) => Class::Untried,
-            (Status::Up, None) => Class::Good,
+            (Status::HoldDown, _) => PathClass::HoldDown,
+            (Status::Up | Status::Unknown, Some(_)) => PathClass::ViolatesSla,
+            (Status::Unknown, None) => PathClass::Untried,
+            (Status::Up, None) => PathClass::Good,
         };
         Some((class, self.vector_cost(plan)?, place, plan.cost))
     }

@@ -9,18 +9,18 @@ use std::sync::Arc;
 use types::{Giid, Name};
 use wire::svr::payload::Secret;
 
-use crate::security::Security;
+use crate::security::SecurityPolicy;
 
 /// The peer configuration of one node.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// This router, as its peers know it.
+    /// The peering name by which peers identify this router.
     pub name: Name,
-    /// This router by its own name: two that have one [`Plan::name`] share no sessions.
+    /// The router's own name. Two routers with the same [`Plan::name`] share no sessions.
     pub router: Name,
-    /// How a peer that has lost sessions is found out.
+    /// How sessions that a peer has lost are detected.
     pub recovery: Recovery,
-    /// One for each adjacency.
+    /// One path per adjacency.
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
     pub encrypted: BTreeMap<Name, Arc<[Secret]>>,
@@ -38,19 +38,20 @@ impl Default for Plan {
     }
 }
 
-/// `session-recovery-detection`.
+/// The `session-recovery-detection` setting: how sessions that a peer has lost are detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Recovery {
-    /// What a router has lost stays lost.
+    /// Sessions that a router has lost are not recovered.
     Disabled,
-    /// Who gets a packet of a session that it does not know asks for metadata.
+    /// A router that receives a packet of an unknown session requests its metadata.
     PacketBased,
-    /// Who hears nothing of a session for this long asks whether it is known; a packet without that question is not answered.
+    /// A router sends a health check after receiving nothing on a session for this long. Packets of unknown sessions
+    /// get no reply unless they carry a health check.
     InactivityBased(Duration),
 }
 
 impl Recovery {
-    /// The silence after which a session is checked.
+    /// The inactivity time after which a session gets a health check; `None` in the other modes.
     pub const fn timeout(self) -> Option<Duration> {
         match self {
             Self::InactivityBased(timeout) => Some(timeout),
@@ -59,58 +60,58 @@ impl Recovery {
     }
 }
 
-/// The way from one interface to one address of a peer.
+/// The configuration of a path from a local interface to one address of an SVR peer.
 #[derive(Clone, Debug)]
 pub struct PathPlan {
-    /// The router at its end.
+    /// The name of the peer router.
     pub peer: Name,
-    /// Where it leaves.
+    /// The egress interface.
     pub interface: Giid,
-    /// That interface's name.
+    /// The name of the egress interface.
     pub interface_name: Name,
-    /// Our waypoint address.
+    /// The local waypoint address.
     pub local: IpAddr,
-    /// The peer's, until it is heard from another.
+    /// The peer's waypoint address, used until its hellos arrive from another address.
     pub remote: IpAddr,
-    /// The neighbour behind which it is, unless it is on link or the FIB knows.
+    /// The next hop towards the peer; `None` if the peer is on-link or the FIB provides the route.
     pub gateway: Option<IpAddr>,
     /// The label to which service-policies give a cost.
     pub vector: Option<Name>,
-    /// Decides among paths whose vectors cost the same; lower is better.
+    /// Breaks ties between paths with equal vector cost; lower is better.
     pub cost: u32,
-    /// The peer's ports that sessions are opened to.
+    /// The range of the peer's waypoint ports to which sessions are opened.
     pub ports: RangeInclusive<u16>,
-    /// Sessions that this router opens on it at most.
+    /// The maximum number of sessions that this router opens on the path.
     pub max_waypoints: usize,
-    /// The interval of the keepalives of a session.
+    /// The interval of each session's NAT keepalives, if enabled.
     pub keepalive: Option<Duration>,
-    /// How it is watched.
+    /// The BFD and link test timers.
     pub timers: Timers,
-    /// What is known to both ends.
-    pub security: Arc<Security>,
+    /// The security policy shared with the peer.
+    pub security: Arc<SecurityPolicy>,
 }
 
 impl PathPlan {
-    /// Whether both are one path, whatever is said of it.
+    /// Whether both plans describe the same path: equal peer, interface and addresses. Other settings are ignored.
     pub fn is_same(&self, other: &Self) -> bool {
         (&self.peer, self.interface, self.local, self.remote)
             == (&other.peer, other.interface, other.local, other.remote)
     }
 }
 
-/// BFD and link tests of a path.
+/// The BFD and link test settings of a path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timers {
-    /// How often we want to send while it is up.
+    /// The desired minimum BFD transmit interval while the path is up.
     pub desired_min_tx: Duration,
-    /// How often we can take packets.
+    /// The required minimum BFD receive interval.
     pub required_min_rx: Duration,
-    /// So many missing packets of ours in a row are a failure for the peer.
+    /// The BFD detection multiplier: the peer declares the path down after missing this many consecutive packets.
     pub detect_mult: u8,
-    /// How long it must be up again before it is trusted.
+    /// How long a path must be up again before it is fully used.
     pub hold_down: Duration,
-    /// From one link test to the next.
+    /// The time between the starts of two link tests.
     pub test_interval: Duration,
-    /// Probes of a test; 0 for no tests.
+    /// The number of probes per link test; 0 disables the tests.
     pub test_length: u8,
 }

@@ -1,23 +1,24 @@
 //! The keys and algorithms of a security policy.
 
 use types::{DropReason, Name};
-use wire::svr::{Attributes, Block, Header, IV_LEN, Invalid, Key, Period, TAG_LEN};
+use wire::svr::{Attributes, Block, Header, IV_LEN, Invalid, Key, TAG_LEN, TimeWindow};
 
-/// What two peers have in common. Each takes all of its keys and signs with one, so that they are changed without a gap.
+/// The security policy that two SVR peers share. Each peer accepts all keys and signs with one, so keys can be rotated
+/// without an outage.
 #[derive(Clone, Debug)]
-pub struct Security {
+pub struct SecurityPolicy {
     /// The policy's name.
     pub name: Name,
-    /// The keys by their ids; the first one signs.
+    /// The keys with their IDs; the first key signs.
     pub keys: Vec<(u32, Key)>,
-    /// A signature is good for some seconds only, and both routers need the time of day.
+    /// Whether signatures expire after a few seconds, which requires synchronized clocks on both routers.
     pub is_time_based: bool,
-    /// The attributes are not sent in clear.
+    /// Whether the metadata attributes are encrypted.
     pub encrypts: bool,
 }
 
-impl Security {
-    /// Appends metadata, `data` and the tag of all that is in `out` then. Nobody may be able to foresee `iv`.
+impl SecurityPolicy {
+    /// Appends the metadata, `data`, and an authentication tag over the whole of `out`. `iv` must be unpredictable.
     pub fn seal(
         &self,
         out: &mut Vec<u8>,
@@ -37,11 +38,11 @@ impl Security {
         Ok(())
     }
 
-    /// The attributes of `block` and the data behind them, if the `payload` that it stands in was signed by a peer.
-    /// `buffer` holds what is decrypted.
+    /// Verifies the signature of `payload`, and returns the attributes of its metadata `block` and the data that
+    /// follows them. `buffer` receives the decrypted attributes.
     ///
     /// # Errors
-    /// `MetadataForged`, and `MetadataMalformed` only for what is signed.
+    /// `MetadataForged` if verification fails. `MetadataMalformed` only if the signature is valid.
     pub fn open<'a: 'b, 'b>(
         &self,
         payload: &[u8],
@@ -72,7 +73,7 @@ impl Security {
         }
     }
 
-    fn period(&self, unix_ms: u64) -> Option<Period> {
-        self.is_time_based.then(|| Period::of(unix_ms))
+    fn period(&self, unix_ms: u64) -> Option<TimeWindow> {
+        self.is_time_based.then(|| TimeWindow::of(unix_ms))
     }
 }

@@ -1,68 +1,72 @@
 //! Packet replication and elimination (RFC 8655 §3.2.2.2), with the vector recovery algorithm of
 //! IEEE 802.1CB.
 
-use crate::dialogue::Stamp;
+use crate::session_handshake::MessageStamp;
 
-/// Numbers that are remembered. A copy that is later than so many other packets of its session is taken for one too many.
-const HISTORY: u64 = 1_024;
+/// The size of the duplicate detection window. A copy that arrives later than this many other packets of its session is
+/// discarded.
+const WINDOW_SIZE: u64 = 1_024;
 
-/// The numbers of one session's packets, in both directions. They are not replicated.
+/// The sequence numbers of one session's duplicated packets, in both directions. They are not replicated.
 #[derive(Clone, Debug, Default)]
-pub struct Sequence {
+pub struct DuplicationSequence {
     sent: Option<u64>,
-    /// The highest number that has been delivered, and the latest word of all.
-    newest: Option<(u64, Stamp)>,
-    /// A bit for each number up to that one, in a ring.
+    /// The highest sequence number delivered, and the latest message stamp.
+    newest: Option<(u64, MessageStamp)>,
+    /// A ring bitmap of the delivered sequence numbers up to `newest`.
     delivered: [u64; 16],
 }
 
-impl Sequence {
-    /// The number of the next packet to the peer. The first one is the time in microseconds, so a node that takes over counts
-    /// far from its predecessor.
-    pub fn number(&mut self, unix_ms: u64) -> u64 {
+impl DuplicationSequence {
+    /// Returns the sequence number of the next packet to the peer. The first number is the time in microseconds, so a
+    /// node that takes over starts far from its predecessor's numbers.
+    pub fn next_number(&mut self, unix_ms: u64) -> u64 {
         let first = unix_ms.saturating_mul(1_000);
         *self
             .sent
             .insert(self.sent.map_or(first, |it| it.wrapping_add(1)))
     }
 
-    /// Whether the peer's packet of this number has yet to be delivered. A number far from the others counts only in a word that
-    /// is later than theirs: then another node counts, or much was lost. Else it is late, or somebody repeats it.
-    pub fn is_new(&self, number: u64, stamp: Stamp) -> bool {
+    /// Whether the peer's packet with this sequence number has not been delivered yet. A number outside the window is
+    /// accepted only with a newer `stamp`, which indicates a takeover or heavy loss. Otherwise the packet is late or
+    /// replayed.
+    pub fn is_new(&self, number: u64, stamp: MessageStamp) -> bool {
         let Some((newest, latest)) = self.newest else {
             return true;
         };
-        if newest.abs_diff(number) >= HISTORY {
+        if newest.abs_diff(number) >= WINDOW_SIZE {
             return stamp > latest;
         }
-        let (word, bit) = place(number);
+        let (word, bit) = bit_position(number);
         number > newest || self.delivered.get(word).is_some_and(|it| it & bit == 0)
     }
 
-    /// One that [was new](Self::is_new) has been.
-    pub fn deliver(&mut self, number: u64, stamp: Stamp) {
-        let near = self.newest.filter(|(it, _)| it.abs_diff(number) < HISTORY);
+    /// Records the delivery of a packet that passed [`Self::is_new`].
+    pub fn mark_delivered(&mut self, number: u64, stamp: MessageStamp) {
+        let near = self
+            .newest
+            .filter(|(it, _)| it.abs_diff(number) < WINDOW_SIZE);
         if near.is_none() {
             self.delivered.fill(0);
         }
         let (newest, latest) = near.unwrap_or((number, stamp));
-        for (word, bit) in (newest..number).skip(1).map(place) {
-            self.change(word, |it| it & !bit);
+        for (word, bit) in (newest..number).skip(1).map(bit_position) {
+            self.update_word(word, |it| it & !bit);
         }
-        let (word, bit) = place(number);
-        self.change(word, |it| it | bit);
+        let (word, bit) = bit_position(number);
+        self.update_word(word, |it| it | bit);
         self.newest = Some((newest.max(number), latest.max(stamp)));
     }
 
-    fn change(&mut self, word: usize, change: impl FnOnce(u64) -> u64) {
+    fn update_word(&mut self, word: usize, change: impl FnOnce(u64) -> u64) {
         if let Some(word) = self.delivered.get_mut(word) {
             *word = change(*word);
         }
     }
 }
 
-const fn place(number: u64) -> (usize, u64) {
-    ((number % HISTORY / 64) as usize, 1 << (number % 64))
+const fn bit_position(number: u64) -> (usize, u64) {
+    ((number % WINDOW_SIZE / 64) as usize, 1 << (number % 64))
 }
 
 #[cfg(test)]
@@ -74,35 +78,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_number_is_new_once_in_any_order_unless_it_is_far_behind() {
+    fn sequence_numbers_within_the_window_are_accepted_once_in_any_order() {
         for (base, spread) in [(0, 10), (0, 3_000), (u64::MAX - 21_000, 1_000)] {
-            let (mut sequence, mut model) = (Sequence::default(), BTreeSet::<u64>::new());
+            let (mut sequence, mut model) =
+                (DuplicationSequence::default(), BTreeSet::<u64>::new());
             for number in (0..20_000).map(|step| base + step + mix(step) % spread) {
                 let is_near = model
                     .last()
                     .is_none_or(|it| it.saturating_sub(number) < 1_024);
                 let is_new = is_near && model.insert(number);
-                assert_eq!(sequence.is_new(number, at(number)), is_new, "{number}");
+                assert_eq!(
+                    sequence.is_new(number, stamp_at(number)),
+                    is_new,
+                    "{number}"
+                );
                 if is_new {
-                    sequence.deliver(number, at(number));
+                    sequence.mark_delivered(number, stamp_at(number));
                 }
             }
         }
     }
 
     #[test]
-    fn a_successor_is_followed_at_once_wherever_it_counts_and_its_predecessor_no_more() {
+    fn window_jumps_to_the_new_senders_numbers_after_a_takeover() {
         for first in [5, 50_000] {
-            let mut sequence = Sequence::default();
-            sequence.deliver(9_000, at(1));
-            assert!(sequence.is_new(first, at(2)));
-            sequence.deliver(first, at(2));
-            assert!(!sequence.is_new(first, at(3)) && !sequence.is_new(9_000, at(1)));
+            let mut sequence = DuplicationSequence::default();
+            sequence.mark_delivered(9_000, stamp_at(1));
+            assert!(sequence.is_new(first, stamp_at(2)));
+            sequence.mark_delivered(first, stamp_at(2));
+            assert!(!sequence.is_new(first, stamp_at(3)) && !sequence.is_new(9_000, stamp_at(1)));
         }
     }
 
-    const fn at(sent_us: u64) -> Stamp {
-        Stamp {
+    const fn stamp_at(sent_us: u64) -> MessageStamp {
+        MessageStamp {
             met_at: types::Instant::START,
             sent_us,
         }

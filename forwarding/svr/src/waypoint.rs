@@ -2,7 +2,7 @@
 //! opened simultaneously from both ends cannot collide.
 //!
 //! The responder's port is derived from the session key. Packets between waypoints thus fall into
-//! the same hash bucket ([`Lane`]) as the original packets, and both routers steer them to one
+//! the same hash bucket ([`HashBucket`]) as the original packets, and both routers steer them to one
 //! worker without a lookup.
 
 use core::num::NonZeroU32;
@@ -10,86 +10,90 @@ use core::ops::RangeInclusive;
 use std::net::IpAddr;
 
 use types::digest::mix;
-use types::peering::{FEWEST_WAYPORTS, PathId};
+use types::peering::{MIN_WAYPOINT_PORTS, PathId};
 use types::{Endpoint, FlowKey, NodeId};
 
-const FIRST_EVEN: u16 = 16_384;
-const FIRST_ODD: u16 = 16_385;
-const LAST_ODD: u16 = 65_533;
-const ODD_PORTS: u16 = (LAST_ODD - FIRST_ODD) / 2 + 1;
-/// The lowest one that a `port-range` may have.
-const LOWEST: u16 = 1_025;
-/// Even ports of one of two nodes.
-const OWN_PORTS: u16 = ODD_PORTS / 2;
-const TRIES: u16 = 64;
+const FIRST_INITIATOR_PORT: u16 = 16_384;
+const FIRST_RESPONDER_PORT: u16 = 16_385;
+const LAST_RESPONDER_PORT: u16 = 65_533;
+const RESPONDER_PORT_COUNT: u16 = (LAST_RESPONDER_PORT - FIRST_RESPONDER_PORT) / 2 + 1;
+/// The lowest port that a `port-range` may contain.
+const MIN_RANGE_PORT: u16 = 1_025;
+/// The number of initiator ports of each of the two nodes.
+const PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
+const MAX_ALLOCATION_ATTEMPTS: u16 = 64;
 
-/// One of the 256 classes that sessions fall into. Any 512 ports in a row have an odd one of each.
+/// One of the 256 hash buckets of sessions. Any 512 consecutive ports contain an odd port of each bucket.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Lane(u16);
+pub struct HashBucket(u16);
 
-impl Lane {
-    /// Of the session between these two; their order does not count. Every router computes the same.
+impl HashBucket {
+    /// The bucket of the session between two endpoints, in either order. Every router computes the same value.
     #[inline]
     pub fn between(one: Endpoint, other: Endpoint) -> Self {
-        Wayport::between(one, other).lane()
+        WaypointPort::between(one, other).hash_bucket()
     }
 
-    /// Of the session whose opener sends with `context`.
+    /// The bucket of the session whose forward flow key is `context`.
     #[inline]
     pub fn of(context: &FlowKey) -> Self {
-        Wayport::of(context).lane()
+        WaypointPort::of(context).hash_bucket()
     }
 
-    /// Which of so many `shards` has it. Who does not know the `secret` cannot aim at a certain one.
+    /// The index of the shard that owns this bucket, out of `shards`. `secret` keeps an attacker from targeting a
+    /// particular shard.
     #[inline]
-    pub fn among(self, shards: usize, secret: u8) -> usize {
-        usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(FEWEST_WAYPORTS / 2)
+    pub fn shard_index(self, shards: usize, secret: u8) -> usize {
+        usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(MIN_WAYPOINT_PORTS / 2)
     }
 }
 
-/// The responder's port of a session.
+/// The responder's waypoint port of an SVR session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Wayport(u16);
+pub struct WaypointPort(u16);
 
-impl Wayport {
-    /// `None` if `port` is no responder's.
+impl WaypointPort {
+    /// Wraps `port`; `None` if it is not a valid responder port.
     #[inline]
     pub fn new(port: u16) -> Option<Self> {
-        (port >= LOWEST && !port.is_multiple_of(2)).then_some(Self(port))
+        (port >= MIN_RANGE_PORT && !port.is_multiple_of(2)).then_some(Self(port))
     }
 
-    /// Of the session whose opener sends with `context`, where no `port-range` is in the way.
+    /// The responder port of the session whose forward flow key is `context`, before any `port-range` is applied.
     #[inline]
     pub fn of(context: &FlowKey) -> Self {
         Self::between(context.src, context.dst)
     }
 
-    /// Of a packet that arrives with `key`, if it may be one between waypoints. Only the initiator's port may have been translated.
+    /// The responder port of an arriving packet with `key`, if the packet could be one between waypoints. Only the
+    /// initiator's port may have been translated.
     #[inline]
     pub fn of_arriving(key: &FlowKey) -> Option<Self> {
-        let as_initiator = || Self::new(key.src.port).filter(|_| key.dst.port >= FIRST_EVEN);
+        let as_initiator =
+            || Self::new(key.src.port).filter(|_| key.dst.port >= FIRST_INITIATOR_PORT);
         let port = Self::new(key.dst.port).or_else(as_initiator);
         port.filter(|_| !key.protocol.is_icmp())
     }
 
-    /// This one if it is among `ports`, else one of its lane there; `None` if they are too few to have any.
+    /// Returns this port if it is in `ports`, or else a port of the same hash bucket in that range; `None` if the range
+    /// has none.
     pub fn within(self, ports: &RangeInclusive<u16>) -> Option<Self> {
         if ports.contains(&self.0) {
             return Some(self);
         }
-        let ahead = self.0.wrapping_sub(*ports.start()) % FEWEST_WAYPORTS;
+        let ahead = self.0.wrapping_sub(*ports.start()) % MIN_WAYPOINT_PORTS;
         let first = ports.start().checked_add(ahead)?;
-        let count = ports.end().checked_sub(first)? / FEWEST_WAYPORTS + 1;
-        Self::new(first + self.0 / FEWEST_WAYPORTS % count * FEWEST_WAYPORTS)
+        let count = ports.end().checked_sub(first)? / MIN_WAYPOINT_PORTS + 1;
+        Self::new(first + self.0 / MIN_WAYPOINT_PORTS % count * MIN_WAYPOINT_PORTS)
     }
 
-    /// The lane of its sessions.
+    /// The hash bucket of the sessions that use this port.
     #[inline]
-    pub const fn lane(self) -> Lane {
-        Lane(self.0 % FEWEST_WAYPORTS / 2)
+    pub const fn hash_bucket(self) -> HashBucket {
+        HashBucket(self.0 % MIN_WAYPOINT_PORTS / 2)
     }
 
-    /// Its number.
+    /// The port number.
     pub const fn get(self) -> u16 {
         self.0
     }
@@ -97,40 +101,41 @@ impl Wayport {
     #[inline]
     fn between(one: Endpoint, other: Endpoint) -> Self {
         let sum = hash(one).wrapping_add(hash(other));
-        let scaled = (u128::from(sum) * u128::from(ODD_PORTS)) >> 64;
-        Self(FIRST_ODD + 2 * u16::try_from(scaled).unwrap_or_default())
+        let scaled = (u128::from(sum) * u128::from(RESPONDER_PORT_COUNT)) >> 64;
+        Self(FIRST_RESPONDER_PORT + 2 * u16::try_from(scaled).unwrap_or_default())
     }
 }
 
-/// Of the path between two waypoints, each as the other router sees it; their order does not count.
+/// The ID of the path between two waypoint addresses, each as seen by the other router, in either order.
 pub fn path_id(ends: [IpAddr; 2]) -> PathId {
     let [one, other] = ends.map(|ip| hash(Endpoint::new(ip, 0)));
     let [a, b, c, d, ..] = one.wrapping_add(other).to_be_bytes();
     PathId(NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]))
 }
 
-/// Deals out the initiator's ports of one session processor, in turn: one comes again after twelve thousand others, and meets
-/// its former session's late packets only if the other port is the same too.
+/// Allocates the initiator ports of one session processor round-robin. A port is reused after about 12,000 others, and
+/// receives late packets of its former session only if the responder port is equal too.
 #[derive(Clone, Debug)]
-pub struct Ports {
+pub struct InitiatorPorts {
     first: u16,
-    turn: u16,
+    cursor: u16,
 }
 
-impl Ports {
-    /// Those of `node`. Nodes with even and odd numbers have none in common.
+impl InitiatorPorts {
+    /// Creates the allocator of `node`. Nodes with even and odd IDs use disjoint ports.
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
-            first: FIRST_EVEN + 2 * u16::from(node.0 % 2),
-            turn: u16::try_from(seed % u64::from(OWN_PORTS)).unwrap_or_default(),
+            first: FIRST_INITIATOR_PORT + 2 * u16::from(node.0 % 2),
+            cursor: u16::try_from(seed % u64::from(PORTS_PER_NODE)).unwrap_or_default(),
         }
     }
 
-    /// The next one that `is_free`, among a few: who fills a lane on purpose is not to cost more than others.
+    /// Returns the next port for which `is_free` holds. The attempts are limited, so that deliberately filling a hash
+    /// bucket does not make allocation expensive.
     pub fn take(&mut self, mut is_free: impl FnMut(u16) -> bool) -> Option<u16> {
-        (0..TRIES).find_map(|_| {
-            self.turn = (self.turn + 1) % OWN_PORTS;
-            Some(self.first + 4 * self.turn).filter(|port| is_free(*port))
+        (0..MAX_ALLOCATION_ATTEMPTS).find_map(|_| {
+            self.cursor = (self.cursor + 1) % PORTS_PER_NODE;
+            Some(self.first + 4 * self.cursor).filter(|port| is_free(*port))
         })
     }
 }
@@ -166,29 +171,32 @@ mod tests {
     }
 
     #[test]
-    fn all_four_keys_of_a_session_name_one_lane_whatever_becomes_of_the_initiators_port() {
+    fn all_four_flow_keys_map_to_one_waypoint_port_even_behind_nat() {
         let mut ports = BTreeSet::new();
         for port in 0..=u16::MAX {
-            let wayport = Wayport::of(&context(port));
-            assert_eq!(Wayport::of(&context(port).reversed()), wayport);
+            let waypoint_port = WaypointPort::of(&context(port));
+            assert_eq!(WaypointPort::of(&context(port).reversed()), waypoint_port);
             let between = |own| FlowKey {
                 src: Endpoint::new([203, 0, 113, 1].into(), own),
-                dst: Endpoint::new([203, 0, 113, 2].into(), wayport.get()),
+                dst: Endpoint::new([203, 0, 113, 2].into(), waypoint_port.get()),
                 protocol: Protocol::UDP,
             };
-            assert_eq!(Wayport::of_arriving(&between(port)), Some(wayport));
             assert_eq!(
-                Wayport::of_arriving(&between(16_384).reversed()),
-                Some(wayport)
+                WaypointPort::of_arriving(&between(port)),
+                Some(waypoint_port)
             );
-            ports.insert(wayport.get());
+            assert_eq!(
+                WaypointPort::of_arriving(&between(16_384).reversed()),
+                Some(waypoint_port)
+            );
+            ports.insert(waypoint_port.get());
         }
-        // By chance 22 868.
+        // A uniform hash would give about 22,868 distinct ports.
         assert!(ports.len() > 22_000, "{}", ports.len());
     }
 
     #[test]
-    fn a_range_gives_each_session_a_port_of_its_lane_and_uses_all_odd_ones() {
+    fn port_range_preserves_the_hash_bucket_and_uses_all_odd_ports() {
         for range in [
             1_025..=1_536,
             2_000..=2_999,
@@ -196,9 +204,9 @@ mod tests {
             65_024..=65_535,
         ] {
             let within = |port| {
-                let wayport = Wayport::of(&context(port)).within(&range).unwrap();
-                assert_eq!(wayport.lane(), Lane::of(&context(port)));
-                wayport.get()
+                let waypoint_port = WaypointPort::of(&context(port)).within(&range).unwrap();
+                assert_eq!(waypoint_port.hash_bucket(), HashBucket::of(&context(port)));
+                waypoint_port.get()
             };
             let used: BTreeSet<_> = (0..=u16::MAX).map(within).collect();
             assert!(range.filter(|it| it % 2 == 1).eq(used));
@@ -206,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn two_nodes_never_take_one_port_and_each_takes_all_of_its_own_before_the_first_again() {
+    fn nodes_allocate_disjoint_ports_and_use_all_before_reusing_one() {
         let all = |node| {
-            let mut ports = Ports::new(NodeId(node), 77);
-            let taken = (0..OWN_PORTS).filter_map(|_| ports.take(|_| true));
+            let mut ports = InitiatorPorts::new(NodeId(node), 77);
+            let taken = (0..PORTS_PER_NODE).filter_map(|_| ports.take(|_| true));
             taken.collect::<BTreeSet<_>>()
         };
         let (one, other) = (all(1), all(2));
@@ -217,6 +225,6 @@ mod tests {
         assert!(one.is_disjoint(&other));
         let is_ours = |port: &u16| port.is_multiple_of(2) && (16_384..65_533).contains(port);
         assert!(one.union(&other).all(is_ours));
-        assert_eq!(Ports::new(NodeId(1), 0).take(|_| false), None);
+        assert_eq!(InitiatorPorts::new(NodeId(1), 0).take(|_| false), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of link quality measurement and path selection.
 
-#![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests panic on failure")]
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use svr::path::{Action, Event, Hello};
 use svr::{
-    PathPlan, PathState, PeerPath, Preference, Quality, Resiliency, Security, Sla, Status, Timers,
+    PathPlan, PathPreference, PathState, PeerPath, Quality, Resiliency, SecurityPolicy, Sla,
+    Status, Timers,
 };
 use types::{Endpoint, Giid, Instant};
-use wire::svr::{Capabilities, PORT, Speaker};
+use wire::svr::{Capabilities, PORT, SenderId};
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -19,27 +20,27 @@ const fn ms(count: u64) -> Duration {
 
 #[test]
 fn a_link_test_finds_latency_jitter_and_loss() {
-    // There and back in 40 and 46 ms by turns; the last probe of ten is lost.
-    let quality = measured(|probe| (probe % 10 != 9).then_some(40 + probe % 2 * 6));
+    // Round trips alternate between 40 and 46 ms; every tenth probe is lost.
+    let quality = measure_quality(|probe| (probe % 10 != 9).then_some(40 + probe % 2 * 6));
     assert_eq!(
         (quality.latency.as_micros(), quality.jitter, quality.loss),
         (21_333, ms(6), 1_000)
     );
-    let never = measured(|_| Some(1_500));
+    let never = measure_quality(|_| Some(1_500));
     assert_eq!(never.loss, 10_000);
 }
 
 #[test]
-fn a_probe_is_answered_once_also_if_it_was_overtaken() {
+fn each_probe_is_answered_once_even_if_reordered() {
     let mut path = PeerPath::new(Arc::new(plan("any")), 1, Instant::START);
-    let answered = [20, 10, 20, 10].map(|sent_us| path.answers(sent_us));
+    let answered = [20, 10, 20, 10].map(|sent_us| path.accept_probe(sent_us));
     assert_eq!(answered, [true, true, false, false]);
-    assert!((100..1_000).all(|sent_us| path.answers(sent_us)));
-    assert!((0..1_000).all(|sent_us| !path.answers(sent_us)));
+    assert!((100..1_000).all(|sent_us| path.accept_probe(sent_us)));
+    assert!((0..1_000).all(|sent_us| !path.accept_probe(sent_us)));
 }
 
 #[test]
-fn the_opinion_score_falls_with_delay_and_with_loss() {
+fn mean_opinion_score_falls_with_delay_and_loss() {
     let mos = |latency, loss| {
         Quality {
             latency: ms(latency),
@@ -48,7 +49,7 @@ fn the_opinion_score_falls_with_delay_and_with_loss() {
         }
         .mos()
     };
-    // G.107 Annex B: R = 93.2 is 4.41. The others by hand: R = 72.5 and R = 76.4.
+    // G.107 Annex B: R = 93.2 gives 4.41. The other values are calculated from R = 72.5 and R = 76.4.
     for (found, expected) in [
         (mos(0, 0), 4.41),
         (mos(300, 0), 3.71),
@@ -60,10 +61,10 @@ fn the_opinion_score_falls_with_delay_and_with_loss() {
 }
 
 #[test]
-fn a_new_session_takes_the_cheapest_path_that_is_good_and_equal_ones_share() {
-    use Status::{Down, Held, Unknown, Up};
+fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
+    use Status::{Down, HoldDown, Unknown, Up};
     let plans = ["cheap", "cheap", "dear", "banned", "unnamed"].map(plan);
-    let chosen = |preference: &Preference, statuses: [(Status, u16); 5]| {
+    let chosen = |preference: &PathPreference, statuses: [(Status, u16); 5]| {
         let states = statuses.map(state);
         let paths = (0..)
             .zip(plans.iter().zip(&states))
@@ -76,9 +77,9 @@ fn a_new_session_takes_the_cheapest_path_that_is_good_and_equal_ones_share() {
         ([up, up, up, up, up], [0, 1]),
         ([down, poor, up, up, up], [2, 2]),
         ([down, down, down, up, up], [4, 4]),
-        ([(Held, 0), poor, (Unknown, 0), up, down], [2, 2]),
-        ([(Held, 0), poor, down, up, down], [1, 1]),
-        ([(Held, 0), down, down, up, down], [0, 0]),
+        ([(HoldDown, 0), poor, (Unknown, 0), up, down], [2, 2]),
+        ([(HoldDown, 0), poor, down, up, down], [1, 1]),
+        ([(HoldDown, 0), down, down, up, down], [0, 0]),
     ] {
         assert_eq!(
             chosen(&best_effort, statuses),
@@ -96,7 +97,7 @@ fn a_new_session_takes_the_cheapest_path_that_is_good_and_equal_ones_share() {
 }
 
 #[test]
-fn resiliency_says_when_a_session_moves() {
+fn resiliency_mode_decides_when_a_session_changes_path() {
     let (up, poor) = ((Status::Up, 0), (Status::Up, 900));
     let all = [
         Resiliency::None,
@@ -116,14 +117,16 @@ fn resiliency_says_when_a_session_moves() {
         (("banned", up), ("dear", poor), [true; 3]),
     ] {
         let moves = |it| {
-            preference(it, true).moves((&plan(from.0), &state(from.1)), (&plan(to.0), &state(to.1)))
+            preference(it, true)
+                .should_move((&plan(from.0), &state(from.1)), (&plan(to.0), &state(to.1)))
         };
         assert_eq!(all.map(moves), expected, "{from:?} {to:?}");
     }
 }
 
-/// What one of two ends has found after five seconds, if probe number n is back after so many milliseconds.
-fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
+/// Simulates both ends of a path for five seconds, and returns the quality that the first end measured. `round_trip`
+/// maps a probe's index to its round-trip time in milliseconds, or to `None` if it is lost.
+fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
     let mut ends = [1, 2].map(|seed| PeerPath::new(Arc::new(plan("any")), seed, Instant::START));
     let (mut probes, mut replies, mut sent_us) = (0, Vec::new(), 0);
     for now in (0..5_000).map(|time| Instant::START + ms(time)) {
@@ -139,22 +142,22 @@ fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
                         Event::Hello(Hello {
                             control,
                             from: Endpoint::new(plan("any").remote, PORT),
-                            speaker: Speaker {
+                            speaker: SenderId {
                                 cluster: 1,
                                 node: 1,
                                 boot: 1,
                             },
-                            anew: None,
+                            fresh_start_age: None,
                             sent_us,
                             observed: None,
-                            capabilities: Capabilities::OURS,
+                            capabilities: Capabilities::SUPPORTED,
                         }),
                     )),
                     Action::Probe(probe) if end == 0 => {
                         replies.extend(round_trip(probes).map(|time| (now + ms(time), probe)));
                         probes += 1;
                     }
-                    Action::Probe(_) | Action::Measured(_) | Action::Missed(_) => {}
+                    Action::Probe(_) | Action::LatencySample(_) | Action::HellosMissed(_) => {}
                 }
             }
         }
@@ -163,9 +166,9 @@ fn measured(round_trip: impl Fn(u64) -> Option<u64>) -> Quality {
     first.state().quality.unwrap()
 }
 
-fn preference(resiliency: Resiliency, is_best_effort: bool) -> Preference {
+fn preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreference {
     let vectors = [("cheap", Some(1)), ("dear", Some(10)), ("banned", None)];
-    Preference {
+    PathPreference {
         peers: vec!["hub".into()],
         vectors: vectors.map(|(name, cost)| (name.into(), cost)).into(),
         sla: Some(Sla {
@@ -210,7 +213,7 @@ fn plan(vector: &str) -> PathPlan {
             test_length: 10,
         },
         keepalive: None,
-        security: Arc::new(Security {
+        security: Arc::new(SecurityPolicy {
             name: "any".into(),
             keys: Vec::new(),
             is_time_based: true,

@@ -5,90 +5,103 @@ use std::time::Duration;
 use forwarding::Outcome;
 use forwarding::io::port::Offload;
 use forwarding::state::outbox::{InputFrame, Stage};
-use types::{DropReason, Epoch, Giid, GroupId, NodeId, Part, SessionChange, TcpState};
+use types::{DropReason, Epoch, ForwardingState, Giid, GroupId, NodeId, SessionChange, TcpState};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EXTERNAL, LAN, LAN_DEVICE, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN,
-    WAN_VIRTUAL, from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EXTERNAL_IP, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC,
+    TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_server, plan, source_port,
 };
 
-const OF_LAN: GroupId = GroupId::First;
-const OF_WAN: GroupId = GroupId::Second;
+const LAN_GROUP: GroupId = GroupId::First;
+const WAN_GROUP: GroupId = GroupId::Second;
 
-/// A node that has one of the two groups.
-fn node(number: u8, group: GroupId) -> Bench {
+/// Creates a node that is active for `group` only.
+fn node(number: u8, group: GroupId) -> TestBench {
     let mut plan = plan(NodeId(number), 1);
-    plan.interfaces[WAN.0].group = OF_WAN;
-    let mut bench = Bench::with(plan);
-    bench.parts[group] = Part::Active(Epoch::NONE.next_for(NodeId(number)));
-    bench.begin();
+    plan.interfaces[WAN.0].group = WAN_GROUP;
+    let mut bench = TestBench::with_plan(plan);
+    bench.parts[group] = ForwardingState::Active(Epoch::NONE.next_for(NodeId(number)));
+    bench.start_batch();
     bench
 }
 
-/// Who has the LAN, and who the WAN.
-fn pair() -> (Bench, Bench) {
-    let outside = node(2, OF_WAN);
-    *outside.shared.reached_from_there.lock() = vec![Giid(2)];
-    (node(1, OF_LAN), outside)
+/// Creates two nodes: the first is active for the LAN, the second for the WAN.
+fn pair() -> (TestBench, TestBench) {
+    let outside = node(2, WAN_GROUP);
+    *outside.shared.peer_verified_interfaces.lock() = vec![Giid(2)];
+    (node(1, LAN_GROUP), outside)
 }
 
-/// What came of the one frame that has crossed.
-fn carry(from: &mut Bench, to: &mut Bench) -> Result<Outcome, DropReason> {
-    assert_eq!(from.out.crossed.len(), 1);
-    let (interface, mut frame) = from.out.crossed.remove(0);
+/// Delivers the single frame that `from` sent over the fabric to `to`, and returns the result.
+fn deliver_over_fabric(from: &mut TestBench, to: &mut TestBench) -> Result<Outcome, DropReason> {
+    assert_eq!(from.out.fabric_frames.len(), 1);
+    let (interface, mut frame) = from.out.fabric_frames.remove(0);
     let input = InputFrame {
         ingress: to.topology.by_giid(interface).unwrap().port,
         frame: &mut frame,
         offload: Offload::None,
-        stage: Stage::Crossed,
+        stage: Stage::FromPeer,
     };
     to.shards[0].process(input, &mut to.out)
 }
 
-fn replicate(from: &mut Bench, to: &mut Bench) -> Vec<SessionChange> {
+fn replicate(from: &mut TestBench, to: &mut TestBench) -> Vec<SessionChange> {
     let changes = from.changes();
     to.shards[0].install(&changes, &mut to.out);
     changes
 }
 
-fn question() -> Vec<u8> {
+fn request_frame() -> Vec<u8> {
     from_client(SERVER).udp(40_000, 53, b"question")
 }
 
-/// Opens a session, and gives its port.
-fn ask(inside: &mut Bench, outside: &mut Bench) -> u16 {
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
-    assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+/// Sends a request through both nodes, which opens a session. Returns the translated source port.
+fn send_request(inside: &mut TestBench, outside: &mut TestBench) -> u16 {
+    assert_eq!(
+        inside.receive(LAN, request_frame()),
+        Ok(Outcome::SentToPeer)
+    );
+    assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
     source_port(&outside.only_sent().1)
 }
 
 #[test]
-fn the_first_answer_finds_its_session_before_anything_is_replicated() {
+fn first_reply_matches_its_session_before_replication() {
     let (mut inside, mut outside) = pair();
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
-    assert_eq!(inside.out.crossed[0].1, question(), "it crosses as it came");
-    assert_eq!(carry(&mut inside, &mut outside), Ok(Outcome::Sent));
+    assert_eq!(
+        inside.receive(LAN, request_frame()),
+        Ok(Outcome::SentToPeer)
+    );
+    assert_eq!(
+        inside.out.fabric_frames[0].1,
+        request_frame(),
+        "it crosses the fabric unmodified"
+    );
+    assert_eq!(
+        deliver_over_fabric(&mut inside, &mut outside),
+        Ok(Outcome::Sent)
+    );
     let (egress, frame) = outside.only_sent();
     let port = source_port(&frame);
-    let sent = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    let sent = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
     assert_eq!((egress, frame), (WAN, sent.udp(port, 53, b"question")));
     assert_eq!((inside.sessions(), outside.sessions()), (0, 1));
 
     outside
         .receive(WAN, from_server().udp(53, port, b"answer"))
         .unwrap();
-    // The LAN's virtual MAC address would draw the LAN to this node.
-    let sent = Build::new(LAN_DEVICE, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    // Sending from the LAN's virtual MAC address would make the switches send LAN traffic to this node.
+    let sent = FrameBuilder::new(LAN_DEVICE_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(outside.only_sent(), (LAN, sent.udp(53, 40_000, b"answer")));
 }
 
 #[test]
-fn only_the_owner_changes_a_session_and_ends_it() {
+fn only_the_owning_node_updates_and_expires_a_session() {
     let (mut inside, mut outside) = pair();
-    ask(&mut inside, &mut outside);
+    send_request(&mut inside, &mut outside);
     replicate(&mut outside, &mut inside);
-    ask(&mut inside, &mut outside);
+    send_request(&mut inside, &mut outside);
     assert_eq!((inside.sent(), inside.changes()), (Vec::new(), Vec::new()));
 
     for bench in [&mut inside, &mut outside] {
@@ -101,20 +114,20 @@ fn only_the_owner_changes_a_session_and_ends_it() {
 }
 
 #[test]
-fn sessions_go_with_their_group_and_then_nothing_crosses() {
+fn sessions_follow_their_group_and_stop_using_the_fabric() {
     let (mut inside, mut outside) = pair();
-    let port = ask(&mut inside, &mut outside);
+    let port = send_request(&mut inside, &mut outside);
     replicate(&mut outside, &mut inside);
     let epoch = Epoch(0x201);
-    inside.parts[OF_WAN] = Part::Active(epoch);
-    inside.begin();
+    inside.parts[WAN_GROUP] = ForwardingState::Active(epoch);
+    inside.start_batch();
 
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
     assert_eq!(source_port(&inside.only_sent().1), port);
     inside
         .receive(WAN, from_server().udp(53, port, b"answer"))
         .unwrap();
-    assert_eq!(inside.only_sent().1[6..12], LAN_VIRTUAL.0);
+    assert_eq!(inside.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
     let ranks: Vec<_> = inside.changes().iter().map(SessionChange::rank).collect();
     assert_eq!(
         ranks,
@@ -124,31 +137,45 @@ fn sessions_go_with_their_group_and_then_nothing_crosses() {
 }
 
 #[test]
-fn a_packet_crosses_once_or_ends_for_a_reason() {
-    let (mut inside, mut elsewhere) = (node(1, OF_LAN), node(2, GroupId::Third));
-    inside.receive(LAN, question()).unwrap();
-    assert_eq!(carry(&mut inside, &mut elsewhere), Err(DropReason::Standby));
-    assert_eq!(elsewhere.out.crossed, []);
+fn packet_crosses_the_fabric_at_most_once_or_is_dropped_with_a_reason() {
+    let (mut inside, mut elsewhere) = (node(1, LAN_GROUP), node(2, GroupId::Third));
+    inside.receive(LAN, request_frame()).unwrap();
+    assert_eq!(
+        deliver_over_fabric(&mut inside, &mut elsewhere),
+        Err(DropReason::Standby)
+    );
+    assert_eq!(elsewhere.out.fabric_frames, []);
 
     inside.out.full = true;
-    assert_eq!(inside.receive(LAN, question()), Err(DropReason::FabricDown));
+    assert_eq!(
+        inside.receive(LAN, request_frame()),
+        Err(DropReason::FabricDown)
+    );
 }
 
 #[test]
-fn frames_for_the_other_nodes_group_are_not_taken() {
+fn frames_for_the_peer_nodes_group_are_dropped() {
     let (_, mut outside) = pair();
-    assert_eq!(outside.receive(LAN, question()), Err(DropReason::Standby));
+    assert_eq!(
+        outside.receive(LAN, request_frame()),
+        Err(DropReason::Standby)
+    );
     assert_eq!(outside.sessions(), 0);
 }
 
-/// So many questions cross, each with an answer of so many bytes; gives the session's port.
-fn converse(inside: &mut Bench, outside: &mut Bench, questions: usize, answer: usize) -> u16 {
-    let port = ask(inside, outside);
+/// Sends `requests` requests over the fabric, with replies of `answer` bytes. Returns the session's translated port.
+fn exchange_datagrams(
+    inside: &mut TestBench,
+    outside: &mut TestBench,
+    requests: usize,
+    answer: usize,
+) -> u16 {
+    let port = send_request(inside, outside);
     replicate(outside, inside);
-    for _ in 1..questions {
+    for _ in 1..requests {
         let large = from_client(SERVER).udp(40_000, 53, &[0; 1_000]);
-        assert_eq!(inside.receive(LAN, large), Ok(Outcome::Crossed));
-        assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+        assert_eq!(inside.receive(LAN, large), Ok(Outcome::SentToPeer));
+        assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
         let answer = from_server().udp(53, port, &vec![0; answer]);
         assert_eq!(outside.receive(WAN, answer), Ok(Outcome::Sent));
         outside.sent();
@@ -157,45 +184,51 @@ fn converse(inside: &mut Bench, outside: &mut Bench, questions: usize, answer: u
 }
 
 #[test]
-fn an_upload_goes_to_the_node_where_it_comes_in_and_every_packet_has_a_way_meanwhile() {
+fn upload_session_moves_to_its_ingress_node_without_packet_loss() {
     let (mut inside, mut outside) = pair();
-    let port = converse(&mut inside, &mut outside, 1_024, 10);
+    let port = exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
     let answer = || from_server().udp(53, port, b"answer");
     let offer = replicate(&mut outside, &mut inside);
     outside.shards[0].install(&offer, &mut outside.out);
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
     assert_eq!(source_port(&inside.only_sent().1), port);
     assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Sent));
 
     let taken = replicate(&mut inside, &mut outside);
-    assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Crossed));
-    assert_eq!(carry(&mut outside, &mut inside), Ok(Outcome::Sent));
+    assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::SentToPeer));
+    assert_eq!(
+        deliver_over_fabric(&mut outside, &mut inside),
+        Ok(Outcome::Sent)
+    );
     assert_eq!(inside.only_sent().0, LAN);
     let ended = replicate(&mut outside, &mut inside);
-    assert!(matches!(ended[..], [SessionChange::Remove { id, .. }] if id.group() == OF_WAN));
-    // Said again, nothing of it counts.
+    assert!(matches!(ended[..], [SessionChange::Remove { id, .. }] if id.group() == WAN_GROUP));
+    // Installing the same changes again has no effect.
     for bench in [&mut inside, &mut outside] {
         bench.shards[0].install(&[&offer[..], &taken].concat(), &mut bench.out);
         assert_eq!(bench.sessions(), 1);
     }
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Sent));
+    assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
     assert_eq!(inside.counters[0].moved_in.get(), 1);
 }
 
 #[test]
-fn a_short_session_stays_and_so_does_one_among_equals() {
-    for (questions, answer) in [(1_023, 10), (2_048, 1_000)] {
+fn short_or_symmetric_session_does_not_move_between_nodes() {
+    for (requests, answer) in [(1_023, 10), (2_048, 1_000)] {
         let (mut inside, mut outside) = pair();
-        converse(&mut inside, &mut outside, questions, answer);
+        exchange_datagrams(&mut inside, &mut outside, requests, answer);
         replicate(&mut outside, &mut inside);
-        assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+        assert_eq!(
+            inside.receive(LAN, request_frame()),
+            Ok(Outcome::SentToPeer)
+        );
     }
 }
 
 #[test]
-fn an_offer_does_not_raise_a_session_that_has_ended() {
+fn transfer_offer_does_not_recreate_an_expired_session() {
     let (mut inside, mut outside) = pair();
-    converse(&mut inside, &mut outside, 1_024, 10);
+    exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
     let offer = outside.changes();
     outside.advance(Duration::from_hours(1));
     while outside.shards[0].expire(&mut outside.out) {}
@@ -209,24 +242,27 @@ fn an_offer_does_not_raise_a_session_that_has_ended() {
 }
 
 #[test]
-fn nothing_is_offered_to_a_node_that_is_not_known_to_have_a_way() {
+fn session_is_not_offered_to_a_node_that_cannot_reach_its_egress() {
     let (mut inside, mut outside) = pair();
-    outside.shared.reached_from_there.lock().clear();
-    converse(&mut inside, &mut outside, 1_024, 10);
+    outside.shared.peer_verified_interfaces.lock().clear();
+    exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
     replicate(&mut outside, &mut inside);
-    assert_eq!(inside.receive(LAN, question()), Ok(Outcome::Crossed));
+    assert_eq!(
+        inside.receive(LAN, request_frame()),
+        Ok(Outcome::SentToPeer)
+    );
 }
 
 #[test]
-fn a_connection_that_ends_while_it_is_offered_ends_for_its_heir_as_well() {
+fn tcp_reset_during_a_session_transfer_reaches_the_new_owner() {
     const SYN: u8 = 2;
     const RST: u8 = 4;
     const ACK: u8 = 16;
     let (mut inside, mut outside) = pair();
-    let send = |inside: &mut Bench, outside: &mut Bench, flags| {
+    let send = |inside: &mut TestBench, outside: &mut TestBench, flags| {
         let segment = from_client(SERVER).tcp((40_000, 443), flags, 1, 1, b"");
-        assert_eq!(inside.receive(LAN, segment), Ok(Outcome::Crossed));
-        assert_eq!(carry(inside, outside), Ok(Outcome::Sent));
+        assert_eq!(inside.receive(LAN, segment), Ok(Outcome::SentToPeer));
+        assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
         source_port(&outside.sent().pop().unwrap().1)
     };
     let port = send(&mut inside, &mut outside, SYN);

@@ -4,24 +4,24 @@ use std::sync::Arc;
 
 use types::DropReason;
 
-use crate::support::frames::{Build, quoted};
+use crate::support::frames::{FrameBuilder, quoted};
 use crate::support::plan::routes;
 use crate::support::{
-    Bench, CLIENT, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL,
-    from_client,
+    CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, WAN,
+    WAN_VIRTUAL_MAC, from_client,
 };
 
 const REMOTE: &str = "198.18.0.9";
 
 #[test]
 fn one_direction_of_a_flow_is_enough_behind_one_interface() {
-    let mut bench = Bench::edited(1, |plan| {
+    let mut bench = TestBench::edited(1, |plan| {
         plan.fib = Arc::new(routes(&[("198.18.0.0/16", 1, "192.0.2.7")]));
     });
-    bench.know(&[(1, "192.0.2.7", DMZ_MAC)]);
-    bench.begin();
+    bench.set_neighbors(&[(1, "192.0.2.7", DMZ_MAC)]);
+    bench.start_batch();
     let host = from_client(REMOTE);
-    let direct = Build::new(DMZ_MAC, DMZ_MAC, REMOTE, CLIENT).udp(5_000, 53, b"x");
+    let direct = FrameBuilder::new(DMZ_MAC, DMZ_MAC, REMOTE, CLIENT).udp(5_000, 53, b"x");
     for frame in [
         host.tcp((40_000, 443), 0x02, 1, 0, b""),
         host.tcp((40_000, 443), 0x10, 2, 10, b""),
@@ -29,7 +29,7 @@ fn one_direction_of_a_flow_is_enough_behind_one_interface() {
         host.echo(false, 7, b"pong"),
         host.icmp(3, 3, &quoted(&direct)),
     ] {
-        assert_eq!(bench.pass(LAN, frame)[..6], DMZ_MAC.0);
+        assert_eq!(bench.assert_forwarded(LAN, frame)[..6], DMZ_MAC.0);
     }
     assert_eq!(bench.sessions_after(1_800), 2);
 }
@@ -37,17 +37,17 @@ fn one_direction_of_a_flow_is_enough_behind_one_interface() {
 #[test]
 fn a_public_service_does_not_make_the_router_a_relay() {
     for source_nat in [true, false] {
-        let mut bench = Bench::edited(1, |plan| {
+        let mut bench = TestBench::edited(1, |plan| {
             plan.fib = Arc::new(routes(&[("0.0.0.0/0", 2, SERVER)]));
             plan.interfaces[1].source_nat = source_nat;
             plan.interfaces[2].source_nat = source_nat;
         });
         for (port, mac, source) in [
-            (WAN, WAN_VIRTUAL, SERVER),
-            (WAN, WAN_VIRTUAL, "198.19.0.1"),
-            (DMZ, DMZ_DEVICE, "198.19.0.1"),
+            (WAN, WAN_VIRTUAL_MAC, SERVER),
+            (WAN, WAN_VIRTUAL_MAC, "198.19.0.1"),
+            (DMZ, DMZ_DEVICE_MAC, "198.19.0.1"),
         ] {
-            let frame = Build::new(SERVER_MAC, mac, source, REMOTE).udp(5_000, 53, b"x");
+            let frame = FrameBuilder::new(SERVER_MAC, mac, source, REMOTE).udp(5_000, 53, b"x");
             assert_eq!(bench.receive(port, frame), Err(DropReason::RelayDenied));
         }
     }
@@ -56,18 +56,20 @@ fn a_public_service_does_not_make_the_router_a_relay() {
 #[test]
 fn a_reply_may_arrive_on_another_uplink_of_the_same_tenant() {
     for tenant in [None, Some("guests")] {
-        let mut bench = Bench::edited(1, |plan| {
+        let mut bench = TestBench::edited(1, |plan| {
             plan.fib = Arc::new(routes(&[("0.0.0.0/0", 2, SERVER)]));
             plan.interfaces[1].source_nat = false;
             plan.interfaces[2].tenant = tenant.map(Into::into);
         });
-        bench.pass(LAN, from_client(REMOTE).udp(40_000, 53, b"x"));
-        let reply = Build::new(DMZ_MAC, DMZ_DEVICE, REMOTE, CLIENT).udp(53, 40_000, b"y");
+        bench.assert_forwarded(LAN, from_client(REMOTE).udp(40_000, 53, b"x"));
+        let reply =
+            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, REMOTE, CLIENT).udp(53, 40_000, b"y");
         assert_eq!(
             bench.receive(DMZ, reply).err(),
             tenant.map(|_| DropReason::MartianSource)
         );
-        let forged = Build::new(SERVER_MAC, WAN_VIRTUAL, CLIENT, DMZ_HOST).udp(40_000, 53, b"x");
+        let forged =
+            FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, CLIENT, DMZ_HOST).udp(40_000, 53, b"x");
         assert_eq!(bench.receive(WAN, forged), Err(DropReason::MartianSource));
     }
 }

@@ -4,33 +4,34 @@ use std::time::Duration;
 
 use types::DropReason;
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    Bench, DMZ_HOST, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_other_client,
-    from_server, source_port,
+    DMZ_HOST, LAN, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client,
+    from_other_client, from_server, source_port,
 };
 
-fn send(bench: &mut Bench, from: u16, to: u16) -> u16 {
-    source_port(&bench.pass(LAN, from_client(SERVER).udp(from, to, b"x")))
+fn send(bench: &mut TestBench, from: u16, to: u16) -> u16 {
+    source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(from, to, b"x")))
 }
 
-fn open_and_close(bench: &mut Bench, port: u16) {
+fn open_and_close(bench: &mut TestBench, port: u16) {
     let outside = bench.handshake(port);
-    bench.pass(WAN, from_server().tcp((443, outside), 0x11, 10, 2, b""));
-    bench.pass(LAN, from_client(SERVER).tcp((port, 443), 0x11, 2, 11, b""));
-    bench.pass(WAN, from_server().tcp((443, outside), 0x10, 11, 3, b""));
+    bench.assert_forwarded(WAN, from_server().tcp((443, outside), 0x11, 10, 2, b""));
+    bench.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x11, 2, 11, b""));
+    bench.assert_forwarded(WAN, from_server().tcp((443, outside), 0x10, 11, 3, b""));
 }
 
 #[test]
 fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
-    let mut first = Bench::edited(4, |plan| plan.limits.max_sessions = 10_000);
+    let mut first = TestBench::edited(4, |plan| plan.limits.max_sessions = 10_000);
     let flows: Vec<_> = (10_000..14_000)
         .map(|port| (port, send(&mut first, port, 1 + port % 20)))
         .collect();
     let mut second = first.fail_over();
     for bench in [&mut first, &mut second] {
         for (inside, outside) in &flows {
-            let reply = bench.pass(WAN, from_server().udp(1 + inside % 20, *outside, b"y"));
+            let reply =
+                bench.assert_forwarded(WAN, from_server().udp(1 + inside % 20, *outside, b"y"));
             assert_eq!(reply[36..38], inside.to_be_bytes());
         }
     }
@@ -39,7 +40,7 @@ fn ports_are_shared_between_destinations_on_every_shard_and_after_a_takeover() {
 /// UDP hole punching needs RFC 4787 REQ-1.
 #[test]
 fn a_shared_port_is_the_same_for_every_destination() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     for port in 10_000..10_512 {
         send(&mut bench, port, 53);
     }
@@ -52,7 +53,7 @@ fn a_shared_port_is_the_same_for_every_destination() {
 #[test]
 fn closed_connections_make_room_and_open_ones_stay() {
     for (max_sessions, max_per_host) in [(1_000, None), (100, None), (1_000, Some(100))] {
-        let mut bench = Bench::edited(1, |plan| {
+        let mut bench = TestBench::edited(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
         });
@@ -60,7 +61,8 @@ fn closed_connections_make_room_and_open_ones_stay() {
         for port in 10_000..13_000 {
             open_and_close(&mut bench, port);
         }
-        let data = bench.pass(WAN, from_server().tcp((443, open), 0x10, 10, 2, b"data"));
+        let data =
+            bench.assert_forwarded(WAN, from_server().tcp((443, open), 0x10, 10, 2, b"data"));
         assert_eq!(data[36..38], 9_000_u16.to_be_bytes());
     }
 }
@@ -72,7 +74,7 @@ fn a_flooding_host_is_refused_and_another_is_not() {
         (400, None, DropReason::SessionTableFull),
         (1_000, Some(100), DropReason::HostLimit),
     ] {
-        let mut bench = Bench::edited(1, |plan| {
+        let mut bench = TestBench::edited(1, |plan| {
             plan.limits.max_sessions = max_sessions;
             plan.limits.max_per_host = max_per_host;
         });
@@ -81,24 +83,24 @@ fn a_flooding_host_is_refused_and_another_is_not() {
             bench.sent();
             if port >= 10_960 {
                 assert_eq!(result, Err(reason));
-                bench.pass(LAN, from_other_client().udp(port, 53, b"x"));
+                bench.assert_forwarded(LAN, from_other_client().udp(port, 53, b"x"));
             }
         }
     }
 }
 
 /// A node with a table of 100 sessions, of which the client has `count` established connections. Returns their outside ports.
-fn busy_client(count: u16) -> (Bench, Vec<u16>) {
-    let mut bench = Bench::edited(1, |plan| plan.limits.max_sessions = 100);
+fn busy_client(count: u16) -> (TestBench, Vec<u16>) {
+    let mut bench = TestBench::edited(1, |plan| plan.limits.max_sessions = 100);
     let ports = (0..count).map(|it| bench.handshake(10_000 + it)).collect();
     (bench, ports)
 }
 
 /// Sends one datagram from each of 200 WAN hosts to the DMZ, and returns how many open a session.
-fn flood_from_wan(bench: &mut Bench) -> usize {
+fn flood_from_wan(bench: &mut TestBench) -> usize {
     let is_admitted = |host: &u16| {
         let source = format!("203.0.113.{}", 30 + host);
-        let frame = Build::new(SERVER_MAC, WAN_VIRTUAL, &source, DMZ_HOST);
+        let frame = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, &source, DMZ_HOST);
         let result = bench.receive(WAN, frame.udp(20_000, 5_000, b"x"));
         bench.sent();
         assert!(matches!(result, Ok(_) | Err(DropReason::SessionTableFull)));
@@ -108,7 +110,7 @@ fn flood_from_wan(bench: &mut Bench) -> usize {
 }
 
 /// How many of the client's connections still carry data.
-fn surviving(bench: &mut Bench, ports: &[u16]) -> usize {
+fn surviving(bench: &mut TestBench, ports: &[u16]) -> usize {
     let is_alive = |port: &&u16| {
         let data = from_server().tcp((443, **port), 0x10, 10, 2, b"data");
         let result = bench.receive(WAN, data);
@@ -132,14 +134,14 @@ fn an_internal_host_replaces_established_sessions_only_if_none_is_unanswered() {
     for (established, left) in [(60, 60), (100, 99)] {
         let (mut bench, ports) = busy_client(established);
         flood_from_wan(&mut bench);
-        bench.pass(LAN, from_other_client().udp(9_000, 53, b"x"));
+        bench.assert_forwarded(LAN, from_other_client().udp(9_000, 53, b"x"));
         assert_eq!(surviving(&mut bench, &ports), left);
     }
 }
 
 #[test]
 fn the_table_grows_and_shrinks_without_losing_sessions() {
-    let mut bench = Bench::edited(1, |plan| plan.limits.max_sessions = 10);
+    let mut bench = TestBench::edited(1, |plan| plan.limits.max_sessions = 10);
     let outside = send(&mut bench, 9_000, 53);
     for max_sessions in [500, 10] {
         let mut plan = bench.topology.plan.clone();
@@ -159,14 +161,14 @@ fn the_table_grows_and_shrinks_without_losing_sessions() {
 
 #[test]
 fn closed_and_reset_connections_have_their_own_timeouts() {
-    let mut bench = Bench::edited(1, |plan| {
+    let mut bench = TestBench::edited(1, |plan| {
         plan.limits.tcp_time_wait = Duration::from_secs(5);
         plan.limits.tcp_closing = Duration::from_secs(20);
     });
     open_and_close(&mut bench, 10_000);
     for (port, flags) in [(10_001, 0x04), (10_002, 0x11)] {
         bench.handshake(port);
-        bench.pass(LAN, from_client(SERVER).tcp((port, 443), flags, 2, 10, b""));
+        bench.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), flags, 2, 10, b""));
     }
     assert_eq!(
         [4, 2, 15, 1_000].map(|it| bench.sessions_after(it)),

@@ -8,13 +8,14 @@ use session::policy::{
     Action, Condition, FirewallRule, FlowMatch, NatRules, RangeSet, RateLimit, Scope, ServiceInput,
     interface_key, transport_key,
 };
-use types::{Coverage, DropReason, Giid, GroupId, Protocol};
+use types::{DropReason, Giid, GroupId, Protocol, SessionSyncState};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_HOST, DMZ_HOST_V6, EXTERNAL, GATEWAY, LAN,
-    LAN_VIRTUAL_V6, SERVER, SERVER_MAC, UTILITY, WAN, WAN_VIRTUAL, from_client, from_server,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY, LAN,
+    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC,
+    from_client, from_server,
 };
 
 const SYN: u8 = 0x02;
@@ -25,8 +26,8 @@ fn internet() -> ServiceInput {
     service("0.0.0.0/0", vec![uplink(SERVER, 1, 1)])
 }
 
-fn site(services: Vec<ServiceInput>, rules: Vec<FirewallRule>) -> Bench {
-    let mut bench = Bench::edited(1, |_| {});
+fn site(services: Vec<ServiceInput>, rules: Vec<FirewallRule>) -> TestBench {
+    let mut bench = TestBench::edited(1, |_| {});
     bench.commit(services, NatRules::default());
     bench.commit_firewall(rules);
     bench
@@ -44,7 +45,7 @@ fn to(prefix: &str, action: Action) -> FirewallRule {
     FirewallRule::new(10, action, conditions, prefix)
 }
 
-fn udp(bench: &mut Bench, destination: &str, port: u16) -> Result<Outcome, DropReason> {
+fn udp(bench: &mut TestBench, destination: &str, port: u16) -> Result<Outcome, DropReason> {
     bench.receive(LAN, from_client(destination).udp(port, 53, b""))
 }
 
@@ -107,7 +108,7 @@ fn rules_see_the_translated_destination() {
         (port(80), Err(DropReason::FirewallDropped)),
         (port(8080), Ok(Outcome::Sent)),
     ] {
-        let mut bench = site(vec![forward(EXTERNAL, 8080, &[CLIENT])], vec![rule]);
+        let mut bench = site(vec![forward(EXTERNAL_IP, 8080, &[CLIENT])], vec![rule]);
         assert_eq!(
             bench.receive(WAN, from_server().udp(9, 8080, b"")),
             expected
@@ -128,7 +129,7 @@ fn reject_answers_with_a_reset_or_an_administrative_prohibition() {
         assert_eq!(udp(&mut bench, destination, 1), rejected);
         assert_eq!(bench.only_sent().1[34..36], [3, 13]);
     }
-    let v6 = Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, DMZ_HOST_V6);
+    let v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6);
     assert_eq!(bench.receive(LAN, v6.udp(1, 53, b"")), rejected);
     assert_eq!(bench.only_sent().1[54..56], [1, 1]);
 }
@@ -136,15 +137,24 @@ fn reject_answers_with_a_reset_or_an_administrative_prohibition() {
 #[test]
 fn reject_is_silent_for_resets_spoofed_sources_and_sessions_that_may_still_arrive() {
     let mut bench = site(vec![internet()], vec![everything(Action::Reject)]);
-    let spoofed = Build::new(CLIENT_MAC, crate::support::LAN_VIRTUAL, DMZ_HOST, REMOTE);
+    let spoofed = FrameBuilder::new(
+        CLIENT_MAC,
+        crate::support::LAN_VIRTUAL_MAC,
+        DMZ_HOST,
+        REMOTE,
+    );
     let segment = |flags| from_client(REMOTE).tcp((1, 25), flags, 7, 1, b"");
     for frame in [segment(RST), spoofed.udp(1, 53, b"")] {
         assert!(bench.receive(LAN, frame).is_err());
     }
-    bench.shared.cover(GroupId::First, Coverage::CatchingUp);
+    bench
+        .shared
+        .set_coverage(GroupId::First, SessionSyncState::CatchingUp);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
     assert_eq!(bench.sent(), []);
-    bench.shared.cover(GroupId::First, Coverage::Complete);
+    bench
+        .shared
+        .set_coverage(GroupId::First, SessionSyncState::Complete);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
     assert_eq!(bench.only_sent().1[47] & RST, RST);
 }
@@ -157,7 +167,7 @@ fn a_rate_limit_counts_only_new_sessions() {
         ..everything(Action::Allow)
     }];
     let mut bench = site(vec![internet()], rules.clone());
-    let passed = |bench: &mut Bench| {
+    let passed = |bench: &mut TestBench| {
         (1..=20)
             .filter(|it| udp(bench, REMOTE, *it).is_ok())
             .count()
@@ -192,7 +202,7 @@ fn deleting_a_service_ends_its_sessions_although_a_wider_one_matches() {
     let inner_route =
         crate::support::plan::routes(&[("198.19.0.0/24", 3, DMZ_HOST), ("0.0.0.0/0", 2, SERVER)]);
     for destination in [DMZ_HOST, REMOTE] {
-        let mut bench = Bench::edited(1, |plan| plan.fib = Arc::new(inner_route.clone()));
+        let mut bench = TestBench::edited(1, |plan| plan.fib = Arc::new(inner_route.clone()));
         let inside = [
             service("198.51.100.0/24", Vec::new()),
             service("198.19.0.0/24", Vec::new()),
@@ -224,7 +234,7 @@ fn a_session_keeps_a_backup_uplink_only_while_policy_permits_that_uplink() {
         (routes(3), vec![by_backup], 0),
         (vec![internet()], Vec::new(), 0),
     ] {
-        let mut bench = Bench::with_rules(routes(1), two_uplinks());
+        let mut bench = TestBench::with_rules(routes(1), two_uplinks());
         assert_eq!(udp(&mut bench, REMOTE, 1), Ok(Outcome::Sent));
         bench.commit(services, two_uplinks());
         bench.commit_firewall(rules);
@@ -236,24 +246,30 @@ fn a_session_keeps_a_backup_uplink_only_while_policy_permits_that_uplink() {
 #[test]
 fn an_uplink_reaches_only_uplink_addresses_unless_a_rule_allows_more() {
     let mut bench = site(vec![internet()], Vec::new());
-    let ping = |to| Build::new(SERVER_MAC, WAN_VIRTUAL, SERVER, to).echo(true, 1, b"");
-    for inner in [GATEWAY, UTILITY] {
+    let ping = |to| FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, to).echo(true, 1, b"");
+    for inner in [GATEWAY, UTILITY_IP] {
         assert_eq!(
             bench.receive(WAN, ping(inner)),
             Err(DropReason::UnsolicitedInbound)
         );
-        let syn = Build::new(SERVER_MAC, WAN_VIRTUAL, SERVER, inner).tcp((1, 22), SYN, 1, 0, b"");
+        let syn = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, inner).tcp(
+            (1, 22),
+            SYN,
+            1,
+            0,
+            b"",
+        );
         assert_eq!(bench.receive(WAN, syn), Err(DropReason::UnsolicitedInbound));
     }
     assert_eq!(bench.sent(), []);
-    assert_eq!(bench.receive(WAN, ping(EXTERNAL)), Ok(Outcome::Sent));
+    assert_eq!(bench.receive(WAN, ping(EXTERNAL_IP)), Ok(Outcome::Sent));
     bench.commit_firewall(vec![
         to("192.0.2.1/32", Action::Allow),
         everything(Action::Drop),
     ]);
     assert_eq!(bench.receive(WAN, ping(GATEWAY)), Ok(Outcome::Sent));
     assert_eq!(
-        bench.receive(WAN, ping(EXTERNAL)),
+        bench.receive(WAN, ping(EXTERNAL_IP)),
         Err(DropReason::FirewallDropped)
     );
 }

@@ -1,4 +1,4 @@
-//! Fragmented datagrams: keyed by their first fragment, whatever the order, translated alike.
+//! Tests that fragments are matched by their first fragment and translated consistently, in any order of arrival.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use forwarding::Outcome;
 use types::DropReason;
 
 use crate::first_packets::open_all;
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    Bench, EXTERNAL, LAN, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, source_port,
+    EXTERNAL_IP, LAN, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, source_port,
 };
 
 /// Three fragments of one datagram from the client to the server.
@@ -22,12 +22,12 @@ fn fragments() -> [Vec<u8>; 3] {
     ]
 }
 
-/// The same as they leave.
-fn translated(external: u16) -> [Vec<u8>; 3] {
+/// The three fragments as expected after source NAT to port `external`.
+fn translated_fragments(external: u16) -> [Vec<u8>; 3] {
     // The client's identification plus its offset.
-    let build = Build {
+    let build = FrameBuilder {
         id: 0x5023,
-        ..Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63)
+        ..FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63)
     };
     let datagram = build.datagram(external, 53, &[9; 100]);
     [
@@ -39,18 +39,21 @@ fn translated(external: u16) -> [Vec<u8>; 3] {
 
 #[test]
 fn later_fragments_follow_the_first_through_nat() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     for fragment in fragments() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Sent));
     }
     let sent = bench.sent();
     let external = source_port(&sent[0].1);
-    assert_eq!(sent, translated(external).map(|frame| (WAN, frame)));
+    assert_eq!(
+        sent,
+        translated_fragments(external).map(|frame| (WAN, frame))
+    );
 }
 
 #[test]
-fn later_fragments_wait_for_a_first_that_was_overtaken() {
-    let mut bench = Bench::active();
+fn later_fragments_are_held_until_the_first_fragment_arrives() {
+    let mut bench = TestBench::active();
     let [first, second, third] = fragments();
     assert_eq!(bench.receive(LAN, third), Ok(Outcome::Waiting));
     assert_eq!(bench.receive(LAN, second), Ok(Outcome::Waiting));
@@ -58,13 +61,13 @@ fn later_fragments_wait_for_a_first_that_was_overtaken() {
     assert_eq!(bench.receive(LAN, first), Ok(Outcome::Sent));
 
     let sent = bench.sent();
-    let [first, second, third] = translated(source_port(&sent[0].1));
+    let [first, second, third] = translated_fragments(source_port(&sent[0].1));
     assert_eq!(sent, [(WAN, first), (WAN, third), (WAN, second)]);
 }
 
 #[test]
-fn fragments_whose_first_never_comes_are_counted() {
-    let mut bench = Bench::active();
+fn fragments_without_a_first_fragment_are_counted_as_drops() {
+    let mut bench = TestBench::active();
     let [_, second, third] = fragments();
     for fragment in [second, third] {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
@@ -77,7 +80,7 @@ fn fragments_whose_first_never_comes_are_counted() {
 
 #[test]
 fn fragments_of_a_refused_datagram_are_refused() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let build = from_client("198.51.100.66");
     let datagram = build.datagram(1, 2, &[0; 64]);
     let first = build.clone().fragment(0, true).ip(17, &datagram[..40]);
@@ -92,25 +95,28 @@ fn fragments_of_a_refused_datagram_are_refused() {
 
 #[test]
 fn later_fragments_queue_behind_a_queued_first_fragment() {
-    let mut bench = Bench::active();
-    bench.shards[0].crowd(true);
+    let mut bench = TestBench::active();
+    bench.shards[0].set_overloaded(true);
     for fragment in fragments() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
     }
     assert_eq!(open_all(&mut bench), [Ok(Outcome::Sent); 3]);
     let sent = bench.sent();
     let external = source_port(&sent[0].1);
-    assert_eq!(sent, translated(external).map(|frame| (WAN, frame)));
+    assert_eq!(
+        sent,
+        translated_fragments(external).map(|frame| (WAN, frame))
+    );
 }
 
 #[test]
 fn a_queued_later_fragment_opens_no_session() {
-    let mut bench = Bench::active();
-    bench.shards[0].crowd(true);
+    let mut bench = TestBench::active();
+    bench.shards[0].set_overloaded(true);
     for fragment in fragments() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
     }
-    bench.shards[0].next_first().unwrap();
+    bench.shards[0].pop_first_packet().unwrap();
     assert_eq!(
         open_all(&mut bench),
         [Err(DropReason::FragmentWithoutFirst); 2]

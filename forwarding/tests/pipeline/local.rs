@@ -1,17 +1,17 @@
-//! ARP, neighbour discovery and ICMP for addresses of ours, on both roles.
+//! Tests of ARP, Neighbor Discovery and ICMP for the router's own addresses, on the active and the standby node.
 
 use forwarding::Outcome;
-use neighbor::{Event, Heard};
+use neighbor::{Event, MessageKind};
 use types::{DropReason, Giid, MacAddr};
 
-use crate::support::frames::{Build, arp, quoted, solicitation};
+use crate::support::frames::{FrameBuilder, arp, quoted, solicitation};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, EXTERNAL, GATEWAY,
-    GATEWAY_V6, LAN, LAN_DEVICE, LAN_VIRTUAL, LAN_VIRTUAL_V6, SERVER, UTILITY, WAN, from_client,
-    from_server,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, GATEWAY,
+    GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
+    UTILITY_IP, WAN, from_client, from_server,
 };
 
-fn request(target: &str) -> Vec<u8> {
+fn arp_request(target: &str) -> Vec<u8> {
     arp(
         1,
         MacAddr::BROADCAST,
@@ -22,28 +22,44 @@ fn request(target: &str) -> Vec<u8> {
 
 #[test]
 fn the_active_node_answers_arp_for_the_virtual_address_with_the_virtual_mac() {
-    let mut bench = Bench::active();
-    assert_eq!(bench.receive(LAN, request(GATEWAY)), Ok(Outcome::Sent));
-    let expected = arp(2, CLIENT_MAC, (LAN_VIRTUAL, GATEWAY), (CLIENT_MAC, CLIENT));
+    let mut bench = TestBench::active();
+    assert_eq!(bench.receive(LAN, arp_request(GATEWAY)), Ok(Outcome::Sent));
+    let expected = arp(
+        2,
+        CLIENT_MAC,
+        (LAN_VIRTUAL_MAC, GATEWAY),
+        (CLIENT_MAC, CLIENT),
+    );
     assert_eq!(bench.only_sent(), (LAN, expected));
-    // Who asks is going to be answered: the actor hears of it.
-    let heard = Event::Heard {
+    // The requester is about to receive traffic, so its address is reported to the neighbour task.
+    let received = Event::Received {
         interface: Giid(1),
         ip: CLIENT.parse().unwrap(),
         mac: CLIENT_MAC,
-        kind: Heard::Request,
+        kind: MessageKind::Request,
     };
-    assert_eq!(bench.out.told, [heard]);
+    assert_eq!(bench.out.neighbor_events, [received]);
 }
 
 #[test]
 fn on_standby_only_the_nodes_own_addresses_answer_arp() {
-    let mut bench = Bench::standby();
-    assert_eq!(bench.receive(LAN, request(GATEWAY)), Ok(Outcome::Consumed));
-    assert!(bench.sent().is_empty() && bench.out.told.is_empty());
+    let mut bench = TestBench::standby();
+    assert_eq!(
+        bench.receive(LAN, arp_request(GATEWAY)),
+        Ok(Outcome::Consumed)
+    );
+    assert!(bench.sent().is_empty() && bench.out.neighbor_events.is_empty());
 
-    assert_eq!(bench.receive(LAN, request(UTILITY)), Ok(Outcome::Sent));
-    let expected = arp(2, CLIENT_MAC, (LAN_DEVICE, UTILITY), (CLIENT_MAC, CLIENT));
+    assert_eq!(
+        bench.receive(LAN, arp_request(UTILITY_IP)),
+        Ok(Outcome::Sent)
+    );
+    let expected = arp(
+        2,
+        CLIENT_MAC,
+        (LAN_DEVICE_MAC, UTILITY_IP),
+        (CLIENT_MAC, CLIENT),
+    );
     assert_eq!(bench.only_sent(), (LAN, expected));
 
     let of_dmz = arp(
@@ -56,31 +72,39 @@ fn on_standby_only_the_nodes_own_addresses_answer_arp() {
     let expected = arp(
         2,
         DMZ_MAC,
-        (DMZ_DEVICE, "198.51.100.1"),
+        (DMZ_DEVICE_MAC, "198.51.100.1"),
         (DMZ_MAC, DMZ_HOST),
     );
     assert_eq!(bench.only_sent(), (DMZ, expected));
 }
 
 #[test]
-fn nobody_answers_for_an_address_of_another_interface_or_host() {
-    let mut bench = Bench::active();
-    for target in [EXTERNAL, "192.0.2.77"] {
-        assert_eq!(bench.receive(LAN, request(target)), Ok(Outcome::Consumed));
+fn arp_for_an_address_of_another_interface_or_host_is_not_answered() {
+    let mut bench = TestBench::active();
+    for target in [EXTERNAL_IP, "192.0.2.77"] {
+        assert_eq!(
+            bench.receive(LAN, arp_request(target)),
+            Ok(Outcome::Consumed)
+        );
     }
     assert!(bench.sent().is_empty());
 }
 
 #[test]
-fn replies_and_announcements_reach_the_neighbour_actor_but_claims_of_our_address_do_not() {
-    let mut bench = Bench::active();
+fn arp_replies_and_gratuitous_arp_update_neighbors_but_address_conflicts_do_not() {
+    let mut bench = TestBench::active();
     let gratuitous = arp(
         1,
         MacAddr::BROADCAST,
         (CLIENT_MAC, CLIENT),
         (MacAddr::ZERO, CLIENT),
     );
-    let reply = arp(2, LAN_VIRTUAL, (CLIENT_MAC, CLIENT), (LAN_VIRTUAL, GATEWAY));
+    let reply = arp(
+        2,
+        LAN_VIRTUAL_MAC,
+        (CLIENT_MAC, CLIENT),
+        (LAN_VIRTUAL_MAC, GATEWAY),
+    );
     let claim = arp(
         2,
         MacAddr::BROADCAST,
@@ -92,19 +116,20 @@ fn replies_and_announcements_reach_the_neighbour_actor_but_claims_of_our_address
     }
     let kinds: Vec<_> = bench
         .out
-        .told
+        .neighbor_events
         .iter()
         .map(|event| match event {
-            Event::Heard { kind, .. } => *kind,
+            Event::Received { kind, .. } => *kind,
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(kinds, [Heard::Gratuitous, Heard::Reply]);
+    assert_eq!(kinds, [MessageKind::Gratuitous, MessageKind::Reply]);
 }
 
-/// A host with the gateway's address, or a second active router: both are heard, by the active node alone.
+/// The conflict may come from a host with the gateway's address or from a second active router. Only the active node
+/// reports it.
 #[test]
-fn whoever_claims_a_virtual_address_is_noted() {
+fn conflict_on_a_virtual_address_is_reported() {
     let claim = |mac, ip, operation| {
         arp(
             operation,
@@ -116,26 +141,26 @@ fn whoever_claims_a_virtual_address_is_noted() {
     let solicits = solicitation(CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
     let frames = [
         claim(CLIENT_MAC, GATEWAY, 1),
-        claim(LAN_VIRTUAL, GATEWAY, 2),
+        claim(LAN_VIRTUAL_MAC, GATEWAY, 2),
         claim(CLIENT_MAC, CLIENT, 1),
-        // That one stays with its node.
-        claim(CLIENT_MAC, UTILITY, 1),
+        // The utility address belongs to one node, and is not a virtual address.
+        claim(CLIENT_MAC, UTILITY_IP, 1),
         solicits,
     ];
-    let mut standby = Bench::standby();
-    let mut active = Bench::active();
+    let mut standby = TestBench::standby();
+    let mut active = TestBench::active();
     for frame in frames {
         let _dropped = standby.receive(LAN, frame.clone());
         let _dropped = active.receive(LAN, frame);
     }
-    assert!(standby.out.claimed.is_empty());
+    assert!(standby.out.address_conflicts.is_empty());
     let contested = [
         (CLIENT_MAC, GATEWAY, false),
-        (LAN_VIRTUAL, GATEWAY, true),
+        (LAN_VIRTUAL_MAC, GATEWAY, true),
         (CLIENT_MAC, GATEWAY_V6, false),
     ];
     let contested = contested.map(|(mac, ip, is_our_mac)| (mac, ip.parse().unwrap(), is_our_mac));
-    let claims = active.out.claimed.iter();
+    let claims = active.out.address_conflicts.iter();
     let claims: Vec<_> = claims
         .map(|claim| (claim.mac, claim.ip, claim.is_our_mac))
         .collect();
@@ -145,25 +170,25 @@ fn whoever_claims_a_virtual_address_is_noted() {
 /// RFC 4861 §7.2.4, with RFC 9568 §8.2.2's MAC address: router, solicited, override.
 #[test]
 fn the_active_node_answers_solicitations_for_the_virtual_address() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let asked = solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Sent));
     let (port, sent) = bench.only_sent();
 
-    let mut build = Build::new(LAN_VIRTUAL_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
+    let mut build = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
     build.ttl = 255;
     build.tos = 0xc0;
     let target: std::net::Ipv6Addr = GATEWAY_V6.parse().unwrap();
     let mut body = vec![0xe0, 0, 0, 0];
     body.extend(target.octets());
     body.extend([2, 1]);
-    body.extend(LAN_VIRTUAL_V6.0);
+    body.extend(LAN_VIRTUAL_MAC_V6.0);
     assert_eq!((port, sent), (LAN, build.icmp(136, 0, &body)));
 }
 
 #[test]
 fn on_standby_solicitations_for_the_virtual_address_are_not_answered() {
-    let mut bench = Bench::standby();
+    let mut bench = TestBench::standby();
     let asked = solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Consumed));
     assert!(bench.sent().is_empty());
@@ -171,29 +196,29 @@ fn on_standby_solicitations_for_the_virtual_address_are_not_answered() {
 
 #[test]
 fn the_gateway_answers_pings() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let ping = from_client(GATEWAY).echo(true, 5, b"abcd");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
-    let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, GATEWAY, CLIENT);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT);
     assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 5, b"abcd")));
 
-    let mut v6 = Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, GATEWAY_V6);
+    let mut v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, GATEWAY_V6);
     v6.ttl = 9;
     let ping = v6.echo(true, 6, b"abcd");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
-    let expected = Build::new(LAN_VIRTUAL_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
     assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 6, b"abcd")));
 }
 
 #[test]
 fn on_standby_only_the_utility_address_answers_pings() {
-    let mut bench = Bench::standby();
-    let mut build = Build::new(CLIENT_MAC, LAN_DEVICE, CLIENT, UTILITY);
+    let mut bench = TestBench::standby();
+    let mut build = FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP);
     assert_eq!(
         bench.receive(LAN, build.echo(true, 5, b"abcd")),
         Ok(Outcome::Sent)
     );
-    let expected = Build::new(LAN_DEVICE, CLIENT_MAC, UTILITY, CLIENT);
+    let expected = FrameBuilder::new(LAN_DEVICE_MAC, CLIENT_MAC, UTILITY_IP, CLIENT);
     assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 5, b"abcd")));
 
     build.dst = GATEWAY.parse().unwrap();
@@ -204,8 +229,8 @@ fn on_standby_only_the_utility_address_answers_pings() {
 }
 
 #[test]
-fn nobody_listens_at_the_gateway_and_it_says_so() {
-    let mut bench = Bench::active();
+fn closed_gateway_port_returns_port_unreachable_or_tcp_reset() {
+    let mut bench = TestBench::active();
     let frame = from_client(GATEWAY).udp(40_000, 33_434, b"x");
     assert_eq!(
         bench.receive(LAN, frame.clone()),
@@ -218,15 +243,15 @@ fn nobody_listens_at_the_gateway_and_it_says_so() {
     let syn = from_client(GATEWAY).tcp((40_000, 22), 0x02, 100, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Err(DropReason::NoService));
     let (_, sent) = bench.only_sent();
-    let mut reset = Build::new(LAN_VIRTUAL, CLIENT_MAC, GATEWAY, CLIENT);
+    let mut reset = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT);
     reset.dont_fragment = true;
     let expected = reset.tcp((22, 40_000), 0x14, 0, 101, b"");
     assert_eq!(sent[34..48], expected[34..48]);
 }
 
 #[test]
-fn scans_of_the_translated_address_get_no_answer() {
-    let mut bench = Bench::active();
+fn port_scans_of_the_nat_address_get_no_reply() {
+    let mut bench = TestBench::active();
     let syn = from_server().tcp((40_000, 22), 0x02, 100, 0, b"");
     let udp = from_server().udp(40_000, 53, b"x");
     let reply = from_server().echo(false, 9, b"x");
@@ -243,9 +268,9 @@ fn scans_of_the_translated_address_get_no_answer() {
 }
 
 #[test]
-fn bfd_is_left_to_its_own_socket() {
-    let mut bench = Bench::active();
-    let to_us = || Build::new(CLIENT_MAC, LAN_DEVICE, CLIENT, UTILITY).ttl(255);
+fn bfd_packets_are_left_to_the_bfd_socket() {
+    let mut bench = TestBench::active();
+    let to_us = || FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP).ttl(255);
     for port in [3784, 4784] {
         let control = to_us().udp(50_000, port, &[0x20, 0xc0, 3, 24]);
         assert_eq!(bench.receive(LAN, control), Ok(Outcome::Consumed));
@@ -253,14 +278,15 @@ fn bfd_is_left_to_its_own_socket() {
     assert!(bench.sent().is_empty());
     let other = to_us().udp(50_000, 3785, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::NoService));
-    assert_eq!(bench.sent().len(), 1, "its sender is told");
+    assert_eq!(bench.sent().len(), 1, "the sender gets an ICMP error");
 }
 
 #[test]
-fn so_are_answers_to_the_node_s_own_pings() {
-    let mut bench = Bench::active();
-    let answer = |id| Build::new(CLIENT_MAC, LAN_DEVICE, CLIENT, UTILITY).echo(false, id, b"");
-    let ours = answer(wire::presence::PING);
+fn replies_to_the_nodes_liveness_pings_are_consumed() {
+    let mut bench = TestBench::active();
+    let answer =
+        |id| FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP).echo(false, id, b"");
+    let ours = answer(wire::presence::PING_IDENTIFIER);
     assert_eq!(bench.receive(LAN, ours), Ok(Outcome::Consumed));
     let other = answer(7);
     assert_eq!(bench.receive(LAN, other), Err(DropReason::UnsolicitedIcmp));
@@ -268,21 +294,21 @@ fn so_are_answers_to_the_node_s_own_pings() {
 }
 
 #[test]
-fn vrrp_is_left_to_its_own_socket() {
-    let mut bench = Bench::active();
+fn vrrp_advertisements_are_left_to_the_vrrp_socket() {
+    let mut bench = TestBench::active();
     let group = MacAddr([1, 0, 0x5e, 0, 0, 18]);
-    let advertisement = Build::new(CLIENT_MAC, group, UTILITY, "224.0.0.18");
+    let advertisement = FrameBuilder::new(CLIENT_MAC, group, UTILITY_IP, "224.0.0.18");
     let frame = advertisement
         .ttl(255)
         .ip(112, &[0x31, 10, 100, 0, 0, 1, 0, 0]);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
-    let other = Build::new(CLIENT_MAC, group, CLIENT, SERVER).udp(1, 2, b"x");
+    let other = FrameBuilder::new(CLIENT_MAC, group, CLIENT, SERVER).udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::Multicast));
 }
 
 #[test]
 fn the_other_nodes_conflict_probes_are_not_answered() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let probe = types::Probe {
         epoch: types::Epoch::NONE.next_for(types::NodeId(2)),
         links_down: 0,

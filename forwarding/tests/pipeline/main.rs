@@ -1,11 +1,11 @@
-//! The data plane without a thread or a socket: frames in, frames out, byte for byte.
+//! Tests of the packet pipeline without threads or sockets, which compare the output frames byte for byte.
 
 #![expect(
     clippy::indexing_slicing,
     clippy::panic,
     clippy::unwrap_used,
     clippy::wildcard_enum_match_arm,
-    reason = "a test that panics has failed, which is what it is for"
+    reason = "tests panic on failure"
 )]
 
 mod active_active;

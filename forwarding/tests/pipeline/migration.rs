@@ -5,96 +5,97 @@ use forwarding::io::port::Offload;
 use proptest::prelude::*;
 use types::{DropReason, NodeId};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EPOCH, LAN, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN, from_client,
-    from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EPOCH, LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, TestBench, WAN,
+    from_client, from_server, plan, source_port,
 };
 
-/// What happens while sessions move.
+/// An event that occurs while sessions migrate between shards.
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// A question of this client arrives at this shard, and its answer at that one.
-    Talk(u16, usize, usize),
-    /// This shard finds time to let sessions go.
-    Move(usize),
-    /// The node loses its role and gets it back.
-    Switch,
+    /// A request from the given client port arrives at the first shard index, and its reply at the second.
+    Exchange(u16, usize, usize),
+    /// The given shard migrates a batch of sessions.
+    Migrate(usize),
+    /// The node loses the active role and regains it.
+    RoleFlap,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        8 => (0..40_u16, 0..6_usize, 0..6_usize).prop_map(|(port, at, back)| Step::Talk(port, at, back)),
-        4 => (0..6_usize).prop_map(Step::Move),
-        1 => Just(Step::Switch),
+        8 => (0..40_u16, 0..6_usize, 0..6_usize).prop_map(|(port, at, back)| Step::Exchange(port, at, back)),
+        4 => (0..6_usize).prop_map(Step::Migrate),
+        1 => Just(Step::RoleFlap),
     ];
     proptest::collection::vec(step, 0..80)
 }
 
-/// A question of client port `port`, and its answer; the port that it was translated to.
-fn talk(bench: &mut Bench, port: u16, at: usize, back: usize) -> u16 {
+/// Sends a request from client port 20,000 + `port` to shard `at`, and its reply to shard `back`. Returns the
+/// translated port.
+fn exchange(bench: &mut TestBench, port: u16, at: usize, back: usize) -> u16 {
     let port = 20_000 + port;
-    let question = from_client(SERVER).udp(port, 53, b"question");
-    let asked = bench.receive_at(at, LAN, question, Offload::None);
+    let request = from_client(SERVER).udp(port, 53, b"question");
+    let asked = bench.receive_at(at, LAN, request, Offload::None);
     assert_eq!(asked, Ok(Outcome::Sent));
     let external = source_port(&bench.only_sent().1);
     let answer = from_server().udp(53, external, b"answer");
     let answered = bench.receive_at(back, WAN, answer, Offload::None);
     assert_eq!(answered, Ok(Outcome::Sent));
-    let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(bench.only_sent().1, expected.udp(53, port, b"answer"));
     external
 }
 
-/// Lets go of everything that is somebody else's.
-fn settle(bench: &mut Bench) {
+/// Migrates all remaining sessions to their new shards, and ends the resharding.
+fn finish_resharding(bench: &mut TestBench) {
     for at in 0..bench.shards.len() {
         while bench.shards[at].migrate_some(&mut bench.out) {}
-        assert!(bench.shards[at].take_emptied().is_some());
+        assert!(bench.shards[at].take_drained_table().is_some());
     }
     bench.deliver();
-    bench.shared.steering.settle();
+    bench.shared.steering.finish_resharding();
 }
 
 proptest! {
     #[test]
-    fn packets_find_their_session_wherever_it_is(
+    fn packets_find_their_session_during_resharding(
         before in 1_usize..6,
         after in 1_usize..6,
         steps in steps(),
     ) {
         prop_assume!(before != after);
-        let mut bench = Bench::with(plan(NodeId(1), before));
-        bench.open(EPOCH);
+        let mut bench = TestBench::with_plan(plan(NodeId(1), before));
+        bench.become_active(EPOCH);
         let mut external: Vec<Option<u16>> = vec![None; 40];
         for port in 0..20 {
-            external[usize::from(port)] = Some(talk(&mut bench, port, 0, 0));
+            external[usize::from(port)] = Some(exchange(&mut bench, port, 0, 0));
         }
         bench.begin_resharding(after);
         let shards = bench.shards.len();
         for step in steps {
             match step {
-                Step::Talk(port, at, back) => {
-                    let got = talk(&mut bench, port, at % shards, back % shards);
+                Step::Exchange(port, at, back) => {
+                    let got = exchange(&mut bench, port, at % shards, back % shards);
                     let known = external[usize::from(port)].get_or_insert(got);
                     prop_assert_eq!(got, *known);
                 }
-                Step::Move(at) => {
+                Step::Migrate(at) => {
                     bench.shards[at % shards].migrate_some(&mut bench.out);
                     bench.deliver();
                 }
-                Step::Switch => {
-                    bench.close();
-                    bench.open(EPOCH);
+                Step::RoleFlap => {
+                    bench.become_standby();
+                    bench.become_active(EPOCH);
                 }
             }
         }
-        settle(&mut bench);
+        finish_resharding(&mut bench);
         let sessions = external.iter().flatten().count();
         prop_assert_eq!(bench.sessions(), sessions);
         for (port, known) in (0..).zip(external) {
             if let Some(known) = known {
-                prop_assert_eq!(talk(&mut bench, port, 0, 0), known);
+                prop_assert_eq!(exchange(&mut bench, port, 0, 0), known);
             }
         }
         let opened: u64 = bench.counters.iter().map(|counters| counters.opened.get()).sum();
@@ -105,45 +106,52 @@ proptest! {
 }
 
 #[test]
-fn an_owner_without_room_leaves_the_session_where_it_was() {
-    let mut bench = Bench::with(plan(NodeId(1), 1));
-    bench.open(EPOCH);
-    let external: Vec<_> = (0..40).map(|port| talk(&mut bench, port, 0, 0)).collect();
+fn session_stays_on_its_old_shard_while_the_new_shards_queue_is_full() {
+    let mut bench = TestBench::with_plan(plan(NodeId(1), 1));
+    bench.become_active(EPOCH);
+    let external: Vec<_> = (0..40)
+        .map(|port| exchange(&mut bench, port, 0, 0))
+        .collect();
     bench.begin_resharding(4);
     bench.out.full = true;
     assert!(
         bench.shards[0].migrate_some(&mut bench.out),
         "there is more to do"
     );
-    assert!(bench.shards[0].take_emptied().is_none());
+    assert!(bench.shards[0].take_drained_table().is_none());
     let refused = (20_000..20_040).filter(|port| {
-        let question = from_client(SERVER).udp(*port, 53, b"question");
-        bench.receive(LAN, question) == Err(DropReason::QueueFull)
+        let request = from_client(SERVER).udp(*port, 53, b"question");
+        bench.receive(LAN, request) == Err(DropReason::QueueFull)
     });
     assert!(refused.count() > 10);
     bench.sent();
     bench.out.full = false;
-    let again: Vec<_> = (0..40).map(|port| talk(&mut bench, port, 3, 2)).collect();
+    let again: Vec<_> = (0..40)
+        .map(|port| exchange(&mut bench, port, 3, 2))
+        .collect();
     assert_eq!(again, external);
-    settle(&mut bench);
+    finish_resharding(&mut bench);
     assert_eq!(bench.sessions(), 40);
 }
 
-/// Under load, a first packet whose flow was another shard's waits for its turn once, like any other.
+/// Under load, a first packet whose flow belonged to another shard is queued only once, like any other.
 #[test]
-fn first_packets_get_their_turn_while_sessions_move() {
-    let mut bench = Bench::with(plan(NodeId(1), 1));
-    bench.open(EPOCH);
+fn queued_first_packets_are_processed_during_resharding() {
+    let mut bench = TestBench::with_plan(plan(NodeId(1), 1));
+    bench.become_active(EPOCH);
     bench.begin_resharding(4);
-    bench.shards.iter_mut().for_each(|shard| shard.crowd(true));
+    bench
+        .shards
+        .iter_mut()
+        .for_each(|shard| shard.set_overloaded(true));
     for port in 20_000..20_040 {
-        let question = from_client(SERVER).udp(port, 53, b"question");
-        let asked = bench.receive_at(0, LAN, question, Offload::None);
+        let request = from_client(SERVER).udp(port, 53, b"question");
+        let asked = bench.receive_at(0, LAN, request, Offload::None);
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
     for shard in &mut bench.shards {
-        while let Some(mut input) = shard.next_first() {
-            let opened = shard.process_first(&mut input, &mut bench.out);
+        while let Some(mut input) = shard.pop_first_packet() {
+            let opened = shard.process_first_packet(&mut input, &mut bench.out);
             assert_eq!(opened, Ok(Outcome::Sent));
         }
     }
@@ -151,26 +159,26 @@ fn first_packets_get_their_turn_while_sessions_move() {
 }
 
 #[test]
-fn who_leaves_gives_up_what_waits_for_a_neighbour() {
-    let mut bench = Bench::with(plan(NodeId(1), 3));
-    bench.open(EPOCH);
-    bench.know(&[(1, CLIENT, CLIENT_MAC)]);
-    bench.begin();
+fn removed_shard_hands_over_frames_awaiting_neighbor_resolution() {
+    let mut bench = TestBench::with_plan(plan(NodeId(1), 3));
+    bench.become_active(EPOCH);
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC)]);
+    bench.start_batch();
     for port in 20_000..20_040 {
-        let question = from_client(SERVER).udp(port, 53, b"question");
-        let asked = bench.receive_at(0, LAN, question, Offload::None);
+        let request = from_client(SERVER).udp(port, 53, b"question");
+        let asked = bench.receive_at(0, LAN, request, Offload::None);
         assert_eq!(asked, Ok(Outcome::Waiting));
     }
     bench.begin_resharding(1);
-    settle(&mut bench);
+    finish_resharding(&mut bench);
     for shard in &mut bench.shards[1..] {
-        shard.give_up_frames(&mut bench.out);
+        shard.hand_over_pending_frames(&mut bench.out);
     }
     bench.deliver();
     assert!(bench.sent().is_empty());
 
-    bench.know(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
-    bench.begin();
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
+    bench.start_batch();
     assert_eq!((bench.sent().len(), bench.sessions()), (40, 40));
     assert_eq!(bench.shards[0].table().len(), 40);
 }

@@ -6,35 +6,36 @@ use forwarding::{NextHops, Routing};
 use session::policy::{Route, ServiceRoute};
 use types::{DropReason, Giid, Hop};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
 use crate::support::{
-    Bench, CLIENT, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, from_client,
+    CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, from_client,
 };
 
-fn bench(routes: [ServiceRoute; 2]) -> Bench {
+fn bench(routes: [ServiceRoute; 2]) -> TestBench {
     let services = vec![
         service("0.0.0.0/0", routes.into()),
         service("192.0.2.0/24", Vec::new()),
         forward("198.51.100.1", 8080, &[CLIENT]),
     ];
-    Bench::with_rules(services, two_uplinks())
+    TestBench::with_rules(services, two_uplinks())
 }
 
-fn with_backup() -> Bench {
+fn with_backup() -> TestBench {
     bench([uplink(DMZ_HOST, 2, 1), uplink(SERVER, 1, 1)])
 }
 
 /// How many of 400 UDP flows leave by the WAN.
-fn on_wan(bench: &mut Bench) -> usize {
+fn on_wan(bench: &mut TestBench) -> usize {
     (20_000..20_400)
         .filter(|port| {
-            bench.pass(LAN, from_client(REMOTE).udp(*port, 53, b""))[..6] == SERVER_MAC.0
+            bench.assert_forwarded(LAN, from_client(REMOTE).udp(*port, 53, b""))[..6]
+                == SERVER_MAC.0
         })
         .count()
 }
 
-fn fail_probes(bench: &mut Bench, paths: &[(u16, &str)]) {
+fn fail_probes(bench: &mut TestBench, paths: &[(u16, &str)]) {
     let id = |(giid, gateway): &(u16, &str)| {
         uplink(gateway, 1, 1).path_id(Hop {
             interface: Giid(*giid),
@@ -49,7 +50,7 @@ fn fail_probes(bench: &mut Bench, paths: &[(u16, &str)]) {
         next_hops,
         ..Routing::default()
     }));
-    bench.begin();
+    bench.start_batch();
 }
 
 #[test]
@@ -77,7 +78,7 @@ fn source_affinity_keeps_a_host_on_one_route() {
         set.source_affinity = true;
     }
     assert!(matches!(
-        on_wan(&mut Bench::with_rules(vec![internet], two_uplinks())),
+        on_wan(&mut TestBench::with_rules(vec![internet], two_uplinks())),
         0 | 400
     ));
 }
@@ -140,13 +141,13 @@ fn a_named_tenant_uses_only_its_own_routes_even_when_they_fail() {
 fn replies_leave_by_the_uplink_of_the_request() {
     for (public, port) in [("198.51.100.1", 8080), (CLIENT, 80)] {
         let mut bench = with_backup();
-        bench.pass(
+        bench.assert_forwarded(
             DMZ,
-            Build::new(DMZ_MAC, DMZ_DEVICE, REMOTE, public).udp(9, port, b""),
+            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, REMOTE, public).udp(9, port, b""),
         );
-        let expected = Build::new(DMZ_DEVICE, DMZ_MAC, public, REMOTE).ttl(63);
+        let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, public, REMOTE).ttl(63);
         assert_eq!(
-            bench.pass(LAN, from_client(REMOTE).udp(80, 9, b"")),
+            bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, 9, b"")),
             expected.udp(port, 9, b"")
         );
     }
@@ -158,7 +159,7 @@ fn a_public_service_does_not_relay_between_uplinks() {
         (REMOTE, DropReason::MartianSource),
         (DMZ_HOST, DropReason::RelayDenied),
     ] {
-        let frame = Build::new(DMZ_MAC, DMZ_DEVICE, source, "198.19.0.8").udp(1, 2, b"");
+        let frame = FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, source, "198.19.0.8").udp(1, 2, b"");
         assert_eq!(with_backup().receive(DMZ, frame), Err(reason));
     }
 }

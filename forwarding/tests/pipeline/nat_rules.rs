@@ -6,11 +6,11 @@ use forwarding::Outcome;
 use session::policy::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping};
 use types::{DropReason, Giid, MacAddr};
 
-use crate::support::frames::{Build, arp};
+use crate::support::frames::{FrameBuilder, arp};
 use crate::support::rules::{service, uplink};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL, SERVER, SERVER_MAC,
-    WAN, WAN_VIRTUAL, from_client, from_other_client, source_port,
+    CLIENT, CLIENT_MAC, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC, SERVER,
+    SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_other_client, source_port,
 };
 
 const PREFIX: &str = "203.0.113.64/28";
@@ -50,20 +50,20 @@ fn pool(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
     NatRules::new([(Giid(2), wan)].into(), &[])
 }
 
-fn bench(rules: NatRules) -> Bench {
-    Bench::with_rules(vec![service("0.0.0.0/0", Vec::new())], rules)
+fn bench(rules: NatRules) -> TestBench {
+    TestBench::with_rules(vec![service("0.0.0.0/0", Vec::new())], rules)
 }
 
-fn to_public() -> Build {
-    Build::new(SERVER_MAC, WAN_VIRTUAL, SERVER, PUBLIC)
+fn to_public() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, PUBLIC)
 }
 
-fn from_public() -> Build {
-    Build::new(WAN_VIRTUAL, SERVER_MAC, PUBLIC, SERVER).ttl(63)
+fn from_public() -> FrameBuilder {
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, PUBLIC, SERVER).ttl(63)
 }
 
-fn delivered() -> Build {
-    Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63)
+fn delivered() -> FrameBuilder {
+    FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63)
 }
 
 #[test]
@@ -78,12 +78,12 @@ fn replies_find_their_session_on_both_nodes() {
             .map(|port| {
                 (
                     port,
-                    bench.pass(LAN, from_client(SERVER).udp(port, 53, b"q")),
+                    bench.assert_forwarded(LAN, from_client(SERVER).udp(port, 53, b"q")),
                 )
             })
             .collect();
         assert_eq!(
-            bench.pass(LAN, from_client(SERVER).ip(47, &[0; 8])),
+            bench.assert_forwarded(LAN, from_client(SERVER).ip(47, &[0; 8])),
             from_public().ip(47, &[0; 8])
         );
         for mut node in [bench.fail_over(), bench] {
@@ -92,12 +92,12 @@ fn replies_find_their_session_on_both_nodes() {
                 assert_eq!(outside == *port, keeps_port);
                 assert_eq!(*frame, from_public().udp(outside, 53, b"q"));
                 assert_eq!(
-                    node.pass(WAN, to_public().udp(53, outside, b"a")),
+                    node.assert_forwarded(WAN, to_public().udp(53, outside, b"a")),
                     delivered().udp(53, *port, b"a")
                 );
             }
             assert_eq!(
-                node.pass(WAN, to_public().ip(47, &[0; 8])),
+                node.assert_forwarded(WAN, to_public().ip(47, &[0; 8])),
                 delivered().ip(47, &[0; 8])
             );
             assert_eq!(node.sessions(), 17);
@@ -109,11 +109,11 @@ fn replies_find_their_session_on_both_nodes() {
 fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
     let mut bench = bench(one_to_one());
     assert_eq!(
-        bench.pass(WAN, to_public().echo(true, 7, b"")),
+        bench.assert_forwarded(WAN, to_public().echo(true, 7, b"")),
         delivered().echo(true, 7, b"")
     );
     assert_eq!(
-        bench.pass(LAN, from_client(SERVER).echo(false, 7, b"")),
+        bench.assert_forwarded(LAN, from_client(SERVER).echo(false, 7, b"")),
         from_public().echo(false, 7, b"")
     );
     bench.commit(
@@ -131,10 +131,10 @@ fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
 
 #[test]
 fn a_mapping_translates_sources_only_on_its_outer_interface() {
-    let sent = bench(one_to_one()).pass(LAN, from_client(DMZ_HOST).udp(1, 2, b""));
+    let sent = bench(one_to_one()).assert_forwarded(LAN, from_client(DMZ_HOST).udp(1, 2, b""));
     assert_eq!(
         sent,
-        Build::new(DMZ_DEVICE, DMZ_MAC, CLIENT, DMZ_HOST)
+        FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST)
             .ttl(63)
             .udp(1, 2, b"")
     );
@@ -143,12 +143,13 @@ fn a_mapping_translates_sources_only_on_its_outer_interface() {
 #[test]
 fn hosts_that_share_a_static_address_get_different_ports_until_one_is_free() {
     let mut bench = bench(pool("203.0.113.73/32", false, &[]));
-    let port =
-        |bench: &mut Bench, host: Build| source_port(&bench.pass(LAN, host.udp(5060, 5060, b"")));
+    let port = |bench: &mut TestBench, host: FrameBuilder| {
+        source_port(&bench.assert_forwarded(LAN, host.udp(5060, 5060, b"")))
+    };
     assert_eq!(port(&mut bench, from_other_client()), 5060);
     let second = port(&mut bench, from_client(SERVER));
     assert_eq!(
-        bench.pass(WAN, to_public().udp(5060, second, b"")),
+        bench.assert_forwarded(WAN, to_public().udp(5060, second, b"")),
         delivered().udp(5060, 5060, b"")
     );
     assert_eq!(bench.sessions_after(1_000), 0);
@@ -179,15 +180,20 @@ fn only_the_active_node_answers_arp_and_only_on_the_outer_interface() {
             )
         };
         assert_eq!(
-            bench.pass(WAN, request(PUBLIC))[..42],
-            arp(2, SERVER_MAC, (WAN_VIRTUAL, PUBLIC), (SERVER_MAC, SERVER))
+            bench.assert_forwarded(WAN, request(PUBLIC))[..42],
+            arp(
+                2,
+                SERVER_MAC,
+                (WAN_VIRTUAL_MAC, PUBLIC),
+                (SERVER_MAC, SERVER)
+            )
         );
         assert_eq!(
             bench.receive(WAN, request("203.0.113.80")),
             Ok(Outcome::Consumed)
         );
         assert_eq!(bench.receive(LAN, request(PUBLIC)), Ok(Outcome::Consumed));
-        bench.close();
+        bench.become_standby();
         assert_eq!(bench.receive(WAN, request(PUBLIC)), Ok(Outcome::Consumed));
     }
 }

@@ -6,16 +6,19 @@ use forwarding::{NextHops, Routing};
 use types::{Giid, Hop};
 
 use crate::support::plan::routes;
-use crate::support::{Bench, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, from_client};
+use crate::support::{DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, from_client};
 
 #[test]
 fn a_dead_next_hop_yields_only_to_a_route_of_the_same_prefix() {
     for (backup, expected) in [("198.18.0.0/16", DMZ_MAC), ("0.0.0.0/0", SERVER_MAC)] {
-        let mut bench = Bench::edited(1, |plan| {
+        let mut bench = TestBench::edited(1, |plan| {
             plan.fib = Arc::new(routes(&[("198.18.0.0/16", 2, SERVER)]));
         });
         let frame = from_client("198.18.0.9").udp(40_000, 5060, b"x");
-        assert_eq!(bench.pass(LAN, frame.clone())[..6], SERVER_MAC.0);
+        assert_eq!(
+            bench.assert_forwarded(LAN, frame.clone())[..6],
+            SERVER_MAC.0
+        );
         let next_hops = Arc::new(NextHops {
             dead: [Hop {
                 interface: Giid(2),
@@ -29,7 +32,7 @@ fn a_dead_next_hop_yields_only_to_a_route_of_the_same_prefix() {
             next_hops,
             ..Routing::default()
         }));
-        bench.begin();
-        assert_eq!(bench.pass(LAN, frame)[..6], expected.0);
+        bench.start_batch();
+        assert_eq!(bench.assert_forwarded(LAN, frame)[..6], expected.0);
     }
 }

@@ -7,8 +7,8 @@ use forwarding::{FlowEntry, NeighborKey, Outcome};
 use types::{Epoch, FlowKey, Giid, NodeId, Protocol};
 
 use crate::support::{
-    Bench, CLIENT, EXTERNAL, GATEWAY, LAN, LAN_VIRTUAL, SERVER, WAN, from_client, from_server,
-    plan, source_port,
+    CLIENT, EXTERNAL_IP, GATEWAY, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN, from_client,
+    from_server, plan, source_port,
 };
 
 fn key(src: (&str, u16), dst: (&str, u16)) -> FlowKey {
@@ -20,8 +20,8 @@ fn key(src: (&str, u16), dst: (&str, u16)) -> FlowKey {
     }
 }
 
-/// The client asks twice; the port that it is translated to.
-fn ask_twice(bench: &mut Bench) -> u16 {
+/// Sends two requests from the client, which offloads the flow. Returns the translated port.
+fn send_two_requests(bench: &mut TestBench) -> u16 {
     for _ in 0..2 {
         let frame = from_client(SERVER).udp(40_000, 53, b"question");
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
@@ -31,84 +31,84 @@ fn ask_twice(bench: &mut Bench) -> u16 {
 }
 
 #[test]
-fn a_flow_is_taught_as_it_was_decided() {
-    let mut bench = Bench::active();
-    let external = ask_twice(&mut bench);
+fn offloaded_flow_entry_matches_the_sessions_translation_and_next_hop() {
+    let mut bench = TestBench::active();
+    let external = send_two_requests(&mut bench);
     let forward = FlowEntry {
         waypoint: None,
         ingress: Giid(1),
         groups: xdp::Groups::default(),
-        mac: LAN_VIRTUAL,
-        arrives: key((CLIENT, 40_000), (SERVER, 53)),
-        leaves: key((EXTERNAL, external), (SERVER, 53)),
+        mac: LAN_VIRTUAL_MAC,
+        ingress_key: key((CLIENT, 40_000), (SERVER, 53)),
+        egress_key: key((EXTERNAL_IP, external), (SERVER, 53)),
         neighbor: NeighborKey {
             interface: Giid(2),
             ip: SERVER.parse().unwrap(),
         },
     };
-    assert_eq!(bench.offloaded(), [forward]);
+    assert_eq!(bench.take_offloaded(), [forward]);
 
     for _ in 0..2 {
         let answer = from_server().udp(53, external, b"answer");
         assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     }
-    let [reverse] = bench.offloaded()[..] else {
-        panic!("the way back alone");
+    let [reverse] = bench.take_offloaded()[..] else {
+        panic!("only the reverse flow is offloaded");
     };
-    assert_eq!(reverse.arrives, forward.leaves.reversed());
-    assert_eq!(reverse.leaves, forward.arrives.reversed());
+    assert_eq!(reverse.ingress_key, forward.egress_key.reversed());
+    assert_eq!(reverse.egress_key, forward.ingress_key.reversed());
     assert_eq!(bench.out.evicted_flows, []);
 }
 
 #[test]
-fn a_backlog_keeps_a_correct_entry_and_restores_a_missing_one() {
-    let mut bench = Bench::active();
+fn slow_path_packets_keep_a_correct_flow_entry_and_restore_a_missing_one() {
+    let mut bench = TestBench::active();
     for _ in 0..8 {
-        ask_twice(&mut bench);
+        send_two_requests(&mut bench);
     }
     assert_eq!(bench.out.evicted_flows, []);
     // This also removes the entry from the fake fast path.
-    let installed = bench.offloaded();
+    let installed = bench.take_offloaded();
     assert_eq!(installed.len(), 1);
     for _ in 0..32 {
-        ask_twice(&mut bench);
+        send_two_requests(&mut bench);
     }
-    assert_eq!(bench.offloaded(), installed);
+    assert_eq!(bench.take_offloaded(), installed);
 }
 
 #[test]
 fn a_flow_with_checksum_offload_is_offloaded() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     for _ in 0..2 {
         let frame = from_client(SERVER).udp(40_000, 53, b"question");
         let sent = bench.receive_at(0, LAN, frame, Offload::ChecksumMissing);
         assert_eq!(sent, Ok(Outcome::Sent));
     }
-    assert_eq!(bench.offloaded().len(), 1);
+    assert_eq!(bench.take_offloaded().len(), 1);
 }
 
 #[test]
-fn what_turns_back_inside_is_never_taught() {
-    let mut bench = Bench::active();
-    let external = ask_twice(&mut bench);
-    bench.offloaded();
+fn hairpinned_and_local_flows_are_never_offloaded() {
+    let mut bench = TestBench::active();
+    let external = send_two_requests(&mut bench);
+    bench.take_offloaded();
     for _ in 0..4 {
-        let frame = from_client(EXTERNAL).udp(50_000, external, b"to another inside");
+        let frame = from_client(EXTERNAL_IP).udp(50_000, external, b"to another inside");
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
     }
-    assert_eq!(bench.offloaded(), []);
+    assert_eq!(bench.take_offloaded(), []);
     let frame = from_client(GATEWAY).udp(1, 2, b"for us");
     assert!(bench.receive(LAN, frame).is_err());
-    assert_eq!(bench.offloaded(), []);
+    assert_eq!(bench.take_offloaded(), []);
 }
 
 #[test]
-fn a_session_lives_as_long_as_the_fast_path_sees_it() {
-    let mut bench = Bench::active();
-    ask_twice(&mut bench);
-    let step = |bench: &mut Bench, seen| {
+fn fast_path_traffic_keeps_a_session_alive() {
+    let mut bench = TestBench::active();
+    send_two_requests(&mut bench);
+    let step = |bench: &mut TestBench, seen| {
         bench.advance(Duration::from_secs(100));
-        bench.out.repeated.last = seen;
+        bench.out.fast_path_usage.last_packet_at = seen;
         while bench.shards[0].expire(&mut bench.out) {}
         bench.sessions()
     };
@@ -122,39 +122,39 @@ fn a_session_lives_as_long_as_the_fast_path_sees_it() {
     );
 }
 
-/// Invariant 4: the standby's fast path knows the sessions before it takes over.
+/// Invariant 4: the standby's fast path holds the flows before a takeover.
 #[test]
-fn a_standby_teaches_what_the_active_node_tells() {
-    let mut first = Bench::active();
-    let external = ask_twice(&mut first);
+fn standby_offloads_sessions_replicated_from_the_active_node() {
+    let mut first = TestBench::active();
+    let external = send_two_requests(&mut first);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(first.receive(WAN, answer), Ok(Outcome::Sent));
     let changes = first.changes();
 
-    let mut second = Bench::with(plan(NodeId(2), 1));
+    let mut second = TestBench::with_plan(plan(NodeId(2), 1));
     second.shards[0].install(&changes, &mut second.out);
-    let offloaded = second.offloaded();
-    let arrives: Vec<_> = offloaded.iter().map(|flow| flow.arrives).collect();
+    let offloaded = second.take_offloaded();
+    let arrives: Vec<_> = offloaded.iter().map(|flow| flow.ingress_key).collect();
     let forward = key((CLIENT, 40_000), (SERVER, 53));
-    let reverse = key((SERVER, 53), (EXTERNAL, external));
+    let reverse = key((SERVER, 53), (EXTERNAL_IP, external));
     assert_eq!(arrives, [forward, reverse]);
     assert_eq!(
-        first.offloaded()[0],
+        first.take_offloaded()[0],
         offloaded[0],
         "both nodes decide alike"
     );
 
-    second.open(Epoch(0x202));
+    second.become_active(Epoch(0x202));
     let frame = from_client(SERVER).udp(40_000, 53, b"question");
     assert_eq!(second.receive(LAN, frame), Ok(Outcome::Sent));
-    assert_eq!(second.offloaded(), [], "it is known");
+    assert_eq!(second.take_offloaded(), [], "it is known");
 }
 
-/// Another generation of its configuration, and it knows no flow any more: neither when it saw a packet last.
+/// A new fast path configuration generation invalidates all flows, and with them their last-packet timestamps.
 #[test]
-fn a_session_is_not_idle_because_the_fast_path_has_forgotten_it() {
-    let mut bench = Bench::active();
-    ask_twice(&mut bench);
+fn fast_path_generation_change_restarts_the_idle_timeout() {
+    let mut bench = TestBench::active();
+    send_two_requests(&mut bench);
     let mut sessions_after = |seconds, generation| {
         bench.generation = generation;
         bench.advance(Duration::from_secs(seconds));

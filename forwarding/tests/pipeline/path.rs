@@ -4,27 +4,29 @@ use forwarding::Outcome;
 use forwarding::io::port::{Offload, VnetHeader};
 use types::{DropReason, MacAddr};
 
-use crate::support::frames::{Build, quoted};
+use crate::support::frames::{FrameBuilder, quoted};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, GATEWAY,
-    GATEWAY_V6, LAN, LAN_DEVICE, LAN_VIRTUAL, LAN_VIRTUAL_V6, SERVER, from_client,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, GATEWAY,
+    GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
+    from_client,
 };
 
-fn from_client_v6() -> Build {
-    Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, DMZ_HOST_V6)
+fn from_client_v6() -> FrameBuilder {
+    FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6)
 }
 
-/// An ICMP error of the gateway to the client: routing control, as RFC 1812 §4.3.2.5 wants it.
-fn gateway_error(src: &str, dst: &str, mac: MacAddr) -> Build {
-    let mut build = Build::new(mac, CLIENT_MAC, src, dst);
+/// A builder for the gateway's ICMP errors to the client, with the Internetwork Control precedence of RFC 1812
+/// §4.3.2.5.
+fn gateway_error(src: &str, dst: &str, mac: MacAddr) -> FrameBuilder {
+    let mut build = FrameBuilder::new(mac, CLIENT_MAC, src, dst);
     build.tos = 0xc0;
     build.id = 0;
     build.dont_fragment = true;
     build
 }
 
-/// The message of a frame, from the ICMP header on.
-fn message(frame: &[u8]) -> &[u8] {
+/// The ICMP message in `frame`, starting at the ICMP header.
+fn icmp_message(frame: &[u8]) -> &[u8] {
     match frame[12] {
         0x08 => &frame[34..],
         _ => &frame[54..],
@@ -35,9 +37,9 @@ fn message(frame: &[u8]) -> &[u8] {
 fn assert_error(sent: &[u8], src: &str, kind: u8, code: u8, word: [u8; 4], original: &[u8]) {
     let dst = if src.contains(':') { CLIENT_V6 } else { CLIENT };
     let mac = if src.contains(':') {
-        LAN_VIRTUAL_V6
+        LAN_VIRTUAL_MAC_V6
     } else {
-        LAN_VIRTUAL
+        LAN_VIRTUAL_MAC
     };
     let mut body = quoted(original);
     body[..4].copy_from_slice(&word);
@@ -49,26 +51,27 @@ fn assert_error(sent: &[u8], src: &str, kind: u8, code: u8, word: [u8; 4], origi
     body.truncate(limit);
     let expected = gateway_error(src, dst, mac).icmp(kind, code, &body);
     assert_eq!(sent[..12], expected[..12], "addressed to the client");
-    assert_eq!(message(sent), message(&expected));
+    assert_eq!(icmp_message(sent), icmp_message(&expected));
     let addresses = if src.contains(':') { 22..54 } else { 26..34 };
     assert_eq!(sent[addresses.clone()], expected[addresses]);
 }
 
 #[test]
-fn ipv6_is_routed_one_hop_further() {
-    let mut bench = Bench::active();
+fn ipv6_is_forwarded_with_the_hop_limit_decremented() {
+    let mut bench = TestBench::active();
     let frame = from_client_v6().udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    let expected = Build::new(DMZ_DEVICE, DMZ_MAC, CLIENT_V6, DMZ_HOST_V6).ttl(63);
+    let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT_V6, DMZ_HOST_V6).ttl(63);
     assert_eq!(
         bench.only_sent(),
         (DMZ, expected.udp(40_000, 53, b"question"))
     );
 
-    let answer = Build::new(DMZ_MAC, DMZ_DEVICE, DMZ_HOST_V6, CLIENT_V6);
+    let answer = FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, DMZ_HOST_V6, CLIENT_V6);
     let answer = answer.udp(53, 40_000, b"answer");
     assert_eq!(bench.receive(DMZ, answer), Ok(Outcome::Sent));
-    let expected = Build::new(LAN_VIRTUAL_V6, CLIENT_MAC, DMZ_HOST_V6, CLIENT_V6).ttl(63);
+    let expected =
+        FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, DMZ_HOST_V6, CLIENT_V6).ttl(63);
     assert_eq!(
         bench.only_sent(),
         (LAN, expected.udp(53, 40_000, b"answer"))
@@ -76,8 +79,8 @@ fn ipv6_is_routed_one_hop_further() {
 }
 
 #[test]
-fn ethernet_padding_is_not_sent_on() {
-    let mut bench = Bench::active();
+fn ethernet_padding_is_not_forwarded() {
+    let mut bench = TestBench::active();
     let mut frame = from_client(DMZ_HOST).udp(1, 2, b"");
     frame.resize(60, 0xee);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
@@ -85,21 +88,21 @@ fn ethernet_padding_is_not_sent_on() {
 }
 
 #[test]
-fn a_checksum_that_the_sender_left_to_its_card_is_completed() {
-    let mut bench = Bench::active();
+fn partial_checksum_from_checksum_offload_is_completed() {
+    let mut bench = TestBench::active();
     let complete = from_client(DMZ_HOST).udp(40_000, 53, b"question");
     let mut partial = complete.clone();
     partial[40..42].copy_from_slice(&[0x12, 0x34]);
     let result = bench.receive_at(0, LAN, partial, Offload::ChecksumMissing);
     assert_eq!(result, Ok(Outcome::Sent));
-    let expected = Build::new(DMZ_DEVICE, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
+    let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
     assert_eq!(bench.only_sent().1, expected.udp(40_000, 53, b"question"));
 }
 
 #[test]
-fn a_packet_whose_ttl_runs_out_is_answered_by_the_gateway() {
+fn expired_ttl_returns_icmp_time_exceeded() {
     for ttl in [0, 1] {
-        let mut bench = Bench::active();
+        let mut bench = TestBench::active();
         let frame = from_client(DMZ_HOST).ttl(ttl).udp(40_000, 53, b"question");
         assert_eq!(
             bench.receive(LAN, frame.clone()),
@@ -112,8 +115,8 @@ fn a_packet_whose_ttl_runs_out_is_answered_by_the_gateway() {
 }
 
 #[test]
-fn a_hop_limit_that_runs_out_is_told_by_icmpv6() {
-    let mut bench = Bench::active();
+fn expired_hop_limit_returns_icmpv6_time_exceeded() {
+    let mut bench = TestBench::active();
     let frame = from_client_v6().ttl(1).udp(40_000, 53, b"question");
     assert_eq!(
         bench.receive(LAN, frame.clone()),
@@ -124,8 +127,8 @@ fn a_hop_limit_that_runs_out_is_told_by_icmpv6() {
 
 /// RFC 1191 §4: the error carries the MTU of the next link.
 #[test]
-fn a_packet_that_must_not_be_fragmented_is_too_big_and_its_sender_learns_the_mtu() {
-    let mut bench = Bench::active();
+fn oversized_packet_with_df_returns_fragmentation_needed_with_the_mtu() {
+    let mut bench = TestBench::active();
     let fits = from_client(DMZ_HOST)
         .dont_fragment()
         .udp(1, 2, &[7; 1000 - 28]);
@@ -148,8 +151,8 @@ fn a_packet_that_must_not_be_fragmented_is_too_big_and_its_sender_learns_the_mtu
 
 /// RFC 8200 §5: routers do not fragment IPv6.
 #[test]
-fn an_ipv6_packet_beyond_the_mtu_is_too_big() {
-    let mut bench = Bench::active();
+fn oversized_ipv6_packet_returns_packet_too_big() {
+    let mut bench = TestBench::active();
     let frame = from_client_v6().udp(1, 2, &[7; 1400]);
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::TooBig));
     assert_error(
@@ -163,14 +166,14 @@ fn an_ipv6_packet_beyond_the_mtu_is_too_big() {
 }
 
 #[test]
-fn a_packet_that_may_be_fragmented_is() {
-    let mut bench = Bench::active();
+fn oversized_packet_without_df_is_fragmented() {
+    let mut bench = TestBench::active();
     let data: Vec<u8> = (0..1400).map(|n: u16| n.to_be_bytes()[1]).collect();
     let frame = from_client(DMZ_HOST).udp(1, 2, &data);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
 
     let sent = bench.sent();
-    let build = Build::new(DMZ_DEVICE, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
+    let build = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
     let datagram = build.datagram(1, 2, &data);
     let first = build.clone().fragment(0, true).ip(17, &datagram[..976]);
     let second = build.fragment(976, false).ip(17, &datagram[976..]);
@@ -179,15 +182,15 @@ fn a_packet_that_may_be_fragmented_is() {
 
 #[test]
 fn destinations_without_a_route_are_unreachable() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let frame = from_client("198.18.0.9").udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::NoRoute));
     assert_error(&bench.only_sent().1, GATEWAY, 3, 0, [0; 4], &frame);
 }
 
 #[test]
-fn refusals_of_the_policy_are_silent() {
-    let mut bench = Bench::active();
+fn policy_drops_send_no_icmp_error() {
+    let mut bench = TestBench::active();
     for (dst, reason) in [
         ("198.18.200.9", DropReason::NoRoute),
         ("198.19.0.9", DropReason::NoService),
@@ -196,13 +199,17 @@ fn refusals_of_the_policy_are_silent() {
         let frame = from_client(dst).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{dst}");
     }
-    assert_eq!(bench.sent().len(), 1, "only the missing route is told");
+    assert_eq!(
+        bench.sent().len(),
+        1,
+        "only the missing route causes an ICMP error"
+    );
     assert_eq!(bench.sessions(), 0);
 }
 
 #[test]
-fn frames_for_other_stations_are_not_ours() {
-    let mut bench = Bench::active();
+fn frames_for_other_mac_addresses_are_dropped() {
+    let mut bench = TestBench::active();
     let mut build = from_client(SERVER);
     build.dst_mac = MacAddr([2, 9, 9, 9, 9, 9]);
     assert_eq!(
@@ -214,34 +221,34 @@ fn frames_for_other_stations_are_not_ours() {
         bench.receive(LAN, build.udp(1, 2, b"x")),
         Err(DropReason::Multicast)
     );
-    // The device's own address is as good as the virtual one while this node is active.
-    build.dst_mac = LAN_DEVICE;
+    // The active node accepts the device's own MAC address as well as the virtual one.
+    build.dst_mac = LAN_DEVICE_MAC;
     assert_eq!(bench.receive(LAN, build.udp(1, 2, b"x")), Ok(Outcome::Sent));
 }
 
 #[test]
-fn addresses_that_cannot_be_are_refused() {
-    let mut bench = Bench::active();
+fn martian_and_multicast_addresses_are_dropped() {
+    let mut bench = TestBench::active();
     for (src, dst, reason) in [
         ("127.0.0.1", DMZ_HOST, DropReason::MartianSource),
         ("224.0.0.1", DMZ_HOST, DropReason::MartianSource),
         (GATEWAY, DMZ_HOST, DropReason::MartianSource),
-        // Its route points to another interface than it came from.
+        // Fails the reverse path check: the route to this source uses another interface.
         ("198.51.100.77", SERVER, DropReason::MartianSource),
         (CLIENT, "127.0.0.1", DropReason::MartianDestination),
         (CLIENT, "169.254.0.1", DropReason::MartianDestination),
         (CLIENT, "239.1.1.1", DropReason::Multicast),
         (CLIENT, "198.51.100.255", DropReason::Multicast),
     ] {
-        let frame = Build::new(CLIENT_MAC, LAN_VIRTUAL, src, dst).udp(1, 2, b"x");
+        let frame = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, src, dst).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{src} -> {dst}");
     }
     assert!(bench.sent().is_empty());
 }
 
 #[test]
-fn transit_vrrp_and_unsolicited_replies_are_not_carried() {
-    let mut bench = Bench::active();
+fn transit_vrrp_and_unsolicited_echo_replies_are_dropped() {
+    let mut bench = TestBench::active();
     let frame = from_client(DMZ_HOST).ip(112, &[0; 16]);
     assert_eq!(
         bench.receive(LAN, frame),
@@ -251,10 +258,10 @@ fn transit_vrrp_and_unsolicited_replies_are_not_carried() {
     assert_eq!(bench.receive(LAN, reply), Err(DropReason::UnsolicitedIcmp));
 }
 
-/// RFC 1812 §4.3.2.8: a flood is not answered by a flood, and what was not sent is counted.
+/// RFC 1812 §4.3.2.8: ICMP errors are rate limited, and the suppressed ones are counted.
 #[test]
-fn icmp_errors_are_limited() {
-    let mut bench = Bench::active();
+fn icmp_errors_are_rate_limited() {
+    let mut bench = TestBench::active();
     for _ in 0..250 {
         let frame = from_client(DMZ_HOST).ttl(1).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::TtlExceeded));
@@ -264,8 +271,8 @@ fn icmp_errors_are_limited() {
     assert_eq!(bench.drops(DropReason::TtlExceeded), 250);
 }
 
-/// What the kernel says of a large TCP frame that it has not cut yet.
-fn segments_of(size: u16) -> Offload {
+/// The offload information that the kernel attaches to a TCP GSO frame with segment size `size`.
+fn gso_with_segment_size(size: u16) -> Offload {
     let [size, start, offset] = [size, 34, 16].map(u16::to_ne_bytes);
     VnetHeader::from_bytes([
         1, 1, 54, 0, size[0], size[1], start[0], start[1], offset[0], offset[1],
@@ -274,20 +281,20 @@ fn segments_of(size: u16) -> Offload {
 }
 
 #[test]
-fn a_large_frame_passes_uncut_when_its_segments_fit() {
-    let mut bench = Bench::active();
+fn gso_frame_is_forwarded_unsegmented_if_its_segments_fit_the_mtu() {
+    let mut bench = TestBench::active();
     let client = from_client(DMZ_HOST).dont_fragment();
     let syn = client.tcp((40_000, 443), 0x02, 1, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
     bench.sent();
     let large = client.tcp((40_000, 443), 0x10, 2, 1, &[5; 4000]);
 
-    let fits = segments_of(960);
+    let fits = gso_with_segment_size(960);
     let result = bench.receive_at(0, LAN, large.clone(), fits);
     assert_eq!(result, Ok(Outcome::Sent));
     assert_eq!(bench.only_sent().1.len(), large.len());
     assert_eq!(bench.out.offloads.last(), Some(&fits));
 
-    let result = bench.receive_at(0, LAN, large, segments_of(961));
+    let result = bench.receive_at(0, LAN, large, gso_with_segment_size(961));
     assert_eq!(result, Err(DropReason::TooBig));
 }

@@ -17,17 +17,17 @@ use session::policy::{
 use types::digest::mix;
 use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::plan::{plan, routes};
 use crate::support::rules::{REMOTE, forward, service, two_uplinks, uplink};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE, DMZ_HOST, DMZ_HOST_V6, EXTERNAL, GATEWAY,
-    GATEWAY_V6, LAN_DEVICE, SERVER, WAN_DEVICE,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY,
+    GATEWAY_V6, LAN_DEVICE_MAC, SERVER, TestBench, WAN_DEVICE_MAC,
 };
 
 const SEEDS: u64 = 48;
 const PROBES: usize = 250;
-const DEVICES: [types::MacAddr; 3] = [LAN_DEVICE, WAN_DEVICE, DMZ_DEVICE];
+const DEVICES: [types::MacAddr; 3] = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
 
 /// Senders by port, with a spoofed one.
 const SOURCES: [(usize, &str); 10] = [
@@ -51,7 +51,7 @@ const DESTINATIONS: [&str; 13] = [
     "203.0.113.70",
     "198.19.0.8",
     "198.19.7.7",
-    EXTERNAL,
+    EXTERNAL_IP,
     GATEWAY,
     "2001:db8:1::a",
     "2001:db8:3::a",
@@ -112,7 +112,7 @@ impl Random {
         let interface = |it: &mut Self| single(interface_key(Some(Giid(it.pick(&[1, 2, 3])))));
         let mut conditions = FlowMatch {
             tenants: Vec::from_iter(self.one_in(4).then(|| self.pick(&TENANTS).into())),
-            other_tenants: Vec::from_iter(self.one_in(8).then(|| self.pick(&TENANTS).into())),
+            excluded_tenants: Vec::from_iter(self.one_in(8).then(|| self.pick(&TENANTS).into())),
             ingress: self.condition(4, interface),
             egress: self.condition(4, interface),
             source: self.condition(3, prefix),
@@ -146,7 +146,7 @@ impl Random {
         };
         let mut service = match self.below(6) {
             0 | 1 => service(prefix, Vec::new()),
-            2 if name > 0 => forward(EXTERNAL, 8080, &["192.0.2.99"]),
+            2 if name > 0 => forward(EXTERNAL_IP, 8080, &["192.0.2.99"]),
             3 | 4 if has_two_uplinks => {
                 service(prefix, vec![uplink(SERVER, 1, 1), uplink(DMZ_HOST, 1, 1)])
             }
@@ -243,7 +243,7 @@ impl Random {
             };
             // The router answers a ping without a reverse path check, and the analysis has no spoofed senders.
             let is_spoofed_ping = protocol.is_icmp()
-                && [EXTERNAL, GATEWAY].contains(&destination.to_string().as_str())
+                && [EXTERNAL_IP, GATEWAY].contains(&destination.to_string().as_str())
                 && ![(0, CLIENT), (1, SERVER), (2, DMZ_HOST)]
                     .contains(&(port, &source.to_string()));
             if source.is_ipv4() == destination.is_ipv4() && !is_spoofed_ping {
@@ -293,7 +293,7 @@ fn one_to_one() -> NatRules {
 impl Probe {
     fn frame(self) -> Vec<u8> {
         let FlowKey { src, dst, protocol } = self.1;
-        let build = Build::new(
+        let build = FrameBuilder::new(
             CLIENT_MAC,
             DEVICES[self.0],
             &src.ip.to_string(),
@@ -361,8 +361,8 @@ impl Probe {
 }
 
 /// An active node on which the uplink `dead` has failed.
-fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> Bench {
-    let mut bench = Bench::edited(1, |it| *it = plan.clone());
+fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> TestBench {
+    let mut bench = TestBench::edited(1, |it| *it = plan.clone());
     let dead = [Hop {
         interface: Giid(giid),
         neighbor: gateway.parse().unwrap(),
@@ -376,12 +376,12 @@ fn bench(plan: &Plan, (giid, gateway): (u16, &str)) -> Bench {
         next_hops,
         ..Routing::default()
     }));
-    bench.begin();
+    bench.start_batch();
     bench
 }
 
 /// Sends real packets, once for each preferred uplink. An entry is `None` where the flow is dropped.
-struct Observer([Bench; 2]);
+struct Observer([TestBench; 2]);
 
 impl Observer {
     fn new(plan: &Plan) -> Self {
@@ -540,14 +540,14 @@ fn no_session_outlives_the_policy_that_allowed_it() {
         let opened = running.sessions();
         running.shared.routing.store(Arc::default());
         running.reconfigure(new.clone());
-        running.begin();
+        running.start_batch();
         running.revalidate();
         ended += opened - running.sessions();
         let mut observer = Observer::new(&new);
         for (_, session) in running.shards[0].table().iter() {
             // A session without a route carries nothing.
             if !session.hop(Direction::Forward).is_closed() {
-                let port = usize::from(session.arrives_at(Direction::Forward).0 - 1);
+                let port = usize::from(session.ingress_interface(Direction::Forward).0 - 1);
                 let probe = Probe(port, session.key(Direction::Forward));
                 let allowed = observer.observe(probe);
                 // With a route through one uplink, a session may stay on the other.

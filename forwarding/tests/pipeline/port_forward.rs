@@ -4,12 +4,12 @@ use forwarding::Outcome;
 use session::policy::{NatRules, Scope, ServiceInput};
 use types::DropReason;
 
-use crate::support::frames::{Build, UDP, quoted};
+use crate::support::frames::{FrameBuilder, UDP, quoted};
 use crate::support::rules::{REMOTE, forward, service, two_uplinks};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST_V6, DMZ_MAC, EXTERNAL, LAN,
-    LAN_VIRTUAL, LAN_VIRTUAL_V6, SERVER, SERVER_MAC, WAN, WAN_VIRTUAL, from_client, from_server,
-    source_port,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, EXTERNAL_IP, LAN,
+    LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC,
+    from_client, from_server, source_port,
 };
 
 /// Enough source ports to use every shard.
@@ -18,43 +18,43 @@ const NEIGHBOR: &str = "192.0.2.10";
 
 fn services(port: u16, targets: &[&str]) -> Vec<ServiceInput> {
     vec![
-        forward(EXTERNAL, port, targets),
+        forward(EXTERNAL_IP, port, targets),
         service("203.0.113.0/24", Vec::new()),
     ]
 }
 
-fn bench() -> Bench {
-    let mut bench = Bench::with_rules(services(8080, &[CLIENT]), two_uplinks());
-    bench.know(&[
+fn bench() -> TestBench {
+    let mut bench = TestBench::with_rules(services(8080, &[CLIENT]), two_uplinks());
+    bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
         (1, NEIGHBOR, DMZ_MAC),
         (2, SERVER, SERVER_MAC),
     ]);
-    bench.begin();
+    bench.start_batch();
     bench
 }
 
-fn inbound() -> Build {
-    Build::new(SERVER_MAC, WAN_VIRTUAL, REMOTE, EXTERNAL)
+fn inbound() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, REMOTE, EXTERNAL_IP)
 }
 
-fn delivered(source: &str) -> Build {
-    Build::new(LAN_VIRTUAL, CLIENT_MAC, source, CLIENT).ttl(63)
+fn delivered(source: &str) -> FrameBuilder {
+    FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, source, CLIENT).ttl(63)
 }
 
-fn returned() -> Build {
-    Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, REMOTE).ttl(63)
+fn returned() -> FrameBuilder {
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, REMOTE).ttl(63)
 }
 
 #[track_caller]
-fn exchange(bench: &mut Bench, public: u16) {
+fn exchange(bench: &mut TestBench, public: u16) {
     for port in PORTS {
         assert_eq!(
-            bench.pass(WAN, inbound().udp(port, public, b"q")),
+            bench.assert_forwarded(WAN, inbound().udp(port, public, b"q")),
             delivered(REMOTE).udp(port, 80, b"q")
         );
         assert_eq!(
-            bench.pass(LAN, from_client(REMOTE).udp(80, port, b"a")),
+            bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, port, b"a")),
             returned().udp(public, port, b"a")
         );
     }
@@ -65,7 +65,7 @@ fn sessions_survive_a_takeover_and_resharding() {
     let mut bench = bench();
     exchange(&mut bench, 8080);
     let mut next = bench.fail_over();
-    assert_eq!(next.offloaded().len(), 2 * PORTS.len());
+    assert_eq!(next.take_offloaded().len(), 2 * PORTS.len());
     exchange(&mut next, 8080);
     next.begin_resharding(3);
     exchange(&mut next, 8080);
@@ -80,7 +80,7 @@ fn other_ports_denied_senders_and_internal_sources_are_dropped() {
         bench.receive(WAN, inbound().udp(1, 8081, b"")),
         Err(DropReason::UnsolicitedInbound)
     );
-    let spoofed = Build::new(SERVER_MAC, WAN_VIRTUAL, NEIGHBOR, EXTERNAL);
+    let spoofed = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, NEIGHBOR, EXTERNAL_IP);
     assert_eq!(
         bench.receive(WAN, spoofed.udp(1, 8080, b"")),
         Err(DropReason::MartianSource)
@@ -88,7 +88,7 @@ fn other_ports_denied_senders_and_internal_sources_are_dropped() {
     bench.commit(
         vec![ServiceInput {
             scope: Scope::Private,
-            ..forward(EXTERNAL, 8080, &[CLIENT])
+            ..forward(EXTERNAL_IP, 8080, &[CLIENT])
         }],
         two_uplinks(),
     );
@@ -100,20 +100,21 @@ fn other_ports_denied_senders_and_internal_sources_are_dropped() {
 
 #[test]
 fn a_reflected_session_comes_from_the_public_address() {
-    for public in [EXTERNAL, "203.0.113.80"] {
+    for public in [EXTERNAL_IP, "203.0.113.80"] {
         let mut bench = bench();
         bench.commit(vec![forward(public, 8080, &[CLIENT])], two_uplinks());
-        let request = Build::new(DMZ_MAC, LAN_VIRTUAL, NEIGHBOR, public);
+        let request = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, NEIGHBOR, public);
         let seen: Vec<_> = PORTS
-            .map(|port| bench.pass(LAN, request.udp(port, 8080, b"q")))
+            .map(|port| bench.assert_forwarded(LAN, request.udp(port, 8080, b"q")))
             .collect();
         for mut node in [bench.fail_over(), bench] {
             for (port, frame) in PORTS.zip(&seen) {
                 let outside = source_port(frame);
                 assert_eq!(*frame, delivered(public).udp(outside, 80, b"q"));
-                let expected = Build::new(LAN_VIRTUAL, DMZ_MAC, public, NEIGHBOR).ttl(63);
+                let expected =
+                    FrameBuilder::new(LAN_VIRTUAL_MAC, DMZ_MAC, public, NEIGHBOR).ttl(63);
                 assert_eq!(
-                    node.pass(LAN, from_client(public).udp(80, outside, b"a")),
+                    node.assert_forwarded(LAN, from_client(public).udp(80, outside, b"a")),
                     expected.udp(8080, port, b"a")
                 );
             }
@@ -127,17 +128,20 @@ fn a_reflected_session_comes_from_the_public_address() {
 fn icmp_errors_are_translated_and_hide_inner_routers() {
     let mut bench = bench();
     for port in PORTS {
-        let request = bench.pass(WAN, inbound().udp(port, 8080, b"q"));
-        let error =
-            Build::new(DMZ_MAC, LAN_VIRTUAL, NEIGHBOR, REMOTE).icmp(3, 1, &quoted(&request));
+        let request = bench.assert_forwarded(WAN, inbound().udp(port, 8080, b"q"));
+        let error = FrameBuilder::new(DMZ_MAC, LAN_VIRTUAL_MAC, NEIGHBOR, REMOTE).icmp(
+            3,
+            1,
+            &quoted(&request),
+        );
         assert_eq!(
-            bench.pass(LAN, error),
+            bench.assert_forwarded(LAN, error),
             returned().icmp(3, 1, &quoted(&inbound().ttl(63).udp(port, 8080, b"q")))
         );
-        let reply = bench.pass(LAN, from_client(REMOTE).udp(80, port, b"a"));
+        let reply = bench.assert_forwarded(LAN, from_client(REMOTE).udp(80, port, b"a"));
         let original = from_client(REMOTE).ttl(63).udp(80, port, b"a");
         assert_eq!(
-            bench.pass(WAN, from_server().icmp(3, 4, &quoted(&reply))),
+            bench.assert_forwarded(WAN, from_server().icmp(3, 4, &quoted(&reply))),
             delivered(SERVER).icmp(3, 4, &quoted(&original))
         );
     }
@@ -147,8 +151,8 @@ fn icmp_errors_are_translated_and_hide_inner_routers() {
 fn fragments_in_reverse_order_open_a_session() {
     let mut bench = bench();
     for port in PORTS {
-        let pieces = |build: Build, to| {
-            let build = Build { id: port, ..build };
+        let pieces = |build: FrameBuilder, to| {
+            let build = FrameBuilder { id: port, ..build };
             let datagram = build.datagram(port, to, &[3; 100]);
             [
                 build.clone().fragment(0, true).ip(UDP, &datagram[..56]),
@@ -174,10 +178,10 @@ fn a_new_forward_shares_its_port_with_an_existing_session() {
     for mut node in [bench.fail_over(), bench] {
         exchange(&mut node, port);
         for source in PORTS {
-            node.pass(WAN, inbound().tcp((source, port), 0x02, 1, 0, b""));
-            node.pass(LAN, from_client(REMOTE).tcp((80, source), 0x12, 1, 2, b""));
+            node.assert_forwarded(WAN, inbound().tcp((source, port), 0x02, 1, 0, b""));
+            node.assert_forwarded(LAN, from_client(REMOTE).tcp((80, source), 0x12, 1, 2, b""));
         }
-        let data = node.pass(WAN, from_server().tcp((443, port), 0x10, 10, 2, b"x"));
+        let data = node.assert_forwarded(WAN, from_server().tcp((443, port), 0x10, 10, 2, b"x"));
         assert_eq!(
             data,
             delivered(SERVER).tcp((443, 50_000), 0x10, 10, 2, b"x")
@@ -188,9 +192,9 @@ fn a_new_forward_shares_its_port_with_an_existing_session() {
 #[test]
 fn source_nat_takes_a_forwarded_port_only_if_no_other_is_left() {
     // The node's port block is 1536 to 2047.
-    let mut bench = Bench::with_rules(services(1600, &[NEIGHBOR]), two_uplinks());
-    let outside = |bench: &mut Bench, port| {
-        source_port(&bench.pass(LAN, from_client(SERVER).udp(port, 53, b"")))
+    let mut bench = TestBench::with_rules(services(1600, &[NEIGHBOR]), two_uplinks());
+    let outside = |bench: &mut TestBench, port| {
+        source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(port, 53, b"")))
     };
     assert_eq!(outside(&mut bench, 1601), 1601);
     assert_ne!(outside(&mut bench, 1600), 1600);
@@ -208,12 +212,14 @@ fn source_nat_takes_a_forwarded_port_only_if_no_other_is_left() {
 fn two_sessions_between_the_same_ports_stay_apart() {
     let mut bench = bench();
     for port in PORTS {
-        let outside = source_port(&bench.pass(LAN, from_client(SERVER).udp(80, port, b"")));
-        let seen = source_port(&bench.pass(WAN, from_server().udp(port, 8080, b"")));
+        let outside =
+            source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(80, port, b"")));
+        let seen = source_port(&bench.assert_forwarded(WAN, from_server().udp(port, 8080, b"")));
         for (to, from) in [(seen, 8080), (port, outside)] {
-            let expected = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+            let expected =
+                FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
             assert_eq!(
-                bench.pass(LAN, from_client(SERVER).udp(80, to, b"")),
+                bench.assert_forwarded(LAN, from_client(SERVER).udp(80, to, b"")),
                 expected.udp(from, port, b"")
             );
         }
@@ -229,7 +235,7 @@ fn sessions_keep_their_target_until_it_is_removed() {
     bench.commit(services(8080, &[NEIGHBOR]), two_uplinks());
     for port in PORTS {
         assert_eq!(
-            bench.pass(WAN, inbound().udp(port, 8080, b""))[..6],
+            bench.assert_forwarded(WAN, inbound().udp(port, 8080, b""))[..6],
             DMZ_MAC.0
         );
     }
@@ -247,20 +253,20 @@ fn sessions_keep_their_target_until_it_is_removed() {
 #[test]
 fn ipv6_ports_are_forwarded() {
     let public = "2001:db8:3::1";
-    let mut bench = Bench::with_rules(
+    let mut bench = TestBench::with_rules(
         vec![forward(public, 8080, &[CLIENT_V6])],
         NatRules::default(),
     );
     for port in PORTS {
-        bench.pass(
+        bench.assert_forwarded(
             DMZ,
-            Build::new(DMZ_MAC, DMZ_DEVICE, DMZ_HOST_V6, public).udp(port, 8080, b"q"),
+            FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, DMZ_HOST_V6, public).udp(port, 8080, b"q"),
         );
-        let reply =
-            Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, DMZ_HOST_V6).udp(80, port, b"a");
+        let reply = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6)
+            .udp(80, port, b"a");
         assert_eq!(
-            bench.pass(LAN, reply),
-            Build::new(DMZ_DEVICE, DMZ_MAC, public, DMZ_HOST_V6)
+            bench.assert_forwarded(LAN, reply),
+            FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, public, DMZ_HOST_V6)
                 .ttl(63)
                 .udp(8080, port, b"a")
         );

@@ -7,20 +7,22 @@ use forwarding::state::outbox::{InputFrame, Stage};
 use forwarding::{Outcome, PuntService, PuntVerdict, Subscription};
 use types::{DropReason, InterfaceAddress, MacAddr};
 
-use crate::support::frames::{Build, quoted, solicitation};
+use crate::support::frames::{FrameBuilder, quoted, solicitation};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EXTERNAL, GATEWAY, LAN, LAN_VIRTUAL, LAN_VIRTUAL_V6, SERVER,
-    SERVER_MAC, UTILITY, WAN, WAN_VIRTUAL, WAN_VIRTUAL_V6, from_client, from_server,
+    CLIENT, CLIENT_MAC, EXTERNAL_IP, GATEWAY, LAN, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER,
+    SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6, from_client,
+    from_server,
 };
 
-fn subscribe(bench: &Bench, service: PuntService) -> Subscription {
+fn subscribe(bench: &TestBench, service: PuntService) -> Subscription {
     let subscription = bench.shared.punt.subscribe(service);
     subscription.set_filter(|candidate| candidate.is_local.into());
     subscription
 }
 
-fn send_routed(bench: &mut Bench, src: &str, dst: &str) -> Result<Outcome, DropReason> {
-    let mut frame = Build::new(MacAddr::TWIN, MacAddr::TWIN, src, dst).udp(5_000, 53, b"query");
+fn send_routed(bench: &mut TestBench, src: &str, dst: &str) -> Result<Outcome, DropReason> {
+    let mut frame = FrameBuilder::new(MacAddr::PUNT_INTERFACE, MacAddr::PUNT_INTERFACE, src, dst)
+        .udp(5_000, 53, b"query");
     let input = InputFrame {
         ingress: LAN,
         frame: &mut frame,
@@ -32,7 +34,7 @@ fn send_routed(bench: &mut Bench, src: &str, dst: &str) -> Result<Outcome, DropR
 
 #[test]
 fn a_flood_affects_only_its_service_and_interface() {
-    let mut bench = crate::routing::speaking();
+    let mut bench = crate::routing::bench_with_bgp_and_ospf();
     let _host = subscribe(&bench, PuntService::Host);
     let ntp = from_server().udp(123, 123, b"time");
     for (service, frame) in [
@@ -57,9 +59,9 @@ fn a_flood_affects_only_its_service_and_interface() {
 
 #[test]
 fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let mut server = subscribe(&bench, PuntService::DhcpServer);
-    let discover = Build::new(CLIENT_MAC, MacAddr::BROADCAST, "0.0.0.0", "255.255.255.255")
+    let discover = FrameBuilder::new(CLIENT_MAC, MacAddr::BROADCAST, "0.0.0.0", "255.255.255.255")
         .udp(68, 67, &[1; 300]);
     assert_eq!(bench.receive(LAN, discover.clone()), Ok(Outcome::Consumed));
     assert_eq!(server.try_next().unwrap().frame, discover);
@@ -73,10 +75,11 @@ fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
 
 #[test]
 fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     let mut host = subscribe(&bench, PuntService::Host);
     let datagram = from_client(GATEWAY).datagram(5_000, 53, &[0; 56]);
-    let reply = Build::new(LAN_VIRTUAL, CLIENT_MAC, GATEWAY, CLIENT).udp(53, 5_000, b"answer");
+    let reply =
+        FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT).udp(53, 5_000, b"answer");
     for frame in [
         from_client(GATEWAY)
             .fragment(0, true)
@@ -89,7 +92,8 @@ fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
         assert_eq!(bench.receive(LAN, frame.clone()), Ok(Outcome::Consumed));
         assert_eq!(host.try_next().unwrap().frame, frame);
     }
-    let spoofed = Build::new(SERVER_MAC, WAN_VIRTUAL, CLIENT, EXTERNAL).udp(1, 53, b"");
+    let spoofed =
+        FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, CLIENT, EXTERNAL_IP).udp(1, 53, b"");
     assert_eq!(bench.receive(WAN, spoofed), Err(DropReason::MartianSource));
     host.set_filter(|_| PuntVerdict::Deny);
     assert_eq!(
@@ -101,7 +105,7 @@ fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
 
 #[test]
 fn a_routed_packet_gets_the_egress_address_and_respects_the_role() {
-    let mut bench = Bench::active();
+    let mut bench = TestBench::active();
     assert_eq!(
         send_routed(&mut bench, "198.19.0.1", SERVER),
         Ok(Outcome::Sent)
@@ -110,16 +114,20 @@ fn a_routed_packet_gets_the_egress_address_and_respects_the_role() {
         bench.only_sent(),
         (
             WAN,
-            Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).udp(5_000, 53, b"query")
+            FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER)
+                .udp(5_000, 53, b"query")
         )
     );
-    bench.close();
+    bench.become_standby();
     assert_eq!(
         send_routed(&mut bench, GATEWAY, CLIENT),
         Err(DropReason::Standby)
     );
-    assert_eq!(send_routed(&mut bench, UTILITY, CLIENT), Ok(Outcome::Sent));
-    assert_ne!(bench.only_sent().1[6..12], LAN_VIRTUAL.0);
+    assert_eq!(
+        send_routed(&mut bench, UTILITY_IP, CLIENT),
+        Ok(Outcome::Sent)
+    );
+    assert_ne!(bench.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
 }
 
 #[test]
@@ -129,13 +137,13 @@ fn one_link_local_address_answers_on_each_interface_that_has_it() {
         prefix_len: 64,
         utility: None,
     };
-    let mut bench = Bench::edited(1, |plan| {
+    let mut bench = TestBench::edited(1, |plan| {
         for interface in &mut plan.interfaces[..2] {
             interface.addresses.push(address);
         }
     });
-    for (port, mac) in [(LAN, LAN_VIRTUAL_V6), (WAN, WAN_VIRTUAL_V6)] {
-        let ping = Build::new(CLIENT_MAC, mac, "fe80::9", "fe80::1").echo(true, 1, b"ping");
+    for (port, mac) in [(LAN, LAN_VIRTUAL_MAC_V6), (WAN, WAN_VIRTUAL_MAC_V6)] {
+        let ping = FrameBuilder::new(CLIENT_MAC, mac, "fe80::9", "fe80::1").echo(true, 1, b"ping");
         for request in [solicitation(CLIENT_MAC, "fe80::9", "fe80::1"), ping] {
             assert_eq!(bench.receive(port, request), Ok(Outcome::Sent));
             let (egress, reply) = bench.only_sent();

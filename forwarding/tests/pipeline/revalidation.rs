@@ -7,178 +7,194 @@ use forwarding::{NeighborKey, Outcome, Plan};
 use session::table::Hops;
 use types::{Direction, DropReason, Giid, Hop, MacAddr, NodeId, SessionChange};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::plan::routes;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_MAC, EPOCH, LAN, SERVER, SERVER_MAC,
-    WAN, from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EPOCH, LAN, SERVER, SERVER_MAC,
+    TestBench, WAN, from_client, from_server, plan, source_port,
 };
 
 /// Another router in the DMZ.
 const ROUTER: &str = "198.51.100.7";
 const ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 7]);
-/// The gateway's own address there.
+/// The gateway's own address in the DMZ.
 const DMZ_GATEWAY: &str = "198.51.100.1";
 
-/// The bench's plan with `more` routes.
-fn routed(more: &[(&str, u16, &str)]) -> Plan {
+/// The default test plan with the additional routes `more`.
+fn plan_with_routes(more: &[(&str, u16, &str)]) -> Plan {
     Plan {
         fib: Arc::new(routes(more)),
         ..plan(NodeId(1), 1)
     }
 }
 
-/// To the server by the DMZ's router, behind the address there.
-fn by_dmz() -> Plan {
-    let mut plan = routed(&[("203.0.113.9/32", 3, ROUTER)]);
+/// A plan that routes the server through the DMZ's router, with source NAT on the DMZ interface.
+fn plan_via_dmz() -> Plan {
+    let mut plan = plan_with_routes(&[("203.0.113.9/32", 3, ROUTER)]);
     plan.interfaces[2].source_nat = true;
     plan
 }
 
-/// The bench, with the DMZ's router among its neighbours.
-fn bench() -> Bench {
-    let mut bench = Bench::active();
-    bench.know(&[
+/// An active test node that has the DMZ's router in its neighbour table.
+fn bench() -> TestBench {
+    let mut bench = TestBench::active();
+    bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
         (2, SERVER, SERVER_MAC),
         (3, DMZ_HOST, DMZ_MAC),
         (3, ROUTER, ROUTER_MAC),
     ]);
-    bench.begin();
+    bench.start_batch();
     bench
 }
 
-fn ask(bench: &mut Bench, port: u16, dst: &str) -> Result<Outcome, DropReason> {
+fn send_request(bench: &mut TestBench, port: u16, dst: &str) -> Result<Outcome, DropReason> {
     bench.receive(LAN, from_client(dst).udp(port, 53, b"question"))
 }
 
-/// Where the only frame since the last call went, and from which port.
-fn way(bench: &mut Bench) -> (forwarding::model::plan::PortIndex, MacAddr, u16) {
+/// The egress port, destination MAC address and source port of the single frame sent since the last call.
+fn sent_egress(bench: &mut TestBench) -> (forwarding::model::plan::PortIndex, MacAddr, u16) {
     let (port, sent) = bench.only_sent();
     let mac = MacAddr(sent[..6].try_into().unwrap());
     (port, mac, source_port(&sent))
 }
 
-/// Gives the shard all the time that it wants; how often it was asked, and how long that took.
-fn modify_all(bench: &mut Bench) -> (u32, Duration) {
-    let (begun, mut turns) = (bench.now, 0);
+/// Runs revalidation to completion. Returns the number of batches and the elapsed time.
+fn revalidate_all(bench: &mut TestBench) -> (u32, Duration) {
+    let (started, mut batches) = (bench.now, 0);
     while let Some(due) = bench.shards[0].revalidation_due() {
         bench.advance(due.saturating_since(bench.now));
         bench.shards[0].revalidate_some(&mut bench.out);
-        turns += 1;
+        batches += 1;
     }
-    (turns, bench.now - begun)
+    (batches, bench.now - started)
 }
 
 #[test]
-fn a_session_whose_route_changes_goes_on_by_the_new_one() {
+fn existing_session_follows_a_route_change() {
     let mut bench = bench();
     for _ in 0..3 {
-        assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Sent));
+        assert_eq!(
+            send_request(&mut bench, 40_000, DMZ_HOST),
+            Ok(Outcome::Sent)
+        );
     }
     bench.changes();
     bench.sent();
-    bench.offloaded();
+    bench.take_offloaded();
 
-    bench.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
-    assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Sent));
-    assert_eq!(way(&mut bench), (DMZ, ROUTER_MAC, 40_000));
+    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+    assert_eq!(
+        send_request(&mut bench, 40_000, DMZ_HOST),
+        Ok(Outcome::Sent)
+    );
+    assert_eq!(sent_egress(&mut bench), (DMZ, ROUTER_MAC, 40_000));
     let [SessionChange::Put(record)] = &bench.changes()[..] else {
-        panic!("the cluster hears of it");
+        panic!("the change is published");
     };
     assert_eq!(
         record.forward_hop.neighbor,
         ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
-    // The fast path forgets the former way before it learns the new one.
+    // The old flow entry is evicted before the new one is offloaded.
     assert_eq!(bench.out.evicted_flows, [record.forward]);
     let neighbor = NeighborKey {
         interface: Giid(3),
         ip: ROUTER.parse().unwrap(),
     };
-    assert_eq!(bench.offloaded().last().unwrap().neighbor, neighbor);
+    assert_eq!(bench.take_offloaded().last().unwrap().neighbor, neighbor);
 
-    let answer = Build::new(ROUTER_MAC, DMZ_DEVICE, DMZ_HOST, CLIENT).udp(53, 40_000, b"answer");
+    let answer =
+        FrameBuilder::new(ROUTER_MAC, DMZ_DEVICE_MAC, DMZ_HOST, CLIENT).udp(53, 40_000, b"answer");
     assert_eq!(bench.receive(DMZ, answer), Ok(Outcome::Sent));
     assert_eq!(bench.counters[0].modified.get(), 1);
 }
 
-/// The cluster hears of each, and new sessions must find room beside them.
+/// Each modified session is replicated, so the rate is limited to leave capacity for new sessions.
 #[test]
-fn sessions_without_packets_follow_at_a_pace() {
+fn idle_sessions_are_revalidated_at_a_limited_rate() {
     let mut bench = bench();
     for port in 0..600 {
-        assert_eq!(ask(&mut bench, 20_000 + port, DMZ_HOST), Ok(Outcome::Sent));
+        assert_eq!(
+            send_request(&mut bench, 20_000 + port, DMZ_HOST),
+            Ok(Outcome::Sent)
+        );
     }
     bench.changes();
-    bench.reconfigure(routed(&[]));
-    let (turns, time) = modify_all(&mut bench);
+    bench.reconfigure(plan_with_routes(&[]));
+    let (batches, time) = revalidate_all(&mut bench);
     assert_eq!(
-        (turns, time),
+        (batches, time),
         (3, Duration::ZERO),
         "nothing has changed for them"
     );
     assert_eq!(bench.changes().len(), 0);
 
-    bench.reconfigure(routed(&[("198.51.100.0/25", 3, ROUTER)]));
-    let (turns, time) = modify_all(&mut bench);
-    assert_eq!((turns, time), (3, Duration::from_micros(512 * 20)));
+    bench.reconfigure(plan_with_routes(&[("198.51.100.0/25", 3, ROUTER)]));
+    let (batches, time) = revalidate_all(&mut bench);
+    assert_eq!((batches, time), (3, Duration::from_micros(512 * 20)));
     assert_eq!(bench.changes().len(), 600);
     let counters = &bench.counters[0];
     assert_eq!(
-        (counters.modified.get(), counters.to_modify.get()),
+        (counters.modified.get(), counters.pending_revalidation.get()),
         (600, 0)
     );
     assert!(!bench.shards[0].revalidate_some(&mut bench.out));
 }
 
 #[test]
-fn what_is_not_allowed_any_more_ends() {
+fn session_is_removed_when_the_new_policy_denies_it() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let (_, _, external) = way(&mut bench);
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    let (_, _, external) = sent_egress(&mut bench);
     let closed = Plan {
         policy: Arc::default(),
         ..plan(NodeId(1), 1)
     };
     bench.reconfigure(closed);
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Err(DropReason::NoService));
+    assert_eq!(
+        send_request(&mut bench, 40_000, SERVER),
+        Err(DropReason::NoService)
+    );
     assert_eq!(bench.sessions(), 0);
     let answer = from_server().udp(53, external, b"late");
     assert!(bench.receive(WAN, answer).is_err());
 }
 
-/// The server knows the session by its address at the WAN, and would not know it by another.
+/// The server identifies the session by the WAN address, so moving it to another NAT address would break it.
 #[test]
-fn a_translated_session_stays_where_it_is_while_new_ones_leave_elsewhere() {
+fn nat_session_keeps_its_egress_while_new_sessions_use_the_new_route() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let known = way(&mut bench);
-    bench.reconfigure(by_dmz());
-    modify_all(&mut bench);
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    assert_eq!(way(&mut bench), known);
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    let known = sent_egress(&mut bench);
+    bench.reconfigure(plan_via_dmz());
+    revalidate_all(&mut bench);
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    assert_eq!(sent_egress(&mut bench), known);
     let answer = from_server().udp(53, known.2, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
     bench.sent();
 
-    assert_eq!(ask(&mut bench, 40_001, SERVER), Ok(Outcome::Sent));
-    let (port, mac, _) = way(&mut bench);
+    assert_eq!(send_request(&mut bench, 40_001, SERVER), Ok(Outcome::Sent));
+    let (port, mac, _) = sent_egress(&mut bench);
     assert_eq!((port, mac), (DMZ, ROUTER_MAC));
     assert_eq!(bench.counters[0].modified.get(), 0);
 }
 
 #[test]
-fn it_leaves_when_the_next_hop_of_that_way_is_dead() {
+fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     bench.sent();
-    bench.reconfigure(by_dmz());
-    modify_all(&mut bench);
-    bench.know(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
-    bench.begin();
+    bench.reconfigure(plan_via_dmz());
+    revalidate_all(&mut bench);
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+    bench.start_batch();
     for _ in 0..3 {
-        assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Waiting));
+        assert_eq!(
+            send_request(&mut bench, 40_000, SERVER),
+            Ok(Outcome::Waiting)
+        );
     }
     let neighbor = NeighborKey {
         interface: Giid(2),
@@ -186,7 +202,7 @@ fn it_leaves_when_the_next_hop_of_that_way_is_dead() {
     };
     bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
     let mut all = bench.sent();
-    assert_eq!(all.len(), 3, "whatever waited has another way");
+    assert_eq!(all.len(), 3, "all queued packets take the new route");
     let (port, sent) = all.remove(0);
     assert_eq!((port, &sent[..6]), (DMZ, &ROUTER_MAC.0[..]));
     let gateway: std::net::Ipv4Addr = DMZ_GATEWAY.parse().unwrap();
@@ -194,10 +210,13 @@ fn it_leaves_when_the_next_hop_of_that_way_is_dead() {
     assert_eq!(bench.drops(DropReason::NeighborUnreachable), 0);
     assert_eq!(bench.sessions(), 1);
 
-    // Where there is no other way, a dead next hop ends no session.
-    bench.know(&[(1, CLIENT, CLIENT_MAC)]);
-    bench.begin();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Waiting));
+    // Without an alternative route, a failed next hop does not end the session.
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC)]);
+    bench.start_batch();
+    assert_eq!(
+        send_request(&mut bench, 40_000, SERVER),
+        Ok(Outcome::Waiting)
+    );
     let neighbor = NeighborKey {
         interface: Giid(3),
         ip: ROUTER.parse().unwrap(),
@@ -207,18 +226,21 @@ fn it_leaves_when_the_next_hop_of_that_way_is_dead() {
     assert_eq!(bench.sessions(), 1);
 }
 
-/// The other node has it, and perhaps a next hop that answers.
+/// The peer node owns the session now, and may be able to reach the next hop.
 #[test]
-fn who_lost_the_active_role_ends_no_session_for_a_dead_next_hop() {
+fn standby_removes_no_session_when_a_next_hop_fails() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    bench.reconfigure(by_dmz());
-    modify_all(&mut bench);
-    bench.know(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
-    bench.begin();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Waiting));
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    bench.reconfigure(plan_via_dmz());
+    revalidate_all(&mut bench);
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+    bench.start_batch();
+    assert_eq!(
+        send_request(&mut bench, 40_000, SERVER),
+        Ok(Outcome::Waiting)
+    );
     bench.changes();
-    bench.close();
+    bench.become_standby();
     let neighbor = NeighborKey {
         interface: Giid(2),
         ip: SERVER.parse().unwrap(),
@@ -227,19 +249,25 @@ fn who_lost_the_active_role_ends_no_session_for_a_dead_next_hop() {
     assert_eq!((bench.sessions(), bench.changes().len()), (1, 0));
 }
 
-/// The route by another router was committed while packets waited for the dead one.
+/// A route through another router is committed while packets are queued for an unreachable next hop.
 #[test]
-fn what_waits_for_a_dead_next_hop_follows_a_commit() {
-    for is_asked in [false, true] {
+fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
+    for is_revalidated in [false, true] {
         let mut bench = bench();
-        assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Sent));
-        bench.know(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
-        bench.begin();
+        assert_eq!(
+            send_request(&mut bench, 40_000, DMZ_HOST),
+            Ok(Outcome::Sent)
+        );
+        bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, ROUTER, ROUTER_MAC)]);
+        bench.start_batch();
         bench.sent();
-        assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Waiting));
-        bench.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
-        if is_asked {
-            modify_all(&mut bench);
+        assert_eq!(
+            send_request(&mut bench, 40_000, DMZ_HOST),
+            Ok(Outcome::Waiting)
+        );
+        bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+        if is_revalidated {
+            revalidate_all(&mut bench);
         }
         let opened = bench.counters[0].opened.get();
         let neighbor = NeighborKey {
@@ -247,7 +275,7 @@ fn what_waits_for_a_dead_next_hop_follows_a_commit() {
             ip: DMZ_HOST.parse().unwrap(),
         };
         bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-        assert_eq!(way(&mut bench), (DMZ, ROUTER_MAC, 40_000));
+        assert_eq!(sent_egress(&mut bench), (DMZ, ROUTER_MAC, 40_000));
         assert_eq!(
             bench.counters[0].opened.get(),
             opened,
@@ -257,60 +285,66 @@ fn what_waits_for_a_dead_next_hop_follows_a_commit() {
 }
 
 #[test]
-fn it_begins_anew_elsewhere_when_its_address_is_gone() {
+fn session_is_reopened_on_the_new_route_when_its_nat_address_is_removed() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     bench.sent();
-    let mut next = by_dmz();
+    let mut next = plan_via_dmz();
     next.interfaces[1].addresses[0].ip = "203.0.113.2".parse().unwrap();
     bench.reconfigure(next);
-    assert_eq!(ask(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    let (port, mac, _) = way(&mut bench);
+    assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
+    let (port, mac, _) = sent_egress(&mut bench);
     assert_eq!((port, mac, bench.sessions()), (DMZ, ROUTER_MAC, 1));
 }
 
-/// Only the word of the active node counts; what a standby has missed it does when it takes over.
+/// Only the active node changes sessions. A standby applies the plan changes that it skipped when it takes over.
 #[test]
 fn a_standby_modifies_nothing_until_it_takes_over() {
     let mut bench = bench();
-    assert_eq!(ask(&mut bench, 40_000, DMZ_HOST), Ok(Outcome::Sent));
+    assert_eq!(
+        send_request(&mut bench, 40_000, DMZ_HOST),
+        Ok(Outcome::Sent)
+    );
     bench.changes();
-    bench.close();
-    bench.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
+    bench.become_standby();
+    bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
     assert_eq!(bench.shards[0].revalidation_due(), None);
     assert!(!bench.shards[0].revalidate_some(&mut bench.out));
     assert_eq!(bench.counters[0].modified.get(), 0);
-    bench.open(types::Epoch(EPOCH.0 + 1));
-    modify_all(&mut bench);
+    bench.become_active(types::Epoch(EPOCH.0 + 1));
+    revalidate_all(&mut bench);
     assert_eq!(bench.counters[0].modified.get(), 1);
 
     // The node that was active may never have received the commit.
-    bench.close();
-    bench.reconfigure(routed(&[]));
+    bench.become_standby();
+    bench.reconfigure(plan_with_routes(&[]));
     bench.advance(Duration::from_mins(2));
-    bench.open(types::Epoch(EPOCH.0 + 2));
-    modify_all(&mut bench);
+    bench.become_active(types::Epoch(EPOCH.0 + 2));
+    revalidate_all(&mut bench);
     assert_eq!(bench.counters[0].modified.get(), 2);
 }
 
-/// A table that is told of another way takes the former one back from the fast path.
+/// A replicated next-hop change evicts the old flow entry from the standby's fast path.
 #[test]
-fn a_standby_learns_the_new_way_from_the_active_node() {
+fn standby_installs_a_replicated_next_hop_change() {
     let mut active = bench();
-    assert_eq!(ask(&mut active, 40_000, DMZ_HOST), Ok(Outcome::Sent));
-    let mut standby = Bench::standby();
+    assert_eq!(
+        send_request(&mut active, 40_000, DMZ_HOST),
+        Ok(Outcome::Sent)
+    );
+    let mut standby = TestBench::standby();
     standby.shards[0].install(&active.changes(), &mut standby.out);
-    let before = standby.offloaded();
-    active.reconfigure(routed(&[("198.51.100.9/32", 3, ROUTER)]));
-    modify_all(&mut active);
+    let before = standby.take_offloaded();
+    active.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, ROUTER)]));
+    revalidate_all(&mut active);
     standby.shards[0].install(&active.changes(), &mut standby.out);
-    let after = standby.offloaded();
-    assert_eq!(standby.out.evicted_flows, [before[0].arrives]);
+    let after = standby.take_offloaded();
+    assert_eq!(standby.out.evicted_flows, [before[0].ingress_key]);
     assert_eq!(
         after[0].neighbor.ip,
         ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
-    let slot = standby.shards[0].table().at(0).unwrap();
+    let slot = standby.shards[0].table().slot_at(0).unwrap();
     let hop = |interface, neighbor: &str| Hop {
         interface: Giid(interface),
         neighbor: neighbor.parse().unwrap(),
@@ -333,15 +367,18 @@ fn a_standby_learns_the_new_way_from_the_active_node() {
 #[test]
 fn an_active_node_ends_a_replicated_session_that_its_policy_denies() {
     let mut former = bench();
-    assert_eq!(ask(&mut former, 40_000, DMZ_HOST), Ok(Outcome::Sent));
-    let (mut active, mut denying) = (bench(), routed(&[]));
-    active.open(types::Epoch(EPOCH.0 + 0x100));
+    assert_eq!(
+        send_request(&mut former, 40_000, DMZ_HOST),
+        Ok(Outcome::Sent)
+    );
+    let (mut active, mut denying) = (bench(), plan_with_routes(&[]));
+    active.become_active(types::Epoch(EPOCH.0 + 0x100));
     denying.policy = Arc::default();
     active.reconfigure(denying);
-    modify_all(&mut active);
+    revalidate_all(&mut active);
     active.shards[0].install(&former.changes(), &mut active.out);
-    assert!(active.offloaded().is_empty());
-    assert!(ask(&mut active, 40_000, DMZ_HOST).is_err());
+    assert!(active.take_offloaded().is_empty());
+    assert!(send_request(&mut active, 40_000, DMZ_HOST).is_err());
     assert!(matches!(
         active.changes()[..],
         [SessionChange::Remove { .. }]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use forwarding::stats::sessions::{Ending, Transport};
 
-use crate::support::{Bench, LAN, SERVER, WAN, from_client, from_server, source_port};
+use crate::support::{LAN, SERVER, TestBench, WAN, from_client, from_server, source_port};
 
 const FIN: u8 = 0x01;
 const SYN: u8 = 0x02;
@@ -12,10 +12,10 @@ const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
 
 #[test]
-fn each_session_ends_for_one_reason() {
-    let mut bench = Bench::active();
+fn each_ended_session_is_counted_under_one_reason() {
+    let mut bench = TestBench::active();
     // The client's flags, and the server's answer to each.
-    let talks: [&[(u8, u8)]; 3] = [
+    let exchanges: [&[(u8, u8)]; 3] = [
         &[(SYN, RST | ACK)],
         &[(SYN, SYN | ACK), (ACK, ACK)],
         &[
@@ -25,8 +25,8 @@ fn each_session_ends_for_one_reason() {
             (ACK, ACK),
         ],
     ];
-    for (port, talk) in (40_000..).zip(talks) {
-        for (asked, answered) in talk {
+    for (port, exchange) in (40_000..).zip(exchanges) {
+        for (asked, answered) in exchange {
             let frame = from_client(SERVER).tcp((port, 443), *asked, 1, 1, b"");
             bench.receive(LAN, frame).unwrap();
             let external = source_port(&bench.only_sent().1);
@@ -42,25 +42,25 @@ fn each_session_ends_for_one_reason() {
         Ending::ALL.map(|it| session_stats.ended(it)),
         [1, 1, 1, 0, 0, 0, 0, 0]
     );
-    assert_eq!(session_stats.spans().sum, Duration::from_hours(9));
+    assert_eq!(session_stats.lifetimes().sum, Duration::from_hours(9));
 }
 
 #[test]
-fn a_setup_lasts_until_the_end_of_its_turn_and_includes_the_wait_for_it() {
-    let (mut bench, ms) = (Bench::active(), Duration::from_millis);
+fn session_setup_time_includes_queueing_and_ends_with_the_batch() {
+    let (mut bench, ms) = (TestBench::active(), Duration::from_millis);
     let stray = from_client(SERVER).tcp((40_000, 443), ACK, 1, 1, b"");
     bench.receive(LAN, stray).unwrap_err();
-    bench.shards[0].time_setups(bench.now + ms(1));
-    bench.shards[0].crowd(true);
+    bench.shards[0].record_setup_times(bench.now + ms(1));
+    bench.shards[0].set_overloaded(true);
     bench
         .receive(LAN, from_client(SERVER).udp(5_000, 53, b"?"))
         .unwrap();
     bench.advance(ms(7));
-    let mut input = bench.shards[0].next_first().unwrap();
+    let mut input = bench.shards[0].pop_first_packet().unwrap();
     bench.shards[0]
-        .process_first(&mut input, &mut bench.out)
+        .process_first_packet(&mut input, &mut bench.out)
         .unwrap();
-    bench.shards[0].time_setups(bench.now + ms(1));
+    bench.shards[0].record_setup_times(bench.now + ms(1));
     let session_stats = &bench.counters[0].session_stats;
     let found = [
         (Transport::Tcp, false),

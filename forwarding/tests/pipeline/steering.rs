@@ -1,4 +1,4 @@
-//! Several shards: whichever receives a frame, the session's owner decides, and there is only one.
+//! Tests that each session has exactly one owning shard, whichever shard receives its frames.
 
 use forwarding::Outcome;
 use forwarding::io::port::Offload;
@@ -7,23 +7,23 @@ use nat::{Block, Nat, Settings};
 use proptest::prelude::*;
 use types::{DropReason, Endpoint, FlowKey, Instant, NodeId, Protocol};
 
-use crate::support::frames::{Build, quoted};
+use crate::support::frames::{FrameBuilder, quoted};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EPOCH, EXTERNAL, Handed, LAN, LAN_VIRTUAL, SERVER, WAN, from_client,
-    from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, HandOver, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN,
+    from_client, from_server, plan, source_port,
 };
 
-fn bench(shards: usize) -> Bench {
-    let mut bench = Bench::with(plan(NodeId(1), shards));
-    bench.open(EPOCH);
+fn bench(shards: usize) -> TestBench {
+    let mut bench = TestBench::with_plan(plan(NodeId(1), shards));
+    bench.become_active(EPOCH);
     bench
 }
 
 proptest! {
-    /// Frames are received anywhere; both directions, errors about them and fragments of them must
-    /// find the one session.
+    /// Frames arrive at arbitrary shards. Both directions, their ICMP errors and their fragments must all find the same
+    /// session.
     #[test]
-    fn a_session_has_one_owner_wherever_its_frames_arrive(
+    fn session_has_one_owning_shard_wherever_its_frames_arrive(
         shards in 1_usize..6,
         arrivals in proptest::array::uniform5(0_usize..6),
         client_port in 1024_u16..,
@@ -31,7 +31,7 @@ proptest! {
     ) {
         let mut bench = bench(shards);
         let at = arrivals.map(|at| at % shards);
-        let receive = |bench: &mut Bench, at, port, frame| {
+        let receive = |bench: &mut TestBench, at, port, frame| {
             bench.receive_at(at, port, frame, Offload::None)
         };
         let client = from_client(SERVER);
@@ -50,7 +50,7 @@ proptest! {
         };
         prop_assert_eq!(receive(&mut bench, at[1], WAN, answer), Ok(Outcome::Sent));
         let (_, answered) = bench.only_sent();
-        let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+        let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
         let expected = if tcp {
             expected.tcp((443, client_port), 0x12, 1, 2, b"")
         } else {
@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn both_directions_hash_alike_translated_or_not(
+    fn both_directions_steer_to_the_same_shard_with_or_without_nat(
         inside: ([u8; 4], u16),
         peer: ([u8; 4], u16),
         seed: u64,
@@ -86,7 +86,7 @@ proptest! {
     ) {
         let endpoint = |(ip, port): ([u8; 4], u16)| Endpoint::new(ip.into(), port);
         let (inside, peer) = (endpoint(inside), endpoint(peer));
-        let external = EXTERNAL.parse().unwrap();
+        let external = EXTERNAL_IP.parse().unwrap();
         let mut nat = Nat::new(Settings::with_seed(seed), &[external]);
         nat.grant(external, Block::new(0).unwrap());
         let steering = Steering::new(seed, shards, nat.directory());
@@ -108,7 +108,7 @@ proptest! {
 fn forward_quote(frame: &[u8]) -> Vec<u8> {
     let mut packet = frame[14..].to_vec();
     packet[8] -= 1;
-    // One less in the TTL is 0x0100 more in the header checksum, carry included.
+    // Decrementing the TTL adds 0x0100 to the header checksum, with end-around carry.
     let sum = u32::from(u16::from_be_bytes([packet[10], packet[11]])) + 0x0100;
     let sum = u16::try_from((sum & 0xffff) + (sum >> 16)).unwrap();
     packet[10..12].copy_from_slice(&sum.to_be_bytes());
@@ -166,9 +166,9 @@ fn process_after(age_ms: u64, backlog: usize) -> Result<Outcome, DropReason> {
                 stage: forwarding::state::outbox::Stage::Arrived,
             };
             let _sent_or_handed = bench.shards[0].process(input, &mut bench.out);
-            match bench.out.handed.pop_front()? {
-                (to, Handed::Frame(input)) => Some((to, input)),
-                (_, Handed::Sessions(_)) => None,
+            match bench.out.hand_overs.pop_front()? {
+                (to, HandOver::Frame(input)) => Some((to, input)),
+                (_, HandOver::Sessions(_)) => None,
             }
         })
         .unwrap();

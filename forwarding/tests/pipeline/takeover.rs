@@ -1,40 +1,42 @@
-//! Standby and takeover: nothing leaves before the gate opens, everything is there when it does.
+//! Tests of standby and takeover: nothing is forwarded before the epoch fence opens, and all sessions work as soon as
+//! it does.
 
 use std::time::Duration;
 
 use forwarding::Outcome;
 use types::{DropReason, Epoch, MacAddr, NodeId, SessionChange};
 
-use crate::support::frames::{Build, arp};
+use crate::support::frames::{FrameBuilder, arp};
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EPOCH, EXTERNAL, GATEWAY, LAN, LAN_DEVICE, LAN_VIRTUAL, SERVER,
-    SERVER_MAC, WAN, WAN_DEVICE, WAN_VIRTUAL, from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, GATEWAY, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, SERVER,
+    SERVER_MAC, TestBench, WAN, WAN_DEVICE_MAC, WAN_VIRTUAL_MAC, from_client, from_server, plan,
+    source_port,
 };
 
 const NEXT_EPOCH: Epoch = Epoch(0x202);
 
-/// The first node, with a UDP session of the client; its external port.
-fn first_node() -> (Bench, u16) {
-    let mut bench = Bench::active();
+/// Creates the active node with one UDP session of the client, and returns it with the session's external port.
+fn first_node() -> (TestBench, u16) {
+    let mut bench = TestBench::active();
     let frame = from_client(SERVER).udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
     let external = source_port(&bench.only_sent().1);
     (bench, external)
 }
 
-/// The second node on standby, with what the first one told the cluster.
-fn second_node(changes: &[SessionChange]) -> Bench {
-    let mut bench = Bench::with(plan(NodeId(2), 1));
+/// Creates the standby node, and installs the `changes` that the active node published.
+fn second_node(changes: &[SessionChange]) -> TestBench {
+    let mut bench = TestBench::with_plan(plan(NodeId(2), 1));
     bench.shards[0].install(changes, &mut bench.out);
     bench
 }
 
 #[test]
-fn on_standby_nothing_is_forwarded_and_nothing_is_opened() {
-    let mut bench = Bench::standby();
+fn standby_forwards_no_packets_and_opens_no_sessions() {
+    let mut bench = TestBench::standby();
     let to_virtual = from_client(SERVER).udp(40_000, 53, b"question");
     let mut to_device = from_client(SERVER);
-    to_device.dst_mac = crate::support::LAN_DEVICE;
+    to_device.dst_mac = crate::support::LAN_DEVICE_MAC;
     for frame in [to_virtual, to_device.udp(40_000, 53, b"question")] {
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::Standby));
     }
@@ -49,82 +51,94 @@ fn the_very_next_packet_after_a_takeover_is_forwarded_in_both_directions() {
     let mut second = second_node(&first.changes());
     assert_eq!(second.sessions(), 1);
 
-    first.close();
-    second.open(NEXT_EPOCH);
+    first.become_standby();
+    second.become_active(NEXT_EPOCH);
 
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(second.receive(WAN, answer), Ok(Outcome::Sent));
-    let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(
         second.only_sent(),
         (LAN, expected.udp(53, 40_000, b"answer"))
     );
     let more = from_client(SERVER).udp(40_000, 53, b"more");
     assert_eq!(second.receive(LAN, more), Ok(Outcome::Sent));
-    let expected = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    let expected = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
     assert_eq!(
         second.only_sent(),
         (WAN, expected.udp(external, 53, b"more"))
     );
-    assert!(second.out.told.is_empty(), "no neighbour is asked for");
+    assert!(
+        second.out.neighbor_events.is_empty(),
+        "no neighbour resolution is needed"
+    );
 }
 
-/// Switches look for the virtual router at the other node by then.
+/// By then the switches have learned the virtual MAC address on the peer node's port.
 #[test]
-fn what_still_comes_after_the_role_was_handed_over_leaves_without_a_virtual_mac() {
+fn draining_node_sends_from_its_device_mac_instead_of_the_virtual_mac() {
     let (mut bench, external) = first_node();
-    bench.linger();
+    bench.start_draining();
 
     let more = from_client(SERVER).udp(40_000, 53, b"more");
     assert_eq!(bench.receive(LAN, more), Ok(Outcome::Sent));
-    let expected = Build::new(WAN_DEVICE, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    let expected = FrameBuilder::new(WAN_DEVICE_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
     assert_eq!(
         bench.only_sent(),
         (WAN, expected.udp(external, 53, b"more"))
     );
-    // ARP says where the virtual router is, and the frame around it does not say that it is here.
-    let question = |sender| {
+    // The ARP reply carries the virtual MAC address, but its Ethernet source is the device's own address.
+    let request = |sender| {
         let target = (MacAddr::ZERO, GATEWAY);
         arp(1, MacAddr::BROADCAST, (sender, CLIENT), target)
     };
-    assert_eq!(bench.receive(LAN, question(CLIENT_MAC)), Ok(Outcome::Sent));
-    let mut expected = arp(2, CLIENT_MAC, (LAN_VIRTUAL, GATEWAY), (CLIENT_MAC, CLIENT));
-    expected[6..12].copy_from_slice(&LAN_DEVICE.0);
+    assert_eq!(bench.receive(LAN, request(CLIENT_MAC)), Ok(Outcome::Sent));
+    let mut expected = arp(
+        2,
+        CLIENT_MAC,
+        (LAN_VIRTUAL_MAC, GATEWAY),
+        (CLIENT_MAC, CLIENT),
+    );
+    expected[6..12].copy_from_slice(&LAN_DEVICE_MAC.0);
     assert_eq!(bench.only_sent(), (LAN, expected));
-    // Who sends a packet that ends here hears of it in the same way.
+    // ICMP errors also use the device's MAC address as their source.
     let last = from_client(SERVER).ttl(1).udp(40_000, 53, b"last");
     assert_eq!(bench.receive(LAN, last), Err(DropReason::TtlExceeded));
     let (_, error) = bench.only_sent();
-    assert_eq!(error[6..12], LAN_DEVICE.0);
+    assert_eq!(error[6..12], LAN_DEVICE_MAC.0);
 
-    bench.close();
+    bench.become_standby();
     let late = from_client(SERVER).udp(40_000, 53, b"late");
     assert_eq!(bench.receive(LAN, late), Err(DropReason::Standby));
 }
 
 #[test]
-fn the_first_packet_of_an_epoch_is_reported_once() {
-    let mut bench = Bench::active();
+fn first_forwarded_packet_of_an_epoch_is_reported_once() {
+    let mut bench = TestBench::active();
     for _ in 0..3 {
         let frame = from_client(SERVER).udp(40_000, 53, b"x");
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
     }
-    assert_eq!(bench.out.first, [EPOCH]);
-    bench.close();
-    bench.open(NEXT_EPOCH);
+    assert_eq!(bench.out.first_packet_epochs, [EPOCH]);
+    bench.become_standby();
+    bench.become_active(NEXT_EPOCH);
     let ping = from_client(crate::support::GATEWAY).echo(true, 1, b"");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
-    assert_eq!(bench.out.first, [EPOCH], "an answer is not forwarding");
+    assert_eq!(
+        bench.out.first_packet_epochs,
+        [EPOCH],
+        "an answer is not forwarding"
+    );
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    assert_eq!(bench.out.first, [EPOCH, NEXT_EPOCH]);
+    assert_eq!(bench.out.first_packet_epochs, [EPOCH, NEXT_EPOCH]);
 }
 
 #[test]
 fn the_new_owner_stamps_its_records_with_its_epoch() {
     let (mut first, external) = first_node();
     let mut second = second_node(&first.changes());
-    second.open(NEXT_EPOCH);
+    second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(second.receive(WAN, answer), Ok(Outcome::Sent));
 
@@ -137,10 +151,10 @@ fn the_new_owner_stamps_its_records_with_its_epoch() {
 }
 
 #[test]
-fn ports_of_replicated_sessions_are_not_given_to_others() {
+fn nat_ports_of_replicated_sessions_are_not_reallocated() {
     let (mut first, external) = first_node();
     let mut second = second_node(&first.changes());
-    second.open(NEXT_EPOCH);
+    second.become_active(NEXT_EPOCH);
     let mut ports = vec![external];
     for client_port in 41_000..41_100 {
         let frame = from_client(SERVER).udp(client_port, 53, b"x");
@@ -153,7 +167,7 @@ fn ports_of_replicated_sessions_are_not_given_to_others() {
 }
 
 #[test]
-fn a_session_that_ended_is_removed_everywhere() {
+fn expired_session_is_removed_from_the_standby_too() {
     let (mut first, external) = first_node();
     let mut second = second_node(&first.changes());
     first.advance(Duration::from_secs(1000));
@@ -167,7 +181,7 @@ fn a_session_that_ended_is_removed_everywhere() {
     );
     second.shards[0].install(&changes, &mut second.out);
     assert_eq!(second.sessions(), 0);
-    second.open(NEXT_EPOCH);
+    second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(
         second.receive(WAN, answer),
@@ -176,19 +190,19 @@ fn a_session_that_ended_is_removed_everywhere() {
 }
 
 #[test]
-fn on_standby_no_session_idles_out() {
+fn standby_does_not_expire_sessions() {
     let (mut first, external) = first_node();
     let mut second = second_node(&first.changes());
     second.advance(Duration::from_secs(1000));
     while second.shards[0].expire(&mut second.out) {}
     assert_eq!(second.sessions(), 1);
-    second.open(NEXT_EPOCH);
+    second.become_active(NEXT_EPOCH);
     let answer = from_server().udp(53, external, b"answer");
     assert_eq!(second.receive(WAN, answer), Ok(Outcome::Sent));
 }
 
 #[test]
-fn refused_changes_are_offered_again_and_later_ones_merge_behind_them() {
+fn changes_refused_by_replication_are_retried_before_newer_ones() {
     let (mut bench, external) = first_node();
     let mut refused = Vec::new();
     bench.shards[0].replicate(|changes| {

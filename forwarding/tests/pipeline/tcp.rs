@@ -1,24 +1,26 @@
-//! TCP whose session is lost (`transport-state-enforcement`), and flags that no connection sends.
+//! Tests of TCP segments without a session (`transport-state-enforcement`), and of invalid TCP flags.
 
 use forwarding::Outcome;
 use session::policy::TransportEnforcement;
-use types::{Coverage, DropReason, GroupId, NodeId, TcpState};
+use types::{DropReason, GroupId, NodeId, SessionSyncState, TcpState};
 
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::plan::plan_with;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, EPOCH, LAN, LAN_VIRTUAL, SERVER, WAN, from_client, from_server,
-    source_port,
+    CLIENT, CLIENT_MAC, EPOCH, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN, from_client,
+    from_server, source_port,
 };
 
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
 const RST: u8 = 0x04;
 
-fn bench(enforcement: TransportEnforcement) -> Bench {
-    let mut bench = Bench::with(plan_with(NodeId(1), 1, enforcement));
-    bench.open(EPOCH);
-    bench.shared.cover(GroupId::First, Coverage::Complete);
+fn bench(enforcement: TransportEnforcement) -> TestBench {
+    let mut bench = TestBench::with_plan(plan_with(NodeId(1), 1, enforcement));
+    bench.become_active(EPOCH);
+    bench
+        .shared
+        .set_coverage(GroupId::First, SessionSyncState::Complete);
     bench
 }
 
@@ -29,7 +31,7 @@ fn mid_flow_tcp_is_reset_by_default() {
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Err(DropReason::MidFlowTcp));
     let (port, sent) = bench.only_sent();
-    let reset = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT);
+    let reset = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT);
     let expected = reset.tcp((443, 40_000), RST, 2000, 0, b"");
     assert_eq!(port, LAN);
     assert_eq!(sent[..12], expected[..12]);
@@ -42,33 +44,33 @@ fn mid_flow_tcp_is_reset_by_default() {
 }
 
 #[test]
-fn mid_flow_tcp_can_be_dropped_in_silence() {
+fn mid_flow_tcp_is_dropped_silently_in_block_mode() {
     let mut bench = bench(TransportEnforcement::Block);
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Err(DropReason::MidFlowTcp));
     assert!(bench.sent().is_empty());
 }
 
-/// A reset ends a connection for good, silence makes its sender try again: and by then its record,
-/// which was on its way from the other node, may be here.
+/// A reset would end the connection. After a silent drop the sender retransmits, and by then the session may have been
+/// replicated from the peer node.
 #[test]
-fn mid_flow_tcp_is_neither_reset_nor_reopened_while_its_record_may_still_come() {
-    for (enforcement, coverage) in [
-        (TransportEnforcement::Reset, Coverage::CatchingUp),
-        (TransportEnforcement::Reset, Coverage::Severed),
-        (TransportEnforcement::Allow, Coverage::CatchingUp),
+fn mid_flow_tcp_is_dropped_silently_until_session_sync_is_complete() {
+    for (enforcement, sync_state) in [
+        (TransportEnforcement::Reset, SessionSyncState::CatchingUp),
+        (TransportEnforcement::Reset, SessionSyncState::Severed),
+        (TransportEnforcement::Allow, SessionSyncState::CatchingUp),
     ] {
         let mut bench = bench(enforcement);
-        bench.shared.cover(GroupId::First, coverage);
+        bench.shared.set_coverage(GroupId::First, sync_state);
         let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
         assert_eq!(bench.receive(LAN, data), Err(DropReason::SessionAwaited));
-        assert!(bench.sent().is_empty(), "{enforcement:?} {coverage:?}");
+        assert!(bench.sent().is_empty(), "{enforcement:?} {sync_state:?}");
         assert_eq!(bench.sessions(), 0);
     }
 }
 
 #[test]
-fn mid_flow_tcp_can_open_a_session() {
+fn mid_flow_tcp_opens_a_session_in_allow_mode() {
     let mut bench = bench(TransportEnforcement::Allow);
     let data = from_client(SERVER).tcp((40_000, 443), ACK, 1000, 2000, b"data");
     assert_eq!(bench.receive(LAN, data), Ok(Outcome::Sent));
@@ -77,7 +79,7 @@ fn mid_flow_tcp_can_open_a_session() {
 }
 
 #[test]
-fn the_session_follows_the_handshake() {
+fn tcp_handshake_establishes_the_session() {
     let mut bench = bench(TransportEnforcement::Reset);
     let client = from_client(SERVER);
     let syn = client.tcp((40_000, 443), SYN, 1, 0, b"");
@@ -95,7 +97,7 @@ fn the_session_follows_the_handshake() {
 }
 
 #[test]
-fn flags_that_no_connection_sends_are_refused() {
+fn invalid_tcp_flag_combinations_are_dropped() {
     let mut bench = bench(TransportEnforcement::Allow);
     for flags in [0, SYN | RST, SYN | 0x01, 0x29] {
         let frame = from_client(SERVER).tcp((40_000, 443), flags, 1, 0, b"");
@@ -104,19 +106,22 @@ fn flags_that_no_connection_sends_are_refused() {
 }
 
 #[test]
-fn a_connection_without_a_session_counts_once_and_not_while_that_may_come() {
-    let mut bench = Bench::active();
-    let mut orphans = |coverage, ports: &[u16]| {
-        bench.shared.cover(GroupId::First, coverage);
+fn sessionless_connection_is_counted_once_and_only_after_sync_completes() {
+    let mut bench = TestBench::active();
+    let mut orphans = |sync_state, ports: &[u16]| {
+        bench.shared.set_coverage(GroupId::First, sync_state);
         for port in ports {
             let segment = from_client(SERVER).tcp((*port, 443), ACK, 1, 1, b"");
             bench.receive(LAN, segment).unwrap_err();
         }
         bench.counters[0].orphans.get()
     };
-    assert_eq!(orphans(Coverage::CatchingUp, &[40_000, 40_001]), 0);
+    assert_eq!(orphans(SessionSyncState::CatchingUp, &[40_000, 40_001]), 0);
     assert_eq!(
-        orphans(Coverage::Complete, &[40_000, 40_000, 40_002, 40_000]),
+        orphans(
+            SessionSyncState::Complete,
+            &[40_000, 40_000, 40_002, 40_000]
+        ),
         2
     );
 }
@@ -125,10 +130,10 @@ fn a_connection_without_a_session_counts_once_and_not_while_that_may_come() {
 #[test]
 fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
     for strays in [&[RST][..], &[RST, SYN]] {
-        let mut first = Bench::active();
+        let mut first = TestBench::active();
         let outside = first.handshake(40_000);
         for flags in strays {
-            first.pass(
+            first.assert_forwarded(
                 LAN,
                 from_client(SERVER).tcp((40_000, 443), *flags, 9_999_999, 0, b""),
             );
@@ -136,7 +141,7 @@ fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
         let mut second = first.fail_over();
         for bench in [&mut first, &mut second] {
             assert_eq!(bench.sessions_after(200), 1);
-            bench.pass(WAN, from_server().tcp((443, outside), ACK, 10, 2, b"data"));
+            bench.assert_forwarded(WAN, from_server().tcp((443, outside), ACK, 10, 2, b"data"));
             assert_eq!(bench.sessions_after(1_800), 1);
         }
     }
@@ -144,14 +149,14 @@ fn data_revives_a_session_after_a_stray_reset_and_a_takeover() {
 
 #[test]
 fn a_takeover_during_the_handshake_leaves_an_established_session() {
-    let mut first = Bench::active();
-    let syn = first.pass(LAN, from_client(SERVER).tcp((40_000, 443), SYN, 1, 0, b""));
+    let mut first = TestBench::active();
+    let syn = first.assert_forwarded(LAN, from_client(SERVER).tcp((40_000, 443), SYN, 1, 0, b""));
     let mut second = first.fail_over();
-    second.pass(
+    second.assert_forwarded(
         LAN,
         from_client(SERVER).tcp((40_000, 443), ACK, 2, 10, b"x"),
     );
-    second.pass(
+    second.assert_forwarded(
         WAN,
         from_server().tcp((443, source_port(&syn)), ACK, 10, 3, b""),
     );

@@ -1,4 +1,4 @@
-//! Packets that wait for their neighbour's MAC address.
+//! Tests of packets that are queued until their next hop's MAC address is resolved.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use types::{DropReason, Giid};
 
 use crate::support::frames::quoted;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, LAN, SERVER, SERVER_MAC, WAN, from_client, source_port,
+    CLIENT, CLIENT_MAC, LAN, SERVER, SERVER_MAC, TestBench, WAN, from_client, source_port,
 };
 
 fn server() -> NeighborKey {
@@ -18,16 +18,16 @@ fn server() -> NeighborKey {
     }
 }
 
-/// A bench that does not know the server.
-fn bench() -> Bench {
-    let mut bench = Bench::active();
-    bench.know(&[(1, CLIENT, CLIENT_MAC)]);
-    bench.begin();
+/// An active test node whose neighbour table lacks the server.
+fn bench() -> TestBench {
+    let mut bench = TestBench::active();
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC)]);
+    bench.start_batch();
     bench
 }
 
 #[test]
-fn packets_wait_for_the_answer_and_leave_in_order() {
+fn packets_are_queued_until_neighbor_resolution_and_sent_in_order() {
     let mut bench = bench();
     for mark in [b"1", b"2", b"3"] {
         let frame = from_client(SERVER).udp(40_000, 53, mark);
@@ -37,11 +37,15 @@ fn packets_wait_for_the_answer_and_leave_in_order() {
         interface: Giid(2),
         ip: SERVER.parse().unwrap(),
     };
-    assert_eq!(bench.out.told, [needed], "one question for all of them");
+    assert_eq!(
+        bench.out.neighbor_events,
+        [needed],
+        "one resolution request for all packets"
+    );
     assert!(bench.sent().is_empty());
 
-    bench.know(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
-    bench.begin();
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
+    bench.start_batch();
     let marks: Vec<_> = bench
         .sent()
         .into_iter()
@@ -52,7 +56,7 @@ fn packets_wait_for_the_answer_and_leave_in_order() {
 }
 
 #[test]
-fn a_silent_neighbour_is_unreachable_and_the_sender_is_told() {
+fn failed_neighbor_resolution_returns_icmp_host_unreachable() {
     let mut bench = bench();
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame.clone()), Ok(Outcome::Waiting));
@@ -65,13 +69,13 @@ fn a_silent_neighbour_is_unreachable_and_the_sender_is_told() {
 }
 
 #[test]
-fn packets_do_not_wait_for_ever_for_a_neighbour_nobody_speaks_of() {
+fn queued_packets_time_out_if_neighbor_resolution_never_completes() {
     let mut bench = bench();
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Waiting));
     bench.advance(Duration::from_secs(1));
     bench.shards[0].expire(&mut bench.out);
-    assert_eq!(bench.out.told.len(), 2, "asked once more");
+    assert_eq!(bench.out.neighbor_events.len(), 2, "asked once more");
     bench.advance(Duration::from_secs(10));
     bench.shards[0].expire(&mut bench.out);
     assert_eq!(bench.drops(DropReason::NeighborUnreachable), 1);
@@ -92,22 +96,22 @@ fn too_many_waiting_packets_are_dropped_and_counted() {
 }
 
 #[test]
-fn a_standby_that_waited_forwards_nothing_when_the_answer_comes() {
+fn packets_queued_for_a_neighbor_are_dropped_after_becoming_standby() {
     let mut bench = bench();
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Waiting));
-    bench.close();
-    bench.know(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
-    bench.begin();
+    bench.become_standby();
+    bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
+    bench.start_batch();
     assert!(bench.sent().is_empty());
     assert_eq!(bench.drops(DropReason::Standby), 1);
 }
 
 #[test]
-fn a_known_neighbour_costs_no_question() {
-    let mut bench = Bench::active();
+fn resolved_neighbor_triggers_no_resolution_request() {
+    let mut bench = TestBench::active();
     let frame = from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    assert!(bench.out.told.is_empty());
+    assert!(bench.out.neighbor_events.is_empty());
     assert_ne!(source_port(&bench.only_sent().1), 0);
 }

@@ -1,38 +1,39 @@
-//! The whole data plane on fake devices: real threads, real queues, no host.
+//! Tests of the whole data plane, with real threads and queues but in-memory devices.
 
 mod fake_devices;
 mod node;
 
-use forwarding::{Event, InterfaceRole, Volumes};
+use forwarding::{Event, InterfaceRole, SessionTraffic};
 use session::Repair;
 use types::{
     DIGEST_SHARDS, Digest, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange,
     SessionId, SessionRecord, ShardSet,
 };
 
-use crate::support::frames::{Build, arp};
+use crate::support::frames::{FrameBuilder, arp};
 use crate::support::{
-    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL, GATEWAY, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN_VIRTUAL,
-    from_client, from_server, plan,
+    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, GATEWAY, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC,
+    WAN_VIRTUAL_MAC, from_client, from_server, plan,
 };
 use fake_devices::FakeDevices;
-use node::{Node, talk};
+use node::{Node, exchange};
 
 #[tokio::test]
-async fn sessions_pass_whatever_the_number_of_workers() {
+async fn sessions_are_forwarded_with_any_number_of_workers() {
     for workers in [1, 3] {
         let node = Node::start(NodeId(1), workers);
-        node.know_everybody().await;
+        node.install_test_neighbors().await;
         node.gate.open(EPOCH);
         for client_port in 20_000..20_020 {
-            talk(&node, client_port).await;
+            exchange(&node, client_port).await;
         }
         let sessions = node.sessions().await;
         assert_eq!(sessions.len(), 20);
         let volumes = node.handle.sessions().volumes(&sessions).await.unwrap();
         assert_eq!(volumes.len(), 20, "whichever worker has them");
-        let once =
-            |(_, it): &(SessionId, Volumes)| (it.forward.packets, it.reverse.packets) == (1, 1);
+        let once = |(_, it): &(SessionId, SessionTraffic)| {
+            (it.forward.packets, it.reverse.packets) == (1, 1)
+        };
         assert!(volumes.iter().all(once), "{volumes:?}");
         let processors = node.handle.status().processors();
         assert_eq!(processors.len(), workers);
@@ -44,16 +45,16 @@ async fn sessions_pass_whatever_the_number_of_workers() {
 }
 
 #[tokio::test]
-async fn what_one_node_reports_lets_the_other_go_on() {
+async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     let mut first = Node::start(NodeId(1), 2);
-    first.know_everybody().await;
+    first.install_test_neighbors().await;
     first.gate.open(EPOCH);
-    let external = talk(&first, 40_000).await;
-    let records = first.established(1).await;
+    let external = exchange(&first, 40_000).await;
+    let records = first.wait_for_established(1).await;
     assert_eq!(records[0].source_nat().unwrap().port, external);
 
     let mut second = Node::start(NodeId(2), 3);
-    second.know_everybody().await;
+    second.install_test_neighbors().await;
     let changes = records.into_iter().map(SessionChange::Put).collect();
     second
         .handle
@@ -62,7 +63,7 @@ async fn what_one_node_reports_lets_the_other_go_on() {
         .await
         .unwrap();
     second
-        .until("the session is programmed", || {
+        .wait_until("the session is programmed", || {
             second.handle.status().counts().sessions == 1
         })
         .await;
@@ -73,16 +74,20 @@ async fn what_one_node_reports_lets_the_other_go_on() {
             .request_digest()
             .await
             .unwrap()
-            .answer()
+            .wait()
             .await;
-        assert_eq!(report.unwrap().lags.len(), timed, "each lag is told once");
+        assert_eq!(
+            report.unwrap().install_lags.len(),
+            timed,
+            "each lag is reported once"
+        );
     }
 
     let epoch = Epoch(0x202);
     second.gate.open(epoch);
     let answer = from_server().udp(53, external, b"late answer");
     assert!(second.devices.wire("fake-wan").send(answer));
-    let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(
         second.next_frame("fake-lan").await,
         expected.udp(53, 40_000, b"late answer")
@@ -97,26 +102,26 @@ async fn what_one_node_reports_lets_the_other_go_on() {
 }
 
 #[tokio::test]
-async fn an_unknown_neighbour_is_asked_for_and_its_answer_lets_the_packet_go() {
+async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     let node = Node::start(NodeId(1), 1);
     node.gate.open(EPOCH);
-    let question = from_client(SERVER).udp(40_000, 53, b"question");
-    assert!(node.devices.wire("fake-lan").send(question));
-    // The address has no utility beside it: the active node asks as the virtual router.
+    let request = from_client(SERVER).udp(40_000, 53, b"question");
+    assert!(node.devices.wire("fake-lan").send(request));
+    // The interface has no utility address, so the active node sends the ARP request from the virtual address.
     let asked = node.next_frame("fake-wan").await;
     let expected = arp(
         1,
         MacAddr::BROADCAST,
-        (WAN_VIRTUAL, EXTERNAL),
+        (WAN_VIRTUAL_MAC, EXTERNAL_IP),
         (MacAddr::ZERO, SERVER),
     );
     assert_eq!(asked, expected);
 
     let reply = arp(
         2,
-        WAN_VIRTUAL,
+        WAN_VIRTUAL_MAC,
         (SERVER_MAC, SERVER),
-        (WAN_VIRTUAL, EXTERNAL),
+        (WAN_VIRTUAL_MAC, EXTERNAL_IP),
     );
     assert!(node.devices.wire("fake-wan").send(reply));
     let left = node.next_frame("fake-wan").await;
@@ -126,11 +131,11 @@ async fn an_unknown_neighbour_is_asked_for_and_its_answer_lets_the_packet_go() {
 }
 
 #[tokio::test]
-async fn a_new_plan_comes_into_force_without_losing_sessions() {
+async fn new_plan_is_applied_without_losing_sessions() {
     let node = Node::start(NodeId(1), 2);
-    node.know_everybody().await;
+    node.install_test_neighbors().await;
     node.gate.open(EPOCH);
-    talk(&node, 40_000).await;
+    exchange(&node, 40_000).await;
 
     let mut without_dmz = plan(NodeId(1), 2);
     without_dmz.interfaces.pop();
@@ -144,7 +149,7 @@ async fn a_new_plan_comes_into_force_without_losing_sessions() {
         .map(|status| status.name.to_string())
         .collect();
     assert_eq!(names, ["wan", "lan"]);
-    talk(&node, 40_000).await;
+    exchange(&node, 40_000).await;
     assert_eq!(
         node.handle.status().counts().opened,
         1,
@@ -158,16 +163,16 @@ async fn a_new_plan_comes_into_force_without_losing_sessions() {
         error.to_string(),
         "network-interface 'lan' would be out of service: there is no network device 'gone'"
     );
-    talk(&node, 40_001).await;
+    exchange(&node, 40_001).await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn devices_may_come_late_go_and_be_made_again() {
+async fn interface_follows_its_device_being_created_removed_and_recreated() {
     let devices = FakeDevices::new();
-    devices.make("fake-wan", 0);
+    devices.set_ifindex("fake-wan", 0);
     let node = Node::start_on(devices, NodeId(1), 2);
-    node.know_everybody().await;
+    node.install_test_neighbors().await;
     node.gate.open(EPOCH);
     let missing = ["wan: there is no network device 'fake-wan'"];
     assert_eq!(out_of_service(&node), missing);
@@ -175,19 +180,19 @@ async fn devices_may_come_late_go_and_be_made_again() {
         !node.handle.config().refresh_devices().await.unwrap(),
         "nothing new"
     );
-    let question = from_client(SERVER).udp(40_000, 53, b"question");
-    node.lost("fake-lan", question, DropReason::EgressDown)
+    let request = from_client(SERVER).udp(40_000, 53, b"question");
+    node.expect_drop("fake-lan", request, DropReason::EgressDown)
         .await;
 
-    node.devices.make("fake-wan", 7);
+    node.devices.set_ifindex("fake-wan", 7);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service(&node), [""; 0]);
-    talk(&node, 40_000).await;
-    // Quicker than anybody looks.
-    node.devices.make("fake-wan", 8);
+    exchange(&node, 40_000).await;
+    // The device is recreated between two polls.
+    node.devices.set_ifindex("fake-wan", 8);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(node.handle.interfaces().devices()[&Giid(2)].ifindex, 8);
-    talk(&node, 40_000).await;
+    exchange(&node, 40_000).await;
     assert_eq!(
         node.handle.status().counts().opened,
         1,
@@ -199,21 +204,25 @@ async fn devices_may_come_late_go_and_be_made_again() {
     let large = from_client(SERVER)
         .dont_fragment()
         .udp(40_000, 53, &[7; 700]);
-    let told = node.passed_on("fake-lan", large, "fake-lan").await;
-    assert_eq!(told[34..36], [3, 4], "fragmentation needed: {told:02x?}");
+    let icmp_error = node.forward("fake-lan", large, "fake-lan").await;
+    assert_eq!(
+        icmp_error[34..36],
+        [3, 4],
+        "fragmentation needed: {icmp_error:02x?}"
+    );
     assert_eq!(node.dropped_for(DropReason::TooBig), 1);
     node.devices.set_mtu("fake-wan", 1_500);
     assert!(node.handle.config().refresh_devices().await.unwrap());
 
-    // What runs does not stop for that, and what is made anew does not begin.
-    node.devices.give_kernel_an_address("fake-wan", true);
+    // A kernel address does not stop an interface in service, but keeps a recreated device out of service.
+    node.devices.set_kernel_address("fake-wan", true);
     node.handle
         .config()
         .apply(plan(NodeId(1), 2))
         .await
         .unwrap();
-    talk(&node, 40_000).await;
-    node.devices.make("fake-wan", 9);
+    exchange(&node, 40_000).await;
+    node.devices.set_ifindex("fake-wan", 9);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     let reason = &out_of_service(&node)[0];
     assert!(reason.starts_with("wan: router address") && reason.contains("in the kernel"));
@@ -221,11 +230,11 @@ async fn devices_may_come_late_go_and_be_made_again() {
         !node.handle.config().refresh_devices().await.unwrap(),
         "nothing new"
     );
-    node.devices.give_kernel_an_address("fake-wan", false);
+    node.devices.set_kernel_address("fake-wan", false);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    talk(&node, 40_000).await;
+    exchange(&node, 40_000).await;
 
-    node.devices.make("fake-wan", 0);
+    node.devices.set_ifindex("fake-wan", 0);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service(&node), missing);
     assert!(!node.handle.interfaces().devices().contains_key(&Giid(2)));
@@ -240,31 +249,31 @@ fn out_of_service(node: &Node) -> Vec<String> {
         .collect()
 }
 
-/// Packets go on all the while, and no session is opened twice.
+/// Forwarding continues throughout the change, and no session is opened twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_number_of_session_processors_changes_under_traffic() {
     let mut node = Node::start(NodeId(1), 2);
-    node.know_everybody().await;
+    node.install_test_neighbors().await;
     node.gate.open(EPOCH);
     let ports = 20_000..20_100;
     let mut external = Vec::new();
     for port in ports.clone() {
-        external.push(talk(&node, port).await);
+        external.push(exchange(&node, port).await);
     }
-    let records = node.established(100).await;
-    let agreed: Digest = records.iter().collect();
+    let records = node.wait_for_established(100).await;
+    let committed: Digest = records.iter().collect();
     for workers in [5, 1, 3] {
         let handle = node.handle.clone();
         #[expect(
             clippy::disallowed_methods,
-            reason = "the change goes on while this test talks"
+            reason = "the change runs while this test sends traffic"
         )]
         let change =
             tokio::spawn(async move { handle.config().apply(plan(NodeId(1), workers)).await });
         let mut rounds = 0;
         while rounds < 2 || !change.is_finished() {
             for (port, external) in ports.clone().zip(&external) {
-                assert_eq!(talk(&node, port).await, *external, "{workers} workers");
+                assert_eq!(exchange(&node, port).await, *external, "{workers} workers");
             }
             rounds += 1;
         }
@@ -279,7 +288,7 @@ async fn the_number_of_session_processors_changes_under_traffic() {
         );
         assert_eq!(node.sessions().await.len(), 100);
         let asked = node.handle.replication().request_digest().await.unwrap();
-        assert_eq!(asked.answer().await.unwrap().digest, agreed);
+        assert_eq!(asked.wait().await.unwrap().digest, committed);
     }
     let refused = node.handle.config().apply(plan(NodeId(1), 0)).await;
     assert_eq!(
@@ -290,13 +299,13 @@ async fn the_number_of_session_processors_changes_under_traffic() {
 }
 
 #[tokio::test]
-async fn operators_see_interfaces_drops_and_routes() {
+async fn status_reports_interfaces_drops_and_routes() {
     let node = Node::start(NodeId(1), 1);
-    node.know_everybody().await;
+    node.install_test_neighbors().await;
     let dropped = from_client(SERVER).udp(40_000, 53, b"question");
     let length = dropped.len() as u64;
     assert!(node.devices.wire("fake-lan").send(dropped));
-    node.until("the drop is counted", || {
+    node.wait_until("the drop is counted", || {
         node.handle.status().counts().dropped == 1
     })
     .await;
@@ -316,7 +325,7 @@ async fn operators_see_interfaces_drops_and_routes() {
             .send(from_client(GATEWAY).echo(true, 1, b"x"))
     );
     node.next_frame("fake-lan").await;
-    node.until("the answer is counted", || {
+    node.wait_until("the answer is counted", || {
         node.handle.interfaces().list()[0].traffic.tx_packets == 1
     })
     .await;
@@ -324,31 +333,31 @@ async fn operators_see_interfaces_drops_and_routes() {
     let lan = &interfaces[0];
     assert_eq!(lan.role, InterfaceRole::Active);
     assert_eq!(interfaces[2].role, InterfaceRole::Unshared);
-    assert_eq!(lan.virtual_mac, Some(LAN_VIRTUAL));
+    assert_eq!(lan.virtual_mac, Some(LAN_VIRTUAL_MAC));
     assert_eq!((lan.traffic.rx_packets, lan.traffic.rx_drops), (2, 1));
     assert!(lan.traffic.rx_bytes > length);
     assert_eq!(node.handle.routes().fib().map(|fib| fib.len()), [5, 0]);
     let accepted = node.devices.wire("fake-lan").accepted();
-    assert!(accepted.contains(&LAN_VIRTUAL), "{accepted:?}");
+    assert!(accepted.contains(&LAN_VIRTUAL_MAC), "{accepted:?}");
     node.stop().await;
 }
 
-/// The digest of what the processors hold, the listing of it and repairs go over every worker.
+/// The session digest, the listing and repairs each cover all workers.
 #[tokio::test]
-async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
+async fn session_digest_listing_and_repair_cover_all_workers() {
     let mut first = Node::start(NodeId(1), 2);
-    first.know_everybody().await;
+    first.install_test_neighbors().await;
     first.gate.open(EPOCH);
     for client_port in 20_000..20_008 {
-        talk(&first, client_port).await;
+        exchange(&first, client_port).await;
     }
-    let records = first.established(8).await;
-    let agreed: Digest = records.iter().collect();
+    let records = first.wait_for_established(8).await;
+    let committed: Digest = records.iter().collect();
 
     let second = Node::start(NodeId(2), 3);
     let digest = async || {
         let asked = second.handle.replication().request_digest().await.unwrap();
-        asked.answer().await.unwrap().digest
+        asked.wait().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
     second
@@ -357,9 +366,13 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
         .install(changes, Instant::START)
         .await
         .unwrap();
-    assert_eq!(digest().await, agreed, "asked behind the installation");
+    assert_eq!(
+        digest().await,
+        committed,
+        "the digest request is queued after the install"
+    );
 
-    // One that nobody knows any more, one that is here in an older form, one that is missing.
+    // Repair one session that is no longer committed, one with an outdated version, and one that is missing.
     let rank = SessionRecord::rank;
     let newer = SessionRecord {
         version: records[1].version + 1,
@@ -377,20 +390,29 @@ async fn what_the_processors_hold_is_summed_up_listed_and_mended() {
         .await
         .unwrap();
     let all: ShardSet = (0..DIGEST_SHARDS).collect();
-    let held = second.handle.replication().held(&all).await.unwrap();
-    assert_eq!(held.len(), 7);
-    assert!(held.iter().any(|held| held.rank == rank(&records[1])));
+    let local_rank = second
+        .handle
+        .replication()
+        .list_sessions(&all)
+        .await
+        .unwrap();
+    assert_eq!(local_rank.len(), 7);
+    assert!(
+        local_rank
+            .iter()
+            .any(|local_rank| local_rank.rank == rank(&records[1]))
+    );
 
-    let repair = |record: &SessionRecord, held, agreed: Option<&SessionRecord>| Repair {
+    let repair = |record: &SessionRecord, local_rank, committed: Option<&SessionRecord>| Repair {
         id: record.id,
-        held,
-        agreed: agreed.cloned(),
+        local_rank,
+        committed: committed.cloned(),
     };
     let repairs = vec![
         repair(&records[0], Some(rank(&records[0])), None),
         repair(&records[1], Some(rank(&records[1])), Some(&newer)),
         repair(&records[2], None, Some(&records[2])),
-        // Outdated: it is held.
+        // This repair is outdated, because the session is present.
         repair(&records[3], None, Some(&records[3])),
     ];
     let counts = second.handle.replication().repair(repairs).await.unwrap();

@@ -27,7 +27,7 @@ pub struct Capture {
 /// A frame that the fast path has forwarded.
 #[derive(Debug)]
 pub struct Sample<'a> {
-    /// When, by [`crate::monotonic`].
+    /// When, by [`crate::monotonic_ns`].
     pub time_ns: u64,
     /// The [`DevicePlace::slot`] of its interface.
     pub slot: u16,

@@ -8,19 +8,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use nix::time::{ClockId, clock_gettime};
 use types::{Epoch, GateCopy, GroupId, Instant, PerGroup};
 
-use crate::layout::{CONTROL, GATE};
+use crate::layout::{CONTROL_WORDS, GATE_WORDS};
 use crate::syscall::share_u64;
 
 /// The epoch fence and configuration generation that the XDP program reads. Clones share the same memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Control {
     generation: &'static AtomicU64,
-    gates: PerGroup<&'static [AtomicU64; GATE]>,
+    gates: PerGroup<&'static [AtomicU64; GATE_WORDS]>,
 }
 
 impl Control {
     pub(crate) fn share(map: BorrowedFd<'_>) -> io::Result<Self> {
-        let words = share_u64(map, CONTROL)?.split_first();
+        let words = share_u64(map, CONTROL_WORDS)?.split_first();
         match words.map(|(generation, gates)| (generation, gates.as_chunks().0)) {
             Some((generation, [first, second, third, fourth])) => Ok(Self {
                 generation,
@@ -30,26 +30,26 @@ impl Control {
         }
     }
 
-    /// The words that say whether this node forwards for `group`, for its gate to write; `now` is by the gate's clock. Before
-    /// that the program forwards nothing of it.
+    /// Returns the shared-memory copy of `group`'s epoch fence, for its `EpochGate` to write. `now` is on the gate's
+    /// clock. The program forwards nothing for the group until the fence is opened.
     pub fn gate(&self, group: GroupId, now: Instant) -> io::Result<GateCopy> {
-        let [epoch, until, lingers, ..] = self.gates[group];
+        let [epoch, until, draining, ..] = self.gates[group];
         Ok(GateCopy {
             epoch,
-            lingers,
+            draining,
             until,
-            origin: monotonic()?.saturating_sub(now.as_nanos()),
+            origin: monotonic_ns()?.saturating_sub(now.as_nanos()),
         })
     }
 
-    /// From now on only flows of `generation` are repeated; packets of all others go to their session processors,
-    /// which decide anew.
+    /// Makes the program forward only flows of `generation`. Packets of all other flows go to their session processors,
+    /// which evaluate them again.
     pub fn set_generation(&self, generation: u16) {
         self.generation
             .store(u64::from(generation), Ordering::Release);
     }
 
-    /// See [`Control::set_generation`].
+    /// The current configuration generation; see [`Control::set_generation`].
     pub fn generation(&self) -> u16 {
         let generation = self.generation.load(Ordering::Acquire);
         u16::try_from(generation).unwrap_or_default()
@@ -62,12 +62,14 @@ impl Control {
             return None;
         }
         let at = first_at.load(Ordering::Relaxed);
-        Some(Duration::from_nanos(monotonic().ok()?.saturating_sub(at)))
+        Some(Duration::from_nanos(
+            monotonic_ns().ok()?.saturating_sub(at),
+        ))
     }
 }
 
-/// The clock that the program reads, in nanoseconds.
-pub fn monotonic() -> io::Result<u64> {
+/// The `CLOCK_MONOTONIC` time in nanoseconds, which is the clock that the BPF programs read.
+pub fn monotonic_ns() -> io::Result<u64> {
     let now = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?);
     Ok(u64::try_from(now.as_nanos()).unwrap_or(u64::MAX))
 }

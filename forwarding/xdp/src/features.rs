@@ -9,24 +9,22 @@ use nix::sys::socket::{
 };
 use nix::sys::time::{TimeVal, TimeValLike};
 
-/// `NETDEV_XDP_ACT_REDIRECT`.
-const REDIRECTS: u64 = 2;
-/// `NETDEV_XDP_ACT_NDO_XMIT`.
-const TAKES_REDIRECTED: u64 = 4;
+const NETDEV_XDP_ACT_REDIRECT: u64 = 2;
+const NETDEV_XDP_ACT_NDO_XMIT: u64 = 4;
 
-/// `GENL_ID_CTRL`, the family that knows the others.
-const CONTROLLER: u16 = 16;
-const GET_FAMILY: u8 = 3;
-const FAMILY_ID: u16 = 1;
-const FAMILY_NAME: u16 = 2;
-const GET_DEVICE: u8 = 1;
-const IFINDEX: u16 = 1;
-const XDP_FEATURES: u16 = 3;
+/// The ID of the generic netlink controller, which resolves family names.
+const GENL_ID_CTRL: u16 = 16;
+const CTRL_CMD_GETFAMILY: u8 = 3;
+const CTRL_ATTR_FAMILY_ID: u16 = 1;
+const CTRL_ATTR_FAMILY_NAME: u16 = 2;
+const NETDEV_CMD_DEV_GET: u8 = 1;
+const NETDEV_A_DEV_IFINDEX: u16 = 1;
+const NETDEV_A_DEV_XDP_FEATURES: u16 = 3;
 
-const REQUEST: u16 = 1;
-const ERROR: u16 = 2;
-/// Of a netlink message, and of a generic one behind it.
-const HEADERS: usize = 16 + 4;
+const NLM_F_REQUEST: u16 = 1;
+const NLMSG_ERROR: u16 = 2;
+/// The combined length of the netlink header and the generic netlink header.
+const GENL_HEADERS_LEN: usize = 16 + 4;
 
 /// What a driver supports in native XDP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -41,18 +39,23 @@ pub struct XdpFeatures {
 /// Queries the generic netlink family `netdev`. Fails before Linux 6.3.
 pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     let kernel = connect(SockProtocol::NetlinkGeneric)?;
-    let family = ask(
+    let family = query_attribute(
         &kernel,
-        (CONTROLLER, GET_FAMILY),
-        (FAMILY_NAME, b"netdev\0"),
-        FAMILY_ID,
+        (GENL_ID_CTRL, CTRL_CMD_GETFAMILY),
+        (CTRL_ATTR_FAMILY_NAME, b"netdev\0"),
+        CTRL_ATTR_FAMILY_ID,
     )?;
     let family = u16::try_from(family).map_err(io::Error::other)?;
-    let device = (IFINDEX, &ifindex.to_ne_bytes()[..]);
-    let features = ask(&kernel, (family, GET_DEVICE), device, XDP_FEATURES)?;
+    let device = (NETDEV_A_DEV_IFINDEX, &ifindex.to_ne_bytes()[..]);
+    let features = query_attribute(
+        &kernel,
+        (family, NETDEV_CMD_DEV_GET),
+        device,
+        NETDEV_A_DEV_XDP_FEATURES,
+    )?;
     Ok(XdpFeatures {
-        redirects: features & REDIRECTS != 0,
-        is_target: features & TAKES_REDIRECTED != 0,
+        redirects: features & NETDEV_XDP_ACT_REDIRECT != 0,
+        is_target: features & NETDEV_XDP_ACT_NDO_XMIT != 0,
     })
 }
 
@@ -63,7 +66,7 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
     let request = [
         &32_u32.to_ne_bytes()[..],
         &libc::RTM_GETLINK.to_ne_bytes(),
-        &REQUEST.to_ne_bytes(),
+        &NLM_F_REQUEST.to_ne_bytes(),
         &[0; 12],
         &ifindex.to_ne_bytes(),
         &[0; 8],
@@ -71,7 +74,7 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
     .concat();
     let reply = exchange(&connect(SockProtocol::NetlinkRoute)?, &request)?;
     let attributes = reply.get(request.len()..).unwrap_or_default();
-    Ok(find(attributes, libc::IFLA_QDISC).is_some_and(|kind| SHAPERS.contains(&kind)))
+    Ok(find_attribute(attributes, libc::IFLA_QDISC).is_some_and(|kind| SHAPERS.contains(&kind)))
 }
 
 fn connect(protocol: SockProtocol) -> io::Result<OwnedFd> {
@@ -82,16 +85,16 @@ fn connect(protocol: SockProtocol) -> io::Result<OwnedFd> {
     Ok(kernel)
 }
 
-/// Asks one question with one attribute; returns the number that the answer has in `wanted`.
-fn ask(
+/// Sends a generic netlink request with one attribute, and returns the reply's integer attribute `wanted`.
+fn query_attribute(
     kernel: &OwnedFd,
     (family, command): (u16, u8),
     (attribute, value): (u16, &[u8]),
     wanted: u16,
 ) -> io::Result<u64> {
-    let reply = exchange(kernel, &message(family, command, attribute, value)?)?;
-    let attributes = reply.get(HEADERS..).unwrap_or_default();
-    number(attributes, wanted).ok_or_else(|| io::ErrorKind::InvalidData.into())
+    let reply = exchange(kernel, &encode_request(family, command, attribute, value)?)?;
+    let attributes = reply.get(GENL_HEADERS_LEN..).unwrap_or_default();
+    integer_attribute(attributes, wanted).ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 fn exchange(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
@@ -99,33 +102,33 @@ fn exchange(kernel: &OwnedFd, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut reply = vec![0; 8192];
     let length = recv(kernel.as_raw_fd(), &mut reply, MsgFlags::empty())?;
     reply.truncate(length);
-    if half(&reply, 4) == Some(ERROR) {
-        let code = word(&reply, 16).unwrap_or_default().cast_signed();
+    if read_u16(&reply, 4) == Some(NLMSG_ERROR) {
+        let code = read_u32(&reply, 16).unwrap_or_default().cast_signed();
         return Err(io::Error::from_raw_os_error(code.saturating_neg()));
     }
     Ok(reply)
 }
 
-fn message(family: u16, command: u8, attribute: u16, value: &[u8]) -> io::Result<Vec<u8>> {
+fn encode_request(family: u16, command: u8, attribute: u16, value: &[u8]) -> io::Result<Vec<u8>> {
     let padded = value.len().next_multiple_of(4);
-    let length = u32::try_from(HEADERS + 4 + padded).map_err(io::Error::other)?;
+    let length = u32::try_from(GENL_HEADERS_LEN + 4 + padded).map_err(io::Error::other)?;
     let own = u16::try_from(4 + value.len()).map_err(io::Error::other)?;
     let mut bytes = Vec::new();
     bytes.extend(length.to_ne_bytes());
     bytes.extend(family.to_ne_bytes());
-    bytes.extend(REQUEST.to_ne_bytes());
+    bytes.extend(NLM_F_REQUEST.to_ne_bytes());
     bytes.extend([0; 8]);
     bytes.extend([command, 1, 0, 0]);
     bytes.extend(own.to_ne_bytes());
     bytes.extend(attribute.to_ne_bytes());
     bytes.extend(value);
-    bytes.resize(HEADERS + 4 + padded, 0);
+    bytes.resize(GENL_HEADERS_LEN + 4 + padded, 0);
     Ok(bytes)
 }
 
-/// The attribute `wanted` among `attributes`, of two, four or eight bytes.
-fn number(attributes: &[u8], wanted: u16) -> Option<u64> {
-    let value = find(attributes, wanted)?;
+/// Reads the attribute `wanted` from `attributes` as an integer of two, four or eight bytes.
+fn integer_attribute(attributes: &[u8], wanted: u16) -> Option<u64> {
+    let value = find_attribute(attributes, wanted)?;
     match *value {
         [a, b] => Some(u64::from(u16::from_ne_bytes([a, b]))),
         [a, b, c, d] => Some(u64::from(u32::from_ne_bytes([a, b, c, d]))),
@@ -133,23 +136,23 @@ fn number(attributes: &[u8], wanted: u16) -> Option<u64> {
     }
 }
 
-fn find(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
+fn find_attribute(mut attributes: &[u8], wanted: u16) -> Option<&[u8]> {
     loop {
-        let length = usize::from(half(attributes, 0)?);
+        let length = usize::from(read_u16(attributes, 0)?);
         let value = attributes.get(4..length)?;
-        if half(attributes, 2)? & 0x3fff == wanted {
+        if read_u16(attributes, 2)? & 0x3fff == wanted {
             return Some(value);
         }
         attributes = attributes.get(length.next_multiple_of(4)..)?;
     }
 }
 
-fn half(bytes: &[u8], at: usize) -> Option<u16> {
+fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
     let bytes = bytes.get(at..)?.first_chunk()?;
     Some(u16::from_ne_bytes(*bytes))
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<u32> {
+fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
     let bytes = bytes.get(at..)?.first_chunk()?;
     Some(u32::from_ne_bytes(*bytes))
 }
@@ -159,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_attribute_is_found_behind_others_and_a_cut_one_is_none() {
+    fn netlink_attribute_is_found_after_others_unless_truncated() {
         let attribute = |kind: u16, value: &[u8]| {
             let length = u16::try_from(4 + value.len()).unwrap();
             let mut bytes = [length.to_ne_bytes(), kind.to_ne_bytes()].concat();
@@ -167,14 +170,22 @@ mod tests {
             bytes.resize(bytes.len().next_multiple_of(4), 0);
             bytes
         };
-        let first = attribute(IFINDEX, &[1]);
-        let second = attribute(XDP_FEATURES, &7_u64.to_ne_bytes());
+        let first = attribute(NETDEV_A_DEV_IFINDEX, &[1]);
+        let second = attribute(NETDEV_A_DEV_XDP_FEATURES, &7_u64.to_ne_bytes());
         let all = [first, second].concat();
-        assert_eq!(number(&all, XDP_FEATURES), Some(7));
-        assert_eq!(number(&all, 9), None);
+        assert_eq!(integer_attribute(&all, NETDEV_A_DEV_XDP_FEATURES), Some(7));
+        assert_eq!(integer_attribute(&all, 9), None);
         for length in 0..all.len() {
-            assert_eq!(number(&all[..length], XDP_FEATURES), None, "{length}");
+            assert_eq!(
+                integer_attribute(&all[..length], NETDEV_A_DEV_XDP_FEATURES),
+                None,
+                "{length}"
+            );
         }
-        assert_eq!(number(&[0; 8], XDP_FEATURES), None, "no endless walk");
+        assert_eq!(
+            integer_attribute(&[0; 8], NETDEV_A_DEV_XDP_FEATURES),
+            None,
+            "no endless walk"
+        );
     }
 }

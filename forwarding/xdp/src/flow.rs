@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use types::{FlowKey, GroupId, MacAddr};
 
 use crate::device::DevicePlace;
-use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, RawKey};
-use crate::next_hops::Place;
+use crate::layout::{Flow4, Flow6, FlowHeader, Key4, Key6, RawKey};
+use crate::next_hops::NextHopSlot;
 
 /// The forwarding entry for one direction of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -16,48 +16,49 @@ pub struct Flow {
     pub ingress: DevicePlace,
     /// The destination MAC address of arriving frames.
     pub mac: MacAddr,
-    /// As it arrives.
-    pub arrives: FlowKey,
-    /// As it leaves; of the same family and protocol.
-    pub leaves: FlowKey,
-    /// The slot of its next hop.
-    pub next_hop: Place,
-    /// See [`crate::Control::set_generation`].
+    /// The flow key of arriving packets, before translation.
+    pub ingress_key: FlowKey,
+    /// The flow key after translation, with the same address family and protocol.
+    pub egress_key: FlowKey,
+    /// The flow's slot in the next-hop map.
+    pub next_hop: NextHopSlot,
+    /// The configuration generation in which the flow is valid; see [`crate::Control::set_generation`].
     pub generation: u16,
     /// The groups whose epoch fences apply.
     pub groups: Groups,
 }
 
-/// The redundancy groups that a flow has to do with.
+/// The redundancy groups of a flow's interfaces and session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Groups {
-    /// Of the interface that it comes in by: it is repeated only while this node forwards for that.
+    /// The group of the ingress interface. The flow is forwarded only while this group's epoch fence is open.
     pub ingress: GroupId,
-    /// Of its session: the same.
+    /// The group that owns the session. The flow is forwarded only while this group's epoch fence is open.
     pub owner: GroupId,
-    /// Of the interface that it leaves by: unless this node has that role, its frames show the device's own MAC address.
+    /// The group of the egress interface. Unless this node is active for that group, frames are sent from the device's
+    /// own MAC address.
     pub egress: GroupId,
 }
 
-/// What the program has forwarded of a flow.
+/// The traffic that the fast path has forwarded for one flow.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Usage {
-    /// Packets.
+    /// The number of packets forwarded.
     pub packets: u64,
-    /// Their bytes, counted from the IP header.
+    /// The number of bytes forwarded, including IP headers.
     pub bytes: u64,
-    /// How long ago the last one was; `None` before the first. Resolution: about a millisecond, and a tick of
-    /// the kernel.
+    /// The time since the last packet; `None` before the first. It is accurate to about a millisecond plus one kernel
+    /// tick.
     pub idle: Option<Duration>,
 }
 
-/// A flow in the form of one map or the other.
+/// The key and value of a flow, encoded for the IPv4 or the IPv6 map.
 pub(crate) enum Entry {
     V4(Key4, Flow4),
     V6(Key6, Flow6),
 }
 
-/// A key in the form of one map or the other.
+/// A flow key, encoded for the IPv4 or the IPv6 map.
 #[derive(Clone, Copy)]
 pub(crate) enum Key {
     V4(Key4),
@@ -65,7 +66,7 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    /// `None` for a key of two families, which no packet has.
+    /// Encodes `key`; `None` if its addresses are of different families.
     pub(crate) fn new(ingress: DevicePlace, key: &FlowKey) -> Option<Self> {
         match (key.src.ip, key.dst.ip) {
             (IpAddr::V4(src), IpAddr::V4(dst)) => Some(Self::V4(raw_key(
@@ -99,25 +100,25 @@ const fn ports(key: &FlowKey) -> [[u8; 2]; 2] {
 }
 
 impl Flow {
-    /// `None` for a flow that would change its family.
+    /// Encodes the flow for its map; `None` if the translation would change the address family.
     pub(crate) fn entry(&self) -> Option<Entry> {
         let Groups {
             ingress,
             owner,
             egress,
         } = self.groups;
-        let head = Decision {
-            groups: (ingress.place() | owner.place() << 2 | egress.place() << 4).into(),
+        let head = FlowHeader {
+            groups: (ingress.ordinal() | owner.ordinal() << 2 | egress.ordinal() << 4).into(),
             next_hop: self.next_hop.0,
             generation: self.generation,
             mac: self.mac.0,
             interface: self.ingress.slot,
-            ports: ports(&self.leaves),
-            ..Decision::default()
+            ports: ports(&self.egress_key),
+            ..FlowHeader::default()
         };
         match (
-            Key::new(self.ingress, &self.arrives)?,
-            Key::new(self.ingress, &self.leaves)?,
+            Key::new(self.ingress, &self.ingress_key)?,
+            Key::new(self.ingress, &self.egress_key)?,
         ) {
             (Key::V4(key), Key::V4(leaves)) => {
                 Some(Entry::V4(key, Flow4::new(&key, head, leaves.addresses)))

@@ -6,55 +6,57 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use types::FlowKey;
 
-use crate::control::monotonic;
+use crate::control::monotonic_ns;
 use crate::device::DevicePlace;
 use crate::flow::{Entry, Flow, Key, Usage};
-use crate::layout::{Decision, Flow4, Flow6, Key4, Key6, Plain, RECALLS, Recall};
-use crate::syscall::{delete, list, lookup, run_on, take, update};
+use crate::layout::{EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, Plain, RECALLS};
+use crate::syscall::{delete, list, lookup, run_on_requests, take, update};
 
-/// Entries gathered before a system call is worth it by itself.
-const GATHERED: usize = 64;
+/// Pending map changes are written without waiting for a flush once there are this many.
+const WRITE_BATCH_SIZE: usize = 64;
 
-/// So many flows are worth a run of a program, which Linux before 5.16 makes dear; fewer are taken back one by one.
-const MANY: usize = 16;
+/// The minimum number of flows to evict with one run of the `evict_program` program, which is expensive before Linux
+/// 5.16. Fewer are evicted one by one.
+const MIN_BULK_EVICTION: usize = 16;
 
-/// Entries of a map that are looked at together.
-const LISTED: usize = 4096;
+/// The number of map entries that a sweep reads per system call.
+const SWEEP_BATCH_SIZE: usize = 4096;
 
-/// Why the program does not know a flow.
+/// A failure to write flows to the BPF maps.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot offload {lost} flows to the kernel")]
 pub struct FlowsError {
-    /// How many.
+    /// The number of flows that were not written.
     pub lost: usize,
-    /// What the kernel said.
+    /// The error that the kernel returned.
     #[source]
     pub cause: io::Error,
 }
 
-/// A writer of flows. Changes take effect at [`Flows::flush`], in the order in which they were made.
+/// A buffered writer for the flow maps. Changes take effect by the next [`Flows::flush`], in the order in which they
+/// were made.
 #[derive(Debug)]
 pub struct Flows {
-    four: Family<Key4, Flow4>,
-    six: Family<Key6, Flow6>,
-    /// The program that takes many back.
-    recall: OwnedFd,
+    ipv4: FlowMap<Key4, Flow4>,
+    ipv6: FlowMap<Key6, Flow6>,
+    /// The `evict_program` BPF program, which evicts flows in bulk.
+    evict_program: OwnedFd,
 }
 
 impl Flows {
-    pub(crate) const fn new(four: OwnedFd, six: OwnedFd, recall: OwnedFd) -> Self {
+    pub(crate) const fn new(ipv4: OwnedFd, ipv6: OwnedFd, evict_program: OwnedFd) -> Self {
         Self {
-            four: Family::new(four),
-            six: Family::new(six),
-            recall,
+            ipv4: FlowMap::new(ipv4),
+            ipv6: FlowMap::new(ipv6),
+            evict_program,
         }
     }
 
-    /// Lets the program repeat a decision.
+    /// Adds or replaces `flow`, so that the fast path forwards its packets.
     pub fn put(&mut self, flow: &Flow) {
         match flow.entry() {
-            Some(Entry::V4(key, value)) => self.four.put(key, value),
-            Some(Entry::V6(key, value)) => self.six.put(key, value),
+            Some(Entry::V4(key, value)) => self.ipv4.put(key, value),
+            Some(Entry::V6(key, value)) => self.ipv6.put(key, value),
             None => {}
         }
     }
@@ -63,31 +65,31 @@ impl Flows {
     pub fn contains(&self, flow: &Flow) -> bool {
         match flow.entry() {
             Some(Entry::V4(key, value)) => {
-                self.four.latest(&key).map(Flow4::without_counters) == Some(value)
+                self.ipv4.latest(&key).map(Flow4::without_counters) == Some(value)
             }
             Some(Entry::V6(key, value)) => {
-                self.six.latest(&key).map(Flow6::without_counters) == Some(value)
+                self.ipv6.latest(&key).map(Flow6::without_counters) == Some(value)
             }
             None => false,
         }
     }
 
-    /// A flow's packets go to the session processor again.
+    /// Removes a flow, so that its packets go to the session processor again.
     pub fn remove(&mut self, ingress: DevicePlace, key: &FlowKey) {
         match Key::new(ingress, key) {
-            Some(Key::V4(key)) => self.four.remove(key),
-            Some(Key::V6(key)) => self.six.remove(key),
+            Some(Key::V4(key)) => self.ipv4.remove(key),
+            Some(Key::V6(key)) => self.ipv6.remove(key),
             None => {}
         }
     }
 
-    /// As [`Flows::remove`] for each of them, at once. Returns what the program has forwarded of each: nothing of one that it did
-    /// not know, or that cannot be read.
+    /// Removes `flows` immediately, and returns the counters of each. The counters are zero for a flow that is absent
+    /// or cannot be read.
     pub fn take(&mut self, flows: &[(DevicePlace, FlowKey)]) -> Vec<Usage> {
         let mut usages = Vec::with_capacity(flows.len());
         for some in flows.chunks(RECALLS) {
             let keys = some.iter().map(|(ingress, key)| Key::new(*ingress, key));
-            let together = (some.len() >= MANY).then(|| self.take_many(keys.clone()));
+            let together = (some.len() >= MIN_BULK_EVICTION).then(|| self.take_many(keys.clone()));
             match together {
                 Some(Ok(taken)) => usages.extend(taken),
                 Some(Err(_)) | None => {
@@ -100,75 +102,77 @@ impl Flows {
 
     fn take_one(&mut self, key: Option<Key>) -> io::Result<Usage> {
         let decision = match key {
-            Some(Key::V4(key)) => self.four.take(&key)?.map(|flow| flow.head),
-            Some(Key::V6(key)) => self.six.take(&key)?.map(|flow| flow.head),
+            Some(Key::V4(key)) => self.ipv4.take(&key)?.map(|flow| flow.head),
+            Some(Key::V6(key)) => self.ipv6.take(&key)?.map(|flow| flow.head),
             None => None,
         };
         let it = decision.unwrap_or_default();
-        Ok(usage((it.packets, it.bytes, it.seen), monotonic()?))
+        Ok(usage((it.packets, it.bytes, it.seen), monotonic_ns()?))
     }
 
     fn take_many(&mut self, keys: impl Iterator<Item = Option<Key>>) -> io::Result<Vec<Usage>> {
         let order = |key| match key {
-            Some(Key::V4(key)) => Recall::from(key),
-            Some(Key::V6(key)) => Recall::from(key),
-            None => Recall::default(),
+            Some(Key::V4(key)) => EvictRequest::from(key),
+            Some(Key::V6(key)) => EvictRequest::from(key),
+            None => EvictRequest::default(),
         };
-        let mut orders: Vec<_> = keys.map(order).collect();
-        // What was said before comes first.
-        self.four.write();
-        self.six.write();
-        run_on(self.recall.as_fd(), &mut orders)?;
-        let now = monotonic()?;
-        let usage = |it: &Recall| usage((it.packets, it.bytes, it.seen), now);
-        Ok(orders.iter().map(usage).collect())
+        let mut requests: Vec<_> = keys.map(order).collect();
+        // Write the pending changes first, to keep their order.
+        self.ipv4.write();
+        self.ipv6.write();
+        run_on_requests(self.evict_program.as_fd(), &mut requests)?;
+        let now = monotonic_ns()?;
+        let usage = |it: &EvictRequest| usage((it.packets, it.bytes, it.seen), now);
+        Ok(requests.iter().map(usage).collect())
     }
 
-    /// What the program has forwarded of a flow; `None` if it does not know it.
+    /// The counters of a flow; `None` if the flow is not in the map.
     pub fn usage(&self, ingress: DevicePlace, key: &FlowKey) -> io::Result<Option<Usage>> {
         let decision = match Key::new(ingress, key) {
-            Some(Key::V4(key)) => self.four.get(&key)?.map(|flow| flow.head),
-            Some(Key::V6(key)) => self.six.get(&key)?.map(|flow| flow.head),
+            Some(Key::V4(key)) => self.ipv4.get(&key)?.map(|flow| flow.head),
+            Some(Key::V6(key)) => self.ipv6.get(&key)?.map(|flow| flow.head),
             None => None,
         };
-        let now = monotonic()?;
+        let now = monotonic_ns()?;
         Ok(decision.map(|it| usage((it.packets, it.bytes, it.seen), now)))
     }
 
-    /// Removes what was taught under another `generation` than this one, which the program repeats no more. A flow that had
-    /// packets and comes in by one of `devices` is left to its session processor, which will take it back with its counters.
-    /// Returns how many were removed.
+    /// Removes the flows of generations other than `generation`, which the program no longer forwards. A flow that has
+    /// counted packets and arrives on one of `devices` is kept, so that its session processor can evict it and read the
+    /// counters. Returns the number removed.
     pub fn sweep(&mut self, generation: u16, devices: &[u32]) -> io::Result<usize> {
-        let keeps = |decision: &Decision, ifindex: u32| {
+        let keeps = |decision: &FlowHeader, ifindex: u32| {
             let is_counted = decision.packets > 0 && devices.contains(&ifindex);
             decision.generation == generation || is_counted
         };
-        let four = self
-            .four
+        let ipv4 = self
+            .ipv4
             .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
-        let six = self.six.sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
-        Ok(four + six)
+        let ipv6 = self
+            .ipv6
+            .sweep(|key, flow| keeps(&flow.head, key.ifindex))?;
+        Ok(ipv4 + ipv6)
     }
 
-    /// Whether something waits for [`Flows::flush`].
+    /// Whether there are changes or errors pending for [`Flows::flush`].
     pub const fn is_dirty(&self) -> bool {
-        self.four.is_dirty() || self.six.is_dirty()
+        self.ipv4.is_dirty() || self.ipv6.is_dirty()
     }
 
-    /// Makes the changes. Those that the kernel did not take are lost: their packets stay with the session
-    /// processor.
+    /// Writes the pending changes. Flows that the kernel rejects are discarded, and their packets keep going to the
+    /// session processor.
     pub fn flush(&mut self) -> Result<(), FlowsError> {
-        let (four, six) = (self.four.flush(), self.six.flush());
-        four.and(six)
+        let (ipv4, ipv6) = (self.ipv4.flush(), self.ipv6.flush());
+        ipv4.and(ipv6)
     }
 }
 
-/// Of a flow's counters, `now` monotonic nanoseconds.
+/// Converts a flow's raw counters. `now` is the monotonic time in nanoseconds.
 fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
-    // Both are cut to the same width, so that their difference is right across the end of it.
+    // Truncate `now` to the width of `seen`, so that the difference is correct across a wraparound.
     let now = u32::try_from(now >> 20 & u64::from(u32::MAX)).unwrap_or_default();
     let age = match now.wrapping_sub(seen) {
-        // The program's clock is a tick ahead of ours at most.
+        // The program's timestamp may be up to one tick ahead of `now`.
         ahead if ahead > u32::MAX / 2 => 0,
         age => age,
     };
@@ -179,17 +183,17 @@ fn usage((packets, bytes, seen): (u64, u64, u32), now: u64) -> Usage {
     }
 }
 
-/// The flows of one family, with changes that wait.
+/// The flow map of one address family, with its pending changes.
 #[derive(Debug)]
-struct Family<K, V> {
+struct FlowMap<K, V> {
     map: OwnedFd,
-    /// In order: only one of the two lists has something at a time.
+    /// The keys and values of pending insertions. To keep changes in order, either this or `removed` is always empty.
     put: (Vec<K>, Vec<V>),
     removed: Vec<K>,
     lost: Option<FlowsError>,
 }
 
-impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
+impl<K: Plain + PartialEq, V: Plain> FlowMap<K, V> {
     const fn new(map: OwnedFd) -> Self {
         Self {
             map,
@@ -217,7 +221,7 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
     }
 
     fn take(&mut self, key: &K) -> io::Result<Option<V>> {
-        // What was said before of this one comes first.
+        // Write pending changes to this key first, to keep their order.
         if self.put.0.contains(key) || self.removed.contains(key) {
             self.write();
         }
@@ -230,7 +234,7 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
         }
         self.put.0.push(key);
         self.put.1.push(value);
-        if self.put.0.len() >= GATHERED {
+        if self.put.0.len() >= WRITE_BATCH_SIZE {
             self.write();
         }
     }
@@ -240,13 +244,16 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
             self.write();
         }
         self.removed.push(key);
-        if self.removed.len() >= GATHERED {
+        if self.removed.len() >= WRITE_BATCH_SIZE {
             self.write();
         }
     }
 
     fn sweep(&mut self, keeps: impl Fn(&K, &V) -> bool) -> io::Result<usize> {
-        let (mut keys, mut values) = (vec![K::default(); LISTED], vec![V::default(); LISTED]);
+        let (mut keys, mut values) = (
+            vec![K::default(); SWEEP_BATCH_SIZE],
+            vec![V::default(); SWEEP_BATCH_SIZE],
+        );
         let (mut swept, mut from) = (0, None);
         loop {
             let (count, next) = list(self.map.as_fd(), from, &mut keys, &mut values)?;
@@ -259,7 +266,7 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
                 self.remove(*key);
                 swept += 1;
             }
-            // Before the next piece: its place is by what is in the map.
+            // Apply the removals before reading the next batch, because the cursor depends on the map's contents.
             self.write();
             match next {
                 Some(_) => from = next,
@@ -289,7 +296,7 @@ impl<K: Plain + PartialEq, V: Plain> Family<K, V> {
         let mut rest = self.removed.as_slice();
         while !rest.is_empty() {
             let (done, result) = delete(self.map.as_fd(), rest);
-            // One that is not there ends the call; those behind it are still to be removed.
+            // A missing key stops the batch; skip it and continue with the rest.
             let stopped = usize::from(result.is_err());
             rest = rest.get(done + stopped..).unwrap_or_default();
         }

@@ -17,17 +17,17 @@ use crate::syscall::share_u32;
 pub struct Traffic {
     /// Packets that arrived on the interface.
     pub rx_packets: u64,
-    /// Their bytes, with an untagged Ethernet header.
+    /// The bytes received, including an untagged Ethernet header.
     pub rx_bytes: u64,
-    /// Packets that left by it.
+    /// Packets that were sent on the interface.
     pub tx_packets: u64,
-    /// Their bytes, with an untagged Ethernet header.
+    /// The bytes sent, including an untagged Ethernet header.
     pub tx_bytes: u64,
 }
 
-/// The interfaces that the programs know.
+/// The table of interfaces that is shared with the BPF programs.
 pub struct Interfaces {
-    /// `struct interface`, by slot.
+    /// The `struct interface` of each slot: the enabled hooks, and the count of frames that the TC program missed.
     states: &'static [[AtomicU32; 2]],
     traffic: PerCpuArray<MapData, [u64; 4]>,
     trunks: HashMap<MapData, u32, u32>,

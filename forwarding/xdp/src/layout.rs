@@ -1,5 +1,5 @@
 //! Map layouts shared with the programs. `bpf/fast_path.h` documents the fields.
-#![expect(unsafe_code, reason = "aya wants a promise that these are plain bytes")]
+#![expect(unsafe_code, reason = "aya's Pod trait is unsafe to implement")]
 
 pub(crate) const INTERFACES: u16 = 8192;
 pub(crate) const XSK_DEVICES: u16 = 64;
@@ -10,9 +10,9 @@ pub(crate) const RECALLS: usize = 48;
 /// 32-bit words in `struct next_hop`.
 pub(crate) const NEXT_HOP_WORDS: usize = 10;
 /// 64-bit words in `struct gate`.
-pub(crate) const GATE: usize = 5;
+pub(crate) const GATE_WORDS: usize = 5;
 /// 64-bit words in `struct control`.
-pub(crate) const CONTROL: usize = 1 + types::MAX_GROUPS * GATE;
+pub(crate) const CONTROL_WORDS: usize = 1 + types::MAX_GROUPS * GATE_WORDS;
 
 pub(crate) const HOOK_NATIVE: u32 = 1;
 pub(crate) const HOOK_GENERIC: u32 = 2;
@@ -31,11 +31,11 @@ pub(crate) struct RawKey<A> {
     pub(crate) addresses: [A; 2],
 }
 
-/// `struct flow`.
+/// The value of a flow map, with an address type `A`; mirrors the BPF program's `struct flow`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
 pub(crate) struct RawFlow<A> {
-    pub(crate) head: Decision,
+    pub(crate) head: FlowHeader,
     pub(crate) addresses: [A; 2],
 }
 
@@ -47,7 +47,7 @@ pub(crate) type Flow6 = RawFlow<[u8; 16]>;
 /// The part of `struct flow` that is the same for both families.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
-pub(crate) struct Decision {
+pub(crate) struct FlowHeader {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
     pub(crate) seen: u32,
@@ -66,15 +66,15 @@ where
     RawKey<A>: Plain,
 {
     /// The value for `key`, with its check field set. `head.check` must be 0.
-    pub(crate) fn new(key: &RawKey<A>, head: Decision, addresses: [A; 2]) -> Self {
+    pub(crate) fn new(key: &RawKey<A>, head: FlowHeader, addresses: [A; 2]) -> Self {
         let mut flow = Self { head, addresses };
-        let decision = flow.bytes().get(std::mem::offset_of!(Decision, check)..);
+        let decision = flow.bytes().get(std::mem::offset_of!(FlowHeader, check)..);
         let sum = digest(digest(0, key.bytes()), decision.unwrap_or_default());
         flow.head.check = (sum >> 16) as u16;
         flow
     }
 
-    /// The value as the node wrote it.
+    /// The value with its counters zeroed, as user space wrote it.
     pub(crate) const fn without_counters(mut self) -> Self {
         (self.head.packets, self.head.bytes, self.head.seen) = (0, 0, 0);
         self
@@ -102,17 +102,17 @@ pub(crate) struct RawNextHop {
     pub(crate) to_peer: u16,
 }
 
-/// `struct recall`.
+/// A request to evict one flow, in which the program returns the flow's counters; mirrors `struct recall`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
-pub(crate) struct Recall {
+pub(crate) struct EvictRequest {
     key: [[u8; 4]; 11],
     pub(crate) seen: u32,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
 }
 
-impl<A> From<RawKey<A>> for Recall
+impl<A> From<RawKey<A>> for EvictRequest
 where
     RawKey<A>: Plain,
 {
@@ -125,16 +125,17 @@ where
     }
 }
 
+/// An interface's `AF_XDP` redirect entry: its device's first socket index and the accepted MAC addresses; mirrors
 /// `struct row`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(C)]
-pub(crate) struct Row {
+pub(crate) struct XskRedirect {
     pub(crate) first: u32,
     pub(crate) macs: [[u8; 6]; 3],
     pub(crate) unused: u16,
 }
 
-/// Marks types whose every bit pattern is a value and that have no padding.
+/// Marks plain-old-data types: every bit pattern is valid, and there is no padding.
 pub(crate) trait Plain: Copy + Default {
     fn bytes(&self) -> &[u8] {
         // SAFETY: the types below have no padding, so all their bytes are initialised.
@@ -146,10 +147,10 @@ impl Plain for Key6 {}
 impl Plain for Flow4 {}
 impl Plain for Flow6 {}
 impl Plain for RawNextHop {}
-impl Plain for Recall {}
+impl Plain for EvictRequest {}
 
 // SAFETY: 4 + 18 + 2 bytes, no padding, any bits are a value.
-unsafe impl aya::Pod for Row {}
+unsafe impl aya::Pod for XskRedirect {}
 
 #[cfg(test)]
 mod tests {
@@ -159,11 +160,11 @@ mod tests {
     fn structures_have_no_padding() {
         assert_eq!(size_of::<Key4>(), 20);
         assert_eq!(size_of::<Key6>(), 44);
-        assert_eq!(size_of::<Decision>(), 40);
+        assert_eq!(size_of::<FlowHeader>(), 40);
         assert_eq!(size_of::<Flow4>(), 48);
         assert_eq!(size_of::<Flow6>(), 72);
         assert_eq!(size_of::<RawNextHop>(), 32);
-        assert_eq!(size_of::<Recall>(), 64);
-        assert_eq!(size_of::<Row>(), 24);
+        assert_eq!(size_of::<EvictRequest>(), 64);
+        assert_eq!(size_of::<XskRedirect>(), 24);
     }
 }

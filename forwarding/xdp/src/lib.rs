@@ -29,14 +29,14 @@ mod syscall;
 mod tc;
 
 pub use capture::{Capture, Sample};
-pub use control::{Control, monotonic};
+pub use control::{Control, monotonic_ns};
 pub use device::{DevicePlace, Mode};
 pub use error::LoadError;
 pub use features::{XdpFeatures, has_shaper, xdp_features};
 pub use flow::{Flow, Groups, Usage};
 pub use flows::{Flows, FlowsError};
 pub use interfaces::{Interfaces, Traffic};
-pub use next_hops::{NextHop, NextHops, Place};
+pub use next_hops::{NextHop, NextHopSlot, NextHops};
 pub use program::Program;
 pub use receiver::Receiver;
 pub use tc::remove_stale_filter;

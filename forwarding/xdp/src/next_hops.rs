@@ -12,39 +12,39 @@ use crate::device::DevicePlace;
 use crate::layout::{NEXT_HOP_WORDS as WORDS, NEXT_HOPS, Plain, RawNextHop, digest};
 use crate::syscall::share_u32;
 
-const USED: usize = WORDS - 1;
+const USED_FLAG_WORD: usize = WORDS - 1;
 
-/// The place of a neighbour.
+/// The index of a neighbour's entry in the next-hop map.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Place(pub(crate) u16);
+pub struct NextHopSlot(pub(crate) u16);
 
-impl Place {
-    /// All there are.
+impl NextHopSlot {
+    /// Iterates over all slots of the map.
     pub fn all() -> impl Iterator<Item = Self> {
         (0..NEXT_HOPS).map(Self)
     }
 }
 
-/// How frames reach a neighbour.
+/// The egress interface, MAC addresses and MTU for frames to a neighbour.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct NextHop {
     /// The egress interface.
     pub egress: DevicePlace,
-    /// Native XDP redirects to it only on CPUs below this number. On the others, TC forwards.
+    /// Native XDP redirects to this next hop only on CPUs below this number. On the others, TC forwards.
     pub xdp_cpus: u16,
-    /// The neighbour's address.
+    /// The neighbour's MAC address.
     pub dst: MacAddr,
-    /// The source address: the virtual one, if the interface has one.
+    /// The source MAC address: the virtual one, if the interface has one.
     pub src: MacAddr,
-    /// The device's address, which is the source while this node is not active for the interface.
+    /// The device's MAC address, which is the source while this node is not active for the interface.
     pub own: MacAddr,
     /// The egress MTU.
     pub mtu: u16,
-    /// It leads to an SVR waypoint, so no segment of a GSO frame may resemble metadata.
+    /// Whether the next hop leads to an SVR waypoint, in which case no segment of a GSO frame may resemble metadata.
     pub to_peer: bool,
 }
 
-/// All neighbours; one writer at a time, which its owner sees to.
+/// The memory-mapped next-hop table. Its owner must ensure that there is only one writer at a time.
 #[derive(Debug)]
 pub struct NextHops(&'static [AtomicU32]);
 
@@ -54,7 +54,7 @@ impl NextHops {
     }
 
     /// Writes a slot. With `None`, and during the write, its packets go to the session processors.
-    pub fn set(&mut self, place: Place, next_hop: Option<NextHop>) {
+    pub fn set(&mut self, place: NextHopSlot, next_hop: Option<NextHop>) {
         let Some([check, words @ ..]) = self.entry(place) else {
             return;
         };
@@ -65,15 +65,17 @@ impl NextHops {
         check.store(digest(0, raw.bytes()), Ordering::Release);
     }
 
-    /// Whether packets went there since the last call.
-    pub fn take_used(&self, place: Place) -> bool {
-        let used = self.entry(place).and_then(|entry| entry.get(USED));
+    /// Whether the fast path has forwarded packets to this next hop since the last call.
+    pub fn take_used(&self, place: NextHopSlot) -> bool {
+        let used = self
+            .entry(place)
+            .and_then(|entry| entry.get(USED_FLAG_WORD));
         used.is_some_and(|used| {
             used.load(Ordering::Relaxed) != 0 && used.swap(0, Ordering::Relaxed) != 0
         })
     }
 
-    fn entry(&self, place: Place) -> Option<&'static [AtomicU32]> {
+    fn entry(&self, place: NextHopSlot) -> Option<&'static [AtomicU32]> {
         let start = usize::from(place.0) * WORDS;
         self.0.get(start..start + WORDS)
     }

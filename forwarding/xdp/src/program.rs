@@ -17,16 +17,18 @@ use crate::device::{DevicePlace, Mode};
 use crate::error::LoadError;
 use crate::flows::Flows;
 use crate::interfaces::Interfaces;
-use crate::layout::{CONTROL, Flow4, Flow6, Key4, Key6, NEXT_HOP_WORDS, QUEUES, Row, XSK_DEVICES};
+use crate::layout::{
+    CONTROL_WORDS, Flow4, Flow6, Key4, Key6, NEXT_HOP_WORDS, QUEUES, XSK_DEVICES, XskRedirect,
+};
 use crate::next_hops::NextHops;
 use crate::receiver::Receiver;
-use crate::syscall::rehearse;
+use crate::syscall::test_run;
 use crate::tc;
 
 static OBJECT: &[u8] = include_bytes_aligned!("../bpf/fast_path.o");
-const FAST_PATH: &str = "fast_path";
-const FILTER: &str = "tandem_filter";
-const RECALL: &str = "recall";
+const FAST_PATH_PROGRAM: &str = "fast_path";
+const FILTER_PROGRAM: &str = "tandem_filter";
+const EVICT_PROGRAM: &str = "recall";
 
 /// The loaded programs. Dropping this detaches them from all devices.
 pub struct Program {
@@ -37,15 +39,15 @@ pub struct Program {
     flows: [OwnedFd; 3],
     xdp_links: BTreeMap<u32, XdpLinkId>,
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
-    processors: XskMap<MapData>,
-    /// The position of each device's first socket in `processors`.
-    firsts: BTreeMap<u32, u32>,
-    rows: HashMap<MapData, [u32; 2], Row>,
+    xsk_sockets: XskMap<MapData>,
+    /// The index of each device's first socket in `xsk_sockets`, by ifindex.
+    first_socket_indexes: BTreeMap<u32, u32>,
+    xsk_redirects: HashMap<MapData, [u32; 2], XskRedirect>,
 }
 
 impl Program {
-    /// Loads the programs, with room for `flows` flows per address family. They forward nothing
-    /// until they are attached and a [`Control::gate`] opens.
+    /// Loads the programs, with capacity for `flows` flows per address family. They forward nothing until they are
+    /// attached and a [`Control::gate`] opens.
     pub fn load(flows: u32) -> Result<(Self, Control, NextHops), LoadError> {
         let mut loader = EbpfLoader::new();
         // The default level traces every instruction, which makes a rejection very slow.
@@ -53,11 +55,11 @@ impl Program {
         loader.map_max_entries("flows4", flows);
         loader.map_max_entries("flows6", flows);
         let mut ebpf = loader.load(OBJECT)?;
-        program::<Xdp>(&mut ebpf, FAST_PATH)?.load()?;
-        program::<Xdp>(&mut ebpf, RECALL)?.load()?;
-        program::<SocketFilter>(&mut ebpf, FILTER)?.load()?;
+        program::<Xdp>(&mut ebpf, FAST_PATH_PROGRAM)?.load()?;
+        program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.load()?;
+        program::<SocketFilter>(&mut ebpf, FILTER_PROGRAM)?.load()?;
         program::<SchedClassifier>(&mut ebpf, tc::PROGRAM)?.load()?;
-        let control: Array<_, [u64; CONTROL]> = map(&mut ebpf, "control")?;
+        let control: Array<_, [u64; CONTROL_WORDS]> = map(&mut ebpf, "control")?;
         let next_hops: Array<_, [u32; NEXT_HOP_WORDS]> = map(&mut ebpf, "next_hops")?;
         let control = Control::share(control.map().fd().as_fd()).map_err(LoadError::Share)?;
         let next_hops = NextHops::share(next_hops.map().fd().as_fd()).map_err(LoadError::Share)?;
@@ -69,7 +71,7 @@ impl Program {
         let flows = [
             own(four.map().fd().as_fd())?,
             own(six.map().fd().as_fd())?,
-            own(program::<Xdp>(&mut ebpf, RECALL)?.fd()?.as_fd())?,
+            own(program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?,
         ];
         let program = Self {
             interfaces: Interfaces::new(
@@ -77,9 +79,9 @@ impl Program {
                 map(&mut ebpf, "traffic")?,
                 map(&mut ebpf, "trunks")?,
             )?,
-            processors: map(&mut ebpf, "processors")?,
-            firsts: BTreeMap::new(),
-            rows: map(&mut ebpf, "rows")?,
+            xsk_sockets: map(&mut ebpf, "processors")?,
+            first_socket_indexes: BTreeMap::new(),
+            xsk_redirects: map(&mut ebpf, "rows")?,
             flows,
             xdp_links: BTreeMap::new(),
             tc_links: BTreeMap::new(),
@@ -93,7 +95,7 @@ impl Program {
         Capture::open(&self.ebpf)
     }
 
-    /// A writer of flows, for one session processor.
+    /// Creates a writer for the flow maps, for use by one session processor.
     pub fn flows(&self) -> io::Result<Flows> {
         let [four, six, recall] = &self.flows;
         Ok(Flows::new(
@@ -111,7 +113,7 @@ impl Program {
         Ok(place)
     }
 
-    /// Attaches one hook to a device. [`Mode::Tc`] replaces an earlier attachment, and also needs [`Program::filter`].
+    /// Attaches one hook to a device. [`Mode::Tc`] replaces an earlier attachment, and also needs [`Program::attach_socket_filter`].
     pub fn attach_hook(&mut self, ifindex: u32, mode: Mode) -> Result<(), LoadError> {
         let mode = match mode {
             Mode::Driver => XdpMode::Driver,
@@ -123,19 +125,20 @@ impl Program {
                 return Ok(());
             }
         };
-        let link = program::<Xdp>(&mut self.ebpf, FAST_PATH)?.attach_to_if_index(ifindex, mode)?;
+        let link =
+            program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.attach_to_if_index(ifindex, mode)?;
         self.xdp_links.insert(ifindex, link);
         Ok(())
     }
 
     /// Replaces the filter of an `ETH_P_ALL` packet socket by the one that selects frames for the TC
     /// program. A device must have only one such socket or fanout group.
-    pub fn filter(&mut self, socket: BorrowedFd<'_>) -> Result<(), LoadError> {
-        Ok(program::<SocketFilter>(&mut self.ebpf, FILTER)?.attach(socket)?)
+    pub fn attach_socket_filter(&mut self, socket: BorrowedFd<'_>) -> Result<(), LoadError> {
+        Ok(program::<SocketFilter>(&mut self.ebpf, FILTER_PROGRAM)?.attach(socket)?)
     }
 
     /// Opens an `AF_XDP` socket for `frames` frames, a power of two, on one receive queue. It gets the frames that
-    /// [`Program::take_for`] selects. Returns `None` for a queue beyond the 64th.
+    /// [`Program::redirect_to_xsk`] selects. Returns `None` for a queue beyond the 64th.
     pub fn receiver(
         &mut self,
         ifindex: u32,
@@ -145,45 +148,53 @@ impl Program {
         if queue >= u32::from(QUEUES) {
             return Ok(None);
         }
-        let first = self.first(ifindex)?;
+        let first = self.first_socket_index(ifindex)?;
         let receiver = Receiver::open(ifindex, queue, frames).map_err(LoadError::Receive)?;
         let socket = receiver.as_fd().as_raw_fd();
-        self.processors.set(first + queue, socket, 0)?;
+        self.xsk_sockets.set(first + queue, socket, 0)?;
         Ok(Some(receiver))
     }
 
     /// Sends an interface's unmatched frames for `macs` to the device's `AF_XDP` sockets.
-    pub fn take_for(&mut self, place: DevicePlace, macs: [MacAddr; 3]) -> Result<(), LoadError> {
-        let row = Row {
-            first: self.first(place.ifindex)?,
+    pub fn redirect_to_xsk(
+        &mut self,
+        place: DevicePlace,
+        macs: [MacAddr; 3],
+    ) -> Result<(), LoadError> {
+        let row = XskRedirect {
+            first: self.first_socket_index(place.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
-        Ok(self.rows.insert(row_key(place), row, 0)?)
+        Ok(self.xsk_redirects.insert(row_key(place), row, 0)?)
     }
 
-    /// Undoes [`Program::take_for`].
-    pub fn leave(&mut self, place: DevicePlace) {
-        let _absent = self.rows.remove(&row_key(place));
+    /// Stops redirecting an interface's frames to the `AF_XDP` sockets, undoing [`Program::redirect_to_xsk`].
+    pub fn stop_xsk_redirect(&mut self, place: DevicePlace) {
+        let _absent = self.xsk_redirects.remove(&row_key(place));
     }
 
-    fn first(&mut self, ifindex: u32) -> Result<u32, LoadError> {
-        if let Some(first) = self.firsts.get(&ifindex) {
+    fn first_socket_index(&mut self, ifindex: u32) -> Result<u32, LoadError> {
+        if let Some(first) = self.first_socket_indexes.get(&ifindex) {
             return Ok(*first);
         }
         let mut all = (0..u32::from(XSK_DEVICES)).map(|row| row * u32::from(QUEUES));
-        let free = all.find(|first| self.firsts.values().all(|taken| taken != first));
+        let free = all.find(|first| {
+            self.first_socket_indexes
+                .values()
+                .all(|taken| taken != first)
+        });
         let first = free.ok_or(LoadError::Full(XSK_DEVICES, "devices with AF_XDP"))?;
-        self.firsts.insert(ifindex, first);
+        self.first_socket_indexes.insert(ifindex, first);
         Ok(first)
     }
 
     /// Detaches all hooks from a device.
     pub fn detach(&mut self, ifindex: u32) -> Result<(), LoadError> {
-        self.firsts.remove(&ifindex);
+        self.first_socket_indexes.remove(&ifindex);
         self.detach_tc(ifindex)?;
         if let Some(link) = self.xdp_links.remove(&ifindex) {
-            program::<Xdp>(&mut self.ebpf, FAST_PATH)?.detach(link)?;
+            program::<Xdp>(&mut self.ebpf, FAST_PATH_PROGRAM)?.detach(link)?;
         }
         self.interfaces.set_trunk(ifindex, false)
     }
@@ -198,13 +209,13 @@ impl Program {
 
     /// Runs the XDP program on `frame` as if it arrived on `ifindex`, and returns the frame if the program
     /// redirects it. Counters change as usual. A redirect to a [`Receiver`] looks the same.
-    pub fn rehearse(&self, ifindex: u32, frame: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
-        let program = self.ebpf.program(FAST_PATH);
+    pub fn test_run(&self, ifindex: u32, frame: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
+        let program = self.ebpf.program(FAST_PATH_PROGRAM);
         let program: &Xdp = program
-            .ok_or(LoadError::Incomplete(FAST_PATH))?
+            .ok_or(LoadError::Incomplete(FAST_PATH_PROGRAM))?
             .try_into()?;
         let program = program.fd()?;
-        rehearse(program.as_fd(), ifindex, frame).map_err(LoadError::Rehearse)
+        test_run(program.as_fd(), ifindex, frame).map_err(LoadError::Rehearse)
     }
 }
 
@@ -220,7 +231,7 @@ where
     Ok(program.try_into()?)
 }
 
-/// Takes a map whose keys and values are as large as the object says.
+/// Takes the map `name` from the loaded object, checking that its key and value sizes match `M`.
 fn map<M>(ebpf: &mut Ebpf, name: &'static str) -> Result<M, LoadError>
 where
     M: TryFrom<aya::maps::Map, Error = MapError>,

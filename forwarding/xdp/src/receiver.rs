@@ -1,14 +1,13 @@
-//! An `AF_XDP` socket that receives the frames which the XDP program does not forward, bypassing
-//! the network stack.
+//! An `AF_XDP` socket that receives the frames which the XDP program does not forward, bypassing the network stack.
 //!
 //! ```text
-//!   driver ─► program ─► copied into a free frame of `Memory` ─► ring "rx" ─► `receive` ─┐
+//!   driver ─► program ─► copied into a free frame of the UMEM ─► ring "rx" ─► `receive` ─┐
 //!                                    ▲                                                   │
 //!                                    └────────────────────── ring "fill" ◄───────────────┘
 //! ```
 //!
-//! The kernel copies: a driver that received into this memory itself would have to copy each packet that the program
-//! forwards. Nothing is sent here; a packet socket does that as well, and can leave more to the card.
+//! The socket uses copy mode, because in zero-copy mode the driver would have to copy each packet that the program
+//! forwards. It never transmits; a packet socket does that, and supports more hardware offloads.
 #![expect(
     unsafe_code,
     reason = "the socket's options and the memory shared with the kernel have no safe form"
@@ -24,30 +23,30 @@ use std::time::Duration;
 
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
-use crate::control::monotonic;
+use crate::control::monotonic_ns;
 
-/// Bytes of a frame's place, of which the kernel keeps the first 256 for itself and the program.
-const FRAME: usize = 2_048;
-/// Sent frames that the kernel would give back; there are none, but it wants the ring.
-const GIVEN_BACK: u32 = 1;
+/// The size in bytes of a UMEM chunk. The kernel reserves the first 256 as XDP headroom.
+const CHUNK_SIZE: usize = 2_048;
+/// The size of the completion ring. Nothing is transmitted, but the kernel requires the ring.
+const COMPLETION_RING_SIZE: u32 = 1;
 
-/// The counters of a ring, as [`Ring::counter`] numbers them.
-const PUT_IN: usize = 0;
-const TAKEN_OUT: usize = 1;
+/// Selects a ring's producer index in [`Ring::counter`]; `CONSUMER` selects the consumer index.
+const PRODUCER: usize = 0;
+const CONSUMER: usize = 1;
 
-/// Memory that the kernel knows, too.
+/// A memory mapping shared with the kernel, which is unmapped on drop.
 #[derive(Debug)]
 struct Mapping {
     start: NonNull<libc::c_void>,
     length: NonZeroUsize,
 }
 
-// SAFETY: memory belongs to no thread; who may touch which part of it when is said where it is touched.
+// SAFETY: the mapping is not tied to a thread, and each access documents its own synchronization.
 unsafe impl Send for Mapping {}
 
 impl Drop for Mapping {
     fn drop(&mut self) {
-        // SAFETY: whoever had a reference into the mapping had borrowed its owner.
+        // SAFETY: every reference into the mapping borrows its owner, so none is left.
         let _unmapped = unsafe { munmap(self.start, self.length.get()) };
     }
 }
@@ -56,7 +55,7 @@ impl Mapping {
     fn anonymous(bytes: usize) -> io::Result<Self> {
         let length = NonZeroUsize::new(bytes).ok_or(io::ErrorKind::InvalidInput)?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-        // SAFETY: a new mapping at a place that the kernel chooses touches no memory of ours.
+        // SAFETY: a new mapping at an address that the kernel chooses overlaps no existing memory.
         let start = unsafe { mmap_anonymous(None, length, access, MapFlags::MAP_PRIVATE) }?;
         Ok(Self { start, length })
     }
@@ -70,7 +69,7 @@ impl Mapping {
         Ok(Self { start, length })
     }
 
-    /// The address `offset` bytes behind the beginning, if `size` bytes from there on belong to the mapping.
+    /// A pointer to `offset`, if `size` bytes from there lie within the mapping.
     fn at(&self, offset: usize, size: usize) -> Option<NonNull<u8>> {
         let end = offset.checked_add(size)?;
         // SAFETY: `offset` is within the mapping.
@@ -78,11 +77,11 @@ impl Mapping {
     }
 }
 
-/// A ring of `T`, of which this process has one end and the kernel the other.
+/// A single-producer, single-consumer ring of `T`, shared between this process and the kernel.
 #[derive(Debug)]
 struct Ring<T> {
     mapping: Mapping,
-    /// Where the kernel has put the two counters and the first element.
+    /// The offsets of the producer index, the consumer index and the first element in the mapping.
     offsets: [usize; 3],
     size: u32,
     element: std::marker::PhantomData<T>,
@@ -109,31 +108,31 @@ impl<T: Copy> Ring<T> {
             size,
             element: std::marker::PhantomData,
         };
-        let counters = [ring.counter(PUT_IN), ring.counter(TAKEN_OUT)];
+        let counters = [ring.counter(PRODUCER), ring.counter(CONSUMER)];
         let whole = counters.iter().all(Option::is_some);
         whole
             .then_some(ring)
             .ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
-    /// The counter of elements that were [`PUT_IN`] or [`TAKEN_OUT`].
+    /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
     fn counter(&self, which: usize) -> Option<&AtomicU32> {
         let offset = *self.offsets.get(which)?;
         let counter = self.mapping.at(offset, size_of::<AtomicU32>())?.cast();
         if !counter.is_aligned() {
             return None;
         }
-        // SAFETY: the counter lies within the mapping, where the kernel says; everybody accesses it atomically, and
-        // it lives as long as `self`.
+        // SAFETY: the counter lies within the mapping, at the offset that the kernel reported. All accesses are atomic,
+        // and it lives as long as `self`.
         Some(unsafe { counter.as_ref() })
     }
 
-    fn count(&self, which: usize) -> u32 {
+    fn load_index(&self, which: usize) -> u32 {
         self.counter(which)
             .map_or(0, |counter| counter.load(Ordering::Acquire))
     }
 
-    /// The place of the element with that number; the ring's size is a power of two.
+    /// A pointer to the element at the free-running index `number`; the ring's size is a power of two.
     fn element(&self, number: u32) -> Option<NonNull<T>> {
         let index = usize::try_from(number & (self.size - 1)).ok()?;
         let [.., first] = self.offsets;
@@ -143,87 +142,93 @@ impl<T: Copy> Ring<T> {
         Some(place.cast())
     }
 
-    /// An element that the kernel has put in.
+    /// Reads an element that the kernel has produced.
     fn read(&self, number: u32) -> Option<T> {
-        // SAFETY: the place is within the mapping and aligned as the kernel aligns it. Any bits are a value, and the kernel
-        // leaves the element alone until it is counted as taken out.
+        // SAFETY: the element is within the mapping and aligned by the kernel. Any bit pattern is valid, and the kernel
+        // does not modify the element until the consumer index passes it.
         self.element(number)
             .map(|element| unsafe { element.read() })
     }
 
-    /// Writes an element that is not counted as put in yet.
+    /// Writes an element that the producer index has not passed yet.
     fn write(&mut self, number: u32, value: T) {
         if let Some(element) = self.element(number) {
-            // SAFETY: as in `read`; the kernel reads the element only when it is counted.
+            // SAFETY: as in `read`; the kernel reads the element only after the producer index passes it.
             unsafe { element.write(value) };
         }
     }
 
-    /// From now on so many elements were put in.
-    fn put(&mut self, count: u32) {
-        if let Some(counter) = self.counter(PUT_IN) {
+    /// Advances the producer index to `load_index`, which publishes the written elements.
+    fn set_producer(&mut self, count: u32) {
+        if let Some(counter) = self.counter(PRODUCER) {
             counter.store(count, Ordering::Release);
         }
     }
 
-    /// From now on so many elements were taken out.
-    fn taken(&mut self, count: u32) {
-        if let Some(counter) = self.counter(TAKEN_OUT) {
+    /// Advances the consumer index to `load_index`, which releases the read elements.
+    fn set_consumer(&mut self, count: u32) {
+        if let Some(counter) = self.counter(CONSUMER) {
             counter.store(count, Ordering::Release);
         }
     }
 }
 
-/// A session processor's socket for one receive queue of a device. It gets frames as soon as the program knows it: see
-/// [`Program::receiver`](crate::Program::receiver).
+/// A session processor's `AF_XDP` socket for one receive queue of a device. It receives frames once
+/// [`Program::receiver`](crate::Program::receiver) has registered it.
 #[derive(Debug)]
 pub struct Receiver {
-    received: Ring<libc::xdp_desc>,
-    free: Ring<u64>,
-    /// Behind the rings: the kernel lets go of it with the socket.
+    rx_ring: Ring<libc::xdp_desc>,
+    fill_ring: Ring<u64>,
+    /// Declared after the rings and before `memory`, for drop order: closing the socket makes the kernel release the
+    /// UMEM.
     socket: OwnedFd,
     memory: Mapping,
-    /// Frames that found no room, as far as they were told.
-    missed: u64,
+    /// The number of dropped frames that `take_missed` has already reported.
+    reported_drops: u64,
 }
 
 impl Receiver {
-    /// Binds to the receive queue `queue` of the device `ifindex`, with room for so many frames, a power of two.
+    /// Binds to the receive queue `queue` of the device `ifindex`, with capacity for `frames` frames, a power of two.
     pub(crate) fn open(ifindex: u32, queue: u32, frames: u32) -> io::Result<Self> {
         let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC;
         // SAFETY: no memory is involved.
         let socket = unsafe { libc::socket(libc::AF_XDP, kind, 0) };
-        succeed(socket)?;
-        // SAFETY: it was just opened, and is nobody else's.
+        check_result(socket)?;
+        // SAFETY: the descriptor was just opened, and has no other owner.
         let socket = unsafe { OwnedFd::from_raw_fd(socket) };
-        // The kernel says that a frame has come before it says that its place in the ring is free again.
+        // The kernel publishes a received frame before it releases the frame's fill ring entry, so that ring needs
+        // spare entries.
         let free_places = frames.saturating_mul(2);
         let places = usize::try_from(frames).map_err(io::Error::other)?;
-        let memory = Mapping::anonymous(places * FRAME)?;
+        let memory = Mapping::anonymous(places * CHUNK_SIZE)?;
         let description = libc::xdp_umem_reg_v1 {
             addr: memory.start.as_ptr() as u64,
             len: memory.length.get() as u64,
-            chunk_size: u32::try_from(FRAME).map_err(io::Error::other)?,
+            chunk_size: u32::try_from(CHUNK_SIZE).map_err(io::Error::other)?,
             headroom: 0,
         };
-        set(&socket, libc::XDP_UMEM_REG, &description)?;
-        set(&socket, libc::XDP_UMEM_FILL_RING, &free_places)?;
-        set(&socket, libc::XDP_UMEM_COMPLETION_RING, &GIVEN_BACK)?;
-        set(&socket, libc::XDP_RX_RING, &frames)?;
+        set_option(&socket, libc::XDP_UMEM_REG, &description)?;
+        set_option(&socket, libc::XDP_UMEM_FILL_RING, &free_places)?;
+        set_option(
+            &socket,
+            libc::XDP_UMEM_COMPLETION_RING,
+            &COMPLETION_RING_SIZE,
+        )?;
+        set_option(&socket, libc::XDP_RX_RING, &frames)?;
         let offsets = offsets(&socket)?;
         let fill = libc::off_t::try_from(libc::XDP_UMEM_PGOFF_FILL_RING);
         let fill = fill.map_err(io::Error::other)?;
-        let mut free = Ring::open(socket.as_fd(), fill, &offsets.fr, free_places)?;
+        let mut fill_ring = Ring::open(socket.as_fd(), fill, &offsets.fr, free_places)?;
         for frame in 0..frames {
-            free.write(frame, u64::from(frame) * FRAME as u64);
+            fill_ring.write(frame, u64::from(frame) * CHUNK_SIZE as u64);
         }
-        free.put(frames);
+        fill_ring.set_producer(frames);
         let receiver = Self {
-            received: Ring::open(socket.as_fd(), libc::XDP_PGOFF_RX_RING, &offsets.rx, frames)?,
-            free,
+            rx_ring: Ring::open(socket.as_fd(), libc::XDP_PGOFF_RX_RING, &offsets.rx, frames)?,
+            fill_ring,
             socket,
             memory,
-            missed: 0,
+            reported_drops: 0,
         };
         receiver.bind(ifindex, queue)?;
         Ok(receiver)
@@ -238,7 +243,7 @@ impl Receiver {
             sxdp_shared_umem_fd: 0,
         };
         // SAFETY: the pointer and the length describe `address`, which outlives the call.
-        succeed(unsafe {
+        check_result(unsafe {
             libc::bind(
                 self.socket.as_raw_fd(),
                 (&raw const address).cast(),
@@ -247,49 +252,52 @@ impl Receiver {
         })
     }
 
-    /// Shows the frames that wait to `take`, which returns whether it took one: what it does not take waits on. Returns how
-    /// long the first one has waited.
+    /// Passes the pending frames to `take` until it returns `false`; that frame and the later ones stay queued. Returns
+    /// how long the first frame was queued.
     pub fn receive(&mut self, mut take: impl FnMut(&[u8]) -> bool) -> Option<Duration> {
-        let (first, end) = (self.received.count(TAKEN_OUT), self.received.count(PUT_IN));
-        let (mut next, mut free) = (first, self.free.count(PUT_IN));
+        let (first, end) = (
+            self.rx_ring.load_index(CONSUMER),
+            self.rx_ring.load_index(PRODUCER),
+        );
+        let (mut next, mut free) = (first, self.fill_ring.load_index(PRODUCER));
         let mut waited = None;
         while next != end
-            && let Some(arrived) = self.received.read(next)
+            && let Some(arrived) = self.rx_ring.read(next)
         {
-            // One that the kernel describes wrongly is nobody's.
-            if let Some((came, frame)) = self.frame(&arrived) {
+            // A frame with an invalid descriptor is skipped.
+            if let Some((arrived_ns, frame)) = self.frame(&arrived) {
                 if !take(frame) {
                     break;
                 }
                 if next == first {
-                    let now = monotonic().ok();
-                    waited = now.map(|now| Duration::from_nanos(now.saturating_sub(came)));
+                    let now = monotonic_ns().ok();
+                    waited = now.map(|now| Duration::from_nanos(now.saturating_sub(arrived_ns)));
                 }
             }
-            self.free.write(free, arrived.addr);
+            self.fill_ring.write(free, arrived.addr);
             free = free.wrapping_add(1);
             next = next.wrapping_add(1);
         }
-        self.received.taken(next);
-        self.free.put(free);
+        self.rx_ring.set_consumer(next);
+        self.fill_ring.set_producer(free);
         waited
     }
 
-    /// A frame, and when it came: the program's clock stands before it.
+    /// The arrival timestamp and the frame that a descriptor points to. The program prepends the timestamp.
     fn frame(&self, arrived: &libc::xdp_desc) -> Option<(u64, &[u8])> {
         let length = usize::try_from(arrived.len).ok()?;
         let start = self
             .memory
             .at(usize::try_from(arrived.addr).ok()?, length)?;
-        // SAFETY: the bytes are in the mapping, and the kernel leaves a frame alone from its arrival until its place is
-        // put among the free ones, which nobody does while `self` is borrowed.
+        // SAFETY: the bytes are in the mapping, and the kernel does not modify a received frame until its chunk returns
+        // to the fill ring, which cannot happen while `self` is borrowed.
         let bytes = unsafe { std::slice::from_raw_parts(start.as_ptr(), length) };
-        let (came, frame) = bytes.split_first_chunk()?;
-        Some((u64::from_ne_bytes(*came), frame))
+        let (arrived_ns, frame) = bytes.split_first_chunk()?;
+        Some((u64::from_ne_bytes(*arrived_ns), frame))
     }
 
-    /// Frames that were thrown away since the last call, because nobody had fetched those before them.
-    pub fn missed(&mut self) -> u64 {
+    /// The number of frames that the kernel dropped since the last call, because the socket's queue was full.
+    pub fn take_missed(&mut self) -> u64 {
         let mut statistics = libc::xdp_statistics {
             rx_dropped: 0,
             rx_invalid_descs: 0,
@@ -298,15 +306,15 @@ impl Receiver {
             rx_fill_ring_empty_descs: 0,
             tx_ring_empty_descs: 0,
         };
-        // What cannot be asked is not counted.
-        let _asked = get(&self.socket, libc::XDP_STATISTICS, &mut statistics);
+        // If the statistics cannot be read, no drops are reported.
+        let _asked = get_option(&self.socket, libc::XDP_STATISTICS, &mut statistics);
         let missed = statistics.rx_dropped + statistics.rx_ring_full;
-        missed - std::mem::replace(&mut self.missed, missed).min(missed)
+        missed - std::mem::replace(&mut self.reported_drops, missed).min(missed)
     }
 }
 
 impl AsFd for Receiver {
-    /// Becomes readable when frames wait.
+    /// The socket's descriptor, which is readable while frames are pending.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -325,13 +333,13 @@ fn offsets(socket: &OwnedFd) -> io::Result<libc::xdp_mmap_offsets> {
         fr: none(),
         cr: none(),
     };
-    get(socket, libc::XDP_MMAP_OFFSETS, &mut offsets)?;
+    get_option(socket, libc::XDP_MMAP_OFFSETS, &mut offsets)?;
     Ok(offsets)
 }
 
-fn set<T>(socket: &OwnedFd, name: c_int, value: &T) -> io::Result<()> {
+fn set_option<T>(socket: &OwnedFd, name: c_int, value: &T) -> io::Result<()> {
     // SAFETY: the pointer and the length describe `value`, which outlives the call.
-    succeed(unsafe {
+    check_result(unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
             libc::SOL_XDP,
@@ -342,10 +350,10 @@ fn set<T>(socket: &OwnedFd, name: c_int, value: &T) -> io::Result<()> {
     })
 }
 
-fn get<T>(socket: &OwnedFd, name: c_int, value: &mut T) -> io::Result<()> {
+fn get_option<T>(socket: &OwnedFd, name: c_int, value: &mut T) -> io::Result<()> {
     let mut length = length_of::<T>();
-    // SAFETY: the pointers describe `value`, of which any bits are a value, and its length; both outlive the call.
-    succeed(unsafe {
+    // SAFETY: the pointers describe `value`, for which any bit pattern is valid, and its length; both outlive the call.
+    check_result(unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),
             libc::SOL_XDP,
@@ -356,7 +364,7 @@ fn get<T>(socket: &OwnedFd, name: c_int, value: &mut T) -> io::Result<()> {
     })
 }
 
-fn succeed(result: c_int) -> io::Result<()> {
+fn check_result(result: c_int) -> io::Result<()> {
     if result < 0 {
         Err(io::Error::last_os_error())
     } else {

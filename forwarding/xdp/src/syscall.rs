@@ -1,4 +1,4 @@
-//! Maps by `bpf(2)`: many entries a call, which aya does not offer, and memory shared with the program.
+//! Direct `bpf(2)` calls for batched map operations, which aya does not offer, and for memory shared with the programs.
 #![expect(unsafe_code, reason = "bpf(2) and mmap(2) have no safe form")]
 
 use std::io;
@@ -17,9 +17,9 @@ const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_UPDATE_BATCH: libc::c_long = 26;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
 
-/// `union bpf_attr` of the calls for one entry.
+/// The `union bpf_attr` layout of the commands on a single map entry.
 #[repr(C)]
-struct One {
+struct ElementAttr {
     map_fd: u32,
     _pad: u32,
     key: u64,
@@ -27,14 +27,14 @@ struct One {
     flags: u64,
 }
 
-/// `union bpf_attr` of the calls for many entries.
+/// The `union bpf_attr` layout of the batch commands.
 #[repr(C)]
-struct Many {
+struct BatchAttr {
     in_batch: u64,
     out_batch: u64,
     keys: u64,
     values: u64,
-    /// In: how many there are. Out: how many were done.
+    /// On input the number of entries, and on output the number processed.
     count: u32,
     map_fd: u32,
     elem_flags: u64,
@@ -43,16 +43,16 @@ struct Many {
 
 /// Reads one entry; `None` if there is none.
 pub(crate) fn lookup<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Result<Option<V>> {
-    one(BPF_MAP_LOOKUP_ELEM, map, key)
+    element_command(BPF_MAP_LOOKUP_ELEM, map, key)
 }
 
-/// Removes one entry and returns what it was in that moment; `None` if there is none.
+/// Atomically removes one entry and returns its value; `None` if there is none.
 pub(crate) fn take<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Result<Option<V>> {
-    match one(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key) {
-        // Linux before 5.14 cannot do both at once: what the program counts in between is lost there.
+    match element_command(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key) {
+        // Linux before 5.14 has no atomic lookup and delete, so packets counted between the two calls are lost.
         Err(_) => {
             let value = lookup(map, key);
-            // Another one may have been quicker.
+            // Another thread may have deleted the entry already.
             let _gone = delete(map, std::slice::from_ref(key));
             value
         }
@@ -60,55 +60,55 @@ pub(crate) fn take<K: Plain, V: Plain>(map: BorrowedFd<'_>, key: &K) -> io::Resu
     }
 }
 
-/// `None` if there is no such entry.
-fn one<K: Plain, V: Plain>(
+/// Runs a lookup `command` on one entry and returns its value; `None` if there is no such entry.
+fn element_command<K: Plain, V: Plain>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     key: &K,
 ) -> io::Result<Option<V>> {
     let mut value = V::default();
-    let mut attr = One {
-        map_fd: number(map)?,
+    let mut attr = ElementAttr {
+        map_fd: fd_number(map)?,
         _pad: 0,
         key: address(key),
         value: std::ptr::from_mut(&mut value) as u64,
         flags: 0,
     };
     // SAFETY: key and value live here and are as large as the map's, which the loader has checked.
-    match unsafe { call(command, &mut attr) } {
+    match unsafe { sys_bpf(command, &mut attr) } {
         Ok(()) => Ok(Some(value)),
         Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Writes entries, old ones over. Returns how many were written, which is less than all on an error.
+/// Inserts or overwrites entries. Returns the number written, which is less than all on an error.
 pub(crate) fn update<K: Plain, V: Plain>(
     map: BorrowedFd<'_>,
     keys: &[K],
     values: &[V],
 ) -> (usize, io::Result<()>) {
     debug_assert_eq!(keys.len(), values.len());
-    many(BPF_MAP_UPDATE_BATCH, map, keys, Some(values))
+    batch_command(BPF_MAP_UPDATE_BATCH, map, keys, Some(values))
 }
 
-/// Removes entries, up to the first one that is not there. Returns how many were removed.
+/// Removes entries, stopping at the first missing key. Returns the number removed.
 pub(crate) fn delete<K: Plain>(map: BorrowedFd<'_>, keys: &[K]) -> (usize, io::Result<()>) {
-    many::<K, K>(BPF_MAP_DELETE_BATCH, map, keys, None)
+    batch_command::<K, K>(BPF_MAP_DELETE_BATCH, map, keys, None)
 }
 
-fn many<K: Plain, V: Plain>(
+fn batch_command<K: Plain, V: Plain>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
     keys: &[K],
     values: Option<&[V]>,
 ) -> (usize, io::Result<()>) {
     let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
-    let map_fd = match number(map) {
+    let map_fd = match fd_number(map) {
         Ok(number) => number,
         Err(error) => return (0, Err(error)),
     };
-    let mut attr = Many {
+    let mut attr = BatchAttr {
         in_batch: 0,
         out_batch: 0,
         keys: keys.as_ptr() as u64,
@@ -119,16 +119,16 @@ fn many<K: Plain, V: Plain>(
         flags: 0,
     };
     // SAFETY: both slices outlive the call and have `count` elements, each as large as the map's.
-    let result = unsafe { call(command, &mut attr) };
+    let result = unsafe { sys_bpf(command, &mut attr) };
     (attr.count as usize, result)
 }
 
-/// Where a listing of a map goes on.
+/// The position at which a batched map lookup continues.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cursor(u32);
 
-/// Reads as many entries as there is room for, from `from` on or from the beginning. Returns how many there were, and
-/// where to go on unless that was the end. Entries that come or go meanwhile may be missed or seen twice.
+/// Fills `keys` and `values` with map entries, starting at `from` or at the beginning. Returns the number read, and the
+/// next cursor unless the end was reached. Entries that change concurrently may be missed or seen twice.
 pub(crate) fn list<K: Plain, V: Plain>(
     map: BorrowedFd<'_>,
     from: Option<Cursor>,
@@ -136,29 +136,29 @@ pub(crate) fn list<K: Plain, V: Plain>(
     values: &mut [V],
 ) -> io::Result<(usize, Option<Cursor>)> {
     let mut next = Cursor::default();
-    let mut attr = Many {
+    let mut attr = BatchAttr {
         in_batch: from.as_ref().map_or(0, |cursor| address(&cursor.0)),
         out_batch: std::ptr::from_mut(&mut next.0) as u64,
         keys: keys.as_mut_ptr() as u64,
         values: values.as_mut_ptr() as u64,
         count: u32::try_from(keys.len().min(values.len())).unwrap_or(u32::MAX),
-        map_fd: number(map)?,
+        map_fd: fd_number(map)?,
         elem_flags: 0,
         flags: 0,
     };
-    // SAFETY: both slices have room for `count` elements, each as large as the map's, and the cursors for the
-    // four bytes that a hash map's have; all of them outlive the call.
-    match unsafe { call(BPF_MAP_LOOKUP_BATCH, &mut attr) } {
+    // SAFETY: both slices hold `count` elements of the map's sizes, and both cursors have the four bytes that a hash
+    // map needs; all of them outlive the call.
+    match unsafe { sys_bpf(BPF_MAP_LOOKUP_BATCH, &mut attr) } {
         Ok(()) => Ok((attr.count as usize, Some(next))),
         Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok((attr.count as usize, None)),
         Err(error) => Err(error),
     }
 }
 
-/// `union bpf_attr` of a try.
+/// The `union bpf_attr` layout of `BPF_PROG_TEST_RUN`.
 #[repr(C)]
 #[derive(Default)]
-struct Try {
+struct TestRunAttr {
     program: u32,
     result: u32,
     data_size_in: u32,
@@ -177,10 +177,10 @@ struct Try {
     _pad: u32,
 }
 
-/// `struct xdp_md`.
+/// The kernel's `struct xdp_md`, which is the context of an XDP test run.
 #[repr(C)]
 #[derive(Default)]
-struct Context {
+struct XdpContext {
     data: u32,
     data_end: u32,
     data_meta: u32,
@@ -189,9 +189,9 @@ struct Context {
     egress_ifindex: u32,
 }
 
-/// Runs a program on a copy of `frame`, as if it came in by the device `ifindex`. Returns the frame that it
-/// redirects, or `None` if it passes it on.
-pub(crate) fn rehearse(
+/// Runs an XDP program on a copy of `frame`, as if it arrived on the device `ifindex`. Returns the redirected frame, or
+/// `None` for `XDP_PASS`.
+pub(crate) fn test_run(
     program: BorrowedFd<'_>,
     ifindex: u32,
     frame: &[u8],
@@ -199,25 +199,25 @@ pub(crate) fn rehearse(
     const XDP_PASS: u32 = 2;
     const XDP_REDIRECT: u32 = 4;
     let length = u32::try_from(frame.len()).map_err(io::Error::other)?;
-    let context = Context {
+    let context = XdpContext {
         data_end: length,
         ingress_ifindex: ifindex,
-        ..Context::default()
+        ..XdpContext::default()
     };
     // The program may add a VLAN tag.
     let mut out = vec![0; frame.len() + 4];
-    let mut attr = Try {
-        program: number(program)?,
+    let mut attr = TestRunAttr {
+        program: fd_number(program)?,
         data_size_in: length,
         data_size_out: length + 4,
         data_in: frame.as_ptr() as u64,
         data_out: out.as_mut_ptr() as u64,
-        context_size_in: u32::try_from(size_of::<Context>()).map_err(io::Error::other)?,
+        context_size_in: u32::try_from(size_of::<XdpContext>()).map_err(io::Error::other)?,
         context_in: address(&context),
-        ..Try::default()
+        ..TestRunAttr::default()
     };
-    // SAFETY: both buffers and the context are as long as said, and outlive the call.
-    unsafe { call(BPF_PROG_TEST_RUN, &mut attr) }?;
+    // SAFETY: both buffers and the context have the stated lengths, and outlive the call.
+    unsafe { sys_bpf(BPF_PROG_TEST_RUN, &mut attr) }?;
     match attr.result {
         XDP_PASS => Ok(None),
         XDP_REDIRECT => {
@@ -228,26 +228,32 @@ pub(crate) fn rehearse(
     }
 }
 
-/// Runs a program on a frame that is made of `orders`, and leaves in them what it has written.
-pub(crate) fn run_on<T: Plain>(program: BorrowedFd<'_>, orders: &mut [T]) -> io::Result<()> {
-    let length = u32::try_from(size_of_val(orders)).map_err(io::Error::other)?;
-    let start = orders.as_mut_ptr() as u64;
-    let mut attr = Try {
-        program: number(program)?,
+/// Runs a BPF program with `requests` as its packet data, which the program modifies in place.
+pub(crate) fn run_on_requests<T: Plain>(
+    program: BorrowedFd<'_>,
+    requests: &mut [T],
+) -> io::Result<()> {
+    let length = u32::try_from(size_of_val(requests)).map_err(io::Error::other)?;
+    let start = requests.as_mut_ptr() as u64;
+    let mut attr = TestRunAttr {
+        program: fd_number(program)?,
         data_size_in: length,
         data_size_out: length,
         data_in: start,
         data_out: start,
-        ..Try::default()
+        ..TestRunAttr::default()
     };
-    // SAFETY: the slice is as long as said and outlives the call, and whatever bytes are written into it are values.
-    unsafe { call(BPF_PROG_TEST_RUN, &mut attr) }
+    // SAFETY: the slice has the stated length and outlives the call, and any bit pattern is a valid `T`.
+    unsafe { sys_bpf(BPF_PROG_TEST_RUN, &mut attr) }
 }
 
+/// Calls `bpf(2)`.
+///
 /// # Safety
-/// `attr` is what `command` takes, and every address in it points to as many bytes as the map says.
-unsafe fn call<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {
-    // SAFETY: the caller's promise; the size is that of the structure.
+/// `attr` must have the layout that `command` expects, and every address in it must point to a buffer of the size that
+/// the map requires.
+unsafe fn sys_bpf<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {
+    // SAFETY: guaranteed by the caller; the size is that of the structure.
     let result = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -263,7 +269,7 @@ unsafe fn call<T>(command: libc::c_long, attr: &mut T) -> io::Result<()> {
     }
 }
 
-fn number(map: BorrowedFd<'_>) -> io::Result<u32> {
+fn fd_number(map: BorrowedFd<'_>) -> io::Result<u32> {
     u32::try_from(map.as_fd().as_raw_fd()).map_err(io::Error::other)
 }
 
@@ -271,16 +277,16 @@ fn address<T>(value: &T) -> u64 {
     std::ptr::from_ref(value) as u64
 }
 
-/// The words of a map that the program reads while this process writes them. They stay mapped as long as the process
-/// lives: a takeover stores into one of them, whoever else has gone by then.
+/// Memory-maps a BPF array as 64-bit atomics, which the program reads while this process writes them. The mapping lasts
+/// as long as the process, so a takeover can write to it whatever else has been dropped.
 pub(crate) fn share_u64(map: BorrowedFd<'_>, words: usize) -> io::Result<&'static [AtomicU64]> {
     let start = share(map, words * size_of::<u64>())?.cast::<AtomicU64>();
-    // SAFETY: the mapping is that long, begins at a page, and is never unmapped; any bits are a value, and
-    // everybody in this process accesses them atomically.
+    // SAFETY: the mapping has that length, is page-aligned and is never unmapped. Any bit pattern is valid, and all
+    // accesses in this process are atomic.
     Ok(unsafe { std::slice::from_raw_parts(start, words) })
 }
 
-/// As [`share_u64`], for words of half the size.
+/// Like [`share_u64`], but memory-maps the BPF array as 32-bit atomics.
 pub(crate) fn share_u32(map: BorrowedFd<'_>, words: usize) -> io::Result<&'static [AtomicU32]> {
     let start = share(map, words * size_of::<u32>())?.cast::<AtomicU32>();
     // SAFETY: as in `share_u64`.
@@ -290,7 +296,7 @@ pub(crate) fn share_u32(map: BorrowedFd<'_>, words: usize) -> io::Result<&'stati
 fn share(map: BorrowedFd<'_>, bytes: usize) -> io::Result<*const libc::c_void> {
     let length = NonZeroUsize::new(bytes).ok_or(io::ErrorKind::InvalidInput)?;
     let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-    // SAFETY: a new mapping at a place that the kernel chooses touches no memory of ours.
+    // SAFETY: a new mapping at an address that the kernel chooses overlaps no existing memory.
     let start = unsafe { mmap(None, length, access, MapFlags::MAP_SHARED, map, 0) }?;
     Ok(start.as_ptr().cast_const())
 }

@@ -1,12 +1,13 @@
-//! The program against the session processors' own rewriting, packet by packet, in the kernel.
+//! Tests that run the BPF programs in the kernel, and compare their output with the session processors' rewriting,
+//! packet by packet.
 //!
-//! Loading a program takes root: `cargo test --workspace --test kernel`.
+//! Loading a program requires root: `cargo test --workspace --test kernel`.
 
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::indexing_slicing,
-    reason = "helpers of a test may fail it"
+    reason = "test helpers panic on failure"
 )]
 
 mod af_xdp;
@@ -24,40 +25,41 @@ mod vlans;
 
 use std::time::Duration;
 
-use naive::{Spec, spec, spec_and_endpoints};
+use naive::{PacketSpec, spec, spec_and_endpoints};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use rig::{
-    AGE, Bench, DEVICES, EPOCH, GENERATION, OURS, expected, leaving, mostly_plain, next_hop, runner,
+    DEVICE_MAC, EPOCH, FastPathBench, GENERATION, PROCESS_AGE, VIRTUAL_MAC, expected, mostly_plain,
+    next_hop, runner, translated_key,
 };
 use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
 use xdp::Flow;
 
 crate::rig::at_both_levels!(
-    every_packet_leaves_as_its_session_processor_would_send_it,
-    a_damaged_packet_never_passes_alone,
-    answers_to_the_nodes_pings_are_left_to_the_node,
-    what_begins_like_a_peers_metadata_is_left_to_the_session_processor,
-    a_decision_is_repeated_only_while_it_stands,
-    nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more,
+    fast_path_output_matches_the_session_processors,
+    corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it,
+    replies_to_the_nodes_own_pings_are_not_forwarded,
+    payload_starting_with_the_svr_cookie_takes_the_slow_path,
+    flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid,
+    forwarding_stops_when_the_epoch_fence_lease_expires,
     every_packet_is_counted
 );
 
-fn every_packet_leaves_as_its_session_processor_would_send_it(bench: Bench) {
+fn fast_path_output_matches_the_session_processors(bench: FastPathBench) {
     let bench = std::cell::RefCell::new(bench);
     let forwarded = std::cell::Cell::new(0_u32);
-    let case = |((spec, src, dst), dice): ((Spec, Endpoint, Endpoint), u8)| {
+    let case = |((spec, src, dst), dice): ((PacketSpec, Endpoint, Endpoint), u8)| {
         let mut bench = bench.borrow_mut();
         let spec = mostly_plain(spec, dice);
         let (frame, key) = (spec.frame(), spec.key());
-        for leaves in [leaving(&key, src, dst), key] {
+        for leaves in [translated_key(&key, src, dst), key] {
             let flow = bench.flow(&frame, key, leaves);
-            bench.teach(&flow);
+            bench.install_flow(&flow);
             let (expected, sent) = (expected(&frame, &leaves), bench.run(&frame));
             forwarded.set(forwarded.get() + u32::from(sent.is_some()));
-            // First: cases that fail would fill the map while they are shrunk.
-            bench.forget(&key);
+            // Evict before asserting, or failing cases would fill the map while they are shrunk.
+            bench.evict_flow(&key);
             prop_assert_eq!(sent, expected);
             prop_assert_eq!(bench.run(&frame), None);
         }
@@ -68,16 +70,17 @@ fn every_packet_leaves_as_its_session_processor_would_send_it(bench: Bench) {
     assert!(forwarded.get() > 5_000, "only {} passed", forwarded.get());
 }
 
-/// Cut off at every length, or with any byte changed, a frame passes only if a session processor would pass it as well.
-fn a_damaged_packet_never_passes_alone(bench: Bench) {
+/// A frame that is truncated at any length, or has any byte changed, is forwarded only if a session processor would
+/// forward it too.
+fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: FastPathBench) {
     let bench = std::cell::RefCell::new(bench);
-    let case = |(spec, at, byte): (Spec, usize, u8)| {
+    let case = |(spec, at, byte): (PacketSpec, usize, u8)| {
         let mut bench = bench.borrow_mut();
         let spec = mostly_plain(spec, byte);
         let (frame, key) = (spec.frame(), spec.key());
         let flow = bench.flow(&frame, key, key);
-        bench.teach(&flow);
-        // The kernel tries nothing shorter than an Ethernet header.
+        bench.install_flow(&flow);
+        // The kernel rejects test frames shorter than an Ethernet header.
         let cuts = (14..frame.len()).map(|length| &frame[..length]);
         let mut changed = frame.clone();
         let place = 12 + at % (frame.len() - 12);
@@ -87,28 +90,28 @@ fn a_damaged_packet_never_passes_alone(bench: Bench) {
                 Ok(Frame::Ip(ip)) => ip.flow_key() == Some(key),
                 Ok(Frame::Arp(_)) | Err(_) => false,
             };
-            // TC knows that such a checksum is merely wrong, and forwards the packet.
-            if bench.tap.is_some() && partial::is_left_to_card(damaged) {
+            // TC can see that such a checksum is wrong rather than offloaded, and forwards the packet.
+            if bench.tap.is_some() && partial::has_partial_checksum(damaged) {
                 continue;
             }
             let expected = expected(damaged, &key).filter(|_| known);
             prop_assert_eq!(bench.run(damaged), expected);
         }
-        bench.forget(&key);
+        bench.evict_flow(&key);
         Ok(())
     };
     let damage = (spec(), any::<usize>(), any::<u8>());
     runner(4_000).run(&damage, case).unwrap();
 }
 
-/// One identifier of 65 536 is that of the node's own pings, and a session may have it as well.
-fn answers_to_the_nodes_pings_are_left_to_the_node(mut bench: Bench) {
-    for (id, passes) in [(wire::presence::PING, false), (7, true)] {
+/// One of the 65,536 echo identifiers is that of the node's own pings, and a session may use it as well.
+fn replies_to_the_nodes_own_pings_are_not_forwarded(mut bench: FastPathBench) {
+    for (id, passes) in [(wire::presence::PING_IDENTIFIER, false), (7, true)] {
         let dst = Endpoint {
             port: id,
             ..sample().dst
         };
-        let spec = Spec {
+        let spec = PacketSpec {
             src: Endpoint {
                 port: 0,
                 ..sample().src
@@ -119,13 +122,13 @@ fn answers_to_the_nodes_pings_are_left_to_the_node(mut bench: Bench) {
         };
         let (frame, key) = (spec.frame(), spec.key());
         let flow = bench.flow(&frame, key, key);
-        bench.teach(&flow);
+        bench.install_flow(&flow);
         assert_eq!(bench.run(&frame).is_some(), passes);
         assert_eq!(expected(&frame, &key).is_some(), passes);
     }
 }
 
-fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor(mut bench: Bench) {
+fn payload_starting_with_the_svr_cookie_takes_the_slow_path(mut bench: FastPathBench) {
     let tcp = |options| naive::Transport::Tcp {
         seq: 1,
         ack: 2,
@@ -139,30 +142,30 @@ fn what_begins_like_a_peers_metadata_is_left_to_the_session_processor(mut bench:
     ] {
         for (skipped, passes) in [(0, false), (1, true)] {
             let data = [vec![0; skipped], wire::svr::COOKIE.to_vec()].concat();
-            let spec = Spec {
+            let spec = PacketSpec {
                 transport: transport.clone(),
                 data,
                 ..sample()
             };
             let (frame, key) = (spec.frame(), spec.key());
             let flow = bench.flow(&frame, key, key);
-            bench.teach(&flow);
+            bench.install_flow(&flow);
             assert_eq!(bench.run(&frame).is_some(), passes, "{spec:?}");
         }
     }
 }
 
-fn a_decision_is_repeated_only_while_it_stands(mut bench: Bench) {
+fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut bench: FastPathBench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
-    bench.teach(&flow);
+    bench.install_flow(&flow);
     assert!(bench.run(&frame).is_some());
 
     let source = |frame: Option<Vec<u8>>| frame.map(|frame| frame[6..12].to_vec());
-    assert_eq!(source(bench.run(&frame)), Some(OURS.0.to_vec()));
-    bench.gate.linger();
-    assert_eq!(source(bench.run(&frame)), Some(DEVICES.0.to_vec()));
+    assert_eq!(source(bench.run(&frame)), Some(VIRTUAL_MAC.0.to_vec()));
+    bench.gate.start_drain();
+    assert_eq!(source(bench.run(&frame)), Some(DEVICE_MAC.0.to_vec()));
 
     bench.gate.close();
     assert_eq!(bench.run(&frame), None, "on standby");
@@ -195,68 +198,68 @@ fn a_decision_is_repeated_only_while_it_stands(mut bench: Bench) {
         .set(neighbor, Some(next_hop(device, length - 1)));
     assert_eq!(bench.run(&frame), None, "too big");
     bench.next_hops.set(neighbor, None);
-    assert_eq!(bench.run(&frame), None, "nobody knows the neighbour");
+    assert_eq!(bench.run(&frame), None, "the neighbour is unresolved");
     bench
         .next_hops
         .set(neighbor, Some(next_hop(device, length)));
     assert!(bench.run(&frame).is_some());
 }
 
-/// Another node may have taken over from one that stands still, and nobody here could say so.
-fn nothing_is_forwarded_when_the_gate_is_not_vouched_for_any_more(mut bench: Bench) {
+/// The peer may have taken over from a stalled node, which cannot close its own epoch fence.
+fn forwarding_stops_when_the_epoch_fence_lease_expires(mut bench: FastPathBench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
-    bench.teach(&flow);
+    bench.install_flow(&flow);
     bench
         .gate
-        .vouch(Instant::START + AGE + Duration::from_hours(1));
+        .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
     assert!(bench.run(&frame).is_some());
-    bench.gate.vouch(Instant::START + AGE / 2);
+    bench.gate.renew_lease(Instant::START + PROCESS_AGE / 2);
     assert_eq!(bench.run(&frame), None);
     bench
         .gate
-        .vouch(Instant::START + AGE + Duration::from_hours(1));
+        .renew_lease(Instant::START + PROCESS_AGE + Duration::from_hours(1));
     assert!(bench.run(&frame).is_some(), "it goes on");
 }
 
-/// What the program would add to such a sum never becomes a right one.
+/// An incremental update cannot turn a partial checksum into a correct one.
 #[test]
-fn a_packet_whose_checksum_is_left_to_a_card_takes_the_long_way() {
-    let bench = std::cell::RefCell::new(Bench::new());
+fn xdp_does_not_forward_a_packet_with_a_partial_checksum() {
+    let bench = std::cell::RefCell::new(FastPathBench::new());
     let forwarded = std::cell::Cell::new(0_u32);
-    let case = |spec: Spec| {
+    let case = |spec: PacketSpec| {
         let mut bench = bench.borrow_mut();
         let spec = mostly_plain(spec, 1);
         let (mut frame, key) = (spec.frame(), spec.key());
         let flow = bench.flow(&frame, key, key);
-        bench.teach(&flow);
+        bench.install_flow(&flow);
         forwarded.set(forwarded.get() + u32::from(bench.run(&frame).is_some()));
-        partial::leave_to_card(&mut frame);
-        if partial::is_left_to_card(&frame) {
+        partial::set_partial_checksum(&mut frame);
+        if partial::has_partial_checksum(&frame) {
             prop_assert_eq!(bench.run(&frame), None);
         }
-        bench.forget(&key);
+        bench.evict_flow(&key);
         Ok(())
     };
     runner(1_000).run(&spec(), case).unwrap();
     assert!(forwarded.get() > 500, "only {} passed", forwarded.get());
 }
 
-/// On the long way it would be overtaken by the next ones of its flow.
+/// On the slow path, the packet would be overtaken by later packets of its flow.
 #[test]
-fn a_packet_whose_checksum_only_looks_so_stays_in_the_kernel() {
-    let (mut bench, mut runner) = (Bench::new(), runner(1));
+fn xdp_forwards_a_valid_checksum_that_resembles_a_partial_one() {
+    let (mut bench, mut runner) = (FastPathBench::new(), runner(1));
     let mut tried = 0;
     while tried < 40 {
         let mut spec = mostly_plain(spec().new_tree(&mut runner).unwrap().current(), 1);
         spec.data.resize([2, 3, 1_399, 1_400][tried % 4], 0x5a);
         let mut left = spec.frame();
-        partial::leave_to_card(&mut left);
+        partial::set_partial_checksum(&mut left);
         let Ok(Frame::Ip(ip)) = parse(&left) else {
             continue;
         };
-        // Two bytes of its data make up for what that checksum is off.
+        // Adjust two payload bytes so that the partial checksum becomes the correct one.
         let off = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(&left)).unwrap();
         let word = wire::checksum::Sum::new()
             .bytes(&spec.data[..2])
@@ -265,24 +268,24 @@ fn a_packet_whose_checksum_only_looks_so_stays_in_the_kernel() {
         spec.data[..2].copy_from_slice(&word.to_be_bytes());
         let (frame, key) = (spec.frame(), spec.key());
         if let Some(expected) =
-            expected(&frame, &key).filter(|_| partial::looks_left_to_card(&frame))
+            expected(&frame, &key).filter(|_| partial::resembles_partial_checksum(&frame))
         {
             let flow = bench.flow(&frame, key, key);
-            bench.teach(&flow);
+            bench.install_flow(&flow);
             assert_eq!(bench.run(&frame), Some(expected));
-            bench.forget(&key);
+            bench.evict_flow(&key);
             tried += 1;
         }
     }
 }
 
-fn every_packet_is_counted(mut bench: Bench) {
+fn every_packet_is_counted(mut bench: FastPathBench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
     let place = bench.device;
     assert_eq!(bench.flows.usage(place, &key).unwrap(), None);
-    bench.teach(&flow);
+    bench.install_flow(&flow);
     let before = bench.flows.usage(place, &key).unwrap().unwrap();
     assert_eq!((before.packets, before.idle), (0, None));
     for _ in 0..5 {
@@ -298,14 +301,14 @@ fn every_packet_is_counted(mut bench: Bench) {
 
 #[test]
 fn contains_sees_pending_changes_and_ignores_counters() {
-    let mut bench = Bench::new();
+    let mut bench = FastPathBench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
     assert!(!bench.flows.contains(&flow));
     bench.flows.put(&flow);
     assert!(bench.flows.contains(&flow));
-    bench.teach(&flow);
+    bench.install_flow(&flow);
     assert!(bench.run(&frame).is_some());
     assert!(bench.flows.contains(&flow));
     assert!(!bench.flows.contains(&Flow {
@@ -317,8 +320,8 @@ fn contains_sees_pending_changes_and_ignores_counters() {
 }
 
 #[test]
-fn changes_are_made_in_their_order_and_a_full_map_is_told() {
-    let mut bench = Bench::new();
+fn flow_changes_apply_in_order_and_a_full_map_is_reported() {
+    let mut bench = FastPathBench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
@@ -344,8 +347,8 @@ fn changes_are_made_in_their_order_and_a_full_map_is_told() {
 
     for port in 0..100 {
         bench.flows.put(&Flow {
-            arrives: other(port),
-            leaves: other(port),
+            ingress_key: other(port),
+            egress_key: other(port),
             ..flow
         });
     }
@@ -354,8 +357,8 @@ fn changes_are_made_in_their_order_and_a_full_map_is_told() {
 }
 
 #[test]
-fn what_another_configuration_taught_is_swept_away() {
-    let mut bench = Bench::new();
+fn sweep_removes_flows_of_other_generations() {
+    let mut bench = FastPathBench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.flow(&frame, key, key);
@@ -366,27 +369,34 @@ fn what_another_configuration_taught_is_swept_away() {
             ..key
         };
         bench.flows.put(&Flow {
-            arrives: key,
-            leaves: key,
+            ingress_key: key,
+            egress_key: key,
             generation: GENERATION - 1,
             ..flow
         });
     }
-    bench.teach(&flow);
+    bench.install_flow(&flow);
     let devices = [place.ifindex()];
     assert_eq!(bench.flows.sweep(GENERATION, &devices).unwrap(), 40);
     assert_eq!(bench.flows.sweep(GENERATION, &devices).unwrap(), 0);
-    assert!(bench.run(&frame).is_some(), "what counts is left");
+    assert!(
+        bench.run(&frame).is_some(),
+        "the current generation's flow is kept"
+    );
 
     let next = GENERATION + 1;
     assert_eq!(bench.flows.sweep(next, &devices).unwrap(), 0);
     let usage = bench.flows.usage(place, &key).unwrap().unwrap();
-    assert_eq!(usage.packets, 1, "its session still wants to know");
-    assert_eq!(bench.flows.sweep(next, &[]).unwrap(), 1, "nobody could ask");
+    assert_eq!(usage.packets, 1, "the counters are kept for the session");
+    assert_eq!(
+        bench.flows.sweep(next, &[]).unwrap(),
+        1,
+        "its device is gone"
+    );
 }
 
-/// A datagram over IPv4 that passes.
-fn sample() -> Spec {
+/// Generates an IPv4 UDP datagram that the fast path can forward.
+fn sample() -> PacketSpec {
     let mut runner = runner(1);
     loop {
         let spec = spec().new_tree(&mut runner).unwrap().current();

@@ -14,10 +14,10 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::background::BackgroundSessions;
-use super::report::{Case, median, object, verdict};
+use super::report::{BenchCase, json_report, median, print_verdicts};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
@@ -25,29 +25,30 @@ use lab::topology::{Side, SiteOptions};
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
 use leaks::Leaks;
 
-/// The echo protocol's own port (RFC 862).
-const ECHO: u16 = 7;
-/// How long a silent UDP session stays.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// The port of the echo protocol (RFC 862).
+const ECHO_PORT: u16 = 7;
+/// The idle timeout of UDP sessions.
+const UDP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const ADVERTISEMENTS_MS: u16 = 200;
-/// Seconds until a session's next datagram. By then it is forgotten, and its port, five seconds later, anybody's.
-const PERIOD: u32 = 20;
-/// Connections that open, talk and close within a period.
+/// Seconds between two datagrams of one flow. By then its session has expired, and its NAT port was released five
+/// seconds after that.
+const PERIOD_S: u32 = 20;
+/// Number of TCP connections that open, exchange data and close in each period.
 const CONNECTIONS: u32 = 200;
-/// Datagrams behind the end: more than a device has frames for, so that none would pass if those had been lost.
+/// Number of datagrams in the final burst. It exceeds a device's frame pool, so the burst fails if frames have leaked.
 const LAST_BURST: u32 = 20_000;
-/// One in a hundred may be lost for other reasons.
-const ENOUGH: u32 = LAST_BURST / 100 * 99;
-/// For both nodes to have them.
-const SETTLING: Duration = Duration::from_secs(5);
-/// Their number a second: all of them are there before the first one is forgotten.
-const LAST_PACE: f64 = 10_000.0;
-/// How much more memory counts as none: what allocators keep differs by this much.
+/// Minimum number of sessions that the final burst must open, allowing for 1 % of unrelated loss.
+const MIN_BURST_SESSIONS: u32 = LAST_BURST / 100 * 99;
+/// Time allowed for both nodes to have the sessions of the final burst.
+const BURST_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+/// Packets per second of the final burst, fast enough that it ends before its first session expires.
+const LAST_BURST_RATE: f64 = 10_000.0;
+/// Relative memory growth that is not counted as a leak, because allocators retain varying amounts.
 const TOLERANCE: f64 = 0.05;
 const TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// Benchmark options.
+/// Options of `tandem lab bench churn`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 memory is stable and nothing leaks   1 a check failed, or the lab failed
@@ -69,20 +70,22 @@ pub struct ChurnArgs {
     pub json: bool,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ChurnArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
-/// Memory of a member while sessions come and go, in bytes.
+/// The memory use of one member during the run, in bytes.
 struct Memory {
     member: Member,
     samples: Vec<f64>,
 }
 
 impl Memory {
-    /// In the second quarter of the time, and in the last one.
-    fn both(&self) -> Option<(f64, f64)> {
+    /// The median memory use in the second and in the last quarter of the run.
+    fn quarter_medians(&self) -> Option<(f64, f64)> {
         let quarter = self.samples.len() / 4;
         let part = |from: usize| median(self.samples.get(from..from + quarter)?);
         part(quarter).zip(part(self.samples.len() - quarter))
@@ -90,7 +93,7 @@ impl Memory {
 
     fn is_flat(&self) -> bool {
         let grown = |(then, now): (f64, f64)| now - then > TOLERANCE_BYTES.max(then * TOLERANCE);
-        self.both().is_some_and(|both| !grown(both))
+        self.quarter_medians().is_some_and(|both| !grown(both))
     }
 }
 
@@ -98,19 +101,19 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        udp_timeout: Some(TIMEOUT),
-        // Each takeover gives all sessions their whole time again, and half an hour on a machine that does something else
-        // as well has some, where 30 ms of silence are enough.
+        udp_timeout: Some(UDP_IDLE_TIMEOUT),
+        // Use a longer advertisement interval. On a shared machine, a 30 ms stall would cause a spurious takeover,
+        // which restarts the timeouts of all sessions.
         advertisement_ms: ADVERTISEMENTS_MS,
         ..SiteOptions::default()
     };
-    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
-    let active = stage.wait_until_ready(&progress)?;
-    let crowd = BackgroundSessions::gather(stage.cluster.network(), args.rate * PERIOD)?;
+    let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
+    let active = testbed.wait_until_ready(&progress)?;
+    let background = BackgroundSessions::attach(testbed.cluster.network(), args.rate * PERIOD_S)?;
     let mut traffic = Traffic {
-        crowd: crowd.context("no background sessions to open")?,
-        pace: f64::from(args.rate),
-        server: EchoServer::start(&stage.cluster.network().server, ECHO)?,
+        background: background.context("no background sessions to open")?,
+        rate: f64::from(args.rate),
+        server: EchoServer::start(&testbed.cluster.network().server, ECHO_PORT)?,
         clock,
     };
     let mut memories = Member::ALL.map(|member| Memory {
@@ -123,15 +126,15 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         args.rate, args.minutes
     ));
     while clock.now() < end {
-        traffic.one_period(&mut stage, args.rate * PERIOD)?;
+        traffic.one_period(&mut testbed, args.rate * PERIOD_S)?;
         for memory in &mut memories {
-            let bytes = stage.cluster.memory(memory.member)?;
+            let bytes = testbed.cluster.memory(memory.member)?;
             memory
                 .samples
                 .push(f64::from(u32::try_from(bytes / 1024)?) * 1024.0);
         }
         let minutes = end.saturating_since(clock.now()).as_secs().div_ceil(60);
-        let sessions = stage.ha(active)?.sessions;
+        let sessions = testbed.ha(active)?.sessions;
         let [_witness, nodes @ ..] = &memories;
         let last = |memory: &Memory| memory.samples.last().copied().unwrap_or_default() / MIB;
         let [a, b] = nodes.each_ref().map(last);
@@ -140,29 +143,29 @@ fn perform(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ));
     }
     progress.step("waiting until the last session has ended");
-    let left = Leaks::wait_for_none(&mut stage, clock, &progress)?;
+    let left = Leaks::wait_for_none(&mut testbed, clock, &progress)?;
     progress.step("sending a burst larger than the frame pool");
-    let opened = traffic.last_burst(&mut stage, active, &progress)?;
+    let opened = traffic.last_burst(&mut testbed, active, &progress)?;
     progress.end();
     Ok(report(args, &memories, &left, opened))
 }
 
-/// Everything that comes and goes.
+/// The generators of the short-lived UDP sessions and TCP connections.
 struct Traffic {
-    crowd: BackgroundSessions,
-    pace: f64,
+    background: BackgroundSessions,
+    rate: f64,
     server: EchoServer,
     clock: Clock,
 }
 
 impl Traffic {
-    /// Datagrams of as many sessions, beside connections that open, talk and close.
-    fn one_period(&mut self, stage: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
-        let options = TcpOptions::new(SocketAddr::from((SERVER, ECHO)), CONNECTIONS);
-        let client = &stage.cluster.network().client;
+    /// Sends datagrams for `sessions` sessions, while TCP connections open, exchange data and close.
+    fn one_period(&mut self, testbed: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
+        let options = TcpOptions::new(SocketAddr::from((SERVER, ECHO_PORT)), CONNECTIONS);
+        let client = &testbed.cluster.network().client;
         let tcp = TcpTraffic::start(client, options, self.clock)?;
-        self.crowd.come_and_go(sessions, self.pace, self.clock)?;
-        stage.cluster.check_running()?;
+        self.background.send_next(sessions, self.rate, self.clock)?;
+        testbed.cluster.check_running()?;
         let (report, deaths) = tcp.stop()?;
         ensure!(
             report.alive == u64::from(CONNECTIONS) && report.corrupt == 0,
@@ -172,19 +175,21 @@ impl Traffic {
         Ok(())
     }
 
-    /// How many of some last datagrams have opened a session, once both nodes have nearly all of them or time is up.
+    /// Sends the final burst and returns the number of sessions it opened, once both nodes have nearly all of them or
+    /// the timeout expires.
     fn last_burst(
         &mut self,
-        stage: &mut Testbed,
+        testbed: &mut Testbed,
         active: Side,
         progress: &Progress,
     ) -> anyhow::Result<u32> {
-        self.crowd.come_and_go(LAST_BURST, LAST_PACE, self.clock)?;
-        let wanted = u64::from(ENOUGH);
-        let copied = stage.wait_for_copies(active, wanted, SETTLING, progress);
+        self.background
+            .send_next(LAST_BURST, LAST_BURST_RATE, self.clock)?;
+        let wanted = u64::from(MIN_BURST_SESSIONS);
+        let copied = testbed.wait_for_replication(active, wanted, BURST_SYNC_TIMEOUT, progress);
         let sessions = match copied {
             Ok([a, _]) => a.sessions,
-            Err(_) => stage.ha(active)?.sessions,
+            Err(_) => testbed.ha(active)?.sessions,
         };
         Ok(u32::try_from(sessions)?)
     }
@@ -196,7 +201,7 @@ fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> b
     let mut cases = Vec::new();
     for memory in memories {
         let name = memory.member.name();
-        let (then, now) = memory.both().unwrap_or_default();
+        let (then, now) = memory.quarter_medians().unwrap_or_default();
         let [then, now] = [then, now].map(|bytes| bytes / MIB);
         table.add_row([
             name.to_owned(),
@@ -214,33 +219,36 @@ fn report(args: &ChurnArgs, memories: &[Memory], left: &Leaks, opened: u32) -> b
     println!("\n{table}");
     cases.push(case(
         "left behind".to_owned(),
-        f64::from(left.all()),
+        f64::from(left.total()),
         format!("nothing: {left}"),
-        left.all() == 0,
+        left.total() == 0,
         left.as_json(),
     ));
     cases.push(case(
         "packets after it all".to_owned(),
         f64::from(opened),
-        format!("at least {ENOUGH} of {LAST_BURST} open a session"),
-        opened >= ENOUGH,
+        format!("at least {MIN_BURST_SESSIONS} of {LAST_BURST} open a session"),
+        opened >= MIN_BURST_SESSIONS,
         Value::Null,
     ));
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
-        println!("{}", object("churn", "see each case", &cases, &Value::Null));
+        println!(
+            "{}",
+            json_report("churn", "see each case", &cases, &Value::Null)
+        );
     }
     passed
 }
 
-fn case(name: String, ours: f64, bar: String, pass: bool, details: Value) -> Case {
-    Case {
+fn case(name: String, ours: f64, target: String, pass: bool, details: Value) -> BenchCase {
+    BenchCase {
         name,
         ours: Some(ours),
         peer: None,
         peer_name: "none".to_owned(),
         ratio: None,
-        bar,
+        bar: target,
         pass: Some(pass),
         details,
     }
@@ -258,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_filled_once_is_no_leak_and_what_grows_is_one() {
+    fn initial_memory_growth_is_not_a_leak_but_steady_growth_is() {
         let filled = (0..40).map(|number| f64::from(number.min(10)) * 20.0);
         assert!(memory(filled).is_flat());
         let leaks = (0..40).map(|number| 200.0 + f64::from(number));

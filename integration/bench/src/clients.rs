@@ -5,17 +5,17 @@ mod workload;
 use std::process::ExitCode;
 
 use anyhow::Result;
-use lab::failure::Audience;
-use lab::host::{Change, Host, Unknown};
+use lab::failure::OutputFormat;
+use lab::host::{Change, Host, UnknownUnicast};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, net};
 use lab::topology::{PairWitness, Side};
 use runtime::Clock;
 
-use crate::pair::{Copies, DEFAULT_INTERVAL_MS, Pair, default_timers, start_tandem};
-use crate::peer::{self, Peer, output};
-use crate::report::{Case, at_least, conclude};
+use crate::pair::{DEFAULT_INTERVAL_MS, Pair, SessionCounts, default_timers, start_tandem};
+use crate::peer::{self, KeepalivedPair, output};
+use crate::report::{BenchCase, print_conclusion, ratio_case};
 use workload::{Servers, Workload};
 
 const LINUX: &str = "one Linux router";
@@ -74,7 +74,7 @@ impl Links {
                 offloads(&node.host, device, "on")?;
                 if self == Self::Mtu {
                     offloads(network.switch.host(), port.name(), "off")?;
-                    network.switch.take_redirected(port)?;
+                    network.switch.enable_xdp_redirect(port)?;
                 }
             }
         }
@@ -88,16 +88,16 @@ impl Links {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if let Err(missing) = peer::check_installed().and(peer::check_programs(&PROGRAMS)) {
-        return audience.told(&missing.to_string(), crate::MISSING);
+        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| {
+    sandbox::run_sandboxed(audience, |sandbox| {
         let mut cases = Vec::new();
         for links in &args.links {
             cases.extend(compare(args, *links, sandbox)?);
         }
-        Ok(conclude(
+        Ok(print_conclusion(
             "clients",
             "Mbit/s or requests/s",
             &cases,
@@ -106,7 +106,7 @@ pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
     })
 }
 
-fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Case; 3]> {
+fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[BenchCase; 3]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let (setup, bulk_target) = match links {
@@ -148,19 +148,19 @@ fn compare(args: &ClientsArgs, links: Links, sandbox: &Sandbox) -> Result<[Case;
 
     let name = |workload: Workload| format!("{setup}, {}", workload.name());
     Ok([
-        at_least(
+        ratio_case(
             &name(Workload::Bulk),
             &bulk?,
             (LINUX, &linux_bulk?),
             bulk_target,
         ),
-        at_least(
+        ratio_case(
             &name(Workload::KeepAlive),
             &requests?,
             (LINUX, &linux_requests?),
             1.0,
         ),
-        at_least(
+        ratio_case(
             &name(Workload::NewConnections),
             &connections?,
             (peer::NAME, &pair_connections),
@@ -177,22 +177,27 @@ fn linux_router() -> Result<PairWitness> {
         Change::Address("lan0", net(LAN_GATEWAY, 24)),
         Change::Address("wan0", net(WAN_ADDRESS, 24)),
     ])?;
-    host.forward()?;
+    host.enable_forwarding()?;
     let rules = "table ip nat { chain out { type nat hook postrouting priority srcnat; oifname wan0 masquerade; }; }";
     output(host, "nft", &[rules])?;
     Ok(network)
 }
 
-fn linux_pair(links: Links, sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Peer> {
+fn linux_pair(
+    links: Links,
+    sandbox: &Sandbox,
+    clock: Clock,
+    progress: &Progress,
+) -> Result<KeepalivedPair> {
     // conntrackd's tables get room for every client port.
-    let mut pair = Peer::build(
-        Unknown::Block,
+    let mut pair = KeepalivedPair::build(
+        UnknownUnicast::Block,
         sandbox,
         DEFAULT_INTERVAL_MS,
         u16::MAX.into(),
         clock,
     )?;
     links.apply(pair.network())?;
-    pair.wait_until_ready(Copies::default(), progress)?;
+    pair.wait_until_ready(SessionCounts::default(), progress)?;
     Ok(pair)
 }

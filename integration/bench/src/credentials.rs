@@ -4,27 +4,27 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use identity::files::{Readers, make_folder, replace};
+use identity::files::{Readers, create_private_directory, replace};
 use identity::{Authority, Label, MemberKey, Subject};
 use raft::{MemberKind, TlsFiles};
 use runtime::Clock;
 
-/// The authority's certificate, in the folder of all.
-const AUTHORITY: &str = "ca.pem";
+/// File name of the CA certificate, in the directory shared by all members.
+const CA_FILE: &str = "ca.pem";
 
-/// Founds an authority for `cluster` and writes what its `members` need into `folder`.
+/// Creates a CA for `cluster`, and writes its certificate and the certificates and keys of `members` to `directory`.
 pub(super) fn issue<'a>(
     cluster: &str,
     members: impl IntoIterator<Item = (&'a str, MemberKind)>,
-    folder: &Path,
+    directory: &Path,
     clock: Clock,
 ) -> anyhow::Result<()> {
     let now = clock.unix_millis() / 1_000;
     let cluster = Label::new(cluster)?;
-    let authority = Authority::found(cluster.clone(), now)?;
-    make_folder(folder)?;
+    let authority = Authority::generate(cluster.clone(), now)?;
+    create_private_directory(directory)?;
     let pem = authority.certificate().to_pem();
-    replace(&folder.join(AUTHORITY), &pem, Readers::Owner)?;
+    replace(&directory.join(CA_FILE), &pem, Readers::Owner)?;
     for (name, kind) in members {
         let subject = Subject {
             cluster: cluster.clone(),
@@ -37,17 +37,17 @@ pub(super) fn issue<'a>(
             .sign((&subject.member, kind), &request, now, lifetime)
             .with_context(|| format!("cannot issue a certificate for {name}"))?;
         let both = certificate.to_pem() + &key.to_pem();
-        replace(&folder.join(file(name)), &both, Readers::Owner)?;
+        replace(&directory.join(file(name)), &both, Readers::Owner)?;
     }
     Ok(())
 }
 
-/// What the member `name` begins with, from the `folder` that [`issue`] has filled.
-pub(super) fn of(name: &str, folder: &Path) -> TlsFiles {
+/// The TLS files of the member `name`, in the `directory` that [`issue`] has filled.
+pub(super) fn tls_files(name: &str, directory: &Path) -> TlsFiles {
     TlsFiles {
-        ca: folder.join(AUTHORITY),
-        cert: folder.join(file(name)),
-        key: folder.join(file(name)),
+        ca: directory.join(CA_FILE),
+        cert: directory.join(file(name)),
+        key: directory.join(file(name)),
         issuing: None,
     }
 }

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use lab::failure::Audience;
-use lab::host::{Host, Unknown};
-use lab::process::memory_of;
+use lab::failure::OutputFormat;
+use lab::host::{Host, UnknownUnicast};
+use lab::process::resident_bytes;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::{PairWitness, Side};
@@ -17,9 +17,9 @@ use nix::unistd::Pid;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{Copies, DEFAULT_INTERVAL_MS, Pair, default_timers, start_tandem};
-use crate::peer::{self, Peer};
-use crate::report::{Case, case, conclude};
+use crate::pair::{DEFAULT_INTERVAL_MS, Pair, SessionCounts, default_timers, start_tandem};
+use crate::peer::{self, KeepalivedPair};
+use crate::report::{BenchCase, case, print_conclusion};
 
 const CPU_TARGET_PERCENT: f64 = 2.0;
 const MEMORY_TARGET_MIB: f64 = 150.0;
@@ -45,12 +45,12 @@ pub struct IdleArgs {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &IdleArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if let Err(missing) = peer::check_installed() {
-        return audience.told(&missing.to_string(), crate::MISSING);
+        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| {
-        Ok(conclude(
+    sandbox::run_sandboxed(audience, |sandbox| {
+        Ok(print_conclusion(
             "idle",
             "% of a core or MiB",
             &measure(args, sandbox)?,
@@ -59,15 +59,21 @@ pub(crate) fn run(args: &IdleArgs) -> ExitCode {
     })
 }
 
-fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<Case>> {
+fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     progress.step("starting both pairs");
     let mut ours = start_tandem(PairWitness::build()?, sandbox, default_timers(), "", clock)?;
-    let mut theirs = Peer::build(Unknown::Block, sandbox, DEFAULT_INTERVAL_MS, 0, clock)?;
+    let mut theirs = KeepalivedPair::build(
+        UnknownUnicast::Block,
+        sandbox,
+        DEFAULT_INTERVAL_MS,
+        0,
+        clock,
+    )?;
     let active = (
         ours.wait_until_ready(&progress)?,
-        theirs.wait_until_ready(Copies::default(), &progress)?,
+        theirs.wait_until_ready(SessionCounts::default(), &progress)?,
     );
     let of_routers = |own: Side, other: Side| -> Result<_> {
         let node = ours.cluster.process_id(lab::cluster::Member::Node(own))?;
@@ -95,7 +101,7 @@ fn measure(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<Case>> {
 }
 
 /// A sample is indexed by role, and then holds Tandem's usage and the peer's.
-fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> Vec<Case> {
+fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> Vec<BenchCase> {
     let percent = |before: Usage, after: Usage| {
         100.0
             * after
@@ -122,7 +128,7 @@ fn cases(before: [[Usage; 2]; 2], after: [[Usage; 2]; 2], elapsed: Duration) -> 
             "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MEMORY_TARGET_MIB}); {} {peer_memory:.0} MiB",
             peer::NAME
         );
-        cases.push(Case {
+        cases.push(BenchCase {
             details: json!({ "resident_mib": resident, "bpf_maps_mib": maps }),
             ..case(
                 &format!("{role} node, memory"),
@@ -149,7 +155,7 @@ impl Usage {
         for &id in processes {
             usage.cpu +=
                 Duration::from(ClockId::pid_cpu_clock_id(Pid::from_raw(id.try_into()?))?.now()?);
-            usage.resident_mib += mib(memory_of(id)?)?;
+            usage.resident_mib += mib(resident_bytes(id)?)?;
             usage.maps_mib += mib(map_bytes(id)?)?;
         }
         Ok(usage)

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use lab::demo::testbed::{READY_DEADLINE, Testbed};
-use lab::failure::Audience;
+use lab::demo::testbed::{READY_TIMEOUT, Testbed};
+use lab::failure::OutputFormat;
 use lab::load::Load;
 use lab::operator::CommitOutcome;
 use lab::progress::Progress;
@@ -21,8 +21,8 @@ use runtime::Clock;
 use serde_json::json;
 use socket2::{SockFilter, Socket};
 
-use crate::pair::{Copies, Pair, start_tandem};
-use crate::report::{Case, case, conclude, median};
+use crate::pair::{Pair, SessionCounts, start_tandem};
+use crate::report::{BenchCase, case, median, print_conclusion};
 
 const COMMIT_TARGET_MS: f64 = 2_000.0;
 const OUTAGE_TARGET: f64 = 1.5;
@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The offset of the sender's IPv4 address in an ARP frame.
 const ARP_SENDER: usize = 28;
 
-/// Benchmark options.
+/// Options of `tandem lab bench large-site`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed, or the lab failed
@@ -43,10 +43,10 @@ Examples:
   tandem lab bench large-site
   tandem lab bench large-site --vlans 50 --advertisement-interval 1000 --json")]
 pub struct LargeSiteArgs {
-    /// VLANs on the LAN device.
+    /// Number of VLANs on the LAN device.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
     pub vlans: u8,
-    /// Forwarded TCP ports of the WAN address.
+    /// Number of forwarded TCP ports of the WAN address.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=5_000))]
     pub port_forwards: u16,
     /// Node failures per configuration. The target applies to the median.
@@ -62,8 +62,8 @@ pub struct LargeSiteArgs {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| {
-        Ok(conclude(
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        Ok(print_conclusion(
             "large-site",
             "ms",
             &measure(args, sandbox)?,
@@ -72,7 +72,7 @@ pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
     })
 }
 
-fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
+fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchCase; 2]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
@@ -119,7 +119,7 @@ fn measure(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[Case; 2]> {
             None,
             (&commits, slowest < COMMIT_TARGET_MS),
         ),
-        Case {
+        BenchCase {
             details: json!({ "ours": large, "peer": small }),
             ..case(
                 &format!("failover with {scale}"),
@@ -185,7 +185,7 @@ fn commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
     for side in Side::BOTH {
         while pair.cluster.operator(side).config()?.revision < revision {
             ensure!(
-                pair.clock.now() - start < READY_DEADLINE,
+                pair.clock.now() - start < READY_TIMEOUT,
                 "node {} did not apply the commit",
                 side.name()
             );
@@ -199,22 +199,22 @@ fn commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
 fn outage_ms(pair: &mut Testbed, load: &Load, vlans: u8, progress: &Progress) -> Result<f64> {
     let active = Pair::wait_until_ready(
         pair,
-        Copies {
+        SessionCounts {
             tcp: CONNECTIONS,
-            crowd: 0,
+            background: 0,
         },
         progress,
     )?;
     let capture = pair.network().client.run(capture_arp)??;
     std::thread::sleep(PAUSE);
     let failed_at = pair.fail(active)?;
-    load.tcp.demand_proof();
-    load.watch(pair.clock, progress, || pair.check_running())?;
+    load.tcp.start_liveness_check();
+    load.wait_until_resumed(pair.clock, progress, || pair.check_running())?;
     ensure!(
-        load.tcp.proven() >= CONNECTIONS.into(),
+        load.tcp.confirmed_alive() >= CONNECTIONS.into(),
         "a TCP connection did not survive"
     );
-    let [(probe, _), ..] = load.since(failed_at);
+    let [(probe, _), ..] = load.probe_reports_since(failed_at);
 
     let mut pending: BTreeSet<_> = (1..=vlans).map(|vlan| address(vlan, 1).octets()).collect();
     let (mut frame, mut announced_at) = ([0; ARP_SENDER + 4], failed_at);
@@ -233,7 +233,7 @@ fn outage_ms(pair: &mut Testbed, load: &Load, vlans: u8, progress: &Progress) ->
         "{vlans} VLANs: probe gap {:.1} ms, last VLAN announced after {announced_ms:.1} ms",
         probe.longest_gap_ms
     ));
-    pair.bring_back(active)?;
+    pair.restart(active)?;
     Ok(probe.longest_gap_ms.max(announced_ms))
 }
 
@@ -252,6 +252,6 @@ fn capture_arp() -> Result<Socket> {
     setsockopt(&socket, sockopt::RcvBufForce, &(16 << 20))
         .context("cannot size the capture buffer: run as root")?;
     socket.set_nonblocking(true)?;
-    stamped::ask_for_stamps(&socket)?;
+    stamped::enable_timestamps(&socket)?;
     Ok(socket)
 }

@@ -32,7 +32,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use lab::demo::observe::{self, ObserveArgs};
-use lab::failure::MISSING;
+use lab::failure::EXIT_MISSING_PACKAGE;
 
 pub use churn::ChurnArgs;
 pub use clients::ClientsArgs;
@@ -123,7 +123,7 @@ pub enum BenchCommand {
     TakeoverAtScale(TakeoverArgs),
 }
 
-/// Runs a laboratory command; to be called before the process starts any thread.
+/// Runs a `tandem lab` command. Must be called before the process starts any thread.
 pub fn run(command: &LabCommand) -> ExitCode {
     let is_optimised = env!("TANDEM_OPT_LEVEL") == "3";
     if matches!(command, LabCommand::Bench(_)) && !is_optimised && lab::sandbox::is_outside() {

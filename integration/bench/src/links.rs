@@ -13,23 +13,23 @@ use runtime::Clock;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::operators::{Clients, DEADLINE, LOOK, Recorder, explain};
-use super::report::{Case, median, object, verdict};
+use super::operators::{Clients, DEADLINE, POLL_INTERVAL, Recorder, check_history};
+use super::report::{BenchCase, json_report, median, print_verdicts};
 use lab::demo::testbed::Testbed;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::host::Change;
 use lab::link::Cut;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::files::Listening;
+use lab::topology::files::RaftListenLinks;
 use lab::topology::{Side, SiteOptions};
 
-/// The shortest silence after which a group may elect another leader. Nobody is to wait for as long.
+/// The shortest silence after which a Raft group may elect another leader. No commit may take this long.
 const ELECTION_TIMEOUT_MS: u16 = 150;
-/// How long a link stays cut, and how long commits are watched before that.
-const WATCH: Duration = Duration::from_millis(700);
+/// How long a link stays cut, and how long commits are measured before the cut.
+const WINDOW: Duration = Duration::from_millis(700);
 
-/// Benchmark options.
+/// Options of `tandem lab bench links`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "The pair has two HA links. In turn one of them silently drops every frame, and the other one loses its
@@ -55,19 +55,19 @@ pub struct LinksArgs {
     pub json: bool,
 }
 
-/// What came out.
+/// The results of the links benchmark.
 struct Outcome {
-    /// The slowest commit before each cut.
+    /// The latency of the slowest commit before each cut.
     before_ms: Vec<f64>,
-    /// The slowest one while each lasted.
+    /// The latency of the slowest commit during each cut.
     during_ms: Vec<f64>,
-    /// Whatever else was felt, in words.
-    felt: Vec<String>,
+    /// Descriptions of any other effects, such as elections or failed commits.
+    disruptions: Vec<String>,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &LinksArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| {
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
         Ok(print(args, &measure(args, sandbox)?))
     })
 }
@@ -78,39 +78,42 @@ fn measure(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
     let options = SiteOptions {
         advertisement_ms: args.interval,
         election_timeout_ms: Some(ELECTION_TIMEOUT_MS),
-        listening: Listening::OnBothLinks,
+        listening: RaftListenLinks::OnBothLinks,
         ..SiteOptions::default()
     };
-    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
-    let active = stage.wait_until_ready(&progress)?;
-    let first = stage.cluster.operator(active).config()?;
-    let notebook = Arc::new(Recorder::default());
-    let clients = Clients::start(&stage.cluster, 2, &first.text, clock, &notebook)?;
-    let stood = standing(&stage, active)?;
+    let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
+    let active = testbed.wait_until_ready(&progress)?;
+    let first = testbed.cluster.operator(active).config()?;
+    let recorder = Arc::new(Recorder::default());
+    let clients = Clients::start(&testbed.cluster, 2, &first.text, clock, &recorder)?;
+    let state_before = terms_and_epoch(&testbed, active)?;
     let (mut before, mut during) = (Vec::new(), Vec::new());
     for number in 0..args.cuts {
         progress.step(&format!("cut {} of {}", number + 1, args.cuts));
-        let quiet = watch(clock);
-        // A commit that the cut has held up is not of the time before it.
-        before.push(notebook.slowest(&quiet));
-        during.push(cut(&stage, number)?);
+        let quiet = run_window(clock);
+        // Evaluate now, so that a commit delayed by the cut does not count for the time before it.
+        before.push(recorder.slowest(&quiet));
+        during.push(cut(&testbed, number)?);
     }
     clients.stop()?;
-    let stands = standing(&stage, active)?;
-    let mut felt = Vec::new();
-    felt.extend((stands != stood).then(|| format!("{stood} became {stands}")));
-    match explain(&notebook, &first, &mut stage, sandbox)? {
+    let state_after = terms_and_epoch(&testbed, active)?;
+    let mut disruptions = Vec::new();
+    disruptions.extend(
+        (state_after != state_before).then(|| format!("{state_before} became {state_after}")),
+    );
+    match check_history(&recorder, &first, &mut testbed, sandbox)? {
         Ok(summary) => {
-            let failed = summary.unknown + notebook.not_done();
-            felt.extend((failed > 0).then(|| format!("{failed} commits failed or had no answer")));
+            let failed = summary.unknown + recorder.not_done();
+            disruptions
+                .extend((failed > 0).then(|| format!("{failed} commits failed or had no answer")));
         }
-        Err(violation) => felt.push(violation.to_string()),
+        Err(violation) => disruptions.push(violation.to_string()),
     }
     progress.end();
     Ok(Outcome {
         before_ms: milliseconds(before)?,
-        during_ms: milliseconds(during.iter().map(|cut| notebook.slowest(cut)))?,
-        felt,
+        during_ms: milliseconds(during.iter().map(|cut| recorder.slowest(cut)))?,
+        disruptions,
     })
 }
 
@@ -122,81 +125,81 @@ fn milliseconds(slowest: impl IntoIterator<Item = Option<Duration>>) -> anyhow::
         .context("no commit completed in a measurement window")
 }
 
-/// Lets the load go on, and says from when to when.
-fn watch(clock: Clock) -> Range<Instant> {
-    let begun = clock.now();
-    std::thread::sleep(WATCH);
-    begun..clock.now()
+/// Sleeps for one measurement window, and returns its time range.
+fn run_window(clock: Clock) -> Range<Instant> {
+    let started = clock.now();
+    std::thread::sleep(WINDOW);
+    started..clock.now()
 }
 
-/// Cuts either link at either node, by `number`, and mends it again; says when.
-fn cut(stage: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
+/// Cuts one HA link at one node, both selected by `number`, and restores it. Returns the time range of the cut.
+fn cut(testbed: &Testbed, number: u16) -> anyhow::Result<Range<Instant>> {
     let side = if number % 4 < 2 { Side::B } else { Side::A };
-    let network = stage.cluster.network();
+    let network = testbed.cluster.network();
     let node = network.node(side);
-    let begun = stage.clock.now();
+    let started = testbed.clock.now();
     if number.is_multiple_of(2) {
         network.cut(side, &node.ha, Cut::Silent)?;
     } else {
         node.host.apply(&[Change::Down("ha1")])?;
     }
-    let ended = watch(stage.clock).end;
+    let ended = run_window(testbed.clock).end;
     network.restore_ha(side)?;
-    both_carry(stage)?;
-    Ok(begun..ended)
+    wait_for_both_links(testbed)?;
+    Ok(started..ended)
 }
 
-/// Waits until heartbeats come on both links at both nodes. After a lost ARP request that takes a second, and the next cut
-/// would leave no link at all.
-fn both_carry(stage: &Testbed) -> anyhow::Result<()> {
-    let deadline = stage.clock.now() + DEADLINE;
+/// Waits until both nodes receive heartbeats on both links. That takes a second after a lost ARP request, and an
+/// earlier cut would leave no link.
+fn wait_for_both_links(testbed: &Testbed) -> anyhow::Result<()> {
+    let deadline = testbed.clock.now() + DEADLINE;
     for side in Side::BOTH {
-        let heard = || figures(stage, side, "ha links", ("links", "heard"));
-        let before = heard()?;
-        while heard()?
+        let received = || field_values(testbed, side, "ha links", ("links", "heard"));
+        let before = received()?;
+        while received()?
             .iter()
             .zip(&before)
             .any(|(now, before)| now == before)
         {
             ensure!(
-                stage.clock.now() < deadline,
+                testbed.clock.now() < deadline,
                 "a restored link carries no traffic"
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
     Ok(())
 }
 
-/// One `field` of each entry of a `list` that a node shows.
-fn figures(
-    stage: &Testbed,
+/// Reads the numeric `field` of each entry of `list` in the node's `show` output for `view`.
+fn field_values(
+    testbed: &Testbed,
     side: Side,
     view: &str,
     (list, field): (&str, &str),
 ) -> anyhow::Result<Vec<u64>> {
-    let shown = stage.cluster.observer(side).show(view)?;
+    let shown = testbed.cluster.observer(side).show(view)?;
     let entries = shown.get(list).and_then(Value::as_array);
     let figures = entries.and_then(|all| all.iter().map(|one| one.get(field)?.as_u64()).collect());
     figures.with_context(|| format!("'show {view}' has no {list} with '{field}'"))
 }
 
-/// All that counts elections and takeovers.
-fn standing(stage: &Testbed, side: Side) -> anyhow::Result<String> {
-    let terms = figures(stage, side, "cluster", ("groups", "term"))?;
+/// Describes the Raft terms and the epoch, which change with every election or takeover.
+fn terms_and_epoch(testbed: &Testbed, side: Side) -> anyhow::Result<String> {
+    let terms = field_values(testbed, side, "cluster", ("groups", "term"))?;
     Ok(format!(
         "terms {terms:?} and epoch {}",
-        stage.ha(side)?.epoch
+        testbed.ha(side)?.epoch
     ))
 }
 
-/// Prints everything; whether all is well.
+/// Prints the results, and returns whether all targets were met.
 fn print(args: &LinksArgs, outcome: &Outcome) -> bool {
     let worst = |figures: &[f64]| figures.iter().copied().fold(0.0, f64::max);
     let Outcome {
         before_ms,
         during_ms,
-        felt,
+        disruptions,
     } = outcome;
     let mut table = Table::new();
     table.set_header(["the slowest commit", "median", "worst"]);
@@ -209,23 +212,23 @@ fn print(args: &LinksArgs, outcome: &Outcome) -> bool {
         table.add_row([name.to_owned(), median, worst]);
     }
     println!("\n{table}");
-    for line in felt {
+    for line in disruptions {
         println!("{line}");
     }
     let (ours, before) = (worst(during_ms), worst(before_ms));
-    let cases = [Case {
+    let cases = [BenchCase {
         name: format!("slowest commit, {} cuts", args.cuts),
         ours: Some(ours),
         peer: Some(before),
         peer_name: "with both links".to_owned(),
         ratio: Some(ours / before),
         bar: format!("ours < {ELECTION_TIMEOUT_MS} ms; no commit fails, no election, no takeover"),
-        pass: Some(ours < f64::from(ELECTION_TIMEOUT_MS) && felt.is_empty()),
-        details: json!({ "before_ms": before_ms, "during_ms": during_ms, "felt": felt }),
+        pass: Some(ours < f64::from(ELECTION_TIMEOUT_MS) && disruptions.is_empty()),
+        details: json!({ "before_ms": before_ms, "during_ms": during_ms, "felt": disruptions }),
     }];
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
-        println!("{}", object("links", "ms", &cases, &Value::Null));
+        println!("{}", json_report("links", "ms", &cases, &Value::Null));
     }
     passed
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{CLIENT, PairWitness, SERVER};
@@ -15,8 +15,8 @@ use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{Copies, Pair, default_timers, start_tandem};
-use crate::report::{self, Case, median};
+use crate::pair::{Pair, SessionCounts, default_timers, start_tandem};
+use crate::report::{self, BenchCase, median};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
 const PORT: u16 = 5004;
@@ -49,12 +49,12 @@ pub struct MulticastArgs {
 }
 
 pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| {
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
         let [multicast, unicast] = measure(args.rounds, sandbox)?;
         let [ours, peer] = [&multicast, &unicast].map(|it| median(it).unwrap_or_default());
         let target =
             format!("{ours:.1} ms against {peer:.1} ms for unicast (target {TARGET_RATIO} x)");
-        let case = Case {
+        let case = BenchCase {
             details: json!({ "multicast": multicast, "unicast": unicast }),
             ..report::case(
                 "median multicast outage",
@@ -63,7 +63,12 @@ pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
                 (&target, ours <= peer * TARGET_RATIO),
             )
         };
-        Ok(report::conclude("multicast", "ms", &[case], args.json))
+        Ok(report::print_conclusion(
+            "multicast",
+            "ms",
+            &[case],
+            args.json,
+        ))
     })
 }
 
@@ -79,7 +84,7 @@ fn measure(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
         clock,
     )?;
     let pair: &mut dyn Pair = &mut testbed;
-    pair.wait_until_ready(Copies::default(), &progress)?;
+    pair.wait_until_ready(SessionCounts::default(), &progress)?;
     let PairWitness { client, server, .. } = pair.network();
     let [group, unicast] = [GROUP, SERVER].map(|ip| SocketAddr::from((ip, PORT)));
     let receivers = [
@@ -92,7 +97,13 @@ fn measure(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
     ];
     let mut outages = [Vec::new(), Vec::new()];
     for _ in 0..rounds {
-        let active = pair.wait_until_ready(Copies { tcp: 0, crowd: 1 }, &progress)?;
+        let active = pair.wait_until_ready(
+            SessionCounts {
+                tcp: 0,
+                background: 1,
+            },
+            &progress,
+        )?;
         await_datagrams(&receivers, clock)?;
         let before = unix_nanos();
         pair.fail(active)?;
@@ -100,7 +111,7 @@ fn measure(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
         for (outages, receiver) in outages.iter_mut().zip(&receivers) {
             outages.push(receiver.outage_since(before).as_secs_f64() * 1e3);
         }
-        pair.bring_back(active)?;
+        pair.restart(active)?;
     }
     progress.end();
     Ok(outages)

@@ -4,58 +4,62 @@ use std::time::Duration;
 
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
-use lab::demo::testbed::{READY_DEADLINE, Testbed};
+use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairWitness, Side, SiteOptions, files};
 use runtime::Clock;
 
-/// A pair of routers that can fail and come back.
+/// A pair of routers that can be failed and restarted.
 pub(super) trait Pair {
-    /// The network.
+    /// The lab network that contains the routers.
     fn network(&self) -> &PairWitness;
-    /// Waits until one router is active and the other could take over, with at least `copies` of sessions; gives the
-    /// active one.
-    fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side>;
-    /// Takes a router away; gives the moment in nanoseconds of Unix time.
+    /// Waits until one router is active and the other could take over, with at least `copies` replicated sessions.
+    /// Returns the active router.
+    fn wait_until_ready(
+        &mut self,
+        copies: SessionCounts,
+        progress: &Progress,
+    ) -> anyhow::Result<Side>;
+    /// Kills the router `side`, and returns the time in Unix nanoseconds.
     fn fail(&mut self, side: Side) -> anyhow::Result<u64>;
-    /// The same where much memory goes with it, which nobody may have to free while others are watched.
+    /// Like `fail`, for a router with much memory, which must not be freed on the shared cores during the measurement.
     fn halt(&mut self, side: Side) -> anyhow::Result<u64> {
         self.fail(side)
     }
-    /// Tells the active router to give its role away; returns when it was told, or has done it.
+    /// Requests a switchover from the active router `side`. Returns once the request is delivered or completed.
     fn hand_over(&mut self, side: Side) -> anyhow::Result<()>;
-    /// A router that gave its role away is to be ready again.
+    /// Makes the router `side` a standby again after it has handed over the active role.
     fn stand_by(&mut self, side: Side) -> anyhow::Result<()>;
-    /// Brings it back.
-    fn bring_back(&mut self, side: Side) -> anyhow::Result<()>;
-    /// Fails when a process has ended that nobody killed.
+    /// Restarts the failed router `side`.
+    fn restart(&mut self, side: Side) -> anyhow::Result<()>;
+    /// Fails if a process has exited unexpectedly.
     fn check_running(&mut self) -> anyhow::Result<()>;
 }
 
-/// Sessions that both routers must have.
+/// The numbers of sessions that both routers must have.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct SessionCounts {
     /// Established TCP connections.
     pub(super) tcp: u32,
-    /// Others.
-    pub(super) crowd: u32,
+    /// Background sessions.
+    pub(super) background: u32,
 }
 
-impl Copies {
-    /// All of them.
-    pub(super) const fn all(self) -> u32 {
-        self.tcp.saturating_add(self.crowd)
+impl SessionCounts {
+    /// The total number of sessions.
+    pub(super) const fn total(self) -> u32 {
+        self.tcp.saturating_add(self.background)
     }
 
-    /// How long a router that has just started may take to get them.
+    /// Extends `time_limit` by the time that a restarted router may need to receive these sessions.
     pub(super) fn time_limit(self, time_limit: Duration) -> Duration {
-        time_limit + Duration::from_micros(COPYING * u64::from(self.all()))
+        time_limit + Duration::from_micros(REPLICATION_US_PER_SESSION * u64::from(self.total()))
     }
 }
 
-/// Microseconds that the copy of a session may take, on a machine that has two cores for everything.
-const COPYING: u64 = 50;
+/// Microseconds allowed to replicate one session, on a machine with two cores in total.
+const REPLICATION_US_PER_SESSION: u64 = 50;
 
 /// The default advertisement interval of both Tandem and keepalived.
 pub(super) const DEFAULT_INTERVAL_MS: u16 = 1_000;
@@ -108,12 +112,16 @@ impl Pair for Testbed {
         Cluster::network(&self.cluster)
     }
 
-    fn wait_until_ready(&mut self, copies: Copies, progress: &Progress) -> anyhow::Result<Side> {
-        let time_limit = copies.time_limit(READY_DEADLINE);
+    fn wait_until_ready(
+        &mut self,
+        copies: SessionCounts,
+        progress: &Progress,
+    ) -> anyhow::Result<Side> {
+        let time_limit = copies.time_limit(READY_TIMEOUT);
         let active = self.wait_until_ready_for(time_limit, progress)?;
-        self.agree_on_epoch(progress)?;
-        if copies.all() > 0 {
-            self.wait_for_copies(active, copies.all().into(), time_limit, progress)?;
+        self.wait_for_same_epoch(progress)?;
+        if copies.total() > 0 {
+            self.wait_for_replication(active, copies.total().into(), time_limit, progress)?;
         }
         Ok(active)
     }
@@ -134,7 +142,7 @@ impl Pair for Testbed {
         Ok(())
     }
 
-    fn bring_back(&mut self, side: Side) -> anyhow::Result<()> {
+    fn restart(&mut self, side: Side) -> anyhow::Result<()> {
         Ok(self.cluster.revive(side)?)
     }
 

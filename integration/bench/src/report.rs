@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 /// Table format.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
 pub enum Layout {
-    /// For a terminal.
+    /// Plain text for a terminal.
     #[default]
     Text,
-    /// For a document, with the machine described.
+    /// Markdown, with a description of the machine.
     Markdown,
 }
 
@@ -29,54 +29,54 @@ impl Layout {
     }
 }
 
-/// One comparison.
+/// One benchmark result: Tandem's value, the baseline's value and the target.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Case {
+pub(super) struct BenchCase {
     #[serde(rename = "case")]
     pub(super) name: String,
-    /// `None` when only the peer was measured.
+    /// Tandem's value, or `None` if only the baseline was measured.
     pub(super) ours: Option<f64>,
     pub(super) peer: Option<f64>,
     pub(super) peer_name: String,
-    /// Ours divided by the peer's.
+    /// Tandem's value divided by the baseline's.
     pub(super) ratio: Option<f64>,
     pub(super) bar: String,
-    /// `None` when one side was not measured, and so nothing was compared.
+    /// Whether the target was met, or `None` if a side needed for the comparison was not measured.
     pub(super) pass: Option<bool>,
-    /// Figures beside the compared ones.
+    /// Additional measurements for the JSON output.
     pub(super) details: Value,
 }
 
-/// One whose bar is a figure of its own, with or without another one beside it.
+/// Builds a case with an absolute target, and optionally a baseline value for comparison.
 pub(super) fn case(
     name: &str,
     ours: f64,
     peer: Option<(&str, f64)>,
     (bar, pass): (&str, bool),
-) -> Case {
-    Case {
+) -> BenchCase {
+    BenchCase {
         name: name.to_owned(),
         ours: Some(ours),
-        peer: peer.map(|(_, figure)| figure),
+        peer: peer.map(|(_, value)| value),
         peer_name: peer.map_or("", |(name, _)| name).to_owned(),
-        ratio: peer.map(|(_, figure)| ours / figure),
+        ratio: peer.map(|(_, value)| ours / value),
         bar: bar.to_owned(),
         pass: Some(pass),
         details: Value::Null,
     }
 }
 
-/// Compares the medians of two series of rates. Ours must reach `target` times the peer's.
-pub(super) fn at_least(
+/// Builds a case that compares two series of rates. Tandem's median must reach `target` times the baseline's.
+pub(super) fn ratio_case(
     name: &str,
     ours: &[f64],
     (peer_name, peer): (&str, &[f64]),
     target: f64,
-) -> Case {
+) -> BenchCase {
     let [own, other] = [ours, peer].map(|rates| median(rates).unwrap_or_default());
     let ratio = own / other;
     let bar = format!("{own:.0} against {other:.0}, {ratio:.2} x {peer_name} (target {target:.2})");
-    Case {
+    BenchCase {
         details: json!({ "ours": ours, "peer": peer }),
         ..case(
             name,
@@ -88,33 +88,33 @@ pub(super) fn at_least(
 }
 
 /// Prints the verdict, and the JSON object if requested. Returns whether every target was met.
-pub(super) fn conclude(bench: &str, unit: &str, cases: &[Case], json: bool) -> bool {
-    let passed = verdict(cases);
+pub(super) fn print_conclusion(bench: &str, unit: &str, cases: &[BenchCase], json: bool) -> bool {
+    let passed = print_verdicts(cases);
     if json {
-        println!("{}", object(bench, unit, cases, &Value::Null));
+        println!("{}", json_report(bench, unit, cases, &Value::Null));
     }
     passed
 }
 
-/// The object of a benchmark.
-pub(super) fn object(bench: &str, unit: &str, cases: &[Case], ceiling: &Value) -> Value {
+/// Builds the JSON result object of a benchmark.
+pub(super) fn json_report(bench: &str, unit: &str, cases: &[BenchCase], ceiling: &Value) -> Value {
     json!({
         "bench": bench, "unit": unit, "cases": cases, "machine": machine(), "ceiling": ceiling,
         "pass": cases.iter().map(|case| case.pass).collect::<Option<Vec<_>>>().map(|all| all.iter().all(|pass| *pass)),
     })
 }
 
-/// Says of each comparison whether its bar was met; whether all were.
-pub(super) fn verdict(cases: &[Case]) -> bool {
-    let met = |case: &Case| case.pass == Some(true);
+/// Prints whether each case met its target, and returns whether all did.
+pub(super) fn print_verdicts(cases: &[BenchCase]) -> bool {
+    let met = |case: &BenchCase| case.pass == Some(true);
     for case in cases {
-        let said = if met(case) { "passed" } else { "MISSED" };
-        println!("{}: {}: {said}", case.name, case.bar);
+        let outcome = if met(case) { "passed" } else { "MISSED" };
+        println!("{}: {}: {outcome}", case.name, case.bar);
     }
     cases.iter().all(met)
 }
 
-/// The machine, as far as its figures depend on it.
+/// The properties of the machine that affect benchmark results.
 #[derive(Serialize)]
 struct Machine {
     cores: usize,
@@ -129,7 +129,7 @@ fn machine() -> Machine {
         .lines()
         .find_map(|line| line.strip_prefix("model name")?.split_once(": "))
         .map_or("unknown", |(_, name)| name);
-    // The process itself may be tied to fewer.
+    // Count all CPUs, since the affinity mask of this process may allow fewer.
     let cores = processors
         .lines()
         .filter(|line| line.starts_with("processor"))
@@ -141,9 +141,9 @@ fn machine() -> Machine {
     }
 }
 
-/// The middle one, or the mean of the two middle ones; `None` of nothing.
-pub(super) fn median(figures: &[f64]) -> Option<f64> {
-    let mut sorted = figures.to_vec();
+/// The median of `values`, or `None` if the slice is empty.
+pub(super) fn median(values: &[f64]) -> Option<f64> {
+    let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let upper = sorted.get(sorted.len() / 2).copied()?;
     let lower = sorted.get((sorted.len() - 1) / 2).copied()?;
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_an_even_number_lies_between_the_middle_two() {
+    fn median_handles_empty_odd_and_even_lengths() {
         assert_eq!(median(&[]), None);
         assert_eq!(median(&[3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&[4.0, 1.0, 2.0, 3.0]), Some(2.5));

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ::sim::campaign::{Campaign, Report, StopAt};
-use ::sim::{Seeds, Shrunk, Topology, Trace};
+use ::sim::{MinimalFailure, Seeds, Topology, Trace};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use comfy_table::Table;
@@ -30,8 +30,8 @@ pub struct SimArgs {
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     pub first_seed: u64,
     /// Topology to simulate.
-    #[arg(long, value_enum, default_value_t = Clusters::All)]
-    pub topology: Clusters,
+    #[arg(long, value_enum, default_value_t = TopologyChoice::All)]
+    pub topology: TopologyChoice,
     /// Print the event trace of the first run.
     #[arg(long)]
     pub trace: bool,
@@ -42,7 +42,7 @@ pub struct SimArgs {
 
 /// Simulated cluster topology.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum Clusters {
+pub enum TopologyChoice {
     /// Two nodes and a witness.
     PairWitness,
     /// Two nodes without a witness; a quorum needs both.
@@ -57,7 +57,7 @@ pub enum Clusters {
     All,
 }
 
-impl Clusters {
+impl TopologyChoice {
     fn topologies(self) -> Vec<Topology> {
         match self {
             Self::PairWitness => vec![Topology::PairWitness],
@@ -70,7 +70,7 @@ impl Clusters {
     }
 }
 
-/// Tries it.
+/// Runs the simulations and prints the results. Fails if an invariant was violated.
 pub fn run(args: &SimArgs) -> ExitCode {
     match try_run(args) {
         Ok(true) => ExitCode::SUCCESS,
@@ -88,7 +88,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
     let topologies = args.topology.topologies();
     if args.trace {
         for topology in &topologies {
-            let run = ::sim::run(*topology, seeds.first(), Trace::kept());
+            let run = ::sim::run(*topology, seeds.first(), Trace::recording());
             print!(
                 "{topology}, seed {}\n{}",
                 seeds.first(),
@@ -159,7 +159,7 @@ fn print(report: &Report, seconds: f64) {
     }
 }
 
-/// Of the first failure alone: it takes some dozen runs.
+/// Prints a minimal fault list for the first failure only, since shrinking takes dozens of runs.
 fn print_shrunk(report: &Report, topologies: &[Topology]) {
     let shrunk = report.failures.first().and_then(|first| {
         let topology = topologies.iter().find(|it| it.name() == first.topology)?;
@@ -167,15 +167,15 @@ fn print_shrunk(report: &Report, topologies: &[Topology]) {
     });
     if let Some((
         seed,
-        Shrunk {
+        MinimalFailure {
             faults,
-            of,
+            original_count,
             violation,
         },
     )) = shrunk
     {
         println!(
-            "seed {seed} needs {} of its {of} faults for {violation}",
+            "seed {seed} needs {} of its {original_count} faults for {violation}",
             faults.len()
         );
         for (at, fault) in faults {
@@ -191,31 +191,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_campaign_of_no_runs_is_refused_instead_of_passed() {
+    fn zero_seeds_is_rejected() {
         let command = SimArgs::augment_args(Command::new("sim"));
-        let asked = |seeds| {
+        let parse = |seeds| {
             command
                 .clone()
                 .try_get_matches_from(["sim", "--seeds", seeds])
         };
-        let refused = asked("0").unwrap_err().to_string();
+        let refused = parse("0").unwrap_err().to_string();
         assert!(
             refused.contains("'0' for '--seeds <N>'") && refused.contains("1.."),
             "{refused}"
         );
-        assert!(asked("1").is_ok());
+        assert!(parse("1").is_ok());
     }
 
     #[test]
-    fn seeds_beyond_the_last_one_are_refused_before_anything_runs() {
-        let asked = SimArgs {
+    fn overflowing_seed_range_is_rejected_before_any_run() {
+        let args = SimArgs {
             seeds: 2,
             first_seed: u64::MAX,
-            topology: Clusters::Pair,
+            topology: TopologyChoice::Pair,
             trace: true,
             json: false,
         };
-        let refused = try_run(&asked).unwrap_err().to_string();
+        let refused = try_run(&args).unwrap_err().to_string();
         assert!(refused.starts_with("2 seeds from"), "{refused}");
     }
 }

@@ -1,15 +1,15 @@
 //! Measures CPU steal time, which lengthens any outage measured on a virtual machine.
 
-/// Of all processors, or of one, since the machine started, by `proc_stat(5)`.
+/// Total and stolen CPU ticks since boot, for one CPU or all, from `proc_stat(5)`.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct Ticks {
+pub(super) struct CpuTicks {
     all: u64,
     stolen: u64,
 }
 
-impl Ticks {
+impl CpuTicks {
     pub(super) fn now() -> Option<Self> {
-        Self::of(&std::fs::read_to_string("/proc/stat").ok()?)
+        Self::parse(&std::fs::read_to_string("/proc/stat").ok()?)
     }
 
     pub(super) fn of_core(core: usize) -> Option<Self> {
@@ -17,24 +17,24 @@ impl Ticks {
             std::fs::read_to_string("/proc/stat").ok()?,
             format!("cpu{core} "),
         );
-        Self::of(stat.lines().find(|line| line.starts_with(&name))?)
+        Self::parse(stat.lines().find(|line| line.starts_with(&name))?)
     }
 
-    /// Adds those between two readings.
+    /// Adds the ticks that elapsed between the readings `before` and `after`.
     pub(super) const fn add_between(&mut self, before: Self, after: Self) {
         self.all += after.all.saturating_sub(before.all);
         self.stolen += after.stolen.saturating_sub(before.stolen);
     }
 
-    /// From 0 to 1.
-    pub(super) fn share_stolen(self) -> f64 {
+    /// The fraction of CPU time that was stolen, from 0 to 1.
+    pub(super) fn stolen_fraction(self) -> f64 {
         let [stolen, all] =
             [self.stolen, self.all].map(|it| f64::from(u32::try_from(it).unwrap_or(u32::MAX)));
         stolen / all.max(1.0)
     }
 
-    /// Says so if it was enough since `before` to be the cause of `effects`.
-    pub(super) fn tell_since(before: Option<Self>, effects: &str) {
+    /// Prints a warning that steal time may explain `effects`, if it was at least 2 % since `before`.
+    pub(super) fn warn_if_stolen_since(before: Option<Self>, effects: &str) {
         if let Some(stolen @ 2..) = before.and_then(Self::percent_stolen_since) {
             println!(
                 "\nCPU steal time on this virtual machine was {stolen} %: {effects} may be caused by it."
@@ -47,8 +47,9 @@ impl Ticks {
         (now.stolen.checked_sub(self.stolen)? * 100).checked_div(now.all.checked_sub(self.all)?)
     }
 
-    /// The eighth figure is the stolen time; those after it are counted in the first two already.
-    fn of(stat: &str) -> Option<Self> {
+    /// Parses a `cpu` line of `/proc/stat`. The eighth field is steal time; the guest fields after it are already
+    /// included in the first two.
+    fn parse(stat: &str) -> Option<Self> {
         let figures = stat.split_whitespace().skip(1).take(8);
         let figures: Vec<u64> = figures.map_while(|word| word.parse().ok()).collect();
         Some(Self {
@@ -63,22 +64,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_is_of_the_spans_that_were_added() {
-        let at = |all, stolen| Ticks { all, stolen };
-        let mut sum = Ticks::default();
-        assert!(sum.share_stolen() < 1e-9);
+    fn stolen_fraction_covers_only_added_intervals() {
+        let at = |all, stolen| CpuTicks { all, stolen };
+        let mut sum = CpuTicks::default();
+        assert!(sum.stolen_fraction() < 1e-9);
         sum.add_between(at(100, 50), at(110, 51));
         sum.add_between(at(200, 90), at(230, 99));
-        assert!((sum.share_stolen() - 0.25).abs() < 1e-9);
+        assert!((sum.stolen_fraction() - 0.25).abs() < 1e-9);
     }
 
     #[test]
-    fn guests_are_not_counted_twice_and_a_kernel_may_know_of_no_theft() {
+    fn parse_ignores_guest_time_and_requires_the_steal_field() {
         let (all, stolen) = (36, 8);
         assert_eq!(
-            Ticks::of("cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1"),
-            Some(Ticks { all, stolen })
+            CpuTicks::parse("cpu  1 2 3 4 5 6 7 8 9 10\ncpu0 1"),
+            Some(CpuTicks { all, stolen })
         );
-        assert_eq!(Ticks::of("cpu  1 2 3 4\ncpu0 1 2 3 4"), None);
+        assert_eq!(CpuTicks::parse("cpu  1 2 3 4\ncpu0 1 2 3 4"), None);
     }
 }

@@ -18,14 +18,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::failover::Implementation;
-use super::pair::{Copies, Pair};
-use super::peer::{self, Peer};
-use super::report::{Case, object};
-use super::steal::Ticks;
+use super::pair::{Pair, SessionCounts};
+use super::peer::{self, KeepalivedPair};
+use super::report::{BenchCase, json_report};
+use super::steal::CpuTicks;
 use lab::demo::testbed::Testbed;
-use lab::failure::Audience;
-use lab::host::{Host, Unknown};
-use lab::load::{ECHO, Load};
+use lab::failure::OutputFormat;
+use lab::host::{Host, UnknownUnicast};
+use lab::load::{ECHO_PORT, Load};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::sys::on_one_core;
@@ -34,17 +34,17 @@ use lab::topology::{PairWitness, SiteOptions};
 use lab::traffic::tap::{Tap, TapCounts};
 use lab::traffic::{TcpOptions, UdpProbe, unix_nanos};
 
-/// Calm before each switchover.
-const CALM: Duration = Duration::from_millis(500);
-/// Between two datagrams of the probe: ten thousand a second.
-const PACE: Duration = Duration::from_micros(100);
-/// Between two blocks of a TCP connection, or longer where the probe leaves too little of the core.
-const EXCHANGE: Duration = Duration::from_millis(500);
+/// Pause before each switchover.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// Interval between UDP probe datagrams: 10,000 per second.
+const PROBE_INTERVAL: Duration = Duration::from_micros(100);
+/// Minimum interval between data blocks on each TCP connection. Longer if the probe leaves too little CPU time.
+const TCP_EXCHANGE_INTERVAL: Duration = Duration::from_millis(500);
 /// Datagrams that are answered later than this count as lost.
-const GRACE: Duration = Duration::from_millis(250);
-/// For nodes to find that their devices have changed: they ask once a second. Flows go over to the fast path then, and overtake
-/// what still waits for a session processor, which is no switchover's doing.
-const NOTICED: Duration = Duration::from_secs(2);
+const REPLY_GRACE_PERIOD: Duration = Duration::from_millis(250);
+/// Time for the nodes to detect changed devices, which they poll once per second. Flows then move to the fast path and
+/// overtake queued packets, which must not be counted as reordering by a switchover.
+const DEVICE_CHANGE_DELAY: Duration = Duration::from_secs(2);
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
@@ -80,31 +80,31 @@ pub struct SwitchoverArgs {
     pub only: Option<Implementation>,
 }
 
-/// What one switchover cost.
+/// The packet loss, reordering and TCP impact of one switchover.
 #[derive(Clone, Copy, Debug, Serialize)]
-struct Cost {
+struct SwitchoverImpact {
     sent: u64,
     lost: u64,
-    /// Anywhere between the probe's two sockets.
+    /// Probe datagrams that were reordered anywhere between the probe's two sockets.
     overtaken: u64,
     in_routers: TapCounts,
     longest_gap_ms: f64,
     tcp_before: u64,
     tcp_after: u64,
-    /// Segments that client and server sent again.
+    /// TCP segments that the client and server retransmitted.
     tcp_resent: u64,
 }
 
-impl Cost {
-    const fn is_nothing(&self) -> bool {
-        // Each passes twice. A tap that has missed many would prove nothing.
+impl SwitchoverImpact {
+    const fn is_hitless(&self) -> bool {
+        // Each datagram passes the tap twice. If the tap missed many, its reorder count means nothing.
         let is_watched = self.in_routers.passed >= self.sent * 2;
         let is_in_order = is_watched && self.in_routers.reordered == 0;
         self.lost == 0 && is_in_order && self.tcp_after >= self.tcp_before
     }
 }
 
-impl fmt::Display for Cost {
+impl fmt::Display for SwitchoverImpact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -120,20 +120,20 @@ impl fmt::Display for Cost {
     }
 }
 
-/// Runs the comparison; to be called before the process starts any thread.
+/// Runs the switchover benchmark. Must be called before the process starts any thread.
 pub fn run(args: &SwitchoverArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
-        return audience.told(&missing.to_string(), super::MISSING);
+        return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
 }
 
 fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), Ticks::now());
+    let (progress, before) = (Progress::new(clock), CpuTicks::now());
     let interval = args.advertisement_interval;
     let (mut ours, mut theirs) = Default::default();
     if args.only != Some(Implementation::Peer) {
@@ -142,16 +142,17 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             advertisement_ms: interval,
             ..SiteOptions::default()
         };
-        let mut pair = Testbed::build_with(Unknown::Block, sandbox, options, clock, &progress)?;
-        ours = in_both_families(&mut pair, args, clock, &progress).context("Tandem")?;
+        let mut pair =
+            Testbed::build_with(UnknownUnicast::Block, sandbox, options, clock, &progress)?;
+        ours = measure_both_families(&mut pair, args, clock, &progress).context("Tandem")?;
     }
     if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
-        let mut pair = Peer::build(Unknown::Block, sandbox, interval, 0, clock)?;
-        theirs = in_both_families(&mut pair, args, clock, &progress).context(peer::NAME)?;
+        let mut pair = KeepalivedPair::build(UnknownUnicast::Block, sandbox, interval, 0, clock)?;
+        theirs = measure_both_families(&mut pair, args, clock, &progress).context(peer::NAME)?;
     }
     progress.end();
-    Ticks::tell_since(before, "gaps, and packets that wait in the old node,");
+    CpuTicks::warn_if_stolen_since(before, "gaps, and packets that wait in the old node,");
     println!("\n{}", table([("Tandem", &ours), (peer::NAME, &theirs)]));
     let (ours, theirs) = (ours.concat(), theirs.concat());
     let case = verdict(&ours, &theirs);
@@ -161,27 +162,30 @@ fn compare(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     }
     let pass = case.pass.unwrap_or(true);
     if args.json {
-        println!("{}", object("switchover", "packets", &[case], &Value::Null));
+        println!(
+            "{}",
+            json_report("switchover", "packets", &[case], &Value::Null)
+        );
     }
     Ok(pass)
 }
 
-/// With a probe of IPv4, then with one of IPv6.
-fn in_both_families(
+/// Measures switchovers with an IPv4 probe, then with an IPv6 probe.
+fn measure_both_families(
     pair: &mut impl Pair,
     args: &SwitchoverArgs,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<[Vec<Cost>; 2]> {
-    pair.wait_until_ready(Copies::default(), progress)?;
-    // As network cards do it: known sessions stay in the kernel.
-    pair.network().take_redirected()?;
-    std::thread::sleep(NOTICED);
+) -> anyhow::Result<[Vec<SwitchoverImpact>; 2]> {
+    pair.wait_until_ready(SessionCounts::default(), progress)?;
+    // Let the links accept XDP redirects, as real NICs do, so that offloaded sessions stay in the kernel.
+    pair.network().enable_xdp_redirect()?;
+    std::thread::sleep(DEVICE_CHANGE_DELAY);
     let options = TcpOptions {
-        interval: EXCHANGE,
-        ..TcpOptions::new((SERVER, ECHO).into(), args.connections)
+        interval: TCP_EXCHANGE_INTERVAL,
+        ..TcpOptions::new((SERVER, ECHO_PORT).into(), args.connections)
     };
-    let load = on_one_core(|| Load::with(pair.network(), options, clock, progress))??;
+    let load = on_one_core(|| Load::start_with(pair.network(), options, clock, progress))??;
     let mut by = |server| measure(pair, (&load, server), args.rounds, clock, progress);
     Ok([by(SERVER.into())?, by(SERVER_V6.into())?])
 }
@@ -192,37 +196,38 @@ fn measure(
     rounds: u8,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<Cost>> {
+) -> anyhow::Result<Vec<SwitchoverImpact>> {
     let client = &pair.network().client;
-    let probe = on_one_core(|| UdpProbe::start(client, (server, ECHO).into(), PACE))??;
+    let probe =
+        on_one_core(|| UdpProbe::start(client, (server, ECHO_PORT).into(), PROBE_INTERVAL))??;
     let tap = Tap::start(pair.network(), &probe)?;
     let mut costs = Vec::new();
     for number in 1..=rounds {
         let before = load.tcp.report();
-        let copies = Copies {
+        let copies = SessionCounts {
             tcp: u32::try_from(before.alive).unwrap_or(u32::MAX),
-            crowd: 0,
+            background: 0,
         };
         let active = pair.wait_until_ready(copies, progress)?;
-        std::thread::sleep(CALM);
-        let resent = resent_segments(pair.network())?;
-        let passage = tap.passage();
-        let (begun, overtaken) = (unix_nanos(), probe.timeline().overtaken());
+        std::thread::sleep(SETTLE_TIME);
+        let resent = retransmitted_segments(pair.network())?;
+        let passage = tap.counts();
+        let (started, overtaken) = (unix_nanos(), probe.timeline().reordered());
         pair.hand_over(active)?;
-        load.tcp.demand_proof();
-        let after = load.watch(clock, progress, || pair.check_running())?;
+        load.tcp.start_liveness_check();
+        let after = load.wait_until_resumed(clock, progress, || pair.check_running())?;
         let until = unix_nanos();
-        std::thread::sleep(GRACE);
-        let seen = probe.timeline().window(begun, until);
-        let cost = Cost {
+        std::thread::sleep(REPLY_GRACE_PERIOD);
+        let seen = probe.timeline().window(started, until);
+        let cost = SwitchoverImpact {
             sent: seen.sent,
             lost: seen.lost,
-            in_routers: tap.passage().since(passage),
-            overtaken: probe.timeline().overtaken() - overtaken,
+            in_routers: tap.counts().since(passage),
+            overtaken: probe.timeline().reordered() - overtaken,
             longest_gap_ms: seen.longest_gap_ms,
             tcp_before: before.alive,
-            tcp_after: load.tcp.proven().min(after.alive),
-            tcp_resent: resent_segments(pair.network())? - resent,
+            tcp_after: load.tcp.confirmed_alive().min(after.alive),
+            tcp_resent: retransmitted_segments(pair.network())? - resent,
         };
         let name = active.name();
         progress.step(&format!("round {number}, away from router {name}: {cost}"));
@@ -232,8 +237,8 @@ fn measure(
     Ok(costs)
 }
 
-/// By the kernels of client and server, since they began.
-fn resent_segments(network: &PairWitness) -> anyhow::Result<u64> {
+/// The total TCP segments that the client and server kernels have retransmitted.
+fn retransmitted_segments(network: &PairWitness) -> anyhow::Result<u64> {
     let of = |host: &Host| {
         let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/snmp"))??;
         let mut rows = table.lines().filter(|row| row.starts_with("Tcp:"));
@@ -250,27 +255,27 @@ fn resent_segments(network: &PairWitness) -> anyhow::Result<u64> {
     Ok(of(&network.client)? + of(&network.server)?)
 }
 
-fn verdict(ours: &[Cost], theirs: &[Cost]) -> Case {
-    let lost = |costs: &[Cost]| {
+fn verdict(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> BenchCase {
+    let lost = |costs: &[SwitchoverImpact]| {
         let lost: u64 = costs.iter().map(|cost| cost.lost).sum();
         let lost = f64::from(u32::try_from(lost).unwrap_or(u32::MAX));
         (!costs.is_empty()).then_some(lost)
     };
-    Case {
+    BenchCase {
         name: "planned switchovers, 10 000 packets a second".to_owned(),
         ours: lost(ours),
         peer: lost(theirs),
         peer_name: peer::NAME.to_owned(),
-        // Of nothing.
+        // A ratio is meaningless when the expected loss is zero.
         ratio: None,
         bar: "no packet of ours is lost or reordered by a router, and no TCP connection dies"
             .to_owned(),
-        pass: (!ours.is_empty()).then(|| ours.iter().all(Cost::is_nothing)),
+        pass: (!ours.is_empty()).then(|| ours.iter().all(SwitchoverImpact::is_hitless)),
         details: json!({ "statistic": "packets lost in all rounds", "ours": ours, "peer": theirs }),
     }
 }
 
-fn table(sides: [(&str, &[Vec<Cost>; 2]); 2]) -> Table {
+fn table(sides: [(&str, &[Vec<SwitchoverImpact>; 2]); 2]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -287,7 +292,7 @@ fn table(sides: [(&str, &[Vec<Cost>; 2]); 2]) -> Table {
         [(format!("{name}, IPv4"), v4), (format!("{name}, IPv6"), v6)]
     });
     for (name, costs) in rows.filter(|(_, costs)| !costs.is_empty()) {
-        let sum = |figure: fn(&Cost) -> u64| costs.iter().map(figure).sum::<u64>();
+        let sum = |figure: fn(&SwitchoverImpact) -> u64| costs.iter().map(figure).sum::<u64>();
         let clean = costs.iter().filter(|cost| cost.lost == 0).count();
         let gaps = costs.iter().map(|cost| cost.longest_gap_ms);
         table.add_row([
@@ -313,7 +318,7 @@ fn table(sides: [(&str, &[Vec<Cost>; 2]); 2]) -> Table {
 mod tests {
     use super::*;
 
-    const CLEAN: Cost = Cost {
+    const CLEAN: SwitchoverImpact = SwitchoverImpact {
         sent: 100,
         lost: 0,
         overtaken: 7,
@@ -329,9 +334,9 @@ mod tests {
     };
 
     #[test]
-    fn one_packet_or_one_connection_misses_the_bar() {
+    fn one_lost_or_reordered_packet_or_dead_connection_fails_the_target() {
         assert_eq!(verdict(&[CLEAN], &[]).pass, Some(true));
-        let seen = |passed, reordered| Cost {
+        let seen = |passed, reordered| SwitchoverImpact {
             in_routers: TapCounts {
                 passed,
                 reordered,
@@ -342,8 +347,8 @@ mod tests {
         let spoilt = [
             seen(200, 1),
             seen(150, 0),
-            Cost { lost: 1, ..CLEAN },
-            Cost {
+            SwitchoverImpact { lost: 1, ..CLEAN },
+            SwitchoverImpact {
                 tcp_after: 199,
                 ..CLEAN
             },

@@ -9,23 +9,23 @@ use clap::Args;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::failover::trial::{Cost, Trial, all_survived, measure, outages, table};
+use super::failover::trial::{RoundResult, Trial, all_survived, measure, outages, table};
 use super::failover::{Implementation, Scenario};
-use super::peer::{self, Peer};
-use super::replication::most_connections;
-use super::report::{self, Case, Layout, median, object};
+use super::peer::{self, KeepalivedPair};
+use super::replication::max_connections;
+use super::report::{self, BenchCase, Layout, json_report, median};
 use lab::demo::testbed::Testbed;
-use lab::failure::Audience;
-use lab::host::Unknown;
+use lab::failure::OutputFormat;
+use lab::host::UnknownUnicast;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SiteOptions;
 
-/// Interval of advertisements, for everybody.
+/// The VRRP advertisement interval of both Tandem and keepalived.
 const ADVERTISEMENT_MS: u16 = 10;
-/// Connections beside which all others are measured.
-const FEW: u32 = 200;
-/// By how much an outage may be longer with a full table.
+/// The number of connections in the small-table run that the other runs are compared with.
+const BASELINE_CONNECTIONS: u32 = 200;
+/// How much longer an outage may be with a full table than with a small one.
 const TOLERANCE_MS: f64 = 20.0;
 
 /// Benchmark options.
@@ -64,15 +64,15 @@ pub struct TakeoverArgs {
     pub only: Option<Implementation>,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark of failover at scale. Must be called before the process starts any thread.
 pub fn run(args: &TakeoverArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
-        return audience.told(&missing.to_string(), super::MISSING);
+        return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
 }
 
 fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
@@ -81,47 +81,53 @@ fn compare(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let few = Trial {
         scenario: Scenario::Node,
         rounds: args.rounds,
-        connections: FEW,
-        crowd: 0,
+        connections: BASELINE_CONNECTIONS,
+        background_sessions: 0,
         at_scale: true,
         seed: 0,
         interval: Duration::from_millis(ADVERTISEMENT_MS.into()),
     };
-    let many = |crowd| Trial {
+    let many = |background_sessions| Trial {
         connections: args.connections,
-        crowd,
+        background_sessions,
         ..few
     };
     let mut costs = [const { Vec::new() }; 4];
     let [ours_few, ours_busy, ours_many, peers] = &mut costs;
     if args.only != Some(Implementation::Ours) {
-        // Before anything is measured in vain.
-        check_room(args)?;
+        // Check the conntrack limit first, so that no measurement is wasted.
+        check_conntrack_limit(args)?;
     }
     if args.only != Some(Implementation::Peer) {
-        *ours_few = ours(few, sandbox, clock, &progress)?;
-        // Tells what the connections cost from what the table does.
-        *ours_busy = ours(many(0), sandbox, clock, &progress)?;
-        *ours_many = ours(many(args.sessions), sandbox, clock, &progress)?;
+        *ours_few = measure_tandem(few, sandbox, clock, &progress)?;
+        // A run with the connections only separates their cost from that of the large table.
+        *ours_busy = measure_tandem(many(0), sandbox, clock, &progress)?;
+        *ours_many = measure_tandem(many(args.sessions), sandbox, clock, &progress)?;
     }
     if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
-        let crowd = args.peer_sessions;
-        let mut pair = Peer::build(Unknown::Block, sandbox, ADVERTISEMENT_MS, crowd, clock)?;
+        let background_sessions = args.peer_sessions;
+        let mut pair = KeepalivedPair::build(
+            UnknownUnicast::Block,
+            sandbox,
+            ADVERTISEMENT_MS,
+            background_sessions,
+            clock,
+        )?;
         let once = Trial {
             rounds: 1,
-            ..many(crowd)
+            ..many(background_sessions)
         };
         *peers = measure(&mut pair, once, clock, &progress).context(peer::NAME)?;
     }
     progress.end();
-    Ok(told(args, &costs))
+    Ok(print_results(args, &costs))
 }
 
-/// Prints everything; whether the bars are met, or were not judged.
-fn told(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<Cost>; 4]) -> bool {
+/// Prints the results. Returns true if the targets are met or Tandem was not measured.
+fn print_results(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<RoundResult>; 4]) -> bool {
     args.table.print(table(&[
-        (format!("Tandem, {FEW} sessions"), few),
+        (format!("Tandem, {BASELINE_CONNECTIONS} sessions"), few),
         (format!("Tandem, {} sessions", args.connections), busy),
         (format!("Tandem, {} sessions", args.sessions), many),
         (
@@ -131,27 +137,27 @@ fn told(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<Cost>; 4]) -> bool 
     ]));
     let cases = [
         verdict(args, few, many, peers),
-        stalls([few, busy, many, peers]),
+        tcp_stall_case([few, busy, many, peers]),
     ];
-    let passed = many.is_empty() || report::verdict(&cases);
+    let passed = many.is_empty() || report::print_verdicts(&cases);
     if args.json {
         println!(
             "{}",
-            object("takeover-at-scale", "ms", &cases, &Value::Null)
+            json_report("takeover-at-scale", "ms", &cases, &Value::Null)
         );
     }
     passed
 }
 
-fn ours(
+fn measure_tandem(
     trial: Trial,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<Cost>> {
+) -> anyhow::Result<Vec<RoundResult>> {
     progress.step(&format!(
         "Tandem, {} sessions",
-        trial.crowd.max(trial.connections)
+        trial.background_sessions.max(trial.connections)
     ));
     let options = SiteOptions {
         advertisement_ms: ADVERTISEMENT_MS,
@@ -161,8 +167,8 @@ fn ours(
     measure(&mut pair, trial, clock, progress).context("Tandem")
 }
 
-fn check_room(args: &TakeoverArgs) -> anyhow::Result<()> {
-    let most = most_connections()?;
+fn check_conntrack_limit(args: &TakeoverArgs) -> anyhow::Result<()> {
+    let most = max_connections()?;
     let needed = u64::from(args.peer_sessions) + 2 * u64::from(args.connections);
     ensure!(
         needed <= most,
@@ -173,16 +179,21 @@ fn check_room(args: &TakeoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn verdict(args: &TakeoverArgs, few: &[Cost], many: &[Cost], peers: &[Cost]) -> Case {
+fn verdict(
+    args: &TakeoverArgs,
+    few: &[RoundResult],
+    many: &[RoundResult],
+    peers: &[RoundResult],
+) -> BenchCase {
     let [base, ours, theirs] = [few, many, peers].map(|costs| median(&outages(costs)));
-    Case {
+    BenchCase {
         name: format!("node failure with {} sessions", args.sessions),
         ours,
         peer: theirs,
         peer_name: peer::NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "an outage at most {TOLERANCE_MS} ms longer than with {FEW}, and all {} TCP connections survive",
+            "an outage at most {TOLERANCE_MS} ms longer than with {BASELINE_CONNECTIONS}, and all {} TCP connections survive",
             args.connections
         ),
         pass: base
@@ -196,19 +207,20 @@ fn verdict(args: &TakeoverArgs, few: &[Cost], many: &[Cost], peers: &[Cost]) -> 
     }
 }
 
-fn stalls(costs: [&[Cost]; 4]) -> Case {
-    let stall = |cost: &Cost| f64::from(u32::try_from(cost.tcp_stall_ms).unwrap_or(u32::MAX));
+fn tcp_stall_case(costs: [&[RoundResult]; 4]) -> BenchCase {
+    let stall =
+        |cost: &RoundResult| f64::from(u32::try_from(cost.tcp_stall_ms).unwrap_or(u32::MAX));
     let [base, busy, ours, theirs] =
         costs.map(|costs| median(&costs.iter().map(stall).collect::<Vec<_>>()));
     let [few, many] = [base, ours].map(Option::unwrap_or_default);
-    Case {
+    BenchCase {
         name: "longest TCP stall of a failure, median".to_owned(),
         ours,
         peer: theirs,
         peer_name: peer::NAME.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "{many:.0} ms, and {few:.0} ms with {FEW} sessions (target {TOLERANCE_MS} ms more)"
+            "{many:.0} ms, and {few:.0} ms with {BASELINE_CONNECTIONS} sessions (target {TOLERANCE_MS} ms more)"
         ),
         pass: base
             .zip(ours)

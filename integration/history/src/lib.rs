@@ -16,8 +16,10 @@ mod record;
 mod register;
 mod violation;
 
-pub use linearize::{Call, Model, Stuck, linearize};
-pub use record::{Answer, Commit, End, History, Moment, Read, Source, Summary, Version};
+pub use linearize::{Call, Model, NotLinearizable, linearize};
+pub use record::{
+    Commit, CommitReply, FinalVersion, History, Moment, Read, ReadSource, Summary, Version,
+};
 pub use register::{Operation, Register};
 pub use violation::Violation;
 

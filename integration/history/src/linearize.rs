@@ -8,90 +8,91 @@ use std::collections::BTreeSet;
 
 use crate::record::Moment;
 
-/// Something that is said to happen in one moment.
+/// The sequential specification of an object whose operations take effect atomically.
 pub trait Model {
-    /// What calls change.
+    /// The state that operations modify.
     type State: Clone + Ord;
-    /// What is asked and answered.
+    /// A request together with its observed reply.
     type Operation;
 
-    /// The state after `operation`, if in `state` it gets the answer that it got.
+    /// Returns the state after `operation`, or `None` if its reply is impossible in `state`.
     ///
-    /// An operation without an answer that has taken effect must not be possible again in any state that
-    /// follows: so the search need not remember which of them have.
+    /// An operation without a reply must not be applicable again once it has taken effect, because the search does not
+    /// track which of them have been applied.
     fn step(&self, state: &Self::State, operation: &Self::Operation) -> Option<Self::State>;
 }
 
-/// One call.
+/// One client call in a history, with its invocation and response times.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Call<O> {
-    /// When it was asked.
-    pub asked: Moment,
-    /// When it was answered, if it was.
-    pub answered: Option<Moment>,
-    /// What, and with which answer.
+    /// When the client sent the request.
+    pub invoked_at: Moment,
+    /// When the client received the reply, or `None` if it received none.
+    pub replied_at: Option<Moment>,
+    /// The request and its reply.
     pub operation: O,
 }
 
-/// No order explains the answers.
+/// The result of a failed search: no order of the calls is consistent with their replies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Stuck<S> {
-    /// Most answers that an order can explain from the beginning.
-    pub explained: usize,
-    /// Answers in all.
-    pub of: usize,
-    /// The state after those.
+pub struct NotLinearizable<S> {
+    /// The length of the longest linearizable prefix, counting only calls with a reply.
+    pub linearized: usize,
+    /// The total number of calls with a reply.
+    pub total: usize,
+    /// The model's state after the longest linearizable prefix.
     pub state: S,
-    /// The call, by its place, that had to take effect then and cannot.
+    /// The index of the call that had to take effect next but could not.
     pub call: Option<usize>,
 }
 
-/// How far an order has come: every answered call before `low` has taken effect, and those `ahead`.
+/// A partial linearization: the completed calls before index `low` and those in `ahead` have taken effect.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-struct Point<S> {
+struct SearchState<S> {
     low: usize,
     ahead: BTreeSet<usize>,
     state: S,
 }
 
-/// Calls by their places: answered ones in the order in which they were asked, and the others.
+/// The input of the search: completed calls with their original indexes, sorted by invocation time, and calls without a
+/// reply.
 struct Search<'a, M: Model> {
     model: &'a M,
     answered: Vec<(usize, Moment, &'a Call<M::Operation>)>,
     unanswered: Vec<&'a Call<M::Operation>>,
 }
 
-/// Looks for an order that begins with `first`.
+/// Searches for a linearization of `calls`, starting from the state `first`.
 pub fn linearize<M: Model>(
     model: &M,
     first: M::State,
     calls: &[Call<M::Operation>],
-) -> Result<(), Stuck<M::State>> {
+) -> Result<(), NotLinearizable<M::State>> {
     let mut search = Search {
         model,
         answered: Vec::new(),
         unanswered: Vec::new(),
     };
-    for (place, call) in calls.iter().enumerate() {
-        match call.answered {
-            Some(answered) => search.answered.push((place, answered, call)),
+    for (index, call) in calls.iter().enumerate() {
+        match call.replied_at {
+            Some(answered) => search.answered.push((index, answered, call)),
             None => search.unanswered.push(call),
         }
     }
-    search.answered.sort_by_key(|(_, _, call)| call.asked);
-    let begin = Point {
+    search.answered.sort_by_key(|(_, _, call)| call.invoked_at);
+    let initial = SearchState {
         low: 0,
         ahead: BTreeSet::new(),
         state: first,
     };
-    let mut furthest = begin.clone();
-    let mut seen = BTreeSet::from([begin.clone()]);
-    let mut waiting = vec![begin];
+    let mut furthest = initial.clone();
+    let mut seen = BTreeSet::from([initial.clone()]);
+    let mut waiting = vec![initial];
     while let Some(point) = waiting.pop() {
         if point.low == search.answered.len() {
             return Ok(());
         }
-        if point.explained() > furthest.explained() {
+        if point.linearized_count() > furthest.linearized_count() {
             furthest = point.clone();
         }
         for next in search.successors(&point) {
@@ -100,47 +101,46 @@ pub fn linearize<M: Model>(
             }
         }
     }
-    Err(Stuck {
-        explained: furthest.explained(),
-        of: search.answered.len(),
-        call: search.most_urgent(&furthest),
+    Err(NotLinearizable {
+        linearized: furthest.linearized_count(),
+        total: search.answered.len(),
+        call: search.earliest_unapplied(&furthest),
         state: furthest.state,
     })
 }
 
-impl<S> Point<S> {
-    fn explained(&self) -> usize {
+impl<S> SearchState<S> {
+    fn linearized_count(&self) -> usize {
         self.low + self.ahead.len()
     }
 }
 
 impl<M: Model> Search<'_, M> {
-    /// Where the order may go on.
-    fn successors(&self, point: &Point<M::State>) -> Vec<Point<M::State>> {
-        let (due, candidates) = self.due(point);
+    /// The search states reachable from `point` by applying one more call.
+    fn successors(&self, point: &SearchState<M::State>) -> Vec<SearchState<M::State>> {
+        let (due, candidates) = self.next_candidates(point);
         let mut successors = Vec::new();
-        for place in candidates {
-            let Some((_, _, call)) = self.answered.get(place) else {
+        for index in candidates {
+            let Some((_, _, call)) = self.answered.get(index) else {
                 continue;
             };
             let Some(state) = self.model.step(&point.state, &call.operation) else {
                 continue;
             };
             let unchanged = state == point.state;
-            let next = self.done(point, place, state);
+            let next = self.after_applying(point, index, state);
             if unchanged {
-                // It may take effect now, nothing else depends on it, and later it only would be in the
-                // way: no other order can do what this one cannot.
+                // A call that leaves the state unchanged can be applied greedily: delaying it enables no other order.
                 return vec![next];
             }
             successors.push(next);
         }
         for call in &self.unanswered {
-            if due.is_some_and(|due| call.asked > due) {
+            if due.is_some_and(|due| call.invoked_at > due) {
                 continue;
             }
             if let Some(state) = self.model.step(&point.state, &call.operation) {
-                successors.push(Point {
+                successors.push(SearchState {
                     state,
                     ..point.clone()
                 });
@@ -149,47 +149,51 @@ impl<M: Model> Search<'_, M> {
         successors
     }
 
-    /// The earliest answer of a call that has not taken effect, and the calls that were asked before it.
-    fn due(&self, point: &Point<M::State>) -> (Option<Moment>, Vec<usize>) {
+    /// Returns the earliest reply time of the calls not yet applied, and the indexes of those invoked before that time.
+    fn next_candidates(&self, point: &SearchState<M::State>) -> (Option<Moment>, Vec<usize>) {
         let mut due: Option<Moment> = None;
         let mut candidates = Vec::new();
-        for (place, (_, answered, call)) in self.answered.iter().enumerate().skip(point.low) {
-            // Who comes later in this row was asked later still, and answered later than that: so the
-            // earliest answer is known here, and nobody before this place was asked after it. Calls
-            // that touch overlap.
-            if due.is_some_and(|due| call.asked > due) {
+        for (index, (_, answered, call)) in self.answered.iter().enumerate().skip(point.low) {
+            // Calls are sorted by invocation time, so no later call has an earlier reply. Calls that share an instant
+            // count as overlapping.
+            if due.is_some_and(|due| call.invoked_at > due) {
                 break;
             }
-            if !point.ahead.contains(&place) {
+            if !point.ahead.contains(&index) {
                 due = Some(due.map_or(*answered, |due| due.min(*answered)));
-                candidates.push(place);
+                candidates.push(index);
             }
         }
         (due, candidates)
     }
 
-    /// The point after the answered call at `place` has taken effect.
-    fn done(&self, point: &Point<M::State>, place: usize, state: M::State) -> Point<M::State> {
-        let mut next = Point {
+    /// The search state after the completed call at `index` has taken effect.
+    fn after_applying(
+        &self,
+        point: &SearchState<M::State>,
+        index: usize,
+        state: M::State,
+    ) -> SearchState<M::State> {
+        let mut next = SearchState {
             low: point.low,
             ahead: point.ahead.clone(),
             state,
         };
-        next.ahead.insert(place);
+        next.ahead.insert(index);
         while next.low < self.answered.len() && next.ahead.remove(&next.low) {
             next.low += 1;
         }
         next
     }
 
-    /// The call that had to take effect first of all.
-    fn most_urgent(&self, point: &Point<M::State>) -> Option<usize> {
-        let (due, candidates) = self.due(point);
-        let of = |place: &usize| self.answered.get(*place);
+    /// The original index of the unapplied call with the earliest reply.
+    fn earliest_unapplied(&self, point: &SearchState<M::State>) -> Option<usize> {
+        let (due, candidates) = self.next_candidates(point);
+        let of = |index: &usize| self.answered.get(*index);
         let urgent = candidates
             .iter()
             .filter_map(of)
             .find(|(_, at, _)| Some(*at) == due);
-        urgent.map(|(place, _, _)| *place)
+        urgent.map(|(index, _, _)| *index)
     }
 }

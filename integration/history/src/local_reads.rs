@@ -5,38 +5,38 @@
 
 use std::collections::BTreeMap;
 
-use crate::record::{Answer, History, Moment, Read, Source};
+use crate::record::{CommitReply, History, Moment, Read, ReadSource};
 use crate::violation::Violation;
 
 pub(crate) fn check(history: &History) -> Result<(), Violation> {
-    nobody_is_ahead(history)?;
-    let mut by_source: BTreeMap<Source, Vec<&Read>> = BTreeMap::new();
+    check_proposed_before_read(history)?;
+    let mut by_source: BTreeMap<ReadSource, Vec<&Read>> = BTreeMap::new();
     for read in &history.reads {
         by_source.entry(read.source).or_default().push(read);
     }
-    by_source.into_values().try_for_each(nobody_goes_back)
+    by_source.into_values().try_for_each(check_monotonic_reads)
 }
 
-/// Each version was asked for before it was read.
-fn nobody_is_ahead(history: &History) -> Result<(), Violation> {
+/// Checks that each version was proposed before it was read.
+fn check_proposed_before_read(history: &History) -> Result<(), Violation> {
     let mut proposed: BTreeMap<(u64, u64), Moment> = BTreeMap::new();
     for commit in &history.commits {
-        let revision = match commit.answer {
-            Answer::Committed(revision) => revision,
-            Answer::Unknown => commit.base.saturating_add(1),
-            Answer::Stale(_) => continue,
+        let revision = match commit.outcome {
+            CommitReply::Committed(revision) => revision,
+            CommitReply::Unknown => commit.base.saturating_add(1),
+            CommitReply::Stale(_) => continue,
         };
-        proposed.insert((revision, commit.digest), commit.asked);
+        proposed.insert((revision, commit.digest), commit.invoked_at);
     }
     for read in &history.reads {
         let version = read.version;
-        if version == history.first {
+        if version == history.initial {
             continue;
         }
         match proposed.get(&(version.revision, version.digest)) {
-            None => return Err(Violation::Invented { read: *read }),
-            Some(asked) if *asked > read.answered => {
-                return Err(Violation::Ahead {
+            None => return Err(Violation::ReadNeverProposed { read: *read }),
+            Some(asked) if *asked > read.replied_at => {
+                return Err(Violation::ReadBeforeProposal {
                     read: *read,
                     asked: *asked,
                 });
@@ -47,15 +47,15 @@ fn nobody_is_ahead(history: &History) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Of two reads of one life, one after the other, the second is not older.
-fn nobody_goes_back(mut reads: Vec<&Read>) -> Result<(), Violation> {
+/// Checks that sequential reads from one incarnation of a node never return an older revision.
+fn check_monotonic_reads(mut reads: Vec<&Read>) -> Result<(), Violation> {
     let mut answered = reads.clone();
-    answered.sort_by_key(|read| read.answered);
-    reads.sort_by_key(|read| read.asked);
+    answered.sort_by_key(|read| read.replied_at);
+    reads.sort_by_key(|read| read.invoked_at);
     let mut earlier = answered.into_iter().peekable();
     let mut highest: Option<&Read> = None;
     for read in reads {
-        while let Some(before) = earlier.next_if(|before| before.answered < read.asked) {
+        while let Some(before) = earlier.next_if(|before| before.replied_at < read.invoked_at) {
             if highest.is_none_or(|highest| highest.version.revision < before.version.revision) {
                 highest = Some(before);
             }
@@ -63,7 +63,7 @@ fn nobody_goes_back(mut reads: Vec<&Read>) -> Result<(), Violation> {
         if let Some(before) = highest
             && before.version.revision > read.version.revision
         {
-            return Err(Violation::WentBack {
+            return Err(Violation::NonMonotonicRead {
                 before: *before,
                 read: *read,
             });

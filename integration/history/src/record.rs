@@ -7,124 +7,123 @@ use crate::local_reads;
 use crate::register::{Operation, Register};
 use crate::violation::Violation;
 
-/// A moment of the one clock that all moments of a history are of, in any unit.
+/// A timestamp in any unit. All timestamps of a history come from the same clock.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Moment(pub u64);
 
-/// A configuration as its readers know it.
+/// A configuration revision and the digest of its text.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Version {
-    /// Its number.
+    /// The revision number.
     pub revision: u64,
-    /// A digest of its text: equal for equal texts only, as far as the history goes.
+    /// A digest of the configuration text, assumed to be collision-free within one history.
     pub digest: u64,
 }
 
-/// What a commit was told.
+/// The reply that a client received for a commit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Answer {
-    /// It runs under this number.
+pub enum CommitReply {
+    /// The commit succeeded and created this revision.
     Committed(u64),
-    /// Nothing was changed, because this is the newest.
+    /// The commit was refused because its base is outdated. Holds the newest revision.
     Stale(u64),
-    /// Nothing that says what became of it: it may have been done, may be done later, or never. A commit
-    /// that was surely not done has no place in a history.
+    /// The commit may have been applied, may be applied later, or never. Commits that certainly failed for other
+    /// reasons are not recorded.
     Unknown,
 }
 
 /// A commit, made on condition that `base` is still the newest.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Commit {
-    /// When it left the client.
-    pub asked: Moment,
-    /// When the client had its answer; of no meaning where that is unknown.
-    pub answered: Moment,
-    /// The revision that it builds on.
+    /// When the client sent the commit.
+    pub invoked_at: Moment,
+    /// When the client received the reply. Meaningless if the outcome is unknown.
+    pub replied_at: Moment,
+    /// The revision that the commit is based on.
     pub base: u64,
-    /// The digest of its text. No two commits of a history share one.
+    /// The digest of the committed text, unique within a history.
     pub digest: u64,
-    /// What it was told.
-    pub answer: Answer,
+    /// The reply that the client received.
+    pub outcome: CommitReply,
 }
 
-/// A node in one of its lives. A node that starts again has everything that it acknowledged on its disk, and
-/// learns only from the others how far it was agreed on: so a life may begin behind the one before.
+/// The node incarnation that served a read. A restarted node keeps its log but relearns the commit index from the other
+/// members, so its first reads may be older than those before the restart.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Source {
-    /// The node.
+pub struct ReadSource {
+    /// The node's ID.
     pub node: u8,
-    /// Which of its lives.
-    pub life: u16,
+    /// The number of the node's incarnation (process run).
+    pub incarnation: u16,
 }
 
-/// What a node said that it runs.
+/// A read of the running configuration version from one node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Read {
-    /// When the question left the client.
-    pub asked: Moment,
-    /// When the answer was there.
-    pub answered: Moment,
-    /// Who answered.
-    pub source: Source,
-    /// What it said.
+    /// When the client sent the request.
+    pub invoked_at: Moment,
+    /// When the client received the reply.
+    pub replied_at: Moment,
+    /// The node incarnation that served the read.
+    pub source: ReadSource,
+    /// The version that the node returned.
     pub version: Version,
 }
 
-/// What a node says when everything has settled: nobody asks for anything any more.
+/// The version that a node reports after all calls have ended and the cluster has converged.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct End {
-    /// The node.
+pub struct FinalVersion {
+    /// The node's ID.
     pub node: u8,
-    /// What it runs.
+    /// The node's running configuration version.
     pub version: Version,
 }
 
-/// Everything that clients saw.
+/// All commits and reads that the clients observed in one run.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct History {
-    /// What ran before the first commit.
-    pub first: Version,
-    /// All commits that may have been done, in any order.
+    /// The running version before the first commit.
+    pub initial: Version,
+    /// All commits that may have been applied, in any order.
     pub commits: Vec<Commit>,
-    /// What nodes said of themselves, in any order.
+    /// All reads of a node's running version, in any order.
     pub reads: Vec<Read>,
-    /// What anybody was told of earlier revisions, such as those that came after a stale base.
-    pub told: Vec<Version>,
-    /// Where it ended; at least one node.
-    pub end: Vec<End>,
+    /// Other versions that clients observed, such as the revisions listed after a stale base.
+    pub observed_versions: Vec<Version>,
+    /// The final version of each node; at least one entry.
+    pub final_versions: Vec<FinalVersion>,
 }
 
-/// A history that was explained, in figures.
+/// Statistics of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Summary {
     /// Commits that were acknowledged.
     pub committed: usize,
-    /// Commits that were told to be stale.
+    /// Commits that were refused as stale.
     pub stale: usize,
-    /// Commits whose outcome was never told.
+    /// Commits whose outcome the client never learned.
     pub unknown: usize,
-    /// Of those, how many were seen to have been done.
-    pub unknown_done: usize,
-    /// What nodes were asked.
+    /// Commits with an unknown outcome that were later observed to be applied.
+    pub unknown_applied: usize,
+    /// The number of reads.
     pub reads: usize,
-    /// Where it ended.
+    /// The newest revision observed.
     pub last_revision: u64,
 }
 
 impl History {
-    /// Whether one register with compare-and-set could have told all this: commits are linearizable,
-    /// everything that was acknowledged is there in the end, and each node's own words are a way through
-    /// the one order, in each of its lives never back, and never ahead.
+    /// Checks the history against a compare-and-set register: commits are linearizable, no acknowledged commit is lost,
+    /// and reads return only proposed versions and are monotonic within each node incarnation.
     pub fn check(&self) -> Result<Summary, Violation> {
-        let known = self.known()?;
+        let known = self.observed_digests()?;
         local_reads::check(self)?;
-        self.nothing_is_lost(&known)?;
+        self.check_no_lost_commits(&known)?;
         let register = Register::new(known);
         let calls: Vec<_> = self.commits.iter().map(Commit::call).collect();
-        linearize(&register, self.first.revision, &calls).map_err(|stuck| {
-            Violation::Inexplicable {
-                explained: stuck.explained,
-                of: stuck.of,
+        linearize(&register, self.initial.revision, &calls).map_err(|stuck| {
+            Violation::NotLinearizable {
+                explained: stuck.linearized,
+                of: stuck.total,
                 revision: stuck.state,
                 commit: stuck.call.and_then(|at| self.commits.get(at)).copied(),
             }
@@ -132,17 +131,17 @@ impl History {
         Ok(self.summary(register.known()))
     }
 
-    /// What is known of each revision; whatever two witnesses say of one must be the same.
-    fn known(&self) -> Result<BTreeMap<u64, u64>, Violation> {
-        let acknowledged = self.commits.iter().filter_map(Commit::made);
+    /// The digest of each observed revision. Fails if one revision was observed with two digests.
+    fn observed_digests(&self) -> Result<BTreeMap<u64, u64>, Violation> {
+        let acknowledged = self.commits.iter().filter_map(Commit::created_version);
         let read = self.reads.iter().map(|read| read.version);
-        let told = self.told.iter().copied();
-        let last = self.end.iter().map(|end| end.version);
-        let mut known = BTreeMap::from([(self.first.revision, self.first.digest)]);
-        for version in acknowledged.chain(read).chain(told).chain(last) {
+        let reported = self.observed_versions.iter().copied();
+        let last = self.final_versions.iter().map(|end| end.version);
+        let mut known = BTreeMap::from([(self.initial.revision, self.initial.digest)]);
+        for version in acknowledged.chain(read).chain(reported).chain(last) {
             let digest = *known.entry(version.revision).or_insert(version.digest);
             if digest != version.digest {
-                return Err(Violation::TwoTexts {
+                return Err(Violation::ConflictingTexts {
                     revision: version.revision,
                     digests: [digest, version.digest],
                 });
@@ -151,17 +150,17 @@ impl History {
         Ok(known)
     }
 
-    /// All nodes end with the same, which is the newest that anybody has ever been told of.
-    fn nothing_is_lost(&self, known: &BTreeMap<u64, u64>) -> Result<(), Violation> {
+    /// Checks that every node ends with the newest revision that any client observed.
+    fn check_no_lost_commits(&self, known: &BTreeMap<u64, u64>) -> Result<(), Violation> {
         let Some((newest, _)) = known.last_key_value() else {
             return Ok(());
         };
-        for end in &self.end {
+        for end in &self.final_versions {
             if end.version.revision < *newest {
-                return Err(Violation::Lost {
+                return Err(Violation::LostRevision {
                     revision: *newest,
                     node: end.node,
-                    ends_with: end.version.revision,
+                    final_revision: end.version.revision,
                 });
             }
         }
@@ -175,13 +174,13 @@ impl History {
             ..Summary::default()
         };
         for commit in &self.commits {
-            match commit.answer {
-                Answer::Committed(_) => summary.committed += 1,
-                Answer::Stale(_) => summary.stale += 1,
-                Answer::Unknown => {
+            match commit.outcome {
+                CommitReply::Committed(_) => summary.committed += 1,
+                CommitReply::Stale(_) => summary.stale += 1,
+                CommitReply::Unknown => {
                     summary.unknown += 1;
                     let seen = known.get(&commit.base.saturating_add(1));
-                    summary.unknown_done += usize::from(seen == Some(&commit.digest));
+                    summary.unknown_applied += usize::from(seen == Some(&commit.digest));
                 }
             }
         }
@@ -190,28 +189,28 @@ impl History {
 }
 
 impl Commit {
-    /// What it is known to have made.
-    pub(crate) const fn made(&self) -> Option<Version> {
-        match self.answer {
-            Answer::Committed(revision) => Some(Version {
+    /// The version that this commit created, if it was acknowledged.
+    pub(crate) const fn created_version(&self) -> Option<Version> {
+        match self.outcome {
+            CommitReply::Committed(revision) => Some(Version {
                 revision,
                 digest: self.digest,
             }),
-            Answer::Stale(_) | Answer::Unknown => None,
+            CommitReply::Stale(_) | CommitReply::Unknown => None,
         }
     }
 
     fn call(&self) -> Call<Operation> {
         Call {
-            asked: self.asked,
-            answered: match self.answer {
-                Answer::Committed(_) | Answer::Stale(_) => Some(self.answered),
-                Answer::Unknown => None,
+            invoked_at: self.invoked_at,
+            replied_at: match self.outcome {
+                CommitReply::Committed(_) | CommitReply::Stale(_) => Some(self.replied_at),
+                CommitReply::Unknown => None,
             },
             operation: Operation {
                 base: self.base,
                 digest: self.digest,
-                answer: self.answer,
+                outcome: self.outcome,
             },
         }
     }

@@ -3,28 +3,27 @@
 use std::collections::BTreeMap;
 
 use crate::linearize::Model;
-use crate::record::Answer;
+use crate::record::CommitReply;
 
-/// One commit, and what it was told.
+/// A compare-and-set commit and its observed outcome.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Operation {
-    /// The revision that it builds on.
+    /// The revision that the commit is based on.
     pub base: u64,
-    /// The digest of its text.
+    /// The digest of the committed text.
     pub digest: u64,
-    /// What it was told.
-    pub answer: Answer,
+    /// The reply that the client received.
+    pub outcome: CommitReply,
 }
 
-/// The register. Its state is the newest revision; what each revision says is known beforehand, as far as
-/// anybody has seen it.
+/// A compare-and-set register whose state is the newest revision. Holds the observed digest of each revision.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Register {
     known: BTreeMap<u64, u64>,
 }
 
 impl Register {
-    /// A register whose revisions have these digests, where they are known.
+    /// Creates a register from the observed digest of each revision.
     pub const fn new(known: BTreeMap<u64, u64>) -> Self {
         Self { known }
     }
@@ -41,11 +40,11 @@ impl Model for Register {
     fn step(&self, newest: &u64, operation: &Operation) -> Option<u64> {
         let next = newest.checked_add(1)?;
         let applies = operation.base == *newest;
-        let possible = match operation.answer {
-            Answer::Committed(revision) => applies && revision == next,
-            Answer::Stale(revision) => !applies && revision == *newest,
-            // Another text has been seen under that number: it was not this one that made it.
-            Answer::Unknown => {
+        let possible = match operation.outcome {
+            CommitReply::Committed(revision) => applies && revision == next,
+            CommitReply::Stale(revision) => !applies && revision == *newest,
+            // If the next revision was observed with another digest, this commit did not create it.
+            CommitReply::Unknown => {
                 applies
                     && self
                         .known

@@ -3,15 +3,15 @@
 use super::*;
 
 #[test]
-fn a_history_without_overlap_is_explained() {
+fn sequential_history_is_accepted() {
     let mut history = history();
     history.commits = vec![
         commit(10, 20, 1, committed(2)),
-        commit(30, 40, 1, Answer::Stale(2)),
+        commit(30, 40, 1, CommitReply::Stale(2)),
         commit(50, 60, 2, committed(3)),
     ];
     history.reads = vec![read(25, 26, 0, 2), read(70, 71, 0, 3), read(70, 71, 1, 2)];
-    history.end = ends(3);
+    history.final_versions = ends(3);
     let summary = history.check().unwrap();
     assert_eq!(
         summary,
@@ -28,21 +28,21 @@ fn a_history_without_overlap_is_explained() {
 #[test]
 fn commits_that_overlap_may_take_effect_in_the_other_order() {
     let mut history = history();
-    // Asked first, done second: both are under way from 10 to 20.
+    // The commit invoked first takes effect second: both are in flight from 10 to 20.
     history.commits = vec![
         commit(0, 20, 2, committed(3)),
         commit(10, 30, 1, committed(2)),
     ];
-    history.end = ends(3);
+    history.final_versions = ends(3);
     history.check().unwrap();
-    // One after the other in real time they may not.
+    // Without overlap, the real-time order is binding.
     history.commits = vec![
         commit(0, 9, 2, committed(3)),
         commit(10, 30, 1, committed(2)),
     ];
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable {
+        Err(Violation::NotLinearizable {
             explained: 0,
             of: 2,
             ..
@@ -51,52 +51,55 @@ fn commits_that_overlap_may_take_effect_in_the_other_order() {
 }
 
 #[test]
-fn an_acknowledged_commit_that_is_lost_is_found() {
-    // It is not there in the end.
+fn lost_acknowledged_commit_is_detected() {
+    // The commit is missing from the final state.
     let mut gone = history();
     gone.commits = vec![commit(10, 20, 1, committed(2))];
-    gone.end = ends(1);
+    gone.final_versions = ends(1);
     assert!(
         matches!(
             gone.check(),
-            Err(Violation::Lost {
+            Err(Violation::LostRevision {
                 revision: 2,
-                ends_with: 1,
+                final_revision: 1,
                 ..
             })
         ),
         "{:?}",
         gone.check()
     );
-    // Another one has taken its place, seen only by who reads.
+    // Another commit replaced it, which only an observed version reveals.
     let mut replaced = history();
     let other = Commit {
         digest: 777,
-        ..commit(15, 0, 1, Answer::Unknown)
+        ..commit(15, 0, 1, CommitReply::Unknown)
     };
     replaced.commits = vec![commit(10, 20, 1, committed(2)), other];
-    replaced.end = ends(2);
+    replaced.final_versions = ends(2);
     replaced.check().unwrap();
-    replaced.told.push(Version {
+    replaced.observed_versions.push(Version {
         revision: 2,
         digest: 777,
     });
     assert!(matches!(
         replaced.check(),
-        Err(Violation::TwoTexts { revision: 2, .. })
+        Err(Violation::ConflictingTexts { revision: 2, .. })
     ));
-    // The register is found older than it was: somebody is told so.
+    // A later reply shows that the register went back to an older revision.
     let mut older = history();
     older.commits = vec![
         commit(10, 20, 1, committed(2)),
-        commit(30, 40, 5, Answer::Stale(1)),
+        commit(30, 40, 5, CommitReply::Stale(1)),
     ];
-    older.end = ends(2);
-    assert!(matches!(older.check(), Err(Violation::Inexplicable { .. })));
+    older.final_versions = ends(2);
+    assert!(matches!(
+        older.check(),
+        Err(Violation::NotLinearizable { .. })
+    ));
 }
 
 #[test]
-fn two_acknowledged_commits_on_one_base_are_found() {
+fn two_acknowledged_commits_on_the_same_base_are_rejected() {
     let mut history = history();
     history.commits = vec![
         commit(10, 20, 1, committed(2)),
@@ -107,16 +110,16 @@ fn two_acknowledged_commits_on_one_base_are_found() {
     ];
     assert!(matches!(
         history.check(),
-        Err(Violation::TwoTexts { revision: 2, .. })
+        Err(Violation::ConflictingTexts { revision: 2, .. })
     ));
-    // Even if their texts could not be told apart.
+    // Also rejected if both have the same digest.
     for commit in &mut history.commits {
         commit.digest = digest(2);
     }
-    history.end = ends(2);
+    history.final_versions = ends(2);
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable {
+        Err(Violation::NotLinearizable {
             explained: 1,
             of: 2,
             revision: 2,
@@ -126,152 +129,167 @@ fn two_acknowledged_commits_on_one_base_are_found() {
 }
 
 #[test]
-fn a_commit_under_a_number_that_is_not_the_next_is_found() {
+fn commit_that_skips_a_revision_is_rejected() {
     let mut history = history();
     history.commits = vec![Commit {
         digest: digest(3),
         ..commit(10, 20, 1, committed(3))
     }];
-    history.end = ends(3);
+    history.final_versions = ends(3);
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
 }
 
 #[test]
-fn a_refusal_without_a_reason_is_found() {
+fn unjustified_stale_reply_is_rejected() {
     let mut history = history();
-    // Nobody else has committed: base 1 was the newest.
-    history.commits = vec![commit(10, 20, 1, Answer::Stale(1))];
+    // There was no other commit, so base 1 was the newest revision.
+    history.commits = vec![commit(10, 20, 1, CommitReply::Stale(1))];
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
-    // It names a revision that came only later.
+    // The reply names a revision that was created only later.
     history.commits = vec![
-        commit(10, 20, 0, Answer::Stale(2)),
+        commit(10, 20, 0, CommitReply::Stale(2)),
         commit(30, 40, 1, committed(2)),
     ];
-    history.end = ends(2);
+    history.final_versions = ends(2);
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
 }
 
 #[test]
-fn an_unknown_commit_may_come_late_or_never() {
+fn commit_with_unknown_outcome_may_apply_late_or_never() {
     let mut history = history();
-    history.commits = vec![commit(10, 0, 1, Answer::Unknown)];
+    history.commits = vec![commit(10, 0, 1, CommitReply::Unknown)];
     history.check().unwrap();
 
-    // Long after it was given up, between two answers that speak of it.
-    history.commits.push(commit(50, 60, 0, Answer::Stale(1)));
-    history.commits.push(commit(70, 80, 0, Answer::Stale(2)));
+    // The commit takes effect long after the client gave up, between two other replies.
+    history
+        .commits
+        .push(commit(50, 60, 0, CommitReply::Stale(1)));
+    history
+        .commits
+        .push(commit(70, 80, 0, CommitReply::Stale(2)));
     history.reads = vec![read(55, 56, 0, 1), read(75, 76, 0, 2)];
-    history.end = ends(2);
+    history.final_versions = ends(2);
     let summary = history.check().unwrap();
-    assert_eq!((summary.unknown, summary.unknown_done), (1, 1));
+    assert_eq!((summary.unknown, summary.unknown_applied), (1, 1));
 
-    // Not before it was asked.
+    // It cannot take effect before it was sent.
     history.commits = vec![
-        commit(10, 0, 1, Answer::Unknown),
-        commit(1, 5, 0, Answer::Stale(2)),
+        commit(10, 0, 1, CommitReply::Unknown),
+        commit(1, 5, 0, CommitReply::Stale(2)),
     ];
     history.reads.clear();
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
-    // And not twice.
+    // It cannot take effect twice.
     history.commits = vec![
-        commit(10, 0, 1, Answer::Unknown),
-        commit(20, 30, 0, Answer::Stale(2)),
-        commit(40, 50, 0, Answer::Stale(3)),
+        commit(10, 0, 1, CommitReply::Unknown),
+        commit(20, 30, 0, CommitReply::Stale(2)),
+        commit(40, 50, 0, CommitReply::Stale(3)),
     ];
-    history.end = ends(3);
+    history.final_versions = ends(3);
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
 }
 
 #[test]
-fn of_two_unknown_commits_the_one_that_was_seen_was_done() {
+fn observed_digest_decides_which_unknown_commit_was_applied() {
     let mut history = history();
     let other = Commit {
         digest: 777,
-        ..commit(35, 0, 1, Answer::Unknown)
+        ..commit(35, 0, 1, CommitReply::Unknown)
     };
     history.commits = vec![
-        commit(10, 0, 1, Answer::Unknown),
+        commit(10, 0, 1, CommitReply::Unknown),
         other,
-        commit(20, 30, 0, Answer::Stale(2)),
+        commit(20, 30, 0, CommitReply::Stale(2)),
     ];
-    history.end = ends(2);
-    assert_eq!(history.check().unwrap().unknown_done, 1);
-    // The one that was asked only after 2 was met cannot have made it.
-    for end in &mut history.end {
+    history.final_versions = ends(2);
+    assert_eq!(history.check().unwrap().unknown_applied, 1);
+    // The commit sent after revision 2 was observed cannot have created it.
+    for end in &mut history.final_versions {
         end.version.digest = 777;
     }
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
 }
 
 #[test]
-fn a_node_may_be_late_and_must_not_go_back() {
+fn node_reads_may_be_stale_but_must_be_monotonic() {
     let mut history = history();
     history.commits = vec![commit(10, 20, 1, committed(2))];
-    history.end = ends(2);
-    // Late, and each at its own pace.
+    history.final_versions = ends(2);
+    // Nodes may lag independently.
     history.reads = vec![read(30, 31, 0, 2), read(40, 41, 1, 1)];
     history.check().unwrap();
     // Overlapping reads may be answered in any order.
     history.reads = vec![read(30, 41, 0, 2), read(40, 50, 0, 1)];
     history.check().unwrap();
     history.reads = vec![read(30, 39, 0, 2), read(32, 50, 1, 1), read(40, 50, 0, 1)];
-    assert!(matches!(history.check(), Err(Violation::WentBack { .. })));
-    // A new life begins with what it knows to be agreed on.
+    assert!(matches!(
+        history.check(),
+        Err(Violation::NonMonotonicRead { .. })
+    ));
+    // A new incarnation may start from an older committed revision.
     for read in &mut history.reads {
-        read.source.life = u16::from(read.asked > Moment(39));
+        read.source.incarnation = u16::from(read.invoked_at > Moment(39));
     }
     history.check().unwrap();
 }
 
 #[test]
-fn nobody_reads_what_is_not_proposed_yet_or_never() {
+fn read_of_an_unproposed_version_is_rejected() {
     let mut history = history();
     history.commits = vec![commit(10, 20, 1, committed(2))];
-    history.end = ends(2);
+    history.final_versions = ends(2);
     history.reads = vec![read(5, 11, 0, 2)];
     history.check().unwrap();
     history.reads = vec![read(5, 9, 0, 2)];
-    assert!(matches!(history.check(), Err(Violation::Ahead { .. })));
-    // A commit that was refused was never there.
-    history.commits.push(commit(30, 40, 1, Answer::Stale(2)));
-    history.reads = vec![read(50, 60, 0, 3)];
-    history.end = ends(3);
-    assert!(matches!(history.check(), Err(Violation::Invented { .. })));
-}
-
-#[test]
-fn nodes_that_end_apart_are_found() {
-    let mut history = history();
-    history.commits = vec![commit(10, 20, 1, committed(2))];
-    history.end = vec![end(0, 2), end(1, 1)];
     assert!(matches!(
         history.check(),
-        Err(Violation::Lost { node: 1, .. })
+        Err(Violation::ReadBeforeProposal { .. })
+    ));
+    // A refused commit must never be read.
+    history
+        .commits
+        .push(commit(30, 40, 1, CommitReply::Stale(2)));
+    history.reads = vec![read(50, 60, 0, 3)];
+    history.final_versions = ends(3);
+    assert!(matches!(
+        history.check(),
+        Err(Violation::ReadNeverProposed { .. })
     ));
 }
 
-/// Fifty leaders die, each leaving eight commits without an answer; the search stays short even where
-/// there is no explanation.
 #[test]
-fn many_unknown_commits_do_not_make_the_search_long() {
+fn nodes_with_different_final_revisions_are_rejected() {
+    let mut history = history();
+    history.commits = vec![commit(10, 20, 1, committed(2))];
+    history.final_versions = vec![end(0, 2), end(1, 1)];
+    assert!(matches!(
+        history.check(),
+        Err(Violation::LostRevision { node: 1, .. })
+    ));
+}
+
+/// Each revision has eight commits without a reply, as after a leader crash. The search must stay short even if the
+/// history is not linearizable.
+#[test]
+fn search_stays_fast_with_many_commits_of_unknown_outcome() {
     let mut history = history();
     let mut now = 0;
     for revision in 1..=400 {
@@ -279,73 +297,76 @@ fn many_unknown_commits_do_not_make_the_search_long() {
             now += 1;
             history.commits.push(Commit {
                 digest: 1_000_000 + now,
-                ..commit(now, 0, revision, Answer::Unknown)
+                ..commit(now, 0, revision, CommitReply::Unknown)
             });
-            let met = commit(now, now + 8, 0, Answer::Stale(revision));
+            let met = commit(now, now + 8, 0, CommitReply::Stale(revision));
             history.commits.extend((client > 0).then_some(met));
         }
-        // One of the eight has been done, nobody knows which.
+        // Exactly one of the eight was applied; the history does not show which.
         now += 10;
     }
     let newest = Version {
         revision: 401,
         digest: 1_000_000 + now - 10,
     };
-    history.end = vec![End {
+    history.final_versions = vec![FinalVersion {
         node: 0,
         version: newest,
     }];
     history.check().unwrap();
     history
         .commits
-        .push(commit(now, now + 1, 0, Answer::Stale(7)));
+        .push(commit(now, now + 1, 0, CommitReply::Stale(7)));
     assert!(matches!(
         history.check(),
-        Err(Violation::Inexplicable { .. })
+        Err(Violation::NotLinearizable { .. })
     ));
 }
 
-/// Revision 1 runs, and nothing has happened.
+/// An empty history that starts and ends at revision 1.
 fn history() -> History {
     History {
-        first: version(1),
+        initial: version(1),
         commits: Vec::new(),
         reads: Vec::new(),
-        told: Vec::new(),
-        end: ends(1),
+        observed_versions: Vec::new(),
+        final_versions: ends(1),
     }
 }
 
-fn committed(revision: u64) -> Answer {
-    Answer::Committed(revision)
+fn committed(revision: u64) -> CommitReply {
+    CommitReply::Committed(revision)
 }
 
-/// A commit of the text that belongs to the revision after its base.
-fn commit(asked: u64, answered: u64, base: u64, answer: Answer) -> Commit {
+/// Builds a commit whose digest is that of revision `base + 1`.
+fn commit(invoked_at: u64, replied_at: u64, base: u64, outcome: CommitReply) -> Commit {
     Commit {
-        asked: Moment(asked),
-        answered: Moment(answered),
+        invoked_at: Moment(invoked_at),
+        replied_at: Moment(replied_at),
         base,
         digest: digest(base + 1),
-        answer,
+        outcome,
     }
 }
 
-fn read(asked: u64, answered: u64, node: u8, revision: u64) -> Read {
+fn read(invoked_at: u64, replied_at: u64, node: u8, revision: u64) -> Read {
     Read {
-        asked: Moment(asked),
-        answered: Moment(answered),
-        source: Source { node, life: 0 },
+        invoked_at: Moment(invoked_at),
+        replied_at: Moment(replied_at),
+        source: ReadSource {
+            node,
+            incarnation: 0,
+        },
         version: version(revision),
     }
 }
 
-fn ends(revision: u64) -> Vec<End> {
+fn ends(revision: u64) -> Vec<FinalVersion> {
     vec![end(0, revision), end(1, revision)]
 }
 
-fn end(node: u8, revision: u64) -> End {
-    End {
+fn end(node: u8, revision: u64) -> FinalVersion {
+    FinalVersion {
         node,
         version: version(revision),
     }

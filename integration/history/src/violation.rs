@@ -2,59 +2,59 @@
 
 use crate::record::{Commit, Moment, Read};
 
-/// What is wrong with a history.
+/// A consistency violation found in a history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Violation {
-    /// Two clients know one revision by two texts: one of them was lost, or was never there.
+    /// One revision was observed with two different texts, so a commit was lost or invented.
     #[error("revision {revision} has two different texts: {:016x} and {:016x}", digests[0], digests[1])]
-    TwoTexts {
-        /// The revision.
+    ConflictingTexts {
+        /// The revision number.
         revision: u64,
-        /// Their digests.
+        /// The digests of the two texts.
         digests: [u64; 2],
     },
-    /// Somebody was told of a revision, and in the end it is not there.
-    #[error("acknowledged revision {revision} is lost: node {node} ends with {ends_with}")]
-    Lost {
-        /// The newest that anybody was told of.
+    /// A revision that a client observed is missing from a node's final state.
+    #[error("acknowledged revision {revision} is lost: node {node} ends with {final_revision}")]
+    LostRevision {
+        /// The newest revision that any client observed.
         revision: u64,
-        /// A node.
+        /// The ID of the node that lacks the revision.
         node: u8,
-        /// What it runs in the end.
-        ends_with: u64,
+        /// The node's final revision.
+        final_revision: u64,
     },
-    /// No order of the commits explains their answers.
+    /// No order of the commits is consistent with their replies.
     #[error(
         "history is not linearizable: after {explained} of {of} calls, at revision \
          {revision}, no order explains {commit:?}"
     )]
-    Inexplicable {
-        /// Most answers that an order explains.
+    NotLinearizable {
+        /// The length of the longest linearizable prefix.
         explained: usize,
-        /// All answers.
+        /// The total number of commits with a reply.
         of: usize,
-        /// The newest revision after those.
+        /// The newest revision after the longest linearizable prefix.
         revision: u64,
-        /// The commit whose answer stands against it.
+        /// The commit that had to take effect next but could not.
         commit: Option<Commit>,
     },
-    /// A node ran what nobody had proposed.
+    /// A read returned a version that was never proposed.
     #[error("read returned a value that was never proposed: {read:?}")]
-    Invented {
-        /// The read.
+    ReadNeverProposed {
+        /// The offending read.
         read: Read,
     },
-    /// A node ran something before it was proposed.
+    /// A read returned a version before that version was proposed.
     #[error("value was read before its proposal at {asked:?}: {read:?}")]
-    Ahead {
-        /// The read.
+    ReadBeforeProposal {
+        /// The offending read.
         read: Read,
-        /// When the commit left its client.
+        /// When the client sent the commit.
         asked: Moment,
     },
-    /// A node went back.
+    /// A node returned an older revision than in an earlier read.
     #[error("reads on one node are not monotonic: {before:?}, then {read:?}")]
-    WentBack {
+    NonMonotonicRead {
         /// The earlier read.
         before: Read,
         /// The later read.

@@ -1,64 +1,64 @@
 //! Compares the search with brute force on small histories, and runs it on histories of a correct
 //! register.
 
-#![expect(clippy::indexing_slicing, reason = "a test may fail where it stands")]
+#![expect(clippy::indexing_slicing, reason = "a panic fails the test")]
 
 use std::collections::BTreeMap;
 
-use history::{Answer, Call, Model, Moment, Operation, Register, linearize};
+use history::{Call, CommitReply, Model, Moment, Operation, Register, linearize};
 use proptest::prelude::*;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn the_search_finds_an_order_when_there_is_one(calls in prop::collection::vec(call(), 0..6)) {
+    fn linearizability_search_agrees_with_brute_force(calls in prop::collection::vec(call(), 0..6)) {
         let register = Register::default();
         let mut order = Vec::new();
-        let naive = any_order(&register, 1, &calls, &mut order);
+        let naive = is_linearizable_by_brute_force(&register, 1, &calls, &mut order);
         prop_assert_eq!(linearize(&register, 1, &calls).is_ok(), naive);
     }
 
     #[test]
-    fn what_a_register_did_is_explained(steps in prop::collection::vec(step(), 0..60)) {
-        linearize(&Register::default(), 1, &made(&steps)).unwrap();
+    fn history_of_a_correct_register_is_linearizable(steps in prop::collection::vec(step(), 0..60)) {
+        linearize(&Register::default(), 1, &simulate_register(&steps)).unwrap();
     }
 
-    /// One answer is changed, and whatever else it could have been told, it was not that.
+    /// Replaces one reply with a revision that never existed.
     #[test]
-    fn a_lie_about_the_newest_revision_is_found(
+    fn stale_reply_with_a_nonexistent_revision_is_rejected(
         steps in prop::collection::vec(step(), 1..60),
         which in any::<prop::sample::Index>(),
     ) {
-        let mut calls = made(&steps);
+        let mut calls = simulate_register(&steps);
         let at = which.index(calls.len());
         let call = calls.get_mut(at).unwrap();
-        call.answered.get_or_insert(Moment(1_000));
-        call.operation.answer = Answer::Stale(1_000);
+        call.replied_at.get_or_insert(Moment(1_000));
+        call.operation.outcome = CommitReply::Stale(1_000);
         prop_assert!(linearize(&Register::default(), 1, &calls).is_err());
     }
 }
 
-/// Few moments and few revisions, so that calls touch and meet.
+/// Generates calls from small ranges of times and revisions, so that they overlap and conflict.
 fn call() -> impl Strategy<Value = Call<Operation>> {
-    let answer = prop_oneof![
-        (2..4_u64).prop_map(Answer::Committed),
-        (1..4_u64).prop_map(Answer::Stale),
-        Just(Answer::Unknown),
+    let outcome = prop_oneof![
+        (2..4_u64).prop_map(CommitReply::Committed),
+        (1..4_u64).prop_map(CommitReply::Stale),
+        Just(CommitReply::Unknown),
     ];
-    (0..8_u64, 0..4_u64, 1..4_u64, answer).prop_map(|(asked, length, base, answer)| Call {
-        asked: Moment(asked),
-        answered: (answer != Answer::Unknown).then_some(Moment(asked + length)),
+    (0..8_u64, 0..4_u64, 1..4_u64, outcome).prop_map(|(asked, length, base, outcome)| Call {
+        invoked_at: Moment(asked),
+        replied_at: (outcome != CommitReply::Unknown).then_some(Moment(asked + length)),
         operation: Operation {
             base,
             digest: 0,
-            answer,
+            outcome,
         },
     })
 }
 
-/// Every order of every subset that leaves out only calls without an answer.
-fn any_order(
+/// Checks linearizability by brute force: tries every order of the calls, optionally omitting those without a reply.
+fn is_linearizable_by_brute_force(
     register: &Register,
     state: u64,
     calls: &[Call<Operation>],
@@ -66,18 +66,18 @@ fn any_order(
 ) -> bool {
     let waits = |at: &usize| !order.contains(at);
     let waiting: Vec<_> = (0..calls.len()).filter(waits).collect();
-    if waiting.iter().all(|at| calls[*at].answered.is_none()) {
+    if waiting.iter().all(|at| calls[*at].replied_at.is_none()) {
         return true;
     }
     for at in &waiting {
-        let earlier = |other: &usize| calls[*other].answered < Some(calls[*at].asked);
-        let answered = |other: &&usize| calls[**other].answered.is_some();
+        let earlier = |other: &usize| calls[*other].replied_at < Some(calls[*at].invoked_at);
+        let answered = |other: &&usize| calls[**other].replied_at.is_some();
         if waiting.iter().filter(answered).any(earlier) {
             continue;
         }
         if let Some(next) = register.step(&state, &calls[*at].operation) {
             order.push(*at);
-            let found = any_order(register, next, calls, order);
+            let found = is_linearizable_by_brute_force(register, next, calls, order);
             order.pop();
             if found {
                 return true;
@@ -87,49 +87,53 @@ fn any_order(
     false
 }
 
-/// One client's call: how old its base is, how long before and after its effect it is under way, and
-/// whether its answer arrives, and whether it was done at all.
+/// A generated call: the age of its base, its time in flight before and after it takes effect, whether its reply
+/// arrives, and whether it is applied.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct CallSpec {
     behind: u64,
     before: u64,
     after: u64,
-    heard: bool,
-    done: bool,
+    reply_received: bool,
+    applied: bool,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = CallSpec> {
     (0..3_u64, 0..30_u64, 0..30_u64, any::<bool>(), any::<bool>()).prop_map(
-        |(behind, before, after, heard, done)| Step {
+        |(behind, before, after, reply_received, applied)| CallSpec {
             behind,
             before,
             after,
-            heard,
-            done,
+            reply_received,
+            applied,
         },
     )
 }
 
-/// Lets a true register take the steps, one every ten moments.
-fn made(steps: &[Step]) -> Vec<Call<Operation>> {
+/// Runs `steps` on a correct register, one every ten time units, and returns the resulting calls.
+fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
     let mut newest = 1_u64;
     let mut calls = Vec::new();
     for (at, step) in (10..).step_by(10).zip(steps) {
         let base = newest.saturating_sub(step.behind);
-        let done = step.heard || step.done;
+        let applied = step.reply_received || step.applied;
         let answer = if base == newest {
-            newest += u64::from(done);
-            Answer::Committed(newest)
+            newest += u64::from(applied);
+            CommitReply::Committed(newest)
         } else {
-            Answer::Stale(newest)
+            CommitReply::Stale(newest)
         };
         calls.push(Call {
-            asked: Moment(at.max(step.before) - step.before),
-            answered: step.heard.then_some(Moment(at + step.after)),
+            invoked_at: Moment(at.max(step.before) - step.before),
+            replied_at: step.reply_received.then_some(Moment(at + step.after)),
             operation: Operation {
                 base,
                 digest: at,
-                answer: if step.heard { answer } else { Answer::Unknown },
+                outcome: if step.reply_received {
+                    answer
+                } else {
+                    CommitReply::Unknown
+                },
             },
         });
     }
@@ -137,12 +141,12 @@ fn made(steps: &[Step]) -> Vec<Call<Operation>> {
 }
 
 #[test]
-fn a_text_that_was_not_seen_was_not_made() {
+fn unknown_commit_applies_only_if_its_digest_matches_the_observed_one() {
     let seen = Register::new(BTreeMap::from([(2, 7)]));
     let unknown = |digest| Operation {
         base: 1,
         digest,
-        answer: Answer::Unknown,
+        outcome: CommitReply::Unknown,
     };
     assert_eq!(seen.step(&1, &unknown(7)), Some(2));
     assert_eq!(seen.step(&1, &unknown(8)), None);

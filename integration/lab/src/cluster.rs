@@ -13,11 +13,11 @@ use anyhow::Context as _;
 use crate::host::HostError;
 use crate::observe::{HaView, ObserveError, Observer};
 use crate::operator::Operator;
-use crate::process::{Process, ProcessError, memory_of};
+use crate::process::{Process, ProcessError, resident_bytes};
 use crate::topology::{PairWitness, Side};
 use crate::traffic::unix_nanos;
 
-/// A process of the cluster.
+/// A member of the lab cluster.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Member {
     /// A node.
@@ -27,10 +27,10 @@ pub enum Member {
 }
 
 impl Member {
-    /// All three; the witness first, since it votes.
+    /// All three members in start order. The witness is first, because its vote is needed for a quorum.
     pub const ALL: [Self; 3] = [Self::Witness, Self::Node(Side::A), Self::Node(Side::B)];
 
-    /// Its name.
+    /// The member's name, also used for its directory.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Node(side) => side.name(),
@@ -38,7 +38,7 @@ impl Member {
         }
     }
 
-    /// Its subcommand of the program.
+    /// The `tandem` subcommand that runs this member.
     const fn command(self) -> &'static str {
         match self {
             Self::Node(_) => "node",
@@ -47,12 +47,12 @@ impl Member {
     }
 }
 
-/// A file of a member: its name in the member's directory, and its text.
+/// A file to write into a member's directory.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberFile {
-    /// The name.
+    /// The file name, relative to the member's directory.
     pub name: &'static str,
-    /// The text.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -62,9 +62,9 @@ pub enum ClusterError {
     /// A member's files could not be written.
     #[error("cannot write {path}")]
     File {
-        /// The file.
+        /// The path that could not be written.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
@@ -74,26 +74,26 @@ pub enum ClusterError {
     /// A link could not be cut or restored.
     #[error("a member's links failed")]
     Host(#[from] HostError),
-    /// A member is not running although nobody killed it.
-    #[error("{member} exited unexpectedly ({status}); end of its log:\n{words}")]
-    Ended {
-        /// Which one.
+    /// A member process exited unexpectedly.
+    #[error("{member} exited unexpectedly ({status}); end of its log:\n{log_tail}")]
+    Exited {
+        /// The member's name.
         member: &'static str,
-        /// How.
+        /// The exit status.
         status: String,
-        /// The end of its log.
-        words: String,
+        /// The last lines of the member's log.
+        log_tail: String,
     },
 }
 
-/// The network and its processes.
+/// A lab cluster: the virtual network and the processes of two nodes and a witness.
 #[derive(Debug)]
 pub struct Cluster {
     network: PairWitness,
     program: PathBuf,
     directory: PathBuf,
     members: Vec<(Member, Process)>,
-    /// A node that was halted.
+    /// The process of a node that was halted but not yet killed.
     halted: Option<Process>,
 }
 
@@ -121,7 +121,7 @@ impl Cluster {
         })
     }
 
-    /// The network.
+    /// The cluster's virtual network.
     pub fn network(&self) -> &PairWitness {
         &self.network
     }
@@ -131,12 +131,12 @@ impl Cluster {
         self.directory.join(member.name())
     }
 
-    /// Where a member answers operators.
+    /// The path of a member's API socket.
     pub fn socket(&self, member: Member) -> PathBuf {
         self.home(member).join("tandem.sock")
     }
 
-    /// Starts a member; its links are as they are.
+    /// Starts a member's process without changing its links.
     pub fn start(&mut self, member: Member) -> Result<(), ClusterError> {
         let home = self.home(member);
         let mut command = Command::new(&self.program);
@@ -153,13 +153,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Takes a node away as a power cut does: SIGKILL, and all its links at once. Gives the moment
-    /// in nanoseconds of Unix time.
+    /// Simulates a power failure of a node: sends `SIGKILL` and cuts all its links. Returns the time in Unix
+    /// nanoseconds.
     pub fn fail(&mut self, side: Side) -> Result<u64, ClusterError> {
         let mut killed = self.take(Member::Node(side));
         let at = unix_nanos();
         if let Some(process) = &mut killed {
-            process.strike()?;
+            process.send_sigkill()?;
         }
         self.network.unplug(side)?;
         if let Some(mut process) = killed {
@@ -168,8 +168,9 @@ impl Cluster {
         Ok(at)
     }
 
-    /// The same for a node with a lot of memory. A machine without power gives none back; here the kernel would, on
-    /// the cores of those who are left, and hold them up for as long as an outage lasts.
+    /// Simulates a power failure of a node with a large table: stops its process and cuts its links. Killing it would
+    /// make the kernel free its memory on the survivors' cores, and lengthen the outage. Returns the time in Unix
+    /// nanoseconds.
     pub fn halt(&mut self, side: Side) -> Result<u64, ClusterError> {
         let halted = self.take(Member::Node(side));
         let at = unix_nanos();
@@ -190,7 +191,7 @@ impl Cluster {
         Ok(at)
     }
 
-    /// Brings a failed node back: links up, process started again.
+    /// Restarts a failed node and restores its links.
     pub fn revive(&mut self, side: Side) -> Result<(), ClusterError> {
         if let Some(mut process) = self.halted.take() {
             process.kill()?;
@@ -199,14 +200,14 @@ impl Cluster {
         self.start(Member::Node(side))
     }
 
-    /// Fails when a member has ended that nobody killed.
+    /// Fails if a member process has exited unexpectedly.
     pub fn check_running(&mut self) -> Result<(), ClusterError> {
         for (member, process) in &mut self.members {
-            if let Some(status) = process.ended()? {
-                return Err(ClusterError::Ended {
+            if let Some(status) = process.try_wait()? {
+                return Err(ClusterError::Exited {
                     member: member.name(),
                     status: status.to_string(),
-                    words: process.last_words(20),
+                    log_tail: process.log_tail(20),
                 });
             }
         }
@@ -215,7 +216,7 @@ impl Cluster {
 
     /// Memory that a member's process has now, in bytes.
     pub fn memory(&self, member: Member) -> anyhow::Result<u64> {
-        memory_of(self.process_id(member)?)
+        resident_bytes(self.process_id(member)?)
     }
 
     /// The id of a member's process.
@@ -226,23 +227,23 @@ impl Cluster {
         Ok(process.id())
     }
 
-    /// Asks a node about its readiness, as an operator would.
+    /// Queries a node's HA status through its API socket.
     pub fn ha(&self, side: Side) -> Result<HaView, ObserveError> {
         self.observer(side).ha()
     }
 
-    /// Whoever looks at a node.
+    /// A read-only client for a node's API socket.
     pub fn observer(&self, side: Side) -> Observer {
         Observer::new(&self.program, &self.socket(Member::Node(side)))
     }
 
-    /// A figure that a node has of its sessions.
-    pub fn of_sessions(&self, side: Side, metric: &str) -> anyhow::Result<f64> {
-        let figure = self.observer(side).of_sessions(metric)?;
+    /// The value of one of a node's session metrics.
+    pub fn session_metric(&self, side: Side, metric: &str) -> anyhow::Result<f64> {
+        let figure = self.observer(side).session_metric(metric)?;
         figure.with_context(|| format!("node {} does not report {metric}", side.name()))
     }
 
-    /// An operator at a node's socket.
+    /// A client that runs operator commands on a node's API socket.
     pub fn operator(&self, side: Side) -> Operator {
         Operator::new(&self.program, &self.socket(Member::Node(side)))
     }

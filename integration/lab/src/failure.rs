@@ -5,38 +5,37 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 /// Exit code when a required package is not installed.
-pub const MISSING: u8 = 2;
+pub const EXIT_MISSING_PACKAGE: u8 = 2;
 
 /// Whether standard output is text or JSON.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Audience {
-    /// People: standard error tells them enough.
-    People,
-    /// Programs, to which every `--json` promises one object on the last line.
-    Programs,
+pub enum OutputFormat {
+    /// Text output: errors go to standard error only.
+    Text,
+    /// JSON output: the last line of standard output is always one object, even after an error.
+    Json,
 }
 
-impl Audience {
-    /// By the option of the command.
-    pub const fn of(json: bool) -> Self {
-        if json { Self::Programs } else { Self::People }
+impl OutputFormat {
+    /// Selects the format from the command's `--json` flag.
+    pub const fn from_json_flag(json: bool) -> Self {
+        if json { Self::Json } else { Self::Text }
     }
 
-    /// Says on standard error why there is no result, to programs on standard output too, and
-    /// returns the exit status.
-    pub fn told(self, what: &str, exit: u8) -> ExitCode {
-        eprintln!("error: {what}");
+    /// Prints an error to standard error, and in JSON mode also to standard output. Returns `exit` as the exit code.
+    pub fn report_error(self, message: &str, exit: u8) -> ExitCode {
+        eprintln!("error: {message}");
         match self {
-            Self::People => {}
-            Self::Programs => println!("{}", object(what, exit)),
+            Self::Text => {}
+            Self::Json => println!("{}", error_json(message, exit)),
         }
         ExitCode::from(exit)
     }
 }
 
-/// The same object as that of the operator's client.
-fn object(what: &str, exit: u8) -> Value {
-    json!({ "error": { "what": what, "exit": exit } })
+/// The JSON error object, in the same format as the CLI's.
+fn error_json(message: &str, exit: u8) -> Value {
+    json!({ "error": { "what": message, "exit": exit } })
 }
 
 #[cfg(test)]
@@ -44,9 +43,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_is_one_object_in_one_line() {
+    fn error_json_is_a_single_line() {
         assert_eq!(
-            object("these packages are missing: keepalived\ninstall them", 2).to_string(),
+            error_json("these packages are missing: keepalived\ninstall them", 2).to_string(),
             r#"{"error":{"exit":2,"what":"these packages are missing: keepalived\ninstall them"}}"#
         );
     }

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use types::MacAddr;
 
-use crate::host::{Change, Host, HostError, Unknown, VethEnd};
+use crate::host::{Change, Host, HostError, UnknownUnicast, VethEnd};
 
-/// The usual MTU of networks with long frames.
-pub const JUMBO: u32 = 9_000;
+/// The usual MTU for jumbo frames.
+pub const JUMBO_MTU: u32 = 9_000;
 
 /// How a link fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -23,10 +23,10 @@ pub enum Cut {
     Carrier,
     /// The host's device is set down: the switch loses its carrier.
     Device,
-    /// Frames vanish while both ends believe that all is well.
+    /// Frames are dropped while both ends keep their carrier.
     Silent,
     /// Multicast frames no longer reach the host, and nothing else changes.
-    Deaf,
+    MulticastBlocked,
 }
 
 /// A host's link to a switch.
@@ -35,64 +35,62 @@ pub struct Port {
     name: String,
     bridge: String,
     device: String,
-    unknown: Unknown,
+    unknown_unicast: UnknownUnicast,
 }
 
 impl Port {
-    /// The device at the switch.
+    /// The name of the port's device on the switch.
     pub fn name(&self) -> &str {
         &self.name
     }
 }
 
-/// How a host is to be wired to a switch.
+/// The parameters for connecting a host to a switch.
 #[derive(Clone, Copy, Debug)]
-pub struct Plug<'a> {
-    /// The bridge.
+pub struct PortConfig<'a> {
+    /// The name of the bridge to connect to.
     pub bridge: &'a str,
     /// The device's name at the host.
     pub device: &'a str,
-    /// Its address; the kernel's random one without.
+    /// The MAC address of the host's device, or `None` for a random one.
     pub mac: Option<MacAddr>,
-    /// What it gets of frames for nobody in particular.
-    pub unknown: Unknown,
+    /// How the switch port handles unknown unicast frames.
+    pub unknown_unicast: UnknownUnicast,
 }
 
-impl<'a> Plug<'a> {
-    /// An ordinary one, with a random address.
+impl<'a> PortConfig<'a> {
+    /// A connection with a random MAC address and unknown unicast flooding.
     pub const fn new(bridge: &'a str, device: &'a str) -> Self {
         Self {
             bridge,
             device,
             mac: None,
-            unknown: Unknown::Flood,
+            unknown_unicast: UnknownUnicast::Flood,
         }
     }
 }
 
-/// Bridges in a namespace of their own.
+/// A lab switch: Linux bridges in a dedicated network namespace.
 #[derive(Debug)]
 pub struct Switch {
     host: Host,
     next_index: AtomicU32,
 }
 
-/// Interface indices at the switch start here. The kernel reports a lost carrier at once only when a
-/// device's index differs from its peer's; with equal ones (easily so between fresh namespaces) it
-/// takes its time, up to a second.
+/// The first interface index used on a switch. The kernel reports carrier loss immediately only if a veth's index
+/// differs from its peer's. With equal indexes, common in new namespaces, it takes up to a second.
 const FIRST_INDEX: u32 = 1000;
 
 impl Switch {
-    /// A switch without bridges.
+    /// Creates a switch without bridges.
     pub fn new(name: &str) -> Result<Self, HostError> {
         let host = Host::new(name)?;
-        // A switch says nothing of its own.
-        host.set("ipv6.conf.all.disable_ipv6", "1")?;
-        host.set("ipv6.conf.default.disable_ipv6", "1")?;
+        // Disable IPv6, so that the switch originates no traffic.
+        host.set_sysctl("ipv6.conf.all.disable_ipv6", "1")?;
+        host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
         for table in ["ip", "ip6", "arp"] {
-            // Nor does it ask this machine's firewall about each frame. Where it cannot, that costs time and no more; most
-            // machines have no such setting.
-            let _slower = host.set(&format!("bridge.bridge-nf-call-{table}tables"), "0");
+            // Skip netfilter for bridged frames. A failure only costs speed; most machines lack this setting.
+            let _slower = host.set_sysctl(&format!("bridge.bridge-nf-call-{table}tables"), "0");
         }
         Ok(Self {
             host,
@@ -100,7 +98,7 @@ impl Switch {
         })
     }
 
-    /// The namespace.
+    /// The host that contains the switch's bridges.
     pub fn host(&self) -> &Host {
         &self.host
     }
@@ -110,24 +108,24 @@ impl Switch {
         self.host.apply(&[Change::Bridge(name)])
     }
 
-    /// Wires `host` to a bridge, up at both ends, with plain frames at the host's.
-    pub fn connect(&self, host: &Host, plug: Plug<'_>) -> Result<Port, HostError> {
-        let Plug {
+    /// Connects `host` to a bridge by a veth pair, with both ends up and offloads disabled on the host's end.
+    pub fn connect(&self, host: &Host, plug: PortConfig<'_>) -> Result<Port, HostError> {
+        let PortConfig {
             bridge,
             device,
             mac,
-            unknown,
+            unknown_unicast,
         } = plug;
         let index = self.next_index.fetch_add(1, Ordering::Relaxed);
         let name = format!("p{index}");
         self.host.apply(&[
             Change::Veth {
-                here: VethEnd {
+                local: VethEnd {
                     device: &name,
                     index: Some(index),
                     mac: None,
                 },
-                there: VethEnd {
+                peer: VethEnd {
                     device,
                     index: None,
                     mac,
@@ -137,31 +135,31 @@ impl Switch {
             Change::Join {
                 device: &name,
                 bridge,
-                unknown,
+                unknown_unicast,
             },
             Change::Up(&name),
         ])?;
-        host.plain_frames(device)?;
+        host.disable_offloads(device)?;
         host.apply(&[Change::Up(device)])?;
         Ok(Port {
             name,
             bridge: bridge.to_owned(),
             device: device.to_owned(),
-            unknown,
+            unknown_unicast,
         })
     }
 
-    /// Lets the link at `port` take what a program at the host's driver redirects there, as network cards do.
-    pub fn take_redirected(&self, port: &Port) -> Result<(), HostError> {
-        self.host.receive_in_batches(&port.name)
+    /// Lets the link at `port` accept frames that the host's native XDP program redirects, as real NICs do.
+    pub fn enable_xdp_redirect(&self, port: &Port) -> Result<(), HostError> {
+        self.host.enable_gro(&port.name)
     }
 
-    /// Lets frames come by `port` that are too long for a program at the host's driver, which then takes none.
+    /// Sets a jumbo MTU on `port`, which prevents native XDP on the host's end of the link.
     pub fn allow_jumbo_frames(&self, port: &Port) -> Result<(), HostError> {
-        self.host.apply(&[Change::Mtu(&port.name, JUMBO)])
+        self.host.apply(&[Change::Mtu(&port.name, JUMBO_MTU)])
     }
 
-    /// Cuts the links at `ports`, all in one visit, by their carriers.
+    /// Sets all `ports` down in one netlink batch, so that their hosts lose the carrier.
     pub fn cut_carriers<'a>(
         &self,
         ports: impl IntoIterator<Item = &'a Port>,
@@ -179,16 +177,16 @@ impl Switch {
             Cut::Carrier => self.host.apply(&[Change::Down(&port.name)]),
             Cut::Device => host.apply(&[Change::Down(&port.device)]),
             Cut::Silent => self.host.apply(&[Change::Leave(&port.name)]),
-            Cut::Deaf => self.host.apply(&[Change::Deafen(&port.name)]),
+            Cut::MulticastBlocked => self.host.apply(&[Change::BlockMulticast(&port.name)]),
         }
     }
 
-    /// Takes `port` to another bridge.
+    /// Moves `port` to another bridge.
     pub fn replug(&self, port: &Port, bridge: &str) -> Result<(), HostError> {
         self.host.apply(&[Change::Join {
             device: &port.name,
             bridge,
-            unknown: port.unknown,
+            unknown_unicast: port.unknown_unicast,
         }])
     }
 
@@ -199,7 +197,7 @@ impl Switch {
             Change::Join {
                 device: &port.name,
                 bridge: &port.bridge,
-                unknown: port.unknown,
+                unknown_unicast: port.unknown_unicast,
             },
             Change::Up(&port.name),
         ])?;
@@ -214,17 +212,17 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Makes a wire whose ends are called `device` at both hosts, up, with plain frames.
+    /// Connects two hosts by a veth pair named `device` at both ends, up and with offloads disabled.
     pub fn between(one: &Host, other: &Host, device: &str) -> Result<Self, HostError> {
         static WIRES: AtomicU32 = AtomicU32::new(0);
         one.apply(&[Change::Veth {
             // See FIRST_INDEX.
-            here: VethEnd {
+            local: VethEnd {
                 device,
                 index: Some(FIRST_INDEX + WIRES.fetch_add(1, Ordering::Relaxed)),
                 mac: None,
             },
-            there: VethEnd {
+            peer: VethEnd {
                 device,
                 index: None,
                 mac: None,
@@ -232,7 +230,7 @@ impl Wire {
             namespace: other.netns().as_fd(),
         }])?;
         for host in [one, other] {
-            host.plain_frames(device)?;
+            host.disable_offloads(device)?;
             host.apply(&[Change::Up(device)])?;
         }
         Ok(Self {
@@ -240,7 +238,7 @@ impl Wire {
         })
     }
 
-    /// Cuts it at `host`'s end; the other end loses its carrier.
+    /// Sets the wire down at `host`; the other end loses its carrier.
     pub fn cut(&self, host: &Host) -> Result<(), HostError> {
         host.apply(&[Change::Down(&self.device)])
     }

@@ -9,25 +9,23 @@ use runtime::Clock;
 use crate::progress::Progress;
 use crate::topology::PairWitness;
 use crate::topology::pair_witness::{SERVER, SERVER_V6};
-use crate::traffic::tcp::Deaths;
+use crate::traffic::tcp::FailureCounts;
 use crate::traffic::{
     EchoServer, Ping, ProbeReport, TcpOptions, TcpReport, TcpTraffic, UdpProbe, unix_nanos,
 };
 
-/// The echo protocol's own port (RFC 862).
-pub const ECHO: u16 = 7;
-/// How long connections may take to open.
-const OPEN_DEADLINE: Duration = Duration::from_secs(30);
-/// Time between two looks at the traffic.
-const LOOK: Duration = Duration::from_millis(50);
-/// Answers that come later than this after the end of a window count as lost.
-const GRACE: Duration = Duration::from_millis(250);
-/// The probe goes on for so long after a failure at least.
-const WATCH: Duration = Duration::from_secs(2);
-/// Every connection must prove within this time after a failure that it lives. TCP's own
-/// retransmission timers (RFC 6298) double from 200 ms on, and a connection is given up after ten
-/// seconds without an echo.
-const PROOF_DEADLINE: Duration = Duration::from_secs(12);
+/// The port of the echo protocol (RFC 862).
+pub const ECHO_PORT: u16 = 7;
+/// Time limit for all TCP connections to open.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Replies that arrive this long after the end of a measurement window count as lost.
+const REPLY_GRACE_PERIOD: Duration = Duration::from_millis(250);
+/// Minimum time for which traffic is observed after a failure.
+const MIN_OBSERVATION_TIME: Duration = Duration::from_secs(2);
+/// Time limit for every connection to exchange data again after a failure. TCP's retransmission timeout (RFC 6298)
+/// doubles from 200 ms, and a connection is abandoned after ten seconds without an echo.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The running traffic sources.
 #[derive(Debug)]
@@ -42,12 +40,12 @@ pub struct Load {
 
 /// The final counters of the traffic.
 #[derive(Debug)]
-pub struct Ended {
-    /// The TCP connections.
+pub struct TrafficTotals {
+    /// The final counters of the TCP connections.
     pub tcp: TcpReport,
     /// Why TCP connections failed.
-    pub deaths: Deaths,
-    /// The UDP probe.
+    pub deaths: FailureCounts,
+    /// The final counters of the IPv4 UDP probe.
     pub udp: ProbeReport,
     pub(crate) udp_corrupt: u64,
     pub(crate) udp_duplicates: u64,
@@ -61,12 +59,12 @@ impl Load {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        let options = TcpOptions::new((SERVER, ECHO).into(), connections);
-        Self::with(network, options, clock, progress)
+        let options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
+        Self::start_with(network, options, clock, progress)
     }
 
-    /// The same with other TCP connections than usual.
-    pub fn with(
+    /// Like `start`, with custom TCP options.
+    pub fn start_with(
         network: &PairWitness,
         options: TcpOptions,
         clock: Clock,
@@ -76,13 +74,13 @@ impl Load {
         progress.step(&format!(
             "opening {connections} TCP connections, half through the NAT and half over IPv6; 1 kHz UDP probes, pings"
         ));
-        let server = EchoServer::start(&network.server, ECHO)?;
+        let server = EchoServer::start(&network.server, ECHO_PORT)?;
         let options = TcpOptions {
-            every_second: Some((SERVER_V6, ECHO).into()),
+            alternate_target: Some((SERVER_V6, ECHO_PORT).into()),
             ..options
         };
         let tcp = TcpTraffic::start(&network.client, options, clock)?;
-        let deadline = clock.now() + OPEN_DEADLINE;
+        let deadline = clock.now() + OPEN_TIMEOUT;
         while !tcp.is_settled() {
             progress.detail(&format!(
                 "{} of {connections} connections open",
@@ -90,15 +88,15 @@ impl Load {
             ));
             ensure!(
                 clock.now() < deadline,
-                "only {} of {connections} connections opened within {OPEN_DEADLINE:?}",
+                "only {} of {connections} connections opened within {OPEN_TIMEOUT:?}",
                 tcp.report().opened
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         let probe = |server: IpAddr| {
             UdpProbe::start(
                 &network.client,
-                (server, ECHO).into(),
+                (server, ECHO_PORT).into(),
                 Duration::from_millis(1),
             )
         };
@@ -115,37 +113,38 @@ impl Load {
         })
     }
 
-    /// Waits until every connection has proven itself since the latest demand or is dead, and the
-    /// probe has gone on for a while. `check` may end the wait by an error.
-    pub fn watch(
+    /// Waits until every live TCP connection has exchanged data since the last liveness request, and for at least the
+    /// minimum observation time. An error from `check` ends the wait.
+    pub fn wait_until_resumed(
         &self,
         clock: Clock,
         progress: &Progress,
         mut check: impl FnMut() -> anyhow::Result<()>,
     ) -> anyhow::Result<TcpReport> {
-        let begun = clock.now();
+        let started = clock.now();
         loop {
             check()?;
-            let (report, proven) = (self.tcp.report(), self.tcp.proven());
+            let (report, proven) = (self.tcp.report(), self.tcp.confirmed_alive());
             progress.detail(&format!(
                 "{proven} of {} connections have resumed",
                 report.opened
             ));
-            let elapsed = clock.now().saturating_since(begun);
-            let settled = proven >= report.alive && elapsed >= WATCH;
-            if settled || elapsed >= PROOF_DEADLINE {
+            let elapsed = clock.now().saturating_since(started);
+            let settled = proven >= report.alive && elapsed >= MIN_OBSERVATION_TIME;
+            if settled || elapsed >= RESUME_TIMEOUT {
                 return Ok(report);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// What became of the probes since `from`, once each has been answered or never will be: the
-    /// UDP probes of IPv4 and IPv6, then the pings of both; and whether they were answered lately.
-    pub fn since(&self, from: u64) -> [(ProbeReport, bool); 4] {
+    /// Reports the IPv4 and IPv6 UDP probes, then both pings, since the Unix time `from`, each with whether it received
+    /// a recent reply. First waits for late replies.
+    pub fn probe_reports_since(&self, from: u64) -> [(ProbeReport, bool); 4] {
         let until = unix_nanos();
-        std::thread::sleep(GRACE);
-        let late = until.saturating_sub(u64::try_from(WATCH.as_nanos() / 4).unwrap_or(0));
+        std::thread::sleep(REPLY_GRACE_PERIOD);
+        let late =
+            until.saturating_sub(u64::try_from(MIN_OBSERVATION_TIME.as_nanos() / 4).unwrap_or(0));
         let [v4, v6] = &self.pings;
         [
             self.udp.timeline(),
@@ -161,22 +160,22 @@ impl Load {
         })
     }
 
-    /// Sessions that a router has for it now: one for each connection, probe and ping.
+    /// The number of sessions that this traffic needs on a router: one per live connection, probe and ping.
     pub fn sessions(&self) -> u64 {
         self.tcp.report().alive + 4
     }
 
-    /// Ends everything and counts.
-    pub fn stop(self) -> anyhow::Result<Ended> {
+    /// Stops all traffic and returns the final counters.
+    pub fn stop(self) -> anyhow::Result<TrafficTotals> {
         let Self {
             _server, tcp, udp, ..
         } = self;
         let udp = udp.stop();
         let (tcp, deaths) = tcp.stop()?;
-        Ok(Ended {
+        Ok(TrafficTotals {
             tcp,
             deaths,
-            udp: udp.whole(),
+            udp: udp.overall(),
             udp_corrupt: udp.corrupt(),
             udp_duplicates: udp.duplicates(),
         })

@@ -11,19 +11,19 @@ use std::thread::{self, JoinHandle};
 
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// A network namespace; it lives while this, a process or a thread is in it.
+/// A handle to a network namespace, which exists while a handle, process or thread refers to it.
 #[derive(Debug)]
 pub struct NetNs {
     descriptor: OwnedFd,
 }
 
-/// Why a namespace could not be made or entered.
+/// An error while creating or entering a network namespace.
 #[derive(Debug, thiserror::Error)]
 pub enum NamespaceError {
-    /// The kernel refused to make one.
+    /// The kernel refused to create the namespace.
     #[error("cannot create a network namespace")]
-    Make(#[source] io::Error),
-    /// A thread could not enter it.
+    Create(#[source] io::Error),
+    /// A thread could not enter the namespace.
     #[error("cannot enter a network namespace")]
     Enter(#[source] io::Error),
     /// No thread could be started.
@@ -32,35 +32,35 @@ pub enum NamespaceError {
 }
 
 impl NetNs {
-    /// Makes an empty namespace: a loopback that is down, nothing else.
+    /// Creates a namespace that has only a loopback device, which is down.
     pub fn new() -> Result<Self, NamespaceError> {
         let make = || -> io::Result<OwnedFd> {
             unshare(CloneFlags::CLONE_NEWNET)?;
             Ok(File::open("/proc/thread-self/ns/net")?.into())
         };
-        // The thread that unshares is spent: it never comes back from the new namespace.
-        let descriptor = on_thread(make)?.map_err(NamespaceError::Make)?;
+        // Use a temporary thread, because the thread that unshares stays in the new namespace.
+        let descriptor = on_thread(make)?.map_err(NamespaceError::Create)?;
         Ok(Self { descriptor })
     }
 
-    /// The one that a file such as `/proc/PID/ns/net` stands for.
+    /// Opens the namespace that a file such as `/proc/PID/ns/net` refers to.
     pub fn open(path: &Path) -> Result<Self, NamespaceError> {
         let descriptor = File::open(path).map_err(NamespaceError::Enter)?.into();
         Ok(Self { descriptor })
     }
 
-    /// Runs `work` on a thread inside and waits for it. A panic of `work` goes on in the caller.
+    /// Runs `work` on a thread in the namespace and waits for it. A panic propagates to the caller.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, NamespaceError> {
         on_thread(|| self.enter_thread().map(|()| work()))?
     }
 
-    /// Starts a thread named `name` inside that outlives the call.
+    /// Spawns a thread named `name` in the namespace, without waiting for it.
     pub fn thread<T: Send + 'static>(
         &self,
         name: &str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<JoinHandle<Result<T, NamespaceError>>, NamespaceError> {
-        let inside = self.share()?;
+        let inside = self.try_clone()?;
         thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || inside.enter_thread().map(|()| work()))
@@ -68,24 +68,24 @@ impl NetNs {
     }
 
     /// Another handle to the same namespace.
-    pub fn share(&self) -> Result<Self, NamespaceError> {
+    pub fn try_clone(&self) -> Result<Self, NamespaceError> {
         let descriptor = self.descriptor.try_clone().map_err(NamespaceError::Enter)?;
         Ok(Self { descriptor })
     }
 
-    /// Where this process finds the namespace in the file system.
+    /// A path to the namespace that is valid within this process.
     pub fn path(&self) -> PathBuf {
         PathBuf::from(format!("/proc/self/fd/{}", self.descriptor.as_raw_fd()))
     }
 
-    /// What tells it from every other namespace; `None` when the descriptor cannot be asked.
+    /// The inode number that identifies the namespace, or `None` if `fstat` fails.
     pub(crate) fn inode(&self) -> Option<u64> {
         nix::sys::stat::fstat(&self.descriptor)
             .ok()
             .map(|state| state.st_ino)
     }
 
-    /// Gives up the handle for its descriptor.
+    /// Converts the handle into its file descriptor.
     pub(crate) fn into_descriptor(self) -> OwnedFd {
         self.descriptor
     }

@@ -19,36 +19,36 @@ pub struct Observer {
 /// A failed node query.
 #[derive(Debug, thiserror::Error)]
 pub enum ObserveError {
-    /// The client could not be run.
+    /// The CLI could not be started.
     #[error("cannot run the CLI")]
     Run(#[source] io::Error),
-    /// The client failed: the node does not answer (yet).
+    /// The CLI exited with an error, usually because the node is not reachable yet.
     #[error("the node does not answer: {0}")]
-    Silent(String),
-    /// Its last line is not an object.
+    CommandFailed(String),
+    /// The last line of the CLI's output is not the expected JSON object.
     #[error("the answer's last line is not JSON: {line}")]
     NotJson {
-        /// The line.
+        /// The last line of the output.
         line: String,
     },
 }
 
-/// `show ha`.
+/// A node's HA status, parsed from `show ha --json`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct HaView {
     /// The node's role.
     pub role: String,
-    /// The highest epoch it knows.
+    /// The highest epoch that the node has seen.
     pub epoch: String,
-    /// Whether it could take over, or go on, with every session.
+    /// Whether the node can take over, or stay active, without losing sessions.
     pub ready: bool,
-    /// Why not.
+    /// The reasons why the node is not ready.
     pub reasons: Vec<String>,
-    /// Names of the checks of the pair that fail.
-    pub failed: Vec<String>,
-    /// Sessions programmed in its processors.
+    /// The names of the HA checks that fail.
+    pub failed_checks: Vec<String>,
+    /// The number of sessions installed in the node's session processors.
     pub sessions: u64,
-    /// Its takeovers, oldest first.
+    /// The node's takeovers, oldest first.
     pub failovers: Vec<FailoverTimeline>,
 }
 
@@ -58,38 +58,38 @@ impl HaView {
         self.role == "active"
     }
 
-    /// Whether any member may fail now and the others still agree: both nodes and the witness, if there
-    /// is one, are heard and have their votes. A node is ready to take over sooner than that.
-    pub fn is_whole(&self) -> bool {
-        const MEMBERS: [&str; 4] = ["quorum", "peer", "standby", "witness"];
-        let failed = |check: &&str| self.failed.iter().any(|name| name == check);
-        self.ready && !MEMBERS.iter().any(failed)
+    /// Whether the cluster keeps its quorum if any one member fails: both nodes and the witness, if any, are reachable
+    /// voters. A node is ready to take over before that.
+    pub fn is_fully_redundant(&self) -> bool {
+        const MEMBERSHIP_CHECKS: [&str; 4] = ["quorum", "peer", "standby", "witness"];
+        let failed = |check: &&str| self.failed_checks.iter().any(|name| name == check);
+        self.ready && !MEMBERSHIP_CHECKS.iter().any(failed)
     }
 }
 
 /// Timestamps of one takeover in Unix nanoseconds; `None` for a phase that has not occurred.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct FailoverTimeline {
-    /// The epoch it claimed.
+    /// The epoch that the node claimed.
     pub epoch: String,
-    /// Why.
+    /// The reason for the takeover.
     pub cause: String,
-    /// The loss was noticed.
+    /// When the loss of the peer was detected.
     pub detected: Option<u64>,
-    /// The takeover was decided.
+    /// When the node decided to take over.
     pub decided: Option<u64>,
-    /// The session processors were told.
+    /// When the session processors were activated.
     pub programmed: Option<u64>,
-    /// The first announcement had left.
+    /// When the first address announcement was sent.
     pub announced: Option<u64>,
-    /// The first packet was forwarded.
+    /// When the first packet was forwarded.
     pub first_packet: Option<u64>,
-    /// Sessions that stood ready.
+    /// The number of sessions that were installed at the takeover.
     pub sessions: u64,
 }
 
 impl Observer {
-    /// Will run `program` against `socket`.
+    /// Creates an observer that runs the CLI `program` against the API socket `socket`.
     pub fn new(program: &Path, socket: &Path) -> Self {
         Self {
             program: program.to_owned(),
@@ -97,18 +97,18 @@ impl Observer {
         }
     }
 
-    /// `show ha`.
+    /// Runs `show ha` and parses the result.
     pub fn ha(&self) -> Result<HaView, ObserveError> {
         Ok(ha_view(&self.show("ha")?))
     }
 
-    /// A figure of `show stats aggregate-session node`; `None` if there is none of this name.
-    pub fn of_sessions(&self, metric: &str) -> Result<Option<f64>, ObserveError> {
-        self.figure("aggregate-session node", metric)
+    /// A metric from `show stats aggregate-session node`, or `None` if it is not reported.
+    pub fn session_metric(&self, metric: &str) -> Result<Option<f64>, ObserveError> {
+        self.metric("aggregate-session node", metric)
     }
 
-    /// The first figure of this name in `show stats FAMILY`.
-    pub fn figure(&self, family: &str, metric: &str) -> Result<Option<f64>, ObserveError> {
+    /// The first value of `metric` in `show stats FAMILY`.
+    pub fn metric(&self, family: &str, metric: &str) -> Result<Option<f64>, ObserveError> {
         let reply = self.show(&format!("stats {family}"))?;
         let stats = reply.get("stats").and_then(Value::as_array);
         let named = |stat: &&Value| stat.get("metric").and_then(Value::as_str) == Some(metric);
@@ -116,7 +116,7 @@ impl Observer {
         Ok(stat.and_then(|stat| stat.get("value")?.as_f64()))
     }
 
-    /// The object behind any `show` view; a view may have two words.
+    /// Runs `show VIEW --json` and returns the object. `view` may contain several words.
     pub fn show(&self, view: &str) -> Result<Value, ObserveError> {
         let output = Command::new(&self.program)
             .arg("show")
@@ -128,13 +128,13 @@ impl Observer {
             .map_err(ObserveError::Run)?;
         if !output.status.success() {
             let why = String::from_utf8_lossy(&output.stderr);
-            return Err(ObserveError::Silent(why.trim().to_owned()));
+            return Err(ObserveError::CommandFailed(why.trim().to_owned()));
         }
         last_object(&output.stdout)
     }
 }
 
-/// The object on the last line of what the program printed.
+/// Parses the last line of a program's output as JSON.
 pub(crate) fn last_object(printed: &[u8]) -> Result<Value, ObserveError> {
     let text = String::from_utf8_lossy(printed);
     let line = text.lines().next_back().unwrap_or_default();
@@ -146,8 +146,8 @@ pub(crate) fn last_object(printed: &[u8]) -> Result<Value, ObserveError> {
 /// Reads the reply to `show ha --json`.
 pub fn ha_view(object: &Value) -> HaView {
     HaView {
-        role: word(object, "role"),
-        epoch: word(object, "epoch"),
+        role: string_field(object, "role"),
+        epoch: string_field(object, "epoch"),
         ready: object
             .get("ready")
             .and_then(Value::as_bool)
@@ -155,8 +155,8 @@ pub fn ha_view(object: &Value) -> HaView {
         reasons: list(object, "reasons")
             .filter_map(|reason| reason.as_str().map(str::to_owned))
             .collect(),
-        failed: list(object, "checks")
-            .map(|check| word(check, "name"))
+        failed_checks: list(object, "checks")
+            .map(|check| string_field(check, "name"))
             .collect(),
         sessions: number(object, "sessions").unwrap_or(0),
         failovers: list(object, "failovers").map(timeline).collect(),
@@ -165,8 +165,8 @@ pub fn ha_view(object: &Value) -> HaView {
 
 fn timeline(object: &Value) -> FailoverTimeline {
     FailoverTimeline {
-        epoch: word(object, "epoch"),
-        cause: word(object, "cause"),
+        epoch: string_field(object, "epoch"),
+        cause: string_field(object, "cause"),
         detected: number(object, "detected_unix_ns"),
         decided: number(object, "decided_unix_ns"),
         programmed: number(object, "programmed_unix_ns"),
@@ -176,7 +176,7 @@ fn timeline(object: &Value) -> FailoverTimeline {
     }
 }
 
-fn word(object: &Value, name: &str) -> String {
+fn string_field(object: &Value, name: &str) -> String {
     object
         .get(name)
         .and_then(Value::as_str)
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_read_from_strings_and_what_has_not_happened_is_absent() {
+    fn ha_view_parses_string_timestamps_and_missing_phases() {
         let object = serde_json::json!({
             "node": "b", "role": "active", "epoch": "3.2", "ready": false,
             "reasons": ["the peer is not heard"], "sessions": 204,
@@ -218,7 +218,7 @@ mod tests {
         assert!(view.is_active());
         assert_eq!(view.reasons, ["the peer is not heard"]);
         assert_eq!(view.sessions, 204);
-        assert_eq!(view.failed, ["witness"]);
+        assert_eq!(view.failed_checks, ["witness"]);
         let timeline = view.failovers.first().unwrap();
         assert_eq!(timeline.detected, Some(1_763_720_000_000_000_001));
         assert_eq!(
@@ -228,21 +228,21 @@ mod tests {
     }
 
     #[test]
-    fn a_ready_node_is_not_whole_before_every_member_has_its_vote() {
+    fn ready_node_is_not_fully_redundant_until_all_members_vote() {
         let view = |failed: &[&str]| HaView {
             ready: true,
-            failed: failed.iter().map(|&name| name.into()).collect(),
+            failed_checks: failed.iter().map(|&name| name.into()).collect(),
             ..HaView::default()
         };
 
-        assert!(view(&[]).is_whole() && view(&["storage"]).is_whole());
+        assert!(view(&[]).is_fully_redundant() && view(&["storage"]).is_fully_redundant());
         for check in ["quorum", "peer", "standby", "witness"] {
-            assert!(!view(&["storage", check]).is_whole(), "{check}");
+            assert!(!view(&["storage", check]).is_fully_redundant(), "{check}");
         }
         let unready = HaView {
             ready: false,
             ..view(&[])
         };
-        assert!(!unready.is_whole());
+        assert!(!unready.is_fully_redundant());
     }
 }

@@ -9,9 +9,9 @@ use serde_json::Value;
 use crate::observe::{ObserveError, Observer, last_object};
 
 /// Exit statuses of `tandem configure commit`.
-const COMMITTED: i32 = 0;
-const STALE: i32 = 6;
-const UNKNOWN: i32 = 7;
+const EXIT_COMMITTED: i32 = 0;
+const EXIT_STALE: i32 = 6;
+const EXIT_UNKNOWN: i32 = 7;
 
 /// Runs configuration commands against one node.
 #[derive(Debug)]
@@ -23,46 +23,46 @@ pub struct Operator {
 /// A node's running configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RunningConfig {
-    /// Its number.
+    /// The revision number.
     pub revision: u64,
-    /// The whole text.
+    /// The full configuration text.
     pub text: String,
 }
 
 /// Outcome of a commit, as reported to the client.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum CommitOutcome {
-    /// It runs under this number; here as well, if the node says so.
+    /// The commit succeeded and created a revision.
     Committed {
-        /// The number.
+        /// The new revision number.
         revision: u64,
-        /// Whether the node itself runs it, or a later one.
-        in_force: bool,
+        /// Whether the queried node has applied this revision or a later one.
+        is_applied: bool,
     },
-    /// Nothing was changed: others were quicker.
+    /// The commit was refused because its base revision is outdated.
     Stale {
         /// The newest revision.
         revision: u64,
         /// Revisions after the base, and the checksums of their texts.
         since: Vec<(u64, u64)>,
     },
-    /// Nobody knows.
+    /// The client cannot tell whether the commit was applied.
     Unknown,
-    /// Surely not done, for the reason given.
-    NotDone(String),
+    /// The commit was certainly not applied, for the given reason.
+    Failed(String),
 }
 
 /// A node's view of the control group's leader.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Leadership {
-    /// The leader's name, if one is heard.
+    /// The leader's name, or `None` if the node has no leader.
     pub leader: Option<String>,
-    /// Counts the elections.
+    /// The current Raft term.
     pub term: u64,
 }
 
 impl Operator {
-    /// Will run `program` against `socket`.
+    /// Creates an operator that runs the CLI `program` against the API socket `socket`.
     pub fn new(program: &Path, socket: &Path) -> Self {
         Self {
             program: program.to_owned(),
@@ -70,7 +70,7 @@ impl Operator {
         }
     }
 
-    /// `show config`.
+    /// Reads the running configuration with `show config`.
     pub fn config(&self) -> Result<RunningConfig, ObserveError> {
         let object = self.observer().show("config")?;
         let revision = object.get("revision").and_then(Value::as_u64);
@@ -86,12 +86,12 @@ impl Operator {
         }
     }
 
-    /// `show cluster`, as far as the control group is meant.
+    /// Reads the control group's leader and term with `show cluster`.
     pub fn leadership(&self) -> Result<Leadership, ObserveError> {
         Ok(leadership(&self.observer().show("cluster")?))
     }
 
-    /// `configure commit` of a file, based on `base`.
+    /// Commits `file` with `configure commit`, based on revision `base`.
     pub fn commit(&self, file: &Path, base: u64) -> Result<CommitOutcome, ObserveError> {
         let output = Command::new(&self.program)
             .args(["configure", "commit"])
@@ -102,15 +102,15 @@ impl Operator {
             .output()
             .map_err(ObserveError::Run)?;
         match output.status.code() {
-            // Somebody killed the client: what it had sent is on its way.
+            // The CLI was killed by a signal; its request may still be applied.
             None => Ok(CommitOutcome::Unknown),
-            Some(exit) => told(exit, &last_object(&output.stdout)?),
+            Some(exit) => parse_commit_outcome(exit, &last_object(&output.stdout)?),
         }
     }
 
-    /// `configure commit --dry-run` of a file; fails unless both nodes would take it.
+    /// Validates `file` with `configure commit --dry-run`. Fails unless both nodes accept it.
     pub fn validate(&self, file: &Path) -> Result<(), ObserveError> {
-        self.order(
+        self.run_command(
             ["configure", "commit", "--dry-run"]
                 .map(OsStr::new)
                 .into_iter()
@@ -120,17 +120,20 @@ impl Operator {
 
     /// Runs `lines` in one shell.
     pub fn shell(&self, lines: &[&str]) -> Result<(), ObserveError> {
-        self.order(["shell"].iter().chain(lines).map(OsStr::new))
+        self.run_command(["shell"].iter().chain(lines).map(OsStr::new))
     }
 
-    /// `request ha switchover`; returns once another node has the role.
+    /// Runs `request ha switchover`, and returns once the other node is active.
     pub fn switch_over(&self) -> Result<(), ObserveError> {
-        self.order(["request", "ha", "switchover"].map(OsStr::new))
+        self.run_command(["request", "ha", "switchover"].map(OsStr::new))
     }
 
-    fn order<'a>(&self, words: impl IntoIterator<Item = &'a OsStr>) -> Result<(), ObserveError> {
+    fn run_command<'a>(
+        &self,
+        args: impl IntoIterator<Item = &'a OsStr>,
+    ) -> Result<(), ObserveError> {
         let output = Command::new(&self.program)
-            .args(words)
+            .args(args)
             .arg("--socket")
             .arg(&self.socket)
             .stdin(Stdio::null())
@@ -140,7 +143,7 @@ impl Operator {
             return Ok(());
         }
         let why = String::from_utf8_lossy(&output.stderr);
-        Err(ObserveError::Silent(why.trim().to_owned()))
+        Err(ObserveError::CommandFailed(why.trim().to_owned()))
     }
 
     fn observer(&self) -> Observer {
@@ -166,22 +169,22 @@ fn leadership(object: &Value) -> Leadership {
     }
 }
 
-fn told(exit: i32, object: &Value) -> Result<CommitOutcome, ObserveError> {
+fn parse_commit_outcome(exit: i32, object: &Value) -> Result<CommitOutcome, ObserveError> {
     let revision = object.get("revision").and_then(Value::as_u64);
     match (exit, revision) {
-        (COMMITTED, Some(revision)) => Ok(CommitOutcome::Committed {
+        (EXIT_COMMITTED, Some(revision)) => Ok(CommitOutcome::Committed {
             revision,
-            in_force: object.get("in_force") == Some(&Value::from(true)),
+            is_applied: object.get("in_force") == Some(&Value::from(true)),
         }),
-        (STALE, Some(revision)) => Ok(CommitOutcome::Stale {
+        (EXIT_STALE, Some(revision)) => Ok(CommitOutcome::Stale {
             revision,
-            since: since(object),
+            since: revisions_since_base(object),
         }),
-        (UNKNOWN, _) => Ok(CommitOutcome::Unknown),
-        (COMMITTED | STALE, None) => Err(ObserveError::NotJson {
+        (EXIT_UNKNOWN, _) => Ok(CommitOutcome::Unknown),
+        (EXIT_COMMITTED | EXIT_STALE, None) => Err(ObserveError::NotJson {
             line: object.to_string(),
         }),
-        (_, _) => Ok(CommitOutcome::NotDone(
+        (_, _) => Ok(CommitOutcome::Failed(
             object
                 .pointer("/error/what")
                 .and_then(Value::as_str)
@@ -191,7 +194,7 @@ fn told(exit: i32, object: &Value) -> Result<CommitOutcome, ObserveError> {
     }
 }
 
-fn since(object: &Value) -> Vec<(u64, u64)> {
+fn revisions_since_base(object: &Value) -> Vec<(u64, u64)> {
     let commits = object.get("since").and_then(Value::as_array);
     commits
         .into_iter()
@@ -211,14 +214,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_exit_status_says_what_became_of_a_commit() {
+    fn exit_status_determines_the_commit_outcome() {
         let committed = json!({ "outcome": "committed", "revision": 4, "in_force": true });
-        let told = |exit, object: &Value| told(exit, object).unwrap();
+        let parse = |exit, object: &Value| parse_commit_outcome(exit, object).unwrap();
         assert_eq!(
-            told(0, &committed),
+            parse(0, &committed),
             CommitOutcome::Committed {
                 revision: 4,
-                in_force: true
+                is_applied: true
             }
         );
         let stale = json!({
@@ -226,7 +229,7 @@ mod tests {
             "since": [{ "revision": 9, "text_checksum": "00000000000000ff" }],
         });
         assert_eq!(
-            told(6, &stale),
+            parse(6, &stale),
             CommitOutcome::Stale {
                 revision: 9,
                 since: vec![(9, 255)]
@@ -234,19 +237,19 @@ mod tests {
         );
         let error = json!({ "error": { "what": "no leader", "exit": 1 } });
         assert_eq!(
-            told(1, &error),
-            CommitOutcome::NotDone("no leader".to_owned())
+            parse(1, &error),
+            CommitOutcome::Failed("no leader".to_owned())
         );
-        assert_eq!(told(7, &error), CommitOutcome::Unknown);
+        assert_eq!(parse(7, &error), CommitOutcome::Unknown);
     }
 
     #[test]
-    fn an_acknowledgement_without_a_number_is_no_answer() {
-        assert!(told(0, &json!({})).is_err());
+    fn successful_commit_without_a_revision_is_an_error() {
+        assert!(parse_commit_outcome(0, &json!({})).is_err());
     }
 
     #[test]
-    fn the_control_groups_leader_is_meant() {
+    fn leadership_is_read_from_the_control_group() {
         let object = json!({ "groups": [
             { "name": "state", "leader": "b", "term": 9 },
             { "name": "control", "leader": "a", "term": 3 },

@@ -19,40 +19,40 @@ pub struct Process {
     log: PathBuf,
 }
 
-/// Why a process could not be started or ended.
+/// An error while starting or stopping a lab process.
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {
-    /// Its log file could not be opened.
+    /// The process's log file could not be opened.
     #[error("cannot open the log {path}")]
     Log {
-        /// The file.
+        /// The path of the log file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The host could not start it.
+    /// The process could not be started on its host.
     #[error("cannot start {name}")]
     Start {
-        /// The process.
+        /// The process's name.
         name: String,
-        /// Why.
+        /// The underlying host error.
         #[source]
         source: HostError,
     },
-    /// It could not be killed or waited for.
+    /// The process could not be signalled or waited for.
     #[error("cannot stop {name}")]
-    End {
-        /// The process.
+    Stop {
+        /// The process's name.
         name: String,
-        /// Why.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
 }
 
 impl Process {
-    /// Starts `command` inside `host`; what it prints is appended to `log`.
+    /// Starts `command` on `host`, and appends its output to the file `log`.
     pub fn start(
         host: &Host,
         name: &str,
@@ -79,34 +79,36 @@ impl Process {
         })
     }
 
-    /// Its name.
+    /// The process's name in error messages.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its process id inside the sandbox.
+    /// The process ID inside the sandbox.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Kills it by SIGKILL and waits until it is gone; an ended process stays ended.
+    /// Sends `SIGKILL` and waits for the process to exit. Succeeds if it has exited already.
     pub fn kill(&mut self) -> Result<(), ProcessError> {
-        self.strike()?;
-        self.child.wait().map_err(|source| self.end_error(source))?;
+        self.send_sigkill()?;
+        self.child
+            .wait()
+            .map_err(|source| self.stop_error(source))?;
         Ok(())
     }
 
-    /// Sends SIGKILL and does not wait: its links may be cut in the same moment.
-    pub fn strike(&mut self) -> Result<(), ProcessError> {
-        self.child.kill().map_err(|source| self.end_error(source))
+    /// Sends `SIGKILL` without waiting, so that the caller can cut the host's links at the same time.
+    pub fn send_sigkill(&mut self) -> Result<(), ProcessError> {
+        self.child.kill().map_err(|source| self.stop_error(source))
     }
 
-    /// Asks it to end (SIGTERM).
+    /// Sends `SIGTERM` to the process.
     pub fn terminate(&self) -> Result<(), ProcessError> {
         self.signal(Signal::SIGTERM)
     }
 
-    /// Stops it where it stands (SIGSTOP): it keeps all that it has, and does nothing more.
+    /// Suspends the process with `SIGSTOP`; it keeps its memory and sockets.
     pub fn halt(&self) -> Result<(), ProcessError> {
         self.signal(Signal::SIGSTOP)
     }
@@ -114,23 +116,23 @@ impl Process {
     fn signal(&self, signal: Signal) -> Result<(), ProcessError> {
         let id = i32::try_from(self.child.id()).map_err(io::Error::other);
         id.and_then(|id| Ok(signal::kill(Pid::from_raw(id), signal)?))
-            .map_err(|source| self.end_error(source))
+            .map_err(|source| self.stop_error(source))
     }
 
-    /// How it ended, if it has.
-    pub fn ended(&mut self) -> Result<Option<ExitStatus>, ProcessError> {
+    /// The exit status, or `None` if the process is still running.
+    pub fn try_wait(&mut self) -> Result<Option<ExitStatus>, ProcessError> {
         self.child
             .try_wait()
-            .map_err(|source| self.end_error(source))
+            .map_err(|source| self.stop_error(source))
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> Result<ExitStatus, ProcessError> {
-        self.child.wait().map_err(|source| self.end_error(source))
+        self.child.wait().map_err(|source| self.stop_error(source))
     }
 
-    /// The last `lines` lines that it printed.
-    pub fn last_words(&self, lines: usize) -> String {
+    /// The last `lines` lines of the process's log.
+    pub fn log_tail(&self, lines: usize) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let all: Vec<_> = text.lines().collect();
@@ -139,8 +141,8 @@ impl Process {
             .join("\n")
     }
 
-    fn end_error(&self, source: io::Error) -> ProcessError {
-        ProcessError::End {
+    fn stop_error(&self, source: io::Error) -> ProcessError {
+        ProcessError::Stop {
             name: self.name.clone(),
             source,
         }
@@ -155,8 +157,8 @@ impl Drop for Process {
     }
 }
 
-/// Memory that a process has now, in bytes.
-pub fn memory_of(id: u32) -> anyhow::Result<u64> {
+/// The resident memory (`VmRSS`) of the process `id`, in bytes.
+pub fn resident_bytes(id: u32) -> anyhow::Result<u64> {
     let text = std::fs::read_to_string(format!("/proc/{id}/status"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.split_whitespace().next());

@@ -28,29 +28,29 @@ impl Progress {
         Self { clock, bar }
     }
 
-    /// A new step: a line of its own, with the time since the start.
+    /// Prints a line for a new step, with the time since the start.
     pub fn step(&self, text: &str) {
         let elapsed = self.clock.now().saturating_since(types::Instant::START);
-        self.note(&format!("{:5.1} s  {text}", elapsed.as_secs_f64()));
+        self.print_line(&format!("{:5.1} s  {text}", elapsed.as_secs_f64()));
         self.detail(text);
     }
 
-    /// How far the step is; only where a line can be overwritten.
+    /// Shows the progress of the current step in the spinner. Does nothing without a terminal.
     pub fn detail(&self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_message(text.to_owned());
         }
     }
 
-    /// A lasting line.
-    pub fn note(&self, text: &str) {
+    /// Prints a permanent line above the spinner.
+    pub fn print_line(&self, text: &str) {
         match &self.bar {
             Some(bar) => bar.suspend(|| println!("{text}")),
             None => println!("{text}"),
         }
     }
 
-    /// Takes the moving line away.
+    /// Removes the spinner line.
     pub fn end(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();

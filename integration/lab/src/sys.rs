@@ -21,7 +21,7 @@ use socket2::{Domain, Socket, Type};
 
 pub use packet_ring::PacketRing;
 
-/// Makes `command` start inside the network namespace behind `namespace`.
+/// Makes `command` start in the network namespace that the descriptor `namespace` refers to.
 pub(crate) fn start_in_namespace(command: &mut Command, namespace: OwnedFd) {
     let enter = move || Ok(nix::sched::setns(&namespace, CloneFlags::CLONE_NEWNET)?);
     // SAFETY: between fork and exec the hook makes one system call on a descriptor that it owns; it
@@ -29,28 +29,28 @@ pub(crate) fn start_in_namespace(command: &mut Command, namespace: OwnedFd) {
     unsafe { command.pre_exec(enter) };
 }
 
-/// Makes `command` die by SIGKILL as soon as the calling thread does.
+/// Makes the kernel send `SIGKILL` to `command` when the calling thread exits.
 pub(crate) fn die_with_parent(command: &mut Command) {
     let bind = || Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?);
-    // SAFETY: between fork and exec the hook makes one system call without memory of its own.
+    // SAFETY: between fork and exec the hook makes one system call and allocates nothing.
     unsafe { command.pre_exec(bind) };
 }
 
-/// Makes `command` start with no signal blocked, whatever the calling thread blocks, and with the
-/// usual answer to an interrupt: shells make it ignored in what they start in the background.
-pub(crate) fn listen_to_signals(command: &mut Command) {
+/// Makes `command` start with no signal blocked and the default action for `SIGINT`, which shells ignore in background
+/// jobs.
+pub(crate) fn reset_signals(command: &mut Command) {
     let listen = || {
-        // SAFETY: the default action is no code of this process.
+        // SAFETY: the default action installs no handler, so no code of this process runs on the signal.
         unsafe { signal::signal(Signal::SIGINT, SigHandler::SigDfl) }?;
         Ok(SigSet::empty().thread_set_mask()?)
     };
-    // SAFETY: between fork and exec the hook makes two system calls with values of its own stack.
+    // SAFETY: between fork and exec the hook makes two system calls and uses only stack values.
     unsafe { command.pre_exec(listen) };
 }
 
-/// Lets the calling thread run before all ordinary ones, where that is permitted: a measuring thread
-/// that waits for its turn measures the machine instead of the network.
-pub fn run_first() {
+/// Gives the calling thread real-time priority if permitted, so that scheduling delay does not distort its network
+/// measurements.
+pub fn set_realtime_priority() {
     let parameters = libc::sched_param { sched_priority: 1 };
     // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
     let refused = unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const parameters) };
@@ -59,8 +59,8 @@ pub fn run_first() {
     }
 }
 
-/// Lets the calling thread run only when no other one wants its core.
-pub fn run_last() -> io::Result<()> {
+/// Gives the calling thread the `SCHED_IDLE` policy, so that it runs only on an otherwise idle core.
+pub fn set_idle_priority() -> io::Result<()> {
     let parameters = libc::sched_param { sched_priority: 0 };
     // SAFETY: the kernel reads the parameters, which outlive the call, and changes this thread only.
     let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
@@ -68,7 +68,8 @@ pub fn run_last() -> io::Result<()> {
     Ok(())
 }
 
-/// Threads that `start` starts all run on one core, the last of those that the caller may use.
+/// Calls `start` with the caller pinned to its last allowed core, so that all threads spawned by `start` inherit that
+/// affinity.
 pub fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
     let this = Pid::from_raw(0);
     let (all, mut one) = (sched_getaffinity(this)?, CpuSet::new());
@@ -80,35 +81,33 @@ pub fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
     Ok(started)
 }
 
-/// Gives a socket as much room for what it has not read yet as this machine allows. The usual room is that of some fifty
-/// frames that a driver's program has sent on, a page each: a reader that is five milliseconds late would blame the router.
-pub(crate) fn make_room(socket: &impl AsFd) -> io::Result<()> {
+/// Enlarges a socket's receive buffer up to the system limit. The default holds only about fifty frames redirected by
+/// XDP, a page each, so a reader that is 5 ms late would count losses against the router.
+pub(crate) fn enlarge_receive_buffer(socket: &impl AsFd) -> io::Result<()> {
     socket2::SockRef::from(socket).set_recv_buffer_size(16 << 20)
 }
 
-/// A value that the ethtool interface can set on a device.
+/// A device offload that can be switched with ethtool.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Offload {
-    /// Transmit checksums are left to hardware that a veth pair does not have.
+    /// Transmit checksum offload. On a veth pair it leaves checksums unfilled.
     TransmitChecksum,
-    /// TCP segments larger than the link's frames.
+    /// TCP segmentation offload (TSO).
     TcpSegmentation,
-    /// Any segments larger than the link's frames.
+    /// Generic segmentation offload (GSO).
     GenericSegmentation,
-    /// Received frames merged into larger ones.
+    /// Generic receive offload (GRO).
     GenericReceive,
 }
 
-/// What becomes of an offload.
+/// Whether an offload is enabled.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Switched {
-    /// Frames are as on a wire.
+pub(crate) enum OffloadState {
     Off,
-    /// The kernel may do it.
     On,
 }
 
-/// What `SIOCETHTOOL` reads and writes, as linux/ethtool.h lays it out.
+/// Marks the argument structures of `SIOCETHTOOL`, laid out as in linux/ethtool.h.
 trait EthtoolCommand {}
 
 /// `struct ethtool_value`.
@@ -124,19 +123,19 @@ impl EthtoolCommand for EthtoolValue {}
 #[repr(C)]
 struct EthtoolChannels {
     command: u32,
-    most: [u32; 4],
-    /// For receiving, for sending, for neither, for both.
-    wanted: [u32; 4],
+    max_counts: [u32; 4],
+    /// The numbers of receive, transmit, other and combined channels.
+    counts: [u32; 4],
 }
 
 impl EthtoolCommand for EthtoolChannels {}
 
-/// Switches one offload of the device `name`, through any socket of its namespace.
+/// Enables or disables an offload of the device `name`. `socket` is any socket in the device's namespace.
 pub(crate) fn switch_offload(
     socket: BorrowedFd<'_>,
     name: &str,
     offload: Offload,
-    state: Switched,
+    state: OffloadState,
 ) -> io::Result<()> {
     let command = match offload {
         Offload::TransmitChecksum => 0x17,    // ETHTOOL_STXCSUM
@@ -145,18 +144,19 @@ pub(crate) fn switch_offload(
         Offload::GenericReceive => 0x2c,      // ETHTOOL_SGRO
     };
     let data = match state {
-        Switched::Off => 0,
-        Switched::On => 1,
+        OffloadState::Off => 0,
+        OffloadState::On => 1,
     };
     ethtool(socket, name, &mut EthtoolValue { command, data })
 }
 
-/// Gives the device `name` so many queues for receiving and as many for sending, through any socket of its namespace.
+/// Sets the number of receive and transmit queues of the device `name`. `socket` is any socket in the device's
+/// namespace.
 pub(crate) fn set_queues(socket: BorrowedFd<'_>, name: &str, queues: u32) -> io::Result<()> {
     let mut channels = EthtoolChannels {
         command: 0x3d, // ETHTOOL_SCHANNELS
-        most: [0; 4],
-        wanted: [queues, queues, 0, 0],
+        max_counts: [0; 4],
+        counts: [queues, queues, 0, 0],
     };
     ethtool(socket, name, &mut channels)
 }
@@ -164,9 +164,9 @@ pub(crate) fn set_queues(socket: BorrowedFd<'_>, name: &str, queues: u32) -> io:
 fn ethtool<T: EthtoolCommand>(socket: BorrowedFd<'_>, name: &str, value: &mut T) -> io::Result<()> {
     // SAFETY: every field of ifreq is an integer, an array or a pointer, all valid when zero.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    // The last byte stays zero: it ends the name.
-    let room = request.ifr_name.len() - 1;
-    if name.len() > room {
+    // The last byte stays zero to terminate the name.
+    let max_len = request.ifr_name.len() - 1;
+    if name.len() > max_len {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     for (to, from) in request.ifr_name.iter_mut().zip(name.bytes()) {
@@ -181,38 +181,38 @@ fn ethtool<T: EthtoolCommand>(socket: BorrowedFd<'_>, name: &str, value: &mut T)
     Ok(())
 }
 
-/// A packet socket that sends whole frames through one device, past its queueing discipline.
+/// A packet socket that sends complete frames on one device, bypassing its qdisc.
 #[derive(Debug)]
 pub struct FrameSender(OwnedFd);
 
-/// Frames that one system call sends at most.
-pub const BATCH: usize = 64;
+/// Maximum number of frames sent in one system call.
+pub const MAX_SEND_BATCH: usize = 64;
 
 impl FrameSender {
-    /// Opens it in the namespace of the calling thread.
+    /// Opens a sender on `device` in the namespace of the calling thread.
     pub fn open(device: &str) -> io::Result<Self> {
-        // Protocol zero: it receives nothing.
+        // With protocol zero, the socket receives no frames.
         let socket = Socket::new(Domain::PACKET, Type::RAW, None)?;
         bind_to_device(socket.as_fd(), device, 0)?;
         set_packet_option(&socket, libc::PACKET_QDISC_BYPASS, &1_i32)?;
         Ok(Self(socket.into()))
     }
 
-    /// Sends the first [`BATCH`] of `frames` at most; gives how many the kernel took.
+    /// Sends up to [`MAX_SEND_BATCH`] frames, and returns how many the kernel accepted.
     pub fn send<F: AsRef<[u8]>>(&self, frames: &[F]) -> io::Result<usize> {
         // SAFETY: every field of iovec is a pointer or an integer, all valid when zero.
-        let mut parts: [libc::iovec; BATCH] = unsafe { std::mem::zeroed() };
+        let mut parts: [libc::iovec; MAX_SEND_BATCH] = unsafe { std::mem::zeroed() };
         // SAFETY: every field of mmsghdr is a pointer or an integer, all valid when zero.
-        let mut messages: [libc::mmsghdr; BATCH] = unsafe { std::mem::zeroed() };
+        let mut messages: [libc::mmsghdr; MAX_SEND_BATCH] = unsafe { std::mem::zeroed() };
         for ((part, message), frame) in parts.iter_mut().zip(&mut messages).zip(frames) {
-            // The kernel only reads it; the type does not say so.
+            // The kernel only reads the frame, although `iovec` has a mutable pointer.
             let frame = frame.as_ref();
             part.iov_base = frame.as_ptr().cast_mut().cast();
             part.iov_len = frame.len();
             message.msg_hdr.msg_iov = part;
             message.msg_hdr.msg_iovlen = 1;
         }
-        let count = u32::try_from(frames.len().min(BATCH)).unwrap_or(0);
+        let count = u32::try_from(frames.len().min(MAX_SEND_BATCH)).unwrap_or(0);
         // SAFETY: the first `count` messages point to parts, and those to frames, which all outlive
         // the call; the kernel writes only the messages' lengths.
         let sent = unsafe { libc::sendmmsg(self.0.as_raw_fd(), messages.as_mut_ptr(), count, 0) };

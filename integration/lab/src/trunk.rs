@@ -12,7 +12,7 @@ use socket2::{SockFilter, Socket};
 use types::VlanId;
 
 use crate::host::Host;
-use crate::link::{Plug, Switch};
+use crate::link::{PortConfig, Switch};
 use crate::sys;
 
 /// The VLANs of one bridge. Dropping it stops the relays.
@@ -31,12 +31,16 @@ impl Trunk {
             relay: Host::new("trunk")?,
             running: Arc::default(),
         };
-        trunk.relay.set("ipv6.conf.default.disable_ipv6", "1")?;
+        trunk
+            .relay
+            .set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
         for &vlan in vlans {
             let access = trunk.access_bridge(vlan);
             switch.bridge(&access)?;
-            let tagged = trunk.socket(switch, Plug::new(bridge, &format!("t{vlan}")), vlan)?;
-            let untagged = trunk.socket(switch, Plug::new(&access, &format!("u{vlan}")), 0)?;
+            let tagged =
+                trunk.socket(switch, PortConfig::new(bridge, &format!("t{vlan}")), vlan)?;
+            let untagged =
+                trunk.socket(switch, PortConfig::new(&access, &format!("u{vlan}")), 0)?;
             // The kernel has already removed the tag of a received frame.
             trunk.copy(tagged.try_clone()?, untagged.try_clone()?, VlanId::UNTAGGED);
             trunk.copy(untagged, tagged, VlanId(vlan));
@@ -52,13 +56,13 @@ impl Trunk {
     /// Creates a host whose device `lan0` is in `vlan`, without addresses.
     pub fn host(&self, switch: &Switch, name: &str, vlan: u16) -> Result<Host> {
         let host = Host::new(name)?;
-        switch.connect(&host, Plug::new(&self.access_bridge(vlan), "lan0"))?;
+        switch.connect(&host, PortConfig::new(&self.access_bridge(vlan), "lan0"))?;
         Ok(host)
     }
 
-    fn socket(&self, switch: &Switch, plug: Plug<'_>, vlan: u16) -> Result<Socket> {
+    fn socket(&self, switch: &Switch, plug: PortConfig<'_>, vlan: u16) -> Result<Socket> {
         let port = switch.connect(&self.relay, plug)?;
-        switch.host().plain_frames(port.name())?;
+        switch.host().disable_offloads(port.name())?;
         let socket = self.relay.run(|| sys::frame_receiver(plug.device))??;
         // Accept a frame if `SKF_AD_VLAN_TAG & 0xfff` equals `vlan`.
         socket.attach_filter(&[
@@ -73,14 +77,14 @@ impl Trunk {
         while (&socket).read(&mut [0]).is_ok() {}
         socket.set_nonblocking(false)?;
         socket.set_read_timeout(Some(Duration::from_millis(200)))?;
-        sys::make_room(&socket)?;
+        sys::enlarge_receive_buffer(&socket)?;
         Ok(socket)
     }
 
     fn copy(&self, mut from: Socket, to: Socket, vlan: VlanId) {
         let running = Arc::downgrade(&self.running);
         std::thread::spawn(move || {
-            sys::run_first();
+            sys::set_realtime_priority();
             let (mut buffer, mut out) = (vec![0; 1 << 16], Vec::new());
             while running.strong_count() > 0 {
                 if let Some(frame) = from

@@ -11,12 +11,12 @@ use wire::fpm::{self, Hop, Message, Protocol, Via};
 use crate::netns::NetNs;
 use crate::topology::pair_witness::SERVER;
 
-/// The node's thread that lives where its routing stack would.
-const THREAD: &str = "frr-namespace";
-/// What the routing stack calls the laboratory's WAN.
-const WAN: &str = "g2";
+/// The name of the node's thread that runs in the FRR network namespace.
+const FRR_NAMESPACE_THREAD: &str = "frr-namespace";
+/// The name of the lab's WAN interface in the FRR namespace.
+const WAN_PUNT_INTERFACE: &str = "g2";
 
-/// A member's file `name` for such a node: it speaks BGP, and finds no FRR.
+/// Adapts the member file `name` for a node that has BGP configured but cannot find FRR.
 pub fn without_frr(name: &str, text: &str) -> String {
     if name == "node.toml" {
         return format!("frr-directory = \"nowhere\"\n{text}");
@@ -32,7 +32,7 @@ pub fn without_frr(name: &str, text: &str) -> String {
     text.to_owned() + &lines.concat()
 }
 
-/// A route of BGP to `prefix`, by way of `gateway` on `device`.
+/// An FPM message for a BGP route to `prefix` via `gateway` on `device`.
 pub fn route(prefix: IpNet, device: u32, gateway: IpAddr) -> Message {
     let hop = Hop {
         device,
@@ -46,7 +46,7 @@ pub fn route(prefix: IpNet, device: u32, gateway: IpAddr) -> Message {
     }
 }
 
-/// These as zebra sends them.
+/// Encodes `messages` as FPM frames, as zebra sends them.
 pub fn frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8> {
     let mut frames = Vec::new();
     for message in messages {
@@ -58,31 +58,35 @@ pub fn frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8> {
 /// A connection to a node's Forwarding Plane Manager.
 #[derive(Debug)]
 pub struct Zebra {
-    /// For whatever is to be said.
+    /// The FPM connection, for writing raw bytes.
     pub stream: TcpStream,
-    /// The index of the WAN's twin.
+    /// The interface index of the WAN's punt interface.
     pub wan: u32,
 }
 
 impl Zebra {
-    /// To the node with this process id; fails while its routing stack has no namespace.
+    /// Connects to the node with process ID `node`. Fails until the node has created its FRR namespace.
     pub fn connect(node: u32) -> Result<Self> {
         let threads = std::fs::read_dir(format!("/proc/{node}/task"))?;
-        let is_it = |thread: &std::path::PathBuf| {
-            std::fs::read_to_string(thread.join("comm")).is_ok_and(|name| name.trim() == THREAD)
+        let is_frr_thread = |thread: &std::path::PathBuf| {
+            std::fs::read_to_string(thread.join("comm"))
+                .is_ok_and(|name| name.trim() == FRR_NAMESPACE_THREAD)
         };
-        let thread = threads.flatten().map(|entry| entry.path()).find(is_it);
+        let thread = threads
+            .flatten()
+            .map(|entry| entry.path())
+            .find(is_frr_thread);
         let thread = thread.context("the node does not run the routing stack")?;
         NetNs::open(&thread.join("ns/net"))?.run(|| {
             Ok(Self {
                 stream: TcpStream::connect((Ipv4Addr::LOCALHOST, fpm::PORT))?,
-                wan: if_nametoindex(WAN)?,
+                wan: if_nametoindex(WAN_PUNT_INTERFACE)?,
             })
         })?
     }
 
-    /// Says these.
-    pub fn tell(&mut self, messages: impl IntoIterator<Item = Message>) -> Result<()> {
+    /// Sends `messages` to the node.
+    pub fn send(&mut self, messages: impl IntoIterator<Item = Message>) -> Result<()> {
         Ok(self.stream.write_all(&frames(messages))?)
     }
 }

@@ -10,8 +10,8 @@ use anyhow::{Context, ensure};
 use ipnet::IpNet;
 use lab::harness::{self, Case, case};
 use lab::host::{Change, Host};
-use lab::link::{Cut, Plug, Port, Switch, Wire};
-use lab::sandbox::{self, Place, Sandbox};
+use lab::link::{Cut, Port, PortConfig, Switch, Wire};
+use lab::sandbox::{self, Sandbox, SandboxSide};
 use lab::topology::{PairWitness, Side};
 use lab::traffic::{EchoServer, Ping, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
@@ -30,28 +30,28 @@ const FIXTURE_CASES: &[Case] = &[
 
 const CASES: &[Case] = &[
     case!(the_harness_reports_every_kind_of_failure),
-    case!(tcp_connections_exchange_right_bytes),
-    case!(a_connection_to_nobody_is_refused),
+    case!(tcp_connections_exchange_uncorrupted_data),
+    case!(connection_to_a_closed_port_counts_as_refused),
     Case::new(
-        "a_cut_of_fifty_milliseconds_costs_the_probe_that_time",
-        a_short_cut_costs_the_probe_that_time,
+        "udp_probe_measures_a_fifty_millisecond_link_cut",
+        udp_probe_measures_a_short_link_cut,
     )
     .exclusive(),
-    case!(every_kind_of_cut_stops_and_restore_heals),
-    case!(a_lost_carrier_is_seen_at_once),
-    case!(a_wire_joins_two_hosts),
-    case!(processes_run_inside_their_host),
-    case!(the_pair_forwards_through_whoever_has_the_virtual_addresses),
+    case!(each_kind_of_link_cut_stops_traffic_until_restored),
+    case!(carrier_loss_is_reported_without_delay),
+    case!(direct_wire_connects_two_hosts),
+    case!(process_runs_in_the_namespace_of_its_host),
+    case!(pair_topology_forwards_through_the_node_with_the_virtual_addresses),
     // Any case that starts meanwhile would remove the abandoned directory.
-    case!(nothing_outlives_a_run).exclusive(),
+    case!(killed_sandbox_leaves_no_processes_or_files).exclusive(),
 ];
 
-/// Given as an argument, makes this program a stage for the last case.
-const VICTIM: &str = "--victim";
+/// The argument that makes this executable run as the sandbox that the cleanup test kills.
+const VICTIM_ARGUMENT: &str = "--victim";
 
 fn main() -> ExitCode {
-    if std::env::args().any(|argument| argument == VICTIM) {
-        return victim();
+    if std::env::args().any(|argument| argument == VICTIM_ARGUMENT) {
+        return run_victim();
     }
     if std::env::var_os(FIXTURE).is_some() {
         return harness::main(&[("fixture", FIXTURE_CASES)]);
@@ -75,8 +75,8 @@ fn net() -> anyhow::Result<Net> {
     let switch = Switch::new("switch")?;
     switch.bridge("lan")?;
     let (client, server) = (Host::new("client")?, Host::new("server")?);
-    switch.connect(&client, Plug::new("lan", "lan0"))?;
-    let server_port = switch.connect(&server, Plug::new("lan", "lan0"))?;
+    switch.connect(&client, PortConfig::new("lan", "lan0"))?;
+    let server_port = switch.connect(&server, PortConfig::new("lan", "lan0"))?;
     for (host, last) in [(&client, 100), (&server, 10)] {
         let v4 = IpNet::new(Ipv4Addr::new(192, 0, 2, last).into(), 24)?;
         let v6 = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into());
@@ -102,7 +102,7 @@ fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> anyhow::Result
     Ok(())
 }
 
-fn tcp_connections_exchange_right_bytes(_: &Sandbox) -> anyhow::Result<()> {
+fn tcp_connections_exchange_uncorrupted_data(_: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let server = EchoServer::start(&net.server, PORT)?;
     let options = TcpOptions::new((SERVER, PORT).into(), 200);
@@ -127,7 +127,7 @@ fn tcp_connections_exchange_right_bytes(_: &Sandbox) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn a_connection_to_nobody_is_refused(_: &Sandbox) -> anyhow::Result<()> {
+fn connection_to_a_closed_port_counts_as_refused(_: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let options = TcpOptions::new((SERVER, PORT).into(), 3);
     let traffic = TcpTraffic::start(&net.client, options, Clock::start())?;
@@ -138,29 +138,29 @@ fn a_connection_to_nobody_is_refused(_: &Sandbox) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn a_short_cut_costs_the_probe_that_time(_: &Sandbox) -> anyhow::Result<()> {
+fn udp_probe_measures_a_short_link_cut(_: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let _server = EchoServer::start(&net.server, PORT)?;
     let target = SocketAddr::from((SERVER, PORT));
     let probe = UdpProbe::start(&net.client, target, Duration::from_millis(1))?;
     let timeline = probe.timeline();
-    eventually("answers come", || timeline.whole().sent > 200)?;
+    eventually("answers come", || timeline.overall().sent > 200)?;
 
     let clock = Clock::start();
-    let begun = unix_nanos();
+    let started = unix_nanos();
     net.switch.cut(&net.server, &net.server_port, Cut::Silent)?;
     let cut_for = Duration::from_millis(50);
     let cut_until = clock.now() + cut_for;
-    // Time itself: the cut's length is what the probe has to find.
+    // A real sleep is intended: the probe must measure the duration of the cut.
     std::thread::sleep(clock.until(cut_until));
     net.switch.restore(&net.server, &net.server_port)?;
     eventually("answers come again", || {
-        timeline.first_answer_after(begun + 80_000_000).is_some()
+        timeline.first_answer_after(started + 80_000_000).is_some()
     })?;
     let ended = unix_nanos();
     let timeline = probe.stop();
 
-    let report = timeline.window(begun, ended);
+    let report = timeline.window(started, ended);
     ensure!((40..=150).contains(&report.lost), "{report:?}");
     ensure!(
         (45.0..=160.0).contains(&report.longest_gap_ms),
@@ -170,17 +170,17 @@ fn a_short_cut_costs_the_probe_that_time(_: &Sandbox) -> anyhow::Result<()> {
         timeline.duplicates() == 0 && timeline.corrupt() == 0,
         "{timeline:?}"
     );
-    let before = timeline.window(0, begun);
+    let before = timeline.window(0, started);
     ensure!(before.lost == 0, "before the cut: {before:?}");
     Ok(())
 }
 
-fn every_kind_of_cut_stops_and_restore_heals(_: &Sandbox) -> anyhow::Result<()> {
+fn each_kind_of_link_cut_stops_traffic_until_restored(_: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let interval = Duration::from_millis(10);
     let targets = [IpAddr::from(SERVER), IpAddr::from(SERVER_V6)];
     for cut in [Cut::Carrier, Cut::Silent, Cut::Device] {
-        // The kernel forgets IPv6 addresses of a device that is set down.
+        // The kernel removes the IPv6 addresses of a device that is set down.
         let targets = if cut == Cut::Device {
             targets.get(..1)
         } else {
@@ -192,7 +192,7 @@ fn every_kind_of_cut_stops_and_restore_heals(_: &Sandbox) -> anyhow::Result<()> 
             let answered = |since| timeline.first_answer_after(since).is_some();
             eventually("pings are answered", || answered(1))?;
             net.switch.cut(&net.server, &net.server_port, cut)?;
-            // What was on its way may still arrive.
+            // Replies already in flight may still arrive.
             let since = unix_nanos() + 20_000_000;
             let until = unix_nanos() + 100_000_000;
             eventually("time passes", || unix_nanos() > until)?;
@@ -205,7 +205,7 @@ fn every_kind_of_cut_stops_and_restore_heals(_: &Sandbox) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn a_lost_carrier_is_seen_at_once(_: &Sandbox) -> anyhow::Result<()> {
+fn carrier_loss_is_reported_without_delay(_: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let carrier = |host: &Host| -> anyhow::Result<bool> {
         // IFF_RUNNING follows the kernel's link events, unlike the carrier itself.
@@ -220,15 +220,15 @@ fn a_lost_carrier_is_seen_at_once(_: &Sandbox) -> anyhow::Result<()> {
     };
     ensure!(carrier(&net.server)?, "the link starts up");
     let clock = Clock::start();
-    // Twice in a row: the kernel delays the second event of a second for peers of equal index.
+    // Cut twice: for veth peers with equal indexes, the kernel delays a second event within one second.
     for _ in 0..2 {
-        let begun = clock.now();
+        let started = clock.now();
         net.switch
             .cut(&net.server, &net.server_port, Cut::Carrier)?;
         eventually("the carrier is lost", || {
             carrier(&net.server).is_ok_and(|up| !up)
         })?;
-        let took = clock.now() - begun;
+        let took = clock.now() - started;
         ensure!(took < Duration::from_millis(200), "after {took:?}");
         net.switch.restore(&net.server, &net.server_port)?;
         eventually("the carrier is back", || {
@@ -238,7 +238,7 @@ fn a_lost_carrier_is_seen_at_once(_: &Sandbox) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn a_wire_joins_two_hosts(_: &Sandbox) -> anyhow::Result<()> {
+fn direct_wire_connects_two_hosts(_: &Sandbox) -> anyhow::Result<()> {
     let (one, other) = (Host::new("one")?, Host::new("other")?);
     let wire = Wire::between(&one, &other, "ha1")?;
     for (host, address) in [(&one, "198.18.1.1/30"), (&other, "198.18.1.2/30")] {
@@ -257,25 +257,30 @@ fn a_wire_joins_two_hosts(_: &Sandbox) -> anyhow::Result<()> {
     })
 }
 
-fn processes_run_inside_their_host(sandbox: &Sandbox) -> anyhow::Result<()> {
+fn process_runs_in_the_namespace_of_its_host(sandbox: &Sandbox) -> anyhow::Result<()> {
     let net = net()?;
     let mut command = Command::new("/bin/cat");
     command.arg("/proc/self/net/route");
     let log = sandbox.directory().join("cat.log");
     let mut process = lab::process::Process::start(&net.client, "cat", command, &log)?;
-    eventually("it has ended", || matches!(process.ended(), Ok(Some(_))))?;
-    let words = process.last_words(10);
-    ensure!(words.contains("lan0"), "it sees the host's routes: {words}");
+    eventually("it has ended", || matches!(process.try_wait(), Ok(Some(_))))?;
+    let output = process.log_tail(10);
+    ensure!(
+        output.contains("lan0"),
+        "it sees the host's routes: {output}"
+    );
     ensure!(CLIENT.octets()[3] == 100);
     Ok(())
 }
 
 /// A kernel router stands in for node a: no NAT, so that only the network itself is tested.
-fn the_pair_forwards_through_whoever_has_the_virtual_addresses(_: &Sandbox) -> anyhow::Result<()> {
+fn pair_topology_forwards_through_the_node_with_the_virtual_addresses(
+    _: &Sandbox,
+) -> anyhow::Result<()> {
     use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS};
     let pair = PairWitness::build()?;
     let router = &pair.node(Side::A).host;
-    router.forward()?;
+    router.enable_forwarding()?;
     for (device, address) in [("lan0", LAN_GATEWAY), ("wan0", WAN_ADDRESS)] {
         let address = IpNet::new(address.into(), 24)?;
         router.apply(&[Change::Address(device, address)])?;
@@ -296,8 +301,8 @@ fn the_pair_forwards_through_whoever_has_the_virtual_addresses(_: &Sandbox) -> a
     eventually("time passes", || unix_nanos() > until)?;
     ensure!(!answered(since), "an unplugged node forwards");
     pair.plug_in(Side::A)?;
-    // The switch floods nothing to a node: one that comes back must let itself be heard.
-    let _heard =
+    // The switch floods no unicast to a node, so a reconnected node must send first to be learned.
+    let _pings =
         [CLIENT, SERVER].map(|target| Ping::start(router, target.into(), interval, Clock::start()));
     let since = unix_nanos();
     eventually("the server answers again", || answered(since))
@@ -318,12 +323,12 @@ fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Resul
     Ok(())
 }
 
-/// Enters a sandbox, starts a process in a host, prints its directory, and stays.
-fn victim() -> ExitCode {
+/// Enters a sandbox, starts a process on a host, prints the run's directory and blocks forever.
+fn run_victim() -> ExitCode {
     let stay = || -> anyhow::Result<ExitCode> {
         let sandbox = match sandbox::enter()? {
-            Place::Inside(sandbox) => sandbox,
-            Place::Outside(code) => return Ok(code),
+            SandboxSide::Inside(sandbox) => sandbox,
+            SandboxSide::Outside(code) => return Ok(code),
         };
         let host = Host::new("host")?;
         let mut command = Command::new("/bin/sleep");
@@ -340,7 +345,7 @@ fn victim() -> ExitCode {
     })
 }
 
-/// A run that stays, and the pipe that closes when the last of its processes is gone.
+/// A sandbox run to be killed, and the pipe that closes when its last process exits.
 struct Victim {
     outer: Child,
     output: BufReader<ChildStdout>,
@@ -350,7 +355,7 @@ struct Victim {
 impl Victim {
     fn start(sandbox: &Sandbox) -> anyhow::Result<Self> {
         let mut outer = sandbox::nested(sandbox.program())
-            .arg(VICTIM)
+            .arg(VICTIM_ARGUMENT)
             .stdout(Stdio::piped())
             .spawn()?;
         let mut output = BufReader::new(outer.stdout.take().context("the output is piped")?);
@@ -374,11 +379,11 @@ impl Victim {
     }
 }
 
-fn nothing_outlives_a_run(sandbox: &Sandbox) -> anyhow::Result<()> {
+fn killed_sandbox_leaves_no_processes_or_files(sandbox: &Sandbox) -> anyhow::Result<()> {
     let mut killed = Victim::start(sandbox)?;
     killed.outer.kill()?;
     killed.wait_for_its_last_process()?;
-    // Nobody was left to remove its files.
+    // After SIGKILL, no process was left to remove the run's files.
     ensure!(killed.directory.exists());
 
     let mut ended = Victim::start(sandbox)?;

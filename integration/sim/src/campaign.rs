@@ -11,49 +11,49 @@ use crate::topology::Topology;
 use crate::trace::Trace;
 use crate::world::{Run, Violation, run};
 
-/// What is to be tried.
+/// A set of simulation runs: every seed in every topology.
 #[derive(Clone, Debug)]
 pub struct Campaign {
-    /// The seeds, for each topology.
+    /// The seeds to run in each topology.
     pub seeds: Seeds,
-    /// Which clusters.
+    /// The topologies to simulate.
     pub topologies: Vec<Topology>,
-    /// How many runs at a time.
+    /// The number of runs executed in parallel.
     pub threads: usize,
 }
 
-/// What came of one topology.
+/// The totals of all runs of one topology.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Tally {
-    /// Runs that came to their end.
+pub struct TopologyTotals {
+    /// The number of completed runs.
     pub seeds: u64,
-    /// Runs in which something did not hold.
+    /// The number of runs that violated an invariant.
     pub violations: u64,
-    /// How long they were in the world's time, all together.
+    /// The total simulated time of all runs.
     pub simulated_ms: u64,
-    /// The longest that everything took to be well after the last fault.
+    /// The longest time from the last fault to full recovery.
     pub longest_recovery_ms: u64,
-    /// Requests that were answered.
+    /// The number of requests that received a reply.
     pub answers: u64,
 }
 
-/// A run that must not have happened, and how to see it again.
+/// A run that violated an invariant, with the topology and seed that reproduce it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Failure {
-    /// Of which cluster.
+    /// The name of the run's topology.
     pub topology: &'static str,
-    /// The run.
+    /// The run's seed.
     pub seed: u64,
-    /// What did not hold.
+    /// The invariant violation.
     pub violation: Violation,
 }
 
-/// What came of everything.
+/// The results of a simulation campaign.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
-    /// By topology.
-    pub topologies: BTreeMap<&'static str, Tally>,
-    /// The runs in which something did not hold, by seed.
+    /// The totals by topology name.
+    pub topologies: BTreeMap<&'static str, TopologyTotals>,
+    /// The runs that violated an invariant, sorted by seed.
     pub failures: Vec<Failure>,
 }
 
@@ -76,8 +76,8 @@ impl Report {
 }
 
 impl Campaign {
-    /// Runs everything; `progress` hears of each run that is over. With `stop_at_first`, a run in which
-    /// something does not hold is the last one.
+    /// Runs the campaign, and calls `progress` after each run. `stop_at_first` selects whether the first violation ends
+    /// it.
     pub fn run(&self, stop_at_first: StopAt, progress: impl Fn() + Sync) -> Report {
         let next = AtomicU64::new(0);
         let stop = AtomicBool::new(false);
@@ -94,7 +94,7 @@ impl Campaign {
                 let topology = usize::try_from(kind)
                     .ok()
                     .and_then(|kind| self.topologies.get(kind));
-                let (Some(topology), Some(seed)) = (topology, self.seeds.after(earlier)) else {
+                let (Some(topology), Some(seed)) = (topology, self.seeds.nth(earlier)) else {
                     return;
                 };
                 let run = run(*topology, seed, Trace::default());
@@ -121,8 +121,8 @@ impl Campaign {
 /// When a campaign ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StopAt {
-    /// With its last seed.
+    /// After the last seed.
     LastSeed,
-    /// With the first run in which something does not hold.
+    /// After the first run that violates an invariant.
     FirstViolation,
 }

@@ -5,15 +5,15 @@ use core::fmt;
 use core::ops::{Add, AddAssign, Sub};
 use core::time::Duration;
 
-/// A moment, or a distance between two.
+/// A simulated instant or duration in milliseconds.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Millis(pub u64);
 
-/// Wall time when every run begins, in nanoseconds of Unix time.
-pub const DAWN_UNIX_NS: u64 = 1_700_000_000 * 1_000_000_000;
+/// The wall-clock time at the start of every run, in Unix nanoseconds.
+pub const START_UNIX_NS: u64 = 1_700_000_000 * 1_000_000_000;
 
 impl Millis {
-    /// As a duration.
+    /// Converts the value to a `Duration`.
     pub const fn duration(self) -> Duration {
         Duration::from_millis(self.0)
     }
@@ -33,7 +33,7 @@ impl AddAssign for Millis {
     }
 }
 
-/// Zero when the right side is later.
+/// Saturates at zero.
 impl Sub for Millis {
     type Output = Self;
 

@@ -8,174 +8,181 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::StoreError;
-use raft::seam::{Change, Key, KvStore};
+use raft::test_support::{Change, Key, KvStore};
 use raft_state::Incarnation;
 
 use crate::clock::Millis;
 use crate::random::Random;
 
-/// The disk of one member; clones are the same disk, which outlives the member's lives.
+/// The simulated disk of one member. Clones share the contents, which persist across the member's restarts.
 #[derive(Clone, Debug)]
 pub struct Disk(Arc<Mutex<DiskContent>>);
 
 #[derive(Debug)]
 struct DiskContent {
-    /// What is there after a crash, whatever happens.
+    /// The synced contents, which survive any crash.
     durable: BTreeMap<Key, Vec<u8>>,
-    /// What a reader sees.
-    seen: BTreeMap<Key, Vec<u8>>,
+    /// The contents that reads return, including unsynced writes.
+    visible: BTreeMap<Key, Vec<u8>>,
     unsynced: VecDeque<Vec<Change>>,
-    /// The life that used it last, which is noted before anything else is written.
-    life: Option<Incarnation>,
-    /// What was copied from it, and is beside it.
-    copy: Option<Copied>,
-    /// A store that was not believed is beside it, too.
-    moved_away: bool,
-    /// How long a sync takes, at least and at most.
+    /// The incarnation that last opened the store, recorded before any other write.
+    incarnation: Option<Incarnation>,
+    /// The latest backup of the disk.
+    backup: Option<DiskBackup>,
+    /// Whether an outdated store was quarantined on this disk.
+    has_quarantined_store: bool,
+    /// The minimum and maximum duration of a sync.
     latency: (Millis, Millis),
     full: bool,
     random: Random,
 }
 
 #[derive(Clone, Debug)]
-struct Copied {
+struct DiskBackup {
     durable: BTreeMap<Key, Vec<u8>>,
-    life: Option<Incarnation>,
+    incarnation: Option<Incarnation>,
 }
 
-/// A healthy disk's.
-const LATENCY: (Millis, Millis) = (Millis(0), Millis(3));
+/// The sync latency range of a healthy disk.
+const NORMAL_LATENCY: (Millis, Millis) = (Millis(0), Millis(3));
 
 impl Disk {
     /// An empty disk.
     pub fn new(random: Random) -> Self {
         Self(Arc::new(Mutex::new(DiskContent {
             durable: BTreeMap::new(),
-            seen: BTreeMap::new(),
+            visible: BTreeMap::new(),
             unsynced: VecDeque::new(),
-            life: None,
-            copy: None,
-            moved_away: false,
-            latency: LATENCY,
+            incarnation: None,
+            backup: None,
+            has_quarantined_store: false,
+            latency: NORMAL_LATENCY,
             full: false,
             random,
         })))
     }
 
-    /// The power goes: some of the newest writes are gone. Returns how many.
+    /// Simulates a power failure, which loses a random number of the newest unsynced writes. Returns that number.
     pub fn crash(&self) -> usize {
-        let mut platter = self.0.lock();
-        let unsynced = u64::try_from(platter.unsynced.len()).unwrap_or(u64::MAX);
-        let kept = platter.random.between(0, unsynced);
+        let mut content = self.0.lock();
+        let unsynced = u64::try_from(content.unsynced.len()).unwrap_or(u64::MAX);
+        let kept = content.random.between(0, unsynced);
         for _ in 0..kept {
-            platter.sync_oldest();
+            content.sync_oldest();
         }
-        let lost = platter.unsynced.len();
-        platter.unsynced.clear();
-        platter.seen = platter.durable.clone();
+        let lost = content.unsynced.len();
+        content.unsynced.clear();
+        content.visible = content.durable.clone();
         lost
     }
 
-    /// From now on a sync takes at least and at most that long.
+    /// Sets the minimum and maximum duration of a sync.
     pub fn slow_down(&self, least: Millis, most: Millis) {
         self.0.lock().latency = (least, most);
     }
 
-    /// There is no room any more, or there is again.
+    /// Sets whether writes fail for lack of space.
     pub fn set_full(&self, full: bool) {
         self.0.lock().full = full;
     }
 
-    /// Everything is as it should be again, but for what was lost.
+    /// Restores normal latency and free space. Lost data stays lost.
     pub fn repair(&self) {
-        let mut platter = self.0.lock();
-        platter.latency = LATENCY;
-        platter.full = false;
+        let mut content = self.0.lock();
+        content.latency = NORMAL_LATENCY;
+        content.full = false;
     }
 
-    /// Whether something was written that a crash would lose.
+    /// Whether the disk has unsynced writes, which a crash could lose.
     pub fn has_unsynced(&self) -> bool {
         !self.0.lock().unsynced.is_empty()
     }
 
-    /// Whether a vote was written that a crash would lose.
+    /// Whether the disk has an unsynced Raft vote.
     pub fn has_unsynced_vote(&self) -> bool {
         let is_vote = |change: &Change| matches!(change, Change::Put(Key::Vote, _));
-        let platter = self.0.lock();
-        let mut unsynced = platter.unsynced.iter().flatten();
+        let content = self.0.lock();
+        let mut unsynced = content.unsynced.iter().flatten();
         unsynced.any(is_vote)
     }
 
-    /// Whether an entry was written that a crash would lose.
+    /// Whether the disk has an unsynced log entry.
     pub fn has_unsynced_entry(&self) -> bool {
         let is_entry = |change: &Change| matches!(change, Change::Put(Key::Entry(_), _));
-        let platter = self.0.lock();
-        let mut unsynced = platter.unsynced.iter().flatten();
+        let content = self.0.lock();
+        let mut unsynced = content.unsynced.iter().flatten();
         unsynced.any(is_entry)
     }
 
-    /// Whether the entry of that index is there after a crash, whatever happens.
-    pub fn keeps(&self, index: u64) -> bool {
+    /// Whether the log entry at `index` is synced and survives any crash.
+    pub fn is_entry_durable(&self, index: u64) -> bool {
         self.0.lock().durable.contains_key(&Key::Entry(index))
     }
 
-    /// Another one takes its place, with nothing on it.
+    /// Replaces the disk with an empty one.
     pub fn replace(&self) {
-        let mut platter = self.0.lock();
-        platter.clear();
-        platter.moved_away = false;
+        let mut content = self.0.lock();
+        content.clear();
+        content.has_quarantined_store = false;
     }
 
-    /// A copy is taken, of what would be there after a crash.
-    pub fn copy(&self) {
-        let mut platter = self.0.lock();
-        let (durable, life) = (platter.durable.clone(), platter.life);
-        platter.copy = Some(Copied { durable, life });
+    /// Takes a backup of the synced contents.
+    pub fn take_backup(&self) {
+        let mut content = self.0.lock();
+        let (durable, incarnation) = (content.durable.clone(), content.incarnation);
+        content.backup = Some(DiskBackup {
+            durable,
+            incarnation,
+        });
     }
 
-    /// Whether there is one, if need be of an earlier life: nothing tells one of the same life from the newest.
-    pub fn has_copy(&self, earlier: bool) -> bool {
-        let platter = self.0.lock();
-        let mut copy = platter.copy.iter();
-        copy.any(|copy| !earlier || copy.life < platter.life)
+    /// Whether a backup exists. With `earlier`, it must be from an earlier incarnation, since a restore within one
+    /// incarnation cannot be detected.
+    pub fn has_backup(&self, earlier: bool) -> bool {
+        let content = self.0.lock();
+        let mut copy = content.backup.iter();
+        copy.any(|copy| !earlier || copy.incarnation < content.incarnation)
     }
 
-    /// The copy takes its place, if there is one.
-    pub fn put_back(&self) {
-        let mut platter = self.0.lock();
-        if let Some(copy) = platter.copy.clone() {
-            platter.clear();
-            platter.seen.clone_from(&copy.durable);
-            platter.durable = copy.durable;
-            platter.life = copy.life;
+    /// Replaces the contents with the backup, if there is one.
+    pub fn restore_backup(&self) {
+        let mut content = self.0.lock();
+        if let Some(copy) = content.backup.clone() {
+            content.clear();
+            content.visible.clone_from(&copy.durable);
+            content.durable = copy.durable;
+            content.incarnation = copy.incarnation;
         }
     }
 
-    /// The life `begins` with it, as at a member's start: one that was used last by an earlier life than the one
-    /// `in_force` is put away unless it is `believed`. Returns the life that used it last.
-    pub(crate) fn begin(
+    /// Opens the store for the incarnation `starting`, and returns the incarnation that last used it. A store last used
+    /// before the incarnation `expected` is quarantined unless `accept_outdated` is set.
+    pub(crate) fn open(
         &self,
-        begins: Incarnation,
-        in_force: Option<Incarnation>,
-        believed: bool,
+        starting: Incarnation,
+        expected: Option<Incarnation>,
+        accept_outdated: bool,
     ) -> Option<Incarnation> {
-        let mut platter = self.0.lock();
-        if platter.life.is_some() && platter.life < in_force && !believed {
-            platter.clear();
-            platter.moved_away = true;
+        let mut content = self.0.lock();
+        if content.incarnation.is_some() && content.incarnation < expected && !accept_outdated {
+            content.clear();
+            content.has_quarantined_store = true;
         }
-        platter.life.replace(begins)
+        content.incarnation.replace(starting)
     }
 
-    /// Whether a store that was not believed is beside this one.
-    pub fn has_moved_away(&self) -> bool {
-        self.0.lock().moved_away
+    /// Whether an outdated store was quarantined on this disk.
+    pub fn has_quarantined_store(&self) -> bool {
+        self.0.lock().has_quarantined_store
     }
 
     /// Whether any value contains `needle`.
     pub fn contains(&self, needle: &[u8]) -> bool {
-        let platter = self.0.lock();
-        platter.seen.values().any(|value| contains(value, needle))
+        let content = self.0.lock();
+        content
+            .visible
+            .values()
+            .any(|value| contains(value, needle))
     }
 }
 
@@ -190,18 +197,18 @@ impl DiskContent {
     fn clear(&mut self) {
         self.unsynced.clear();
         self.durable.clear();
-        self.seen.clear();
-        self.life = None;
+        self.visible.clear();
+        self.incarnation = None;
     }
 
     fn sync_oldest(&mut self) {
         for change in self.unsynced.pop_front().into_iter().flatten() {
-            make(&mut self.durable, change);
+            apply_change(&mut self.durable, change);
         }
     }
 }
 
-fn make(map: &mut BTreeMap<Key, Vec<u8>>, change: Change) {
+fn apply_change(map: &mut BTreeMap<Key, Vec<u8>>, change: Change) {
     match change {
         Change::Put(key, value) => drop(map.insert(key, value)),
         Change::Delete(key) => drop(map.remove(&key)),
@@ -210,8 +217,8 @@ fn make(map: &mut BTreeMap<Key, Vec<u8>>, change: Change) {
 
 impl KvStore for Disk {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        let mut platter = self.0.lock();
-        if platter.full {
+        let mut content = self.0.lock();
+        if content.full {
             return Err(StoreError::NoSpace {
                 path: "(simulated)".into(),
                 free_bytes: 0,
@@ -219,17 +226,17 @@ impl KvStore for Disk {
             });
         }
         for change in changes {
-            make(&mut platter.seen, change.clone());
+            apply_change(&mut content.visible, change.clone());
         }
-        platter.unsynced.push_back(changes.to_vec());
+        content.unsynced.push_back(changes.to_vec());
         Ok(())
     }
 
     async fn before_sync(&mut self) {
         let pause = {
-            let mut platter = self.0.lock();
-            let (least, most) = platter.latency;
-            platter.random.between(least.0, most.0)
+            let mut content = self.0.lock();
+            let (least, most) = content.latency;
+            content.random.between(least.0, most.0)
         };
         if pause > 0 {
             tokio::time::sleep(Millis(pause).duration()).await;
@@ -237,24 +244,24 @@ impl KvStore for Disk {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        let mut platter = self.0.lock();
-        while !platter.unsynced.is_empty() {
-            platter.sync_oldest();
+        let mut content = self.0.lock();
+        while !content.unsynced.is_empty() {
+            content.sync_oldest();
         }
         Ok(())
     }
 
     fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.0.lock().seen.get(&key).cloned())
+        Ok(self.0.lock().visible.get(&key).cloned())
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        let platter = self.0.lock();
+        let content = self.0.lock();
         let entry = |(key, value): (&Key, &Vec<u8>)| {
             let index = Key::entry_index(&key.to_bytes())?;
             Some((index, value.clone()))
         };
-        Ok(platter.seen.iter().filter_map(entry).collect())
+        Ok(content.visible.iter().filter_map(entry).collect())
     }
 
     fn damaged(&self, reason: String) -> StoreError {
@@ -270,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_keeps_what_was_synced_and_the_oldest_of_the_rest() {
+    fn crash_keeps_synced_writes_and_a_prefix_of_unsynced_ones() {
         let put = |value| [Change::Put(Key::Vote, vec![value])];
         for seed in 0..20 {
             let mut disk = Disk::new(Random::new(seed));
@@ -285,25 +292,34 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_what_a_crash_would_have_left_and_is_known_by_its_life() {
+    fn backup_holds_synced_data_and_is_detected_by_its_incarnation() {
         let put = |value| [Change::Put(Key::Vote, vec![value])];
         let mut disk = Disk::new(Random::new(1));
-        let lives = [1, 2, 3].map(Incarnation);
-        assert_eq!(disk.begin(lives[0], None, false), None);
+        let incarnations = [1, 2, 3].map(Incarnation);
+        assert_eq!(disk.open(incarnations[0], None, false), None);
         disk.write(&put(1)).unwrap();
         disk.sync().unwrap();
         disk.write(&put(2)).unwrap();
-        disk.copy();
+        disk.take_backup();
         disk.sync().unwrap();
-        assert_eq!(disk.begin(lives[1], Some(lives[0]), false), Some(lives[0]));
+        assert_eq!(
+            disk.open(incarnations[1], Some(incarnations[0]), false),
+            Some(incarnations[0])
+        );
 
-        disk.put_back();
+        disk.restore_backup();
         assert_eq!(disk.get(Key::Vote).unwrap(), Some(vec![1]));
-        assert_eq!(disk.begin(lives[2], Some(lives[1]), true), Some(lives[0]));
+        assert_eq!(
+            disk.open(incarnations[2], Some(incarnations[1]), true),
+            Some(incarnations[0])
+        );
         assert!(disk.get(Key::Vote).unwrap().is_some());
 
-        disk.put_back();
-        assert_eq!(disk.begin(lives[2], Some(lives[1]), false), None);
+        disk.restore_backup();
+        assert_eq!(
+            disk.open(incarnations[2], Some(incarnations[1]), false),
+            None
+        );
         assert!(disk.get(Key::Vote).unwrap().is_none());
     }
 }

@@ -33,8 +33,8 @@ mod world;
 
 pub use clock::Millis;
 pub use seeds::{BeyondLastSeed, Seeds};
-pub use shrink::{Shrunk, shrink};
+pub use shrink::{MinimalFailure, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;
-pub use workload::{Opened, Request, RequestId, RequestOutcome};
+pub use workload::{OpenedSession, Request, RequestId, RequestOutcome};
 pub use world::{Run, Violation, run, run_plain, run_with};

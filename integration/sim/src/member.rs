@@ -8,42 +8,45 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest};
-use raft::seam::{
-    Content, Environment, Place, Probe, Server, View, free_blocks, remove_leaving, start_in,
+use raft::test_support::{
+    AppliedContent, Environment, LogLocation, Probe, Server, StateView,
+    release_removed_port_blocks, remove_leaving, start_in,
 };
 use raft::{Cluster, ClusterPlan, Limits, Listen, MemberKind, StartError, Timing};
 use raft_state::{ControlState, Incarnation};
 use runtime::{Clock, Subsystem};
-use types::{Edition, Instant, NodeId};
+use types::{Instant, MembershipVersion, NodeId};
 
-use crate::clock::{DAWN_UNIX_NS, Millis};
+use crate::clock::{Millis, START_UNIX_NS};
 use crate::disk::Disk;
-use crate::invariant::Sessions;
-use crate::network::{Body, Envelope, Inflows, Outbox, Part, Question, SimTransport};
+use crate::invariant::SessionSummary;
+use crate::network::{
+    Body, EncodedRequest, Envelope, Outbox, ServerStreams, SimTransport, StreamFrame,
+};
 use crate::topology::Topology;
 
-/// For everything to end that is asked to.
-const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+/// Time limit for a member's tasks to shut down.
+const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
-/// A witness that answers so soon is as good as beside the nodes.
-pub(crate) const NEAR: Millis = Millis(20);
+/// Up to this round-trip time to the witness, the default Raft timers are used.
+pub(crate) const MAX_LOCAL_RTT: Millis = Millis(20);
 
-/// Between two looks of a member at who is leaving.
-const HOUSEKEEPING: std::time::Duration = std::time::Duration::from_millis(200);
+/// Interval at which a member removes leaving members and frees their port blocks.
+const HOUSEKEEPING_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
 
 /// The cluster's name.
 pub(crate) const CLUSTER: &str = "sim";
-/// Between the numbers of two lives. The product's are the seconds of their beginnings, far above the terms of
-/// every life before.
-const BETWEEN_LIVES: u32 = 1_000;
+/// The step between consecutive incarnation numbers. In production they are start times in seconds, far above the terms
+/// of any earlier incarnation.
+const INCARNATION_STEP: u32 = 1_000;
 
-/// What the other nodes say to a member before its life begins.
+/// What the other members report about a member before it starts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Heard {
-    /// The newest life of its number that is in force.
-    pub(crate) in_force: Option<Incarnation>,
-    /// None of them says anything.
-    pub(crate) silence: bool,
+pub(crate) struct StartupReplies {
+    /// The member's newest incarnation that the cluster has committed.
+    pub(crate) committed_incarnation: Option<Incarnation>,
+    /// Whether no other member replied.
+    pub(crate) no_reply: bool,
 }
 
 /// The settings that all members of a run share.
@@ -52,93 +55,97 @@ pub(crate) struct MemberSettings {
     pub(crate) topology: Topology,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
-    /// Entries flow on streams, as they do between the product's members.
+    /// Whether log entries are replicated on streams, as in production.
     pub(crate) streams: bool,
 }
 
-/// Who takes part, as `node.toml` says it.
+/// The member list and membership version, as stored in `node.toml`.
 #[derive(Clone, Debug)]
-pub(crate) struct List {
+pub(crate) struct MemberList {
     members: Vec<raft::Member>,
-    edition: Edition,
+    version: MembershipVersion,
 }
 
-impl List {
-    /// The one that an operator writes for a cluster that is to begin.
-    pub(crate) fn first(topology: Topology) -> Self {
+impl MemberList {
+    /// The initial member list of a new cluster.
+    pub(crate) fn initial(topology: Topology) -> Self {
         Self {
             members: topology.plan(),
-            edition: Edition::default(),
+            version: MembershipVersion::default(),
         }
     }
 
-    pub(crate) fn names(&self, id: NodeId) -> bool {
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
         self.members.iter().any(|member| member.id == id)
     }
 }
 
-/// One member.
+/// A simulated cluster member: its disk, its member list and its process, if running.
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     pub(crate) kind: MemberKind,
-    /// Kept as the cluster has agreed on it, while the member is in it.
-    pub(crate) list: List,
+    /// Follows the committed member list for as long as this member is in it.
+    pub(crate) list: MemberList,
     pub(crate) disk: Disk,
-    pub(crate) life: Option<Process>,
-    /// How many lives there were, this one included.
-    pub(crate) lives: u32,
+    pub(crate) process: Option<Process>,
+    /// The number of times that the member has started.
+    pub(crate) incarnation_count: u32,
 }
 
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Member {} in incarnation {}", self.id, self.lives)
+        write!(
+            f,
+            "Member {} in incarnation {}",
+            self.id, self.incarnation_count
+        )
     }
 }
 
-/// A member from its start until it stops.
+/// One incarnation of a member, from its start until it stops.
 pub(crate) struct Process {
     pub(crate) cluster: Cluster,
     server: Server,
     clock: Clock,
-    /// The member's own time.
+    /// The time on the member's own clock.
     now: Millis,
-    /// When the world moved it last.
-    moved_at: Millis,
-    /// It is not moved until then.
+    /// The simulation time at which the member was last advanced.
+    advanced_at: Millis,
+    /// If set, the member is not advanced until this time.
     pub(crate) stalled_until: Option<Millis>,
-    inflows: Inflows,
-    notebook: Arc<Recorder>,
-    // In this order: tasks go before what they use.
+    inflows: ServerStreams,
+    recorder: Arc<Recorder>,
+    // Drop order: tasks must be dropped before the resources that they use.
     runtime: tokio::runtime::Runtime,
     subsystem: Subsystem,
 }
 
-/// Something that a member has applied.
+/// An entry or snapshot that a member applied, with its position and the resulting state.
 #[derive(Debug)]
-pub(crate) struct Seen {
-    pub(crate) place: Place,
-    pub(crate) content: Content,
-    pub(crate) state: State,
+pub(crate) struct AppliedRecord {
+    pub(crate) position: LogLocation,
+    pub(crate) content: AppliedContent,
+    pub(crate) state: GroupState,
 }
 
-/// A group's state at some place.
+/// The state of a Raft group after an apply.
 #[derive(Debug)]
-pub(crate) enum State {
+pub(crate) enum GroupState {
     Control(Box<ControlState>),
-    State(Sessions),
+    GroupState(SessionSummary),
 }
 
 #[derive(Debug, Default)]
-struct Recorder(Mutex<Vec<Seen>>);
+struct Recorder(Mutex<Vec<AppliedRecord>>);
 
 impl Probe for Recorder {
-    fn applied(&self, place: Place, content: Content, state: View<'_>) {
+    fn applied(&self, position: LogLocation, content: AppliedContent, state: StateView<'_>) {
         let state = match state {
-            View::Control(state) => State::Control(Box::new(state.clone())),
-            View::State(state) => State::State(state.into()),
+            StateView::Control(state) => GroupState::Control(Box::new(state.clone())),
+            StateView::State(state) => GroupState::GroupState(state.into()),
         };
-        self.0.lock().push(Seen {
-            place,
+        self.0.lock().push(AppliedRecord {
+            position,
             content,
             state,
         });
@@ -146,43 +153,46 @@ impl Probe for Recorder {
 }
 
 impl Member {
-    pub(crate) const fn new(id: NodeId, kind: MemberKind, disk: Disk, list: List) -> Self {
+    pub(crate) const fn new(id: NodeId, kind: MemberKind, disk: Disk, list: MemberList) -> Self {
         Self {
             id,
             kind,
             list,
             disk,
-            life: None,
-            lives: 0,
+            process: None,
+            incarnation_count: 0,
         }
     }
 
-    /// Begins a new life with what is on the disk.
+    /// Starts a new incarnation from the contents of the disk.
     pub(crate) fn start(
         &mut self,
-        habits: &MemberSettings,
-        heard: Heard,
+        settings: &MemberSettings,
+        replies: StartupReplies,
         now: Millis,
         outbox: &Arc<Mutex<Outbox>>,
     ) -> Result<(), BootError> {
-        self.lives += 1;
+        self.incarnation_count += 1;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
             .map_err(BootError::Runtime)?;
-        let notebook = Arc::<Recorder>::default();
-        let incarnation = Incarnation(self.lives * BETWEEN_LIVES);
-        // What two lack the other one has, since both agree: except what one agreed on with itself.
-        let believed = self.list.members.len() <= 2;
-        let follows = self.disk.begin(incarnation, heard.in_force, believed);
-        let surroundings = Environment {
-            plan: self.plan(habits),
+        let recorder = Arc::<Recorder>::default();
+        let incarnation = Incarnation(self.incarnation_count * INCARNATION_STEP);
+        // With two members, each has everything that the other lacks, except entries that one committed alone.
+        let accept_outdated = self.list.members.len() <= 2;
+        let store_incarnation =
+            self.disk
+                .open(incarnation, replies.committed_incarnation, accept_outdated);
+        let environment = Environment {
+            plan: self.plan(settings),
             incarnation,
-            follows,
-            trails: follows.is_some() && follows < heard.in_force,
-            silence: heard.silence,
-            had_content: self.disk.has_moved_away() || self.list.edition.is_agreed(),
+            store_incarnation,
+            store_is_behind: store_incarnation.is_some()
+                && store_incarnation < replies.committed_incarnation,
+            started_isolated: replies.no_reply,
+            had_data: self.disk.has_quarantined_store() || self.list.version.is_committed(),
             clock: {
                 let _inside = runtime.enter();
                 Clock::start_at(self.wall_clock(now))
@@ -191,169 +201,174 @@ impl Member {
             transport: Arc::new(SimTransport {
                 me: self.id,
                 outbox: Arc::clone(outbox),
-                streams: habits.streams,
+                streams: settings.streams,
             }),
-            probe: Some(Arc::<Recorder>::clone(&notebook) as Arc<dyn Probe>),
+            probe: Some(Arc::<Recorder>::clone(&recorder) as Arc<dyn Probe>),
         };
-        let clock = surroundings.clock;
+        let clock = environment.clock;
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = runtime.block_on(start_in(surroundings, &mut subsystem))?;
-        self.life = Some(Process {
+        let (cluster, server) = runtime.block_on(start_in(environment, &mut subsystem))?;
+        self.process = Some(Process {
             cluster,
             server,
             clock,
             now: Millis(0),
-            moved_at: now,
+            advanced_at: now,
             stalled_until: None,
-            inflows: Inflows::default(),
-            notebook,
+            inflows: ServerStreams::default(),
+            recorder,
             runtime,
             subsystem,
         });
-        if let Some(life) = self
-            .life
+        if let Some(process) = self
+            .process
             .as_ref()
-            .filter(|_| habits.topology == Topology::Exchange)
+            .filter(|_| settings.topology == Topology::Exchange)
         {
-            let cluster = life.cluster.clone();
-            life.spawn(async move {
+            let cluster = process.cluster.clone();
+            process.spawn(async move {
                 loop {
-                    tokio::time::sleep(HOUSEKEEPING).await;
+                    tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
                     remove_leaving(&cluster.control, &cluster.state).await;
-                    free_blocks(&cluster.control).await;
+                    release_removed_port_blocks(&cluster.control).await;
                 }
             });
         }
         Ok(())
     }
 
-    /// In nanoseconds of Unix time. Nobody may rely on it: each life begins with up to half an hour too much or too little,
-    /// and may so begin before the last one.
+    /// The member's wall clock in Unix nanoseconds. It is off by up to half an hour in each incarnation, so it can go
+    /// backwards across restarts.
     fn wall_clock(&self, now: Millis) -> u64 {
         const TEN_MINUTES: u64 = 600 * 1_000_000_000;
-        let wrong = (u64::from(self.id.0) + u64::from(self.lives) * 3) % 7;
-        DAWN_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES - 3 * TEN_MINUTES
+        let wrong = (u64::from(self.id.0) + u64::from(self.incarnation_count) * 3) % 7;
+        START_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES - 3 * TEN_MINUTES
     }
 
-    fn plan(&self, habits: &MemberSettings) -> ClusterPlan {
+    fn plan(&self, settings: &MemberSettings) -> ClusterPlan {
         ClusterPlan {
             cluster_id: CLUSTER.to_owned(),
-            me: self.id,
+            local_id: self.id,
             members: self.list.members.clone(),
-            edition: self.list.edition,
+            membership_version: self.list.version,
             listen: Listen::Addresses(Vec::new()),
             data_dir: "(simulated)".into(),
             store: raft::StoreKind::default(),
             tls: None,
-            timing: habits.timing,
-            limits: habits.limits,
+            timing: settings.timing,
+            limits: settings.limits,
         }
     }
 
-    /// What the product does with `node.toml`.
-    pub(crate) fn keep_list(&mut self) {
-        let Some(life) = &self.life else {
+    /// Updates the stored member list from the committed one, as a real node does in `node.toml`.
+    pub(crate) fn update_member_list(&mut self) {
+        let Some(process) = &self.process else {
             return;
         };
-        let (members, edition) = life.look(|cluster| cluster.control.roster());
-        let list = List { members, edition };
-        if list.names(self.id) {
+        let (members, version) = process.inspect(|cluster| cluster.control.roster());
+        let list = MemberList { members, version };
+        if list.contains(self.id) {
             self.list = list;
         }
     }
 
-    /// Ends the life without a word. Returns how many writes the disk has lost.
+    /// Drops the process without a shutdown. Returns the number of writes that the disk lost.
     pub(crate) fn crash(&mut self) -> usize {
-        self.life = None;
+        self.process = None;
         self.disk.crash()
     }
 
-    /// Ends the life in order. Returns how many writes the disk has lost: none was promised to be there.
+    /// Shuts the process down cleanly. Returns the number of unsynced writes that the disk lost.
     pub(crate) fn stop(&mut self) -> usize {
-        if let Some(life) = self.life.take() {
+        if let Some(process) = self.process.take() {
             let Process {
                 runtime, subsystem, ..
-            } = life;
-            // The member's own time goes on by itself until everything has ended.
-            runtime.block_on(subsystem.stop(TIMEOUT));
+            } = process;
+            // The member's paused clock advances automatically until all tasks have ended.
+            runtime.block_on(subsystem.stop(SHUTDOWN_TIMEOUT));
         }
         self.disk.crash()
     }
 
-    /// The life, if there is one that is not stalled.
-    pub(crate) fn awake(&mut self) -> Option<&mut Process> {
-        let life = self.life.as_mut();
-        life.filter(|life| life.stalled_until.is_none())
+    /// The member's process, if it is running and not stalled.
+    pub(crate) fn running_process(&mut self) -> Option<&mut Process> {
+        let process = self.process.as_mut();
+        process.filter(|process| process.stalled_until.is_none())
     }
 }
 
 impl Process {
-    /// Moves the member on by `step`.
+    /// Runs the member's tasks for `step` of simulated time.
     pub(crate) fn run(&mut self, step: Millis, now: Millis) {
-        self.moved_at = now;
+        self.advanced_at = now;
         self.now += step;
         let target = Instant::START + self.now.duration();
         self.runtime.block_on(self.clock.wait_until(Some(target)));
     }
 
-    /// The member's clock jumps: everything that was due meanwhile is due at once.
+    /// Advances the member's clock at once, so that all timers in between fire together.
     pub(crate) fn jump(&mut self, by: Millis) {
         self.now += by;
         self.runtime.block_on(tokio::time::advance(by.duration()));
     }
 
-    /// Hands a question over; the answer goes back through `outbox` in the given envelope.
+    /// Delivers a request to the member. The reply is queued in `outbox` in the given envelope.
     pub(crate) fn deliver(
         &self,
-        question: Question,
+        request: EncodedRequest,
         mut envelope: Envelope,
         outbox: &Arc<Mutex<Outbox>>,
     ) {
         let (server, outbox) = (self.server.clone(), Arc::clone(outbox));
         self.spawn(async move {
-            envelope.body = Body::Answer(question.put_to(&server).await);
-            outbox.lock().letters.push(envelope);
+            envelope.body = Body::Reply(request.dispatch(&server).await);
+            outbox.lock().messages.push(envelope);
         });
     }
 
-    /// Hands a part of a stream over; replies go back through `outbox` in the given envelope.
-    pub(crate) fn flow(&mut self, part: Part, envelope: Envelope, outbox: &Arc<Mutex<Outbox>>) {
-        let begun = self.inflows.arrived(part, envelope, &self.server, outbox);
-        if let Some(begun) = begun {
-            self.spawn(begun);
+    /// Delivers a stream frame to the member. Replies are queued in `outbox` in the given envelope.
+    pub(crate) fn deliver_stream_frame(
+        &mut self,
+        part: StreamFrame,
+        envelope: Envelope,
+        outbox: &Arc<Mutex<Outbox>>,
+    ) {
+        let task = self.inflows.arrived(part, envelope, &self.server, outbox);
+        if let Some(task) = task {
+            self.spawn(task);
         }
     }
 
-    /// What the member answers to whoever asks how it is.
-    pub(crate) fn hello(&self, question: &HelloRequest) -> Option<HelloReply> {
+    /// The member's reply to a hello request.
+    pub(crate) fn hello(&self, request: &HelloRequest) -> Option<HelloReply> {
         let _inside = self.runtime.enter();
-        self.server.hello(question).ok()
+        self.server.hello(request).ok()
     }
 
-    /// The member goes on after a stall, and finds that time has passed.
+    /// Resumes the member after a stall, and advances its clock by the time missed.
     pub(crate) fn wake(&mut self, now: Millis) {
         if self.stalled_until.take().is_some() {
-            let missed = now - self.moved_at;
+            let missed = now - self.advanced_at;
             self.jump(missed);
-            self.moved_at = now;
+            self.advanced_at = now;
         }
     }
 
-    /// Runs something in this life; it ends with it.
+    /// Spawns a task that ends at the latest with this process.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        // Whoever waits for the end of it waits for what it leaves behind.
+        // The task is detached; callers observe its effects instead of joining it.
         drop(self.runtime.spawn(task));
     }
 
-    /// Looks at the member from inside, where its time is.
-    pub(crate) fn look<T>(&self, look: impl FnOnce(&Cluster) -> T) -> T {
+    /// Calls a closure on the member's cluster handles within its runtime, so that it sees the member's clock.
+    pub(crate) fn inspect<T>(&self, look: impl FnOnce(&Cluster) -> T) -> T {
         let _inside = self.runtime.enter();
         look(&self.cluster)
     }
 
-    /// What was applied since the last look.
-    pub(crate) fn seen(&self) -> Vec<Seen> {
-        std::mem::take(&mut self.notebook.0.lock())
+    /// Takes the records of everything applied since the last call.
+    pub(crate) fn take_applied(&self) -> Vec<AppliedRecord> {
+        std::mem::take(&mut self.recorder.0.lock())
     }
 }
 
@@ -366,27 +381,27 @@ pub(crate) enum BootError {
     Start(#[from] StartError),
 }
 
-/// Timers as they are by default, but for the patience of a proposal, and for a witness that answers after `rtt`.
+/// The default Raft timers, with the proposal timeout `propose`, adjusted for a witness at round-trip time `rtt`.
 pub(crate) fn timing(propose: Millis, rtt: Millis) -> Timing {
     let timing = Timing {
-        propose: propose.duration(),
+        propose_timeout: propose.duration(),
         ..Timing::default()
     };
-    // There and back in less than three quarters of the state group's heartbeat: beyond, the consensus library gives heartbeats
-    // up before their answers come, and members have to be told of the distance.
-    if rtt <= NEAR {
+    // Beyond three quarters of the state group's heartbeat interval, openraft times heartbeats out before their replies
+    // arrive, so longer round trips must be configured.
+    if rtt <= MAX_LOCAL_RTT {
         timing
     } else {
-        timing.across(rtt.duration())
+        timing.with_rtt(rtt.duration())
     }
 }
 
-/// Short logs, so that members that were away meet snapshots as often as entries. With a small `batch` these few
-/// sessions fill batches, and a lone node's log, as a busy router's do.
-pub(crate) fn limits(log: u64, batch: Option<usize>) -> Limits {
+/// Raft limits with a short log, so that returning members need snapshots as often as entries. A small `batch` lets a
+/// few sessions fill batches and a lone node's log, as on a busy router.
+pub(crate) fn limits(snapshot_interval: u64, batch: Option<usize>) -> Limits {
     let usual = Limits::default();
     Limits {
-        log,
+        snapshot_interval,
         batch: batch.unwrap_or(usual.batch),
         ..usual
     }

@@ -7,47 +7,54 @@ use types::NodeId;
 use crate::clock::Millis;
 use crate::member::{Member, Process};
 
-/// What the operator wants done.
+/// An action of the simulated operator.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Order {
+pub(crate) enum OperatorAction {
     /// Start the member again.
     Restart(NodeId),
-    /// Go on alone, since the policy's evidence is complete.
-    Survive(NodeId),
-    /// Go on alone, since an operator says so.
-    Obey(NodeId),
+    /// Force a quorum, because the policy's conditions are met.
+    ForceQuorumByPolicy(NodeId),
+    /// Force a quorum on an operator's request.
+    ForceQuorumByOperator(NodeId),
 }
 
-/// Looks after the members, now and then.
+/// Periodically restarts members on which a Raft group has stopped.
 #[derive(Debug, Default)]
 pub(crate) struct Operator {
     next: Millis,
 }
 
-/// Between two looks.
-const ROUND: Millis = Millis(500);
+/// Interval between the operator's checks.
+const CHECK_INTERVAL: Millis = Millis(500);
 
 impl Operator {
-    /// Looks at everybody, if it is time.
-    pub(crate) fn orders(&mut self, now: Millis, members: &mut [Member]) -> Vec<Order> {
+    /// Returns a restart for each member with a stopped group, if a check is due.
+    pub(crate) fn due_actions(
+        &mut self,
+        now: Millis,
+        members: &mut [Member],
+    ) -> Vec<OperatorAction> {
         if now < self.next {
             return Vec::new();
         }
-        self.next = now + ROUND;
+        self.next = now + CHECK_INTERVAL;
         let mut orders = Vec::new();
         for member in members {
             let id = member.id;
-            if member.awake().is_some_and(|life| ended(life).is_some()) {
-                orders.push(Order::Restart(id));
+            if member
+                .running_process()
+                .is_some_and(|process| stop_reason(process).is_some())
+            {
+                orders.push(OperatorAction::Restart(id));
             }
         }
         orders
     }
 }
 
-/// Why a group has ended in this life, if one has.
-pub(crate) fn ended(life: &Process) -> Option<String> {
-    life.look(|cluster| {
+/// The reason why a Raft group stopped in this process, if one has.
+pub(crate) fn stop_reason(process: &Process) -> Option<String> {
+    process.inspect(|cluster| {
         [cluster.control.status(), cluster.state.status()]
             .into_iter()
             .find_map(|status| match status.health {

@@ -10,48 +10,48 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use ha::survivor::{Action, Event, Facts, Policy, Survivor};
+use ha::quorum_policy::{Action, Event, ForceQuorumMachine, QuorumFacts, QuorumLossPolicy};
 use raft::Health;
 use types::{Instant, Name, NodeId};
 
 use crate::clock::Millis;
 use crate::member::Member;
 use crate::network::Network;
-use crate::operator::Order;
+use crate::operator::OperatorAction;
 use crate::random::Random;
 
-/// Between two looks of a policy.
-const LOOK: Millis = Millis(100);
-/// The one anchor of either node.
-const ANCHOR: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
+/// Interval between evaluations of the forced-quorum policy.
+const EVALUATION_INTERVAL: Millis = Millis(100);
+/// The tie-breaker address of both nodes.
+const TIE_BREAKER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
-/// What is beside the HA links.
+/// The simulated state of the LAN and the tie-breakers.
 #[derive(Debug, Default)]
 pub(crate) struct Site {
-    /// No advertisement is heard on the shared interfaces.
+    /// Whether VRRP advertisements between the nodes are dropped.
     pub(crate) lan_is_cut: bool,
-    /// Nodes that no anchor answers.
-    pub(crate) offside: BTreeSet<NodeId>,
+    /// Nodes that cannot reach any tie-breaker.
+    pub(crate) without_tie_breaker: BTreeSet<NodeId>,
 }
 
-/// The policies of all nodes.
+/// The forced-quorum policy state machines of all nodes.
 #[derive(Debug)]
 pub(crate) struct Policies {
-    policy: Policy,
-    /// By node and life: a policy remembers nothing from one life to the next.
-    machines: BTreeMap<(NodeId, u32), Survivor>,
+    policy: QuorumLossPolicy,
+    /// Keyed by node and incarnation, because a policy keeps no state across restarts.
+    machines: BTreeMap<(NodeId, u32), ForceQuorumMachine>,
     next: Millis,
 }
 
 impl Policies {
-    /// Policies that let a node go on alone, if `may` says that there are any; in some runs it takes
-    /// an operator all the same.
-    pub(crate) fn new(may: bool, mut random: Random) -> Self {
-        let policy = if may && random.happens(850) {
+    /// Picks the run's policy. If `can_force` is set, most runs force a quorum automatically; the others need an
+    /// operator.
+    pub(crate) fn new(can_force: bool, mut random: Random) -> Self {
+        let policy = if can_force && random.happens(850) {
             let hold = Duration::from_millis(random.between(300, 2_500));
-            Policy::Survive { hold }
+            QuorumLossPolicy::Survive { hold }
         } else {
-            Policy::Freeze
+            QuorumLossPolicy::Freeze
         };
         Self {
             policy,
@@ -60,28 +60,30 @@ impl Policies {
         }
     }
 
-    /// Lets every node that is awake take a look, if it is time.
-    pub(crate) fn orders(
+    /// Evaluates the policy of every running node, if an evaluation is due.
+    pub(crate) fn due_actions(
         &mut self,
         now: Millis,
         members: &[Member],
         (network, site): (&Network, &Site),
-    ) -> Vec<Order> {
-        if self.policy == Policy::Freeze || now < self.next {
+    ) -> Vec<OperatorAction> {
+        if self.policy == QuorumLossPolicy::Freeze || now < self.next {
             return Vec::new();
         }
-        self.next = now + LOOK;
+        self.next = now + EVALUATION_INTERVAL;
         let mut orders = Vec::new();
-        for member in members.iter().filter(|member| is_awake(member)) {
+        for member in members.iter().filter(|member| is_running(member)) {
             let facts = facts(member, members, (network, site));
             let machine = self
                 .machines
-                .entry((member.id, member.lives))
-                .or_insert_with(|| Survivor::new(self.policy));
+                .entry((member.id, member.incarnation_count))
+                .or_insert_with(|| ForceQuorumMachine::new(self.policy));
             let at = Instant::START + now.duration();
-            for action in machine.handle(Event::Looked(facts), at) {
+            for action in machine.handle(Event::Sample(facts), at) {
                 match action {
-                    Action::Survive { .. } => orders.push(Order::Survive(member.id)),
+                    Action::ForceQuorum { .. } => {
+                        orders.push(OperatorAction::ForceQuorumByPolicy(member.id))
+                    }
                     Action::Report(_) => {}
                 }
             }
@@ -90,34 +92,33 @@ impl Policies {
     }
 }
 
-fn is_awake(member: &Member) -> bool {
-    let life = member.life.as_ref();
-    life.is_some_and(|life| life.stalled_until.is_none())
+fn is_running(member: &Member) -> bool {
+    let process = member.process.as_ref();
+    process.is_some_and(|process| process.stalled_until.is_none())
 }
 
-fn facts(me: &Member, members: &[Member], (network, site): (&Network, &Site)) -> Facts {
-    let mut others = members.iter().filter(|other| other.id != me.id);
-    let speaking = |other: &&Member| is_awake(other);
+fn facts(local: &Member, members: &[Member], (network, site): (&Network, &Site)) -> QuorumFacts {
+    let mut others = members.iter().filter(|other| other.id != local.id);
+    let speaking = |other: &&Member| is_running(other);
     let peer = others.find(speaking);
-    let on_link = peer.filter(|peer| network.is_open(peer.id, me.id));
+    let on_link = peer.filter(|peer| network.is_open(peer.id, local.id));
     let on_lan = peer.filter(|peer| !site.lan_is_cut && is_active(peer));
-    let quorum = me
-        .life
-        .as_ref()
-        .is_some_and(|life| life.look(|cluster| cluster.control.status().health == Health::Ok));
+    let quorum = local.process.as_ref().is_some_and(|process| {
+        process.inspect(|cluster| cluster.control.status().health == Health::Ok)
+    });
     let named = |name: &str| vec![Name::from(name)];
-    Facts {
+    QuorumFacts {
         quorum,
         links_up: on_link.map(|_| named("ha-0")).unwrap_or_default(),
         adverts_on: on_lan.map(|_| named("lan")).unwrap_or_default(),
-        anchors: vec![(ANCHOR, !site.offside.contains(&me.id))],
+        tie_breakers: vec![(TIE_BREAKER, !site.without_tie_breaker.contains(&local.id))],
     }
 }
 
-/// Whether a node advertises: as far as it knows, the highest epoch is its own.
+/// Whether a node sends advertisements, that is, owns the highest epoch in its own state.
 fn is_active(member: &Member) -> bool {
-    let Some(life) = &member.life else {
+    let Some(process) = &member.process else {
         return false;
     };
-    life.look(|cluster| cluster.control.state().highest_epoch().owner() == Some(member.id))
+    process.inspect(|cluster| cluster.control.state().highest_epoch().owner() == Some(member.id))
 }

@@ -1,6 +1,6 @@
 //! The random number streams of a run, all derived from one seed.
 
-/// A stream of random numbers (`SplitMix64`); the same seed gives the same stream for ever.
+/// A deterministic random number generator (`SplitMix64`).
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
@@ -10,7 +10,7 @@ impl Random {
         Self(seed)
     }
 
-    /// A stream of its own for one purpose, so that more numbers for one shift no other.
+    /// Derives an independent stream for `purpose`, so that drawing from one stream does not affect another.
     #[must_use]
     pub const fn fork(&self, purpose: u64) -> Self {
         let mut fork = Self(self.0 ^ purpose.wrapping_mul(0xd6e8_feb8_6659_fd93));
@@ -18,7 +18,7 @@ impl Random {
         fork
     }
 
-    /// Any number.
+    /// The next random 64-bit number.
     pub const fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -26,30 +26,30 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`; 0 if there is none.
+    /// A random number below `bound`, or 0 if `bound` is 0.
     pub const fn below(&mut self, bound: u64) -> u64 {
-        // The bias is far below anything that a run could show.
+        // The modulo bias is negligible here.
         match self.next().checked_rem(bound) {
             Some(number) => number,
             None => 0,
         }
     }
 
-    /// A number from `low` to `high`, both included.
+    /// A random number from `low` to `high`, inclusive.
     pub const fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// Whether something happens that happens `permille` times in a thousand.
+    /// Returns true with a probability of `permille` per thousand.
     pub const fn happens(&mut self, permille: u64) -> bool {
         self.below(1_000) < permille
     }
 
-    /// One of `choices`.
+    /// A random element of `choices`, or `None` if it is empty.
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
         let count = u64::try_from(choices.len()).unwrap_or(u64::MAX);
-        let place = usize::try_from(self.below(count)).unwrap_or_default();
-        choices.get(place).copied()
+        let index = usize::try_from(self.below(count)).unwrap_or_default();
+        choices.get(index).copied()
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fork_neither_repeats_nor_disturbs_its_origin() {
+    fn forked_random_stream_is_independent_of_its_parent() {
         let mut origin = Random::new(1);
         let mut fork = origin.fork(1);
         let mut other = origin.fork(2);

@@ -1,13 +1,13 @@
 //! The range of seeds of a campaign.
 
-/// Consecutive seeds that are all there.
+/// A range of consecutive seeds that does not overflow `u64`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Seeds {
     first: u64,
     count: u64,
 }
 
-/// Why a range of seeds was refused.
+/// The error for a seed range that exceeds `u64::MAX`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
     "{count} seeds from {first} exceed the last seed, {last}: start at {highest} or lower, or \
@@ -30,20 +30,20 @@ impl Seeds {
         Ok(Self { first, count })
     }
 
-    /// The first one.
+    /// The first seed of the range.
     pub const fn first(self) -> u64 {
         self.first
     }
 
-    /// How many.
+    /// The number of seeds in the range.
     pub const fn count(self) -> u64 {
         self.count
     }
 
-    /// The one that comes after `earlier` others.
-    pub(crate) fn after(self, earlier: u64) -> Option<u64> {
-        (earlier < self.count)
-            .then(|| self.first.checked_add(earlier))
+    /// The seed at `index` in the range, or `None` past its end.
+    pub(crate) fn nth(self, index: u64) -> Option<u64> {
+        (index < self.count)
+            .then(|| self.first.checked_add(index))
             .flatten()
     }
 }
@@ -53,9 +53,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_seed_can_be_tried_and_no_seed_beyond_it() {
+    fn seed_range_may_end_at_u64_max_but_not_overflow() {
         let last = Seeds::starting_at(u64::MAX - 1, 2).unwrap();
-        let seeds = [last.after(0), last.after(1), last.after(2)];
+        let seeds = [last.nth(0), last.nth(1), last.nth(2)];
         assert_eq!(seeds, [Some(u64::MAX - 1), Some(u64::MAX), None]);
         assert!(Seeds::starting_at(0, u64::MAX).is_ok());
         assert!(Seeds::starting_at(u64::MAX, 1).is_ok());
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_does_not_fit_is_named_with_the_next_step() {
+    fn overflowing_seed_range_error_suggests_a_fix() {
         let refused = Seeds::starting_at(u64::MAX - 1, 3).unwrap_err();
         assert_eq!(
             refused.to_string(),

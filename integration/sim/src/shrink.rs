@@ -3,43 +3,45 @@
 use crate::clock::Millis;
 use crate::fault::Fault;
 use crate::topology::Topology;
-use crate::world::{Violation, faults_of, run_with};
+use crate::world::{Violation, planned_faults, run_with};
 
-/// The same failure with as little as it takes.
+/// A minimal set of faults that reproduces an invariant violation.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
-    /// What happens when; with any one of them left out, that invariant holds.
+pub struct MinimalFailure {
+    /// The remaining faults and their times. Without any one of them, the invariant holds.
     pub faults: Vec<(Millis, Fault)>,
-    /// How many the seed has.
-    pub of: usize,
-    /// What does not hold then.
+    /// The number of faults in the seed's full schedule.
+    pub original_count: usize,
+    /// The violation that the remaining faults cause.
     pub violation: Violation,
 }
 
-/// Runs `seed` again and again with fewer faults, as long as the same invariant breaks; `None` if none does with all.
-pub fn shrink(topology: Topology, seed: u64) -> Option<Shrunk> {
-    let all = faults_of(topology, seed);
+/// Reruns `seed` with fewer faults for as long as the same invariant is violated. Returns `None` if the full schedule
+/// violates none.
+pub fn shrink(topology: Topology, seed: u64) -> Option<MinimalFailure> {
+    let all = planned_faults(topology, seed);
     let outcome = |faults: &[_]| run_with(topology, seed, faults).outcome.err();
     let broken = outcome(&all)?.invariant;
-    let of = all.len();
-    let faults = fewest(all, |faults| {
+    let original_count = all.len();
+    let faults = minimize(all, |faults| {
         outcome(faults).is_some_and(|it| it.invariant == broken)
     });
     let violation = outcome(&faults)?;
-    Some(Shrunk {
+    Some(MinimalFailure {
         faults,
-        of,
+        original_count,
         violation,
     })
 }
 
-/// Leaves out one after the other, until nothing more can be: an early one may be needless only once a late one has gone.
-fn fewest<T: Clone>(mut kept: Vec<T>, fails: impl Fn(&[T]) -> bool) -> Vec<T> {
+/// Removes elements one at a time while `fails` stays true. Repeats, because removing a late element can make an early
+/// one unnecessary.
+fn minimize<T: Clone>(mut kept: Vec<T>, fails: impl Fn(&[T]) -> bool) -> Vec<T> {
     loop {
         let before = kept.len();
-        for place in (0..before).rev() {
+        for index in (0..before).rev() {
             let mut fewer = kept.clone();
-            fewer.remove(place);
+            fewer.remove(index);
             if fails(&fewer) {
                 kept = fewer;
             }
@@ -55,19 +57,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_it_takes_is_left() {
-        // Five is needed only to undo one.
+    fn minimize_keeps_only_elements_needed_for_the_failure() {
+        // Element 5 is needed only while element 1 is present.
         let fails = |it: &[u8]| it.contains(&3) && (it.contains(&5) || !it.contains(&1));
-        assert_eq!(fewest((0..8).collect(), fails), [3]);
+        assert_eq!(minimize((0..8).collect(), fails), [3]);
     }
 
     #[test]
-    fn with_all_its_faults_a_run_is_that_of_its_seed_and_without_them_another() {
+    fn explicit_fault_list_reproduces_the_seeded_run() {
         let (topology, seed) = (Topology::PairWitness, 1);
         let figures = |run: crate::Run| (run.simulated, run.answers);
         let whole = figures(crate::run(topology, seed, crate::Trace::default()));
         assert_eq!(
-            figures(run_with(topology, seed, &faults_of(topology, seed))),
+            figures(run_with(topology, seed, &planned_faults(topology, seed))),
             whole
         );
         assert_ne!(figures(run_with(topology, seed, &[])), whole);

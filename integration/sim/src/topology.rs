@@ -6,22 +6,22 @@ use core::str::FromStr;
 use raft::{Member, MemberKind};
 use types::{Name, NodeId};
 
-/// Who takes part.
+/// The members and quorum policy of a simulated cluster.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Topology {
-    /// Nodes 1 and 2 and the witness 3: one of the three may be gone.
+    /// Nodes 1 and 2 and witness 3. Any one member may fail.
     PairWitness,
-    /// Nodes 1 and 2 alone: without either there is no quorum, and nothing is agreed on.
+    /// Nodes 1 and 2 without a witness. If either fails, there is no quorum and nothing commits.
     Pair,
-    /// The same, but for a policy, or an operator, that lets a node go on alone.
+    /// Nodes 1 and 2 without a witness, where the policy or an operator may force a quorum on one node.
     PairSurvivor,
-    /// Nodes 1 and 2 and the witness 3, where a node that is cut off may go on alone all the same, beside the other two.
+    /// Nodes 1 and 2 and witness 3, where an isolated node may force a quorum while the other two continue.
     WitnessSurvivor,
-    /// Nodes 1 and 2 and the witness 3, of which an operator lets some go, and other machines join.
+    /// Nodes 1 and 2 and witness 3, where an operator removes members and joins new ones.
     Exchange,
 }
 
-/// A word that names no topology.
+/// The error for an unknown topology name.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
     "unknown topology {0}: use pair-witness, pair, pair-survivor, witness-survivor or exchange"
@@ -29,7 +29,7 @@ pub enum Topology {
 pub struct UnknownTopology(String);
 
 impl Topology {
-    /// All of them.
+    /// All simulated topologies.
     pub const ALL: [Self; 5] = [
         Self::PairWitness,
         Self::Pair,
@@ -38,7 +38,7 @@ impl Topology {
         Self::Exchange,
     ];
 
-    /// As operators write it.
+    /// The topology's name on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::PairWitness => "pair-witness",
@@ -49,20 +49,19 @@ impl Topology {
         }
     }
 
-    /// Whether a node may go on alone.
-    pub const fn survives(self) -> bool {
+    /// Whether a node may force a quorum in this topology.
+    pub const fn can_force_quorum(self) -> bool {
         match self {
             Self::PairSurvivor | Self::WitnessSurvivor => true,
             Self::PairWitness | Self::Pair | Self::Exchange => false,
         }
     }
 
-    /// Whether a node may have agreed on something with itself alone: where it survived, or where the other one came
-    /// back with nothing.
-    pub const fn decides_alone(self) -> bool {
+    /// Whether a node may become the only voter: after a forced quorum, or when its peer returns with an empty disk.
+    pub const fn can_commit_alone(self) -> bool {
         match self {
             Self::PairWitness => false,
-            // Between a member that leaves and one that joins there are two.
+            // Between a removal and the next join, the cluster has only two members.
             Self::Pair | Self::PairSurvivor | Self::WitnessSurvivor | Self::Exchange => true,
         }
     }
@@ -80,7 +79,7 @@ impl Topology {
         }
     }
 
-    /// The members as a plan lists them; they have no addresses, since nothing is real.
+    /// The members for a `ClusterPlan`. They have no addresses, since the network is simulated.
     pub fn plan(self) -> Vec<Member> {
         let member = |(id, kind): &(NodeId, MemberKind)| Member {
             id: *id,

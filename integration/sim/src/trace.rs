@@ -2,7 +2,7 @@
 
 use crate::clock::Millis;
 
-/// The lines of a run, if anybody wants them; most runs are run for their end alone.
+/// The event log of a run. Recording is optional, since most runs need only their result.
 #[derive(Debug, Default)]
 pub struct Trace {
     lines: Option<Vec<String>>,
@@ -10,26 +10,26 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// A trace that keeps its lines.
-    pub const fn kept() -> Self {
+    /// A trace that records its lines.
+    pub const fn recording() -> Self {
         Self {
             lines: Some(Vec::new()),
             now: Millis(0),
         }
     }
 
-    pub(crate) const fn at(&mut self, now: Millis) {
+    pub(crate) const fn set_time(&mut self, now: Millis) {
         self.now = now;
     }
 
-    /// Writes a line, if lines are kept.
-    pub(crate) fn note(&mut self, line: impl FnOnce() -> String) {
+    /// Appends a timestamped line, if recording is enabled.
+    pub(crate) fn record(&mut self, line: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             lines.push(format!("{} {}", self.now, line()));
         }
     }
 
-    /// All lines.
+    /// The recorded lines as one text.
     pub fn into_text(self) -> String {
         let mut text = self.lines.unwrap_or_default().join("\n");
         text.push('\n');

@@ -15,46 +15,46 @@ use types::{
 use crate::clock::Millis;
 use crate::random::Random;
 
-/// In the text of every configuration: nothing of it may reach a witness.
+/// A marker in every configuration text and session record, which must never reach the witness.
 pub(crate) const SECRET: &str = "set secret";
-/// The redundancy groups whose roles are taken.
+/// The redundancy groups whose active role the nodes claim.
 const GROUPS: [&str; 2] = ["lan-wan", "dmz"];
-/// The external addresses whose blocks are claimed.
+/// The external NAT addresses whose port blocks the nodes claim.
 const ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1)),
     IpAddr::V4(Ipv4Addr::new(198, 51, 100, 2)),
 ];
 
-/// Neighbours that there are.
-const NEIGHBORS: u64 = 9;
-/// Of a thousand changes of sessions, those that end one.
-const ENDS: u64 = 400;
+/// The number of distinct neighbour addresses.
+const NEIGHBOR_COUNT: u64 = 9;
+/// Session changes per thousand that delete the session.
+const SESSION_END_PERMILLE: u64 = 400;
 
 /// Number of a request in its run.
 pub type RequestId = u64;
 
-/// Something that a node asked the control group for.
+/// A command that a node proposed to the control group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Request {
-    /// Its number.
+    /// The request's number within the run.
     pub id: RequestId,
-    /// Who asked.
+    /// The node that proposed the command.
     pub node: NodeId,
-    /// When.
+    /// When the command was proposed.
     pub at: Millis,
-    /// For what.
+    /// The proposed command.
     pub command: ControlCommand,
 }
 
 /// The outcome that a node received.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum RequestOutcome {
-    /// This is what became of it.
+    /// The command was committed, with this outcome.
     Outcome(ControlOutcome),
-    /// It may still become something.
+    /// The command may or may not be committed, now or later.
     Unknown,
-    /// Nothing was proposed.
-    Nothing,
+    /// The command was never proposed.
+    NotProposed,
 }
 
 impl From<Result<ControlOutcome, ProposeError>> for RequestOutcome {
@@ -66,28 +66,28 @@ impl From<Result<ControlOutcome, ProposeError>> for RequestOutcome {
                 ProposeError::NoLeader { .. }
                 | ProposeError::Frozen { .. }
                 | ProposeError::Stopped { .. },
-            ) => Self::Nothing,
+            ) => Self::NotProposed,
         }
     }
 }
 
 /// A session that a node opened.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Opened {
-    /// The session.
+pub struct OpenedSession {
+    /// The session's ID.
     pub id: SessionId,
-    /// Who opened it.
+    /// The node that opened the session.
     pub node: NodeId,
-    /// In which of its lives.
-    pub life: u32,
+    /// The incarnation of the node that opened the session.
+    pub incarnation: u32,
     /// The last version that was accepted for publication.
     pub version: u32,
-    /// That one says that it has ended.
+    /// Whether the last published version deletes the session.
     pub ended: bool,
 }
 
-impl Opened {
-    /// What the cluster is told of it now.
+impl OpenedSession {
+    /// The session change that publishes the current version.
     pub fn change(&self) -> SessionChange {
         if self.ended {
             SessionChange::Remove {
@@ -100,8 +100,8 @@ impl Opened {
         }
     }
 
-    /// What the `state` of `node` lacks of it, if it does.
-    pub fn lacking_at(&self, node: NodeId, state: &ClusterState) -> Option<String> {
+    /// Describes how this session differs in the `state` of `node`, or returns `None` if it matches.
+    pub fn mismatch_at(&self, node: NodeId, state: &ClusterState) -> Option<String> {
         let what = match state.session(self.id) {
             None if !self.ended => "is not known",
             Some(_) if self.ended => "was deleted but still exists",
@@ -113,17 +113,17 @@ impl Opened {
     }
 }
 
-/// Makes requests, and keeps what came of them.
+/// Generates requests and sessions, and collects the outcomes.
 #[derive(Debug)]
 pub(crate) struct Workload {
     random: Random,
-    /// Operators are scripts, which commit more than a history holds.
+    /// Whether requests come fast enough to overflow the configuration history, as from scripts.
     is_busy: bool,
     requests: u64,
     sessions: u64,
     /// Sessions that were accepted for publication.
-    pub(crate) opened: Vec<Opened>,
-    /// Requests that were answered since somebody looked.
+    pub(crate) opened: Vec<OpenedSession>,
+    /// The outcomes received since the simulator last collected them.
     pub(crate) answered: Arc<Mutex<Vec<(RequestId, RequestOutcome)>>>,
 }
 
@@ -139,13 +139,13 @@ impl Workload {
         }
     }
 
-    /// How long until the next request.
+    /// The random delay until the next request.
     pub(crate) const fn pause(&mut self) -> Millis {
         let longest = if self.is_busy { 15 } else { 160 };
         Millis(self.random.between(5, longest))
     }
 
-    /// What `node` asks next, given what it knows.
+    /// Generates the next request of `node`, based on its local state.
     pub(crate) fn request(&mut self, node: NodeId, now: Millis, cluster: &Cluster) -> Request {
         let state = cluster.control.state();
         let command = match self.random.below(10) {
@@ -171,13 +171,13 @@ impl Workload {
                 }
             }
         };
-        self.number(node, now, command)
+        self.new_request(node, now, command)
     }
 
     /// A configuration commit of `node`.
     pub(crate) fn final_commit(&mut self, node: NodeId, now: Millis, cluster: &Cluster) -> Request {
         let command = self.commit(node, cluster);
-        self.number(node, now, command)
+        self.new_request(node, now, command)
     }
 
     fn commit(&self, node: NodeId, cluster: &Cluster) -> ControlCommand {
@@ -190,7 +190,7 @@ impl Workload {
         }
     }
 
-    const fn number(&mut self, node: NodeId, at: Millis, command: ControlCommand) -> Request {
+    const fn new_request(&mut self, node: NodeId, at: Millis, command: ControlCommand) -> Request {
         self.requests += 1;
         Request {
             id: self.requests,
@@ -201,13 +201,13 @@ impl Workload {
     }
 
     /// Opens a few sessions on `node`, and learns a neighbour.
-    pub(crate) fn open_sessions(&mut self, node: NodeId, life: u32, cluster: &Cluster) {
+    pub(crate) fn open_sessions(&mut self, node: NodeId, incarnation: u32, cluster: &Cluster) {
         for _ in 0..self.random.between(1, 8) {
             self.sessions += 1;
-            let opened = Opened {
+            let opened = OpenedSession {
                 id: SessionId(u128::from(self.sessions)),
                 node,
-                life,
+                incarnation,
                 version: 1,
                 ended: false,
             };
@@ -215,36 +215,39 @@ impl Workload {
                 self.opened.push(opened);
             }
         }
-        let [most, mac] = [NEIGHBORS, u64::from(u8::MAX)].map(|most| self.random.between(1, most));
+        let [most, mac] =
+            [NEIGHBOR_COUNT, u64::from(u8::MAX)].map(|most| self.random.between(1, most));
         let neighbor = NeighborRecord {
             interface: Giid(1),
             ip: IpAddr::V4(Ipv4Addr::from_bits(u32::try_from(most).unwrap_or_default())),
             mac: MacAddr([2, 0, 0, 0, 0, u8::try_from(mac).unwrap_or_default()]),
         };
-        // Who finds no room for it asks the neighbour again.
+        // A neighbour that does not fit in the queue is dropped; a real node would resolve it again.
         let _full = cluster.state.publish(Vec::new(), vec![neighbor]);
     }
 
-    /// Lets some sessions change or end that `node` opened in this `life`. Returns which.
+    /// Updates or deletes some sessions that `node` opened in this incarnation, and returns them.
     pub(crate) fn change_sessions(
         &mut self,
         node: NodeId,
-        life: u32,
+        incarnation: u32,
         cluster: &Cluster,
-    ) -> Vec<Opened> {
+    ) -> Vec<OpenedSession> {
         let mut changed = Vec::new();
         for _ in 0..self.random.below(4) {
             let own = self.opened.iter_mut();
             let mut own: Vec<_> = own
-                .filter(|opened| (opened.node, opened.life) == (node, life) && !opened.ended)
+                .filter(|opened| {
+                    (opened.node, opened.incarnation) == (node, incarnation) && !opened.ended
+                })
                 .collect();
             let count = u64::try_from(own.len()).unwrap_or(u64::MAX);
-            let place = usize::try_from(self.random.below(count)).unwrap_or_default();
-            let ends = self.random.happens(ENDS);
-            let Some(opened) = own.get_mut(place) else {
+            let index = usize::try_from(self.random.below(count)).unwrap_or_default();
+            let ends = self.random.happens(SESSION_END_PERMILLE);
+            let Some(opened) = own.get_mut(index) else {
                 break;
             };
-            let next = Opened {
+            let next = OpenedSession {
                 version: opened.version + 1,
                 ended: ends,
                 ..**opened
@@ -258,13 +261,13 @@ impl Workload {
     }
 }
 
-/// Hands over what is true of a session now; whether it was taken.
-fn publish(opened: &Opened, cluster: &Cluster) -> bool {
+/// Publishes the current version of a session. Returns whether the state group accepted it.
+fn publish(opened: &OpenedSession, cluster: &Cluster) -> bool {
     let change = opened.change();
     cluster.state.publish(vec![change], Vec::new()).is_ok()
 }
 
-fn record(opened: &Opened) -> SessionRecord {
+fn record(opened: &OpenedSession) -> SessionRecord {
     let owner = opened.node;
     let inside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)), 4_000);
     let outside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 9)), 53);

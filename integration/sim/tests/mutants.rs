@@ -6,24 +6,24 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use raft::seam::{Mutant, choose};
+use raft::test_support::{Mutant, choose};
 use sim::fault::Fault;
 use sim::{Millis, Topology, Trace};
 use types::NodeId;
 
-/// How many seeds are tried.
+/// The number of seeds searched per mutant.
 const SEEDS: u64 = 500;
-/// Seeds that are tried at once.
+/// The number of seeds run in parallel.
 const THREADS: usize = 2;
 
-/// Some seed shows the mistake, in some topology.
-fn caught(mutant: Mutant) {
+/// Asserts that some seed in some topology detects the planted bug.
+fn assert_caught(mutant: Mutant) {
     search(mutant, &Topology::ALL, SEEDS);
 }
 
 fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
     let is_caught = AtomicBool::new(false);
-    let look = |seed| {
+    let try_seed = |seed| {
         for &topology in topologies {
             let run = sim::run(topology, seed, Trace::default());
             if let Err(violation) = run.outcome {
@@ -35,14 +35,14 @@ fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
     };
     thread::scope(|scope| {
         for first in (1..=count).take(THREADS) {
-            let (look, is_caught) = (&look, &is_caught);
+            let (try_seed, is_caught) = (&try_seed, &is_caught);
             scope.spawn(move || {
                 choose(Some(mutant));
                 let mut seeds = (first..=count).step_by(THREADS);
                 while !is_caught.load(Ordering::Relaxed)
                     && let Some(seed) = seeds.next()
                 {
-                    look(seed);
+                    try_seed(seed);
                 }
             });
         }
@@ -55,7 +55,7 @@ fn search(mutant: Mutant, topologies: &[Topology], count: u64) {
 
 /// For a rare bug: tries the seed that last showed it. If the code has changed that history, searches the same
 /// topology and prints the seed to record.
-fn caught_by((topology, seed): (Topology, u64), mutant: Mutant) {
+fn assert_caught_by_seed((topology, seed): (Topology, u64), mutant: Mutant) {
     choose(Some(mutant));
     let known = sim::run(topology, seed, Trace::default());
     choose(None);
@@ -67,109 +67,118 @@ fn caught_by((topology, seed): (Topology, u64), mutant: Mutant) {
 
 #[test]
 #[ignore = "full tier"]
-fn entries_that_are_acknowledged_before_they_are_on_the_disk_are_caught() {
-    caught(Mutant::AppendBeforeSync);
+fn simulator_detects_append_acknowledged_before_sync() {
+    assert_caught(Mutant::AppendBeforeSync);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn votes_that_are_given_before_they_are_on_the_disk_are_caught() {
-    caught_by((Topology::PairWitness, 34), Mutant::VoteBeforeSync);
+fn simulator_detects_vote_granted_before_sync() {
+    assert_caught_by_seed((Topology::PairWitness, 34), Mutant::VoteBeforeSync);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_witness_that_is_told_first_is_caught() {
-    caught_by((Topology::WitnessSurvivor, 10), Mutant::WitnessToldFirst);
+fn simulator_detects_replicating_to_the_witness_first() {
+    assert_caught_by_seed(
+        (Topology::WitnessSurvivor, 10),
+        Mutant::WitnessReceivesFirst,
+    );
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_node_that_returns_as_the_member_it_was_is_caught() {
-    caught(Mutant::OldMemberId);
+fn simulator_detects_restarted_node_reusing_its_raft_member_id() {
+    assert_caught(Mutant::OldMemberId);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn two_founders_are_caught() {
-    caught(Mutant::TwoFounders);
+fn simulator_detects_two_nodes_bootstrapping_one_generation() {
+    assert_caught(Mutant::EveryNodeBootstraps);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_claim_that_is_granted_twice_is_caught() {
-    caught(Mutant::ClaimIgnoresHeld);
+fn simulator_detects_port_block_claim_granted_twice() {
+    assert_caught(Mutant::ClaimIgnoresHeld);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_role_under_an_older_epoch_is_caught() {
-    caught(Mutant::EpochUnchecked);
+fn simulator_detects_role_granted_with_an_older_epoch() {
+    assert_caught(Mutant::EpochUnchecked);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_configuration_on_the_wrong_base_is_caught() {
-    caught(Mutant::BaseUnchecked);
+fn simulator_detects_commit_accepted_on_a_stale_base() {
+    assert_caught(Mutant::BaseUnchecked);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn an_unknown_outcome_that_is_called_failed_is_caught() {
-    caught(Mutant::UnknownAsFailed);
+fn simulator_detects_unknown_outcome_reported_as_failed() {
+    assert_caught(Mutant::UnknownAsFailed);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn content_that_is_sent_to_the_witness_is_caught() {
-    caught(Mutant::ToldWitness);
+fn simulator_detects_payload_sent_to_the_witness() {
+    assert_caught(Mutant::WitnessGetsPayload);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn an_answered_batch_that_is_forgotten_is_caught() {
-    caught_by((Topology::PairWitness, 90), Mutant::AnsweredForgotten);
+fn simulator_detects_loss_of_an_acknowledged_session_batch() {
+    assert_caught_by_seed((Topology::PairWitness, 90), Mutant::UnappliedBatchDropped);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn commits_of_a_lineage_that_lost_and_are_forgotten_are_caught() {
-    caught_by((Topology::WitnessSurvivor, 16), Mutant::AsideForgotten);
+fn simulator_detects_lost_commits_of_a_superseded_generation() {
+    assert_caught_by_seed((Topology::WitnessSurvivor, 16), Mutant::QuarantineDropped);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn commits_that_nobody_else_has_and_that_go_with_the_log_are_caught() {
-    // Where others commit more than a log holds while a node may go on alone.
-    caught_by((Topology::WitnessSurvivor, 120), Mutant::UnsharedForgotten);
+fn simulator_detects_unreplicated_commits_discarded_with_the_log() {
+    // Needs a run in which the others commit more than a log holds while one node may force a quorum.
+    assert_caught_by_seed(
+        (Topology::WitnessSurvivor, 120),
+        Mutant::UnreplicatedCommitsPurged,
+    );
 }
 
 #[test]
 #[ignore = "full tier"]
-fn a_denied_commit_that_a_node_goes_on_with_is_caught() {
-    caught_by((Topology::WitnessSurvivor, 264), Mutant::TailsForgotten);
+fn simulator_detects_rejected_commit_applied_after_forced_quorum() {
+    assert_caught_by_seed(
+        (Topology::WitnessSurvivor, 264),
+        Mutant::UncommittedTailIgnored,
+    );
 }
 
 #[test]
 #[ignore = "full tier"]
-fn an_older_disk_that_is_believed_is_caught() {
+fn simulator_detects_restored_disk_accepted_as_current() {
     // Random faults rarely restore a disk from the time when its node was the only voter.
     let (node, peer, down) = (NodeId(1), NodeId(2), Millis(200));
     let faults = [
         (Millis(1_500), Fault::Crash(peer, Millis(6_000))),
-        (Millis(7_400), Fault::Copy(node)),
+        (Millis(7_400), Fault::BackUpDisk(node)),
         (Millis(9_000), Fault::Stop(node, down)),
         (
             Millis(11_000),
-            Fault::PutBack {
+            Fault::RestoreDisk {
                 node,
                 down,
-                then: None,
+                other_outage: None,
             },
         ),
     ];
     let run = |seed| sim::run_with(Topology::PairSurvivor, seed, &faults).outcome;
-    choose(Some(Mutant::OlderDiskBelieved));
+    choose(Some(Mutant::RestoredStoreTrusted));
     let found = (1..=20).find_map(|seed| Some((seed, run(seed).err()?)));
     choose(None);
     let (seed, violation) = found.expect("no seed shows the bug");
@@ -179,12 +188,12 @@ fn an_older_disk_that_is_believed_is_caught() {
 
 #[test]
 #[ignore = "full tier"]
-fn sessions_of_a_dead_node_that_are_forgotten_are_caught() {
-    caught(Mutant::OthersForgotten);
+fn simulator_detects_lost_sessions_of_a_failed_node() {
+    assert_caught(Mutant::PeerSessionsNotRepublished);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn sessions_that_have_ended_and_live_again_are_caught() {
-    caught(Mutant::EndsForgotten);
+fn simulator_detects_resurrected_sessions() {
+    assert_caught(Mutant::RemovalsNotRepublished);
 }

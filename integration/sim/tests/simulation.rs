@@ -4,13 +4,13 @@ use sim::campaign::{Campaign, StopAt};
 use sim::{Seeds, Topology, Trace};
 
 /// Environment variable with the number of seeds per topology.
-const MORE: &str = "TANDEM_SIM_SEEDS";
+const SEEDS_VARIABLE: &str = "TANDEM_SIM_SEEDS";
 
 #[test]
-fn a_seed_is_one_history_down_to_the_byte() {
+fn same_seed_produces_an_identical_trace() {
     for topology in Topology::ALL {
         let history = |seed| {
-            let run = sim::run(topology, seed, Trace::kept());
+            let run = sim::run(topology, seed, Trace::recording());
             (run.simulated, run.trace.into_text())
         };
         let first = history(11);
@@ -21,8 +21,8 @@ fn a_seed_is_one_history_down_to_the_byte() {
 }
 
 #[test]
-fn keeping_the_history_does_not_change_it() {
-    let kept = sim::run(Topology::Pair, 13, Trace::kept());
+fn recording_a_trace_does_not_change_the_run() {
+    let kept = sim::run(Topology::Pair, 13, Trace::recording());
     let not_kept = sim::run(Topology::Pair, 13, Trace::default());
     assert_eq!(
         (kept.simulated, kept.recovered_in, kept.answers),
@@ -31,8 +31,8 @@ fn keeping_the_history_does_not_change_it() {
 }
 
 #[test]
-fn everything_holds_in_some_runs() {
-    let more = std::env::var(MORE)
+fn invariants_hold_for_the_first_seeds_of_every_topology() {
+    let more = std::env::var(SEEDS_VARIABLE)
         .ok()
         .and_then(|seeds| seeds.parse().ok());
     let seeds = more.unwrap_or(2);
@@ -49,33 +49,33 @@ fn everything_holds_in_some_runs() {
     }
 }
 
-/// What the simulation has found once stays found: each of these seeds has shown a bug.
+/// Regression test: each of these seeds exposed the bug described above it.
 #[test]
 #[ignore = "full tier"]
-fn seeds_that_have_shown_a_bug_show_none_any_more() {
+fn regression_seeds_violate_no_invariant() {
     let found = [
-        // A node whose control group had ended kept a processor busy for ever.
+        // A node whose control group had stopped spun on a CPU forever.
         (Topology::PairWitness, 101),
-        // A learner without a quorum's leader kept everybody from founding the group anew.
+        // A learner without a leader that had a quorum blocked bootstrapping the group again.
         (Topology::Pair, 100),
-        // A commit that was made was called stale, because its second try found it so.
+        // A successful commit was reported as stale, because its retry conflicted with the first attempt.
         (Topology::PairWitness, 207),
-        // A leader went on in its term after it had lost entries that others had.
+        // A leader continued in its term after losing entries that other members had.
         (Topology::Pair, 212),
-        // A batch that leader and witness had agreed on died with the leader.
+        // A batch committed by the leader and the witness was lost with the leader.
         (Topology::PairWitness, 1_186),
         (Topology::PairWitness, 3_059),
-        // The same, while the next batch was on its way and reached the next generation first.
+        // The same loss, while the next batch was in flight and reached the next generation first.
         (Topology::PairWitness, 128),
-        // The witness alone had an entry whose leader had lost it, and never voted again.
+        // Only the witness had an entry that the leader had lost, and it never voted again.
         (Topology::PairWitness, 675),
-        // A survivor took entries for agreed on that the other lineage never had.
+        // After a forced quorum, a node treated entries as committed that the other cluster generation never had.
         (Topology::PairSurvivor, 20_298),
-        // Candidates that a lineage kept for one that had lost were lost with it.
+        // Candidates kept for a superseded cluster generation were lost when the keeping generation was superseded too.
         (Topology::PairSurvivor, 22_989),
         // Two generations of the state group had the same number.
         (Topology::PairSurvivor, 20_352),
-        // A member that led before it was taken in for good asked the others for ever.
+        // A member that became leader before it was fully admitted kept sending join requests forever.
         (Topology::Pair, 21_667),
         (Topology::Pair, 22_144),
     ];
@@ -83,49 +83,53 @@ fn seeds_that_have_shown_a_bug_show_none_any_more() {
         let run = sim::run_plain(topology, seed, Trace::default());
         assert_eq!(run.outcome, Ok(()), "{topology}, seed {seed}");
     }
-    let found_with_traps = [
-        // The witness was told of entries that, beside the leader, only a learner had.
+    let found_with_scenarios = [
+        // The witness received entries that, besides the leader, only a learner had.
         (Topology::PairWitness, 108_397),
-        // A witness with a new disk was called a voter before it was taken in, so another disk was taken away.
+        // A witness with a new disk was reported as a voter before it was admitted, so another disk was replaced.
         (Topology::PairWitness, 1_200_300),
-        // A pair that lost a disk agreed on nothing any more.
+        // A pair that lost a disk could no longer commit.
         (Topology::Pair, 290),
-        // A node with an older disk took the other one, which had gone on, for one that had lost everything.
+        // A node with a restored disk mistook its peer, which had continued, for one that had lost its store.
         (Topology::Pair, 1_634),
-        // A leader went on sending entries from a place that its log had been shortened behind.
+        // A leader kept sending entries from an index that had been purged from its log.
         (Topology::PairWitness, 5_000_244),
-        // A leader heard of a later term that it had been a candidate in and had forgotten, and went on in its own.
+        // A leader saw a later term in which it had been a candidate before losing that state, and continued in its own
+        // term.
         (Topology::PairWitness, 5_009_035),
-        // The end of a session was told to a generation that was over, and not to the next one.
+        // A session deletion was published to a finished state generation and not to the next one.
         (Topology::PairWitness, 3_981),
-        // A leader that was being removed told the witness of entries that whoever stayed never got.
+        // A leader that was being removed sent the witness entries that the remaining node never received.
         (Topology::Exchange, 102),
-        // Who had just been taken in as a learner could not be removed, and the log grew by an entry five times a second.
+        // A newly added learner could not be removed, and the log grew by five entries per second.
         (Topology::Exchange, 301),
-        // The only node that voted was removed, and the witness was left alone.
+        // The only voting node was removed, leaving the witness alone.
         (Topology::Exchange, 238),
-        // Followers of a leader whose other votes were gone for good took the group for well.
+        // Followers reported a healthy group although their leader had permanently lost its quorum.
         (Topology::Exchange, 334),
-        // Who was removed from the control group first never heard that it should let go of the state group.
+        // A member removed from the control group first never learned that it had to leave the state group.
         (Topology::Exchange, 2_009),
-        // A node that had just started knew of no member of the state group, and struck one off the list that voted there.
+        // A node that had just started knew no state group members, and removed from the list a member that voted
+        // there.
         (Topology::Exchange, 101_502),
-        // The leader that was being removed lacked a vote, and whoever heard it took the group for well.
+        // A leader that was being removed lacked a vote, and its followers reported a healthy group.
         (Topology::Exchange, 100_720),
-        // Who led the state group was to leave, and was in the control group no more, or not yet: nobody told it.
+        // The state group's leader was to be removed but was not in the control group, so it was never notified.
         (Topology::Exchange, 33_009_870),
         (Topology::Exchange, 34_001_384),
-        // A witness went back to the lineage that it had just left, where its vote stood for a log that it no longer had.
+        // A witness returned to the cluster generation that it had just left, where its vote implied a log that it no
+        // longer had.
         (Topology::WitnessSurvivor, 31_000_999),
-        // A commit was called stale while its first try lay in the log of a node that soon went on alone, and with it.
+        // A commit was reported as stale while its first attempt was in the log of a node that then forced a quorum and
+        // applied it.
         (Topology::WitnessSurvivor, 31_002_766),
-        // A node was removed while it stood still, and then heard of a grant from before: the check took it for a member.
+        // A node was removed while stalled and then received an earlier grant; the invariant treated it as a member.
         (Topology::Exchange, 36_001_976),
-        // A lone node made a snapshot while entries of the one before still waited to be dropped.
+        // A lone node built a snapshot while the entries of the previous one were not yet purged.
         (Topology::PairWitness, 288),
         (Topology::Exchange, 357),
     ];
-    for (topology, seed) in found_with_traps {
+    for (topology, seed) in found_with_scenarios {
         let run = sim::run(topology, seed, Trace::default());
         assert_eq!(run.outcome, Ok(()), "{topology}, seed {seed}");
     }

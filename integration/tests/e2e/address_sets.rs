@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, reply, sockets, wait};
+use integration::{Pair, PairOptions, reply, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
@@ -45,7 +45,7 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     for member in Member::ALL {
         start(&mut pair, member, &ca_file)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let standby = active.other();
 
     servers.respond(UNAVAILABLE);
@@ -58,12 +58,12 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     ];
     pair.configure(active, &[set.as_slice(), &RULE].concat())?;
     alarm_says(&pair, standby, "503")?;
-    let ha = pair.verdict(standby, "degraded")?.to_string();
+    let ha = pair.wait_for_verdict(standby, "degraded")?.to_string();
     ensure!(ha.contains("has not been downloaded"), "{ha}");
 
     servers.serve_list(&format!("{FIRST} ; first\r\n"));
     both_have(&pair, 2)?;
-    pair.verdict(active, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
     wait::until("the first list", || blocks(&pair, &[FIRST, ADS]).map(Some))?;
     a_new_entry_ends_its_connection(&pair, &servers)?;
 
@@ -76,15 +76,15 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     pair.configure(active, &["address-set bad url https://203.0.113.10/"])?;
     alarm_says(&pair, active, "certificate")?;
     blocks(&pair, &all)?;
-    pair.verdict(active, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
     let url = "address-set bad url http://lists.example/list?key=1";
     pair.configure(active, &[url])?;
-    ensure!(pair.ready()? == active, "the role has moved");
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
 
     // The standby takes over without a quorum, and goes on downloading.
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(active))?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     blocks(&pair, &all)?;
     servers.serve_list(&format!("{SECOND}\n"));
     let rest = [SECOND, ADS, NEW_ADS];
@@ -96,7 +96,7 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     alarm_says(&pair, standby, "(and 1 more)")?;
     pair.kill(Member::Node(standby))?;
     start(&mut pair, Member::Node(standby), &ca_file)?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     blocks(&pair, &rest)?;
     start(&mut pair, Member::Node(active), &ca_file)?;
     both_have(&pair, 3)?;
@@ -106,7 +106,7 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
 fn a_new_entry_ends_its_connection(pair: &Pair, servers: &Servers) -> Result<()> {
     let (mut client, mut server, _) = sockets::tcp_pair(&pair.network, SECOND.into())?;
     let (mut other_client, mut other_server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
-    sockets::bulk(&mut client, &mut server)?;
+    sockets::transfer_bulk(&mut client, &mut server)?;
     servers.serve_list(&format!("{FIRST}\n{SECOND}/32\n"));
     servers.resolve_ads(Some(NEW_ADS));
     both_have(pair, 4)?;
@@ -117,11 +117,11 @@ fn a_new_entry_ends_its_connection(pair: &Pair, servers: &Servers) -> Result<()>
             .and_then(|()| server.read_exact(&mut [0]));
         Ok(passed.is_err())
     })?;
-    sockets::bulk(&mut other_client, &mut other_server)
+    sockets::transfer_bulk(&mut other_client, &mut other_server)
 }
 
 fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let servers = Servers::start(&pair.network.server, &sandbox.directory().join("ca.pem"))?;
     let mut list = String::new();
     for number in 0..500_000 {
@@ -129,7 +129,8 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
         writeln!(list, "2001:db8:{high:x}:{low:x}::/64")?;
     }
     servers.serve_list(&list);
-    let memory = |pair: &Pair, side| lab::process::memory_of(pair.process_id(Member::Node(side))?);
+    let memory =
+        |pair: &Pair, side| lab::process::resident_bytes(pair.process_id(Member::Node(side))?);
     let before = [memory(&pair, Side::A)?, memory(&pair, Side::B)?];
     let url = format!("address-set bad url http://[{SERVER_V6}]/list?key=1");
     pair.configure(active, &[[url.as_str()].as_slice(), &RULE].concat())?;
@@ -138,7 +139,7 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
     if !(0..4).any(|_| attempt().is_ok()) {
         attempt()?;
     }
-    ensure!(pair.ready()? == active, "the role has moved");
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
     for (side, before) in Side::BOTH.into_iter().zip(before) {
         let growth_mib = memory(&pair, side)?.saturating_sub(before) >> 20;
         println!("node {} has grown by {growth_mib} MiB", side.name());
@@ -152,9 +153,9 @@ fn from_setup(sandbox: &Sandbox) -> Result<Pair> {
     let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
     let text = String::from_utf8(Command::new(TANDEM).args(words.split(' ')).output()?.stdout)?;
     let edit = |name: &str, old: &str| if name == "site.conf" { &text } else { old }.to_owned();
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let pair = Pair::prepare(sandbox, TANDEM, files)?;
     let addresses = [FIRST, SECOND, ADS, NEW_ADS].map(|it| Change::Address("wan0", net(it, 24)));
@@ -165,7 +166,7 @@ fn from_setup(sandbox: &Sandbox) -> Result<Pair> {
 fn start(pair: &mut Pair, member: Member, ca_file: &Path) -> Result<()> {
     let mut command = Command::new(TANDEM);
     command.env("SSL_CERT_FILE", ca_file);
-    pair.start_by(member, command)
+    pair.start_with_command(member, command)
 }
 
 /// Checks that the client is refused by exactly the `expected` addresses.
@@ -203,7 +204,7 @@ fn both_have(pair: &Pair, ranges: u64) -> Result<()> {
 
 fn alarm_says(pair: &Pair, side: Side, words: &str) -> Result<()> {
     wait::until(&format!("an alarm with '{words}'"), || {
-        let messages = pair.alarmed(side, FAILED)?;
+        let messages = pair.wait_for_alarm(side, FAILED)?;
         ensure!(messages.iter().any(|it| it.contains(words)), "{messages:?}");
         Ok(Some(()))
     })

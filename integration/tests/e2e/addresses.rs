@@ -4,8 +4,8 @@ use std::io;
 use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{connect, frames_at, udp_to};
-use integration::{Files, Pair, wait};
+use integration::sockets::{connect, frame_sender, udp_to};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -16,15 +16,15 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_shared_mac_of_the_operators_choice_moves_with_the_role),
-    case!(without_a_mac_that_moves_hosts_learn_the_next_node_s_own),
-    case!(a_host_with_the_gateway_s_address_is_named_and_contradicted),
-    case!(without_accept_mode_the_gateway_forwards_and_does_not_answer),
+    case!(configured_shared_mac_moves_with_the_active_role),
+    case!(with_physical_macs_hosts_learn_the_new_active_nodes_mac),
+    case!(virtual_address_conflict_is_reported_and_defended),
+    case!(without_accept_mode_virtual_address_forwards_but_does_not_reply),
 ];
 
 const CONNECTIONS: u32 = 20;
 
-fn a_shared_mac_of_the_operators_choice_moves_with_the_role(sandbox: &Sandbox) -> Result<()> {
+fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result<()> {
     let edit = |_: &str, text: &str| {
         ["lan", "wan"]
             .iter()
@@ -35,34 +35,36 @@ fn a_shared_mac_of_the_operators_choice_moves_with_the_role(sandbox: &Sandbox) -
                 text.replace(&device, &mac)
             })
     };
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
-    there_and_back(&mut pair, first)?;
-    let mac = gateway_s_mac(&pair)?;
+    switch_over_twice_then_fail(&mut pair, first)?;
+    let mac = gateway_mac(&pair)?;
     ensure!(mac == "02:00:5e:10:00:01", "{mac}");
     Ok(())
 }
 
-fn without_a_mac_that_moves_hosts_learn_the_next_node_s_own(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn with_physical_macs_hosts_learn_the_new_active_nodes_mac(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
 
-    // While the site runs: that is when it turns out that the hypervisor wants it.
-    let text = pair.runs(first)?;
+    // Change the setting under traffic, as an operator would on finding that the hypervisor requires it.
+    let text = pair.running_config(first)?;
     let physical = text.replace("vrid ", "use-physical-address true\nvrid ");
-    pair.commit(first, &physical)?.did("")?;
+    pair.commit(first, &physical)?.expect_success("")?;
     wait::until_true("the standby to run it", || {
-        Ok(pair.runs(first.other())?.contains("use-physical-address"))
+        Ok(pair
+            .running_config(first.other())?
+            .contains("use-physical-address"))
     })?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()?;
-    there_and_back(&mut pair, first)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()?;
+    switch_over_twice_then_fail(&mut pair, first)?;
     let (mac, own) = (
-        gateway_s_mac(&pair)?,
+        gateway_mac(&pair)?,
         pair.show(first.other(), "interfaces")?.to_string(),
     );
     ensure!(
@@ -72,8 +74,8 @@ fn without_a_mac_that_moves_hosts_learn_the_next_node_s_own(sandbox: &Sandbox) -
     Ok(())
 }
 
-/// As the client's kernel knows it.
-fn gateway_s_mac(pair: &Pair) -> Result<String> {
+/// The gateway's MAC address in the client's ARP table.
+fn gateway_mac(pair: &Pair) -> Result<String> {
     let table = pair
         .network
         .client
@@ -85,12 +87,12 @@ fn gateway_s_mac(pair: &Pair) -> Result<String> {
     Ok(mac.context("the client knows no gateway")?.to_owned())
 }
 
-/// RFC 5227 §2.4: the whole LAN would follow it.
-fn a_host_with_the_gateway_s_address_is_named_and_contradicted(sandbox: &Sandbox) -> Result<()> {
-    const STATION: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
-    /// Three rounds of six addresses may still be due from the beginning; the next one comes after a minute.
-    const MORE_THAN_A_START: u64 = 30;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// RFC 5227 §2.4: unless the gateway defends its address, the whole LAN follows the conflicting host.
+fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Result<()> {
+    const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
+    /// More gratuitous ARPs than startup can still send: three rounds for six addresses, then none for a minute.
+    const MIN_DEFENSE_GARPS: u64 = 30;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
     let announced = || -> Result<u64> {
         let shown = pair.show(active, "vrrp")?;
@@ -101,33 +103,44 @@ fn a_host_with_the_gateway_s_address_is_named_and_contradicted(sandbox: &Sandbox
             .sum())
     };
     let ip = LAN_GATEWAY.octets();
-    // Ethernet and IPv4, a request for its own address.
+    // An ARP request over Ethernet in which the sender asks for its own address.
     let kind = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, 1];
-    let frame = [&[0xff; 6][..], &STATION, &kind, &STATION, &ip, &[0; 6], &ip].concat();
-    let mut sender = frames_at(&pair.network.client, "lan0")?;
+    let frame = [
+        &[0xff; 6][..],
+        &CONFLICTING_MAC,
+        &kind,
+        &CONFLICTING_MAC,
+        &ip,
+        &[0; 6],
+        &ip,
+    ]
+    .concat();
+    let mut sender = frame_sender(&pair.network.client, "lan0")?;
     let mut claim = || -> Result<()> {
         let sent = sender.send_to(&frame, None).context("the link is open")?;
         Ok(sent?)
     };
-    // A claim right after a takeover may be the former node's.
-    wait::until_true("somebody to hear it", || {
+    // Repeat the claim: just after a takeover it is ignored, since it might come from the former active node.
+    wait::until_true("the conflict to be reported", || {
         claim()?;
         let ha = pair.show(active.other(), "ha")?.to_string();
         Ok(ha.contains("02:00:00:00:66:66") && ha.contains(&LAN_GATEWAY.to_string()))
     })?;
     let before = announced()?;
-    wait::until_true("hosts to hear again and again who is right", || {
+    wait::until_true("repeated gratuitous ARPs", || {
         claim()?;
-        Ok(announced()? >= before + MORE_THAN_A_START)
+        Ok(announced()? >= before + MIN_DEFENSE_GARPS)
     })?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 /// RFC 9568 §6.4.3.
-fn without_accept_mode_the_gateway_forwards_and_does_not_answer(sandbox: &Sandbox) -> Result<()> {
+fn without_accept_mode_virtual_address_forwards_but_does_not_reply(
+    sandbox: &Sandbox,
+) -> Result<()> {
     const DISCARD: u16 = 9;
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let client = &pair.network.client;
     let answers = |address: IpAddr| {
         let error = connect(client, (address, DISCARD).into()).err();
@@ -137,9 +150,10 @@ fn without_accept_mode_the_gateway_forwards_and_does_not_answer(sandbox: &Sandbo
     ensure!(answers(LAN_GATEWAY.into()));
 
     let text = pair
-        .runs(active)?
+        .running_config(active)?
         .replace("vrid ", "accept-mode false\nvrid ");
-    pair.commit(active, &text)?.did("has applied it.")?;
+    pair.commit(active, &text)?
+        .expect_success("has applied it.")?;
     for gateway in [IpAddr::from(LAN_GATEWAY), LAN_GATEWAY_V6.into()] {
         let before = pair.dropped(active, "not-accepted")?;
         udp_to(client, (gateway, DISCARD).into())?.send(b"anybody?")?;
@@ -149,22 +163,22 @@ fn without_accept_mode_the_gateway_forwards_and_does_not_answer(sandbox: &Sandbo
     }
     ensure!(answers(active.lan().into()), "the node's own address");
     let load = Load::start(&pair, CONNECTIONS)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// Each node takes over once, and no connection ends.
-fn there_and_back(pair: &mut Pair, first: Side) -> Result<()> {
+/// Switches over in both directions, then fails the first node, and checks that all connections survive.
+fn switch_over_twice_then_fail(pair: &mut Pair, first: Side) -> Result<()> {
     let load = Load::start(pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     for side in [first, first.other()] {
-        let told = pair.tell(side, &["request", "ha", "switchover"])?;
-        told.did(&format!("Node {} is active", side.other().name()))?;
-        load.everything_goes_on()?;
-        pair.ready()?;
+        let output = pair.run_cli(side, &["request", "ha", "switchover"])?;
+        output.expect_success(&format!("Node {} is active", side.other().name()))?;
+        load.wait_until_flowing()?;
+        pair.wait_until_ready()?;
     }
     pair.fail(first)?;
-    pair.active(first.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(first.other())?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }

@@ -22,8 +22,8 @@ use crate::support::{Load, USER};
 pub(crate) const CASES: &[Case] = &[case!(a_cluster_is_rebuilt_from_one_backup)];
 
 fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::founded(sandbox, TANDEM)?;
-    pair.second_joins()?;
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    pair.join_second_node()?;
     add_witness(&mut pair)?;
     pair.has_cluster_version(ClusterVersion::NEWEST)?;
     pair.configure(Side::B, USER)?;
@@ -57,17 +57,17 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     ensure!(pair.members(active)? == ["a", "b", "witness"]);
     for side in Side::BOTH {
-        pair.verdict(side, "protected")?;
+        pair.wait_for_verdict(side, "protected")?;
         ensure!(kept(&pair.home(Member::Node(side))) == before);
     }
     let load = Load::start(&pair, 5)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     pair.fail(active)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
@@ -112,7 +112,7 @@ fn erase_and_restore(pair: &mut Pair, file: &Path) -> Result<()> {
 
 fn shown_text_is_no_backup(pair: &Pair) -> Result<()> {
     let file = pair.directory().join("shown.conf");
-    fs::write(&file, pair.runs(Side::B)?)?;
+    fs::write(&file, pair.running_config(Side::B)?)?;
     let output = pair.client(&["validate"]).arg(file).output()?;
     ensure!(
         output.status.success()
@@ -124,7 +124,7 @@ fn shown_text_is_no_backup(pair: &Pair) -> Result<()> {
 
 fn add_witness(pair: &mut Pair) -> Result<()> {
     let reply: Value = pair
-        .tell(
+        .run_cli(
             Side::A,
             &["cluster", "token", "--kind", "witness", "--json"],
         )?
@@ -150,7 +150,7 @@ fn add_witness(pair: &mut Pair) -> Result<()> {
     wait::until_true("node b to list the witness", || {
         Ok(fs::read_to_string(&node_toml)?.contains("witness"))
     })?;
-    pair.ready().map(drop)
+    pair.wait_until_ready().map(drop)
 }
 
 fn as_member(command: &mut Command, pair: &Pair, member: Member) {

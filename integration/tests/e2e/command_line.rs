@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::Pair;
-use integration::consensus::Printed;
+use integration::consensus::CliOutput;
 use integration::release::{FIRST, Release, SECOND, missing_lines};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -78,8 +78,8 @@ fn record(sandbox: &Sandbox, release: Release) -> Result<()> {
 }
 
 fn observe(sandbox: &Sandbox, program: &str) -> Result<Lines> {
-    let mut pair = Pair::founded(sandbox, program)?;
-    pair.second_joins()?;
+    let mut pair = Pair::bootstrapped(sandbox, program)?;
+    pair.join_second_node()?;
     let mut lines = node_toml(&pair)?;
     for (situation, code) in exit_codes(&mut pair)? {
         lines.insert(format!("exit {} {situation}", code.context(situation)?));
@@ -89,7 +89,7 @@ fn observe(sandbox: &Sandbox, program: &str) -> Result<Lines> {
 
 fn node_toml(pair: &Pair) -> Result<Lines> {
     let home = pair.home(Member::Node(Side::A));
-    let validate = |text: String| -> Result<Printed> {
+    let validate = |text: String| -> Result<CliOutput> {
         let file = home.join("sample.toml");
         fs::write(&file, text)?;
         Ok(pair.client(&["validate"]).arg(file).output()?.into())
@@ -116,7 +116,7 @@ fn node_toml(pair: &Pair) -> Result<Lines> {
 
 fn exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
     let ask = |pair: &Pair, side, line: &str| {
-        pair.tell(side, &line.split(' ').collect::<Vec<_>>())
+        pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())
             .map(|it| it.exit)
     };
     let local = |words: &[&str]| pair.client(words).output().map(|it| it.status.code());
@@ -148,7 +148,7 @@ fn exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
         "node after SIGTERM",
         pair.terminate(Member::Node(b))?.code(),
     ));
-    pair.verdict(a, "no-quorum")?;
+    pair.wait_for_verdict(a, "no-quorum")?;
     codes.extend([
         ("stopped node", ask(pair, b, "show ha")?),
         ("show without a quorum", ask(pair, a, "show ha")?),
@@ -166,9 +166,9 @@ fn exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)>> {
         ),
     ]);
     pair.start(Member::Node(b))?;
-    pair.ready()?;
-    pair.verdict(a, "protected")?;
+    pair.wait_until_ready()?;
+    pair.wait_for_verdict(a, "protected")?;
     codes.push(("remove a member", ask(pair, a, "cluster remove b --force")?));
-    codes.push(("removed node", pair.wait_for_end(Member::Node(b))?.code()));
+    codes.push(("removed node", pair.wait_for_exit(Member::Node(b))?.code()));
     Ok(codes)
 }

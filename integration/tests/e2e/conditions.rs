@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::packages::program;
-use integration::reply::{list, word};
-use integration::{Files, Pair, sockets, wait};
+use integration::reply::{list, string_field};
+use integration::{Pair, PairOptions, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::link::{Cut, Plug};
+use lab::link::{Cut, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
@@ -21,9 +21,9 @@ use runtime::Clock;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_role_leaves_a_router_whose_program_stands_still),
-    case!(who_preempts_waits_for_its_sessions),
-    case!(the_role_leaves_a_node_without_its_uplink_and_stops_flapping).slow(),
+    case!(stopped_tracked_process_causes_a_failover),
+    case!(preempting_node_waits_for_session_sync),
+    case!(tracked_uplink_loss_causes_failover_and_flapping_is_damped).slow(),
 ];
 
 fn preempting(site: &str) -> String {
@@ -35,17 +35,17 @@ fn state(pair: &Pair, side: Side) -> Result<String> {
     let conditions = list(&reply, "groups")
         .iter()
         .flat_map(|it| list(it, "conditions"));
-    Ok(conditions.map(|it| word(it, "state")).collect())
+    Ok(conditions.map(|it| string_field(it, "state")).collect())
 }
 
-fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Result<()> {
-    // Longer than the kernel keeps it, and no other process's.
+fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    // A unique name that is longer than the kernel's `comm` field.
     let name = format!(
         "t{}-name-of-a-program",
         Clock::start().unix_millis() % 100_000_000
     );
     let options = SiteOptions {
-        advertisement_ms: integration::ALONE_ON_THE_LAN_MS,
+        advertisement_ms: integration::VRRP_ONLY_ADVERTISEMENT_MS,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| {
@@ -55,7 +55,7 @@ fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Res
         }
         files
     };
-    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
     let file = pair.directory().join(&name);
     std::os::unix::fs::symlink(program("cat")?, &file)?;
     nix::unistd::mkfifo(&file.with_extension("in"), nix::sys::stat::Mode::S_IRWXU)?;
@@ -71,15 +71,15 @@ fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Res
     let line = format!(
         "config authority router edge-a redundancy-group pair track-process {name} weight 20\n"
     );
-    pair.commit(first, &(pair.runs(first)? + &line))?
-        .is(0, &["is committed"])?;
+    pair.commit(first, &(pair.running_config(first)? + &line))?
+        .expect_exit(0, &["is committed"])?;
     wait::until_true("the program to be seen", || {
         Ok(state(&pair, first)? == "holds")
     })?;
-    pair.nobody_moves(first, Duration::from_secs(1))?;
+    pair.expect_no_failover(first, Duration::from_secs(1))?;
 
     kill(id, Signal::SIGSTOP)?;
-    pair.active(first.other())?;
+    pair.wait_until_active(first.other())?;
     let verdict = pair.show(first, "ha")?.to_string();
     ensure!(
         verdict.contains(&format!("tracked process {name}")),
@@ -87,52 +87,54 @@ fn the_role_leaves_a_router_whose_program_stands_still(sandbox: &Sandbox) -> Res
     );
     kill(id, Signal::SIGCONT)?;
     wait::until_true("it to go on", || Ok(state(&pair, first)? == "returning"))?;
-    pair.nobody_moves(first.other(), Duration::from_secs(2))?;
-    pair.active(first)?;
+    pair.expect_no_failover(first.other(), Duration::from_secs(2))?;
+    pair.wait_until_active(first)?;
     drop(process);
-    pair.active(first.other()).map(drop)
+    pair.wait_until_active(first.other()).map(drop)
 }
 
-fn who_preempts_waits_for_its_sessions(sandbox: &Sandbox) -> Result<()> {
+fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
     let weight = "config authority router pair redundancy-group pair sessions-weight 50\n";
     let edit = |name: &str, text: &str| match name {
         "site.conf" => preempting(text) + weight,
         _ => text.to_owned(),
     };
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, _) = Pair::start_all(sandbox, TANDEM, files)?;
-    pair.active(Side::A)?;
-    pair.verdict(Side::A, "protected")?;
+    pair.wait_until_active(Side::A)?;
+    pair.wait_for_verdict(Side::A, "protected")?;
     pair.kill(Member::Node(Side::A))?;
-    pair.active(Side::B)?;
+    pair.wait_until_active(Side::B)?;
     let listener = sockets::listener(&pair.network.server, SERVER.into())?;
     let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
     let mut server = listener.accept()?.0;
 
-    // It hears the advertisements of a worse router, and nothing of its sessions.
-    pair.separate(Side::A, &[])?;
+    // Node A receives lower-priority advertisements, but no replicated sessions.
+    pair.partition(Side::A, &[])?;
     pair.start(Member::Node(Side::A))?;
     wait::until_true("it to miss them", || Ok(state(&pair, Side::A)? == "fails"))?;
-    pair.nobody_moves(Side::B, Duration::from_secs(3))?;
-    pair.reunite(Side::A, &[])?;
-    pair.active(Side::A)?;
-    sockets::bulk(&mut client, &mut server)
+    pair.expect_no_failover(Side::B, Duration::from_secs(3))?;
+    pair.heal_partition(Side::A, &[])?;
+    pair.wait_until_active(Side::A)?;
+    sockets::transfer_bulk(&mut client, &mut server)
 }
 
-/// The uplink is of node a alone, and no member of the group.
-fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// Only node a has the uplink, which is tracked but not a member of the redundancy group.
+fn tracked_uplink_loss_causes_failover_and_flapping_is_damped(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let network = &pair.network;
     network.switch.bridge("uplink")?;
     let host = &network.node(Side::A).host;
-    let uplink = network.switch.connect(host, Plug::new("uplink", "up0"))?;
+    let uplink = network
+        .switch
+        .connect(host, PortConfig::new("uplink", "up0"))?;
     let commit = |below: &str, lines: &[&str]| {
         let line = |line: &&str| ["config authority router pair ", below, line, "\n"].concat();
-        let text = pair.runs(first)? + &lines.iter().map(line).collect::<String>();
-        pair.commit(first, &text)?.did("has applied it")
+        let text = pair.running_config(first)? + &lines.iter().map(line).collect::<String>();
+        pair.commit(first, &text)?.expect_success("has applied it")
     };
     let interface = [
         "interface-name up0",
@@ -143,7 +145,8 @@ fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbo
     wait::until_true("the uplink to be up", || {
         let reply = pair.show(Side::A, "interfaces")?;
         let mut interfaces = list(&reply, "interfaces").iter();
-        Ok(interfaces.any(|it| word(it, "name") == "up" && word(it, "oper") == "up"))
+        Ok(interfaces
+            .any(|it| string_field(it, "name") == "up" && string_field(it, "oper") == "up"))
     })?;
     commit(
         "redundancy-group pair ",
@@ -152,24 +155,24 @@ fn the_role_leaves_a_node_without_its_uplink_and_stops_flapping(sandbox: &Sandbo
     wait::until_true("the uplink to be seen", || {
         Ok(state(&pair, Side::A)? == "holds")
     })?;
-    pair.active(Side::A)?;
+    pair.wait_until_active(Side::A)?;
     pair.network.cut(Side::A, &uplink, Cut::Carrier)?;
-    pair.active(Side::B)?;
+    pair.wait_until_active(Side::B)?;
     ensure!(state(&pair, Side::A)? == "fails");
     pair.network.restore(Side::A, &uplink)?;
-    pair.active(Side::A)?;
+    pair.wait_until_active(Side::A)?;
 
-    // It may go back three times in an hour, and has done so once or twice.
+    // The role may revert three times per hour, and has already done so once or twice.
     let lan = pair.network.node(Side::A).lan.clone();
     for _ in 0..3 {
         pair.network.cut(Side::A, &lan, Cut::Carrier)?;
-        pair.active(Side::B)?;
+        pair.wait_until_active(Side::B)?;
         pair.network.restore(Side::A, &lan)?;
         wait::until_true("the role to go back, or to be held", || {
             let groups = pair.show(Side::B, "redundancy-groups")?.to_string();
             Ok(groups.contains("3 times within an hour") || pair.ha(Side::A)?.is_active())
         })?;
     }
-    pair.alarmed(Side::A, "role-held")?;
-    pair.nobody_moves(Side::B, Duration::from_secs(1))
+    pair.wait_for_alarm(Side::A, "role-held")?;
+    pair.expect_no_failover(Side::B, Duration::from_secs(1))
 }

@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -13,24 +13,22 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back).slow(),
-    case!(what_is_stale_wrong_or_about_others_changes_nothing),
-    case!(whoever_works_on_the_router_says_so_and_both_nodes_call_it_maintenance),
-    case!(without_a_leader_nothing_is_changed_and_without_a_quorum_nobody_knows).slow(),
+    case!(commit_applies_on_both_nodes_and_persists_across_restarts).slow(),
+    case!(stale_invalid_or_foreign_configuration_is_refused),
+    case!(maintenance_mode_sets_the_ha_verdict_on_both_nodes),
+    case!(commit_fails_without_leader_and_has_unknown_outcome_without_quorum).slow(),
 ];
 
-/// Commits before the restarts.
-const MANY: u64 = 30;
+/// The number of commits made before the nodes restart.
+const COMMITS_BEFORE_RESTART: u64 = 30;
 
-/// Exit codes of the command.
-const REFUSED: i32 = 1;
-const STALE: i32 = 6;
-const UNKNOWN: i32 = 7;
+/// Exit codes of `tandem configure commit`.
+const EXIT_REFUSED: i32 = 1;
+const EXIT_STALE: i32 = 6;
+const EXIT_UNKNOWN: i32 = 7;
 
-fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let standby = active.other();
     let first = pair.show(standby, "config")?;
     ensure!(number(&first, "revision")? == 1, "{first}");
@@ -43,7 +41,7 @@ fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
         number(&reply, "revision")? == 2 && number(&reply, "base")? == 1,
         "{reply}"
     );
-    // Whoever was told that it runs sees it, there and then.
+    // Once the reply reports the commit as applied, that node must show it immediately.
     ensure!(reply.get("in_force") == Some(&Value::from(true)), "{reply}");
     let shown = pair.show(standby, "config")?;
     ensure!(number(&shown, "revision")? == 2, "{shown}");
@@ -52,15 +50,15 @@ fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
         author.is_some_and(|author| author.starts_with("uid ")),
         "{shown}"
     );
-    both_run(&pair, 2, &text)?;
+    wait_until_both_run(&pair, 2, &text)?;
 
-    // A log that takes its time to be read again.
-    for number in 0..MANY {
+    // Make the log long enough that replaying it takes time.
+    for number in 0..COMMITS_BEFORE_RESTART {
         let text = with_tenant(&pair, &format!("guests-{number}"))?;
         let output = commit(&pair, active, &text, &[])?;
         ensure!(output.status.success(), "{output:?}");
     }
-    let last = 3 + MANY;
+    let last = 3 + COMMITS_BEFORE_RESTART;
 
     // The commit reports the impact of a VRRP change.
     let slower = text.replace("advertisement-interval  100", "advertisement-interval  120");
@@ -73,31 +71,32 @@ fn a_commit_runs_on_both_nodes_and_a_restart_does_not_bring_the_old_one_back(
         ensure!(page.contains(words), "{words}: {page}");
     }
 
-    // Their files still say what the cluster began with.
+    // The nodes' `site.conf` files still hold the initial configuration.
     for side in Side::BOTH {
         pair.terminate(Member::Node(side))?;
         pair.start(Member::Node(side))?;
-        pair.ready()?;
-        both_run(&pair, last, &slower)?;
-        let words = pair.last_words(Member::Node(side), 1_000);
+        pair.wait_until_ready()?;
+        wait_until_both_run(&pair, last, &slower)?;
+        let words = pair.log_tail(Member::Node(side), 1_000);
         ensure!(
             words.contains("differs from the running configuration"),
             "{words}"
         );
-        // Not even for a moment has it begun with an older one.
-        let begun = words
+        // The node must not have started with an older revision, even briefly.
+        let startup_line = words
             .lines()
             .rfind(|line| line.contains("configuration revision="));
         ensure!(
-            begun.is_some_and(|line| line.ends_with(&format!("configuration revision={last}"))),
+            startup_line
+                .is_some_and(|line| line.ends_with(&format!("configuration revision={last}"))),
             "{words}"
         );
     }
     Ok(())
 }
 
-fn what_is_stale_wrong_or_about_others_changes_nothing(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let text = with_tenant(&pair, "one")?;
     ensure!(
         commit(&pair, active, &text, &["--base", "1"])?
@@ -106,8 +105,9 @@ fn what_is_stale_wrong_or_about_others_changes_nothing(sandbox: &Sandbox) -> Res
     );
 
     let late = with_tenant(&pair, "two")?;
-    let output = told(&pair, active.other(), &late, &["--base", "1", "--json"])?;
-    ensure!(output.status.code() == Some(STALE), "{output:?}");
+    let output =
+        commit_until_outcome_known(&pair, active.other(), &late, &["--base", "1", "--json"])?;
+    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
     let object: Value = serde_json::from_slice(&output.stdout)?;
     let since = object.pointer("/since/0").context("somebody is named")?;
     ensure!(number(since, "revision")? == 2, "{object}");
@@ -115,29 +115,29 @@ fn what_is_stale_wrong_or_about_others_changes_nothing(sandbox: &Sandbox) -> Res
         number(&object, "revision")? == 2 && object.pointer("/error/exit").is_some(),
         "{object}"
     );
-    let output = told(&pair, active, &late, &["--base", "7"])?;
-    ensure!(output.status.code() == Some(STALE), "{output:?}");
+    let output = commit_until_outcome_known(&pair, active, &late, &["--base", "7"])?;
+    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
 
-    // Valid in itself, and not about this cluster: only the node can know.
+    // A valid configuration for another router, which only the node can reject.
     let foreign = text.replace("router  pair", "router  pear").replace(
         "name  pair\n            redundancy",
         "name  pear\n            redundancy",
     );
     let output = commit(&pair, active, &foreign, &[])?;
     let words = String::from_utf8(output.stderr)?;
-    ensure!(output.status.code() == Some(REFUSED), "{words}");
+    ensure!(output.status.code() == Some(EXIT_REFUSED), "{words}");
     ensure!(words.contains("has no router pair"), "{words}");
 
     let wrong = text.replace("vrid  10", "vrid  256");
     let output = commit(&pair, active, &wrong, &[])?;
-    ensure!(output.status.code() == Some(REFUSED), "{output:?}");
-    both_run(&pair, 2, &text)
+    ensure!(output.status.code() == Some(EXIT_REFUSED), "{output:?}");
+    wait_until_both_run(&pair, 2, &text)
 }
 
-fn without_a_leader_nothing_is_changed_and_without_a_quorum_nobody_knows(
+fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let text = with_tenant(&pair, "lonely")?;
     let leader = leader(&pair, Side::A)?.context("there is a leader")?;
     pair.kill(Member::Witness)?;
@@ -146,45 +146,42 @@ fn without_a_leader_nothing_is_changed_and_without_a_quorum_nobody_knows(
     wait::until_true("the survivor to see no leader", || {
         Ok(self::leader(&pair, other)?.is_none())
     })?;
-    // A question that breaks off with the leader's connection may have been heard, for all the node knows.
-    let output = told(&pair, other, &text, &["--base", "1"])?;
+    // Retry: a request interrupted with the leader's connection has an unknown outcome.
+    let output = commit_until_outcome_known(&pair, other, &text, &["--base", "1"])?;
     let words = String::from_utf8(output.stderr)?;
-    ensure!(output.status.code() == Some(REFUSED), "{words}");
+    ensure!(output.status.code() == Some(EXIT_REFUSED), "{words}");
     ensure!(words.contains("nothing was changed"), "{words}");
     pair.start(Member::Witness)?;
     pair.start(Member::Node(leader))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     ensure!(number(&pair.show(other, "config")?, "revision")? == 1);
 
-    // A leader that has just lost everybody else takes it, and cannot say what becomes of it.
+    // A leader that has just lost its quorum accepts the commit, but cannot report its outcome.
     let leader = self::leader(&pair, other)?.context("there is a leader again")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader.other()))?;
     let output = commit(&pair, leader, &text, &["--base", "1", "--json"])?;
-    ensure!(output.status.code() == Some(UNKNOWN), "{output:?}");
+    ensure!(output.status.code() == Some(EXIT_UNKNOWN), "{output:?}");
     let object: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(
-        object.pointer("/error/exit") == Some(&Value::from(UNKNOWN)),
+        object.pointer("/error/exit") == Some(&Value::from(EXIT_UNKNOWN)),
         "{object}"
     );
     pair.start(Member::Witness)?;
     pair.start(Member::Node(leader.other()))?;
-    pair.ready()?;
-    // It was written down, so it comes later here; trying again finds that out and changes nothing.
+    pair.wait_until_ready()?;
+    // The entry is in the log, so it commits later. A retry is then refused as stale.
     wait::until_true("the commit to come after all", || {
         Ok(number(&pair.show(leader, "config")?, "revision")? == 2)
     })?;
-    both_run(&pair, 2, &text)?;
-    let output = told(&pair, leader, &text, &["--base", "1"])?;
-    ensure!(output.status.code() == Some(STALE), "{output:?}");
+    wait_until_both_run(&pair, 2, &text)?;
+    let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "1"])?;
+    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
     Ok(())
 }
 
-/// The site's file with one more tenant.
-fn whoever_works_on_the_router_says_so_and_both_nodes_call_it_maintenance(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn maintenance_mode_sets_the_ha_verdict_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let text = with_tenant(&pair, "guests")?;
     let name = "            name  pair\n";
     let working = text.replacen(
@@ -197,11 +194,11 @@ fn whoever_works_on_the_router_says_so_and_both_nodes_call_it_maintenance(
         let output = commit(&pair, active, text, &[])?;
         ensure!(output.status.success(), "{output:?}");
         for side in Side::BOTH {
-            // What else is wrong with the machine that runs this is its own affair.
+            // Ignore other verdicts, which depend on the test machine.
             wait::until("the verdict to follow", || {
                 let verdict = pair.show(side, "ha")?.get("verdict").cloned();
-                let said = verdict == Some(Value::from("maintenance"));
-                ensure!(said == expected, "{verdict:?}");
+                let is_maintenance = verdict == Some(Value::from("maintenance"));
+                ensure!(is_maintenance == expected, "{verdict:?}");
                 Ok(Some(()))
             })?;
         }
@@ -218,26 +215,33 @@ fn with_tenant(pair: &Pair, name: &str) -> Result<String> {
     Ok([before, &tenant, after].concat())
 }
 
-fn commit(pair: &Pair, side: Side, text: &str, words: &[&str]) -> Result<Output> {
+fn commit(pair: &Pair, side: Side, text: &str, options: &[&str]) -> Result<Output> {
     let file = pair.directory().join("next.conf");
     std::fs::write(&file, text)?;
     let mut command = Command::new(TANDEM);
-    command.args(["configure", "commit"]).arg(&file).args(words);
+    command
+        .args(["configure", "commit"])
+        .arg(&file)
+        .args(options);
     command.arg("--socket").arg(pair.socket(side));
     Ok(command.output()?)
 }
 
-/// Commits what cannot be done, and again while nobody knows whether it is: on a machine that is busy
-/// with something else an answer may come too late to say whose commit made the base old.
-fn told(pair: &Pair, side: Side, text: &str, words: &[&str]) -> Result<Output> {
+/// Submits a commit that must fail, and retries while its outcome is unknown, as it can be on a loaded machine.
+fn commit_until_outcome_known(
+    pair: &Pair,
+    side: Side,
+    text: &str,
+    options: &[&str],
+) -> Result<Output> {
     wait::until("an answer to a commit", || {
-        let output = commit(pair, side, text, words)?;
-        Ok(Some(output).filter(|output| output.status.code() != Some(UNKNOWN)))
+        let output = commit(pair, side, text, options)?;
+        Ok(Some(output).filter(|output| output.status.code() != Some(EXIT_UNKNOWN)))
     })
 }
 
 /// Waits until both nodes run `text` as that revision.
-fn both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
+fn wait_until_both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
     for side in Side::BOTH {
         let what = format!("node {} to run {revision}", side.name());
         wait::until(&what, || {
@@ -254,7 +258,7 @@ fn both_run(pair: &Pair, revision: u64, text: &str) -> Result<()> {
     Ok(())
 }
 
-/// Who leads the control group, as `side` sees it.
+/// The leader of the control group, as `side` reports it.
 fn leader(pair: &Pair, side: Side) -> Result<Option<Side>> {
     let cluster = pair.show(side, "cluster")?;
     let name = cluster.pointer("/groups/0/leader").and_then(Value::as_str);

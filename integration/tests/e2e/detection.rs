@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{Change, Unknown};
+use lab::host::{Change, UnknownUnicast};
 use lab::sandbox::Sandbox;
-use lab::topology::Arbiter;
+use lab::topology::QuorumMode;
 use lab::topology::Side;
 use nix::sys::signal::Signal;
 use types::{ClusterVersion, MacAddr};
@@ -29,17 +29,17 @@ pub(crate) const CASES: &[Case] = &[
 /// The duration of the CPU load, 60 by default. Above 420, raise `TANDEM_CASE_MINUTES` too.
 const LOAD_SECONDS: &str = "TANDEM_LOAD_SECONDS";
 
-fn default_timers() -> Files<'static> {
-    Files {
+fn default_timers() -> PairOptions<'static> {
+    PairOptions {
         advertisement_ms: 1_000,
-        ..Files::default()
+        ..PairOptions::default()
     }
 }
 
 fn start(sandbox: &Sandbox) -> Result<(Pair, Side, Load)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, default_timers())?;
     let load = Load::start(&pair, 10)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     probes_pass(&pair, active.other())?;
     Ok((pair, active, load))
 }
@@ -68,7 +68,7 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     std::thread::sleep(Duration::from_millis(600));
     pair.signal(Member::Node(active), Signal::SIGCONT)?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     never_took_over(&pair, active.other())?;
 
     // Without probes, the takeover would now need longer than any wait in this test.
@@ -88,10 +88,10 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
     })?;
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
     pair.network.unplug(active)?;
-    let view = pair.active(active.other())?;
-    load.everything_goes_on()?;
+    let view = pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
     println!("{:?}", view.failovers);
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
 fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
@@ -99,14 +99,14 @@ fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     for side in Side::BOTH {
         pair.network.cut_ha(side)?;
         // Longer than `Active_Down_Interval`.
-        pair.nobody_moves(active, Duration::from_secs(4))?;
+        pair.expect_no_failover(active, Duration::from_secs(4))?;
         pair.network.restore_ha(side)?;
-        pair.ready()?;
+        pair.wait_until_ready()?;
         probes_pass(&pair, active.other())?;
     }
     never_took_over(&pair, active.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
@@ -125,13 +125,13 @@ fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
                 }
             });
         }
-        let result = pair.nobody_moves(active, span);
+        let result = pair.expect_no_failover(active, span);
         is_over.store(true, Ordering::Relaxed);
         result
     })?;
     never_took_over(&pair, active.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn a_blocked_virtual_mac_fails_a_check(sandbox: &Sandbox) -> Result<()> {
@@ -167,7 +167,7 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
                 "router pair redundancy-group pair forward-flooded {setting}"
             )],
         )?;
-        pair.both_run_the_same()?;
+        pair.wait_for_same_config()?;
         let (network, dropped) = (&pair.network, pair.dropped(standby, "standby")?);
         let ports = |side| {
             [
@@ -181,7 +181,7 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
             .apply(&ports(standby).map(|(bridge, port)| Change::Join {
                 device: port.name(),
                 bridge,
-                unknown: Unknown::Flood,
+                unknown_unicast: UnknownUnicast::Flood,
             }))?;
         // The stalled node's kernel answers on the HA links, which delays the takeover for three seconds.
         pair.signal(Member::Node(active), Signal::SIGSTOP)?;
@@ -190,7 +190,7 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
             .host()
             .apply(&ports(active).map(|(_, port)| Change::Leave(port.name())))?;
         if forwards {
-            load.udp_answers_again()?;
+            load.wait_for_udp_reply()?;
         } else {
             wait::until_true("flooded frames to be dropped", || {
                 Ok(pair.dropped(standby, "standby")? > dropped + 50)
@@ -200,19 +200,19 @@ fn the_standby_forwards_flooded_frames_if_allowed(sandbox: &Sandbox) -> Result<(
             network.restore(active, port)?;
         }
         pair.signal(Member::Node(active), Signal::SIGCONT)?;
-        pair.ready()?;
+        pair.wait_until_ready()?;
         never_took_over(&pair, standby)?;
-        load.everything_goes_on()?;
+        load.wait_until_flowing()?;
     }
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
 fn the_start_hold_raises_no_alarm(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
-            arbiter: Arbiter::Alone,
+        PairOptions {
+            quorum_mode: QuorumMode::SingleNode,
             ..default_timers()
         },
     )?;

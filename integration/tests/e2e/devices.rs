@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Change;
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{LAN_GATEWAY, SERVER, net};
@@ -18,131 +18,140 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_device_that_is_made_again_is_taken_up),
-    case!(an_interface_moves_to_another_device_while_it_runs),
-    case!(a_node_goes_on_as_before_until_it_has_the_device).slow(),
-    case!(a_virtual_address_is_added_while_it_runs),
-    case!(what_a_machine_has_against_the_configuration_is_said).slow(),
+    case!(recreated_device_is_attached_again),
+    case!(interface_moves_to_another_device_without_restart),
+    case!(node_keeps_its_old_configuration_until_the_device_appears).slow(),
+    case!(virtual_address_is_added_without_restart),
+    case!(kernel_address_conflict_is_reported_and_ipv6_can_be_removed).slow(),
 ];
 
 const CONNECTIONS: u32 = 20;
 
-/// Network managers do that to VLANs and bonds when they are told anything new. To the kernel it is another device, and
-/// sockets that were bound to the old one hear nothing of it.
-fn a_device_that_is_made_again_is_taken_up(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// Network managers recreate VLANs and bonds on reconfiguration. The kernel treats the result as a new device, so
+/// sockets bound to the old one receive nothing.
+fn recreated_device_is_attached_again(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let track =
         format!("config authority router pair redundancy-group pair track {SERVER} weight 10");
-    let text = format!("{}{track}\n", pair.runs(first)?);
-    pair.commit(first, &text)?.did("is committed")?;
-    server_is(&pair, first, true)?;
+    let text = format!("{}{track}\n", pair.running_config(first)?);
+    pair.commit(first, &text)?.expect_success("is committed")?;
+    wait_for_tracked_server(&pair, first, true)?;
 
     pair.network
         .node(first)
         .host
         .apply(&[Change::Delete("wan0")])?;
-    pair.active(first.other())?;
-    server_is(&pair, first, false)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(first.other())?;
+    wait_for_tracked_server(&pair, first, false)?;
+    load.wait_until_flowing()?;
     wait::until_true("its node to say what it lacks", || {
         Ok(wan(&pair, first)?.contains("there is no network device 'wan0'"))
     })?;
 
     connect(&pair, first, "wan0")?;
-    server_is(&pair, first, true)?;
-    pair.ready()?;
-    back_to(&pair, first)?;
-    load.everything_goes_on()?;
+    wait_for_tracked_server(&pair, first, true)?;
+    pair.wait_until_ready()?;
+    switch_over_to(&pair, first)?;
+    load.wait_until_flowing()?;
 
-    // Quicker than anybody looks.
+    // Recreate the device faster than the node polls its devices.
     pair.network
         .node(first)
         .host
         .apply(&[Change::Delete("wan0")])?;
     connect(&pair, first, "wan0")?;
-    load.everything_goes_on()?;
-    let active = pair.ready()?;
+    load.wait_until_flowing()?;
+    let active = pair.wait_until_ready()?;
     if active != first {
-        server_is(&pair, first, true)?;
-        back_to(&pair, first)?;
-        load.everything_goes_on()?;
+        wait_for_tracked_server(&pair, first, true)?;
+        switch_over_to(&pair, first)?;
+        load.wait_until_flowing()?;
     }
     pair.check_running()?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// Waits until the tracked server counts as reached, without a doubt, or as lost.
-fn server_is(pair: &Pair, side: Side, is_reached: bool) -> Result<()> {
+/// Waits until the tracked server is reported as reached with full priority, or as lost.
+fn wait_for_tracked_server(pair: &Pair, side: Side, is_reached: bool) -> Result<()> {
     let state = if is_reached { "reached" } else { "lost" };
     wait::until_true(&format!("the server to be {state}"), || {
         let reply = pair.show(side, "redundancy-groups")?;
         let of_group = |path: &str| reply.pointer(&format!("/groups/0/{path}")).cloned();
-        let is_whole =
+        let has_full_priority =
             of_group("nodes/0/priority_effective") == of_group("nodes/0/priority_configured");
-        Ok(of_group("tracked/0/state") == Some(state.into()) && is_whole == is_reached)
+        Ok(of_group("tracked/0/state") == Some(state.into()) && has_full_priority == is_reached)
     })
 }
 
-fn an_interface_moves_to_another_device_while_it_runs(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     connect(&pair, active, "wan1")?;
 
     let answer = pair.commit(active, &with_wan1(&pair, active)?)?;
-    answer.did("is committed")?;
+    answer.expect_success("is committed")?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
 
     wait::until_true("its frames to leave there", || {
         let routers = pair.show(active, "vrrp")?.to_string();
         Ok(routers.contains("wan1") && !routers.contains("wan0"))
     })?;
-    load.everything_goes_on()?;
-    // Nobody needs the former one.
+    load.wait_until_flowing()?;
+    // The old device is unused now.
     pair.network
         .node(active)
         .host
         .apply(&[Change::Delete("wan0")])?;
-    load.everything_goes_on()?;
-    ensure!(pair.ready()? == active, "the role stays where it was");
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    ensure!(
+        pair.wait_until_ready()? == active,
+        "the role stays where it was"
+    );
+    load.stop_and_verify()
 }
 
-/// Whoever commits is told of mistakes about that node's own devices, and cannot see the other one's.
-fn a_node_goes_on_as_before_until_it_has_the_device(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// Local validation checks only the committing node's devices, so its peer may lack one.
+fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let text = with_wan1(&pair, active)?;
     let objects = format!("node {} rejects the configuration", active.name());
     pair.commit(active.other(), &text)?
-        .is(1, &[&objects, "wan1"])?;
+        .expect_exit(1, &[&objects, "wan1"])?;
     pair.commit_with(active.other(), &text, &["--validate-local"])?
-        .did("is committed")?;
+        .expect_success("is committed")?;
     wait::until_true("the other node to run it", || {
-        Ok(pair.runs(active.other())?.contains("wan1"))
+        Ok(pair.running_config(active.other())?.contains("wan1"))
     })?;
-    load.everything_goes_on()?;
-    ensure!(!pair.runs(active)?.contains("wan1"), "it has no wan1");
+    load.wait_until_flowing()?;
+    ensure!(
+        !pair.running_config(active)?.contains("wan1"),
+        "it has no wan1"
+    );
 
     connect(&pair, active, "wan1")?;
     wait::until_true("it to run on the new device", || {
         Ok(wan(&pair, active)?.contains("wan1"))
     })?;
-    load.everything_goes_on()?;
-    ensure!(pair.ready()? == active, "the role stays where it was");
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    ensure!(
+        pair.wait_until_ready()? == active,
+        "the role stays where it was"
+    );
+    load.stop_and_verify()
 }
 
-fn a_virtual_address_is_added_while_it_runs(sandbox: &Sandbox) -> Result<()> {
+fn virtual_address_is_added_without_restart(sandbox: &Sandbox) -> Result<()> {
     const ADDED: &str = "192.0.2.200";
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let text = pair.runs(active)?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let text = pair.running_config(active)?;
     let more = format!("global-id  1\naddress  {ADDED}\nprefix-length  24\nexit\n");
     let answer = pair.commit(active, &text.replace("global-id  1\n", &more))?;
-    answer.did("is committed")?;
+    answer.expect_success("is committed")?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
     let advertised = |side| {
         let shown = pair.show(side, "vrrp")?;
@@ -158,30 +167,30 @@ fn a_virtual_address_is_added_while_it_runs(sandbox: &Sandbox) -> Result<()> {
     let every = Duration::from_millis(20);
     let ping = Ping::start(&pair.network.client, ADDED.parse()?, every, Clock::start())?;
     wait::until_true("it to answer", || {
-        let report = ping.timeline().whole();
+        let report = ping.timeline().overall();
         Ok(report.sent > report.lost)
     })?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     Ok(())
 }
 
-fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let says = |pair: &Pair, words: &str| {
+fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let wait_for_report = |pair: &Pair, words: &str| {
         wait::until_true(&format!("it to say: {words}"), || {
             Ok(pair.show(active, "ha")?.to_string().contains(words))
         })
     };
     let host = &pair.network.node(active).host;
     host.apply(&[Change::Address("lo", net(LAN_GATEWAY, 32))])?;
-    says(
+    wait_for_report(
         &pair,
         &format!("{LAN_GATEWAY} is also configured in the kernel on network device 'lo'"),
     )?;
 
     // Removing an address family removes its virtual routers at commit.
     let mut is_v6 = false;
-    let text = pair.runs(active)?;
+    let text = pair.running_config(active)?;
     let without_v6 = text.lines().filter(|line| {
         is_v6 |= line.trim().starts_with("address  2001:");
         let is_kept = !is_v6;
@@ -190,7 +199,7 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
     });
     let without_v6: Vec<_> = without_v6.collect();
     let answer = pair.commit(active, &without_v6.join("\n"))?;
-    answer.did("is committed")?;
+    answer.expect_success("is committed")?;
     for side in Side::BOTH {
         wait::until_true("only IPv4 virtual routers", || {
             let routers = pair.list(side, "vrrp", "virtual_routers")?;
@@ -199,11 +208,11 @@ fn what_a_machine_has_against_the_configuration_is_said(sandbox: &Sandbox) -> Re
                 .all(|it| it.get("family") == Some(&"ipv4".into())))
         })?;
     }
-    back_to(&pair, active.other())?;
+    switch_over_to(&pair, active.other())?;
     pair.check_running()
 }
 
-/// What `show interfaces` says of the WAN.
+/// The WAN's entry in `show interfaces`, as JSON text.
 fn wan(pair: &Pair, side: Side) -> Result<String> {
     let shown = pair.show(side, "interfaces")?;
     let interfaces = shown.get("interfaces").and_then(Value::as_array);
@@ -212,30 +221,31 @@ fn wan(pair: &Pair, side: Side) -> Result<String> {
     Ok(wan.map(Value::to_string).unwrap_or_default())
 }
 
-/// What the pair runs, but for the device that `side` has at the WAN.
+/// The running configuration with the WAN device of `side` changed to `wan1`.
 fn with_wan1(pair: &Pair, side: Side) -> Result<String> {
-    let text = pair.runs(side)?;
+    let text = pair.running_config(side)?;
     let node = format!("node  {}\n", side.name());
     let (before, its) = text.split_once(&node).context("the node is in it")?;
     let its = its.replacen("interface-name  wan0", "interface-name  wan1", 1);
     Ok(format!("{before}{node}{its}"))
 }
 
-/// Gives a node a device at the WAN.
+/// Connects a new device of a node to the WAN bridge.
 fn connect(pair: &Pair, side: Side, device: &str) -> Result<()> {
     let host = &pair.network.node(side).host;
     pair.network
         .switch
-        .connect(host, Plug::new("wan", device))?;
+        .connect(host, PortConfig::new("wan", device))?;
     Ok(())
 }
 
-fn back_to(pair: &Pair, side: Side) -> Result<()> {
-    // That a device was gone may reach the other node after it is back: until it knows both, it refuses and changes nothing.
-    let told = wait::until("the other node to see no harm in it", || {
-        let told = pair.tell(side.other(), &["request", "ha", "switchover"])?;
-        ensure!(!told.text.contains("add --force"), "{}", told.text);
-        Ok(Some(told))
+fn switch_over_to(pair: &Pair, side: Side) -> Result<()> {
+    // The peer may learn of the lost device only after it is back. Until it has both updates, it refuses the
+    // switchover.
+    let output = wait::until("the other node to see no harm in it", || {
+        let output = pair.run_cli(side.other(), &["request", "ha", "switchover"])?;
+        ensure!(!output.text.contains("add --force"), "{}", output.text);
+        Ok(Some(output))
     })?;
-    told.did(&format!("Node {} is active", side.name()))
+    output.expect_success(&format!("Node {} is active", side.name()))
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, memory, sockets, wait};
+use integration::{Pair, PairOptions, memory, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::Cut;
@@ -20,30 +20,30 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(what_an_active_node_could_not_tell_is_told_again),
-    case!(what_only_a_standby_knows_is_removed).slow(),
-    case!(a_standby_whose_memory_was_wrong_begins_anew).slow(),
-    case!(an_active_node_whose_memory_was_wrong_gives_the_role_away).slow(),
-    case!(a_wrong_memory_is_found_while_sessions_begin_all_the_time).slow(),
+    case!(changes_refused_by_a_full_queue_are_republished),
+    case!(sessions_present_only_on_the_standby_are_removed).slow(),
+    case!(standby_with_corrupted_session_state_restarts_and_resyncs).slow(),
+    case!(active_node_with_corrupted_session_state_hands_over_and_restarts).slow(),
+    case!(corrupted_session_state_is_detected_under_continuous_new_sessions).slow(),
 ];
 
-/// Ports of the server's echo.
+/// The ports of the echo servers.
 const PORTS: [u16; 4] = [7, 1007, 2007, 3007];
-/// For one answer, and how often it is asked for.
-const ANSWER: Duration = Duration::from_millis(500);
-const TRIES: usize = 20;
-/// Changes that may wait for agreement: fewer than one burst brings.
-const QUEUE: u32 = 400;
-/// Changes that wait with the data plane and in the queue before the quorum returns: they come in bursts
-/// larger than the queue, since only so many small batches may wait in between.
-const WAITING: u64 = 1_200;
-/// Clients that come between two looks at what waits.
-const BURST: usize = 25;
-/// Between two sessions of a busy router: each batch has one.
-const SPACING: Duration = Duration::from_millis(4);
+/// Time limit for one echo reply.
+const ECHO_TIMEOUT: Duration = Duration::from_millis(500);
+const ECHO_ATTEMPTS: usize = 20;
+/// The capacity of the replication queue, smaller than one burst of changes.
+const QUEUE_CAPACITY: u32 = 400;
+/// Session changes that must be pending before the quorum returns. The data plane holds only a few batches, so they
+/// arrive in bursts larger than the queue.
+const MIN_PENDING_CHANGES: u64 = 1_200;
+/// Clients started between two checks of the number of pending changes.
+const CLIENTS_PER_POLL: usize = 25;
+/// Interval between new sessions, short enough that every replication batch has one.
+const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(4);
 
-fn what_an_active_node_could_not_tell_is_told_again(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, _servers) = with_untold_sessions(sandbox)?;
+fn changes_refused_by_a_full_queue_are_republished(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active, _servers) = with_unreplicated_sessions(sandbox)?;
 
     pair.network
         .restore(active, &pair.network.node(active).ha)?;
@@ -59,7 +59,7 @@ fn what_an_active_node_could_not_tell_is_told_again(sandbox: &Sandbox) -> Result
         );
         Ok(true)
     })?;
-    everything_is_equal(&pair)?;
+    wait_until_tables_equal(&pair)?;
     let drift = Drift::of(&pair, active)?;
     let found = drift.repairs.iter().find(|row| own(row));
     let found = found.context("its row")?;
@@ -67,7 +67,7 @@ fn what_an_active_node_could_not_tell_is_told_again(sandbox: &Sandbox) -> Result
         found.number("unknown") + found.number("newer") > 0,
         "{found:?}"
     );
-    // Nothing is lost any more, but an operator should know that it nearly was.
+    // Everything is repaired, but the status must still report the refusals.
     let verdict = pair.show(active, "ha")?;
     ensure!(
         checks(&verdict).any(|check| check == "refusals"),
@@ -76,14 +76,14 @@ fn what_an_active_node_could_not_tell_is_told_again(sandbox: &Sandbox) -> Result
     Ok(())
 }
 
-fn what_only_a_standby_knows_is_removed(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, _servers) = with_untold_sessions(sandbox)?;
+fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result<()> {
+    let (pair, first, _servers) = with_unreplicated_sessions(sandbox)?;
     let second = first.other();
     let node = pair.network.node(first);
 
-    // The other node takes over without having heard of them.
+    // The peer takes over without having received those sessions.
     pair.network.cut(first, &node.lan, Cut::Carrier)?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     pair.network.restore(first, &node.lan)?;
     pair.network.restore(first, &node.ha)?;
 
@@ -97,102 +97,110 @@ fn what_only_a_standby_knows_is_removed(sandbox: &Sandbox) -> Result<()> {
         );
         Ok(true)
     })?;
-    everything_is_equal(&pair)?;
-    ensure!(pair.active(second).is_ok(), "the role has moved");
+    wait_until_tables_equal(&pair)?;
+    ensure!(pair.wait_until_active(second).is_ok(), "the role has moved");
     Ok(())
 }
 
-fn a_standby_whose_memory_was_wrong_begins_anew(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    drop(falsify(&pair, active.other())?);
-    begins_anew(pair, active.other())
+fn standby_with_corrupted_session_state_restarts_and_resyncs(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    drop(corrupt_session_record(&pair, active.other())?);
+    expect_restart_and_resync(pair, active.other())
 }
 
-/// Then the two nodes are never at one place of the log when they look.
-fn a_wrong_memory_is_found_while_sessions_begin_all_the_time(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// With continuous changes, the nodes are never at the same log index when they compare checksums.
+fn corrupted_session_state_is_detected_under_continuous_new_sessions(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let client = sockets::udp(&pair.network.client, IpAddr::from([0; 4]))?;
     let wrong = pair.process_id(Member::Node(active.other()))?;
-    let connection = falsify(&pair, active.other())?;
+    let connection = corrupt_session_record(&pair, active.other())?;
     let (_goes_on, ended) = mpsc::sync_channel::<()>(0);
     std::thread::spawn(move || {
         for port in 10_000..u16::MAX {
-            let is_over = ended.recv_timeout(SPACING) != Err(mpsc::RecvTimeoutError::Timeout);
-            if is_over || has_begun_anew(wrong).unwrap_or(false) {
+            let is_over =
+                ended.recv_timeout(NEW_SESSION_INTERVAL) != Err(mpsc::RecvTimeoutError::Timeout);
+            if is_over || has_restarted(wrong).unwrap_or(false) {
                 return;
             }
             let _the_next_one_may_pass = client.send_to(b"news", (SERVER, port));
         }
     });
     drop(connection);
-    begins_anew(pair, active.other())
+    expect_restart_and_resync(pair, active.other())
 }
 
-fn an_active_node_whose_memory_was_wrong_gives_the_role_away(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    drop(falsify(&pair, active)?);
-    begins_anew(pair, active)
+fn active_node_with_corrupted_session_state_hands_over_and_restarts(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    drop(corrupt_session_record(&pair, active)?);
+    expect_restart_and_resync(pair, active)
 }
 
-/// A memory that forgets what it holds: when the connection's end takes the record out of what all of them sum up to, something
-/// else is taken out than was put in, and the two nodes have made different tables of one log.
-fn falsify(pair: &Pair, wrong: Side) -> Result<[TcpStream; 2]> {
+/// Opens a connection and corrupts its record in the memory of the node `wrong`. When the connection closes, that node
+/// subtracts a different value from its table checksum than it added, and diverges from its peer.
+fn corrupt_session_record(pair: &Pair, wrong: Side) -> Result<[TcpStream; 2]> {
     let (client, server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     let process = pair.process_id(Member::Node(wrong))?;
 
-    // As records have them: both ends of the connection, in network order.
+    // The record stores both endpoints of the connection in network byte order.
     let ends = [client.local_addr()?, client.peer_addr()?].map(|end| match end.ip() {
         IpAddr::V4(ip) => [&ip.octets()[..], &end.port().to_be_bytes()].concat(),
         IpAddr::V6(_) => Vec::new(),
     });
-    let truth = ends.concat();
-    let mut lie = truth.clone();
-    lie.reverse();
-    let places = memory::falsify(process, &truth, &lie)?;
+    let original = ends.concat();
+    let mut corrupted = original.clone();
+    corrupted.reverse();
+    let places = memory::replace_in_memory(process, &original, &corrupted)?;
     ensure!(places > 0, "the node does not know of the connection");
     Ok([client, server])
 }
 
-fn begins_anew(mut pair: Pair, wrong: Side) -> Result<()> {
+fn expect_restart_and_resync(mut pair: Pair, wrong: Side) -> Result<()> {
     let right = wrong.other();
     let process = pair.process_id(Member::Node(wrong))?;
-    wait::until_true("the process to take its own place", || {
+    wait::until_true("the process to restart itself", || {
         ensure!(
-            has_begun_anew(process)?,
+            has_restarted(process)?,
             "{}",
-            pair.last_words(Member::Node(wrong), 20)
+            pair.log_tail(Member::Node(wrong), 20)
         );
         Ok(true)
     })?;
-    ensure!(pair.ready()? == right, "who was wrong has the role");
-    everything_is_equal(&pair)?;
-    wait::until_true("nothing to speak against the pair", || {
+    ensure!(
+        pair.wait_until_ready()? == right,
+        "the corrupted node is active"
+    );
+    wait_until_tables_equal(&pair)?;
+    wait::until_true("the drift check to pass", || {
         let verdict = pair.show(right, "ha")?;
         ensure!(!checks(&verdict).any(|check| check == "drift"), "{verdict}");
         Ok(true)
     })
 }
 
-fn has_begun_anew(process: u32) -> Result<bool> {
+fn has_restarted(process: u32) -> Result<bool> {
     let environment = std::fs::read(format!("/proc/{process}/environ"))?;
     Ok(String::from_utf8_lossy(&environment).contains("TANDEM_BEGAN_ANEW="))
 }
 
-/// A pair whose active node has no quorum and more sessions than it can tell of. The heartbeats' own
-/// link is whole, so nobody moves.
-fn with_untold_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
+/// Starts a pair whose active node has no quorum and more new sessions than its replication queue holds. The direct HA
+/// link stays up, so there is no failover.
+fn with_unreplicated_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
-            let key = format!("insecure-lab = true\nreplication-queue = {QUEUE}\n");
+            let key = format!("insecure-lab = true\nreplication-queue = {QUEUE_CAPACITY}\n");
             text.replacen("insecure-lab = true\n", &key, 1)
         } else {
             text.to_owned()
         }
     };
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let mut servers = Vec::new();
@@ -211,33 +219,34 @@ fn with_untold_sessions(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer
     wait::until_true("the active node to have no quorum", || {
         Ok(verdict(&pair, active)? == "no-quorum")
     })?;
-    open_until_they_wait(&pair, active)?;
+    open_sessions_until_backlogged(&pair, active)?;
     pair.check_running()?;
     let view = pair.ha(active)?;
     ensure!(view.is_active(), "the active node is {}", view.role);
     Ok((pair, active, servers))
 }
 
-/// The figure is a second old, so some thousand sessions more are opened than must wait.
-fn open_until_they_wait(pair: &Pair, active: Side) -> Result<()> {
+/// Opens sessions until enough changes are pending. The counter lags by a second, so a few thousand extra sessions are
+/// opened.
+fn open_sessions_until_backlogged(pair: &Pair, active: Side) -> Result<()> {
     wait::until_true("changes to wait", || {
-        for _ in 0..BURST {
+        for _ in 0..CLIENTS_PER_POLL {
             echo(pair)?;
         }
         let pending = Drift::of(pair, active)?.sum(active, "pending");
-        ensure!(pending >= WAITING, "{pending} wait");
+        ensure!(pending >= MIN_PENDING_CHANGES, "{pending} wait");
         Ok(true)
     })
 }
 
-/// Sessions of their own: a datagram to each of the server's ports and back. They share a mapping, since
-/// a node without a quorum gets no more ports to translate to.
+/// Opens one UDP session to each server port. They share one NAT mapping, since a node without a quorum gets no new
+/// port blocks.
 fn echo(pair: &Pair) -> Result<()> {
     let any = IpAddr::from([0; 4]);
     let socket = sockets::udp(&pair.network.client, any)?;
-    socket.set_read_timeout(Some(ANSWER))?;
+    socket.set_read_timeout(Some(ECHO_TIMEOUT))?;
     for port in PORTS {
-        let answered = (0..TRIES).any(|_| {
+        let answered = (0..ECHO_ATTEMPTS).any(|_| {
             let sent = socket.send_to(b"0123456789abcdef", (SERVER, port));
             sent.is_ok() && sockets::receive(&socket).is_ok()
         });
@@ -246,8 +255,8 @@ fn echo(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-/// Every comparison on both nodes, also with the other one's table, is equal in every shard.
-fn everything_is_equal(pair: &Pair) -> Result<()> {
+/// Waits until every table comparison on both nodes, including that with the peer, is equal in all shards.
+fn wait_until_tables_equal(pair: &Pair) -> Result<()> {
     wait::until_true("all tables to be equal", || {
         for side in Side::BOTH {
             let drift = Drift::of(pair, side)?;
@@ -259,7 +268,7 @@ fn everything_is_equal(pair: &Pair) -> Result<()> {
         }
         Ok(true)
     })?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     Ok(())
 }
 
@@ -277,7 +286,7 @@ fn checks(reply: &Value) -> impl Iterator<Item = &str> {
         .filter_map(|check| check.get("name")?.as_str())
 }
 
-/// `show ha drift`.
+/// The parsed reply to `show ha drift`.
 #[derive(Debug)]
 struct Drift {
     comparisons: Vec<Row>,
@@ -285,7 +294,7 @@ struct Drift {
     repairs: Vec<Row>,
 }
 
-/// One row of it: the node, and the object.
+/// One row of `show ha drift`: the node's name and the row's JSON object.
 #[derive(Clone, Debug)]
 struct Row {
     node: String,
@@ -320,7 +329,7 @@ impl Drift {
         })
     }
 
-    /// A figure of both ways from and to one node.
+    /// The sum of the counter `name` over both replication directions of a node.
     fn sum(&self, side: Side, name: &str) -> u64 {
         let own = self.directions.iter().filter(|row| row.node == side.name());
         own.map(|row| row.number(name)).sum()

@@ -18,33 +18,37 @@ use runtime::Clock;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(allow_takes_a_connection_up_whatever_its_window),
-    case!(bfd_is_quicker_than_advertisements_and_no_stall_fools_it)
+    case!(allow_enforcement_adopts_a_mid_flow_connection_with_large_windows),
+    case!(bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall)
         .exclusive()
         .slow(),
-    case!(one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on)
+    case!(stopping_router_hands_over_and_last_router_refuses_maintenance)
         .exclusive()
         .slow(),
-    case!(reset_ends_it_at_once),
-    case!(block_says_nothing_and_counts),
+    case!(reset_enforcement_resets_a_mid_flow_connection),
+    case!(block_enforcement_silently_drops_and_counts_mid_flow_tcp),
 ];
 
 const TRANSITIONS: &str = "/groups/0/nodes/0/transitions";
 
-/// Both ends of a connection whose windows have grown through one router, which has died since.
-fn orphaned(sandbox: &Sandbox, enforcement: &str) -> Result<(Pair, TcpStream, TcpStream)> {
+/// Opens a connection and grows its TCP windows through one router, then fails that router. Returns the pair and both
+/// ends.
+fn connection_after_failover(
+    sandbox: &Sandbox,
+    enforcement: &str,
+) -> Result<(Pair, TcpStream, TcpStream)> {
     let options = SiteOptions {
-        advertisement_ms: integration::ALONE_ON_THE_LAN_MS,
+        advertisement_ms: integration::VRRP_ONLY_ADVERTISEMENT_MS,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| dual_router::files(side, home, options, enforcement);
-    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
-    dual_router::route_back(&pair.network)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    dual_router::add_return_route(&pair.network)?;
     let (mut client, mut server) = connect(&pair)?;
-    sockets::bulk(&mut client, &mut server)?;
+    sockets::transfer_bulk(&mut client, &mut server)?;
     ensure!(pair.ha(first.other())?.sessions == 0, "something is shared");
     pair.fail(first)?;
-    pair.active(first.other())?;
+    pair.wait_until_active(first.other())?;
     Ok((pair, client, server))
 }
 
@@ -54,17 +58,19 @@ fn connect(pair: &Pair) -> Result<(TcpStream, TcpStream)> {
     Ok((client, listener.accept()?.0))
 }
 
-fn allow_takes_a_connection_up_whatever_its_window(sandbox: &Sandbox) -> Result<()> {
-    let (pair, mut client, mut server) = orphaned(sandbox, "allow")?;
-    sockets::bulk(&mut client, &mut server)?;
+fn allow_enforcement_adopts_a_mid_flow_connection_with_large_windows(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, mut client, mut server) = connection_after_failover(sandbox, "allow")?;
+    sockets::transfer_bulk(&mut client, &mut server)?;
     let sessions = pair.show(Side::B, "sessions")?.to_string();
     ensure!(sessions.contains("established"), "{sessions}");
     Ok(())
 }
 
-fn reset_ends_it_at_once(sandbox: &Sandbox) -> Result<()> {
-    let (pair, mut client, _server) = orphaned(sandbox, "reset")?;
-    // What the kernel has sent by itself meanwhile may have been answered with the reset already.
+fn reset_enforcement_resets_a_mid_flow_connection(sandbox: &Sandbox) -> Result<()> {
+    let (pair, mut client, _server) = connection_after_failover(sandbox, "reset")?;
+    // The write may already fail, if a segment that the kernel sent earlier triggered the reset.
     let end = client.write_all(b"still there?");
     let end = end.and_then(|()| client.read(&mut [0]));
     let end = end.map_err(|error| error.kind());
@@ -72,8 +78,8 @@ fn reset_ends_it_at_once(sandbox: &Sandbox) -> Result<()> {
     connect(&pair).map(drop)
 }
 
-fn block_says_nothing_and_counts(sandbox: &Sandbox) -> Result<()> {
-    let (pair, mut client, _server) = orphaned(sandbox, "block")?;
+fn block_enforcement_silently_drops_and_counts_mid_flow_tcp(sandbox: &Sandbox) -> Result<()> {
+    let (pair, mut client, _server) = connection_after_failover(sandbox, "block")?;
     client.write_all(b"still there?")?;
     wait::until_true("retransmissions", || {
         Ok(pair.dropped(Side::B, "mid-flow-tcp")? >= 2)
@@ -84,7 +90,7 @@ fn block_says_nothing_and_counts(sandbox: &Sandbox) -> Result<()> {
     connect(&pair).map(drop)
 }
 
-fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -> Result<()> {
+fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox) -> Result<()> {
     let options = SiteOptions {
         advertisement_ms: 2_000,
         ..SiteOptions::default()
@@ -109,7 +115,7 @@ fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -
         }
         files
     };
-    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
     let second = first.other();
     let is_up = |pair: &Pair| {
         wait::until_true("both sessions of BFD", || {
@@ -127,41 +133,40 @@ fn bfd_is_quicker_than_advertisements_and_no_stall_fools_it(sandbox: &Sandbox) -
     pair.signal(Member::Node(second), Signal::SIGSTOP)?;
     std::thread::sleep(Duration::from_secs(1));
     pair.signal(Member::Node(second), Signal::SIGCONT)?;
-    pair.nobody_moves(first, Duration::from_secs(1))?;
+    pair.expect_no_failover(first, Duration::from_secs(1))?;
     let after = pair.show(second, "redundancy-groups")?;
     ensure!(after.pointer(TRANSITIONS) == Some(&1.into()), "{after}");
     is_up(&pair)?;
 
     let clock = Clock::start();
-    let begun = clock.now();
+    let started = clock.now();
     pair.fail(first)?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     // Advertisements alone need five seconds at least.
-    let took = clock.now() - begun;
+    let took = clock.now() - started;
     ensure!(took < Duration::from_secs(4), "{took:?}");
     Ok(())
 }
 
-fn one_of_two_hands_over_when_it_stops_and_the_last_one_is_not_worked_on(
-    sandbox: &Sandbox,
-) -> Result<()> {
+fn stopping_router_hands_over_and_last_router_refuses_maintenance(sandbox: &Sandbox) -> Result<()> {
     let options = SiteOptions {
         advertisement_ms: 1_000,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| dual_router::files(side, home, options, "allow");
-    let (mut pair, first) = Pair::of_two_routers(sandbox, TANDEM, files)?;
-    dual_router::route_back(&pair.network)?;
+    let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    dual_router::add_return_route(&pair.network)?;
     let probe = Probe::start(&pair, SERVER.into())?;
-    // A router that has just started takes nothing for four intervals.
-    pair.nobody_moves(first, Duration::from_secs(4))?;
-    let since = probe.is_answered()?;
+    // A router that has just started does not take over for four advertisement intervals.
+    pair.expect_no_failover(first, Duration::from_secs(4))?;
+    let since = probe.wait_for_reply()?;
     pair.terminate(Member::Node(first))?;
-    pair.active(first.other())?;
-    // The skew time alone would cost six hundred.
-    let lost = probe.lost(since)?;
+    pair.wait_until_active(first.other())?;
+    // Waiting for the skew time alone would lose 600 probes.
+    let lost = probe.lost_since(since)?;
     ensure!(lost < 300, "{lost} are lost");
-    pair.tell(first.other(), &["request", "ha", "maintenance"])?
-        .is(5, &["no other router has taken over"])?;
-    pair.verdict(first.other(), "unprotected").map(drop)
+    pair.run_cli(first.other(), &["request", "ha", "maintenance"])?
+        .expect_exit(5, &["no other router has taken over"])?;
+    pair.wait_for_verdict(first.other(), "unprotected")
+        .map(drop)
 }

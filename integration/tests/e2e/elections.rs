@@ -7,44 +7,46 @@ use serde_json::Value;
 
 use crate::TANDEM;
 
-pub(crate) const CASES: &[Case] = &[case!(three_dead_leaders_lose_nothing_that_was_acknowledged)
-    .slow()
-    .exclusive()];
+pub(crate) const CASES: &[Case] = &[
+    case!(no_acknowledged_commit_is_lost_over_three_leader_kills)
+        .slow()
+        .exclusive(),
+];
 
-fn three_dead_leaders_lose_nothing_that_was_acknowledged(_: &Sandbox) -> Result<()> {
+fn no_acknowledged_commit_is_lost_over_three_leader_kills(_: &Sandbox) -> Result<()> {
     let output = sandbox::nested(TANDEM)
         .args(["lab", "bench", "elections", "--kills", "3", "--json"])
-        // Patient enough for a machine that is busy with other tests.
+        // A long election timeout, for a machine that is busy with other tests.
         .args(["--election-timeout", "400"])
         .output()
         .context("the program starts")?;
-    let told = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    let last = told.lines().next_back().unwrap_or_default();
+    let last = stdout.lines().next_back().unwrap_or_default();
     let object: Value = serde_json::from_str(last).context("one object on the last line")?;
-    let figure = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
-    assert_eq!(figure("/bench"), "elections", "{told}\n{errors}");
-    assert_eq!(figure("/unit"), "ms", "{told}");
+    let field = |pointer: &str| object.pointer(pointer).cloned().unwrap_or_default();
+    assert_eq!(field("/bench"), "elections", "{stdout}\n{errors}");
+    assert_eq!(field("/unit"), "ms", "{stdout}");
 
-    assert_eq!(figure("/cases/1/pass"), true, "{told}\n{errors}");
-    let committed = figure("/cases/1/details/committed").as_u64();
-    assert!(committed > Some(3), "there was no load: {told}");
-    let reads = figure("/cases/1/details/reads").as_u64();
-    assert!(reads > Some(3), "nobody read: {told}");
+    assert_eq!(field("/cases/1/pass"), true, "{stdout}\n{errors}");
+    let committed = field("/cases/1/details/committed").as_u64();
+    assert!(committed > Some(3), "there was no load: {stdout}");
+    let reads = field("/cases/1/details/reads").as_u64();
+    assert!(reads > Some(3), "nobody read: {stdout}");
 
-    let kills = figure("/cases/0/details/kills");
+    let kills = field("/cases/0/details/kills");
     let kills = kills.as_array().map(Vec::as_slice).unwrap_or_default();
-    assert_eq!(kills.len(), 3, "{told}");
+    assert_eq!(kills.len(), 3, "{stdout}");
     for kill in kills {
         let ms = |name: &str| kill.get(name).and_then(Value::as_f64).unwrap_or_default();
-        // No survivor stands for election sooner than its timers let it.
+        // No surviving member starts an election before its timeout.
         assert!(ms("election_ms") > 400.0, "{kill}");
         assert!(ms("first_commit_ms") > 400.0, "{kill}");
     }
-    // The verdict says what the figures say.
-    let worst = figure("/cases/0/ours").as_f64();
+    // The verdict must match the measured values.
+    let worst = field("/cases/0/ours").as_f64();
     let passed = Value::from(worst < Some(1_000.0));
-    assert_eq!(figure("/cases/0/pass"), passed, "{told}");
-    assert_eq!(output.status.success(), passed == true, "{told}");
+    assert_eq!(field("/cases/0/pass"), passed, "{stdout}");
+    assert_eq!(output.status.success(), passed == true, "{stdout}");
     Ok(())
 }

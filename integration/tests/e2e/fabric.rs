@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use anyhow::Result;
-use integration::sockets::{bulk, tcp_pair};
-use integration::{Files, Pair, wait};
+use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Change;
 use lab::link::Cut;
@@ -16,15 +16,17 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[case!(
-    the_active_node_uses_the_link_that_only_the_other_one_has
+    active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link
 )];
 
 const CONNECTIONS: u32 = 50;
 
-fn the_active_node_uses_the_link_that_only_the_other_one_has(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let mut load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let standby = active.other();
     let [lan, wan] = [
         (standby, pair.network.node(standby).lan.clone()),
@@ -34,7 +36,7 @@ fn the_active_node_uses_the_link_that_only_the_other_one_has(sandbox: &Sandbox) 
         pair.network.cut(*side, port, Cut::Carrier)?;
     }
 
-    // One of them has the role, and the other one's link.
+    // One node is active and uses its peer's link over the fabric.
     wait::until_true("a link to be lent", || {
         let shown = |side| Ok(pair.show(side, "interfaces")?.to_string());
         let [a, b]: [Result<String>; 2] = Side::BOTH.map(shown);
@@ -44,8 +46,8 @@ fn the_active_node_uses_the_link_that_only_the_other_one_has(sandbox: &Sandbox) 
         };
         Ok(agrees(&a, &b) || agrees(&b, &a))
     })?;
-    load.everything_goes_on()?;
-    // New connections, and frames that the HA links carry in pieces only.
+    load.wait_until_flowing()?;
+    // Test new connections, and frames that must be fragmented on the HA links.
     load.open(&pair, CONNECTIONS)?;
     for side in Side::BOTH {
         let narrow = ["ha0", "ha1"].map(|device| Change::Mtu(device, 1_280));
@@ -53,19 +55,19 @@ fn the_active_node_uses_the_link_that_only_the_other_one_has(sandbox: &Sandbox) 
     }
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
         let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
     }
 
     for (side, port) in [&wan, &lan] {
         pair.network.restore(*side, port)?;
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     wait::until_true("both nodes to use their own links", || {
         let [a, b]: [Result<String>; 2] =
             Side::BOTH.map(|side| Ok(pair.show(side, "interfaces")?.to_string()));
         let is_own = |shown: String| !shown.contains("lent") && !shown.contains("other node");
         Ok(is_own(a?) && is_own(b?))
     })?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }

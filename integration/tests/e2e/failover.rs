@@ -1,11 +1,11 @@
 //! Failures of the active node under verified traffic.
 //!
-//! Each case has its own pair. Debug builds advertise slowly (see `integration::Files`), so the cases check what survives, not how fast.
+//! Each case has its own pair. Debug builds advertise slowly (see `integration::PairOptions`), so the cases check what survives, not how fast.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};
+use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::Cut;
@@ -18,72 +18,72 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(no_session_dies_with_a_node_nor_with_its_peer_after_its_return),
-    case!(a_lost_lan_link_moves_everything_at_once),
-    case!(a_link_that_both_have_lost_moves_the_role_to_who_gets_it_back).slow(),
-    case!(a_dead_daemon_with_living_links_resets_no_connection),
-    case!(a_planned_stop_hands_over),
-    case!(nobody_moves_when_the_nodes_lose_sight_of_each_other_beside_the_lan).slow(),
-    case!(a_node_whose_control_group_has_ended_takes_over_and_stays).slow(),
+    case!(sessions_survive_failure_of_each_node_in_turn),
+    case!(lan_carrier_loss_causes_an_immediate_handover),
+    case!(after_both_lose_a_link_the_first_to_regain_it_becomes_active).slow(),
+    case!(killed_process_with_links_up_resets_no_connection),
+    case!(sigterm_hands_the_active_role_to_the_peer),
+    case!(loss_of_all_ha_links_causes_no_failover_while_the_lan_works).slow(),
+    case!(standby_with_a_stopped_control_group_takes_over_and_keeps_running).slow(),
 ];
 
-/// Connections of each case.
+/// The number of TCP connections in each test.
 const CONNECTIONS: u32 = 50;
 
-/// Causes of a takeover that the former active node asked for: by heartbeat, or by advertisement of
-/// priority zero, whichever is read first.
-const STEPPED_DOWN: [&str; 2] = ["the peer stepped down", "the active router resigned"];
+/// The takeover causes for a voluntary handover, by heartbeat or by priority-zero advertisement, whichever arrives
+/// first.
+const HANDOVER_CAUSES: [&str; 2] = ["the peer stepped down", "the active router resigned"];
 
-/// Why a node took over last, in its own words.
+/// The cause that a node reports for its latest takeover.
 fn cause(view: &HaView) -> &str {
-    let film = view.failovers.last();
-    film.map_or("no takeover", |film| film.cause.as_str())
+    let timeline = view.failovers.last();
+    timeline.map_or("no takeover", |timeline| timeline.cause.as_str())
 }
 
-/// A pair that is ready, its active node, and traffic of which both nodes know every session.
+/// Starts a pair with traffic whose sessions are replicated to both nodes. Also returns the active side.
 fn under_load(sandbox: &Sandbox) -> Result<(Pair, Side, Load)> {
-    start_under_load(sandbox, Files::default())
+    start_under_load(sandbox, PairOptions::default())
 }
 
-fn start_under_load(sandbox: &Sandbox, files: Files<'_>) -> Result<(Pair, Side, Load)> {
+fn start_under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     Ok((pair, active, load))
 }
 
-fn no_session_dies_with_a_node_nor_with_its_peer_after_its_return(sandbox: &Sandbox) -> Result<()> {
+fn sessions_survive_failure_of_each_node_in_turn(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, first, mut load) = under_load(sandbox)?;
     let second = first.other();
 
-    // What is said beforehand is what happens.
-    would_lose(&pair, first, |gap, lost| gap.is_some() && lost == 0)?;
+    // The prediction of `show ha explain` must match what then happens.
+    wait_for_predicted_loss(&pair, first, |gap, lost| gap.is_some() && lost == 0)?;
     pair.fail(first)?;
-    pair.active(second)?;
-    would_lose(&pair, second, |gap, lost| {
+    pair.wait_until_active(second)?;
+    wait_for_predicted_loss(&pair, second, |gap, lost| {
         gap.is_none() && lost >= load.sessions()
     })?;
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     let sessions = pair.ha(second)?.sessions;
     ensure!(sessions >= load.sessions(), "{sessions} sessions are left");
 
-    // What only the survivor has seen must reach the node that was away.
+    // Sessions opened while a node was down must be replicated to it when it returns.
     load.open(&pair, 10)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     ensure!(active == second, "the returned node took the role back");
-    pair.copied(load.sessions())?;
-    remembers_who_took_over(&pair, first, second)?;
+    pair.wait_for_replication(load.sessions())?;
+    wait_for_takeover_in_history(&pair, first, second)?;
 
     pair.fail(second)?;
-    pair.active(first)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(first)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// Waits until `side`, whose process knows nothing of it, tells the last takeover with all its phases.
-fn remembers_who_took_over(pair: &Pair, side: Side, taker: Side) -> Result<()> {
+/// Waits until the restarted node `side` shows the takeover by `taker`, with its phases, in `show ha history`.
+fn wait_for_takeover_in_history(pair: &Pair, side: Side, taker: Side) -> Result<()> {
     wait::until_true("the takeover to be on record", || {
         let reply = pair.show(side, "ha history")?;
         let changes = reply.get("changes").and_then(serde_json::Value::as_array);
@@ -95,8 +95,12 @@ fn remembers_who_took_over(pair: &Pair, side: Side, taker: Side) -> Result<()> {
     })
 }
 
-/// Waits until the active node says so of its own loss: for how long no packet would pass, and how many sessions would end.
-fn would_lose(pair: &Pair, active: Side, says: impl Fn(Option<u64>, u64) -> bool) -> Result<()> {
+/// Waits until the predicted outage and session loss for a failure of the active node satisfy `predicate`.
+fn wait_for_predicted_loss(
+    pair: &Pair,
+    active: Side,
+    predicate: impl Fn(Option<u64>, u64) -> bool,
+) -> Result<()> {
     wait::until_true("what would happen if the active node failed", || {
         let reply = pair.show(active, "ha explain")?;
         let first = reply
@@ -105,38 +109,41 @@ fn would_lose(pair: &Pair, active: Side, says: impl Fn(Option<u64>, u64) -> bool
             .unwrap_or_default();
         ensure!(first.get("kind") == Some(&"active-node".into()), "{reply}");
         let number = |name| first.get(name).and_then(serde_json::Value::as_u64);
-        Ok(says(number("gap_ms"), number("sessions_lost").unwrap_or(0)))
+        Ok(predicate(
+            number("gap_ms"),
+            number("sessions_lost").unwrap_or(0),
+        ))
     })
 }
 
-fn a_lost_lan_link_moves_everything_at_once(sandbox: &Sandbox) -> Result<()> {
+fn lan_carrier_loss_causes_an_immediate_handover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = under_load(sandbox)?;
     let node = pair.network.node(active);
 
     pair.network.cut(active, &node.lan, Cut::Carrier)?;
 
-    let view = pair.active(active.other())?;
-    load.everything_goes_on()?;
+    let view = pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
     pair.check_running()?;
     ensure!(!pair.ha(active)?.is_active(), "both nodes are active");
-    // The node itself saw it and let go: nobody had to miss its advertisements.
+    // The node detected the loss and stepped down, so its peer did not wait for missed advertisements.
     ensure!(
-        STEPPED_DOWN
+        HANDOVER_CAUSES
             .iter()
             .any(|known| cause(&view).starts_with(known)),
         "the cause was: {}",
         cause(&view)
     );
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// The WAN's switch restarts, and its ports come up one after the other.
-fn a_link_that_both_have_lost_moves_the_role_to_who_gets_it_back(sandbox: &Sandbox) -> Result<()> {
+/// Simulates a restart of the WAN switch, whose ports come up one after the other.
+fn after_both_lose_a_link_the_first_to_regain_it_becomes_active(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, _, load) = under_load(sandbox)?;
     let ports = Side::BOTH.map(|side| pair.network.node(side).wan.clone());
 
     pair.network.switch.cut_carriers(&ports)?;
-    // Perhaps to the other node first, until that one has lost the link as well.
+    // The role may move to the other node first, until that node has lost the link too.
     let active = wait::until("one node to serve the LAN alone", || {
         let [a, b] = Side::BOTH.map(|side| pair.ha(side));
         let (a, b) = (a?, b?);
@@ -146,29 +153,29 @@ fn a_link_that_both_have_lost_moves_the_role_to_who_gets_it_back(sandbox: &Sandb
             _ => None,
         })
     })?;
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
 
     let standby = active.other();
     let port = pair.network.node(standby).wan.clone();
     pair.network.restore(standby, &port)?;
-    pair.active(standby)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(standby)?;
+    load.wait_until_flowing()?;
 
     let port = pair.network.node(active).wan.clone();
     pair.network.restore(active, &port)?;
-    ensure!(pair.ready()? == standby, "the role went back");
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    ensure!(pair.wait_until_ready()? == standby, "the role went back");
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn a_dead_daemon_with_living_links_resets_no_connection(sandbox: &Sandbox) -> Result<()> {
+fn killed_process_with_links_up_resets_no_connection(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = under_load(sandbox)?;
 
-    // Its kernel stays on both networks with all the frames of the connections in its sight.
+    // The node's kernel stays on both networks and still receives the connections' frames.
     pair.kill(Member::Node(active))?;
 
-    pair.active(active.other())?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
     for address in [LAN_GATEWAY, WAN_ADDRESS] {
         let kernel = &pair.network.node(active).host;
         ensure!(
@@ -176,33 +183,31 @@ fn a_dead_daemon_with_living_links_resets_no_connection(sandbox: &Sandbox) -> Re
             "{address} is the kernel's"
         );
     }
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-fn a_planned_stop_hands_over(sandbox: &Sandbox) -> Result<()> {
+fn sigterm_hands_the_active_role_to_the_peer(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = under_load(sandbox)?;
 
     let status = pair.terminate(Member::Node(active))?;
 
     ensure!(status.success(), "{status}");
-    let view = pair.active(active.other())?;
-    load.everything_goes_on()?;
+    let view = pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
     ensure!(
-        STEPPED_DOWN
+        HANDOVER_CAUSES
             .iter()
             .any(|known| cause(&view).starts_with(known)),
         "the cause was: {}",
         cause(&view)
     );
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-fn nobody_moves_when_the_nodes_lose_sight_of_each_other_beside_the_lan(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let files = Files {
-        advertisement_ms: ALONE_ON_THE_LAN_MS,
-        ..Files::default()
+fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox) -> Result<()> {
+    let files = PairOptions {
+        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        ..PairOptions::default()
     };
     let (mut pair, active, load) = start_under_load(sandbox, files)?;
     let epoch = pair.ha(active)?.epoch;
@@ -216,21 +221,23 @@ fn nobody_moves_when_the_nodes_lose_sight_of_each_other_beside_the_lan(
         let up = |link: &serde_json::Value| link.get("up").and_then(serde_json::Value::as_bool);
         Ok(links.is_some_and(|links| links.iter().all(|link| up(link) == Some(false))))
     })?;
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
 
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// Its store has gone, which ends the group there. Sessions are not kept in it, and packets need nothing of it.
-fn a_node_whose_control_group_has_ended_takes_over_and_stays(sandbox: &Sandbox) -> Result<()> {
+/// Removing the standby's store stops its control group. Sessions and forwarding do not depend on that store.
+fn standby_with_a_stopped_control_group_takes_over_and_keeps_running(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (mut pair, active, load) = under_load(sandbox)?;
     let standby = active.other();
     let store = pair.home(Member::Node(standby)).join("data/control");
     std::fs::rename(&store, store.with_extension("gone"))?;
     let text = pair.with_tenant("news")?;
-    pair.commit(active, &text)?.did("is committed")?;
+    pair.commit(active, &text)?.expect_success("is committed")?;
     for side in Side::BOTH {
         wait::until_true("either node to say that the group has ended there", || {
             let checks = pair.show(side, "ha")?.pointer("/checks").cloned();
@@ -241,8 +248,8 @@ fn a_node_whose_control_group_has_ended_takes_over_and_stays(sandbox: &Sandbox) 
     }
 
     pair.kill(Member::Node(active))?;
-    pair.active(standby)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(standby)?;
+    load.wait_until_flowing()?;
     wait::throughout(Duration::from_secs(1), || pair.check_running())?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }

@@ -1,8 +1,8 @@
 //! What the operator sees of the firewall: `show firewall`, `trace`, the log, and the review of a change.
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, number, word};
-use integration::sockets::{bulk, tcp_pair, udp};
+use integration::reply::{list, number, string_field};
+use integration::sockets::{tcp_pair, transfer_bulk, udp};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -39,9 +39,9 @@ router pair service-route web use-learned-routes true
 
 /// Runs a command line, which must succeed and print all of `expected`.
 fn prints(pair: &Pair, side: Side, line: &str, expected: &[&str]) -> Result<()> {
-    let printed = pair.tell(side, &line.split(' ').collect::<Vec<_>>())?;
+    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
     println!("$ tandem {line}\n{}", printed.text);
-    printed.is(0, expected)
+    printed.expect_exit(0, expected)
 }
 
 fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
@@ -54,7 +54,7 @@ fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
     let listed = |name| -> Result<Vec<String>> {
         let entries = pair.list(active, "firewall", name)?;
         let line = |it| {
-            let words = ["kind", "name", "action", "source"].map(|key| word(it, key));
+            let words = ["kind", "name", "action", "source"].map(|key| string_field(it, key));
             format!("{} {}", words.join(" "), number(it, "hits"))
         };
         Ok(entries.iter().map(line).collect())
@@ -99,7 +99,7 @@ fn views_trace_and_log_name_the_rule(sandbox: &Sandbox) -> Result<()> {
     wait::until_true("three lines in the log", || {
         let line =
             "rule=10 action=reject interface=lan tenant=lan protocol=UDP source=192.0.2.100:";
-        let log = pair.last_words(Member::Node(active), 1_000);
+        let log = pair.log_tail(Member::Node(active), 1_000);
         Ok(log.matches(line).count() == 3)
     })?;
     an_inner_destination_names_its_rule(&pair, active)
@@ -202,16 +202,17 @@ fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
             .chain(lines)
             .chain([command])
             .collect();
-        let printed = pair.tell(active, &words)?;
+        let printed = pair.run_cli(active, &words)?;
         println!("# {command}\n{}", printed.text);
         anyhow::Ok(printed)
     };
     for (settings, warning) in DOUBTFUL {
-        shell(settings, "validate")?.is(0, &["is valid", warning])?;
+        shell(settings, "validate")?.expect_exit(0, &["is valid", warning])?;
     }
     let open = ["service ssh access-policy lan permission allow"];
     for command in ["validate", "commit"] {
-        shell(&open, command)?.is(1, &["fails its assertions", "no-ssh", "203.0.113.10"])?;
+        shell(&open, command)?
+            .expect_exit(1, &["fails its assertions", "no-ssh", "203.0.113.10"])?;
     }
     let rule = [
         "tenant lan",
@@ -223,7 +224,7 @@ fn a_change_is_reviewed_before_its_commit(sandbox: &Sandbox) -> Result<()> {
     let rule = rule.map(|it| format!("firewall rule 10 {it}"));
     let gain = "gains TCP 22 to 203.0.113.64/26";
     for command in ["compare", "compare | json", "validate", "commit"] {
-        shell(&rule.each_ref().map(String::as_str), command)?.did(gain)?;
+        shell(&rule.each_ref().map(String::as_str), command)?.expect_success(gain)?;
     }
     let loss = "loses TCP 22 to 203.0.113.64/26";
     prints(&pair, active, "configure compare", &["# Access:", gain])?;
@@ -258,18 +259,18 @@ fn a_new_wan_address_counts_the_sessions_that_end(sandbox: &Sandbox) -> Result<(
     let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
         Ok((client, server))
     };
     let _connections = [open()?, open()?, open()?];
-    pair.copied(3)?;
+    pair.wait_for_replication(3)?;
     let text = std::fs::read_to_string(pair.home(Member::Node(Side::A)).join("site.conf"))?;
     let renumber = |line: &str| match line.strip_suffix(" 203.0.113.1") {
         Some(start) => format!("{start} 203.0.113.5\n"),
         None => format!("{line}\n"),
     };
     let printed = pair.commit(active, &text.lines().map(renumber).collect::<String>())?;
-    printed.is(0, &["is committed", "Sessions: 3 of 3 will end"])?;
+    printed.expect_exit(0, &["is committed", "Sessions: 3 of 3 will end"])?;
     wait::until_true("the end of the sessions", || {
         Ok(list(&pair.show(active, "sessions")?, "sessions").is_empty())
     })

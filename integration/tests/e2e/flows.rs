@@ -6,8 +6,8 @@ use std::io::{Read as _, Write as _};
 use std::net::UdpSocket;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration::reply::{number, word};
-use integration::sockets::{bulk, tcp_pair, udp};
+use integration::reply::{number, string_field};
+use integration::sockets::{tcp_pair, transfer_bulk, udp};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -42,9 +42,9 @@ router pair sessions dns-timeout 600000
 
 /// Runs a command line, which must end with `exit` and print all of `expected`.
 fn prints(pair: &Pair, side: Side, line: &str, exit: i32, expected: &[&str]) -> Result<()> {
-    let printed = pair.tell(side, &line.split(' ').collect::<Vec<_>>())?;
+    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
     println!("$ tandem {line}\n{}", printed.text);
-    printed.is(exit, expected)
+    printed.expect_exit(exit, expected)
 }
 
 fn one_command_names_faults_of_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
@@ -118,8 +118,8 @@ fn check_candidate(pair: &Pair, active: Side) -> Result<()> {
         "config authority service payroll access-policy lan",
         "trace 192.0.2.100 203.0.113.10:99 protocol udp",
     );
-    pair.tell(active, &["shell", fix, &format!("{flow} candidate"), flow])?
-        .is(0, &["leaves by wan", "access-denied"])
+    pair.run_cli(active, &["shell", fix, &format!("{flow} candidate"), flow])?
+        .expect_exit(0, &["leaves by wan", "access-denied"])
 }
 
 fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
@@ -158,7 +158,7 @@ fn one_command_names_exhausted_nat(sandbox: &Sandbox) -> Result<()> {
             "192.0.2.100:999 203.0.113.10:53 --protocol udp",
             None,
         )?;
-        Ok(word(&trace, "verdict") == "forward")
+        Ok(string_field(&trace, "verdict") == "forward")
     })
 }
 
@@ -199,11 +199,11 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     let (mut pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
     let open = || -> Result<_> {
         let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
         Ok((client, server))
     };
     let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
-    pair.copied(3)?;
+    pair.wait_for_replication(3)?;
     prints(&pair, active, "delete sessions", 5, &["--force"])?;
     prints(
         &pair,
@@ -220,8 +220,8 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
         0,
         &["deleted: 1"],
     )?;
-    pair.tell(active, &["shell", &format!("delete sessions port {two}")])?
-        .did("deleted: 1")?;
+    pair.run_cli(active, &["shell", &format!("delete sessions port {two}")])?
+        .expect_success("deleted: 1")?;
     for side in Side::BOTH {
         let left = pair.list(side, "sessions", "sessions")?;
         ensure!(left.len() == 1, "node {} has {left:?}", side.name());
@@ -230,12 +230,12 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
         let events = pair.list(active, "events audit", "events")?;
         Ok(events
             .iter()
-            .any(|it| word(it, "message") == format!("DeleteSessions port={two}")))
+            .any(|it| string_field(it, "message") == format!("DeleteSessions port={two}")))
     })?;
     is_reset(&mut first.0)?;
     pair.fail(active)?;
-    pair.active(active.other())?;
-    bulk(&mut kept.0, &mut kept.1)?;
+    pair.wait_until_active(active.other())?;
+    transfer_bulk(&mut kept.0, &mut kept.1)?;
     is_reset(&mut second.0)
 }
 

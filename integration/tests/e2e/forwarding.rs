@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
-    bulk, connect, listener, receive, stays_silent, tcp_pair, there_and_back, udp, udp_to,
+    connect, expect_no_datagram, listener, receive, tcp_pair, transfer_bulk, udp, udp_round_trip,
+    udp_to,
 };
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use ipnet::IpNet;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -26,28 +27,28 @@ use runtime::Clock;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(tcp_over_ipv4_is_translated_and_keeps_its_bytes),
+    case!(tcp_over_ipv4_is_translated_with_intact_payload),
     case!(udp_keeps_one_translated_port_towards_all_destinations),
     case!(ipv6_is_not_translated),
     case!(echo_requests_are_answered_over_both_families),
     case!(fragmented_datagrams_pass_both_ways),
-    case!(what_the_policy_refuses_is_dropped_and_counted),
-    case!(a_connection_follows_a_new_route_and_ends_with_its_permission),
-    case!(without_the_process_no_packet_passes_and_no_kernel_answers),
+    case!(packets_denied_by_policy_are_dropped_and_counted),
+    case!(existing_session_follows_a_route_change_and_ends_when_denied),
+    case!(kernel_neither_forwards_nor_replies_while_the_process_is_stopped),
 ];
 
-/// Long enough for any packet that is on its way.
-const A_MOMENT: Duration = Duration::from_millis(300);
+/// Long enough for any packet in flight to arrive.
+const IN_FLIGHT_TIME: Duration = Duration::from_millis(300);
 
-fn tcp_over_ipv4_is_translated_and_keeps_its_bytes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER.into())?;
 
     ensure!(
         seen_by_server.ip() == IpAddr::from(WAN_ADDRESS),
         "{seen_by_server}"
     );
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
 
     let reply = pair.show(active, "sessions")?;
     let text = reply.to_string();
@@ -57,7 +58,7 @@ fn tcp_over_ipv4_is_translated_and_keeps_its_bytes(sandbox: &Sandbox) -> Result<
             && text.contains(&format!("\"src_port\":{port}")),
         "the session is not shown as it is: {text}"
     );
-    // The server's answers of a refusal come from the server, and only from there.
+    // A reset for a closed port must reach the client through the NAT.
     let closed = listener(&pair.network.server, SERVER.into())?.local_addr()?;
     let refused = connect(&pair.network.client, closed);
     let why = refused.err().context("nobody listens there")?;
@@ -71,9 +72,9 @@ fn tcp_over_ipv4_is_translated_and_keeps_its_bytes(sandbox: &Sandbox) -> Result<
     Ok(())
 }
 
-/// RFC 4787 REQ-1: mapping is independent of the endpoint.
+/// RFC 4787 REQ-1: endpoint-independent mapping.
 fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let client = udp(&pair.network.client, CLIENT.into())?;
     let servers = [
         udp(&pair.network.server, SERVER.into())?,
@@ -82,7 +83,7 @@ fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> 
     let mut sources = Vec::new();
     for server in &servers {
         for length in [0, 1, 2, 511, 1472] {
-            let source = there_and_back(&client, server, length, WAN_ADDRESS.into())?;
+            let source = udp_round_trip(&client, server, length, WAN_ADDRESS.into())?;
             sources.push(source);
         }
     }
@@ -92,21 +93,21 @@ fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> 
 }
 
 fn ipv6_is_not_translated(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER_V6.into())?;
     ensure!(seen_by_server == client.local_addr()?, "{seen_by_server}");
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
 
     let server = udp(&pair.network.server, SERVER_V6.into())?;
     let client = udp(&pair.network.client, CLIENT_V6.into())?;
-    let source = there_and_back(&client, &server, 1_452, CLIENT_V6.into())?;
+    let source = udp_round_trip(&client, &server, 1_452, CLIENT_V6.into())?;
     ensure!(source == client.local_addr()?, "{source}");
     Ok(())
 }
 
 fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    // The server has no way to the client's own IPv4 address: an answer shows the translation.
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    // The server has no route to the client's IPv4 address, so a reply proves the translation.
     let targets: [IpAddr; 4] = [
         SERVER.into(),
         SERVER_V6.into(),
@@ -117,7 +118,7 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
         let interval = Duration::from_millis(10);
         let ping = Ping::start(&pair.network.client, target, interval, Clock::start())?;
         wait::until_true(&format!("ten answers of {target}"), || {
-            let report = ping.timeline().whole();
+            let report = ping.timeline().overall();
             Ok(report.sent - report.lost >= 10)
         })?;
         let (twice, wrong) = (ping.timeline().duplicates(), ping.timeline().corrupt());
@@ -127,7 +128,7 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
 }
 
 fn fragmented_datagrams_pass_both_ways(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let ends: [(IpAddr, IpAddr, IpAddr); 2] = [
         (CLIENT.into(), SERVER.into(), WAN_ADDRESS.into()),
         (CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into()),
@@ -136,18 +137,18 @@ fn fragmented_datagrams_pass_both_ways(sandbox: &Sandbox) -> Result<()> {
         let client = udp(&pair.network.client, client)?;
         let server = udp(&pair.network.server, server)?;
         for length in [1_473, 4_000, 20_000, 60_000] {
-            there_and_back(&client, &server, length, outside)
+            udp_round_trip(&client, &server, length, outside)
                 .with_context(|| format!("drops: {:?}", pair.show(active, "drops")))?;
         }
     }
     Ok(())
 }
 
-/// A port of the server that the configuration below closes.
-const CLOSED: u16 = 9_999;
+/// A server port to which the test configuration denies access.
+const DENIED_PORT: u16 = 9_999;
 
-/// IPv4 service for the WAN's own subnet only, and one service that nobody may use.
-fn strict(_name: &str, text: &str) -> String {
+/// Limits the IPv4 service to the WAN subnet, and adds a service that denies access.
+fn with_restrictive_policy(_name: &str, text: &str) -> String {
     const DENIED: &str = "\
         service  closed
             name  closed
@@ -169,14 +170,14 @@ fn strict(_name: &str, text: &str) -> String {
         .replacen("        router  pair\n", DENIED, 1)
 }
 
-fn what_the_policy_refuses_is_dropped_and_counted(sandbox: &Sandbox) -> Result<()> {
-    let files = Files {
-        edit: &strict,
-        ..Files::default()
+fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result<()> {
+    let files = PairOptions {
+        edit: &with_restrictive_policy,
+        ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let client = udp(&pair.network.client, CLIENT.into())?;
-    let denied = SocketAddr::from((SERVER, CLOSED));
+    let denied = SocketAddr::from((SERVER, DENIED_PORT));
     let server = pair.network.server.run(|| UdpSocket::bind(denied))??;
     let nowhere = SocketAddr::from((Ipv4Addr::new(198, 51, 100, 1), 53));
 
@@ -189,21 +190,21 @@ fn what_the_policy_refuses_is_dropped_and_counted(sandbox: &Sandbox) -> Result<(
             Ok(pair.dropped(active, reason)? == before + 3)
         })?;
     }
-    stays_silent(&server, A_MOMENT)?;
+    expect_no_datagram(&server, IN_FLIGHT_TIME)?;
     let open = udp(&pair.network.server, SERVER.into())?;
     client.send_to(b"let me in", open.local_addr()?)?;
     receive(&open).context("another port of the same server")?;
     Ok(())
 }
 
-/// Both nodes are told, so a takeover finds the new way as well.
-fn a_connection_follows_a_new_route_and_ends_with_its_permission(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// The session update is replicated, so the new next hop also applies after a takeover.
+fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let next_hop = Ipv4Addr::new(203, 0, 113, 11);
     let address = Change::Address("wan0", IpNet::new(next_hop.into(), 24)?);
     pair.network.server.apply(&[address])?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    let text = pair.runs(active)?;
+    let text = pair.running_config(active)?;
     let nodes = "            node  a\n";
     let route = format!(
         "            routing  default-instance\n                type  default-instance\n                \
@@ -211,22 +212,24 @@ fn a_connection_follows_a_new_route_and_ends_with_its_permission(sandbox: &Sandb
          distance  1\n                    next-hop  {next_hop}\n                exit\n            exit\n"
     );
     let routed = text.replace(nodes, &(route + nodes));
-    pair.commit(active, &routed)?.did("is committed")?;
-    bulk(&mut client, &mut server)?;
+    pair.commit(active, &routed)?
+        .expect_success("is committed")?;
+    transfer_bulk(&mut client, &mut server)?;
     wait::until_true("the connection to be modified", || {
-        Ok(pair.of_sessions(active, "session-modified")? > 0.0)
+        Ok(pair.session_metric(active, "session-modified")? > 0.0)
     })?;
 
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     pair.fail(active)?;
     let survivor = active.other();
-    pair.active(survivor)?;
-    bulk(&mut client, &mut server)?;
+    pair.wait_until_active(survivor)?;
+    transfer_bulk(&mut client, &mut server)?;
 
     let closed = routed.replace("permission  allow", "permission  deny");
-    pair.commit(survivor, &closed)?.did("is committed")?;
+    pair.commit(survivor, &closed)?
+        .expect_success("is committed")?;
     wait::until_true("the connection to end", || {
-        Ok(pair.of_sessions(survivor, "session-modified")? > 0.0)
+        Ok(pair.session_metric(survivor, "session-modified")? > 0.0)
     })?;
     let refused = pair.dropped(survivor, "access-denied")?;
     client.write_all(b"is anybody there?")?;
@@ -235,26 +238,31 @@ fn a_connection_follows_a_new_route_and_ends_with_its_permission(sandbox: &Sandb
     })
 }
 
-fn without_the_process_no_packet_passes_and_no_kernel_answers(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)?;
-    let heard = udp(&pair.network.server, SERVER.into())?;
-    let said = udp_to(&pair.network.client, heard.local_addr()?)?;
-    said.send(b"the way is open")?;
-    receive(&heard)?;
+    transfer_bulk(&mut client, &mut server)?;
+    let receiver = udp(&pair.network.server, SERVER.into())?;
+    let sender = udp_to(&pair.network.client, receiver.local_addr()?)?;
+    sender.send(b"the way is open")?;
+    receive(&receiver)?;
     pair.kill(Member::Node(active.other()))?;
-    let ears = IcmpSocket::open(&pair.network.client, Family::V4)?;
+    let icmp = IcmpSocket::open(&pair.network.client, Family::V4)?;
 
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-    while ears.next().is_some() {}
-    said.send(b"is the kernel there?")?;
+    while icmp.next().is_some() {}
+    sender.send(b"is the kernel there?")?;
     // The fast path forwards the offloaded connection until its fence expires.
-    stays_silent(&heard, Duration::from_secs(1))?;
+    expect_no_datagram(&receiver, Duration::from_secs(1))?;
     client.write_all(b"still there?")?;
-    stays_silent(&heard, A_MOMENT)?;
-    let told = ears.next();
-    ensure!(told.is_none(), "somebody answered: {told:?}");
+    expect_no_datagram(&receiver, IN_FLIGHT_TIME)?;
+    let icmp_message = icmp.next();
+    ensure!(
+        icmp_message.is_none(),
+        "somebody answered: {icmp_message:?}"
+    );
     server.set_read_timeout(Some(Duration::from_millis(10)))?;
     let read = server.read(&mut [0; 16]).err().map(|error| error.kind());
     ensure!(read == Some(std::io::ErrorKind::WouldBlock), "{read:?}");
@@ -267,7 +275,7 @@ fn without_the_process_no_packet_passes_and_no_kernel_answers(sandbox: &Sandbox)
         }
     }
 
-    // What waited in queues and in TCP's memory arrives as soon as the process goes on.
+    // Queued and retransmitted data arrives as soon as the process resumes.
     pair.signal(Member::Node(active), Signal::SIGCONT)?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     let mut words = [0; 12];

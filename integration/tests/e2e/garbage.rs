@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bytes, frames_at};
-use integration::{Files, Pair, wait};
+use integration::sockets::{bytes, frame_sender};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -19,14 +19,14 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(garbage_at_every_door_is_counted_and_changes_nothing),
-    case!(a_flood_of_idle_connections_costs_neither_descriptors_nor_readiness).slow(),
+    case!(malformed_input_on_every_socket_is_counted_and_harmless),
+    case!(idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness).slow(),
 ];
 
-fn garbage_at_every_door_is_counted_and_changes_nothing(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn malformed_input_on_every_socket_is_counted_and_harmless(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, 20)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let epoch = pair.ha(active)?.epoch;
     let before = (
         invalid_adverts(&pair, active)?,
@@ -47,21 +47,21 @@ fn garbage_at_every_door_is_counted_and_changes_nothing(sandbox: &Sandbox) -> Re
         );
         Ok(after.0 > before.0 && after.1 > before.1)
     })?;
-    pair.nobody_moves(active, Duration::from_millis(500))?;
-    load.everything_goes_on()?;
+    pair.expect_no_failover(active, Duration::from_millis(500))?;
+    load.wait_until_flowing()?;
     ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
-    ensure!(pair.ready()? == active, "the role has moved");
-    load.stop_unharmed()
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    load.stop_and_verify()
 }
 
-/// Six hundred connections from the HA network say nothing and stay as long as they may.
-fn a_flood_of_idle_connections_costs_neither_descriptors_nor_readiness(
+/// Opens 600 connections from the HA network that send nothing and stay open until the node closes them.
+fn idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness(
     sandbox: &Sandbox,
 ) -> Result<()> {
     const FLOOD: usize = 300;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, 20)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
 
     let flood = pair.network.witness.run(|| -> Result<Vec<TcpStream>> {
         let targets = Side::BOTH.map(|side| SocketAddr::from((side.ha0(), 7400)));
@@ -78,14 +78,14 @@ fn a_flood_of_idle_connections_costs_neither_descriptors_nor_readiness(
         let open = descriptors(&pair, side)?;
         ensure!(open < FLOOD, "node {} has {open} descriptors", side.name());
     }
-    pair.nobody_moves(active, Duration::from_millis(500))?;
-    ensure!(pair.ready()? == active, "the role has moved");
-    load.everything_goes_on()?;
+    pair.expect_no_failover(active, Duration::from_millis(500))?;
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    load.wait_until_flowing()?;
     drop(flood);
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// Open descriptors of a node's process.
+/// The number of open file descriptors of a node's process.
 fn descriptors(pair: &Pair, side: Side) -> Result<usize> {
     let id = pair.process_id(Member::Node(side))?;
     Ok(std::fs::read_dir(format!("/proc/{id}/fd"))?.count())
@@ -98,24 +98,24 @@ fn invalid_adverts(pair: &Pair, side: Side) -> Result<u64> {
     Ok(routers.into_iter().flatten().filter_map(invalid).sum())
 }
 
-/// Noise, another protocol, a good beginning with a bad end, a connection that says nothing.
+/// Opens four connections that send random bytes, HTTP/1.1, an HTTP/2 preface followed by noise, and nothing.
 fn garbage_for_raft(host: &Host, target: SocketAddr) -> Result<()> {
     let preface = [
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
         bytes(5, 4_096),
     ]
     .concat();
-    let words = [
+    let payloads = [
         bytes(1, 65_536),
         b"GET / HTTP/1.1\r\nHost: a\r\n\r\n".to_vec(),
         preface,
         Vec::new(),
     ];
     host.run(|| -> Result<()> {
-        for word in &words {
+        for payload in &payloads {
             let mut stream = TcpStream::connect(target)?;
-            // It may hang up before it has heard everything.
-            let _hung_up = stream.write_all(word);
+            // The node may close the connection before it has read everything.
+            let _hung_up = stream.write_all(payload);
         }
         Ok(())
     })?
@@ -131,14 +131,14 @@ fn garbage_for_heartbeats(host: &Host, target: SocketAddr) -> Result<()> {
     })?
 }
 
-/// VRRP with right and wrong TTL and all lengths, from an ordinary host of the LAN.
+/// Sends malformed VRRP advertisements of many lengths, with valid and invalid TTL, from a LAN host.
 fn garbage_adverts(host: &Host) -> Result<()> {
     let group = SocketAddr::from(([224, 0, 0, 18], 0)).into();
     let socket = host.run(|| Socket::new(Domain::IPV4, Type::RAW, Some(112.into())))??;
     for (seed, ttl) in [(1, 255), (2, 64)] {
         socket.set_multicast_ttl_v4(ttl)?;
         for length in 0..64 {
-            // Version 3, advertisement, our own virtual router; the rest is noise.
+            // Version 3, type advertisement and the pair's VRID, followed by random bytes.
             let mut advert = vec![0x31, 10];
             advert.extend(bytes(seed, length));
             socket.send_to(&advert, &group)?;
@@ -147,7 +147,7 @@ fn garbage_adverts(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// Frames of every kind that the gateway reads, with nothing right behind the Ethernet header.
+/// Sends frames of every Ethernet type that the gateway parses, with random bytes after the Ethernet header.
 fn garbage_frames(host: &Host) -> Result<()> {
     const DESTINATIONS: [[u8; 6]; 4] = [
         [0x00, 0x00, 0x5e, 0x00, 0x01, 0x0a],
@@ -162,7 +162,7 @@ fn garbage_frames(host: &Host) -> Result<()> {
         [0x81, 0x00],
         [0x12, 0x34],
     ];
-    let mut sender = frames_at(host, "lan0")?;
+    let mut sender = frame_sender(host, "lan0")?;
     for (seed, length) in (0..=255).cycle().zip((0..1_486).step_by(3)) {
         for destination in DESTINATIONS {
             for kind in KINDS {

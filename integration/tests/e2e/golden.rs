@@ -6,11 +6,11 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use integration::release::{FIRST, Release, SECOND, contents};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 use types::ClusterVersion;
 use types::retention::Tier;
@@ -71,18 +71,18 @@ fn open(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
     ensure!(metrics(&pair) == expected, "the metrics differ");
 
     pair.start(A)?;
-    pair.active(Side::A)?;
+    pair.wait_until_active(Side::A)?;
     if release.version < ClusterVersion::NEWEST {
-        pair.tell(Side::A, FINALIZE)?
-            .is(1, &["member b, which does not answer"])?;
+        pair.run_cli(Side::A, FINALIZE)?
+            .expect_exit(1, &["member b, which does not answer"])?;
     }
     pair.start(B)?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.has_records(&records)?;
     pair.has_cluster_version(release.version)?;
-    pair.tell(Side::B, FINALIZE)?
-        .did("No upgrade is in progress")?;
-    cold_start(&mut pair, Arbiter::Freeze, &records)?;
+    pair.run_cli(Side::B, FINALIZE)?
+        .expect_success("No upgrade is in progress")?;
+    cold_start(&mut pair, QuorumMode::Freeze, &records)?;
     a_newer_store_is_left_untouched(&mut pair)
 }
 
@@ -95,8 +95,8 @@ fn a_newer_store_is_left_untouched(pair: &mut Pair) -> Result<()> {
         fs::write(marker, "99\n")?;
         let before = contents(&data)?;
         pair.start(member)?;
-        ensure!(pair.wait_for_end(member)?.code() == Some(1));
-        let message = pair.last_words(member, 1);
+        ensure!(pair.wait_for_exit(member)?.code() == Some(1));
+        let message = pair.log_tail(member, 1);
         let both = format!(
             "version 99, and the newest that this build supports is {}",
             ClusterVersion::NEWEST
@@ -111,22 +111,22 @@ fn record(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
     let mut pair = prepare(sandbox, &release.program()?)?;
     pair.start(A)?;
     pair.start(B)?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.configure(Side::A, RETENTION)?;
     // Forcing quorum writes a snapshot, which node b receives when it returns. Log entries follow it.
     pair.kill(B)?;
     wait::until_true("forced quorum", || {
         Ok(pair
-            .tell(Side::A, &["request", "cluster", "survive", "--force"])?
+            .run_cli(Side::A, &["request", "cluster", "survive", "--force"])?
             .exit
             == Some(0))
     })?;
     pair.start(B)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     pair.configure(active, USER)?;
-    pair.verdict(active, "protected")?;
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .is(0, &[])?;
+    pair.wait_for_verdict(active, "protected")?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_exit(0, &[])?;
     wait::until_true("both kinds of metrics file", || {
         let files = contents(&pair.home(A).join("data/metrics/a"))?;
         Ok([b"TMS1", b"TMS2"]
@@ -150,10 +150,10 @@ fn prepare(sandbox: &Sandbox, program: &str) -> Result<Pair> {
     Pair::prepare(
         sandbox,
         program,
-        Files {
-            arbiter: Arbiter::Freeze,
+        PairOptions {
+            quorum_mode: QuorumMode::Freeze,
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )
 }

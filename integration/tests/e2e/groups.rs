@@ -1,110 +1,113 @@
-//! Active/active: the LAN is a redundancy group that belongs on node a, the WAN one that belongs on node b.
+//! Active/active: the LAN is a redundancy group that prefers node a, and the WAN one that prefers node b.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, tcp_pair};
-use integration::{Files, Pair, wait};
+use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
-use lab::topology::{Groups, Side};
+use lab::topology::{GroupLayout, Side};
 use lab::traffic::UdpProbe;
 use serde_json::{Value, json};
 
 use crate::TANDEM;
-use crate::support::{ECHO, Load};
+use crate::support::{ECHO_PORT, Load};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(either_node_goes_on_with_the_sessions_of_both),
-    case!(an_upload_moves_to_its_node_and_outlives_it).slow(),
-    case!(groups_move_one_by_one_and_nothing_is_lost)
+    case!(either_node_takes_over_the_sessions_of_both_groups),
+    case!(upload_session_moves_to_its_ingress_node_and_survives_its_failure).slow(),
+    case!(groups_switch_over_individually_without_loss)
         .slow()
         .exclusive(),
-    case!(groups_come_together_when_the_fabric_is_lost).slow(),
-    case!(answers_leave_by_the_other_node_when_the_owner_has_no_link).slow(),
-    case!(answers_avoid_a_link_that_leads_nowhere).slow(),
-    case!(a_group_is_not_given_to_a_node_that_is_cut_off_from_it).slow(),
-    case!(a_node_without_a_link_to_the_first_group_follows_it_too).slow(),
+    case!(all_groups_move_to_one_node_when_the_fabric_is_lost).slow(),
+    case!(replies_leave_through_the_peer_when_the_session_owner_has_no_link).slow(),
+    case!(replies_avoid_a_link_that_silently_drops_frames).slow(),
+    case!(group_does_not_move_to_a_node_isolated_from_its_network).slow(),
+    case!(on_fabric_loss_a_node_without_the_first_groups_link_releases_its_group).slow(),
 ];
 
 const CONNECTIONS: u32 = 30;
-const APART: [Side; 2] = [Side::A, Side::B];
-/// A busy machine loses a packet of a thousand a second now and then; a gap would lose dozens.
-const STRAYS: u64 = 5;
+const PREFERRED_NODES: [Side; 2] = [Side::A, Side::B];
+/// Probe losses tolerated on a busy machine. A real outage would lose dozens.
+const MAX_STRAY_LOSSES: u64 = 5;
 
-/// A pair whose groups are where they belong, under traffic that has to cross.
-fn apart(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Load)> {
-    let files = Files {
+/// Starts a pair with each group on its preferred node, and traffic that crosses the fabric.
+fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Load)> {
+    let files = PairOptions {
         advertisement_ms,
-        groups: Groups::Apart,
-        ..Files::default()
+        groups: GroupLayout::PerInterface,
+        ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    protected(&pair, APART)?;
+    wait_until_protected(&pair, PREFERRED_NODES)?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     Ok((pair, load))
 }
 
-/// Waits until `asked` says that the LAN and the WAN are on these nodes; gives all that it says.
-fn placed(pair: &Pair, asked: Side, [lan, wan]: [Side; 2]) -> Result<Value> {
+/// Waits until the node `queried` reports the LAN and WAN groups as active on the given nodes. Returns its `show ha`
+/// reply.
+fn wait_for_placement(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> Result<Value> {
     let placed = wait::until("the groups to be in their places", || {
-        let view = pair.show(asked, "ha")?;
+        let view = pair.show(queried, "ha")?;
         let found = ["/groups/0/active_on", "/groups/1/active_on"].map(|at| view.pointer(at));
         let wanted = [lan, wan].map(|side| json!([side.name()]));
         ensure!(found == wanted.each_ref().map(Some), "{view}");
         Ok(Some(view))
     });
-    placed.with_context(|| pair.last_words(Member::Node(asked), 20))
+    placed.with_context(|| pair.log_tail(Member::Node(queried), 20))
 }
 
-/// The same by the word of both nodes, and either may fail.
-fn protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
+/// Waits until both nodes report this placement and the verdict `wait_until_protected`.
+fn wait_until_protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
     for side in Side::BOTH {
-        placed(pair, side, places)?;
-        pair.verdict(side, "protected")?;
+        wait_for_placement(pair, side, places)?;
+        pair.wait_for_verdict(side, "protected")?;
     }
     Ok(())
 }
 
-/// New connections of both families, with frames that the HA links carry in pieces only.
-fn bulk_passes(pair: &Pair) -> Result<()> {
+/// Transfers data on new IPv4 and IPv6 connections, with frames that must be fragmented on the HA links.
+fn check_bulk_transfer(pair: &Pair) -> Result<()> {
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
         let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
     }
     Ok(())
 }
 
-fn either_node_goes_on_with_the_sessions_of_both(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, mut load) = apart(sandbox, 100)?;
-    bulk_passes(&pair)?;
-    ensure!(pair.of_sessions(Side::A, "fabric-packets-crossed")? > 0.0);
+fn either_node_takes_over_the_sessions_of_both_groups(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, mut load) = start_active_active(sandbox, 100)?;
+    check_bulk_transfer(&pair)?;
+    ensure!(pair.session_metric(Side::A, "fabric-packets-crossed")? > 0.0);
     for lost in [Side::B, Side::A] {
-        pair.copied(load.sessions())?;
+        pair.wait_for_replication(load.sessions())?;
         pair.fail(lost)?;
-        placed(&pair, lost.other(), [lost.other(); 2])?;
-        load.everything_goes_on()?;
+        wait_for_placement(&pair, lost.other(), [lost.other(); 2])?;
+        load.wait_until_flowing()?;
         load.open(&pair, CONNECTIONS)?;
 
         pair.network.plug_in(lost)?;
         pair.start(Member::Node(lost))?;
-        protected(&pair, APART)?;
-        load.everything_goes_on()?;
+        wait_until_protected(&pair, PREFERRED_NODES)?;
+        load.wait_until_flowing()?;
     }
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, load) = apart(sandbox, 100)?;
+fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, load) = start_active_active(sandbox, 100)?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
     let mut upload = |kilobytes| {
         (0..kilobytes / 16).try_for_each(|_| {
@@ -113,18 +116,18 @@ fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> 
         })
     };
     upload(4_000)?;
-    let taken = pair.of_sessions(Side::A, "fabric-sessions-taken")?;
+    let taken = pair.session_metric(Side::A, "fabric-sessions-taken")?;
     ensure!(taken < 1.0, "nothing says that the WAN takes its packets");
     let track =
         format!("config authority router pair redundancy-group wan track {SERVER} weight 100\n");
-    pair.commit(Side::A, &(pair.runs(Side::A)? + &track))?
-        .did("is committed")?;
+    pair.commit(Side::A, &(pair.running_config(Side::A)? + &track))?
+        .expect_success("is committed")?;
     wait::until_true("the session to move", || {
         upload(4_000)?;
-        Ok(pair.of_sessions(Side::A, "fabric-sessions-taken")? > 0.0)
+        Ok(pair.session_metric(Side::A, "fabric-sessions-taken")? > 0.0)
     })?;
-    load.stop_unharmed()?;
-    let crossed = |side| pair.of_sessions(side, "fabric-packets-crossed");
+    load.stop_and_verify()?;
+    let crossed = |side| pair.session_metric(side, "fabric-packets-crossed");
     let before = [crossed(Side::A)?, crossed(Side::B)?];
     upload(8_000)?;
     let [there, back] = [crossed(Side::A)? - before[0], crossed(Side::B)? - before[1]];
@@ -132,94 +135,101 @@ fn an_upload_moves_to_its_node_and_outlives_it(sandbox: &Sandbox) -> Result<()> 
         there < 100.0 && back > 100.0,
         "{there} cross, and {back} back"
     );
-    // Its link leads nowhere any more: it uses the other node's.
+    // Node a's WAN link drops frames silently, so it must use its peer's link.
     let port = pair.network.node(Side::A).wan.clone();
     pair.network.cut(Side::A, &port, Cut::Silent)?;
     upload(160)?;
     pair.network.restore(Side::A, &port)?;
-    protected(&pair, APART)?;
+    wait_until_protected(&pair, PREFERRED_NODES)?;
     pair.fail(Side::A)?;
-    placed(&pair, Side::B, [Side::B; 2])?;
-    bulk(&mut client, &mut server)
+    wait_for_placement(&pair, Side::B, [Side::B; 2])?;
+    transfer_bulk(&mut client, &mut server)
 }
 
-fn groups_move_one_by_one_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = apart(sandbox, 100)?;
-    let target = SocketAddr::from((SERVER, ECHO));
+fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, 100)?;
+    let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
-    pair.copied(load.sessions() + 1)?;
-    let order = |side, words: &[&str]| pair.tell(side, &[&["request", "ha"], words].concat());
+    pair.wait_for_replication(load.sessions() + 1)?;
+    let request = |side, words: &[&str]| pair.run_cli(side, &[&["request", "ha"], words].concat());
 
-    order(Side::A, &["switchover", "--group", "wan"])?.is(1, &["run the command on node b"])?;
-    order(Side::A, &["switchover", "--group", "dmz"])?.is(1, &["it has lan, wan"])?;
-    order(Side::A, &["switchover"])?.did("Node b is active for lan:")?;
-    protected(&pair, [Side::B; 2])?;
-    order(Side::B, &["drill"])?.is(1, &["name one of them with --group"])?;
-    order(Side::B, &["switchover", "--group", "wan"])?.did("Node a is active for wan:")?;
-    protected(&pair, [Side::B, Side::A])?;
-    order(Side::A, &["maintenance"])?.did("Node b took over after")?;
-    placed(&pair, Side::B, [Side::B; 2])?;
+    request(Side::A, &["switchover", "--group", "wan"])?
+        .expect_exit(1, &["run the command on node b"])?;
+    request(Side::A, &["switchover", "--group", "dmz"])?.expect_exit(1, &["it has lan, wan"])?;
+    request(Side::A, &["switchover"])?.expect_success("Node b is active for lan:")?;
+    wait_until_protected(&pair, [Side::B; 2])?;
+    request(Side::B, &["drill"])?.expect_exit(1, &["name one of them with --group"])?;
+    request(Side::B, &["switchover", "--group", "wan"])?
+        .expect_success("Node a is active for wan:")?;
+    wait_until_protected(&pair, [Side::B, Side::A])?;
+    request(Side::A, &["maintenance"])?.expect_success("Node b took over after")?;
+    wait_for_placement(&pair, Side::B, [Side::B; 2])?;
 
-    load.everything_goes_on()?;
-    let report = probe.stop().whole();
-    ensure!(report.sent > 0 && report.lost <= STRAYS, "{report:?}");
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    let report = probe.stop().overall();
+    ensure!(
+        report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
+        "{report:?}"
+    );
+    load.stop_and_verify()
 }
 
-fn groups_come_together_when_the_fabric_is_lost(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+fn all_groups_move_to_one_node_when_the_fabric_is_lost(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     pair.network.cut_ha(Side::B)?;
-    placed(&pair, Side::A, [Side::A; 2])?;
-    load.everything_goes_on()?;
+    wait_for_placement(&pair, Side::A, [Side::A; 2])?;
+    load.wait_until_flowing()?;
     wait::throughout(Duration::from_secs(3), || {
         ensure!(!pair.ha(Side::B)?.is_active(), "node b has a group again");
         Ok(())
     })?;
 
     pair.network.restore_ha(Side::B)?;
-    protected(&pair, APART)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    wait_until_protected(&pair, PREFERRED_NODES)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn answers_leave_by_the_other_node_when_the_owner_has_no_link(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = apart(sandbox, 100)?;
+fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, 100)?;
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, Cut::Carrier)?;
-    pair.verdict(Side::B, "unprotected")?;
-    load.everything_goes_on()?;
-    // Nobody knows the client's IPv6 address yet.
-    bulk_passes(&pair)?;
-    placed(&pair, Side::B, APART)?;
+    pair.wait_for_verdict(Side::B, "unprotected")?;
+    load.wait_until_flowing()?;
+    // Neither node has resolved the client's IPv6 address yet.
+    check_bulk_transfer(&pair)?;
+    wait_for_placement(&pair, Side::B, PREFERRED_NODES)?;
 
     pair.network.restore(Side::B, &port)?;
-    protected(&pair, APART)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    wait_until_protected(&pair, PREFERRED_NODES)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn answers_avoid_a_link_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = apart(sandbox, 100)?;
+fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, 100)?;
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, Cut::Silent)?;
-    load.everything_goes_on()?;
-    placed(&pair, Side::B, APART)?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    wait_for_placement(&pair, Side::B, PREFERRED_NODES)?;
+    load.stop_and_verify()
 }
 
-fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) -> Result<()> {
+    let (pair, _load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     let port = pair.network.node(Side::A).wan.clone();
     pair.network.cut(Side::A, &port, Cut::Silent)?;
-    let says = |view, words| {
+    let wait_for_text = |view, words| {
         wait::until_true(words, || {
             Ok(pair.show(Side::B, view)?.to_string().contains(words))
         })
     };
-    says("ha", "interface wan (wan0) has a carrier")?;
-    says("ha explain", "forwarding stops until it recovers")?;
+    wait_for_text("ha", "interface wan (wan0) has a carrier")?;
+    wait_for_text("ha explain", "forwarding stops until it recovers")?;
     pair.network.cut_ha(Side::B)?;
-    says("redundancy-groups", "cannot take over this group")?;
+    wait_for_text("redundancy-groups", "cannot take over this group")?;
     let history = pair.show(Side::B, "redundancy-groups")?.to_string();
     ensure!(
         !history.contains("the peer has the first group"),
@@ -228,12 +238,14 @@ fn a_group_is_not_given_to_a_node_that_is_cut_off_from_it(sandbox: &Sandbox) -> 
     Ok(())
 }
 
-fn a_node_without_a_link_to_the_first_group_follows_it_too(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = apart(sandbox, integration::ALONE_ON_THE_LAN_MS)?;
+fn on_fabric_loss_a_node_without_the_first_groups_link_releases_its_group(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, Cut::Carrier)?;
     pair.network.cut_ha(Side::B)?;
-    placed(&pair, Side::A, [Side::A; 2])?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    wait_for_placement(&pair, Side::A, [Side::A; 2])?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }

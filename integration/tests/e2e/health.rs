@@ -4,13 +4,13 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{list, word};
-use integration::{Files, Pair, wait};
+use integration::reply::{list, string_field};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 use serde_json::Value;
 
 use crate::TANDEM;
@@ -25,18 +25,18 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_returning_node_does_not_depose_the_active_one),
 ];
 
-fn files(arbiter: Arbiter) -> Files<'static> {
-    Files {
-        arbiter,
+fn files(quorum_mode: QuorumMode) -> PairOptions<'static> {
+    PairOptions {
+        quorum_mode,
         advertisement_ms: 250,
-        ..Files::default()
+        ..PairOptions::default()
     }
 }
 
-fn under_load(sandbox: &Sandbox, files: Files<'_>) -> Result<(Pair, Side, Load)> {
+fn under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let load = Load::start(&pair, 5)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     Ok((pair, active, load))
 }
 
@@ -52,21 +52,21 @@ fn reports(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
 }
 
 fn a_dead_port_moves_the_role_without_an_ha_link(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, files(Arbiter::Freeze))?;
+    let (mut pair, first, load) = under_load(sandbox, files(QuorumMode::Freeze))?;
     pair.network.cut_ha(first.other())?;
     pair.network
         .cut(first, &pair.network.node(first).wan, Cut::Silent)?;
-    pair.active(first.other())?;
+    pair.wait_until_active(first.other())?;
     reports(&pair, first, first, "interface wan (wan0) has a carrier")?;
-    pair.tell(first, &["show", "interfaces"])?
-        .did(", isolated")?;
-    load.everything_goes_on()?;
-    pair.nobody_moves(first.other(), Duration::from_secs(5))?;
-    load.stop_unharmed()
+    pair.run_cli(first, &["show", "interfaces"])?
+        .expect_success(", isolated")?;
+    load.wait_until_flowing()?;
+    pair.expect_no_failover(first.other(), Duration::from_secs(5))?;
+    load.stop_and_verify()
 }
 
 fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, load) = under_load(sandbox, files(Arbiter::Freeze))?;
+    let (mut pair, active, load) = under_load(sandbox, files(QuorumMode::Freeze))?;
     // The tracked gateway must not count as dead while the active node uses its peer's link.
     pair.configure(
         active,
@@ -86,14 +86,14 @@ fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -
             &format!("interface {name} ({name}0) has a carrier"),
         )?;
     }
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     for (side, port, _) in dead {
         network.restore(side, port)?;
     }
-    pair.ready()?;
-    pair.verdict(active, "protected")?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_ready()?;
+    pair.wait_for_verdict(active, "protected")?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn an_unchecked_device_moves_no_role(sandbox: &Sandbox) -> Result<()> {
@@ -107,22 +107,22 @@ fn an_unchecked_device_moves_no_role(sandbox: &Sandbox) -> Result<()> {
     };
     let (mut pair, active, _load) = under_load(
         sandbox,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..files(Arbiter::Freeze)
+            ..files(QuorumMode::Freeze)
         },
     )?;
     pair.network
         .cut(active, &pair.network.node(active).wan, Cut::Silent)?;
-    pair.nobody_moves(active, Duration::from_secs(5))?;
+    pair.expect_no_failover(active, Duration::from_secs(5))?;
     pair.network
         .cut(active, &pair.network.node(active).lan, Cut::Silent)?;
-    pair.active(active.other()).map(drop)
+    pair.wait_until_active(active.other()).map(drop)
 }
 
 fn a_host_service_moves_the_role_unless_both_nodes_lack_it(sandbox: &Sandbox) -> Result<()> {
     const MISSING: &str = "no program listens for host-service ssh";
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(Arbiter::Freeze))?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(QuorumMode::Freeze))?;
     let second = first.other();
     let listen = |pair: &Pair, side| -> Result<TcpListener> {
         Ok(pair
@@ -135,61 +135,67 @@ fn a_host_service_moves_the_role_unless_both_nodes_lack_it(sandbox: &Sandbox) ->
         format!("router pair node {} device-interface lan network-interface lan host-service ssh access-policy lan permission allow", it.name())
     });
     pair.configure(first, &lines.each_ref().map(String::as_str))?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     reports(&pair, second, first, MISSING)?;
-    pair.alarmed(second, "host-service-down")?;
-    ensure!(word(&pair.show(first, "ha")?, "role") == "standby-not-ready");
+    pair.wait_for_alarm(second, "host-service-down")?;
+    ensure!(string_field(&pair.show(first, "ha")?, "role") == "standby-not-ready");
 
     drop(listener);
     reports(&pair, first, second, MISSING)?;
-    pair.nobody_moves(second, Duration::from_secs(7))?;
+    pair.expect_no_failover(second, Duration::from_secs(7))?;
 
     let _listeners = (listen(&pair, second)?, listen(&pair, first)?);
-    pair.verdict(second, "protected")?;
-    ensure!(pair.ready()? == second, "the role moved during the repair");
+    pair.wait_for_verdict(second, "protected")?;
+    ensure!(
+        pair.wait_until_ready()? == second,
+        "the role moved during the repair"
+    );
     Ok(())
 }
 
 fn a_failed_peer_is_the_only_root_cause(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, _load) = under_load(sandbox, files(Arbiter::Freeze))?;
+    let (mut pair, active, _load) = under_load(sandbox, files(QuorumMode::Freeze))?;
     pair.kill(Member::Node(active.other()))?;
-    pair.alarmed(active, "peer")?;
-    pair.alarmed(active, "quorum")?;
+    pair.wait_for_alarm(active, "peer")?;
+    pair.wait_for_alarm(active, "quorum")?;
     let alarms = pair.list(active, "alarms", "alarms")?;
     let alarm = |kind| {
         alarms
             .iter()
-            .find(|it| word(it, "kind") == kind)
+            .find(|it| string_field(it, "kind") == kind)
             .context(kind)
     };
     ensure!(
-        word(alarm("quorum")?, "caused_by") == word(alarm("peer")?, "id"),
+        string_field(alarm("quorum")?, "caused_by") == string_field(alarm("peer")?, "id"),
         "{alarms:?}"
     );
-    let reply = pair.verdict(active, "no-quorum")?;
+    let reply = pair.wait_for_verdict(active, "no-quorum")?;
     let roots = list(&reply, "checks")
         .iter()
         .filter(|it| it.get("caused_by").is_none_or(Value::is_null));
-    ensure!(roots.map(|it| word(it, "name")).eq(["peer"]), "{reply}");
-    pair.tell(active, &["show", "ha"])?
-        .did("    causes quorum: the control group has no leader")
+    ensure!(
+        roots.map(|it| string_field(it, "name")).eq(["peer"]),
+        "{reply}"
+    );
+    pair.run_cli(active, &["show", "ha"])?
+        .expect_success("    causes quorum: the control group has no leader")
 }
 
 fn a_returning_node_does_not_depose_the_active_one(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(Arbiter::Freeze))?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files(QuorumMode::Freeze))?;
     let second = first.other();
     pair.kill(Member::Node(first))?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     wait::until("a forced quorum", || {
-        pair.tell(second, &["request", "cluster", "unfreeze"])?
-            .did("Generation 2")
+        pair.run_cli(second, &["request", "cluster", "unfreeze"])?
+            .expect_success("Generation 2")
             .map(Some)
     })?;
     // The restarts record an epoch above the next one of the first node.
     for _ in 0..2 {
         pair.terminate(Member::Node(second))?;
         pair.start(Member::Node(second))?;
-        let epoch = pair.active(second)?.epoch;
+        let epoch = pair.wait_until_active(second)?.epoch;
         wait::until_true("the role record", || {
             Ok(pair
                 .show(second, "ha history")?
@@ -199,9 +205,9 @@ fn a_returning_node_does_not_depose_the_active_one(sandbox: &Sandbox) -> Result<
     }
     pair.kill(Member::Node(second))?;
     pair.start(Member::Node(first))?;
-    pair.active(first)?;
+    pair.wait_until_active(first)?;
     pair.start(Member::Node(second))?;
-    ensure!(pair.ready()? == first, "the role has moved");
+    ensure!(pair.wait_until_ready()? == first, "the role has moved");
     let routers = pair.list(first, "vrrp", "virtual_routers")?;
     ensure!(
         routers

@@ -1,12 +1,12 @@
-//! ICMP errors, from the server through the translation and from the gateway itself, as the client's
-//! kernel gets them: it acts on an error only when the quotation names one of its own sockets.
+//! ICMP errors from the server, through the NAT, and from the gateway itself. The client's kernel acts on an error only
+//! if the quoted packet matches one of its sockets.
 
 use std::net::IpAddr;
 
 use anyhow::{Result, ensure};
 use integration::icmp::{Family, IcmpSocket};
-use integration::sockets::{bulk, bytes, receive, tcp_pair, there_and_back, udp, udp_to};
-use integration::{Files, Pair};
+use integration::sockets::{bytes, receive, tcp_pair, transfer_bulk, udp, udp_round_trip, udp_to};
+use integration::{Pair, PairOptions};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -17,43 +17,43 @@ use lab::topology::pair_witness::{
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_closed_port_is_reported_with_the_clients_own_addresses),
+    case!(port_unreachable_quotes_the_clients_untranslated_addresses),
     case!(the_gateway_is_the_first_hop_of_a_traceroute),
-    case!(a_small_wan_mtu_is_told_and_obeyed),
-    case!(the_gateway_fragments_what_may_be_fragmented),
+    case!(path_mtu_discovery_works_with_a_small_wan_mtu),
+    case!(gateway_fragments_oversized_packets_without_df),
 ];
 
-fn a_closed_port_is_reported_with_the_clients_own_addresses(sandbox: &Sandbox) -> Result<()> {
+fn port_unreachable_quotes_the_clients_untranslated_addresses(sandbox: &Sandbox) -> Result<()> {
     /// Port unreachable (RFC 792, RFC 4443 §3.1).
     const UNREACHABLE: [(Family, IpAddr, (u8, u8)); 2] = [
         (Family::V4, IpAddr::V4(SERVER), (3, 3)),
         (Family::V6, IpAddr::V6(SERVER_V6), (1, 4)),
     ];
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     for (family, address, unreachable) in UNREACHABLE {
-        let ears = IcmpSocket::open(&pair.network.client, family)?;
+        let icmp = IcmpSocket::open(&pair.network.client, family)?;
         let closed = udp(&pair.network.server, address)?.local_addr()?;
         let client = udp_to(&pair.network.client, closed)?;
         let own = client.local_addr()?;
         client.send(b"is anybody there?")?;
 
-        let message = ears.hear("port unreachable", |message| {
+        let message = icmp.wait_for("port unreachable", |message| {
             (message.kind, message.code) == unreachable
         })?;
         ensure!(message.from == address, "told by {}", message.from);
         ensure!(message.quoted() == Some((own, closed)), "{message:?}");
-        // The client's kernel found the socket that the quotation speaks of.
-        let told = client.recv(&mut [0; 16]).err().map(|error| error.kind());
+        // The client's kernel matched the quoted packet to the socket.
+        let socket_error = client.recv(&mut [0; 16]).err().map(|error| error.kind());
         ensure!(
-            told == Some(std::io::ErrorKind::ConnectionRefused),
-            "{told:?}"
+            socket_error == Some(std::io::ErrorKind::ConnectionRefused),
+            "{socket_error:?}"
         );
     }
     Ok(())
 }
 
 fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()> {
-    /// Time exceeded in transit (RFC 792, RFC 4443 §3.3) comes from this gateway.
+    /// The gateway's address and the type and code of "time exceeded in transit" (RFC 792, RFC 4443 §3.3), per family.
     const EXCEEDED: [(Family, IpAddr, IpAddr, (u8, u8)); 2] = [
         (
             Family::V4,
@@ -68,9 +68,9 @@ fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()>
             (3, 0),
         ),
     ];
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     for (family, address, gateway, exceeded) in EXCEEDED {
-        let ears = IcmpSocket::open(&pair.network.client, family)?;
+        let icmp = IcmpSocket::open(&pair.network.client, family)?;
         let server = udp(&pair.network.server, address)?;
         let target = server.local_addr()?;
         let client = udp_to(&pair.network.client, target)?;
@@ -85,7 +85,7 @@ fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()>
 
         hops(1)?;
         client.send(b"one hop")?;
-        let message = ears.hear("time exceeded", |message| {
+        let message = icmp.wait_for("time exceeded", |message| {
             (message.kind, message.code) == exceeded
         })?;
         ensure!(message.from == gateway, "told by {}", message.from);
@@ -101,58 +101,58 @@ fn the_gateway_is_the_first_hop_of_a_traceroute(sandbox: &Sandbox) -> Result<()>
     Ok(())
 }
 
-/// The WAN's MTU in the two cases about it; the kernels' links carry 1 500 bytes.
+/// The WAN's MTU in the MTU tests. The links themselves carry 1,500 bytes.
 const SMALL_MTU: u32 = 1_400;
 
-/// A pair with that MTU.
+/// Starts a pair whose WAN interface has the small MTU.
 fn with_small_wan(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let mtu = format!("source-nat  true\n mtu  {SMALL_MTU}\n");
     let edit = |_: &str, text: &str| text.replace("source-nat  true\n", &mtu);
     Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )
 }
 
-fn a_small_wan_mtu_is_told_and_obeyed(sandbox: &Sandbox) -> Result<()> {
+fn path_mtu_discovery_works_with_a_small_wan_mtu(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = with_small_wan(sandbox)?;
     // RFC 1191 §4 and RFC 4443 §3.2, each with the datagram that fills 1 500 bytes.
     let v4 = (Family::V4, SERVER.into(), LAN_GATEWAY.into());
     let v6 = (Family::V6, SERVER_V6.into(), LAN_GATEWAY_V6.into());
-    too_big_is_told_and_obeyed(&pair, v4, (3, 4), 1_472)?;
-    too_big_is_told_and_obeyed(&pair, v6, (2, 0), 1_452)?;
+    check_packet_too_big(&pair, v4, (3, 4), 1_472)?;
+    check_packet_too_big(&pair, v6, (2, 0), 1_452)?;
     ensure!(pair.dropped(active, "too-big")? >= 2);
     Ok(())
 }
 
-fn too_big_is_told_and_obeyed(
+fn check_packet_too_big(
     pair: &Pair,
     (family, address, gateway): (Family, IpAddr, IpAddr),
     too_big: (u8, u8),
     length: usize,
 ) -> Result<()> {
-    let ears = IcmpSocket::open(&pair.network.client, family)?;
+    let icmp = IcmpSocket::open(&pair.network.client, family)?;
     let server = udp(&pair.network.server, address)?;
     let client = udp_to(&pair.network.client, server.local_addr()?)?;
-    // Linux forbids fragments by default, to learn the path's MTU.
+    // Linux forbids fragmentation by default, for path MTU discovery.
     client.send(&bytes(1, length))?;
-    let message = ears.hear("packet too big", |message| {
+    let message = icmp.wait_for("packet too big", |message| {
         (message.kind, message.code) == too_big
     })?;
     ensure!(message.from == gateway, "told by {}", message.from);
-    let mtu = message.word & 0xffff;
+    let mtu = message.rest_of_header & 0xffff;
     ensure!(mtu == SMALL_MTU, "the MTU told is {mtu}");
     let quoted = Some((client.local_addr()?, server.local_addr()?));
     ensure!(message.quoted() == quoted, "{message:?}");
-    // The client's kernel believed it: it tells the socket, and sends fragments from now on.
-    let told = client.take_error()?.and_then(|error| error.raw_os_error());
+    // The client's kernel accepted the error: it reports it on the socket and fragments later datagrams.
+    let socket_error = client.take_error()?.and_then(|error| error.raw_os_error());
     ensure!(
-        told == Some(nix::libc::EMSGSIZE),
-        "the socket says {told:?}"
+        socket_error == Some(nix::libc::EMSGSIZE),
+        "the socket says {socket_error:?}"
     );
     let sent = bytes(2, length);
     client.send(&sent)?;
@@ -160,18 +160,20 @@ fn too_big_is_told_and_obeyed(
     ensure!(arrived == sent, "{} of {length} bytes", arrived.len());
 
     let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
-    bulk(&mut client, &mut server)
+    transfer_bulk(&mut client, &mut server)
 }
 
-fn the_gateway_fragments_what_may_be_fragmented(sandbox: &Sandbox) -> Result<()> {
+fn gateway_fragments_oversized_packets_without_df(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = with_small_wan(sandbox)?;
-    // This client sends as if nobody had ever looked for a path's MTU.
-    pair.network.client.set("ipv4.ip_no_pmtu_disc", "1")?;
+    // Disable path MTU discovery, so that the client does not set DF.
+    pair.network
+        .client
+        .set_sysctl("ipv4.ip_no_pmtu_disc", "1")?;
     let server = udp(&pair.network.server, SERVER.into())?;
     let client = udp(&pair.network.client, CLIENT.into())?;
-    // The longest that fits, one byte more, and a full link.
+    // The longest payload that fits, one byte more, and one that fills the link.
     for length in [1_372, 1_373, 1_472] {
-        there_and_back(&client, &server, length, WAN_ADDRESS.into())?;
+        udp_round_trip(&client, &server, length, WAN_ADDRESS.into())?;
     }
     let counted = pair.dropped(active, "too-big")?;
     ensure!(counted == 0, "{counted} are dropped");

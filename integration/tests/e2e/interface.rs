@@ -135,8 +135,8 @@ fn names(root: &Path, items: &mut Items) -> Result<()> {
         .filter(|it| !it.starts_with('#'))
         .filter_map(|it| it.split_whitespace().next());
     items.extend(exported.map(|name| format!("otlp {name}")));
-    for folder in ["forwarding", "node", "ops/src", "raft/src", "vrrp"] {
-        for bytes in contents(&root.join(folder))?.values() {
+    for directory in ["forwarding", "node", "ops/src", "raft/src", "vrrp"] {
+        for bytes in contents(&root.join(directory))?.values() {
             let text = String::from_utf8_lossy(bytes);
             let events = text
                 .split("event = \"")

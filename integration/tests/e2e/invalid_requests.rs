@@ -26,7 +26,7 @@ mod generate;
 #[expect(
     dead_code,
     clippy::unwrap_used,
-    reason = "the fuzz targets' own, which may fail where they stand"
+    reason = "shared with the fuzz targets, where a panic is a finding"
 )]
 mod input;
 mod raw;
@@ -34,60 +34,63 @@ mod raw;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] =
-    &[case!(orders_that_make_no_sense_are_refused_and_change_nothing).slow()];
+    &[case!(invalid_api_requests_are_refused_and_change_nothing).slow()];
 
-/// The longest that a node may be in maintenance, and that a token may be good for.
+/// One week: the maximum maintenance time and the maximum token lifetime.
 const WEEK_MS: u64 = 7 * 86_400_000;
-/// What came of an order that says to do what is done already.
-const OBEYED: &str = "obeyed";
-/// Calls to each node.
-const CALLS: usize = 3_000;
-/// Bytes of which a call is made.
-const NOISE: usize = 400;
-/// Calls between two looks at the cluster.
-const BETWEEN: usize = 500;
-/// Of a message; what is larger is not read.
-const LARGEST: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
-/// Of a refusal, which ends on a terminal or in a log.
-const LONGEST_REFUSAL: usize = 5_000;
+/// The result label of a mutating request that succeeded because it changed nothing.
+const ACCEPTED: &str = "obeyed";
+/// The number of calls sent to each node.
+const CALLS_PER_NODE: usize = 3_000;
+/// Random bytes from which each call is generated.
+const RANDOM_BYTES_PER_CALL: usize = 400;
+/// Calls between two checks of the cluster state.
+const CALLS_PER_CHECK: usize = 500;
+/// The largest request message that a node reads.
+const MAX_MESSAGE_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
+/// Maximum length of an error message, which is shown on a terminal or logged.
+const MAX_ERROR_BYTES: usize = 5_000;
 
-fn orders_that_make_no_sense_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::founded(sandbox, TANDEM)?;
-    pair.second_joins()?;
+fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    pair.join_second_node()?;
     let methods = methods()?;
-    let (before, written) = (Seen::look(&pair)?, written(&pair)?);
-    let mut obeyed = 0;
+    let (before, written) = (ClusterSnapshot::capture(&pair)?, last_log_index(&pair)?);
+    let mut accepted = 0;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     for (seed, side) in [(1, Side::A), (2, Side::B)] {
-        let noise = sockets::bytes(seed, CALLS * NOISE);
+        let noise = sockets::bytes(seed, CALLS_PER_NODE * RANDOM_BYTES_PER_CALL);
         let channel = runtime.block_on(raw::connect(&pair.socket(side)))?;
         let mut answers = BTreeMap::new();
-        for (call, noise) in (1..).zip(noise.chunks(NOISE)) {
-            let asked = ask(&channel, &methods, Input(noise));
+        for (call, noise) in (1..).zip(noise.chunks(RANDOM_BYTES_PER_CALL)) {
+            let asked = call_random_method(&channel, &methods, Input(noise));
             let answer = runtime.block_on(asked)?;
             *answers.entry(answer).or_insert(0) += 1;
-            if call % BETWEEN == 0 {
-                let after = Seen::look(&pair)?;
+            if call % CALLS_PER_CHECK == 0 {
+                let after = ClusterSnapshot::capture(&pair)?;
                 ensure!(after == before, "{after:?} was {before:?}");
             }
         }
         eprintln!("node {}: {answers:?}", side.name());
-        obeyed += answers.get(OBEYED).copied().unwrap_or(0);
+        accepted += answers.get(ACCEPTED).copied().unwrap_or(0);
     }
-    // What is refused is not written down either.
-    let written = self::written(&pair)? - written;
-    ensure!(written <= obeyed, "{written} entries for {obeyed} orders");
+    // Refused requests must not be written to the Raft log.
+    let written = self::last_log_index(&pair)? - written;
+    ensure!(
+        written <= accepted,
+        "{written} entries for {accepted} orders"
+    );
     for side in Side::BOTH {
-        let words = pair.last_words(Member::Node(side), usize::MAX);
-        ensure!(!words.contains("panicked"), "{words}");
+        let log = pair.log_tail(Member::Node(side), usize::MAX);
+        ensure!(!log.contains("panicked"), "{log}");
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.check_running()
 }
 
-/// Both services, as the product's own schema has them: what comes to it is tried as well.
+/// All methods of the operator services, from the protobuf descriptors, so that new ones are tested too.
 fn methods() -> Result<Vec<MethodDescriptor>> {
     let pool = DescriptorPool::decode(proto::DESCRIPTORS)?;
     let services = pool
@@ -100,8 +103,8 @@ fn methods() -> Result<Vec<MethodDescriptor>> {
     Ok(methods)
 }
 
-/// One call; the word for its answer.
-async fn ask(
+/// Makes one generated call, checks its error, and returns a label for the result.
+async fn call_random_method(
     channel: &Channel,
     methods: &[MethodDescriptor],
     mut input: Input<'_>,
@@ -109,7 +112,7 @@ async fn ask(
     let which = usize::from(input.byte()) % methods.len();
     let method = methods.get(which).context("there are methods")?;
     let message = generate::message(&method.input(), &mut input)?;
-    if is_to_be_obeyed(method.name(), &message) {
+    if would_take_effect(method.name(), &message) {
         return Ok("not sent".to_owned());
     }
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
@@ -120,12 +123,12 @@ async fn ask(
     let answer = raw::call(channel, &path, Bytes::from(message.clone())).await;
     let Err(refusal) = answer.with_context(sent)? else {
         let is_question = method.name().starts_with("Show");
-        return Ok(if is_question { "answered" } else { OBEYED }.to_owned());
+        return Ok(if is_question { "answered" } else { ACCEPTED }.to_owned());
     };
-    let told = refusal.message();
-    // What is no message at all is the library's to refuse.
-    let is_message = method_reads(method, &message);
-    let codes: &[Code] = if message.len() > LARGEST {
+    let error_text = refusal.message();
+    // Undecodable messages are rejected by the gRPC library.
+    let is_message = is_decodable(method, &message);
+    let codes: &[Code] = if message.len() > MAX_MESSAGE_BYTES {
         &[Code::OutOfRange]
     } else if is_message {
         &[
@@ -139,24 +142,24 @@ async fn ask(
     };
     ensure!(codes.contains(&refusal.code()), "{refusal:?}: {}", sent());
     ensure!(
-        (1..LONGEST_REFUSAL).contains(&told.len()),
-        "{told:?}: {}",
+        (1..MAX_ERROR_BYTES).contains(&error_text.len()),
+        "{error_text:?}: {}",
         sent()
     );
     ensure!(
-        !told.contains(|letter| letter != '\n' && ops::is_unseen(letter)),
-        "{told:?}: {}",
+        !error_text.contains(|letter| letter != '\n' && ops::is_nonprinting(letter)),
+        "{error_text:?}: {}",
         sent()
     );
     Ok(format!("{:?}", refusal.code()))
 }
 
-fn method_reads(method: &MethodDescriptor, message: &[u8]) -> bool {
+fn is_decodable(method: &MethodDescriptor, message: &[u8]) -> bool {
     prost_reflect::DynamicMessage::decode(method.input(), message).is_ok()
 }
 
-/// Orders that make sense by chance, which a node would rightly follow.
-fn is_to_be_obeyed(method: &str, message: &[u8]) -> bool {
+/// Whether a generated request happens to be valid and would take effect. Such requests are not sent.
+fn would_take_effect(method: &str, message: &[u8]) -> bool {
     match method {
         "Rotate" | "FinalizeUpgrade" => <()>::decode(message).is_ok(),
         // Mutation can produce any address.
@@ -168,15 +171,15 @@ fn is_to_be_obeyed(method: &str, message: &[u8]) -> bool {
         "Traceroute" => proto::ops::TracerouteRequest::decode(message)
             .is_ok_and(|it| is_address(&it.destination)),
         "Drill" => DrillRequest::decode(message).is_ok(),
-        "Switchover" => SwitchoverRequest::decode(message).is_ok_and(|order| !order.dry_run),
+        "Switchover" => SwitchoverRequest::decode(message).is_ok_and(|request| !request.dry_run),
         "Maintain" => MaintenanceRequest::decode(message)
-            .is_ok_and(|order| !order.end && (1..=WEEK_MS).contains(&order.time_ms)),
-        "Invite" => InviteRequest::decode(message).is_ok_and(|order| {
-            ["node", "witness"].contains(&&*order.kind)
-                && (1..=WEEK_MS / 1_000).contains(&order.life_s)
+            .is_ok_and(|request| !request.end && (1..=WEEK_MS).contains(&request.time_ms)),
+        "Invite" => InviteRequest::decode(message).is_ok_and(|request| {
+            ["node", "witness"].contains(&&*request.kind)
+                && (1..=WEEK_MS / 1_000).contains(&request.life_s)
         }),
-        "Remove" => RemoveRequest::decode(message).is_ok_and(|order| is_member(&order.name)),
-        "Replace" => ReplaceRequest::decode(message).is_ok_and(|order| is_member(&order.name)),
+        "Remove" => RemoveRequest::decode(message).is_ok_and(|request| is_member(&request.name)),
+        "Replace" => ReplaceRequest::decode(message).is_ok_and(|request| is_member(&request.name)),
         _ => false,
     }
 }
@@ -190,31 +193,31 @@ fn is_member(name: &str) -> bool {
 }
 
 /// Index of the control group's last entry.
-fn written(pair: &Pair) -> Result<u64> {
+fn last_log_index(pair: &Pair) -> Result<u64> {
     let cluster = pair.show(Side::A, "cluster")?;
     let last = cluster.pointer("/groups/0/last_log_index");
     last.and_then(Value::as_u64).context("a log")
 }
 
-/// What orders could change.
+/// The cluster state that a request could change.
 #[derive(Debug, Eq, PartialEq)]
-struct Seen {
+struct ClusterSnapshot {
     roles: [(String, String); 2],
-    agreement: ClusterStatus,
+    cluster_status: ClusterStatus,
     configuration: String,
     members: Vec<String>,
     tokens: Value,
 }
 
-impl Seen {
-    fn look(pair: &Pair) -> Result<Self> {
+impl ClusterSnapshot {
+    fn capture(pair: &Pair) -> Result<Self> {
         let [a, b] = Side::BOTH.map(|side| pair.ha(side).map(|seen| (seen.role, seen.epoch)));
-        let status = pair.tell(Side::A, &["cluster", "status", "--json"])?;
+        let status = pair.run_cli(Side::A, &["cluster", "status", "--json"])?;
         let status: Value = serde_json::from_str(&status.text)?;
         Ok(Self {
             roles: [a?, b?],
-            agreement: pair.settled()?,
-            configuration: pair.both_run_the_same()?,
+            cluster_status: pair.wait_until_settled()?,
+            configuration: pair.wait_for_same_config()?,
             members: pair.members(Side::A)?,
             tokens: status.get("tokens").cloned().unwrap_or_default(),
         })

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
@@ -23,34 +23,34 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_loss_of_either_link_is_shown_and_not_felt),
-    case!(a_link_comes_back_on_a_device_that_was_made_again).slow(),
-    case!(three_of_four_links_fail_one_after_the_other_and_are_not_missed)
+    case!(loss_of_either_ha_link_is_reported_and_does_not_affect_traffic),
+    case!(ha_link_recovers_after_its_device_is_recreated).slow(),
+    case!(losing_three_of_four_ha_links_affects_neither_commits_nor_traffic)
         .slow()
         .exclusive(),
-    case!(operators_at_both_nodes_do_not_feel_the_loss_of_a_link)
+    case!(commits_on_both_nodes_are_not_delayed_by_ha_link_loss)
         .slow()
         .exclusive(),
-    case!(operators_do_not_feel_it_however_slow_advertisements_are)
+    case!(commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements)
         .slow()
         .exclusive(),
 ];
 
-/// An operator's patience with one commit, on a machine that is busy with other tests. How long it takes on a quiet one says
-/// `tandem lab bench links`.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest acceptable commit on a machine that is busy with other tests. `tandem lab bench links` measures it on an
+/// idle one.
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
-fn the_loss_of_either_link_is_shown_and_not_felt(sandbox: &Sandbox) -> Result<()> {
-    let files = Files {
+fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
+    let files = PairOptions {
         edit: &listening_on_both_links,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let mut load = Load::start(&pair, 20)?;
     let epoch = pair.ha(active)?.epoch;
     let standby = active.other();
-    links_are(&pair, ["up", "up"])?;
-    says(&pair, active, "protected")?;
+    wait_for_link_states(&pair, ["up", "up"])?;
+    wait_for_verdict(&pair, active, "protected")?;
     let cost = pair.show(active, "stats ha what-if part ha-link name ha0")?;
     let figures = [0, 1, 2].map(|row| cost.pointer(&format!("/stats/{row}/value"))?.as_f64());
     ensure!(
@@ -61,56 +61,59 @@ fn the_loss_of_either_link_is_shown_and_not_felt(sandbox: &Sandbox) -> Result<()
     let gap = cost.pointer("/stats/0/value").and_then(Value::as_f64);
     ensure!(gap > Some(100.0), "a takeover needs its timers: {cost}");
 
-    // The network that the witness is on, for the standby alone: agreement goes over the other link.
+    // Cut the standby from the switched HA network: Raft must use the other link.
     let node = pair.network.node(standby);
     pair.network.cut(standby, &node.ha, Cut::Silent)?;
-    links_are(&pair, ["down", "up"])?;
-    says(&pair, active, "degraded")?;
+    wait_for_link_states(&pair, ["down", "up"])?;
+    wait_for_verdict(&pair, active, "degraded")?;
     let explained = pair.show(active, "ha explain")?;
     ensure!(
         explained.to_string().contains("\"name\":\"ha-links\""),
         "{explained}"
     );
     load.open(&pair, 10)?;
-    pair.copied(load.sessions())?;
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.wait_for_replication(load.sessions())?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     let node = pair.network.node(standby);
     pair.network.restore(standby, &node.ha)?;
-    links_are(&pair, ["up", "up"])?;
-    says(&pair, active, "protected")?;
+    wait_for_link_states(&pair, ["up", "up"])?;
+    wait_for_verdict(&pair, active, "protected")?;
 
-    // The direct wire.
+    // Cut the direct link.
     let host = &pair.network.node(standby).host;
     host.apply(&[Change::Down("ha1")])?;
-    links_are(&pair, ["up", "down"])?;
+    wait_for_link_states(&pair, ["up", "down"])?;
     load.open(&pair, 10)?;
-    pair.copied(load.sessions())?;
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.wait_for_replication(load.sessions())?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     pair.network
         .node(standby)
         .host
         .apply(&[Change::Up("ha1")])?;
-    links_are(&pair, ["up", "up"])?;
+    wait_for_link_states(&pair, ["up", "up"])?;
 
     ensure!(pair.ha(active)?.epoch == epoch, "the epoch has moved");
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn three_of_four_links_fail_one_after_the_other_and_are_not_missed(
+fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let files = Files {
+    let files = PairOptions {
         edit: &with_four_links,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
-    for link in MORE_LINKS {
+    for link in EXTRA_LINKS {
         let device = format!("ha{link}");
         Wire::between(a, b, &device)?;
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-            host.apply(&[Change::Address(&device, net(on_link(link, side), 30))])?;
+            host.apply(&[Change::Address(
+                &device,
+                net(extra_link_address(link, side), 30),
+            )])?;
         }
     }
     for member in [
@@ -120,21 +123,21 @@ fn three_of_four_links_fail_one_after_the_other_and_are_not_missed(
     ] {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
-    links_are(&pair, ["up"; 4])?;
+    let active = pair.wait_until_ready()?;
+    wait_for_link_states(&pair, ["up"; 4])?;
     let mut load = Load::start(&pair, 20)?;
-    let commits = Commits::start(&pair)?;
+    let commits = CommitLoad::start(&pair)?;
     let standby = active.other();
 
-    // The one that is left is not the one that anything began with.
+    // The last remaining link is one that no connection used at the start.
     let ha0 = &pair.network.node(standby).ha;
     pair.network.cut(standby, ha0, Cut::Silent)?;
     let mut states = ["down", "up", "up", "up"];
     for next in ["ha1", "ha2", ""] {
-        commits.go_on()?;
+        commits.wait_for_progress()?;
         load.open(&pair, 10)?;
-        pair.copied(load.sessions())?;
-        links_are(&pair, states)?;
+        pair.wait_for_replication(load.sessions())?;
+        wait_for_link_states(&pair, states)?;
         if let Some(state) = states
             .iter_mut()
             .find(|state| **state == "up")
@@ -145,37 +148,37 @@ fn three_of_four_links_fail_one_after_the_other_and_are_not_missed(
             host.apply(&[Change::Down(next)])?;
         }
     }
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     let (done, slowest) = commits.stop()?;
     ensure!(
-        slowest < WAIT_TIMEOUT,
+        slowest < MAX_COMMIT_TIME,
         "one of {done} commits took {slowest:?}"
     );
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// Direct wires beside those that the network has.
-const MORE_LINKS: [u8; 2] = [2, 3];
+/// The numbers of the extra direct HA links.
+const EXTRA_LINKS: [u8; 2] = [2, 3];
 
-/// A node's end of one of them.
-const fn on_link(link: u8, side: Side) -> Ipv4Addr {
+/// A node's address on the extra HA link `link`.
+const fn extra_link_address(link: u8, side: Side) -> Ipv4Addr {
     let [.., host] = side.ha1().octets();
     Ipv4Addr::new(198, 18, link, host)
 }
 
-/// Members listen on all four links, and heartbeats go over them.
+/// Edits `node.toml` so that Raft and heartbeats use all four HA links.
 fn with_four_links(name: &str, text: &str) -> String {
     let mut text = listening_on_both_links(name, text);
     for side in Side::BOTH {
         let listening = format!("\"{}:7400\"", side.ha1());
-        let more = MORE_LINKS.map(|link| format!(", \"{}:7400\"", on_link(link, side)));
+        let more = EXTRA_LINKS.map(|link| format!(", \"{}:7400\"", extra_link_address(link, side)));
         text = text.replacen(&listening, &(listening.clone() + &more.concat()), 1);
         if !text.contains(&format!("local = \"{}:", side.ha1())) {
             continue;
         }
-        let more = MORE_LINKS.map(|link| {
-            let [local, remote] = [side, side.other()].map(|side| on_link(link, side));
+        let more = EXTRA_LINKS.map(|link| {
+            let [local, remote] = [side, side.other()].map(|side| extra_link_address(link, side));
             format!(
                 "\n[[ha-link]]\nname = \"ha{link}\"\nlocal = \"{local}:7401\"\nremote = \"{remote}:7401\"\n\
                  device = \"ha{link}\"\n"
@@ -186,63 +189,65 @@ fn with_four_links(name: &str, text: &str) -> String {
     text
 }
 
-/// To the kernel that is another device than the one that the link's socket was bound to.
-fn a_link_comes_back_on_a_device_that_was_made_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    links_are(&pair, ["up", "up"])?;
+/// A recreated device has a new index, so the link's socket must be bound again.
+fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    wait_for_link_states(&pair, ["up", "up"])?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     b.apply(&[Change::Delete("ha1")])?;
-    links_are(&pair, ["up", "down"])?;
+    wait_for_link_states(&pair, ["up", "down"])?;
     Wire::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
         host.apply(&[Change::Address("ha1", net(side.ha1(), 30))])?;
     }
-    links_are(&pair, ["up", "up"])?;
-    ensure!(pair.ready()? == active);
+    wait_for_link_states(&pair, ["up", "up"])?;
+    ensure!(pair.wait_until_ready()? == active);
     Ok(())
 }
 
-fn operators_at_both_nodes_do_not_feel_the_loss_of_a_link(sandbox: &Sandbox) -> Result<()> {
-    committing_while_links_fail(sandbox, Files::default().advertisement_ms)
+fn commits_on_both_nodes_are_not_delayed_by_ha_link_loss(sandbox: &Sandbox) -> Result<()> {
+    committing_while_links_fail(sandbox, PairOptions::default().advertisement_ms)
 }
 
-/// A link is called down long after connections have left it.
-fn operators_do_not_feel_it_however_slow_advertisements_are(sandbox: &Sandbox) -> Result<()> {
+/// With slow advertisements, a link is declared down only long after connections must have left it.
+fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
+    sandbox: &Sandbox,
+) -> Result<()> {
     committing_while_links_fail(sandbox, 1000)
 }
 
 fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Result<()> {
-    let files = Files {
+    let files = PairOptions {
         edit: &listening_on_both_links,
         advertisement_ms,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let standby = active.other();
-    links_are(&pair, ["up", "up"])?;
-    let commits = Commits::start(&pair)?;
-    commits.go_on()?;
+    wait_for_link_states(&pair, ["up", "up"])?;
+    let commits = CommitLoad::start(&pair)?;
+    commits.wait_for_progress()?;
     for _ in 0..2 {
         let ha0 = &pair.network.node(standby).ha;
         pair.network.cut(standby, ha0, Cut::Silent)?;
-        commits.go_on()?;
+        commits.wait_for_progress()?;
         pair.network.restore(standby, ha0)?;
-        links_are(&pair, ["up", "up"])?;
+        wait_for_link_states(&pair, ["up", "up"])?;
 
         let wire = &pair.network.node(standby).host;
         wire.apply(&[Change::Down("ha1")])?;
-        commits.go_on()?;
+        commits.wait_for_progress()?;
         wire.apply(&[Change::Up("ha1")])?;
-        links_are(&pair, ["up", "up"])?;
+        wait_for_link_states(&pair, ["up", "up"])?;
     }
     let (done, slowest) = commits.stop()?;
     ensure!(
-        slowest < WAIT_TIMEOUT,
+        slowest < MAX_COMMIT_TIME,
         "one of {done} commits took {slowest:?}"
     );
-    // Else connections have waited for their own timers, which take ten times as long.
+    // Heartbeats must have moved the connections; their own timers take ten times as long.
     let logs = Side::BOTH
-        .map(|side| pair.last_words(Member::Node(side), 100_000))
+        .map(|side| pair.log_tail(Member::Node(side), 100_000))
         .concat();
     ensure!(
         logs.contains("dead-way"),
@@ -251,17 +256,17 @@ fn committing_while_links_fail(sandbox: &Sandbox, advertisement_ms: u16) -> Resu
     Ok(())
 }
 
-/// An operator at each node who commits one configuration after the other, and must be told what became of each.
-struct Commits {
-    ends: Arc<AtomicBool>,
+/// A thread per node that commits configurations continuously, and fails on an unknown or failed outcome.
+struct CommitLoad {
+    stop: Arc<AtomicBool>,
     done: [Arc<AtomicU64>; 2],
     operators: Vec<JoinHandle<Result<Duration>>>,
 }
 
-impl Commits {
+impl CommitLoad {
     fn start(pair: &Pair) -> Result<Self> {
         let mut commits = Self {
-            ends: Arc::default(),
+            stop: Arc::default(),
             done: Default::default(),
             operators: Vec::new(),
         };
@@ -270,23 +275,23 @@ impl Commits {
             let operator = Operator::new(TANDEM.as_ref(), &pair.socket(side));
             let text = operator.config()?.text;
             let file = pair.directory().join(format!("operator-{}", side.name()));
-            let (ends, done) = (Arc::clone(&commits.ends), Arc::clone(done));
+            let (stop, done) = (Arc::clone(&commits.stop), Arc::clone(done));
             commits.operators.push(std::thread::spawn(move || {
                 let (mut base, mut slowest) = (operator.config()?.revision, Duration::ZERO);
-                while !ends.load(Ordering::Relaxed) {
+                while !stop.load(Ordering::Relaxed) {
                     std::fs::write(&file, format!("{text}# {} after {base}\n", side.name()))?;
-                    let asked = clock.now();
-                    let told = operator.commit(&file, base)?;
-                    slowest = slowest.max(clock.now() - asked);
-                    base = match told {
+                    let started = clock.now();
+                    let outcome = operator.commit(&file, base)?;
+                    slowest = slowest.max(clock.now() - started);
+                    base = match outcome {
                         CommitOutcome::Committed { revision, .. } => {
                             done.fetch_add(1, Ordering::Relaxed);
                             revision
                         }
-                        // The other one was quicker.
+                        // The other node's commit came first.
                         CommitOutcome::Stale { revision, .. } => revision,
-                        CommitOutcome::Unknown | CommitOutcome::NotDone(_) => {
-                            bail!("node {}: {told:?}", side.name())
+                        CommitOutcome::Unknown | CommitOutcome::Failed(_) => {
+                            bail!("node {}: {outcome:?}", side.name())
                         }
                     };
                 }
@@ -296,8 +301,8 @@ impl Commits {
         Ok(commits)
     }
 
-    /// Waits until each operator has made some more commits.
-    fn go_on(&self) -> Result<()> {
+    /// Waits until each node has made ten more commits.
+    fn wait_for_progress(&self) -> Result<()> {
         let count = || {
             self.done
                 .each_ref()
@@ -314,9 +319,9 @@ impl Commits {
         })
     }
 
-    /// How many there were, and how long the slowest answer took.
+    /// Stops committing, and returns the number of commits and the longest latency.
     fn stop(self) -> Result<(u64, Duration)> {
-        self.ends.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         let mut slowest = Duration::ZERO;
         for operator in self.operators {
             let took = operator
@@ -329,7 +334,7 @@ impl Commits {
     }
 }
 
-/// Both nodes listen for each other on both links.
+/// Edits `node.toml` so that both nodes listen for Raft on both HA links.
 fn listening_on_both_links(name: &str, text: &str) -> String {
     if name != "node.toml" {
         return text.to_owned();
@@ -343,8 +348,8 @@ fn listening_on_both_links(name: &str, text: &str) -> String {
     text
 }
 
-/// Waits until both nodes show the links in these states, with figures.
-fn links_are<const N: usize>(pair: &Pair, expected: [&str; N]) -> Result<()> {
+/// Waits until both nodes show the HA links in the `expected` states, with plausible counters.
+fn wait_for_link_states<const N: usize>(pair: &Pair, expected: [&str; N]) -> Result<()> {
     wait::until_true(&format!("the links to be {expected:?}"), || {
         for side in Side::BOTH {
             let reply = pair.show(side, "ha links")?;
@@ -359,8 +364,8 @@ fn links_are<const N: usize>(pair: &Pair, expected: [&str; N]) -> Result<()> {
                     number("sent") > Some(0) && number("heard") > Some(0),
                     "{link}"
                 );
-                // Those that waited in the kernel for a link to come back may arrive behind newer ones: counted as
-                // lost before, and not taken then.
+                // Heartbeats queued in the kernel during an outage may arrive after newer ones. They were counted as
+                // lost, and are then discarded.
                 ensure!(number("undecoded") <= number("lost"), "{link}");
                 ensure!(number("rtt_us").is_some(), "{link}");
             }
@@ -369,7 +374,7 @@ fn links_are<const N: usize>(pair: &Pair, expected: [&str; N]) -> Result<()> {
     })
 }
 
-fn says(pair: &Pair, side: Side, expected: &str) -> Result<()> {
+fn wait_for_verdict(pair: &Pair, side: Side, expected: &str) -> Result<()> {
     wait::until_true(&format!("the verdict {expected}"), || {
         let reply = pair.show(side, "ha")?;
         let verdict = reply.get("verdict").and_then(Value::as_str);

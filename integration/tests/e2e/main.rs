@@ -2,6 +2,7 @@
 
 mod address_sets;
 mod addresses;
+mod automatic_quorum;
 mod backup;
 mod command_line;
 mod conditions;
@@ -15,7 +16,6 @@ mod fabric;
 mod failover;
 mod firewall_review;
 mod flows;
-mod follower;
 mod forwarding;
 mod freeze;
 mod garbage;
@@ -38,7 +38,6 @@ mod setup;
 mod split;
 mod startup;
 mod support;
-mod survivor;
 mod svr;
 mod switchover;
 mod timeline;
@@ -47,6 +46,7 @@ mod unconfirmed;
 mod unwritable_disk;
 mod upgrade;
 mod vrrp_changes;
+mod websocket_client;
 
 use std::process::ExitCode;
 
@@ -71,7 +71,7 @@ const SUITES: &[Suite] = &[
     ("timeline", timeline::CASES),
     ("firewall_review", firewall_review::CASES),
     ("flows", flows::CASES),
-    ("follower", follower::CASES),
+    ("follower", websocket_client::CASES),
     ("forwarding", forwarding::CASES),
     ("freeze", freeze::CASES),
     ("garbage", garbage::CASES),
@@ -93,7 +93,7 @@ const SUITES: &[Suite] = &[
     ("setup", setup::CASES),
     ("split", split::CASES),
     ("startup", startup::CASES),
-    ("survivor", survivor::CASES),
+    ("survivor", automatic_quorum::CASES),
     ("svr", svr::CASES),
     ("switchover", switchover::CASES),
     ("tracking", tracking::CASES),

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::partition::Shared::{Lan, Wan};
+use integration::partition::DataNetwork::{Lan, Wan};
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -16,162 +16,165 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on).slow(),
-    case!(a_removed_node_is_forgotten_and_another_takes_its_place_while_the_first_runs_on).slow(),
-    case!(a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks).slow(),
-    case!(the_active_node_is_on_record_whoever_wins).slow(),
+    case!(failed_node_can_be_removed_only_after_the_survivor_is_unfrozen).slow(),
+    case!(node_is_removed_and_replaced_without_restarting_its_peer).slow(),
+    case!(joined_node_with_a_missing_device_still_votes_and_reports_it).slow(),
+    case!(active_role_is_recorded_after_its_cluster_generation_is_superseded).slow(),
 ];
 
-/// A network device that no machine has.
-const NOWHERE: &str = "lan7";
-/// Exit status of what was not done.
-const REFUSED: i32 = 1;
-/// Exit status of what only `--force` does.
-const NEEDS_FORCE: i32 = 5;
-/// Exit status of a process whose machine was removed.
-const REMOVED: i32 = 8;
+/// The name of a network device that does not exist.
+const MISSING_DEVICE: &str = "lan7";
+/// Exit code of a refused command.
+const EXIT_REFUSED: i32 = 1;
+/// Exit code of a command that requires `--force`.
+const EXIT_NEEDS_FORCE: i32 = 5;
+/// Exit code of a node that was removed from the cluster.
+const EXIT_REMOVED: i32 = 8;
 
-fn a_lost_node_is_removed_only_after_somebody_has_said_who_goes_on(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let mut pair = founded_and_joined(sandbox)?;
+fn failed_node_can_be_removed_only_after_the_survivor_is_unfrozen(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = bootstrap_and_join(sandbox)?;
     let (left, lost) = (Side::A, Side::B);
     let remove = ["cluster", "remove", lost.name()];
 
     pair.kill(Member::Node(lost))?;
-    pair.active(left)?;
-    pair.agrees(left, "the freeze and its end", |seen| {
-        seen.state == "frozen" && seen.says("tandem request cluster unfreeze")
+    pair.wait_until_active(left)?;
+    pair.wait_for_cluster_status(left, "the freeze and its end", |seen| {
+        seen.state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
     })?;
-    let way_on = ["nothing was changed", "tandem request cluster unfreeze"];
-    pair.tell(left, &remove)?.is(REFUSED, &way_on)?;
-    pair.tell(left, &["cluster", "replace", lost.name()])?
-        .is(REFUSED, &way_on)?;
+    let expected_hint = ["nothing was changed", "tandem request cluster unfreeze"];
+    pair.run_cli(left, &remove)?
+        .expect_exit(EXIT_REFUSED, &expected_hint)?;
+    pair.run_cli(left, &["cluster", "replace", lost.name()])?
+        .expect_exit(EXIT_REFUSED, &expected_hint)?;
     ensure!(pair.members(left)? == ["a", "b"], "it is still there");
 
-    pair.tell(left, &["request", "cluster", "thaw"])?
-        .did("Generation 2")?;
-    pair.tell(left, &remove)?.did(lost.name())?;
+    pair.run_cli(left, &["request", "cluster", "thaw"])?
+        .expect_success("Generation 2")?;
+    pair.run_cli(left, &remove)?.expect_success(lost.name())?;
     ensure!(pair.members(left)? == ["a"], "it has gone");
-    forgotten(&pair, left)?;
-    pair.tell(left, &remove)?
-        .is(REFUSED, &["there is no member b"])?;
+    wait_until_peer_is_gone(&pair, left)?;
+    pair.run_cli(left, &remove)?
+        .expect_exit(EXIT_REFUSED, &["there is no member b"])?;
     let text = pair.with_tenant("alone")?;
     pair.commit(left, &text)?
-        .did("Configuration 2 is committed")?;
+        .expect_success("Configuration 2 is committed")?;
 
-    // The machine turns up again: it is told that it was removed, ends, and changes nothing.
+    // The removed node restarts: it learns of its removal and exits without affecting the cluster.
     pair.start(Member::Node(lost))?;
-    let end = pair.wait_for_end(Member::Node(lost))?;
-    let words = pair.last_words(Member::Node(lost), 5);
-    ensure!(end.code() == Some(REMOVED), "{end}: {words}");
-    ensure!(words.contains("tandem cluster join"), "{words}");
-    let seen = pair.agreement(left)?;
-    ensure!(seen.lineage.0 == 2, "{seen:?}");
+    let end = pair.wait_for_exit(Member::Node(lost))?;
+    let log = pair.log_tail(Member::Node(lost), 5);
+    ensure!(end.code() == Some(EXIT_REMOVED), "{end}: {log}");
+    ensure!(log.contains("tandem cluster join"), "{log}");
+    let seen = pair.cluster_status(left)?;
+    ensure!(seen.generation.0 == 2, "{seen:?}");
     ensure!(pair.members(left)? == ["a"], "it is back");
-    forgotten(&pair, left)?;
-    ensure!(pair.runs(left)? == text);
+    wait_until_peer_is_gone(&pair, left)?;
+    ensure!(pair.running_config(left)? == text);
     pair.check_running()
 }
 
-fn a_removed_node_is_forgotten_and_another_takes_its_place_while_the_first_runs_on(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let mut pair = founded_and_joined(sandbox)?;
+fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = bootstrap_and_join(sandbox)?;
     let (stays, goes) = (Side::A, Side::B);
-    // Of the ports that need no grant each node has its half, and one that is alone has all of them.
+    // Each node of a pair has half of the preassigned port blocks; a single node has all of them.
     let mut senders = Vec::new();
-    ensure!(opens_from(&pair, &mut senders)? == [true, false]);
+    ensure!(used_block_parities(&pair, &mut senders)? == [true, false]);
     let process = pair.process_id(Member::Node(stays))?;
-    let index = pair.member(stays, goes)?;
-    pair.tell(stays, &["cluster", "remove", goes.name()])?
-        .did(goes.name())?;
-    let end = pair.wait_for_end(Member::Node(goes))?;
-    ensure!(end.code() == Some(REMOVED), "{end}");
-    forgotten(&pair, stays)?;
+    let index = pair.member_id(stays, goes)?;
+    pair.run_cli(stays, &["cluster", "remove", goes.name()])?
+        .expect_success(goes.name())?;
+    let end = pair.wait_for_exit(Member::Node(goes))?;
+    ensure!(end.code() == Some(EXIT_REMOVED), "{end}");
+    wait_until_peer_is_gone(&pair, stays)?;
     wait::until_true("the ports of both halves", || {
-        Ok(opens_from(&pair, &mut senders)? == [true, true])
+        Ok(used_block_parities(&pair, &mut senders)? == [true, true])
     })?;
 
-    // Another machine under the old name, on the old addresses.
+    // Join a new machine with the old name and addresses.
     let home = pair.home(Member::Node(goes));
     std::fs::remove_dir_all(home.join("identity"))?;
     std::fs::remove_dir_all(home.join("data"))?;
-    pair.second_joins()?;
-    ensure!(pair.member(stays, goes)? > index, "it has another number");
+    pair.join_second_node()?;
+    ensure!(
+        pair.member_id(stays, goes)? > index,
+        "it has another number"
+    );
     let seen = pair.show(stays, "ha drift")?.to_string();
     ensure!(seen.contains("programmed on b with agreed here"), "{seen}");
-    ensure!(opens_from(&pair, &mut senders)? == [true, false]);
+    ensure!(used_block_parities(&pair, &mut senders)? == [true, false]);
 
-    // It counts like the first one did: without it there is no quorum, and it is missed by name.
+    // The new member counts for the quorum, and is named when it is missing.
     pair.kill(Member::Node(goes))?;
-    pair.agrees(stays, "the freeze", |seen| {
-        seen.state == "frozen" && seen.says("start node b")
+    pair.wait_for_cluster_status(stays, "the freeze", |seen| {
+        seen.state == "frozen" && seen.has_reason("start node b")
     })?;
     ensure!(pair.process_id(Member::Node(stays))? == process);
     pair.check_running()
 }
 
-/// If it ended, the cluster would be without a quorum for a mistake in the configuration, which nobody could mend then.
-fn a_newcomer_that_lacks_a_device_votes_and_says_what_it_lacks(sandbox: &Sandbox) -> Result<()> {
+/// If the new node exited instead, a configuration mistake would cost the quorum, and could then not be corrected.
+fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbox) -> Result<()> {
     let of_b = |text: &str, from: &str, to: &str| {
         let place = text.find("node  b\n").unwrap_or(text.len());
         let (a, b) = text.split_at(place);
         format!("{a}{}", b.replacen(from, to, 1))
     };
-    let mistaken = |_: &str, text: &str| of_b(text, "lan0", NOWHERE);
-    let mut pair = Pair::founded_on(sandbox, TANDEM, &mistaken)?;
-    pair.second_is_started()?;
-    let lacks = format!("there is no network device '{NOWHERE}'");
+    let mistaken = |_: &str, text: &str| of_b(text, "lan0", MISSING_DEVICE);
+    let mut pair = Pair::bootstrapped_with(sandbox, TANDEM, &mistaken)?;
+    pair.start_second_node()?;
+    let lacks = format!("there is no network device '{MISSING_DEVICE}'");
     wait::until_true("b to say what it lacks", || {
-        let printed = pair.tell(Side::B, &["show", "interfaces"])?;
+        let printed = pair.run_cli(Side::B, &["show", "interfaces"])?;
         Ok(printed.text.contains(&lacks))
     })?;
-    // A mistake of its own it would not make at all.
-    let text = pair.runs(Side::A)?;
-    let mistake = text.replace("lan0", NOWHERE);
+    // A node refuses a commit that names a device missing on that node itself.
+    let text = pair.running_config(Side::A)?;
+    let mistake = text.replace("lan0", MISSING_DEVICE);
     pair.commit(Side::A, &mistake)?
-        .is(REFUSED, &["cannot be applied on node a", &lacks])?;
-    let mended = of_b(&text, NOWHERE, "lan0");
-    pair.commit(Side::B, &mended)?
-        .did("Configuration 2 is committed")?;
+        .expect_exit(EXIT_REFUSED, &["cannot be applied on node a", &lacks])?;
+    let corrected = of_b(&text, MISSING_DEVICE, "lan0");
+    pair.commit(Side::B, &corrected)?
+        .expect_success("Configuration 2 is committed")?;
 
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.check_running()
 }
 
-/// Both go on alone, by an operator's word. What the active one agreed on gives way, with the record that it is active.
-fn the_active_node_is_on_record_whoever_wins(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = founded_and_joined(sandbox)?;
-    let winner = pair.ready()?;
+/// Both nodes are unfrozen during a partition. The active node's cluster generation is superseded, and with it the
+/// record of its role, which must be written again.
+fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = bootstrap_and_join(sandbox)?;
+    let winner = pair.wait_until_ready()?;
     let active = winner.other();
-    pair.separate(winner, &[Lan, Wan])?;
+    pair.partition(winner, &[Lan, Wan])?;
     for side in [active, winner] {
-        pair.agrees(side, "the freeze", |seen| seen.state == "frozen")?;
-        pair.tell(side, &["request", "cluster", "thaw"])?
-            .did("Generation 2")?;
+        pair.wait_for_cluster_status(side, "the freeze", |seen| seen.state == "frozen")?;
+        pair.run_cli(side, &["request", "cluster", "thaw"])?
+            .expect_success("Generation 2")?;
     }
-    pair.active(active)?;
-    // The longer log wins, and the active node writes to its own meanwhile: its role, its takeover, its ports.
+    pair.wait_until_active(active)?;
+    // The longer log wins, and the active node also appends its role, takeover and port claims to its own.
     for number in 0..8 {
         let text = pair.with_tenant(&format!("t{number}"))?;
-        pair.commit(winner, &text)?.did("is committed")?;
+        pair.commit(winner, &text)?.expect_success("is committed")?;
     }
 
-    pair.reunite(winner, &[Lan, Wan])?;
-    ensure!(pair.ready()? == active, "the later epoch wins");
-    let together = pair.settled()?;
+    pair.heal_partition(winner, &[Lan, Wan])?;
+    ensure!(pair.wait_until_ready()? == active, "the later epoch wins");
+    let together = pair.wait_until_settled()?;
     ensure!(
-        together.lineage == (2, winner.name().into()),
+        together.generation == (2, winner.name().into()),
         "{together:?}"
     );
-    pair.tell(winner, &["cluster", "remove", active.name()])?
-        .is(NEEDS_FORCE, &["is the active router"])?;
+    pair.run_cli(winner, &["cluster", "remove", active.name()])?
+        .expect_exit(EXIT_NEEDS_FORCE, &["is the active router"])?;
     pair.check_running()
 }
 
-/// Waits until nothing that `left` says of the pair names the other node, or waits for it.
-fn forgotten(pair: &Pair, left: Side) -> Result<()> {
+/// Waits until the status of the node `left` no longer mentions or waits for its peer.
+fn wait_until_peer_is_gone(pair: &Pair, left: Side) -> Result<()> {
     let lost = left.other().name();
     wait::until_true(&format!("{} to count {lost} no more", left.name()), || {
         let ha = pair.show(left, "ha")?;
@@ -196,11 +199,11 @@ fn forgotten(pair: &Pair, left: Side) -> Result<()> {
     })
 }
 
-/// Whether new sessions are translated to ports of even blocks that need no grant, and of odd ones.
+/// Opens sessions, and returns whether they used even and odd preassigned port blocks.
 ///
-/// Where the search for a port begins is random: of so many, some would be on either side. The `senders`
-/// live on, since a port that is used again keeps its mapping.
-fn opens_from(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
+/// Port allocation starts at random, so this many sessions hit both kinds if both are available. `senders` keeps the
+/// sockets open, since a reused port would keep its mapping.
+fn used_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
     const SESSIONS: usize = 48;
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
     let mut seen = [false; 2];
@@ -217,10 +220,10 @@ fn opens_from(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
     Ok(seen)
 }
 
-/// Two nodes that are ready, made by the operators' commands.
-fn founded_and_joined(sandbox: &Sandbox) -> Result<Pair> {
-    let mut pair = Pair::founded(sandbox, TANDEM)?;
-    forgotten(&pair, Side::A)?;
-    pair.second_joins()?;
+/// A ready pair, created with `cluster init` and `cluster join`.
+fn bootstrap_and_join(sandbox: &Sandbox) -> Result<Pair> {
+    let mut pair = Pair::bootstrapped(sandbox, TANDEM)?;
+    wait_until_peer_is_gone(&pair, Side::A)?;
+    pair.join_second_node()?;
     Ok(pair)
 }

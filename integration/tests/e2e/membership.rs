@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::observe::{HaView, Observer};
@@ -17,46 +17,46 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[case!(
-    a_cluster_is_built_changed_and_taken_apart_as_the_manual_says
+    documented_init_join_replace_and_remove_procedures_work
 )];
 
 const A: Member = Member::Node(Side::A);
 const B: Member = Member::Node(Side::B);
 const W: Member = Member::Witness;
 
-/// Exit statuses of the commands, and of a machine that was removed.
-const REFUSED: i32 = 1;
-const NEEDS_FORCE: i32 = 5;
-const REMOVED: i32 = 8;
+/// Exit codes of the commands, and of a member that was removed.
+const EXIT_REFUSED: i32 = 1;
+const EXIT_NEEDS_FORCE: i32 = 5;
+const EXIT_REMOVED: i32 = 8;
 
-fn a_cluster_is_built_changed_and_taken_apart_as_the_manual_says(sandbox: &Sandbox) -> Result<()> {
+fn documented_init_join_replace_and_remove_procedures_work(sandbox: &Sandbox) -> Result<()> {
     let mut site = Site::prepare(sandbox)?;
     site.init()?;
     site.pair.start(A)?;
-    site.voters(A, &["a"])?;
-    site.second_node_joins()?;
-    // Nobody has to be started again for that.
-    site.protected(A)?;
-    site.protected(B)?;
-    site.decides("freeze")?;
-    site.witness_joins(A)?;
-    site.decides("witness")?;
-    site.leads(B)?;
+    site.wait_for_voters(A, &["a"])?;
+    site.join_second_node()?;
+    // Neither node needs a restart to become protected.
+    site.wait_until_protected(A)?;
+    site.wait_until_protected(B)?;
+    site.wait_for_quorum_policy("freeze")?;
+    site.join_witness(A)?;
+    site.wait_for_quorum_policy("witness")?;
+    site.make_leader(B)?;
 
-    let removed = site.ask(B, &["remove", "w"])?;
+    let removed = site.cluster_command(B, &["remove", "w"])?;
     ensure!(removed.status.success(), "{removed:?}");
-    site.was_removed(W, "by uid 0 on b")?;
-    site.voters(B, &["a", "b"])?;
-    site.decides("freeze")?;
-    // Led by a node that was not there when the cluster was founded.
+    site.expect_removed(W, "by uid 0 on b")?;
+    site.wait_for_voters(B, &["a", "b"])?;
+    site.wait_for_quorum_policy("freeze")?;
+    // Join again under a leader that did not bootstrap the cluster.
     site.wipe(W)?;
-    site.witness_joins(A)?;
+    site.join_witness(A)?;
 
-    site.first_node_is_replaced()?;
-    site.active_node_is_removed()
+    site.replace_first_node()?;
+    site.remove_active_node()
 }
 
-/// Two nodes and a witness whose files the product makes.
+/// Two nodes and a witness whose files are created by `cluster init` and `cluster join`.
 struct Site {
     pair: Pair,
 }
@@ -64,7 +64,7 @@ struct Site {
 impl Site {
     fn prepare(sandbox: &Sandbox) -> Result<Self> {
         let site = Self {
-            pair: Pair::prepare(sandbox, TANDEM, Files::default())?,
+            pair: Pair::prepare(sandbox, TANDEM, PairOptions::default())?,
         };
         for member in Member::ALL {
             fs::remove_file(site.pair.home(member).join("node.toml"))?;
@@ -75,7 +75,7 @@ impl Site {
     fn init(&self) -> Result<()> {
         let configuration = self.pair.home(A).join("site.conf");
         let configuration = configuration.to_string_lossy();
-        let found = |node: &str| {
+        let run_init = |node: &str| {
             let mut arguments = vec!["init", "--cluster", "west", "--router", "pair"];
             arguments.extend(["--node", node, "--address", "198.18.0.1:7400"]);
             arguments.extend([
@@ -84,23 +84,23 @@ impl Site {
                 "--configuration",
                 &configuration,
             ]);
-            self.on(A, &arguments)
+            self.run_setup(A, &arguments)
         };
-        let refused = found("c")?;
-        ensure!(refused.status.code() == Some(REFUSED), "{refused:?}");
+        let refused = run_init("c")?;
+        ensure!(refused.status.code() == Some(EXIT_REFUSED), "{refused:?}");
         ensure!(error_of(&refused)?.contains("node c"), "{refused:?}");
-        let founded = found("a")?;
+        let founded = run_init("a")?;
         ensure!(founded.status.success(), "{founded:?}");
         Ok(())
     }
 
-    /// What is refused costs no token.
-    fn second_node_joins(&mut self) -> Result<()> {
+    /// Joins node b, after checking that refused attempts do not consume the token.
+    fn join_second_node(&mut self) -> Result<()> {
         let token = self.token(A, &["token"])?;
         let join = |site: &Self, name: &str, address: &str| {
             let mut arguments = vec!["join", "--token", &token, "--node", name];
             arguments.extend(["--address", address, "--ha-link", link(Side::B)]);
-            site.on(B, &arguments)
+            site.run_setup(B, &arguments)
         };
         for (name, address, why) in [
             ("bb", "198.18.0.2:7400", "has no node bb, it has a, b"),
@@ -108,71 +108,71 @@ impl Site {
             ("b", "198.18.0.1:7400", "is not an address of this machine"),
         ] {
             let refused = join(self, name, address)?;
-            ensure!(refused.status.code() == Some(REFUSED), "{refused:?}");
+            ensure!(refused.status.code() == Some(EXIT_REFUSED), "{refused:?}");
             ensure!(error_of(&refused)?.contains(why), "{refused:?}");
         }
-        let full = self.joins_on_a_full_disk(&token)?;
+        let full = self.join_on_a_full_disk(&token)?;
         ensure!(error_of(&full)?.contains("64 kB are needed"), "{full:?}");
-        self.voters(A, &["a"])?;
+        self.wait_for_voters(A, &["a"])?;
         let joined = join(self, "b", "198.18.0.2:7400")?;
         ensure!(joined.status.success(), "{joined:?}");
         self.pair.start(B)?;
-        self.voters(A, &["a", "b"])?;
-        self.voters(B, &["a", "b"])
+        self.wait_for_voters(A, &["a", "b"])?;
+        self.wait_for_voters(B, &["a", "b"])
     }
 
-    /// Its key still finds room there, and what comes with the answer does not.
-    fn joins_on_a_full_disk(&self, token: &str) -> Result<Output> {
+    /// Runs `cluster join` on a disk with space for the private key but not for the files in the reply.
+    fn join_on_a_full_disk(&self, token: &str) -> Result<Output> {
         let path = self.pair.home(B).join("small");
         fs::create_dir(&path)?;
         let kind = Some("tmpfs");
         mount(kind, &path, kind, MsFlags::empty(), Some("size=32k"))?;
         let mut arguments = vec!["join", "--token", token, "--node", "b"];
         arguments.extend(["--address", "198.18.0.2:7400", "--ha-link", link(Side::B)]);
-        let output = self.on_disk(B, &path, &arguments);
+        let output = self.run_setup_in(B, &path, &arguments);
         umount(&path)?;
         output
     }
 
-    fn witness_joins(&mut self, inviter: Member) -> Result<()> {
+    fn join_witness(&mut self, inviter: Member) -> Result<()> {
         let token = self.token(inviter, &["token", "--kind", "witness"])?;
         let mut arguments = vec!["join", "--token", &token, "--node", "w"];
         arguments.extend(["--address", "198.18.0.3:7400"]);
-        let joined = self.on(W, &arguments)?;
+        let joined = self.run_setup(W, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
         self.pair.start(W)?;
-        self.everybody_votes()
+        self.wait_until_all_vote()
     }
 
-    /// Kills the other node, and starts it again when the witness has elected this one.
-    fn leads(&mut self, leader: Member) -> Result<()> {
+    /// Makes `leader` the Raft leader by killing the other node, which is restarted after the election.
+    fn make_leader(&mut self, leader: Member) -> Result<()> {
         let other = if leader == A { B } else { A };
         self.pair.kill(other)?;
         wait::until_true(&format!("{} to lead", leader.name()), || {
             Ok(self.leader(leader)?.as_deref() == Some(leader.name()))
         })?;
         self.pair.start(other)?;
-        self.everybody_votes()?;
+        self.wait_until_all_vote()?;
         ensure!(self.leader(leader)?.as_deref() == Some(leader.name()));
         Ok(())
     }
 
-    fn first_node_is_replaced(&mut self) -> Result<()> {
+    fn replace_first_node(&mut self) -> Result<()> {
         let lost = self.heartbeat_key(A)?;
         self.pair.kill(A)?;
         self.wipe(A)?;
         let token = self.token(B, &["replace", "a"])?;
         let mut arguments = vec!["join", "--token", &token, "--address", "198.18.0.1:7400"];
         arguments.extend(["--ha-link", link(Side::A)]);
-        let joined = self.on(A, &arguments)?;
+        let joined = self.run_setup(A, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
         self.pair.start(A)?;
-        self.everybody_votes()?;
-        // Who has the lost machine can beat for nobody, and the two that are there hear each other.
+        self.wait_until_all_vote()?;
+        // The heartbeat key is rotated, so the lost machine's key is useless and both current nodes share the new one.
         let [a, b] = [self.heartbeat_key(A)?, self.heartbeat_key(B)?];
         ensure!(a == b && a != lost);
-        self.protected(A)?;
-        self.protected(B)
+        self.wait_until_protected(A)?;
+        self.wait_until_protected(B)
     }
 
     fn heartbeat_key(&self, member: Member) -> Result<String> {
@@ -180,53 +180,56 @@ impl Site {
         Ok(fs::read_to_string(file)?)
     }
 
-    /// Its role goes to the other node, which counts it no more.
-    fn active_node_is_removed(&mut self) -> Result<()> {
+    /// Removes the active node, and checks that its peer takes over and no longer lists it.
+    fn remove_active_node(&mut self) -> Result<()> {
         let (active, other) = if self.ha(A)?.is_active() {
             (A, B)
         } else {
             (B, A)
         };
-        let refused = self.ask(other, &["remove", active.name()])?;
-        ensure!(refused.status.code() == Some(NEEDS_FORCE), "{refused:?}");
-        let removed = self.ask(other, &["remove", active.name(), "--force"])?;
+        let refused = self.cluster_command(other, &["remove", active.name()])?;
+        ensure!(
+            refused.status.code() == Some(EXIT_NEEDS_FORCE),
+            "{refused:?}"
+        );
+        let removed = self.cluster_command(other, &["remove", active.name(), "--force"])?;
         ensure!(removed.status.success(), "{removed:?}");
-        self.was_removed(active, &format!("by uid 0 on {}", other.name()))?;
+        self.expect_removed(active, &format!("by uid 0 on {}", other.name()))?;
         wait::until_true("the other node to be active", || {
             Ok(self.ha(other)?.is_active())
         })?;
-        self.voters(other, &[other.name(), "w"])?;
+        self.wait_for_voters(other, &[other.name(), "w"])?;
         let shown = self.show(other, "ha")?.to_string();
         let name = format!("\"{}\"", active.name());
         ensure!(
             !shown.contains(&name),
             "the removed node is counted: {shown}"
         );
-        // Nor does it start again.
+        // The removed node must not start again.
         self.pair.start(active)?;
-        ensure!(self.pair.wait_for_end(active)?.code() == Some(REMOVED));
+        ensure!(self.pair.wait_for_exit(active)?.code() == Some(EXIT_REMOVED));
         Ok(())
     }
 
-    /// Waits for the end of a machine that was removed, and looks at its last words.
-    fn was_removed(&mut self, member: Member, by: &str) -> Result<()> {
-        let end = self.pair.wait_for_end(member)?;
-        let words = self.pair.last_words(member, 5);
-        ensure!(end.code() == Some(REMOVED), "{end}: {words}");
+    /// Waits for a removed member to exit, and checks its exit code and final log lines.
+    fn expect_removed(&mut self, member: Member, by: &str) -> Result<()> {
+        let end = self.pair.wait_for_exit(member)?;
+        let log = self.pair.log_tail(member, 5);
+        ensure!(end.code() == Some(EXIT_REMOVED), "{end}: {log}");
         ensure!(
-            words.contains(by) && words.contains("tandem cluster join"),
-            "{words}"
+            log.contains(by) && log.contains("tandem cluster join"),
+            "{log}"
         );
         Ok(())
     }
 
-    fn everybody_votes(&self) -> Result<()> {
-        self.voters(A, &["a", "b", "w"])?;
-        self.voters(B, &["a", "b", "w"])
+    fn wait_until_all_vote(&self) -> Result<()> {
+        self.wait_for_voters(A, &["a", "b", "w"])?;
+        self.wait_for_voters(B, &["a", "b", "w"])
     }
 
-    /// Waits until `member` knows these, and nobody else, as voters of both groups, and a leader.
-    fn voters(&self, member: Member, names: &[&str]) -> Result<()> {
+    /// Waits until `member` lists exactly `names` as voters of both groups, and has a leader.
+    fn wait_for_voters(&self, member: Member, names: &[&str]) -> Result<()> {
         let what = format!("{names:?} to vote, as {} sees it", member.name());
         let waited = wait::until_true(&what, || {
             let status = self.status(member)?;
@@ -245,12 +248,12 @@ impl Site {
             Ok(self.leader(member)?.is_some())
         });
         waited.with_context(|| {
-            let words = Member::ALL.map(|member| self.pair.last_words(member, 15));
+            let words = Member::ALL.map(|member| self.pair.log_tail(member, 15));
             format!("w:\n{}\na:\n{}\nb:\n{}", words[0], words[1], words[2])
         })
     }
 
-    fn protected(&self, member: Member) -> Result<()> {
+    fn wait_until_protected(&self, member: Member) -> Result<()> {
         wait::until_true("the pair to be protected", || {
             let ha = self.show(member, "ha")?;
             let verdict = ha.get("verdict").and_then(Value::as_str);
@@ -259,13 +262,16 @@ impl Site {
         })
     }
 
-    /// Who decides without a quorum is known on both nodes, whenever they were started.
-    fn decides(&self, who: &str) -> Result<()> {
+    /// Waits until both nodes report `expected` as their policy for a lost quorum.
+    fn wait_for_quorum_policy(&self, expected: &str) -> Result<()> {
         for node in [A, B] {
-            wait::until_true(&format!("{who} to decide on {}", node.name()), || {
+            wait::until_true(&format!("{expected} to decide on {}", node.name()), || {
                 let cluster = self.show(node, "cluster")?;
                 let decides = cluster.pointer("/quorum/without_quorum");
-                ensure!(decides.and_then(Value::as_str) == Some(who), "{cluster}");
+                ensure!(
+                    decides.and_then(Value::as_str) == Some(expected),
+                    "{cluster}"
+                );
                 Ok(true)
             })?;
         }
@@ -278,8 +284,8 @@ impl Site {
         Ok(leader.map(str::to_owned))
     }
 
-    fn token(&self, member: Member, question: &[&str]) -> Result<String> {
-        let output = self.ask(member, question)?;
+    fn token(&self, member: Member, args: &[&str]) -> Result<String> {
+        let output = self.cluster_command(member, args)?;
         ensure!(output.status.success(), "{output:?}");
         let reply: Value = serde_json::from_slice(&output.stdout)?;
         let token = reply.get("token").and_then(Value::as_str);
@@ -287,24 +293,24 @@ impl Site {
     }
 
     fn status(&self, member: Member) -> Result<Value> {
-        let output = self.ask(member, &["status"])?;
+        let output = self.cluster_command(member, &["status"])?;
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
-    /// Asks a running node something about members.
-    fn ask(&self, member: Member, question: &[&str]) -> Result<Output> {
+    /// Runs a `cluster` subcommand against a running node's API socket.
+    fn cluster_command(&self, member: Member, args: &[&str]) -> Result<Output> {
         let mut command = self.pair.client(&["cluster"]);
-        command.args(question).arg("--json");
+        command.args(args).arg("--json");
         command.arg("--socket").arg(self.socket(member));
         Ok(command.output()?)
     }
 
-    /// Makes a machine a member, there.
-    fn on(&self, member: Member, arguments: &[&str]) -> Result<Output> {
-        self.on_disk(member, &self.pair.home(member), arguments)
+    /// Runs `cluster init` or `cluster join` on the member's host.
+    fn run_setup(&self, member: Member, arguments: &[&str]) -> Result<Output> {
+        self.run_setup_in(member, &self.pair.home(member), arguments)
     }
 
-    fn on_disk(&self, member: Member, home: &Path, arguments: &[&str]) -> Result<Output> {
+    fn run_setup_in(&self, member: Member, home: &Path, arguments: &[&str]) -> Result<Output> {
         let mut command = Command::new(TANDEM);
         command.arg("cluster").args(arguments).arg("--json");
         command.arg("--directory").arg(home);
@@ -315,7 +321,7 @@ impl Site {
         Ok(child.wait_with_output()?)
     }
 
-    /// Leaves of a machine what a new one has.
+    /// Deletes a member's `node.toml`, identity and data, as on a new machine.
     fn wipe(&self, member: Member) -> Result<()> {
         let home = self.pair.home(member);
         fs::remove_file(home.join("node.toml"))?;
@@ -340,7 +346,7 @@ impl Site {
     }
 }
 
-/// A node's end of the HA link, and the other's.
+/// The `--ha-link` argument of a node: its own address and its peer's.
 const fn link(side: Side) -> &'static str {
     match side {
         Side::A => "ha0=198.18.0.1:7401,198.18.0.2:7401",
@@ -348,7 +354,7 @@ const fn link(side: Side) -> &'static str {
     }
 }
 
-/// What a refused command tells programs.
+/// The error message in the JSON output of a refused command.
 fn error_of(output: &Output) -> Result<String> {
     let reply: Value = serde_json::from_slice(&output.stdout)?;
     let what = reply.pointer("/error/what").and_then(Value::as_str);

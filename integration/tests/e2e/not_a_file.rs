@@ -12,7 +12,7 @@ use nix::unistd::mkfifo;
 
 use crate::TANDEM;
 
-/// Where each of them takes a file.
+/// Every command that reads a file, with placeholders for the paths.
 const COMMANDS: &[&str] = &[
     "node --config FILE",
     "witness --config FILE",
@@ -24,33 +24,33 @@ const COMMANDS: &[&str] = &[
     "validate FILE",
 ];
 
-pub(crate) const CASES: &[Case] = &[case!(nobody_waits_for_a_pipe_or_reads_a_device)];
+pub(crate) const CASES: &[Case] = &[case!(commands_reject_a_pipe_or_device_given_as_a_file)];
 
-fn nobody_waits_for_a_pipe_or_reads_a_device(sandbox: &Sandbox) -> Result<()> {
-    let folder = Folder(sandbox.directory().to_owned());
-    let pipe = folder.0.join("pipe");
+fn commands_reject_a_pipe_or_device_given_as_a_file(sandbox: &Sandbox) -> Result<()> {
+    let directory = TestDirectory(sandbox.directory().to_owned());
+    let pipe = directory.0.join("pipe");
     mkfifo(&pipe, Mode::S_IRWXU)?;
     for (file, what) in [(&*pipe, "a pipe"), (Path::new("/dev/zero"), "a device")] {
-        folder.write_keyed(file)?;
+        directory.write_keyed(file)?;
         for command in COMMANDS {
-            let told = folder.run(command, file)?;
+            let stderr = directory.run(command, file)?;
             ensure!(
-                told.contains(&format!("it is {what}, not a file")),
-                "{command}: {told}"
+                stderr.contains(&format!("it is {what}, not a file")),
+                "{command}: {stderr}"
             );
         }
     }
     ensure!(
-        !folder.0.join("etc/node.toml").exists(),
+        !directory.0.join("etc/node.toml").exists(),
         "a cluster was founded"
     );
     Ok(())
 }
 
-struct Folder(PathBuf);
+struct TestDirectory(PathBuf);
 
-impl Folder {
-    /// A node.toml that is right, but for the file of the heartbeats' key that it names.
+impl TestDirectory {
+    /// Writes a valid `node.toml` whose heartbeat key file is `key`.
     fn write_keyed(&self, key: &Path) -> Result<()> {
         let example = include_str!("../../../proto/config/examples/node.toml");
         let data = self.0.join("data").display().to_string();
@@ -63,15 +63,15 @@ impl Folder {
         Ok(())
     }
 
-    /// What a command says that has failed in time.
+    /// Runs `command`, checks that it fails within the time limit, and returns its standard error.
     fn run(&self, command: &str, file: &Path) -> Result<String> {
-        let place = |name: &str| self.0.join(name).display().to_string();
+        let path = |name: &str| self.0.join(name).display().to_string();
         let words = command.split_whitespace().map(|word| match word {
             "FILE" => file.display().to_string(),
-            "KEYED" => place("keyed.toml"),
-            "NOWHERE" => place("nowhere.sock"),
-            "ETC" => place("etc"),
-            "DATA" => place("data"),
+            "KEYED" => path("keyed.toml"),
+            "NOWHERE" => path("nowhere.sock"),
+            "ETC" => path("etc"),
+            "DATA" => path("data"),
             word => word.to_owned(),
         });
         let mut running = Command::new(TANDEM)
@@ -85,8 +85,11 @@ impl Folder {
             running.kill()?;
         }
         let output = running.wait_with_output()?;
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(!ended.with_context(|| told.clone())?.success(), "{command}");
-        Ok(told)
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(
+            !ended.with_context(|| stderr.clone())?.success(),
+            "{command}"
+        );
+        Ok(stderr)
     }
 }

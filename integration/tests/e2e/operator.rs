@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, tcp_pair};
-use integration::{Files, Pair};
+use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -15,14 +15,14 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(every_view_is_one_object_for_programs_and_a_page_for_people),
-    case!(both_nodes_tell_the_same_story),
+    case!(every_show_view_has_json_and_text_output),
+    case!(both_nodes_report_the_same_sessions_leaders_and_configuration),
     case!(the_shown_configuration_can_be_loaded_again),
-    case!(a_wrong_configuration_is_refused_with_every_problem_and_its_place),
-    case!(a_node_that_is_not_there_is_told_by_exit_code_three),
+    case!(validate_reports_every_problem_with_its_line),
+    case!(unreachable_node_gives_exit_code_three),
 ];
 
-/// Every view, and a word that its page must have while one connection runs through the pair.
+/// Each `show` view, with text that its output must contain while one connection runs through the pair.
 const VIEWS: [(&str, &str); 11] = [
     ("ha", "Ready"),
     ("vrrp", "192.0.2."),
@@ -37,11 +37,11 @@ const VIEWS: [(&str, &str); 11] = [
     ("version", env!("CARGO_PKG_VERSION")),
 ];
 
-fn every_view_is_one_object_for_programs_and_a_page_for_people(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)?;
-    pair.copied(1)?;
+    transfer_bulk(&mut client, &mut server)?;
+    pair.wait_for_replication(1)?;
     for (view, word) in VIEWS {
         for side in Side::BOTH {
             let output = show(&pair, side, &[view, "--json"])?;
@@ -71,19 +71,19 @@ fn every_view_is_one_object_for_programs_and_a_page_for_people(sandbox: &Sandbox
             page.contains(word),
             "{view} does not speak of {word}:\n{page}"
         );
-        // What surrounds a page that can be loaded goes to the other stream.
+        // For output that can be loaded again, the header and footer go to standard error.
         let around = String::from_utf8(output.stderr)? + &page;
         ensure!(around.contains("Completed in"), "{view}:\n{around}");
     }
     Ok(())
 }
 
-fn both_nodes_tell_the_same_story(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let (client, _server, seen) = tcp_pair(&pair.network, SERVER.into())?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     let port = client.local_addr()?.port().to_string();
-    let [mine, copy] = [active, active.other()].map(|side| {
+    let [original, copy] = [active, active.other()].map(|side| {
         let output = show(&pair, side, &["sessions", "--port", &port, "--json"])?;
         let reply: Value = serde_json::from_slice(&output.stdout)?;
         let session = reply
@@ -102,11 +102,11 @@ fn both_nodes_tell_the_same_story(sandbox: &Sandbox) -> Result<()> {
         let parts: Vec<_> = words.iter().chain(&forward).map(value).collect();
         anyhow::Ok(parts)
     });
-    let (mine, copy) = (mine?, copy?);
-    ensure!(mine == copy, "{mine:?} is {copy:?} on the standby");
+    let (original, copy) = (original?, copy?);
+    ensure!(original == copy, "{original:?} is {copy:?} on the standby");
     ensure!(
-        mine.contains(&Value::from(seen.port())),
-        "{mine:?}, and the server sees {seen}"
+        original.contains(&Value::from(seen.port())),
+        "{original:?}, and the server sees {seen}"
     );
 
     let of = |side: Side, view: &str, pointer: &str| {
@@ -129,7 +129,7 @@ fn both_nodes_tell_the_same_story(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let shown = show(&pair, active, &["config"])?.stdout;
     let file = pair.directory().join("shown.conf");
     std::fs::write(&file, &shown)?;
@@ -147,16 +147,14 @@ fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> 
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let again = show(&pair, active, &["config"])?.stdout;
     ensure!(again == shown, "{}", String::from_utf8_lossy(&again));
     Ok(())
 }
 
-fn a_wrong_configuration_is_refused_with_every_problem_and_its_place(
-    sandbox: &Sandbox,
-) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()> {
+    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     let file = pair.home(Member::Node(Side::A)).join("site.conf");
     let text = std::fs::read_to_string(&file)?;
     let wrong = text.replacen("vrid  10", "vrid  256", 1).replacen(
@@ -176,35 +174,35 @@ fn a_wrong_configuration_is_refused_with_every_problem_and_its_place(
     let problems = report.get("problems").and_then(Value::as_array);
     let problems = problems.context("there are problems")?;
     for value in ["256", "33"] {
-        let place = |problem: &Value| {
+        let is_match = |problem: &Value| {
             problem.get("value").and_then(Value::as_str) == Some(value)
                 && problem.get("line").is_some_and(Value::is_u64)
         };
         ensure!(
-            problems.iter().any(place),
+            problems.iter().any(is_match),
             "nothing about {value}: {report}"
         );
     }
     Ok(())
 }
 
-fn a_node_that_is_not_there_is_told_by_exit_code_three(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn unreachable_node_gives_exit_code_three(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let nowhere = sandbox.directory().join("nobody.sock");
     let output = Command::new(TANDEM)
         .args(["show", "ha", "--socket"])
         .arg(&nowhere)
         .output()?;
-    let told = String::from_utf8(output.stderr)?;
+    let stderr = String::from_utf8(output.stderr)?;
     ensure!(output.status.code() == Some(3), "{:?}", output.status);
-    ensure!(told.contains("nobody.sock"), "{told}");
+    ensure!(stderr.contains("nobody.sock"), "{stderr}");
 
-    // Its socket is still there.
+    // The killed node's socket file still exists.
     pair.kill(Member::Node(active))?;
     for view in ["ha", "sessions"] {
         let output = show(&pair, active, &[view, "--json"])?;
         ensure!(output.status.code() == Some(3), "{output:?}");
-        // A program reads why on the last line; a person does on the other stream.
+        // The error appears as JSON on standard output and as text on standard error.
         let object: Value = serde_json::from_slice(&output.stdout)?;
         let exit = object.pointer("/error/exit").and_then(Value::as_u64);
         ensure!(exit == Some(3) && !output.stderr.is_empty(), "{output:?}");
@@ -214,9 +212,9 @@ fn a_node_that_is_not_there_is_told_by_exit_code_three(sandbox: &Sandbox) -> Res
     Ok(())
 }
 
-fn show(pair: &Pair, side: Side, words: &[&str]) -> Result<Output> {
+fn show(pair: &Pair, side: Side, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(TANDEM);
-    command.arg("show").args(words);
+    command.arg("show").args(args);
     command.arg("--socket").arg(pair.socket(side));
     Ok(command.output()?)
 }

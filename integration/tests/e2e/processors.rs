@@ -1,7 +1,7 @@
 //! Sessions on several session processors, across takeovers and changes of their number.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -12,75 +12,75 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(sessions_of_three_processors_survive_both_ways).slow(),
-    case!(the_number_of_processors_changes_while_connections_go_on),
+    case!(sessions_on_three_processors_survive_failover_and_failback).slow(),
+    case!(processor_count_changes_without_breaking_connections),
 ];
 
-/// Connections of each load.
+/// The number of TCP connections opened at a time.
 const CONNECTIONS: u32 = 50;
 
 /// `session-processor-mode manual` on both nodes: flows are spread by hash, and a takeover must find each
 /// session on the shard that its packets reach.
-fn sessions_of_three_processors_survive_both_ways(sandbox: &Sandbox) -> Result<()> {
+fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox) -> Result<()> {
     let edit = |file: &str, text: &str| match file {
         "site.conf" => with_processors(text, 3),
         _ => text.to_owned(),
     };
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
     let mut load = Load::start(&pair, CONNECTIONS)?;
     let second = first.other();
-    shared_by(&pair, 3, load.sessions())?;
+    wait_for_session_spread(&pair, 3, load.sessions())?;
 
     pair.fail(first)?;
-    pair.active(second)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(second)?;
+    load.wait_until_flowing()?;
     load.open(&pair, CONNECTIONS)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
-    pair.ready()?;
-    pair.copied(load.sessions())?;
+    pair.wait_until_ready()?;
+    pair.wait_for_replication(load.sessions())?;
 
     pair.fail(second)?;
-    pair.active(first)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(first)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// Commits give both nodes more session processors, and fewer, under way; a takeover afterwards finds every session.
-fn the_number_of_processors_changes_while_connections_go_on(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// Commits raise and lower the number of session processors under traffic. A later takeover must find every session.
+fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let mut load = Load::start(&pair, CONNECTIONS)?;
-    let text = pair.runs(first)?;
-    let at_first = ports(&pair, first)?;
+    let text = pair.running_config(first)?;
+    let at_first = receive_modes(&pair, first)?;
     for count in [4, 2, 1, 3] {
         let committed = pair.commit(first, &with_processors(&text, count))?;
-        committed.did("is committed")?;
+        committed.expect_success("is committed")?;
         ensure!(
             !committed.text.contains("Takes effect when node"),
             "{}",
             committed.text
         );
-        shared_by(&pair, count, load.sessions())?;
-        load.everything_goes_on()?;
+        wait_for_session_spread(&pair, count, load.sessions())?;
+        load.wait_until_flowing()?;
         load.open(&pair, CONNECTIONS)?;
-        shared_by(&pair, count, load.sessions())?;
+        wait_for_session_spread(&pair, count, load.sessions())?;
         if count == 1 {
-            let now = ports(&pair, first)?;
+            let now = receive_modes(&pair, first)?;
             ensure!(now == at_first, "{now:?} instead of {at_first:?}");
         }
     }
 
     pair.fail(first)?;
-    pair.active(first.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(first.other())?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// The site's text with so many session processors on each node.
+/// The site configuration with `count` session processors on each node.
 fn with_processors(text: &str, count: usize) -> String {
     let mut text = text.to_owned();
     for side in Side::BOTH {
@@ -94,8 +94,8 @@ fn with_processors(text: &str, count: usize) -> String {
     text
 }
 
-/// Waits until so many processors of each node have a part of so many sessions.
-fn shared_by(pair: &Pair, count: usize, sessions: u64) -> Result<()> {
+/// Waits until each node has `count` session processors that all hold some of the `sessions`.
+fn wait_for_session_spread(pair: &Pair, count: usize, sessions: u64) -> Result<()> {
     for side in Side::BOTH {
         let what = format!("node {}'s processors to share the sessions", side.name());
         wait::until(&what, || {
@@ -111,8 +111,8 @@ fn shared_by(pair: &Pair, count: usize, sessions: u64) -> Result<()> {
     Ok(())
 }
 
-/// How frames of each interface come to the processors: at the driver, where that serves so many.
-fn ports(pair: &Pair, side: Side) -> Result<Vec<String>> {
+/// The receive mode of each interface, which can depend on the number of session processors.
+fn receive_modes(pair: &Pair, side: Side) -> Result<Vec<String>> {
     let reply = pair.show(side, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("interfaces")?;

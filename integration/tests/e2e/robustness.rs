@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::bytes;
-use integration::{Disk, Files, Pair, wait};
+use integration::{Disk, Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -20,27 +20,27 @@ use crate::support::Load;
 pub(crate) const CASES: &[Case] = &[
     case!(kills_while_the_cluster_forms_leave_one_configuration).slow(),
     case!(kills_at_any_moment_under_traffic_lose_no_configuration).slow(),
-    case!(a_torn_store_is_named_put_aside_and_filled_again_by_the_others).slow(),
-    case!(a_full_disk_is_named_and_the_peer_goes_on).slow(),
-    case!(an_active_node_outlives_its_full_disk),
+    case!(damaged_store_is_reported_quarantined_and_rebuilt_from_peers).slow(),
+    case!(full_disk_on_the_standby_is_reported_and_its_peer_keeps_working).slow(),
+    case!(active_node_keeps_forwarding_with_a_full_disk),
 ];
 
 fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    for kill in plan(11, 6) {
-        kill.strike(&mut pair)?;
+    for kill in random_kills(11, 6) {
+        kill.execute(&mut pair)?;
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     let (revision, text) = configuration(&pair, Side::A)?;
     ensure!(
         revision == 1,
         "the first configuration is number {revision}"
     );
     ensure!(configuration(&pair, Side::B)? == (revision, text.clone()));
-    // The text is the file's own, whole.
+    // The committed text must be the complete text of the file.
     let file = pair.home(Member::Node(Side::A)).join("site.conf");
     let words = |text: &str| {
         text.split_whitespace()
@@ -53,13 +53,13 @@ fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> R
 }
 
 fn kills_at_any_moment_under_traffic_lose_no_configuration(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let before = configuration(&pair, active)?;
     let load = Load::start(&pair, 20)?;
-    for kill in plan(23, 10) {
-        kill.strike(&mut pair)?;
+    for kill in random_kills(23, 10) {
+        kill.execute(&mut pair)?;
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     for side in Side::BOTH {
         let after = configuration(&pair, side)?;
         ensure!(
@@ -68,17 +68,17 @@ fn kills_at_any_moment_under_traffic_lose_no_configuration(sandbox: &Sandbox) ->
             side.name()
         );
     }
-    load.udp_answers_again()
+    load.wait_for_udp_reply()
 }
 
-/// A kill of one member, so long after the one before, and its new start at once.
+/// A kill and immediate restart of one member, at a delay after the previous kill.
 struct Kill {
     after: Duration,
     victim: Member,
 }
 
 impl Kill {
-    fn strike(&self, pair: &mut Pair) -> Result<()> {
+    fn execute(&self, pair: &mut Pair) -> Result<()> {
         let held = wait::throughout(self.after, || pair.check_running());
         held.with_context(|| format!("before the kill of {}", self.victim.name()))?;
         pair.kill(self.victim)?;
@@ -86,8 +86,8 @@ impl Kill {
     }
 }
 
-/// So many kills: moments within half a second, victims in no order.
-fn plan(seed: u8, kills: usize) -> Vec<Kill> {
+/// Generates `kills` kills of random members, each up to half a second after the previous one.
+fn random_kills(seed: u8, kills: usize) -> Vec<Kill> {
     let dice = bytes(seed, 2 * kills);
     let (moments, victims) = dice.split_at(kills);
     let pairs = moments.iter().zip(victims);
@@ -103,7 +103,7 @@ fn plan(seed: u8, kills: usize) -> Vec<Kill> {
         .collect()
 }
 
-/// Number and text of the configuration that a node runs.
+/// The revision and text of a node's running configuration.
 fn configuration(pair: &Pair, side: Side) -> Result<(u64, String)> {
     let reply = pair.show(side, "config")?;
     let revision = reply.get("revision").and_then(Value::as_u64);
@@ -112,27 +112,29 @@ fn configuration(pair: &Pair, side: Side) -> Result<(u64, String)> {
     Ok((revision, text.context("and a text")?.to_owned()))
 }
 
-fn a_torn_store_is_named_put_aside_and_filled_again_by_the_others(sandbox: &Sandbox) -> Result<()> {
-    /// What happens to the bytes of a file.
-    type Tear = fn(&mut Vec<u8>);
-    /// sled's data.
-    const DATA: &str = "db";
-    /// Files whose names end so, and what happens to them.
-    const TEARS: [(&str, &str, Tear); 4] = [
-        ("flipped data", DATA, |bytes| flip(bytes)),
-        ("data without its tail", DATA, |bytes| bytes.truncate(3_000)),
+fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbox) -> Result<()> {
+    /// A function that damages the bytes of a file.
+    type Damage = fn(&mut Vec<u8>);
+    /// The name of sled's data file.
+    const SLED_DATA_FILE: &str = "db";
+    /// The kinds of damage, each as description, file name suffix and function.
+    const DAMAGES: [(&str, &str, Damage); 4] = [
+        ("flipped data", SLED_DATA_FILE, |bytes| flip(bytes)),
+        ("data without its tail", SLED_DATA_FILE, |bytes| {
+            bytes.truncate(3_000)
+        }),
         ("all cut in half", "", |bytes| {
             bytes.truncate(bytes.len() / 2);
         }),
         ("all flipped", "", |bytes| flip(bytes)),
     ];
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let before = configuration(&pair, active)?;
     let load = Load::start(&pair, 10)?;
     let torn = active.other();
     let data = pair.home(Member::Node(torn)).join("data");
-    for (times, (how, name, tear)) in (1..).zip(TEARS) {
-        pair.copied(load.sessions())?;
+    for (times, (how, name, tear)) in (1..).zip(DAMAGES) {
+        pair.wait_for_replication(load.sessions())?;
         pair.kill(Member::Node(torn))?;
         for file in files(&data.join("control"))? {
             if file.to_string_lossy().ends_with(name) {
@@ -142,29 +144,35 @@ fn a_torn_store_is_named_put_aside_and_filled_again_by_the_others(sandbox: &Sand
             }
         }
         pair.start(Member::Node(torn))?;
-        let still = pair.ready().with_context(|| format!("store: {how}"))?;
+        let still = pair
+            .wait_until_ready()
+            .with_context(|| format!("store: {how}"))?;
         ensure!(still == active, "{how}: the role moved");
         ensure!(configuration(&pair, torn)? == before, "{how}");
-        let words = pair.last_words(Member::Node(torn), 1_000);
-        let named = words.matches("is damaged: ").count();
-        ensure!(named == times, "{how}: {words}");
-        let aside = std::fs::read_dir(&data)?.filter_map(Result::ok);
-        let aside = aside.filter(|entry| entry.file_name().to_string_lossy().contains("damaged"));
-        let aside = aside.count();
-        ensure!(aside == times, "{how}: {aside} folders are kept");
+        let log = pair.log_tail(Member::Node(torn), 1_000);
+        let named = log.matches("is damaged: ").count();
+        ensure!(named == times, "{how}: {log}");
+        let quarantined = std::fs::read_dir(&data)?.filter_map(Result::ok);
+        let quarantined =
+            quarantined.filter(|entry| entry.file_name().to_string_lossy().contains("damaged"));
+        let quarantined = quarantined.count();
+        ensure!(
+            quarantined == times,
+            "{how}: {quarantined} folders are kept"
+        );
     }
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn flip(bytes: &mut [u8]) {
     bytes.iter_mut().step_by(61).for_each(|byte| *byte = !*byte);
 }
 
-/// All files below a folder.
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+/// All files below a directory, recursively.
+fn files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
             found.extend(files(&path)?);
@@ -175,113 +183,114 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn a_full_disk_is_named_and_the_peer_goes_on(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, disks) = pair_on_small_disks(sandbox, Files::default())?;
-    let active = pair.ready()?;
+fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, disks) = pair_on_small_disks(sandbox, PairOptions::default())?;
+    let active = pair.wait_until_ready()?;
     let full = Member::Node(active.other());
     let disk = disk_of(&disks, active.other())?;
     let mut load = Load::start(&pair, 10)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
 
-    // The next agreement is a claim for ports: enough clients force it. They come for as long as it
-    // takes, since a busy machine loses some of them.
+    // Enough new clients force a port block claim, the next write. Keep sending, since a busy machine loses some.
     disk.fill()?;
     wait::until_true(
         "the node that cannot write the claim names its full disk",
         || {
-            crowd(&pair)?;
-            is_not_ready_for(&pair, active.other(), &no_room_at(disk))
+            open_many_sessions(&pair)?;
+            is_not_ready_for(&pair, active.other(), &disk_full_reason(disk))
         },
     )?;
-    let words = pair.last_words(full, 1_000);
-    ensure!(words.contains("\"standby-not-ready\""), "{words}");
+    let log = pair.log_tail(full, 1_000);
+    ensure!(log.contains("\"standby-not-ready\""), "{log}");
     wait::until_true("the other node names it as well", || {
         let ha = pair.show(active, "ha")?;
         let checks = ha.get("checks").and_then(Value::as_array);
         let mut names = checks.into_iter().flatten();
         Ok(names.any(|check| check.get("name").and_then(Value::as_str) == Some("storage")))
     })?;
-    // The others agree without it, which it sees, and what operators commit there is agreed on.
-    pair.verdict(active.other(), "degraded")?;
+    // The other members commit without this node, including commits submitted on it.
+    pair.wait_for_verdict(active.other(), "degraded")?;
     let next = pair.with_tenant("late")?;
-    pair.commit(active.other(), &next)?.is(0, &[])?;
-    // Nothing has ended: with room it goes on, and nobody has to restart it.
+    pair.commit(active.other(), &next)?.expect_exit(0, &[])?;
+    // The node keeps running, and recovers without a restart once there is free space.
     wait::throughout(Duration::from_secs(3), || pair.check_running())?;
     disk.empty()?;
-    ensure!(pair.ready()? == active, "the role has moved");
-    told_once(&pair, full)?;
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    expect_disk_events_logged_once(&pair, full)?;
 
-    // It starts on a full disk as often as need be, takes the sessions over, and names the disk again.
+    // The node can start repeatedly on a full disk, resyncs the sessions and reports the disk again.
     for _ in 0..3 {
         disk.fill()?;
         pair.kill(full)?;
         pair.start(full)?;
-        pair.copied(load.sessions())?;
-        // Nothing need be written here by now, so no write names the path.
-        says_that_its_disk_is_full(&pair, active.other(), "no room for the store")?;
-        let words = pair.last_words(full, 1_000);
+        pair.wait_for_replication(load.sessions())?;
+        // No write may be pending by now, so the reason need not contain the path.
+        wait_for_full_disk_report(&pair, active.other(), "no room for the store")?;
+        let log = pair.log_tail(full, 1_000);
         let reserve = disk.path.join("reserve");
         let named = format!("path={}", reserve.display());
         ensure!(
-            words.contains("\"storage-reserve\"") && words.contains(&named),
-            "{words}"
+            log.contains("\"storage-reserve\"") && log.contains(&named),
+            "{log}"
         );
     }
 
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     load.open(&pair, 5)?;
     disk.empty()?;
-    ensure!(pair.ready()? == active, "the role has moved");
-    pair.copied(load.sessions())?;
-    load.stop_unharmed()
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    pair.wait_for_replication(load.sessions())?;
+    load.stop_and_verify()
 }
 
-/// Both lines of a node's log about its full disk, each once.
-fn told_once(pair: &Pair, member: Member) -> Result<()> {
-    let words = pair.last_words(member, 10_000);
+/// Checks that a node logged the full disk and its recovery exactly once each.
+fn expect_disk_events_logged_once(pair: &Pair, member: Member) -> Result<()> {
+    let log = pair.log_tail(member, 10_000);
     for event in ["storage-full", "storage-has-room"] {
-        let told = words.matches(&format!("\"{event}\"")).count();
-        ensure!(told == 1, "{event} was told {told} times: {words}");
+        let count = log.matches(&format!("\"{event}\"")).count();
+        ensure!(count == 1, "{event} was told {count} times: {log}");
     }
     Ok(())
 }
 
-/// Packets never wait for a quorum: who cannot write its vote any more forwards all the same, and takes
-/// part again as soon as it can. With either library.
-fn an_active_node_outlives_its_full_disk(sandbox: &Sandbox) -> Result<()> {
+/// Packets never wait for a quorum: a node that cannot write its vote still forwards, and rejoins consensus once it
+/// can. Tested with both sled and redb.
+fn active_node_keeps_forwarding_with_a_full_disk(sandbox: &Sandbox) -> Result<()> {
     for store in ["sled", "redb"] {
         let edit = move |name: &str, text: &str| match name {
             "node.toml" => format!("store = \"{store}\"\n{text}"),
             _ => text.to_owned(),
         };
-        let files = Files {
+        let files = PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         };
-        outlives_its_full_disk(sandbox, files).with_context(|| format!("on {store}"))?;
+        check_forwarding_with_full_disk(sandbox, files).with_context(|| format!("on {store}"))?;
     }
     Ok(())
 }
 
-fn outlives_its_full_disk(sandbox: &Sandbox, files: Files<'_>) -> Result<()> {
+fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<()> {
     let (mut pair, disks) = pair_on_small_disks(sandbox, files)?;
-    let gone = pair.ready()?;
+    let gone = pair.wait_until_ready()?;
     let survivor = gone.other();
     let disk = disk_of(&disks, survivor)?;
     let mut load = Load::start(&pair, 10)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
 
     disk.fill()?;
     pair.fail(gone)?;
-    pair.active(survivor)?;
+    pair.wait_until_active(survivor)?;
     // The control group needs the survivor's vote, which cannot be written.
-    says_that_its_disk_is_full(&pair, survivor, &no_room_at(disk))?;
+    wait_for_full_disk_report(&pair, survivor, &disk_full_reason(disk))?;
     ensure!(pair.ha(survivor)?.is_active());
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     load.open(&pair, 5)?;
     ensure!(free_bytes(&pair, survivor)? == 0, "the disk is full");
 
-    // With room it votes for itself, leads, and commits that it is active: it was not started anew.
+    // With free space, the node votes for itself, becomes leader and commits its role, without a restart.
     let before = pair.process_id(Member::Node(survivor))?;
     disk.empty()?;
     wait::until_true("the survivor leads the control group", || {
@@ -296,12 +305,12 @@ fn outlives_its_full_disk(sandbox: &Sandbox, files: Files<'_>) -> Result<()> {
     })?;
     ensure!(pair.process_id(Member::Node(survivor))? == before);
     pair.check_running()?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// A pair whose nodes have a small disk each; everybody is started.
-fn pair_on_small_disks(sandbox: &Sandbox, files: Files<'_>) -> Result<(Pair, Vec<Disk>)> {
+/// Starts a pair whose nodes each have their data on a small file system.
+fn pair_on_small_disks(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Vec<Disk>)> {
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     let homes = Side::BOTH.map(|side| pair.home(Member::Node(side)).join("data"));
     let disks = homes.iter().map(|path| Disk::mount(path));
@@ -317,35 +326,34 @@ fn disk_of(disks: &[Disk], side: Side) -> Result<&Disk> {
     disk.context("each node has a disk")
 }
 
-/// What `show ha` says is free on a node's disk.
+/// The free space on a node's disk, as `show ha` reports it.
 fn free_bytes(pair: &Pair, side: Side) -> Result<u64> {
     let ha = pair.show(side, "ha")?;
     let free = ha.pointer("/storage/free_bytes").and_then(Value::as_u64);
     free.context("a node says how much room it has")
 }
 
-fn says_that_its_disk_is_full(pair: &Pair, side: Side, words: &str) -> Result<()> {
+fn wait_for_full_disk_report(pair: &Pair, side: Side, expected: &str) -> Result<()> {
     wait::until("the node names its full disk", || {
-        let named = is_not_ready_for(pair, side, words)?;
+        let named = is_not_ready_for(pair, side, expected)?;
         ensure!(named, "{:?}", pair.ha(side)?.reasons);
         Ok(Some(()))
     })
 }
 
-fn is_not_ready_for(pair: &Pair, side: Side, words: &str) -> Result<bool> {
+fn is_not_ready_for(pair: &Pair, side: Side, expected: &str) -> Result<bool> {
     let ha = pair.ha(side)?;
-    Ok(!ha.ready && ha.reasons.iter().any(|reason| reason.contains(words)))
+    Ok(!ha.ready && ha.reasons.iter().any(|reason| reason.contains(expected)))
 }
 
-/// What a node says while a write waits for room.
-fn no_room_at(disk: &Disk) -> String {
+/// The reason that a node reports while a write waits for free space.
+fn disk_full_reason(disk: &Disk) -> String {
     let store = disk.path.join("control");
     format!("no room for the store {}", store.display())
 }
 
-/// Clients in their hundreds: each new socket is another one. A node has ports for 4 096 (eight blocks of
-/// 512) before it has to ask for more.
-fn crowd(pair: &Pair) -> Result<()> {
+/// Opens 500 sessions from new client sockets. A node has 4,096 ports (eight blocks of 512) before it must claim more.
+fn open_many_sessions(pair: &Pair) -> Result<()> {
     let discard = SocketAddr::from((SERVER, 9));
     pair.network.client.run(|| -> Result<()> {
         for _ in 0..500 {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair};
+use integration::{Pair, PairOptions};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use types::ClusterVersion;
@@ -76,21 +76,24 @@ fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result
     let (mut pair, first) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     pair.has_cluster_version(ClusterVersion::NEWEST)?;
     let load = Load::start(&pair, 10)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let changed = [addition, text].concat();
-    pair.commit(first, &changed)?.did("")?;
-    ensure!(pair.runs(first)? == changed, "the stored text differs");
-    load.everything_goes_on()?;
-    pair.ready()?;
+    pair.commit(first, &changed)?.expect_success("")?;
+    ensure!(
+        pair.running_config(first)? == changed,
+        "the stored text differs"
+    );
+    load.wait_until_flowing()?;
+    pair.wait_until_ready()?;
     pair.fail(first)?;
-    pair.active(first.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(first.other())?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }

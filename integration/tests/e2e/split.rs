@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, sockets, wait};
+use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
-use lab::topology::pair_witness::{BEYOND, SERVER, SERVER_V6};
+use lab::topology::pair_witness::{SERVER, SERVER_V6, SPLIT_LAN_HOST};
 use nix::sys::signal::Signal;
 use runtime::Clock;
 
@@ -18,25 +18,24 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(connections_of_a_silent_split_survive_its_end_whoever_wins).slow(),
-    case!(who_is_cut_off_does_not_keep_the_role).slow(),
-    case!(the_role_leaves_a_switch_that_leads_nowhere).slow(),
-    case!(of_a_split_lan_the_tracked_half_has_the_gateway).slow(),
-    case!(a_standby_that_misses_advertisements_gets_nothing).slow(),
-    case!(bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan).exclusive(),
-    case!(probes_settle_what_advertisements_cannot),
+    case!(connections_opened_during_dual_active_survive_its_resolution).slow(),
+    case!(isolated_node_does_not_keep_the_active_role).slow(),
+    case!(silent_switch_port_failure_causes_a_failover).slow(),
+    case!(node_on_the_tracked_half_of_a_split_lan_becomes_active).slow(),
+    case!(standby_that_misses_advertisements_does_not_take_over).slow(),
+    case!(bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan).exclusive(),
+    case!(conflict_probes_resolve_dual_active_without_advertisements),
 ];
 
-/// Connections of each load.
+/// The number of TCP connections opened at a time.
 const CONNECTIONS: u32 = 50;
-/// For the cut-off member to have given up on every leader, and to need some time to find one again.
-const LONG_ENOUGH: Duration = Duration::from_secs(4);
+/// Long enough for an isolated member to lose its Raft leader, and to need some time to find one again.
+const ISOLATION_TIME: Duration = Duration::from_secs(4);
 
-/// The standby loses everybody while all carriers stay up. It takes over under a higher epoch, and so
-/// wins when the split ends: but the connections that began meanwhile are the other node's, and reach
-/// it only then.
-fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, mut load) = under_load(sandbox, patient())?;
+/// The standby is isolated with all carriers up. It takes over with a higher epoch and wins when the partition heals,
+/// but only then receives the sessions that its peer opened in the meantime.
+fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, mut load) = under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     let ports = [node.lan.clone(), node.wan.clone(), node.ha.clone()];
@@ -47,10 +46,10 @@ fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox)
         .node(second)
         .host
         .apply(&[Change::Down("ha1")])?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
     load.open(&pair, 2 * CONNECTIONS)?;
-    wait::throughout(LONG_ENOUGH, || {
+    wait::throughout(ISOLATION_TIME, || {
         ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
         Ok(())
     })?;
@@ -63,27 +62,28 @@ fn connections_of_a_silent_split_survive_its_end_whoever_wins(sandbox: &Sandbox)
     wait::until_true("one of the two to give way", || {
         Ok(pair.ha(first)?.is_active() != pair.ha(second)?.is_active())
     })?;
-    load.everything_goes_on()?;
-    let winner = pair.ready()?;
+    load.wait_until_flowing()?;
+    let winner = pair.wait_until_ready()?;
     let reset = pair.dropped(winner, "mid-flow-tcp")?;
     ensure!(reset == 0, "{reset} packets were answered with a reset");
-    pair.copied(load.sessions())?;
-    is_told_once(&pair)?;
-    load.stop_unharmed()
+    pair.wait_for_replication(load.sessions())?;
+    expect_one_dual_active_report(&pair)?;
+    load.stop_and_verify()
 }
 
-/// The same, but the HA links alone are mended: the node that reaches nobody has won by then, and the other one serves.
-fn who_is_cut_off_does_not_keep_the_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, load) = under_load(sandbox, patient())?;
+/// The standby is isolated, then only the HA links are restored. The isolated node has the higher epoch, but its peer
+/// must stay active.
+fn isolated_node_does_not_keep_the_active_role(sandbox: &Sandbox) -> Result<()> {
+    let (pair, first, load) = under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
         pair.network.cut(second, port, Cut::Silent)?;
     }
     pair.network.cut_ha(second)?;
-    pair.active(second)?;
-    // It has heard nobody for long enough to be sure of that.
-    wait::throughout(LONG_ENOUGH, || {
+    pair.wait_until_active(second)?;
+    // Wait until the node has received nothing for long enough to consider itself isolated.
+    wait::throughout(ISOLATION_TIME, || {
         ensure!(pair.ha(first)?.is_active(), "the node in touch has let go");
         Ok(())
     })?;
@@ -93,17 +93,18 @@ fn who_is_cut_off_does_not_keep_the_role(sandbox: &Sandbox) -> Result<()> {
     wait::until_true("the node in touch to be the only active one", || {
         Ok(pair.ha(first)?.is_active() && !pair.ha(second)?.is_active())
     })?;
-    load.everything_goes_on()?;
-    wait::throughout(LONG_ENOUGH, || {
+    load.wait_until_flowing()?;
+    wait::throughout(ISOLATION_TIME, || {
         ensure!(pair.ha(first)?.is_active(), "the role has moved again");
         Ok(())
     })?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// Its carrier stays, no neighbour is tracked, and the HA links are whole. On the WAN there is one host, which only answers.
-fn the_role_leaves_a_switch_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, patient())?;
+/// The port keeps its carrier, no neighbour is tracked, and the HA links work. The WAN has only one host, which sends
+/// only replies.
+fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let (lan, wan) = (
         pair.network.node(first).lan.clone(),
@@ -111,56 +112,57 @@ fn the_role_leaves_a_switch_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> 
     );
     for (cut_off, port) in [(first, lan), (second, wan)] {
         pair.network.cut(cut_off, &port, Cut::Silent)?;
-        pair.active(cut_off.other())?;
-        load.everything_goes_on()?;
-        pair.nobody_moves(cut_off.other(), LONG_ENOUGH)?;
+        pair.wait_until_active(cut_off.other())?;
+        load.wait_until_flowing()?;
+        pair.expect_no_failover(cut_off.other(), ISOLATION_TIME)?;
         pair.network.restore(cut_off, &port)?;
-        pair.ready()?;
-        pair.nobody_moves(cut_off.other(), LONG_ENOUGH)?;
+        pair.wait_until_ready()?;
+        pair.expect_no_failover(cut_off.other(), ISOLATION_TIME)?;
     }
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-/// Its switch drops multicast. Hosts reach the active node, and so does the standby when it is asked.
-fn a_standby_that_misses_advertisements_gets_nothing(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, patient())?;
+/// The standby's switch ports drop multicast. The active node still reaches the hosts, and the standby by unicast.
+fn standby_that_misses_advertisements_does_not_take_over(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
-        pair.network.cut(second, port, Cut::Deaf)?;
+        pair.network.cut(second, port, Cut::MulticastBlocked)?;
     }
     wait::until_true("the standby to miss the advertisements", || {
         let verdict = pair.show(second, "ha")?.to_string();
         Ok(verdict.contains("advertisements do not arrive on lan0"))
     })?;
-    pair.nobody_moves(first, 2 * LONG_ENOUGH)?;
-    load.stop_unharmed()
+    pair.expect_no_failover(first, 2 * ISOLATION_TIME)?;
+    load.stop_and_verify()
 }
 
-/// Hosts answer on both halves, so that only the configuration can say which one matters.
-fn of_a_split_lan_the_tracked_half_has_the_gateway(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, _load) = under_load(sandbox, patient())?;
+/// Hosts reply on both halves, so only a tracked address can select one.
+fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, _load) = under_load(sandbox, slow_advertisements())?;
     pair.network.split_lan(first.other()).map(drop)?;
-    pair.verdict(first, "unprotected")?;
-    pair.nobody_moves(first, LONG_ENOUGH)?;
-    let track =
-        format!("config authority router pair redundancy-group pair track {BEYOND} weight 100\n");
-    pair.commit(first, &(pair.runs(first)? + &track))?
-        .did("is committed")?;
-    pair.active(first.other())?;
+    pair.wait_for_verdict(first, "unprotected")?;
+    pair.expect_no_failover(first, ISOLATION_TIME)?;
+    let track = format!(
+        "config authority router pair redundancy-group pair track {SPLIT_LAN_HOST} weight 100\n"
+    );
+    pair.commit(first, &(pair.running_config(first)? + &track))?
+        .expect_success("is committed")?;
+    pair.wait_until_active(first.other())?;
     let listener = sockets::listener(&pair.network.server, SERVER.into())?;
     sockets::connect(
         pair.network.split_lan(first.other())?,
         listener.local_addr()?,
     )?;
-    pair.nobody_moves(first.other(), 2 * LONG_ENOUGH)
+    pair.expect_no_failover(first.other(), 2 * ISOLATION_TIME)
 }
 
-/// Both nodes have one alarm and one report of two that were active.
-fn is_told_once(pair: &Pair) -> Result<()> {
+/// Checks that each node has exactly one dual-active alarm and one report in its history.
+fn expect_one_dual_active_report(pair: &Pair) -> Result<()> {
     const REPORT: &str = "both nodes were active for at most";
     for side in Side::BOTH {
-        let alarms = pair.alarmed(side, "dual-active")?;
+        let alarms = pair.wait_for_alarm(side, "dual-active")?;
         ensure!(
             matches!(&alarms[..], [one] if one.contains(REPORT)),
             "{alarms:?}"
@@ -173,15 +175,16 @@ fn is_told_once(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-/// No multicast reaches either node, and then nothing else connects them: only ARP and Neighbor Discovery tell each of the other.
-fn probes_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = under_load(sandbox, patient())?;
+/// Multicast is blocked to both nodes and the HA links are cut, so they can detect each other only by ARP and Neighbor
+/// Discovery.
+fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, first, load) = under_load(sandbox, slow_advertisements())?;
     let second = first.other();
     let ports = Side::BOTH.map(|side| pair.network.node(side));
     let ports = ports.map(|node| [node.lan.clone(), node.wan.clone()]);
     for (side, ports) in Side::BOTH.into_iter().zip(&ports) {
         for port in ports {
-            pair.network.cut(side, port, Cut::Deaf)?;
+            pair.network.cut(side, port, Cut::MulticastBlocked)?;
         }
     }
     let epoch = pair.ha(second)?.epoch;
@@ -192,35 +195,37 @@ fn probes_settle_what_advertisements_cannot(sandbox: &Sandbox) -> Result<()> {
     wait::until_true("the lower epoch to give way", || {
         Ok(!pair.ha(first)?.is_active())
     })?;
-    // Longer than one probe holds it back.
-    pair.nobody_moves(second, LONG_ENOUGH)?;
-    load.everything_goes_on()?;
+    // Observe for longer than a single probe suppresses a takeover.
+    pair.expect_no_failover(second, ISOLATION_TIME)?;
+    load.wait_until_flowing()?;
     wait::until_true("the standby to say what it misses", || {
         let checks = pair.show(first, "ha")?.to_string();
         Ok(checks.contains("advertisements do not arrive"))
     })?;
     pair.network.restore_ha(second)?;
-    is_told_once(&pair)?;
+    expect_one_dual_active_report(&pair)?;
     let history = pair.show(second, "ha history")?.to_string();
     ensure!(
         history.contains("detected by a conflict probe"),
         "{history}"
     );
-    pair.nobody_moves(second, Duration::from_secs(1))?;
-    load.stop_unharmed()
+    pair.expect_no_failover(second, Duration::from_secs(1))?;
+    load.stop_and_verify()
 }
 
-/// Advertisements alone would need five seconds, and three with heartbeats at their own pace.
-fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) -> Result<()> {
-    let files = Files {
+/// Without BFD, detection would take five seconds by advertisements, or three by heartbeats.
+fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let files = PairOptions {
         advertisement_ms: 2_000,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, first, load) = under_load(sandbox, files)?;
     let second = first.other();
     let bfd = "config authority router pair redundancy-group pair bfd multiplier 4\n";
-    pair.commit(first, &(pair.runs(first)? + bfd))?
-        .did("is committed")?;
+    pair.commit(first, &(pair.running_config(first)? + bfd))?
+        .expect_success("is committed")?;
     let sessions_up = |pair: &Pair, expected: usize| {
         wait::until_true(&format!("{expected} sessions of BFD"), || {
             let groups = pair.show(second, "redundancy-groups")?.to_string();
@@ -236,12 +241,12 @@ fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) ->
         pair.network.cut(second, port, Cut::Silent)?;
     }
     sessions_up(&pair, 0)?;
-    pair.nobody_moves(first, Duration::from_secs(1))?;
+    pair.expect_no_failover(first, Duration::from_secs(1))?;
     for port in &ports {
         pair.network.restore(second, port)?;
     }
     sessions_up(&pair, 2)?;
-    pair.verdict(first, "protected")?;
+    pair.wait_for_verdict(first, "protected")?;
 
     // Liveness probes detect a dead node before BFD does. BFD detects the hung one below.
     wait::until("the gap of the liveness probes", || {
@@ -251,19 +256,20 @@ fn bfd_between_the_nodes_tells_a_dead_one_from_a_split_lan(sandbox: &Sandbox) ->
         Ok(Some(()))
     })?;
 
-    is_replaced_soon(&mut pair, second, |pair| {
+    expect_fast_takeover(&mut pair, second, |pair| {
         pair.signal(Member::Node(first), Signal::SIGSTOP)
     })?;
     pair.signal(Member::Node(first), Signal::SIGCONT)?;
-    pair.verdict(second, "protected")?;
+    pair.wait_for_verdict(second, "protected")?;
     sessions_up(&pair, 2)?;
-    is_replaced_soon(&mut pair, first, |pair| pair.fail(second).map(drop))?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    expect_fast_takeover(&mut pair, first, |pair| pair.fail(second).map(drop))?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-/// `next` has the role sooner after `failure` than slow advertisements would give it, with a connection over IPv6.
-fn is_replaced_soon(
+/// Checks that `next` takes over after `failure` faster than the slow advertisements allow, and that an IPv6 connection
+/// survives.
+fn expect_fast_takeover(
     pair: &mut Pair,
     next: Side,
     failure: impl FnOnce(&mut Pair) -> Result<()>,
@@ -271,29 +277,29 @@ fn is_replaced_soon(
     let listener = sockets::listener(&pair.network.server, SERVER_V6.into())?;
     let mut client = sockets::connect(&pair.network.client, listener.local_addr()?)?;
     let mut server = listener.accept()?.0;
-    sockets::bulk(&mut client, &mut server)?;
-    pair.copied(1)?;
+    sockets::transfer_bulk(&mut client, &mut server)?;
+    pair.wait_for_replication(1)?;
     let clock = Clock::start();
-    let begun = clock.now();
+    let started = clock.now();
     failure(pair)?;
-    pair.active(next)?;
-    let took = clock.now() - begun;
+    pair.wait_until_active(next)?;
+    let took = clock.now() - started;
     ensure!(took < Duration::from_millis(2_500), "it took {took:?}");
-    sockets::bulk(&mut client, &mut server)
+    sockets::transfer_bulk(&mut client, &mut server)
 }
 
-/// In most cases here one path alone says that the active node lives.
-fn patient() -> Files<'static> {
-    Files {
-        advertisement_ms: ALONE_ON_THE_LAN_MS,
-        ..Files::default()
+/// Options with slow advertisements, since in most tests here only one path shows that the active node is alive.
+fn slow_advertisements() -> PairOptions<'static> {
+    PairOptions {
+        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        ..PairOptions::default()
     }
 }
 
-/// A pair that is ready, its active node, and traffic of which both nodes know every session.
-fn under_load(sandbox: &Sandbox, files: Files<'_>) -> Result<(Pair, Side, Load)> {
+/// Starts a pair with traffic whose sessions are replicated to both nodes. Also returns the active side.
+fn under_load(sandbox: &Sandbox, files: PairOptions<'_>) -> Result<(Pair, Side, Load)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     Ok((pair, active, load))
 }

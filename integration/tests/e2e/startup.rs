@@ -5,14 +5,14 @@ use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, api, wait};
+use integration::{Pair, PairOptions, api, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
-use lab::link::{Plug, Wire};
+use lab::link::{PortConfig, Wire};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{WITNESS, net};
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 
 use crate::TANDEM;
 use crate::support::Load;
@@ -31,7 +31,7 @@ fn add_ha_devices(pair: &Pair) -> Result<()> {
     for member in [A, Member::Witness] {
         pair.network
             .switch
-            .connect(pair.host(member), Plug::new("ha", "ha0"))?;
+            .connect(pair.host(member), PortConfig::new("ha", "ha0"))?;
     }
     Wire::between(pair.host(A), pair.host(B), "ha1")?;
     Ok(())
@@ -47,11 +47,11 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
 
     pair.start(A)?;
     pair.start(Member::Witness)?;
-    let active = pair.active(Side::A);
+    let active = pair.wait_until_active(Side::A);
     pair.check_running()?;
     active?;
     let load = Load::start(&pair, 5)?;
-    pair.alarmed(Side::A, "api-unavailable")?;
+    pair.wait_for_alarm(Side::A, "api-unavailable")?;
 
     add_ha_devices(&pair)?;
     for (member, device, address) in [
@@ -64,22 +64,22 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
             .apply(&[Change::Address(device, address)])?;
     }
     pair.start(B)?;
-    ensure!(pair.ready()? == Side::A, "the role has moved");
-    pair.verdict(Side::A, "protected")?;
-    pair.copied(load.sessions())?;
+    ensure!(pair.wait_until_ready()? == Side::A, "the role has moved");
+    pair.wait_for_verdict(Side::A, "protected")?;
+    pair.wait_for_replication(load.sessions())?;
     wait::until("the API to listen", || {
         let connect = || TcpStream::connect((Side::A.ha0(), api::PORT));
         Ok(Some(pair.host(Member::Witness).run(connect)??))
     })?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn a_restart_waits_for_the_killed_process(sandbox: &Sandbox) -> Result<()> {
     const HELD: Duration = Duration::from_millis(1_500);
-    let files = Files {
-        arbiter: Arbiter::Alone,
-        ..Files::default()
+    let files = PairOptions {
+        quorum_mode: QuorumMode::SingleNode,
+        ..PairOptions::default()
     };
     let (mut pair, _) = Pair::start_all(sandbox, TANDEM, files)?;
     pair.kill(A)?;
@@ -95,5 +95,5 @@ fn a_restart_waits_for_the_killed_process(sandbox: &Sandbox) -> Result<()> {
     drop(lock);
     wait::throughout(HELD, || pair.check_running())?;
     drop(port);
-    pair.ready().map(drop)
+    pair.wait_until_ready().map(drop)
 }

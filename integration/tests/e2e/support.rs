@@ -9,14 +9,14 @@ use lab::topology::pair_witness::SERVER;
 use lab::traffic::{EchoServer, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
 
-/// The echo protocol's own port (RFC 862).
-pub(crate) const ECHO: u16 = 7;
+/// The port of the echo protocol (RFC 862).
+pub(crate) const ECHO_PORT: u16 = 7;
 
-/// How long a connection may wait for an echo before it counts as dead: longer than the sum of TCP's
-/// retransmission timers over any outage here, shorter than a test.
-const DEADLINE: Duration = Duration::from_secs(25);
+/// Time limit for an echo before a connection counts as dead. Longer than TCP's retransmission backoff over any outage
+/// here, and shorter than a test.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Everything that flows. Dropped, it ends.
+/// The test traffic through a pair: TCP connections, a UDP probe and their echo server. Stops on drop.
 pub(crate) struct Load {
     tcp: Vec<TcpTraffic>,
     pub(crate) udp: UdpProbe,
@@ -26,8 +26,8 @@ pub(crate) struct Load {
 impl Load {
     /// Opens `connections` through the pair, and a probe of 200 datagrams a second.
     pub(crate) fn start(pair: &Pair, connections: u32) -> Result<Self> {
-        let server = EchoServer::start(&pair.network.server, ECHO)?;
-        let target = SocketAddr::from((SERVER, ECHO));
+        let server = EchoServer::start(&pair.network.server, ECHO_PORT)?;
+        let target = SocketAddr::from((SERVER, ECHO_PORT));
         let udp = UdpProbe::start(&pair.network.client, target, Duration::from_millis(5))?;
         let mut load = Self {
             tcp: Vec::new(),
@@ -35,14 +35,14 @@ impl Load {
             server,
         };
         load.open(pair, connections)?;
-        load.udp_answers_again()?;
+        load.wait_for_udp_reply()?;
         Ok(load)
     }
 
     /// Opens more connections, all of which must succeed.
     pub(crate) fn open(&mut self, pair: &Pair, connections: u32) -> Result<()> {
-        let mut options = TcpOptions::new((SERVER, ECHO).into(), connections);
-        options.deadline = DEADLINE;
+        let mut options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
+        options.timeout = ECHO_TIMEOUT;
         let tcp = TcpTraffic::start(&pair.network.client, options, Clock::start())?;
         wait::until_true("all connections to open", || Ok(tcp.is_settled()))?;
         let report = tcp.report();
@@ -51,36 +51,36 @@ impl Load {
         Ok(())
     }
 
-    /// Sessions that the pair has for it: one for each connection, and the probe's.
+    /// The number of sessions that this traffic needs: one per connection and one for the probe.
     pub(crate) fn sessions(&self) -> u64 {
         self.opened() + 1
     }
 
-    /// Every connection sends a block after this call and gets it back, and so does the probe.
-    pub(crate) fn everything_goes_on(&self) -> Result<()> {
+    /// Waits until every connection and the probe have completed an exchange that started after this call.
+    pub(crate) fn wait_until_flowing(&self) -> Result<()> {
         for tcp in &self.tcp {
-            tcp.demand_proof();
+            tcp.start_liveness_check();
         }
         wait::until("every connection to go on", || {
-            let proven: u64 = self.tcp.iter().map(TcpTraffic::proven).sum();
+            let proven: u64 = self.tcp.iter().map(TcpTraffic::confirmed_alive).sum();
             let opened = self.opened();
             ensure!(proven >= opened, "{proven} of {opened} have gone on");
             Ok(Some(()))
         })?;
-        self.udp_answers_again()
+        self.wait_for_udp_reply()
     }
 
-    /// A datagram that is sent after this call is answered.
-    pub(crate) fn udp_answers_again(&self) -> Result<()> {
+    /// Waits until the UDP probe receives a new reply.
+    pub(crate) fn wait_for_udp_reply(&self) -> Result<()> {
         let since = unix_nanos();
         wait::until_true("an answer to the probe", || {
             Ok(self.udp.timeline().first_answer_after(since).is_some())
         })
     }
 
-    /// Ends everything: all connections must be alive with right bytes, and the server must have
-    /// seen no others.
-    pub(crate) fn stop_unharmed(self) -> Result<()> {
+    /// Stops the traffic. Checks that all connections are alive, no data was corrupted and the server has no other
+    /// connections.
+    pub(crate) fn stop_and_verify(self) -> Result<()> {
         let (opened, seen) = (self.opened(), self.server.connections());
         ensure!(
             u64::try_from(seen)? == opened,
@@ -117,7 +117,7 @@ pub(crate) const USER: &[&str] = &[
     "access-management api-key reader key-hash sha256:36b25be79ab228d4616570f70a8298442d5a6b0b8a018d5324989f475ac43887",
 ];
 
-/// An edit of the members' files, for cases that test another way to find a dead port.
+/// Edits `node.toml` to disable link checks, for tests of other ways to detect a dead port.
 pub(crate) fn without_link_checks(name: &str, text: &str) -> String {
     if name == "node.toml" {
         format!("unchecked-devices = [\"lan0\", \"wan0\"]\n{text}")

@@ -3,100 +3,107 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::svr::Peers;
+use integration::svr::SvrSites;
 use integration::{sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
-use lab::topology::svr_peers::{FILES, FILES_V6, PeerOptions};
+use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, PeerOptions};
 
 use crate::TANDEM;
 const DOWNLOADS: u8 = 100;
 const RECOVERY: &str = "session-recovery";
 
 pub(crate) const CASES: &[Case] = &[
-    case!(everything_arrives_and_a_takeover_needs_no_recovery),
-    case!(downloads_outlive_the_hubs_state).slow(),
-    case!(without_recovery_they_do_not).slow(),
-    case!(the_second_of_two_routers_gets_them_from_the_hub).slow(),
-    case!(downloads_leave_a_path_that_fails),
-    case!(duplicated_datagrams_lose_nothing_with_their_path).exclusive(),
-    case!(operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check).slow(),
+    case!(svr_traffic_passes_and_survives_a_takeover_without_session_recovery),
+    case!(session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state).slow(),
+    case!(without_session_recovery_downloads_stall_when_the_hub_loses_its_state).slow(),
+    case!(second_router_recovers_sessions_from_the_hub_after_failover).slow(),
+    case!(downloads_move_to_another_path_when_theirs_fails),
+    case!(packet_duplication_loses_no_datagram_when_a_path_fails).exclusive(),
+    case!(peer_that_loses_sessions_or_lacks_health_check_support_is_reported).slow(),
 ];
 
-fn start(sandbox: &Sandbox, recovery: &'static str) -> Result<Peers> {
+fn start(sandbox: &Sandbox, recovery: &'static str) -> Result<SvrSites> {
     let options = PeerOptions {
         recovery,
         ..PeerOptions::default()
     };
-    Peers::start(sandbox, TANDEM, options, |_| Ok(()))
+    SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))
 }
 
-fn everything_arrives_and_a_takeover_needs_no_recovery(sandbox: &Sandbox) -> Result<()> {
+fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let mut peers = start(sandbox, "packet-based")?;
     let mut connections = Vec::new();
     for (client, server) in [
-        (CLIENT.into(), FILES.into()),
-        (CLIENT_V6.into(), FILES_V6.into()),
+        (CLIENT.into(), FILE_SERVER.into()),
+        (CLIENT_V6.into(), FILE_SERVER_V6.into()),
     ] {
-        let (mut near, mut far) = peers.connect(server)?;
-        sockets::bulk(&mut near, &mut far)?;
-        connections.push((near, far));
+        let (mut client_end, mut server_end) = peers.connect(server)?;
+        sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+        connections.push((client_end, server_end));
         for length in [0, 1_000, 1_452, 5_000] {
-            let near = sockets::udp(&peers.branch.network.client, client)?;
-            let far = sockets::udp(&peers.hub.server, server)?;
-            sockets::there_and_back(&near, &far, length, client)?;
+            let client_end = sockets::udp(&peers.branch.network.client, client)?;
+            let server_end = sockets::udp(&peers.hub.server, server)?;
+            sockets::udp_round_trip(&client_end, &server_end, length, client)?;
         }
     }
-    let told = |words: &[&str]| peers.branch.tell(peers.active, words);
-    told(&["show", "peers"])?.is(0, &["hub", "198.51.100.2:1280", "up", "first"])?;
-    told(&["show", "sessions", "recovery"])?.is(0, &["initiator", "active", "198.19.0.10"])?;
-    peers.branch.copied(10)?;
-    let before = peers.at_hub("metadata", "removed")?;
+    let run = |words: &[&str]| peers.branch.run_cli(peers.active, words);
+    run(&["show", "peers"])?.expect_exit(0, &["hub", "198.51.100.2:1280", "up", "first"])?;
+    run(&["show", "sessions", "recovery"])?
+        .expect_exit(0, &["initiator", "active", "198.19.0.10"])?;
+    peers.branch.wait_for_replication(10)?;
+    let before = peers.hub_metric("metadata", "removed")?;
 
     peers.fail_over()?;
-    for (near, far) in &mut connections {
-        sockets::bulk(near, far)?;
+    for (client_end, server_end) in &mut connections {
+        sockets::transfer_bulk(client_end, server_end)?;
     }
-    peers.paths_are(["up"; 3])?;
-    let since =
-        peers.at_hub("metadata", "removed")? - before + peers.at_hub(RECOVERY, "peer-restarts")?;
+    peers.wait_for_paths(["up"; 3])?;
+    let since = peers.hub_metric("metadata", "removed")? - before
+        + peers.hub_metric(RECOVERY, "peer-restarts")?;
     ensure!(
         since < 1.0,
         "the hub has heard {since} words about sessions"
     );
-    let ping = format!("service-ping {FILES} tenant lan interval 50ms timeout 10");
+    let ping = format!("service-ping {FILE_SERVER} tenant lan interval 50ms timeout 10");
     peers
         .branch
-        .tell(peers.active, &["shell", &ping])?
-        .did("4 received")?;
-    peers.connect(FILES.into()).map(drop)
+        .run_cli(peers.active, &["shell", &ping])?
+        .expect_success("4 received")?;
+    peers.connect(FILE_SERVER.into()).map(drop)
 }
 
-fn downloads_outlive_the_hubs_state(sandbox: &Sandbox) -> Result<()> {
+fn session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state(
+    sandbox: &Sandbox,
+) -> Result<()> {
     for mode in ["packet-based", "inactivity-based"] {
         let mut peers = start(sandbox, mode)?;
-        let mut downloads = peers.downloads(DOWNLOADS.into())?;
+        let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
         peers.hub.wipe()?;
         downloads.send()?;
         peers.hub.start()?;
-        downloads.arrive()?;
-        let rebuilt = peers.at_hub(RECOVERY, "rebuilt")?;
+        downloads.receive()?;
+        let rebuilt = peers.hub_metric(RECOVERY, "rebuilt")?;
         ensure!(rebuilt >= f64::from(DOWNLOADS), "{mode}: {rebuilt}");
     }
     Ok(())
 }
 
-fn without_recovery_they_do_not(sandbox: &Sandbox) -> Result<()> {
+fn without_session_recovery_downloads_stall_when_the_hub_loses_its_state(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let mut peers = start(sandbox, "disabled")?;
-    let mut downloads = peers.downloads(DOWNLOADS.into())?;
+    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
     peers.hub.wipe()?;
     peers.hub.start()?;
     wait::until("a new connection", || {
-        Ok(Some(peers.connect(FILES.into())?))
+        Ok(Some(peers.connect(FILE_SERVER.into())?))
     })?;
-    // Some may have been reset already.
+    // Some connections may have been reset already.
     let _reset = downloads.send();
     wait::throughout(Duration::from_secs(2), || {
         ensure!(!downloads.has_any_arrived()?, "a download goes on");
@@ -104,62 +111,63 @@ fn without_recovery_they_do_not(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
-fn the_second_of_two_routers_gets_them_from_the_hub(sandbox: &Sandbox) -> Result<()> {
-    let mut peers = Peers::of_two_routers(sandbox, TANDEM, PeerOptions::default())?;
-    let mut downloads = peers.downloads(DOWNLOADS.into())?;
-    let (mut near, mut far) = peers.connect(FILES_V6.into())?;
+fn second_router_recovers_sessions_from_the_hub_after_failover(sandbox: &Sandbox) -> Result<()> {
+    let mut peers = SvrSites::start_dual_router(sandbox, TANDEM, PeerOptions::default())?;
+    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
+    let (mut client_end, mut server_end) = peers.connect(FILE_SERVER_V6.into())?;
     peers.fail_over()?;
     downloads.send()?;
-    sockets::bulk(&mut near, &mut far)?;
-    downloads.arrive()?;
-    let rebuilt = peers.at_branch(RECOVERY, "rebuilt")?;
+    sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+    downloads.receive()?;
+    let rebuilt = peers.branch_metric(RECOVERY, "rebuilt")?;
     ensure!(rebuilt >= f64::from(DOWNLOADS), "{rebuilt}");
     Ok(())
 }
 
-fn downloads_leave_a_path_that_fails(sandbox: &Sandbox) -> Result<()> {
+fn downloads_move_to_another_path_when_theirs_fails(sandbox: &Sandbox) -> Result<()> {
     let options = PeerOptions {
         bfd_ms: 400,
         ..PeerOptions::default()
     };
-    let peers = Peers::start(sandbox, TANDEM, options, |_| Ok(()))?;
-    let mut downloads = peers.downloads(DOWNLOADS.into())?;
-    peers.hub.first.cut(&peers.branch.network.server)?;
+    let peers = SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))?;
+    let mut downloads = peers.start_downloads(DOWNLOADS.into())?;
+    peers.hub.first_path.cut(&peers.branch.network.server)?;
     downloads.send()?;
-    downloads.arrive()?;
-    peers.paths_are(["down", "down", "up"])?;
-    let moved = peers.at_hub("metadata", "moved")?;
+    downloads.receive()?;
+    peers.wait_for_paths(["down", "down", "up"])?;
+    let moved = peers.hub_metric("metadata", "moved")?;
     ensure!(moved >= f64::from(DOWNLOADS), "{moved}");
     Ok(())
 }
 
-fn duplicated_datagrams_lose_nothing_with_their_path(sandbox: &Sandbox) -> Result<()> {
+fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> Result<()> {
     let options = PeerOptions {
         resiliency: "packet-duplication",
         ..PeerOptions::default()
     };
-    let peers = Peers::start(sandbox, TANDEM, options, |_| Ok(()))?;
-    let near = sockets::udp(&peers.branch.network.client, CLIENT.into())?;
-    let far = sockets::udp(&peers.hub.server, FILES.into())?;
-    // Each is shorter than the last, so one that comes twice is found out. None is sent again.
+    let peers = SvrSites::start(sandbox, TANDEM, options, |_| Ok(()))?;
+    let client_end = sockets::udp(&peers.branch.network.client, CLIENT.into())?;
+    let server_end = sockets::udp(&peers.hub.server, FILE_SERVER.into())?;
+    // Each datagram is shorter than the last, so that a duplicate is detected. None is retransmitted.
     let mut lengths = (0..=1_000).rev();
     let mut talk = |times| {
-        lengths
-            .by_ref()
-            .take(times)
-            .try_for_each(|it| sockets::there_and_back(&near, &far, it, CLIENT.into()).map(drop))
+        lengths.by_ref().take(times).try_for_each(|it| {
+            sockets::udp_round_trip(&client_end, &server_end, it, CLIENT.into()).map(drop)
+        })
     };
     talk(100)?;
-    ensure!(peers.at_hub("metadata", "duplication eliminated")? > 0.0);
-    peers.hub.first.cut(&peers.branch.network.server)?;
+    ensure!(peers.hub_metric("metadata", "duplication eliminated")? > 0.0);
+    peers.hub.first_path.cut(&peers.branch.network.server)?;
     talk(100)?;
-    peers.paths_are(["down", "down", "up"])?;
+    peers.wait_for_paths(["down", "down", "up"])?;
     talk(100)
 }
 
-fn operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check(sandbox: &Sandbox) -> Result<()> {
+fn peer_that_loses_sessions_or_lacks_health_check_support_is_reported(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let mut peers = start(sandbox, "packet-based")?;
-    let _downloads = peers.downloads(3)?;
+    let _downloads = peers.start_downloads(3)?;
     for times in 1..=3 {
         peers.hub.wipe()?;
         peers.hub.start()?;
@@ -190,6 +198,6 @@ fn operators_hear_of_a_peer_that_loses_sessions_or_knows_no_check(sandbox: &Sand
     let commit = ["configure", "commit", &file.to_string_lossy()];
     peers
         .branch
-        .tell(peers.active, &commit)?
-        .is(0, &["session-health-check", "until they do: silent."])
+        .run_cli(peers.active, &commit)?
+        .expect_exit(0, &["session-health-check", "until they do: silent."])
 }

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::Cut;
@@ -16,65 +16,72 @@ use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 
 use crate::TANDEM;
-use crate::support::{ECHO, Load, without_link_checks};
+use crate::support::{ECHO_PORT, Load, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(packets_pass_while_the_role_moves_on_request).exclusive(),
-    case!(packets_pass_while_a_node_stops).slow().exclusive(),
-    case!(a_drill_brings_the_role_back).slow().exclusive(),
-    case!(who_plays_dead_is_replaced_and_nothing_is_lost)
+    case!(requested_switchover_loses_no_packets).exclusive(),
+    case!(stopping_the_active_node_loses_no_packets)
+        .slow()
+        .exclusive(),
+    case!(drill_returns_the_active_role_without_loss)
+        .slow()
+        .exclusive(),
+    case!(node_failure_drill_fails_over_without_loss)
         .exclusive()
         .slow(),
-    case!(who_feigns_a_lost_link_is_replaced_and_the_report_is_kept)
+    case!(link_failure_drill_fails_over_and_stores_its_report)
         .exclusive()
         .slow(),
-    case!(a_drill_that_costs_packets_is_aborted_and_alarmed),
-    case!(a_drill_without_traffic_fails_where_the_other_node_is_not_heard).slow(),
+    case!(drill_with_packet_loss_is_aborted_and_reported),
+    case!(drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive).slow(),
     case!(a_drill_fails_if_a_link_check_returns_the_role).slow(),
-    case!(maintenance_keeps_the_role_away_but_not_from_the_last_node).exclusive(),
-    case!(a_role_is_forced_upon_a_node_without_a_link).slow(),
+    case!(node_in_maintenance_becomes_active_only_when_its_peer_is_down).exclusive(),
+    case!(forced_switchover_activates_a_node_with_a_link_down).slow(),
 ];
 
-/// The traffic of a test is as uneven as the machine that makes it.
+/// The drill command, with a high loss limit because test traffic is uneven on a busy machine.
 const DRILL: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
 const SWITCHOVER: [&str; 3] = ["request", "ha", "switchover"];
-/// A busy machine loses a packet of a thousand a second now and then; a gap would lose dozens.
-const STRAYS: u64 = 5;
-/// There and back.
+/// Probe losses tolerated on a busy machine. A real outage would lose dozens.
+const MAX_STRAY_LOSSES: u64 = 5;
+/// The number of switchovers, in alternating directions.
 const ROUNDS: usize = 6;
 const CONNECTIONS: u32 = 50;
 
-/// A pair that is ready, its active node, connections, and a probe of a thousand packets a second.
+/// Starts a pair with TCP connections and a 1 kHz probe. Also returns the active side.
 fn under_load(sandbox: &Sandbox) -> Result<(Pair, Side, Load, UdpProbe)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    let target = SocketAddr::from((SERVER, ECHO));
+    let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
-    pair.copied(load.sessions() + 1)?;
+    pair.wait_for_replication(load.sessions() + 1)?;
     Ok((pair, active, load, probe))
 }
 
-fn nothing_was_missed(probe: UdpProbe) -> Result<()> {
+fn expect_no_probe_loss(probe: UdpProbe) -> Result<()> {
     let end = unix_nanos();
     wait::until_true("what is under way to arrive", || {
         let later = probe.timeline().window(end, unix_nanos());
         Ok(later.sent > later.lost)
     })?;
     let report = probe.stop().window(0, end);
-    ensure!(report.sent > 0 && report.lost <= STRAYS, "{report:?}");
+    ensure!(
+        report.sent > 0 && report.lost <= MAX_STRAY_LOSSES,
+        "{report:?}"
+    );
     Ok(())
 }
 
-fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()> {
+fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, mut active, load, probe) = under_load(sandbox)?;
-    let refusal = pair.tell(active.other(), &SWITCHOVER)?;
+    let refusal = pair.run_cli(active.other(), &SWITCHOVER)?;
     let advice = format!(
         "this node is not the active one: run the command on node {}",
         active.name()
     );
-    refusal.is(1, &[&advice])?;
-    let dry_run = pair.tell(active, &[&SWITCHOVER[..], &["dry-run"]].concat())?;
-    dry_run.did("could take over now")?;
+    refusal.expect_exit(1, &[&advice])?;
+    let dry_run = pair.run_cli(active, &[&SWITCHOVER[..], &["dry-run"]].concat())?;
+    dry_run.expect_success("could take over now")?;
     wait::until_true("the standby's own words in the active node's table", || {
         let peer = pair
             .show(active, "ha")?
@@ -84,107 +91,113 @@ fn packets_pass_while_the_role_moves_on_request(sandbox: &Sandbox) -> Result<()>
         Ok(peer.get("role") == Some(&"standby-ready".into())
             && peer.get("ready") == Some(&true.into()))
     })?;
-    ensure!(pair.ready()? == active, "a dry run has done something");
+    ensure!(
+        pair.wait_until_ready()? == active,
+        "a dry run has done something"
+    );
 
     for _ in 0..ROUNDS {
         let next = active.other();
-        let told = std::thread::scope(|scope| {
-            let order = scope.spawn(|| pair.tell(active, &SWITCHOVER));
-            pair.active(next)?;
+        let output = std::thread::scope(|scope| {
+            let request = scope.spawn(|| pair.run_cli(active, &SWITCHOVER));
+            pair.wait_until_active(next)?;
             ensure!(!pair.ha(active)?.is_active(), "both say they are active");
-            order.join().map_err(|_| anyhow!("the order panicked"))?
+            request.join().map_err(|_| anyhow!("the order panicked"))?
         })?;
-        told.did(&format!("Node {} is active", next.name()))?;
-        active = pair.ready()?;
+        output.expect_success(&format!("Node {} is active", next.name()))?;
+        active = pair.wait_until_ready()?;
         ensure!(
             active == next,
             "the role came back:\n{}",
-            pair.last_words(Member::Node(active), 8)
+            pair.log_tail(Member::Node(active), 8)
         );
     }
-    load.everything_goes_on()?;
-    nothing_was_missed(probe)?;
+    load.wait_until_flowing()?;
+    expect_no_probe_loss(probe)?;
 
     let standby = Member::Node(active.other());
     pair.kill(standby)?;
-    let told = pair.tell(active, &SWITCHOVER)?;
-    ensure!(told.exit != Some(0), "nobody was there: {}", told.text);
-    pair.active(active)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    let output = pair.run_cli(active, &SWITCHOVER)?;
+    ensure!(output.exit != Some(0), "nobody was there: {}", output.text);
+    pair.wait_until_active(active)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn a_drill_brings_the_role_back(sandbox: &Sandbox) -> Result<()> {
+fn drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let told = pair.tell(active, &DRILL)?;
-    told.did(&format!("node {} is active again", active.name()))?;
-    ensure!(pair.ready()? == active);
-    load.everything_goes_on()?;
-    nothing_was_missed(probe)?;
-    load.stop_unharmed()
+    let output = pair.run_cli(active, &DRILL)?;
+    output.expect_success(&format!("node {} is active again", active.name()))?;
+    ensure!(pair.wait_until_ready()? == active);
+    load.wait_until_flowing()?;
+    expect_no_probe_loss(probe)?;
+    load.stop_and_verify()
 }
 
-fn who_plays_dead_is_replaced_and_nothing_is_lost(sandbox: &Sandbox) -> Result<()> {
+fn node_failure_drill_fails_over_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let order = [&DRILL[..], &["--kind", "node"]].concat();
-    let told = pair.tell(active, &order)?;
-    told.did("this is the expected outage")?;
-    ensure!(pair.ready()? == active);
+    let request = [&DRILL[..], &["--kind", "node"]].concat();
+    let output = pair.run_cli(active, &request)?;
+    output.expect_success("this is the expected outage")?;
+    ensure!(pair.wait_until_ready()? == active);
     let history = pair.show(active, "ha history")?.to_string();
     ensure!(
         history.contains("heartbeats and adverts of the peer stopped"),
         "{history}"
     );
-    load.everything_goes_on()?;
-    nothing_was_missed(probe)?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    expect_no_probe_loss(probe)?;
+    load.stop_and_verify()
 }
 
-/// The newest report of a drill, once `side` has it.
+/// Waits until `side` has a drill report, and returns the newest.
 fn report(pair: &Pair, side: Side) -> Result<Value> {
     wait::until("the report of the drill", || {
         Ok(pair.show(side, "ha history")?.pointer("/drills/0").cloned())
     })
 }
 
-fn who_feigns_a_lost_link_is_replaced_and_the_report_is_kept(sandbox: &Sandbox) -> Result<()> {
+fn link_failure_drill_fails_over_and_stores_its_report(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
-    let order = |interface| {
+    let request = |interface| {
         let link = ["--kind", "link", "--interface", interface];
-        pair.tell(active, &[&DRILL[..], &link].concat())
+        pair.run_cli(active, &[&DRILL[..], &link].concat())
     };
-    order("dmz")?.is(1, &["it has lan, wan"])?;
-    order("wan")?.did("simulated a link failure on wan")?;
-    ensure!(pair.ready()? == active);
+    request("dmz")?.expect_exit(1, &["it has lan, wan"])?;
+    request("wan")?.expect_success("simulated a link failure on wan")?;
+    ensure!(pair.wait_until_ready()? == active);
     let report = report(&pair, active.other())?;
-    let told = ["/kind", "/outcome"].map(|at| report.pointer(at).and_then(Value::as_str));
-    ensure!(told == [Some("link wan"), Some("passed")], "{report}");
+    let fields = ["/kind", "/outcome"].map(|at| report.pointer(at).and_then(Value::as_str));
+    ensure!(fields == [Some("link wan"), Some("passed")], "{report}");
     ensure!(
         report.get("loss_percent").is_some_and(Value::is_u64),
         "{report}"
     );
-    load.everything_goes_on()?;
-    nothing_was_missed(probe)?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    expect_no_probe_loss(probe)?;
+    load.stop_and_verify()
 }
 
-/// Begins a drill, and cuts the other node off from the WAN as soon as it has the role. Gives what the drill has found.
-fn spoil_drill(pair: &Pair, active: Side) -> Result<String> {
+/// Starts a drill, and cuts the standby off from the WAN as soon as it becomes active. Returns the drill's finding.
+fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
     let standby = active.other();
     let dry_run = [&SWITCHOVER[..], &["--dry-run"]].concat();
     wait::until("nothing to speak against a drill", || {
-        pair.tell(active, &dry_run)?
-            .did("could take over")
+        pair.run_cli(active, &dry_run)?
+            .expect_success("could take over")
             .map(Some)
     })?;
     let socket = pair.socket(active).display().to_string();
-    let mut order = pair.client(&[&DRILL[..], &["--socket", &socket]].concat());
-    let mut operator = order.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-    let lent = pair.active(standby);
-    // It is watched although nobody waits for it.
+    let mut request = pair.client(&[&DRILL[..], &["--socket", &socket]].concat());
+    let mut operator = request
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()?;
+    let took_over = pair.wait_until_active(standby);
+    // The drill must continue to be monitored after its CLI client is gone.
     operator.kill()?;
     operator.wait()?;
-    lent?;
+    took_over?;
     let port = pair.network.node(standby).wan.clone();
     pair.network.cut(standby, &port, Cut::Silent)?;
     let report = report(pair, active)?;
@@ -196,53 +209,53 @@ fn spoil_drill(pair: &Pair, active: Side) -> Result<String> {
         .unwrap_or_default())
 }
 
-fn a_drill_that_costs_packets_is_aborted_and_alarmed(sandbox: &Sandbox) -> Result<()> {
-    // Advertisements are missed after five intervals: the loss is known before.
-    let files = Files {
+fn drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<()> {
+    // With slow advertisements, packet loss is detected before five advertisements are missed.
+    let files = PairOptions {
         edit: &without_link_checks,
         advertisement_ms: 1_000,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let load = Load::start(&pair, CONNECTIONS)?;
-    pair.copied(load.sessions())?;
-    let finding = spoil_drill(&pair, active)?;
+    pair.wait_for_replication(load.sessions())?;
+    let finding = run_failing_drill(&pair, active)?;
     ensure!(finding.contains("fewer packets on"), "{finding}");
-    load.everything_goes_on()?;
-    let view = pair.verdict(active, "degraded")?.to_string();
+    load.wait_until_flowing()?;
+    let view = pair.wait_for_verdict(active, "degraded")?.to_string();
     ensure!(view.contains("the last drill of node"), "{view}");
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
-fn a_drill_without_traffic_fails_where_the_other_node_is_not_heard(
+fn drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &without_link_checks,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    let finding = spoil_drill(&pair, active)?;
+    let finding = run_failing_drill(&pair, active)?;
     ensure!(finding.contains("did not arrive on wan"), "{finding}");
-    pair.active(active).map(drop)
+    pair.wait_until_active(active).map(drop)
 }
 
 fn a_drill_fails_if_a_link_check_returns_the_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    println!("{}", spoil_drill(&pair, active)?);
-    pair.active(active).map(drop)
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    println!("{}", run_failing_drill(&pair, active)?);
+    pair.wait_until_active(active).map(drop)
 }
 
-fn maintenance_keeps_the_role_away_but_not_from_the_last_node(sandbox: &Sandbox) -> Result<()> {
+fn node_in_maintenance_becomes_active_only_when_its_peer_is_down(sandbox: &Sandbox) -> Result<()> {
     const MAINTENANCE: [&str; 3] = ["request", "ha", "maintenance"];
     let (mut pair, first, load, probe) = under_load(sandbox)?;
     let second = first.other();
-    let told = pair.tell(first, &[&MAINTENANCE[..], &["--why", "new fan"]].concat())?;
-    told.did(&format!("Node {} took over after", second.name()))?;
-    nothing_was_missed(probe)?;
+    let output = pair.run_cli(first, &[&MAINTENANCE[..], &["--why", "new fan"]].concat())?;
+    output.expect_success(&format!("Node {} took over after", second.name()))?;
+    expect_no_probe_loss(probe)?;
     wait::until_true("both nodes to say who works where", || {
         let [a, b] = Side::BOTH.map(|side| pair.show(side, "ha"));
         let found = |view: Value| {
@@ -251,27 +264,30 @@ fn maintenance_keeps_the_role_away_but_not_from_the_last_node(sandbox: &Sandbox)
         };
         Ok(found(a?) && found(b?))
     })?;
-    let refusal = pair.tell(second, &MAINTENANCE)?;
-    refusal.is(5, &[&format!("node {} is in maintenance", first.name())])?;
-    let refusal = pair.tell(second, &SWITCHOVER)?;
-    refusal.is(5, &[&format!("node {} is in maintenance", first.name())])?;
+    let refusal = pair.run_cli(second, &MAINTENANCE)?;
+    refusal.expect_exit(5, &[&format!("node {} is in maintenance", first.name())])?;
+    let refusal = pair.run_cli(second, &SWITCHOVER)?;
+    refusal.expect_exit(5, &[&format!("node {} is in maintenance", first.name())])?;
 
-    // Nobody else is left.
+    // With its peer gone, the node in maintenance must take over.
     pair.kill(Member::Node(second))?;
-    pair.active(first)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(first)?;
+    load.wait_until_flowing()?;
 
-    // The other one is back, and the role belongs there until the work is done.
+    // When the peer returns, it takes the role back for the rest of the maintenance.
     pair.start(Member::Node(second))?;
-    pair.active(second)?;
-    load.everything_goes_on()?;
-    pair.tell(first, &[&MAINTENANCE[..], &["--end"]].concat())?
-        .did("has left maintenance")?;
-    ensure!(pair.ready()? == second, "nothing gives the role back");
-    load.stop_unharmed()
+    pair.wait_until_active(second)?;
+    load.wait_until_flowing()?;
+    pair.run_cli(first, &[&MAINTENANCE[..], &["--end"]].concat())?
+        .expect_success("has left maintenance")?;
+    ensure!(
+        pair.wait_until_ready()? == second,
+        "nothing gives the role back"
+    );
+    load.stop_and_verify()
 }
 
-fn a_role_is_forced_upon_a_node_without_a_link(sandbox: &Sandbox) -> Result<()> {
+fn forced_switchover_activates_a_node_with_a_link_down(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
     drop(probe);
     let standby = active.other();
@@ -281,22 +297,22 @@ fn a_role_is_forced_upon_a_node_without_a_link(sandbox: &Sandbox) -> Result<()> 
         Ok(pair.ha(standby)?.role == "failed")
     })?;
     let forced = [&SWITCHOVER[..], &["--force"]].concat();
-    pair.tell(active, &forced)?
-        .did(&format!("Node {} is active", standby.name()))?;
-    pair.active(standby)?;
-    // Its connections wait for the link. The order holds.
-    pair.nobody_moves(standby, Duration::from_secs(4))?;
+    pair.run_cli(active, &forced)?
+        .expect_success(&format!("Node {} is active", standby.name()))?;
+    pair.wait_until_active(standby)?;
+    // The forced switchover holds, although connections stall until the link returns.
+    pair.expect_no_failover(standby, Duration::from_secs(4))?;
     pair.network.restore(standby, &port)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
-fn packets_pass_while_a_node_stops(sandbox: &Sandbox) -> Result<()> {
+fn stopping_the_active_node_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = under_load(sandbox)?;
     let status = pair.terminate(Member::Node(active))?;
     ensure!(status.success(), "{status}");
-    pair.active(active.other())?;
-    load.everything_goes_on()?;
-    nothing_was_missed(probe)?;
-    load.stop_unharmed()
+    pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
+    expect_no_probe_loss(probe)?;
+    load.stop_and_verify()
 }

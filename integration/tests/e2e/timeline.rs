@@ -1,7 +1,7 @@
 //! The timeline and session loss in the record of a takeover.
 
 use anyhow::{Result, ensure};
-use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};
+use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -11,61 +11,67 @@ use crate::TANDEM;
 use crate::support::Load;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(connections_that_the_standby_never_heard_of_are_counted_as_lost).slow(),
-    case!(a_switchover_is_told_by_the_clocks_of_both_nodes),
+    case!(unreplicated_connections_are_counted_as_lost_in_the_takeover_record).slow(),
+    case!(switchover_timeline_has_timestamps_from_both_nodes),
 ];
 
-const KNOWN: u32 = 20;
-const UNTOLD: u32 = 7;
+const REPLICATED_CONNECTIONS: u32 = 20;
+const UNREPLICATED_CONNECTIONS: u32 = 7;
 
-fn connections_that_the_standby_never_heard_of_are_counted_as_lost(
+fn unreplicated_connections_are_counted_as_lost_in_the_takeover_record(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let files = Files {
-        advertisement_ms: ALONE_ON_THE_LAN_MS,
-        ..Files::default()
+    let files = PairOptions {
+        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
-    let mut load = Load::start(&pair, KNOWN)?;
-    pair.copied(load.sessions())?;
-    load.everything_goes_on()?;
+    let mut load = Load::start(&pair, REPLICATED_CONNECTIONS)?;
+    pair.wait_for_replication(load.sessions())?;
+    load.wait_until_flowing()?;
     pair.network.cut_ha(active)?;
-    load.open(&pair, UNTOLD)?;
+    load.open(&pair, UNREPLICATED_CONNECTIONS)?;
     pair.kill(Member::Node(active))?;
 
-    let film = wait::until("the film to be whole", || {
-        let history = pair.show(active.other(), "ha history")?;
-        let film = history.pointer("/changes/0/takeover").cloned();
-        let is_its = history.pointer("/changes/0/name") == Some(&active.other().name().into());
-        Ok(film.filter(|film| is_its && film.get("lost").is_some_and(Value::is_object)))
-    })?;
-    let number = |at| film.pointer(at).and_then(Value::as_i64);
+    let timeline =
+        wait::until("the takeover timeline to be complete", || {
+            let history = pair.show(active.other(), "ha history")?;
+            let timeline = history.pointer("/changes/0/takeover").cloned();
+            let is_its = history.pointer("/changes/0/name") == Some(&active.other().name().into());
+            Ok(timeline
+                .filter(|timeline| is_its && timeline.get("lost").is_some_and(Value::is_object)))
+        })?;
+    let number = |at| timeline.pointer(at).and_then(Value::as_i64);
     ensure!(
-        number("/lost/not_replicated") == Some(UNTOLD.into()),
-        "{film}"
+        number("/lost/not_replicated") == Some(UNREPLICATED_CONNECTIONS.into()),
+        "{timeline}"
     );
-    ensure!(number("/sessions") > Some(KNOWN.into()), "{film}");
-    // Both have the clock of this machine.
+    ensure!(
+        number("/sessions") > Some(REPLICATED_CONNECTIONS.into()),
+        "{timeline}"
+    );
+    // Both nodes use this machine's clock.
     ensure!(
         number("/clock_ahead_us").is_some_and(|us| us.abs() < 250_000),
-        "{film}"
+        "{timeline}"
     );
-    ensure!(load.stop_unharmed().is_err(), "nothing was lost");
+    ensure!(load.stop_and_verify().is_err(), "nothing was lost");
     Ok(())
 }
 
-fn a_switchover_is_told_by_the_clocks_of_both_nodes(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    stays_in_memory_or_warns(&pair, Member::Node(active))?;
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .did("is active")?;
-    let left_after_us = wait::until("the film to have both nodes", || {
+fn switchover_timeline_has_timestamps_from_both_nodes(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    expect_memory_locked_or_warning(&pair, Member::Node(active))?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_success("is active")?;
+    let left_after_us = wait::until("the timeline to include both nodes", || {
         let history = pair.show(active, "ha history")?;
         let changes = history.get("changes").and_then(Value::as_array);
         let mut changes = changes.into_iter().flatten();
         Ok(changes.find_map(|change| change.pointer("/takeover/left_after_us")?.as_i64()))
     })?;
-    // It leaves first. Both moments are whole milliseconds, and the clocks' distance is measured by a round trip.
+    // The old node steps down first. Allow for millisecond rounding, and for a clock offset estimated from one round
+    // trip.
     ensure!(
         (-1_000_000..250_000).contains(&left_after_us),
         "{left_after_us} us"
@@ -73,13 +79,13 @@ fn a_switchover_is_told_by_the_clocks_of_both_nodes(sandbox: &Sandbox) -> Result
     Ok(())
 }
 
-/// No phase of a film is to wait for a disk.
-fn stays_in_memory_or_warns(pair: &Pair, node: Member) -> Result<()> {
+/// Checks that the node has locked its memory, so that a takeover never waits for paging, or has logged a warning.
+fn expect_memory_locked_or_warning(pair: &Pair, node: Member) -> Result<()> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", pair.process_id(node)?))?;
     let locked = status.lines().find_map(|line| line.strip_prefix("VmLck:"));
     let is_locked = locked.is_some_and(|size| size.trim() != "0 kB");
     let warns = pair
-        .last_words(node, 10_000)
+        .log_tail(node, 10_000)
         .contains("memory cannot be locked");
     ensure!(is_locked != warns, "locked: {locked:?}; a warning: {warns}");
     Ok(())

@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
@@ -24,57 +24,60 @@ use crate::TANDEM;
 use crate::support::{Load, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(the_role_leaves_a_link_that_leads_nowhere),
-    case!(a_neighbour_that_speaks_bfd_is_judged_by_it),
-    case!(the_role_leaves_a_provider_that_leads_nowhere).slow(),
-    case!(a_standby_that_is_cut_off_elsewhere_gets_nothing).slow(),
-    case!(a_forced_switchover_holds_whatever_is_lost_there).slow(),
-    case!(the_better_node_gets_the_role_back_when_it_is_ready),
-    case!(a_neighbour_that_is_gone_moves_nothing).slow(),
-    case!(a_service_is_reached_while_it_accepts_connections),
-    case!(the_role_leaves_a_node_whose_page_is_not_served),
+    case!(loss_of_tracked_neighbours_causes_a_failover),
+    case!(tracked_neighbour_state_follows_its_bfd_session),
+    case!(loss_of_a_tracked_host_behind_the_gateway_causes_a_failover).slow(),
+    case!(tracking_does_not_fail_over_to_a_standby_isolated_from_another_network).slow(),
+    case!(forced_switchover_persists_despite_lost_tracked_neighbours).slow(),
+    case!(role_reverts_to_the_higher_priority_node_once_it_is_ready),
+    case!(neighbour_lost_by_both_nodes_causes_no_failover).slow(),
+    case!(tracked_tcp_service_is_reached_only_while_it_accepts_connections),
+    case!(failing_http_check_on_the_active_node_causes_a_failover),
 ];
 
-/// A host behind the server, in both families.
-const FAR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
-const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
-/// Where nobody is.
-const NOBODY: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 77);
+/// The addresses of a remote host behind the server.
+const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
+/// A WAN address that no host has.
+const UNUSED_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 77);
 
 /// The BFD interval of the neighbour. Three intervals outlast a scheduling delay on a shared machine.
 const BFD_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A pair that learns while it runs that it should reach the server, by both families. Only tracking finds its dead ports.
+/// Starts a pair, then commits tracking of the server's IPv4 and IPv6 addresses. Link checks are off, so only tracking
+/// detects dead ports.
 fn tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let files = Files {
+    let files = PairOptions {
         edit: &without_link_checks,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let group = "config authority router pair redundancy-group pair";
     let text = format!(
         "{}{group} track {SERVER} weight 60\n{group} track {SERVER_V6} weight 60\n",
-        pair.runs(active)?
+        pair.running_config(active)?
     );
     pair.commit(active, &text)?
-        .is(0, &["is committed", "has applied it."])?;
+        .expect_exit(0, &["is committed", "has applied it."])?;
     for side in Side::BOTH {
-        tracked(&pair, side, "reached")?;
+        wait_for_tracked_state(&pair, side, "reached")?;
     }
     Ok((pair, active))
 }
 
-/// Its host answers ARP all the time.
-fn a_service_is_reached_while_it_accepts_connections(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// The server keeps answering ARP after the service stops.
+fn tracked_tcp_service_is_reached_only_while_it_accepts_connections(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let load = Load::start(&pair, 5)?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
     let text = format!(
         "{}{track} tcp-port {}\n",
-        pair.runs(active)?,
-        crate::support::ECHO
+        pair.running_config(active)?,
+        crate::support::ECHO_PORT
     );
-    pair.commit(active, &text)?.did("is committed")?;
+    pair.commit(active, &text)?.expect_success("is committed")?;
     let is = |expected: &str| {
         for side in Side::BOTH {
             let what = format!("the service to be {expected} on {}", side.name());
@@ -89,17 +92,17 @@ fn a_service_is_reached_while_it_accepts_connections(sandbox: &Sandbox) -> Resul
         anyhow::Ok(())
     };
     is("reached")?;
-    // The server itself has heard of no connection but those of the load.
-    load.stop_unharmed()?;
+    // The probes must not have left any connections on the server.
+    load.stop_and_verify()?;
     is("lost")?;
-    // Neither node reaches it, so nothing moves.
-    pair.active(active)?;
+    // Neither node reaches the service, so there is no failover.
+    pair.wait_until_active(active)?;
     pair.check_running()
 }
 
-/// Connections are accepted all the time.
-fn the_role_leaves_a_node_whose_page_is_not_served(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// The server keeps accepting connections; only the HTTP status changes.
+fn failing_http_check_on_the_active_node_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let server = WebServer::start(&pair.network.server)?;
     let lines = [SERVER.to_string(), SERVER_V6.to_string()].map(|address| {
         let track = format!("config authority router pair redundancy-group pair track {address}");
@@ -108,20 +111,20 @@ fn the_role_leaves_a_node_whose_page_is_not_served(sandbox: &Sandbox) -> Result<
             server.port
         )
     });
-    pair.commit(active, &(pair.runs(active)? + &lines.concat()))?
-        .did("is committed")?;
+    pair.commit(active, &(pair.running_config(active)? + &lines.concat()))?
+        .expect_success("is committed")?;
     for side in Side::BOTH {
-        tracked(&pair, side, "reached")?;
+        wait_for_tracked_state(&pair, side, "reached")?;
     }
     server.fail_for(active);
-    pair.active(active.other())?;
-    tracked(&pair, active, "lost")?;
-    pair.tell(active, &["show", "redundancy-groups"])?
-        .did("/health (last 503)")
+    pair.wait_until_active(active.other())?;
+    wait_for_tracked_state(&pair, active, "lost")?;
+    pair.run_cli(active, &["show", "redundancy-groups"])?
+        .expect_success("/health (last 503)")
 }
 
-/// Waits until a node says this of both addresses; gives its group.
-fn tracked(pair: &Pair, side: Side, expected: &str) -> Result<Value> {
+/// Waits until a node reports both tracked addresses in the state `expected`. Returns its redundancy group.
+fn wait_for_tracked_state(pair: &Pair, side: Side, expected: &str) -> Result<Value> {
     let what = format!("both neighbours to be {expected} on {}", side.name());
     wait::until(&what, || {
         let reply = pair.show(side, "redundancy-groups")?;
@@ -138,55 +141,56 @@ fn tracked(pair: &Pair, side: Side, expected: &str) -> Result<Value> {
     })
 }
 
-fn the_role_leaves_a_link_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
+fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = tracking_pair(sandbox)?;
     let load = Load::start(&pair, 20)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     let wan = pair.network.node(active).wan.clone();
 
     pair.network.cut(active, &wan, Cut::Silent)?;
-    pair.active(active.other())?;
-    load.everything_goes_on()?;
-    let group = tracked(&pair, active, "lost")?;
+    pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
+    let group = wait_for_tracked_state(&pair, active, "lost")?;
     let says = |field: &str| group.pointer(&format!("/nodes/0/{field}")).cloned();
     let why = "the peer appears to have better reachability";
     ensure!(says("last_cause") == Some(why.into()), "{group}");
     ensure!(says("priority_effective") == Some(1.into()), "{group}");
-    pair.verdict(active.other(), "degraded")?;
-    let back = pair.tell(active.other(), &["request", "ha", "switchover"])?;
-    back.is(5, &["does not reach tracked neighbours", "--force"])?;
+    pair.wait_for_verdict(active.other(), "degraded")?;
+    let back = pair.run_cli(active.other(), &["request", "ha", "switchover"])?;
+    back.expect_exit(5, &["does not reach tracked neighbours", "--force"])?;
 
     pair.network.restore(active, &wan)?;
-    tracked(&pair, active, "reached")?;
-    pair.verdict(active.other(), "protected")?;
-    pair.nobody_moves(active.other(), Duration::from_secs(1))?;
-    load.stop_unharmed()
+    wait_for_tracked_state(&pair, active, "reached")?;
+    pair.wait_for_verdict(active.other(), "protected")?;
+    pair.expect_no_failover(active.other(), Duration::from_secs(1))?;
+    load.stop_and_verify()
 }
 
-/// The gateway answers both nodes all the time, but what comes from behind it no longer reaches the active one.
-fn the_role_leaves_a_provider_that_leads_nowhere(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// The gateway keeps answering both nodes, but replies from behind it no longer reach the active node.
+fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     pair.network.server.apply(&[
         Change::Up("lo"),
-        Change::Address("lo", net(FAR, 32)),
-        Change::Address("lo", net(FAR_V6, 128)),
+        Change::Address("lo", net(REMOTE_HOST, 32)),
+        Change::Address("lo", net(REMOTE_HOST_V6, 128)),
     ])?;
     let track = "config authority router pair redundancy-group pair track";
     let text = format!(
-        "{}{track} {FAR} gateway-ip {SERVER}\n{track} {FAR_V6} gateway-ip {SERVER_V6}\n",
-        pair.runs(active)?
+        "{}{track} {REMOTE_HOST} gateway-ip {SERVER}\n{track} {REMOTE_HOST_V6} gateway-ip {SERVER_V6}\n",
+        pair.running_config(active)?
     );
-    pair.commit(active, &text)?.is(0, &["is committed"])?;
+    pair.commit(active, &text)?
+        .expect_exit(0, &["is committed"])?;
     for side in Side::BOTH {
-        tracked(&pair, side, "reached")?;
+        wait_for_tracked_state(&pair, side, "reached")?;
     }
-    pair.nobody_moves(active, Duration::from_secs(3))?;
+    pair.expect_no_failover(active, Duration::from_secs(3))?;
 
     pair.network.server.apply(&[Change::Route {
         to: net(active.wan(), 32),
-        via: NOBODY.into(),
+        via: UNUSED_ADDRESS.into(),
     }])?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
     let reply = pair.show(active, "redundancy-groups")?;
     let states = reply.pointer("/groups/0/tracked").and_then(Value::as_array);
     let states: Vec<_> = states
@@ -198,49 +202,52 @@ fn the_role_leaves_a_provider_that_leads_nowhere(sandbox: &Sandbox) -> Result<()
     Ok(())
 }
 
-/// Its kernel goes on answering ARP: only BFD can tell that nobody forwards there.
-fn a_neighbour_that_speaks_bfd_is_judged_by_it(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+/// The neighbour's kernel keeps answering ARP, so only BFD can detect its failure.
+fn tracked_neighbour_state_follows_its_bfd_session(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let gateway = BfdSpeaker::start(&pair.network.server, BFD_INTERVAL, Clock::start())?;
     let track = format!("config authority router pair redundancy-group pair track {SERVER}");
-    let text = pair.runs(active)?;
+    let text = pair.running_config(active)?;
     let bfd = format!(
         "{text}{track} bfd desired-tx-interval 250\n{track} bfd required-min-rx-interval 250\n"
     );
-    pair.commit(active, &bfd)?.is(0, &["is committed"])?;
+    pair.commit(active, &bfd)?
+        .expect_exit(0, &["is committed"])?;
     for side in Side::BOTH {
-        session(&pair, side, "up", "reached")?;
+        wait_for_bfd_state(&pair, side, "up", "reached")?;
     }
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
 
     drop(gateway);
     for side in Side::BOTH {
-        session(&pair, side, "down", "lost")?;
+        wait_for_bfd_state(&pair, side, "down", "lost")?;
     }
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
 
-    // It comes back for both, and both believe it after a while.
+    // The neighbour returns, and both nodes mark it as reached after a delay.
     let _gateway = BfdSpeaker::start(&pair.network.server, BFD_INTERVAL, Clock::start())?;
     for side in Side::BOTH {
-        session(&pair, side, "up", "reached")?;
+        wait_for_bfd_state(&pair, side, "up", "reached")?;
     }
-    pair.nobody_moves(active, Duration::from_millis(200))?;
+    pair.expect_no_failover(active, Duration::from_millis(200))?;
     Ok(())
 }
 
-/// Waits until a node says this of its BFD session, and of the neighbour.
-fn session(pair: &Pair, side: Side, state: &str, standing: &str) -> Result<()> {
+/// Waits until a node reports the given states for its BFD session and for the tracked neighbour.
+fn wait_for_bfd_state(pair: &Pair, side: Side, state: &str, neighbor_state: &str) -> Result<()> {
     let what = format!("BFD to be {state} on {}", side.name());
     wait::until_true(&what, || {
         let reply = pair.show(side, "redundancy-groups")?;
         let neighbor = reply.pointer("/groups/0/tracked/0");
         let says = |path: &str| neighbor?.pointer(path)?.as_str();
-        Ok(says("/bfd/state") == Some(state) && says("/state") == Some(standing))
+        Ok(says("/bfd/state") == Some(state) && says("/state") == Some(neighbor_state))
     })
 }
 
-/// What the active node still does for its LAN, the other one could not do.
-fn a_standby_that_is_cut_off_elsewhere_gets_nothing(sandbox: &Sandbox) -> Result<()> {
+/// The active node has lost its WAN but still serves the LAN, which the standby cannot reach.
+fn tracking_does_not_fail_over_to_a_standby_isolated_from_another_network(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (mut pair, active) = tracking_pair(sandbox)?;
     let standby = active.other();
     let (wan, lan) = (
@@ -248,30 +255,31 @@ fn a_standby_that_is_cut_off_elsewhere_gets_nothing(sandbox: &Sandbox) -> Result
         pair.network.node(standby).lan.clone(),
     );
     pair.network.cut(standby, &lan, Cut::Silent)?;
-    pair.verdict(active, "unprotected")?;
+    pair.wait_for_verdict(active, "unprotected")?;
 
     pair.network.cut(active, &wan, Cut::Silent)?;
-    tracked(&pair, active, "lost")?;
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    wait_for_tracked_state(&pair, active, "lost")?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     let reply = pair.show(active, "redundancy-groups")?;
     let placement = reply.pointer("/groups/0/placement").and_then(Value::as_str);
     let says = placement.unwrap_or_default();
     ensure!(says.contains("is not ready to take over"), "{says}");
 
     pair.network.restore(standby, &lan)?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     Ok(())
 }
 
-/// A neighbour that neither node reaches takes nothing from the difference between them.
-fn a_forced_switchover_holds_whatever_is_lost_there(sandbox: &Sandbox) -> Result<()> {
+/// A neighbour that neither node reaches does not reduce the difference between their priorities.
+fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = tracking_pair(sandbox)?;
     let standby = active.other();
     let nobody =
         "config authority router pair redundancy-group pair track 203.0.113.77 weight 200\n";
-    let text = pair.runs(active)? + nobody;
-    pair.commit(active, &text)?.is(0, &["is committed"])?;
-    pair.verdict(active, "degraded")?;
+    let text = pair.running_config(active)? + nobody;
+    pair.commit(active, &text)?
+        .expect_exit(0, &["is committed"])?;
+    pair.wait_for_verdict(active, "degraded")?;
     let wan = pair.network.node(standby).wan.clone();
     pair.network.cut(standby, &wan, Cut::Silent)?;
     wait::until_true("the standby to have lost all three", || {
@@ -281,62 +289,65 @@ fn a_forced_switchover_holds_whatever_is_lost_there(sandbox: &Sandbox) -> Result
         Ok(tracked.is_some_and(|tracked| tracked.len() == 3 && tracked.iter().all(is_lost)))
     })?;
 
-    let order = ["request", "ha", "switchover"];
-    pair.tell(active, &order)?.is(5, &["--force"])?;
-    let forced = [&order[..], &["--force"]].concat();
-    pair.tell(active, &forced)?.is(0, &["active"])?;
-    pair.active(standby)?;
-    pair.nobody_moves(standby, Duration::from_secs(4))?;
+    let command = ["request", "ha", "switchover"];
+    pair.run_cli(active, &command)?
+        .expect_exit(5, &["--force"])?;
+    let forced = [&command[..], &["--force"]].concat();
+    pair.run_cli(active, &forced)?.expect_exit(0, &["active"])?;
+    pair.wait_until_active(standby)?;
+    pair.expect_no_failover(standby, Duration::from_secs(4))?;
     Ok(())
 }
 
-fn the_better_node_gets_the_role_back_when_it_is_ready(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let revert = "config authority router pair redundancy-group pair revert";
     let text = format!(
         "{}{revert} policy when-ready\n{revert} hold-time 2\n",
-        pair.runs(active)?
+        pair.running_config(active)?
     );
-    pair.commit(active, &text)?.is(0, &["is committed"])?;
+    pair.commit(active, &text)?
+        .expect_exit(0, &["is committed"])?;
     // Node a has the higher priority.
-    pair.active(Side::A)?;
+    pair.wait_until_active(Side::A)?;
     let load = Load::start(&pair, 20)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
 
     pair.fail(Side::A)?;
-    pair.active(Side::B)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(Side::B)?;
+    load.wait_until_flowing()?;
     pair.network.plug_in(Side::A)?;
     pair.start(Member::Node(Side::A))?;
-    pair.active(Side::A)?;
-    load.everything_goes_on()?;
+    pair.wait_until_active(Side::A)?;
+    load.wait_until_flowing()?;
 
-    // An operator knows better than the policy.
-    pair.ready()?;
-    let order = ["request", "ha", "switchover"];
-    pair.tell(Side::A, &order)?.is(0, &["active"])?;
-    pair.active(Side::B)?;
-    pair.nobody_moves(Side::B, Duration::from_secs(5))?;
-    load.stop_unharmed()
+    // A manual switchover overrides the revert policy.
+    pair.wait_until_ready()?;
+    let command = ["request", "ha", "switchover"];
+    pair.run_cli(Side::A, &command)?
+        .expect_exit(0, &["active"])?;
+    pair.wait_until_active(Side::B)?;
+    pair.expect_no_failover(Side::B, Duration::from_secs(5))?;
+    load.stop_and_verify()
 }
 
-fn a_neighbour_that_is_gone_moves_nothing(sandbox: &Sandbox) -> Result<()> {
+fn neighbour_lost_by_both_nodes_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = tracking_pair(sandbox)?;
     pair.network.server.apply(&[Change::Down("wan0")])?;
     for side in Side::BOTH {
-        tracked(&pair, side, "lost")?;
+        wait_for_tracked_state(&pair, side, "lost")?;
     }
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     pair.network.server.apply(&[Change::Up("wan0")])?;
     let epoch = pair.ha(active)?.epoch;
     for round in 0..12 {
-        // At other moments between the nodes' questions each time.
+        // Vary the timing relative to the nodes' probes in each round.
         sleep(Duration::from_millis(900 + 17 * round));
         pair.network.server.apply(&[Change::Down("wan0")])?;
         sleep(Duration::from_millis(700 + 13 * round));
         pair.network.server.apply(&[Change::Up("wan0")])?;
     }
-    pair.nobody_moves(active, Duration::from_secs(1))?;
+    pair.expect_no_failover(active, Duration::from_secs(1))?;
     ensure!(
         pair.ha(active)?.epoch == epoch,
         "the role has moved there and back"

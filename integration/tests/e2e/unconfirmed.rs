@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::sockets::tcp_pair;
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 
 use crate::TANDEM;
 
@@ -22,21 +22,21 @@ pub(crate) const CASES: &[Case] = &[
 const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Starts a pair and commits revision 2, which needs confirmation. Returns the active node.
-fn commit(sandbox: &Sandbox, arbiter: Arbiter) -> Result<(Pair, Side)> {
+fn commit(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
-            arbiter,
-            ..Files::default()
+        PairOptions {
+            quorum_mode,
+            ..PairOptions::default()
         },
     )?;
     let commit = format!("commit confirmed {}s", TIMEOUT.as_secs());
-    pair.tell(
+    pair.run_cli(
         active,
         &["shell", "config authority tenant tentative", &commit],
     )?
-    .did("is committed")?;
+    .expect_success("is committed")?;
     runs_commit(&pair, active.other(), true)?;
     Ok((pair, active))
 }
@@ -48,71 +48,71 @@ fn runs_commit(pair: &Pair, side: Side, expected: bool) -> Result<()> {
         "the rollback"
     };
     wait::until_true(what, || {
-        Ok(pair.runs(side)?.contains("tentative") == expected)
+        Ok(pair.running_config(side)?.contains("tentative") == expected)
     })
 }
 
 fn a_lone_node_reverts_at_the_deadline_and_after_a_restart(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, side) = commit(sandbox, Arbiter::Freeze)?;
+    let (mut pair, side) = commit(sandbox, QuorumMode::Freeze)?;
     pair.kill(Member::Node(side.other()))?;
     runs_commit(&pair, side, false)?;
-    pair.tell(side, &["show", "config", "history"])?
-        .did("lapsed")?;
+    pair.run_cli(side, &["show", "config", "history"])?
+        .expect_success("lapsed")?;
 
     pair.kill(Member::Node(side))?;
     pair.start(Member::Node(side))?;
-    let first = wait::until("the API", || pair.runs(side).map(Some))?;
+    let first = wait::until("the API", || pair.running_config(side).map(Some))?;
     ensure!(
         !first.contains("tentative"),
         "the restart applied the commit"
     );
-    pair.active(side)?;
+    pair.wait_until_active(side)?;
     tcp_pair(&pair.network, SERVER.into())?;
     wait::until_true("the alarm", || {
         Ok(pair
-            .alarmed(side, "unconfirmed-commit")?
+            .wait_for_alarm(side, "unconfirmed-commit")?
             .concat()
             .contains("runs revision 1"))
     })?;
 
     pair.start(Member::Node(side.other()))?;
     for side in Side::BOTH {
-        pair.verdict(side, "protected")?;
-        pair.tell(side, &["show", "config", "history"])?
-            .did("rollback of unconfirmed revision 2")?;
+        pair.wait_for_verdict(side, "protected")?;
+        pair.run_cli(side, &["show", "config", "history"])?
+            .expect_success("rollback of unconfirmed revision 2")?;
         runs_commit(&pair, side, false)?;
     }
     Ok(())
 }
 
 fn a_missed_confirmation_applies_when_the_quorum_returns(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = commit(sandbox, Arbiter::Witness)?;
+    let (mut pair, active) = commit(sandbox, QuorumMode::Witness)?;
     let isolated = active.other();
     pair.network.unplug(isolated)?;
     wait::until_true("the confirmation", || {
-        pair.tell(active, &["configure", "confirm"])?
-            .did("is confirmed")
+        pair.run_cli(active, &["configure", "confirm"])?
+            .expect_success("is confirmed")
             .map(|()| true)
     })?;
     runs_commit(&pair, isolated, false)?;
     pair.network.plug_in(isolated)?;
-    pair.ready()?;
-    ensure!(pair.both_run_the_same()?.contains("tentative"));
+    pair.wait_until_ready()?;
+    ensure!(pair.wait_for_same_config()?.contains("tentative"));
     Ok(())
 }
 
 fn a_confirmed_commit_stays_on_a_node_that_restarts_alone(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = commit(sandbox, Arbiter::Freeze)?;
-    pair.tell(active, &["configure", "confirm"])?
-        .did("is confirmed")?;
+    let (mut pair, active) = commit(sandbox, QuorumMode::Freeze)?;
+    pair.run_cli(active, &["configure", "confirm"])?
+        .expect_success("is confirmed")?;
     wait::throughout(TIMEOUT, || pair.check_running())?;
     for side in Side::BOTH {
         pair.kill(Member::Node(side))?;
     }
     for side in Side::BOTH {
         pair.start(Member::Node(side))?;
-        pair.active(side)?;
-        ensure!(pair.runs(side)?.contains("tentative"));
+        pair.wait_until_active(side)?;
+        ensure!(pair.running_config(side)?.contains("tentative"));
         pair.kill(Member::Node(side))?;
     }
     Ok(())

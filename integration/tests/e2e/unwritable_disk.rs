@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Disk, Files, Pair, api, show, wait};
+use integration::{Disk, Pair, PairOptions, api, show, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 
 use crate::TANDEM;
 use crate::support::Load;
@@ -62,16 +62,16 @@ fn pair_on(sandbox: &Sandbox, store: &str) -> Result<(Pair, Disk)> {
         "node.toml" => format!("store = \"{store}\"\n{text}"),
         _ => text.to_owned(),
     };
-    let files = Files {
-        arbiter: Arbiter::Freeze,
+    let files = PairOptions {
+        quorum_mode: QuorumMode::Freeze,
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     let disk = Disk::mount(&data(&pair, Side::A))?;
     pair.start(A)?;
     pair.start(B)?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     Ok((pair, disk))
 }
 
@@ -83,7 +83,7 @@ fn starts_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
     let load = serves_without_voting(&mut pair, READ_ONLY)?;
     drop(read_only);
     recovers(&mut pair, &load, "repaired")?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
 fn starts_full(sandbox: &Sandbox, store: &str) -> Result<()> {
@@ -95,22 +95,22 @@ fn starts_full(sandbox: &Sandbox, store: &str) -> Result<()> {
     let load = serves_without_voting(&mut pair, "no room for the store")?;
     disk.empty()?;
     recovers(&mut pair, &load, "repaired")?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
 /// Starts node a alone on its faulty disk, and then node b.
 fn serves_without_voting(pair: &mut Pair, fault: &str) -> Result<Load> {
     pair.start(A)?;
-    let active = pair.active(Side::A);
+    let active = pair.wait_until_active(Side::A);
     pair.check_running()?;
     active?;
     let load = Load::start(pair, 5)?;
     reports(pair, Side::A, fault)?;
-    let forced = pair.tell(Side::A, &["request", "cluster", "force-quorum", "--force"])?;
+    let forced = pair.run_cli(Side::A, &["request", "cluster", "force-quorum", "--force"])?;
     ensure!(format!("{forced:?}").contains(fault), "{forced:?}");
 
     pair.start(B)?;
-    pair.verdict(Side::B, "no-quorum")?;
+    pair.wait_for_verdict(Side::B, "no-quorum")?;
     wait::throughout(Duration::from_secs(2), || {
         let ha = pair.show(Side::B, "ha")?;
         for leader in ["/leaders/control", "/leaders/state"] {
@@ -121,13 +121,13 @@ fn serves_without_voting(pair: &mut Pair, fault: &str) -> Result<Load> {
         }
         Ok(())
     })?;
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     Ok(load)
 }
 
 fn reports(pair: &Pair, side: Side, fault: &str) -> Result<()> {
     wait::until("the storage alarm to name the fault", || {
-        let alarms = pair.alarmed(side, "storage")?;
+        let alarms = pair.wait_for_alarm(side, "storage")?;
         ensure!(alarms.iter().any(|it| it.contains(fault)), "{alarms:?}");
         Ok(Some(()))
     })
@@ -135,13 +135,13 @@ fn reports(pair: &Pair, side: Side, fault: &str) -> Result<()> {
 
 /// Checks that the pair is protected, and commits a new `tenant`.
 fn recovers(pair: &mut Pair, load: &Load, tenant: &str) -> Result<()> {
-    let active = pair.ready()?;
-    pair.verdict(active, "protected")?;
+    let active = pair.wait_until_ready()?;
+    pair.wait_for_verdict(active, "protected")?;
     pair.commit(active, &pair.with_tenant(tenant)?)?
-        .is(0, &[])?;
-    pair.copied(load.sessions())?;
+        .expect_exit(0, &[])?;
+    pair.wait_for_replication(load.sessions())?;
     pair.kept_its_stores()?;
-    load.everything_goes_on()
+    load.wait_until_flowing()
 }
 
 fn turns_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
@@ -150,20 +150,20 @@ fn turns_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
     for side in Side::BOTH {
         let read_only = Disk::read_only(&data(&pair, side))?;
         reports(&pair, side, READ_ONLY)?;
-        pair.verdict(side.other(), "no-quorum")?;
+        pair.wait_for_verdict(side.other(), "no-quorum")?;
         load.open(&pair, 5)?;
-        pair.copied(load.sessions())?;
+        pair.wait_for_replication(load.sessions())?;
         drop(read_only);
         recovers(&mut pair, &load, &format!("repaired-{}", side.name()))?;
     }
-    load.stop_unharmed()?;
+    load.stop_and_verify()?;
 
     // The rebuilt store holds the last commit.
     pair.kill(B)?;
     pair.terminate(A)?;
     pair.start(A)?;
-    pair.active(Side::A)?;
-    ensure!(pair.runs(Side::A)?.contains("repaired-b"));
+    pair.wait_until_active(Side::A)?;
+    ensure!(pair.running_config(Side::A)?.contains("repaired-b"));
     Ok(())
 }
 
@@ -194,7 +194,7 @@ fn a_read_only_node_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Re
         let listens = if is_first { 2 } else { 3 };
         wait::until_true("the HTTPS API to listen", || {
             Ok(pair
-                .last_words(B, 10_000)
+                .log_tail(B, 10_000)
                 .matches("HTTPS API listening")
                 .count()
                 == listens)
@@ -204,13 +204,13 @@ fn a_read_only_node_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Re
         }
     }
     pair.commit(Side::A, &pair.with_tenant("meanwhile")?)?
-        .is(0, &[])?;
+        .expect_exit(0, &[])?;
 
     drop(read_only);
     wait::until("the usual socket", || {
         Ok(Some(UnixStream::connect(&socket)?))
     })?;
-    pair.ready()?;
-    ensure!(pair.both_run_the_same()?.contains("meanwhile"));
+    pair.wait_until_ready()?;
+    ensure!(pair.wait_for_same_config()?.contains("meanwhile"));
     pair.kept_its_stores()
 }

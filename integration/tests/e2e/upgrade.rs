@@ -5,38 +5,38 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::release::{FIRST, Release, SECOND};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 use lab::traffic::{UdpProbe, unix_nanos};
 use serde_json::Value;
 use types::ClusterVersion;
 
 use crate::TANDEM;
-use crate::support::{ECHO, Load, USER};
+use crate::support::{ECHO_PORT, Load, USER};
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected).slow(),
     Case::new("from_3e872bf7_with_a_witness", |it| {
-        rolling_upgrade(it, FIRST, Arbiter::Witness)
+        rolling_upgrade(it, FIRST, QuorumMode::Witness)
     })
     .slow()
     .exclusive(),
     Case::new("from_3e872bf7_without_a_witness", |it| {
-        rolling_upgrade(it, FIRST, Arbiter::Freeze)
+        rolling_upgrade(it, FIRST, QuorumMode::Freeze)
     })
     .slow()
     .exclusive(),
     Case::new("from_dae33d6f_with_a_witness", |it| {
-        rolling_upgrade(it, SECOND, Arbiter::Witness)
+        rolling_upgrade(it, SECOND, QuorumMode::Witness)
     })
     .slow()
     .exclusive(),
     Case::new("from_dae33d6f_without_a_witness", |it| {
-        rolling_upgrade(it, SECOND, Arbiter::Freeze)
+        rolling_upgrade(it, SECOND, QuorumMode::Freeze)
     })
     .slow()
     .exclusive(),
@@ -71,32 +71,33 @@ fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
     let (mut pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             advertisement_ms: 1_000,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let standby = active.other();
     pair.terminate(Member::Node(standby))?;
     pair.start(Member::Node(standby))?;
-    pair.verdict(standby, "protected")?;
-    pair.verdict(active, "protected")?;
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .did("is active")
+    pair.wait_for_verdict(standby, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_success("is active")
 }
 
-fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: Arbiter) -> Result<()> {
+fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: QuorumMode) -> Result<()> {
     let (mut pair, first, mut load) = released_pair(sandbox, release, arbiter)?;
     let second = first.other();
     let probe = UdpProbe::start(
         &pair.network.client,
-        (SERVER, ECHO).into(),
+        (SERVER, ECHO_PORT).into(),
         Duration::from_millis(1),
     )?;
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
     if release == FIRST {
-        pair.tell(first, FINALIZE)?.is(1, &["older build"])?;
+        pair.run_cli(first, FINALIZE)?
+            .expect_exit(1, &["older build"])?;
     }
     install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
     finalization_awaits(&pair, second, release, Member::Node(first))?;
@@ -118,20 +119,20 @@ fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: Arbiter) -> Res
     install(&mut pair, Member::Node(first), TANDEM, &mut load)?;
     switch_over(&mut pair, second, &mut load)?;
     install(&mut pair, Member::Node(second), TANDEM, &mut load)?;
-    if arbiter == Arbiter::Witness {
+    if arbiter == QuorumMode::Witness {
         finalization_awaits(&pair, first, release, Member::Witness)?;
         install(&mut pair, Member::Witness, TANDEM, &mut load)?;
     }
     pair.has_cluster_version(release.version)?;
-    pair.tell(first, FINALIZE)?
-        .did("No upgrade is in progress")?;
+    pair.run_cli(first, FINALIZE)?
+        .expect_success("No upgrade is in progress")?;
     switch_over(&mut pair, first, &mut load)?;
 
     let end = unix_nanos();
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     let report = probe.stop().window(0, end);
     println!("{} of {} probe packets lost", report.lost, report.sent);
-    load.stop_unharmed()?;
+    load.stop_and_verify()?;
 
     cold_start(&mut pair, arbiter, &records)?;
     let after = metric_samples(&pair, first)?;
@@ -145,8 +146,8 @@ fn rolling_upgrade(sandbox: &Sandbox, release: Release, arbiter: Arbiter) -> Res
 /// Each node renews its certificate in a mixed pair, which then survives an upgrade and a rollback.
 fn with_certificates(sandbox: &Sandbox, release: Release) -> Result<()> {
     let old = release.program()?;
-    let mut pair = Pair::founded(sandbox, &old)?;
-    pair.second_joins()?;
+    let mut pair = Pair::bootstrapped(sandbox, &old)?;
+    pair.join_second_node()?;
     let mut load = Load::start(&pair, 5)?;
     for (side, program) in [
         (Side::B, TANDEM),
@@ -155,16 +156,17 @@ fn with_certificates(sandbox: &Sandbox, release: Release) -> Result<()> {
     ] {
         install(&mut pair, Member::Node(side), program, &mut load)?;
         for side in Side::BOTH {
-            pair.tell(side, &["cluster", "rotate"])?.is(0, &[])?;
+            pair.run_cli(side, &["cluster", "rotate"])?
+                .expect_exit(0, &[])?;
         }
     }
     settle(&mut pair, &mut load)?;
-    load.stop_unharmed()
+    load.stop_and_verify()
 }
 
 /// Kills `victim` when the first member begins to store the new version.
 fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
-    let (mut pair, active, mut load) = released_pair(sandbox, FIRST, Arbiter::Witness)?;
+    let (mut pair, active, mut load) = released_pair(sandbox, FIRST, QuorumMode::Witness)?;
     let records = pair.stored_records(active)?;
     for member in Member::ALL {
         install(&mut pair, member, TANDEM, &mut load)?;
@@ -183,91 +185,91 @@ fn killed(sandbox: &Sandbox, victim: Member) -> Result<()> {
     }
     pair.kill(victim)?;
     client.wait()?;
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     pair.start(victim)?;
-    let active = pair.ready()?;
-    pair.tell(active, FINALIZE)?
-        .did("No upgrade is in progress")?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()?;
-    cold_start(&mut pair, Arbiter::Witness, &records)
+    let active = pair.wait_until_ready()?;
+    pair.run_cli(active, FINALIZE)?
+        .expect_success("No upgrade is in progress")?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()?;
+    cold_start(&mut pair, QuorumMode::Witness, &records)
 }
 
 /// Finalization names the member that still runs `release`, unless that release has the newest version.
 fn finalization_awaits(pair: &Pair, side: Side, release: Release, old: Member) -> Result<()> {
-    let printed = pair.tell(side, FINALIZE)?;
+    let printed = pair.run_cli(side, FINALIZE)?;
     if release.version == ClusterVersion::NEWEST {
-        return printed.did("No upgrade is in progress");
+        return printed.expect_success("No upgrade is in progress");
     }
-    printed.is(1, &[&format!("upgrade member {}", old.name())])
+    printed.expect_exit(1, &[&format!("upgrade member {}", old.name())])
 }
 
 /// A mixed cluster accepts a setting only if `release` supports it.
 fn commit_version_15_setting(pair: &Pair, side: Side, release: Release) -> Result<()> {
     let setting = "config authority router pair sessions max-sessions 5000";
-    let printed = pair.tell(side, &["shell", setting, "commit"])?;
+    let printed = pair.run_cli(side, &["shell", setting, "commit"])?;
     if release.version < ClusterVersion::V15 {
-        return printed.is(1, &["needs cluster version 15"]);
+        return printed.expect_exit(1, &["needs cluster version 15"]);
     }
-    printed.did("is committed")
+    printed.expect_success("is committed")
 }
 
 fn released_pair(
     sandbox: &Sandbox,
     release: Release,
-    arbiter: Arbiter,
+    quorum_mode: QuorumMode,
 ) -> Result<(Pair, Side, Load)> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
         &release.program()?,
-        Files {
-            arbiter,
-            ..Files::default()
+        PairOptions {
+            quorum_mode,
+            ..PairOptions::default()
         },
     )?;
     pair.configure(active, USER)?;
     pair.use_program(TANDEM);
     let load = Load::start(&pair, 20)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     Ok((pair, active, load))
 }
 
 /// Restarts `member` with another binary.
 fn install(pair: &mut Pair, member: Member, program: &str, load: &mut Load) -> Result<()> {
     pair.terminate(member)?;
-    pair.start_by(member, Command::new(program))?;
+    pair.start_with_command(member, Command::new(program))?;
     wait::until_true("the member to listen", || {
-        Ok(member != Member::Witness || pair.last_words(member, 1).contains("witness votes"))
+        Ok(member != Member::Witness || pair.log_tail(member, 1).contains("witness votes"))
     })?;
     settle(pair, load)
 }
 
 fn switch_over(pair: &mut Pair, active: Side, load: &mut Load) -> Result<()> {
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .is(0, &[])?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_exit(0, &[])?;
     settle(pair, load)
 }
 
 /// Waits for a protected pair, and checks that old connections work and new ones replicate.
 fn settle(pair: &mut Pair, load: &mut Load) -> Result<()> {
-    pair.ready()?;
+    pair.wait_until_ready()?;
     load.open(pair, 2)?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     for side in Side::BOTH {
-        pair.verdict(side, "protected")?;
+        pair.wait_for_verdict(side, "protected")?;
     }
-    load.everything_goes_on()
+    load.wait_until_flowing()
 }
 
 /// Kills all members of a finalized cluster, starts them, and checks what they have stored.
-pub(crate) fn cold_start(pair: &mut Pair, arbiter: Arbiter, records: &[Value]) -> Result<()> {
+pub(crate) fn cold_start(pair: &mut Pair, arbiter: QuorumMode, records: &[Value]) -> Result<()> {
     for member in arbiter.members() {
         pair.kill(*member)?;
     }
     for member in arbiter.members() {
         pair.start(*member)?;
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.kept_its_stores()?;
     pair.has_cluster_version(ClusterVersion::NEWEST)?;
     pair.has_records(records)

@@ -4,18 +4,18 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, number, word};
-use integration::sockets::{bulk, connect, listener};
-use integration::{ALONE_ON_THE_LAN_MS, Files, Pair, wait};
+use integration::reply::{list, number, string_field};
+use integration::sockets::{connect, listener, transfer_bulk};
+use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
 use lab::Trunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{Change, Unknown};
-use lab::link::{Cut, Plug};
+use lab::host::{Change, UnknownUnicast};
+use lab::link::{Cut, PortConfig};
 use lab::sandbox::Sandbox;
-use lab::topology::Groups;
+use lab::topology::GroupLayout;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, everywhere, net};
+use lab::topology::pair_witness::{SERVER, default_prefix, net};
 use serde_json::Value;
 
 use crate::TANDEM;
@@ -40,9 +40,9 @@ fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
-            advertisement_ms: ALONE_ON_THE_LAN_MS,
-            ..Files::default()
+        PairOptions {
+            advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+            ..PairOptions::default()
         },
     )?;
     add_dmz_devices(&pair)?;
@@ -55,9 +55,9 @@ fn add_dmz_devices(pair: &Pair) -> Result<()> {
     for side in Side::BOTH {
         pair.network.switch.connect(
             &pair.network.node(side).host,
-            Plug {
-                unknown: Unknown::Block,
-                ..Plug::new("dmz", "dmz0")
+            PortConfig {
+                unknown_unicast: UnknownUnicast::Block,
+                ..PortConfig::new("dmz", "dmz0")
             },
         )?;
     }
@@ -81,10 +81,10 @@ fn commit(pair: &Pair, lines: &str) -> Result<()> {
         .chain(both.iter().flat_map(|it| it.lines().map(str::trim)))
         .chain(["commit"])
         .collect();
-    let answer = pair.tell(Side::A, &words)?;
+    let answer = pair.run_cli(Side::A, &words)?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
-    answer.did("is committed")?;
-    pair.both_run_the_same()?;
+    answer.expect_success("is committed")?;
+    pair.wait_for_same_config()?;
     Ok(())
 }
 
@@ -106,7 +106,7 @@ fn has_routers(
 }
 
 fn hears(router: &Value) -> bool {
-    word(router, "state") == "backup" && number(router, "adverts_received") > 0
+    string_field(router, "state") == "backup" && number(router, "adverts_received") > 0
 }
 
 fn takeovers(pair: &Pair) -> Result<usize> {
@@ -130,7 +130,7 @@ fn settings_and_members_change_without_a_failover(sandbox: &Sandbox) -> Result<(
     has_routers(&pair, Side::A, 4, |it| {
         number(it, "priority_effective") == 100
     })?;
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     commit(&pair, &format!("{DMZ}\nG pair member @ dmz"))?;
     has_routers(&pair, standby, 6, hears)?;
     commit(&pair, "delete D dmz\ndelete G pair member @ dmz")?;
@@ -138,14 +138,14 @@ fn settings_and_members_change_without_a_failover(sandbox: &Sandbox) -> Result<(
         has_routers(&pair, side, 4, |_| true)?;
     }
     ensure!(
-        pair.ready()? == active && takeovers(&pair)? == before,
+        pair.wait_until_ready()? == active && takeovers(&pair)? == before,
         "the role has moved"
     );
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     pair.fail(active)?;
-    pair.active(standby)?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(standby)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn an_uplink_without_own_addresses_follows_its_group(sandbox: &Sandbox) -> Result<()> {
@@ -157,19 +157,19 @@ fn an_uplink_without_own_addresses_follows_its_group(sandbox: &Sandbox) -> Resul
     )?;
     let load = Load::start(&pair, 10)?;
     // Long enough for missing advertisements to fail a check.
-    pair.nobody_moves(active, Duration::from_secs(3))?;
+    pair.expect_no_failover(active, Duration::from_secs(3))?;
     has_routers(&pair, active, 1, |it| {
-        word(it, "device") == "wan0" && number(it, "adverts_sent") == 0
+        string_field(it, "device") == "wan0" && number(it, "adverts_sent") == 0
     })?;
     wait::until_true("the verdict", || {
-        Ok(word(&pair.show(active.other(), "ha")?, "verdict") == "protected")
+        Ok(string_field(&pair.show(active.other(), "ha")?, "verdict") == "protected")
     })?;
-    pair.copied(load.sessions())?;
+    pair.wait_for_replication(load.sessions())?;
     pair.network
         .cut(active, &pair.network.node(active).wan, Cut::Carrier)?;
-    pair.active(active.other())?;
-    load.everything_goes_on()?;
-    load.stop_unharmed()
+    pair.wait_until_active(active.other())?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
 }
 
 fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
@@ -179,12 +179,12 @@ fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
     host.apply(&[
         Change::Address("lan0", net(Ipv4Addr::new(198, 19, 200, 100), 24)),
         Change::Route {
-            to: everywhere(),
+            to: default_prefix(),
             via: [198, 19, 200, 1].into(),
         },
     ])?;
     // The host must learn the new active node's MAC address from a tagged announcement.
-    host.set("ipv4.neigh.lan0.delay_first_probe_time", "600")?;
+    host.set_sysctl("ipv4.neigh.lan0.delay_first_probe_time", "600")?;
     let mut lines: Vec<_> = (1..=200).map(|vlan| format!("D lan network-interface v{vlan} vlan {vlan}\nD lan network-interface v{vlan} address 198.19.{vlan}.1 prefix-length 24")).collect();
     lines.push(
         "D lan network-interface v200 tenant lan
@@ -197,15 +197,16 @@ fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
     );
     commit(&pair, &lines.join("\n"))?;
     has_routers(&pair, active.other(), 1, |it| {
-        hears(it) && word(it, "interface") == "v7"
+        hears(it) && string_field(it, "interface") == "v7"
     })?;
     wait::until("the tracked host and BFD", || {
         let groups = pair.list(active.other(), "redundancy-groups", "groups")?;
         let tracked = groups.iter().flat_map(|it| list(it, "tracked"));
         let answering: Vec<_> = tracked.filter(|it| number(it, "answered") > 0).collect();
-        let with_bfd = answering
-            .iter()
-            .filter(|it| it.get("bfd").is_some_and(|bfd| word(bfd, "state") == "up"));
+        let with_bfd = answering.iter().filter(|it| {
+            it.get("bfd")
+                .is_some_and(|bfd| string_field(bfd, "state") == "up")
+        });
         ensure!((answering.len(), with_bfd.count()) == (3, 2), "{groups:?}");
         Ok(Some(()))
     })?;
@@ -213,20 +214,20 @@ fn one_tagged_election_moves_200_vlans(sandbox: &Sandbox) -> Result<()> {
     let mut client = connect(&host, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-    ensure!(pair.ready()? == active, "the role has moved");
-    pair.copied(1)?;
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    pair.wait_for_replication(1)?;
     pair.fail(active)?;
-    pair.active(active.other())?;
-    bulk(&mut client, &mut server)
+    pair.wait_until_active(active.other())?;
+    transfer_bulk(&mut client, &mut server)
 }
 
 fn an_interface_moves_to_a_group_on_the_other_node(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
-            groups: Groups::Apart,
-            ..Files::default()
+        PairOptions {
+            groups: GroupLayout::PerInterface,
+            ..PairOptions::default()
         },
     )?;
     for member in Member::ALL {
@@ -234,12 +235,12 @@ fn an_interface_moves_to_a_group_on_the_other_node(sandbox: &Sandbox) -> Result<
     }
     for (side, device) in [(Side::B, "lan0"), (Side::A, "wan0")] {
         has_routers(&pair, side, 2, |it| {
-            hears(it) && word(it, "device") == device
+            hears(it) && string_field(it, "device") == device
         })?;
     }
     add_dmz_devices(&pair)?;
     let (before, load) = (takeovers(&pair)?, Load::start(&pair, 10)?);
-    let on_dmz = |it: &Value| hears(it) && word(it, "device") == "dmz0";
+    let on_dmz = |it: &Value| hears(it) && string_field(it, "device") == "dmz0";
     commit(
         &pair,
         &format!("{DMZ}\nG lan member @ dmz\nD lan vrrp priority 100\nD wan vrrp priority 100"),
@@ -247,7 +248,7 @@ fn an_interface_moves_to_a_group_on_the_other_node(sandbox: &Sandbox) -> Result<
     has_routers(&pair, Side::B, 2, on_dmz)?;
     commit(&pair, "delete G lan member @ dmz\nG wan member @ dmz")?;
     has_routers(&pair, Side::A, 2, on_dmz)?;
-    load.everything_goes_on()?;
+    load.wait_until_flowing()?;
     ensure!(takeovers(&pair)? == before, "a role has moved");
-    load.stop_unharmed()
+    load.stop_and_verify()
 }

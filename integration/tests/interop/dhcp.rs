@@ -8,12 +8,12 @@ mod server;
 mod storage;
 
 use anyhow::{Result, ensure};
-use integration::reply::word;
-use integration::{Files, Pair, wait};
+use integration::reply::string_field;
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
@@ -101,7 +101,7 @@ fn configuration(lines: &str) -> String {
 fn start(sandbox: &Sandbox, lines: &str) -> Result<(Pair, Side)> {
     let mut pair = prepare(sandbox, lines, "")?;
     launch(&mut pair)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     Ok((pair, active))
 }
 
@@ -125,9 +125,9 @@ fn prepare(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
     Pair::prepare(
         sandbox,
         &program(),
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )
 }
@@ -137,7 +137,7 @@ fn join(pair: &Pair, bridge: &str, name: &str) -> Result<(Dhclient, Host)> {
     let host = Host::new(name)?;
     pair.network
         .switch
-        .connect(&host, Plug::new(bridge, "lan0"))?;
+        .connect(&host, PortConfig::new(bridge, "lan0"))?;
     Ok((Dhclient::start(&host, "lan0", pair.directory())?, host))
 }
 
@@ -155,6 +155,6 @@ fn leased(pair: &Pair, side: Side) -> Result<Vec<String>> {
     Ok(pair
         .list(side, "dhcp", "leases")?
         .iter()
-        .map(|it| word(it, "address"))
+        .map(|it| string_field(it, "address"))
         .collect())
 }

@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
-use integration::reply::{list, word};
-use integration::{Files, Pair, wait};
+use integration::reply::{list, string_field};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -99,17 +99,17 @@ fn fix(report: &Value, start: &str) -> Result<String> {
     let mut findings = list(report, "findings").iter();
     let finding = findings.find(|it| {
         ["status", "check", "found"]
-            .map(|key| word(it, key))
+            .map(|key| string_field(it, key))
             .join(" ")
             .starts_with(start)
     });
     finding
-        .map(|it| word(it, "fix"))
+        .map(|it| string_field(it, "fix"))
         .ok_or_else(|| anyhow::anyhow!("no '{start}' in {report}"))
 }
 
 fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     for (fault, finding) in [
         ("ip link set lan0 down", "error devices lan0 is down"),
         (
@@ -140,7 +140,7 @@ fn the_printed_commands_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
 fn ports_are_open_until_the_sysctl_file_applies(sandbox: &Sandbox) -> Result<()> {
     const OPEN_NOW: &str = "warning closed-ports lan0 is open";
     const OPEN_AT_BOOT: &str = "warning closed-ports open from boot";
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     let before = report(&pair, "")?;
     fix(&before, OPEN_NOW)?;
     ensure!(fix(&before, OPEN_AT_BOOT)?.starts_with("start the node"));
@@ -148,7 +148,7 @@ fn ports_are_open_until_the_sysctl_file_applies(sandbox: &Sandbox) -> Result<()>
     for member in Member::ALL {
         pair.start(member)?;
     }
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.terminate(Member::Node(Side::A))?;
     let rebooted = report(&pair, "sysctl -qw net.ipv6.conf.lan0.disable_ipv6=0")?;
     fix(&rebooted, OPEN_NOW)?;
@@ -158,7 +158,7 @@ fn ports_are_open_until_the_sysctl_file_applies(sandbox: &Sandbox) -> Result<()>
 }
 
 fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+    let pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     let healthy = report(&pair, "")?;
     ensure!(fix(&healthy, "error").is_err(), "{healthy}");
     fix(&healthy, "skipped virtual-mac")?;
@@ -173,7 +173,7 @@ fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn a_running_pair_reports_a_blocked_virtual_mac(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let expect = |finding| wait::until(finding, || fix(&report(&pair, "")?, finding).map(Some));
     expect("ok virtual-mac")?;
     expect("ok node")?;

@@ -15,11 +15,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, PairWitness, Side};
+use lab::topology::{PairWitness, QuorumMode, Side};
 
 use self::hosts::{Hosts, Outcome};
 use self::probe::{Probe, Probes};
@@ -43,10 +43,10 @@ const REFILL: Duration = Duration::from_millis(100);
 const BURSTS_PER_LIST: usize = 4;
 
 fn compare(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
-    let files = Files {
-        arbiter: Arbiter::Alone,
+    let files = PairOptions {
+        quorum_mode: QuorumMode::SingleNode,
         edit: &|name, text| if name == "site.conf" { BASE } else { text }.to_owned(),
-        ..Files::default()
+        ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     let network = PairWitness::build()?;
@@ -60,7 +60,7 @@ fn compare(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     pair.start(Member::Node(Side::A))?;
     wait::until_true("the node to be ready", || Ok(pair.ha(Side::A)?.ready))?;
     both.warm_up()
-        .with_context(|| pair.last_words(Member::Node(Side::A), 20))?;
+        .with_context(|| pair.log_tail(Member::Node(Side::A), 20))?;
     let (mut rules, mut deciding, mut conditions) = (0, 0, BTreeSet::new());
     for seed in seeds {
         let mut random = Random::new(seed);
@@ -71,7 +71,7 @@ fn compare(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
         for _ in 0..BURSTS_PER_LIST {
             let probes = both.probes.aim(&mut random, &list, BURST);
             if let Err(error) = both.exchange(probes) {
-                println!("{}", pair.tell(Side::A, &["show", "drops"])?.text);
+                println!("{}", pair.run_cli(Side::A, &["show", "drops"])?.text);
                 return Err(error.context(context()));
             }
         }
@@ -97,7 +97,10 @@ fn compare(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
 
 /// On a busy machine the command may stop waiting for the outcome. Repeating a commit is harmless.
 fn commit(pair: &Pair, list: &RuleList) -> Result<()> {
-    let attempt = || pair.commit(Side::A, &format!("{BASE}{list}"))?.is(0, &[]);
+    let attempt = || {
+        pair.commit(Side::A, &format!("{BASE}{list}"))?
+            .expect_exit(0, &[])
+    };
     (0..5).fold(attempt(), |outcome, _| outcome.or_else(|_| attempt()))
 }
 

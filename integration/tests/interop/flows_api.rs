@@ -76,8 +76,8 @@ fn each_route_needs_its_capability(sandbox: &Sandbox) -> Result<()> {
         );
     }
     wait::until("the audit record", || {
-        pair.tell(Side::A, &["show", "events", "audit", "--json"])?
-            .did("Trace ICMP 192.0.2.9")
+        pair.run_cli(Side::A, &["show", "events", "audit", "--json"])?
+            .expect_success("Trace ICMP 192.0.2.9")
             .map(Some)
     })
 }

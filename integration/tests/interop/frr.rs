@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use anyhow::{Result, ensure};
 use integration::frr::Frr;
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
@@ -21,38 +21,42 @@ pub(crate) const CASES: &[Case] = &[case!(
     bfdd_and_both_nodes_agree_on_a_session_in_both_families
 )];
 
-/// A host behind the gateway; the same machine plays it.
-const FAR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
-const FAR_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
-/// Of both nodes: with the gateway and with the host behind it, in two families.
-const SESSIONS: usize = 8;
+/// A remote host behind the gateway, simulated by the gateway's host.
+const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
+const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
+/// The number of BFD sessions: two nodes, each with the gateway and the remote host, over IPv4 and IPv6.
+const BFD_SESSIONS: usize = 8;
 
-/// The nodes' own addresses on the WAN, each with the gateway's of the same family.
-fn ends() -> Result<[(IpAddr, IpAddr); SESSIONS]> {
+/// The endpoints of each BFD session: a node's own WAN address and the tracked address.
+fn session_endpoints() -> Result<[(IpAddr, IpAddr); BFD_SESSIONS]> {
     Ok([
         (Side::A.wan().into(), SERVER.into()),
         (Side::B.wan().into(), SERVER.into()),
         ("2001:db8:2::2".parse()?, SERVER_V6.into()),
         ("2001:db8:2::3".parse()?, SERVER_V6.into()),
-        (Side::A.wan().into(), FAR.into()),
-        (Side::B.wan().into(), FAR.into()),
-        ("2001:db8:2::2".parse()?, FAR_V6.into()),
-        ("2001:db8:2::3".parse()?, FAR_V6.into()),
+        (Side::A.wan().into(), REMOTE_HOST.into()),
+        (Side::B.wan().into(), REMOTE_HOST.into()),
+        ("2001:db8:2::2".parse()?, REMOTE_HOST_V6.into()),
+        ("2001:db8:2::3".parse()?, REMOTE_HOST_V6.into()),
     ])
 }
 
 fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let server = &pair.network.server;
-    server.apply(&[Change::Up("lo"), Change::Address("lo", net(FAR, 32))])?;
-    server.apply(&[Change::Address("lo", net(FAR_V6, 128))])?;
-    // With BFD that alone counts.
-    server.set("ipv4.icmp_echo_ignore_all", "1")?;
+    server.apply(&[
+        Change::Up("lo"),
+        Change::Address("lo", net(REMOTE_HOST, 32)),
+    ])?;
+    server.apply(&[Change::Address("lo", net(REMOTE_HOST_V6, 128))])?;
+    // With BFD configured, tracking must not depend on ping.
+    server.set_sysctl("ipv4.icmp_echo_ignore_all", "1")?;
     let gateway = Frr::start(server, pair.directory(), "bfdd", &configuration()?)?;
-    let text = pair.runs(active)? + &tracking();
-    pair.commit(active, &text)?.is(0, &["is committed"])?;
+    let text = pair.running_config(active)? + &tracking();
+    pair.commit(active, &text)?
+        .expect_exit(0, &["is committed"])?;
 
-    says(&gateway, "all sessions to be up at their pace", |peer| {
+    wait_for_all_sessions(&gateway, "all sessions to be up at their pace", |peer| {
         let timers = ["remote-transmit-interval", "remote-receive-interval"];
         peer.get("status") == Some(&"up".into())
             && timers
@@ -67,53 +71,54 @@ fn bfdd_and_both_nodes_agree_on_a_session_in_both_families(sandbox: &Sandbox) ->
                 one.pointer("/bfd/state") == Some(&"up".into())
                     && one.pointer("/bfd/detection_time_us") == Some(&750_000.into())
             };
-            Ok(tracked
-                .is_some_and(|tracked| tracked.len() == SESSIONS / 2 && tracked.iter().all(is_up)))
+            Ok(tracked.is_some_and(|tracked| {
+                tracked.len() == BFD_SESSIONS / 2 && tracked.iter().all(is_up)
+            }))
         })?;
     }
 
-    // Nothing speaks against the node that stands by.
+    // The standby must be eligible for a switchover.
     let order = ["request", "ha", "switchover", "--dry-run"];
-    // A busy machine may have moved it, at this pace.
+    // With these short timers, a busy machine may have caused a failover already.
     let active = wait::until("the role to be free to move", || {
         let is_free = |side: &Side| {
-            pair.tell(*side, &order)
-                .is_ok_and(|told| told.exit == Some(0))
+            pair.run_cli(*side, &order)
+                .is_ok_and(|output| output.exit == Some(0))
         };
         Ok(Side::BOTH.into_iter().find(is_free))
     })?;
 
-    // A link that leads nowhere: both ends see it, and the role leaves it.
+    // A link silently drops frames: both ends detect it, and the role moves.
     let wan = pair.network.node(active).wan.clone();
     pair.network.cut(active, &wan, Cut::Silent)?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
     pair.network.restore(active, &wan)?;
-    says(&gateway, "all sessions to be up again", |peer| {
+    wait_for_all_sessions(&gateway, "all sessions to be up again", |peer| {
         peer.get("status") == Some(&"up".into())
     })?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
 
-    // Who stops is no failure.
+    // A clean shutdown is signalled as administratively down, not as a failure.
     let left = own_addresses(active.other())?;
     pair.terminate(Member::Node(active.other()))?;
-    says(&gateway, "the node that stops to have said so", |peer| {
+    wait_for_all_sessions(&gateway, "the node that stops to have said so", |peer| {
         let address = peer.get("peer").and_then(Value::as_str).unwrap_or_default();
         let has_left = left.iter().any(|left| left.to_string() == address);
         !has_left || peer.get("remote-diagnostic") == Some(&"administratively down".into())
     })
 }
 
-/// The gateway and the host behind it are tracked by BFD.
+/// The configuration that tracks the gateway and the remote host by BFD.
 fn tracking() -> String {
     let mut text = String::new();
     let track = "config authority router pair redundancy-group pair track";
-    let _infallible = writeln!(text, "{track} {FAR} gateway-ip {SERVER}");
-    let _infallible = writeln!(text, "{track} {FAR_V6} gateway-ip {SERVER_V6}");
+    let _infallible = writeln!(text, "{track} {REMOTE_HOST} gateway-ip {SERVER}");
+    let _infallible = writeln!(text, "{track} {REMOTE_HOST_V6} gateway-ip {SERVER_V6}");
     for address in [
         IpAddr::from(SERVER),
         SERVER_V6.into(),
-        FAR.into(),
-        FAR_V6.into(),
+        REMOTE_HOST.into(),
+        REMOTE_HOST_V6.into(),
     ] {
         let bfd = format!("{track} {address} bfd");
         for (leaf, value) in [
@@ -127,19 +132,23 @@ fn tracking() -> String {
 }
 
 fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
-    let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = ends()?;
+    let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = session_endpoints()?;
     Ok(match side {
         Side::A => [a4, a6],
         Side::B => [b4, b6],
     })
 }
 
-/// Waits until this is so of every session of bfdd.
-fn says(gateway: &Frr, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
+/// Waits until `predicate` holds for every session of bfdd.
+fn wait_for_all_sessions(
+    gateway: &Frr,
+    what: &str,
+    predicate: impl Fn(&Value) -> bool,
+) -> Result<()> {
     wait::until(what, || {
         let peers = gateway.show("bfd peers")?;
         ensure!(
-            peers.len() == SESSIONS && peers.iter().all(&is_so),
+            peers.len() == BFD_SESSIONS && peers.iter().all(&predicate),
             "{peers:#?}"
         );
         Ok(Some(()))
@@ -148,8 +157,8 @@ fn says(gateway: &Frr, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()>
 
 fn configuration() -> Result<String> {
     let mut text = "bfd\n".to_owned();
-    for (node, own) in ends()? {
-        let (before, behind) = if own == FAR || own == FAR_V6 {
+    for (node, own) in session_endpoints()? {
+        let (before, behind) = if own == REMOTE_HOST || own == REMOTE_HOST_V6 {
             ("multihop", "")
         } else {
             ("", "interface wan0")

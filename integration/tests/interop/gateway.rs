@@ -16,7 +16,7 @@ pub(crate) mod uplinks;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration::reply::word;
+use integration::reply::string_field;
 use integration::{Pair, packages, wait};
 use lab::host::Host;
 use lab::topology::Side;
@@ -37,12 +37,14 @@ fn reports(pair: &Pair, check: &str) -> Result<()> {
         wait::until_true(check, || {
             let checks = pair.list(side, "ha", "checks")?;
             ensure!(
-                checks.first().is_some_and(|it| word(it, "name") == check),
+                checks
+                    .first()
+                    .is_some_and(|it| string_field(it, "name") == check),
                 "{checks:?}"
             );
             Ok(true)
         })?;
-        pair.alarmed(side, check)?;
+        pair.wait_for_alarm(side, check)?;
     }
     Ok(())
 }

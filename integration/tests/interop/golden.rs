@@ -6,17 +6,17 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration::consensus::Printed;
+use integration::consensus::CliOutput;
 use integration::release::SECOND;
-use integration::reply::{number, word};
+use integration::reply::{number, string_field};
 use integration::wall_clock::unix_s;
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -66,7 +66,7 @@ fn leases(pair: &Pair, side: Side) -> Result<Vec<Lease>> {
     ];
     let lease = |row| {
         (
-            keys.map(|key| word(row, key)),
+            keys.map(|key| string_field(row, key)),
             number(row, "expires_unix_ms"),
         )
     };
@@ -86,9 +86,9 @@ fn has_leases(pair: &Pair, side: Side, expected: &[Lease]) -> Result<()> {
 }
 
 fn unpack(sandbox: &Sandbox, archive: &Path) -> Result<(Pair, Expected)> {
-    let files = Files {
-        arbiter: Arbiter::Freeze,
-        ..Files::default()
+    let files = PairOptions {
+        quorum_mode: QuorumMode::Freeze,
+        ..PairOptions::default()
     };
     let pair = Pair::prepare(sandbox, TANDEM, files)?;
     pair.unpack(archive)?;
@@ -104,11 +104,12 @@ fn open(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.boot_with_offset(Member::Node(side), offset_s)?;
         has_leases(&pair, side, &expected.leases)?;
     }
-    pair.settled()?;
+    pair.wait_until_settled()?;
     pair.kept_its_stores()?;
     pair.has_records(&expected.records)?;
-    let active = pair.ready()?;
-    pair.tell(active, &["cluster", "rotate"])?.is(0, &[])
+    let active = pair.wait_until_ready()?;
+    pair.run_cli(active, &["cluster", "rotate"])?
+        .expect_exit(0, &[])
 }
 
 fn restore(sandbox: &Sandbox, archive: &Path) -> Result<()> {
@@ -131,8 +132,8 @@ fn restore(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         ensure!(keys() == before, "the keys differ");
         pair.start(member)?;
     }
-    ensure!(pair.both_run_the_same()? == expected.configuration);
-    pair.settled().map(drop)
+    ensure!(pair.wait_for_same_config()? == expected.configuration);
+    pair.wait_until_settled().map(drop)
 }
 
 fn a_new_site_of_dae33d6f_starts_and_restores(sandbox: &Sandbox) -> Result<()> {
@@ -148,19 +149,19 @@ fn record(sandbox: &Sandbox, program: &str, archive: &Path) -> Result<()> {
         .args(SETUP.split(' '))
         .arg(&file)
         .output()?;
-    Printed::from(output).is(0, &[])?;
+    CliOutput::from(output).expect_exit(0, &[])?;
     let site = fs::read_to_string(file)?;
     let edit = |name: &str, text: &str| if name == "site.conf" { &site } else { text }.to_owned();
-    let mut pair = Pair::founded_on(sandbox, program, &edit)?;
+    let mut pair = Pair::bootstrapped_with(sandbox, program, &edit)?;
     let range = "--dhcp-range=203.0.113.50,203.0.113.50,12h";
     let _provider = provider(&pair.network.server, pair.directory(), range)?;
-    pair.second_joins()?;
+    pair.join_second_node()?;
     pair.configure(Side::A, &["tenant second-revision"])?;
     for name in ["desk", "printer"] {
         let host = Host::new(name)?;
         pair.network
             .switch
-            .connect(&host, Plug::new("lan", "lan0"))?;
+            .connect(&host, PortConfig::new("lan", "lan0"))?;
         Dhclient::start(&host, "lan0", pair.directory())?.address()?;
     }
     let leases = leases(&pair, Side::A)?;
@@ -169,7 +170,7 @@ fn record(sandbox: &Sandbox, program: &str, archive: &Path) -> Result<()> {
         "{leases:?}"
     );
     has_leases(&pair, Side::B, &leases)?;
-    let (configuration, records) = (pair.runs(Side::A)?, pair.stored_records(Side::A)?);
+    let (configuration, records) = (pair.running_config(Side::A)?, pair.stored_records(Side::A)?);
     pair.has_records(&records)?;
     for member in [Side::B, Side::A].map(Member::Node) {
         pair.terminate(member)?;
@@ -201,5 +202,5 @@ fn record(sandbox: &Sandbox, program: &str, archive: &Path) -> Result<()> {
 /// Runs a `tandem` command in the pair's directory.
 fn run(pair: &Pair, line: &str) -> Result<()> {
     let mut command = pair.client(&line.split(' ').collect::<Vec<_>>());
-    Printed::from(command.current_dir(pair.directory()).output()?).is(0, &[])
+    CliOutput::from(command.current_dir(pair.directory()).output()?).expect_exit(0, &[])
 }

@@ -81,7 +81,7 @@ const SUITES: &[Suite] = &[
 fn main() -> ExitCode {
     // The chroot of `.ci/frr10` has only the packages that its cases need.
     if std::env::var_os("TANDEM_SKIP_PACKAGE_CHECK").is_none()
-        && let Err(missing) = packages::installed(PROGRAMS)
+        && let Err(missing) = packages::check_installed(PROGRAMS)
     {
         eprintln!("error: {missing:#}");
         return ExitCode::FAILURE;

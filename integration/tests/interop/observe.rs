@@ -7,24 +7,24 @@ use serde_json::Value;
 
 use crate::TANDEM;
 
-pub(crate) const CASES: &[Case] = &[case!(prometheus_knows_who_was_away_and_who_has_taken_over)];
+pub(crate) const CASES: &[Case] = &[case!(prometheus_records_the_node_outage_and_the_takeover)];
 
-fn prometheus_knows_who_was_away_and_who_has_taken_over(_: &Sandbox) -> Result<()> {
+fn prometheus_records_the_node_outage_and_the_takeover(_: &Sandbox) -> Result<()> {
     let mut command = sandbox::nested(TANDEM);
     let output = command.args(["lab", "observe", "--json"]).output()?;
-    let told = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(
         output.status.success(),
-        "{told}\n{}",
+        "{stdout}\n{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    let object: Value = told.lines().next_back().context("no output")?.parse()?;
+    let object: Value = stdout.lines().next_back().context("no output")?.parse()?;
     let answers = object
         .get("answers")
         .and_then(Value::as_array)
         .context("no answers")?;
-    let answer = |question: &str, node: &str| {
-        let row = answers.iter().find(|it| it["question"] == question)?;
+    let answer = |request: &str, node: &str| {
+        let row = answers.iter().find(|it| it["question"] == request)?;
         row.get(node)?.as_f64()
     };
     let has_seen_it = |(dead, survivor): (&str, &str)| {
@@ -32,7 +32,7 @@ fn prometheus_knows_who_was_away_and_who_has_taken_over(_: &Sandbox) -> Result<(
     };
     assert!(
         [("a", "b"), ("b", "a")].into_iter().any(has_seen_it),
-        "{told}"
+        "{stdout}"
     );
     Ok(())
 }

@@ -15,7 +15,7 @@ use integration::{Pair, api, packages, release, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
-use lab::topology::{Arbiter, Side};
+use lab::topology::{QuorumMode, Side};
 use nix::sys::signal::Signal;
 
 use crate::TANDEM;
@@ -36,11 +36,11 @@ pub(crate) const CASES: &[Case] = &[
     })
     .slow(),
     Case::new(
-        "rest_is_what_its_description_says_and_lets_each_role_do_its_own",
+        "rest_api_matches_its_description_and_enforces_roles",
         |it| run(it, "rest"),
     ),
     Case::new("websocket_conforms_on_one_node", |it| {
-        run_with(it, "conformance", Arbiter::Alone)
+        run_with(it, "conformance", QuorumMode::SingleNode)
     })
     .slow(),
     Case::new("websocket_conforms_on_a_node_of_a_pair", |it| {
@@ -53,26 +53,30 @@ pub(crate) const CASES: &[Case] = &[
         |it| run(it, "rounds"),
     )
     .exclusive(),
-    Case::new("websocket_streams_outlive_their_owner", |it| {
+    Case::new("websocket_streams_survive_failure_of_their_node", |it| {
         run(it, "streams")
     })
     .slow(),
-    Case::new("websocket_sessions_go_by_no_wall_clock", |it| {
+    Case::new("websocket_sessions_do_not_depend_on_the_wall_clock", |it| {
         run(it, "clocks")
     })
     .slow(),
-    Case::new("websocket_outlasts_bad_clients", |it| run(it, "abuse")).slow(),
-    Case::new("the_page_shows_each_view_and_outlives_its_node", |it| {
+    Case::new("websocket_server_tolerates_misbehaving_clients", |it| {
+        run(it, "abuse")
+    })
+    .slow(),
+    Case::new("web_page_shows_each_view_and_survives_node_failure", |it| {
         run(it, "page")
     })
     .exclusive(),
-    Case::new("traffic_follows_the_forms_of_the_page", |it| {
+    Case::new("changes_in_web_page_forms_affect_traffic", |it| {
         run(it, "forms")
     })
     .exclusive(),
-    Case::new("the_page_edits_merges_and_troubleshoots", |it| {
-        run(it, "page_tools")
-    })
+    Case::new(
+        "web_page_supports_editing_merging_and_troubleshooting",
+        |it| run(it, "page_tools"),
+    )
     .slow(),
     Case::new("one_command_enables_the_first_login", |it| {
         run(it, "first_login")
@@ -88,11 +92,11 @@ fn program() -> String {
 }
 
 fn run(sandbox: &Sandbox, script: &str) -> Result<()> {
-    run_with(sandbox, script, Arbiter::Witness)
+    run_with(sandbox, script, QuorumMode::Witness)
 }
 
-fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
-    packages::installed(&[("chromium", "chromium")])?;
+fn run_with(sandbox: &Sandbox, script: &str, arbiter: QuorumMode) -> Result<()> {
+    packages::check_installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = target.join("python/bin/python");
     ensure!(
@@ -125,18 +129,18 @@ fn run_with(sandbox: &Sandbox, script: &str, arbiter: Arbiter) -> Result<()> {
             .map(|(_, host)| ("TANDEM_VLAN_HOST", host.netns().path())),
     );
     let mut child = pair.network.witness.spawn(command)?;
-    let (orders, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
-    for order in BufReader::new(&orders).lines() {
-        let answer = follow(&mut pair, &mut fast_clock, &order?)
+    let (requests, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
+    for request in BufReader::new(&requests).lines() {
+        let answer = execute_request(&mut pair, &mut fast_clock, &request?)
             .unwrap_or_else(|error| format!("failed: {error:#}"));
-        writeln!(&orders, "{}", answer.replace('\n', " | "))?;
+        writeln!(&requests, "{}", answer.replace('\n', " | "))?;
     }
-    let words = Side::BOTH.map(|side| pair.last_words(Member::Node(side), 15));
+    let logs = Side::BOTH.map(|side| pair.log_tail(Member::Node(side), 15));
     ensure!(
         child.wait()?.success(),
         "{script}.py has failed\nlog of a:\n{}\nlog of b:\n{}",
-        words[0],
-        words[1]
+        logs[0],
+        logs[1]
     );
     pair.check_running()
 }
@@ -149,25 +153,25 @@ fn vlan_host(pair: &Pair) -> Result<(lab::Trunk, lab::host::Host)> {
     Ok((trunk, host))
 }
 
-fn start(sandbox: &Sandbox, script: &str, arbiter: Arbiter, lines: &[String]) -> Result<Pair> {
+fn start(sandbox: &Sandbox, script: &str, arbiter: QuorumMode, lines: &[String]) -> Result<Pair> {
     if script != "skew" {
         return api::start_with(sandbox, &program(), arbiter, lines);
     }
-    // The release can take part only in a cluster that is still at its version.
+    // The earlier release can join only a cluster that still runs at its cluster version.
     let mut pair = api::start_with(sandbox, &release::FIRST.program()?, arbiter, lines)?;
     pair.use_program(&program());
     pair.terminate(Member::Node(Side::A))?;
     pair.start(Member::Node(Side::A))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     Ok(pair)
 }
 
-fn follow(
+fn execute_request(
     pair: &mut Pair,
     fast_clock: &mut Option<FastClockServer>,
-    order: &str,
+    request: &str,
 ) -> Result<String> {
-    let (verb, name) = order
+    let (verb, name) = request
         .split_once(' ')
         .context("an order is a verb and a member")?;
     let member = Member::ALL
@@ -175,7 +179,7 @@ fn follow(
         .find(|it| it.name() == name)
         .context("no such member")?;
     match (verb, member) {
-        ("ready", _) => return Ok(pair.ready()?.name().to_owned()),
+        ("ready", _) => return Ok(pair.wait_until_ready()?.name().to_owned()),
         ("pid", _) => return Ok(pair.process_id(member)?.to_string()),
         ("start", _) => pair.start(member)?,
         ("start-adrift", _) => pair.start_with_fake_clock(member)?,
@@ -183,9 +187,11 @@ fn follow(
             let variables = std::fs::read_to_string(pair.home(member).join("environment"))?;
             let mut command = Command::new(program());
             command.envs(variables.lines().filter_map(|line| line.split_once('=')));
-            pair.start_by(member, command)?;
+            pair.start_with_command(member, command)?;
         }
-        ("start-previous", _) => pair.start_by(member, Command::new(release::FIRST.program()?))?,
+        ("start-previous", _) => {
+            pair.start_with_command(member, Command::new(release::FIRST.program()?))?
+        }
         ("hasten", Member::Witness) => {
             *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
         }
@@ -202,7 +208,7 @@ fn follow(
         ("resume", _) => pair.signal(member, Signal::SIGCONT)?,
         ("power-off", Member::Node(side)) => pair.fail(side)?,
         ("plug-in", Member::Node(side)) => pair.network.plug_in(side)?,
-        // A network namespace, for `nsenter`.
+        // These return the path of a network namespace, for `nsenter`.
         ("host", _) => return Ok(pair.host(member).netns().path().display().to_string()),
         ("server", _) => return Ok(pair.network.server.netns().path().display().to_string()),
         ("client", _) => return Ok(pair.network.client.netns().path().display().to_string()),

@@ -8,8 +8,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use integration::capture::Capture;
 use integration::packages::program;
-use integration::sockets::{bulk, receive, tcp_pair, there_and_back, udp, udp_to};
-use integration::{Files, Pair};
+use integration::sockets::{receive, tcp_pair, transfer_bulk, udp, udp_round_trip, udp_to};
+use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -21,44 +21,43 @@ use serde_json::Value;
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(tshark_reads_every_frame_without_a_complaint),
+    case!(tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings),
     Case::new(
-        "keepalived_accepts_us_as_the_active_router",
-        other_router::accepts_us::<Keepalived>,
+        "keepalived_accepts_tandem_as_the_active_router",
+        other_router::stays_backup_to_tandem::<Keepalived>,
     ),
     Case::new(
-        "vrrpd_accepts_us_as_the_active_router",
-        other_router::accepts_us::<Vrrpd>,
+        "vrrpd_accepts_tandem_as_the_active_router",
+        other_router::stays_backup_to_tandem::<Vrrpd>,
     ),
     Case::new(
-        "we_stand_by_for_keepalived_and_follow_when_it_resigns",
-        other_router::is_followed::<Keepalived>,
+        "tandem_is_backup_to_keepalived_and_takes_over_when_it_resigns",
+        other_router::hands_over_to_tandem::<Keepalived>,
     ),
     Case::new(
-        "we_stand_by_for_vrrpd_and_follow_when_it_resigns",
-        other_router::is_followed::<Vrrpd>,
+        "tandem_is_backup_to_vrrpd_and_takes_over_when_it_resigns",
+        other_router::hands_over_to_tandem::<Vrrpd>,
     ),
     Case::new(
-        "keepalived_and_we_hear_each_other_without_multicast",
-        other_router::is_heard_by_unicast,
+        "unicast_vrrp_works_with_keepalived",
+        other_router::keepalived_interoperates_by_unicast,
     ),
     Case::new(
-        "an_owner_takes_its_addresses_from_keepalived",
-        other_router::gives_way_to_an_owner,
+        "address_owner_preempts_keepalived",
+        other_router::keepalived_yields_to_the_address_owner,
     ),
     Case::new(
-        "a_router_that_speaks_the_older_version_is_named",
-        other_router::is_named_for_its_older_version,
+        "router_using_vrrp_version_2_is_reported",
+        other_router::version_2_router_is_reported,
     ),
-    case!(where_the_program_is_first_packets_are_taken_at_the_driver),
-    case!(where_a_driver_refuses_the_program_it_runs_behind_it),
-    case!(generic_xdp_keeps_off_a_device_that_hides_vlan_tags),
-    case!(ethtool_says_that_tags_of_both_kinds_stay_in_the_frames),
+    case!(interfaces_with_native_xdp_receive_through_af_xdp),
+    case!(fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native),
+    case!(generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags),
+    case!(vlan_tag_stripping_is_disabled_on_xdp_devices),
 ];
 
-/// Everything that the cases show must be in the capture, as tshark's filters: a capture without it
-/// would prove nothing.
-const SHOWN: [(&str, &str); 7] = [
+/// The frame types that the capture must contain for the test to be meaningful, as descriptions and tshark filters.
+const REQUIRED_FRAMES: [(&str, &str); 7] = [
     ("VRRP over IPv4", "vrrp && ip && vrrp.version == 3"),
     ("VRRP over IPv6", "vrrp && ipv6 && vrrp.version == 3"),
     ("priority zero", "vrrp.prio == 0"),
@@ -80,19 +79,24 @@ const SHOWN: [(&str, &str); 7] = [
     ),
 ];
 
-const CAPTURED: &str = "ip proto 112 or ip6 proto 112 or arp or icmp6";
+const CAPTURE_FILTER: &str = "ip proto 112 or ip6 proto 112 or arp or icmp6";
 
-/// Warnings and errors of tshark's experts, wrong checksums among them.
-const COMPLAINTS: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || \
+/// A tshark filter for malformed frames, expert warnings and errors, and bad checksums.
+const ERROR_FILTER: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || \
     vrrp.checksum.status == 0 || ip.checksum.status == 0 || icmpv6.checksum.status == 0";
 
-fn tshark_reads_every_frame_without_a_complaint(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
-    let capture = Capture::start(&pair.network.client, "lan0", CAPTURED, pair.directory())?;
+fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+    let capture = Capture::start(
+        &pair.network.client,
+        "lan0",
+        CAPTURE_FILTER,
+        pair.directory(),
+    )?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     for address in [SERVER.into(), SERVER_V6.into()] {
         let server = udp(&pair.network.server, address)?;
         let client = udp_to(&pair.network.client, server.local_addr()?)?;
@@ -100,31 +104,34 @@ fn tshark_reads_every_frame_without_a_complaint(sandbox: &Sandbox) -> Result<()>
         receive(&server)?;
     }
     pair.terminate(Member::Node(active))?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
 
-    capture.wait_for(&SHOWN)?;
+    capture.wait_for(&REQUIRED_FRAMES)?;
     let capture = capture.stop()?;
 
-    let complaints = capture.read(COMPLAINTS)?;
+    let complaints = capture.read(ERROR_FILTER)?;
     ensure!(complaints.is_empty(), "tshark complains:\n{complaints}");
     Ok(())
 }
 
-fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox) -> Result<()> {
+fn interfaces_with_native_xdp_receive_through_af_xdp(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = with_xdp_links(sandbox)?;
     let reply = pair.show(active, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("there are interfaces")?;
     for interface in interfaces {
-        let says = |name| interface.get(name).and_then(Value::as_str);
-        let is_there = says("fast_path") != Some("no");
-        ensure!(!is_there || says("fast_path") == Some("xdp"), "{interface}");
-        // A user's laboratory has no right to either.
-        let expected = if is_there { "af-xdp" } else { "raw" };
-        ensure!(says("port") == Some(expected), "{interface}");
+        let field = |name| interface.get(name).and_then(Value::as_str);
+        let has_fast_path = field("fast_path") != Some("no");
+        ensure!(
+            !has_fast_path || field("fast_path") == Some("xdp"),
+            "{interface}"
+        );
+        // An unprivileged lab can use neither XDP nor `AF_XDP`.
+        let expected = if has_fast_path { "af-xdp" } else { "raw" };
+        ensure!(field("port") == Some(expected), "{interface}");
     }
 
-    // What the kernel never saw passes with every byte in its place, and what it has to say something about as well.
+    // Packets must pass intact, both those that bypass the kernel and those that go through it.
     for address in [SERVER.into(), SERVER_V6.into()] {
         let server = udp(&pair.network.server, address)?;
         let client = udp_to(&pair.network.client, server.local_addr()?)?;
@@ -132,15 +139,17 @@ fn where_the_program_is_first_packets_are_taken_at_the_driver(sandbox: &Sandbox)
         ensure!(receive(&server)?.0 == b"the first one");
     }
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)
+    transfer_bulk(&mut client, &mut server)
 }
 
-/// The LAN's driver refuses. It takes no native redirects either, so TC forwards the replies.
-fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Result<()> {
+/// The LAN's driver refuses native XDP. It accepts no native redirects either, so TC forwards the replies.
+fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
+    sandbox: &Sandbox,
+) -> Result<()> {
     const EXCHANGES: u64 = 100;
     let (pair, active) = with_jumbo_lan(sandbox, "untagged")?;
     let shown = pair.show(active, "interfaces")?.to_string();
-    // A user's laboratory has no right to a program.
+    // An unprivileged lab cannot load XDP programs.
     let has_program = shown.contains("af-xdp");
     ensure!(shown.contains("xdp-generic") == has_program, "{shown}");
 
@@ -150,7 +159,7 @@ fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Re
         let client = udp(&pair.network.client, from)?;
         let server = udp(&pair.network.server, to)?;
         for _ in 0..EXCHANGES {
-            there_and_back(&client, &server, 500, seen)?;
+            udp_round_trip(&client, &server, 500, seen)?;
         }
     }
 
@@ -165,10 +174,10 @@ fn where_a_driver_refuses_the_program_it_runs_behind_it(sandbox: &Sandbox) -> Re
     ensure!((slow < EXCHANGES) == has_program, "{reply}");
 
     let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)
+    transfer_bulk(&mut client, &mut server)
 }
 
-fn generic_xdp_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
+fn generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = with_jumbo_lan(sandbox, "xdp")?;
     let shown = pair.show(active, "interfaces")?.to_string();
     ensure!(!shown.contains("xdp-generic"), "{shown}");
@@ -179,7 +188,7 @@ fn generic_xdp_keeps_off_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Res
     Ok(())
 }
 
-fn ethtool_says_that_tags_of_both_kinds_stay_in_the_frames(sandbox: &Sandbox) -> Result<()> {
+fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = with_xdp_links(sandbox)?;
     // Only XDP needs the change, and it needs root.
     let has_xdp = pair
@@ -187,32 +196,32 @@ fn ethtool_says_that_tags_of_both_kinds_stay_in_the_frames(sandbox: &Sandbox) ->
         .to_string()
         .contains("af-xdp");
     let state = if has_xdp { "off" } else { "on" };
-    // The HA link is not the data plane's, and is as the kernel has made it.
+    // The HA link is not a data plane device, and keeps the kernel's default.
     for (device, state) in [("lan0", state), ("wan0", state), ("ha0", "on")] {
         let mut ethtool = Command::new(program("ethtool")?);
         ethtool.args(["--show-features", device]);
-        let said = pair.network.node(active).host.run(|| ethtool.output())??;
-        let said = String::from_utf8(said.stdout)?;
+        let output = pair.network.node(active).host.run(|| ethtool.output())??;
+        let output = String::from_utf8(output.stdout)?;
         for feature in ["rx-vlan-offload", "rx-vlan-stag-hw-parse"] {
             let line = format!("{feature}: {state}");
-            ensure!(said.contains(&line), "{device} lacks '{line}':\n{said}");
+            ensure!(output.contains(&line), "{device} lacks '{line}':\n{output}");
         }
     }
     Ok(())
 }
 
-/// A pair on links for which `auto` chooses XDP, and its active node.
+/// Starts a pair on links for which `auto` chooses XDP. Also returns the active side.
 fn with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
-    pair.network.take_redirected()?;
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
+    pair.network.enable_xdp_redirect()?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     Ok((pair, active))
 }
 
-/// A pair whose drivers on the LAN take no program, and its active node.
+/// Starts a pair whose LAN devices refuse native XDP because of a jumbo MTU. Also returns the active side.
 fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
@@ -221,9 +230,9 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
             text.to_owned()
         }
     };
-    let files = Files {
+    let files = PairOptions {
         edit: &edit,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let mut pair = Pair::prepare(sandbox, TANDEM, files)?;
     for side in Side::BOTH {
@@ -233,7 +242,7 @@ fn with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Side)> {
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     Ok((pair, active))
 }
 

@@ -11,9 +11,9 @@ mod versions;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{list, number, word};
-use integration::routes::{FAR, FAR_V6, Probe};
-use integration::{Files, Pair, wait};
+use integration::reply::{list, number, string_field};
+use integration::routes::{Probe, REMOTE_HOST, REMOTE_HOST_V6};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -21,28 +21,28 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use provider::{Make, Provider, Speech};
+use provider::{Provider, ProviderProtocols, RoutingSoftware};
 use serde_json::Value;
 
 use crate::TANDEM;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
-        takeover(sandbox, Make::Frr)
+        takeover(sandbox, RoutingSoftware::Frr)
     })
     .exclusive(),
     Case::new("bird_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
-        takeover(sandbox, Make::Bird)
+        takeover(sandbox, RoutingSoftware::Bird)
     })
     .exclusive()
     .slow(),
     Case::new("ospf_with_frr_is_held_through_a_takeover", |sandbox| {
-        ospf(sandbox, Make::Frr)
+        ospf(sandbox, RoutingSoftware::Frr)
     })
     .exclusive()
     .slow(),
     Case::new("ospf_with_bird_is_held_through_a_takeover", |sandbox| {
-        ospf(sandbox, Make::Bird)
+        ospf(sandbox, RoutingSoftware::Bird)
     })
     .exclusive(),
     case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
@@ -55,31 +55,33 @@ pub(crate) const CASES: &[Case] = &[
     case!(restarts::an_ospfv3_neighbour_keeps_our_routes_from_frr_9).slow(),
     Case::new(
         "twenty_bgp_takeovers_with_frr_withdraw_nothing",
-        |sandbox| restarts::twenty_bgp_takeovers(sandbox, Make::Frr),
+        |sandbox| restarts::twenty_bgp_takeovers(sandbox, RoutingSoftware::Frr),
     )
     .slow()
     .timeout(Duration::from_mins(9)),
     Case::new(
         "twenty_bgp_takeovers_with_bird_withdraw_nothing",
-        |sandbox| restarts::twenty_bgp_takeovers(sandbox, Make::Bird),
+        |sandbox| restarts::twenty_bgp_takeovers(sandbox, RoutingSoftware::Bird),
     )
     .slow()
     .timeout(Duration::from_mins(9)),
     case!(read_only::frr_restarts_with_a_read_only_data_directory),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
-    case!(no_packet_is_lost_with_any_daemon).exclusive().slow(),
-    case!(a_neighbour_without_graceful_restart_is_named).slow(),
-    case!(commits::a_commit_changes_policy_and_the_sessions_go_on)
+    case!(killing_any_frr_daemon_loses_no_packets)
         .exclusive()
         .slow(),
-    case!(commits::graceful_restart_holds_when_it_is_committed_later)
+    case!(bgp_neighbour_without_graceful_restart_is_reported).slow(),
+    case!(commits::routing_policy_commit_does_not_reset_bgp_sessions)
         .exclusive()
         .slow(),
-    case!(commits::protocols_that_are_taken_away_say_so)
+    case!(commits::graceful_restart_works_when_enabled_by_a_later_commit)
         .exclusive()
         .slow(),
-    case!(both::each_node_has_its_own_sessions_where_both_are_preferred).slow(),
-    case!(both::the_provider_follows_the_role_from_one_router_to_the_other)
+    case!(commits::removing_a_protocol_withdraws_its_routes_immediately)
+        .exclusive()
+        .slow(),
+    case!(both::with_prefer_both_each_node_has_its_own_bgp_session).slow(),
+    case!(both::provider_route_follows_the_active_role_between_two_routers)
         .exclusive()
         .slow(),
 ];
@@ -102,15 +104,16 @@ const OSPF: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a wan hello-interval 1
 I ospf ospfv2 area 0.0.0.0 interface a wan dead-interval 4
 ";
-/// What the provider is to learn by it.
+/// Adds the LAN to OSPF as a passive interface, so that the provider learns its prefix.
 const OSPF_LAN: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a lan passive true
 ";
-const OURS: &str = "192.0.2.0/24";
-const LEARNT: &str = "bgp 203.0.113.10 fresh";
+const OWN_PREFIX: &str = "192.0.2.0/24";
+const FRESH_BGP_ROUTE: &str = "bgp 203.0.113.10 fresh";
 
-/// Lines that begin with O are of OSPF on the WAN, with B of BGP, with I of the routing instance, with R of the router.
-fn spelt(lines: &str) -> String {
+/// Expands the one-letter prefixes of configuration lines: O for OSPF on the WAN, B for BGP, I for the routing instance
+/// and R for the router.
+fn expand_config(lines: &str) -> String {
     format!("\n{lines}\n")
         .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
         .replace("\nB ", "\nI routing-protocol bgp ")
@@ -118,29 +121,29 @@ fn spelt(lines: &str) -> String {
         .replace("\nR ", "\nconfig authority router pair ")
 }
 
-/// A pair that speaks `lines` with a provider.
-fn site(
+/// Starts a pair with the routing configuration `lines`, and a provider router. Also returns the active side.
+fn start_with_provider(
     sandbox: &Sandbox,
     lines: &[&str],
-    make: Make,
-    speech: Speech,
+    software: RoutingSoftware,
+    protocols: ProviderProtocols,
 ) -> Result<(Pair, Side, Provider)> {
-    let more = spelt(&format!("I router-id 203.0.113.1{}", lines.concat()));
+    let more = expand_config(&format!("I router-id 203.0.113.1{}", lines.concat()));
     let edit =
         |name: &str, text: &str| text.to_owned() + if name == "site.conf" { &more } else { "" };
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    let provider = Provider::start(&pair, make, speech)?;
+    let provider = Provider::start(&pair, software, protocols)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     Ok((pair, active, provider))
 }
 
@@ -148,37 +151,42 @@ fn last_sweep(reply: &Value) -> Result<&Value> {
     list(reply, "sweeps").last().context("nothing was swept")
 }
 
-fn takeover(sandbox: &Sandbox, make: Make) -> Result<()> {
-    let (mut pair, first, provider) = site(sandbox, &[BGP, BGP_V6, STATIC], make, Speech::Bgp)?;
+fn takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
+    let (mut pair, first, provider) = start_with_provider(
+        sandbox,
+        &[BGP, BGP_V6, STATIC],
+        software,
+        ProviderProtocols::Bgp,
+    )?;
     let second = first.other();
-    pair.converged(first, 1)?;
-    provider.learns("192.0.2.0/24 ")?;
-    provider.learns("2001:db8:9::/48 ")?;
-    provider.learns("198.18.7.0/24 ")?;
-    pair.have_the_same_routes()?;
-    let [near, far, far_v6] =
-        [SERVER.into(), FAR.into(), FAR_V6.into()].map(|address| Probe::start(&pair, address));
+    pair.wait_for_convergence(first, 1)?;
+    provider.wait_for_route("192.0.2.0/24 ")?;
+    provider.wait_for_route("2001:db8:9::/48 ")?;
+    provider.wait_for_route("198.18.7.0/24 ")?;
+    pair.wait_for_same_routes()?;
+    let [near, far, far_v6] = [SERVER.into(), REMOTE_HOST.into(), REMOTE_HOST_V6.into()]
+        .map(|address| Probe::start(&pair, address));
     let (near, far) = (near?, [far?, far_v6?]);
     let since = near
-        .is_answered()?
-        .max(far[0].is_answered()?)
-        .max(far[1].is_answered()?);
-    pair.copied(3)?;
+        .wait_for_reply()?
+        .max(far[0].wait_for_reply()?)
+        .max(far[1].wait_for_reply()?);
+    pair.wait_for_replication(3)?;
 
     pair.fail(first)?;
-    provider.change()?;
-    // It keeps its End-of-RIB back for longer than the routes need to settle.
+    provider.change_announcements()?;
+    // Pause the provider, which delays its End-of-RIB for longer than the routes take to settle.
     provider.signal(Signal::SIGSTOP)?;
-    pair.routes(second, "198.19.1.1", "bgp 203.0.113.10 stale")?;
+    pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 stale")?;
     wait::throughout(Duration::from_secs(7), || {
         ensure!(pair.route(second, "198.19.1.1")? == "bgp 203.0.113.10 stale");
         Ok(())
     })?;
     provider.signal(Signal::SIGCONT)?;
-    let reply = pair.converged(second, 1)?;
+    let reply = pair.wait_for_convergence(second, 1)?;
     let sweep = last_sweep(&reply)?;
     let found = (
-        word(sweep, "cause"),
+        string_field(sweep, "cause"),
         number(sweep, "swept"),
         number(sweep, "kept"),
     );
@@ -186,20 +194,20 @@ fn takeover(sandbox: &Sandbox, make: Make) -> Result<()> {
     for (address, route) in [
         ("198.19.1.1", ""),
         ("198.19.2.1", "bgp 203.0.113.11 fresh"),
-        ("198.51.100.7", LEARNT),
+        ("198.51.100.7", FRESH_BGP_ROUTE),
     ] {
         ensure!(pair.route(second, address)? == route, "{address}");
     }
-    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
+    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
     ensure!(
         !provider.has_withdrawn("198.18.7.0/24"),
         "{}",
         provider.log()
     );
-    let beside = near.lost(since)?;
+    let beside = near.lost_since(since)?;
     for probe in far {
         // The probes do not leave at the same moments, and IPv6 is announced after IPv4.
-        let lost = probe.lost(since)?;
+        let lost = probe.lost_since(since)?;
         ensure!(
             lost <= beside + 25,
             "{lost} are lost, and {beside} on the connected subnet"
@@ -207,52 +215,66 @@ fn takeover(sandbox: &Sandbox, make: Make) -> Result<()> {
     }
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
-    pair.have_the_same_routes()
+    pair.wait_for_same_routes()
 }
 
-fn ospf(sandbox: &Sandbox, make: Make) -> Result<()> {
+fn ospf(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
     let v3 = (OSPF.to_owned() + OSPF_LAN).replace("ospfv2", "ospfv3");
-    let v3 = if matches!(make, Make::Bird) { &v3 } else { "" };
-    let (mut pair, first, provider) = site(sandbox, &[OSPF, OSPF_LAN, v3], make, Speech::Ospf)?;
-    let (second, probe) = (first.other(), Probe::start(&pair, FAR.into())?);
-    pair.routes(second, "198.51.100.7", "ospf 203.0.113.10 copy")?;
-    provider.learns("192.0.2.0/24 ")?;
+    let v3 = if matches!(software, RoutingSoftware::Bird) {
+        &v3
+    } else {
+        ""
+    };
+    let (mut pair, first, provider) = start_with_provider(
+        sandbox,
+        &[OSPF, OSPF_LAN, v3],
+        software,
+        ProviderProtocols::Ospf,
+    )?;
+    let (second, probe) = (first.other(), Probe::start(&pair, REMOTE_HOST.into())?);
+    pair.wait_for_route(second, "198.51.100.7", "ospf 203.0.113.10 copy")?;
+    provider.wait_for_route("192.0.2.0/24 ")?;
     if !v3.is_empty() {
-        pair.routes(second, "2001:db8:7::7", "ospf fe80 copy")?;
-        provider.learns("2001:db8:1::/64 via fe80:")?;
-        Probe::start(&pair, FAR_V6.into())?.is_answered()?;
+        pair.wait_for_route(second, "2001:db8:7::7", "ospf fe80 copy")?;
+        provider.wait_for_route("2001:db8:1::/64 via fe80:")?;
+        Probe::start(&pair, REMOTE_HOST_V6.into())?.wait_for_reply()?;
     }
     pair.fail(first)?;
-    pair.routes(second, "198.51.100.7", "ospf 203.0.113.10 stale")?;
-    let since = probe.is_answered()?;
-    let reply = pair.converged(second, 1)?;
+    pair.wait_for_route(second, "198.51.100.7", "ospf 203.0.113.10 stale")?;
+    let since = probe.wait_for_reply()?;
+    let reply = pair.wait_for_convergence(second, 1)?;
     let sweep = last_sweep(&reply)?;
     ensure!(
-        word(sweep, "cause") == "converged" && number(sweep, "swept") == 0,
+        string_field(sweep, "cause") == "converged" && number(sweep, "swept") == 0,
         "{reply}"
     );
     let neighbors = list(&reply, "ospf_neighbors");
     let is_full = |it| {
-        ["router_id", "interface", "state"].map(|name| word(it, name))
+        ["router_id", "interface", "state"].map(|name| string_field(it, name))
             == ["203.0.113.10", "wan", "Full"]
     };
     ensure!(
         neighbors.len() == if v3.is_empty() { 1 } else { 2 } && neighbors.iter().all(is_full),
         "{reply}"
     );
-    ensure!(probe.lost(since)? == 0);
+    ensure!(probe.lost_since(since)? == 0);
     Ok(())
 }
 
-fn no_packet_is_lost_with_any_daemon(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active, provider) = site(sandbox, &[BGP, OSPF], Make::Bird, Speech::BgpAndOspf)?;
-    let mut reply = pair.converged(active, 2)?;
+fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active, provider) = start_with_provider(
+        sandbox,
+        &[BGP, OSPF],
+        RoutingSoftware::Bird,
+        ProviderProtocols::BgpAndOspf,
+    )?;
+    let mut reply = pair.wait_for_convergence(active, 2)?;
     let [by_bgp, by_ospf] =
-        [FAR.into(), [198, 19, 3, 1].into()].map(|address| Probe::start(&pair, address));
+        [REMOTE_HOST.into(), [198, 19, 3, 1].into()].map(|address| Probe::start(&pair, address));
     let probes = [by_bgp?, by_ospf?];
-    let since = probes[0].is_answered()?.max(probes[1].is_answered()?);
-    let before = word(&pair.show(active, "fib")?, "learnt_checksum");
-    // Each with the holds that its end begins.
+    let since = probes[0].wait_for_reply()?.max(probes[1].wait_for_reply()?);
+    let before = string_field(&pair.show(active, "fib")?, "learnt_checksum");
+    // The daemons to kill, each with the number of stale-route holds that its exit starts.
     for (names, holds) in [
         (&["bgpd", "ospfd"][..], 2),
         (&["zebra"], 2),
@@ -268,15 +290,15 @@ fn no_packet_is_lost_with_any_daemon(sandbox: &Sandbox) -> Result<()> {
     ] {
         for daemon in list(&reply, "daemons")
             .iter()
-            .filter(|it| names.contains(&&*word(it, "name")))
+            .filter(|it| names.contains(&&*string_field(it, "name")))
         {
             kill(
                 Pid::from_raw(number(daemon, "process_id").try_into()?),
                 Signal::SIGKILL,
             )?;
         }
-        reply = pair.converged(active, list(&reply, "sweeps").len() + holds)?;
-        let is_harmless = |it| word(it, "cause") == "converged" && number(it, "swept") == 0;
+        reply = pair.wait_for_convergence(active, list(&reply, "sweeps").len() + holds)?;
+        let is_harmless = |it| string_field(it, "cause") == "converged" && number(it, "swept") == 0;
         ensure!(
             list(&reply, "sweeps").iter().all(is_harmless),
             "{names:?}: {reply}"
@@ -288,54 +310,60 @@ fn no_packet_is_lost_with_any_daemon(sandbox: &Sandbox) -> Result<()> {
             .all(|it| number(it, "failures") == 1),
         "{reply}"
     );
-    ensure!(word(&pair.show(active, "fib")?, "learnt_checksum") == before);
-    ensure!(probes[0].lost(since)? + probes[1].lost(since)? == 0);
-    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
-    pair.have_the_same_routes()
+    ensure!(string_field(&pair.show(active, "fib")?, "learnt_checksum") == before);
+    ensure!(probes[0].lost_since(since)? + probes[1].lost_since(since)? == 0);
+    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    pair.wait_for_same_routes()
 }
 
-fn a_neighbour_without_graceful_restart_is_named(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active, provider) = site(sandbox, &[BGP], Make::Bird, Speech::UngracefulBgp)?;
-    pair.converged(active, 1)?;
-    provider.learns("192.0.2.0/24 ")?;
+fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active, provider) = start_with_provider(
+        sandbox,
+        &[BGP],
+        RoutingSoftware::Bird,
+        ProviderProtocols::UngracefulBgp,
+    )?;
+    pair.wait_for_convergence(active, 1)?;
+    provider.wait_for_route("192.0.2.0/24 ")?;
     let restart = ["request", "routing", "restart"];
-    pair.tell(active.other(), &restart)?
-        .is(1, &["runs on the active node"])?;
-    pair.tell(active, &restart)?.is(0, &["3 learnt routes"])?;
-    pair.routes(active, "198.51.100.7", "bgp 203.0.113.10 stale")?;
-    // The role waits for the RIB.
+    pair.run_cli(active.other(), &restart)?
+        .expect_exit(1, &["runs on the active node"])?;
+    pair.run_cli(active, &restart)?
+        .expect_exit(0, &["3 learnt routes"])?;
+    pair.wait_for_route(active, "198.51.100.7", "bgp 203.0.113.10 stale")?;
+    // A switchover is refused until the RIB has converged.
     wait::until("the switchover to be refused", || {
-        let told = pair.tell(active, &["request", "ha", "switchover", "--dry-run"])?;
-        told.is(5, &["bgp has not converged"]).map(Some)
+        let output = pair.run_cli(active, &["request", "ha", "switchover", "--dry-run"])?;
+        output.expect_exit(5, &["bgp has not converged"]).map(Some)
     })?;
-    pair.converged(active, 2)?;
-    ensure!(provider.has_withdrawn(OURS), "{}", provider.log());
-    let page = pair.tell(active, &["show", "routing", "convergence"])?;
-    page.is(0, &["203.0.113.10 lacked our routes for"])?;
+    pair.wait_for_convergence(active, 2)?;
+    ensure!(provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    let page = pair.run_cli(active, &["show", "routing", "convergence"])?;
+    page.expect_exit(0, &["203.0.113.10 lacked our routes for"])?;
 
     pair.fail(active)?;
-    let absence = wait::until("the film to explain it", || {
+    let absence = wait::until("the takeover timeline to list the neighbour", || {
         let history = pair.show(active.other(), "ha history")?;
         let newest = list(&history, "changes")
             .first()
-            .filter(|it| word(it, "name") == active.other().name());
+            .filter(|it| string_field(it, "name") == active.other().name());
         Ok(newest.and_then(|it| {
             it.pointer("/takeover/routing/0/without_graceful_restart/0")
                 .cloned()
         }))
     })?;
     ensure!(
-        word(&absence, "neighbor") == "203.0.113.10" && number(&absence, "away_ms") > 0,
+        string_field(&absence, "neighbor") == "203.0.113.10" && number(&absence, "away_ms") > 0,
         "{absence}"
     );
     Ok(())
 }
 
-/// No daemon of a node was started a second time, and none has refused a line.
-fn undisturbed(pair: &Pair, side: Side) -> Result<()> {
+/// Checks that no FRR daemon on a node was restarted or rejected a configuration line.
+fn expect_frr_undisturbed(pair: &Pair, side: Side) -> Result<()> {
     let (reply, log) = (
-        pair.converged(side, 1)?,
-        pair.last_words(Member::Node(side), 200),
+        pair.wait_for_convergence(side, 1)?,
+        pair.log_tail(Member::Node(side), 200),
     );
     let is_calm = list(&reply, "sweeps").len() == 1 && !log.contains("config line");
     ensure!(is_calm, "{log}");

@@ -7,8 +7,8 @@ use std::thread;
 
 use anyhow::{Context, Result, ensure};
 use integration::capture::Capture;
-use integration::reply::{list, number, word};
-use integration::sockets::{bulk, receive, tcp_pair, udp};
+use integration::reply::{list, number, string_field};
+use integration::sockets::{receive, tcp_pair, transfer_bulk, udp};
 use integration::{Pair, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -153,11 +153,11 @@ fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Resul
     let (id, opened) = (value(&start, "id=")?, value(&start, "start=")?);
     find_start_and_denial(&syslog, &otlp, &id)?;
 
-    pair.copied(2)?;
+    pair.wait_for_replication(2)?;
     pair.fail(active)?;
     let host = format!(" {}.pair ", active.other().name());
     find(&syslog, &["event=takeover", &host, &id, &user, &port])?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     shorten_timeouts(&pair, active.other())?;
     drop((client, server));
     let end = find(
@@ -173,8 +173,8 @@ fn records_name_the_user_of_a_port_across_a_failover(sandbox: &Sandbox) -> Resul
         ],
     )?;
     ensure!(value(&end, "bytes=")?.parse::<u64>()? > 512 * 1024, "{end}");
-    pair.tell(active.other(), &["delete", "sessions", "--force"])?
-        .is(6, &["deleted: 1"])?;
+    pair.run_cli(active.other(), &["delete", "sessions", "--force"])?
+        .expect_exit(6, &["deleted: 1"])?;
     find(&syslog, &["event=end", "reason=deleted"])?;
     find(&otlp, &["tandem.session.end", &id, &opened])?;
     let lines = syslog.lock().concat();
@@ -238,15 +238,15 @@ fn dead_collectors_delay_nothing_and_losses_are_counted(sandbox: &Sandbox) -> Re
         .map(|it| format!("\nsyslog-collector live {it}"));
     enable(&pair, active, &format!("{COLLECTORS}{}", more.concat()))?;
     open_sessions(&pair)?;
-    pair.tell(active, &["delete", "sessions", "--force"])?
-        .did("deleted")?;
+    pair.run_cli(active, &["delete", "sessions", "--force"])?
+        .expect_success("deleted")?;
 
     let total = 2 * u64::from(SESSIONS);
     let reply = wait::until("every record to be accounted for", || {
         let reply = pair.show(active, "sessions records")?;
         for collector in list(&reply, "collectors") {
             let [sent, queued, lost] = ["sent", "queued", "lost"].map(|it| number(collector, it));
-            let is_expected = match word(collector, "name").as_str() {
+            let is_expected = match string_field(collector, "name").as_str() {
                 "live" => sent == total && live.lock().len() as u64 == total,
                 "lines" | "messages" | "opentelemetry" => lost > 0,
                 _ => queued + lost > 0,
@@ -260,9 +260,9 @@ fn dead_collectors_delay_nothing_and_losses_are_counted(sandbox: &Sandbox) -> Re
     })?;
     println!(
         "{}",
-        pair.tell(active, &["show", "sessions", "records"])?.text
+        pair.run_cli(active, &["show", "sessions", "records"])?.text
     );
-    let is_lines = |it: &&Value| word(it, "name") == "lines";
+    let is_lines = |it: &&Value| string_field(it, "name") == "lines";
     let lost = number(
         list(&reply, "collectors")
             .iter()

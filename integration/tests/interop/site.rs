@@ -28,23 +28,25 @@ use lab::sandbox::Sandbox;
 use run::Run;
 use schedule::Schedule;
 use scripted::{
-    a_dead_provider_moves_no_role, a_dead_resolver_moves_no_role, a_dead_vlan_moves_the_role,
-    a_dead_wan_port_moves_the_role, a_dead_wan_port_on_the_standby_prevents_a_switchover,
-    a_missing_dnsmasq_moves_the_role, a_node_that_cannot_receive_gives_up_the_role,
-    a_node_with_damaged_data_can_take_over_again, a_resolver_dies_during_an_outage,
-    a_short_schedule, rules_hold_without_a_quorum, saturated_cpus_move_no_role,
-    services_work_over_the_link_of_the_peer, the_provider_renumbers_during_a_failover,
-    the_wan_lease_outlasts_a_clock_step, the_wan_lease_outlasts_an_ha_link_cut,
-    the_wan_lease_runs_out,
+    a_dead_wan_port_on_the_standby_prevents_a_switchover,
+    a_node_that_cannot_receive_gives_up_the_role, a_node_with_damaged_data_can_take_over_again,
+    dead_provider_causes_no_failover, dead_resolver_causes_no_failover,
+    dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
+    expired_wan_lease_moves_traffic_to_the_second_uplink, firewall_rules_hold_without_a_quorum,
+    missing_dnsmasq_causes_a_failover, saturated_cpus_cause_no_failover,
+    services_recover_when_the_provider_renumbers_during_a_failover,
+    services_survive_a_short_fixed_fault_schedule, services_work_over_the_link_of_the_peer,
+    site_recovers_when_the_resolver_fails_during_a_switch_outage,
+    wan_dhcp_lease_survives_a_clock_step, wan_dhcp_lease_survives_an_ha_link_cut,
 };
 
 /// The time limit of cases whose length an environment variable sets.
 const LONG: Duration = Duration::from_hours(1);
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_dead_provider_moves_no_role).slow().timeout(LONG),
-    case!(a_dead_resolver_moves_no_role).slow().timeout(LONG),
-    case!(saturated_cpus_move_no_role)
+    case!(dead_provider_causes_no_failover).slow().timeout(LONG),
+    case!(dead_resolver_causes_no_failover).slow().timeout(LONG),
+    case!(saturated_cpus_cause_no_failover)
         .slow()
         .exclusive()
         .timeout(LONG),
@@ -54,20 +56,20 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("seeded_3", seeded::<3>).slow().timeout(LONG),
     Case::new("seeded_4", seeded::<4>).slow().timeout(LONG),
     Case::new("seeded_5", seeded::<5>).slow().timeout(LONG),
-    case!(the_wan_lease_outlasts_a_clock_step).slow(),
-    case!(the_wan_lease_outlasts_an_ha_link_cut).slow(),
-    case!(the_wan_lease_runs_out).slow(),
+    case!(wan_dhcp_lease_survives_a_clock_step).slow(),
+    case!(wan_dhcp_lease_survives_an_ha_link_cut).slow(),
+    case!(expired_wan_lease_moves_traffic_to_the_second_uplink).slow(),
     case!(a_node_with_damaged_data_can_take_over_again).slow(),
-    case!(the_provider_renumbers_during_a_failover).slow(),
+    case!(services_recover_when_the_provider_renumbers_during_a_failover).slow(),
     case!(services_work_over_the_link_of_the_peer).slow(),
-    case!(a_resolver_dies_during_an_outage).slow(),
-    case!(a_short_schedule),
-    case!(rules_hold_without_a_quorum),
-    case!(a_dead_wan_port_moves_the_role),
+    case!(site_recovers_when_the_resolver_fails_during_a_switch_outage).slow(),
+    case!(services_survive_a_short_fixed_fault_schedule),
+    case!(firewall_rules_hold_without_a_quorum),
+    case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
     case!(a_node_that_cannot_receive_gives_up_the_role),
-    case!(a_dead_vlan_moves_the_role),
-    case!(a_missing_dnsmasq_moves_the_role),
+    case!(dead_vlan_causes_a_failover),
+    case!(missing_dnsmasq_causes_a_failover),
 ];
 
 /// Runs the seed `TANDEM_SEED + OFFSET`. Six consecutive seeds cover each layout with and without a witness.

@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::capture::Capture;
-use integration::reply::{list, word};
-use integration::svr::Peers;
+use integration::reply::{list, string_field};
+use integration::svr::SvrSites;
 use integration::{sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
-use lab::topology::svr_peers::{FILES, FILES_V6, NAT_RULES, PROVIDER, PeerOptions};
+use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, NAT_RULES, PROVIDER, PeerOptions};
 
 use crate::TANDEM;
 use crate::svr_peers::run;
@@ -32,20 +32,20 @@ pub(crate) const CASES: &[Case] = &[
 const PAYLOAD: usize = 42;
 const ENCRYPTED: u8 = 0xe1;
 
-fn start(sandbox: &Sandbox, recovery: &'static str, encrypted: bool) -> Result<Peers> {
+fn start(sandbox: &Sandbox, recovery: &'static str, encrypted: bool) -> Result<SvrSites> {
     let options = PeerOptions {
         branch: PROVIDER,
         recovery,
         encrypted,
         ..PeerOptions::default()
     };
-    Peers::start(sandbox, TANDEM, options, |provider| {
+    SvrSites::start(sandbox, TANDEM, options, |provider| {
         run(provider, "nft", NAT_RULES)
     })
 }
 
 /// Returns once the capture holds a hello.
-fn capture_wan(peers: &Peers) -> Result<Capture> {
+fn capture_wan(peers: &SvrSites) -> Result<Capture> {
     let capture = Capture::start(
         &peers.branch.network.server,
         "net0",
@@ -56,7 +56,7 @@ fn capture_wan(peers: &Peers) -> Result<Capture> {
     Ok(capture)
 }
 
-fn udp_ends(peers: &Peers, client: IpAddr, server: IpAddr) -> Result<(UdpSocket, UdpSocket)> {
+fn udp_ends(peers: &SvrSites, client: IpAddr, server: IpAddr) -> Result<(UdpSocket, UdpSocket)> {
     Ok((
         sockets::udp(&peers.branch.network.client, client)?,
         sockets::udp(&peers.hub.server, server)?,
@@ -81,7 +81,7 @@ fn count_cleartext(frames: &[Vec<u8>]) -> usize {
 
 /// Exchanges a last datagram, and returns its frame when the capture has it.
 fn last_frame(capture: &Capture, (near, far): &(UdpSocket, UdpSocket)) -> Result<Vec<u8>> {
-    sockets::there_and_back(near, far, 777, CLIENT.into())?;
+    sockets::udp_round_trip(near, far, 777, CLIENT.into())?;
     wait::until("the last datagram in the capture", || {
         Ok(capture.frames()?.into_iter().rfind(|it| {
             it.len() == PAYLOAD + 68 + 777 && it.get(26..30) == Some(&PROVIDER.octets()[..])
@@ -89,12 +89,12 @@ fn last_frame(capture: &Capture, (near, far): &(UdpSocket, UdpSocket)) -> Result
     })
 }
 
-fn wait_for_drop(peers: &Peers, reason: &str) -> Result<()> {
+fn wait_for_drop(peers: &SvrSites, reason: &str) -> Result<()> {
     wait::until_true(reason, || {
         let drops = peers.hub.observer().show("drops")?;
         let row = list(&drops, "drops")
             .iter()
-            .find(|it| word(it, "reason") == reason);
+            .find(|it| string_field(it, "reason") == reason);
         ensure!(
             row.and_then(|it| it.get("count")?.as_u64()) > Some(0),
             "{drops}"
@@ -103,7 +103,7 @@ fn wait_for_drop(peers: &Peers, reason: &str) -> Result<()> {
     })
 }
 
-fn commit(peers: &Peers, lines: &str) -> Result<()> {
+fn commit(peers: &SvrSites, lines: &str) -> Result<()> {
     let file = peers
         .branch
         .home(Member::Node(peers.active))
@@ -111,11 +111,11 @@ fn commit(peers: &Peers, lines: &str) -> Result<()> {
     std::fs::write(&file, std::fs::read_to_string(&file)? + lines)?;
     peers
         .branch
-        .tell(
+        .run_cli(
             peers.active,
             &["configure", "commit", &file.to_string_lossy()],
         )?
-        .is(0, &[])
+        .expect_exit(0, &[])
 }
 
 fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> {
@@ -134,28 +134,28 @@ fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> 
             .success()
     );
     for (client, server) in [
-        (CLIENT.into(), FILES.into()),
-        (CLIENT_V6.into(), FILES_V6.into()),
+        (CLIENT.into(), FILE_SERVER.into()),
+        (CLIENT_V6.into(), FILE_SERVER_V6.into()),
     ] {
         let too_big = peers.branch.dropped(peers.active, "too-big")?;
         let (mut near, mut far) = peers.connect(server)?;
-        sockets::bulk(&mut near, &mut far)?;
+        sockets::transfer_bulk(&mut near, &mut far)?;
         ensure!(
             peers.branch.dropped(peers.active, "too-big")? == too_big,
             "the MSS was not clamped"
         );
         let (near, far) = udp_ends(&peers, client, server)?;
         for length in [1_364, 0, 100] {
-            sockets::there_and_back(&near, &far, length, client)?;
+            sockets::udp_round_trip(&near, &far, length, client)?;
         }
         // Each host loses one full-sized datagram, and learns the MTU from the error.
         near.send_to(&[0; 1_452], far.local_addr()?)?;
         far.send_to(&[0; 1_452], near.local_addr()?)?;
         for length in [100, 1_452, 5_000] {
-            sockets::there_and_back(&near, &far, length, client)?;
+            sockets::udp_round_trip(&near, &far, length, client)?;
         }
     }
-    let ends = udp_ends(&peers, CLIENT.into(), FILES.into())?;
+    let ends = udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?;
     let mut frame = last_frame(&capture, &ends)?;
     let frames = capture.frames()?;
     ensure!(
@@ -165,16 +165,16 @@ fn traffic_is_private_and_tampering_is_counted(sandbox: &Sandbox) -> Result<()> 
     );
     peers
         .branch
-        .tell(peers.active, &["show", "sessions", "recovery"])?
-        .is(0, &["aes-256-gcm"])?;
+        .run_cli(peers.active, &["show", "sessions", "recovery"])?
+        .expect_exit(0, &["aes-256-gcm"])?;
 
-    let mut wan = sockets::frames_at(&peers.branch.network.server, "net0")?;
+    let mut wan = sockets::frame_sender(&peers.branch.network.server, "net0")?;
     for reason in ["payload-replayed", "payload-forged"] {
         wan.send_to(&frame, None).context("no send buffer")??;
         wait_for_drop(&peers, reason)?;
         *frame.get_mut(200).context("a short frame")? ^= 1;
     }
-    sockets::stays_silent(&ends.1, Duration::from_millis(100))
+    sockets::expect_no_datagram(&ends.1, Duration::from_millis(100))
 }
 
 fn sessions_survive_a_failover_and_packet_based_recovery(sandbox: &Sandbox) -> Result<()> {
@@ -185,35 +185,38 @@ fn sessions_survive_a_failover_and_inactivity_based_recovery(sandbox: &Sandbox) 
     survive_failures(start(sandbox, "inactivity-based", true)?)
 }
 
-fn survive_failures(mut peers: Peers) -> Result<()> {
+fn survive_failures(mut peers: SvrSites) -> Result<()> {
     let capture = capture_wan(&peers)?;
-    let ping = format!("service-ping {FILES} tenant lan interval 50ms timeout 10");
+    let ping = format!("service-ping {FILE_SERVER} tenant lan interval 50ms timeout 10");
     peers
         .branch
-        .tell(peers.active, &["shell", &ping])?
-        .is(0, &["encrypted", "4 received"])?;
-    let too_big = format!("service-ping {FILES} --tenant lan -c 1 --size 1472 --set-df-bit");
+        .run_cli(peers.active, &["shell", &ping])?
+        .expect_exit(0, &["encrypted", "4 received"])?;
+    let too_big = format!("service-ping {FILE_SERVER} --tenant lan -c 1 --size 1472 --set-df-bit");
     peers
         .branch
-        .tell(peers.active, &too_big.split(' ').collect::<Vec<_>>())?
-        .is(1, &["mtu="])?;
-    let mut downloads = peers.downloads(20)?;
-    let (mut near, mut far) = peers.connect(FILES.into())?;
-    peers.branch.copied(21)?;
+        .run_cli(peers.active, &too_big.split(' ').collect::<Vec<_>>())?
+        .expect_exit(1, &["mtu="])?;
+    let mut downloads = peers.start_downloads(20)?;
+    let (mut near, mut far) = peers.connect(FILE_SERVER.into())?;
+    peers.branch.wait_for_replication(21)?;
     peers.fail_over()?;
     downloads.send()?;
-    downloads.arrive()?;
-    sockets::bulk(&mut near, &mut far)?;
-    peers.paths_are(["up"; 3])?;
+    downloads.receive()?;
+    sockets::transfer_bulk(&mut near, &mut far)?;
+    peers.wait_for_paths(["up"; 3])?;
 
     peers.hub.wipe()?;
     downloads.send()?;
     peers.hub.start()?;
-    downloads.arrive()?;
-    sockets::bulk(&mut near, &mut far)?;
-    peers.paths_are(["up"; 3])?;
+    downloads.receive()?;
+    sockets::transfer_bulk(&mut near, &mut far)?;
+    peers.wait_for_paths(["up"; 3])?;
 
-    last_frame(&capture, &udp_ends(&peers, CLIENT.into(), FILES.into())?)?;
+    last_frame(
+        &capture,
+        &udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?,
+    )?;
     let frames = capture.frames()?;
     ensure!(
         count_cleartext(&frames) == 0,
@@ -238,10 +241,10 @@ fn survive_failures(mut peers: Peers) -> Result<()> {
 fn a_commit_stops_cleartext_to_a_peer_that_does_not_encrypt(sandbox: &Sandbox) -> Result<()> {
     let peers = start(sandbox, "packet-based", false)?;
     let capture = capture_wan(&peers)?;
-    let (near, far) = udp_ends(&peers, CLIENT.into(), FILES.into())?;
+    let (near, far) = udp_ends(&peers, CLIENT.into(), FILE_SERVER.into())?;
     // Enough to enter the fast path.
     for _ in 0..20 {
-        sockets::there_and_back(&near, &far, 500, CLIENT.into())?;
+        sockets::udp_round_trip(&near, &far, 500, CLIENT.into())?;
     }
     wait::until_true("cleartext in the capture", || {
         Ok(count_cleartext(&capture.frames()?) == 40)
@@ -259,29 +262,29 @@ fn a_commit_stops_cleartext_to_a_peer_that_does_not_encrypt(sandbox: &Sandbox) -
         count_cleartext(&capture.frames()?) == 40,
         "cleartext after the commit"
     );
-    sockets::stays_silent(&far, Duration::from_millis(100))
+    sockets::expect_no_datagram(&far, Duration::from_millis(100))
 }
 
 fn tcp_survives_a_small_path_mtu_and_a_short_nat_timeout(sandbox: &Sandbox) -> Result<()> {
     let peers = start(sandbox, "disabled", true)?;
     let provider = &peers.branch.network.server;
     for timeout in ["timeout", "timeout_stream"] {
-        provider.set(&format!("netfilter.nf_conntrack_udp_{timeout}"), "4")?;
+        provider.set_sysctl(&format!("netfilter.nf_conntrack_udp_{timeout}"), "4")?;
     }
     let lines = ["a", "b"].map(|node| {
         format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 198.51.100.2 hub nat-keepalive-interval 1\n")
     });
     commit(&peers, &lines.concat())?;
     provider.apply(&[Change::Mtu("net0", 1_400)])?;
-    let (mut near, mut far) = peers.connect(FILES.into())?;
+    let (mut near, mut far) = peers.connect(FILE_SERVER.into())?;
     let (sent, mut arrived) = (sockets::bytes(1, 10_000), vec![0; 10_000]);
     near.write_all(&sent)?;
     far.read_exact(&mut arrived)?;
     ensure!(arrived == sent, "the upload has changed");
 
     // Its MSS follows the learned MTU; the link drops longer frames from the hub silently.
-    let mut downloads = peers.downloads(1)?;
+    let mut downloads = peers.start_downloads(1)?;
     std::thread::sleep(Duration::from_secs(7));
     downloads.send()?;
-    downloads.arrive()
+    downloads.receive()
 }

@@ -6,37 +6,37 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::capture::Capture;
 use integration::packages::program;
-use integration::svr::Peers;
+use integration::svr::SvrSites;
 use integration::{sockets, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::CLIENT;
-use lab::topology::svr_peers::{FILES, NAT_RULES, PROVIDER, PeerOptions};
+use lab::topology::svr_peers::{FILE_SERVER, NAT_RULES, PROVIDER, PeerOptions};
 use lab::traffic::Ping;
 use runtime::Clock;
 
 use crate::TANDEM;
-const SIGNED: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
+const SVR_METADATA_FILTER: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
 
 pub(crate) const CASES: &[Case] = &[
-    case!(only_first_packets_have_metadata).slow(),
-    case!(downloads_outlive_a_takeover_and_the_hubs_state),
-    case!(hellos_show_that_a_nat_has_forgotten_downloads),
-    case!(health_checks_show_it_of_a_nat_that_keeps_ports).slow(),
+    case!(only_first_packets_carry_svr_metadata).slow(),
+    case!(downloads_behind_nat_survive_a_takeover_and_hub_state_loss),
+    case!(bfd_hellos_detect_lost_nat_mappings_and_downloads_recover),
+    case!(health_checks_detect_lost_mappings_of_a_port_preserving_nat).slow(),
 ];
 
-fn start(sandbox: &Sandbox) -> Result<Peers> {
+fn start(sandbox: &Sandbox) -> Result<SvrSites> {
     start_behind(sandbox, NAT_RULES, "packet-based")
 }
 
-fn start_behind(sandbox: &Sandbox, rules: &str, recovery: &'static str) -> Result<Peers> {
+fn start_behind(sandbox: &Sandbox, rules: &str, recovery: &'static str) -> Result<SvrSites> {
     let options = PeerOptions {
         branch: PROVIDER,
         recovery,
         ..PeerOptions::default()
     };
-    Peers::start(sandbox, TANDEM, options, |provider| {
+    SvrSites::start(sandbox, TANDEM, options, |provider| {
         run(provider, "nft", rules)
     })
 }
@@ -51,27 +51,27 @@ pub(crate) fn run(host: &Host, name: &str, argument: &str) -> Result<()> {
     Ok(())
 }
 
-fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
+fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
     let peers = start(sandbox)?;
     let network = &peers.branch.network;
     let filter = "ip and not udp port 1280";
     let capture = Capture::start(&network.server, "net0", filter, peers.branch.directory())?;
 
-    let (mut near, mut far) = peers.connect(FILES.into())?;
-    sockets::bulk(&mut near, &mut far)?;
-    let near = sockets::udp(&network.client, CLIENT.into())?;
-    let far = sockets::udp(&peers.hub.server, FILES.into())?;
+    let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
+    sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+    let client_end = sockets::udp(&network.client, CLIENT.into())?;
+    let server_end = sockets::udp(&peers.hub.server, FILE_SERVER.into())?;
     for length in [100, 100, 1_472] {
-        sockets::there_and_back(&near, &far, length, CLIENT.into())?;
+        sockets::udp_round_trip(&client_end, &server_end, length, CLIENT.into())?;
     }
     let ping = Ping::start(
         &network.client,
-        FILES.into(),
+        FILE_SERVER.into(),
         Duration::from_millis(300),
         Clock::start(),
     )?;
     wait::until_true("echoes", || {
-        let all = ping.timeline().whole();
+        let all = ping.timeline().overall();
         Ok(all.sent >= all.lost + 3)
     })?;
     capture.wait_for(&[
@@ -81,11 +81,13 @@ fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
     let capture = capture.stop()?;
 
     let count = |filter: &str| capture.read(filter).map(|lines| lines.lines().count());
-    let signed = capture.read(SIGNED)?;
-    // One there and one back for each of three sessions; on a slow machine some are sent again before the first is answered.
+    let signed = capture.read(SVR_METADATA_FILTER)?;
+    // One in each direction for each of three sessions. A slow machine retransmits some before the first reply.
     ensure!((6..=12).contains(&signed.lines().count()), "{signed}");
     ensure!(
-        count(&format!("{SIGNED} && tcp && tcp.flags.syn == 0"))? == 0,
+        count(&format!(
+            "{SVR_METADATA_FILTER} && tcp && tcp.flags.syn == 0"
+        ))? == 0,
         "{signed}"
     );
     ensure!(count("tcp")? > 20, "the connection has taken another way");
@@ -96,50 +98,50 @@ fn only_first_packets_have_metadata(sandbox: &Sandbox) -> Result<()> {
         inside.is_empty(),
         "something of the sites is on the wire:\n{inside}"
     );
-    let shown = peers.branch.tell(peers.active, &["show", "peers"])?;
-    shown.is(0, &[&format!("{PROVIDER}:")])
+    let shown = peers.branch.run_cli(peers.active, &["show", "peers"])?;
+    shown.expect_exit(0, &[&format!("{PROVIDER}:")])
 }
 
-fn downloads_outlive_a_takeover_and_the_hubs_state(sandbox: &Sandbox) -> Result<()> {
+fn downloads_behind_nat_survive_a_takeover_and_hub_state_loss(sandbox: &Sandbox) -> Result<()> {
     let mut peers = start(sandbox)?;
-    let mut downloads = peers.downloads(100)?;
-    peers.branch.copied(100)?;
+    let mut downloads = peers.start_downloads(100)?;
+    peers.branch.wait_for_replication(100)?;
     peers.fail_over()?;
     downloads.send()?;
-    downloads.arrive()?;
-    peers.paths_are(["up"; 3])?;
+    downloads.receive()?;
+    peers.wait_for_paths(["up"; 3])?;
 
     peers.hub.wipe()?;
     downloads.send()?;
     peers.hub.start()?;
-    downloads.arrive()?;
-    let (mut near, mut far) = peers.connect(FILES.into())?;
-    sockets::bulk(&mut near, &mut far)
+    downloads.receive()?;
+    let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
+    sockets::transfer_bulk(&mut client_end, &mut server_end)
 }
 
-fn hellos_show_that_a_nat_has_forgotten_downloads(sandbox: &Sandbox) -> Result<()> {
-    outlive_the_nats_state(&start(sandbox)?)
+fn bfd_hellos_detect_lost_nat_mappings_and_downloads_recover(sandbox: &Sandbox) -> Result<()> {
+    check_recovery_after_nat_flush(&start(sandbox)?)
 }
 
-fn health_checks_show_it_of_a_nat_that_keeps_ports(sandbox: &Sandbox) -> Result<()> {
+fn health_checks_detect_lost_mappings_of_a_port_preserving_nat(sandbox: &Sandbox) -> Result<()> {
     let rules = NAT_RULES.replace(" fully-random", "");
-    outlive_the_nats_state(&start_behind(sandbox, &rules, "inactivity-based")?)
+    check_recovery_after_nat_flush(&start_behind(sandbox, &rules, "inactivity-based")?)
 }
 
-fn outlive_the_nats_state(peers: &Peers) -> Result<()> {
-    /// Else the provider's own TCP resets what its NAT does not know.
-    const SILENT: &str = "table ip own {\n chain to {\n  type filter hook input priority 0\n  iifname net0 drop\n }\n}\n";
+fn check_recovery_after_nat_flush(peers: &SvrSites) -> Result<()> {
+    /// Drops input on the provider, whose TCP stack would otherwise reset connections that have no NAT mapping.
+    const DROP_INPUT_RULES: &str = "table ip own {\n chain to {\n  type filter hook input priority 0\n  iifname net0 drop\n }\n}\n";
     let provider = &peers.branch.network.server;
-    run(provider, "nft", SILENT)?;
-    let mut downloads = peers.downloads(20)?;
-    // An acknowledgement that comes late would open its mapping again, with the same port if the NAT keeps ports.
+    run(provider, "nft", DROP_INPUT_RULES)?;
+    let mut downloads = peers.start_downloads(20)?;
+    // A late acknowledgement would recreate its mapping, with the same port if the NAT preserves ports.
     wait::until_true("the last acknowledgements", || {
         sockets::is_all_acknowledged(&peers.hub.server)
     })?;
     run(provider, "conntrack", "--flush")?;
     downloads.send()?;
-    downloads.arrive()?;
-    let recovered = peers.at_branch("session-recovery", "recovered")?;
+    downloads.receive()?;
+    let recovered = peers.branch_metric("session-recovery", "recovered")?;
     ensure!(recovered > 0.0, "the NAT has forgotten nothing");
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::release::SECOND;
-use integration::sockets::{bulk, tcp_pair};
+use integration::sockets::{tcp_pair, transfer_bulk};
 use integration::wall_clock::unix_s;
 use integration::{Pair, wait};
 use lab::cluster::Member;
@@ -36,8 +36,8 @@ const YEAR_S: i64 = 365 * 86_400;
 
 /// Builds a pair, and reboots its nodes with these clock offsets. Returns the active node.
 fn start(sandbox: &Sandbox, program: &str, offsets_s: [i64; 2]) -> Result<(Pair, Side)> {
-    let mut pair = Pair::founded(sandbox, program)?;
-    pair.second_joins()?;
+    let mut pair = Pair::bootstrapped(sandbox, program)?;
+    pair.join_second_node()?;
     let active = reboot(&mut pair, offsets_s)?;
     Ok((pair, active))
 }
@@ -46,13 +46,14 @@ fn reboot(pair: &mut Pair, offsets_s: [i64; 2]) -> Result<Side> {
     for (side, offset_s) in Side::BOTH.into_iter().zip(offsets_s) {
         pair.boot_with_offset(Member::Node(side), offset_s)?;
     }
-    pair.ready()
+    pair.wait_until_ready()
 }
 
 fn rotate(pair: &Pair) -> Result<()> {
-    Side::BOTH
-        .into_iter()
-        .try_for_each(|side| pair.tell(side, &["cluster", "rotate"])?.is(0, &[]))
+    Side::BOTH.into_iter().try_for_each(|side| {
+        pair.run_cli(side, &["cluster", "rotate"])?
+            .expect_exit(0, &[])
+    })
 }
 
 /// `program` issues certificates while both clocks are ahead, and the current build boots at the right date.
@@ -61,7 +62,7 @@ fn postdated(sandbox: &Sandbox, program: &str) -> Result<()> {
     rotate(&pair)?;
     pair.use_program(TANDEM);
     let active = reboot(&mut pair, [0; 2])?;
-    pair.verdict(active, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
     // The replacements expire before the postdated certificates in the member list.
     rotate(&pair)?;
     let active = reboot(&mut pair, [0; 2])?;
@@ -69,25 +70,25 @@ fn postdated(sandbox: &Sandbox, program: &str) -> Result<()> {
     for certificate in identity::Certificate::all_from_pem(&pem)? {
         ensure!(certificate.validity().until.cast_signed() <= unix_s() + YEAR_S);
     }
-    pair.verdict(active, "protected").map(drop)
+    pair.wait_for_verdict(active, "protected").map(drop)
 }
 
 fn sessions_fail_over_between_1970_and_the_future(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start(sandbox, TANDEM, [60 - unix_s(), 11 * YEAR_S])?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)?;
-    pair.copied(1)?;
+    transfer_bulk(&mut client, &mut server)?;
+    pair.wait_for_replication(1)?;
     pair.fail(active)?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     pair.network.plug_in(active)?;
     let active = reboot(&mut pair, [0; 2])?;
-    pair.verdict(active, "protected").map(drop)
+    pair.wait_for_verdict(active, "protected").map(drop)
 }
 
 fn clock_steps_do_not_move_the_confirmation_deadline(sandbox: &Sandbox) -> Result<()> {
     let (pair, side) = start(sandbox, TANDEM, [0; 2])?;
-    let is_applied = || pair.runs(side).map(|it| it.contains("tentative"));
-    pair.tell(
+    let is_applied = || pair.running_config(side).map(|it| it.contains("tentative"));
+    pair.run_cli(
         side,
         &[
             "shell",
@@ -95,7 +96,7 @@ fn clock_steps_do_not_move_the_confirmation_deadline(sandbox: &Sandbox) -> Resul
             "commit confirmed 15s",
         ],
     )?
-    .did("is committed")?;
+    .expect_success("is committed")?;
     pair.step_clocks(&Side::BOTH, 3_600)?;
     wait::throughout(Duration::from_secs(2), || {
         ensure!(is_applied()?, "the step rolled the commit back");
@@ -107,15 +108,15 @@ fn clock_steps_do_not_move_the_confirmation_deadline(sandbox: &Sandbox) -> Resul
 
 fn a_clock_step_does_not_end_maintenance(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = start(sandbox, TANDEM, [0; 2])?;
-    pair.tell(
+    pair.run_cli(
         active.other(),
         &["request", "ha", "maintenance", "--for", "1h"],
     )?
-    .is(0, &[])?;
-    pair.verdict(active, "maintenance")?;
+    .expect_exit(0, &[])?;
+    pair.wait_for_verdict(active, "maintenance")?;
     pair.step_clocks(&Side::BOTH, YEAR_S / 12)?;
     wait::throughout(Duration::from_secs(2), || {
-        pair.verdict(active, "maintenance").map(drop)
+        pair.wait_for_verdict(active, "maintenance").map(drop)
     })
 }
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use config::valid::LeasedAddress;
-use runtime::mailbox::{Outlet, mailbox};
+use runtime::mailbox::{MailboxSender, mailbox};
 use runtime::{Clock, Subsystem};
 use tokio::sync::watch;
 use types::{DropReason, Giid, MacAddr};
@@ -47,8 +47,8 @@ pub struct Settings {
 /// Access to the running services.
 pub struct Handle<N> {
     context: Arc<Context<N>>,
-    servers: Outlet<(Giid, Incoming)>,
-    clients: Outlet<(Giid, Incoming)>,
+    servers: MailboxSender<(Giid, Incoming)>,
+    clients: MailboxSender<(Giid, Incoming)>,
     leases: watch::Receiver<Leases>,
 }
 
@@ -173,7 +173,10 @@ impl<N: Network> Handle<N> {
             .get(&interface)
             .map(|it| relay::to_servers(it, &incoming.message))
             .unwrap_or_default();
-        for frame in requests.iter().filter_map(|it| it.frame(MacAddr::TWIN)) {
+        for frame in requests
+            .iter()
+            .filter_map(|it| it.frame(MacAddr::PUNT_INTERFACE))
+        {
             network.route(&frame);
         }
         !requests.is_empty()

@@ -10,14 +10,14 @@ use crate::plan::Plan;
 use crate::table::Table;
 use crate::time::Now;
 
-/// A snapshot of the services.
+/// A snapshot of the DHCP and DNS services.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// Whether new leases reach the peer; `None` if there is nothing to replicate.
     pub is_synchronized: Option<bool>,
     /// Messages per interface since the node started.
     pub counters: BTreeMap<Giid, Counters>,
-    /// The DHCP clients.
+    /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
     pub(crate) dhcp_error: Option<String>,
     pub(crate) dns_error: Option<String>,
@@ -28,14 +28,14 @@ pub struct Status {
     pub(crate) exhausted_ms: BTreeMap<Giid, u64>,
 }
 
-/// Numbers of DHCP messages.
+/// The DHCP message counters of one interface.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counters {
-    /// From the interface.
+    /// Messages received on the interface.
     pub received: u64,
-    /// To the interface.
+    /// Messages sent on the interface.
     pub sent: u64,
-    /// Received, but neither answered nor acted on.
+    /// Messages received, but neither answered nor acted on.
     pub ignored: u64,
 }
 
@@ -68,14 +68,14 @@ pub struct Granted {
     pub expires_ms: u64,
 }
 
-/// The condition of an alarm.
+/// A DHCP or DNS fault that raises an alarm.
 #[derive(Clone, Debug)]
 pub struct Fault {
     /// The alarm's name.
     pub kind: &'static str,
-    /// The interface or service.
+    /// The affected interface or service.
     pub subject: String,
-    /// What is wrong.
+    /// A description of the fault for operators.
     pub message: String,
 }
 

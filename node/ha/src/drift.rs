@@ -1,13 +1,13 @@
 //! Detects and classifies differences between two session tables.
 //!
 //! ```text
-//! each second: simultaneous digests of both tables ─► Monitor::look ─► shards to list
+//! each second: simultaneous digests of both tables ─► DriftMonitor::sample ─► shards to list
 //! listed: compare ─► Suspects ─► those unchanged at a later sample are drift, and are repaired
 //! ```
 //!
-//! Under load, tables always differ by the changes in transit. On the standby the comparison is exact: only
-//! the log changes its tables, and both digests are taken at the same index. The active table runs ahead of
-//! the log and the peer samples at a different time, so there only persistent differences count.
+//! Under load, tables always differ by the changes in transit. On the standby the comparison is exact: only the log
+//! changes its tables, and both digests are taken at the same index. The active table runs ahead of the log and the
+//! peer samples at a different time, so there only persistent differences count.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -15,99 +15,100 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::{DIGEST_SHARDS, Digest, Epoch, Instant, SessionId, ShardDigest};
 
-/// Looks in a row at which a shard must differ before its sessions are listed, where differences are
-/// normal for a moment.
+/// Number of consecutive samples in which a shard must differ before its sessions are listed, if changes may be in
+/// flight.
 const MISMATCH_SAMPLES: u8 = 3;
-/// Shards that are listed at once: a quarter of a million sessions at a million of them.
-const AT_ONCE: usize = 256;
+/// Maximum number of shards listed in one audit: a quarter of the table.
+const MAX_SHARDS_PER_LISTING: usize = 256;
 
-/// Place of a word about a session; the higher one is true.
+/// The (epoch, version) of a session record. Of two records, the one with the higher rank wins.
 pub type Rank = (Epoch, u32);
 
 /// Whether two digests describe the same instant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Precision {
-    /// Both digests are of the same moment, and nothing can be on its way.
+    /// Both digests were taken at the same log position, with no changes in flight.
     Exact,
-    /// Changes are on their way from one table to the other.
-    InMotion,
+    /// Changes may be in flight from one table to the other.
+    InFlight,
 }
 
-/// The result of comparing two tables.
+/// The result of comparing two session tables, shard by shard.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Equality {
-    /// Shards that are equal.
+pub struct TableEquality {
+    /// The number of equal shards.
     pub equal: u32,
-    /// Shards that differ by what may be on its way.
+    /// The number of shards whose difference may be due to changes in flight.
     pub moving: u32,
-    /// Shards that differ although nothing moves.
+    /// The number of shards that differ although no changes are in flight.
     pub different: u32,
-    /// How long ago, at this look, the shard that waits longest was last found equal; `None` while one
-    /// never was.
+    /// The time since the least recently verified shard was found equal; `None` if some shard never was.
     pub verified_ago: Option<Duration>,
 }
 
-impl Equality {
-    /// Whether something is known to be different.
+impl TableEquality {
+    /// Whether any shard has a confirmed difference.
     pub const fn is_different(&self) -> bool {
         self.different > 0
     }
 }
 
-/// Compares two tables across successive samples.
+/// Compares the digests of two session tables across successive samples.
 #[derive(Clone, Debug)]
-pub struct Monitor {
-    shards: Vec<Watched>,
+pub struct DriftMonitor {
+    shards: Vec<ShardState>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Watched {
+struct ShardState {
     here: ShardDigest,
     there: ShardDigest,
-    /// Looks in a row at which it differed.
-    differs: u8,
-    /// Of these, those at which nothing had changed on either side.
-    still: u8,
+    /// The number of consecutive samples in which the shard differed.
+    mismatches: u8,
+    /// How many of the latest mismatches occurred with both digests unchanged.
+    unchanged_mismatches: u8,
     verified_at: Option<Instant>,
 }
 
-impl Default for Monitor {
+impl Default for DriftMonitor {
     fn default() -> Self {
         Self {
-            shards: vec![Watched::default(); DIGEST_SHARDS],
+            shards: vec![ShardState::default(); DIGEST_SHARDS],
         }
     }
 }
 
-impl Monitor {
-    /// Compares once more.
-    pub fn look(
+impl DriftMonitor {
+    /// Compares the next pair of digests, and updates the state of each shard.
+    pub fn sample(
         &mut self,
         here: &Digest,
         there: &Digest,
         precision: Precision,
         now: Instant,
-    ) -> Equality {
-        let mut equality = Equality::default();
+    ) -> TableEquality {
+        let mut equality = TableEquality::default();
         let mut verified_at = Some(now);
         let pairs = here.shards().zip(there.shards());
         for (shard, (here, there)) in self.shards.iter_mut().zip(pairs) {
             let still = (shard.here, shard.there) == (here, there);
             (shard.here, shard.there) = (here, there);
             if here == there {
-                (shard.differs, shard.still) = (0, 0);
+                (shard.mismatches, shard.unchanged_mismatches) = (0, 0);
                 shard.verified_at = Some(now);
                 equality.equal += 1;
             } else {
-                shard.differs = shard.differs.saturating_add(1);
-                shard.still = if still {
-                    shard.still.saturating_add(1)
+                shard.mismatches = shard.mismatches.saturating_add(1);
+                shard.unchanged_mismatches = if still {
+                    shard.unchanged_mismatches.saturating_add(1)
                 } else {
                     0
                 };
                 match precision {
-                    Precision::InMotion if shard.still < MISMATCH_SAMPLES => equality.moving += 1,
-                    Precision::InMotion | Precision::Exact => equality.different += 1,
+                    Precision::InFlight if shard.unchanged_mismatches < MISMATCH_SAMPLES => {
+                        equality.moving += 1
+                    }
+                    Precision::InFlight | Precision::Exact => equality.different += 1,
                 }
             }
             verified_at = verified_at.min(shard.verified_at);
@@ -116,85 +117,85 @@ impl Monitor {
         equality
     }
 
-    /// Shards whose sessions are to be listed, those that have differed longest first.
-    pub fn to_list(&self, precision: Precision) -> Vec<usize> {
+    /// The shards whose sessions should be listed and compared, least recently verified first.
+    pub fn shards_to_list(&self, precision: Precision) -> Vec<usize> {
         let least = match precision {
             Precision::Exact => 1,
-            Precision::InMotion => MISMATCH_SAMPLES,
+            Precision::InFlight => MISMATCH_SAMPLES,
         };
         let mut shards: Vec<_> = self
             .shards
             .iter()
             .enumerate()
-            .filter(|(_, shard)| shard.differs >= least)
+            .filter(|(_, shard)| shard.mismatches >= least)
             .map(|(number, shard)| (shard.verified_at, number))
             .collect();
         shards.sort_unstable();
-        shards.truncate(AT_ONCE);
+        shards.truncate(MAX_SHARDS_PER_LISTING);
         shards.into_iter().map(|(_, number)| number).collect()
     }
 
-    /// A listing of this shard at `at` has shown nothing but what was on its way.
-    pub fn verified(&mut self, shard: usize, at: Instant) {
+    /// Marks `shard` as equal at `at`, after its listing showed only changes in flight.
+    pub fn mark_verified(&mut self, shard: usize, at: Instant) {
         if let Some(shard) = self.shards.get_mut(shard) {
             shard.verified_at = shard.verified_at.max(Some(at));
-            (shard.differs, shard.still) = (0, 0);
+            (shard.mismatches, shard.unchanged_mismatches) = (0, 0);
         }
     }
 }
 
-/// A session that two tables hold differently.
+/// A session whose installed record differs from the committed one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Suspect {
-    /// The session.
+    /// The ID of the session.
     pub id: SessionId,
-    /// What the processors hold; `None` for nothing.
-    pub held: Option<Rank>,
-    /// What is agreed on; `None` for nothing.
-    pub agreed: Option<Rank>,
+    /// The rank of the record in the session processors; `None` if they have none.
+    pub installed: Option<Rank>,
+    /// The rank of the committed record; `None` if there is none.
+    pub committed: Option<Rank>,
 }
 
-/// How a session differs.
+/// How a session's installed record differs from the committed one.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Difference {
-    /// Agreed on, and not held.
+    /// The session is committed but not installed.
     Missing,
-    /// Held in an older form than the agreed one.
+    /// The installed record is older than the committed one.
     Older,
-    /// Held in a newer form than the agreed one.
+    /// The installed record is newer than the committed one.
     Newer,
-    /// Held, and not agreed on.
+    /// The session is installed but not committed.
     Unknown,
 }
 
 impl Suspect {
-    /// How it differs; `None` when it does not.
+    /// Classifies the difference; `None` if both ranks are equal.
     pub fn difference(&self) -> Option<Difference> {
-        match (self.held, self.agreed) {
+        match (self.installed, self.committed) {
             (None, Some(_)) => Some(Difference::Missing),
             (Some(_), None) => Some(Difference::Unknown),
-            (Some(held), Some(agreed)) if held < agreed => Some(Difference::Older),
-            (Some(held), Some(agreed)) if held > agreed => Some(Difference::Newer),
+            (Some(held), Some(committed)) if held < committed => Some(Difference::Older),
+            (Some(held), Some(committed)) if held > committed => Some(Difference::Newer),
             (None, None) | (Some(_), Some(_)) => None,
         }
     }
 }
 
-/// Sessions by how they differ, since the node's start.
+/// Counts of differing sessions, by kind of difference.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Found {
-    /// Agreed on, and not held.
+pub struct DifferenceCounts {
+    /// Sessions that were committed but not installed.
     pub missing: u64,
-    /// Held in an older form.
+    /// Sessions whose installed record was older than the committed one.
     pub older: u64,
-    /// Held in a newer form.
+    /// Sessions whose installed record was newer than the committed one.
     pub newer: u64,
-    /// Held, and not agreed on.
+    /// Sessions that were installed but not committed.
     pub unknown: u64,
 }
 
-impl Found {
-    /// Counts one more.
+impl DifferenceCounts {
+    /// Increments the counter for `difference`.
     pub const fn count(&mut self, difference: Difference) {
         match difference {
             Difference::Missing => self.missing += 1,
@@ -204,41 +205,45 @@ impl Found {
         }
     }
 
-    /// All of them.
+    /// The total number of differing sessions.
     pub const fn sum(&self) -> u64 {
         self.missing + self.older + self.newer + self.unknown
     }
 }
 
-/// What differs between the sessions that are held and those that are agreed on, by id.
+/// Returns the sessions whose installed rank (`installed`) differs from the committed one (`committed`), ordered by ID.
 pub fn compare(
-    held: impl IntoIterator<Item = (SessionId, Rank)>,
-    agreed: impl IntoIterator<Item = (SessionId, Rank)>,
+    installed: impl IntoIterator<Item = (SessionId, Rank)>,
+    committed: impl IntoIterator<Item = (SessionId, Rank)>,
 ) -> Vec<Suspect> {
     let mut sessions: BTreeMap<SessionId, (Option<Rank>, Option<Rank>)> = BTreeMap::new();
-    for (id, rank) in held {
+    for (id, rank) in installed {
         sessions.entry(id).or_default().0 = Some(rank);
     }
-    for (id, rank) in agreed {
+    for (id, rank) in committed {
         sessions.entry(id).or_default().1 = Some(rank);
     }
     sessions
         .into_iter()
-        .map(|(id, (held, agreed))| Suspect { id, held, agreed })
+        .map(|(id, (installed, committed))| Suspect {
+            id,
+            installed,
+            committed,
+        })
         .filter(|suspect| suspect.difference().is_some())
         .collect()
 }
 
-/// Whether a suspicion of `since` may be judged at `now`: whatever was on its way at that time has
-/// arrived. `oldest` is how long the oldest change under way has been waiting.
+/// Whether suspects listed at `since` can be rechecked at `now`, because all changes then in flight have arrived.
+/// `oldest` is the age of the oldest change still in flight.
 pub fn is_settled(since: Instant, now: Instant, oldest: Duration, precision: Precision) -> bool {
-    /// Longer than changes take from a processor to the proposer.
-    const QUIET: Duration = Duration::from_secs(2);
+    /// Upper bound on the time that a change takes from a session processor to the Raft proposer.
+    const MAX_PUBLISH_DELAY: Duration = Duration::from_secs(2);
     match precision {
         Precision::Exact => true,
-        Precision::InMotion => {
+        Precision::InFlight => {
             let waited = now.saturating_since(since);
-            waited >= QUIET && oldest < waited
+            waited >= MAX_PUBLISH_DELAY && oldest < waited
         }
     }
 }

@@ -10,72 +10,74 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Giid, Instant};
 
-/// Rates are taken over so long at least.
-pub const WINDOW: Duration = Duration::from_millis(500);
-/// Of fewer packets a second nothing can be said.
-const FEW: u64 = 50;
+/// Minimum duration over which packet rates are measured.
+pub const RATE_WINDOW: Duration = Duration::from_millis(500);
+/// Interfaces with fewer packets per second before the drill are not evaluated.
+const MIN_PACKETS_PER_SECOND: u64 = 50;
 
-/// Packets that have come in by each interface of a node and were not dropped, since it started.
+/// A sample of the packets received and not dropped on each interface of a node since it started.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Tally {
-    /// When they were counted, by that node's clock.
+pub struct PacketCounts {
+    /// When the sample was taken, by that node's monotonic clock.
     pub at: Instant,
-    /// How many.
+    /// The packet count of each interface.
     pub packets: Vec<(Giid, u64)>,
 }
 
-/// What is missing on one interface.
+/// The packet loss on one interface, relative to its rate before the drill.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Loss {
-    /// Where.
+    /// The interface on which the packet rate fell.
     pub interface: Giid,
-    /// How many of a hundred packets.
+    /// The decrease of the packet rate, in percent.
     pub percent: u8,
 }
 
-/// Compares tallies of one node with the rates that were usual.
+/// Measures packet loss by comparing a node's packet counts with baseline rates.
 #[derive(Clone, Debug)]
-pub struct Gauge {
-    /// Packets a second, of the interfaces that had enough.
-    usual: Vec<(Giid, u64)>,
-    /// Where the next window begins.
-    since: Option<Tally>,
+pub struct LossGauge {
+    /// The baseline rate in packets per second of each interface with enough traffic.
+    baseline: Vec<(Giid, u64)>,
+    /// The sample at which the current window starts.
+    window_start: Option<PacketCounts>,
 }
 
-impl Gauge {
-    /// What is usual on `interfaces` is what came between these two tallies.
-    pub fn new(interfaces: &[Giid], [first, last]: [&Tally; 2]) -> Self {
+impl LossGauge {
+    /// Takes the baseline rates of `interfaces` from two samples.
+    pub fn new(interfaces: &[Giid], [first, last]: [&PacketCounts; 2]) -> Self {
         let rates = interfaces
             .iter()
             .filter_map(|id| Some((*id, rate(*id, first, last)?)));
         Self {
-            usual: rates.filter(|(_, rate)| *rate >= FEW).collect(),
-            since: None,
+            baseline: rates
+                .filter(|(_, rate)| *rate >= MIN_PACKETS_PER_SECOND)
+                .collect(),
+            window_start: None,
         }
     }
 
-    /// The same for one of its interfaces.
+    /// Restricts the measurement to one interface.
     #[must_use]
     pub fn only(mut self, interface: Giid) -> Self {
-        self.usual.retain(|(id, _)| *id == interface);
+        self.baseline.retain(|(id, _)| *id == interface);
         self
     }
 
-    /// Takes the next tally. When that ends a window, says where most was missing in it.
-    pub fn see(&mut self, tally: &Tally) -> Option<Loss> {
-        // A node that has started again counts from the beginning.
-        self.since.take_if(|since| since.at > tally.at);
-        let since = self.since.get_or_insert_with(|| tally.clone());
-        if tally.at - since.at < WINDOW {
+    /// Adds a sample. If it completes a window, returns the worst loss in that window.
+    pub fn add_sample(&mut self, tally: &PacketCounts) -> Option<Loss> {
+        // The clock and counters of a restarted node begin at zero.
+        self.window_start.take_if(|since| since.at > tally.at);
+        let since = self.window_start.get_or_insert_with(|| tally.clone());
+        if tally.at - since.at < RATE_WINDOW {
             return None;
         }
         let since = core::mem::replace(since, tally.clone());
-        self.between([&since, tally])
+        self.worst_loss([&since, tally])
     }
 
-    /// Where most was missing between two tallies of any node; `None` if too little is usual everywhere.
-    pub fn between(&self, [first, last]: [&Tally; 2]) -> Option<Loss> {
-        let losses = self.usual.iter().filter_map(|(interface, usual)| {
+    /// The worst loss between two samples of either node; `None` if no interface has a baseline.
+    pub fn worst_loss(&self, [first, last]: [&PacketCounts; 2]) -> Option<Loss> {
+        let losses = self.baseline.iter().filter_map(|(interface, usual)| {
             let missing = usual.saturating_sub(rate(*interface, first, last)?);
             Some(Loss {
                 interface: *interface,
@@ -86,9 +88,9 @@ impl Gauge {
     }
 }
 
-/// Packets a second.
-fn rate(interface: Giid, first: &Tally, last: &Tally) -> Option<u64> {
-    let count = |tally: &Tally| {
+/// The packet rate of `interface` between two samples, in packets per second.
+fn rate(interface: Giid, first: &PacketCounts, last: &PacketCounts) -> Option<u64> {
+    let count = |tally: &PacketCounts| {
         let found = tally.packets.iter().find(|(id, _)| *id == interface);
         found.map(|(_, packets)| *packets)
     };
@@ -104,45 +106,53 @@ mod tests {
     const LAN: Giid = Giid(1);
     const WAN: Giid = Giid(2);
 
-    fn tally(millis: u64, lan: u64, wan: u64) -> Tally {
-        Tally {
+    fn tally(millis: u64, lan: u64, wan: u64) -> PacketCounts {
+        PacketCounts {
             at: Instant::START + Duration::from_millis(millis),
             packets: vec![(LAN, lan), (WAN, wan)],
         }
     }
 
-    fn gauge(lan: u64, wan: u64) -> Gauge {
-        Gauge::new(&[LAN, WAN], [&tally(0, 0, 0), &tally(1_000, lan, wan)])
+    fn gauge(lan: u64, wan: u64) -> LossGauge {
+        LossGauge::new(&[LAN, WAN], [&tally(0, 0, 0), &tally(1_000, lan, wan)])
     }
 
     #[test]
-    fn answers_that_stay_away_are_a_loss_though_questions_go_on() {
+    fn rate_drop_on_one_interface_is_reported_as_loss() {
         let mut gauge = gauge(1_000, 1_000);
-        assert_eq!(gauge.see(&tally(7_000, 40, 40)), None);
-        assert_eq!(gauge.see(&tally(7_400, 440, 440)), None, "too short a time");
-        let percent = gauge.see(&tally(7_500, 560, 540)).map(|loss| loss.percent);
+        assert_eq!(gauge.add_sample(&tally(7_000, 40, 40)), None);
+        assert_eq!(
+            gauge.add_sample(&tally(7_400, 440, 440)),
+            None,
+            "too short a time"
+        );
+        let percent = gauge
+            .add_sample(&tally(7_500, 560, 540))
+            .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
         let loss = Loss {
             interface: WAN,
             percent: 80,
         };
-        assert_eq!(gauge.see(&tally(8_000, 1_060, 640)), Some(loss));
+        assert_eq!(gauge.add_sample(&tally(8_000, 1_060, 640)), Some(loss));
     }
 
     #[test]
-    fn a_quiet_interface_and_one_of_another_group_say_nothing() {
+    fn quiet_interfaces_and_those_of_other_groups_are_ignored() {
         let silence = [&tally(0, 0, 0), &tally(500, 0, 0)];
-        assert_eq!(gauge(49, 49).between(silence), None);
-        let of_lan = Gauge::new(&[LAN], [&tally(0, 0, 0), &tally(1_000, 0, 1_000)]);
-        assert_eq!(of_lan.between(silence), None);
+        assert_eq!(gauge(49, 49).worst_loss(silence), None);
+        let of_lan = LossGauge::new(&[LAN], [&tally(0, 0, 0), &tally(1_000, 0, 1_000)]);
+        assert_eq!(of_lan.worst_loss(silence), None);
     }
 
     #[test]
-    fn a_node_that_has_started_again_is_measured_from_there() {
+    fn measurement_window_restarts_when_the_node_restarts() {
         let mut gauge = gauge(1_000, 1_000);
-        gauge.see(&tally(9_000, 9_000, 9_000));
-        assert_eq!(gauge.see(&tally(100, 0, 0)), None);
-        let percent = gauge.see(&tally(600, 500, 500)).map(|loss| loss.percent);
+        gauge.add_sample(&tally(9_000, 9_000, 9_000));
+        assert_eq!(gauge.add_sample(&tally(100, 0, 0)), None);
+        let percent = gauge
+            .add_sample(&tally(600, 500, 500))
+            .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
     }
 }

@@ -14,22 +14,22 @@ use failover_target::FailoverTarget;
 /// Failure detection times under the running timers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timers {
-    /// Between two heartbeats on the HA links.
+    /// The heartbeat interval on the HA links.
     pub heartbeat: Duration,
-    /// Between two advertisements.
+    /// The VRRP advertisement interval.
     pub advertisement: Duration,
     /// The detection time of liveness probes or BFD between the nodes, while either works on every interface.
     pub detection: Option<Duration>,
-    /// What the standby waits longer, by its priority (RFC 9568 §6.1).
+    /// The standby's `Skew_Time`, which depends on its priority (RFC 9568 §6.1).
     pub skew: Duration,
-    /// For how long a conflict probe keeps the standby back, where those may be all that it hears; else zero.
-    pub held: Duration,
+    /// How long a conflict probe delays the standby's takeover if it may be receiving only probes; otherwise zero.
+    pub probe_hold: Duration,
 }
 
 impl Timers {
-    /// From the last sign of a node's life to its successor's first packet.
-    fn takeover(self, hears_heartbeats: bool) -> Duration {
-        let silence = if hears_heartbeats {
+    /// The time from a failed node's last message to its successor's first forwarded packet.
+    fn takeover(self, receives_heartbeats: bool) -> Duration {
+        let silence = if receives_heartbeats {
             (self.heartbeat * 3).max(self.advertisement * 3 / 2)
         } else {
             self.advertisement * 3
@@ -37,33 +37,33 @@ impl Timers {
         let by_timers = silence + self.skew;
         self.detection
             .map_or(by_timers, |time| time.min(by_timers))
-            .max(self.held)
+            .max(self.probe_hold)
     }
 }
 
-/// Inputs to the predictions.
+/// Inputs to the prediction of what each single failure would cause.
 #[derive(Clone, Copy, Debug)]
-pub struct Site<'a> {
-    /// Both nodes.
+pub struct ExplainInputs<'a> {
+    /// The status of both nodes.
     pub facts: &'a PairFacts,
-    /// Sessions that packets of now belong to; `None` where the active node has them, and they do not reach this one.
+    /// The number of current sessions; `None` if the active peer's sessions are not replicated to this node.
     pub sessions: Option<u64>,
-    /// The shared interfaces.
+    /// The names of the shared interfaces.
     pub interfaces: &'a [Name],
-    /// How fast a silent node is replaced.
+    /// The timers that determine how fast a failed node is detected.
     pub timers: Timers,
-    /// A shared interface on which the other node answers, though it is not heard on any HA link.
-    pub answers_on: Option<&'a Name>,
+    /// A shared interface on which the peer replies to probes although its heartbeats are missing on all HA links.
+    pub peer_replies_on: Option<&'a Name>,
 }
 
-/// A part of the site.
+/// A component of the HA pair whose failure is predicted.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Part {
-    /// The node that forwards.
+pub enum Component {
+    /// The active node, by name.
     Active(String),
-    /// The one that stands by.
+    /// The standby node, by name.
     Standby(String),
-    /// A shared interface of the node that forwards.
+    /// A shared interface of the active node.
     Interface(Name),
     /// An HA link.
     HaLink(Name),
@@ -74,26 +74,26 @@ pub enum Part {
 /// The predicted effect of a failure.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Consequence {
-    /// What fails.
-    pub part: Part,
-    /// What happens then, in a sentence.
+    /// The component that fails.
+    pub part: Component,
+    /// A sentence that describes the effect.
     pub effect: String,
-    /// For how long packets would not pass; `None` until somebody mends it.
+    /// The expected traffic outage; `None` if it lasts until a repair.
     pub gap: Option<Duration>,
-    /// Sessions that would not go on, at most; `None` if this node cannot know.
+    /// The maximum number of sessions lost; `None` if this node cannot determine it.
     pub sessions_lost: Option<u64>,
 }
 
-/// Goes through all parts, the gravest first. Total and pure.
-pub fn explain(site: &Site<'_>) -> Vec<Consequence> {
+/// Predicts the effect of each component's failure, most severe first. Total and pure.
+pub fn explain(site: &ExplainInputs<'_>) -> Vec<Consequence> {
     let facts = site.facts;
     let here = &facts.here;
     let there = facts.peer.as_ref();
     let there_name = there.map_or("the other node", |peer| &*peer.name);
     let report = there.and_then(|peer| peer.report.as_ref());
     let is_active = here.active.is_some();
-    if !is_active && there.is_none_or(|peer| peer.heard && peer.active.is_none()) {
-        return site.nobody_is_active();
+    if !is_active && there.is_none_or(|peer| peer.has_heartbeats && peer.active.is_none()) {
+        return site.without_active_node();
     }
     let (active, standby) = if is_active {
         ((&*here.name, Some(here)), (there_name, report))
@@ -105,7 +105,7 @@ pub fn explain(site: &Site<'_>) -> Vec<Consequence> {
     if there.is_some() {
         all.push(site.standby_fails(standby.0, active.0, &target));
     }
-    let interface = |name: &Name| target.takes_interface(name, site);
+    let interface = |name: &Name| target.interface_fails(name, site);
     all.extend(site.interfaces.iter().map(interface));
     all.extend(facts.links.iter().map(|link| site.link_fails(&link.name)));
     all.extend(
@@ -117,14 +117,14 @@ pub fn explain(site: &Site<'_>) -> Vec<Consequence> {
     all
 }
 
-impl Site<'_> {
-    /// There is nothing to lose.
-    fn nobody_is_active(&self) -> Vec<Consequence> {
+impl ExplainInputs<'_> {
+    /// The predictions while no node is active: no failure changes anything.
+    fn without_active_node(&self) -> Vec<Consequence> {
         let facts = self.facts;
         let there = facts.peer.iter().map(|peer| &peer.name);
         let nodes = core::iter::once(&facts.here.name).chain(there);
         let unchanged = |name: &String| Consequence {
-            part: Part::Standby(name.clone()),
+            part: Component::Standby(name.clone()),
             effect: "no change: no node is forwarding; see 'tandem show ha'".to_owned(),
             gap: None,
             sessions_lost: Some(0),
@@ -133,8 +133,8 @@ impl Site<'_> {
     }
 
     fn active_fails(&self, name: &str, target: &FailoverTarget) -> Consequence {
-        let part = Part::Active(name.to_owned());
-        if !target.serves {
+        let part = Component::Active(name.to_owned());
+        if !target.can_forward {
             return Consequence {
                 part,
                 effect: match self.facts.peer {
@@ -147,22 +147,22 @@ impl Site<'_> {
             };
         }
         let hears = self.facts.links.iter().any(|link| link.up);
-        // Whoever lacks a link lets others go first.
-        let courtesy = match target.lacks {
+        // A node with a link down delays its takeover, so that other routers can go first.
+        let fault_delay = match target.unready_role {
             Some(NodeRole::Failed) => self.timers.advertisement * 5,
             Some(_) | None => Duration::ZERO,
         };
         Consequence {
             part,
-            effect: format!("{}{}", target.takes_over(), self.without_a_node()),
-            gap: target.gap(self.timers.takeover(hears) + courtesy),
-            sessions_lost: target.lost,
+            effect: format!("{}{}", target.takeover_effect(), self.quorum_loss_suffix()),
+            gap: target.gap(self.timers.takeover(hears) + fault_delay),
+            sessions_lost: target.sessions_lost,
         }
     }
 
     fn standby_fails(&self, name: &str, active: &str, target: &FailoverTarget) -> Consequence {
-        let part = Part::Standby(name.to_owned());
-        let lent: Vec<_> = target.lent().map(Name::as_str).collect();
+        let part = Component::Standby(name.to_owned());
+        let lent: Vec<_> = target.served_by_standby().map(Name::as_str).collect();
         if !lent.is_empty() && self.facts.links.iter().any(|link| link.up) {
             let lent = lent.join(" and ");
             return Consequence {
@@ -178,17 +178,17 @@ impl Site<'_> {
             part,
             effect: format!(
                 "node {active} keeps forwarding, unprotected{}",
-                self.without_a_node()
+                self.quorum_loss_suffix()
             ),
             gap: Some(Duration::ZERO),
             sessions_lost: Some(0),
         }
     }
 
-    /// Two members have to agree, and one of three is left out.
-    fn without_a_node(&self) -> &'static str {
+    /// A message suffix saying that a node failure also loses the quorum; empty if a healthy witness votes.
+    fn quorum_loss_suffix(&self) -> &'static str {
         let witness = self.facts.witness.as_ref();
-        if witness.is_some_and(|witness| witness.votes && witness.trouble.is_none()) {
+        if witness.is_some_and(|witness| witness.votes && witness.fault.is_none()) {
             ""
         } else {
             "; the configuration is read-only until both nodes are up or the without-quorum policy in node.toml applies"

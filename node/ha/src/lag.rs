@@ -5,21 +5,21 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-/// Samples that the 99th percentile is taken of.
-const WINDOW: usize = 1_000;
+/// Number of recent samples from which the 99th percentile is computed.
+const MAX_SAMPLES: usize = 1_000;
 
 /// Statistics of a [`LagMeter`].
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Lag {
     /// How long the oldest change has been waiting; zero when nothing waits.
     pub now: Duration,
-    /// 99 of 100 of the latest changes took no longer.
+    /// The 99th percentile of the latency of recent changes.
     pub p99: Duration,
     /// The longest that any change took since the node's start.
     pub worst: Duration,
 }
 
-/// Collects how long changes took.
+/// Collects the replication latencies of session changes.
 #[derive(Clone, Debug, Default)]
 pub struct LagMeter {
     samples: VecDeque<Duration>,
@@ -27,17 +27,17 @@ pub struct LagMeter {
 }
 
 impl LagMeter {
-    /// A change has arrived after `took`.
+    /// Records the latency `took` of one replicated change.
     pub fn sample(&mut self, took: Duration) {
-        if self.samples.len() == WINDOW {
+        if self.samples.len() == MAX_SAMPLES {
             self.samples.pop_front();
         }
         self.samples.push_back(took);
         self.worst = self.worst.max(took);
     }
 
-    /// The figures, while the oldest change has been waiting for `now`.
-    pub fn figures(&self, now: Duration) -> Lag {
+    /// Computes the statistics. `now` is the age of the oldest change in flight.
+    pub fn stats(&self, now: Duration) -> Lag {
         let mut sorted: Vec<_> = self.samples.iter().copied().collect();
         sorted.sort_unstable();
         let place = (sorted.len() * 99).div_ceil(100).saturating_sub(1);
@@ -58,25 +58,25 @@ mod tests {
     }
 
     #[test]
-    fn nearly_always_is_the_99th_of_a_hundred() {
+    fn p99_of_100_samples_is_the_99th_smallest() {
         let mut meter = LagMeter::default();
-        assert_eq!(meter.figures(Duration::ZERO), Lag::default());
+        assert_eq!(meter.stats(Duration::ZERO), Lag::default());
         for took in 1..=100 {
             meter.sample(ms(took));
         }
-        let lag = meter.figures(ms(3));
+        let lag = meter.stats(ms(3));
         assert_eq!((lag.now, lag.p99, lag.worst), (ms(3), ms(99), ms(100)));
     }
 
     #[test]
-    fn the_worst_outlives_the_window_and_what_waits_now_may_be_it() {
+    fn worst_lag_outlasts_the_sample_window_and_includes_the_current_wait() {
         let mut meter = LagMeter::default();
         meter.sample(ms(500));
-        for _ in 0..WINDOW {
+        for _ in 0..MAX_SAMPLES {
             meter.sample(ms(1));
         }
-        assert_eq!(meter.figures(ms(0)).p99, ms(1));
-        assert_eq!(meter.figures(ms(0)).worst, ms(500));
-        assert_eq!(meter.figures(ms(700)).worst, ms(700));
+        assert_eq!(meter.stats(ms(0)).p99, ms(1));
+        assert_eq!(meter.stats(ms(0)).worst, ms(500));
+        assert_eq!(meter.stats(ms(700)).worst, ms(700));
     }
 }

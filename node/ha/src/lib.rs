@@ -3,8 +3,8 @@
 //! - [`readiness`]: the state of one node and why it is not ready.
 //! - [`measured`]: the faults of services and shared links.
 //! - [`verdict`]: the health of the pair.
-//! - [`coverage`]: whether the session table is complete.
-//! - [`survivor`]: whether to force quorum without the peer.
+//! - [`sync_state`]: whether the session table is complete.
+//! - [`quorum_policy`]: whether to force quorum without the peer.
 //! - [`explain`]: the predicted effect of a failure.
 //! - [`placement`]: whether to switch over to the peer.
 //! - [`drill`]: whether the standby forwarded during a drill.
@@ -13,18 +13,18 @@
 //! `vrrp_machine::Group` elects the active node and resolves dual-active conflicts without consulting this
 //! crate.
 
-pub mod coverage;
 pub mod drift;
 pub mod drill;
 pub mod explain;
 pub mod lag;
 pub mod measured;
 pub mod placement;
+pub mod quorum_policy;
 pub mod readiness;
 pub mod report;
-pub mod survivor;
+pub mod sync_state;
 pub mod timeline;
 pub mod verdict;
 
-pub use readiness::{Assessment, Facts, NodeRole, Reason};
+pub use readiness::{Assessment, NodeRole, NotReadyReason, ReadinessFacts};
 pub use timeline::{Departure, Failover, Timeline};

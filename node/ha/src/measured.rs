@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 use types::{Giid, Name};
 
-/// The least penalty that outweighs any difference of priorities.
+/// The smallest penalty that outweighs any difference between VRRP priorities.
 const BASE_PENALTY: u16 = 254;
 
 /// The effect of a fault, least severe first.
@@ -26,7 +26,7 @@ pub enum Impact {
 }
 
 impl Impact {
-    /// Whether the fault belongs to one node.
+    /// Whether the fault is specific to one node, so that a switchover could help.
     pub const fn is_local(self) -> bool {
         matches!(self, Self::Auxiliary | Self::Essential)
     }
@@ -35,15 +35,15 @@ impl Impact {
 /// A service that does not work.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ServiceFault {
-    /// The name of its alarm.
+    /// The name of the alarm that the fault raises.
     pub kind: String,
-    /// The interface, daemon or address.
+    /// The affected interface, daemon or address.
     pub subject: String,
-    /// What is wrong.
+    /// A description of the fault for operators.
     pub message: String,
     /// What the operator should do.
     pub next_step: String,
-    /// Its effect.
+    /// The fault's effect on readiness, placement and the verdict.
     pub impact: Impact,
 }
 
@@ -67,11 +67,11 @@ pub struct LinkFault {
     pub link: Name,
     /// The interfaces and the Linux device, for a message.
     pub description: String,
-    /// How they fail.
+    /// How the link check fails on these networks.
     pub kind: LinkFaultKind,
 }
 
-/// Everything that a node has measured.
+/// A node's service faults and link check results, as sent to its peer.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Measurements {
     /// The faults above [`Impact::Warning`], most severe first.
@@ -80,9 +80,9 @@ pub struct Measurements {
     pub listening: BTreeSet<String>,
     /// The failed link checks.
     pub links: Vec<LinkFault>,
-    /// A host that answers, for each interface on which hellos do not pass.
+    /// One host that replies to probes, for each interface on which the peer's hellos do not arrive.
     pub reached: Vec<(Giid, IpAddr)>,
-    /// Hosts that do not answer, for the other node to try.
+    /// Hosts that do not reply to probes, so that the peer can try them.
     pub unanswered: Vec<(Giid, IpAddr)>,
 }
 

@@ -20,62 +20,70 @@ use core::time::Duration;
 
 use types::{Instant, SwitchoverReason};
 
-use self::budget::{BUDGET, Budget};
+use self::budget::{MAX_SWITCHOVERS, SwitchoverBudget};
 pub use self::effective_priority::EffectivePriority;
 pub use self::next_action::NextAction;
-pub use self::policy::{Hours, Policy};
+pub use self::policy::{FailbackPolicy, HourWindow};
 use crate::measured::Impact;
 
-/// Who gets the role knows why from the next heartbeat.
-const WORD: Duration = Duration::from_millis(100);
-/// What is out of reach so soon after an order was so when it was given.
-const ORDERED: Duration = Duration::from_secs(10);
-/// For how long the other node has the role in a drill.
-pub const LENT: Duration = Duration::from_secs(10);
-/// For it to see afterwards that nothing speaks against this node, and to give the role back.
-pub const RETURN: Duration = Duration::from_secs(5);
-/// For heartbeats to come back, and for what is lost.
-const UNHEARD: Duration = Duration::from_millis(500);
-/// For a node that has more links to get the sessions that it lacks.
+/// After a takeover, the time until the peer's next heartbeat has delivered the switchover reason.
+const SWITCHOVER_REASON_DELAY: Duration = Duration::from_millis(100);
+/// Reachability lost within this time after an operator's switchover counts as already lost when it was requested.
+const MANUAL_SWITCHOVER_GRACE: Duration = Duration::from_secs(10);
+/// How long the peer stays active in a failover drill.
+pub const DRILL_DURATION: Duration = Duration::from_secs(10);
+/// After a drill, the time allowed for the peer to check this node's readiness and return the role.
+pub const DRILL_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the peer's heartbeats or the lost neighbours to return before offering the role.
+const OFFER_DELAY: Duration = Duration::from_millis(500);
+/// How long to wait for a peer with more working links to sync its sessions before switching over anyway.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a node that has a VLAN or an essential service which this one lacks. Detecting those takes longer.
+/// Replaces `SYNC_TIMEOUT` if the peer has a VLAN or an essential service that this node lacks. It is shorter, because
+/// detecting those faults takes longer.
 const OUTAGE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
-/// For both nodes to have seen the same carrier: a switch that restarts gives both links back.
-const CARRIER: Duration = Duration::from_millis(100);
+/// Time allowed for both nodes to see the same carrier change, as when a restarting switch restores both links.
+const CARRIER_SETTLE_TIME: Duration = Duration::from_millis(100);
 
-/// For the fabric to come back, when heartbeats have stopped as well, before groups that are apart come together.
-pub const STRAY: Duration = Duration::from_millis(300);
-/// Between two attempts at that: the other node may lack a link.
-const JOINS_EVERY: Duration = Duration::from_secs(10);
+/// How long the fabric may be down, with heartbeats lost too, before groups on different nodes move to one node.
+pub const FABRIC_TIMEOUT: Duration = Duration::from_millis(300);
+/// Interval between attempts to move a group to the first group's node, which may refuse because it lacks a link.
+const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// For a neighbour that is asked once a second to be missed again.
-const HEALED: Duration = Duration::from_secs(5);
+/// A neighbour counts as recovered after this long, which lets probes at one per second detect its loss again.
+const RECOVERY_CONFIRM_TIME: Duration = Duration::from_secs(5);
 
 /// An operator's placement request, learned from the peer or the cluster.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PlacementRequest {
-    /// Nothing in particular.
+    /// No operator request applies.
     #[default]
-    Nothing,
-    /// The other node has given the role to this one on an order: it belongs here until that changes.
-    Here,
-    /// Somebody works on the other node, or it has lent the role for a drill: as long as that goes on, it is better here.
-    HereForNow,
-    /// The other node has lent the role for a drill, and wants it back.
-    Back,
-    /// It wants it back at once, because packets get lost.
+    NoRequest,
+    /// An operator switched over to this node, so the role stays here until conditions change.
+    Stay,
+    /// The role stays on this node while the peer is in maintenance or a drill runs.
+    StayTemporarily,
+    /// The drill is over, and the peer expects the role back.
+    Return,
+    /// The peer has aborted the drill because of a fault, and requests the role back at once.
     Recalled,
 }
 
 impl PlacementRequest {
-    /// Why the other node has given the role away, which this one has had since.
-    pub fn told_by(parting: Option<SwitchoverReason>, had_for: Duration) -> Self {
-        match parting {
-            Some(SwitchoverReason::Order) => Self::Here,
-            Some(SwitchoverReason::Drill) if had_for < LENT => Self::HereForNow,
-            // Who does not give it back by then has a reason that may hold for hours.
-            Some(SwitchoverReason::Drill) if had_for < LENT + RETURN => Self::Back,
-            Some(SwitchoverReason::Recall) if had_for < LENT + RETURN => Self::Recalled,
+    /// Derives the request from the peer's reason for the last switchover, and from how long this node has been active
+    /// since.
+    pub fn from_switchover(reason: Option<SwitchoverReason>, active_for: Duration) -> Self {
+        match reason {
+            Some(SwitchoverReason::Order) => Self::Stay,
+            Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION => Self::StayTemporarily,
+            // The request expires: a node that has not returned the role by then has a reason that may last for hours.
+            Some(SwitchoverReason::Drill) if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT => {
+                Self::Return
+            }
+            Some(SwitchoverReason::Recall)
+                if active_for < DRILL_DURATION + DRILL_RETURN_TIMEOUT =>
+            {
+                Self::Recalled
+            }
             Some(
                 SwitchoverReason::Stop
                 | SwitchoverReason::Recall
@@ -85,7 +93,7 @@ impl PlacementRequest {
                 | SwitchoverReason::Maintenance
                 | SwitchoverReason::Drill,
             )
-            | None => Self::Nothing,
+            | None => Self::NoRequest,
         }
     }
 }
@@ -93,101 +101,104 @@ impl PlacementRequest {
 /// How ready the peer is to take over. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum PeerReadiness {
-    /// Nothing.
-    Nobody,
-    /// Forward.
-    Able,
-    /// Go on with all sessions on all interfaces, but perhaps those on which this node is cut off.
-    Fit,
-    /// The same, and nothing at all speaks against it.
-    Whole,
+    /// The peer cannot take over.
+    Unavailable,
+    /// The peer can forward, but may lack sessions.
+    CanForward,
+    /// The peer has all sessions and all interfaces, except perhaps those on which this node is isolated.
+    InSync,
+    /// The peer is in sync, and no failed check argues against a switchover.
+    FullyReady,
 }
 
-/// The state of a redundancy group other than the router's first.
+/// Whether a redundancy group can still exchange packets with the router's first group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum GroupAffinity {
-    /// That is on this node, or packets can cross to it, or it is this group itself.
+    /// The first group is on this node, is reachable over the fabric, or is this group itself.
     #[default]
-    Kept,
-    /// The other node has it, and no packet crosses.
-    Lost,
-    /// The same, and by its last word that node is cut off from a network of this group: what works here stays here.
-    Useless,
+    Connected,
+    /// The peer is active for the first group, and the fabric is down.
+    Split,
+    /// The groups are split, but the peer last reported being isolated from a network of this group, so moving it would
+    /// not help.
+    SplitPeerIsolated,
 }
 
 /// Inputs to the active node's placement decision.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Facts {
-    /// Since when it has it; `None` when it does not.
+pub struct PlacementFacts {
+    /// When this node became active; `None` while it is not.
     pub active_since: Option<Instant>,
-    /// What it is worth.
-    pub ours: EffectivePriority,
-    /// What the other node is worth, while it is heard.
-    pub theirs: Option<EffectivePriority>,
-    /// What the other node would be worth at best: its priority as configured, and nothing lost.
-    pub theirs_at_best: EffectivePriority,
-    /// What the other node could do with the role.
-    pub successor: PeerReadiness,
-    /// How long after a loss here the other node has noticed if it has the same.
-    pub doubt: Duration,
+    /// This node's effective priority.
+    pub local: EffectivePriority,
+    /// The peer's effective priority; `None` while its heartbeats are missing.
+    pub peer: Option<EffectivePriority>,
+    /// The peer's configured priority, without penalties.
+    pub peer_at_best: EffectivePriority,
+    /// How ready the peer is to take over.
+    pub peer_readiness: PeerReadiness,
+    /// How long the peer may take to detect a reachability loss that affects both nodes.
+    pub detection_skew: Duration,
     /// The most severe fault of a service on this node. An isolated VLAN counts as essential.
     pub fault: Option<Impact>,
-    /// What an operator wants.
-    pub wish: PlacementRequest,
-    /// The other node relies on all tracked neighbours, and hears this one on all shared networks.
-    pub reaches_all: bool,
-    /// Somebody works on the router.
+    /// The operator's placement request.
+    pub request: PlacementRequest,
+    /// Whether the peer reaches all tracked neighbours and receives this node's advertisements on all shared networks.
+    pub peer_reaches_all: bool,
+    /// Whether the router is in maintenance.
     pub in_maintenance: bool,
-    /// Somebody works on this node: that alone is no reason to offer the role to a node that is not heard.
-    pub is_worked_on: bool,
-    /// Whether the group can stay apart from the router's first one.
-    pub company: GroupAffinity,
+    /// Whether this node is in maintenance. That alone is no reason to offer the role to an unreachable peer.
+    pub is_node_in_maintenance: bool,
+    /// Whether the group can exchange packets with the router's first group.
+    pub affinity: GroupAffinity,
     /// The hour of the day in UTC, 0 to 23.
     pub hour: u8,
 }
 
-/// How the role came.
+/// The conditions at the time this node became active, against which later losses are compared.
 #[derive(Clone, Copy, Debug)]
-struct Arrival {
+struct TakeoverBaseline {
     at: Instant,
-    /// What was out of reach then, and has been ever since.
+    /// The tracking penalty that has applied ever since the takeover.
     lost: u16,
-    /// The part of [`Facts::fault`] that has lasted since then.
+    /// The severity of [`PlacementFacts::fault`] that has lasted ever since the takeover.
     fault: Option<Impact>,
-    /// Since when less is.
+    /// Since when the penalty has been lower than `lost`.
     healed_since: Option<Instant>,
-    /// How many links the other node lacked then.
-    links_down_there: u16,
-    /// On an operator's word: that stays so, whatever becomes of the node that has told it.
-    was_ordered: bool,
+    /// The number of links that were down on the peer at the takeover.
+    peer_links_down: u16,
+    /// Whether an operator requested the switchover. It stays set even if the peer restarts and stops reporting that.
+    was_requested: bool,
 }
 
 /// The placement state machine.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
-    came: Option<Arrival>,
-    /// Since when the other node reaches more.
+    baseline: Option<TakeoverBaseline>,
+    /// Since when the peer has had better reachability.
     outweighed_since: Option<Instant>,
-    /// Since when the other node, which is not heard, might reach more.
+    /// Since when the peer, whose heartbeats are missing, might have had better reachability.
     surpassed_since: Option<Instant>,
-    /// Since when the other node could serve a link that is missing here.
+    /// Since when the peer has been able to serve a link or service that this node lacks.
     able_since: Option<Instant>,
-    /// Since when nothing speaks against giving it back.
+    /// Since when the peer has been fully ready for a revert.
     ready_since: Option<Instant>,
     /// When the role was last offered to join the first group.
     joined_at: Option<Instant>,
-    /// When the role went back.
-    went_back: Budget,
-    /// When it was offered: a node that is cut off can do that however often the role went back.
-    was_offered: Budget,
+    /// Rate limit of reverts to the higher-priority peer.
+    revert_budget: SwitchoverBudget,
+    /// Rate limit of offers to an unreachable peer. It is separate, so that reverts cannot block an isolated node's
+    /// offer.
+    offer_budget: SwitchoverBudget,
 }
 
 impl Placement {
-    /// Judges. Whoever gets [`NextAction::Leaves`] or [`NextAction::GoesBack`] hands the role over.
-    pub fn look(
+    /// Decides the next action. On [`NextAction::SwitchOver`] or [`NextAction::Revert`], the caller hands the role
+    /// over.
+    pub fn evaluate(
         &mut self,
-        (policy, hold_time): (Policy, Duration),
-        facts: &Facts,
+        (policy, hold_time): (FailbackPolicy, Duration),
+        facts: &PlacementFacts,
         now: Instant,
     ) -> NextAction {
         let Some(since) = facts.active_since else {
@@ -195,189 +206,213 @@ impl Placement {
             self.surpassed_since = None;
             self.able_since = None;
             self.ready_since = None;
-            return NextAction::AtHome;
+            return NextAction::NoAction;
         };
-        let arrival = self.arrival(since, facts, now);
-        if facts.company != GroupAffinity::Kept {
-            return self.stray(facts, now);
+        let arrival = self.update_baseline(since, facts, now);
+        if facts.affinity != GroupAffinity::Connected {
+            return self.when_split(facts, now);
         }
-        let Some(theirs) = facts.theirs else {
+        let Some(peer) = facts.peer else {
             self.outweighed_since = None;
             self.able_since = None;
             self.ready_since = None;
-            return self.unheard(arrival, facts, now);
+            return self.when_peer_unreachable(arrival, facts, now);
         };
         self.surpassed_since = None;
-        let is_due = match facts.wish {
-            PlacementRequest::Back => facts.successor >= PeerReadiness::Fit,
-            // That it does not hear this node somewhere may be the very fault that the drill has found.
-            PlacementRequest::Recalled => facts.successor >= PeerReadiness::Able,
-            PlacementRequest::Nothing | PlacementRequest::Here | PlacementRequest::HereForNow => {
-                false
-            }
+        let is_due = match facts.request {
+            PlacementRequest::Return => facts.peer_readiness >= PeerReadiness::InSync,
+            // Require less of the peer: its missing advertisements may be the very fault that the drill found.
+            PlacementRequest::Recalled => facts.peer_readiness >= PeerReadiness::CanForward,
+            PlacementRequest::NoRequest
+            | PlacementRequest::Stay
+            | PlacementRequest::StayTemporarily => false,
         };
-        if is_due && !facts.ours.reaches_more_than(theirs) {
-            return NextAction::GoesBack;
+        if is_due && !facts.local.reaches_more_than(peer) {
+            return NextAction::Revert;
         }
-        if theirs.reaches_more_than(facts.ours) {
+        if peer.reaches_more_than(facts.local) {
             self.ready_since = None;
-            let has_more_links = theirs.links_down < facts.ours.links_down;
-            return self.outweighed(arrival, has_more_links, facts, now);
+            let has_more_links = peer.links_down < facts.local.links_down;
+            return self.when_peer_reaches_more(arrival, has_more_links, facts, now);
         }
         self.outweighed_since = None;
         self.able_since = None;
-        if theirs.score() <= facts.ours.score() {
+        if peer.score() <= facts.local.score() {
             self.ready_since = None;
-            return NextAction::AtHome;
+            return NextAction::NoAction;
         }
-        if policy != Policy::Never && now - since < WORD {
-            return NextAction::Doubts;
+        if policy != FailbackPolicy::Never && now - since < SWITCHOVER_REASON_DELAY {
+            return NextAction::AwaitConfirmation;
         }
-        self.away((policy, hold_time), arrival, facts, now)
+        self.when_peer_has_priority((policy, hold_time), arrival, facts, now)
     }
 
-    fn arrival(&mut self, since: Instant, facts: &Facts, now: Instant) -> Arrival {
-        let before = self.came.filter(|came| came.at == since);
-        let mut arrival = before.unwrap_or(Arrival {
+    fn update_baseline(
+        &mut self,
+        since: Instant,
+        facts: &PlacementFacts,
+        now: Instant,
+    ) -> TakeoverBaseline {
+        let before = self.baseline.filter(|came| came.at == since);
+        let mut arrival = before.unwrap_or(TakeoverBaseline {
             at: since,
-            lost: facts.ours.lost,
+            lost: facts.local.penalty,
             fault: facts.fault,
             healed_since: None,
-            links_down_there: facts.theirs.map_or(0, |theirs| theirs.links_down),
-            was_ordered: false,
+            peer_links_down: facts.peer.map_or(0, |peer| peer.links_down),
+            was_requested: false,
         });
         arrival.fault = arrival.fault.min(facts.fault);
-        arrival.was_ordered |= facts.wish == PlacementRequest::Here;
-        if arrival.was_ordered && now - since < ORDERED {
-            arrival.lost = arrival.lost.max(facts.ours.lost);
+        arrival.was_requested |= facts.request == PlacementRequest::Stay;
+        if arrival.was_requested && now - since < MANUAL_SWITCHOVER_GRACE {
+            arrival.lost = arrival.lost.max(facts.local.penalty);
         }
-        // What has come back for good since, and is lost again, is news. A neighbour that is asked in another way than before
-        // counts as reached until it has not answered.
-        let is_less = facts.ours.lost < arrival.lost;
+        // Lower the baseline after a lasting recovery, so that another loss counts as new. A brief one may be spurious:
+        // a neighbour whose probe method changes counts as reachable at first.
+        let is_less = facts.local.penalty < arrival.lost;
         arrival.healed_since = is_less.then(|| arrival.healed_since.unwrap_or(now));
         if arrival
             .healed_since
-            .is_some_and(|since| now - since >= HEALED)
+            .is_some_and(|since| now - since >= RECOVERY_CONFIRM_TIME)
         {
-            arrival.lost = facts.ours.lost;
+            arrival.lost = facts.local.penalty;
         }
-        self.came = Some(arrival);
+        self.baseline = Some(arrival);
         arrival
     }
 
-    /// What is for sessions of the other node vanishes here.
-    fn stray(&mut self, facts: &Facts, now: Instant) -> NextAction {
-        let is_able = facts.theirs.is_none() || facts.successor >= PeerReadiness::Able;
-        let is_able = is_able && facts.company == GroupAffinity::Lost;
-        if !is_able || self.joined_at.is_some_and(|at| now - at < JOINS_EVERY) {
-            return NextAction::IsStranded;
+    /// Decides for a group that is split from the first group, so that packets for the peer's sessions are dropped
+    /// here.
+    fn when_split(&mut self, facts: &PlacementFacts, now: Instant) -> NextAction {
+        let is_able = facts.peer.is_none() || facts.peer_readiness >= PeerReadiness::CanForward;
+        let is_able = is_able && facts.affinity == GroupAffinity::Split;
+        if !is_able
+            || self
+                .joined_at
+                .is_some_and(|at| now - at < JOIN_RETRY_INTERVAL)
+        {
+            return NextAction::Stranded;
         }
         self.joined_at = Some(now);
-        NextAction::Joins
+        NextAction::JoinFirstGroup
     }
 
-    /// Nobody can say whether the other node reaches what is out of reach here. It is asked by an offer, once for each loss:
-    /// whoever gets the role with the loss, or gets it back, has had its turn.
-    fn unheard(&mut self, arrival: Arrival, facts: &Facts, now: Instant) -> NextAction {
-        let ours = facts.ours;
-        if facts.is_worked_on
-            || ours.lost <= arrival.lost
-            || !facts.theirs_at_best.reaches_more_than(ours)
+    /// Decides while the peer's heartbeats are missing, so that its reachability is unknown. The role is offered once
+    /// per loss: a node that becomes active with the loss does not offer it again.
+    fn when_peer_unreachable(
+        &mut self,
+        arrival: TakeoverBaseline,
+        facts: &PlacementFacts,
+        now: Instant,
+    ) -> NextAction {
+        let local = facts.local;
+        if facts.is_node_in_maintenance
+            || local.penalty <= arrival.lost
+            || !facts.peer_at_best.reaches_more_than(local)
         {
             self.surpassed_since = None;
-            return NextAction::AtHome;
+            return NextAction::NoAction;
         }
         let since = *self.surpassed_since.get_or_insert(now);
-        if now - since < UNHEARD {
-            return NextAction::Doubts;
+        if now - since < OFFER_DELAY {
+            return NextAction::AwaitConfirmation;
         }
-        let held = self.was_offered.spend(now);
-        held.map_or(NextAction::IsOffered, NextAction::IsHeld)
+        let held = self.offer_budget.spend(now);
+        held.map_or(NextAction::Offer, NextAction::RateLimited)
     }
 
-    /// The other node reaches more.
-    fn outweighed(
+    /// Decides while the peer has better reachability than this node.
+    fn when_peer_reaches_more(
         &mut self,
-        arrival: Arrival,
+        arrival: TakeoverBaseline,
         has_more_links: bool,
-        facts: &Facts,
+        facts: &PlacementFacts,
         now: Instant,
     ) -> NextAction {
         let outweighed_since = *self.outweighed_since.get_or_insert(now);
-        let has_outage = facts.fault == Some(Impact::Essential) && !facts.is_worked_on;
+        let has_outage = facts.fault == Some(Impact::Essential) && !facts.is_node_in_maintenance;
         let sync_timeout = if has_outage {
             OUTAGE_SYNC_TIMEOUT
         } else {
             SYNC_TIMEOUT
         };
-        let is_able = (has_more_links || has_outage) && facts.successor >= PeerReadiness::Able;
+        let is_able =
+            (has_more_links || has_outage) && facts.peer_readiness >= PeerReadiness::CanForward;
         self.able_since = is_able.then(|| self.able_since.unwrap_or(now));
         let able_since = self.able_since;
-        let was_so_then = facts.ours.lost <= arrival.lost && facts.fault <= arrival.fault;
-        // Who is worked on still serves a link that nobody else has.
-        let for_now = facts.wish == PlacementRequest::HereForNow && !has_more_links;
-        // Whoever gave the order did not know of links that are back there since.
-        let links_down_there = facts.theirs.map_or(0, |theirs| theirs.links_down);
-        let has_gained = has_more_links && links_down_there < arrival.links_down_there;
-        let is_wanted_here = (arrival.was_ordered && !has_gained) || for_now;
-        let doubt = if has_more_links { CARRIER } else { facts.doubt };
-        if was_so_then && is_wanted_here {
-            NextAction::IsWantedHere
-        } else if (was_so_then && now - arrival.at < WORD) || now - outweighed_since < doubt {
-            NextAction::Doubts
-        } else if facts.successor >= PeerReadiness::Fit {
-            NextAction::Leaves
-        } else if able_since.is_some_and(|since| now - since >= sync_timeout) {
-            // Sessions that it lacks are fewer than the packets that get lost here.
-            NextAction::Leaves
+        let was_so_then = facts.local.penalty <= arrival.lost && facts.fault <= arrival.fault;
+        // A node in maintenance still takes the role if only it has a certain link.
+        let for_now = facts.request == PlacementRequest::StayTemporarily && !has_more_links;
+        // The operator's request did not account for links that have since returned on the peer.
+        let links_down_there = facts.peer.map_or(0, |peer| peer.links_down);
+        let has_gained = has_more_links && links_down_there < arrival.peer_links_down;
+        let is_wanted_here = (arrival.was_requested && !has_gained) || for_now;
+        let doubt = if has_more_links {
+            CARRIER_SETTLE_TIME
         } else {
-            NextAction::IsCutOff
+            facts.detection_skew
+        };
+        if was_so_then && is_wanted_here {
+            NextAction::StayByRequest
+        } else if (was_so_then && now - arrival.at < SWITCHOVER_REASON_DELAY)
+            || now - outweighed_since < doubt
+        {
+            NextAction::AwaitConfirmation
+        } else if facts.peer_readiness >= PeerReadiness::InSync {
+            NextAction::SwitchOver
+        } else if able_since.is_some_and(|since| now - since >= sync_timeout) {
+            // Losing the sessions that the peer lacks is better than continuing to drop packets here.
+            NextAction::SwitchOver
+        } else {
+            NextAction::StayIsolated
         }
     }
 
-    /// The other node has the higher priority, and both reach the same.
-    fn away(
+    /// Applies the revert policy while the peer has the higher priority and equal reachability.
+    fn when_peer_has_priority(
         &mut self,
-        (policy, hold_time): (Policy, Duration),
-        arrival: Arrival,
-        facts: &Facts,
+        (policy, hold_time): (FailbackPolicy, Duration),
+        arrival: TakeoverBaseline,
+        facts: &PlacementFacts,
         now: Instant,
     ) -> NextAction {
-        let is_whole = facts.successor == PeerReadiness::Whole && facts.reaches_all;
+        let is_whole = facts.peer_readiness == PeerReadiness::FullyReady && facts.peer_reaches_all;
         self.ready_since = is_whole.then(|| self.ready_since.unwrap_or(now));
-        let outlook = match policy {
-            Policy::Never => NextAction::Stays,
-            Policy::Manual if is_whole => NextAction::AwaitsOrder,
-            Policy::Manual => NextAction::AwaitsReadiness,
-            _ if arrival.was_ordered || facts.in_maintenance => NextAction::IsWantedHere,
-            _ if facts.wish == PlacementRequest::HereForNow => NextAction::IsWantedHere,
-            Policy::Immediate if facts.successor >= PeerReadiness::Able && facts.reaches_all => {
-                NextAction::GoesBack
+        let action = match policy {
+            FailbackPolicy::Never => NextAction::StayByPolicy,
+            FailbackPolicy::Manual if is_whole => NextAction::AwaitOperator,
+            FailbackPolicy::Manual => NextAction::AwaitReadiness,
+            _ if arrival.was_requested || facts.in_maintenance => NextAction::StayByRequest,
+            _ if facts.request == PlacementRequest::StayTemporarily => NextAction::StayByRequest,
+            FailbackPolicy::Immediate
+                if facts.peer_readiness >= PeerReadiness::CanForward && facts.peer_reaches_all =>
+            {
+                NextAction::Revert
             }
-            Policy::Immediate => NextAction::AwaitsReadiness,
-            Policy::WhenReady => self.after_hold_time(hold_time, now),
-            Policy::AtWindow(hours) if hours.contain(facts.hour) => {
+            FailbackPolicy::Immediate => NextAction::AwaitReadiness,
+            FailbackPolicy::WhenReady => self.after_hold_time(hold_time, now),
+            FailbackPolicy::AtWindow(hours) if hours.contains(facts.hour) => {
                 self.after_hold_time(hold_time, now)
             }
-            Policy::AtWindow(_) => NextAction::AwaitsWindow,
+            FailbackPolicy::AtWindow(_) => NextAction::AwaitWindow,
         };
-        if outlook != NextAction::GoesBack {
-            return outlook;
+        if action != NextAction::Revert {
+            return action;
         }
-        if let Some(rest) = self.went_back.spend(now) {
-            return NextAction::IsHeld(rest);
+        if let Some(rest) = self.revert_budget.spend(now) {
+            return NextAction::RateLimited(rest);
         }
         self.ready_since = None;
-        outlook
+        action
     }
 
     fn after_hold_time(&self, hold_time: Duration, now: Instant) -> NextAction {
         let Some(since) = self.ready_since else {
-            return NextAction::AwaitsReadiness;
+            return NextAction::AwaitReadiness;
         };
         match hold_time.checked_sub(now - since) {
-            Some(rest) if !rest.is_zero() => NextAction::Holds(rest),
-            Some(_) | None => NextAction::GoesBack,
+            Some(rest) if !rest.is_zero() => NextAction::AwaitHoldTime(rest),
+            Some(_) | None => NextAction::Revert,
         }
     }
 }

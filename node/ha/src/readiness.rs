@@ -16,7 +16,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
-/// Longest time that the state group may be without having applied what is committed.
+/// The largest replication lag at which a node still counts as ready.
 pub const MAX_LAG: Duration = Duration::from_secs(1);
 
 /// The HA state of a node, as shown to operators.
@@ -26,20 +26,20 @@ pub enum NodeRole {
     Joining,
     /// The session table is being filled from the cluster.
     Syncing,
-    /// Could take over this instant, with every committed session.
+    /// The node could take over now, with every committed session.
     StandbyReady,
-    /// Would take over, but not with everything: see the reasons.
+    /// The node would take over, but lacks something that its readiness reasons name.
     StandbyNotReady,
-    /// Forwards under an epoch.
+    /// The node is forwarding traffic.
     Active,
-    /// Neither a peer nor a leader is to be heard.
+    /// Neither the peer nor a Raft leader is reachable.
     Isolated,
-    /// A member interface is down: it would take over with what is left.
+    /// An interface of the redundancy group is down. The node would take over with the remaining ones.
     Failed,
 }
 
 impl NodeRole {
-    /// The word that commands print.
+    /// The state's name in command output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Joining => "joining",
@@ -59,9 +59,9 @@ impl fmt::Display for NodeRole {
     }
 }
 
-/// Number of sessions and a checksum over them that does not depend on their order.
+/// The size of a session table, and an order-independent checksum of its sessions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct TableProof {
+pub struct TableSummary {
     /// Sessions in the table.
     pub sessions: u64,
     /// Sum of the sessions' hashes, modulo 2^64.
@@ -71,11 +71,11 @@ pub struct TableProof {
 /// The local view of one Raft group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupFacts {
-    /// Why the group has ended on this node, if it has.
+    /// Why the Raft group has stopped on this node, if it has.
     pub stopped: Option<String>,
-    /// A leader is known.
+    /// Whether the group has a known leader.
     pub has_leader: bool,
-    /// This node votes (a returning node is a learner first).
+    /// Whether this node is a voter. A returning node is a learner first.
     pub is_voter: bool,
     /// How long committed entries have been waiting to be applied here.
     pub lag: Duration,
@@ -83,58 +83,58 @@ pub struct GroupFacts {
 
 /// Everything that readiness depends on.
 #[derive(Clone, Debug)]
-pub struct Facts {
-    /// The committed configuration's number; zero before the first.
+pub struct ReadinessFacts {
+    /// The committed configuration's revision; zero before the first commit.
     pub revision: Revision,
-    /// The configuration that the data plane runs.
+    /// The revision that the data plane runs.
     pub running: Revision,
     /// The epoch under which this node forwards; `None` on standby.
     pub active: Option<Epoch>,
-    /// Of several redundancy groups, how many it stands by for.
-    pub groups_elsewhere: usize,
-    /// Whether the peer node has been heard on any HA link lately.
-    pub peer_heard: bool,
-    /// Control group.
+    /// The number of redundancy groups for which this node is standby; 0 unless there are several groups.
+    pub standby_groups: usize,
+    /// Whether the peer's heartbeats have recently arrived on any HA link.
+    pub is_peer_reachable: bool,
+    /// The local status of the control group.
     pub control: GroupFacts,
-    /// State group.
+    /// The local status of the state group.
     pub state: GroupFacts,
-    /// The other node has still to tell the state group, which has begun anew, what the earlier one knew.
-    pub peer_tells: bool,
-    /// The other node forwards, by its heartbeats, and its part in agreement, where its sessions come from, is silent.
-    pub active_is_mute: bool,
-    /// What is left of the VRRP hold time after startup.
+    /// Whether the state group was recreated and the peer is still republishing its sessions.
+    pub is_peer_republishing: bool,
+    /// Whether heartbeats show the peer as active while its Raft messages, which carry its sessions, do not arrive.
+    pub is_active_peer_unresponsive: bool,
+    /// The remaining VRRP hold time after startup.
     pub start_hold: Duration,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
     /// A description of each service or VLAN that does not work on this node.
     pub unavailable: Vec<String>,
-    /// Why the store cannot write now, if so.
-    pub lacks_room: Option<String>,
-    /// What the cluster agreed on, as applied here.
-    pub agreed: TableProof,
-    /// What is programmed in this node's session processors.
-    pub programmed: TableProof,
+    /// Why the Raft store cannot write, if it cannot.
+    pub storage_error: Option<String>,
+    /// The committed session table, as applied on this node.
+    pub committed: TableSummary,
+    /// The sessions installed in this node's session processors.
+    pub installed: TableSummary,
 }
 
 /// Why a node is not ready.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Reason {
+pub enum NotReadyReason {
     /// No configuration has been committed yet.
     NoConfiguration,
-    /// The data plane runs another revision than the committed one.
+    /// The data plane runs a different revision from the committed one.
     ConfigurationBehind {
-        /// Committed.
+        /// The committed revision.
         committed: Revision,
-        /// Running.
+        /// The running revision.
         running: Revision,
     },
-    /// The peer node is silent on every HA link.
+    /// The peer's heartbeats arrive on no HA link.
     PeerSilent,
-    /// A Raft group has ended on this node; packets go on, agreement does not.
+    /// A Raft group has stopped on this node. Forwarding continues, but consensus does not.
     GroupStopped {
         /// `control` or `state`.
         group: &'static str,
-        /// What ended it, with the path if a disk is to blame.
+        /// Why the group stopped, with the path if the cause is a disk.
         why: String,
     },
     /// A Raft group has no leader.
@@ -144,42 +144,42 @@ pub enum Reason {
     },
     /// The state group has not made this node a voter yet.
     NotYetVoter,
-    /// Replication is late.
+    /// Session replication lags by more than `MAX_LAG`.
     StateBehind {
-        /// How late, in milliseconds.
+        /// The replication lag, in milliseconds.
         lag_ms: u64,
     },
-    /// Sessions that the cluster knew are on the other node alone until it has told them again.
-    ToldAgain,
-    /// The active node is heard, and its sessions do not reach this one.
-    SessionsUnheard,
-    /// The store waits for room on its disk: this node's vote may be missing.
-    NoRoom {
-        /// What is missing, with the path.
+    /// The state group was recreated, and the peer has not finished republishing its sessions.
+    PeerRepublishing,
+    /// The active node's heartbeats arrive, but its sessions do not.
+    SessionsNotArriving,
+    /// The Raft store is waiting for disk space, so this node may be unable to vote.
+    DiskFull {
+        /// A description of the storage fault, with the path.
         why: String,
     },
     /// An interface of the redundancy group is down.
     InterfaceDown {
-        /// The interface.
+        /// The name of the interface.
         interface: Name,
     },
-    /// The processors' tables differ from what the cluster agreed on.
+    /// The session processors' tables differ from the committed table.
     TablesDiffer {
-        /// Agreed sessions.
-        agreed: u64,
-        /// Programmed sessions.
+        /// The number of committed sessions.
+        committed: u64,
+        /// The number of installed sessions.
         programmed: u64,
     },
     /// The node has just started, and does not take over until its hold time ends.
     StartHold,
     /// A service or VLAN does not work on this node.
     Unavailable {
-        /// What is wrong.
+        /// A description of the fault.
         what: String,
     },
 }
 
-impl fmt::Display for Reason {
+impl fmt::Display for NotReadyReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoConfiguration => f.write_str("no configuration has been committed yet"),
@@ -199,18 +199,18 @@ impl fmt::Display for Reason {
             Self::NoLeader { group } => write!(f, "the {group} group has no leader"),
             Self::NotYetVoter => f.write_str("the state group has not made this node a voter yet"),
             Self::StateBehind { lag_ms } => write!(f, "replication is {lag_ms} ms behind"),
-            Self::ToldAgain => f.write_str(
+            Self::PeerRepublishing => f.write_str(
                 "the state group was recreated and the peer is still republishing its sessions",
             ),
-            Self::SessionsUnheard => f.write_str(
+            Self::SessionsNotArriving => f.write_str(
                 "heartbeats arrive from the active node but sessions do not: the cluster connection is down \
                  ('tandem show cluster')",
             ),
-            Self::NoRoom { why } => {
+            Self::DiskFull { why } => {
                 write!(f, "{why}; the node resumes automatically once it can write")
             }
             Self::InterfaceDown { interface } => write!(f, "interface {interface} is down"),
-            Self::TablesDiffer { agreed, programmed } => {
+            Self::TablesDiffer { committed: agreed, programmed } => {
                 write!(
                     f,
                     "{programmed} sessions are programmed, the cluster committed {agreed}"
@@ -223,29 +223,29 @@ impl fmt::Display for Reason {
 /// A node's HA state with its reasons.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Assessment {
-    /// One word.
+    /// The node's HA state.
     pub role: NodeRole,
-    /// Could this node take over (or go on) with everything?
+    /// Whether this node could take over, or continue, without losing anything.
     pub ready: bool,
-    /// Why not.
-    pub reasons: Vec<Reason>,
+    /// The reasons why the node is not ready; empty if it is.
+    pub reasons: Vec<NotReadyReason>,
 }
 
 impl Assessment {
-    /// Whether nothing is missing but links and services.
-    pub fn holds_everything(&self) -> bool {
-        let keeps_state = |reason: &Reason| {
+    /// Whether the node has all sessions and the configuration, and lacks at most links or services.
+    pub fn has_all_state(&self) -> bool {
+        let keeps_state = |reason: &NotReadyReason| {
             matches!(
                 reason,
-                Reason::InterfaceDown { .. } | Reason::Unavailable { .. }
+                NotReadyReason::InterfaceDown { .. } | NotReadyReason::Unavailable { .. }
             )
         };
         self.reasons.iter().all(keeps_state)
     }
 }
 
-/// Judges the facts. Total and pure: the same facts give the same word on every node.
-pub fn assess(facts: &Facts) -> Assessment {
+/// Computes the node's HA state and readiness from `facts`. Total and pure.
+pub fn assess(facts: &ReadinessFacts) -> Assessment {
     let reasons = reasons(facts);
     Assessment {
         role: role(facts, &reasons),
@@ -254,16 +254,16 @@ pub fn assess(facts: &Facts) -> Assessment {
     }
 }
 
-fn reasons(facts: &Facts) -> Vec<Reason> {
+fn reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
     let mut reasons = Vec::new();
     if facts.revision == Revision::default() {
-        reasons.push(Reason::NoConfiguration);
+        reasons.push(NotReadyReason::NoConfiguration);
     } else if facts.revision != facts.running {
         let (committed, running) = (facts.revision, facts.running);
-        reasons.push(Reason::ConfigurationBehind { committed, running });
+        reasons.push(NotReadyReason::ConfigurationBehind { committed, running });
     }
     for interface in &facts.interfaces_down {
-        reasons.push(Reason::InterfaceDown {
+        reasons.push(NotReadyReason::InterfaceDown {
             interface: interface.clone(),
         });
     }
@@ -271,63 +271,67 @@ fn reasons(facts: &Facts) -> Vec<Reason> {
         facts
             .unavailable
             .iter()
-            .map(|it| Reason::Unavailable { what: it.clone() }),
+            .map(|it| NotReadyReason::Unavailable { what: it.clone() }),
     );
-    if !facts.peer_heard {
-        reasons.push(Reason::PeerSilent);
+    if !facts.is_peer_reachable {
+        reasons.push(NotReadyReason::PeerSilent);
     }
     for (group, seen) in [("control", &facts.control), ("state", &facts.state)] {
         if let Some(why) = &seen.stopped {
             let why = why.clone();
-            reasons.push(Reason::GroupStopped { group, why });
+            reasons.push(NotReadyReason::GroupStopped { group, why });
         } else if !seen.has_leader {
-            reasons.push(Reason::NoLeader { group });
+            reasons.push(NotReadyReason::NoLeader { group });
         }
     }
-    if let Some(why) = &facts.lacks_room {
+    if let Some(why) = &facts.storage_error {
         let why = why.clone();
-        reasons.push(Reason::NoRoom { why });
+        reasons.push(NotReadyReason::DiskFull { why });
     }
     if !facts.state.is_voter {
-        reasons.push(Reason::NotYetVoter);
+        reasons.push(NotReadyReason::NotYetVoter);
     }
     if facts.state.lag > MAX_LAG {
         let lag_ms = u64::try_from(facts.state.lag.as_millis()).unwrap_or(u64::MAX);
-        reasons.push(Reason::StateBehind { lag_ms });
+        reasons.push(NotReadyReason::StateBehind { lag_ms });
     }
-    let stands_by = facts.active.is_none() || facts.groups_elsewhere > 0;
+    let stands_by = facts.active.is_none() || facts.standby_groups > 0;
     if facts.active.is_none() && !facts.start_hold.is_zero() {
-        reasons.push(Reason::StartHold);
+        reasons.push(NotReadyReason::StartHold);
     }
-    if stands_by && facts.peer_tells {
-        reasons.push(Reason::ToldAgain);
+    if stands_by && facts.is_peer_republishing {
+        reasons.push(NotReadyReason::PeerRepublishing);
     }
-    if stands_by && facts.active_is_mute {
-        reasons.push(Reason::SessionsUnheard);
+    if stands_by && facts.is_active_peer_unresponsive {
+        reasons.push(NotReadyReason::SessionsNotArriving);
     }
-    // The active node's table runs ahead of agreement by its newest sessions, so only a standby
-    // has a copy to prove.
-    if facts.active.is_none() && facts.agreed != facts.programmed {
-        let (agreed, programmed) = (facts.agreed.sessions, facts.programmed.sessions);
-        reasons.push(Reason::TablesDiffer { agreed, programmed });
+    // The active node's table is ahead of the log by its newest sessions, so only a standby's is compared.
+    if facts.active.is_none() && facts.committed != facts.installed {
+        let (agreed, programmed) = (facts.committed.sessions, facts.installed.sessions);
+        reasons.push(NotReadyReason::TablesDiffer {
+            committed: agreed,
+            programmed,
+        });
     }
     reasons
 }
 
-fn role(facts: &Facts, reasons: &[Reason]) -> NodeRole {
-    let syncing = |reason: &Reason| match reason {
-        Reason::NotYetVoter | Reason::StateBehind { .. } | Reason::ToldAgain => true,
-        Reason::NoConfiguration
-        | Reason::ConfigurationBehind { .. }
-        | Reason::PeerSilent
-        | Reason::StartHold
-        | Reason::Unavailable { .. }
-        | Reason::GroupStopped { .. }
-        | Reason::NoLeader { .. }
-        | Reason::SessionsUnheard
-        | Reason::NoRoom { .. }
-        | Reason::InterfaceDown { .. }
-        | Reason::TablesDiffer { .. } => false,
+fn role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
+    let syncing = |reason: &NotReadyReason| match reason {
+        NotReadyReason::NotYetVoter
+        | NotReadyReason::StateBehind { .. }
+        | NotReadyReason::PeerRepublishing => true,
+        NotReadyReason::NoConfiguration
+        | NotReadyReason::ConfigurationBehind { .. }
+        | NotReadyReason::PeerSilent
+        | NotReadyReason::StartHold
+        | NotReadyReason::Unavailable { .. }
+        | NotReadyReason::GroupStopped { .. }
+        | NotReadyReason::NoLeader { .. }
+        | NotReadyReason::SessionsNotArriving
+        | NotReadyReason::DiskFull { .. }
+        | NotReadyReason::InterfaceDown { .. }
+        | NotReadyReason::TablesDiffer { .. } => false,
     };
     if facts.active.is_some() {
         NodeRole::Active
@@ -335,7 +339,7 @@ fn role(facts: &Facts, reasons: &[Reason]) -> NodeRole {
         NodeRole::Joining
     } else if !facts.interfaces_down.is_empty() {
         NodeRole::Failed
-    } else if !facts.peer_heard && !facts.state.has_leader {
+    } else if !facts.is_peer_reachable && !facts.state.has_leader {
         NodeRole::Isolated
     } else if reasons.iter().any(syncing) {
         NodeRole::Syncing

@@ -8,50 +8,50 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Digest, ShardDigest};
 
-use crate::drift::{Equality, Found};
-use crate::drill::Tally;
+use crate::drift::{DifferenceCounts, TableEquality};
+use crate::drill::PacketCounts;
 use crate::lag::Lag;
 use crate::verdict::NodeFacts;
 
-/// A report older than this tells nothing any more.
-pub const REPORT_HOLDS: Duration = Duration::from_secs(5);
+/// A status report older than this is ignored.
+pub const MAX_REPORT_AGE: Duration = Duration::from_secs(5);
 
-/// One node's status report.
+/// The status report that a node sends to its peer.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Report {
-    /// What the verdict needs.
+pub struct StatusReport {
+    /// The sender's inputs to the HA verdict.
     pub facts: NodeFacts,
-    /// What it knows to be agreed on.
-    pub agreed: Agreed,
-    /// What its session processors hold.
-    pub programmed: Digest,
-    /// Its own comparison of the two, and what came of it.
+    /// The log position and checksums of the sender's committed session table.
+    pub committed: CommittedTable,
+    /// The digest of the sessions installed in the sender's session processors.
+    pub installed: Digest,
+    /// The sender's comparison of its installed and committed tables, with its repairs.
     pub drift: DriftStats,
-    /// From its processors to agreement, and from there to its processors.
-    pub outbound: Direction,
-    /// From agreement to its processors.
-    pub inbound: Direction,
-    /// What has come in.
-    pub tally: Tally,
+    /// Replication statistics from the sender's session processors to the state group.
+    pub outbound: DirectionStats,
+    /// Replication statistics from the state group to the sender's session processors.
+    pub inbound: DirectionStats,
+    /// The packets that the sender has accepted on each interface, for measuring loss in drills.
+    pub packet_counts: PacketCounts,
 }
 
-/// The committed session table at one log index.
+/// A summary of the committed session table at one log index.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Agreed {
-    /// Foundation of the state group, by the number that no other one has.
+pub struct CommittedTable {
+    /// The unique ID of the state group's generation.
     pub generation: u64,
-    /// Index of the last entry in it.
+    /// The index of the last applied log entry.
     pub applied: u64,
-    /// What it sums up to.
+    /// The session count and digest of the whole table.
     pub total: ShardDigest,
-    /// Checksum of everything in it: what sessions say, and neighbours.
+    /// The checksum of the entire state, including session contents and neighbours.
     pub content: u64,
 }
 
-impl Agreed {
-    /// Whether another node's table is what this one is, or was at the other one's place of the log; `content_then` is its
-    /// checksum there. `None` where that is not known.
-    pub fn is_that_of(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
+impl CommittedTable {
+    /// Whether `other` matches this table at the other's log index, where this node's checksum was `content_then`.
+    /// `None` if they cannot be compared.
+    pub fn matches(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
         if self.applied == 0 || self.generation != other.generation {
             None
         } else if self.applied == other.applied {
@@ -65,51 +65,51 @@ impl Agreed {
 /// A node's comparison of its processors' tables with the committed table.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DriftStats {
-    /// Shards.
-    pub equality: Equality,
-    /// Sessions that were found to differ at the last listing, and have not been mended since.
+    /// The shard-by-shard result of the last comparison.
+    pub comparison: TableEquality,
+    /// The number of sessions that differed in the last listing and have not been repaired since.
     pub sessions_differing: u64,
-    /// Sessions that were found to differ since the start, by kind.
-    pub found: Found,
-    /// What became of them.
+    /// The differences found since the node started, by kind.
+    pub found: DifferenceCounts,
+    /// The repairs made since the node started.
     pub repaired: Repairs,
-    /// What is agreed on does not add up to what was counted: this machine's memory was wrong. Looked at when the other node
-    /// agrees on something else.
-    pub miscounted: bool,
+    /// Whether the committed table failed to match its own checksums, which indicates memory corruption. Checked when
+    /// the peer's table differs.
+    pub is_corrupt: bool,
 }
 
-/// Repairs since the node's start.
+/// Counts of session repairs since the node started.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Repairs {
-    /// Agreed sessions that were put into the processors' tables.
+    /// Committed sessions that were installed in the session processors' tables.
     pub installed: u64,
-    /// Sessions that nobody else knew, removed from a standby.
+    /// Uncommitted sessions that were removed from a standby.
     pub removed: u64,
-    /// Sessions that the active node told the cluster again.
-    pub told_again: u64,
-    /// Ends of sessions that it told again.
-    pub ended_again: u64,
-    /// Agreed sessions for which the table had no room.
+    /// Sessions that the active node published again.
+    pub republished: u64,
+    /// Session removals that the active node published again.
+    pub removals_republished: u64,
+    /// Committed sessions that did not fit into the table.
     pub full: u64,
 }
 
 impl Repairs {
-    /// All that succeeded.
+    /// The total number of successful repairs.
     pub const fn sum(&self) -> u64 {
-        self.installed + self.removed + self.told_again + self.ended_again
+        self.installed + self.removed + self.republished + self.removals_republished
     }
 }
 
-/// Replication statistics for one direction.
+/// Session replication statistics for one direction: to or from the state group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Direction {
-    /// How late changes are.
+pub struct DirectionStats {
+    /// The replication lag.
     pub lag: Lag,
-    /// Changes that wait.
+    /// The number of changes waiting to be committed or installed.
     pub pending: u64,
-    /// Changes that were given up, to be found as drift.
+    /// The number of dropped changes, which the drift audit later repairs.
     pub refused: u64,
-    /// Times that everything was taken over at once instead of what had changed.
+    /// The number of full resyncs.
     pub resyncs: u64,
 }
 
@@ -118,44 +118,44 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_compared_at_one_place_of_the_log_and_by_all_that_is_in_them() {
-        let table = Agreed {
+    fn committed_tables_are_compared_by_checksum_at_the_same_log_index() {
+        let table = CommittedTable {
             generation: 2,
             applied: 7,
             total: ShardDigest::default(),
             content: 1,
         };
-        assert_eq!(table.is_that_of(&table, None), Some(true));
-        let other = Agreed {
+        assert_eq!(table.matches(&table, None), Some(true));
+        let other = CommittedTable {
             content: 2,
             ..table
         };
-        assert_eq!(table.is_that_of(&other, None), Some(false));
+        assert_eq!(table.matches(&other, None), Some(false));
         for elsewhere in [
-            Agreed {
+            CommittedTable {
                 applied: 8,
                 ..other
             },
-            Agreed {
+            CommittedTable {
                 generation: 3,
                 ..other
             },
         ] {
-            assert_eq!(table.is_that_of(&elsewhere, None), None);
+            assert_eq!(table.matches(&elsewhere, None), None);
         }
-        let later = Agreed {
+        let later = CommittedTable {
             applied: 9,
             content: 5,
             ..table
         };
-        assert_eq!(later.is_that_of(&table, Some(1)), Some(true));
-        assert_eq!(later.is_that_of(&other, Some(1)), Some(false));
-        let anew = Agreed {
+        assert_eq!(later.matches(&table, Some(1)), Some(true));
+        assert_eq!(later.matches(&other, Some(1)), Some(false));
+        let anew = CommittedTable {
             generation: 3,
             ..later
         };
-        assert_eq!(anew.is_that_of(&other, Some(1)), None);
-        let unknown = Agreed::default();
-        assert_eq!(unknown.is_that_of(&unknown, None), None);
+        assert_eq!(anew.matches(&other, Some(1)), None);
+        let unknown = CommittedTable::default();
+        assert_eq!(unknown.matches(&unknown, None), None);
     }
 }

@@ -12,43 +12,43 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Instant};
 
-/// How many films are kept.
-const KEPT: usize = 32;
-/// A later first packet says only that the network was idle, and is not recorded.
+/// Maximum number of takeovers, and of departures, that a timeline keeps.
+const MAX_RECORDS: usize = 32;
+/// A first packet later than this after the takeover is not recorded, because it shows only that the network was idle.
 pub const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the active role moved to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Reason {
+pub enum FailoverReason {
     /// A switchover, maintenance or a drill.
     Admin,
-    /// The process was stopped in order.
+    /// The active node's process was stopped gracefully.
     Upgrade,
-    /// The node fell silent.
+    /// The active node stopped sending heartbeats and advertisements.
     NodeDead,
-    /// Its machine says that the process is gone.
+    /// The active node's process died, while its machine still responded.
     ProcessDead,
-    /// It lost a link.
+    /// The active node lost a link.
     InterfaceDown,
-    /// It reaches less than the other one.
+    /// The active node had worse reachability than its peer.
     PathDown,
-    /// By the rules of VRRP.
+    /// A VRRP priority election or a priority-zero advertisement.
     Priority,
-    /// Both had it.
+    /// Both nodes were active, and one stepped down.
     SplitBrainResolved,
-    /// It went back to where it belongs.
+    /// The role reverted to the node with the higher priority.
     Preempt,
 }
 
-impl Reason {
-    /// All there are.
+impl FailoverReason {
+    /// All failover reasons.
     #[rustfmt::skip]
     pub const ALL: [Self; 9] = [
         Self::Admin, Self::Upgrade, Self::NodeDead, Self::ProcessDead, Self::InterfaceDown,
         Self::PathDown, Self::Priority, Self::SplitBrainResolved, Self::Preempt,
     ];
 
-    /// What monitoring systems read.
+    /// The reason's label in metrics and traces.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Admin => "admin",
@@ -63,34 +63,34 @@ impl Reason {
         }
     }
 
-    /// Whether nothing had failed.
+    /// Whether the role moved on purpose, without a failure.
     pub const fn is_planned(self) -> bool {
         matches!(self, Self::Admin | Self::Upgrade | Self::Preempt)
     }
 }
 
-/// One takeover by this node. Moments that have not come yet are `None`.
+/// The timeline of one takeover by this node. A phase that has not been reached is `None`.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Failover {
     /// The epoch this node claimed.
     pub epoch: Epoch,
-    /// Why, in the words of the redundancy group.
+    /// The cause of the takeover, as text for operators.
     pub cause: String,
-    /// The same in one word; `None` where the role has not changed its node.
-    pub reason: Option<Reason>,
-    /// When the former active node was last heard; `None` when nobody was.
+    /// The category of the cause; `None` if the role did not move between nodes.
+    pub reason: Option<FailoverReason>,
+    /// When the last message from the previous active node arrived; `None` if there was none.
     pub last_heard: Option<Instant>,
-    /// When its loss was noticed.
+    /// When the loss of the previous active node was detected.
     pub detected: Instant,
     /// When this node decided to take over.
     pub decided: Instant,
-    /// When its processors were told: the gate's one store.
+    /// When the epoch fence was opened, which enables forwarding.
     pub programmed: Instant,
-    /// When the first announcement had left.
+    /// When the first gratuitous ARP or neighbour advertisement was sent.
     pub announced: Option<Instant>,
     /// When the first packet was forwarded under the epoch.
     pub first_packet: Option<Instant>,
-    /// Sessions that stood ready in the tables at that moment.
+    /// The number of sessions already installed at the takeover.
     pub sessions: u64,
 }
 
@@ -113,77 +113,77 @@ impl Failover {
 pub struct Departure {
     /// The epoch that ended.
     pub epoch: Epoch,
-    /// Why, in the words of the redundancy group.
+    /// Why this node left the role, as text for operators.
     pub cause: String,
-    /// The same in one word; `None` where the role has not changed its node.
-    pub reason: Option<Reason>,
-    /// When this node decided so.
+    /// The category of the cause; `None` if the role did not move between nodes.
+    pub reason: Option<FailoverReason>,
+    /// When this node decided to leave the role.
     pub decided: Instant,
 }
 
 /// The latest failovers, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
-    films: VecDeque<Failover>,
+    failovers: VecDeque<Failover>,
     departures: VecDeque<Departure>,
-    /// A first packet may be reported before the takeover that allowed it.
-    early: Option<(Epoch, Instant)>,
+    /// A first packet that was reported before the takeover of its epoch.
+    early_first_packet: Option<(Epoch, Instant)>,
     takeovers: u64,
 }
 
 impl Timeline {
-    /// Begins the timeline of a takeover; the oldest one is forgotten when there are too many.
-    pub fn took_over(&mut self, mut takeover: Failover) {
-        if let Some((epoch, at)) = self.early.take()
+    /// Adds a takeover, dropping the oldest one if the timeline is full.
+    pub fn record_takeover(&mut self, mut takeover: Failover) {
+        if let Some((epoch, at)) = self.early_first_packet.take()
             && epoch == takeover.epoch
         {
             takeover.first_packet = Some(at);
         }
-        if self.films.len() == KEPT {
-            self.films.pop_front();
+        if self.failovers.len() == MAX_RECORDS {
+            self.failovers.pop_front();
         }
-        self.films.push_back(takeover);
+        self.failovers.push_back(takeover);
         self.takeovers += 1;
     }
 
-    /// How many films were begun, the forgotten ones included.
+    /// The total number of takeovers, including those dropped from the timeline.
     pub const fn takeovers(&self) -> u64 {
         self.takeovers
     }
 
-    /// The first packet under `epoch` went out at `at`.
+    /// Records that the first packet of `epoch` was forwarded at `at`.
     pub fn first_packet(&mut self, epoch: Epoch, at: Instant) {
         match self
-            .films
+            .failovers
             .iter_mut()
             .find(|takeover| takeover.epoch == epoch)
         {
             Some(takeover) if at.saturating_since(takeover.decided) > FIRST_PACKET_TIMEOUT => {}
-            // Several processors report theirs; the earliest is the one that counts.
+            // Each session processor reports its own first packet; keep the earliest.
             Some(takeover) => {
                 takeover.first_packet =
                     Some(takeover.first_packet.map_or(at, |known| known.min(at)));
             }
-            None => self.early = Some((epoch, at)),
+            None => self.early_first_packet = Some((epoch, at)),
         }
     }
 
-    /// The role was left; the oldest departure is forgotten when there are too many.
-    pub fn left(&mut self, departure: Departure) {
-        if self.departures.len() == KEPT {
+    /// Adds a departure from the active role, dropping the oldest one if the timeline is full.
+    pub fn record_departure(&mut self, departure: Departure) {
+        if self.departures.len() == MAX_RECORDS {
             self.departures.pop_front();
         }
         self.departures.push_back(departure);
     }
 
-    /// The roles that were left, oldest first.
+    /// The recent departures from the active role, oldest first.
     pub fn departures(&self) -> impl Iterator<Item = &Departure> {
         self.departures.iter()
     }
 
-    /// The films, oldest first.
-    pub fn films(&self) -> impl Iterator<Item = &Failover> {
-        self.films.iter()
+    /// The recent takeovers, oldest first.
+    pub fn failovers(&self) -> impl Iterator<Item = &Failover> {
+        self.failovers.iter()
     }
 }
 
@@ -195,7 +195,7 @@ mod tests {
         Failover {
             epoch: Epoch(epoch),
             cause: "peer silent".to_owned(),
-            reason: Some(Reason::NodeDead),
+            reason: Some(FailoverReason::NodeDead),
             last_heard: None,
             detected: Instant::from_nanos(10),
             decided: Instant::from_nanos(11),
@@ -207,25 +207,28 @@ mod tests {
     }
 
     #[test]
-    fn the_earliest_first_packet_counts_whichever_report_comes_first() {
+    fn earliest_first_packet_is_kept_regardless_of_report_order() {
         let mut timeline = Timeline::default();
         timeline.first_packet(Epoch(1), Instant::from_nanos(20));
-        timeline.took_over(takeover(1));
+        timeline.record_takeover(takeover(1));
         timeline.first_packet(Epoch(1), Instant::from_nanos(15));
         let packets: Vec<_> = timeline
-            .films()
+            .failovers()
             .map(|takeover| takeover.first_packet)
             .collect();
         assert_eq!(packets, [Some(Instant::from_nanos(15))]);
     }
 
     #[test]
-    fn old_films_make_room() {
+    fn timeline_keeps_only_the_latest_32_takeovers() {
         let mut timeline = Timeline::default();
         for epoch in 0..40 {
-            timeline.took_over(takeover(epoch));
+            timeline.record_takeover(takeover(epoch));
         }
-        let epochs: Vec<_> = timeline.films().map(|takeover| takeover.epoch.0).collect();
+        let epochs: Vec<_> = timeline
+            .failovers()
+            .map(|takeover| takeover.epoch.0)
+            .collect();
         assert_eq!(epochs, (8..40).collect::<Vec<_>>());
     }
 }

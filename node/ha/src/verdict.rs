@@ -18,10 +18,10 @@ mod groups;
 mod routing;
 
 pub use checks::DISK_LOW_PERCENT;
-pub(crate) use checks::WITNESS_SILENT;
+pub(crate) use checks::WITNESS_UNREACHABLE_AFTER;
 pub use facts::{
-    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, TrafficFaults,
-    Untried, WitnessFacts,
+    LinkFacts, Maintenance, NodeFacts, OverdueStandby, PairFacts, PeerFacts, Quorum, StorageFacts,
+    TrafficFaults, WitnessFacts,
 };
 pub use groups::GroupFacts;
 pub use routing::RoutingFault;
@@ -33,22 +33,22 @@ use serde::{Deserialize, Serialize};
 /// The health of the pair, ordered by severity.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Verdict {
-    /// Either node may fail now, and no session is lost.
+    /// Either node could fail now without losing a session.
     Protected,
-    /// A takeover would work, but not with everything, or one guard is missing.
+    /// A takeover would work but lose something, or some redundancy is reduced.
     Degraded,
-    /// Nobody could take over.
+    /// No node could take over.
     Unprotected,
-    /// Somebody works on this router and has said so: nothing of the above is news.
+    /// An operator has declared maintenance, which overrides the less severe verdicts.
     Maintenance,
-    /// Nothing can be agreed on: the configuration is read-only, sessions are not replicated.
+    /// A Raft group cannot commit: the configuration is read-only, or sessions are not replicated.
     NoQuorum,
-    /// Both nodes forward.
+    /// Both nodes are active for the same redundancy group.
     SplitBrain,
 }
 
 impl Verdict {
-    /// The word that commands print.
+    /// The verdict's name in command output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Protected => "protected",
@@ -78,41 +78,41 @@ pub enum Check {
     Quorum,
     /// Both Raft groups run on both nodes.
     Groups,
-    /// The other node is heard and says how it is.
+    /// The peer's heartbeats and status reports arrive.
     Peer,
-    /// The node that is not active could take over.
+    /// The standby node is ready to take over.
     Standby,
     /// Every HA link works in both directions.
     HaLinks,
-    /// The witness is heard.
+    /// The witness is reachable and votes.
     Witness,
     /// The interfaces of the redundancy group are up.
     Interfaces,
     /// Every interface has a network device that can be used.
     Devices,
-    /// Tracked neighbours are reached.
+    /// All tracked neighbours are reachable.
     Neighbors,
-    /// What is tracked of the nodes themselves is in order.
+    /// All tracked local conditions, such as processes and interfaces, hold.
     Conditions,
-    /// Nobody else says that it has the virtual addresses.
+    /// No other host or router uses the virtual addresses.
     Addresses,
-    /// The committed configuration runs.
+    /// Both nodes run the committed configuration.
     Configuration,
-    /// Committed session changes are applied in time, and new ones find room.
+    /// Committed session changes are applied in time, and the replication queue has capacity.
     Replication,
-    /// No session change was given up lately.
+    /// No session change was dropped recently.
     Refusals,
-    /// The tables of the session processors hold what was agreed on.
+    /// The session processors' tables match the committed table.
     Drift,
-    /// There is room on the disk.
+    /// The Raft store is undamaged, and its disk has free space.
     Storage,
-    /// No configuration that was committed while the nodes were apart waits for somebody to read it.
+    /// No configuration that was superseded after a partition awaits an operator's review.
     Candidates,
-    /// The standby has had the role lately.
+    /// The standby has been active within the drill interval, and its last drill did not fail.
     Drill,
-    /// The clocks of both nodes say the same.
+    /// The wall clocks of both nodes agree.
     Clocks,
-    /// The routing stack runs where it should and has converged, and the standby has what it has learnt.
+    /// The routing stack runs where it should and has converged, and the standby has the learned routes.
     Routing,
     /// No new session was refused lately for lack of a NAT port.
     NatPorts,
@@ -127,7 +127,7 @@ pub enum Check {
 }
 
 impl Check {
-    /// In their order.
+    /// All checks, in declaration order.
     #[rustfmt::skip]
     pub const ALL: [Self; 27] = [
         Self::Maintenance, Self::Roles, Self::Quorum, Self::Groups, Self::Peer, Self::Standby, Self::HaLinks, Self::Witness,
@@ -136,7 +136,7 @@ impl Check {
         Self::NatPorts, Self::SessionTable, Self::NextHop, Self::VirtualMac, Self::Services,
     ];
 
-    /// The word that commands print.
+    /// The check's name in command output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Maintenance => "maintenance",
@@ -170,26 +170,26 @@ impl Check {
     }
 }
 
-/// A check that failed.
+/// A failed health check, with its finding and advice.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Failed {
-    /// Which.
+pub struct CheckFailure {
+    /// The check that failed.
     pub check: Check,
-    /// What it alone makes of the pair.
+    /// The verdict that this failure alone would cause.
     pub verdict: Verdict,
-    /// What was found.
+    /// A description of the problem for operators.
     pub found: String,
-    /// What to do next.
+    /// What the operator should do next.
     pub next_step: String,
-    /// Nothing is lost for it if the role goes to the other node.
-    pub may_go: bool,
-    /// The alarm that reports it, if that is not named after the check.
+    /// Whether a switchover is safe despite this failure.
+    pub allows_switchover: bool,
+    /// The alarm that reports this failure, if it is not named after the check.
     pub alarm: Option<String>,
 }
 
 /// A configuration change that takes effect only after a restart.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Outdated {
+pub enum RestartReason {
     /// The only redundancy group was renamed or removed. An older release also reports changed VRRP settings.
     Settings,
     /// The first redundancy group was added. An older release also reports added shared interfaces.
@@ -198,17 +198,17 @@ pub enum Outdated {
     Groups,
 }
 
-/// Verdict and reasons.
+/// The HA verdict, with the failed checks that caused it.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Judgement {
-    /// The word.
+pub struct VerdictReport {
+    /// The overall health of the pair.
     pub verdict: Verdict,
-    /// Why it is not better; the worst first.
-    pub failed: Vec<Failed>,
+    /// The failed checks, most severe first.
+    pub failed: Vec<CheckFailure>,
 }
 
-impl Judgement {
-    /// Whether somebody works on the router.
+impl VerdictReport {
+    /// Whether the router or one of its nodes is in maintenance.
     pub fn is_maintenance(&self) -> bool {
         self.failed
             .iter()
@@ -216,12 +216,12 @@ impl Judgement {
     }
 }
 
-/// Judges the facts. Total and pure.
-pub fn judge(facts: &PairFacts) -> Judgement {
-    let mut failed = checks::failed(facts);
-    // Stable: checks of one severity stay in the order of the chain that a takeover needs.
+/// Runs all health checks on `facts` and derives the HA verdict. Total and pure.
+pub fn evaluate(facts: &PairFacts) -> VerdictReport {
+    let mut failed = checks::run_all(facts);
+    // The sort is stable, so failures of equal severity stay in the order in which a takeover depends on them.
     failed.sort_by_key(|check| core::cmp::Reverse(check.verdict));
-    Judgement {
+    VerdictReport {
         verdict: failed
             .first()
             .map_or(Verdict::Protected, |worst| worst.verdict),

@@ -68,8 +68,8 @@ fn redirected(base: &Uri, location: &str) -> Result<Uri> {
     } else if location.starts_with('?') {
         format!("{scheme}://{authority}{}{location}", base.path())
     } else {
-        let (folder, _) = base.path().rsplit_once('/').unwrap_or_default();
-        format!("{scheme}://{authority}{folder}/{location}")
+        let (directory, _) = base.path().rsplit_once('/').unwrap_or_default();
+        format!("{scheme}://{authority}{directory}/{location}")
     };
     let uri: Uri = text.parse().context("redirect to an invalid URL")?;
     match uri.scheme_str() {

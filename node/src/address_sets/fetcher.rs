@@ -37,7 +37,7 @@ pub(super) async fn supervise(task: &AddressSetTask) {
     let state = &task.sets.state;
     let should_run = || task.roles.is_active() && !state.borrow().sources.is_empty();
     loop {
-        task.until_needed().await;
+        task.wait_for_sources().await;
         if !should_run() {
             tokio::time::sleep(ROLE_POLL_INTERVAL).await;
             continue;

@@ -119,8 +119,8 @@ fn update(directory: &Path, copies: &Copies, stored: &mut Stored) -> io::Result<
 }
 
 fn write(temporary: &Path, path: &Path, copy: &SetCopy) -> io::Result<()> {
-    let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    fs::create_dir_all(folder)?;
+    let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    fs::create_dir_all(directory)?;
     let _may_not_exist = fs::remove_file(temporary);
     // The URL may hold a key.
     let mut file = File::options()
@@ -131,7 +131,7 @@ fn write(temporary: &Path, path: &Path, copy: &SetCopy) -> io::Result<()> {
     copy::write(&mut file, &copy.origin, copy.ranges.ranges())?;
     file.sync_all()?;
     fs::rename(temporary, path)?;
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use config::fetched::copy::{self, CHUNK_RANGES, Origin};
 
 use super::state::{Header, Index, Key, MAX_TOTAL_RANGES, SetCopy};
 use super::{AddressSetTask, AddressSets};
-use crate::peer::rpc::{PeerClient, Request, is_heard};
+use crate::peer::rpc::{PeerClient, Request, is_reachable};
 
 /// How long the peer holds a request for an unchanged index.
 const HOLD_TIME: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ impl AddressSets {
 pub(super) async fn pull(task: &AddressSetTask) {
     let (state, mut known) = (&task.sets.state, None);
     loop {
-        task.until_needed().await;
+        task.wait_for_sources().await;
         let request = Request::AddressSetIndex(known);
         match task.peer.call(request, TIMEOUT).await {
             Ok(None) => {}
@@ -68,7 +68,7 @@ pub(super) async fn pull(task: &AddressSetTask) {
                 known = None;
                 // A peer that runs but does not answer counts as one without copies.
                 let peer = task.peer.site.peer();
-                let peer = peer.filter(|it| is_heard(&task.peer.cluster, it.name.as_str()));
+                let peer = peer.filter(|it| is_reachable(&task.peer.cluster, it.name.as_str()));
                 state.send_if_modified(|it| {
                     it.peer = peer.map(|_| Index::default());
                     false

@@ -7,7 +7,7 @@ mod filter;
 mod ping;
 mod traceroute;
 
-use ops::{Answer, ApiError, DiagnosticsPort};
+use ops::{ApiError, DiagnosticsPort, ReplyFuture};
 use proto::ops::{
     CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, PingReply, PingRequest,
     ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply,
@@ -17,27 +17,30 @@ use proto::ops::{
 use super::Api;
 
 impl DiagnosticsPort for Api {
-    fn start_capture(&self, request: StartCaptureRequest) -> Answer<'_, CaptureReply> {
+    fn start_capture(&self, request: StartCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
         Box::pin(self.capture.start(&self.view, request))
     }
 
-    fn read_capture(&self, request: ReadCaptureRequest) -> Answer<'_, CaptureReply> {
+    fn read_capture(&self, request: ReadCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
         Box::pin(self.capture.read(request))
     }
 
-    fn ping(&self, request: PingRequest) -> Answer<'_, PingReply> {
+    fn ping(&self, request: PingRequest) -> ReplyFuture<'_, PingReply> {
         Box::pin(ping::from_router(&self.view, request))
     }
 
-    fn service_ping(&self, request: ServicePingRequest) -> Answer<'_, PingReply> {
+    fn service_ping(&self, request: ServicePingRequest) -> ReplyFuture<'_, PingReply> {
         Box::pin(ping::from_host(&self.view, request))
     }
 
-    fn traceroute(&self, request: TracerouteRequest) -> Answer<'_, TracerouteReply> {
+    fn traceroute(&self, request: TracerouteRequest) -> ReplyFuture<'_, TracerouteReply> {
         Box::pin(traceroute::run(&self.view, request))
     }
 
-    fn clear_neighbors(&self, request: ClearNeighborsRequest) -> Answer<'_, ClearNeighborsReply> {
+    fn clear_neighbors(
+        &self,
+        request: ClearNeighborsRequest,
+    ) -> ReplyFuture<'_, ClearNeighborsReply> {
         Box::pin(async move {
             let interface = request
                 .interface
@@ -62,7 +65,7 @@ impl DiagnosticsPort for Api {
         })
     }
 
-    fn support_bundle(&self) -> Answer<'_, SupportBundleReply> {
+    fn support_bundle(&self) -> ReplyFuture<'_, SupportBundleReply> {
         Box::pin(bundle::create(self))
     }
 }

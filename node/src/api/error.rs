@@ -3,7 +3,7 @@
 use ops::ApiError;
 use raft::ProposeError;
 
-/// Why nothing came of it, and what that means for the cluster's configuration.
+/// Converts a failed proposal to an API error that states whether anything was changed.
 pub(crate) fn api_error(error: &ProposeError) -> ApiError {
     match error {
         ProposeError::NoLeader { .. } | ProposeError::Frozen { .. } => ApiError::Refused {

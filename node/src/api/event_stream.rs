@@ -5,14 +5,14 @@ use alarms::{Change, Event, Group, JournalView, Topic};
 use recovery::{Channel, Cursor, Entry, Position, Role};
 use serde_json::{Value, json};
 
-use crate::records::news;
+use crate::records::events_after;
 use crate::status::NodeView;
 use crate::status::alarms::{alarm_id, alarm_shelves, event_row};
 
-/// The events of `picture` that `cursor` has not passed yet.
+/// Converts the events of `journal` after `cursor` to stream entries, and advances the cursor.
 pub(super) fn stream_entries(
     ctx: &NodeView,
-    picture: &JournalView,
+    journal: &JournalView,
     cursor: &mut Cursor,
 ) -> Vec<Entry> {
     let valid = ctx.valid();
@@ -24,11 +24,11 @@ pub(super) fn stream_entries(
             if let Some((raised_by, number)) = &event.raised {
                 data.insert("id".to_owned(), alarm_id(ctx, raised_by, *number).into());
             }
-            if let Some(Value::Object(more)) = event.change.as_ref().map(fields) {
+            if let Some(Value::Object(more)) = event.change.as_ref().map(change_fields) {
                 data.extend(more);
             }
         }
-        let own = types(event)
+        let own = channel_types(event)
             .iter()
             .map(|(channel, kind)| (*channel, (*kind).to_owned()));
         let everywhere = (Channel::Events, format!("event.{}", event.topic.as_str()));
@@ -44,12 +44,12 @@ pub(super) fn stream_entries(
             data,
         }
     };
-    let news = news(picture, cursor);
+    let news = events_after(journal, cursor);
     news.into_iter().map(entry).collect()
 }
 
-/// The channels beside `events` that it comes on, with its type there.
-fn types(event: &Event) -> &'static [(Channel, &'static str)] {
+/// The channels other than `events` that carry `event`, each with its message type there.
+fn channel_types(event: &Event) -> &'static [(Channel, &'static str)] {
     match (&event.change, &event.alarm) {
         (Some(Change::Role { from, to, .. }), _) if to == "active" && from != to => &[
             (Channel::Vrrp, "vrrp.transition"),
@@ -70,7 +70,7 @@ fn types(event: &Event) -> &'static [(Channel, &'static str)] {
 }
 
 #[rustfmt::skip]
-fn fields(change: &Change) -> Value {
+fn change_fields(change: &Change) -> Value {
     match change {
         Change::Role { group: Group { name, virtual_routers }, from, to, epoch, cause } =>
             json!({ "group": name, "virtual_routers": virtual_routers, "from": from, "to": to, "epoch": epoch, "cause": cause }),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use config::Valid;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
-use ops::{Answer, ApiError, DropFilter, NameFilter, SessionFilter, TracedFlow};
+use ops::{ApiError, DropFilter, NameFilter, ReplyFuture, SessionFilter, TracedFlow};
 use proto::ops::{
     DeleteSessionsReply, FirewallReply, RecentDropsReply, ServicesReply, SessionRecordsReply,
     TenantsReply, TraceReply,
@@ -15,12 +15,12 @@ use types::MacAddr;
 
 use super::Api;
 use super::configure::commit::run_blocking;
-use super::configure::proposal::edited;
+use super::configure::proposal::apply_edits;
 use super::request::sessions::delete_sessions;
 use crate::plan;
-use crate::plan::forwarding::Process;
-use crate::plan::redundancy::Grouping;
-use crate::plan::routes::Intent;
+use crate::plan::forwarding::ProcessParams;
+use crate::plan::redundancy::GroupAssignment;
+use crate::plan::routes::RoutingIntent;
 use crate::status::NodeView;
 use crate::status::firewall::answer_firewall;
 use crate::status::flows::{
@@ -34,7 +34,7 @@ impl ops::FlowsPort for Api {
         flow: TracedFlow,
         candidate: Option<String>,
         edits: Vec<String>,
-    ) -> Answer<'_, TraceReply> {
+    ) -> ReplyFuture<'_, TraceReply> {
         Box::pin(async move {
             if candidate.is_none() && edits.is_empty() {
                 return trace(&self.view, flow, None).await;
@@ -50,28 +50,28 @@ impl ops::FlowsPort for Api {
         })
     }
 
-    fn recent_drops(&self, filter: DropFilter) -> Answer<'_, RecentDropsReply> {
+    fn recent_drops(&self, filter: DropFilter) -> ReplyFuture<'_, RecentDropsReply> {
         Box::pin(async move { Ok(answer_recent_drops(&self.view, filter)) })
     }
 
-    fn services(&self, filter: NameFilter) -> Answer<'_, ServicesReply> {
+    fn services(&self, filter: NameFilter) -> ReplyFuture<'_, ServicesReply> {
         Box::pin(async move { answer_services(&self.view, &filter) })
     }
 
-    fn firewall(&self, limit: usize) -> Answer<'_, FirewallReply> {
+    fn firewall(&self, limit: usize) -> ReplyFuture<'_, FirewallReply> {
         let view = self.view.clone();
         Box::pin(run_blocking(move || answer_firewall(&view, limit)))
     }
 
-    fn tenants(&self, filter: NameFilter) -> Answer<'_, TenantsReply> {
+    fn tenants(&self, filter: NameFilter) -> ReplyFuture<'_, TenantsReply> {
         Box::pin(async move { answer_tenants(&self.view, &filter) })
     }
 
-    fn session_records(&self) -> Answer<'_, SessionRecordsReply> {
+    fn session_records(&self) -> ReplyFuture<'_, SessionRecordsReply> {
         Box::pin(async { Ok(answer_session_records(&self.view)) })
     }
 
-    fn delete_sessions(&self, filter: SessionFilter) -> Answer<'_, DeleteSessionsReply> {
+    fn delete_sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, DeleteSessionsReply> {
         Box::pin(delete_sessions(self, filter))
     }
 }
@@ -88,7 +88,7 @@ fn validate(ctx: &NodeView, candidate: Option<&str>, edits: &[String]) -> Result
         }
     };
     if !edits.is_empty() {
-        text = edited(config::parse(&text).map_err(invalid)?, edits)?;
+        text = apply_edits(config::parse(&text).map_err(invalid)?, edits)?;
     }
     Ok(config::check(&text)
         .map_err(invalid)?
@@ -105,18 +105,21 @@ pub(crate) fn compile(
         reason: error.to_string(),
     })?;
     let fetched = Arc::clone(&ctx.running.borrow().fetched);
-    let process = Process {
+    let process = ProcessParams {
         node: ctx.site.id,
-        ..Process::OFFLINE
+        ..ProcessParams::OFFLINE
     };
     let (plan, _) = plan::forwarding::compile(
-        (process, &Grouping::of(router, node)),
+        (process, &GroupAssignment::of(router, node)),
         (valid.authority(), &fetched),
         router,
         node,
     );
-    let macs = vec![MacAddr::TWIN; plan.interfaces.len()];
-    let (now, intent) = (ctx.routing.borrow().clone(), Intent::of(router, node));
+    let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
+    let (now, intent) = (
+        ctx.routing.borrow().clone(),
+        RoutingIntent::of(router, node),
+    );
     let dependent = intent
         .dependent
         .iter()

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Authenticator, Denied, Source};
-use alarms::{Note, Topic};
-use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
+use alarms::{EventNote, Topic};
+use ops::{
+    ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, ReplyFuture,
+};
 use proto::ops::{
     AcknowledgeAlarmsReply, AlarmsReply, CompareConfigReply, ConfigHistoryReply, ConfigReply,
     ConfigSchemaReply, ConfirmConfigReply, EventsReply, PreviewConfigReply, PreviewConfigRequest,
     Report, RetentionReply, StatsHistoryReply,
 };
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use tokio::sync::Mutex;
 use types::Revision;
 use types::access::{Caller, Credentials};
@@ -29,21 +31,22 @@ use crate::process::format::refused;
 use crate::records::RateClass;
 use crate::status::alarms::{answer_alarms, answer_events};
 
-/// For the other node's answer: longer than its longest order takes, and shorter than a client waits.
-const RELAY: Duration = Duration::from_millis(29_500);
+/// Timeout of a call relayed to the peer: longer than its slowest request, and shorter than the client's timeout.
+const RELAY_TIMEOUT: Duration = Duration::from_millis(29_500);
 
 impl ManagementPort for Api {
-    fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller> {
+    fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller> {
         Box::pin(async move {
             let (valid, own_uid) = (self.view.valid(), nix::unistd::geteuid().as_raw());
             let access = &valid.authority().access;
-            let by_key =
-                |key| access::recognize(access, [uid, own_uid], key).map_err(|why| denied(&why));
+            let by_key = |key| {
+                access::authenticate_local(access, [uid, own_uid], key).map_err(|why| denied(&why))
+            };
             let (what, admitted) = match credentials {
                 Credentials::None => ("Login".to_owned(), by_key(None)),
                 Credentials::Key(ref key) => ("Login by key".to_owned(), by_key(Some(key))),
                 Credentials::Password(user, password) => {
-                    // What is no user's name may be a password in the wrong place.
+                    // Do not log an unknown user name: it may be a password typed into the wrong field.
                     let is_known = access.users.iter().any(|it| it.name.as_str() == user);
                     let what = format!(
                         "Login as {}",
@@ -58,26 +61,26 @@ impl ManagementPort for Api {
                 }
             };
             admitted.inspect_err(|why| {
-                self.audit_stray(&format!("uid {uid}"), &what, Some(&why.to_string()));
+                self.audit_rate_limited(&format!("uid {uid}"), &what, Some(&why.to_string()));
             })
         })
     }
 
-    fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
-        audit_rate_limited(self, RateClass::Known, by, what, failure);
+    fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
+        audit_rate_limited(self, RateClass::Authenticated, by, what, failure);
     }
 
     fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
         let message =
             failure.map_or_else(|| what.to_owned(), |why| format!("{what} failed: {why}"));
-        self.records.note(Note {
+        self.records.enqueue(EventNote {
             by: Some(by.to_owned()),
             severity: failure.map_or(Severity::Info, |_| Severity::Minor),
-            ..Note::new(Topic::Audit, &message)
+            ..EventNote::new(Topic::Audit, &message)
         });
     }
 
-    fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply> {
+    fn relay(&self, node: String, call: Relayed) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move {
             if self
                 .view
@@ -91,23 +94,23 @@ impl ManagementPort for Api {
                 )));
             }
             self.peer
-                .call(Request::Relay(call), RELAY)
+                .call(Request::Relay(call), RELAY_TIMEOUT)
                 .await
                 .map_err(|failure| match failure {
-                    Failure::Late(_) | Failure::Broken(_) => ApiError::OutcomeUnknown {
+                    RpcFailure::TimedOut(_) | RpcFailure::Broken(_) => ApiError::OutcomeUnknown {
                         reason: format!("node {node} did not answer the request ({failure})"),
                     },
-                    Failure::Unsent(_)
-                    | Failure::Refused(_)
-                    | Failure::Invalid(_)
-                    | Failure::Untrusted(_) => refused(&format!(
+                    RpcFailure::NotSent(_)
+                    | RpcFailure::Refused(_)
+                    | RpcFailure::Invalid(_)
+                    | RpcFailure::Unauthenticated(_) => refused(&format!(
                         "node {node} is unreachable ({failure}); see 'tandem show ha'"
                     )),
                 })
         })
     }
 
-    fn config_history(&self) -> Answer<'_, ConfigHistoryReply> {
+    fn config_history(&self) -> ReplyFuture<'_, ConfigHistoryReply> {
         Box::pin(async { Ok(answer_config_history(&self.view)) })
     }
 
@@ -115,12 +118,12 @@ impl ManagementPort for Api {
         &self,
         old: Option<Revision>,
         new: Option<Revision>,
-    ) -> Answer<'_, CompareConfigReply> {
+    ) -> ReplyFuture<'_, CompareConfigReply> {
         let owned = self.clone();
         Box::pin(run_blocking(move || answer_compare(&owned.view, old, new)))
     }
 
-    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply> {
+    fn preview(&self, request: PreviewConfigRequest) -> ReplyFuture<'_, PreviewConfigReply> {
         let view = self.view.clone();
         Box::pin(run_blocking(move || preview_config(&view, request)))
     }
@@ -129,15 +132,15 @@ impl ManagementPort for Api {
         config_schema()
     }
 
-    fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply> {
+    fn confirm(&self, by: Caller) -> ReplyFuture<'_, ConfirmConfigReply> {
         Box::pin(confirm_config(self, by))
     }
 
-    fn committed(&self) -> Answer<'_, ConfigReply> {
+    fn committed(&self) -> ReplyFuture<'_, ConfigReply> {
         Box::pin(async { answer_committed(&self.view) })
     }
 
-    fn alarms(&self, shelved: bool, id: Option<String>) -> Answer<'_, AlarmsReply> {
+    fn alarms(&self, shelved: bool, id: Option<String>) -> ReplyFuture<'_, AlarmsReply> {
         Box::pin(async move { answer_alarms(&self.view, shelved, id.as_deref()) })
     }
 
@@ -146,15 +149,15 @@ impl ManagementPort for Api {
         ids: Vec<String>,
         comment: String,
         by: String,
-    ) -> Answer<'_, AcknowledgeAlarmsReply> {
+    ) -> ReplyFuture<'_, AcknowledgeAlarmsReply> {
         Box::pin(acknowledge_alarms(self, ids, comment, by))
     }
 
-    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply> {
+    fn events(&self, filter: EventFilter) -> ReplyFuture<'_, EventsReply> {
         Box::pin(async move { answer_events(&self.view, &filter) })
     }
 
-    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply> {
+    fn history(&self, query: HistoryQuery) -> ReplyFuture<'_, StatsHistoryReply> {
         Box::pin(answer_stats_history(self, query))
     }
 
@@ -162,7 +165,7 @@ impl ManagementPort for Api {
         crate::plan::management::reports(self.view.valid().authority())
     }
 
-    fn retention(&self) -> Answer<'_, RetentionReply> {
+    fn retention(&self) -> ReplyFuture<'_, RetentionReply> {
         Box::pin(answer_retention(self))
     }
 }
@@ -174,7 +177,7 @@ pub(super) fn audit_rate_limited(
     what: &str,
     failure: Option<&str>,
 ) {
-    match ctx.records.stray(kind, ctx.view.clock.now()) {
+    match ctx.records.check_rate_limit(kind, ctx.view.clock.now()) {
         Some(0) => ctx.audit(by, what, failure),
         Some(skipped) => ctx.audit(
             by,
@@ -202,7 +205,7 @@ pub(super) async fn check_password(
         {
             let seconds = access.password_policy.unlock_time.as_secs();
             let what = format!("is locked out for {seconds} s from {source}");
-            owned.audit_stray(&user, &what, None);
+            owned.audit_rate_limited(&user, &what, None);
         }
         admitted.map_err(|why| denied(&why))
     })

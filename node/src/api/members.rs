@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ops::{Answer, ApiError, MembersPort, Removal};
+use ops::{ApiError, MembersPort, Removal, ReplyFuture};
 use proto::ops::{
     InvitationReply, MembersReply, RemovedReply, RevokedReply, RotatedReply, UpgradeReply,
 };
@@ -17,39 +17,44 @@ use crate::status::members::{answer_members, token_rows};
 use crate::status::quorum::quorum_error;
 
 impl MembersPort for Api {
-    fn invite(&self, kind: String, life: Duration) -> Answer<'_, InvitationReply> {
+    fn invite(&self, kind: String, ttl: Duration) -> ReplyFuture<'_, InvitationReply> {
         Box::pin(async move {
             let kind = [MemberKind::Node, MemberKind::Witness]
                 .into_iter()
-                .find(|known| known.word() == kind)
+                .find(|known| known.as_str() == kind)
                 .ok_or_else(|| {
                     refused(&format!(
                         "{kind:?} is not a member kind: use node or witness"
                     ))
                 })?;
-            let invited = membership_with_quorum(self)?.invite(kind, life).await;
-            invited.map(invitation).map_err(|error| api_error(&error))
+            let invited = membership_with_quorum(self)?.invite(kind, ttl).await;
+            invited
+                .map(invitation_reply)
+                .map_err(|error| api_error(&error))
         })
     }
 
-    fn replace(&self, leaving: Removal, life: Duration) -> Answer<'_, InvitationReply> {
+    fn replace(&self, leaving: Removal, ttl: Duration) -> ReplyFuture<'_, InvitationReply> {
         Box::pin(async move {
             let membership = membership_with_quorum(self)?;
             let Removal { name, force } = leaving;
             let is_another = name != self.view.site.node;
-            if !force && is_another && is_active(&self.view, &name) && self.view.is_heard(&name) {
+            if !force && is_another && is_active(&self.view, &name) && self.view.is_reachable(&name)
+            {
                 let reason = format!(
                     "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
                 );
                 return Err(ApiError::NeedsForce { reason });
             }
-            let invited = membership.replace(&name, life).await;
-            invited.map(invitation).map_err(|error| api_error(&error))
+            let invited = membership.replace(&name, ttl).await;
+            invited
+                .map(invitation_reply)
+                .map_err(|error| api_error(&error))
         })
     }
 
-    fn revoke(&self, ids: Vec<String>) -> Answer<'_, RevokedReply> {
+    fn revoke(&self, ids: Vec<String>) -> ReplyFuture<'_, RevokedReply> {
         Box::pin(async move {
             let revoked = membership_with_quorum(self)?.revoke(&ids).await;
             let revoked = revoked.map_err(|error| api_error(&error))?;
@@ -60,7 +65,7 @@ impl MembersPort for Api {
         })
     }
 
-    fn remove(&self, removal: Removal, by: String) -> Answer<'_, RemovedReply> {
+    fn remove(&self, removal: Removal, by: String) -> ReplyFuture<'_, RemovedReply> {
         Box::pin(async move {
             let membership = membership_with_quorum(self)?;
             let Removal { name, force } = removal;
@@ -72,7 +77,7 @@ impl MembersPort for Api {
                 );
                 return Err(ApiError::NeedsForce { reason });
             }
-            if !force && let Some(reason) = strands_witness(&self.view, &name) {
+            if !force && let Some(reason) = stranded_witness_warning(&self.view, &name) {
                 return Err(ApiError::NeedsForce { reason });
             }
             let removed = membership.remove(&name, &by).await;
@@ -85,7 +90,7 @@ impl MembersPort for Api {
         })
     }
 
-    fn rotate(&self) -> Answer<'_, RotatedReply> {
+    fn rotate(&self) -> ReplyFuture<'_, RotatedReply> {
         Box::pin(async move {
             let membership = membership_admin(self)?;
             let renewed = membership.renew().await;
@@ -99,7 +104,7 @@ impl MembersPort for Api {
         })
     }
 
-    fn upgrade_status(&self) -> Answer<'_, UpgradeReply> {
+    fn upgrade_status(&self) -> ReplyFuture<'_, UpgradeReply> {
         Box::pin(async {
             Ok(upgrade::reply(
                 &self.view.cluster.control.upgrade_status().await,
@@ -107,11 +112,11 @@ impl MembersPort for Api {
         })
     }
 
-    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply> {
+    fn finalize_upgrade(&self) -> ReplyFuture<'_, UpgradeReply> {
         Box::pin(upgrade::finalize(&self.view.cluster.control))
     }
 
-    fn members(&self) -> Answer<'_, MembersReply> {
+    fn members(&self) -> ReplyFuture<'_, MembersReply> {
         Box::pin(async { Ok(answer_members(&self.view)) })
     }
 }
@@ -124,8 +129,8 @@ fn membership_admin(ctx: &Api) -> Result<&Membership, ApiError> {
     })
 }
 
-/// The same for what is agreed on: without a quorum it would be written down, and take effect when
-/// nobody expects it any more.
+/// Like `membership_admin`, but refused without a quorum: the change would stay in the log and take effect unexpectedly
+/// later.
 fn membership_with_quorum(ctx: &Api) -> Result<&Membership, ApiError> {
     let membership = membership_admin(ctx)?;
     match quorum_error(&ctx.view) {
@@ -134,24 +139,24 @@ fn membership_with_quorum(ctx: &Api) -> Result<&Membership, ApiError> {
     }
 }
 
-/// Whether the member of that name is active, by the record or by its own heartbeats: a role is taken first and recorded
-/// afterwards, and recorded again when the lineage that knew of it has given way.
+/// Whether member `name` is active, according to the control state or its heartbeats. The record can lag: a node takes
+/// the role first, and records it again after its cluster generation has stepped down.
 fn is_active(ctx: &NodeView, name: &str) -> bool {
     let state = ctx.cluster.control.state();
-    let Some(record) = state.members().named(name) else {
+    let Some(record) = state.members().by_name(name) else {
         return false;
     };
-    let mut heard = ctx
+    let mut peers = ctx
         .roles
         .iter()
         .filter_map(|role| role.redundancy.status().peer);
     state.roles().values().any(|role| role.node == record.id)
-        || heard.any(|peer| peer.node == record.id && peer.state == PeerState::Active)
+        || peers.any(|peer| peer.node == record.id && peer.state == PeerState::Active)
 }
 
-/// Why a node that is called `name` had better stay for now: a witness that has no vote yet knows the nodes that were there
-/// when it came, and is taken in by nobody else.
-fn strands_witness(ctx: &NodeView, name: &str) -> Option<String> {
+/// A warning if removing node `name` could lock out a witness that is not yet a voter, which can join only through the
+/// nodes it was given when it joined.
+fn stranded_witness_warning(ctx: &NodeView, name: &str) -> Option<String> {
     let status = ctx.cluster.control.status();
     let is_node =
         |member: &&MemberStatus| member.name.as_str() == name && member.kind == MemberKind::Node;
@@ -166,32 +171,32 @@ fn strands_witness(ctx: &NodeView, name: &str) -> Option<String> {
     ))
 }
 
-fn invitation(from: Invitation) -> InvitationReply {
+fn invitation_reply(from: Invitation) -> InvitationReply {
     InvitationReply {
         id: from.id,
         token: from.token,
-        kind: from.kind.word().to_owned(),
+        kind: from.kind.as_str().to_owned(),
         name: from.name.map(|name| name.to_string()),
         expires_unix_ms: from.expires_unix_s * 1_000,
         ..InvitationReply::default()
     }
 }
 
-/// With its cause: the operator sees one line.
+/// Converts a membership error to an API error, with its cause on the same line.
 fn api_error(error: &MembersError) -> ApiError {
     let reason = match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),
     };
     match error {
-        MembersError::Unknown(_) | MembersError::StillThere { .. } => {
+        MembersError::Unknown(_) | MembersError::RemovalTimedOut { .. } => {
             ApiError::OutcomeUnknown { reason }
         }
         MembersError::CannotSign
         | MembersError::NoRandomness
         | MembersError::NoSuchMember { .. }
         | MembersError::NoSuchToken { .. }
-        | MembersError::Itself(_)
+        | MembersError::LocalMember(_)
         | MembersError::Refused(_)
         | MembersError::Renew(_) => refused(&reason),
     }

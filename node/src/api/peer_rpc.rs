@@ -10,48 +10,53 @@ use tracing::Instrument as _;
 use super::Api;
 use super::configure::applied::await_running;
 use super::configure::commit::check_config;
-use crate::peer::rpc::{ENTRIES, Envelope, Request, encode};
+use crate::peer::rpc::{Envelope, MAX_JOURNAL_BATCH, Request, encode};
 
-/// Questions that are worked on at once: an order may take half a minute.
-const AT_ONCE: usize = 16;
+/// Maximum number of peer requests handled concurrently; a relayed request may take 30 s.
+const MAX_CONCURRENT_REQUESTS: usize = 16;
 
 const MAX_BATCH_BYTES: usize = 256 << 10;
 
-/// Answers the other node's questions for as long as they come.
-pub(crate) async fn serve_peer(ctx: &Api, place: &NodeSlot) {
-    let Some(rpc) = &ctx.view.cluster.counsel else {
+/// Serves the peer's RPCs until the request stream ends.
+pub(crate) async fn serve_peer(ctx: &Api, node_slot: &NodeSlot) {
+    let Some(rpc) = &ctx.view.cluster.peer_rpc else {
         return std::future::pending().await;
     };
-    let questions = rpc.listen();
-    let questions =
-        futures::stream::unfold(questions, async |mut all| Some((all.next().await?, all)));
+    let requests = rpc.listen();
+    let requests =
+        futures::stream::unfold(requests, async |mut all| Some((all.next().await?, all)));
     let answer = async |call: PeerRequest| {
-        let Ok(Envelope(request)) = Envelope::<Request>::decode(&call.question) else {
+        let Ok(Envelope(request)) = Envelope::<Request>::decode(&call.payload) else {
             return;
         };
         let span = call.trace.child(|| request.span("server"));
-        if let Some(bytes) = handle_request(ctx, request, place).instrument(span).await {
-            let _gone = call.answer.send(bytes.into());
+        if let Some(bytes) = handle_request(ctx, request, node_slot)
+            .instrument(span)
+            .await
+        {
+            let _gone = call.reply.send(bytes.into());
         }
     };
-    questions.for_each_concurrent(AT_ONCE, answer).await;
+    requests
+        .for_each_concurrent(MAX_CONCURRENT_REQUESTS, answer)
+        .await;
 }
 
-async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Option<Vec<u8>> {
+async fn handle_request(ctx: &Api, request: Request, node_slot: &NodeSlot) -> Option<Vec<u8>> {
     let beyond = |known| {
         ctx.view
             .records
-            .board
+            .snapshot
             .borrow()
             .journal
-            .beyond(known, ENTRIES)
+            .entries_missing_from(known, MAX_JOURNAL_BATCH)
     };
-    match question {
-        Request::Relay(call) => encode(call.answer(place).await),
+    match request {
+        Request::Relay(call) => encode(call.execute(node_slot).await),
         Request::Sessions(about) => encode(bytes::Bytes::from(
             ctx.view.web.deliver(about.into()).await?,
         )),
-        Request::Objections(text) => {
+        Request::ValidateConfig(text) => {
             let owned = ctx.clone();
             let checked =
                 tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
@@ -75,17 +80,19 @@ async fn handle_request(ctx: &Api, question: Request, place: &NodeSlot) -> Optio
             encode((result.deleted, result.replicas))
         }
         Request::Journal(known) => encode(beyond(&known)),
-        Request::JournalInWords(known) => encode(
+        Request::LegacyJournal(known) => encode(
             beyond(&known)
                 .into_iter()
-                .map(Entry::in_words)
+                .map(Entry::without_change)
                 .collect::<Vec<_>>(),
         ),
         Request::Metrics(wanted) => {
             let node = ctx.view.site.node.clone();
             encode(
                 ctx.records
-                    .archive(move |archive| archive.store(&node).ship(wanted, MAX_BATCH_BYTES))
+                    .archive(move |archive| {
+                        archive.store(&node).export_batch(wanted, MAX_BATCH_BYTES)
+                    })
                     .await
                     .ok()?,
             )

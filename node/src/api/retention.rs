@@ -16,17 +16,17 @@ use super::Api;
 use crate::process::format::{millis, refused};
 use crate::records::writer::Archive;
 
-/// Most points that one query reads: about a second, for which the next sample has to wait.
-const POINTS: usize = 1_000_000;
+/// Maximum number of points that one query reads. Reading them takes about a second and delays storing the next sample.
+const MAX_POINTS_PER_QUERY: usize = 1_000_000;
 
-/// A query, and what the configuration makes of it.
-struct Search {
+/// A metric history query, with its time range and retention tier resolved from the configuration.
+struct HistorySearch {
     query: HistoryQuery,
     function: Option<Function>,
     time: Range<u64>,
     tier: Tier,
-    /// Seconds between two samples.
-    period: u64,
+    /// The sampling interval, in seconds.
+    sample_interval_s: u64,
 }
 
 pub(super) async fn answer_stats_history(
@@ -56,12 +56,12 @@ pub(super) async fn answer_stats_history(
         function: query.function.clone(),
         ..StatsHistoryReply::default()
     };
-    let search = Search {
+    let search = HistorySearch {
         query,
         function,
         time,
         tier: covering.tier,
-        period: finest.interval.as_secs(),
+        sample_interval_s: finest.interval.as_secs(),
     };
     let series = ctx
         .records
@@ -114,7 +114,7 @@ pub(super) async fn answer_retention(ctx: &Api) -> Result<RetentionReply, ApiErr
     })
 }
 
-impl Search {
+impl HistorySearch {
     fn run(&self, archive: &Archive) -> Result<Vec<SeriesHistory>, ApiError> {
         let HistoryQuery {
             selection,
@@ -136,18 +136,18 @@ impl Search {
                 let metric =
                     Metric::find(&series.metric).filter(|it| it.family == selection.family);
                 let Some(metric) =
-                    metric.filter(|it| selection.admits(&it.words(), &series.labels))
+                    metric.filter(|it| selection.matches(&it.display_name(), &series.labels))
                 else {
                     continue;
                 };
                 let history = store.history(series, self.time.clone(), self.tier);
                 read += history.0.len();
-                if read > POINTS {
+                if read > MAX_POINTS_PER_QUERY {
                     return Err(refused(
                         "the query matches too many samples: name a metric, a label's value or a shorter time",
                     ));
                 }
-                let row = self.row(metric, &history);
+                let row = self.summarize_series(metric, &history);
                 found.extend(row.map(|row| SeriesHistory {
                     node: node.to_owned(),
                     labels: series.labels.clone(),
@@ -159,22 +159,22 @@ impl Search {
         Ok(found)
     }
 
-    fn row(&self, metric: Metric, history: &History) -> Option<SeriesHistory> {
+    fn summarize_series(&self, metric: Metric, history: &History) -> Option<SeriesHistory> {
         let whole = Point {
             time: history.0.first()?.time.start..history.0.last()?.time.end,
-            bucket: history.whole()?,
+            bucket: history.merged()?,
         };
         let is_counter = metric.row.kind == Kind::Counter;
-        let points =
-            (self.query.points > 0).then(|| history.thinned(self.time.clone(), self.query.points));
+        let points = (self.query.points > 0)
+            .then(|| history.downsampled(self.time.clone(), self.query.points));
         let gap = |gap: Range<u64>| Gap {
             from_unix_ms: unix_ms(gap.start),
             to_unix_ms: unix_ms(gap.end),
         };
         Some(SeriesHistory {
-            metric: metric.words(),
+            metric: metric.display_name(),
             unit: format!("{}{}", metric.row.unit, if is_counter { "/s" } else { "" }),
-            whole: Some(self.point(&whole)),
+            whole: Some(self.to_stat_point(&whole)),
             // A gauge has no rate.
             value: self
                 .function
@@ -184,11 +184,11 @@ impl Search {
                 .unwrap_or_default()
                 .0
                 .iter()
-                .map(|it| self.point(it))
+                .map(|it| self.to_stat_point(it))
                 .collect(),
-            // The other node's newest sample may be on its way.
+            // Allow 3 s extra, because the peer's newest sample may still be in transit.
             gaps: history
-                .gaps(self.time.clone(), self.period + 3)
+                .gaps(self.time.clone(), self.sample_interval_s + 3)
                 .into_iter()
                 .map(gap)
                 .collect(),
@@ -196,7 +196,7 @@ impl Search {
         })
     }
 
-    fn point(&self, Point { time, bucket }: &Point) -> StatPoint {
+    fn to_stat_point(&self, Point { time, bucket }: &Point) -> StatPoint {
         StatPoint {
             from_unix_ms: unix_ms(time.start),
             to_unix_ms: unix_ms(time.end),
@@ -205,7 +205,7 @@ impl Search {
             sum: bucket.sum,
             count: bucket.count,
             last: bucket.last,
-            partial: 2 * u64::from(bucket.count) * self.period < time.end - time.start,
+            partial: 2 * u64::from(bucket.count) * self.sample_interval_s < time.end - time.start,
         }
     }
 }

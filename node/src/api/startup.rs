@@ -2,18 +2,19 @@
 
 use raft::{Control, Health};
 
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
-/// Why there is none, and what to do about it, at the moment of each call.
-pub(crate) fn waits_for(
-    site: Site,
+/// Returns a closure that explains why the node has no configuration yet and what the operator can do. Each call reads
+/// the current state.
+pub(crate) fn startup_message_fn(
+    site: NodeIdentity,
     control: Control,
 ) -> impl Fn() -> String + Send + Sync + 'static {
     move || {
         if control.state().config().is_some() {
             return format!("node {} is starting: try again in a moment", site.node);
         }
-        let why = match (control.awaits(), control.status().health) {
+        let why = match (control.wait_reason(), control.status().health) {
             (_, Health::Stopped(reason)) => reason,
             (Some(awaits), _) => awaits,
             (None, Health::Ok) => "none has been committed. Set 'configuration' in node.toml to a configuration file, and restart the \

@@ -9,11 +9,11 @@ use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use ops::web::{Served, Settings, WebPort};
-use ops::{Answer, ApiError, ManagementPort as _};
+use ops::web::{CompletedCall, Settings, WebPort};
+use ops::{ApiError, ManagementPort as _, ReplyFuture};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
-use recovery::{Attempt, Cursor, Entry, Peer};
-use types::access::Holder;
+use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
+use types::access::AuthenticatedClient;
 use types::{Instant, NodeId, SwitchoverReason};
 use vrrp::Cause;
 
@@ -22,18 +22,19 @@ use super::event_stream::stream_entries;
 use super::management::{audit_rate_limited, check_password};
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
-use crate::records::{LOGGING_IN, RECOVERING, RateClass};
-use crate::telemetry::measures::all_measures;
+use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, RateClass};
+use crate::telemetry::collect::all_measures;
 use crate::telemetry::spans::{time_call, trace_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
-/// For how long a login is good: a shift.
-const LOGIN: Duration = Duration::from_hours(8);
-/// What a wrong password takes, however soon it is known.
-const REFUSAL: Duration = Duration::from_secs(1);
-/// More than lies between two members' answers to one round of heartbeats.
-const SINCE: Duration = Duration::from_millis(150);
-/// For the other node's answer to a letter. Sessions go on without it much sooner; this is when the next one is tried.
+/// How long a login token is valid.
+const LOGIN_TTL: Duration = Duration::from_hours(8);
+/// Minimum duration of a failed login, so that timing does not reveal why it failed.
+const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
+/// Upper bound on the time between two members' replies to the same round of Raft heartbeats.
+const MAX_HEARTBEAT_SKEW: Duration = Duration::from_millis(150);
+/// Timeout for the peer's reply to a WebSocket session replication message. Sessions stop waiting for the peer much
+/// sooner; this only determines when the next message is tried.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebPort for Api {
@@ -41,18 +42,19 @@ impl WebPort for Api {
         self.view.api_settings()
     }
 
-    fn bearer(&self, secret: &str) -> Option<Holder> {
+    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
         realm(self, &self.view.valid()).bearer(secret, self.view.clock.unix_millis() / 1_000)
     }
 
-    fn holder(&self, id: &str) -> Option<Holder> {
-        realm(self, &self.view.valid()).holder(id, self.view.clock.unix_millis() / 1_000)
+    fn holder(&self, id: &str) -> Option<AuthenticatedClient> {
+        realm(self, &self.view.valid()).client_by_id(id, self.view.clock.unix_millis() / 1_000)
     }
 
-    fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String> {
+    fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String> {
         Box::pin(async move {
-            // The token is signed with the password that is checked, not with one that has replaced it meanwhile.
-            let (valid, begun) = (self.view.valid(), self.view.clock.now());
+            // Use one configuration snapshot, so that the token is signed with the verified password even if a commit
+            // changes it meanwhile.
+            let (valid, started_at) = (self.view.valid(), self.view.clock.now());
             let [_, authenticator] = &self.authenticators;
             let source = access::Source::Address(from);
             if let Err(denied) =
@@ -68,44 +70,48 @@ impl WebPort for Api {
                     self,
                     RateClass::Unauthenticated,
                     &format!("{} from {from}", if is_known { &user } else { "nobody" }),
-                    LOGGING_IN,
+                    AUDIT_LOGIN,
                     Some(&denied.to_string()),
                 );
-                // Neither the words nor the time tell a stranger who exists.
-                self.view.clock.wait_until(Some(begun + REFUSAL)).await;
+                // Neither the error message nor the timing reveals whether the user exists.
+                self.view
+                    .clock
+                    .wait_until(Some(started_at + FAILED_LOGIN_DELAY))
+                    .await;
                 return Err(refused(
                     "wrong name or password, or too many failed attempts",
                 ));
             }
-            let until = self.view.clock.unix_millis() / 1_000 + LOGIN.as_secs();
-            self.audit_stray(&format!("{user} from {from}"), LOGGING_IN, None);
+            let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL.as_secs();
+            self.audit_rate_limited(&format!("{user} from {from}"), AUDIT_LOGIN, None);
             let token = identity::random()
                 .and_then(|nonce| realm(self, &valid).login(&user, until, &nonce));
             token.ok_or_else(|| refused("cannot generate a token: try again"))
         })
     }
 
-    /// Dead is who is silent on every HA link, while this node leads a quorum without it.
-    fn peer(&self) -> Peer {
+    /// The peer counts as dead only if no HA link receives its heartbeats and this node leads a Raft quorum without it.
+    fn peer(&self) -> PeerLiveness {
         let Some(peer) = self.view.site.peer() else {
-            return Peer::Silent;
+            return PeerLiveness::Unreachable;
         };
-        let is_silent = !self.view.roles.hears_peer();
+        let is_silent = !self.view.roles.is_peer_reachable();
         let does_without = |group: GroupStatus| leads_without(&group, self.view.site.id, peer.id);
         if is_silent
             && (does_without(self.view.cluster.state.status())
                 || does_without(self.view.cluster.control.status()))
         {
-            Peer::Dead
-        } else if self.view.is_heard(peer.name.as_str()) {
-            Peer::Heard
+            PeerLiveness::Dead
+        } else if self.view.is_reachable(peer.name.as_str()) {
+            PeerLiveness::Reachable
         } else {
-            Peer::Silent
+            PeerLiveness::Unreachable
         }
     }
 
-    /// A drill gives the role back in a moment.
-    fn given_way(&self) -> Option<Instant> {
+    /// When this node handed over the active role for an operator request or maintenance. Drills do not count, because
+    /// they return the role shortly.
+    fn switched_over_at(&self) -> Option<Instant> {
         let statuses = self.view.roles.statuses();
         let ordered = statuses.iter().filter(|it| {
             matches!(
@@ -119,11 +125,11 @@ impl WebPort for Api {
         last.filter(|_| !self.view.roles.is_active())
     }
 
-    fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>> {
+    fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
             let answer = self
                 .peer
-                .call::<bytes::Bytes>(Request::Sessions(letter.into()), PEER_TIMEOUT)
+                .call::<bytes::Bytes>(Request::Sessions(message.into()), PEER_TIMEOUT)
                 .await;
             answer.map(Vec::from).map_err(|_| ApiError::NotRunning {
                 part: "other node's API",
@@ -138,13 +144,13 @@ impl WebPort for Api {
                 &owned
                     .view
                     .records
-                    .board
+                    .snapshot
                     .wait_for(|board| {
-                        !Arc::ptr_eq(&board.picture, &seen) && !board.picture.events.is_empty()
+                        !Arc::ptr_eq(&board.view, &seen) && !board.view.events.is_empty()
                     })
                     .await
                     .ok()?
-                    .picture,
+                    .view,
             );
             Some((
                 stream_entries(&owned.view, &picture, &mut cursor),
@@ -162,13 +168,13 @@ impl WebPort for Api {
         )
     }
 
-    fn served(&self, call: Served<'_>) {
+    fn record_call(&self, call: CompletedCall<'_>) {
         time_call(&self.telemetry, call);
     }
 
-    fn recovered(&self, attempt: &Attempt) {
+    fn record_recovery(&self, attempt: &RecoveryAttempt) {
         trace_recovery(&self.telemetry, attempt);
-        // Strangers are counted only.
+        // Unauthenticated attempts are counted but not audited.
         if let Some(by) = &attempt.by {
             let replayed = attempt.outcome.map(|count| {
                 format!(
@@ -180,18 +186,27 @@ impl WebPort for Api {
                     }
                 )
             });
-            self.audit_stray(
+            self.audit_rate_limited(
                 &format!("{by} from {}", attempt.address),
-                &format!("{RECOVERING}{}", replayed.as_deref().unwrap_or_default()),
+                &format!(
+                    "{AUDIT_RECOVER_SESSION}{}",
+                    replayed.as_deref().unwrap_or_default()
+                ),
                 attempt.outcome.err(),
             );
         }
     }
 }
 
-/// A leader believes in its quorum for a while after it has gone: a third voter has to have answered since `peer` last did.
+/// Whether `own` leads `group` with a quorum that does not include `peer`. A leader notices a lost quorum late, so a
+/// third voter must have replied after the last reply from `peer`.
 fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
-    let silence = |it: &MemberStatus| it.heard_ago.into_iter().chain(it.acknowledged_ago).min();
+    let silence = |it: &MemberStatus| {
+        it.last_seen_ago
+            .into_iter()
+            .chain(it.acknowledged_ago)
+            .min()
+    };
     let gone = group
         .member(peer)
         .and_then(silence)
@@ -202,7 +217,7 @@ fn leads_without(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
         .filter(|it| it.id != own && it.role == MemberRole::Voter)
         .peekable();
     let is_backed = others.peek().is_none()
-        || others.any(|it| silence(it).is_some_and(|ago| ago + SINCE < gone));
+        || others.any(|it| silence(it).is_some_and(|ago| ago + MAX_HEARTBEAT_SKEW < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 

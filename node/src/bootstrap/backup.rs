@@ -23,13 +23,13 @@ pub(super) const CONFIGURATION: &str = "restored.conf";
 pub(super) const CA: &str = "ca.pem";
 pub(super) const CA_KEY: &str = "ca-key.pem";
 pub(super) const CERTIFICATE: &str = "member.pem";
-/// Present only if the key is not in the certificate's file.
+/// Name of the member's private key file. A backup has it only if the key is not in the certificate's file.
 pub(super) const KEY: &str = "member-key.pem";
 pub(super) const HEARTBEAT_KEY: &str = "heartbeat.key";
 
-/// The node writes its copy of the configuration shortly after a commit.
+/// How often to read the node's on-disk copy of the configuration, which lags a commit briefly.
 const COPY_ATTEMPTS: u32 = 10;
-const COPY_PAUSE: Duration = Duration::from_millis(200);
+const COPY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The arguments of `tandem backup`.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ async fn save(args: &BackupArgs) -> Result<CommandOutput> {
     );
 
     let (configuration, revision) = running_configuration(&bootstrap).await?;
-    let mut content = keys(&bootstrap)?;
+    let mut content = read_key_files(&bootstrap)?;
     content.insert(NODE_TOML.to_owned(), files::read(&args.config)?);
     content.insert(CONFIGURATION.to_owned(), configuration);
     files::replace(&args.file, &backup::encode(&content), Readers::Owner)
@@ -89,7 +89,7 @@ async fn save(args: &BackupArgs) -> Result<CommandOutput> {
 /// Reads and verifies a backup.
 pub(super) fn read(file: &Path) -> Result<Files> {
     let context = || format!("cannot use {}", file.display());
-    backup::decode(&cli::text_of(file, backup::MAX_BYTES).with_context(context)?)
+    backup::decode(&cli::read_regular_file(file, backup::MAX_BYTES).with_context(context)?)
         .with_context(context)
 }
 
@@ -100,7 +100,7 @@ pub(super) fn is_api_certificate(name: &str) -> bool {
     })
 }
 
-fn keys(bootstrap: &Bootstrap) -> Result<Files> {
+fn read_key_files(bootstrap: &Bootstrap) -> Result<Files> {
     let mut content = Files::new();
     if let Security::Tls {
         ca,
@@ -137,21 +137,22 @@ fn keys(bootstrap: &Bootstrap) -> Result<Files> {
 
 /// The node's copy of its configuration, and its revision if the node confirms that the copy is current.
 async fn running_configuration(bootstrap: &Bootstrap) -> Result<(String, Option<u64>)> {
-    let path = bootstrap.data_directory.join(copy::NAME);
+    let path = bootstrap.data_directory.join(copy::FILE_NAME);
     for _ in 0..COPY_ATTEMPTS {
         let shown = show_config(&bootstrap.api_socket).await;
-        let text = cli::text_of(&path, types::MAX_CONFIGURATION_BYTES).with_context(|| {
-            format!(
-                "cannot read {}, which the node writes when it runs",
-                path.display()
-            )
-        })?;
+        let text =
+            cli::read_regular_file(&path, types::MAX_CONFIGURATION_BYTES).with_context(|| {
+                format!(
+                    "cannot read {}, which the node writes when it runs",
+                    path.display()
+                )
+            })?;
         match shown {
             None => return Ok((text, None)),
             Some((shown, revision)) if shown == config::secrets::hide(&text) => {
                 return Ok((text, Some(revision)));
             }
-            Some(_) => tokio::time::sleep(COPY_PAUSE).await,
+            Some(_) => tokio::time::sleep(COPY_RETRY_INTERVAL).await,
         }
     }
     bail!(

@@ -4,42 +4,42 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use cli::text_of;
+use cli::read_regular_file;
 use config::bootstrap::{Bootstrap, Security};
 use raft::Cluster;
 use runtime::Subsystem;
 use wire::PairKey;
 
-/// After a key that could not be read.
-const AGAIN: Duration = Duration::from_secs(1);
-/// 64 digits, and room for what editors add; whatever is longer is another file.
-const LONGEST: usize = 4 << 10;
+/// Delay before rereading a key file that could not be read.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Size limit of the key file: 64 hexadecimal digits plus generous space for whitespace.
+const MAX_KEY_FILE_BYTES: usize = 4 << 10;
 
-/// The key that node.toml names.
+/// Loads the heartbeat key from the file named in node.toml, if there is one.
 pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
-    file(bootstrap).map(read).transpose()
+    key_path(bootstrap).map(read).transpose()
 }
 
-/// Puts each key in force that this node makes for a newcomer, until the node stops.
-pub(crate) fn follow(
+/// Spawns a task that reloads the heartbeat key whenever this node generates a new one for a joining node.
+pub(crate) fn spawn_reloader(
     bootstrap: &Bootstrap,
     cluster: &Cluster,
     key: PairKey,
     subsystem: &mut Subsystem,
 ) {
-    let (Some(path), Some(membership)) = (file(bootstrap), cluster.membership.clone()) else {
+    let (Some(path), Some(membership)) = (key_path(bootstrap), cluster.membership.clone()) else {
         return;
     };
     let (path, mut shutdown) = (path.to_owned(), subsystem.shutdown());
     subsystem.spawn("heartbeat key", async move {
         let mut is_due = false;
         loop {
-            // Cancel safe: all three only wait.
+            // Cancel safe: all three branches only wait.
             tokio::select! {
                 biased;
                 () = shutdown.requested() => return,
-                () = membership.heartbeats_rekeyed() => {}
-                () = tokio::time::sleep(AGAIN), if is_due => {}
+                () = membership.heartbeat_key_rotated() => {}
+                () = tokio::time::sleep(RETRY_INTERVAL), if is_due => {}
             }
             match read(&path) {
                 Ok(next) => {
@@ -57,7 +57,7 @@ pub(crate) fn follow(
     });
 }
 
-fn file(bootstrap: &Bootstrap) -> Option<&Path> {
+fn key_path(bootstrap: &Bootstrap) -> Option<&Path> {
     match &bootstrap.security {
         Security::Tls {
             heartbeat_key_file, ..
@@ -67,7 +67,7 @@ fn file(bootstrap: &Bootstrap) -> Option<&Path> {
 }
 
 fn read(path: &Path) -> anyhow::Result<[u8; 32]> {
-    let text = text_of(path, LONGEST)
+    let text = read_regular_file(path, MAX_KEY_FILE_BYTES)
         .with_context(|| format!("cannot read the heartbeat key {}", path.display()))?;
     parse(&text).with_context(|| {
         format!(
@@ -78,7 +78,7 @@ fn read(path: &Path) -> anyhow::Result<[u8; 32]> {
     })
 }
 
-/// The key that a file with this text holds.
+/// Parses a key of 64 hexadecimal digits, ignoring surrounding whitespace.
 pub(crate) fn parse(text: &str) -> Option<[u8; 32]> {
     let text = text.trim();
     if text.len() != 64 || !text.is_ascii() {

@@ -5,18 +5,18 @@ use std::path::PathBuf;
 use anyhow::Context;
 use cli::{InitArgs, configuration_text};
 use identity::{Authority, Label, MemberKey, Subject, files};
-use raft::{Member, Pace};
+use raft::{Member, TimerSettings};
 use runtime::Clock;
 use serde_json::json;
-use types::{Edition, MemberKind, NodeId};
+use types::{MemberKind, MembershipVersion, NodeId};
 
 use super::node_toml::NodeToml;
-use super::{CommandOutput, MemberPaths, check_addresses, notes};
+use super::{CommandOutput, MemberPaths, check_addresses, setup_warnings};
 use crate::plan;
 use crate::review::review;
 
-/// The first member's number.
-const FIRST: NodeId = NodeId(1);
+/// The ID of a new cluster's first member.
+const FIRST_MEMBER_ID: NodeId = NodeId(1);
 
 pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
@@ -24,30 +24,30 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
     let subject = subject(args)?;
     check_addresses(machine)?;
     let (configuration, warnings) = checked_configuration(args)?;
-    let places = MemberPaths::untouched(machine)?;
+    let paths = MemberPaths::for_init(machine)?;
     let text = NodeToml {
         cluster: subject.cluster.as_str(),
         router: &args.router,
         member: &args.node,
         kind: MemberKind::Node,
-        data_directory: &places.data_directory,
+        data_directory: &paths.data_directory,
         configuration: Some(&configuration),
         ha_links: &machine.ha_links,
         members: &[Member {
-            id: FIRST,
+            id: FIRST_MEMBER_ID,
             name: subject.member.to_name(),
             kind: MemberKind::Node,
             addresses: machine.addresses.clone(),
         }],
-        edition: Edition::default(),
-        pace: Pace::default(),
+        edition: MembershipVersion::default(),
+        pace: TimerSettings::default(),
     }
-    .checked()?;
-    let authority = Authority::found(subject.cluster.clone(), now)?;
-    let valid_until = write_keys(&places, &authority, &subject, now)?;
-    files::create(&places.node_toml, &text, files::Readers::Everybody)?;
+    .render_checked()?;
+    let authority = Authority::generate(subject.cluster.clone(), now)?;
+    let valid_until = write_keys(&paths, &authority, &subject, now)?;
+    files::create(&paths.node_toml, &text, files::Readers::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
-    let file = places.node_toml.display().to_string();
+    let file = paths.node_toml.display().to_string();
     Ok(CommandOutput {
         text: format!(
             "Cluster {} is created, and this machine is its node {}.\nAuthority: {fingerprint}\nWritten: {file} \
@@ -55,8 +55,8 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
              For the web page: tandem create-admin\n{}{}",
             subject.cluster,
             subject.member,
-            places.folder.display(),
-            notes(machine),
+            paths.identity_dir.display(),
+            setup_warnings(machine),
             warnings
                 .iter()
                 .flat_map(|it| [it, "\n"])
@@ -65,7 +65,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
         object: json!({
             "cluster": subject.cluster.as_str(),
             "node": subject.member.as_str(),
-            "id": FIRST.0,
+            "id": FIRST_MEMBER_ID.0,
             "authority": fingerprint,
             "node_toml": file,
             "warnings": warnings,
@@ -76,7 +76,7 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
 
 /// Writes the keys and certificates, and returns when the member's certificate expires, in Unix seconds.
 fn write_keys(
-    places: &MemberPaths,
+    paths: &MemberPaths,
     authority: &Authority,
     subject: &Subject,
     now: u64,
@@ -88,14 +88,14 @@ fn write_keys(
         now,
         Authority::MEMBER_LIFETIME,
     )?;
-    places.open("ca.pem", &authority.certificate().to_pem())?;
-    places.secret("ca-key.pem", &authority.key_pem())?;
-    places.secret("member.pem", &(certificate.to_pem() + &key.to_pem()))?;
-    places.secret("heartbeat.key", &heartbeat_key()?)?;
+    paths.write_public("ca.pem", &authority.certificate().to_pem())?;
+    paths.write_secret("ca-key.pem", &authority.key_pem())?;
+    paths.write_secret("member.pem", &(certificate.to_pem() + &key.to_pem()))?;
+    paths.write_secret("heartbeat.key", &heartbeat_key()?)?;
     Ok(certificate.validity().until)
 }
 
-/// The configuration's file and the warnings about its policy, if this node can run with it.
+/// Validates the configuration file for this node, and returns its absolute path and its policy warnings.
 fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String>)> {
     let path = &args.configuration;
     let unreadable = || format!("cannot read {}", path.display());
@@ -119,7 +119,8 @@ fn checked_configuration(args: &InitArgs) -> anyhow::Result<(PathBuf, Vec<String
     Ok((file, problems.iter().map(ToString::to_string).collect()))
 }
 
-/// The name that was given, and six digits that tell the cluster from others of that name.
+/// Builds the certificate subject. Six random hexadecimal digits are appended to the cluster name, to distinguish
+/// clusters of the same name.
 fn subject(args: &InitArgs) -> anyhow::Result<Subject> {
     let [a, b, c] =
         identity::random().context("cannot read the system's random number generator")?;
@@ -130,5 +131,5 @@ fn subject(args: &InitArgs) -> anyhow::Result<Subject> {
 }
 
 fn heartbeat_key() -> anyhow::Result<String> {
-    identity::pair_key().context("cannot read the system's random number generator")
+    identity::generate_heartbeat_key().context("cannot read the system's random number generator")
 }

@@ -10,16 +10,16 @@ use raft::StartError;
 use super::heartbeat_key;
 use crate::plan;
 
-/// Its key in node.toml.
-const HEARTBEATS: &str = "heartbeat-key-file";
+/// The node.toml setting that names the heartbeat key file.
+const HEARTBEAT_KEY_SETTING: &str = "heartbeat-key-file";
 
-/// What would keep a member with this node.toml from starting. Files that cannot be read are doubtful and no more: whoever
-/// asks may be on another machine, or may not read keys.
+/// Returns the certificate and key problems that would prevent a member from starting. An unreadable file is only a
+/// warning: the caller may be on another machine or lack permission to read keys.
 pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
-    let files = named(&bootstrap.security).into_iter();
+    let files = configured_files(&bootstrap.security).into_iter();
     let unread = files.filter_map(|(key, path)| {
         let error = identity::files::bytes(path).err()?;
-        Some((key, unreadable(key, path, &error)))
+        Some((key, unreadable_file_problem(key, path, &error)))
     });
     let (unread, mut problems): (Vec<_>, Vec<_>) = unread.unzip();
     let mut plan = plan::cluster::compile(bootstrap);
@@ -31,28 +31,33 @@ pub(crate) fn inspect(bootstrap: &Bootstrap) -> Vec<Problem> {
     if !of_member.iter().any(|key| unread.contains(key))
         && let Err(error) = raft::check_identity(&plan)
     {
-        problems.push(unfit(error));
+        problems.push(invalid_identity_problem(error));
     }
-    if !unread.contains(&HEARTBEATS)
+    if !unread.contains(&HEARTBEAT_KEY_SETTING)
         && let Err(error) = heartbeat_key::load(bootstrap)
     {
         let next = "copy it from the other node";
         let reason = format!("{error:#}");
-        problems.push(problem(Severity::Error, HEARTBEATS, reason, next));
+        problems.push(problem(
+            Severity::Error,
+            HEARTBEAT_KEY_SETTING,
+            reason,
+            next,
+        ));
     }
-    problems.extend(exposed(bootstrap));
+    problems.extend(world_readable_keys(bootstrap));
     problems
 }
 
-/// Keys that every user of this machine may read. A group may be meant to.
-pub(crate) fn exposed(bootstrap: &Bootstrap) -> impl Iterator<Item = Problem> {
-    let files = named(&bootstrap.security).into_iter();
+/// Returns a warning for each world-readable key file. Group access may be intended and is not reported.
+pub(crate) fn world_readable_keys(bootstrap: &Bootstrap) -> impl Iterator<Item = Problem> {
+    let files = configured_files(&bootstrap.security).into_iter();
     let secrets = files.filter(|(key, _)| !["tls.ca", "tls.certificate"].contains(key));
     secrets.filter_map(|(key, path)| {
         let mode = |path: &Path| Some(std::fs::metadata(path).ok()?.permissions().mode());
         let path = path.canonicalize().ok()?;
         let mut folders = path.ancestors().skip(1);
-        let lets_pass = |folder| mode(folder).is_none_or(|mode| mode & 0o001 != 0);
+        let lets_pass = |directory| mode(directory).is_none_or(|mode| mode & 0o001 != 0);
         let is_open = mode(&path)? & 0o007 != 0 && folders.all(lets_pass);
         let reason =
             "every user of this machine can read it and impersonate this member".to_owned();
@@ -79,7 +84,7 @@ fn problem(severity: Severity, path: &str, reason: String, next_step: &str) -> P
     }
 }
 
-fn unreadable(key: &str, path: &Path, error: &std::io::Error) -> Problem {
+fn unreadable_file_problem(key: &str, path: &Path, error: &std::io::Error) -> Problem {
     let next = "check that the file exists, and run this command as the user that runs the member";
     Problem {
         value: Some(path.display().to_string()),
@@ -92,7 +97,7 @@ fn unreadable(key: &str, path: &Path, error: &std::io::Error) -> Problem {
     }
 }
 
-fn unfit(error: StartError) -> Problem {
+fn invalid_identity_problem(error: StartError) -> Problem {
     if let StartError::TlsFileDamaged { path, reason, next } = error {
         let fault = problem(Severity::Error, "tls", reason, &next);
         let value = Some(path.display().to_string());
@@ -107,8 +112,8 @@ fn unfit(error: StartError) -> Problem {
     )
 }
 
-/// The files, with their keys in node.toml.
-fn named(security: &Security) -> Vec<(&'static str, &Path)> {
+/// The certificate and key files, each with the name of its setting in node.toml.
+fn configured_files(security: &Security) -> Vec<(&'static str, &Path)> {
     let Security::Tls {
         ca,
         certificate,
@@ -124,7 +129,7 @@ fn named(security: &Security) -> Vec<(&'static str, &Path)> {
         ("tls.certificate", Some(certificate)),
         ("tls.key", Some(key)),
         ("tls.authority-key", authority_key.as_ref()),
-        (HEARTBEATS, heartbeat_key_file.as_ref()),
+        (HEARTBEAT_KEY_SETTING, heartbeat_key_file.as_ref()),
     ];
     let named = files.into_iter();
     named
@@ -139,8 +144,8 @@ mod tests {
     use super::*;
     use crate::bootstrap::init;
 
-    /// What is found in the folder of a node that was just founded, after `spoil`.
-    fn found(spoil: impl FnOnce(&Path)) -> Vec<(Severity, String)> {
+    /// Runs `cluster init`, lets `spoil` modify the identity directory, and returns the problems that `inspect` finds.
+    fn problems_after(spoil: impl FnOnce(&Path)) -> Vec<(Severity, String)> {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path();
         let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/config/examples");
@@ -168,8 +173,8 @@ mod tests {
             .collect()
     }
 
-    fn only(spoil: impl FnOnce(&Path), severity: Severity, words: &[&str]) {
-        let problems = found(spoil);
+    fn assert_single_problem(spoil: impl FnOnce(&Path), severity: Severity, words: &[&str]) {
+        let problems = problems_after(spoil);
         let [(as_bad, text)] = &*problems else {
             panic!("{problems:?}");
         };
@@ -178,16 +183,16 @@ mod tests {
     }
 
     #[test]
-    fn what_would_keep_a_node_from_starting_is_found_before() {
-        assert_eq!(found(|_| ()), []);
+    fn corrupt_certificate_and_key_files_are_errors() {
+        assert_eq!(problems_after(|_| ()), []);
         let spoil = |name: &'static str, text: &'static str| {
-            move |folder: &Path| std::fs::write(folder.join(name), text).unwrap()
+            move |directory: &Path| std::fs::write(directory.join(name), text).unwrap()
         };
         let named = ["member.pem", "no certificate"];
-        only(spoil("member.pem", "none"), Severity::Error, &named);
+        assert_single_problem(spoil("member.pem", "none"), Severity::Error, &named);
         let named = ["heartbeat-key-file", "64 hexadecimal digits"];
-        only(spoil("heartbeat.key", "none"), Severity::Error, &named);
-        only(
+        assert_single_problem(spoil("heartbeat.key", "none"), Severity::Error, &named);
+        assert_single_problem(
             spoil("ca-key.pem", "none"),
             Severity::Error,
             &["ca-key.pem"],
@@ -195,18 +200,18 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_everybody_may_read_is_named_with_what_closes_it() {
+    fn world_readable_key_causes_a_warning_with_a_chmod_hint() {
         let set = |path: &Path, mode: u32| {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
-        let behind_a_door = |folder: &Path| set(&folder.join("ca-key.pem"), 0o644);
-        assert_eq!(found(behind_a_door), []);
-        let open = |folder: &Path| {
-            behind_a_door(folder);
-            set(folder, 0o755);
-            set(folder.parent().unwrap(), 0o755);
+        let in_private_directory = |directory: &Path| set(&directory.join("ca-key.pem"), 0o644);
+        assert_eq!(problems_after(in_private_directory), []);
+        let open = |directory: &Path| {
+            in_private_directory(directory);
+            set(directory, 0o755);
+            set(directory.parent().unwrap(), 0o755);
         };
-        only(
+        assert_single_problem(
             open,
             Severity::Warning,
             &["tls.authority-key", "every user", "chmod o= "],
@@ -214,9 +219,9 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_not_here_are_doubtful_only() {
-        let lose = |folder: &Path| std::fs::remove_file(folder.join("ca-key.pem")).unwrap();
-        only(
+    fn missing_key_file_is_only_a_warning() {
+        let lose = |directory: &Path| std::fs::remove_file(directory.join("ca-key.pem")).unwrap();
+        assert_single_problem(
             lose,
             Severity::Warning,
             &["tls.authority-key", "ca-key.pem"],

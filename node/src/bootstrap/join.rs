@@ -13,34 +13,34 @@ use serde_json::json;
 use types::MemberKind;
 
 use super::node_toml::NodeToml;
-use super::{CommandOutput, MemberPaths, check_addresses, heartbeat_key, notes};
+use super::{CommandOutput, MemberPaths, check_addresses, heartbeat_key, setup_warnings};
 
-/// No token is as long as that.
-const LONGEST: usize = 64 << 10;
+/// Size limit for reading a token, well above the length of any valid token.
+const MAX_TOKEN_BYTES: usize = 64 << 10;
 
 pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
     let machine = &args.machine;
-    let token = Token::parse(&text(args)?)?;
+    let token = Token::parse(&read_token(args)?)?;
     let name = match (&args.node, &token.name) {
         (Some(name), _) => Label::new(name)?,
         (None, Some(name)) => name.clone(),
         (None, None) => bail!("name this member with --node"),
     };
-    check(machine, token.kind)?;
-    let places = MemberPaths::new(machine)?;
-    // Before the token is used: what cannot be written must not cost it.
-    let key = places.key()?;
-    places.prove_room()?;
+    check_arguments(machine, token.kind)?;
+    let paths = MemberPaths::new(machine)?;
+    // Check the disk before redeeming the token, so that a write failure does not use it up.
+    let key = paths.load_or_create_join_key()?;
+    paths.check_free_space()?;
     let joined = raft::join(&token, &name, &machine.addresses, &key).await?;
-    let secrets = Secrets::of(&joined)?;
-    keep(machine, &places, &name, (&joined, &secrets))?;
-    let mut made = made(&places, &name, &joined);
-    made.text += &notes(machine);
+    let secrets = Secrets::from_reply(&joined)?;
+    write_member_files(machine, &paths, &name, (&joined, &secrets))?;
+    let mut made = join_output(&paths, &name, &joined);
+    made.text += &setup_warnings(machine);
     Ok(made)
 }
 
-/// What can be seen to be wrong before anybody is asked.
-fn check(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
+/// Validates the arguments locally, before any member is contacted.
+fn check_arguments(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
     match (kind, machine.ha_links.is_empty()) {
         (MemberKind::Node, true) => bail!(
             "a second node needs a path for heartbeats: --ha-link NAME=OUR-END,PEERS-END, such as \
@@ -52,11 +52,14 @@ fn check(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
         (MemberKind::Node, false) | (MemberKind::Witness, true) => {}
     }
     check_addresses(machine)?;
-    machine.addresses.iter().try_for_each(|own| listen(*own))
+    machine
+        .addresses
+        .iter()
+        .try_for_each(|own| check_can_listen(*own))
 }
 
-/// Proves that this machine can be reached at `own`: the others would wait for a member that never starts.
-fn listen(own: SocketAddr) -> anyhow::Result<()> {
+/// Checks that this machine can listen on `own`. Otherwise the cluster would wait for a member that cannot start.
+fn check_can_listen(own: SocketAddr) -> anyhow::Result<()> {
     match TcpListener::bind(own) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
@@ -66,18 +69,18 @@ fn listen(own: SocketAddr) -> anyhow::Result<()> {
     }
 }
 
-/// What a member has beside its certificate.
+/// The secrets that a member stores in addition to its certificate.
 enum Secrets<'a> {
-    /// The authority's key and that of the heartbeats, without which no node starts.
+    /// The CA key and the heartbeat key. A node needs both to start.
     Node(&'a str, &'a str),
-    /// It neither signs nor is it heard.
+    /// A witness needs no secrets: it neither signs certificates nor sends heartbeats.
     Witness,
 }
 
 impl<'a> Secrets<'a> {
-    /// What came, if the member can run with it. A lone node that was set up by hand has no key of the
-    /// heartbeats to give, and its file may have lost its content.
-    fn of(joined: &'a Joined) -> anyhow::Result<Self> {
+    /// Extracts the secrets from the join reply, and fails if a required one is missing. A manually configured single
+    /// node may have no heartbeat key, or a corrupt key file.
+    fn from_reply(joined: &'a Joined) -> anyhow::Result<Self> {
         if joined.kind == MemberKind::Witness {
             return Ok(Self::Witness);
         }
@@ -99,39 +102,39 @@ impl<'a> Secrets<'a> {
     }
 }
 
-/// Writes everything down; node.toml last, since with it the machine is a member.
-fn keep(
+/// Writes the member's files. node.toml is written last, because its presence marks the machine as a member.
+fn write_member_files(
     machine: &MachineArgs,
-    places: &MemberPaths,
+    paths: &MemberPaths,
     name: &Label,
     (joined, secrets): (&Joined, &Secrets<'_>),
 ) -> anyhow::Result<()> {
-    places.open("ca.pem", &joined.authority)?;
-    places.secret("member.pem", &joined.identity)?;
+    paths.write_public("ca.pem", &joined.authority)?;
+    paths.write_secret("member.pem", &joined.identity)?;
     if let Secrets::Node(authority, heartbeats) = secrets {
-        places.secret("ca-key.pem", authority)?;
-        places.secret("heartbeat.key", heartbeats)?;
+        paths.write_secret("ca-key.pem", authority)?;
+        paths.write_secret("heartbeat.key", heartbeats)?;
     }
     let text = NodeToml {
         cluster: &joined.cluster,
         router: joined.router.as_str(),
         member: name.as_str(),
         kind: joined.kind,
-        data_directory: &places.data_directory,
+        data_directory: &paths.data_directory,
         configuration: None,
         ha_links: &machine.ha_links,
         members: &joined.members,
-        edition: joined.edition,
-        pace: joined.pace,
+        edition: joined.membership_version,
+        pace: joined.timers,
     }
-    .checked()?;
-    files::create(&places.node_toml, &text, files::Readers::Everybody)?;
-    places.forget_key()
+    .render_checked()?;
+    files::create(&paths.node_toml, &text, files::Readers::Everybody)?;
+    paths.remove_join_key()
 }
 
-fn made(places: &MemberPaths, name: &Label, joined: &Joined) -> CommandOutput {
-    let file = places.node_toml.display().to_string();
-    let command = joined.kind.word();
+fn join_output(paths: &MemberPaths, name: &Label, joined: &Joined) -> CommandOutput {
+    let file = paths.node_toml.display().to_string();
+    let command = joined.kind.as_str();
     CommandOutput {
         text: format!(
             "This machine is member {} {name} of cluster {}, a {}.\n\
@@ -140,35 +143,35 @@ fn made(places: &MemberPaths, name: &Label, joined: &Joined) -> CommandOutput {
             joined.id,
             joined.cluster,
             joined.kind,
-            places.folder.display(),
+            paths.identity_dir.display(),
         ),
         object: json!({
             "cluster": joined.cluster,
             "node": name.as_str(),
             "id": joined.id.0,
-            "kind": joined.kind.word(),
+            "kind": joined.kind.as_str(),
             "node_toml": file,
         }),
     }
 }
 
-fn text(args: &JoinArgs) -> anyhow::Result<String> {
+fn read_token(args: &JoinArgs) -> anyhow::Result<String> {
     let Some(file) = &args.token_file else {
         return Ok(args.token.clone().unwrap_or_default());
     };
     if file.as_os_str() == "-" {
-        return read_text(std::io::stdin(), LONGEST).context("cannot read standard input");
+        return read_text(std::io::stdin(), MAX_TOKEN_BYTES).context("cannot read standard input");
     }
-    // A pipe is welcome: a token may come straight from a command, and need not lie in a file.
+    // Pipes are accepted, so that a token can come straight from a command without being stored in a file.
     let opened = File::open(file).map_err(ReadError::from);
     opened
-        .and_then(|opened| read_text(opened, LONGEST))
+        .and_then(|opened| read_text(opened, MAX_TOKEN_BYTES))
         .with_context(|| format!("cannot read {}", file.display()))
 }
 
 #[cfg(test)]
 mod tests {
-    use types::{Edition, Name, NodeId};
+    use types::{MembershipVersion, Name, NodeId};
 
     use super::*;
 
@@ -179,8 +182,8 @@ mod tests {
             kind,
             router: Name::from("branch"),
             members: Vec::new(),
-            edition: Edition::default(),
-            pace: raft::Pace::default(),
+            membership_version: MembershipVersion::default(),
+            timers: raft::TimerSettings::default(),
             identity: "certificate and key".to_owned(),
             authority: "certificate".to_owned(),
             authority_key: Some("key".to_owned()),
@@ -189,30 +192,38 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_not_made_of_an_answer_without_the_key_of_the_heartbeats() {
+    fn node_rejects_a_join_reply_without_heartbeat_key_or_ca_key() {
         let key = "0f".repeat(32) + "\n";
         let whole = joined(MemberKind::Node, Some(&key));
-        assert!(matches!(Secrets::of(&whole), Ok(Secrets::Node("key", given)) if given == key));
+        assert!(
+            matches!(Secrets::from_reply(&whole), Ok(Secrets::Node("key", given)) if given == key)
+        );
 
         for heartbeat_key in [None, Some("\n"), Some("0f0f")] {
             let lacking = joined(MemberKind::Node, heartbeat_key);
-            let text = Secrets::of(&lacking).err().unwrap().to_string();
+            let text = Secrets::from_reply(&lacking).err().unwrap().to_string();
             assert!(text.contains("sent no heartbeat key"), "{text}");
             assert!(text.contains("with the same token"), "{text}");
         }
-        let nobodys = Joined {
+        let without_ca_key = Joined {
             authority_key: None,
             ..joined(MemberKind::Node, Some(&key))
         };
-        let text = Secrets::of(&nobodys).err().unwrap().to_string();
+        let text = Secrets::from_reply(&without_ca_key)
+            .err()
+            .unwrap()
+            .to_string();
         assert!(text.contains("sent no CA key"), "{text}");
     }
 
     #[test]
-    fn a_witness_needs_no_key_and_keeps_none() {
+    fn witness_neither_requires_nor_stores_the_heartbeat_key() {
         for heartbeat_key in [None, Some("0f")] {
             let witness = joined(MemberKind::Witness, heartbeat_key);
-            assert!(matches!(Secrets::of(&witness), Ok(Secrets::Witness)));
+            assert!(matches!(
+                Secrets::from_reply(&witness),
+                Ok(Secrets::Witness)
+            ));
         }
     }
 }

@@ -7,15 +7,16 @@ use cli::HaLinkArg;
 use config::bootstrap;
 use config::bootstrap::Bootstrap;
 use config::text_file::MAX_BOOTSTRAP_BYTES;
-use raft::{Member, Pace};
+use raft::{Member, TimerSettings};
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Table, value};
-use types::{Edition, MemberKind};
+use types::{MemberKind, MembershipVersion};
 
-/// Between these lines stand the members, which the running member keeps up to date.
-pub(super) const BEGIN: &str = "# members begin: kept as the cluster has agreed, do not edit\n";
-pub(super) const END: &str = "# members end\n";
+/// Marks the start of the member list in node.toml, which the running member keeps up to date.
+pub(super) const MEMBERS_BEGIN: &str =
+    "# members begin: kept as the cluster has agreed, do not edit\n";
+pub(super) const MEMBERS_END: &str = "# members end\n";
 
-/// What the file says.
+/// The contents of a generated node.toml.
 pub(super) struct NodeToml<'a> {
     pub(super) cluster: &'a str,
     pub(super) router: &'a str,
@@ -25,19 +26,19 @@ pub(super) struct NodeToml<'a> {
     pub(super) configuration: Option<&'a Path>,
     pub(super) ha_links: &'a [HaLinkArg],
     pub(super) members: &'a [Member],
-    pub(super) edition: Edition,
-    pub(super) pace: Pace,
+    pub(super) edition: MembershipVersion,
+    pub(super) pace: TimerSettings,
 }
 
 impl NodeToml<'_> {
-    /// The text, if a member can be started with it.
-    pub(super) fn checked(&self) -> anyhow::Result<String> {
-        let text = self.text();
+    /// Renders the file, and fails if the result is not a valid node.toml.
+    pub(super) fn render_checked(&self) -> anyhow::Result<String> {
+        let text = self.render();
         check(&text)?;
         Ok(text)
     }
 
-    fn text(&self) -> String {
+    fn render(&self) -> String {
         let is_node = self.kind == MemberKind::Node;
         let mut root = Table::from_iter([
             ("cluster", self.cluster),
@@ -74,7 +75,10 @@ impl NodeToml<'_> {
             let links: ArrayOfTables = self.ha_links.iter().map(link_table).collect();
             root.insert("ha-link", links.into());
         }
-        let (settings, members) = (DocumentMut::from(root), members(self.members, self.edition));
+        let (settings, members) = (
+            DocumentMut::from(root),
+            render_members(self.members, self.edition),
+        );
         format!("# Made by `tandem cluster`.\n{settings}\n{members}")
     }
 }
@@ -94,26 +98,26 @@ fn member_table(member: &Member) -> Table {
     Table::from_iter([
         ("id", value(i64::from(member.id.0))),
         ("name", value(member.name.as_str())),
-        ("kind", value(member.kind.word())),
+        ("kind", value(member.kind.as_str())),
         ("addresses", value(addresses)),
     ])
 }
 
 /// Renders the member list with its marker comments. Released builds search for the same markers.
-pub(super) fn members(members: &[Member], edition: Edition) -> String {
+pub(super) fn render_members(members: &[Member], membership_version: MembershipVersion) -> String {
     let mut document = DocumentMut::new();
-    if edition.is_agreed() {
+    if membership_version.is_committed() {
         document.insert(
             "membership",
-            Table::from_iter([("edition", edition.to_string())]).into(),
+            Table::from_iter([("edition", membership_version.to_string())]).into(),
         );
     }
     let tables: ArrayOfTables = members.iter().map(member_table).collect();
     document.insert("member", tables.into());
-    format!("{BEGIN}{document}\n{END}")
+    format!("{MEMBERS_BEGIN}{document}\n{MEMBERS_END}")
 }
 
-/// Whether a member can be started with `text`.
+/// Checks that `render` is a valid node.toml.
 pub(super) fn check(text: &str) -> anyhow::Result<()> {
     if let Err(problems) = bootstrap::read(text) {
         let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
@@ -123,7 +127,7 @@ pub(super) fn check(text: &str) -> anyhow::Result<()> {
 }
 
 pub(crate) fn read_bootstrap(file: &Path) -> anyhow::Result<Bootstrap> {
-    let text = cli::text_of(file, MAX_BOOTSTRAP_BYTES)
+    let text = cli::read_regular_file(file, MAX_BOOTSTRAP_BYTES)
         .with_context(|| format!("cannot read {}; name another with --config", file.display()))?;
     let bootstrap = bootstrap::read(&text).map_err(|problems| {
         let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
@@ -139,7 +143,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::bootstrap) const EDITION: Edition = Edition {
+    pub(in crate::bootstrap) const EDITION: MembershipVersion = MembershipVersion {
         generation: 1,
         index: 40,
     };
@@ -153,7 +157,7 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::bootstrap) fn of(kind: MemberKind, members: &[Member]) -> String {
+    pub(in crate::bootstrap) fn sample_node_toml(kind: MemberKind, members: &[Member]) -> String {
         let links = ["ha0=198.51.100.1:7401,198.51.100.2:7401,eth1"
             .parse()
             .unwrap()];
@@ -167,25 +171,25 @@ pub(super) mod tests {
             ha_links: &links,
             members,
             edition: EDITION,
-            pace: Pace {
+            pace: TimerSettings {
                 rtt_ms: 40,
                 election_timeout_ms: 600,
             },
         }
-        .checked()
+        .render_checked()
         .unwrap()
     }
 
     #[test]
-    fn what_is_written_is_what_a_member_reads() {
+    fn generated_node_toml_parses_to_the_same_values() {
         let [a, w] = [(1, "a", MemberKind::Node), (3, "w", MemberKind::Witness)]
             .map(|(id, name, kind)| member(id, name, kind));
         for members in [vec![a.clone()], vec![w.clone(), a.clone()]] {
             let kind = members[0].kind;
-            let read = bootstrap::read(&of(kind, &members)).unwrap();
+            let read = bootstrap::read(&sample_node_toml(kind, &members)).unwrap();
             assert_eq!(read.cluster.as_str(), "west-000000");
             assert_eq!(read.members.len(), members.len());
-            assert_eq!(read.edition, EDITION);
+            assert_eq!(read.membership_version, EDITION);
             assert_eq!(read.rtt_ms, 40);
             let timeout = read.election_timeout.map(|timeout| timeout.as_millis());
             assert_eq!(timeout, Some(600));
@@ -195,7 +199,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_name_that_no_configuration_takes_is_refused_before_anything_is_written() {
+    fn invalid_router_name_is_rejected_before_node_toml_is_written() {
         let refused = NodeToml {
             cluster: "west",
             router: "two words",
@@ -205,10 +209,10 @@ pub(super) mod tests {
             configuration: None,
             ha_links: &[],
             members: &[member(1, "a", MemberKind::Node)],
-            edition: types::Edition::default(),
-            pace: Pace::default(),
+            edition: types::MembershipVersion::default(),
+            pace: TimerSettings::default(),
         }
-        .checked()
+        .render_checked()
         .unwrap_err();
         assert!(refused.to_string().contains("two words"), "{refused}");
     }

@@ -16,10 +16,10 @@ use raft::{Member, MemberKind};
 use runtime::Clock;
 use serde_json::json;
 use toml::{Table, Value};
-use types::Edition;
+use types::MembershipVersion;
 
 use super::backup::{CA, CA_KEY, CERTIFICATE, CONFIGURATION, HEARTBEAT_KEY, KEY, NODE_TOML};
-use super::{CommandOutput, FOLDER, backup, node_toml, report};
+use super::{CommandOutput, IDENTITY_DIR, backup, node_toml, report};
 
 /// The arguments of `tandem restore`.
 #[derive(Debug, Args)]
@@ -29,7 +29,7 @@ pub(crate) struct RestoreArgs {
     /// The member that this machine becomes: either node, or the witness.
     #[arg(long, value_name = "NAME")]
     node: String,
-    /// Where node.toml, the configuration and the folder `identity` go.
+    /// The directory for node.toml, the configuration and the `identity` subdirectory.
     #[arg(long, value_name = "PATH", default_value = "/etc/tandem")]
     directory: PathBuf,
     /// Where the member keeps its state.
@@ -65,13 +65,13 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     adapt_files(&mut content, &saved, member)?;
     let data_directory = std::path::absolute(&args.data_directory)?;
     let settings = settings(&content, &saved, member, &data_directory)?;
-    // Without an edition, the list allows the first node to bootstrap.
-    let list = node_toml::members(&members, Edition::default());
+    // A member list without a membership version allows the first node to bootstrap.
+    let list = node_toml::render_members(&members, MembershipVersion::default());
     let text = format!("# Made by `tandem restore`.\n{settings}\n{list}");
     node_toml::check(&text)?;
     let file = write(&content, &text, &args.directory, &data_directory)?;
 
-    let (cluster, kind, file) = (&saved.cluster, member.kind.word(), file.display());
+    let (cluster, kind, file) = (&saved.cluster, member.kind.as_str(), file.display());
     Ok(CommandOutput {
         text: format!(
             "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
@@ -167,9 +167,12 @@ fn settings(
             .into(),
     );
     let path = |(key, name): (&str, &str)| {
-        content
-            .contains_key(name)
-            .then(|| (key.to_owned(), Value::from(format!("{FOLDER}/{name}"))))
+        content.contains_key(name).then(|| {
+            (
+                key.to_owned(),
+                Value::from(format!("{IDENTITY_DIR}/{name}")),
+            )
+        })
     };
     table.extend(path(("heartbeat-key-file", HEARTBEAT_KEY)));
     if content.contains_key(CA) {
@@ -210,7 +213,7 @@ fn write(
     directory: &Path,
     data_directory: &Path,
 ) -> Result<PathBuf> {
-    let identity = directory.join(FOLDER);
+    let identity = directory.join(IDENTITY_DIR);
     let folder_of = |name: &str| match name {
         CONFIGURATION => directory,
         _ if backup::is_api_certificate(name) => data_directory,
@@ -241,8 +244,8 @@ fn write(
         );
     }
 
-    files::make_folder(data_directory)?;
-    files::make_folder(&identity)?;
+    files::create_private_directory(data_directory)?;
+    files::create_private_directory(&identity)?;
     for (path, text) in &others {
         files::replace(path, text, Readers::Owner)?;
     }

@@ -12,29 +12,29 @@ use std::time::Duration;
 use anyhow::Context;
 use identity::files;
 use raft::{Control, Member};
-use types::{Edition, NodeId};
+use types::{MembershipVersion, NodeId};
 
 use super::node_toml;
-use super::node_toml::{BEGIN, END};
+use super::node_toml::{MEMBERS_BEGIN, MEMBERS_END};
 
-/// Between two attempts at a file that cannot be written.
-const RETRY: Duration = Duration::from_secs(30);
+/// Delay before retrying a failed write of node.toml.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs until the control group ends.
-pub(crate) async fn keep_members(file: PathBuf, me: NodeId, control: Control) {
-    let mut agreed = control.watch();
-    let mut keeping = FileState::default();
+/// Writes the member list to `file` whenever it changes, until the control group stops.
+pub(crate) async fn sync_member_list(file: PathBuf, local_id: NodeId, control: Control) {
+    let mut committed = control.watch();
+    let mut file_state = FileState::default();
     loop {
-        agreed.mark_unchanged();
-        // Not what is applied: while a member catches up, that is lists from before it was there.
-        let (members, edition) = control.roster();
-        if members.iter().any(|member| member.id == me) {
-            keeping.keep(&file, members, edition);
+        committed.mark_unchanged();
+        // Do not use the applied state: while a member catches up, it holds lists from before the member joined.
+        let (members, membership_version) = control.roster();
+        if members.iter().any(|member| member.id == local_id) {
+            file_state.update(&file, members, membership_version);
         }
-        let changed = agreed.changed();
-        let ended = if keeping.has_failed {
-            // What was not in time comes again after the next attempt.
-            let changed = tokio::time::timeout(RETRY, changed).await;
+        let changed = committed.changed();
+        let ended = if file_state.has_failed {
+            // On timeout, retry the write. A later change is seen in the next iteration.
+            let changed = tokio::time::timeout(RETRY_INTERVAL, changed).await;
             changed.is_ok_and(|changed| changed.is_err())
         } else {
             changed.await.is_err()
@@ -49,34 +49,35 @@ pub(crate) async fn keep_members(file: PathBuf, me: NodeId, control: Control) {
 #[derive(Default)]
 struct FileState {
     members: Vec<Member>,
-    edition: Edition,
+    edition: MembershipVersion,
     has_failed: bool,
 }
 
 impl FileState {
-    /// Writes the members if they are news, if the last attempt failed, if a later generation has begun, which is not to be
-    /// forgotten with the store, or if the file is ahead of the lineage that counts now: it would hide what is agreed on there.
-    fn keep(&mut self, file: &Path, members: Vec<Member>, edition: Edition) {
+    /// Writes the member list if it changed or the last write failed. Also writes it if a newer cluster generation has
+    /// started, which must survive a loss of the store, or if the file's membership version is ahead of the current one
+    /// and would hide committed changes.
+    fn update(&mut self, file: &Path, members: Vec<Member>, edition: MembershipVersion) {
         let is_later = edition.generation > self.edition.generation;
         let is_known = members == self.members && edition >= self.edition && !is_later;
         if is_known && !self.has_failed {
             return;
         }
-        let kept = extend(file, &members, edition);
+        let kept = write_member_list(file, &members, edition);
         match &kept {
             Ok(WriteOutcome::Written) => tracing::info!(
                 file = %file.display(),
                 members = members.len(),
                 "updated the member list in node.toml"
             ),
-            // Said once: it is tried again for ever.
+            // Log only the first failure: the write is retried indefinitely.
             Err(error) if !self.has_failed => tracing::warn!(
                 error = %format!("{error:#}"),
                 file = %file.display(),
-                every_s = RETRY.as_secs(),
+                every_s = RETRY_INTERVAL.as_secs(),
                 "cannot update the member list in node.toml; retrying"
             ),
-            Ok(WriteOutcome::AsItIs) | Err(_) => {}
+            Ok(WriteOutcome::Unchanged) | Err(_) => {}
         }
         *self = Self {
             members,
@@ -89,30 +90,38 @@ impl FileState {
 /// The result of updating the file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum WriteOutcome {
-    /// It is new.
+    /// The file was rewritten.
     Written,
-    /// It said so already, or it is a person's, who keeps it.
-    AsItIs,
+    /// The file was already up to date, or has no markers and is maintained by the operator.
+    Unchanged,
 }
 
-fn extend(file: &Path, members: &[Member], edition: Edition) -> anyhow::Result<WriteOutcome> {
+fn write_member_list(
+    file: &Path,
+    members: &[Member],
+    membership_version: MembershipVersion,
+) -> anyhow::Result<WriteOutcome> {
     let old = files::read(file)?;
-    let Some(new) = with_members(&old, members, edition) else {
-        return Ok(WriteOutcome::AsItIs);
+    let Some(new) = with_members(&old, members, membership_version) else {
+        return Ok(WriteOutcome::Unchanged);
     };
     if new == old {
-        return Ok(WriteOutcome::AsItIs);
+        return Ok(WriteOutcome::Unchanged);
     }
     node_toml::check(&new).context("correct the file manually")?;
     files::replace(file, &new, files::Readers::Everybody)?;
     Ok(WriteOutcome::Written)
 }
 
-/// `text` with `members` between its two lines; `None` if it has none.
-fn with_members(text: &str, members: &[Member], edition: Edition) -> Option<String> {
-    let (before, rest) = text.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    let between = node_toml::members(members, edition);
+/// Returns `text` with the section between the markers replaced by `members`, or `None` if it has no markers.
+fn with_members(
+    text: &str,
+    members: &[Member],
+    membership_version: MembershipVersion,
+) -> Option<String> {
+    let (before, rest) = text.split_once(MEMBERS_BEGIN)?;
+    let (_, after) = rest.split_once(MEMBERS_END)?;
+    let between = node_toml::render_members(members, membership_version);
     Some(format!("{before}{between}{after}"))
 }
 
@@ -121,61 +130,70 @@ mod tests {
     use types::MemberKind;
 
     use super::*;
-    use crate::bootstrap::node_toml::tests::{EDITION, member, of};
+    use crate::bootstrap::node_toml::tests::{EDITION, member, sample_node_toml};
 
     #[test]
-    fn a_file_that_we_made_is_extended_and_one_by_hand_is_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("node.toml");
+    fn member_list_is_updated_only_in_a_file_with_markers() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("node.toml");
         let [a, b] = [(1, "a"), (2, "b")].map(|(id, name)| member(id, name, MemberKind::Node));
-        let text = of(MemberKind::Node, std::slice::from_ref(&a)) + "# mine\n";
+        let text = sample_node_toml(MemberKind::Node, std::slice::from_ref(&a)) + "# mine\n";
         files::replace(&file, &text, files::Readers::Everybody).unwrap();
         let both = [a, b];
-        let later = Edition {
+        let later = MembershipVersion {
             index: EDITION.index + 1,
             ..EDITION
         };
-        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::Written);
+        assert_eq!(
+            write_member_list(&file, &both, later).unwrap(),
+            WriteOutcome::Written
+        );
         let read = files::read(&file).unwrap();
         assert!(
             read.contains("name = \"b\"") && read.ends_with("# mine\n"),
             "{read}"
         );
-        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::AsItIs);
+        assert_eq!(
+            write_member_list(&file, &both, later).unwrap(),
+            WriteOutcome::Unchanged
+        );
 
         files::replace(&file, "cluster = \"x\"\n", files::Readers::Everybody).unwrap();
-        assert_eq!(extend(&file, &both, later).unwrap(), WriteOutcome::AsItIs);
+        assert_eq!(
+            write_member_list(&file, &both, later).unwrap(),
+            WriteOutcome::Unchanged
+        );
     }
 
     #[test]
-    fn what_could_not_be_written_is_tried_again_and_a_shorter_log_is_noted() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("node.toml");
-        let mut keeping = FileState::default();
+    fn member_list_is_rewritten_after_a_failure_a_lower_version_or_a_new_generation() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("node.toml");
+        let mut file_state = FileState::default();
         let [a, b] = [(1, "a"), (2, "b")].map(|(id, name)| member(id, name, MemberKind::Node));
         let both = vec![a.clone(), b];
-        keeping.keep(&file, both.clone(), EDITION);
-        assert!(keeping.has_failed, "there is no file");
+        file_state.update(&file, both.clone(), EDITION);
+        assert!(file_state.has_failed, "there is no file");
 
-        let text = of(MemberKind::Node, std::slice::from_ref(&a));
+        let text = sample_node_toml(MemberKind::Node, std::slice::from_ref(&a));
         files::replace(&file, &text, files::Readers::Everybody).unwrap();
-        keeping.keep(&file, both.clone(), EDITION);
-        assert!(!keeping.has_failed);
+        file_state.update(&file, both.clone(), EDITION);
+        assert!(!file_state.has_failed);
         assert!(files::read(&file).unwrap().contains("name = \"b\""));
 
         let before = files::read(&file).unwrap();
-        let [later, other] = [41, 9].map(|index| Edition { index, ..EDITION });
-        keeping.keep(&file, both.clone(), later);
+        let [later, other] = [41, 9].map(|index| MembershipVersion { index, ..EDITION });
+        file_state.update(&file, both.clone(), later);
         assert_eq!(files::read(&file).unwrap(), before, "the same members");
-        keeping.keep(&file, both.clone(), other);
+        file_state.update(&file, both.clone(), other);
         let after = files::read(&file).unwrap();
         assert!(after.contains(&other.to_string()), "{after}");
 
-        let alone = Edition {
+        let alone = MembershipVersion {
             generation: EDITION.generation + 1,
             index: 10,
         };
-        keeping.keep(&file, both, alone);
+        file_state.update(&file, both, alone);
         let after = files::read(&file).unwrap();
         assert!(after.contains(&alone.to_string()), "{after}");
     }

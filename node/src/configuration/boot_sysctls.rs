@@ -8,9 +8,9 @@ use config::valid::Node;
 use identity::files::Readers;
 use tokio::sync::watch;
 
-use super::running::{Running, copy};
+use super::running::{RunningConfig, copy};
 use crate::plan;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
 const HEADER: &str = "# Closes Tandem's ports to this machine's IP stack. The node rewrites this file after a commit.\n";
 
@@ -20,15 +20,19 @@ pub(crate) fn path(node_toml: &Path) -> PathBuf {
 }
 
 /// Keeps the file up to date until the node stops.
-pub(crate) async fn keep(file: PathBuf, site: Site, running: watch::Receiver<Running>) {
-    let render = move |running: &Running| {
+pub(crate) async fn keep(
+    file: PathBuf,
+    site: NodeIdentity,
+    running: watch::Receiver<RunningConfig>,
+) {
+    let render = move |running: &RunningConfig| {
         let located = plan::locate(&running.committed, &site.router, &site.node);
         let devices = located.into_iter().flat_map(|(_, node)| ports(node));
         let lines = devices.filter(|it| is_literal(it)).flat_map(lines);
         lines.fold(HEADER.to_owned(), |text, line| text + &line + "\n")
     };
     let what = "the sysctl file that closes the ports at boot";
-    copy::keep_file((file, Readers::Everybody), what, running, render).await;
+    copy::sync_file((file, Readers::Everybody), what, running, render).await;
 }
 
 /// The Linux devices of `node` that must be closed. Host interfaces exist only while the node runs.

@@ -6,33 +6,33 @@
 use std::time::Duration;
 
 use raft::Control;
-use raft_state::{ControlCommand, ControlState, Trial};
+use raft_state::{ConfirmationState, ControlCommand, ControlState};
 use runtime::Clock;
 
 use super::deadline::{Deadline, previous};
-use super::running::Running;
+use super::running::RunningConfig;
 
-/// Between two attempts.
+/// Delay between attempts to propose the rollback.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Watches for as long as the control group runs.
+/// Proposes a rollback whenever a commit's confirmation deadline passes. Runs until the control group stops.
 pub(crate) async fn watch(control: Control, clock: Clock) {
-    let mut agreed = control.watch();
+    let mut committed = control.watch();
     let mut deadline = Deadline::resume(&control.state(), clock.unix_millis(), clock.now());
     loop {
-        let state = agreed.borrow_and_update().clone();
+        let state = committed.borrow_and_update().clone();
         let ends_at = deadline.follow(&state, clock.now());
         if ends_at.is_some_and(|at| at <= clock.now())
-            && let Some(command) = next_step(&state, clock.unix_millis())
+            && let Some(command) = next_rollback_command(&state, clock.unix_millis())
             && let Err(error) = control.propose(command).await
         {
             tracing::debug!(%error, "cannot roll back the unconfirmed commit; retrying");
         }
-        // Cancel safe: both only wait.
+        // Cancel safe: both branches only wait.
         tokio::select! {
             () = clock.wait_until(ends_at.map(|at| at.max(clock.now() + RETRY_INTERVAL))) => {}
-            news = agreed.changed() => {
-                if news.is_err() {
+            changed = committed.changed() => {
+                if changed.is_err() {
                     return;
                 }
             }
@@ -41,7 +41,7 @@ pub(crate) async fn watch(control: Control, clock: Clock) {
 }
 
 /// The message of the `unconfirmed-commit` alarm for `revision`, whose deadline is `until`.
-pub(crate) fn alarm_message(running: &Running, revision: &str, until: &str) -> String {
+pub(crate) fn alarm_message(running: &RunningConfig, revision: &str, until: &str) -> String {
     if running.reverted.is_none() {
         return format!("revision {revision} is rolled back {until} unless it is confirmed");
     }
@@ -51,19 +51,19 @@ pub(crate) fn alarm_message(running: &Running, revision: &str, until: &str) -> S
     )
 }
 
-fn next_step(state: &ControlState, now_unix_ms: u64) -> Option<ControlCommand> {
+fn next_rollback_command(state: &ControlState, now_unix_ms: u64) -> Option<ControlCommand> {
     let revision = state.revision();
-    match state.trial()? {
-        Trial::Open { .. } => Some(ControlCommand::EndTrial {
+    match state.confirmation_state()? {
+        ConfirmationState::Pending { .. } => Some(ControlCommand::EndConfirmedCommit {
             revision,
             confirmed: false,
         }),
-        Trial::Lapsed => Some(ControlCommand::SetConfig {
+        ConfirmationState::Expired => Some(ControlCommand::SetConfig {
             base: revision,
             text: previous(state)?.text.clone(),
             author: format!("rollback of unconfirmed revision {}", revision.0),
             at_unix_ms: now_unix_ms,
         }),
-        Trial::Confirmed => None,
+        ConfirmationState::Confirmed => None,
     }
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use raft_state::{ConfigRecord, ControlState, Trial};
+use raft_state::{ConfigRecord, ConfirmationState, ControlState};
 use types::{Instant, Revision};
 
 /// How far this node's clock may be behind that of the commit. Beyond that the age of the commit is unknown, and the
@@ -27,7 +27,7 @@ impl Deadline {
 
     /// When the newest commit stops applying; `None` if it is permanent.
     pub(super) fn follow(&mut self, state: &ControlState, now: Instant) -> Option<Instant> {
-        if state.trial() == Some(Trial::Lapsed) {
+        if state.confirmation_state() == Some(ConfirmationState::Expired) {
             return Some(Instant::START);
         }
         let (commit, timeout) = open(state)?;
@@ -38,7 +38,9 @@ impl Deadline {
 
 /// The commit that awaits confirmation, and its timeout.
 fn open(state: &ControlState) -> Option<((Revision, u64), Duration)> {
-    let (record, Trial::Open { until_unix_ms }) = state.config().zip(state.trial())? else {
+    let (record, ConfirmationState::Pending { until_unix_ms }) =
+        state.config().zip(state.confirmation_state())?
+    else {
         return None;
     };
     let timeout = Duration::from_millis(until_unix_ms.saturating_sub(record.at_unix_ms));

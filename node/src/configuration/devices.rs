@@ -9,30 +9,31 @@ use forwarding::{DeviceError, InterfacePlan};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 
-use super::running::Running;
+use super::running::RunningConfig;
 use crate::plan;
-use crate::plan::redundancy::Grouping;
-use crate::process::site::Site;
+use crate::plan::redundancy::GroupAssignment;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-/// Between two looks at them.
+/// How often the network devices are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two attempts to open what the system refuses.
+/// Maximum delay between attempts to open a device that failed to open. Also the interval at which the VRRP settings
+/// are refreshed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Why interfaces of this node would be out of service with `configuration`, a reason for each.
-pub(crate) fn obstacles(configuration: &Valid, site: &Site) -> Vec<DeviceError> {
+/// Returns one error for each interface of this node that would be out of service under `configuration`.
+pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<DeviceError> {
     let Ok((_, node)) = plan::locate(configuration, &site.router, &site.node) else {
         return Vec::new();
     };
-    let grouping = Grouping::default();
+    let grouping = GroupAssignment::default();
     let interfaces = plan::forwarding::interfaces(node, &grouping);
     interfaces
-        .filter_map(|interface| obstacle(node, interface))
+        .filter_map(|interface| interface_device_error(node, interface))
         .collect()
 }
 
-fn obstacle(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
+fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
     let owner = node
         .device_interfaces
         .iter()
@@ -47,60 +48,61 @@ fn obstacle(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
         ..interface
     }) {
         Err(DeviceError::Missing { .. }) => None,
-        Ok(found) if found.mac == types::MacAddr::TWIN => None,
+        Ok(found) if found.mac == types::MacAddr::PUNT_INTERFACE => None,
         Ok(_) | Err(_) => Some(DeviceError::Exists { device }),
     }
 }
 
-/// The same in one sentence.
-pub(crate) fn sentence(obstacles: &[DeviceError]) -> String {
-    let mut said: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
+/// Joins the device errors into one sentence.
+pub(crate) fn join_errors(obstacles: &[DeviceError]) -> String {
+    let mut messages: Vec<_> = obstacles.iter().map(ToString::to_string).collect();
     // Several interfaces may be on one device.
-    said.dedup();
-    said.join(", and ")
+    messages.dedup();
+    messages.join(", and ")
 }
 
-/// Lets the data plane follow the devices, and the virtual routers the data plane: they speak where packets are forwarded.
-pub(crate) struct Watch {
-    pub(crate) site: Site,
+/// Applies device changes to the data plane, then updates the VRRP instances so that they run on the devices that the
+/// data plane uses.
+pub(crate) struct DeviceWatcher {
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    pub(crate) grouping: Grouping,
-    pub(crate) running: watch::Receiver<Running>,
-    /// Where addresses are told that the kernel has as well.
+    pub(crate) grouping: GroupAssignment,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    /// Publishes the virtual addresses that are also configured in the kernel.
     pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
 }
 
-impl Watch {
-    /// Until the node stops.
+impl DeviceWatcher {
+    /// Polls the devices until the node stops.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let start = self.clock.now();
-        let (mut look_at, mut tell_at, mut pause) = (start, start + RETRY_INTERVAL, POLL_INTERVAL);
+        let (mut poll_at, mut update_at, mut pause) =
+            (start, start + RETRY_INTERVAL, POLL_INTERVAL);
         loop {
-            // Cancel safe: all three only wait.
-            let is_news = tokio::select! {
+            // Cancel safe: all three branches only wait.
+            let has_changed = tokio::select! {
                 Ok(()) = self.running.changed() => true,
-                () = self.clock.wait_until(Some(look_at)) => {
-                    let is_news = self.follow().await;
-                    // A device may go while it is opened; what stays refused is tried ever more rarely.
-                    pause = if is_news.is_err() { (pause * 2).min(RETRY_INTERVAL) } else { POLL_INTERVAL };
-                    look_at = self.clock.now() + pause;
-                    is_news.unwrap_or(true)
+                () = self.clock.wait_until(Some(poll_at)) => {
+                    let has_changed = self.refresh_devices().await;
+                    // A device may disappear while it is being opened. Back off exponentially on repeated failures.
+                    pause = if has_changed.is_err() { (pause * 2).min(RETRY_INTERVAL) } else { POLL_INTERVAL };
+                    poll_at = self.clock.now() + pause;
+                    has_changed.unwrap_or(true)
                 }
                 () = shutdown.requested() => return,
             };
             let now = self.clock.now();
-            if is_news || now >= tell_at {
-                self.tell_redundancy().await;
-                tell_at = now + RETRY_INTERVAL;
+            if has_changed || now >= update_at {
+                self.update_redundancy_groups().await;
+                update_at = now + RETRY_INTERVAL;
             }
         }
     }
 
-    /// A device that was made again is another one to the kernel, and an interface may have had none until now. Says whether there
-    /// is something to tell.
-    async fn follow(&self) -> anyhow::Result<bool> {
+    /// Makes the data plane reopen devices that were recreated or have appeared. Returns whether anything changed.
+    async fn refresh_devices(&self) -> anyhow::Result<bool> {
         let followed = self.data_plane.config().refresh_devices().await;
         followed.map_err(|error| {
             let error = anyhow::Error::from(error);
@@ -109,12 +111,12 @@ impl Watch {
         })
     }
 
-    async fn tell_redundancy(&mut self) {
+    async fn update_redundancy_groups(&mut self) {
         let running = self.running.borrow_and_update().clone();
         let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
         let (site, grouping) = (self.site.clone(), self.grouping.clone());
-        // The kernel may take its time, for sockets too.
-        let telling = tokio::task::spawn_blocking(move || {
+        // Device and socket system calls may block.
+        let update = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) {
                 let found = data_plane.interfaces().devices();
                 for (role, group) in roles.iter().zip(grouping.updated(router, node).groups()) {
@@ -123,12 +125,12 @@ impl Watch {
                         None => role.redundancy.retire(),
                     }
                     role.redundancy
-                        .track(plan::neighbors::of((router, node), group, &found));
+                        .track(plan::neighbors::compile((router, node), group, &found));
                 }
             }
             data_plane.interfaces().kernel_conflicts()
         });
-        match telling.await {
+        match update.await {
             Ok(found) => drop(self.kernel_addresses.send_replace(found)),
             Err(error) => tracing::error!(%error, "cannot update the VRRP interfaces"),
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use forwarding::ReconfigureError;
 use raft::Control;
 use raft_state::port_block::{PREASSIGNED, not_granted, preassigned};
-use raft_state::{ControlLineage, ControlState};
+use raft_state::{ClusterGeneration, ControlState};
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, NodeId, Revision};
@@ -18,32 +18,32 @@ use types::{Instant, NodeId, Revision};
 use super::cache::ConfigCache;
 use super::deadline::{Deadline, previous};
 use super::running;
-use super::running::Running;
+use super::running::RunningConfig;
 use crate::plan;
 use crate::plan::firewall::Fetched;
-use crate::plan::forwarding::Process;
-use crate::plan::redundancy::Grouping;
-use crate::process::site::Site;
+use crate::plan::forwarding::ProcessParams;
+use crate::plan::redundancy::GroupAssignment;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
-/// Between two looks whether this node has become a member of what it is joining: that may come without a change
-/// of what is agreed on, which is all that can be waited for.
-const JOINING: Duration = Duration::from_millis(100);
+/// Polling interval while this node catches up with the control group. Catching up may finish without a state change,
+/// so there is no event to wait for.
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Between two attempts at a configuration that does not suit this machine: a device may still come.
+/// Delay before retrying a configuration that failed to apply, since a missing device may still appear.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Why a configuration is not in force here.
-pub(crate) struct Refused {
+/// A committed revision that failed to apply on this node.
+pub(crate) struct ApplyFailure {
     revision: Revision,
     why: String,
-    /// When it is tried again.
-    until: Instant,
+    /// When to retry.
+    retry_at: Instant,
 }
 
-/// Packets never wait for a quorum, so a node outlives its Raft groups: it goes on with what it has,
-/// and readiness says why it is not ready.
-pub(crate) async fn outlive(group: &str, shutdown: &mut Shutdown) {
+/// Logs that a Raft group has stopped, and waits for shutdown. Forwarding needs no quorum, so the node continues with
+/// its current state, and readiness reports the fault.
+pub(crate) async fn wait_after_group_stopped(group: &str, shutdown: &mut Shutdown) {
     if !shutdown.is_requested() {
         tracing::error!(
             group,
@@ -55,48 +55,49 @@ pub(crate) async fn outlive(group: &str, shutdown: &mut Shutdown) {
 
 /// Applies the control group's state to this node.
 pub(crate) struct Reconciler {
-    pub(crate) process: Process,
-    pub(crate) grouping: Grouping,
-    pub(crate) site: Site,
-    /// Among whom the blocks of ports that need no grant are shared; none before the first look.
+    pub(crate) process: ProcessParams,
+    pub(crate) grouping: GroupAssignment,
+    pub(crate) site: NodeIdentity,
+    /// The nodes that share the preassigned NAT port blocks; empty until the first iteration.
     pub(crate) nodes: Vec<NodeId>,
-    /// In which lineage of the control group the others were granted; `None` before the first look.
-    pub(crate) granted_in: Option<ControlLineage>,
+    /// The cluster generation in which the other NAT port blocks were granted; `None` until the first iteration.
+    pub(crate) grants_generation: Option<ClusterGeneration>,
     pub(crate) clock: Clock,
     pub(crate) control: Control,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: Roles,
-    pub(crate) running: watch::Sender<Running>,
+    pub(crate) running: watch::Sender<RunningConfig>,
     pub(crate) leases: watch::Receiver<dhcp::Leases>,
     pub(crate) fetched: watch::Receiver<Arc<Fetched>>,
-    pub(crate) refused: Option<Refused>,
+    pub(crate) apply_failure: Option<ApplyFailure>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
 }
 
 impl Reconciler {
-    /// Applies every agreed change until the node stops.
+    /// Applies every committed change until the node stops.
     pub(crate) async fn run(mut self) {
-        let mut agreed = self.control.watch();
+        let mut committed = self.control.watch();
         let mut deadline = Deadline::resume(
             &self.control.state(),
             self.clock.unix_millis(),
             self.clock.now(),
         );
         loop {
-            // Before the state: what is known of a later lineage is looked at again.
-            let lineage = self.control.lineage().lineage;
+            // Read the cluster generation before the state, so that a newer generation is handled in the next
+            // iteration.
+            let cluster_generation = self.control.cluster_generation().cluster_generation;
             let has_caught_up = self.control.has_caught_up();
-            let state = Arc::clone(&agreed.borrow_and_update());
+            let state = Arc::clone(&committed.borrow_and_update());
             let now = self.clock.now();
             let ends_at = deadline
                 .follow(&state, now)
                 .filter(|_| previous(&state).is_some());
             let is_overdue = ends_at.is_some_and(|at| at <= now);
-            self.follow(&state, lineage, has_caught_up, is_overdue)
+            self.reconcile(&state, cluster_generation, has_caught_up, is_overdue)
                 .await;
-            let joining = (!has_caught_up).then(|| self.clock.now() + JOINING);
-            let refused = self.refused.as_ref().map(|refused| refused.until);
+            let joining = (!has_caught_up).then(|| self.clock.now() + CATCH_UP_POLL_INTERVAL);
+            let refused = self.apply_failure.as_ref().map(|refused| refused.retry_at);
             let unapplied = self
                 .has_new_inputs()
                 .then(|| self.clock.now() + RETRY_INTERVAL);
@@ -104,9 +105,9 @@ impl Reconciler {
                 .into_iter()
                 .flatten()
                 .min();
-            // Cancel safe: all four only wait.
+            // Cancel safe: all four branches only wait.
             let changed = tokio::select! {
-                changed = agreed.changed() => changed,
+                changed = committed.changed() => changed,
                 Ok(()) = self.leases.changed() => Ok(()),
                 Ok(()) = self.fetched.changed() => Ok(()),
                 () = self.clock.wait_until(again) => Ok(()),
@@ -118,18 +119,18 @@ impl Reconciler {
                         () = self.shutdown.requested() => return,
                         () = self.clock.wait_until(ends_at) => {}
                     }
-                    self.refused = None;
-                    self.take_over(&state, has_caught_up, true).await;
+                    self.apply_failure = None;
+                    self.apply_committed(&state, has_caught_up, true).await;
                 }
-                return outlive("control", &mut self.shutdown).await;
+                return wait_after_group_stopped("control", &mut self.shutdown).await;
             }
         }
     }
 
-    async fn follow(
+    async fn reconcile(
         &mut self,
         state: &Arc<ControlState>,
-        lineage: Option<ControlLineage>,
+        cluster_generation: Option<ClusterGeneration>,
         has_caught_up: bool,
         is_overdue: bool,
     ) {
@@ -137,33 +138,35 @@ impl Reconciler {
             role.redundancy
                 .expect_peer(self.site.peer().map(|peer| peer.id));
         }
-        self.roles.follow_epochs(state);
-        self.take_over(state, has_caught_up, is_overdue).await;
+        self.roles.apply_recorded_epochs(state);
+        self.apply_committed(state, has_caught_up, is_overdue).await;
         self.apply_inputs().await;
         let running = self.running.borrow().clone();
         let nodes = self.site.nodes();
         if nodes != self.nodes {
-            share_reserve(&self.data_plane, &nodes, &self.site, &running);
+            assign_preassigned_blocks(&self.data_plane, &nodes, &self.site, &running);
             self.nodes = nodes;
         }
-        let is_new = has_caught_up && lineage != self.granted_in;
+        let is_new = has_caught_up && cluster_generation != self.grants_generation;
         for address in translated_addresses(&running, &self.site) {
             let granted = state.granted(self.process.node, address);
             self.data_plane.nat_ports().grant(address, &granted);
             if is_new {
-                // What was granted in a lineage that gave way may be the other node's. Sessions that use it go on.
+                // Blocks granted in a discarded cluster generation may belong to the peer. Existing sessions that use
+                // them continue.
                 self.data_plane
                     .nat_ports()
                     .revoke(address, &not_granted(&granted));
             }
         }
         if is_new {
-            self.granted_in = lineage;
+            self.grants_generation = cluster_generation;
         }
     }
 
-    /// Puts in force what is agreed on, or remembers why not and when to try again.
-    async fn take_over(
+    /// Applies the committed configuration if it differs from the running one. On failure, records the reason and the
+    /// retry time.
+    async fn apply_committed(
         &mut self,
         state: &Arc<ControlState>,
         has_caught_up: bool,
@@ -175,14 +178,14 @@ impl Reconciler {
             self.running.borrow().is_replaced_by(state, has_caught_up)
         };
         if !is_replaced {
-            self.refused = None;
+            self.apply_failure = None;
             return;
         }
         let (revision, now) = (state.revision(), self.clock.now());
         let before = self
-            .refused
-            .take_if(|before| before.revision != revision || before.until <= now);
-        if self.refused.is_some() {
+            .apply_failure
+            .take_if(|before| before.revision != revision || before.retry_at <= now);
+        if self.apply_failure.is_some() {
             return;
         }
         let (state, cache) = (Arc::clone(state), self.cache.clone());
@@ -201,11 +204,11 @@ impl Reconciler {
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
             }
-            let until = self.clock.now() + RETRY_INTERVAL;
-            self.refused = Some(Refused {
+            let retry_at = self.clock.now() + RETRY_INTERVAL;
+            self.apply_failure = Some(ApplyFailure {
                 revision,
                 why,
-                until,
+                retry_at,
             });
         }
     }
@@ -226,7 +229,7 @@ impl Reconciler {
         }
     }
 
-    async fn apply(&self, mut next: Running) -> anyhow::Result<()> {
+    async fn apply(&self, mut next: RunningConfig) -> anyhow::Result<()> {
         next.leases.clone_from(&self.leases.borrow());
         next.fetched = Arc::clone(&self.fetched.borrow());
         next.valid = if next.leases.is_empty() {
@@ -258,7 +261,7 @@ impl Reconciler {
                 | ReconfigureError::Stopped(_)),
             ) => return Err(error.into()),
         }
-        share_reserve(&self.data_plane, &self.nodes, &self.site, &next);
+        assign_preassigned_blocks(&self.data_plane, &self.nodes, &self.site, &next);
         tracing::info!(%revision, unconfirmed = next.reverted.map(|it| it.0), "configuration applied");
         self.running.send_replace(next);
         Ok(())
@@ -266,7 +269,10 @@ impl Reconciler {
 }
 
 /// Every address that this node translates sessions to.
-pub(crate) fn translated_addresses(running: &Running, site: &Site) -> BTreeSet<IpAddr> {
+pub(crate) fn translated_addresses(
+    running: &RunningConfig,
+    site: &NodeIdentity,
+) -> BTreeSet<IpAddr> {
     let Ok((router, node)) = plan::locate(&running.valid, &site.router, &site.node) else {
         return BTreeSet::new();
     };
@@ -282,20 +288,20 @@ pub(crate) fn translated_addresses(running: &Running, site: &Site) -> BTreeSet<I
         .collect()
 }
 
-/// Gives the data plane the blocks that need no grant, as `nodes` share them, and takes those from it that
-/// are the other node's: a node has all of them only while it is alone. Sessions that use them go on.
-pub(crate) fn share_reserve(
+/// Gives the data plane this node's share of the preassigned NAT port blocks, and revokes the peer's share. A node has
+/// all blocks only while it is alone. Existing sessions in revoked blocks continue.
+pub(crate) fn assign_preassigned_blocks(
     data_plane: &forwarding::Handle,
     nodes: &[NodeId],
-    site: &Site,
-    running: &Running,
+    site: &NodeIdentity,
+    running: &RunningConfig,
 ) {
     let ours = preassigned(site.id, nodes);
     let theirs: Vec<u16> = (0..PREASSIGNED)
         .filter(|block| !ours.contains(block))
         .collect();
     for address in translated_addresses(running, site) {
-        // In this order: an address without any would ask the cluster for more.
+        // Grant before revoking: an address without blocks would request more from the cluster.
         data_plane.nat_ports().grant(address, &ours);
         data_plane.nat_ports().revoke(address, &theirs);
     }

@@ -10,7 +10,7 @@ use cli::configuration_text;
 use config::text_file::ReadError;
 use config::{Problem, Valid};
 use raft::{Control, Health, ProposeError};
-use raft_state::{ConfigRecord, ControlCommand, ControlLineage, ControlOutcome, ControlState};
+use raft_state::{ClusterGeneration, ConfigRecord, ControlCommand, ControlOutcome, ControlState};
 use runtime::Clock;
 use tokio::sync::watch;
 use types::Revision;
@@ -19,35 +19,35 @@ use super::cache::ConfigCache;
 use super::deadline::{Deadline, previous};
 use super::devices;
 use crate::plan::firewall::Fetched;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
-/// Between two attempts to propose the first configuration while the cluster forms.
+/// Delay between attempts to propose the initial configuration while the cluster forms.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// For reading the log behind the last snapshot, and for a leader to say how much of its end counts. Without
-/// a leader the end may never count, and a node must not wait for that: it starts with what it knows.
-const REPLAY: Duration = Duration::from_millis(500);
-/// Between two looks at it. How far the log is read can be looked at and not waited for: it is a figure of the
-/// consensus library's, beside what a leader's silence means now.
+/// Time limit at startup for replaying the log after the last snapshot. Without a leader the last entries may never be
+/// committed, so the node then starts with the state it has.
+const REPLAY_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often the Raft status is polled at startup. The applied index and the group's health offer no event to wait for.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// For the others to say something, if they are there; and for one of them to lead and to tell what is new. What VRRP
-/// runs with is fixed when it starts, so what was agreed on meanwhile has to be known before.
-const GREETING: Duration = Duration::from_millis(250);
-const NEWS: Duration = Duration::from_secs(3);
-/// Nothing new for so long, while somebody leads: this node knows what the others know.
-const CALM: Duration = Duration::from_millis(200);
+/// How long startup waits for a first message from any other member. VRRP's settings are fixed when it starts, so
+/// commits that this node missed must be applied first.
+const FIRST_CONTACT_TIMEOUT: Duration = Duration::from_millis(250);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The node counts as caught up once there is a leader and the log has not grown for this long.
+const LOG_STABLE_PERIOD: Duration = Duration::from_millis(200);
 
 /// A committed and validated configuration.
 #[derive(Clone, Debug)]
-pub(crate) struct Running {
-    /// Its number.
+pub(crate) struct RunningConfig {
+    /// The configuration's revision number.
     pub(crate) revision: Revision,
-    /// As it was committed, and by whom.
+    /// The committed text, with its author and time.
     pub(crate) record: Arc<ConfigRecord>,
-    /// The survivor's foundation that it was agreed on in; `None` before there was one. Numbers are
-    /// compared within one foundation only: two survivors count on from the same.
-    pub(crate) foundation: Option<ControlLineage>,
+    /// The cluster generation of the last forced quorum before this commit; `None` if there was none. Revisions are
+    /// comparable only within one such generation, because two nodes that both force a quorum continue from the same
+    /// number.
+    pub(crate) forced_generation: Option<ClusterGeneration>,
     /// The unconfirmed revision that this node has stopped applying, until the cluster commits its rollback.
     pub(crate) reverted: Option<Revision>,
     /// The validated form of `record`.
@@ -63,67 +63,67 @@ pub(crate) struct Running {
 /// Why there is no configuration to run.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConfigurationError {
-    /// The first configuration's file cannot be read.
+    /// The initial configuration file cannot be read.
     #[error("cannot read the first configuration {path}")]
     Unreadable {
-        /// The file.
+        /// The path of the configuration file.
         path: PathBuf,
-        /// What the operating system says, or what the file is not.
+        /// The I/O error, or why the file is unsuitable.
         #[source]
         source: ReadError,
     },
-    /// Every problem at once; nothing of it is applied.
+    /// The configuration failed validation, and none of it is applied.
     #[error("{origin} is not valid:\n{list}")]
     Invalid {
-        /// The file, or the committed revision.
+        /// The file name or committed revision that is invalid.
         origin: String,
-        /// The problems, one a line.
+        /// All validation problems, one per line.
         list: String,
     },
-    /// Interfaces of the file would be out of service from the beginning.
-    #[error("{} cannot be applied on this machine: {obstacles}", path.display())]
+    /// The initial configuration names network devices that this machine cannot use.
+    #[error("{} cannot be applied on this machine: {device_errors}", path.display())]
     Devices {
-        /// The file.
+        /// The path of the configuration file.
         path: PathBuf,
-        /// Why.
-        obstacles: String,
+        /// The device errors, joined into one sentence.
+        device_errors: String,
     },
-    /// The control group cannot take it.
+    /// Proposing the initial configuration failed permanently.
     #[error("the first configuration cannot be committed")]
     Propose(#[source] ProposeError),
-    /// The control group refused it.
+    /// The control group refused the initial configuration.
     #[error("the first configuration was refused: {0}")]
     Refused(ControlOutcome),
-    /// The control group has ended.
+    /// The control group stopped before a configuration was committed.
     #[error("the control group stopped before a configuration was committed")]
-    Gone,
+    ControlGroupStopped,
 }
 
 /// Loads the committed configuration; `None` without one. Reuses the validation of the commit if `cache` has it.
-pub(crate) fn check_cached(
+pub(crate) fn load_committed(
     state: &ControlState,
     cache: &ConfigCache,
-) -> Option<Result<Running, ConfigurationError>> {
+) -> Option<Result<RunningConfig, ConfigurationError>> {
     load(state, false, cache)
 }
 
-/// Like [`check_cached`], but loads the previous configuration if the confirmation of the newest one `is_overdue`.
+/// Like [`load_committed`], but loads the previous configuration if the confirmation of the newest one `is_overdue`.
 pub(super) fn load(
     state: &ControlState,
     is_overdue: bool,
     cache: &ConfigCache,
-) -> Option<Result<Running, ConfigurationError>> {
+) -> Option<Result<RunningConfig, ConfigurationError>> {
     let fallback = previous(state).filter(|_| is_overdue);
     let record = fallback.or(state.config())?;
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
         Some(known) => Ok(Arc::clone(&known.valid)),
-        None => described(config::load(&record.text), origin).map(Arc::new),
+        None => map_problems(config::load(&record.text), origin).map(Arc::new),
     };
-    Some(loaded.map(|valid| Running {
+    Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
         record: Arc::new(record.clone()),
-        foundation: foundation(state),
+        forced_generation: last_forced_generation(state),
         reverted: fallback.map(|_| state.revision()),
         committed: Arc::clone(&valid),
         leases: dhcp::Leases::new(),
@@ -132,16 +132,18 @@ pub(super) fn load(
     }))
 }
 
-/// The last survivor's foundation of the control group.
-fn foundation(state: &ControlState) -> Option<ControlLineage> {
-    let survivals = state.survivals().iter();
-    survivals.map(|survival| survival.lineage).max()
+/// The cluster generation created by the last forced quorum, if there was one.
+fn last_forced_generation(state: &ControlState) -> Option<ClusterGeneration> {
+    let forced_quorums = state.forced_quorums().iter();
+    forced_quorums
+        .map(|forced_quorum| forced_quorum.cluster_generation)
+        .max()
 }
 
-impl Running {
-    /// Whether something else is agreed on than what runs. A node that has caught up takes over whatever the others
-    /// agree on: it may have agreed with itself alone on something of the same number, or of a higher one. Before,
-    /// `state` may be as old as the beginning of somebody's log.
+impl RunningConfig {
+    /// Whether `state` holds a configuration that should replace the running one. Once caught up, any different record
+    /// does, since this node may have committed an equal or higher revision while isolated. Before that, `state` may be
+    /// old, so only a higher revision of the same cluster generation counts.
     pub(crate) fn is_replaced_by(&self, state: &ControlState, has_caught_up: bool) -> bool {
         let Some(record) = state.config() else {
             return false;
@@ -149,7 +151,7 @@ impl Running {
         if has_caught_up {
             *record != *self.record
         } else {
-            self.shares_foundation(state) && record.revision > self.revision
+            self.has_same_forced_generation(state) && record.revision > self.revision
         }
     }
 
@@ -160,50 +162,52 @@ impl Running {
             && (state.config() == Some(&*self.record) || self.is_replaced_by(state, has_caught_up))
     }
 
-    /// Whether what runs is `revision` in the history of `state`, or something later in it.
-    pub(crate) fn has_come_to(&self, revision: Revision, state: &ControlState) -> bool {
+    /// Whether the running configuration is `revision` or a later entry in the history of `state`.
+    pub(crate) fn has_reached(&self, revision: Revision, state: &ControlState) -> bool {
         self.revision >= revision && state.history().get(self.revision) == Some(&*self.record)
     }
 
-    /// Whether what runs was agreed on in the same foundation as `state`.
-    pub(crate) fn shares_foundation(&self, state: &ControlState) -> bool {
-        foundation(state) == self.foundation
+    /// Whether the running configuration and `state` descend from the same forced quorum.
+    pub(crate) fn has_same_forced_generation(&self, state: &ControlState) -> bool {
+        last_forced_generation(state) == self.forced_generation
     }
 }
 
-/// The committed configuration; on a cluster that has none yet, `first` is proposed. Waits for a
-/// quorum only when there is nothing committed on this node's disk.
+/// Returns the committed configuration, proposing the file `first` if the cluster has none. Waits for a quorum only if
+/// this node's disk holds no committed configuration.
 pub(crate) async fn obtain(
     control: &Control,
     first: Option<&Path>,
-    site: &Site,
+    site: &NodeIdentity,
     clock: Clock,
-) -> Result<Running, ConfigurationError> {
-    let mut agreed = control.watch();
+) -> Result<RunningConfig, ConfigurationError> {
+    let mut control_state = control.watch();
     let proposal = match first {
-        Some(path) if agreed.borrow().config().is_none() => Some(first_to_run(path, site)?),
+        Some(path) if control_state.borrow().config().is_none() => {
+            Some(checked_initial_config(path, site)?)
+        }
         Some(_) | None => None,
     };
-    // Cancel safe: waiting takes nothing, and a proposal that was cancelled may be made again,
-    // because it says that it is based on no configuration at all.
+    // Cancel safe: waiting consumes nothing, and the proposal can be repeated because it is accepted only while there
+    // is no configuration.
     let running = tokio::select! {
-        found = committed(control, &mut agreed, clock) => found?,
+        found = wait_for_committed(control, &mut control_state, clock) => found?,
         failed = propose(control, proposal, clock) => return Err(failed),
     };
     if let Some(path) = first {
-        warn_of_another(path, &running);
+        warn_if_initial_file_differs(path, &running);
     }
     Ok(running)
 }
 
-/// The file is proposed once, to a cluster that has no configuration. Whoever edits it later and starts
-/// the node again must hear that nothing came of it.
-fn warn_of_another(path: &Path, running: &Running) {
-    // The node needs the file no more: that it has gone is nobody's mistake.
+/// Warns if the initial configuration file differs from the running configuration. The file is used only by a cluster
+/// that has none, so later edits have no effect.
+fn warn_if_initial_file_differs(path: &Path, running: &RunningConfig) {
+    // The file is no longer needed, so its absence is not an error.
     let Ok(text) = configuration_text(path) else {
         return;
     };
-    if means_the_same(&text, &running.record.text) {
+    if is_equivalent(&text, &running.record.text) {
         return;
     }
     tracing::warn!(
@@ -215,26 +219,26 @@ fn warn_of_another(path: &Path, running: &Running) {
     );
 }
 
-/// Layout and comments do not count, and of two texts that cannot be read neither is the other.
-fn means_the_same(text: &str, committed: &str) -> bool {
+/// Compares two configurations, ignoring layout and comments. If either fails to parse, compares the raw text.
+fn is_equivalent(text: &str, committed: &str) -> bool {
     match (config::parse(text), config::parse(committed)) {
         (Ok(text), Ok(committed)) => text == committed,
         (Err(_), _) | (_, Err(_)) => text == committed,
     }
 }
 
-async fn committed(
+async fn wait_for_committed(
     control: &Control,
-    agreed: &mut watch::Receiver<Arc<ControlState>>,
+    control_state: &mut watch::Receiver<Arc<ControlState>>,
     clock: Clock,
-) -> Result<Running, ConfigurationError> {
-    agreed
+) -> Result<RunningConfig, ConfigurationError> {
+    control_state
         .wait_for(|state| state.config().is_some())
         .await
-        .map_err(|_| ConfigurationError::Gone)?;
-    replayed(control, clock).await;
-    caught_up(control, clock).await;
-    let state = Arc::clone(&agreed.borrow());
+        .map_err(|_| ConfigurationError::ControlGroupStopped)?;
+    wait_for_log_replay(control, clock).await;
+    wait_for_catch_up(control, clock).await;
+    let state = Arc::clone(&control_state.borrow());
     let now = clock.now();
     let ends_at = Deadline::resume(&state, clock.unix_millis(), now).follow(&state, now);
     load(
@@ -242,13 +246,13 @@ async fn committed(
         ends_at.is_some_and(|at| at <= now),
         &ConfigCache::default(),
     )
-    .unwrap_or(Err(ConfigurationError::Gone))
+    .unwrap_or(Err(ConfigurationError::ControlGroupStopped))
 }
 
-/// Waits until this node has applied what is on its disk. What it finds first is as old as its last snapshot:
-/// a node that began with that would run a configuration that was replaced long ago, if only for a moment.
-async fn replayed(control: &Control, clock: Clock) {
-    let deadline = clock.now() + REPLAY;
+/// Waits until this node has applied its stored log. Until then the state is that of the last snapshot, whose
+/// configuration may be long outdated.
+async fn wait_for_log_replay(control: &Control, clock: Clock) {
+    let deadline = clock.now() + REPLAY_TIMEOUT;
     while clock.now() < deadline {
         let status = control.status();
         let through = match status.health {
@@ -263,56 +267,61 @@ async fn replayed(control: &Control, clock: Clock) {
     }
 }
 
-/// Waits until this node has learnt what the others agreed on without it, if there is anybody to learn it from.
-async fn caught_up(control: &Control, clock: Clock) {
-    let begun = clock.now();
-    let mut calm = (begun, 0);
+/// Waits until this node has received the entries committed in its absence, if any other member is reachable.
+async fn wait_for_catch_up(control: &Control, clock: Clock) {
+    let started_at = clock.now();
+    let mut last_change = (started_at, 0);
     loop {
         let (now, status) = (clock.now(), control.status());
-        let heard = status
+        let has_contact = status
             .members
             .iter()
-            .any(|member| member.heard_ago.is_some());
-        let timeout = if heard { NEWS } else { GREETING };
-        if status.members.len() <= 1 || now - begun >= timeout {
+            .any(|member| member.last_seen_ago.is_some());
+        let timeout = if has_contact {
+            CATCH_UP_TIMEOUT
+        } else {
+            FIRST_CONTACT_TIMEOUT
+        };
+        if status.members.len() <= 1 || now - started_at >= timeout {
             return;
         }
-        let knows_all = status.health == Health::Ok && status.applied >= status.last_log;
-        if !knows_all || status.last_log != calm.1 {
-            calm = (now, status.last_log);
-        } else if now - calm.0 >= CALM {
+        let is_applied = status.health == Health::Ok && status.applied >= status.last_log;
+        if !is_applied || status.last_log != last_change.1 {
+            last_change = (now, status.last_log);
+        } else if now - last_change.0 >= LOG_STABLE_PERIOD {
             return;
         }
         clock.wait_until(Some(now + POLL_INTERVAL)).await;
     }
 }
 
-/// The text of the first configuration, if this machine has what it names: whoever begins hears of a slip at once.
-fn first_to_run(path: &Path, site: &Site) -> Result<String, ConfigurationError> {
-    let (text, valid) = read_first(path)?;
-    match devices::obstacles(&valid, site).as_slice() {
+/// Reads the initial configuration and checks that its devices are usable on this machine, so that mistakes are
+/// reported at the first start.
+fn checked_initial_config(path: &Path, site: &NodeIdentity) -> Result<String, ConfigurationError> {
+    let (text, valid) = read_initial_config(path)?;
+    match devices::device_errors(&valid, site).as_slice() {
         [] => Ok(text),
         obstacles => Err(ConfigurationError::Devices {
             path: path.to_owned(),
-            obstacles: devices::sentence(obstacles),
+            device_errors: devices::join_errors(obstacles),
         }),
     }
 }
 
-fn read_first(path: &Path) -> Result<(String, Valid), ConfigurationError> {
+fn read_initial_config(path: &Path) -> Result<(String, Valid), ConfigurationError> {
     let read = configuration_text(path);
     let text = read.map_err(|source| ConfigurationError::Unreadable {
         path: path.to_owned(),
         source,
     })?;
-    let valid = described(config::check(&text), path.display().to_string())?;
+    let valid = map_problems(config::check(&text), path.display().to_string())?;
     for warning in valid.warnings() {
         tracing::warn!(%warning, file = %path.display(), "configuration");
     }
     Ok((text, valid))
 }
 
-fn described(
+fn map_problems(
     result: Result<Valid, Vec<Problem>>,
     origin: String,
 ) -> Result<Valid, ConfigurationError> {
@@ -326,7 +335,8 @@ fn described(
     result.map_err(invalid)
 }
 
-/// Ends only when it is hopeless; success shows in the committed state.
+/// Proposes the initial configuration, with retries. Returns only on a permanent failure; success appears in the
+/// committed state.
 async fn propose(control: &Control, text: Option<String>, clock: Clock) -> ConfigurationError {
     let Some(text) = text else {
         return std::future::pending().await;
@@ -339,7 +349,7 @@ async fn propose(control: &Control, text: Option<String>, clock: Clock) -> Confi
     };
     loop {
         match control.propose(command.clone()).await {
-            // Ours, or the peer's that was quicker: either is committed.
+            // Either this proposal or an earlier one from the peer is committed.
             Ok(ControlOutcome::ConfigSet { .. } | ControlOutcome::ConfigStale { .. }) => {
                 return std::future::pending().await;
             }

@@ -75,6 +75,6 @@ fn address_to_forwarder(frame: &mut [u8]) -> Option<()> {
         )
         .ok()?;
     }
-    rewrite::set_macs(frame, MacAddr::TWIN, ip.src_mac);
+    rewrite::set_macs(frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
     Some(())
 }

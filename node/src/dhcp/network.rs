@@ -14,7 +14,7 @@ use types::{DropReason, Giid, MacAddr};
 use wire::arp::Station;
 
 use super::arp::ArpSocket;
-use crate::peer::rpc::{PeerClient, Request, is_heard};
+use crate::peer::rpc::{PeerClient, Request, is_reachable};
 
 /// How long an ACK waits for the peer's disk.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,7 +32,7 @@ impl Peer for DataPlane {
         self.peer
             .site
             .peer()
-            .is_some_and(|it| is_heard(&self.peer.cluster, it.name.as_str()))
+            .is_some_and(|it| is_reachable(&self.peer.cluster, it.name.as_str()))
     }
 
     async fn exchange(&self, update: Update) -> Option<Acknowledgement> {
@@ -57,7 +57,7 @@ impl Network for DataPlane {
         let link = self.handle.interfaces().link(interface);
         let uses_peer_link = || {
             let mut all = self.handle.interfaces().list().into_iter();
-            all.any(|it| it.giid == interface && it.role == forwarding::InterfaceRole::Borrowed)
+            all.any(|it| it.giid == interface && it.role == forwarding::InterfaceRole::ViaPeer)
         };
         link.is_some_and(|it| it.oper_up) || uses_peer_link()
     }

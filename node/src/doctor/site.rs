@@ -71,7 +71,7 @@ impl Site {
 
     /// Reads the configuration that the node ran last, or else the initial one.
     fn load_router(&mut self, bootstrap: &Bootstrap, check: &mut Check<'_>) {
-        let running = Some(bootstrap.data_directory.join(copy::NAME))
+        let running = Some(bootstrap.data_directory.join(copy::FILE_NAME))
             .filter(|it| it.try_exists().unwrap_or(true));
         let Some(file) = running.or_else(|| bootstrap.configuration.clone()) else {
             return check.skip("this node has not received a router configuration yet");

@@ -8,36 +8,40 @@ use vrrp::{GroupStatus, StateName};
 
 use super::{HealthMonitor, PollState};
 
-/// Hosts ask for their gateway within a minute, and whoever answers then is heard.
-const REMEMBERED: Duration = Duration::from_mins(1);
-/// Advertisements of an older router that may be missing before it counts as gone.
-const MISSED: u32 = 5;
-/// The last words of a node that was active before may still be under way.
+/// How long an address conflict is reported after its last packet. Hosts resolve their gateway again within a minute,
+/// which reveals a conflict that persists.
+const CONFLICT_HOLD_TIME: Duration = Duration::from_mins(1);
+/// Number of missed advertisements after which a VRRPv2 router counts as gone.
+const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
+/// Conflicts are ignored for this long after a takeover, because packets of the previously active node may still be in
+/// flight.
 const IN_FLIGHT_GRACE: Duration = Duration::from_secs(1);
-/// Between two answers: two stations that both insist must not fill the network. RFC 5227 §2.4 asks hosts for ten seconds; of
-/// a gateway's address a whole network depends.
+/// Minimum interval between defending announcements, so that two conflicting hosts do not flood the network. RFC 5227
+/// §2.4 specifies ten seconds for hosts; a gateway address needs a faster defence.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
-/// Linux believes nobody for a second after it has believed somebody, so that the last answer comes later than that.
-const DEAF: Duration = Duration::from_millis(1_500);
-/// Between two lines in the log about the same.
-const TOLD: Duration = Duration::from_secs(10);
+/// Announcements continue for this long after a conflicting packet. Linux ignores ARP updates for one second after
+/// accepting one, so the last announcement must come later.
+const ARP_LOCKTIME_MARGIN: Duration = Duration::from_millis(1_500);
+/// Minimum interval between log messages about an address conflict.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl HealthMonitor {
-    /// Who else has the virtual addresses: other stations and routers, and the kernel of this machine.
-    pub(super) fn claimed(
+    /// Returns the conflicts with other hosts and routers, and the virtual addresses that the local kernel also has.
+    pub(super) fn address_conflicts(
         &self,
         statuses: &[Arc<GroupStatus>],
         memory: &mut PollState,
         now: Instant,
     ) -> (Vec<String>, Vec<String>) {
-        let mut contested = self.contested(statuses, memory, now);
-        contested.extend(older_routers(statuses, now));
+        let mut contested = self.defend_addresses(statuses, memory, now);
+        contested.extend(vrrpv2_routers(statuses, now));
         contested.extend(foreign_routers(statuses, now));
         (contested, self.kernel_addresses.borrow().clone())
     }
 
-    /// What is claimed by others while this node has the role. Hosts that believed them are told who is right.
-    fn contested(
+    /// Describes the hosts that claim a virtual address while this node is active, and defends the addresses by
+    /// announcing them again.
+    fn defend_addresses(
         &self,
         statuses: &[Arc<GroupStatus>],
         memory: &mut PollState,
@@ -52,9 +56,9 @@ impl HealthMonitor {
                     .any(|member| member.interfaces.contains(&claim.interface))
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
-            let since = status.and_then(|status| unrivalled_since(status));
-            since.is_some_and(|since| claim.heard_at > since + IN_FLIGHT_GRACE)
-                && now.saturating_since(claim.heard_at) < REMEMBERED
+            let since = status.and_then(|status| sole_active_since(status));
+            since.is_some_and(|since| claim.last_seen_at > since + IN_FLIGHT_GRACE)
+                && now.saturating_since(claim.last_seen_at) < CONFLICT_HOLD_TIME
         });
         let Some(newest) = claims.last() else {
             return Vec::new();
@@ -76,11 +80,12 @@ impl HealthMonitor {
             })
             .collect();
         let is_due = memory.defended_at.is_none_or(|at| {
-            newest.heard_at + DEAF > at && now.saturating_since(at) >= DEFEND_INTERVAL
+            newest.last_seen_at + ARP_LOCKTIME_MARGIN > at
+                && now.saturating_since(at) >= DEFEND_INTERVAL
         });
-        let is_told = |at: Instant| now.saturating_since(at) < TOLD;
-        if is_due && !memory.contest_told_at.is_some_and(is_told) {
-            memory.contest_told_at = Some(now);
+        let is_recent = |at: Instant| now.saturating_since(at) < LOG_INTERVAL;
+        if is_due && !memory.conflict_logged_at.is_some_and(is_recent) {
+            memory.conflict_logged_at = Some(now);
             tracing::warn!(
                 event = "address-conflict",
                 found = found.join("; "),
@@ -98,8 +103,8 @@ impl HealthMonitor {
     }
 }
 
-/// Since when this node has the role. What the other node said while both were active is settled.
-fn unrivalled_since(status: &GroupStatus) -> Option<Instant> {
+/// Since when this node has been the only active one: its takeover, or the end of the last dual-active conflict.
+fn sole_active_since(status: &GroupStatus) -> Option<Instant> {
     let active = status
         .last_transition
         .filter(|last| last.to == StateName::Active)?;
@@ -111,13 +116,14 @@ fn unrivalled_since(status: &GroupStatus) -> Option<Instant> {
     )
 }
 
-/// Routers that speak VRRPv2 for the same virtual routers: two that do not hear each other are both active.
-fn older_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
+/// Describes the VRRPv2 routers seen with one of this node's VRIDs. The two versions ignore each other, so both routers
+/// become active.
+fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
-    let heard = members.filter_map(|member| Some((member, member.older_router?)));
-    let lately = heard.filter(|(_, older)| {
-        let timeout = (older.interval * MISSED).max(IN_FLIGHT_GRACE);
-        now.saturating_since(older.heard_at) < timeout
+    let received = members.filter_map(|member| Some((member, member.vrrpv2_router?)));
+    let lately = received.filter(|(_, older)| {
+        let timeout = (older.interval * MAX_MISSED_ADVERTISEMENTS).max(IN_FLIGHT_GRACE);
+        now.saturating_since(older.last_seen_at) < timeout
     });
     let found = lately.map(|(member, older)| {
         format!(

@@ -4,23 +4,30 @@ use std::collections::BTreeSet;
 
 use types::Name;
 
-/// What is to be told.
+/// A change of the alarm for one superseded configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum Change {
+pub(super) enum CandidateAlarmChange {
     Raised(Name),
     Cleared(Name),
 }
 
-/// Which are raised.
+/// The superseded configurations that currently have a raised alarm.
 #[derive(Debug, Default)]
-pub(super) struct Alarms(BTreeSet<Name>);
+pub(super) struct CandidateAlarms(BTreeSet<Name>);
 
-impl Alarms {
-    /// Takes note of all that there are.
-    pub(super) fn see(&mut self, names: &[Name]) -> Vec<Change> {
+impl CandidateAlarms {
+    /// Replaces the set of candidates with `names`, and returns the alarms to raise and clear.
+    pub(super) fn update(&mut self, names: &[Name]) -> Vec<CandidateAlarmChange> {
         let now: BTreeSet<Name> = names.iter().cloned().collect();
-        let raised = now.difference(&self.0).cloned().map(Change::Raised);
-        let cleared = self.0.difference(&now).cloned().map(Change::Cleared);
+        let raised = now
+            .difference(&self.0)
+            .cloned()
+            .map(CandidateAlarmChange::Raised);
+        let cleared = self
+            .0
+            .difference(&now)
+            .cloned()
+            .map(CandidateAlarmChange::Cleared);
         let changes = raised.chain(cleared).collect();
         self.0 = now;
         changes
@@ -32,14 +39,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_candidate_is_told_of_once_when_it_comes_and_once_when_it_goes() {
+    fn candidate_alarm_is_raised_once_and_cleared_once() {
         let both = [Name::from("a-r2"), Name::from("a-r3")];
         let [one, two] = both.clone();
-        let mut alarms = Alarms::default();
-        assert_eq!(alarms.see(&[]), []);
-        assert_eq!(alarms.see(&both[..1]), [Change::Raised(one.clone())]);
-        assert_eq!(alarms.see(&both), [Change::Raised(two)]);
-        assert_eq!(alarms.see(&both), []);
-        assert_eq!(alarms.see(&both[1..]), [Change::Cleared(one)]);
+        let mut alarms = CandidateAlarms::default();
+        assert_eq!(alarms.update(&[]), []);
+        assert_eq!(
+            alarms.update(&both[..1]),
+            [CandidateAlarmChange::Raised(one.clone())]
+        );
+        assert_eq!(alarms.update(&both), [CandidateAlarmChange::Raised(two)]);
+        assert_eq!(alarms.update(&both), []);
+        assert_eq!(
+            alarms.update(&both[1..]),
+            [CandidateAlarmChange::Cleared(one)]
+        );
     }
 }

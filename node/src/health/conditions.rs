@@ -1,13 +1,13 @@
 //! The state of a tracked condition, as input to the HA verdict.
 
 use types::Name;
-use vrrp::Tracked;
+use vrrp::NeighborPenaltyInput;
 
 /// The state of one tracked condition.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ConditionStatus {
     pub(crate) group: Name,
-    /// As operators read it.
+    /// The condition's name, as shown to operators.
     pub(crate) name: String,
-    pub(crate) tracked: Tracked,
+    pub(crate) tracked: NeighborPenaltyInput,
 }

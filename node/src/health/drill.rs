@@ -1,22 +1,21 @@
 //! Finds failed drills, and standby nodes that have not been active within the drill interval.
 
 use config::valid::RedundancyGroup;
-use ha::verdict::Untried;
+use ha::verdict::OverdueStandby;
 use raft_state::{ControlState, DrillOutcome, DrillReport, RoleChange};
 use types::{Name, NodeId};
 
-/// Milliseconds.
-const DAY: u64 = 86_400_000;
+const DAY_MS: u64 = 86_400_000;
 
-/// What is to be said of `standby` at `now_ms` of Unix time, if it has not taken the role (of `group`, if there are several) for `interval` days. Before there is
-/// anything on record, nothing is.
-pub(super) fn untried(
+/// Reports `standby` if it has not been active (for `group`, if there are several) within the configured drill
+/// interval. Returns `None` if no role change is recorded. `now_ms` is Unix time.
+pub(super) fn overdue_standby(
     state: &ControlState,
     group: Option<&str>,
     (standby, name): (NodeId, &str),
     configured: &RedundancyGroup,
     now_ms: u64,
-) -> Option<Untried> {
+) -> Option<OverdueStandby> {
     let interval = configured.drill_interval?;
     let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
@@ -32,17 +31,17 @@ pub(super) fn untried(
         .map(|change| change.at_unix_ms)
         .max();
     let oldest = changes.iter().map(|change| change.at_unix_ms).min();
-    let days = now_ms.saturating_sub(last.or(oldest)?) / DAY;
-    (days >= u64::from(interval)).then(|| Untried {
+    let days = now_ms.saturating_sub(last.or(oldest)?) / DAY_MS;
+    (days >= u64::from(interval)).then(|| OverdueStandby {
         name: name.to_owned(),
         days,
         never: last.is_none(),
     })
 }
 
-/// The last drill of `node` for `group` that has failed, unless one has passed since. Where loss was measured, that takes one
-/// in which it was measured, too.
-pub(super) fn failed<'a>(
+/// The last failed drill of `node` for `group`, unless a later one passed. A failure with measured packet loss is
+/// cleared only by a drill that also measured loss.
+pub(super) fn last_failed_drill<'a>(
     state: &'a ControlState,
     group: &Name,
     node: NodeId,
@@ -50,7 +49,7 @@ pub(super) fn failed<'a>(
     let drills = state
         .drills()
         .iter()
-        .filter(|it| (&it.group, it.tried) == (group, node));
+        .filter(|it| (&it.group, it.tested_node) == (group, node));
     drills.fold(None, |failed: Option<&DrillReport>, next| {
         match next.outcome {
             DrillOutcome::Failed => Some(next),
@@ -72,14 +71,14 @@ mod tests {
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
 
-    fn monthly() -> RedundancyGroup {
+    fn group_with_monthly_drills() -> RedundancyGroup {
         let site = include_str!("../../../proto/config/examples/site.conf");
         let line = "config authority router pair redundancy-group pair drill-interval 30\n";
         config::check(&[site, line].concat()).unwrap().routers()[0].redundancy_groups[0].clone()
     }
 
-    /// After takeovers by these nodes on these days.
-    fn record(takeovers: &[(NodeId, u64)]) -> ControlState {
+    /// A control state with the given takeovers, as (node, day) pairs.
+    fn state_with_takeovers(takeovers: &[(NodeId, u64)]) -> ControlState {
         let mut state = ControlState::default();
         let mut epoch = Epoch::NONE;
         for (node, day) in takeovers {
@@ -88,7 +87,7 @@ mod tests {
                 group: "pair".into(),
                 epoch,
                 node: *node,
-                at_unix_ms: day * DAY,
+                at_unix_ms: day * DAY_MS,
                 cause: "drill".to_owned(),
                 takeover: Some(TakeoverPhases::default()),
             }));
@@ -97,10 +96,16 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_that_has_not_served_for_too_long_is_named() {
+    fn standby_not_active_within_the_drill_interval_is_reported() {
         let days = |takeovers: &[(NodeId, u64)], now: u64| {
-            let state = record(takeovers);
-            let found = untried(&state, None, (B, "b"), &monthly(), now * DAY);
+            let state = state_with_takeovers(takeovers);
+            let found = overdue_standby(
+                &state,
+                None,
+                (B, "b"),
+                &group_with_monthly_drills(),
+                now * DAY_MS,
+            );
             found.map(|untried| (untried.days, untried.never))
         };
         assert_eq!(days(&[], 1_000), None);
@@ -113,14 +118,14 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_drill_is_no_proof_and_stands_until_one_passes() {
-        let mut state = record(&[(A, 100), (B, 130), (A, 130)]);
+    fn failed_drill_does_not_count_and_is_reported_until_one_passes() {
+        let mut state = state_with_takeovers(&[(A, 100), (B, 130), (A, 130)]);
         let mut drill = |outcome, epochs, loss_percent| {
             state.apply(&ControlCommand::RecordDrill(DrillReport {
                 group: "pair".into(),
-                tried: B,
+                tested_node: B,
                 epochs,
-                at_unix_ms: 130 * DAY,
+                at_unix_ms: 130 * DAY_MS,
                 by: String::new(),
                 kind: String::new(),
                 outcome,
@@ -128,10 +133,16 @@ mod tests {
                 taken_after_us: None,
                 loss_percent,
             }));
-            let untried = untried(&state, None, (B, "b"), &monthly(), 131 * DAY);
+            let untried = overdue_standby(
+                &state,
+                None,
+                (B, "b"),
+                &group_with_monthly_drills(),
+                131 * DAY_MS,
+            );
             (
                 untried.is_some(),
-                failed(&state, &"pair".into(), B).is_some(),
+                last_failed_drill(&state, &"pair".into(), B).is_some(),
             )
         };
         let (first, later) = ((Epoch(0x101), Epoch(0x301)), (Epoch(0x301), Epoch(0x301)));

@@ -3,30 +3,35 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::verdict::{GroupFacts, Untried};
+use ha::verdict::{GroupFacts, OverdueStandby};
 use types::{Giid, Instant, Name, PeerState};
-use vrrp::{GroupStatus, MemberStatus, NeighborStatus, Standing, StateName};
+use vrrp::{GroupStatus, MemberStatus, NeighborReachability, NeighborStatus, StateName};
 
-use super::pair::claimed;
+use super::pair::peer_active_epoch;
 use super::{HealthMonitor, drill};
 use crate::plan;
 use crate::process::site::Peer;
 use crate::roles::switchover::Role;
 
-/// Advertisements that are missed before an interface counts as deaf, and the least time: a takeover is no silence.
-const MISSED: u32 = 5;
-const SILENCE: Duration = Duration::from_secs(2);
+/// An interface counts as not receiving after this many missed advertisements, but never before
+/// `MIN_ADVERTISEMENT_TIMEOUT`, which allows for a takeover.
+const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
+const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl HealthMonitor {
-    /// Keeps the data plane from sending by links that seem to lead nowhere, and from having the other node send by any that
-    /// are not known to lead somewhere.
-    pub(super) fn avoid_deaf_links(&self) {
+    /// Passes the health of each link to the fabric, so that the data plane avoids local links that appear broken and
+    /// uses only verified links of the peer.
+    pub(super) fn update_fabric_link_health(&self) {
         let (statuses, now) = (self.roles.statuses(), self.clock.now());
-        let members = statuses
-            .iter()
-            .flat_map(|status| deaf(status, claimed(status).is_some(), now));
-        let members = members.chain(statuses.iter().flat_map(|status| unanswered(status)));
-        self.data_plane.fabric().set_peer_unheard(
+        let members = statuses.iter().flat_map(|status| {
+            missing_advertisements(status, peer_active_epoch(status).is_some(), now)
+        });
+        let members = members.chain(
+            statuses
+                .iter()
+                .flat_map(|status| with_lost_neighbor(status)),
+        );
+        self.data_plane.fabric().set_missing_advertisements(
             members
                 .flat_map(|member| member.interfaces.iter().copied())
                 .collect(),
@@ -34,7 +39,7 @@ impl HealthMonitor {
         self.data_plane
             .fabric()
             .set_isolated(statuses.iter().flat_map(|it| isolated(it)).collect());
-        let answered = statuses.iter().flat_map(|status| answered_there(status));
+        let answered = statuses.iter().flat_map(|status| verified_by_peer(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
         let answered = answered.filter(|member| member.interfaces.len() == 1);
         self.data_plane
@@ -57,135 +62,144 @@ impl HealthMonitor {
     /// The shared interfaces without a link.
     pub(super) fn interfaces_down(&self, statuses: &[Arc<GroupStatus>]) -> Vec<Name> {
         let members = statuses.iter().flat_map(|status| &status.members);
-        self.names(members.filter(|member| !member.link_up))
+        self.interface_names(members.filter(|member| !member.link_up))
     }
 
-    /// Who has which group, where there are several.
+    /// The state of each redundancy group on both nodes; empty unless there are several groups.
     pub(super) fn groups(&self, statuses: &[Arc<GroupStatus>]) -> Vec<GroupFacts> {
-        let groups = self.roles.several().iter().zip(statuses);
+        let groups = self.roles.groups_if_several().iter().zip(statuses);
         let facts = groups.map(|(role, status)| GroupFacts {
             name: role.name.clone(),
-            interfaces: self.names(status.members.iter()),
+            interfaces: self.interface_names(status.members.iter()),
             here: role.gate.role(),
-            there: claimed(status),
-            unheard_at: unheard_at(status),
+            there: peer_active_epoch(status),
+            blocked_port: blocked_heartbeat_port(status),
         });
         facts.collect()
     }
 
-    /// A node that stands by for a group, if it has done nothing else for longer than the configuration allows.
-    pub(super) fn untried(
+    /// Finds a standby node that has not been active for one of its groups within the drill interval.
+    pub(super) fn find_overdue_standby(
         &self,
         statuses: &[Arc<GroupStatus>],
         peer: Option<&Peer>,
-    ) -> Option<Untried> {
+    ) -> Option<OverdueStandby> {
         let mut groups = self.roles.iter().zip(statuses);
-        groups.find_map(|(role, status)| self.untried_in(role, status, peer))
+        groups.find_map(|(role, status)| self.overdue_standby_in(role, status, peer))
     }
 
-    fn untried_in(
+    fn overdue_standby_in(
         &self,
         role: &Role,
         status: &GroupStatus,
         peer: Option<&Peer>,
-    ) -> Option<Untried> {
-        let standby = match (role.gate.role(), claimed(status)) {
+    ) -> Option<OverdueStandby> {
+        let standby = match (role.gate.role(), peer_active_epoch(status)) {
             (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
             (None, Some(_)) => (self.site.id, self.site.node.as_str()),
             (Some(_), Some(_)) | (None, None) => return None,
         };
         let running = self.running.borrow();
         let (router, _) = plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
-        let configured = role.configured(router)?;
+        let configured = role.group_config(router)?;
         let state = self.cluster.control.state();
         let group = self.roles.label(role);
         let now = self.clock.unix_millis();
-        drill::untried(&state, group.as_deref(), standby, configured, now)
+        drill::overdue_standby(&state, group.as_deref(), standby, configured, now)
     }
 
-    /// Nodes whose last drill for a group has failed, each with what was found.
+    /// The name of each node whose last drill for a group failed, with the drill's finding.
     pub(super) fn failed_drills(&self) -> Vec<(String, String)> {
         let (state, nodes) = (self.cluster.control.state(), self.site.nodes());
         let pairs = self
             .roles
             .iter()
             .flat_map(|role| nodes.iter().map(move |node| (role, *node)));
-        let failed = pairs.filter_map(|(role, node)| drill::failed(&state, &role.name, node));
+        let failed =
+            pairs.filter_map(|(role, node)| drill::last_failed_drill(&state, &role.name, node));
         failed
-            .map(|report| (self.site.name(report.tried), report.finding.clone()))
+            .map(|report| (self.site.name(report.tested_node), report.finding.clone()))
             .collect()
     }
 
-    /// Whether this node has a role for a drill: then the other one wants to know all the time what comes in here.
-    pub(super) fn is_tried(&self) -> bool {
+    /// Whether this node is active for a drill. The peer then needs this node's packet counters at every poll.
+    pub(super) fn is_active_for_drill(&self) -> bool {
         self.roles
             .iter()
-            .any(|role| role.is_ours() && role.is_lent())
+            .any(|role| role.is_active() && role.is_temporarily_active())
     }
 
-    /// The interfaces of these virtual routers, by the names that both nodes have for them.
-    fn names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
+    /// The configured interface names of these virtual routers, which are the same on both nodes.
+    fn interface_names<'a>(&self, members: impl Iterator<Item = &'a MemberStatus>) -> Vec<Name> {
         let interfaces = self.data_plane.interfaces().list();
         let name = |member: &MemberStatus| {
             let found = interfaces.iter().find(|found| found.giid == member.giid);
             found.map_or_else(|| member.device.as_str().into(), |found| found.name.clone())
         };
         let mut names: Vec<_> = members.map(name).collect();
-        // Once for both families.
+        // List an interface once, although IPv4 and IPv6 have separate virtual routers.
         names.dedup();
         names
     }
 }
 
-/// Virtual routers on which no advertisement comes, though the other node `is_active_there`.
-fn deaf(
+/// The Backup virtual routers that receive no advertisements although the peer is active (`is_active_there`).
+fn missing_advertisements(
     status: &GroupStatus,
     is_active_there: bool,
     now: Instant,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
         let listens = member.advertises && member.state == StateName::Backup && member.link_up;
-        let timeout = (member.interval.duration() * MISSED).max(SILENCE);
-        let since = member.heard_at.max(member.last_change);
+        let timeout =
+            (member.interval.duration() * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
+        let since = member.last_advert_at.max(member.last_change);
         is_active_there && listens && now.saturating_since(since.unwrap_or_default()) > timeout
     })
 }
 
-/// Virtual routers behind which this node, which stands by, has lost a tracked neighbour, while the active one has lost less.
-fn unanswered(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
-    let is_worse = claimed(status).is_some() && status.peer.is_some_and(|it| it.lost < status.lost);
-    tracked_on(status, move |it| is_worse && it.standing == Standing::Lost)
+/// The virtual routers on whose device this standby node has lost a tracked neighbour, if the active node has lost
+/// fewer.
+fn with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+    let is_worse = peer_active_epoch(status).is_some()
+        && status.peer.is_some_and(|it| it.penalty < status.penalty);
+    with_tracked_neighbor(status, move |it| {
+        is_worse && it.reachability == NeighborReachability::Lost
+    })
 }
 
-/// Those behind which a neighbour is tracked, while the other node stands by and has no doubt about any.
-fn answered_there(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+/// The virtual routers with a tracked neighbour on their device, if the peer is standby and reaches all its neighbours.
+fn verified_by_peer(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
     let peer = status.peer.filter(|peer| peer.state == PeerState::Backup);
-    tracked_on(status, move |_| peer.is_some_and(|peer| peer.lost == 0))
+    with_tracked_neighbor(status, move |_| peer.is_some_and(|peer| peer.penalty == 0))
 }
 
-fn tracked_on(
+fn with_tracked_neighbor(
     status: &GroupStatus,
     counts: impl Fn(&NeighborStatus) -> bool,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
-        let mut neighbors = status.weighed_by();
+        let mut neighbors = status.weighted_neighbors();
         neighbors.any(|neighbor| neighbor.device == member.device && counts(neighbor))
     })
 }
 
-/// The devices of the deaf ones.
-pub(super) fn deaf_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
-    let is_active_there = claimed(status).is_some() || status.is_held_by_probes;
-    let mut devices: Vec<_> = deaf(status, is_active_there, now)
+/// The devices on which the active peer's advertisements do not arrive.
+pub(super) fn devices_without_advertisements(status: &GroupStatus, now: Instant) -> Vec<Name> {
+    let is_active_there = peer_active_epoch(status).is_some() || status.is_held_by_probes;
+    let mut devices: Vec<_> = missing_advertisements(status, is_active_there, now)
         .map(|member| Name::from(member.device.as_str()))
         .collect();
-    // Once for both families.
+    // List a device once, although IPv4 and IPv6 have separate virtual routers.
     devices.dedup();
     devices
 }
 
 /// The devices on which advertisements are missing although other frames pass.
-pub(super) fn reached_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
+pub(super) fn devices_with_filtered_advertisements(
+    status: &GroupStatus,
+    now: Instant,
+) -> Vec<Name> {
     let works = |member: &MemberStatus| {
         status
             .link_checks
@@ -193,7 +207,7 @@ pub(super) fn reached_devices(status: &GroupStatus, now: Instant) -> Vec<Name> {
             .get(&member.giid)
             .is_some_and(|it| it.passes_frames())
     };
-    let mut devices = deaf_devices(status, now);
+    let mut devices = devices_without_advertisements(status, now);
     devices.retain(|name| {
         status
             .members
@@ -216,11 +230,11 @@ fn isolated(status: &GroupStatus) -> impl Iterator<Item = Giid> {
 }
 
 /// The UDP port of a group's heartbeats, if they pass both ways on no HA link.
-fn unheard_at(status: &GroupStatus) -> Option<u16> {
+fn blocked_heartbeat_port(status: &GroupStatus) -> Option<u16> {
     let passes = status
         .links
         .iter()
-        .any(|link| link.up && link.peer_hears_us);
+        .any(|link| link.up && link.is_bidirectional);
     let link = status.links.first().filter(|_| !passes)?;
     Some(link.local.port())
 }

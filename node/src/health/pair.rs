@@ -3,43 +3,46 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::drill::Tally;
-use ha::readiness::{Assessment, Facts};
-use ha::report::Report;
+use ha::drill::PacketCounts;
+use ha::readiness::{Assessment, ReadinessFacts};
+use ha::report::StatusReport;
 use ha::verdict::{
     LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
 };
 use raft::{GroupStatus, Health, MemberKind, MemberRole, MemberStatus, StorageHealth};
 use types::{Epoch, Instant, PeerState, Revision};
-use vrrp::{GroupStatus as Redundancy, Standing};
+use vrrp::{GroupStatus as Redundancy, NeighborReachability};
 
-use super::groups::{deaf_devices, reached_devices};
+use super::groups::{devices_with_filtered_advertisements, devices_without_advertisements};
 use super::{HealthMonitor, PollState};
 use crate::configuration::restart;
 use crate::process::site::Peer;
 use crate::replication::drift::DriftStatus;
 
-/// A member is heard several times a second.
-const MUTE: Duration = Duration::from_secs(2);
+/// The peer counts as unresponsive after this long without a Raft message. Messages normally arrive several times a
+/// second.
+const PEER_RAFT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For the other node to run what was committed, and to say so; and for how long a datagram that is no heartbeat counts.
-const COMMITTED: Duration = Duration::from_secs(4);
+/// Time allowed for the peer to apply a commit and report it. Also how long an invalid datagram on an HA link is
+/// reported.
+const PEER_GRACE_PERIOD: Duration = Duration::from_secs(4);
 
 impl HealthMonitor {
-    /// This node about itself.
+    /// Collects this node's status for the HA verdict.
     pub(super) fn node_facts(
         &self,
-        (facts, assessment): (&Facts, &Assessment),
+        (facts, assessment): (&ReadinessFacts, &Assessment),
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
-        memory: &mut PollState,
+        poll_state: &mut PollState,
         now: Instant,
     ) -> NodeFacts {
         let [control, state] = groups.map(quorum);
-        let (contested, kernel_addresses) = self.claimed(redundancy, memory, now);
-        let since_look = drift.at.map(|at| now.saturating_since(at));
-        let verified_ago = drift.figures.equality.verified_ago;
+        let (address_conflicts, kernel_addresses) =
+            self.address_conflicts(redundancy, poll_state, now);
+        let since_check = drift.at.map(|at| now.saturating_since(at));
+        let verified_ago = drift.stats.comparison.verified_ago;
         // `traffic_faults` borrows it too, and nested borrows deadlock with a commit between them.
         let valid = Arc::clone(&self.running.borrow().valid);
         NodeFacts {
@@ -51,51 +54,51 @@ impl HealthMonitor {
             revision: facts.revision,
             running: facts.running,
             interfaces_down: facts.interfaces_down.clone(),
-            interfaces_deaf: redundancy
+            missing_adverts_on: redundancy
                 .iter()
-                .flat_map(|status| deaf_devices(status, now))
+                .flat_map(|status| devices_without_advertisements(status, now))
                 .collect(),
-            interfaces_reached: redundancy
+            filtered_adverts_on: redundancy
                 .iter()
-                .flat_map(|status| reached_devices(status, now))
+                .flat_map(|status| devices_with_filtered_advertisements(status, now))
                 .collect(),
             neighbors_lost: redundancy
                 .iter()
-                .flat_map(|status| out_of_reach(status))
+                .flat_map(|status| unreachable_neighbors(status))
                 .collect(),
             conditions_failed: self
                 .conditions
                 .borrow()
                 .iter()
-                .filter(|it| it.tracked.standing != Standing::Reached)
+                .filter(|it| it.tracked.reachability != NeighborReachability::Reached)
                 .map(|it| it.name.clone())
                 .collect(),
-            contested,
+            address_conflicts,
             kernel_addresses,
             out_of_service: self.data_plane.interfaces().out_of_service(),
-            needs_start: restart::needed(&self.started_with, &valid, &self.site),
-            holds_everything: assessment.holds_everything(),
+            needs_restart: restart::needed(&self.started_with, &valid, &self.site),
+            has_all_state: assessment.has_all_state(),
             lag: facts.state.lag.max(drift.outbound.lag.now),
             pending: drift.outbound.pending,
             capacity: self.cluster.state.capacity() as u64,
             generation: groups[1].generation,
-            untold: self.cluster.state.backlog() as u64,
-            refused_lately: drift.refused_lately,
-            shards_different: drift.figures.equality.different,
-            verified_ago: since_look
+            republish_backlog: self.cluster.state.backlog() as u64,
+            recently_refused: drift.recently_refused,
+            shards_different: drift.stats.comparison.different,
+            verified_ago: since_check
                 .zip(verified_ago)
-                .map(|(since_look, ago)| since_look + ago),
+                .map(|(since_check, ago)| since_check + ago),
             storage,
-            keeps_candidates: self.cluster.control.lineage().no_room,
-            traffic: self.traffic_faults(&mut memory.drops, now),
-            routing: self.routing.borrow().lacks.clone(),
+            has_waiting_candidates: self.cluster.control.cluster_generation().candidates_full,
+            traffic: self.traffic_faults(&mut poll_state.drops, now),
+            routing: self.routing.borrow().faults.clone(),
         }
     }
 
     pub(super) fn pair_facts(
         &self,
         here: NodeFacts,
-        (peer, memory): (Option<Peer>, &mut PollState),
+        (peer, poll_state): (Option<Peer>, &mut PollState),
         groups: [&GroupStatus; 2],
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
@@ -108,42 +111,51 @@ impl HealthMonitor {
             .map(|link| LinkFacts {
                 name: link.name.clone(),
                 up: link.up,
-                peer_hears_us: link.peer_hears_us,
-                loses_percent: link.scattered_percent,
+                peer_receives: link.is_bidirectional,
+                loss_percent: link.scattered_percent,
             })
             .collect();
-        let told = drift.of(peer.as_ref());
-        let report = told.filter(|peer| peer.is_fresh(now) && Some(peer.at) > memory.silent_at);
+        let peer_status = drift.status_of(peer.as_ref());
+        let report = peer_status
+            .filter(|peer| peer.is_fresh(now) && Some(peer.at) > poll_state.peer_down_at);
         let running = report.map(|peer| peer.report.facts.running);
-        let runs_other = memory.runs_other(running.filter(|there| *there != here.running), now);
-        let garbled = memory.is_garbled(redundancy.first().map(Arc::as_ref), now);
-        let agrees = told.and_then(|peer| peer.agrees);
-        let active_there = redundancy.iter().filter_map(|status| claimed(status)).max();
+        let differing_revision = poll_state
+            .persistent_peer_revision(running.filter(|there| *there != here.running), now);
+        let has_invalid_datagrams =
+            poll_state.has_invalid_datagrams(redundancy.first().map(Arc::as_ref), now);
+        let state_matches = peer_status.and_then(|peer| peer.state_matches);
+        let active_there = redundancy
+            .iter()
+            .filter_map(|status| peer_active_epoch(status))
+            .max();
         PairFacts {
             maintenance: self.maintenance(),
-            untried: self.untried(redundancy, peer.as_ref()),
+            overdue_standby: self.find_overdue_standby(redundancy, peer.as_ref()),
             failed_drills: self.failed_drills(),
             groups: self.groups(redundancy),
-            lacks_fabric: self
+            is_fabric_down: self
                 .roles
-                .lack_fabric(self.data_plane.fabric().worked_at(), now),
-            hears_other_router: redundancy.iter().any(|status| is_advertised(status, now)),
+                .is_fabric_down(self.data_plane.fabric().worked_at(), now),
+            sees_other_router: redundancy
+                .iter()
+                .any(|status| receives_advertisements(status, now)),
             here,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
-                heard: links.iter().any(|link| link.up),
-                garbled,
-                // Who has just died was heard everywhere until now.
-                answers: answers(&peer, groups[0])
-                    && now.saturating_since(memory.heard_at.unwrap_or_default()) > MUTE,
-                apart: apart(&peer, groups[0]),
-                runs_other,
+                has_heartbeats: links.iter().any(|link| link.up),
+                has_invalid_datagrams,
+                // Wait before blaming the heartbeats: a peer that has just died also answered Raft a moment ago.
+                responds_to_raft: is_raft_responsive(&peer, groups[0])
+                    && now.saturating_since(poll_state.peer_seen_at.unwrap_or_default())
+                        > PEER_RAFT_TIMEOUT,
+                clock_offset: clock_offset(&peer, groups[0]),
+                differing_revision,
                 active: active_there,
                 report: report.map(|peer| peer.report.facts.clone()),
             }),
             witness: witness(groups),
             links,
-            agrees,
+            state_matches,
             candidates: self
                 .cluster
                 .control
@@ -155,7 +167,7 @@ impl HealthMonitor {
         }
     }
 
-    /// What somebody has said that they work on.
+    /// The maintenance currently declared for the router or for either node.
     fn maintenance(&self) -> Vec<Maintenance> {
         let running = self.running.borrow();
         let mut routers = running.valid.routers().iter();
@@ -164,7 +176,7 @@ impl HealthMonitor {
         let state = self.cluster.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
         let members = self.site.nodes();
-        let works = state.maintenances().at(now);
+        let works = state.maintenance_windows().active_at(now);
         let works = works.filter(|(node, _)| members.contains(node));
         let nodes = works.map(|(node, work)| Maintenance::Node {
             name: self.site.name(node),
@@ -178,53 +190,65 @@ impl HealthMonitor {
 }
 
 impl PollState {
-    /// The disk of a store in that state of `health`.
-    pub(super) fn storage(&self, health: &StorageHealth, facts: &Facts) -> StorageFacts {
+    /// Summarizes the free disk space and the damaged stores for the HA verdict.
+    pub(super) fn storage(&self, health: &StorageHealth, facts: &ReadinessFacts) -> StorageFacts {
         let damaged = self.damaged_stores.iter();
         StorageFacts {
-            free_percent: health.room.map(|room| room.free_percent()),
-            lacks_room: facts.lacks_room.clone(),
+            free_percent: health.headroom.map(|room| room.free_percent()),
+            write_error: facts.storage_error.clone(),
             damaged: damaged.map(|path| path.display().to_string()).collect(),
         }
     }
 
-    /// The configuration of the `other` node, once it has been another one for longer than a commit takes.
-    fn runs_other(&mut self, other: Option<Revision>, now: Instant) -> Option<Revision> {
+    /// Returns the peer's differing revision `other`, once it has differed for longer than a commit takes to apply.
+    fn persistent_peer_revision(
+        &mut self,
+        other: Option<Revision>,
+        now: Instant,
+    ) -> Option<Revision> {
         let Some(other) = other else {
-            self.differs_since = None;
+            self.peer_config_differs_since = None;
             return None;
         };
-        let since = *self.differs_since.get_or_insert(now);
-        Some(other).filter(|_| now - since > COMMITTED)
+        let since = *self.peer_config_differs_since.get_or_insert(now);
+        Some(other).filter(|_| now - since > PEER_GRACE_PERIOD)
     }
 
-    /// Whether something arrives on the HA links that is no heartbeat.
-    fn is_garbled(&mut self, redundancy: Option<&vrrp::GroupStatus>, now: Instant) -> bool {
+    /// Whether invalid datagrams have recently arrived on the HA links.
+    fn has_invalid_datagrams(
+        &mut self,
+        redundancy: Option<&vrrp::GroupStatus>,
+        now: Instant,
+    ) -> bool {
         let links = redundancy.iter().flat_map(|status| &status.links);
         let refused = links.map(|link| link.refused).sum();
-        let (before, at) = &mut self.garbage;
+        let (before, at) = &mut self.invalid_datagrams;
         if refused > *before {
             *at = Some(now);
         }
         *before = refused;
-        at.is_some_and(|at| now - at < COMMITTED)
+        at.is_some_and(|at| now - at < PEER_GRACE_PERIOD)
     }
 }
 
-/// What this node tells the other one.
-pub(super) fn report(facts: NodeFacts, drift: &DriftStatus, tally: Tally) -> Report {
-    Report {
-        tally,
+/// Builds the status report that this node sends to its peer.
+pub(super) fn report(
+    facts: NodeFacts,
+    drift: &DriftStatus,
+    packet_counts: PacketCounts,
+) -> StatusReport {
+    StatusReport {
+        packet_counts,
         facts,
-        agreed: drift.agreed,
-        programmed: drift.programmed.clone(),
-        drift: drift.figures,
+        committed: drift.committed,
+        installed: drift.installed.clone(),
+        drift: drift.stats,
         outbound: drift.outbound,
         inbound: drift.inbound,
     }
 }
 
-/// The witness, if the router has one, as both groups see it.
+/// The witness's status in both Raft groups, if the router has a witness.
 fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     let of = |group: &GroupStatus| {
         let mut members = group.members.iter();
@@ -237,51 +261,59 @@ fn witness(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     control.map(|witness| WitnessFacts {
         votes: votes(&witness) && state.as_ref().is_some_and(votes),
         name: witness.name.to_string(),
-        heard_ago: witness.heard_ago,
-        trouble: witness.trouble,
-        too_far: witness.too_far,
+        last_seen_ago: witness.last_seen_ago,
+        fault: witness.fault,
+        excessive_rtt: witness.excessive_rtt,
     })
 }
 
-/// Whether the other node forwards, by its heartbeats, while its part in agreement has been silent for longer than an
-/// election takes: what it opens now reaches nobody here.
-pub(super) fn is_mute(
+/// Whether heartbeats show the peer as active while its Raft messages have stopped for longer than an election. Its new
+/// sessions are then not replicated to this node.
+pub(super) fn is_active_peer_unresponsive(
     redundancy: &[Arc<Redundancy>],
     peer: Option<&Peer>,
     state: &GroupStatus,
 ) -> bool {
-    let Some(peer) = peer.filter(|_| redundancy.iter().any(|status| claimed(status).is_some()))
-    else {
+    let Some(peer) = peer.filter(|_| {
+        redundancy
+            .iter()
+            .any(|status| peer_active_epoch(status).is_some())
+    }) else {
         return false;
     };
-    !answers(peer, state)
+    !is_raft_responsive(peer, state)
 }
 
-/// Whether the other node's part in agreement has been heard lately.
-fn answers(peer: &Peer, group: &GroupStatus) -> bool {
-    let heard = group.member(peer.id).and_then(|member| member.heard_ago);
-    heard.is_some_and(|ago| ago <= MUTE)
+/// Whether a Raft message from the peer has arrived recently.
+fn is_raft_responsive(peer: &Peer, group: &GroupStatus) -> bool {
+    let received = group
+        .member(peer.id)
+        .and_then(|member| member.last_seen_ago);
+    received.is_some_and(|ago| ago <= PEER_RAFT_TIMEOUT)
 }
 
-/// Between the wall clocks, while both talk.
-fn apart(peer: &Peer, group: &GroupStatus) -> Duration {
-    let member = group.member(peer.id).filter(|_| answers(peer, group));
-    member.map_or(Duration::ZERO, |member| member.apart)
+/// The offset between the two nodes' wall clocks; zero while the peer is unresponsive.
+fn clock_offset(peer: &Peer, group: &GroupStatus) -> Duration {
+    let member = group
+        .member(peer.id)
+        .filter(|_| is_raft_responsive(peer, group));
+    member.map_or(Duration::ZERO, |member| member.clock_skew)
 }
 
-/// Whether somebody else is heard as the Active router.
-fn is_advertised(status: &Redundancy, now: Instant) -> bool {
+/// Whether a VRRP advertisement from another Active router has arrived recently.
+fn receives_advertisements(status: &Redundancy, now: Instant) -> bool {
     status.members.iter().any(|member| {
         let down = member.interval.duration() * 4;
-        member.heard_at.is_some_and(|at| now < at + down)
+        member.last_advert_at.is_some_and(|at| now < at + down)
     })
 }
 
-/// Tracked neighbours that are not relied on.
-fn out_of_reach(status: &Redundancy) -> Vec<String> {
-    let neighbors = status.weighed_by();
-    let lost =
-        neighbors.filter(|neighbor| neighbor.standing != Standing::Reached || neighbor.lacks_bfd);
+/// Describes the tracked neighbours that are unreachable or lack their BFD session.
+fn unreachable_neighbors(status: &Redundancy) -> Vec<String> {
+    let neighbors = status.weighted_neighbors();
+    let lost = neighbors.filter(|neighbor| {
+        neighbor.reachability != NeighborReachability::Reached || neighbor.lacks_bfd
+    });
     lost.map(|lost| match lost.tcp_port {
         Some(port) => format!("{} tcp {port} on {}", lost.address, lost.device),
         None => format!("{} on {}", lost.address, lost.device),
@@ -289,8 +321,8 @@ fn out_of_reach(status: &Redundancy) -> Vec<String> {
     .collect()
 }
 
-/// The epoch under which the peer says that it forwards, while it is heard.
-pub(super) fn claimed(redundancy: &Redundancy) -> Option<Epoch> {
+/// The peer's epoch, if its heartbeats report it as active.
+pub(super) fn peer_active_epoch(redundancy: &Redundancy) -> Option<Epoch> {
     let peer = redundancy.peer?;
     (peer.state == PeerState::Active).then_some(peer.epoch)
 }
@@ -298,13 +330,13 @@ pub(super) fn claimed(redundancy: &Redundancy) -> Option<Epoch> {
 fn quorum(status: &GroupStatus) -> Quorum {
     match &status.health {
         Health::Ok => Quorum::Ok,
-        Health::Starting | Health::NoQuorum => Quorum::Lacking,
+        Health::Starting | Health::NoQuorum => Quorum::NoLeader,
         Health::Stopped(why) => Quorum::Stopped { why: why.clone() },
     }
 }
 
-/// How long the tables may have been compared ago to count as proven.
-pub(super) fn proven_at(drift: &DriftStatus) -> Option<Instant> {
-    let whole = drift.figures.equality.verified_ago? == Duration::ZERO;
+/// The time of the last drift check, if that check verified all session tables as equal.
+pub(super) fn tables_verified_at(drift: &DriftStatus) -> Option<Instant> {
+    let whole = drift.stats.comparison.verified_ago? == Duration::ZERO;
     drift.at.filter(|_| whole)
 }

@@ -5,31 +5,31 @@ use raft::StorageHealth;
 
 use super::PollState;
 
-/// Percent above the limit at which the alarm is over.
-const MARGIN: u8 = 2;
+/// The alarm clears when free space is this many percentage points above the limit.
+const HYSTERESIS_PERCENT: u8 = 2;
 
-/// What is to be told.
+/// A change of the low-disk-space alarm.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Change {
+pub(super) enum DiskAlarmChange {
     Raised,
     Cleared,
 }
 
-/// Whether it is raised.
+/// The state of the low-disk-space alarm.
 #[derive(Debug, Default)]
-pub(super) struct Alarm {
+pub(super) struct DiskAlarm {
     raised: bool,
 }
 
-impl Alarm {
-    /// Takes note of how much is free.
-    pub(super) fn see(&mut self, free_percent: u8) -> Option<Change> {
+impl DiskAlarm {
+    /// Updates the alarm with the current free space, and returns its change, if any.
+    pub(super) fn update(&mut self, free_percent: u8) -> Option<DiskAlarmChange> {
         if !self.raised && free_percent < DISK_LOW_PERCENT {
             self.raised = true;
-            Some(Change::Raised)
-        } else if self.raised && free_percent >= DISK_LOW_PERCENT + MARGIN {
+            Some(DiskAlarmChange::Raised)
+        } else if self.raised && free_percent >= DISK_LOW_PERCENT + HYSTERESIS_PERCENT {
             self.raised = false;
-            Some(Change::Cleared)
+            Some(DiskAlarmChange::Cleared)
         } else {
             None
         }
@@ -37,19 +37,19 @@ impl Alarm {
 }
 
 impl PollState {
-    /// Tells once that the disk is getting full, and once that it is not any more. That the store waits
-    /// for room is told by the store itself.
-    pub(super) fn room(&mut self, storage: &StorageHealth) {
-        let Some(room) = storage.room else { return };
+    /// Logs when the low-disk-space alarm is raised or cleared. The store itself logs when it is blocked by a full
+    /// disk.
+    pub(super) fn check_disk_space(&mut self, storage: &StorageHealth) {
+        let Some(room) = storage.headroom else { return };
         let (percent, free_bytes) = (room.free_percent(), room.free);
-        match self.disk.see(percent) {
-            Some(Change::Raised) => tracing::warn!(
+        match self.disk.update(percent) {
+            Some(DiskAlarmChange::Raised) => tracing::warn!(
                 event = "storage-low",
                 free_percent = percent,
                 free_bytes,
                 "the disk of the data directory is nearly full"
             ),
-            Some(Change::Cleared) => tracing::info!(
+            Some(DiskAlarmChange::Cleared) => tracing::info!(
                 event = "storage-low-over",
                 free_percent = percent,
                 free_bytes,
@@ -65,12 +65,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_swings_about_the_limit_is_told_of_once() {
-        let mut alarm = Alarm::default();
-        let told: Vec<_> = [50, 5, 4, 5, 6, 4, 0, 7, 6, 5, 4]
+    fn disk_alarm_does_not_flap_around_the_limit() {
+        let mut alarm = DiskAlarm::default();
+        let changes: Vec<_> = [50, 5, 4, 5, 6, 4, 0, 7, 6, 5, 4]
             .into_iter()
-            .filter_map(|percent| alarm.see(percent))
+            .filter_map(|percent| alarm.update(percent))
             .collect();
-        assert_eq!(told, [Change::Raised, Change::Cleared, Change::Raised]);
+        assert_eq!(
+            changes,
+            [
+                DiskAlarmChange::Raised,
+                DiskAlarmChange::Cleared,
+                DiskAlarmChange::Raised
+            ]
+        );
     }
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ha::drill::Tally;
+use ha::drill::PacketCounts;
 use ha::verdict::TrafficFaults;
 use runtime::Clock;
 use types::{DropReason, Instant};
 
 use super::HealthMonitor;
 
-/// A shortage is reported for this long after its last drop.
-const RECENT: Duration = Duration::from_secs(10);
-/// Services and routes that are named in one message.
-const NAMED: usize = 5;
+/// NAT port exhaustion or a full session table is reported for this long after the last drop that it caused.
+const FAULT_HOLD_TIME: Duration = Duration::from_secs(10);
+/// Maximum number of unreachable services and routes listed in one message.
+const MAX_LISTED_NAMES: usize = 5;
 
 /// Each drop counter, and when it last rose.
 #[derive(Debug, Default)]
@@ -31,14 +31,22 @@ impl HealthMonitor {
             if count > last.0 {
                 *last = (count, Some(now));
             }
-            last.1.is_some_and(|at| now - at < RECENT)
+            last.1.is_some_and(|at| now - at < FAULT_HOLD_TIME)
         };
         let (measured, running) = (Some(self.measurements()), self.running.borrow().clone());
         let routing = self.routing.borrow();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
-        let mut names: Vec<_> = routing.unreachable.iter().take(NAMED).cloned().collect();
-        if routing.unreachable.len() > NAMED {
-            names.push(format!("and {} more", routing.unreachable.len() - NAMED));
+        let mut names: Vec<_> = routing
+            .unreachable
+            .iter()
+            .take(MAX_LISTED_NAMES)
+            .cloned()
+            .collect();
+        if routing.unreachable.len() > MAX_LISTED_NAMES {
+            names.push(format!(
+                "and {} more",
+                routing.unreachable.len() - MAX_LISTED_NAMES
+            ));
         }
         names.extend(crate::dhcp::missing_default_route(&running, &self.site));
         TrafficFaults {
@@ -52,8 +60,11 @@ impl HealthMonitor {
     }
 }
 
-/// What has come in by each interface of this node, and did not end here.
-pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
+/// Samples the number of packets received and not dropped on each interface.
+pub(crate) fn accepted_packet_counts(
+    data_plane: &forwarding::Handle,
+    clock: Clock,
+) -> PacketCounts {
     let interfaces = data_plane.interfaces().list().into_iter();
     let taken = |it: forwarding::InterfaceStatus| {
         (
@@ -61,7 +72,7 @@ pub(crate) fn tally(data_plane: &forwarding::Handle, clock: Clock) -> Tally {
             it.traffic.rx_packets.saturating_sub(it.traffic.rx_drops),
         )
     };
-    Tally {
+    PacketCounts {
         packets: interfaces.map(taken).collect(),
         at: clock.now(),
     }

@@ -159,7 +159,7 @@ fn deliver(socket: &mut PuntSocket, mut punted: Punted) -> Result<(), DropReason
     let mut flow = flow_of(&ip);
     flow.dst.ip = source(ip.dst);
     translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
-    rewrite::set_macs(&mut punted.frame, MacAddr::TWIN, ip.src_mac);
+    rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
     socket.send(&punted.frame, punted.offload);
     Ok(())
 }

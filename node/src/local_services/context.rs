@@ -12,19 +12,19 @@ use runtime::Clock;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::configuration::running::Running;
-use crate::process::site::Site;
+use crate::configuration::running::RunningConfig;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
 /// Local services poll the roles and the plan, so the heartbeat threads do no work for them.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Context {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) punt: PuntHandle,
     pub(crate) roles: Roles,
-    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
 }
 
 /// The configuration, and the data plane's plan, which also changes with devices and leases.

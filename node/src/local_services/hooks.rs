@@ -77,7 +77,7 @@ async fn follow_roles(
         ticker.tick().await;
         is_stopping = shutdown.is_requested();
         for &(group, state) in &groups {
-            let is_standby = is_stopping || state.is_some_and(|it| !it.is_ours());
+            let is_standby = is_stopping || state.is_some_and(|it| !it.is_active());
             let role = if is_standby {
                 HookRole::Standby
             } else {

@@ -14,13 +14,13 @@ use super::context::{Context, Status, ticker};
 use super::service_link::{self, ServiceLink};
 use super::{host_interfaces, listeners};
 use crate::plan::{self, host_services::HostServices};
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
 /// Other programs can undo the setup: systemd-networkd, for one, deletes foreign routing rules.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Removes what a crash left, and creates the host interfaces before the data plane and the hooks need them.
-pub(crate) async fn prepare(valid: &Valid, site: &Site) {
+pub(crate) async fn prepare(valid: &Valid, site: &NodeIdentity) {
     clean_up().await;
     if let Ok((_, node)) = plan::locate(valid, &site.router, &site.node) {
         let _reported_by_run = ensure_interfaces(node).await;

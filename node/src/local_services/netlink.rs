@@ -58,7 +58,7 @@ impl Netlink {
         if if_nametoindex(veth.inner).is_err() || if_nametoindex(veth.outer).is_err() {
             self.delete(veth.outer).await?;
             let pair = LinkVeth::new(veth.inner, veth.outer)
-                .address(MacAddr::TWIN.0.to_vec())
+                .address(MacAddr::PUNT_INTERFACE.0.to_vec())
                 .arp(!veth.is_internal);
             self.handle
                 .link()

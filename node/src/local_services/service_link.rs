@@ -95,7 +95,7 @@ impl ServiceLink {
             .get(&ip.dst)
             .ok_or(DropReason::NoService)?;
         translate(&mut punted.frame, &ip, (ip.src, flow.dst.ip), flow)?;
-        rewrite::set_macs(&mut punted.frame, MacAddr::TWIN, ip.src_mac);
+        rewrite::set_macs(&mut punted.frame, MacAddr::PUNT_INTERFACE, ip.src_mac);
         let (_, socket) = self.socket.as_mut().ok_or(DropReason::EgressDown)?;
         socket.send(&punted.frame, punted.offload);
         Ok(())

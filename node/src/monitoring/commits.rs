@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use alarms::{Journal, Note};
+use alarms::{EventNote, Journal};
 use types::Instant;
 
 use crate::status::NodeView;
@@ -29,7 +29,7 @@ pub(super) struct Commits {
 
 impl Commits {
     /// The events to record now, each with the time of its commit.
-    pub(super) fn due(&mut self, ctx: &NodeView, journal: &Journal) -> Vec<(u64, Note)> {
+    pub(super) fn due(&mut self, ctx: &NodeView, journal: &Journal) -> Vec<(u64, EventNote)> {
         let (state, now) = (ctx.cluster.control.state(), ctx.clock.now());
         let before = std::mem::take(&mut self.known);
         // A full journal has dropped the events of earlier commits.
@@ -56,11 +56,11 @@ impl Commits {
                 .any(|entry| entry.is_commit(it.revision, it.unix_ms))
         });
         let defers = ctx.site.peer().is_some_and(|peer| {
-            peer.name.as_str() < ctx.site.node.as_str() && ctx.is_heard(peer.name.as_str())
+            peer.name.as_str() < ctx.site.node.as_str() && ctx.is_reachable(peer.name.as_str())
         });
         self.pending
             .extract_if(.., |it| !defers || now - it.seen >= PEER_TIMEOUT)
-            .map(|it| (it.unix_ms, Note::commit(it.revision, &it.author)))
+            .map(|it| (it.unix_ms, EventNote::commit(it.revision, &it.author)))
             .collect()
     }
 }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{Condition, Key, Reading};
+use alarms::{AlarmKey, Condition, Reading};
 use ha::placement::NextAction;
 use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember};
-use raft_state::Trial;
+use raft_state::ConfirmationState;
 
 use crate::process::format::millis;
 use crate::status::NodeView;
@@ -16,45 +16,45 @@ use crate::status::members::answer_members;
 use crate::status::routing::answer_routing;
 use crate::status::tables::table_usage;
 
-/// Where the machine's alarms are raised and cleared, in percent.
-const MEMORY: (u8, u8) = (90, 80);
-const CPU: (u8, u8) = (85, 70);
-const TABLES: (u8, u8) = (90, 80);
+/// Usage thresholds in percent at which an alarm is (raised, cleared).
+const MEMORY_THRESHOLDS: (u8, u8) = (90, 80);
+const CPU_THRESHOLDS: (u8, u8) = (85, 70);
+const TABLE_THRESHOLDS: (u8, u8) = (90, 80);
 
-/// Certificates are renewed months before they run out.
+/// An alarm is raised when a certificate expires within this time. Automatic renewal normally happens months earlier.
 const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
-/// For how long what was over in a moment stays an alarm, so that somebody sees it.
-const LATCHED: Duration = Duration::from_mins(10);
+/// How long the alarm for a brief dual-active incident stays raised, so that operators can notice it.
+const DUAL_ACTIVE_ALARM_HOLD: Duration = Duration::from_mins(10);
 
-pub(super) fn all(ctx: &NodeView) -> Vec<Condition> {
+pub(super) fn current_conditions(ctx: &NodeView) -> Vec<Condition> {
     let mut found = ConditionList {
         ctx,
         all: Vec::new(),
     };
-    found.checks();
-    found.roles();
-    found.load();
-    found.tables();
-    found.members();
-    found.interfaces();
-    found.services();
-    found.routing();
-    found.api_sessions();
-    if ctx.records.kept.borrow().is_dropping {
-        found.of_node(
+    found.check_verdict();
+    found.check_roles();
+    found.check_load();
+    found.check_tables();
+    found.check_members();
+    found.check_interfaces();
+    found.check_services();
+    found.check_routing();
+    found.check_api_sessions();
+    if ctx.records.store_stats.borrow().is_dropping {
+        found.add_node_condition(
             "metrics-dropped",
             "",
             "metric samples are being dropped".to_owned(),
         );
     }
-    let agreed = ctx.cluster.control.state();
-    if let Some(Trial::Open { until_unix_ms }) = agreed.trial() {
+    let committed = ctx.cluster.control.state();
+    if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let (revision, until) = (
-            agreed.revision().0.to_string(),
+            committed.revision().0.to_string(),
             cli::date_line(until_unix_ms),
         );
-        found.of_router(
+        found.add_router_condition(
             "unconfirmed-commit",
             &revision,
             super::confirm::alarm_message(&ctx.running.borrow(), &revision, &until),
@@ -67,8 +67,8 @@ pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
     neighbor.state.eq_ignore_ascii_case("established")
 }
 
-/// Kind, subject and message of what is wrong with `members` at `unix_ms`.
-fn of_members(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
+/// Finds version mismatches and expiring certificates among `members` at `unix_ms`, as (alarm kind, subject, message).
+fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
     let mut found = Vec::new();
     let nodes = members
         .iter()
@@ -106,8 +106,13 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn of_router(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
-        let key = Key {
+    fn add_router_condition(
+        &mut self,
+        kind: &str,
+        subject: &str,
+        message: String,
+    ) -> &mut Condition {
+        let key = AlarmKey {
             kind: kind.to_owned(),
             node: None,
             subject: subject.to_owned(),
@@ -120,15 +125,15 @@ impl ConditionList<'_> {
         })
     }
 
-    fn api_sessions(&mut self) {
+    fn check_api_sessions(&mut self) {
         let ctx = self.ctx;
-        let alone = ctx.web.census().unreplicated;
+        let alone = ctx.web.hub_stats().unreplicated;
         let valid = ctx.valid();
         let is_wanted = valid
             .router(&ctx.site.router)
             .is_some_and(|it| it.api.replication != config::valid::Replication::Off);
         if alone > 0 && is_wanted && ctx.site.peer().is_some() {
-            self.of_node(
+            self.add_node_condition(
                 "api-sessions-unreplicated",
                 "",
                 "recoverable WebSocket sessions are on this node only".to_owned(),
@@ -136,15 +141,16 @@ impl ConditionList<'_> {
         }
     }
 
-    fn of_node(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
+    fn add_node_condition(&mut self, kind: &str, subject: &str, message: String) -> &mut Condition {
         let node = self.ctx.site.node.clone();
-        let condition = self.of_router(kind, subject, message);
+        let condition = self.add_router_condition(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
 
-    /// Both nodes judge the whole pair, so what both find has one key.
-    fn checks(&mut self) {
+    /// Adds a condition for each failed check of the HA verdict. Both nodes evaluate the whole pair, so the alarm key
+    /// names no node.
+    fn check_verdict(&mut self) {
         let mut failed = self.ctx.verdict.borrow().judgement.failed.clone();
         failed.retain(|it| it.alarm.is_none());
         // No node is active while a starting node listens for other routers.
@@ -154,7 +160,7 @@ impl ConditionList<'_> {
         {
             failed.retain(|it| it.check != Check::Roles);
         }
-        // Who has built a router of one node knows that.
+        // A missing peer is not an alarm on a single-node router.
         let is_alone = self.ctx.site.peer().is_none();
         for failed in failed
             .into_iter()
@@ -163,24 +169,29 @@ impl ConditionList<'_> {
             let kind = failed.check.as_str();
             match self.all.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
-                None => self.of_router(kind, "", failed.found).next_step = Some(failed.next_step),
+                None => {
+                    self.add_router_condition(kind, "", failed.found).next_step =
+                        Some(failed.next_step)
+                }
             }
         }
     }
 
-    fn roles(&mut self) {
+    fn check_roles(&mut self) {
         let ctx = self.ctx;
         for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.placements) {
             let (group, node) = (status.group.as_str(), &ctx.site.node);
             let report = status.last_dual_active;
-            if let Some(report) = report.filter(|it| ctx.clock.now() - it.ended_at < LATCHED) {
+            if let Some(report) =
+                report.filter(|it| ctx.clock.now() - it.ended_at < DUAL_ACTIVE_ALARM_HOLD)
+            {
                 let at = cli::date_line(ctx.clock.unix_nanos(report.ended_at) / 1_000_000);
                 let message = format!("{report}; node {node} released {group} {at}");
-                // Each time has an alarm of its own, so that no id is one text here and another there.
+                // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.of_router("dual-active", &time, message);
+                self.add_router_condition("dual-active", &time, message);
             }
-            // Of a dead node there is another alarm.
+            // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.site.peer().is_none();
             for other in status
                 .neighbors
@@ -193,22 +204,22 @@ impl ConditionList<'_> {
                 {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.of_node("other-router-bfd", &other.device, message);
+                    self.add_node_condition("other-router-bfd", &other.device, message);
                 }
             }
-            let outlook = placement.borrow().outlook;
-            if matches!(outlook, NextAction::IsHeld(_)) {
+            let outlook = placement.borrow().next_action;
+            if matches!(outlook, NextAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.of_router("role-held", group, message);
+                self.add_router_condition("role-held", group, message);
             }
             if matches!(
                 outlook,
-                NextAction::AwaitsReadiness
-                    | NextAction::Holds(_)
-                    | NextAction::AwaitsOrder
-                    | NextAction::AwaitsWindow
+                NextAction::AwaitReadiness
+                    | NextAction::AwaitHoldTime(_)
+                    | NextAction::AwaitOperator
+                    | NextAction::AwaitWindow
             ) {
-                self.of_router(
+                self.add_router_condition(
                     "revert-pending",
                     group,
                     format!("{group} is on node {node}: {outlook}"),
@@ -217,36 +228,36 @@ impl ConditionList<'_> {
         }
     }
 
-    fn load(&mut self) {
+    fn check_load(&mut self) {
         let (load, host, waiting) = {
-            let census = self.ctx.census.borrow();
-            let delays = census
+            let stats = self.ctx.thread_stats.borrow();
+            let delays = stats
                 .threads
                 .values()
                 .filter_map(|it| Some(it.tasks?.delay_us));
-            (census.load, census.host, delays.fold(0.0, f64::max))
+            (stats.load, stats.host, delays.fold(0.0, f64::max))
         };
-        if load.of_average.raised_for().is_some() {
+        if load.average_alarm.raised_for().is_some() {
             let message = format!(
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
                 load.average, load.busiest
             );
-            self.of_node("session-processing", "", message);
+            self.add_node_condition("session-processing", "", message);
         }
-        if load.of_busiest.raised_for().is_some() {
-            self.of_node(
+        if load.busiest_alarm.raised_for().is_some() {
+            self.add_node_condition(
                 "session-processing-thread",
                 "",
                 format!("one session processor is {:.0} % busy", load.busiest),
             );
         }
         for (kind, what, percent, (trigger, clear)) in [
-            ("memory", "memory", host.memory, MEMORY),
-            ("host-cpu", "cores", host.cpu, CPU),
+            ("memory", "memory", host.memory, MEMORY_THRESHOLDS),
+            ("host-cpu", "cores", host.cpu, CPU_THRESHOLDS),
         ] {
             let read = percent.map(|percent| (percent, Reading::of(percent, trigger, clear)));
             if let Some((percent, reading)) = read.filter(|(_, reading)| *reading != Reading::Low) {
-                self.of_node(
+                self.add_node_condition(
                     kind,
                     "",
                     format!("{percent:.0} % of the machine's {what} in use"),
@@ -256,51 +267,52 @@ impl ConditionList<'_> {
         }
     }
 
-    /// Both nodes have the same in them.
-    fn tables(&mut self) {
+    /// Adds a condition for each nearly full table. The tables are equal on both nodes, so the alarm is router-wide.
+    fn check_tables(&mut self) {
         for table in table_usage(self.ctx) {
-            let reading = Reading::of(table.percent(), TABLES.0, TABLES.1);
+            let reading = Reading::of(table.percent(), TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
             if reading != Reading::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!(
                     "table {name} is {:.0} % full: {used} of {limit}",
                     table.percent()
                 );
-                self.of_router("table-full", name, message).reading = reading;
+                self.add_router_condition("table-full", name, message)
+                    .reading = reading;
             }
         }
     }
 
-    fn members(&mut self) {
+    fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
-        for (kind, subject, message) in of_members(&members, self.ctx.clock.unix_millis()) {
-            self.of_router(kind, subject, message);
+        for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
+            self.add_router_condition(kind, subject, message);
         }
     }
 
-    fn services(&mut self) {
+    fn check_services(&mut self) {
         let report = Arc::clone(&self.ctx.services.borrow());
         for fault in &report.faults {
             let is_of_router = super::services::OF_ROUTER.contains(&fault.kind.as_str());
             let add = if is_of_router {
-                Self::of_router
+                Self::add_router_condition
             } else {
-                Self::of_node
+                Self::add_node_condition
             };
             add(self, &fault.kind, &fault.subject, fault.message.clone());
         }
     }
 
-    fn interfaces(&mut self) {
+    fn check_interfaces(&mut self) {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
-                self.of_node(
+                self.add_node_condition(
                     "interface-disabled",
                     &it.name,
                     format!("interface {} is administratively down", it.name),
                 );
             } else if it.oper != "up" {
-                self.of_node(
+                self.add_node_condition(
                     "interface-down",
                     &it.name,
                     format!("interface {} is operationally down", it.name),
@@ -309,14 +321,14 @@ impl ConditionList<'_> {
         }
     }
 
-    fn routing(&mut self) {
+    fn check_routing(&mut self) {
         let routing = answer_routing(self.ctx);
         for it in routing
             .bgp_neighbors
             .iter()
             .filter(|it| !is_established(it))
         {
-            self.of_router(
+            self.add_router_condition(
                 "bgp-neighbor-down",
                 &it.address,
                 format!("BGP neighbour {} is not established", it.address),
@@ -327,7 +339,7 @@ impl ConditionList<'_> {
             .iter()
             .filter(|it| it.process_id.is_none() && it.failures > 0)
         {
-            self.of_node(
+            self.add_node_condition(
                 "process-exited",
                 &it.name,
                 format!("{} has exited unexpectedly", it.name),
@@ -341,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_of_nodes_are_compared_and_certificates_of_all_members_are_watched() {
+    fn node_version_mismatch_and_expiring_member_certificate_raise_alarms() {
         const DAY: u64 = 86_400_000;
         let member = |name: &str, kind: &str, software: &str, days: u64| ClusterMember {
             name: name.to_owned(),
@@ -357,7 +369,7 @@ mod tests {
                 member("b", "node", b, 99),
                 member("w", "witness", "0", days),
             ];
-            let found = of_members(&members, DAY).into_iter();
+            let found = member_conditions(&members, DAY).into_iter();
             found
                 .map(|(kind, subject, _)| format!("{kind} {subject}"))
                 .collect::<Vec<_>>()

@@ -4,49 +4,51 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::{AlarmEvaluator, Author, Fact, Journal, JournalView, Note, SequenceParity, Topic};
+use alarms::{
+    AlarmEvaluator, Author, EntryPayload, EventNote, Journal, JournalView, SequenceParity, Topic,
+};
 use runtime::Mailbox;
 use tokio::sync::{oneshot, watch};
 use types::Instant;
 
 use super::Monitor;
 use super::commits::Commits;
-use super::peer_losses::Losses;
-use super::state_changes::States;
-use crate::peer::rpc::ENTRIES;
+use super::peer_losses::PeerLosses;
+use super::state_changes::StateTracker;
+use crate::peer::rpc::MAX_JOURNAL_BATCH;
 use crate::records::{JournalInput, JournalSnapshot};
 
-/// Between two questions to the other node, and for its answer.
-const FOLLOWING: Duration = Duration::from_secs(1);
-/// For the answer that an entry of an operator waits for.
-const HEARING: Duration = Duration::from_millis(200);
-/// After so long without an answer, what that node saw is not known to be so any more.
-const SILENT: Duration = Duration::from_secs(10);
+/// Interval between journal requests to the peer, and the timeout of each request.
+const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout for fetching the peer's journal before a local entry is written.
+const PRE_WRITE_FETCH_TIMEOUT: Duration = Duration::from_millis(200);
+/// After this long without a reply from the peer, the alarm conditions that it reported are considered stale.
+const PEER_STALE_AFTER: Duration = Duration::from_secs(10);
 
 struct JournalTask<'a> {
     ctx: &'a Monitor,
     author: Author,
     journal: Journal,
-    /// The board has an older one.
+    /// Whether the journal has changed since the last published snapshot.
     is_changed: bool,
     evaluator: AlarmEvaluator,
-    states: States,
+    states: StateTracker,
     commits: Commits,
-    losses: Losses,
-    peer_heard_at: Instant,
-    /// Notes that found no room, as far as that is in the journal.
-    lost: u64,
+    losses: PeerLosses,
+    peer_replied_at: Instant,
+    /// The number of entries dropped from the full input queue that the journal has already reported.
+    reported_drops: u64,
     audited: u64,
 }
 
-/// Runs until the node's health is not looked at any more.
+/// Runs the journal task until the health monitor stops.
 pub(crate) async fn run(
     ctx: &Monitor,
     found: oneshot::Receiver<Journal>,
-    mut posts: Mailbox<JournalInput>,
+    mut inputs: Mailbox<JournalInput>,
     board: &watch::Sender<JournalSnapshot>,
 ) {
-    let journal = caught_up(ctx, found.await.unwrap_or_default()).await;
+    let journal = merge_peer_journal(ctx, found.await.unwrap_or_default()).await;
     let now = ctx.view.clock.now();
     let mut task = JournalTask {
         ctx,
@@ -57,39 +59,39 @@ pub(crate) async fn run(
         evaluator: AlarmEvaluator::new(&ctx.view.site.node, &JournalView::of(&journal), now),
         journal,
         is_changed: false,
-        states: States::default(),
+        states: StateTracker::default(),
         commits: Commits::default(),
-        losses: Losses::default(),
-        peer_heard_at: now,
-        lost: 0,
+        losses: PeerLosses::default(),
+        peer_replied_at: now,
+        reported_drops: 0,
         audited: 0,
     };
     task.write(
-        Note::new(
+        EventNote::new(
             Topic::System,
             concat!("the node has started, version ", env!("CARGO_PKG_VERSION")),
         )
         .into(),
     );
-    let (mut census, mut waiting) = (ctx.view.census.clone(), Vec::new());
+    let (mut stats, mut waiting) = (ctx.view.thread_stats.clone(), Vec::new());
     let mut running = ctx.view.running.clone();
     loop {
         task.publish(board);
         waiting
             .drain(..)
             .for_each(|done: oneshot::Sender<()>| done.send(()).unwrap_or_default());
-        // Cancel safe: nothing is taken until one of them wins.
+        // Cancel safe: no branch consumes input until it completes.
         tokio::select! {
-            Some(post) = posts.next() => {
-                let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| posts.try_next())).take(ENTRIES).collect();
-                if batch.iter().any(|post| matches!(post, JournalInput::Own(..))) {
-                    task.hear_first().await;
+            Some(post) = inputs.next() => {
+                let batch: Vec<_> = [post].into_iter().chain(std::iter::from_fn(|| inputs.try_next())).take(MAX_JOURNAL_BATCH).collect();
+                if batch.iter().any(|post| matches!(post, JournalInput::Local(..))) {
+                    task.sync_with_peer().await;
                 }
-                waiting.extend(batch.into_iter().filter_map(|post| task.take(post)));
+                waiting.extend(batch.into_iter().filter_map(|post| task.handle_input(post)));
             }
             Ok(()) = running.changed() => task.record_commits(),
-            news = census.changed() => match news {
-                Ok(()) => task.look(board),
+            news = stats.changed() => match news {
+                Ok(()) => task.poll(board),
                 Err(_) => return,
             },
         }
@@ -97,31 +99,33 @@ pub(crate) async fn run(
 }
 
 impl JournalTask<'_> {
-    /// What an operator has done at the other node before is to have the lower number, however shortly before.
-    async fn hear_first(&mut self) {
-        // The events of a failover are not to wait for the node that has failed. Heartbeats tell first, where there is a role.
+    /// Merges the peer's newest entries before a local write, so that earlier actions on the peer get lower sequence
+    /// numbers.
+    async fn sync_with_peer(&mut self) {
+        // Do not delay failover events by waiting for a failed peer. If there is a redundancy group, heartbeats detect
+        // the failure first.
         let roles = &self.ctx.view.roles;
-        if roles.first().is_some() && !roles.hears_peer() {
+        if roles.first().is_some() && !roles.is_peer_reachable() {
             return;
         }
         if let Ok(entries) = self
             .ctx
             .peer
-            .fetch_journal(self.journal.knowledge(), HEARING)
+            .fetch_journal(self.journal.version_vector(), PRE_WRITE_FETCH_TIMEOUT)
             .await
         {
-            self.take(JournalInput::Theirs(entries));
+            self.handle_input(JournalInput::FromPeer(entries));
         }
     }
 
-    fn take(&mut self, post: JournalInput) -> Option<oneshot::Sender<()>> {
+    fn handle_input(&mut self, post: JournalInput) -> Option<oneshot::Sender<()>> {
         match post {
-            JournalInput::Own(fact, done) => {
+            JournalInput::Local(fact, done) => {
                 self.write(fact);
                 done
             }
-            JournalInput::Theirs(entries) => {
-                self.peer_heard_at = self.ctx.view.clock.now();
+            JournalInput::FromPeer(entries) => {
+                self.peer_replied_at = self.ctx.view.clock.now();
                 self.is_changed |= self.journal.merge(entries);
                 None
             }
@@ -134,41 +138,46 @@ impl JournalTask<'_> {
         }
     }
 
-    fn look(&mut self, board: &watch::Sender<JournalSnapshot>) {
+    fn poll(&mut self, board: &watch::Sender<JournalSnapshot>) {
         self.record_commits();
         let now = self.ctx.view.clock.now();
         let losses = self
             .losses
-            .news(&self.ctx.view.data_plane.status().peers().paths, now);
-        let losses = losses.into_iter().map(Fact::from);
-        for fact in self.states.news(&self.ctx.view).into_iter().chain(losses) {
+            .poll_events(&self.ctx.view.data_plane.status().peers().paths, now);
+        let losses = losses.into_iter().map(EntryPayload::from);
+        for fact in self
+            .states
+            .poll_changes(&self.ctx.view)
+            .into_iter()
+            .chain(losses)
+        {
             self.write(fact);
         }
-        let lost = self.ctx.view.records.lost();
-        if lost > self.lost {
+        let lost = self.ctx.view.records.dropped_entries();
+        if lost > self.reported_drops {
             let message = format!(
                 "{} calls were not recorded: the journal queue was full",
-                lost - self.lost
+                lost - self.reported_drops
             );
-            self.write(Note::new(Topic::Audit, &message).into());
-            self.lost = lost;
+            self.write(EventNote::new(Topic::Audit, &message).into());
+            self.reported_drops = lost;
         }
-        let mut conditions = super::conditions::all(&self.ctx.view);
+        let mut conditions = super::conditions::current_conditions(&self.ctx.view);
         conditions.extend(self.losses.conditions());
         let peer = self
             .ctx
             .view
             .site
             .peer()
-            .filter(|_| now - self.peer_heard_at < SILENT);
-        let picture = Arc::clone(&board.borrow().picture);
-        for fact in self.evaluator.look(
+            .filter(|_| now - self.peer_replied_at < PEER_STALE_AFTER);
+        let picture = Arc::clone(&board.borrow().view);
+        for fact in self.evaluator.evaluate(
             &conditions,
             &picture,
             peer.as_ref().map(|it| it.name.as_str()),
             now,
         ) {
-            if let Fact::Holds { key, message } = &fact {
+            if let EntryPayload::Holds { key, message } = &fact {
                 tracing::info!(
                     event = "alarm",
                     kind = key.kind,
@@ -181,12 +190,13 @@ impl JournalTask<'_> {
         board.send_modify(|board| board.conditions = conditions.into());
     }
 
-    fn write(&mut self, fact: Fact) {
+    fn write(&mut self, fact: EntryPayload) {
         self.write_at(self.ctx.view.clock.unix_millis(), fact);
     }
 
-    fn write_at(&mut self, unix_ms: u64, fact: Fact) {
-        self.audited += u64::from(matches!(&fact, Fact::Noted(note) if note.topic == Topic::Audit));
+    fn write_at(&mut self, unix_ms: u64, fact: EntryPayload) {
+        self.audited +=
+            u64::from(matches!(&fact, EntryPayload::Noted(note) if note.topic == Topic::Audit));
         let peer = self.ctx.view.site.peer();
         let lane = SequenceParity::of(&self.author.node, peer.as_ref().map(|it| it.name.as_str()));
         self.journal.write(&self.author, lane, unix_ms, fact);
@@ -200,22 +210,23 @@ impl JournalTask<'_> {
                 Arc::new(JournalView::of(&self.journal)),
             );
             board.send_modify(|board| {
-                (board.journal, board.picture) = next;
+                (board.journal, board.view) = next;
                 board.audited = self.audited;
             });
         }
     }
 }
 
-/// `journal` with what the other node has, if that answers: a node that is new, or was away, goes on from there with its numbers.
-async fn caught_up(ctx: &Monitor, mut journal: Journal) -> Journal {
-    for _ in 0..=Journal::CAPACITY / ENTRIES {
+/// Returns `journal` merged with the peer's entries, if the peer replies, so that a new or returning node continues the
+/// sequence numbers.
+async fn merge_peer_journal(ctx: &Monitor, mut journal: Journal) -> Journal {
+    for _ in 0..=Journal::CAPACITY / MAX_JOURNAL_BATCH {
         let entries = ctx
             .peer
-            .fetch_journal(journal.knowledge(), FOLLOWING)
+            .fetch_journal(journal.version_vector(), PEER_POLL_INTERVAL)
             .await
             .unwrap_or_default();
-        let is_all = entries.len() < ENTRIES;
+        let is_all = entries.len() < MAX_JOURNAL_BATCH;
         journal.merge(entries);
         if is_all {
             break;
@@ -224,24 +235,29 @@ async fn caught_up(ctx: &Monitor, mut journal: Journal) -> Journal {
     journal
 }
 
-/// Fetches what the other node's journal has beyond this one's.
+/// Periodically fetches the peer's journal entries that this node lacks.
 pub(crate) async fn follow_peer(ctx: &Monitor) {
     loop {
-        let known = ctx.view.records.board.borrow().journal.knowledge();
-        let answer = ctx.peer.fetch_journal(known, FOLLOWING).await;
+        let known = ctx.view.records.snapshot.borrow().journal.version_vector();
+        let answer = ctx.peer.fetch_journal(known, PEER_POLL_INTERVAL).await;
         let is_behind = answer
             .as_ref()
-            .is_ok_and(|entries| entries.len() >= ENTRIES);
+            .is_ok_and(|entries| entries.len() >= MAX_JOURNAL_BATCH);
         if let Ok(entries) = answer
             && ctx
                 .records
-                .posts
-                .send(JournalInput::Theirs(entries))
+                .journal_inputs
+                .send(JournalInput::FromPeer(entries))
                 .await
                 .is_err()
         {
             return;
         }
-        tokio::time::sleep(if is_behind { FOLLOWING / 20 } else { FOLLOWING }).await;
+        tokio::time::sleep(if is_behind {
+            PEER_POLL_INTERVAL / 20
+        } else {
+            PEER_POLL_INTERVAL
+        })
+        .await;
     }
 }

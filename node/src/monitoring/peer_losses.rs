@@ -3,62 +3,67 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use alarms::{Condition, Key, Note, Reading, Topic};
-use forwarding::{Count, KnownPath};
+use alarms::{AlarmKey, Condition, EventNote, Reading, Topic};
+use forwarding::{PathCounter, PathSnapshot};
 use types::{Instant, Name};
 
-/// A loss is over when nothing more has been counted for the first time, or when it has lasted for the second.
-const OVER: (Duration, Duration) = (Duration::from_secs(3), Duration::from_mins(1));
-/// So many losses within so long are repeated ones.
-const REPEATED: (usize, Duration) = (3, Duration::from_mins(10));
+/// A loss incident ends when its counters have not risen for the first duration, or when it has lasted the second.
+const INCIDENT_END_AFTER: (Duration, Duration) = (Duration::from_secs(3), Duration::from_mins(1));
+/// The alarm is raised at this many loss incidents within this time window.
+const ALARM_THRESHOLD: (usize, Duration) = (3, Duration::from_mins(10));
 
-/// By peer.
+/// Tracks session losses for each SVR peer router, by name.
 #[derive(Debug, Default)]
-pub(super) struct Losses(BTreeMap<Name, Peer>);
+pub(super) struct PeerLosses(BTreeMap<Name, PeerLossState>);
 
-/// Sessions that a peer has got back, and those about which it has not answered.
-type Counts = [u64; 2];
+/// Session counts of one peer router: recovered sessions, then sessions whose recovery got no reply.
+type LossCounts = [u64; 2];
 
 #[derive(Debug, Default)]
-struct Peer {
-    /// As far as events have told of them.
-    told: Counts,
-    /// At the last look.
-    seen: Counts,
-    /// When there were more than told for the first time, and for the last.
-    grown: Option<(Instant, Instant)>,
-    /// Those in which sessions were recovered. Silence alone may be the path's, which has its own alarm.
+struct PeerLossState {
+    /// The counts already reported in events.
+    reported: LossCounts,
+    /// The counts at the last poll.
+    seen: LossCounts,
+    /// When the counts first and last rose during the current incident.
+    incident_span: Option<(Instant, Instant)>,
+    /// End times of recent incidents in which sessions were recovered. Missing replies alone may be a path failure,
+    /// which has its own alarm.
     losses: Vec<Instant>,
 }
 
-impl Losses {
-    /// The losses that have ended since the last look.
-    pub(super) fn news(&mut self, paths: &[KnownPath], now: Instant) -> Vec<Note> {
-        let mut counts = BTreeMap::<_, Counts>::new();
+impl PeerLosses {
+    /// Returns an event for each loss incident that has ended since the last poll.
+    pub(super) fn poll_events(&mut self, paths: &[PathSnapshot], now: Instant) -> Vec<EventNote> {
+        let mut counts = BTreeMap::<_, LossCounts>::new();
         for path in paths {
             let [recovered, lost] = counts.entry(&path.plan.peer).or_default();
-            *recovered += path.tally.get(Count::Recovered);
-            *lost += path.tally.get(Count::Lost);
+            *recovered += path.counters.get(PathCounter::SessionRecovered);
+            *lost += path.counters.get(PathCounter::SessionLost);
         }
         self.0.retain(|name, _| counts.contains_key(name));
-        let note = |(name, counts): (&Name, Counts)| {
-            let [back, lost] = self.0.entry(name.clone()).or_default().look(counts, now)?;
+        let note = |(name, counts): (&Name, LossCounts)| {
+            let [back, lost] = self
+                .0
+                .entry(name.clone())
+                .or_default()
+                .update(counts, now)?;
             let text = format!(
                 "peer {name} has lost sessions: {back} recovered, {lost} without an answer"
             );
-            Some(Note::new(Topic::Routing, &text))
+            Some(EventNote::new(Topic::Routing, &text))
         };
         counts.into_iter().filter_map(note).collect()
     }
 
     pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> {
-        let (often, minutes) = (REPEATED.0, REPEATED.1.as_secs() / 60);
+        let (often, minutes) = (ALARM_THRESHOLD.0, ALARM_THRESHOLD.1.as_secs() / 60);
         let peers = self
             .0
             .iter()
             .filter(move |(_, it)| it.losses.len() >= often);
         peers.map(move |(name, _)| Condition {
-            key: Key {
+            key: AlarmKey {
                 kind: "peer-loses-sessions".to_owned(),
                 node: None,
                 subject: name.to_string(),
@@ -72,19 +77,20 @@ impl Losses {
     }
 }
 
-impl Peer {
-    /// What a loss has come to, when it is over.
-    fn look(&mut self, counts @ [back, lost]: Counts, now: Instant) -> Option<Counts> {
-        self.losses.retain(|at| now < *at + REPEATED.1);
-        // They fall when a commit takes a path away.
-        self.told = [self.told[0].min(back), self.told[1].min(lost)];
+impl PeerLossState {
+    /// Records the current counts, and returns an incident's totals once it has ended.
+    fn update(&mut self, counts @ [back, lost]: LossCounts, now: Instant) -> Option<LossCounts> {
+        self.losses.retain(|at| now < *at + ALARM_THRESHOLD.1);
+        // The counts decrease when a commit removes a path.
+        self.reported = [self.reported[0].min(back), self.reported[1].min(lost)];
         if std::mem::replace(&mut self.seen, counts) != counts {
-            let first = self.grown.map_or(now, |(first, _)| first);
-            self.grown = (counts != self.told).then_some((first, now));
+            let first = self.incident_span.map_or(now, |(first, _)| first);
+            self.incident_span = (counts != self.reported).then_some((first, now));
         }
-        self.grown
-            .take_if(|(first, last)| now >= (*last + OVER.0).min(*first + OVER.1))?;
-        let before = std::mem::replace(&mut self.told, counts);
+        self.incident_span.take_if(|(first, last)| {
+            now >= (*last + INCIDENT_END_AFTER.0).min(*first + INCIDENT_END_AFTER.1)
+        })?;
+        let before = std::mem::replace(&mut self.reported, counts);
         self.losses.extend((back > before[0]).then_some(now));
         Some([back - before[0], lost - before[1]])
     }
@@ -95,9 +101,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_third_loss_in_ten_minutes_is_an_alarm_until_the_first_is_older() {
-        let mut losses = Losses::default();
-        for (second, counts, told, alarms) in [
+    fn three_losses_in_ten_minutes_raise_an_alarm_until_the_first_expires() {
+        let mut losses = PeerLosses::default();
+        for (second, counts, reported, alarms) in [
             (0, [0, 0], None, 0),
             (1, [40, 0], None, 0),
             (4, [99, 1], None, 0),
@@ -113,10 +119,10 @@ mod tests {
             (607, [9, 2], None, 0),
         ] {
             let peer = losses.0.entry("hub".into()).or_default();
-            let found = peer.look(counts, Instant::START + Duration::from_secs(second));
+            let found = peer.update(counts, Instant::START + Duration::from_secs(second));
             assert_eq!(
                 (found, losses.conditions().count()),
-                (told, alarms),
+                (reported, alarms),
                 "{second}"
             );
         }

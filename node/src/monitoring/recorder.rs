@@ -16,13 +16,13 @@ use crate::records::writer::Archive;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 
-/// Between two looks at whether a sample is due, at most: the configuration may have changed.
+/// How often to check whether a sample is due. The sampling interval may change with any commit.
 const POLL_INTERVAL_MS: u64 = 1_000;
-/// Between two questions to the other node, which is what its death can cost of its history; and for an answer.
-const FOLLOWING: Duration = Duration::from_secs(1);
+/// Interval between requests for the peer's metrics. At most this much of its history is lost if it fails.
+const PEER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Without the details that no profile names.
+/// The current metric readings to store, without the detailed series that no monitoring profile selects.
 fn readings_to_keep(ctx: &NodeView) -> Vec<Reading> {
     let valid = ctx.valid();
     let limits = valid.router(&ctx.site.router).map(|it| &it.monitoring);
@@ -31,13 +31,13 @@ fn readings_to_keep(ctx: &NodeView) -> Vec<Reading> {
     all_readings(ctx).into_iter().filter_map(kept).collect()
 }
 
-/// What room is left on the disk is the control group's.
-fn check_room(ctx: &NodeView) -> io::Result<()> {
-    let trouble = ctx.cluster.control.storage().trouble(ctx.clock.now());
-    trouble.map_or(Ok(()), |trouble| Err(io::Error::other(trouble)))
+/// Fails if the disk is nearly full, so that the remaining space is left to the control group's store.
+fn check_free_space(ctx: &NodeView) -> io::Result<()> {
+    let fault = ctx.cluster.control.storage().fault(ctx.clock.now());
+    fault.map_or(Ok(()), |fault| Err(io::Error::other(fault)))
 }
 
-/// Runs for as long as the archive writer does.
+/// Stores a sample of the metrics at each interval, until the archive writer stops.
 pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
     let (mut sampler, mut last_end) = (Sampler::default(), ctx.view.clock.unix_millis() / 1_000);
     loop {
@@ -58,7 +58,7 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
         }
         let due = last_end / step * step + step;
         let is_late = ctx.view.clock.unix_millis() / 1_000 > due;
-        // After a start, and after a change of the interval, the first one stands for less.
+        // The first sample after a start or an interval change covers a shorter time.
         let step = u32::try_from(step.min(end - last_end)).unwrap_or(u32::MAX);
         last_end = end;
         let readings = tiers
@@ -68,7 +68,7 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
         let refused_before = sampler.refused();
         let sample = sampler.sample(end, step, &readings);
         let series = u64::try_from(sample.ids.len()).unwrap_or(u64::MAX);
-        let (site, room) = (ctx.view.site.clone(), check_room(&ctx.view));
+        let (site, room) = (ctx.view.site.clone(), check_free_space(&ctx.view));
         let write = move |archive: &mut Archive| {
             let limits = valid.router(&site.router).map(|it| &it.monitoring);
             let tier_of = |it: &Series| limits?.tier_of(Metric::find(&it.metric)?, &it.labels);
@@ -91,8 +91,8 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
                 tracing::warn!(%error, "metric samples are being dropped");
             }
             (kept.bytes, kept.series) = (bytes, series);
-            kept.took = ctx.view.clock.now() - began;
-            kept.times.add(kept.took);
+            kept.last_write_time = ctx.view.clock.now() - began;
+            kept.write_times.add(kept.last_write_time);
             kept.late += u64::from(is_late);
             kept.dropped += dropped;
             kept.is_dropping = dropped > 0;
@@ -100,17 +100,22 @@ pub(super) async fn record(ctx: &Monitor, kept: &watch::Sender<StoreStats>) {
     }
 }
 
-/// Keeps the copy of the other node's history whole.
+/// Keeps the local copy of the peer's metric history up to date.
 pub(super) async fn follow_peer(ctx: &Monitor) {
     loop {
         let is_behind = fetch(ctx).await == Some(true);
-        tokio::time::sleep(if is_behind { FOLLOWING / 50 } else { FOLLOWING }).await;
+        tokio::time::sleep(if is_behind {
+            PEER_POLL_INTERVAL / 50
+        } else {
+            PEER_POLL_INTERVAL
+        })
+        .await;
     }
 }
 
-/// One shipment; whether there is more.
+/// Fetches and stores one batch of the peer's metrics. Returns whether more remain, or `None` on failure.
 async fn fetch(ctx: &Monitor) -> Option<bool> {
-    check_room(&ctx.view).ok()?;
+    check_free_space(&ctx.view).ok()?;
     let (peer, tiers, now) = (
         ctx.view.site.peer()?.name,
         ctx.view.tiers(),
@@ -119,17 +124,17 @@ async fn fetch(ctx: &Monitor) -> Option<bool> {
     let (node, kept) = (peer.clone(), tiers.clone());
     let wanted = ctx
         .records
-        .archive(move |archive| archive.store(node.as_str()).wanted(now, &kept))
+        .archive(move |archive| archive.store(node.as_str()).replica_position(now, &kept))
         .await
         .ok()?;
-    let shipment: FrameBatch = ctx
+    let batch: FrameBatch = ctx
         .peer
         .call(Request::Metrics(wanted), FETCH_TIMEOUT)
         .await
         .ok()?;
-    let is_partial = shipment.is_partial;
+    let is_partial = batch.is_partial;
     let received = ctx
         .records
-        .archive(move |archive| archive.store(peer.as_str()).receive(&shipment, &tiers));
+        .archive(move |archive| archive.store(peer.as_str()).receive(&batch, &tiers));
     received.await.ok()?.ok().map(|()| is_partial)
 }

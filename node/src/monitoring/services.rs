@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use alarms::Definition;
+use alarms::AlarmDefinition;
 use ha::measured::{Impact, ServiceFault};
 use proto::ops::PeerPath;
 use types::Instant;
@@ -69,7 +69,7 @@ struct Collector<'a> {
 impl Collector<'_> {
     fn add(&mut self, impact: Impact, kind: &str, subject: &str, message: String) {
         // The next step of a check continues a line, whereas that of an alarm is a sentence.
-        let mut next_step = Definition::of(kind)
+        let mut next_step = AlarmDefinition::of(kind)
             .next_step
             .trim_end_matches('.')
             .to_owned();
@@ -243,7 +243,7 @@ impl Collector<'_> {
     }
 
     fn management(&mut self) {
-        if let Some(why) = self.view.web.trouble() {
+        if let Some(why) = self.view.web.error() {
             self.add(
                 Impact::Shared,
                 "api-unavailable",
@@ -254,7 +254,7 @@ impl Collector<'_> {
                 ),
             );
         }
-        if let Some(why) = self.view.exporter.trouble() {
+        if let Some(why) = self.view.exporter.error() {
             self.add(
                 Impact::Warning,
                 "collector-unreachable",

@@ -5,34 +5,34 @@
 
 use std::collections::BTreeMap;
 
-use alarms::{Change, Fact, Note, Topic};
+use alarms::{Change, EntryPayload, EventNote, Topic};
 
-use crate::records::PEER_PATH;
+use crate::records::PEER_PATH_PREFIX;
 use crate::status::NodeView;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::peers::answer_peers;
 use crate::status::routing::answer_routing;
 
-/// How each thing was at the last look.
+/// The state of each monitored object at the last poll, by object name.
 #[derive(Debug, Default)]
-pub(super) struct States(BTreeMap<String, String>);
+pub(super) struct StateTracker(BTreeMap<String, String>);
 
-/// A thing with its state: together a sentence.
-type Seen = (Topic, String, String);
+/// An event topic, an object and its state. The two strings form the event's message.
+type ObservedState = (Topic, String, String);
 
-impl States {
-    pub(super) fn news(&mut self, ctx: &NodeView) -> Vec<Fact> {
-        let of_pair = of_pair(ctx)
+impl StateTracker {
+    pub(super) fn poll_changes(&mut self, ctx: &NodeView) -> Vec<EntryPayload> {
+        let of_pair = ha_states(ctx)
             .into_iter()
             .map(|(seen, change)| (seen, Some(change)));
-        let others = others(ctx).into_iter().map(|seen| (seen, None));
+        let others = routing_states(ctx).into_iter().map(|seen| (seen, None));
         let (before, mut news) = (std::mem::take(&mut self.0), Vec::new());
         for ((topic, thing, state), change) in others.chain(of_pair) {
             if before.get(&thing) != Some(&state) {
-                let note = Note::new(topic, &format!("{thing} {state}"));
+                let note = EventNote::new(topic, &format!("{thing} {state}"));
                 news.push(match change {
-                    Some(change) => Fact::Changed(note, change),
-                    None => Fact::Noted(note),
+                    Some(change) => EntryPayload::Changed(note, change),
+                    None => EntryPayload::Noted(note),
                 });
             }
             self.0.insert(thing, state);
@@ -41,8 +41,8 @@ impl States {
     }
 }
 
-/// What the WebSocket has channels for.
-fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
+/// The states that also have a WebSocket channel: links, peer, Raft leaders and the HA verdict.
+fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, Change)> {
     let mut all = Vec::new();
     for it in answer_interfaces(ctx).interfaces {
         let seen = (
@@ -61,7 +61,7 @@ fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
         ));
     }
     if let Some(peer) = ctx.site.peer().map(|it| it.name.to_string()) {
-        let answers = ctx.is_heard(&peer);
+        let answers = ctx.is_reachable(&peer);
         let state = if answers {
             "answers"
         } else {
@@ -85,14 +85,14 @@ fn of_pair(ctx: &NodeView) -> Vec<(Seen, Change)> {
     all
 }
 
-fn others(ctx: &NodeView) -> Vec<Seen> {
+fn routing_states(ctx: &NodeView) -> Vec<ObservedState> {
     let mut all = Vec::new();
     let routing = answer_routing(ctx);
     for it in routing.protocols {
         all.push((Topic::Routing, it.name, format!("is {}", it.state)));
     }
     for it in routing.bgp_neighbors {
-        // One that is not goes from Idle to Active and back all day.
+        // Report only up or down: a neighbour that is not established keeps cycling between Idle and Active.
         let state = if super::conditions::is_established(&it) {
             "is established"
         } else {
@@ -113,7 +113,7 @@ fn others(ctx: &NodeView) -> Vec<Seen> {
     }
     for it in answer_peers(ctx).paths {
         let thing = format!(
-            "{PEER_PATH} {} at {} by {}",
+            "{PEER_PATH_PREFIX} {} at {} by {}",
             it.peer, it.destination, it.interface
         );
         all.push((Topic::Routing, thing, format!("is {}", it.status)));

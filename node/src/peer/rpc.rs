@@ -3,47 +3,49 @@
 use std::time::Duration;
 
 use alarms::{Entry, VersionVector};
-use archive::Wanted;
+use archive::ReplicaPosition;
 use ops::Relayed;
 use raft::Cluster;
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use raft_state::Versioned;
 use runtime::trace::TARGET;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument as _, Span};
 
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
-/// Most entries of the journal, and about the most bytes of metrics, in one answer: heartbeats share the link.
-pub(crate) const ENTRIES: usize = 500;
+/// Maximum number of journal entries in one reply to the peer, kept small because heartbeats share the link.
+pub(crate) const MAX_JOURNAL_BATCH: usize = 500;
 
 /// A request to the peer. Each variant documents its response; append new variants at the end.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// An operator's call: [`ops::RelayedReply`].
+    /// Relays an operator's API call. Reply: [`ops::RelayedReply`].
     Relay(Relayed),
-    /// Does this configuration suit you? `Option<String>`, what speaks against it.
-    Objections(String),
-    /// [`Request::Journal`] of a node that knows no [`alarms::Change`].
-    JournalInWords(VersionVector),
-    /// Your metrics beyond these: [`archive::FrameBatch`].
-    Metrics(Wanted),
-    /// A letter about WebSocket sessions: the bytes of its answer.
+    /// Validates a configuration on the peer. Reply: `Option<String>`, the reason for rejecting it.
+    ValidateConfig(String),
+    /// The older form of [`Request::Journal`], for builds that lack [`alarms::Change`].
+    LegacyJournal(VersionVector),
+    /// Fetches the peer's metric samples that the sender lacks. Reply: [`archive::FrameBatch`].
+    Metrics(ReplicaPosition),
+    /// An encoded WebSocket session replication message. Reply: the encoded response.
     Sessions(bytes::Bytes),
-    /// What has happened beyond this? `Vec<`[`Entry`]`>`.
+    /// Fetches the journal entries newer than this version vector. Reply: `Vec<`[`Entry`]`>`.
     Journal(VersionVector),
-    /// Changes of DHCP leases: `Option<`[`dhcp::Acknowledgement`]`>`.
+    /// Replicates DHCP lease changes. Reply: `Option<`[`dhcp::Acknowledgement`]`>`.
     Leases(dhcp::Update),
-    /// Waits until this revision is applied: `bool`, false after a timeout.
+    /// Waits until the peer has applied this revision. Reply: `bool`, false after a timeout.
     Applied(types::Revision),
-    /// The sender's multicast memberships and routes: `()`.
+    /// Replicates the sender's multicast memberships and routes. Reply: `()`.
     Multicast(multicast::Snapshot),
-    /// Ends those of these sessions that the peer owns: their number, and the IDs of which it has a copy.
+    /// Deletes the listed sessions that the peer owns. Reply: the number deleted, and the IDs of which it holds a
+    /// replica.
     DeleteSessions(Vec<types::SessionId>),
-    /// Waits briefly for the index of fetched copies to differ from this digest: `Option<(u64, Index)>`.
+    /// Waits briefly until the peer's index of fetched address sets differs from this digest. Reply: `Option<(u64,
+    /// Index)>`.
     AddressSetIndex(Option<u64>),
-    /// A chunk of the copy with this checksum, from this range on: `Option<Bytes>`.
+    /// Fetches a chunk of the address set with `checksum`, starting at range number `first`. Reply: `Option<Bytes>`.
     AddressSetRanges { checksum: u64, first: usize },
 }
 
@@ -52,7 +54,7 @@ impl Request {
     pub(crate) fn span(&self, side: &str) -> Span {
         if matches!(self, Self::Relay(_)) {
             tracing::info_span!(target: TARGET, "peer.relay", otel.kind = side)
-        } else if matches!(self, Self::Objections(_)) {
+        } else if matches!(self, Self::ValidateConfig(_)) {
             tracing::info_span!(target: TARGET, "peer.validate", otel.kind = side)
         } else {
             Span::none()
@@ -72,62 +74,63 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(content: T) -> Option<Vec<
     Envelope(content).encode().ok()
 }
 
-/// A member that was not heard for that long is taken for lost.
-const SILENT: Duration = Duration::from_secs(2);
+/// A member is considered unreachable after this long without a Raft message.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Whether the member of that name answers.
-pub(crate) fn is_heard(cluster: &Cluster, name: &str) -> bool {
+/// Whether the control group has recently received a message from the member `name`.
+pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
     let status = cluster.control.status();
     let mut members = status.members.iter();
     let found = members.find(|member| member.name.as_str() == name);
-    let heard_ago = found.and_then(|member| member.heard_ago);
-    heard_ago.is_some_and(|ago| ago < SILENT)
+    let heard_ago = found.and_then(|member| member.last_seen_ago);
+    heard_ago.is_some_and(|ago| ago < UNREACHABLE_AFTER)
 }
 
 /// Sends requests to the peer node.
 #[derive(Clone)]
 pub(crate) struct PeerClient {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) cluster: Cluster,
 }
 
 impl PeerClient {
-    /// Asks the other node, unless it is known to be silent.
+    /// Sends a request to the peer and decodes the reply. Fails at once if the peer is unreachable.
     pub(crate) async fn call<T: Serialize + DeserializeOwned>(
         &self,
-        question: Request,
+        request: Request,
         timeout: Duration,
-    ) -> Result<T, Failure> {
-        let span = question.span("client");
+    ) -> Result<T, RpcFailure> {
+        let span = request.span("client");
         let peer = self
             .site
             .peer()
-            .filter(|peer| is_heard(&self.cluster, peer.name.as_str()));
-        let (Some(peer), Some(counsel), Some(question)) =
-            (peer, &self.cluster.counsel, encode(question))
+            .filter(|peer| is_reachable(&self.cluster, peer.name.as_str()));
+        let (Some(peer), Some(counsel), Some(request)) =
+            (peer, &self.cluster.peer_rpc, encode(request))
         else {
-            return Err(Failure::Unsent("the peer is unreachable".to_owned()));
+            return Err(RpcFailure::NotSent("the peer is unreachable".to_owned()));
         };
-        let answer = counsel
-            .ask(peer.id, question.into(), timeout)
+        let reply = counsel
+            .call(peer.id, request.into(), timeout)
             .instrument(span)
             .await?;
-        let Envelope(answer) =
-            Envelope::decode(&answer).map_err(|error| Failure::Broken(error.to_string()))?;
-        Ok(answer)
+        let Envelope(reply) =
+            Envelope::decode(&reply).map_err(|error| RpcFailure::Broken(error.to_string()))?;
+        Ok(reply)
     }
 
-    /// What the other node's journal has beyond `known`. One that runs an earlier version has no answer to the first question.
+    /// Fetches the peer's journal entries newer than `known`. Falls back to the legacy request if an older peer ignores
+    /// the current one.
     pub(crate) async fn fetch_journal(
         &self,
         known: VersionVector,
         timeout: Duration,
-    ) -> Result<Vec<Entry>, Failure> {
+    ) -> Result<Vec<Entry>, RpcFailure> {
         match self.call(Request::Journal(known.clone()), timeout).await {
             Err(failure) if failure.is_ignored() => {
-                self.call(Request::JournalInWords(known), timeout).await
+                self.call(Request::LegacyJournal(known), timeout).await
             }
-            answer => answer,
+            reply => reply,
         }
     }
 }

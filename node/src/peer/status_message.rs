@@ -1,7 +1,7 @@
 //! Encodes and decodes the status message that each node sends to its peer.
 
 use ha::measured::Measurements;
-use ha::report::Report;
+use ha::report::StatusReport;
 use raft_state::Versioned;
 use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
@@ -17,18 +17,18 @@ const MEASUREMENTS: u8 = 6;
 
 /// The value of the extension [`MEASUREMENTS`].
 #[derive(Debug, Deserialize, Serialize)]
-struct Measured(Measurements);
+struct MeasurementsExtension(Measurements);
 
-impl Versioned for Measured {
+impl Versioned for MeasurementsExtension {
     const VERSION: u8 = 1;
 }
 
 /// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
 #[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Notice(pub(crate) Report);
+pub(crate) struct StatusMessage(pub(crate) StatusReport);
 
-impl Versioned for Notice {
+impl Versioned for StatusMessage {
     const VERSION: u8 = 11;
 
     fn write_extensions(&self, out: &mut Vec<u8>) {
@@ -53,7 +53,11 @@ impl Versioned for Notice {
                 .collect();
             extensions::put(out, FAILED_PATHS, &ids);
         }
-        if let Some(Ok(bytes)) = faults.measured.clone().map(|it| Measured(it).encode()) {
+        if let Some(Ok(bytes)) = faults
+            .measured
+            .clone()
+            .map(|it| MeasurementsExtension(it).encode())
+        {
             extensions::put(out, MEASUREMENTS, &bytes);
         }
     }
@@ -63,7 +67,7 @@ impl Versioned for Notice {
         self.0.facts.traffic = ha::verdict::TrafficFaults {
             measured: fields
                 .get(MEASUREMENTS)
-                .and_then(|it| Some(Measured::decode(it).ok()?.0)),
+                .and_then(|it| Some(MeasurementsExtension::decode(it).ok()?.0)),
             failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
             nat_exhausted: fields.get(NAT_EXHAUSTED).is_some(),
             table_full: fields.get(TABLE_FULL).is_some(),
@@ -78,26 +82,26 @@ impl Versioned for Notice {
     }
 }
 
-/// Tells the other node.
-pub(crate) fn post(cluster: &raft::StateGroup, report: Report) {
-    match Notice(report).encode() {
-        Ok(bytes) => cluster.post(bytes),
+/// Sends `report` to the peer as this node's status message.
+pub(crate) fn send(cluster: &raft::StateGroup, report: StatusReport) {
+    match StatusMessage(report).encode() {
+        Ok(bytes) => cluster.post_status_message(bytes),
         Err(error) => tracing::error!(%error, "cannot encode the status message for the peer"),
     }
 }
 
-/// What `node` told last, and when it came, unless that was known before.
-pub(crate) fn news(
+/// The latest status report from `node` and its arrival time; `None` if that time equals `known`.
+pub(crate) fn latest_if_new(
     cluster: &raft::StateGroup,
     node: NodeId,
     known: Option<Instant>,
-) -> Option<(Report, Instant)> {
-    let (bytes, at) = cluster.notice(node)?;
+) -> Option<(StatusReport, Instant)> {
+    let (bytes, at) = cluster.status_message(node)?;
     if known == Some(at) {
         return None;
     }
-    match Notice::decode(&bytes) {
-        Ok(Notice(report)) => Some((report, at)),
+    match StatusMessage::decode(&bytes) {
+        Ok(StatusMessage(report)) => Some((report, at)),
         Err(error) => {
             tracing::debug!(%error, %node, "cannot decode the peer's status message");
             None

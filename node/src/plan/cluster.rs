@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use config::bootstrap::{Bootstrap, MemberKind, Security, StoreChoice};
 use raft::{
-    Applicant, ClusterPlan, GroupTiming, Issuing, Limits, Listen, Member, Pace, StoreKind, Timing,
-    TlsFiles,
+    Applicant, ClusterPlan, GroupTiming, IssuerConfig, Limits, Listen, Member, StoreKind,
+    TimerSettings, Timing, TlsFiles,
 };
 
 /// The cluster as `node.toml` describes it.
 pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
     ClusterPlan {
         cluster_id: bootstrap.cluster.to_string(),
-        me: bootstrap.local,
+        local_id: bootstrap.local,
         members: bootstrap.members.iter().map(member).collect(),
-        edition: bootstrap.edition,
+        membership_version: bootstrap.membership_version,
         listen: Listen::Addresses(
             bootstrap
                 .local_member()
@@ -37,31 +37,32 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
                 ca: ca.clone(),
                 cert: certificate.clone(),
                 key: key.clone(),
-                issuing: authority_key.as_ref().map(|authority_key| Issuing {
+                issuing: authority_key.as_ref().map(|authority_key| IssuerConfig {
                     authority_key: authority_key.clone(),
                     router: bootstrap.router.clone(),
                     heartbeat_key: heartbeat_key_file.clone(),
-                    pace: pace(bootstrap),
-                    has_place,
+                    timers: raft_timers(bootstrap),
+                    check_applicant,
                 }),
             }),
             Security::InsecureLab => None,
         },
-        timing: timing(bootstrap).across(Duration::from_millis(bootstrap.rtt_ms.into())),
+        timing: timing(bootstrap).with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
         limits: limits(bootstrap),
     }
 }
 
-fn pace(bootstrap: &Bootstrap) -> Pace {
+fn raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
     let millis = |timeout: Duration| u32::try_from(timeout.as_millis()).unwrap_or_default();
-    Pace {
+    TimerSettings {
         rtt_ms: bootstrap.rtt_ms,
         election_timeout_ms: bootstrap.election_timeout.map_or(0, millis),
     }
 }
 
-/// A newcomer that the configuration does not name could vote, and then not run.
-fn has_place(applicant: &Applicant<'_>) -> Result<(), String> {
+/// Checks that a joining node is named in the configuration, and that a witness is not. An unconfigured node could vote
+/// but not run.
+fn check_applicant(applicant: &Applicant<'_>) -> Result<(), String> {
     let Applicant { name, router, .. } = applicant;
     let Some(text) = applicant.configuration else {
         return Err("the cluster has no configuration yet: see the first node's log".to_owned());
@@ -86,9 +87,9 @@ fn has_place(applicant: &Applicant<'_>) -> Result<(), String> {
     }
 }
 
-/// A leader is missed when it has been silent for twice the timeout, and others stand for election after one
-/// or two more of it. It is heard at least twice in each, and the shorter the heartbeat, the less time it
-/// leaves for a connection to be made: so it is not made shorter than needed.
+/// Derives the Raft timers from the configured election timeout. A leader counts as lost after twice the timeout, and
+/// an election starts one to two timeouts later. At least two heartbeats fit in a timeout; they are no more frequent
+/// than needed, because the interval also limits the time to connect.
 fn timing(bootstrap: &Bootstrap) -> Timing {
     let own = Timing::default();
     let control = |timeout: Duration| GroupTiming {
@@ -143,14 +144,14 @@ addresses = [\"198.18.0.3:7400\"]
 ";
 
     #[test]
-    fn the_election_timeout_moves_the_control_group_s_timers_alone() {
+    fn election_timeout_setting_changes_only_the_control_group_timers() {
         let timing = |key: &str| {
             let text = format!("{key}\n{WITNESS}");
             timing(&config::bootstrap::read(&text).unwrap())
         };
         let own = Timing::default();
         assert_eq!(timing(""), own);
-        // What the product chooses itself can be said, too.
+        // Setting the default value explicitly changes nothing.
         assert_eq!(timing("election-timeout-ms = 400"), own);
         let quick = timing("election-timeout-ms = 150");
         let ms = Duration::from_millis;

@@ -14,7 +14,7 @@ use session::policy::{
 };
 use types::{Name, Protocol};
 
-use super::redundancy::Grouping;
+use super::redundancy::GroupAssignment;
 
 /// The addresses that the host names and the URL of each address-set have given.
 pub(crate) type Fetched = BTreeMap<Name, Arc<RangeSet>>;
@@ -99,7 +99,7 @@ impl<'a> Compiler<'a> {
         };
         FlowMatch {
             tenants: tenants(false),
-            other_tenants: tenants(true),
+            excluded_tenants: tenants(true),
             ingress: condition(&from.ingress, |it| self.interfaces(it)),
             egress: condition(&from.egress, |it| self.interfaces(it)),
             source: condition(&from.sources, |it| self.addresses(it)),
@@ -232,7 +232,9 @@ fn echo_requests(kind: IcmpType) -> Vec<Arc<RangeSet>> {
 
 /// The addresses of all nodes of `router`, with derived link-local ones.
 pub(crate) fn own_addresses(router: &Router) -> RangeSet {
-    let of_node = |node: &Node| super::forwarding::spoken(router, node, &Grouping::default());
+    let of_node = |node: &Node| {
+        super::forwarding::interfaces_with_link_local(router, node, &GroupAssignment::default())
+    };
     let addresses = router
         .nodes
         .iter()

@@ -12,31 +12,32 @@ use routing::Unresolved;
 use types::{GroupId, InterfaceAddress, NodeId};
 
 use super::firewall::Fetched;
-use super::redundancy::Grouping;
+use super::redundancy::GroupAssignment;
 use super::{peers, policy, routes};
 
 /// `automatic` never starts more session processors than this.
-const MAX_AUTOMATIC: usize = 16;
-/// Cores that `automatic` leaves to the heartbeat thread, consensus and the operators.
-const SPARED_CORES: usize = 2;
+const MAX_AUTOMATIC_WORKERS: usize = 16;
+/// Cores that `automatic` reserves for the heartbeat thread, Raft and the API.
+const RESERVED_CORES: usize = 2;
 
-/// Facts about the process that no configuration has.
+/// Inputs of the data-plane plan that come from this process and node.toml instead of the configuration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Process {
-    /// This node among the members.
+pub(crate) struct ProcessParams {
+    /// This node's member ID.
     pub(crate) node: NodeId,
-    /// Differs between starts.
+    /// A random seed, different at each start.
     pub(crate) seed: u64,
-    /// Cores of the machine.
+    /// The number of available CPU cores.
     pub(crate) cores: usize,
-    /// What carries the frames.
+    /// The packet I/O backend.
     pub(crate) port: PortChoice,
-    /// Whether the kernel may forward known sessions.
+    /// Whether and how established sessions are offloaded to XDP or TC.
     pub(crate) fast_path: FastPathChoice,
 }
 
-impl Process {
-    /// For a plan that is only evaluated. Threads and sockets have no part in a decision.
+impl ProcessParams {
+    /// Placeholder values for a plan that is only analysed and never run. Threads and sockets do not affect policy
+    /// decisions.
     pub(crate) const OFFLINE: Self = Self {
         node: NodeId(1),
         seed: 0,
@@ -46,14 +47,14 @@ impl Process {
     };
 }
 
-/// The plan, and the static routes that are not in its FIB.
+/// Compiles the data-plane plan. Also returns the static routes that could not be resolved into its FIB.
 pub(crate) fn compile(
-    (process, grouping): (Process, &Grouping),
+    (process, grouping): (ProcessParams, &GroupAssignment),
     (authority, fetched): (&Authority, &Fetched),
     router: &Router,
     node: &Node,
 ) -> (Plan, Vec<Unresolved>) {
-    let computed = routes::Intent::of(router, node).configured;
+    let computed = routes::RoutingIntent::of(router, node).configured;
     let mut plan = Plan {
         node: process.node,
         seed: process.seed,
@@ -69,7 +70,7 @@ pub(crate) fn compile(
             FastPathChoice::Untagged => Some(FastPathPreference::Untagged),
             FastPathChoice::Off => None,
         },
-        interfaces: spoken(router, node, grouping),
+        interfaces: interfaces_with_link_local(router, node, grouping),
         disabled_devices: node.disabled_devices.clone(),
         policy: Arc::new(policy::compile((authority, fetched), router, node)),
         fib: Arc::new(computed.fib),
@@ -87,17 +88,19 @@ pub(crate) fn compile(
 
 fn workers(configured: SessionProcessors, cores: usize) -> usize {
     match configured {
-        SessionProcessors::Automatic => cores.saturating_sub(SPARED_CORES).clamp(1, MAX_AUTOMATIC),
+        SessionProcessors::Automatic => cores
+            .saturating_sub(RESERVED_CORES)
+            .clamp(1, MAX_AUTOMATIC_WORKERS),
         SessionProcessors::Manual(count) => usize::from(count),
     }
 }
 
-/// Why there are so many session processors, for operators.
-pub(crate) fn why_so_many(configured: SessionProcessors, cores: usize) -> String {
+/// Explains to operators how the number of session processors was chosen.
+pub(crate) fn worker_count_reason(configured: SessionProcessors, cores: usize) -> String {
     match configured {
         SessionProcessors::Automatic => format!(
-            "automatic: the cores ({cores}) less {SPARED_CORES} for heartbeats, Raft and the API, at least 1 and \
-             at most {MAX_AUTOMATIC}"
+            "automatic: the cores ({cores}) less {RESERVED_CORES} for heartbeats, Raft and the API, at least 1 and \
+             at most {MAX_AUTOMATIC_WORKERS}"
         ),
         SessionProcessors::Manual(_) => "set in the configuration".to_owned(),
     }
@@ -111,7 +114,7 @@ pub(crate) fn cores() -> usize {
 /// All network-interfaces of a node.
 pub(crate) fn interfaces<'a>(
     node: &'a Node,
-    grouping: &'a Grouping,
+    grouping: &'a GroupAssignment,
 ) -> impl Iterator<Item = InterfacePlan> + 'a {
     node.device_interfaces.iter().flat_map(move |device| {
         let networks = device.network_interfaces.iter();
@@ -119,9 +122,13 @@ pub(crate) fn interfaces<'a>(
     })
 }
 
-/// Adds the link-local address that routing protocols and router advertisements need. An interface without one gets
-/// the interface identifier of its first IPv6 address.
-pub(super) fn spoken(router: &Router, node: &Node, grouping: &Grouping) -> Vec<InterfacePlan> {
+/// The interface plans, with the link-local address that routing protocols and router advertisements need. An interface
+/// without one derives it from the interface identifier of its first IPv6 address.
+pub(super) fn interfaces_with_link_local(
+    router: &Router,
+    node: &Node,
+    grouping: &GroupAssignment,
+) -> Vec<InterfacePlan> {
     let mut all: Vec<_> = interfaces(node, grouping).collect();
     let networks = node
         .device_interfaces
@@ -180,8 +187,8 @@ fn interface(
     }
 }
 
-/// The configured addresses and, last, the link-local address that the virtual router announces for
-/// itself (RFC 9568 §5.2.9): who learnt it must get an answer when it asks.
+/// The configured addresses, followed by the link-local address that the virtual router advertises (RFC 9568 §5.2.9),
+/// so that hosts can resolve it.
 fn addresses(device: &DeviceInterface, network: &NetworkInterface) -> Vec<InterfaceAddress> {
     let configured = network.addresses.iter().map(|address| address.interface);
     let mut addresses: Vec<_> = configured.collect();
@@ -208,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn automatic_spares_two_cores_and_runs_at_least_one_processor() {
+    fn automatic_worker_count_reserves_two_cores_and_stays_within_limits() {
         let automatic = |cores| workers(SessionProcessors::Automatic, cores);
         assert_eq!([1, 2, 3, 8, 64].map(automatic), [1, 1, 1, 6, 16]);
         assert_eq!(workers(SessionProcessors::Manual(3), 2), 3);

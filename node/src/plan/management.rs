@@ -6,10 +6,10 @@ use config::valid;
 use config::valid::{Api, Authority, Graph, OtlpProtocol, Router};
 use ops::web::Settings;
 use proto::ops::{Report, ReportGraph};
-use recovery::{BufferLimits, Limits, Replication, Site};
+use recovery::{BufferLimits, HubConfig, Limits, Replication};
 use telemetry::{Endpoint, Options, Protocol, Signal};
 
-/// The API over HTTPS of `node`, beside its `peer`; `None` if that has no api-address.
+/// The HTTPS API settings of `node`, including the endpoint of its `peer`; `None` if `node` has no api-address.
 pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<Settings> {
     let api = &router.api;
     let address = |node: &str| Some(SocketAddr::new(router.node(node)?.api_address?, api.port));
@@ -17,7 +17,7 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
     let addresses = [Some(listen), peer.as_deref().and_then(address)]
         .into_iter()
         .flatten();
-    // Browsers leave out the usual port.
+    // Browsers omit the default port from the origin.
     let hosts: Vec<_> = addresses
         .filter(|it| !it.ip().is_unspecified())
         .map(|it| it.to_string().trim_end_matches(":443").to_owned())
@@ -26,7 +26,7 @@ pub(crate) fn api(router: &Router, node: &str, peer: Option<String>) -> Option<S
     let origins = hosts.iter().map(|host| format!("https://{host}"));
     Some(Settings {
         listen,
-        site: Site {
+        hub: HubConfig {
             node: node.to_owned(),
             router: router.name.to_string(),
             endpoints: endpoints.collect(),
@@ -45,7 +45,7 @@ fn limits(api: &Api) -> Limits {
     Limits {
         offers_recovery: api.recovery,
         ttl: api.recovery_ttl,
-        room: BufferLimits {
+        buffers: BufferLimits {
             messages: api.recovery_messages.into(),
             bytes: bytes(api.recovery_kib),
             soft: bytes(api.queue_soft_kib),
@@ -90,7 +90,7 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
         ..Options::default()
     };
     for (name, secret) in &collector.headers {
-        // Validation has refused the headers that this would.
+        // Cannot fail: configuration validation has already rejected invalid headers.
         options.add_header(name, &secret.0);
     }
     options

@@ -6,14 +6,14 @@ use config::valid::{Bfd, DeviceInterface, Node, RedundancyGroup, Router};
 use vrrp::{BfdPlan, NeighborPlan};
 
 use super::other_node;
-use super::redundancy::{Found, devices, found_for};
+use super::redundancy::{DevicesInService, device_of, devices};
 use crate::probe::{OnLink, on_link};
 
-/// All that `node` asks for `group`, with the way to each.
-pub(crate) fn of(
+/// The probe plans of `node` for `group`: its tracked neighbours and, with BFD, the peer node.
+pub(crate) fn compile(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
-    found: &Found,
+    found: &DevicesInService,
 ) -> Vec<NeighborPlan> {
     let tracked = group.tracked.iter().filter_map(|tracked| {
         let next = tracked.gateway.unwrap_or(tracked.address);
@@ -29,7 +29,7 @@ pub(crate) fn of(
             },
             is_other_router: tracked.is_other_router,
             bfd: tracked.bfd.map(timers),
-            ..asked(next, node, found)?
+            ..basic_probe(next, node, found)?
         })
     });
     let there = other_node(router, node).filter(|_| group.bfd.is_some());
@@ -38,14 +38,14 @@ pub(crate) fn of(
         Some(NeighborPlan {
             is_other_router: true,
             bfd: group.bfd.map(timers),
-            ..asked(own_address(device)?, node, found)?
+            ..basic_probe(lowest_utility_address(device)?, node, found)?
         })
     });
     tracked.chain(there).collect()
 }
 
-/// A neighbour that is asked for its MAC address and no more, and weighs nothing.
-fn asked(address: IpAddr, node: &Node, found: &Found) -> Option<NeighborPlan> {
+/// A plan that probes `address` only by ARP or Neighbor Discovery, with weight 0; `None` if it is not on-link.
+fn basic_probe(address: IpAddr, node: &Node, found: &DevicesInService) -> Option<NeighborPlan> {
     let OnLink {
         device,
         vlan,
@@ -56,7 +56,7 @@ fn asked(address: IpAddr, node: &Node, found: &Found) -> Option<NeighborPlan> {
         gateway: None,
         tcp_port: None,
         http_path: None,
-        found: found_as(&device, node, found).map(|it| vrrp::Device { vlan, ..it }),
+        resolved_device: device_by_name(&device, node, found).map(|it| vrrp::Device { vlan, ..it }),
         device,
         source,
         weight: 0,
@@ -65,8 +65,9 @@ fn asked(address: IpAddr, node: &Node, found: &Found) -> Option<NeighborPlan> {
     })
 }
 
-/// The lowest utility address on the election VLAN: in whatever order they are written, both nodes choose one family.
-fn own_address(device: &DeviceInterface) -> Option<IpAddr> {
+/// The lowest utility address on the election VLAN, so that both nodes choose the same address family regardless of
+/// configuration order.
+fn lowest_utility_address(device: &DeviceInterface) -> Option<IpAddr> {
     let addresses = device.advertising_interface()?.addresses.iter();
     addresses.filter_map(|it| it.interface.utility).min()
 }
@@ -79,8 +80,8 @@ const fn timers(bfd: Bfd) -> BfdPlan {
     }
 }
 
-/// The device that the data plane has in service by this name.
-fn found_as(name: &str, node: &Node, found: &Found) -> Option<vrrp::Device> {
+/// Looks up an in-service device of the data plane by its Linux name.
+fn device_by_name(name: &str, node: &Node, found: &DevicesInService) -> Option<vrrp::Device> {
     let mut named = node
         .device_interfaces
         .iter()
@@ -89,6 +90,6 @@ fn found_as(name: &str, node: &Node, found: &Found) -> Option<vrrp::Device> {
         device
             .network_interfaces
             .iter()
-            .find_map(|interface| found_for(interface, found))
+            .find_map(|interface| device_of(interface, found))
     })
 }

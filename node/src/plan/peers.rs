@@ -9,7 +9,7 @@ use types::Name;
 use wire::svr::Key;
 use wire::svr::payload::Secret;
 
-/// The paths of `node`.
+/// Compiles the SVR plan of `node`: its peer paths, session recovery mode and payload secrets.
 pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> svr::Plan {
     let securities: Vec<_> = authority.securities.iter().map(security).collect();
     let adjacencies = router
@@ -47,11 +47,11 @@ pub(super) fn preference(
     authority: &Authority,
     service: &Service,
     peers: &[Name],
-) -> svr::Preference {
+) -> svr::PathPreference {
     let mut policies = authority.service_policies.iter();
     let policy = policies.find(|it| Some(&it.name) == service.policy.as_ref());
     let policy = policy.map(|it| &it.paths);
-    svr::Preference {
+    svr::PathPreference {
         peers: peers.to_vec(),
         vectors: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
         sla: policy.and_then(|it| it.limits).map(|limits| svr::Sla {
@@ -78,9 +78,9 @@ fn payload_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
         .collect()
 }
 
-fn security(from: &Security) -> Arc<svr::Security> {
+fn security(from: &Security) -> Arc<svr::SecurityPolicy> {
     let keys = from.keys.iter();
-    Arc::new(svr::Security {
+    Arc::new(svr::SecurityPolicy {
         name: from.name.clone(),
         keys: keys
             .map(|(id, secret)| (*id, Key::derive(&secret.0)))
@@ -90,7 +90,7 @@ fn security(from: &Security) -> Arc<svr::Security> {
     })
 }
 
-fn path(from: &Adjacency, security: Arc<svr::Security>) -> svr::PathPlan {
+fn path(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathPlan {
     svr::PathPlan {
         peer: from.peer.clone(),
         interface: from.via.giid,

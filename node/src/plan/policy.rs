@@ -12,7 +12,7 @@ use types::Protocol;
 use super::firewall::{Compiler, Fetched};
 use super::service_routes::Resolver;
 
-/// Everything that decides about first packets on `node`.
+/// Compiles the policy that `node` evaluates for the first packet of each session.
 pub(crate) fn compile(
     (authority, fetched): (&Authority, &Fetched),
     router: &Router,
@@ -52,7 +52,7 @@ fn tenant(from: &Tenant, node: &Node) -> to::TenantInput {
     }
 }
 
-/// A member speaks of a neighborhood; the policy wants to know which interfaces are in it.
+/// Expands a tenant member's neighborhood into one entry for each interface in it and each prefix.
 fn members(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
     let devices = node.device_interfaces.iter();
     devices
@@ -101,7 +101,7 @@ pub(crate) fn access(from: &AccessPolicy) -> to::AccessRule {
     }
 }
 
-/// One entry of the tree has a protocol with several ranges; one of the policy has one range.
+/// Splits a configured transport into one policy entry per port range.
 pub(crate) fn transports(from: &Transport) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
@@ -170,7 +170,7 @@ fn timeouts(from: Timeouts) -> to::Timeouts {
     }
 }
 
-/// Seven weeks is as good as for ever.
+/// Converts to milliseconds, saturating at `u32::MAX` (about seven weeks).
 fn millis(from: Duration) -> u32 {
     u32::try_from(from.as_millis()).unwrap_or(u32::MAX)
 }

@@ -10,7 +10,7 @@ use config::valid::{
     Vrrp,
 };
 use forwarding::{Device, FabricLink, FabricPlan};
-use ha::placement::{Hours, Policy};
+use ha::placement::{FailbackPolicy, HourWindow};
 use types::{Epoch, Giid, GroupId, Name, NodeId};
 use vrrp::{GroupPlan, GroupSettings, LinkPlan};
 use wire::PairKey;
@@ -18,21 +18,21 @@ use wire::vrrp::ChecksumForm;
 
 use super::virtual_routers;
 
-/// A process that has just started leaves the role to others for at least this long: its sockets
-/// are younger than its peer's adverts.
-const SHORTEST_START_HOLD: Duration = Duration::from_millis(200);
+/// Minimum time after startup during which a node does not become active, so that it can first receive its peer's
+/// advertisements.
+const MIN_START_HOLD: Duration = Duration::from_millis(200);
 
 /// The devices that the data plane has in service, by network-interface.
-pub(crate) type Found = BTreeMap<Giid, Device>;
+pub(crate) type DevicesInService = BTreeMap<Giid, Device>;
 
 /// The redundancy groups that this node runs, and the interfaces that each one moves.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Grouping {
+pub(crate) struct GroupAssignment {
     groups: Vec<RedundancyGroup>,
     interfaces: BTreeMap<Giid, GroupId>,
 }
 
-impl Grouping {
+impl GroupAssignment {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
         Self::new(router.redundancy_groups.clone(), node)
     }
@@ -55,7 +55,7 @@ impl Grouping {
         let wanted = &router.redundancy_groups;
         let mut groups = self.groups.clone();
         for (id, group) in GroupId::ALL.into_iter().zip(&mut groups) {
-            if let Some(next) = configured(router, (id, &group.name)) {
+            if let Some(next) = find_group_config(router, (id, &group.name)) {
                 group.clone_from(next);
             }
             group.members.clear();
@@ -79,7 +79,7 @@ impl Grouping {
         &self.groups
     }
 
-    /// An interface that is not shared goes with the first group.
+    /// The redundancy group of `interface`. An interface that is not shared belongs to the first group.
     pub(crate) fn group(&self, interface: Giid) -> GroupId {
         self.interfaces.get(&interface).copied().unwrap_or_default()
     }
@@ -90,8 +90,8 @@ pub(crate) fn groups(router: &Router) -> impl Iterator<Item = (GroupId, &Redunda
     GroupId::ALL.into_iter().zip(&router.redundancy_groups)
 }
 
-/// What a configuration says of a group that runs; one that was renamed is known by its place.
-pub(crate) fn configured<'a>(
+/// Finds the configuration of a running group by name or, if it was renamed, by position.
+pub(crate) fn find_group_config<'a>(
     router: &'a Router,
     (place, name): (GroupId, &Name),
 ) -> Option<&'a RedundancyGroup> {
@@ -115,14 +115,14 @@ pub(crate) fn devices<'a>(
 pub(crate) fn compile(
     bootstrap: &Bootstrap,
     (router, node): (&Router, &Node),
-    (place, group): (GroupId, &RedundancyGroup),
-    found: &Found,
+    (group_id, group): (GroupId, &RedundancyGroup),
+    found: &DevicesInService,
     initial_epoch: Epoch,
     (peer, heartbeat_key): (Option<NodeId>, &PairKey),
 ) -> Option<GroupPlan> {
     let settings = settings((router, node), group, found)?;
-    // RFC 9568 §6.4.1: an owner does not listen first.
-    let is_owner = settings.priority == Vrrp::OWNER;
+    // RFC 9568 §6.4.1: the address owner becomes Active without waiting for advertisements.
+    let is_owner = settings.priority == Vrrp::OWNER_PRIORITY;
     let listens = if is_owner {
         Duration::ZERO
     } else {
@@ -131,18 +131,18 @@ pub(crate) fn compile(
     Some(GroupPlan {
         node: bootstrap.local,
         group: group.name.clone(),
-        place,
+        group_id,
         settings,
-        neighbors: super::neighbors::of((router, node), group, found),
+        neighbors: super::neighbors::compile((router, node), group, found),
 
         peer,
-        links: links(bootstrap, place),
+        links: links(bootstrap, group_id),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
         cluster: bootstrap.cluster.to_string(),
         initial_epoch,
-        start_hold: listens.max(SHORTEST_START_HOLD),
-        // keepalived and FRR refuse the other form, and a pair may have such a neighbour.
+        start_hold: listens.max(MIN_START_HOLD),
+        // keepalived and FRR reject checksums without the pseudo-header, and may share a network with this pair.
         checksum: ChecksumForm::PseudoHeader,
     })
 }
@@ -151,13 +151,13 @@ pub(crate) fn compile(
 pub(crate) fn settings(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
-    found: &Found,
+    found: &DevicesInService,
 ) -> Option<GroupSettings> {
     // Validation made these equal for all members of the group on one node.
     let vrrp = devices(group, node).find_map(|device| device.vrrp)?;
     Some(GroupSettings {
         priority: vrrp.priority,
-        preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER,
+        preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER_PRIORITY,
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
         interval: vrrp.interval,
         members: devices(group, node)
@@ -172,7 +172,10 @@ pub(crate) fn settings(
     })
 }
 
-pub(super) fn found_for(interface: &NetworkInterface, found: &Found) -> Option<vrrp::Device> {
+pub(super) fn device_of(
+    interface: &NetworkInterface,
+    found: &DevicesInService,
+) -> Option<vrrp::Device> {
     let device = found.get(&interface.giid)?;
     Some(vrrp::Device {
         index: device.ifindex,
@@ -181,15 +184,15 @@ pub(super) fn found_for(interface: &NetworkInterface, found: &Found) -> Option<v
     })
 }
 
-/// When the role goes back to the better node.
-pub(crate) fn revert(group: &RedundancyGroup) -> Option<(Policy, Duration)> {
+/// The group's failback policy and hold time, if configured.
+pub(crate) fn revert(group: &RedundancyGroup) -> Option<(FailbackPolicy, Duration)> {
     let revert = group.revert?;
     let policy = match revert.policy {
-        RevertPolicy::Never => Policy::Never,
-        RevertPolicy::Manual => Policy::Manual,
-        RevertPolicy::Immediate => Policy::Immediate,
-        RevertPolicy::WhenReady => Policy::WhenReady,
-        RevertPolicy::AtWindow => Policy::AtWindow(Hours {
+        RevertPolicy::Never => FailbackPolicy::Never,
+        RevertPolicy::Manual => FailbackPolicy::Manual,
+        RevertPolicy::Immediate => FailbackPolicy::Immediate,
+        RevertPolicy::WhenReady => FailbackPolicy::WhenReady,
+        RevertPolicy::AtWindow => FailbackPolicy::AtWindow(HourWindow {
             first: revert.window_start,
             count: revert.window_hours,
         }),
@@ -207,12 +210,12 @@ fn peer_sources(router: &Router, local: &Name) -> Vec<IpAddr> {
         .collect()
 }
 
-/// How the data planes of both nodes reach each other.
+/// Compiles the plan of the fabric, which carries packets between the two data planes over the HA links.
 pub(crate) fn fabric(
     bootstrap: &Bootstrap,
     group: &Name,
     heartbeat_key: &PairKey,
-    life: u32,
+    incarnation: u32,
 ) -> FabricPlan {
     let links = bootstrap.ha_links.iter();
     let links = links.map(|link| FabricLink {
@@ -225,13 +228,14 @@ pub(crate) fn fabric(
         cluster: bootstrap.cluster.to_string(),
         group: group.to_string(),
         key: heartbeat_key.clone(),
-        node: (bootstrap.local, life),
+        node: (bootstrap.local, incarnation),
     }
 }
 
-/// The first group has the ports of `node.toml`, the fabric those above them, and further groups those above these.
+/// The heartbeat endpoints of `group`. The first group uses the ports in `node.toml`, the fabric those ports plus one,
+/// and further groups the following ones.
 fn links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
-    let above = match group.place() {
+    let above = match group.ordinal() {
         0 => 0,
         place => u16::from(place) + 1,
     };

@@ -6,33 +6,37 @@ use std::net::IpAddr;
 use config::valid::{Node, NodeInterface, Placement, Protocols, Router, StaticRoute, StaticTarget};
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
-use routing::{Computed, ConnectedInterface, DependentRoute};
+use routing::{ComputedRoutes, ConnectedInterface, DependentRoute};
 use types::{Giid, InterfaceAddress, Name};
 
-use super::redundancy::Grouping;
+use super::redundancy::GroupAssignment;
 
-/// What the configuration wants of a node's routing.
+/// A node's configured routing: interfaces, static routes and protocol settings.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Intent {
+pub(crate) struct RoutingIntent {
     pub(crate) protocols: Option<Protocols>,
-    /// The interfaces as the routing stack is to see them.
-    pub(crate) twins: Vec<frr::Twin>,
-    /// Their names. A rename must not change `twins`, which would restart FRR.
+    /// The punt interfaces that represent the data-plane interfaces in FRR.
+    pub(crate) punt_interfaces: Vec<frr::PuntInterface>,
+    /// The configured interface names. They are kept apart from `punt_interfaces`, because changing that restarts FRR.
     pub(crate) names: BTreeMap<Giid, Name>,
     pub(crate) connected: Vec<ConnectedInterface>,
     /// Interfaces that only the other node has.
-    pub(crate) foreign: Vec<Giid>,
-    /// Static routes that hold whatever happens.
+    pub(crate) peer_only_interfaces: Vec<Giid>,
+    /// Static routes that depend on neither gateway tracking nor recursive resolution.
     pub(crate) fixed: Vec<routing::StaticRoute>,
-    /// The others, each with whether its gateway is tracked.
+    /// Recursive and tracked static routes, each with whether its gateway is tracked.
     pub(crate) dependent: Vec<(DependentRoute, bool)>,
-    /// Of the connected and the fixed ones.
-    pub(crate) configured: Computed,
+    /// The FIB computed from the connected routes and the `fixed` static routes.
+    pub(crate) configured: ComputedRoutes,
 }
 
-impl Intent {
+impl RoutingIntent {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
-        let interfaces = super::forwarding::spoken(router, node, &Grouping::default());
+        let interfaces = super::forwarding::interfaces_with_link_local(
+            router,
+            node,
+            &GroupAssignment::default(),
+        );
         let placement = router.protocols.as_ref().map(|it| it.placement);
         let statics = router.static_routes.iter();
         let fixed = statics.clone().filter(|route| dependent(route).is_none());
@@ -44,12 +48,12 @@ impl Intent {
             .flat_map(connected);
         let connected = connected(node);
         let is_foreign = |giid: &Giid| connected.iter().all(|ours| ours.interface != *giid);
-        let foreign = others.map(|it| it.interface).filter(is_foreign).collect();
+        let peer_only_interfaces = others.map(|it| it.interface).filter(is_foreign).collect();
         Self {
             protocols: router.protocols.clone(),
-            twins: interfaces
+            punt_interfaces: interfaces
                 .iter()
-                .filter_map(|it| Some(twin(it, placement?)))
+                .filter_map(|it| Some(punt_interface(it, placement?)))
                 .collect(),
             names: interfaces
                 .iter()
@@ -57,7 +61,7 @@ impl Intent {
                 .collect(),
             configured: routing::compute(&connected, &fixed),
             connected,
-            foreign,
+            peer_only_interfaces,
             fixed,
             dependent: statics
                 .filter_map(|it| Some((dependent(it)?, it.is_tracked)))
@@ -81,8 +85,8 @@ fn connected(node: &Node) -> Vec<ConnectedInterface> {
         .collect()
 }
 
-fn twin(interface: &InterfacePlan, placement: Placement) -> frr::Twin {
-    let mut twin = frr::Twin {
+fn punt_interface(interface: &InterfacePlan, placement: Placement) -> frr::PuntInterface {
+    let mut punt_interface = frr::PuntInterface {
         giid: interface.giid,
         mtu: interface.mtu,
         addresses: Vec::new(),
@@ -95,16 +99,16 @@ fn twin(interface: &InterfacePlan, placement: Placement) -> frr::Twin {
     } in &interface.addresses
     {
         let net = |ip| IpNet::new(ip, prefix_len).ok();
-        // Nothing is spoken from it then, and BGP names it as a next hop.
+        // If routing runs on both nodes, FRR uses the utility address, and the shared address is only a BGP next hop.
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         if placement == Placement::Active || !interface.shared || is_link_local {
-            twin.addresses.extend(net(ip));
+            punt_interface.addresses.extend(net(ip));
         } else {
-            twin.addresses.extend(utility.and_then(net));
-            twin.next_hops.extend(net(ip));
+            punt_interface.addresses.extend(utility.and_then(net));
+            punt_interface.next_hops.extend(net(ip));
         }
     }
-    twin
+    punt_interface
 }
 
 fn dependent(route: &StaticRoute) -> Option<DependentRoute> {

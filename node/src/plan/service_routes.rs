@@ -14,9 +14,9 @@ use session::policy as to;
 use types::Name;
 
 /// The priority of a vector that the service-policy does not list: after every other.
-const UNLISTED: u32 = 1_000_000;
+const UNLISTED_VECTOR_PRIORITY: u32 = 1_000_000;
 
-/// Indexes of the configuration, for one node.
+/// Lookup tables for resolving services and their routes on one node.
 pub(crate) struct Resolver<'a> {
     authority: &'a Authority,
     pub(super) interfaces: BTreeMap<&'a Name, &'a NetworkInterface>,
@@ -101,7 +101,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// `None` if the service-policy forbids the route's vector.
+    /// Compiles one route of `service`; `None` if the service-policy forbids the route's vector.
     fn service_route(&self, service: &Service, route: &ServiceRoute) -> Option<to::ServiceRoute> {
         let options = &route.options;
         let priority = options
@@ -112,7 +112,7 @@ impl<'a> Resolver<'a> {
                 vectors
                     .iter()
                     .find(|(name, _)| name == vector)
-                    .map_or(Some(UNLISTED), |(_, cost)| *cost)
+                    .map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)
             })?;
         Some(to::ServiceRoute {
             name: route.name.clone(),
@@ -132,7 +132,7 @@ impl<'a> Resolver<'a> {
         })
     }
 
-    /// `None` for a next hop of the other node.
+    /// Compiles a next hop; `None` if it belongs to the other node.
     fn next_hop(&self, hop: &NextHop, target: Option<IpAddr>) -> Option<to::NextHop> {
         let interface = self
             .interfaces

@@ -5,7 +5,7 @@ mod peers;
 
 use std::time::Duration;
 
-use ha::placement::{Hours, Policy};
+use ha::placement::{FailbackPolicy, HourWindow};
 use session::Ingress;
 use session::policy::{NextHop, Route, Timeouts};
 use types::{DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Protocol};
@@ -14,7 +14,8 @@ use super::*;
 
 const SITE: &str = include_str!("../../../proto/config/examples/site.conf");
 
-/// The example with `lines` below the authority; `R` stands for its router, `N` for each of its nodes.
+/// The example configuration with `lines` added below the authority. The prefix `R` expands to its router, and `N` to
+/// each of its nodes.
 fn site(lines: &str) -> Valid {
     let lines = lines
         .lines()
@@ -43,7 +44,7 @@ fn policy_of(valid: &Valid) -> session::Policy {
     policy::compile((valid.authority(), &firewall::Fetched::new()), router, node)
 }
 
-/// What becomes of a datagram that comes in by the WAN, which names no tenant.
+/// Evaluates the policy for a UDP packet received on the WAN interface, which has no tenant.
 fn decide<'a>(
     policy: &'a session::Policy,
     from: &str,
@@ -77,7 +78,7 @@ fn classify<'a>(
 }
 
 #[test]
-fn a_service_has_its_scope_its_ports_its_gateway_and_its_timeouts() {
+fn service_scope_ports_gateway_and_timeouts_reach_the_policy() {
     let lines = "service s address 198.51.100.0/24
         service s transport udp port-range 100 end-port 200
         session-type t transport udp port-range 100 end-port 150
@@ -116,7 +117,7 @@ fn a_service_has_its_scope_its_ports_its_gateway_and_its_timeouts() {
 }
 
 #[test]
-fn a_sender_is_of_the_tenant_whose_member_it_is_in_that_neighborhood() {
+fn tenant_is_selected_by_neighborhood_and_source_prefix() {
     let policy = policy_of(&site(
         "N device-interface wan network-interface wan neighborhood office
         tenant lan member office address 203.0.113.128/25",
@@ -127,7 +128,7 @@ fn a_sender_is_of_the_tenant_whose_member_it_is_in_that_neighborhood() {
 }
 
 #[test]
-fn virtual_routers_get_their_mac_their_refresh_and_their_tiebreaker() {
+fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
     let valid = site(
         "N device-interface lan shared-phys-address 02:00:00:00:00:63
         N device-interface wan vrrp use-physical-address true
@@ -140,7 +141,10 @@ fn virtual_routers_get_their_mac_their_refresh_and_their_tiebreaker() {
         config::bootstrap::read(include_str!("../../../proto/config/examples/node.toml")).unwrap();
     let (router, node) = first_node(&valid);
     let group = (GroupId::First, &router.redundancy_groups[0]);
-    let (found, key) = (redundancy::Found::new(), wire::PairKey::default());
+    let (found, key) = (
+        redundancy::DevicesInService::new(),
+        wire::PairKey::default(),
+    );
     let plan = redundancy::compile(
         &bootstrap,
         (router, node),
@@ -164,13 +168,13 @@ fn virtual_routers_get_their_mac_their_refresh_and_their_tiebreaker() {
 }
 
 #[test]
-fn each_revert_policy_is_itself_with_its_times() {
-    let window = Policy::AtWindow(Hours { first: 5, count: 3 });
+fn each_revert_policy_compiles_with_its_hold_time_and_window() {
+    let window = FailbackPolicy::AtWindow(HourWindow { first: 5, count: 3 });
     for (lines, policy, seconds) in [
-        ("never", Policy::Never, 60),
-        ("manual", Policy::Manual, 60),
-        ("immediate", Policy::Immediate, 60),
-        ("when-ready\nG hold-time 17", Policy::WhenReady, 17),
+        ("never", FailbackPolicy::Never, 60),
+        ("manual", FailbackPolicy::Manual, 60),
+        ("immediate", FailbackPolicy::Immediate, 60),
+        ("when-ready\nG hold-time 17", FailbackPolicy::WhenReady, 17),
         ("at-window\nG window-start 5\nG window-hours 3", window, 60),
     ] {
         let lines = format!("G policy {lines}").replace("G ", "R redundancy-group pair revert ");
@@ -180,11 +184,11 @@ fn each_revert_policy_is_itself_with_its_times() {
 }
 
 #[test]
-fn a_static_route_to_an_interface_is_on_that_link() {
+fn static_route_to_an_interface_compiles_to_an_on_link_target() {
     let valid =
         site("R routing default-instance static-route 198.18.7.0/24 1 next-hop-interface a wan");
     let (router, node) = first_node(&valid);
-    let targets = routes::Intent::of(router, node)
+    let targets = routes::RoutingIntent::of(router, node)
         .fixed
         .into_iter()
         .map(|it| it.target);
@@ -195,7 +199,7 @@ fn a_static_route_to_an_interface_is_on_that_link() {
 }
 
 #[test]
-fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
+fn websocket_limits_use_defaults_unless_configured() {
     use std::time::Duration;
 
     let limits = |settings: &str| {
@@ -209,7 +213,7 @@ fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
         );
         management::api(&valid.routers()[0], "a", None)
             .unwrap()
-            .site
+            .hub
             .limits
     };
     assert_eq!(limits(""), recovery::Limits::default());
@@ -217,7 +221,7 @@ fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
         recoveries-per-address 5,ping-interval 6,pong-timeout 7,queue-soft-limit 88,queue-hard-limit 999";
     let wanted = recovery::Limits {
         offers_recovery: false,
-        room: recovery::BufferLimits {
+        buffers: recovery::BufferLimits {
             messages: 111,
             bytes: 2_222 << 10,
             soft: 88 << 10,
@@ -234,7 +238,7 @@ fn the_websocket_has_its_own_defaults_until_it_is_told_others() {
 }
 
 #[test]
-fn those_who_look_in_get_what_is_configured_for_them() {
+fn api_telemetry_and_report_settings_reach_their_plans() {
     let lines = "R node a api-address 198.18.0.1
         R system api recovery-ttl 45
         R system api peer-ack-timeout 333
@@ -249,7 +253,7 @@ fn those_who_look_in_get_what_is_configured_for_them() {
         ));
         let router = &valid.routers()[0];
         let api = management::api(router, "a", None).unwrap();
-        let limits = api.site.limits;
+        let limits = api.hub.limits;
         assert_eq!(
             (limits.ttl.as_secs(), limits.peer_ack_timeout.as_millis()),
             (45, 333)

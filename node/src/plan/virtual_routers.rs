@@ -6,17 +6,21 @@ use config::valid::{DeviceInterface, NetworkInterface, Vrrp};
 use types::VlanId;
 use vrrp::{Addresses, Family, MemberPlan};
 
-use super::redundancy::{Found, found_for};
+use super::redundancy::{DevicesInService, device_of};
 
 /// The virtual routers of `device`. One without any address has an IPv4 router, which tracks its link.
-pub(super) fn of(device: &DeviceInterface, found: &Found) -> Vec<MemberPlan> {
+pub(super) fn of(device: &DeviceInterface, found: &DevicesInService) -> Vec<MemberPlan> {
     let [v4, v6] = [Family::V4, Family::V6].map(|family| member(device, family, found));
     let v6 = v6.filter(|it| !it.announced.is_empty());
     let v4 = v4.filter(|it| !it.announced.is_empty() || v6.is_none());
     v4.into_iter().chain(v6).collect()
 }
 
-fn member(device: &DeviceInterface, family: Family, found: &Found) -> Option<MemberPlan> {
+fn member(
+    device: &DeviceInterface,
+    family: Family,
+    found: &DevicesInService,
+) -> Option<MemberPlan> {
     let vrrp = device.vrrp?;
     let interfaces = device.network_interfaces.iter();
     let interface = device
@@ -54,13 +58,13 @@ fn member(device: &DeviceInterface, family: Family, found: &Found) -> Option<Mem
         giid: interface.giid,
         interfaces: interfaces.map(|it| it.giid).collect(),
         device: device.interface_name.clone(),
-        found: found_for(interface, found),
+        resolved_device: device_of(interface, found),
         vrid: vrrp.vrid,
         mac,
         advertises: can_advertise && device.advertising_interface().is_some(),
         announced: announcements(device, vrrp, is_of_family),
         max_refresh: vrrp.max_garp_interval,
-        own: own.filter(is_of_family).collect(),
+        local_addresses: own.filter(is_of_family).collect(),
         unicast_peers: device
             .unicast_peers
             .iter()

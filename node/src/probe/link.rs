@@ -8,18 +8,19 @@ use runtime::Clock;
 use types::{MacAddr, VlanId};
 use wire::presence;
 
-use super::{PROBE_TIMEOUT, SLICE, is_timeout};
+use super::{PROBE_TIMEOUT, READ_TIMEOUT, is_timeout};
 
 /// The VLAN, source and target of a probe.
 pub(super) type Probe = (VlanId, IpAddr, IpAddr);
 
-/// Asks on `device` who has each address, and waits for the first answer.
-pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result<bool> {
+/// Sends an ARP request or Neighbor Solicitation on `device` for each probe, and returns whether any target replied in
+/// time.
+pub(super) fn probe_any(device: &str, probes: &[Probe], clock: Clock) -> io::Result<bool> {
     let interface = interface(device)?;
     let mac = interface.mac.map(|mac| MacAddr(mac.octets()));
     let mac = mac.ok_or_else(|| io::Error::other("the device has no MAC address"))?;
     let config = pnet_datalink::Config {
-        read_timeout: Some(SLICE),
+        read_timeout: Some(READ_TIMEOUT),
         promiscuous: false,
         ..pnet_datalink::Config::default()
     };
@@ -28,9 +29,9 @@ pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result
         return Err(io::Error::other("the device is not an Ethernet device"));
     };
     let mut frame = Vec::new();
-    for (vlan, source, target) in questions {
+    for (vlan, source, target) in probes {
         frame.clear();
-        presence::question(&mut frame, (mac, *source), (None, *target))
+        presence::neighbor_request(&mut frame, (mac, *source), (None, *target))
             .map_err(io::Error::other)?;
         let mut tagged = Vec::new();
         wire::vlan::push(&mut tagged, &frame, *vlan);
@@ -42,8 +43,8 @@ pub(super) fn ask(device: &str, questions: &[Probe], clock: Clock) -> io::Result
     while clock.now() < until {
         match receiver.next() {
             Ok(frame) => {
-                let mut asked = questions.iter();
-                if asked.any(|(_, _, target)| presence::answer(frame, *target).is_some()) {
+                let mut asked = probes.iter();
+                if asked.any(|(_, _, target)| presence::neighbor_reply(frame, *target).is_some()) {
                     return Ok(true);
                 }
             }

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use ha::timeline::Reason;
+use ha::timeline::FailoverReason;
 use ops::ApiError;
 use types::{Giid, SwitchoverReason};
 use vrrp::{Cause, GroupStatus, Transition};
 
-use super::site::Site;
+use super::site::NodeIdentity;
 
-/// The operators' name of an interface; its number when the plan in force has none.
+/// The configured name of an interface, or its global ID if the running plan lacks it.
 pub(crate) fn interface(data_plane: &forwarding::Handle, giid: Giid) -> String {
     let interfaces = data_plane.interfaces().list();
     let found = interfaces.iter().find(|interface| interface.giid == giid);
@@ -20,10 +20,10 @@ pub(crate) fn interface(data_plane: &forwarding::Handle, giid: Giid) -> String {
     )
 }
 
-/// Why a role moved.
+/// Describes the cause of a role change, with node and interface names.
 pub(crate) fn cause(
     cause: Cause,
-    site: &Site,
+    site: &NodeIdentity,
     (status, data_plane): (&GroupStatus, &forwarding::Handle),
 ) -> String {
     match cause {
@@ -54,42 +54,48 @@ pub(crate) fn cause(
     }
 }
 
-/// The same in one word; `None` where nobody had the role.
-pub(crate) fn reason(transition: &Transition) -> Option<Reason> {
+/// Maps a role transition to its failover reason; `None` if no node was active before.
+pub(crate) fn reason(transition: &Transition) -> Option<FailoverReason> {
     Some(match transition.cause {
-        _ if transition.dual_active.is_some() => Reason::SplitBrainResolved,
+        _ if transition.dual_active.is_some() => FailoverReason::SplitBrainResolved,
         Cause::Startup | Cause::NobodyElse | Cause::LinkRestored => return None,
-        Cause::ActiveDownTimer if transition.last_heard_at.is_none() => return None,
-        // Who stops in order has given the role away before.
-        Cause::Shutdown => Reason::ProcessDead,
+        Cause::ActiveDownTimer if transition.last_seen_at.is_none() => return None,
+        // A graceful stop releases the role earlier, so this shutdown was abrupt.
+        Cause::Shutdown => FailoverReason::ProcessDead,
         Cause::PeerSilent | Cause::ActiveDownTimer | Cause::PeerReleased(None)
             if transition.is_peer_process_gone =>
         {
-            Reason::ProcessDead
+            FailoverReason::ProcessDead
         }
-        Cause::PeerSilent | Cause::ActiveDownTimer => Reason::NodeDead,
-        Cause::PriorityZero | Cause::BetterRouter(_) | Cause::BetterPeer(_) => Reason::Priority,
-        Cause::HigherEpoch(_) => Reason::SplitBrainResolved,
-        Cause::LinkDown(_) | Cause::PeerReleased(None) => Reason::InterfaceDown,
-        Cause::Release(parting) | Cause::PeerReleased(Some(parting)) => match parting {
-            SwitchoverReason::Order
-            | SwitchoverReason::Maintenance
-            | SwitchoverReason::Drill
-            | SwitchoverReason::Recall => Reason::Admin,
-            SwitchoverReason::Stop => Reason::Upgrade,
-            SwitchoverReason::OutOfReach if transition.is_link_lost => Reason::InterfaceDown,
-            SwitchoverReason::OutOfReach | SwitchoverReason::Apart => Reason::PathDown,
-            SwitchoverReason::Revert => Reason::Preempt,
-        },
+        Cause::PeerSilent | Cause::ActiveDownTimer => FailoverReason::NodeDead,
+        Cause::PriorityZero | Cause::BetterRouter(_) | Cause::BetterPeer(_) => {
+            FailoverReason::Priority
+        }
+        Cause::HigherEpoch(_) => FailoverReason::SplitBrainResolved,
+        Cause::LinkDown(_) | Cause::PeerReleased(None) => FailoverReason::InterfaceDown,
+        Cause::Release(switchover_reason) | Cause::PeerReleased(Some(switchover_reason)) => {
+            match switchover_reason {
+                SwitchoverReason::Order
+                | SwitchoverReason::Maintenance
+                | SwitchoverReason::Drill
+                | SwitchoverReason::Recall => FailoverReason::Admin,
+                SwitchoverReason::Stop => FailoverReason::Upgrade,
+                SwitchoverReason::OutOfReach if transition.is_link_lost => {
+                    FailoverReason::InterfaceDown
+                }
+                SwitchoverReason::OutOfReach | SwitchoverReason::Apart => FailoverReason::PathDown,
+                SwitchoverReason::Revert => FailoverReason::Preempt,
+            }
+        }
     })
 }
 
-/// Whole milliseconds, as replies and records have them.
+/// Converts to whole milliseconds, saturating at `u64::MAX`.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whole microseconds.
+/// Converts to whole microseconds, saturating at `u64::MAX`.
 pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
@@ -100,11 +106,11 @@ pub(crate) fn refused(reason: &str) -> ApiError {
     }
 }
 
-/// Counters of packets stay far below the 2^53 that a float holds exactly.
+/// Converts a counter to `f64`. This is exact below 2^53, which packet counters do not reach.
 #[expect(
     clippy::cast_precision_loss,
     reason = "2^53 packets are years at any rate"
 )]
-pub(crate) const fn exact(count: u64) -> f64 {
+pub(crate) const fn count_to_f64(count: u64) -> f64 {
     count as f64
 }

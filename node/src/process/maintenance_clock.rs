@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft_state::{ControlState, Maintenances};
+use raft_state::{ControlState, MaintenanceWindows};
 use runtime::Clock;
 use types::Instant;
 
@@ -16,7 +16,7 @@ pub(crate) struct MaintenanceClock(Arc<Mutex<Option<Anchor>>>);
 /// Both clocks at the moment when `records` were first seen in progress.
 #[derive(Debug)]
 struct Anchor {
-    records: Maintenances,
+    records: MaintenanceWindows,
     unix_ms: u64,
     at: Instant,
 }
@@ -24,14 +24,18 @@ struct Anchor {
 impl MaintenanceClock {
     /// The Unix time in milliseconds at which to evaluate the maintenance records of `state`.
     pub(crate) fn now(&self, state: &ControlState, clock: Clock) -> u64 {
-        let (records, unix_ms, at) = (state.maintenances(), clock.unix_millis(), clock.now());
-        let mut anchor = self.0.lock();
-        if let Some(anchor) = anchor.as_ref().filter(|it| it.records == *records) {
-            return anchor
+        let (records, unix_ms, at) = (
+            state.maintenance_windows(),
+            clock.unix_millis(),
+            clock.now(),
+        );
+        let mut tie_breaker = self.0.lock();
+        if let Some(tie_breaker) = tie_breaker.as_ref().filter(|it| it.records == *records) {
+            return tie_breaker
                 .unix_ms
-                .saturating_add(millis(at.saturating_since(anchor.at)));
+                .saturating_add(millis(at.saturating_since(tie_breaker.at)));
         }
-        *anchor = records.at(unix_ms).next().map(|_| Anchor {
+        *tie_breaker = records.active_at(unix_ms).next().map(|_| Anchor {
             records: records.clone(),
             unix_ms,
             at,

@@ -6,37 +6,36 @@
 use std::sync::Arc;
 
 use config::bootstrap::Bootstrap;
-use raft::{Member, MemberKind, View};
+use raft::{Member, MemberKind, RosterView};
 use tokio::sync::watch;
 use types::{Name, NodeId};
 
 use super::maintenance_clock::MaintenanceClock;
 
-/// This process in its router and cluster.
+/// This node's identity (router, name and member ID), with a live view of the cluster's members.
 #[derive(Clone, Debug)]
-pub(crate) struct Site {
+pub(crate) struct NodeIdentity {
     /// The router's name.
     pub(crate) router: String,
     /// This node's name.
     pub(crate) node: String,
-    /// This node.
+    /// This node's member ID.
     pub(crate) id: NodeId,
     /// Shared by all tasks, so that they agree on when maintenance ends.
     pub(crate) maintenance_clock: MaintenanceClock,
-    members: watch::Receiver<Arc<View>>,
+    members: watch::Receiver<Arc<RosterView>>,
 }
 
-/// The other node of the pair. A machine that takes its place keeps its number, one that joins anew has
-/// another.
+/// The other node of the pair. A replacement machine keeps the member ID; a node that joins again gets a new one.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(crate) name: Name,
 }
 
-impl Site {
-    /// Takes the facts out of a checked `node.toml`; `members` are those of the running cluster.
-    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<Arc<View>>) -> Self {
+impl NodeIdentity {
+    /// Builds the identity from a validated `node.toml`. `members` follows the running cluster's membership.
+    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<Arc<RosterView>>) -> Self {
         Self {
             router: bootstrap.router.to_string(),
             node: bootstrap
@@ -54,7 +53,7 @@ impl Site {
         peer(self.members.borrow().members(), self.id)
     }
 
-    /// The members that forward, this one included.
+    /// The IDs of all router nodes, including this one and excluding the witness.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         let view = self.members.borrow();
         nodes(view.members()).map(|member| member.id).collect()
@@ -67,12 +66,12 @@ impl Site {
         found.map_or_else(|| format!("member {id}"), |member| member.name.to_string())
     }
 
-    /// Returns when the other node is not `known` any more. Cancel safe.
-    pub(crate) async fn other_than(&self, known: Option<&Peer>) {
+    /// Waits until the peer differs from `known`. Cancel safe.
+    pub(crate) async fn wait_for_peer_change(&self, known: Option<&Peer>) {
         let mut members = self.members.clone();
-        let is_news = |view: &Arc<View>| peer(view.members(), self.id).as_ref() != known;
-        if members.wait_for(is_news).await.is_err() {
-            // The groups have ended here: who was a member last, stays one.
+        let has_changed = |view: &Arc<RosterView>| peer(view.members(), self.id).as_ref() != known;
+        if members.wait_for(has_changed).await.is_err() {
+            // The Raft groups have stopped, so the membership can no longer change.
             std::future::pending::<()>().await;
         }
     }
@@ -84,8 +83,8 @@ fn nodes(members: &[Member]) -> impl Iterator<Item = &Member> {
         .filter(|member| member.kind == MemberKind::Node)
 }
 
-fn peer(members: &[Member], me: NodeId) -> Option<Peer> {
-    let peer = nodes(members).find(|member| member.id != me)?;
+fn peer(members: &[Member], local_id: NodeId) -> Option<Peer> {
+    let peer = nodes(members).find(|member| member.id != local_id)?;
     Some(Peer {
         id: peer.id,
         name: peer.name.clone(),
@@ -106,15 +105,15 @@ mod tests {
     }
 
     #[test]
-    fn the_other_node_is_no_witness_and_not_this_one() {
+    fn peer_lookup_skips_the_witness_and_the_local_node() {
         let a = member(1, "a", MemberKind::Node);
         let w = member(3, "w", MemberKind::Witness);
-        let me = NodeId(1);
-        assert_eq!(peer(&[a.clone(), w.clone()], me), None);
+        let local_id = NodeId(1);
+        assert_eq!(peer(&[a.clone(), w.clone()], local_id), None);
 
-        // One of the same name is another one.
+        // A member with the same name but another ID is a different peer.
         let with = |id| [a.clone(), w.clone(), member(id, "b", MemberKind::Node)];
-        let [second, fourth] = [2, 4].map(|id| peer(&with(id), me).unwrap());
+        let [second, fourth] = [2, 4].map(|id| peer(&with(id), local_id).unwrap());
         assert_eq!((second.id, second.name.as_str()), (NodeId(2), "b"));
         assert_eq!((fourth.id, fourth.name.as_str()), (NodeId(4), "b"));
         assert_ne!(second, fourth);

@@ -10,61 +10,62 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::valid::Monitoring;
-use forwarding::{ProcessorStatus, Work};
+use forwarding::{ProcessorStatus, WorkerTotals};
 use types::Instant;
 
-use host::Host;
+use host::HostUsage;
 use load::Load;
 use peak::Peak;
 
 pub(crate) use host::numbers;
 
-/// Over how long figures are means.
-const WINDOW: Duration = Duration::from_secs(5);
-/// In which `/proc` counts processor time: `USER_HZ`, the same on every machine that this runs on.
-pub(crate) const TICKS_A_SECOND: f64 = 100.0;
-/// What names a session processor's thread.
-pub(crate) const PROCESSOR: &str = "SessionProc";
+/// The time window over which statistics are averaged.
+const AVERAGING_WINDOW: Duration = Duration::from_secs(5);
+/// `USER_HZ`, the unit of CPU time in `/proc`. It is the same on all supported platforms.
+pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
+/// The name prefix of session processor threads.
+pub(crate) const PROCESSOR_THREAD_PREFIX: &str = "SessionProc";
 
-/// All threads of a moment.
+/// A snapshot of per-thread statistics, session processor load and host usage.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Census {
-    /// By name; threads of one name are one.
-    pub(crate) threads: BTreeMap<String, Thread>,
-    /// How busy the session processors are on average, and since when that is too much.
+pub(crate) struct ThreadStats {
+    /// Statistics by thread name. Threads with the same name are summed.
+    pub(crate) threads: BTreeMap<String, ThreadUsage>,
+    /// The utilization of the session processors, and the state of their overload alarms.
     pub(crate) load: Load,
-    pub(crate) host: Host,
-    /// New sessions a second.
-    pub(crate) arrivals: f64,
+    pub(crate) host: HostUsage,
+    /// New sessions per second.
+    pub(crate) new_sessions_per_s: f64,
 }
 
-/// One thread.
+/// CPU usage and queue statistics of one thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Thread {
+pub(crate) struct ThreadUsage {
     pub(crate) cpu: Cpu,
-    /// Seconds since the start.
+    /// CPU seconds used since the process started.
     pub(crate) used: Cpu,
-    /// The busiest second of the last day, in percent of a core.
+    /// The highest one-second utilization in the last 24 hours, in percent of a core.
     pub(crate) peak: f64,
     /// Only session processors have queues and tasks.
-    pub(crate) tasks: Option<Tasks>,
+    pub(crate) tasks: Option<QueueStats>,
 }
 
-impl Thread {
-    /// In percent. A session processor that has work and waits for a core has no time either: on a crowded machine, or a virtual
-    /// one whose host is, it never gets a whole core however far behind it is.
+impl ThreadUsage {
+    /// Utilization in percent: the larger of CPU usage and time spent on frames. On an overloaded or virtual machine, a
+    /// saturated session processor may never get a whole core.
     pub(crate) fn utilization(&self) -> f64 {
         let occupied = self.tasks.map_or(0.0, |it| it.rate * it.execution_us / 1e4);
         self.cpu.usage().max(occupied.min(100.0))
     }
 }
 
-/// Shares of one core in percent, seconds, or ticks of the kernel.
+/// CPU usage split into user, system and I/O wait. The unit depends on the use: percent of a core, seconds or kernel
+/// ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cpu {
     pub(crate) user: f64,
     pub(crate) system: f64,
-    /// Waiting for a disk.
+    /// Time spent waiting for block I/O.
     pub(crate) iowait: f64,
 }
 
@@ -73,7 +74,7 @@ impl Cpu {
         self.user + self.system
     }
 
-    fn each(self, other: Self, of: impl Fn(f64, f64) -> f64) -> Self {
+    fn combine(self, other: Self, of: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             user: of(self.user, other.user),
             system: of(self.system, other.system),
@@ -82,22 +83,22 @@ impl Cpu {
     }
 }
 
-/// What a session processor does with what waits for it.
+/// Queue and processing statistics of one session processor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Tasks {
-    /// Frames that come in a second.
+pub(crate) struct QueueStats {
+    /// Frames queued per second.
     pub(crate) rate: f64,
-    /// Frames that wait, on average.
+    /// The mean number of frames in the queue.
     pub(crate) depth: f64,
-    /// How long each waits, in microseconds.
+    /// The mean queueing delay per frame, in microseconds.
     pub(crate) delay_us: f64,
-    /// How long it works on each, in microseconds.
+    /// The mean processing time per frame, in microseconds.
     pub(crate) execution_us: f64,
-    /// Since the start.
-    pub(crate) work: Work,
+    /// Cumulative counters since the process started.
+    pub(crate) work: WorkerTotals,
 }
 
-/// The counters at one instant.
+/// The CPU ticks of all threads and the session processors' counters at one instant.
 #[derive(Clone, Debug)]
 struct Sample {
     at: Instant,
@@ -108,117 +109,122 @@ struct Sample {
 
 /// Samples all threads and keeps the samples of the last seconds.
 #[derive(Debug, Default)]
-pub(crate) struct Meter {
-    looks: VecDeque<Sample>,
+pub(crate) struct ThreadSampler {
+    samples: VecDeque<Sample>,
     peaks: BTreeMap<String, Peak>,
-    /// Ticks of each name, which do not become fewer when one of its threads ends.
+    /// Cumulative CPU ticks by thread name. The total does not decrease when a thread exits.
     used: BTreeMap<String, Cpu>,
     load: Load,
-    host: Host,
+    host: HostUsage,
 }
 
-impl Meter {
-    /// The means until now; empty the first time. `opened` counts the sessions since the start.
+impl ThreadSampler {
+    /// Takes a sample and returns the averages over the window; they are empty on the first call. `opened` is the total
+    /// number of sessions opened.
     pub(crate) fn sample(
         &mut self,
         now: Instant,
         processors: Vec<ProcessorStatus>,
         opened: u64,
         limits: Option<&Monitoring>,
-    ) -> Census {
+    ) -> ThreadStats {
         let look = Sample {
             at: now,
-            ticks: ticks(Path::new("/proc/self/task")),
+            ticks: read_thread_ticks(Path::new("/proc/self/task")),
             processors,
             opened,
         };
-        let census = self.take(look);
+        let stats = self.add_sample(look);
         if let Some(limits) = limits {
-            self.load.note(&census, limits, now);
+            self.load.update(&stats, limits, now);
         }
-        self.host = self.host.look();
-        Census {
+        self.host = self.host.sample();
+        ThreadStats {
             load: self.load,
             host: self.host,
-            ..census
+            ..stats
         }
     }
 
-    /// Ends a window that runs out between two samples, by the last one; whether there was one.
+    /// Re-evaluates the overload alarms with the last sample if one of their windows has expired since then. Returns
+    /// whether one had.
     pub(crate) fn end_windows(
         &mut self,
-        census: &mut Census,
+        stats: &mut ThreadStats,
         limits: &Monitoring,
         now: Instant,
     ) -> bool {
         let is_due = self.load.is_due(now);
         if is_due {
-            self.load.note(census, limits, now);
-            census.load = self.load;
+            self.load.update(stats, limits, now);
+            stats.load = self.load;
         }
         is_due
     }
 
-    fn take(&mut self, look: Sample) -> Census {
+    fn add_sample(&mut self, look: Sample) -> ThreadStats {
         let now = look.at;
-        let last = self.looks.back().cloned();
+        let last = self.samples.back().cloned();
         for (name, now) in &look.ticks {
             let before = last.as_ref().and_then(|it| it.ticks.get(name).copied());
-            let more = now.each(before.unwrap_or_default(), |now, before| {
+            let more = now.combine(before.unwrap_or_default(), |now, before| {
                 (now - before).max(0.0)
             });
             let used = self.used.entry(name.clone()).or_default();
-            *used = used.each(more, |used, more| used + more);
+            *used = used.combine(more, |used, more| used + more);
         }
-        while self.looks.len() > 1
+        while self.samples.len() > 1
             && self
-                .looks
+                .samples
                 .get(1)
-                .is_some_and(|next| now - next.at >= WINDOW)
+                .is_some_and(|next| now - next.at >= AVERAGING_WINDOW)
         {
-            self.looks.pop_front();
+            self.samples.pop_front();
         }
-        let census = self.looks.front().map(|first| compare(first, &look));
-        self.looks.push_back(look);
-        let (Some(mut census), Some(last)) = (census, last) else {
-            return Census::default();
+        let stats = self.samples.front().map(|first| compare(first, &look));
+        self.samples.push_back(look);
+        let (Some(mut stats), Some(last)) = (stats, last) else {
+            return ThreadStats::default();
         };
         let second = self
-            .looks
+            .samples
             .back()
             .map(|look| compare(&last, look))
             .unwrap_or_default();
-        for (name, thread) in &mut census.threads {
-            let lately = second.threads.get(name).map_or(0.0, Thread::utilization);
+        for (name, thread) in &mut stats.threads {
+            let lately = second
+                .threads
+                .get(name)
+                .map_or(0.0, ThreadUsage::utilization);
             let used = self.used.get(name).copied().unwrap_or_default();
-            thread.used = used.each(used, |ticks, _| ticks / TICKS_A_SECOND);
+            thread.used = used.combine(used, |ticks, _| ticks / TICKS_PER_SECOND);
             thread.peak = self
                 .peaks
                 .entry(name.clone())
                 .or_default()
-                .note(lately, now);
+                .record(lately, now);
         }
         self.peaks
-            .retain(|name, _| census.threads.contains_key(name));
-        census
+            .retain(|name, _| stats.threads.contains_key(name));
+        stats
     }
 }
 
-/// The means between two looks.
-fn compare(first: &Sample, last: &Sample) -> Census {
+/// Computes the mean usage and rates between two samples.
+fn compare(first: &Sample, last: &Sample) -> ThreadStats {
     let seconds = (last.at - first.at).as_secs_f64();
     if seconds <= 0.0 {
-        return Census::default();
+        return ThreadStats::default();
     }
     let mut threads = BTreeMap::new();
     for (name, now) in &last.ticks {
-        // Threads of one name may have become fewer.
+        // The total for a name decreases if one of its threads has exited.
         let before = first.ticks.get(name).copied().unwrap_or(*now);
         let percent =
-            |now: f64, before: f64| (now - before).max(0.0) / TICKS_A_SECOND / seconds * 100.0;
-        let thread = Thread {
-            cpu: now.each(before, percent),
-            ..Thread::default()
+            |now: f64, before: f64| (now - before).max(0.0) / TICKS_PER_SECOND / seconds * 100.0;
+        let thread = ThreadUsage {
+            cpu: now.combine(before, percent),
+            ..ThreadUsage::default()
         };
         threads.insert(name.clone(), thread);
     }
@@ -226,28 +232,32 @@ fn compare(first: &Sample, last: &Sample) -> Census {
         let mut before = first.processors.iter();
         let before = before.find(|before| before.thread == processor.thread);
         let before = before.map(|before| before.work).unwrap_or_default();
-        let thread: &mut Thread = threads.entry(processor.thread.to_owned()).or_default();
+        let thread: &mut ThreadUsage = threads.entry(processor.thread.to_owned()).or_default();
         thread.tasks = Some(tasks(before, processor.work, seconds));
     }
-    Census {
+    ThreadStats {
         threads,
-        arrivals: number(last.opened.wrapping_sub(first.opened)) / seconds,
-        ..Census::default()
+        new_sessions_per_s: saturating_f64(last.opened.wrapping_sub(first.opened)) / seconds,
+        ..ThreadStats::default()
     }
 }
 
-fn tasks(before: Work, now: Work, seconds: f64) -> Tasks {
-    let since = |now: u64, before: u64| number(now.saturating_sub(before));
+fn tasks(before: WorkerTotals, now: WorkerTotals, seconds: f64) -> QueueStats {
+    let since = |now: u64, before: u64| saturating_f64(now.saturating_sub(before));
     let mean = |now: Duration, before: Duration, count: f64| {
         let micros = now.saturating_sub(before).as_secs_f64() * 1e6;
         if count > 0.0 { micros / count } else { 0.0 }
     };
     let queued = since(now.queued, before.queued);
-    let delay_us = mean(now.waited, before.waited, since(now.timed, before.timed));
+    let delay_us = mean(
+        now.total_wait,
+        before.total_wait,
+        since(now.wait_samples, before.wait_samples),
+    );
     let rate = queued / seconds;
-    Tasks {
+    QueueStats {
         rate,
-        // Little's law: as many wait as come while one waits.
+        // Little's law: queue depth is arrival rate times waiting time.
         depth: rate * delay_us / 1e6,
         delay_us,
         execution_us: mean(now.busy, before.busy, queued),
@@ -255,30 +265,31 @@ fn tasks(before: Work, now: Work, seconds: f64) -> Tasks {
     }
 }
 
-/// Counts of some seconds are far below the 2^53 that a float holds exactly.
-fn number(count: u64) -> f64 {
+/// Converts a count to `f64`, saturating at `u32::MAX`, which counts over a few seconds do not reach.
+fn saturating_f64(count: u64) -> f64 {
     u32::try_from(count).map_or(f64::from(u32::MAX), f64::from)
 }
 
-/// What each thread has used so far; one that ends while it is looked at is left out.
-fn ticks(tasks: &Path) -> BTreeMap<String, Cpu> {
+/// Reads the CPU ticks of all threads, summed by name. A thread that exits during the read is skipped.
+fn read_thread_ticks(tasks: &Path) -> BTreeMap<String, Cpu> {
     let mut all = BTreeMap::<String, Cpu>::new();
     for entry in std::fs::read_dir(tasks).into_iter().flatten().flatten() {
         let stat = std::fs::read_to_string(entry.path().join("stat"));
-        if let Some((name, cpu)) = stat.ok().as_deref().and_then(read) {
+        if let Some((name, cpu)) = stat.ok().as_deref().and_then(parse_stat) {
             let known = all.entry(name.to_owned()).or_default();
-            *known = known.each(cpu, |known, more| known + more);
+            *known = known.combine(cpu, |known, more| known + more);
         }
     }
     all
 }
 
-/// Name and ticks of a line of `/proc/PID/task/TID/stat` (proc(5)): the name is in brackets and may have some itself.
-fn read(stat: &str) -> Option<(&str, Cpu)> {
+/// Parses the thread name and CPU ticks from `/proc/PID/task/TID/stat` (proc(5)). The name is in parentheses and may
+/// itself contain some.
+fn parse_stat(stat: &str) -> Option<(&str, Cpu)> {
     let (front, rest) = stat.rsplit_once(')')?;
     let (_, name) = front.split_once('(')?;
     let fields: Vec<_> = rest.split_whitespace().collect();
-    // The first of these is the third of the line.
+    // `fields` starts at field 3 of the line.
     let field = |number: usize| fields.get(number - 3)?.parse::<u32>().ok().map(f64::from);
     let cpu = Cpu {
         user: field(14)?,

@@ -10,18 +10,18 @@ use runtime::Clock;
 use tokio::task::JoinHandle;
 use types::{Instant, Name};
 
-use crate::probe::Neighbour;
+use crate::probe::ProbeDestination;
 
-/// Between two rounds.
-const EVERY: Duration = Duration::from_secs(1);
-/// An answer counts for so long: one may get lost.
-const FRESH: Duration = Duration::from_secs(2);
+/// Interval between rounds of probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a probe reply stays valid. It spans two rounds, so that one lost reply is tolerated.
+const REPLY_TTL: Duration = Duration::from_secs(2);
 
 /// The target of a probe.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum ProbeTarget {
-    /// A neighbour that the policy relies on.
-    Anchor(IpAddr),
+    /// A tie-breaker host on which the quorum-loss policy relies.
+    TieBreaker(IpAddr),
     /// The other node, on this device.
     Peer(Name),
 }
@@ -29,49 +29,58 @@ pub(super) enum ProbeTarget {
 /// Pending probes and their recent results.
 #[derive(Default)]
 pub(super) struct Probes {
-    answered: BTreeMap<ProbeTarget, Instant>,
-    asked_at: Option<Instant>,
-    asking: Vec<JoinHandle<Option<ProbeTarget>>>,
+    replied_at: BTreeMap<ProbeTarget, Instant>,
+    last_round_at: Option<Instant>,
+    pending: Vec<JoinHandle<Option<ProbeTarget>>>,
 }
 
 impl Probes {
-    /// Takes the answers that have come.
+    /// Collects the results of finished probes, and expires old replies.
     pub(super) async fn collect(&mut self, now: Instant) {
-        let asking = std::mem::take(&mut self.asking);
-        let (ended, open): (Vec<_>, _) = asking.into_iter().partition(JoinHandle::is_finished);
-        self.asking = open;
-        for question in ended {
-            if let Ok(Some(who)) = question.await {
-                self.answered.insert(who, now);
+        let pending = std::mem::take(&mut self.pending);
+        let (ended, open): (Vec<_>, _) = pending.into_iter().partition(JoinHandle::is_finished);
+        self.pending = open;
+        for request in ended {
+            if let Ok(Some(target)) = request.await {
+                self.replied_at.insert(target, now);
             }
         }
-        self.answered.retain(|_, at| now - *at < FRESH);
+        self.replied_at.retain(|_, at| now - *at < REPLY_TTL);
     }
 
     /// Whether it is time for the next round.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.asking.is_empty() && self.asked_at.is_none_or(|at| now - at >= EVERY)
+        self.pending.is_empty()
+            && self
+                .last_round_at
+                .is_none_or(|at| now - at >= PROBE_INTERVAL)
     }
 
-    /// Asks everybody.
-    pub(super) fn ask(&mut self, round: Vec<(ProbeTarget, Neighbour)>, clock: Clock, now: Instant) {
-        self.asked_at = Some(now);
-        let ask = |(who, neighbour): (ProbeTarget, Neighbour)| {
-            tokio::task::spawn_blocking(move || neighbour.answers(clock).then_some(who))
+    /// Starts a round of probes, each on its own blocking thread.
+    pub(super) fn start_round(
+        &mut self,
+        round: Vec<(ProbeTarget, ProbeDestination)>,
+        clock: Clock,
+        now: Instant,
+    ) {
+        self.last_round_at = Some(now);
+        let ask = |(target, neighbour): (ProbeTarget, ProbeDestination)| {
+            tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(target))
         };
-        self.asking.extend(round.into_iter().map(ask));
+        self.pending.extend(round.into_iter().map(ask));
     }
 
-    /// Whether this anchor has answered lately.
-    pub(super) fn anchor(&self, address: IpAddr) -> bool {
-        self.answered.contains_key(&ProbeTarget::Anchor(address))
+    /// Whether the tie-breaker at `address` has replied recently.
+    pub(super) fn has_tie_breaker_replied(&self, address: IpAddr) -> bool {
+        self.replied_at
+            .contains_key(&ProbeTarget::TieBreaker(address))
     }
 
-    /// Where the other node has answered lately.
-    pub(super) fn peer(&self) -> impl Iterator<Item = &Name> {
-        self.answered.keys().filter_map(|who| match who {
+    /// The devices on which the peer has replied recently.
+    pub(super) fn peer_reply_devices(&self) -> impl Iterator<Item = &Name> {
+        self.replied_at.keys().filter_map(|target| match target {
             ProbeTarget::Peer(device) => Some(device),
-            ProbeTarget::Anchor(_) => None,
+            ProbeTarget::TieBreaker(_) => None,
         })
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use alarms::{Change, Fact, Group, Note, Topic, VirtualRouter};
+use alarms::{Change, EntryPayload, EventNote, Group, Topic, VirtualRouter};
 use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
@@ -12,8 +12,8 @@ use super::{RateClass, Records};
 use crate::process::format;
 use crate::roles::switchover::Role;
 
-/// What is down for longer is found by the looks of each second.
-const BRIEF: Duration = Duration::from_secs(2);
+/// Link losses shorter than this are recorded as flaps. The once-per-second poll detects longer ones.
+const MAX_FLAP_DURATION: Duration = Duration::from_secs(2);
 
 /// Records the events of one redundancy group.
 pub(crate) struct RoleEventLog {
@@ -73,9 +73,12 @@ impl RoleEventLog {
         let lasted = self.down_since.remove(&device).map(|since| now - since);
         let status = self.role.redundancy.status();
         let member = status.members.iter().find(|it| it.device == device);
-        if let (Some(ms), Some(member)) =
-            (lasted.filter(|it| *it < BRIEF).map(format::millis), member)
-        {
+        if let (Some(ms), Some(member)) = (
+            lasted
+                .filter(|it| *it < MAX_FLAP_DURATION)
+                .map(format::millis),
+            member,
+        ) {
             let change = Change::Link {
                 name: format::interface(&self.data_plane, member.giid),
                 oper: "up".to_owned(),
@@ -110,15 +113,15 @@ impl RoleEventLog {
         message: &str,
         change: Change,
     ) {
-        let message = match self.records.stray(kind, self.role.clock.now()) {
+        let message = match self.records.check_rate_limit(kind, self.role.clock.now()) {
             Some(0) => message.to_owned(),
             Some(skipped) => format!("{message}; {skipped} earlier events were not recorded"),
             None => return,
         };
-        let note = Note {
+        let note = EventNote {
             severity,
-            ..Note::new(topic, &message)
+            ..EventNote::new(topic, &message)
         };
-        self.records.note(Fact::Changed(note, change));
+        self.records.enqueue(EntryPayload::Changed(note, change));
     }
 }

@@ -7,26 +7,27 @@ use std::time::Duration;
 use config::valid::{Authority, Node, Router};
 use forwarding::stats::sessions::Transport;
 use runtime::Clock;
-use session::Share;
+use session::SessionBreakdown;
 use tokio::sync::watch;
 use types::stat::Family;
 use types::{Giid, Instant, Name, Protocol};
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::plan;
-use crate::process::format::exact;
-use crate::process::site::Site;
+use crate::process::format::count_to_f64;
+use crate::process::site::NodeIdentity;
 
-/// Between two looks, and how many of them a rate is the mean of.
+/// How often the session processors' traffic counters are polled. Rates are averaged over `AVERAGED_SAMPLES` polls.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const SAMPLES: usize = 5;
-/// What stands for sessions that are of no tenant.
-const GLOBAL: &str = "<global>";
+const AVERAGED_SAMPLES: usize = 5;
+/// The tenant name shown for sessions without a tenant.
+const GLOBAL_TENANT: &str = "<global>";
 
-/// Who has a part in sessions: a name in one of the families of `aggregate-session`.
-type Party = (Family, Name);
+/// A key by which traffic is aggregated: an `aggregate-session` metric family, and the name of a service, tenant, route
+/// or interface.
+type AggregateKey = (Family, Name);
 
-/// Bits a second.
+/// Bandwidth in bits per second: in total, for TCP and for UDP.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Bandwidth {
     pub(crate) all: f64,
@@ -45,52 +46,53 @@ impl Bandwidth {
 /// Session counts and rates of one service, tenant, service-route or interface.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct TrafficStats {
-    /// In the tables, copies of the other node's included.
+    /// The number of sessions in the tables, including replicas of the peer's sessions.
     pub(crate) sessions: u64,
-    /// Begin here in a second.
+    /// Sessions opened on this node per second.
     pub(crate) arrivals: f64,
-    /// Are ended here in a second.
+    /// Sessions ended on this node per second.
     pub(crate) departures: f64,
-    /// From the party.
+    /// Bandwidth received from the service, tenant, route or interface.
     pub(crate) received: Bandwidth,
-    /// To it.
+    /// Bandwidth sent to the service, tenant, route or interface.
     pub(crate) transmitted: Bandwidth,
-    /// Both ways in a second.
+    /// Packets per second, in both directions.
     pub(crate) packets: f64,
 }
 
-/// At which end of its sessions a party is.
+/// The side of a session on which a service, tenant, route or interface lies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum End {
-    Opener,
+enum SessionSide {
+    Initiator,
     Responder,
-    /// An interface by which they come in and leave.
+    /// An interface that is both the ingress and the egress of the session.
     Both,
 }
 
-/// What one look counts for.
+/// The weight of one sample in the averaged rates.
 #[derive(Clone, Copy, Debug)]
-struct Weight {
+struct SampleWeight {
     is_newest: bool,
-    /// Of all looks together.
+    /// The total duration of all samples, in seconds.
     seconds: f64,
-    /// Its part of these.
-    part: f64,
+    /// This sample's fraction of the total duration.
+    fraction: f64,
 }
 
 impl TrafficStats {
-    fn add(&mut self, share: &Share, end: End, weight: Weight) {
+    fn add(&mut self, share: &SessionBreakdown, end: SessionSide, weight: SampleWeight) {
         self.sessions += if weight.is_newest { share.sessions } else { 0 };
-        self.arrivals += exact(share.opened) / weight.seconds;
-        self.departures += exact(share.ended) / weight.seconds;
-        let (traffic, span) = share.carried;
-        let rate = |count| exact(count) / span.max(POLL_INTERVAL).as_secs_f64() * weight.part;
+        self.arrivals += count_to_f64(share.opened) / weight.seconds;
+        self.departures += count_to_f64(share.ended) / weight.seconds;
+        let (traffic, span) = share.traffic;
+        let rate =
+            |count| count_to_f64(count) / span.max(POLL_INTERVAL).as_secs_f64() * weight.fraction;
         let [forward, reverse] =
             [traffic.forward_bytes, traffic.reverse_bytes].map(|bytes| 8.0 * rate(bytes));
         let (received, transmitted, passes) = match end {
-            End::Opener => (forward, reverse, 1.0),
-            End::Responder => (reverse, forward, 1.0),
-            End::Both => (forward + reverse, forward + reverse, 2.0),
+            SessionSide::Initiator => (forward, reverse, 1.0),
+            SessionSide::Responder => (reverse, forward, 1.0),
+            SessionSide::Both => (forward + reverse, forward + reverse, 2.0),
         };
         self.received.add(share.protocol, received);
         self.transmitted.add(share.protocol, transmitted);
@@ -98,16 +100,16 @@ impl TrafficStats {
     }
 }
 
-/// What the configuration calls things.
+/// Maps sessions to the configured names of their service-routes and interfaces.
 #[derive(Debug, Default)]
-struct Names {
-    /// By service, the one that delivers it.
+struct ConfiguredNames {
+    /// The first service-route of each service, by service name.
     routes: BTreeMap<Name, Name>,
     /// The first route of each service by egress interface, which takes precedence.
     routes_by_egress: BTreeMap<(Name, Giid), Name>,
-    /// The device-interface and the network-interface.
-    interfaces: BTreeMap<Giid, [Party; 2]>,
-    all: BTreeSet<Party>,
+    /// The device-interface and network-interface keys of each interface.
+    interfaces: BTreeMap<Giid, [AggregateKey; 2]>,
+    all: BTreeSet<AggregateKey>,
 }
 
 fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
@@ -123,9 +125,9 @@ fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
     all
 }
 
-impl Names {
+impl ConfiguredNames {
     fn of(authority: &Authority, router: &Router, node: &Node) -> Self {
-        // Of several for one service the first one counts.
+        // If a service has several routes, the first one wins.
         let last_first = router.service_routes.iter().rev();
         let by_service: BTreeMap<_, _> = last_first
             .map(|it| (it.service.clone(), it.name.clone()))
@@ -140,7 +142,7 @@ impl Names {
                 interfaces.insert(it.giid, parties);
             }
         }
-        let mut all = BTreeSet::from([(Family::ByTenant, GLOBAL.into())]);
+        let mut all = BTreeSet::from([(Family::ByTenant, GLOBAL_TENANT.into())]);
         all.extend(
             authority
                 .tenants
@@ -173,21 +175,32 @@ impl Names {
         }
     }
 
-    fn parties(&self, share: &Share) -> Vec<(Party, End)> {
-        let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL.into());
+    fn aggregate_keys(&self, share: &SessionBreakdown) -> Vec<(AggregateKey, SessionSide)> {
+        let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL_TENANT.into());
         let mut parties = vec![
-            ((Family::ByTenant, tenant), End::Opener),
-            ((Family::ByService, share.service.clone()), End::Responder),
+            ((Family::ByTenant, tenant), SessionSide::Initiator),
+            (
+                (Family::ByService, share.service.clone()),
+                SessionSide::Responder,
+            ),
         ];
         let by_egress = self
             .routes_by_egress
             .get(&(share.service.clone(), share.egress));
         let route = by_egress.or_else(|| self.routes.get(&share.service));
-        parties.extend(route.map(|name| ((Family::ByServiceRoute, name.clone()), End::Responder)));
-        for (giid, end) in [(share.ingress, End::Opener), (share.egress, End::Responder)] {
+        parties.extend(route.map(|name| {
+            (
+                (Family::ByServiceRoute, name.clone()),
+                SessionSide::Responder,
+            )
+        }));
+        for (giid, end) in [
+            (share.ingress, SessionSide::Initiator),
+            (share.egress, SessionSide::Responder),
+        ] {
             for party in self.interfaces.get(&giid).into_iter().flatten() {
                 match parties.iter_mut().find(|(known, _)| known == party) {
-                    Some((_, known)) => *known = End::Both,
+                    Some((_, known)) => *known = SessionSide::Both,
                     None => parties.push((party.clone(), end)),
                 }
             }
@@ -196,50 +209,55 @@ impl Names {
     }
 }
 
-/// All of them, and by party. One stays from its first session until it is configured no more, so that its history has zeros
-/// and no gaps; one that nobody has used takes no series of the budget.
+/// Traffic statistics, in total and per aggregate key. A key stays from its first session until it is unconfigured, so
+/// that its history has zeros instead of gaps. Unused keys take no metric series.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Shares {
-    /// As their openers see them.
+pub(crate) struct TrafficSummary {
+    /// The totals of all sessions, from the initiators' side.
     pub(crate) all: TrafficStats,
-    /// The sessions of each of [`Transport::ALL`].
+    /// The number of sessions for each entry of [`Transport::ALL`].
     pub(crate) transports: [u64; Transport::ALL.len()],
-    parties: BTreeMap<Party, TrafficStats>,
+    by_key: BTreeMap<AggregateKey, TrafficStats>,
 }
 
-impl Shares {
-    /// The parties of one family, by name.
+impl TrafficSummary {
+    /// The statistics of one metric family, by name.
     pub(crate) fn of(&self, family: Family) -> impl Iterator<Item = (&Name, &TrafficStats)> {
-        let parties = self.parties.iter();
+        let parties = self.by_key.iter();
         parties.filter_map(move |((of, name), it)| (*of == family).then_some((name, it)))
     }
 
-    /// What follows on `self`, from `looks` with the newest last, each with the time since the one before.
-    fn next(&self, looks: &VecDeque<(Duration, Vec<Share>)>, names: &Names) -> Self {
-        let staying = self.parties.keys().filter(|it| names.all.contains(it));
+    /// Computes the next summary from `looks`, which are ordered oldest first and each carry the time since the
+    /// previous one.
+    fn next(
+        &self,
+        samples: &VecDeque<(Duration, Vec<SessionBreakdown>)>,
+        names: &ConfiguredNames,
+    ) -> Self {
+        let staying = self.by_key.keys().filter(|it| names.all.contains(it));
         let mut next = Self {
             all: TrafficStats::default(),
             transports: Transport::ALL.map(|transport| {
-                let newest = looks.back().into_iter().flat_map(|(_, shares)| shares);
+                let newest = samples.back().into_iter().flat_map(|(_, shares)| shares);
                 let meant = newest.filter(|it| Transport::of(it.protocol) == transport);
                 meant.map(|it| it.sessions).sum()
             }),
-            parties: staying
+            by_key: staying
                 .map(|it| (it.clone(), TrafficStats::default()))
                 .collect(),
         };
-        let whole: Duration = looks.iter().map(|(time, _)| *time).sum();
+        let whole: Duration = samples.iter().map(|(time, _)| *time).sum();
         let seconds = whole.max(POLL_INTERVAL).as_secs_f64();
-        for (age, (time, shares)) in looks.iter().rev().enumerate() {
-            let weight = Weight {
+        for (age, (time, shares)) in samples.iter().rev().enumerate() {
+            let weight = SampleWeight {
                 is_newest: age == 0,
                 seconds,
-                part: time.as_secs_f64() / seconds,
+                fraction: time.as_secs_f64() / seconds,
             };
             for share in shares {
-                next.all.add(share, End::Opener, weight);
-                for (party, end) in names.parties(share) {
-                    next.parties
+                next.all.add(share, SessionSide::Initiator, weight);
+                for (party, end) in names.aggregate_keys(share) {
+                    next.by_key
                         .entry(party)
                         .or_default()
                         .add(share, end, weight);
@@ -250,27 +268,27 @@ impl Shares {
     }
 }
 
-/// Asks the session processors for as long as there are any.
+/// Polls the session processors and publishes the traffic summary. Never returns.
 pub(crate) async fn follow(
-    site: &Site,
+    site: &NodeIdentity,
     clock: Clock,
     data_plane: &forwarding::Handle,
-    running: &watch::Receiver<Running>,
-    shares: &watch::Sender<Arc<Shares>>,
+    running: &watch::Receiver<RunningConfig>,
+    shares: &watch::Sender<Arc<TrafficSummary>>,
 ) {
-    let (mut looks, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
+    let (mut samples, mut last_at): (_, Instant) = (VecDeque::new(), clock.now());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Ok(look) = data_plane.sessions().take_shares().await else {
+        let Ok(look) = data_plane.sessions().take_breakdown().await else {
             return std::future::pending().await;
         };
         let now = clock.now();
-        looks.push_back((now - std::mem::replace(&mut last_at, now), look));
-        looks.drain(..looks.len().saturating_sub(SAMPLES));
+        samples.push_back((now - std::mem::replace(&mut last_at, now), look));
+        samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
         let valid = Arc::clone(&running.borrow().valid);
         let names = plan::locate(&valid, &site.router, &site.node)
-            .map(|(router, node)| Names::of(valid.authority(), router, node));
-        let next = shares.borrow().next(&looks, &names.unwrap_or_default());
+            .map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
+        let next = shares.borrow().next(&samples, &names.unwrap_or_default());
         shares.send_replace(Arc::new(next));
     }
 }
@@ -281,8 +299,8 @@ mod tests {
 
     use super::*;
 
-    fn share(service: &str, sessions: u64, opened: u64, ended: u64) -> Share {
-        Share {
+    fn share(service: &str, sessions: u64, opened: u64, ended: u64) -> SessionBreakdown {
+        SessionBreakdown {
             service: service.into(),
             tenant: None,
             protocol: Protocol::TCP,
@@ -291,13 +309,13 @@ mod tests {
             sessions,
             opened,
             ended,
-            carried: Default::default(),
+            traffic: Default::default(),
         }
     }
 
     #[test]
-    fn processors_are_summed_rates_are_means_and_an_idle_name_stays_while_it_is_configured() {
-        let looks = VecDeque::from([
+    fn traffic_is_summed_and_averaged_and_idle_keys_stay_while_configured() {
+        let samples = VecDeque::from([
             (
                 POLL_INTERVAL,
                 vec![share("web", 6, 6, 0), share("dns", 0, 2, 2)],
@@ -308,39 +326,39 @@ mod tests {
             ),
         ]);
         let web = (Family::ByService, Name::from("web"));
-        let names = Names {
+        let names = ConfiguredNames {
             all: [web.clone()].into(),
-            ..Names::default()
+            ..ConfiguredNames::default()
         };
-        let busy = Shares::default().next(&looks, &names);
+        let busy = TrafficSummary::default().next(&samples, &names);
         let turnover = |sessions, arrivals, departures| TrafficStats {
             sessions,
             arrivals,
             departures,
             ..TrafficStats::default()
         };
-        assert_eq!(busy.parties[&web], turnover(6, 4.0, 1.0));
+        assert_eq!(busy.by_key[&web], turnover(6, 4.0, 1.0));
         assert_eq!(
-            busy.parties[&(Family::ByTenant, GLOBAL.into())],
+            busy.by_key[&(Family::ByTenant, GLOBAL_TENANT.into())],
             turnover(6, 5.0, 2.0)
         );
         assert_eq!(busy.all, turnover(6, 5.0, 2.0));
         let idle = busy.next(&VecDeque::new(), &names);
         assert_eq!(
-            idle.parties,
+            idle.by_key,
             BTreeMap::from([(web, TrafficStats::default())])
         );
     }
 
     #[test]
-    fn what_one_end_sends_the_other_one_gets_and_a_port_with_both_ends_has_each_session_once() {
+    fn bandwidth_is_mirrored_between_sides_and_a_trunk_counts_each_session_once() {
         let traffic = Traffic {
             forward_bytes: 100,
             reverse_bytes: 1_000,
             packets: 4,
         };
-        let download = Share {
-            carried: (traffic, 2 * POLL_INTERVAL),
+        let download = SessionBreakdown {
+            traffic: (traffic, 2 * POLL_INTERVAL),
             ..share("web", 1, 0, 0)
         };
         let vlan = |name: &str| {
@@ -349,13 +367,14 @@ mod tests {
                 (Family::ByNetworkInterface, name.into()),
             ]
         };
-        let names = Names {
+        let names = ConfiguredNames {
             routes: [("web".into(), "uplink".into())].into(),
             interfaces: [(Giid(1), vlan("lan")), (Giid(2), vlan("wan"))].into(),
-            ..Names::default()
+            ..ConfiguredNames::default()
         };
-        let shares = Shares::default().next(&[(POLL_INTERVAL, vec![download])].into(), &names);
-        let line = |((_, name), it): (&Party, &TrafficStats)| {
+        let shares =
+            TrafficSummary::default().next(&[(POLL_INTERVAL, vec![download])].into(), &names);
+        let line = |((_, name), it): (&AggregateKey, &TrafficStats)| {
             format!(
                 "{name} {} {} {} {}",
                 it.sessions, it.received.tcp, it.transmitted.all, it.received.udp
@@ -369,9 +388,6 @@ mod tests {
             "lan 1 400 4000 0",
             "wan 1 4000 400 0",
         ];
-        assert_eq!(
-            shares.parties.iter().map(line).collect::<Vec<_>>(),
-            expected
-        );
+        assert_eq!(shares.by_key.iter().map(line).collect::<Vec<_>>(), expected);
     }
 }

@@ -13,17 +13,18 @@ use types::retention::{Retention, Tier};
 
 use super::Records;
 
-/// After the journal was written, and after it could not be: who gives many orders must not keep the disk from the Raft log.
-const RESTS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
+/// The pause after a successful and after a failed journal write, so that many operator requests cannot starve the Raft
+/// log of disk I/O.
+const JOURNAL_WRITE_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 
-/// Something to be done with the files.
+/// A closure that runs on the archive thread with access to its files.
 pub(crate) type Job = Box<dyn FnOnce(&mut Archive) + Send>;
 
 /// The journal file and the metric stores.
 #[derive(Debug)]
 pub(crate) struct Archive {
-    folder: PathBuf,
-    /// By the name of the node whose metrics they are; also of one that has left, until they are too old.
+    metrics_dir: PathBuf,
+    /// The metric stores, by node name. The store of a removed node stays until its data expires.
     stores: BTreeMap<String, Store>,
     pub(crate) journal: JournalFile,
 }
@@ -35,14 +36,14 @@ impl Archive {
             .map(|(node, store)| (node.as_str(), store))
     }
 
-    /// That of a member.
+    /// Returns the metric store of `node`, opening it if necessary.
     pub(crate) fn store(&mut self, node: &str) -> &mut Store {
         self.stores
             .entry(node.to_owned())
-            .or_insert_with(|| Store::open(&self.folder.join(node)))
+            .or_insert_with(|| Store::open(&self.metrics_dir.join(node)))
     }
 
-    /// Deletes what is too old; gives the bytes that are left.
+    /// Deletes expired samples, and returns the remaining size in bytes.
     pub(crate) fn expire(&mut self, now: u64, tiers: &[Retention]) -> u64 {
         for (node, store) in &mut self.stores {
             if let Err(error) = store.discard_future(now, tiers) {
@@ -65,17 +66,17 @@ impl Archive {
     }
 }
 
-/// Reads what is in `directory`, tells of the journal, and works until nobody has jobs any more.
+/// Opens the files in `directory`, sends the loaded journal to `found`, and runs jobs until all senders are dropped.
 #[expect(clippy::needless_pass_by_value, reason = "the thread owns it")]
 pub(crate) fn run(directory: PathBuf, found: oneshot::Sender<Journal>, mut jobs: Mailbox<Job>) {
     let (file, journal) = JournalFile::open(directory.join("journal.jsonl"));
     let _gone = found.send(journal);
     let mut archive = Archive {
-        folder: directory.join("metrics"),
+        metrics_dir: directory.join("metrics"),
         stores: BTreeMap::new(),
         journal: file,
     };
-    for entry in std::fs::read_dir(&archive.folder)
+    for entry in std::fs::read_dir(&archive.metrics_dir)
         .into_iter()
         .flatten()
         .flatten()
@@ -87,21 +88,21 @@ pub(crate) fn run(directory: PathBuf, found: oneshot::Sender<Journal>, mut jobs:
     }
 }
 
-/// Keeps the journal's file as the board has it.
-pub(crate) async fn keep_journal(records: &Records) {
-    let mut board = records.board.clone();
+/// Writes the journal to its file whenever the published snapshot changes.
+pub(crate) async fn persist_journal(records: &Records) {
+    let mut snapshot = records.snapshot.clone();
     let mut written = Arc::default();
     let mut fails = false;
     loop {
-        let news = board.wait_for(|board| {
-            !Arc::ptr_eq(&board.journal, &written) && board.journal.entries().next().is_some()
+        let news = snapshot.wait_for(|snapshot| {
+            !Arc::ptr_eq(&snapshot.journal, &written) && snapshot.journal.entries().next().is_some()
         });
-        let Ok(journal) = news.await.map(|board| Arc::clone(&board.journal)) else {
+        let Ok(journal) = news.await.map(|snapshot| Arc::clone(&snapshot.journal)) else {
             return;
         };
         let next = Arc::clone(&journal);
         match records
-            .archive(move |archive| archive.journal.keep(&next))
+            .archive(move |archive| archive.journal.persist(&next))
             .await
         {
             Ok(Ok(())) => (written, fails) = (journal, false),
@@ -112,7 +113,7 @@ pub(crate) async fn keep_journal(records: &Records) {
             Ok(Err(_)) => {}
             Err(_) => return,
         }
-        let [short, long] = RESTS;
+        let [short, long] = JOURNAL_WRITE_PAUSES;
         tokio::time::sleep(if fails { long } else { short }).await;
     }
 }

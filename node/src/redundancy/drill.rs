@@ -11,8 +11,8 @@ mod scenario;
 
 use std::time::Duration;
 
-use ha::drill::{Gauge, Loss, Tally, WINDOW};
-use ha::placement::{LENT, RETURN};
+use ha::drill::{Loss, LossGauge, PacketCounts, RATE_WINDOW};
+use ha::placement::{DRILL_DURATION, DRILL_RETURN_TIMEOUT};
 use raft::Cluster;
 use raft_state::{ControlCommand, DrillOutcome, DrillReport};
 use runtime::{Clock, Mailbox, Shutdown};
@@ -20,119 +20,123 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 use types::{Giid, Instant, NodeId};
 use vrrp::{GroupState, GroupStatus, StateName, Transition};
 
-use crate::health::traffic::tally;
+use crate::health::traffic::accepted_packet_counts;
 use crate::peer::status_message;
 use crate::process::format;
 use crate::process::format::micros;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 use crate::roles::switchover::Role;
 
 pub(crate) use scenario::Scenario;
 
-/// One at a time: whoever orders one has the turn to move roles.
-pub(crate) const BOUND: usize = 1;
-/// Between two looks at who has the role.
+/// Capacity of the drill queue. One suffices, because each request holds the role-change lock.
+pub(crate) const DRILL_QUEUE_CAPACITY: usize = 1;
+/// How often a drill polls the state of the redundancy group.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// What this node may have noticed late of the other one's role.
-const NOTICED: Duration = Duration::from_millis(200);
-/// After its time, for the other node to give the role back by itself.
-const GRACE: Duration = Duration::from_secs(2);
-/// Advertisements that may be missing in a row, and the least time for that.
-const MISSED: u32 = 5;
-const SILENCE: Duration = Duration::from_secs(2);
-/// For traffic to come back: TCP waits as long again as it has waited in vain.
-const RECOVERY: Duration = Duration::from_secs(5);
-/// For the report to be agreed on.
-const RECORDED: Duration = Duration::from_secs(2);
+/// Tolerance for the delay with which this node detects the peer's role changes.
+const DETECTION_TOLERANCE: Duration = Duration::from_millis(200);
+/// Extra time after the drill's duration in which the peer may return the role, before it is recalled.
+const RETURN_GRACE: Duration = Duration::from_secs(2);
+/// The role is recalled after this many consecutive missed advertisements, but never before
+/// `MIN_ADVERTISEMENT_TIMEOUT`.
+const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
+const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for traffic to recover after a recall. TCP's retransmission backoff can delay that by as long as
+/// the outage lasted.
+const TRAFFIC_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for committing the drill report to the control group.
+const REPORT_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A drill that has passed its precondition checks.
 pub(crate) struct DrillRequest {
     pub(crate) role: Role,
     pub(crate) to: NodeId,
-    pub(crate) rehearsal: Scenario,
+    pub(crate) scenario: Scenario,
     pub(crate) loss_limit_percent: u8,
     pub(crate) by: String,
-    pub(crate) _turn: OwnedMutexGuard<()>,
+    pub(crate) _role_change_guard: OwnedMutexGuard<()>,
 }
 
 /// The results of a drill so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Measurements {
-    /// Until the other node had the role.
+pub(crate) struct DrillMeasurements {
+    /// The time from the start of the drill until the peer became active.
     pub(crate) taken_after: Option<Duration>,
-    /// For how long it had it.
-    pub(crate) away: Duration,
-    /// From its resignation to this node's first announcement.
+    /// How long the peer was active.
+    pub(crate) peer_active_for: Duration,
+    /// The time from the peer's resignation to this node's first announcement.
     pub(crate) returned_after: Duration,
-    /// The most that was missing there.
+    /// The highest packet loss measured while the peer was active.
     pub(crate) loss: Option<Loss>,
-    /// Why the role was called back, if it was.
-    alarm: Option<Alarm>,
+    /// Why the role was recalled early, if it was.
+    recall_reason: Option<RecallReason>,
 }
 
-/// A reason to call the role back.
+/// A reason to end a drill by recalling the active role from the peer.
 #[derive(Clone, Copy, Debug)]
-enum Alarm {
-    /// More is missing than may be.
+enum RecallReason {
+    /// Packet loss exceeded the drill's limit.
     Loss(Loss),
-    /// The other node's advertisements do not arrive there: nor may anything else that it sends as the virtual router.
-    Unheard(Giid),
-    /// Its time is over, and it sees a reason to keep the role.
+    /// The peer's advertisements do not arrive on this interface, so its other frames from the virtual MAC address may
+    /// be blocked too.
+    NoAdvertisements(Giid),
+    /// The drill's time is over, but the peer has not returned the role.
     Overdue,
 }
 
 /// Why a drill did not pass.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum DrillError {
-    /// The other node is at fault.
+    /// The drill revealed a fault of the peer.
     #[error("the drill has failed: {0}")]
     Failed(String),
-    /// Something else came between.
+    /// An unrelated event interrupted the drill, so its result is inconclusive.
     #[error("the drill was interrupted: {0}")]
-    CutShort(String),
+    Interrupted(String),
 }
 
-/// An order, and who waits for its end.
-pub(crate) type Job = (
+/// A drill request, and the channel for its result.
+pub(crate) type DrillJob = (
     DrillRequest,
-    oneshot::Sender<Result<Measurements, DrillError>>,
+    oneshot::Sender<Result<DrillMeasurements, DrillError>>,
 );
 
 /// Runs one drill at a time.
 pub(crate) struct DrillRunner {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
 }
 
 impl DrillRunner {
-    /// Until the subsystem stops.
-    pub(crate) async fn run(self, mut jobs: Mailbox<Job>, mut shutdown: Shutdown) {
+    /// Runs queued drills until the subsystem stops.
+    pub(crate) async fn run(self, mut jobs: Mailbox<DrillJob>, mut shutdown: Shutdown) {
         let work = async {
-            while let Some((order, reply)) = jobs.next().await {
-                let ended = self.conduct(order).await;
-                let _nobody_waits = reply.send(ended);
+            while let Some((request, reply)) = jobs.next().await {
+                let ended = self.run_and_record(request).await;
+                let _receiver_dropped = reply.send(ended);
             }
             std::future::pending::<()>().await;
         };
-        // Cancel safe: a lent role comes back by heartbeats alone, or stays where it is if this node ends.
+        // Cancel safe: the heartbeat threads return the role on their own, and it stays with the peer if this node
+        // stops.
         tokio::select! {
             () = work => {}
             () = shutdown.requested() => {}
         }
     }
 
-    async fn conduct(&self, order: DrillRequest) -> Result<Measurements, DrillError> {
-        let (role, kind) = (&order.role, order.rehearsal.words(&self.data_plane));
-        tracing::info!(by = order.by, kind, group = %role.name, "drill started");
+    async fn run_and_record(&self, request: DrillRequest) -> Result<DrillMeasurements, DrillError> {
+        let (role, kind) = (&request.role, request.scenario.label(&self.data_plane));
+        tracing::info!(by = request.by, kind, group = %role.name, "drill started");
         let (at_unix_ms, before) = (self.clock.unix_millis(), role.redundancy.status().epoch);
-        let mut figures = Measurements::default();
-        let ended = self.try_out(&order, &mut figures).await;
+        let mut measurements = DrillMeasurements::default();
+        let ended = self.run_scenario(&request, &mut measurements).await;
         let (outcome, finding) = match ended.clone() {
             Ok(()) => (DrillOutcome::Passed, String::new()),
             Err(DrillError::Failed(finding)) => (DrillOutcome::Failed, finding),
-            Err(DrillError::CutShort(finding)) => (DrillOutcome::Inconclusive, finding),
+            Err(DrillError::Interrupted(finding)) => (DrillOutcome::Inconclusive, finding),
         };
         tracing::info!(
             event = "drill",
@@ -142,77 +146,84 @@ impl DrillRunner {
         );
         let report = DrillReport {
             group: role.name.clone(),
-            tried: order.to,
+            tested_node: request.to,
             epochs: (before, role.redundancy.status().epoch),
             at_unix_ms,
-            by: order.by.clone(),
+            by: request.by.clone(),
             kind,
             outcome,
             finding,
-            taken_after_us: figures.taken_after.map(micros),
-            loss_percent: figures.loss.map(|loss| loss.percent),
+            taken_after_us: measurements.taken_after.map(micros),
+            loss_percent: measurements.loss.map(|loss| loss.percent),
         };
         let recording = self
             .cluster
             .control
             .propose(ControlCommand::RecordDrill(report));
-        if !matches!(tokio::time::timeout(RECORDED, recording).await, Ok(Ok(_))) {
+        if !matches!(
+            tokio::time::timeout(REPORT_COMMIT_TIMEOUT, recording).await,
+            Ok(Ok(_))
+        ) {
             tracing::warn!(
                 "the control group did not confirm the drill report; it may be missing from the history"
             );
         }
-        ended.map(|()| figures)
+        ended.map(|()| measurements)
     }
 
-    async fn try_out(
+    async fn run_scenario(
         &self,
-        order: &DrillRequest,
-        figures: &mut Measurements,
+        request: &DrillRequest,
+        measurements: &mut DrillMeasurements,
     ) -> Result<(), DrillError> {
-        let (role, to) = (&order.role, self.site.name(order.to));
+        let (role, to) = (&request.role, self.site.name(request.to));
         let status = role.redundancy.status();
         let interfaces: Vec<Giid> = status.interfaces().collect();
-        let mut gauge = Gauge::new(&interfaces, self.window().await.each_ref());
-        let lent = order.rehearsal.lend(role, &to).await?;
-        figures.taken_after = Some(lent.after);
-        let back = self.comes_back(order, lent.at, &mut gauge, figures).await?;
-        figures.away = back.decided_at - lent.at;
+        let mut gauge = LossGauge::new(&interfaces, self.sample_window().await.each_ref());
+        let lent = request.scenario.trigger(role, &to).await?;
+        measurements.taken_after = Some(lent.after);
+        let back = self
+            .wait_for_return(request, lent.at, &mut gauge, measurements)
+            .await?;
+        measurements.peer_active_for = back.decided_at - lent.at;
         let announced = back.announced_at.unwrap_or(back.decided_at);
-        figures.returned_after = announced.saturating_since(back.detected_at);
-        if let Some(alarm) = figures.alarm {
-            return Err(self.finding(alarm, (&to, figures.away), gauge).await);
+        measurements.returned_after = announced.saturating_since(back.detected_at);
+        if let Some(alarm) = measurements.recall_reason {
+            return Err(self
+                .recall_error(alarm, (&to, measurements.peer_active_for), gauge)
+                .await);
         }
-        // Two clocks have measured it.
-        if figures.away + NOTICED < LENT {
+        // Allow a tolerance, because the two nodes time the drill with different clocks.
+        if measurements.peer_active_for + DETECTION_TOLERANCE < DRILL_DURATION {
             return Err(DrillError::Failed(format!(
                 "node {to} had the role for {:.1} s instead of {} s, and this node has it again: {}. See 'tandem show ha history' for why",
-                figures.away.as_secs_f32(),
-                LENT.as_secs(),
+                measurements.peer_active_for.as_secs_f32(),
+                DRILL_DURATION.as_secs(),
                 back.cause
             )));
         }
         Ok(())
     }
 
-    /// What it means that the role was called back from node `to`, and is here again after it was `away`.
-    async fn finding(
+    /// Builds the error for a drill in which the role was recalled from node `to` after the time `peer_active_for`.
+    async fn recall_error(
         &self,
-        alarm: Alarm,
+        alarm: RecallReason,
         (to, away): (&str, Duration),
-        gauge: Gauge,
+        gauge: LossGauge,
     ) -> DrillError {
         let name = |interface| format::interface(&self.data_plane, interface);
         let recalled = format!("the role was recalled after {:.1} s", away.as_secs_f32());
         let loss = match alarm {
-            Alarm::Loss(loss) => loss,
-            Alarm::Unheard(interface) => {
+            RecallReason::Loss(loss) => loss,
+            RecallReason::NoAdvertisements(interface) => {
                 return DrillError::Failed(format!(
                     "the advertisements of node {to} did not arrive on {}, and {recalled}: see whether its switch port lets it send \
                      from the virtual MAC address",
                     name(interface)
                 ));
             }
-            Alarm::Overdue => {
+            RecallReason::Overdue => {
                 return DrillError::Failed(format!(
                     "node {to} did not give the role back by itself, and {recalled}: see its log for the reason"
                 ));
@@ -222,8 +233,8 @@ impl DrillRunner {
         let found = format!(
             "node {to} got {percent} % fewer packets on {interface} than this node before, and {recalled}"
         );
-        if self.stays_away(loss, gauge).await {
-            DrillError::CutShort(format!(
+        if self.loss_persists(loss, gauge).await {
+            DrillError::Interrupted(format!(
                 "{found}. Traffic did not recover, so it may have ended by itself: try again, or raise --loss-limit"
             ))
         } else {
@@ -233,11 +244,14 @@ impl DrillRunner {
         }
     }
 
-    /// Whether most of what was missing there is still missing here.
-    async fn stays_away(&self, loss: Loss, gauge: Gauge) -> bool {
-        let (gauge, given_up) = (gauge.only(loss.interface), self.clock.now() + RECOVERY);
+    /// Whether more than half of `loss` persists after the role has returned to this node.
+    async fn loss_persists(&self, loss: Loss, gauge: LossGauge) -> bool {
+        let (gauge, given_up) = (
+            gauge.only(loss.interface),
+            self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT,
+        );
         while self.clock.now() < given_up {
-            let still = gauge.between(self.window().await.each_ref());
+            let still = gauge.worst_loss(self.sample_window().await.each_ref());
             if still.is_none_or(|still| still.percent <= loss.percent / 2) {
                 return false;
             }
@@ -245,28 +259,28 @@ impl DrillRunner {
         true
     }
 
-    /// What has come in here, now and a window later.
-    async fn window(&self) -> [Tally; 2] {
-        let first = tally(&self.data_plane, self.clock);
-        self.clock.wait_until(Some(first.at + WINDOW)).await;
-        [first, tally(&self.data_plane, self.clock)]
+    /// Samples this node's packet counters now and one measurement window later.
+    async fn sample_window(&self) -> [PacketCounts; 2] {
+        let first = accepted_packet_counts(&self.data_plane, self.clock);
+        self.clock.wait_until(Some(first.at + RATE_WINDOW)).await;
+        [first, accepted_packet_counts(&self.data_plane, self.clock)]
     }
 
-    /// How this node got the role back that was taken at `lent_at`. Meanwhile notes the worst loss, and calls the role back if
-    /// there is a reason.
-    async fn comes_back(
+    /// Waits for the role that the peer took at `lent_at` to return, and returns that transition. Meanwhile records the
+    /// worst loss, and recalls the role on a fault.
+    async fn wait_for_return(
         &self,
-        order: &DrillRequest,
+        request: &DrillRequest,
         lent_at: Instant,
-        gauge: &mut Gauge,
-        figures: &mut Measurements,
+        gauge: &mut LossGauge,
+        measurements: &mut DrillMeasurements,
     ) -> Result<Transition, DrillError> {
-        let (to, redundancy) = (self.site.name(order.to), &order.role.redundancy);
-        let mut heard_at = None;
-        while self.clock.now() < lent_at + LENT + RETURN {
+        let (to, redundancy) = (self.site.name(request.to), &request.role.redundancy);
+        let mut received_at = None;
+        while self.clock.now() < lent_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT {
             let status = redundancy.status();
             if status.state == GroupState::Initialize {
-                return Err(DrillError::CutShort(format!(
+                return Err(DrillError::Interrupted(format!(
                     "this node is shutting down, and node {to} keeps the role"
                 )));
             }
@@ -277,24 +291,28 @@ impl DrillRunner {
                 return Ok(back);
             }
             if let Some((report, at)) =
-                status_message::news(&self.cluster.state, order.to, heard_at)
+                status_message::latest_if_new(&self.cluster.state, request.to, received_at)
             {
-                heard_at = Some(at);
-                // An earlier one may have been counted before it had the role.
-                let loss = (at > lent_at + WINDOW).then(|| gauge.see(&report.tally));
-                let losses = figures.loss.into_iter().chain(loss.flatten());
-                figures.loss = losses.max_by_key(|loss| loss.percent);
+                received_at = Some(at);
+                // Skip early reports, whose counters may predate the peer's takeover.
+                let loss =
+                    (at > lent_at + RATE_WINDOW).then(|| gauge.add_sample(&report.packet_counts));
+                let losses = measurements.loss.into_iter().chain(loss.flatten());
+                measurements.loss = losses.max_by_key(|loss| loss.percent);
             }
-            let too_much = figures
+            let too_much = measurements
                 .loss
-                .filter(|loss| loss.percent > order.loss_limit_percent);
-            let is_overdue = self.clock.now() > lent_at + LENT + GRACE;
-            figures.alarm = figures
-                .alarm
-                .or(too_much.map(Alarm::Loss))
-                .or_else(|| unheard(&status, lent_at).map(Alarm::Unheard))
-                .or(is_overdue.then_some(Alarm::Overdue));
-            if figures.alarm.is_some() {
+                .filter(|loss| loss.percent > request.loss_limit_percent);
+            let is_overdue = self.clock.now() > lent_at + DRILL_DURATION + RETURN_GRACE;
+            measurements.recall_reason = measurements
+                .recall_reason
+                .or(too_much.map(RecallReason::Loss))
+                .or_else(|| {
+                    interface_without_advertisements(&status, lent_at)
+                        .map(RecallReason::NoAdvertisements)
+                })
+                .or(is_overdue.then_some(RecallReason::Overdue));
+            if measurements.recall_reason.is_some() {
                 redundancy.recall();
             }
             self.clock
@@ -304,19 +322,20 @@ impl DrillRunner {
         Err(DrillError::Failed(format!(
             "node {to} has the role, and has not given it back within {} s: see 'tandem show ha' for this node's \
              failed checks, and 'tandem show redundancy-groups' on node {to}",
-            RETURN.as_secs()
+            DRILL_RETURN_TIMEOUT.as_secs()
         )))
     }
 }
 
-/// An interface on which nothing is heard of the node that has had the role since `lent_at`.
-fn unheard(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
-    let timeout = (status.interval * MISSED).max(SILENCE);
+/// Finds an interface that receives no advertisements from the peer, which has been active since `lent_at`.
+fn interface_without_advertisements(status: &GroupStatus, lent_at: Instant) -> Option<Giid> {
+    let timeout = (status.interval * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
     let mut members = status
         .members
         .iter()
         .filter(|member| member.link_up && member.advertises);
-    let found = members
-        .find(|member| status.at > member.heard_at.unwrap_or_default().max(lent_at) + timeout);
+    let found = members.find(|member| {
+        status.at > member.last_advert_at.unwrap_or_default().max(lent_at) + timeout
+    });
     found.map(|member| member.giid)
 }

@@ -1,4 +1,4 @@
-//! Gives the link checks of the heartbeat threads their networks, the hosts to probe and the peer's findings.
+//! Supplies the heartbeat threads' link checks with their networks, the hosts to probe and the peer's results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,31 +11,33 @@ use tokio::sync::watch;
 use types::{Giid, Instant};
 use vrrp::{Connectivity, LinkCheckPlan, NetworkPlan};
 
-use crate::configuration::running::Running;
+use crate::configuration::running::RunningConfig;
 use crate::peer::status_message;
 use crate::plan;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two reads of the neighbour table, while hellos pass everywhere and otherwise.
+/// How often the neighbour table is read while the peer's hellos arrive on every network. Otherwise `PROBING_REFRESH`
+/// applies.
 const IDLE_REFRESH: Duration = Duration::from_secs(5);
 const PROBING_REFRESH: Duration = Duration::from_millis(500);
-/// The peer sends its status once a second.
+/// How long the peer's status report stays valid. The peer sends one every second.
 const REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
-/// The most neighbours that are probed on one network, beside its gateways, and the time for one pass over them.
+/// Maximum number of neighbours probed on one network, excluding its gateways. Another sample is taken every
+/// `SAMPLE_SECONDS`.
 const MAX_HOSTS: usize = 32;
 const SAMPLE_SECONDS: u64 = 4;
 
-type Devices = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
+type NetworksByDevice = BTreeMap<String, BTreeMap<Giid, NetworkPlan>>;
 
 pub(crate) struct LinkCheckInputs {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) roles: Roles,
     pub(crate) state: raft::StateGroup,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) running: watch::Receiver<Running>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
     /// `unchecked-devices` of `node.toml`.
     pub(crate) unchecked: Vec<String>,
 }
@@ -61,7 +63,7 @@ impl LinkCheckInputs {
             if let Some((report, at)) = self
                 .site
                 .peer()
-                .and_then(|it| status_message::news(&self.state, it.id, received_at))
+                .and_then(|it| status_message::latest_if_new(&self.state, it.id, received_at))
             {
                 measured = report.facts.traffic.measured;
                 received_at = Some(at);
@@ -80,7 +82,7 @@ impl LinkCheckInputs {
                     peer_unanswered: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
                 });
             }
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             tokio::select! {
                 () = self.clock.tick(POLL_INTERVAL) => {}
                 () = shutdown.requested() => return,
@@ -89,11 +91,11 @@ impl LinkCheckInputs {
     }
 
     /// The shared devices to check; none on a single-node router.
-    fn devices(&mut self) -> Devices {
+    fn devices(&mut self) -> NetworksByDevice {
         let valid = Arc::clone(&self.running.borrow_and_update().valid);
         let located = plan::locate(&valid, &self.site.router, &self.site.node).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
-            return Devices::new();
+            return NetworksByDevice::new();
         };
         let interfaces = router
             .nodes
@@ -140,7 +142,7 @@ impl LinkCheckInputs {
     }
 }
 
-/// Each `round` takes another sample of the neighbours, because most of them may have left.
+/// Builds the link check plan of one network. Each `round` samples different neighbours, because many may have left.
 fn network(interface: &NetworkInterface, neighbors: &[IpAddr], round: usize) -> NetworkPlan {
     let gateways: Vec<_> = interface
         .addresses

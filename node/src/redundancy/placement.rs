@@ -5,146 +5,159 @@ use std::time::Duration;
 
 use ha::measured::Impact;
 use ha::placement::{
-    EffectivePriority, Facts, GroupAffinity, NextAction, PeerReadiness, Placement,
-    PlacementRequest, Policy,
+    EffectivePriority, FailbackPolicy, GroupAffinity, NextAction, PeerReadiness, Placement,
+    PlacementFacts, PlacementRequest,
 };
 use ha::verdict::NodeFacts;
 use raft::Control;
 use runtime::{Clock, Shutdown};
 use tokio::sync::watch;
 use types::{Instant, SwitchoverReason};
-use vrrp::{GroupStatus, Standing, StateName};
+use vrrp::{GroupStatus, NeighborReachability, StateName};
 
-use crate::configuration::running::Running;
-use crate::health::Verdict;
+use crate::configuration::running::RunningConfig;
+use crate::health::HealthSnapshot;
 use crate::plan;
 use crate::plan::{link_of, other_node};
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 use crate::roles::Roles;
-use crate::roles::switchover::{Role, successor, would_lose_something};
+use crate::roles::switchover::{Role, makes_switchover_unsafe, successor};
 
-/// Between two looks: packets vanish while a node is cut off.
-const INTERVAL: Duration = Duration::from_millis(50);
-/// A node that gave the role away because it reached less says a little later what it does not reach.
-const UNSAID: Duration = Duration::from_secs(5);
-/// The nodes notice that a service has failed or recovered on both within this time of each other.
-const SERVICE_DOUBT: Duration = Duration::from_secs(4);
-/// For the other node to take the role.
+/// How often placement is evaluated. It is short because an isolated active node drops traffic.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// After the peer releases the role for lost reachability, its status report may take this long to show the loss.
+const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
+/// Maximum time between the two nodes detecting that a service has failed or recovered on both.
+const SERVICE_DETECTION_SKEW: Duration = Duration::from_secs(4);
+/// How long to wait for the peer to become active.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What operators see of it.
+/// The placement policy and next action of a redundancy group, as shown to operators.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct View {
-    pub(crate) policy: Policy,
-    pub(crate) outlook: NextAction,
+pub(crate) struct PlacementStatus {
+    pub(crate) policy: FailbackPolicy,
+    pub(crate) next_action: NextAction,
 }
 
 /// Starts a switchover when the placement policy calls for one.
 pub(crate) struct PlacementTask {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) control: Control,
     pub(crate) clock: Clock,
     pub(crate) role: Role,
-    /// All groups of the node, that one among them.
+    /// All redundancy groups of this node, including `role`.
     pub(crate) roles: Roles,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) running: watch::Receiver<Running>,
-    pub(crate) verdict: watch::Receiver<Verdict>,
-    pub(crate) view: watch::Sender<View>,
+    pub(crate) running: watch::Receiver<RunningConfig>,
+    pub(crate) verdict: watch::Receiver<HealthSnapshot>,
+    pub(crate) view: watch::Sender<PlacementStatus>,
 }
 
 impl PlacementTask {
-    /// Looks until the subsystem stops.
+    /// Evaluates placement periodically until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
         let mut placement = Placement::default();
         let mut is_deaf_there = false;
         let (mut revision, mut settles_at) = (self.control.state().revision(), Instant::START);
         loop {
-            is_deaf_there = self.is_deaf_there().unwrap_or(is_deaf_there);
+            is_deaf_there = self.is_peer_not_receiving().unwrap_or(is_deaf_there);
             let worked_at = self.data_plane.fabric().worked_at();
-            let company = match self.roles.is_stray(&self.role, worked_at, self.clock.now()) {
-                false => GroupAffinity::Kept,
-                true if is_deaf_there => GroupAffinity::Useless,
-                true => GroupAffinity::Lost,
-            };
-            // Either way the role had better be elsewhere, whatever the priorities say.
+            let affinity =
+                match self
+                    .roles
+                    .is_split_from_first_group(&self.role, worked_at, self.clock.now())
+                {
+                    false => GroupAffinity::Connected,
+                    true if is_deaf_there => GroupAffinity::SplitPeerIsolated,
+                    true => GroupAffinity::Split,
+                };
+            // During maintenance, or when split from the other groups, the role should move regardless of priorities.
             self.role
                 .redundancy
-                .maintain(self.is_worked_on() || company == GroupAffinity::Lost);
+                .set_maintenance(self.is_in_maintenance() || affinity == GroupAffinity::Split);
             let (policy, hold_time) = self.policy();
-            let mut facts = self.facts(&self.role.redundancy.status(), company);
+            let mut facts = self.facts(&self.role.redundancy.status(), affinity);
             if std::mem::replace(&mut revision, self.control.state().revision()) != revision {
                 settles_at = self.clock.now() + vrrp::SETTLE_TIME;
             }
             // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
-            if let Some(theirs) = &mut facts.theirs
+            if let Some(theirs) = &mut facts.peer
                 && self.clock.now() < settles_at
             {
-                theirs.links_down = theirs.links_down.max(facts.ours.links_down);
+                theirs.links_down = theirs.links_down.max(facts.local.links_down);
             }
-            let outlook = placement.look((policy, hold_time), &facts, self.clock.now());
-            let before = self.view.send_replace(View { policy, outlook });
-            if std::mem::discriminant(&outlook) != std::mem::discriminant(&before.outlook) {
-                self.tell(outlook);
+            let next_action = placement.evaluate((policy, hold_time), &facts, self.clock.now());
+            let before = self.view.send_replace(PlacementStatus {
+                policy,
+                next_action,
+            });
+            if std::mem::discriminant(&next_action) != std::mem::discriminant(&before.next_action) {
+                self.log_next_action(next_action);
             }
-            let parting = match outlook {
-                NextAction::Leaves if facts.is_worked_on => Some(SwitchoverReason::Maintenance),
-                NextAction::Leaves | NextAction::IsOffered => Some(SwitchoverReason::OutOfReach),
-                NextAction::GoesBack => Some(SwitchoverReason::Revert),
-                NextAction::Joins => Some(SwitchoverReason::Apart),
-                NextAction::AtHome
-                | NextAction::IsStranded
-                | NextAction::Stays
-                | NextAction::IsWantedHere
-                | NextAction::IsCutOff
-                | NextAction::Doubts
-                | NextAction::AwaitsReadiness
-                | NextAction::Holds(_)
-                | NextAction::AwaitsOrder
-                | NextAction::AwaitsWindow
-                | NextAction::IsHeld(_) => None,
+            let switchover_reason = match next_action {
+                NextAction::SwitchOver if facts.is_node_in_maintenance => {
+                    Some(SwitchoverReason::Maintenance)
+                }
+                NextAction::SwitchOver | NextAction::Offer => Some(SwitchoverReason::OutOfReach),
+                NextAction::Revert => Some(SwitchoverReason::Revert),
+                NextAction::JoinFirstGroup => Some(SwitchoverReason::Apart),
+                NextAction::NoAction
+                | NextAction::Stranded
+                | NextAction::StayByPolicy
+                | NextAction::StayByRequest
+                | NextAction::StayIsolated
+                | NextAction::AwaitConfirmation
+                | NextAction::AwaitReadiness
+                | NextAction::AwaitHoldTime(_)
+                | NextAction::AwaitOperator
+                | NextAction::AwaitWindow
+                | NextAction::RateLimited(_) => None,
             };
-            if let Some(parting) = parting {
-                let outcome = self.role.hand_over(parting, SWITCHOVER_TIMEOUT).await;
-                tracing::info!(reason = ?parting, ?outcome, "role released to the peer");
+            if let Some(switchover_reason) = switchover_reason {
+                let outcome = self
+                    .role
+                    .hand_over(switchover_reason, SWITCHOVER_TIMEOUT)
+                    .await;
+                tracing::info!(reason = ?switchover_reason, ?outcome, "role released to the peer");
             }
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             tokio::select! {
-                () = self.clock.tick(INTERVAL) => {}
+                () = self.clock.tick(POLL_INTERVAL) => {}
                 () = shutdown.requested() => return,
             }
         }
     }
 
-    fn tell(&self, outlook: NextAction) {
-        match outlook {
-            NextAction::Joins => {
-                tracing::warn!(event = "fabric", group = %self.role.name, "{outlook}");
+    fn log_next_action(&self, next_action: NextAction) {
+        match next_action {
+            NextAction::JoinFirstGroup => {
+                tracing::warn!(event = "fabric", group = %self.role.name, "{next_action}");
             }
-            NextAction::IsCutOff | NextAction::IsStranded => {
-                tracing::warn!(event = "cut-off", "{outlook}");
+            NextAction::StayIsolated | NextAction::Stranded => {
+                tracing::warn!(event = "cut-off", "{next_action}");
             }
-            NextAction::IsHeld(_) => tracing::warn!(event = "revert-held", "{outlook}"),
-            NextAction::AtHome
-            | NextAction::Stays
-            | NextAction::IsWantedHere
-            | NextAction::Doubts
-            | NextAction::AwaitsReadiness
-            | NextAction::Holds(_)
-            | NextAction::AwaitsOrder
-            | NextAction::AwaitsWindow
-            | NextAction::Leaves
-            | NextAction::IsOffered
-            | NextAction::GoesBack => tracing::debug!(node = self.site.node, "{outlook}"),
+            NextAction::RateLimited(_) => tracing::warn!(event = "revert-held", "{next_action}"),
+            NextAction::NoAction
+            | NextAction::StayByPolicy
+            | NextAction::StayByRequest
+            | NextAction::AwaitConfirmation
+            | NextAction::AwaitReadiness
+            | NextAction::AwaitHoldTime(_)
+            | NextAction::AwaitOperator
+            | NextAction::AwaitWindow
+            | NextAction::SwitchOver
+            | NextAction::Offer
+            | NextAction::Revert => tracing::debug!(node = self.site.node, "{next_action}"),
         }
     }
 
-    /// Whether the other node is isolated or misses advertisements on a network of this group; `None` while it says nothing.
-    fn is_deaf_there(&self) -> Option<bool> {
+    /// Whether the peer is isolated or misses advertisements on a network of this group; `None` without a current
+    /// report from it.
+    fn is_peer_not_receiving(&self) -> Option<bool> {
         let pair = self.verdict.borrow().pair.clone()?;
-        let told = pair.peer.as_ref()?.report.as_ref()?;
+        let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
-        if told
+        if peer_facts
             .isolated()
             .any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link)))
         {
@@ -154,40 +167,44 @@ impl PlacementTask {
         let (router, here) =
             plan::locate(&running.valid, &self.site.router, &self.site.node).ok()?;
         let mut devices =
-            plan::redundancy::devices(self.role.configured(router)?, other_node(router, here)?);
+            plan::redundancy::devices(self.role.group_config(router)?, other_node(router, here)?);
         Some(devices.any(|device| {
-            told.interfaces_deaf
+            peer_facts
+                .missing_adverts_on
                 .iter()
                 .any(|deaf| deaf.as_str() == device.interface_name)
         }))
     }
 
-    /// Work on this node begins and ends by the cluster's word and this node's clock.
-    fn is_worked_on(&self) -> bool {
+    /// Whether this node is in maintenance, according to the control group's record and the local clock.
+    fn is_in_maintenance(&self) -> bool {
         let state = self.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
-        state.maintenances().of(self.site.id, now).is_some()
+        state
+            .maintenance_windows()
+            .active_for(self.site.id, now)
+            .is_some()
     }
 
-    fn policy(&self) -> (Policy, Duration) {
+    fn policy(&self) -> (FailbackPolicy, Duration) {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         located
-            .and_then(|(router, _)| plan::redundancy::revert(self.role.configured(router)?))
+            .and_then(|(router, _)| plan::redundancy::revert(self.role.group_config(router)?))
             .unwrap_or_default()
     }
 
-    fn facts(&self, status: &GroupStatus, company: GroupAffinity) -> Facts {
+    fn facts(&self, status: &GroupStatus, affinity: GroupAffinity) -> PlacementFacts {
         let verdict = self.verdict.borrow().clone();
-        // Not what it said before it was silent: it may have been restarted, with nothing in its tables.
+        // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
-        let told = peer.and_then(|peer| peer.report.as_ref());
+        let peer_facts = peer.and_then(|peer| peer.report.as_ref());
         let last = status.last_transition;
         let has_peer = self.site.peer().is_some();
-        let is_ours = has_peer && self.role.is_ours();
+        let is_ours = has_peer && self.role.is_active();
         let active = last.filter(|last| last.to == StateName::Active && is_ours);
         let active_since = active.map(|last| last.decided_at);
-        let parting = status.peer.and_then(|peer| peer.parting);
+        let switchover_reason = status.peer.and_then(|peer| peer.switchover_reason);
         let services = verdict.pair.iter().flat_map(|it| it.here.service_faults());
         let service = services
             .map(|it| it.impact)
@@ -197,61 +214,73 @@ impl PlacementTask {
             .interfaces()
             .any(|it| status.link_checks.is_isolated(it));
         let had_for = active_since.map(|since| self.clock.now() - since);
-        let is_unsaid = parting == Some(SwitchoverReason::OutOfReach) && had_for < Some(UNSAID);
+        let is_report_pending = switchover_reason == Some(SwitchoverReason::OutOfReach)
+            && had_for < Some(PEER_REPORT_DELAY);
         let judgement = &verdict.judgement;
-        let successor = match (successor(status), told) {
-            (Err(_), _) => PeerReadiness::Nobody,
-            (Ok(_), _) if parting == Some(SwitchoverReason::Stop) => PeerReadiness::Nobody,
-            (Ok(_), Some(_)) if !judgement.failed.iter().any(would_lose_something) => {
-                PeerReadiness::Whole
+        let peer_readiness = match (successor(status), peer_facts) {
+            (Err(_), _) => PeerReadiness::Unavailable,
+            (Ok(_), _) if switchover_reason == Some(SwitchoverReason::Stop) => {
+                PeerReadiness::Unavailable
             }
-            (Ok(_), Some(told)) if self.is_fit(status, told) => PeerReadiness::Fit,
-            (Ok(_), Some(_) | None) => PeerReadiness::Able,
+            (Ok(_), Some(_)) if !judgement.failed.iter().any(makes_switchover_unsafe) => {
+                PeerReadiness::FullyReady
+            }
+            (Ok(_), Some(peer_facts)) if self.is_peer_fit(status, peer_facts) => {
+                PeerReadiness::InSync
+            }
+            (Ok(_), Some(_) | None) => PeerReadiness::CanForward,
         };
-        Facts {
+        PlacementFacts {
             active_since,
-            ours: worth_here(status),
-            theirs: worth_there(status),
-            theirs_at_best: self.worth_at_best(),
-            successor,
-            doubt: service.map_or(status.doubt, |_| status.doubt.max(SERVICE_DOUBT)),
+            local: local_priority(status),
+            peer: peer_priority(status),
+            peer_at_best: self.peer_base_priority(),
+            peer_readiness,
+            detection_skew: service.map_or(status.detection_skew, |_| {
+                status.detection_skew.max(SERVICE_DETECTION_SKEW)
+            }),
             fault: is_isolated.then_some(Impact::Essential).or(service),
-            wish: self.wish(parting, active_since),
-            reaches_all: !is_unsaid
-                && told.is_some_and(|told| {
-                    told.neighbors_lost.is_empty()
-                        && told.conditions_failed.is_empty()
-                        && told.interfaces_deaf.is_empty()
+            request: self.operator_request(switchover_reason, active_since),
+            peer_reaches_all: !is_report_pending
+                && peer_facts.is_some_and(|peer_facts| {
+                    peer_facts.neighbors_lost.is_empty()
+                        && peer_facts.conditions_failed.is_empty()
+                        && peer_facts.missing_adverts_on.is_empty()
                 }),
             in_maintenance: judgement.is_maintenance() || status.is_settling,
-            is_worked_on: self.is_worked_on(),
-            company,
+            is_node_in_maintenance: self.is_in_maintenance(),
+            affinity,
             hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
         }
     }
 
-    /// What an operator wants, as far as the other node has a part in it.
-    fn wish(
+    /// The operator's placement request, derived from maintenance of the peer and the reason for the last switchover.
+    fn operator_request(
         &self,
-        parting: Option<SwitchoverReason>,
+        switchover_reason: Option<SwitchoverReason>,
         active_since: Option<Instant>,
     ) -> PlacementRequest {
         let state = self.control.state();
         let now = self.site.maintenance_clock.now(&state, self.clock);
         let peer = self.site.peer();
-        if peer.is_some_and(|peer| state.maintenances().of(peer.id, now).is_some()) {
-            return PlacementRequest::HereForNow;
+        if peer.is_some_and(|peer| {
+            state
+                .maintenance_windows()
+                .active_for(peer.id, now)
+                .is_some()
+        }) {
+            return PlacementRequest::StayTemporarily;
         }
         let had_for = active_since.map(|since| self.clock.now() - since);
-        PlacementRequest::told_by(parting, had_for.unwrap_or_default())
+        PlacementRequest::from_switchover(switchover_reason, had_for.unwrap_or_default())
     }
 
-    /// What the other node is worth when it has lost nothing, by the configuration.
-    fn worth_at_best(&self) -> EffectivePriority {
+    /// The peer's configured priority, without penalties.
+    fn peer_base_priority(&self) -> EffectivePriority {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let priority = located.and_then(|(router, here)| {
-            let (group, there) = (self.role.configured(router)?, other_node(router, here)?);
+            let (group, there) = (self.role.group_config(router)?, other_node(router, here)?);
             plan::redundancy::devices(group, there).find_map(|device| device.vrrp)
         });
         EffectivePriority {
@@ -260,9 +289,9 @@ impl PlacementTask {
         }
     }
 
-    /// Whether the other node has all sessions and interfaces. That it does not hear this one where this one is cut off
-    /// says nothing against it.
-    fn is_fit(&self, status: &GroupStatus, told: &NodeFacts) -> bool {
+    /// Whether the peer has all sessions and working interfaces. Missing advertisements do not count against it on
+    /// links where this node is the isolated one.
+    fn is_peer_fit(&self, status: &GroupStatus, peer_facts: &NodeFacts) -> bool {
         let running = self.running.borrow();
         let located = plan::locate(&running.valid, &self.site.router, &self.site.node).ok();
         let Some((router, here)) = located else {
@@ -271,8 +300,8 @@ impl PlacementTask {
         let Some(there) = other_node(router, here) else {
             return false;
         };
-        let neighbors = status.weighed_by();
-        let lost = neighbors.filter(|neighbor| neighbor.standing == Standing::Lost);
+        let neighbors = status.weighted_neighbors();
+        let lost = neighbors.filter(|neighbor| neighbor.reachability == NeighborReachability::Lost);
         let without = status
             .members
             .iter()
@@ -281,7 +310,7 @@ impl PlacementTask {
         let devices = devices.chain(without.map(|member| &member.device));
         let cut_off = devices.filter_map(|device| link_of(here, device));
         let cut_off: BTreeSet<_> = cut_off.collect();
-        let mut deaf = told.interfaces_deaf.iter();
+        let mut deaf = peer_facts.missing_adverts_on.iter();
         let is_of_group = |link| {
             status
                 .members
@@ -292,28 +321,29 @@ impl PlacementTask {
             let link = link_of(there, device.as_str());
             link.is_some_and(|link| cut_off.contains(&link) || !is_of_group(link))
         });
-        // Of its links the heartbeats know more.
+        // Heartbeats carry a more recent link state than the status report.
         let has_links = status.peer.is_some_and(|peer| peer.links_down() == 0);
-        // What it said as the active node proves nothing of its tables, unless it is that for other groups all the time.
-        let stands_by = told.active.is_none() || self.roles.gates().are_several();
-        stands_by && told.holds_everything && has_links && is_excused
+        // A report sent while the peer was active does not prove its tables complete, unless there are several groups,
+        // where it may always be active for some.
+        let stands_by = peer_facts.active.is_none() || self.roles.gates().has_multiple_groups();
+        stands_by && peer_facts.has_all_state && has_links && is_excused
     }
 }
 
-/// What this node is worth.
-pub(crate) fn worth_here(status: &GroupStatus) -> EffectivePriority {
+/// This node's effective priority.
+pub(crate) fn local_priority(status: &GroupStatus) -> EffectivePriority {
     EffectivePriority {
         priority: status.priority,
-        lost: status.lost,
+        penalty: status.penalty,
         links_down: status.links_down(),
     }
 }
 
-/// What the other node is worth, while it is heard.
-pub(crate) fn worth_there(status: &GroupStatus) -> Option<EffectivePriority> {
+/// The peer's effective priority; `None` while its heartbeats are missing.
+pub(crate) fn peer_priority(status: &GroupStatus) -> Option<EffectivePriority> {
     status.peer.map(|peer| EffectivePriority {
         priority: peer.priority,
-        lost: peer.lost,
+        penalty: peer.penalty,
         links_down: peer.links_down(),
     })
 }

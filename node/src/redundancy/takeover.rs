@@ -4,38 +4,38 @@
 use ha::{Departure, Failover};
 use raft::Control;
 use raft_state::{ControlCommand, ControlOutcome};
-use runtime::{Clock, Mailbox, Outlet};
+use runtime::{Clock, Mailbox, MailboxSender};
 use tokio::sync::watch;
 use types::{Epoch, GroupId, Name, NodeId};
-use vrrp::{Event, Standing, StateName, Transition};
+use vrrp::{Event, NeighborReachability, StateName, Transition};
 
 use crate::process::format;
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 use crate::records::role_events::RoleEventLog;
 use crate::roles::history::timeline::TimelineEvent;
 use crate::roles::switchover::Role;
 
-/// Role changes and link changes under way; the heartbeat thread never waits, and a queue this long
-/// would mean that the node has stopped listening to itself.
-pub(crate) const BOUND: usize = 256;
-/// Between two attempts to record a role.
+/// Capacity of the queue of role and link events. The heartbeat thread never waits for it, and it fills only if the
+/// consumer is stuck.
+pub(crate) const EVENT_QUEUE_CAPACITY: usize = 256;
+/// Delay between attempts to record the active role in the control group.
 const RETRY_INTERVAL: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Listens to the heartbeat thread.
-pub(crate) struct Takeover {
-    pub(crate) site: Site,
+/// Handles the events of one redundancy group's heartbeat thread.
+pub(crate) struct RoleEventHandler {
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) group: Role,
     pub(crate) control: Control,
     pub(crate) events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) film: Outlet<TimelineEvent>,
+    pub(crate) timeline: MailboxSender<TimelineEvent>,
     pub(crate) event_log: RoleEventLog,
-    /// The role that this node has, to be recorded.
+    /// The epoch in which this node is active, published for recording in the control group.
     pub(crate) role: watch::Sender<Option<Epoch>>,
 }
 
-impl Takeover {
+impl RoleEventHandler {
     /// Handles events until the heartbeat thread ends.
     pub(crate) async fn run(mut self) {
         while let Some(event) = self.events.next().await {
@@ -47,10 +47,13 @@ impl Takeover {
                 Event::EpochRaised { from, to } => {
                     tracing::info!(%from, %to, "active under a newer epoch");
                     self.role.send_replace(Some(to));
-                    self.went_on(to).await;
+                    self.record_new_epoch(to).await;
                 }
-                Event::Conflict { ours, theirs } => {
-                    tracing::warn!(%ours, %theirs, "the peer is active too, under a lower epoch");
+                Event::Conflict {
+                    local_epoch,
+                    peer_epoch,
+                } => {
+                    tracing::warn!(%local_epoch, %peer_epoch, "the peer is active too, under a lower epoch");
                     self.event_log.conflict(false);
                 }
                 Event::HandedOver { after } => {
@@ -60,31 +63,35 @@ impl Takeover {
                     tracing::info!("dual-active conflict resolved");
                     self.event_log.conflict(true);
                 }
-                Event::AdvertsUnheard { peer } => {
+                Event::AdvertsMissing { peer } => {
                     tracing::warn!(%peer, "the peer is active but its adverts reach no interface");
                 }
                 Event::Neighbor {
                     address,
-                    standing: Standing::Lost,
+                    reachability: NeighborReachability::Lost,
                 } => {
                     tracing::warn!(event = "neighbor-lost", %address, "a tracked neighbour does not answer");
                 }
-                Event::Neighbor { address, standing } => {
-                    tracing::info!(%address, %standing, "tracked neighbour");
+                Event::Neighbor {
+                    address,
+                    reachability,
+                } => {
+                    tracing::info!(%address, %reachability, "tracked neighbour");
                 }
                 Event::LinkState { device, up } => {
                     self.data_plane.fabric().recheck_links();
                     tracing::info!(device, up, "link");
                     self.event_log.link(device, up);
                 }
-                // All groups see the same of them.
-                Event::HaLink { .. } | Event::DeadWays(_) if self.group.id != GroupId::First => {}
+                // All groups see the same HA links, so only the first group handles these events.
+                Event::HaLink { .. } | Event::FailedPeerAddresses(_)
+                    if self.group.id != GroupId::First => {}
                 Event::HaLink { name, up, rtt } => {
                     tracing::info!(%name, up, ?rtt, "HA link");
                 }
-                Event::DeadWays(ends) => {
+                Event::FailedPeerAddresses(ends) => {
                     self.data_plane.fabric().set_dead_links(&ends);
-                    self.control.ways_are_dead(ends);
+                    self.control.set_unreachable_addresses(ends);
                 }
                 Event::Lateness { by, at } => {
                     tracing::debug!(?by, %at, "heartbeat thread was late");
@@ -121,7 +128,7 @@ impl Takeover {
                     reason: format::reason(&transition),
                     decided: transition.decided_at,
                 };
-                self.tell(TimelineEvent::Left(departure)).await;
+                self.send_to_timeline(TimelineEvent::Left(departure)).await;
             }
             return;
         }
@@ -131,11 +138,11 @@ impl Takeover {
         let resigned = reason
             .filter(|it| it.is_planned())
             .map(|_| transition.detected_at);
-        let film = Failover {
+        let timeline = Failover {
             epoch,
             cause,
             reason,
-            last_heard: resigned.or(transition.last_heard_at),
+            last_heard: resigned.or(transition.last_seen_at),
             detected: transition.detected_at,
             decided: transition.decided_at,
             programmed: transition.gate_at.unwrap_or(transition.decided_at),
@@ -143,18 +150,19 @@ impl Takeover {
             first_packet: None,
             sessions: self.data_plane.status().counts().sessions,
         };
-        self.tell(TimelineEvent::TookOver(film)).await;
+        self.send_to_timeline(TimelineEvent::TookOver(timeline))
+            .await;
     }
 
-    /// This node keeps the role, and the epoch that follows is to be found on record as well.
-    async fn went_on(&self, epoch: Epoch) {
+    /// Records that this node stays active in a newer epoch, in the event log and the failover timeline.
+    async fn record_new_epoch(&self, epoch: Epoch) {
         let (now, cause) = (
             self.clock.now(),
             "a newer epoch was known, and this node stays active",
         );
         self.event_log
             .transition((StateName::Active, StateName::Active), epoch, cause);
-        let film = Failover {
+        let timeline = Failover {
             epoch,
             cause: cause.to_owned(),
             reason: None,
@@ -166,18 +174,19 @@ impl Takeover {
             first_packet: None,
             sessions: self.data_plane.status().counts().sessions,
         };
-        self.tell(TimelineEvent::TookOver(film)).await;
+        self.send_to_timeline(TimelineEvent::TookOver(timeline))
+            .await;
     }
 
-    async fn tell(&self, scene: TimelineEvent) {
-        if self.film.send(scene).await.is_err() {
+    async fn send_to_timeline(&self, event: TimelineEvent) {
+        if self.timeline.send(event).await.is_err() {
             tracing::error!("the failover timeline task has stopped");
         }
     }
 }
 
-/// Records the role that this node has, however long there is no quorum. What was agreed on may give way to another
-/// lineage, with that record: then it is made again.
+/// Records this node's active epoch in the control group, retrying while there is no quorum. Records it again if a new
+/// cluster generation discards the record.
 pub(crate) async fn record_roles(
     node: NodeId,
     group: Name,
@@ -185,15 +194,15 @@ pub(crate) async fn record_roles(
     clock: Clock,
     mut role: watch::Receiver<Option<Epoch>>,
 ) {
-    let mut agreed = control.watch();
+    let mut committed = control.watch();
     loop {
-        // What was agreed on long ago is no news, and is read before the role.
-        let knows = control.has_caught_up();
-        let recorded = agreed.borrow_and_update().role(&group);
+        // Propose only after catching up, because old state may lack the record. Read this flag before the role.
+        let has_caught_up = control.has_caught_up();
+        let recorded = committed.borrow_and_update().role(&group);
         let taken = *role.borrow_and_update();
         let missing = taken.filter(|taken| recorded.is_none_or(|role| role.epoch < *taken));
-        let mut rests = missing.map(|_| clock.now() + RETRY_INTERVAL);
-        if let Some(epoch) = missing.filter(|_| knows) {
+        let mut retry_at = missing.map(|_| clock.now() + RETRY_INTERVAL);
+        if let Some(epoch) = missing.filter(|_| has_caught_up) {
             let command = ControlCommand::TakeRole {
                 group: group.clone(),
                 node,
@@ -208,18 +217,18 @@ pub(crate) async fn record_roles(
                 Err(error) if error.is_retryable() => {
                     tracing::debug!(%epoch, %error, "cannot record the role; retrying");
                 }
-                // The node outlives its control group, and forwards.
+                // The control group has stopped; the node keeps forwarding.
                 Err(error) => {
                     tracing::error!(%epoch, %error, "the role cannot be recorded");
-                    rests = None;
+                    retry_at = None;
                 }
             }
         }
-        // Cancel safe: all only wait.
+        // Cancel safe: all branches only wait.
         let is_over = tokio::select! {
             changed = role.changed() => changed.is_err(),
-            () = clock.wait_until(rests) => false,
-            Ok(()) = agreed.changed(), if missing.is_none() => false,
+            () = clock.wait_until(retry_at) => false,
+            Ok(()) = committed.changed(), if missing.is_none() => false,
         };
         if is_over {
             return;

@@ -24,15 +24,15 @@ use types::{Instant, PeerState, SwitchoverReason};
 use super::drift::DriftStatus;
 use crate::roles::switchover::{Role, successor};
 
-/// In the environment of a process that took the place of one that had gone wrong: when it did, in milliseconds since 1970.
-const MARK: &str = "TANDEM_BEGAN_ANEW";
-/// What comes back sooner is not mended by this: an operator has to look.
-const REST_MS: u64 = 24 * 3_600_000;
-/// Comparisons that must have shown the difference, all in one role.
-const SURE: u32 = 3;
-/// Whoever was not heard for so long has no vote to give while this node starts.
-const HEARD: Duration = Duration::from_secs(2);
-/// For the other node to take the role.
+/// The environment variable that passes the time of a resync restart, in Unix milliseconds, to the new process.
+const RESTART_TIME_VAR: &str = "TANDEM_BEGAN_ANEW";
+/// Minimum time between two resync restarts. A divergence that recurs sooner needs an operator.
+const MIN_RESTART_INTERVAL_MS: u64 = 24 * 3_600_000;
+/// Number of mismatching comparisons, without a role change in between, that confirm a divergence.
+const REQUIRED_MISMATCHES: u32 = 3;
+/// A voter counts as unreachable after this long without a message, which makes a restart of this node unsafe.
+const VOTER_UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+/// How long to wait for the peer to become active.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The replicated state has diverged, and the process must restart.
@@ -45,77 +45,79 @@ pub(crate) struct Diverged {
 /// Detects that this node's replicated state has diverged.
 pub(crate) struct DivergenceMonitor {
     pub(crate) clock: Clock,
-    /// Of the first redundancy group, which says who counts as the active node here; the others go with the process. `None` on
-    /// a router that shares no addresses: nobody else would forward.
+    /// The first redundancy group, which determines the active node for this purpose. `None` on a router without shared
+    /// addresses, where no other node could forward during a restart.
     pub(crate) role: Option<Role>,
     pub(crate) state: StateGroup,
     pub(crate) drift: watch::Receiver<DriftStatus>,
 }
 
-/// What was seen in the present role.
+/// The state mismatches with the peer that were counted since the last role change.
 #[derive(Debug, Default)]
-struct Evidence {
+struct MismatchCounter {
     is_active: bool,
-    contradictions: u32,
+    mismatches: u32,
     last: Option<Instant>,
 }
 
-/// What follows.
+/// The action to take on a divergence.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Step {
+enum DivergenceAction {
     Wait,
-    GiveRoleAway,
-    StartAgain,
+    SwitchOver,
+    Restart,
 }
 
-impl Evidence {
-    /// Takes in when the other node was last seen to agree on something else, and whether it agrees by now. Says whether there
-    /// is news, and enough of it.
-    fn see(&mut self, is_active: bool, contradicted_at: Option<Instant>, agrees: bool) -> bool {
-        let is_news = contradicted_at != self.last;
+impl MismatchCounter {
+    /// Records the time of the last mismatch with the peer, and whether the states match now. Returns true if the
+    /// mismatch is new and confirms a divergence.
+    fn record(&mut self, is_active: bool, contradicted_at: Option<Instant>, agrees: bool) -> bool {
+        let is_new = contradicted_at != self.last;
         self.last = contradicted_at;
         if agrees || is_active != self.is_active {
             self.is_active = is_active;
-            self.contradictions = 0;
+            self.mismatches = 0;
             return false;
         }
-        self.contradictions += u32::from(is_news);
-        is_news && self.contradictions >= SURE
+        self.mismatches += u32::from(is_new);
+        is_new && self.mismatches >= REQUIRED_MISMATCHES
     }
 }
 
-/// What a node does that is sure; who has miscounted is wrong, `here` and there.
-const fn step(is_active: bool, [here, there]: [bool; 2]) -> Step {
+/// Chooses the action for a confirmed divergence. `here` and `there` say whether this node's and the peer's checksums
+/// failed their self-check.
+const fn choose_action(is_active: bool, [here, there]: [bool; 2]) -> DivergenceAction {
     match (is_active, here, there) {
-        (false, true, _) | (false, false, false) => Step::StartAgain,
-        (true, true, false) => Step::GiveRoleAway,
-        (false, false, true) | (true, _, _) => Step::Wait,
+        (false, true, _) | (false, false, false) => DivergenceAction::Restart,
+        (true, true, false) => DivergenceAction::SwitchOver,
+        (false, false, true) | (true, _, _) => DivergenceAction::Wait,
     }
 }
 
 impl DivergenceMonitor {
-    /// Returns when the process has to start again. Cancel safe.
-    pub(crate) async fn come(&mut self) -> Diverged {
-        let mut evidence = Evidence::default();
+    /// Waits until a divergence requires this process to restart. Cancel safe.
+    pub(crate) async fn wait_for_divergence(&mut self) -> Diverged {
+        let mut evidence = MismatchCounter::default();
         loop {
             let Some(role) = self.role.clone() else {
                 return std::future::pending().await;
             };
             if self.drift.changed().await.is_err() {
-                // The process ends for another reason.
+                // The auditor has stopped because the process is exiting.
                 return std::future::pending().await;
             }
             let at_unix_ms = self.clock.unix_millis();
             match self.next_step(&mut evidence) {
-                Step::StartAgain if began_lately(at_unix_ms) || !self.is_dispensable(&role) => {}
-                Step::StartAgain => {
+                DivergenceAction::Restart
+                    if restarted_recently(at_unix_ms) || !self.can_restart_safely(&role) => {}
+                DivergenceAction::Restart => {
                     tracing::error!(
                         event = "drift",
                         "replicated session state differs from peer; restarting to resync"
                     );
                     return Diverged { at_unix_ms };
                 }
-                Step::GiveRoleAway if successor(&role.redundancy.status()).is_ok() => {
+                DivergenceAction::SwitchOver if successor(&role.redundancy.status()).is_ok() => {
                     tracing::error!(
                         event = "drift",
                         "local session state is corrupt and the peer's is intact; switching over"
@@ -123,54 +125,56 @@ impl DivergenceMonitor {
                     role.hand_over(SwitchoverReason::Order, SWITCHOVER_TIMEOUT)
                         .await;
                 }
-                Step::GiveRoleAway | Step::Wait => {}
+                DivergenceAction::SwitchOver | DivergenceAction::Wait => {}
             }
         }
     }
 
-    fn next_step(&mut self, evidence: &mut Evidence) -> Step {
+    fn next_step(&mut self, evidence: &mut MismatchCounter) -> DivergenceAction {
         let status = self.drift.borrow_and_update();
         let Some(peer) = status.peer() else {
-            return Step::Wait;
+            return DivergenceAction::Wait;
         };
-        let is_active = self.role.as_ref().is_some_and(Role::is_ours);
-        let agrees = peer.agrees == Some(true);
-        if evidence.see(is_active, peer.contradicted_at, agrees) {
-            let miscounted = [&status.figures, &peer.report.drift].map(|it| it.miscounted);
-            step(is_active, miscounted)
+        let is_active = self.role.as_ref().is_some_and(Role::is_active);
+        let agrees = peer.state_matches == Some(true);
+        if evidence.record(is_active, peer.mismatch_at, agrees) {
+            let miscounted = [&status.stats, &peer.report.drift].map(|it| it.is_corrupt);
+            choose_action(is_active, miscounted)
         } else {
-            Step::Wait
+            DivergenceAction::Wait
         }
     }
 
-    /// Whether the other node serves, and everybody is there whose vote it needs while this one starts.
-    fn is_dispensable(&self, role: &Role) -> bool {
+    /// Whether this node can restart safely: the peer is active, and all voters that it needs meanwhile are reachable.
+    fn can_restart_safely(&self, role: &Role) -> bool {
         let peer = role.redundancy.status().peer;
         let serves = peer.is_some_and(|peer| peer.state == PeerState::Active);
         let state = self.state.status();
         let mut members = state.members.iter();
-        let is_missing = |heard_ago: Option<Duration>| heard_ago.is_some_and(|ago| ago > HEARD);
-        let lacks_vote =
-            members.any(|member| member.role == MemberRole::Voter && is_missing(member.heard_ago));
+        let is_missing = |heard_ago: Option<Duration>| {
+            heard_ago.is_some_and(|ago| ago > VOTER_UNREACHABLE_AFTER)
+        };
+        let lacks_vote = members
+            .any(|member| member.role == MemberRole::Voter && is_missing(member.last_seen_ago));
         serves && role.gate.epoch().is_none() && !lacks_vote
     }
 }
 
-fn began_lately(now_unix_ms: u64) -> bool {
-    let mark = std::env::var(MARK).ok();
+fn restarted_recently(now_unix_ms: u64) -> bool {
+    let mark = std::env::var(RESTART_TIME_VAR).ok();
     let began_at = mark.and_then(|mark| mark.parse::<u64>().ok());
-    began_at.is_some_and(|began_at| now_unix_ms.saturating_sub(began_at) < REST_MS)
+    began_at.is_some_and(|began_at| now_unix_ms.saturating_sub(began_at) < MIN_RESTART_INTERVAL_MS)
 }
 
 impl Diverged {
-    /// Runs the same program with the same arguments in the place of this process. Returns only when that fails.
-    pub(crate) fn start_again(&self) -> io::Error {
-        // An upgrade may have put another file in its place.
+    /// Replaces this process with the same program and arguments (`exec`). Returns only on failure.
+    pub(crate) fn exec_self(&self) -> io::Error {
+        // An upgrade may have replaced the executable file.
         let program = std::env::current_exe().ok().filter(|path| path.exists());
         let program = program.unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
         Command::new(program)
             .args(std::env::args_os().skip(1))
-            .env(MARK, self.at_unix_ms.to_string())
+            .env(RESTART_TIME_VAR, self.at_unix_ms.to_string())
             .exec()
     }
 }
@@ -184,14 +188,14 @@ mod tests {
     }
 
     #[test]
-    fn three_contradictions_in_one_role_are_enough() {
-        let mut evidence = Evidence::default();
-        let mut see = |active, at, agrees| evidence.see(active, Some(second(at)), agrees);
+    fn three_mismatches_without_a_role_change_confirm_divergence() {
+        let mut evidence = MismatchCounter::default();
+        let mut see = |active, at, agrees| evidence.record(active, Some(second(at)), agrees);
         assert_eq!(
             [1, 2, 2, 2, 3].map(|at| see(false, at, false)),
             [false, false, false, false, true]
         );
-        // Who stands by next has seen nothing in that role yet.
+        // A role change resets the count.
         assert_eq!([3, 4, 5].map(|at| see(true, at, false)), [false; 3]);
         assert_eq!(
             [5, 6, 7, 8].map(|at| see(false, at, false)),
@@ -205,19 +209,19 @@ mod tests {
     }
 
     #[test]
-    fn who_has_miscounted_goes() {
+    fn divergence_action_depends_on_role_and_whose_checksums_are_wrong() {
         for (is_active, miscounted, next) in [
-            (false, [false, false], Step::StartAgain),
-            (false, [true, false], Step::StartAgain),
-            (false, [true, true], Step::StartAgain),
-            (false, [false, true], Step::Wait),
-            (true, [true, false], Step::GiveRoleAway),
-            (true, [false, false], Step::Wait),
-            (true, [false, true], Step::Wait),
-            (true, [true, true], Step::Wait),
+            (false, [false, false], DivergenceAction::Restart),
+            (false, [true, false], DivergenceAction::Restart),
+            (false, [true, true], DivergenceAction::Restart),
+            (false, [false, true], DivergenceAction::Wait),
+            (true, [true, false], DivergenceAction::SwitchOver),
+            (true, [false, false], DivergenceAction::Wait),
+            (true, [false, true], DivergenceAction::Wait),
+            (true, [true, true], DivergenceAction::Wait),
         ] {
             assert_eq!(
-                step(is_active, miscounted),
+                choose_action(is_active, miscounted),
                 next,
                 "{is_active} {miscounted:?}"
             );

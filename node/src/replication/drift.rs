@@ -13,69 +13,69 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use forwarding::RepairCounts;
-use ha::drift::{Equality, Precision, Suspect, compare, is_settled};
-use ha::report::{Agreed, Direction, DriftStats, REPORT_HOLDS, Report};
+use ha::drift::{Precision, Suspect, TableEquality, compare, is_settled};
+use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
 use raft::{Cluster, Health, MemberRole};
-use raft_state::Lineage;
-use runtime::{Clock, Outlet, Shutdown};
+use raft_state::StateGeneration;
+use runtime::{Clock, MailboxSender, Shutdown};
 use tokio::sync::{oneshot, watch};
 use types::{DIGEST_SHARDS, Digest, Instant, ShardSet};
 
-use super::install::{Audit, Audited};
+use super::install::{AuditRequest, AuditResult};
 use super::publish;
-use crate::process::site::{Peer, Site};
+use crate::process::site::{NodeIdentity, Peer};
 use crate::roles::Roles;
 use audit_state::AuditState;
 
-/// Between two audits.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Nothing is mended for so long after a change of role or of the state group's generation: both nodes
-/// have things to tell then.
-const CALM: Duration = Duration::from_secs(5);
-/// For both tables of one moment: longer than a standby takes to program a million sessions, behind which
-/// the question waits. A processor that hangs in a device's driver holds up whoever would answer.
-const ANSWER: Duration = Duration::from_secs(30);
-/// Sessions that are mended at once, also where the queue has more room.
+/// Interval between session table audits.
+const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
+/// Repairs are suspended for this long after a change of role or state generation, because both nodes are republishing
+/// sessions then.
+const REPAIR_HOLDOFF: Duration = Duration::from_secs(5);
+/// Timeout for one audit. The request may queue behind the installation of a million sessions on a standby, or behind a
+/// session processor that hangs in a device driver.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of sessions repaired in one audit, even if the replication queue has more capacity.
 const MAX_REPAIRS: usize = 50_000;
 
 /// The results of the latest session table audit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DriftStatus {
-    /// This node's processors and the agreed table.
-    pub(crate) figures: DriftStats,
-    /// The agreed table.
-    pub(crate) agreed: Agreed,
-    /// The processors' tables.
-    pub(crate) programmed: Digest,
-    /// To agreement.
-    pub(crate) outbound: Direction,
-    /// From agreement.
-    pub(crate) inbound: Direction,
-    /// Changes that were given up in the last minute.
-    pub(crate) refused_lately: u64,
-    /// Sessions that ended because both nodes had translated different ones to the same ports.
+    /// The differences and repairs between this node's session processors and the committed table.
+    pub(crate) stats: DriftStats,
+    /// The log position and checksums of the committed session table.
+    pub(crate) committed: CommittedTable,
+    /// The digest of the session processors' tables.
+    pub(crate) installed: Digest,
+    /// Replication statistics for changes published to the state group.
+    pub(crate) outbound: DirectionStats,
+    /// Replication statistics for changes received from the state group.
+    pub(crate) inbound: DirectionStats,
+    /// The number of session changes refused or dropped in the last minute.
+    pub(crate) recently_refused: u64,
+    /// The number of sessions ended because both nodes had allocated the same NAT ports.
     pub(crate) collisions: u64,
-    /// When all this was looked at; `None` before the first time.
+    /// The time of the last audit; `None` before the first.
     pub(crate) at: Option<Instant>,
-    /// The last node that was the other one, and said something.
+    /// The status of the most recent peer that sent a report.
     peer: Option<PeerStatus>,
 }
 
 impl DriftStatus {
-    /// What is known of `peer`.
-    pub(crate) fn of(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
+    /// The stored status, if it belongs to `peer`.
+    pub(crate) fn status_of(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
         self.peer
             .as_ref()
             .filter(|status| Some(&status.peer) == peer)
     }
 
-    /// The last node that was the other one, and said something.
+    /// The status of the most recent peer that sent a report.
     pub(crate) const fn peer(&self) -> Option<&PeerStatus> {
         self.peer.as_ref()
     }
 
     fn count_collisions(&mut self, sessions: u64) {
-        // The figure begins anew with the processors.
+        // The counter restarts from zero when the session processors restart.
         if sessions > self.collisions {
             tracing::warn!(
                 sessions = sessions - self.collisions,
@@ -85,158 +85,170 @@ impl DriftStatus {
         self.collisions = sessions;
     }
 
-    /// Whether `peer` has still to tell this generation of the state group what an earlier one knew, or to come to it.
-    pub(crate) fn peer_tells(&self, peer: Option<&Peer>, generation: u64, now: Instant) -> bool {
-        let peer = self.of(peer).filter(|peer| peer.is_fresh(now));
+    /// Whether `peer` has yet to join this state generation, or to republish the sessions of an earlier one.
+    pub(crate) fn is_peer_republishing(
+        &self,
+        peer: Option<&Peer>,
+        generation: u64,
+        now: Instant,
+    ) -> bool {
+        let peer = self.status_of(peer).filter(|peer| peer.is_fresh(now));
         let facts = peer.map(|peer| &peer.report.facts);
-        facts.is_some_and(|facts| facts.generation != generation || facts.untold > 0)
+        facts.is_some_and(|facts| facts.generation != generation || facts.republish_backlog > 0)
     }
 }
 
-/// The other node, by its own last words.
+/// The peer's latest status report, compared with the local state.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerStatus {
-    /// Which one that is.
+    /// The node that sent the report.
     pub(crate) peer: Peer,
-    /// What it said.
-    pub(crate) report: Arc<Report>,
-    /// When that came.
+    /// The peer's latest report.
+    pub(crate) report: Arc<StatusReport>,
+    /// When the report arrived.
     pub(crate) at: Instant,
-    /// Its processors' tables and the agreed one, as this node knows it.
-    pub(crate) equality: Equality,
-    /// Whether it agrees on the same; `None` while no place of the log was seen on both nodes.
-    pub(crate) agrees: Option<bool>,
-    /// When it was last seen to agree on something else.
-    pub(crate) contradicted_at: Option<Instant>,
+    /// How the peer's installed tables compare with this node's committed table.
+    pub(crate) equality: TableEquality,
+    /// Whether the peer's committed table matches the local one; `None` until both were compared at the same log index.
+    pub(crate) state_matches: Option<bool>,
+    /// When the peer's committed table last differed from the local one.
+    pub(crate) mismatch_at: Option<Instant>,
 }
 
 impl PeerStatus {
-    /// Whether its words still tell something.
+    /// Whether the report is recent enough to use.
     pub(crate) fn is_fresh(&self, now: Instant) -> bool {
-        now.saturating_since(self.at) <= REPORT_HOLDS
+        now.saturating_since(self.at) <= MAX_REPORT_AGE
     }
 }
 
-/// Looks for drift.
+/// Periodically compares the installed and committed session tables, and repairs differences.
 pub(crate) struct Auditor {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) roles: Roles,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) audits: Outlet<Audit>,
+    pub(crate) audits: MailboxSender<AuditRequest>,
     pub(crate) status: watch::Sender<DriftStatus>,
 }
 
 impl Auditor {
-    /// Until the subsystem stops.
+    /// Audits the session tables until the subsystem stops.
     pub(crate) async fn run(self, mut shutdown: Shutdown) {
-        let mut memory = AuditState::default();
+        let mut audit_state = AuditState::default();
         loop {
-            let next = Some(self.clock.now() + INTERVAL);
-            // Cancel safe: both only wait. An audit that is given up answers nobody.
+            let next = Some(self.clock.now() + AUDIT_INTERVAL);
+            // Cancel safe: both branches only wait, and nothing depends on the result of a cancelled audit.
             tokio::select! {
                 () = self.clock.wait_until(next) => {}
                 () = shutdown.requested() => return,
             }
             tokio::select! {
-                () = self.audit(&mut memory) => {}
+                () = self.audit(&mut audit_state) => {}
                 () = shutdown.requested() => return,
             }
         }
     }
 
-    async fn audit(&self, memory: &mut AuditState) {
-        let begun = self.clock.now();
+    async fn audit(&self, audit_state: &mut AuditState) {
+        let started_at = self.clock.now();
         let state = self.cluster.state.status();
         let active = self.roles.is_active();
         let precision = if active {
-            Precision::InMotion
+            Precision::InFlight
         } else {
             Precision::Exact
         };
-        memory.stand(active, state.generation, begun);
-        let suspects = self.suspects(memory, precision, begun);
+        audit_state.update_role_and_generation(active, state.generation, started_at);
+        let suspects = self.suspects(audit_state, precision, started_at);
         let judged = !suspects.is_empty();
-        let room = self.room(active);
-        let Some((audited, table)) = ask(&self.audits, suspects, room).await else {
+        let room = self.repair_budget(active);
+        let Some((audited, table)) = request_audit(&self.audits, suspects, room).await else {
             return;
         };
         let now = self.clock.now();
         table
-            .lags
+            .install_lags
             .iter()
-            .for_each(|lag| memory.inbound.sample(*lag));
+            .for_each(|lag| audit_state.inbound.sample(*lag));
         let mut status = self.status.borrow().clone();
-        let figures = &mut status.figures;
-        let digests = (&audited.agreed, &table.digest);
-        figures.equality = memory.own.look(digests.0, digests.1, precision, now);
+        let figures = &mut status.stats;
+        let digests = (&audited.committed_digest, &table.digest);
+        figures.comparison = audit_state.own.sample(digests.0, digests.1, precision, now);
         if judged {
-            memory.judged(&audited.confirmed, now);
-            note(figures, &audited);
-        } else if figures.equality.equal as usize == DIGEST_SHARDS {
+            audit_state.finish_listing(&audited.confirmed, now);
+            record_repairs(figures, &audited);
+        } else if figures.comparison.equal as usize == DIGEST_SHARDS {
             figures.sessions_differing = 0;
         }
-        if memory.listed.is_none() {
-            memory.listed = self.list(memory, precision).await;
+        if audit_state.listed.is_none() {
+            audit_state.listed = self.list_suspects(audit_state, precision).await;
         }
-        status.agreed = self.agreed(&audited, state.generation);
+        status.committed = self.committed_summary(&audited, state.generation);
         status.count_collisions(table.collisions);
         let refused = self.cluster.state.refused() + table.lost_removals;
-        status.refused_lately = memory.refused_lately(refused, now);
-        status.outbound = Direction {
+        status.recently_refused = audit_state.count_recent_refusals(refused, now);
+        status.outbound = DirectionStats {
             lag: audited.outbound,
-            pending: self.cluster.state.pending() as u64 + table.waiting,
+            pending: self.cluster.state.pending() as u64 + table.unpublished,
             refused,
-            resyncs: self.cluster.state.retold(),
+            resyncs: self.cluster.state.republish_count(),
         };
-        status.inbound = Direction {
-            lag: memory.inbound.figures(now - begun),
+        status.inbound = DirectionStats {
+            lag: audit_state.inbound.stats(now - started_at),
             pending: audited.waiting,
-            refused: status.figures.repaired.full,
+            refused: status.stats.repaired.full,
             resyncs: audited.resyncs,
         };
-        status.programmed = table.digest;
+        status.installed = table.digest;
         status.at = Some(now);
-        if self.hear_peer(&mut status, memory, &audited.agreed, state.generation) {
-            status.figures.miscounted = !self.adds_up().await;
+        if self.compare_with_peer(
+            &mut status,
+            audit_state,
+            &audited.committed_digest,
+            state.generation,
+        ) {
+            status.stats.is_corrupt = !self.verify_checksums().await;
         }
         self.status.send_replace(status);
     }
 
-    /// The agreed table that was looked at; `generation` ran just before.
-    fn agreed(&self, audited: &Audited, generation: u64) -> Agreed {
-        // Which one the table is of is known only when no other one has begun in between.
+    /// Summarizes the audited committed table. `generation` is the state generation read just before the audit.
+    fn committed_summary(&self, audited: &AuditResult, generation: u64) -> CommittedTable {
+        // The table's generation is known only if it did not change during the audit.
         let same = self.cluster.state.status().generation == generation;
-        let lineage = self.cluster.control.state().lineage();
-        let lineage = lineage.filter(|lineage| same && lineage.generation == generation);
-        Agreed {
-            generation: lineage.map_or(0, Lineage::wire),
-            applied: lineage.map_or(0, |_| audited.applied),
-            total: audited.agreed.total(),
+        let cluster_generation = self.cluster.control.state().state_generation();
+        let cluster_generation = cluster_generation
+            .filter(|cluster_generation| same && cluster_generation.generation == generation);
+        CommittedTable {
+            generation: cluster_generation.map_or(0, StateGeneration::to_wire),
+            applied: cluster_generation.map_or(0, |_| audited.applied),
+            total: audited.committed_digest.total(),
             content: audited.content.0,
         }
     }
 
-    /// Whether the agreed table is what its sums say. A million sessions take some time.
-    async fn adds_up(&self) -> bool {
-        let agreed = self.cluster.state.state();
-        let counting = tokio::task::spawn_blocking(move || agreed.adds_up());
+    /// Recomputes the committed table's checksums, and returns whether they match the stored ones. Runs on a blocking
+    /// thread, as the table may be large.
+    async fn verify_checksums(&self) -> bool {
+        let committed = self.cluster.state.state();
+        let counting = tokio::task::spawn_blocking(move || committed.checksums_match());
         counting.await.unwrap_or(true)
     }
 
-    /// What was listed, once it may be judged.
+    /// The suspect sessions of an earlier audit, once enough time has passed to check them again.
     fn suspects(
         &self,
-        memory: &mut AuditState,
+        audit_state: &mut AuditState,
         precision: Precision,
         now: Instant,
     ) -> Vec<Suspect> {
         let oldest = self.status.borrow().outbound.lag.now;
-        let Some((_, suspects, at)) = &memory.listed else {
+        let Some((_, suspects, at)) = &audit_state.listed else {
             return Vec::new();
         };
-        if suspects.is_empty() || !self.is_calm(memory, now) {
+        if suspects.is_empty() || !self.is_stable(audit_state, now) {
             return Vec::new();
         }
         if is_settled(*at, now, oldest, precision) {
@@ -246,24 +258,26 @@ impl Auditor {
         }
     }
 
-    /// Whether everybody has told what they had to tell, so that what differs is to be mended.
-    fn is_calm(&self, memory: &AuditState, now: Instant) -> bool {
+    /// Whether replication is stable on both nodes, so that remaining differences should be repaired.
+    fn is_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
         let votes = state
             .member(self.site.id)
             .is_some_and(|member| member.role == MemberRole::Voter);
         let status = self.status.borrow();
         let peer = self.site.peer();
-        let peer = status.of(peer.as_ref()).filter(|peer| peer.is_fresh(now));
+        let peer = status
+            .status_of(peer.as_ref())
+            .filter(|peer| peer.is_fresh(now));
         state.health == Health::Ok
             && votes
-            && now.saturating_since(memory.since) >= CALM
+            && now.saturating_since(audit_state.since) >= REPAIR_HOLDOFF
             && self.cluster.state.backlog() == 0
-            && peer.is_none_or(|peer| peer.report.facts.untold == 0)
+            && peer.is_none_or(|peer| peer.report.facts.republish_backlog == 0)
     }
 
-    /// How many sessions may be mended now.
-    fn room(&self, active: bool) -> usize {
+    /// How many sessions may be repaired in this audit.
+    fn repair_budget(&self, active: bool) -> usize {
         if !active {
             return MAX_REPAIRS;
         }
@@ -271,40 +285,45 @@ impl Auditor {
         room.min(MAX_REPAIRS)
     }
 
-    async fn list(
+    async fn list_suspects(
         &self,
-        memory: &mut AuditState,
+        audit_state: &mut AuditState,
         precision: Precision,
     ) -> Option<(Vec<usize>, Vec<Suspect>, Instant)> {
-        let shards = memory.own.to_list(precision);
+        let shards = audit_state.own.shards_to_list(precision);
         if shards.is_empty() {
             return None;
         }
         let at = self.clock.now();
         let set: ShardSet = shards.iter().copied().collect();
-        let held = self.data_plane.replication().held(&set).await.ok()?;
+        let held = self
+            .data_plane
+            .replication()
+            .list_sessions(&set)
+            .await
+            .ok()?;
         let suspects = compare(
             held.into_iter().map(|held| (held.id, held.rank)),
             self.cluster.state.ranks_in(&shards),
         );
         if suspects.is_empty() {
-            memory.cleared(&shards, at);
+            audit_state.mark_verified(&shards, at);
             return None;
         }
         Some((shards, suspects, at))
     }
 }
 
-/// Both tables at one point of the stream; `None` when there is none now, or none in time.
-async fn ask(
-    audits: &Outlet<Audit>,
+/// Requests the digests of both tables at one position of the change stream; `None` during a full resync or on timeout.
+async fn request_audit(
+    audits: &MailboxSender<AuditRequest>,
     suspects: Vec<Suspect>,
-    room: usize,
-) -> Option<(Audited, forwarding::TableReport)> {
+    max_repairs: usize,
+) -> Option<(AuditResult, forwarding::TableReport)> {
     let (reply, answer) = oneshot::channel();
-    let audit = Audit {
+    let audit = AuditRequest {
         suspects,
-        room,
+        max_repairs,
         reply,
     };
     audits.offer(audit).ok()?;
@@ -313,28 +332,32 @@ async fn ask(
             tracing::debug!("audit skipped: a full resync is pending");
             return None;
         };
-        let programmed = audited.programmed.take()?;
-        Some((audited, programmed.answer().await.ok()?))
+        let programmed = audited.installed_digest.take()?;
+        Some((audited, programmed.wait().await.ok()?))
     };
-    tokio::time::timeout(ANSWER, both)
+    tokio::time::timeout(AUDIT_TIMEOUT, both)
         .await
         .unwrap_or_else(|_late| {
-            tracing::warn!(waited = ?ANSWER, "audit skipped: the session processors do not answer");
+            tracing::warn!(waited = ?AUDIT_TIMEOUT, "audit skipped: the session processors do not answer");
             None
         })
 }
 
-/// What became of suspects.
-fn note(figures: &mut DriftStats, audited: &Audited) {
+/// Adds the audit's confirmed differences and repairs to the statistics.
+fn record_repairs(figures: &mut DriftStats, audited: &AuditResult) {
     figures.sessions_differing = audited.confirmed.len() as u64;
-    // Otherwise the processors had come to the same by themselves.
+    // No repairs means that the session processors had already converged.
     if audited.repaired != RepairCounts::default() {
-        count(figures, &audited.found, &audited.repaired);
-        tell(&audited.found, &audited.repaired);
+        add_counts(figures, &audited.found, &audited.repaired);
+        log_repairs(&audited.found, &audited.repaired);
     }
 }
 
-fn count(figures: &mut DriftStats, found: &ha::drift::Found, repaired: &RepairCounts) {
+fn add_counts(
+    figures: &mut DriftStats,
+    found: &ha::drift::DifferenceCounts,
+    repaired: &RepairCounts,
+) {
     let all = &mut figures.found;
     all.missing += found.missing;
     all.older += found.older;
@@ -343,12 +366,12 @@ fn count(figures: &mut DriftStats, found: &ha::drift::Found, repaired: &RepairCo
     let all = &mut figures.repaired;
     all.installed += repaired.installed;
     all.removed += repaired.removed;
-    all.told_again += repaired.told_again;
-    all.ended_again += repaired.ended_again;
+    all.republished += repaired.republished;
+    all.removals_republished += repaired.removals_republished;
     all.full += repaired.full;
 }
 
-fn tell(found: &ha::drift::Found, repaired: &RepairCounts) {
+fn log_repairs(found: &ha::drift::DifferenceCounts, repaired: &RepairCounts) {
     tracing::warn!(
         event = "drift",
         missing = found.missing,
@@ -357,8 +380,8 @@ fn tell(found: &ha::drift::Found, repaired: &RepairCounts) {
         unknown = found.unknown,
         installed = repaired.installed,
         removed = repaired.removed,
-        told_again = repaired.told_again,
-        ended_again = repaired.ended_again,
+        told_again = repaired.republished,
+        ended_again = repaired.removals_republished,
         full = repaired.full,
         "the session tables had drifted"
     );
@@ -369,17 +392,17 @@ mod tests {
     use runtime::mailbox::mailbox;
 
     use super::*;
-    use crate::replication::install::AUDITS;
+    use crate::replication::install::AUDIT_QUEUE_CAPACITY;
 
     #[tokio::test(start_paused = true)]
-    async fn who_takes_the_question_and_sits_on_it_is_not_waited_for() {
+    async fn unanswered_audit_request_times_out() {
         let clock = Clock::start();
-        let (audits, mut taken) = mailbox(AUDITS);
-        assert!(ask(&audits, Vec::new(), 0).await.is_none());
-        assert_eq!(clock.now().saturating_since(Instant::START), ANSWER);
-        // The question is still in the queue: who has no room for the next one hears so at once.
-        assert!(ask(&audits, Vec::new(), 0).await.is_none());
-        assert_eq!(clock.now().saturating_since(Instant::START), ANSWER);
+        let (audits, mut taken) = mailbox(AUDIT_QUEUE_CAPACITY);
+        assert!(request_audit(&audits, Vec::new(), 0).await.is_none());
+        assert_eq!(clock.now().saturating_since(Instant::START), AUDIT_TIMEOUT);
+        // The first request still fills the queue, so the second fails at once.
+        assert!(request_audit(&audits, Vec::new(), 0).await.is_none());
+        assert_eq!(clock.now().saturating_since(Instant::START), AUDIT_TIMEOUT);
         assert!(
             taken
                 .next()

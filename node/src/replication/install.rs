@@ -1,77 +1,78 @@
 //! Installs the state group's committed changes in the session processors, which keeps the standby hot.
 //!
 //! This task is the only consumer of the change stream, so it also compares the committed and installed
-//! tables at one position of it; see [`Audit`].
+//! tables at one position of it; see [`AuditRequest`].
 
 use forwarding::{RepairCounts, Stopped};
-use ha::drift::{Found, Suspect};
+use ha::drift::{DifferenceCounts, Suspect};
 use ha::lag::Lag;
-use raft::{Changes, Committed};
+use raft::{ChangeStream, CommittedUpdate};
 use raft_state::{Checksum, ClusterState};
 use runtime::{Clock, Mailbox, Shutdown};
 use session::Repair;
 use tokio::sync::oneshot;
 use types::{Digest, NeighborRecord, SessionChange};
 
-use super::latency::{Trace, Tracer};
-use crate::configuration::reconcile::outlive;
+use super::latency::{LatencyTracer, TraceEvent};
+use crate::configuration::reconcile::wait_after_group_stopped;
 
-/// Sessions of a whole state that are programmed at once.
-const PIECE: usize = 4096;
+/// Number of sessions installed per batch during a full resync.
+const RESYNC_BATCH_SIZE: usize = 4096;
 
-/// Audits under way: one asks at a time.
-pub(crate) const AUDITS: usize = 1;
+/// Capacity of the audit queue. The auditor has only one request outstanding.
+pub(crate) const AUDIT_QUEUE_CAPACITY: usize = 1;
 
-/// "What is agreed on, what is programmed, and what becomes of these suspects?"
-pub(crate) struct Audit {
-    /// Sessions that were found to differ at an earlier moment, and may be judged now.
+/// A request to compare the committed and installed session tables, and to repair the confirmed suspects.
+pub(crate) struct AuditRequest {
+    /// Sessions that differed in an earlier audit and are now checked again.
     pub(crate) suspects: Vec<Suspect>,
-    /// At most so many are mended: the active node tells them to a cluster that has no more room.
-    pub(crate) room: usize,
-    /// Where to. Nothing comes while this consumer is behind: then everything is taken over soon.
-    pub(crate) reply: oneshot::Sender<Audited>,
+    /// Maximum number of sessions to repair. On the active node, repairs are published and must fit the replication
+    /// queue.
+    pub(crate) max_repairs: usize,
+    /// The channel for the result. It is dropped without a reply while a full resync is pending.
+    pub(crate) reply: oneshot::Sender<AuditResult>,
 }
 
-/// Both tables at one point of the stream.
-pub(crate) struct Audited {
-    /// What the agreed table sums up to.
-    pub(crate) agreed: Digest,
-    /// Of all that it holds.
+/// The result of an audit: the committed and installed tables at one position of the change stream.
+pub(crate) struct AuditResult {
+    /// The digest of the committed session table.
+    pub(crate) committed_digest: Digest,
+    /// The checksum of the entire committed state.
     pub(crate) content: Checksum,
-    /// Index of the last entry of the log that is in it.
+    /// The index of the last log entry included in that state.
     pub(crate) applied: u64,
-    /// Changes that were agreed on and not programmed yet when it was looked at.
+    /// The number of changes that were committed but not yet installed at the time of the audit.
     pub(crate) waiting: u64,
-    /// The processors' own figures, which answer when they have come so far; to be taken once.
-    pub(crate) programmed: Option<forwarding::PendingReport>,
-    /// The suspects that were still suspect, also those that found no room to be mended.
+    /// The session processors' pending digest, which arrives once they reach this position. The auditor takes it once.
+    pub(crate) installed_digest: Option<forwarding::PendingReport>,
+    /// The suspects that still differ, including those beyond the repair limit.
     pub(crate) confirmed: Vec<Suspect>,
-    /// Those that were to be mended, by kind.
-    pub(crate) found: Found,
-    /// What became of them.
+    /// The differences submitted for repair, counted by kind.
+    pub(crate) found: DifferenceCounts,
+    /// The outcomes of the repairs.
     pub(crate) repaired: RepairCounts,
-    /// How late this node's own changes are agreed on.
+    /// The time from publishing this node's changes to their commit.
     pub(crate) outbound: Lag,
-    /// Times that everything was taken over at once.
+    /// The number of full resyncs so far.
     pub(crate) resyncs: u64,
 }
 
 /// Installs committed sessions and neighbours in the data plane.
 pub(crate) struct Installer {
-    pub(crate) changes: Changes,
+    pub(crate) changes: ChangeStream,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) audits: Mailbox<Audit>,
-    pub(crate) traces: Mailbox<Trace>,
+    pub(crate) audits: Mailbox<AuditRequest>,
+    pub(crate) traces: Mailbox<TraceEvent>,
     pub(crate) clock: Clock,
 }
 
 impl Installer {
-    /// Until the group or the data plane ends.
+    /// Installs changes and serves audits until the state group or the data plane stops.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
-        let mut tracer = Tracer::default();
+        let mut tracer = LatencyTracer::default();
         let mut resyncs = 0;
         loop {
-            // Cancel safe: both only wait, and a change is taken when its branch wins.
+            // Cancel safe: both branches only wait, and a change is consumed only when its branch completes.
             let done = tokio::select! {
                 committed = self.changes.next() => {
                     let Some(committed) = committed else { break };
@@ -86,51 +87,50 @@ impl Installer {
                 return;
             }
         }
-        // Whoever asks for an audit now hears at once that there is none.
+        // Close the audit queue, so that further requests fail at once.
         drop(self);
-        outlive("state", &mut shutdown).await;
+        wait_after_group_stopped("state", &mut shutdown).await;
     }
 
     async fn program(
         &mut self,
-        committed: Committed,
-        tracer: &mut Tracer,
+        committed: CommittedUpdate,
+        tracer: &mut LatencyTracer,
         resyncs: &mut u64,
     ) -> Result<(), Stopped> {
         match committed {
-            Committed::Snapshot(state) => {
+            CommittedUpdate::Snapshot(state) => {
                 *resyncs += 1;
-                self.take_over(&state).await
+                self.install_snapshot(&state).await
             }
-            // Our own changes go the same way: the table learns from them that they are agreed on.
-            Committed::Batch {
+            // This node's own changes are installed too, which marks them as committed in the session table.
+            CommittedUpdate::Batch {
                 sessions,
                 neighbors,
                 own,
-                agreed_at,
+                applied_at,
                 ..
             } => {
                 if own {
                     let now = self.clock.now();
                     self.take_traces(tracer);
-                    tracer.arrived(&sessions, now);
+                    tracer.on_committed(&sessions, now);
                 }
-                self.learn(neighbors).await?;
+                self.install_neighbors(neighbors).await?;
                 self.data_plane
                     .replication()
-                    .install(sessions, agreed_at)
+                    .install(sessions, applied_at)
                     .await
             }
         }
     }
 
-    /// Everything, in pieces: a million records at once would be memory that nobody needs a moment
-    /// later.
-    async fn take_over(&self, state: &ClusterState) -> Result<(), Stopped> {
-        self.learn(state.neighbors().collect()).await?;
+    /// Installs the whole state in batches, to avoid allocating memory for a million records at once.
+    async fn install_snapshot(&self, state: &ClusterState) -> Result<(), Stopped> {
+        self.install_neighbors(state.neighbors().collect()).await?;
         let mut records = state.sessions().map(SessionChange::Put);
         loop {
-            let piece: Vec<_> = records.by_ref().take(PIECE).collect();
+            let piece: Vec<_> = records.by_ref().take(RESYNC_BATCH_SIZE).collect();
             if piece.is_empty() {
                 return Ok(());
             }
@@ -141,7 +141,7 @@ impl Installer {
         }
     }
 
-    async fn learn(&self, neighbors: Vec<NeighborRecord>) -> Result<(), Stopped> {
+    async fn install_neighbors(&self, neighbors: Vec<NeighborRecord>) -> Result<(), Stopped> {
         if neighbors.is_empty() {
             return Ok(());
         }
@@ -151,34 +151,34 @@ impl Installer {
             .await
     }
 
-    fn take_traces(&mut self, tracer: &mut Tracer) {
+    fn take_traces(&mut self, tracer: &mut LatencyTracer) {
         while let Some(trace) = self.traces.try_next() {
-            tracer.take(trace);
+            tracer.handle(trace);
         }
     }
 
     async fn audit(
         &mut self,
-        audit: Audit,
-        tracer: &mut Tracer,
+        audit: AuditRequest,
+        tracer: &mut LatencyTracer,
         resyncs: &mut u64,
     ) -> Result<(), Stopped> {
         self.take_traces(tracer);
         let now = self.clock.now();
         let asked = self.changes.checkpoint(|state, applied| {
-            tracer.give_up(|id| state.rank(id), now);
+            tracer.prune(|id| state.rank(id), now);
             let sums = (state.digest(), state.checksum());
-            ((sums, applied), confirm(&audit, state))
+            ((sums, applied), confirm_suspects(&audit, state))
         });
-        let Some((behind, (((agreed, content), applied), confirmed))) = asked else {
+        let Some((behind, (((committed_digest, content), applied), confirmed))) = asked else {
             return Ok(());
         };
-        let waiting = behind.iter().map(Committed::len).sum::<usize>() as u64;
+        let waiting = behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
         for committed in behind {
             self.program(committed, tracer, resyncs).await?;
         }
         let (confirmed, repairs) = confirmed;
-        let mut found = Found::default();
+        let mut found = DifferenceCounts::default();
         let mended = confirmed.iter().take(repairs.len());
         for difference in mended.filter_map(Suspect::difference) {
             found.count(difference);
@@ -189,34 +189,38 @@ impl Installer {
             self.data_plane.replication().repair(repairs).await?
         };
         let programmed = self.data_plane.replication().request_digest().await?;
-        // Whoever asked may have stopped.
-        let _unheard = audit.reply.send(Audited {
-            agreed,
+        // The auditor may have timed out.
+        let _unheard = audit.reply.send(AuditResult {
+            committed_digest,
             content,
             applied,
             waiting,
-            programmed: Some(programmed),
+            installed_digest: Some(programmed),
             confirmed,
             found,
             repaired,
-            outbound: tracer.figures(now),
+            outbound: tracer.lag(now),
             resyncs: *resyncs,
         });
         Ok(())
     }
 }
 
-/// The suspects of which the cluster still says the same, and how as many of them as there is room for are mended.
-/// What the processors say, they look at themselves.
-fn confirm(audit: &Audit, agreed: &ClusterState) -> (Vec<Suspect>, Vec<Repair>) {
-    let still = |suspect: &&Suspect| agreed.living_rank(suspect.id) == suspect.agreed;
+/// Returns the suspects whose committed rank is unchanged, and their repairs up to the request's limit. The session
+/// processors recheck their own side.
+fn confirm_suspects(audit: &AuditRequest, committed: &ClusterState) -> (Vec<Suspect>, Vec<Repair>) {
+    let still = |suspect: &&Suspect| committed.live_rank(suspect.id) == suspect.committed;
     let confirmed: Vec<_> = audit.suspects.iter().filter(still).copied().collect();
     let repair = |suspect: &Suspect| Repair {
         id: suspect.id,
-        held: suspect.held,
-        agreed: agreed.session(suspect.id),
+        local_rank: suspect.installed,
+        committed: committed.session(suspect.id),
     };
-    let repairs = confirmed.iter().take(audit.room).map(repair).collect();
+    let repairs = confirmed
+        .iter()
+        .take(audit.max_repairs)
+        .map(repair)
+        .collect();
     (confirmed, repairs)
 }
 
@@ -227,19 +231,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_room_is_mended_later_and_not_forgotten() {
+    fn suspects_beyond_the_repair_limit_stay_confirmed() {
         let suspect = |id| Suspect {
             id: SessionId(id),
-            held: Some((Epoch(1), 1)),
-            agreed: None,
+            installed: Some((Epoch(1), 1)),
+            committed: None,
         };
         let (reply, _answer) = oneshot::channel();
-        let audit = Audit {
+        let audit = AuditRequest {
             suspects: (1..=5).map(suspect).collect(),
-            room: 2,
+            max_repairs: 2,
             reply,
         };
-        let (confirmed, repairs) = confirm(&audit, &ClusterState::default());
+        let (confirmed, repairs) = confirm_suspects(&audit, &ClusterState::default());
         assert_eq!(confirmed, audit.suspects);
         let mended: Vec<_> = repairs.iter().map(|repair| repair.id).collect();
         assert_eq!(mended, [SessionId(1), SessionId(2)]);

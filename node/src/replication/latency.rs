@@ -10,80 +10,80 @@ use ha::drift::Rank;
 use ha::lag::{Lag, LagMeter};
 use types::{Instant, SessionChange, SessionId};
 
-/// Marks under way to the one who looks for them; a full queue means that enough are followed.
-pub(crate) const BOUND: usize = 64;
-/// Between two marks: under load the figures are about the last two seconds.
-pub(crate) const SPACING: Duration = Duration::from_millis(2);
-/// A change that has not come back by then has been lost on the way, or merged into one that was.
-const LOST: Duration = Duration::from_mins(1);
+/// Maximum number of changes traced at once, and the capacity of the trace queue.
+pub(crate) const MAX_TRACES: usize = 64;
+/// Minimum interval between traced changes. Under load, the statistics then cover about the last two seconds.
+pub(crate) const TRACE_INTERVAL: Duration = Duration::from_millis(2);
+/// A traced change that is not committed within this time is assumed lost, or merged into a lost one.
+const TRACE_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// News of a followed change.
+/// An event about a session change that is traced to measure replication latency.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Trace {
-    /// It was handed to the cluster.
+pub(crate) enum TraceEvent {
+    /// The change was published to the state group.
     Published {
-        /// Its session.
+        /// The session that changed.
         id: SessionId,
-        /// Its rank.
+        /// The change's epoch and version.
         rank: Rank,
-        /// When.
+        /// When the change was published.
         at: Instant,
     },
-    /// The cluster did not take it.
+    /// The state group refused the change.
     Refused(SessionId),
 }
 
-/// The changes that are followed.
+/// Tracks sampled session changes from publication to commit, and measures their latency.
 #[derive(Debug, Default)]
-pub(crate) struct Tracer {
-    under_way: BTreeMap<SessionId, (Rank, Instant)>,
+pub(crate) struct LatencyTracer {
+    in_flight: BTreeMap<SessionId, (Rank, Instant)>,
     meter: LagMeter,
 }
 
-impl Tracer {
-    /// Follows one more, or one less.
-    pub(crate) fn take(&mut self, trace: Trace) {
+impl LatencyTracer {
+    /// Starts or stops tracing a change.
+    pub(crate) fn handle(&mut self, trace: TraceEvent) {
         match trace {
-            Trace::Published { id, rank, at } => {
-                if self.under_way.len() < BOUND {
-                    self.under_way.entry(id).or_insert((rank, at));
+            TraceEvent::Published { id, rank, at } => {
+                if self.in_flight.len() < MAX_TRACES {
+                    self.in_flight.entry(id).or_insert((rank, at));
                 }
             }
-            Trace::Refused(id) => {
-                self.under_way.remove(&id);
+            TraceEvent::Refused(id) => {
+                self.in_flight.remove(&id);
             }
         }
     }
 
-    /// These changes have been agreed on.
-    pub(crate) fn arrived(&mut self, changes: &[SessionChange], now: Instant) {
+    /// Records the latency of the traced changes among these committed `changes`.
+    pub(crate) fn on_committed(&mut self, changes: &[SessionChange], now: Instant) {
         for change in changes {
-            if self.under_way.is_empty() {
+            if self.in_flight.is_empty() {
                 return;
             }
-            if let Some((rank, at)) = self.under_way.get(&change.id())
+            if let Some((rank, at)) = self.in_flight.get(&change.id())
                 && change.rank() >= *rank
             {
                 self.meter.sample(now.saturating_since(*at));
-                self.under_way.remove(&change.id());
+                self.in_flight.remove(&change.id());
             }
         }
     }
 
-    /// Stops following what has come another way, or will not come any more. `agreed` gives the rank of
-    /// what is known of a session.
-    pub(crate) fn give_up(&mut self, agreed: impl Fn(SessionId) -> Option<Rank>, now: Instant) {
-        self.under_way.retain(|id, (rank, at)| {
-            let known = agreed(*id).is_some_and(|known| known >= *rank);
-            !known && now.saturating_since(*at) < LOST
+    /// Stops tracing changes that timed out or were committed by another path. `agreed` returns a session's committed
+    /// rank.
+    pub(crate) fn prune(&mut self, committed: impl Fn(SessionId) -> Option<Rank>, now: Instant) {
+        self.in_flight.retain(|id, (rank, at)| {
+            let known = committed(*id).is_some_and(|known| known >= *rank);
+            !known && now.saturating_since(*at) < TRACE_TIMEOUT
         });
     }
 
-    /// How late changes are.
-    pub(crate) fn figures(&self, now: Instant) -> Lag {
-        let oldest = self.under_way.values().map(|(_, at)| *at).min();
+    /// The replication lag statistics, including the age of the oldest change in flight.
+    pub(crate) fn lag(&self, now: Instant) -> Lag {
+        let oldest = self.in_flight.values().map(|(_, at)| *at).min();
         self.meter
-            .figures(oldest.map_or(Duration::ZERO, |at| now.saturating_since(at)))
+            .stats(oldest.map_or(Duration::ZERO, |at| now.saturating_since(at)))
     }
 }
 
@@ -105,8 +105,8 @@ mod tests {
         }
     }
 
-    fn published(id: u128, version: u32, millis: u64) -> Trace {
-        Trace::Published {
+    fn published(id: u128, version: u32, millis: u64) -> TraceEvent {
+        TraceEvent::Published {
             id: SessionId(id),
             rank: (Epoch(1), version),
             at: at(millis),
@@ -114,13 +114,13 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_found_again_in_this_form_or_a_newer_one() {
-        let mut tracer = Tracer::default();
-        tracer.take(published(1, 2, 0));
-        tracer.arrived(&[end(1, 1), end(2, 9)], at(5));
-        assert_eq!(tracer.figures(at(7)).now, Duration::from_millis(7));
-        tracer.arrived(&[end(1, 3)], at(8));
-        let lag = tracer.figures(at(9));
+    fn trace_completes_on_commit_of_the_same_or_a_newer_version() {
+        let mut tracer = LatencyTracer::default();
+        tracer.handle(published(1, 2, 0));
+        tracer.on_committed(&[end(1, 1), end(2, 9)], at(5));
+        assert_eq!(tracer.lag(at(7)).now, Duration::from_millis(7));
+        tracer.on_committed(&[end(1, 3)], at(8));
+        let lag = tracer.lag(at(9));
         assert_eq!(
             (lag.now, lag.p99),
             (Duration::ZERO, Duration::from_millis(8))
@@ -128,15 +128,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_or_came_another_way_is_not_waited_for() {
-        let mut tracer = Tracer::default();
-        tracer.take(published(1, 1, 0));
-        tracer.take(Trace::Refused(SessionId(1)));
-        assert_eq!(tracer.figures(at(9)), Lag::default());
-        tracer.take(published(2, 1, 10));
-        tracer.give_up(|_| None, at(20));
-        assert_eq!(tracer.figures(at(20)).now, Duration::from_millis(10));
-        tracer.give_up(|_| Some((Epoch(1), 1)), at(20));
-        assert_eq!(tracer.figures(at(20)).now, Duration::ZERO);
+    fn refused_or_already_committed_changes_are_no_longer_traced() {
+        let mut tracer = LatencyTracer::default();
+        tracer.handle(published(1, 1, 0));
+        tracer.handle(TraceEvent::Refused(SessionId(1)));
+        assert_eq!(tracer.lag(at(9)), Lag::default());
+        tracer.handle(published(2, 1, 10));
+        tracer.prune(|_| None, at(20));
+        assert_eq!(tracer.lag(at(20)).now, Duration::from_millis(10));
+        tracer.prune(|_| Some((Epoch(1), 1)), at(20));
+        assert_eq!(tracer.lag(at(20)).now, Duration::ZERO);
     }
 }

@@ -18,25 +18,26 @@ use raft_state::{ControlCommand, ControlOutcome, ControlState, port_block};
 use runtime::{Clock, Mailbox};
 use types::{Instant, NodeId};
 
-use crate::process::site::Site;
+use crate::process::site::NodeIdentity;
 
-/// Blocks that are asked for at once: 4 096 ports.
-const BLOCKS_A_CLAIM: u16 = 8;
-/// For the group to answer, while new sessions use up what is left. What comes later is found in the agreed state.
+/// Number of port blocks requested per claim: 4 096 ports.
+const BLOCKS_PER_CLAIM: u16 = 8;
+/// How long to wait for a claim, while new sessions use up the remaining ports. A later grant is read from the
+/// committed state.
 const CLAIM_TIMEOUT: Duration = Duration::from_millis(50);
-/// Until it is asked again for what was taken without its word: longer than a claim is under way.
-const AGAIN: Duration = Duration::from_secs(10);
+/// Interval between claims while this node holds provisional blocks. It exceeds the lifetime of a pending claim.
+const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Provides the data plane with port blocks.
 pub(crate) struct PortBlocks {
-    pub(crate) site: Site,
+    pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    /// Addresses whose ports run out.
-    pub(crate) short: Mailbox<IpAddr>,
+    /// NAT addresses that are running out of ports.
+    pub(crate) shortages: Mailbox<IpAddr>,
     /// Blocks that this node has taken without a grant.
-    pub(crate) ahead: BTreeMap<IpAddr, Vec<u16>>,
+    pub(crate) provisional: BTreeMap<IpAddr, Vec<u16>>,
 }
 
 impl PortBlocks {
@@ -44,11 +45,11 @@ impl PortBlocks {
     pub(crate) async fn run(mut self) {
         let mut again = Instant::START;
         loop {
-            let owes = !self.ahead.is_empty();
-            // Cancel safe: both only wait.
+            let owes = !self.provisional.is_empty();
+            // Cancel safe: both branches only wait.
             let short = tokio::select! {
                 biased;
-                short = self.short.next() => match short {
+                short = self.shortages.next() => match short {
                     Some(address) => Some(address),
                     None => return,
                 },
@@ -57,51 +58,51 @@ impl PortBlocks {
             if let Some(address) = short {
                 self.provide(address).await;
             } else {
-                let all: Vec<_> = self.ahead.keys().copied().collect();
+                let all: Vec<_> = self.provisional.keys().copied().collect();
                 for address in all {
-                    self.catch_up(address);
-                    if self.ahead.contains_key(&address) {
+                    self.sync_committed_grants(address);
+                    if self.provisional.contains_key(&address) {
                         self.claim(address).await;
                     }
                 }
             }
             if short.is_none() || !owes {
-                again = self.clock.now() + AGAIN;
+                again = self.clock.now() + CLAIM_RETRY_INTERVAL;
             }
         }
     }
 
-    /// Tries one source after the other, until an address is short of ports no more.
+    /// Gets more ports for `address` until it has enough: from committed grants, then by a claim, then provisionally.
     async fn provide(&mut self, address: IpAddr) {
-        self.catch_up(address);
+        self.sync_committed_grants(address);
         if self.data_plane.nat_ports().is_short(address) {
             self.claim(address).await;
         }
         if self.data_plane.nat_ports().is_short(address) {
-            self.take(address);
+            self.take_provisional(address);
         }
     }
 
-    /// Asks for more, unless every block has somebody.
+    /// Claims more blocks from the control group, unless all are already granted.
     async fn claim(&mut self, address: IpAddr) {
         let control = &self.cluster.control;
         let state = control.state();
         let held = state.granted(self.site.id, address);
-        if free(&state, self.pair(), address).next().is_none() {
+        if free_blocks(&state, self.pair(), address).next().is_none() {
             return;
         }
         let claim = ControlCommand::ClaimPortBlocks {
             node: self.site.id,
             address,
             held: u16::try_from(held.len()).unwrap_or(u16::MAX),
-            count: BLOCKS_A_CLAIM,
+            count: BLOCKS_PER_CLAIM,
         };
         let answer = tokio::time::timeout(CLAIM_TIMEOUT, control.propose(claim));
         match answer.await {
             Ok(Ok(ControlOutcome::PortBlocks { blocks, .. })) => {
                 let fresh = blocks.iter().filter(|block| !held.contains(block));
                 tracing::info!(%address, blocks = fresh.count(), "port blocks granted");
-                self.settle(address, &blocks);
+                self.apply_grants(address, &blocks);
             }
             Ok(Ok(other)) => tracing::warn!(%address, %other, "no port blocks were granted"),
             Ok(Err(error)) => tracing::debug!(%address, %error, "port blocks could not be claimed"),
@@ -109,14 +110,18 @@ impl PortBlocks {
         }
     }
 
-    /// Takes some more without being asked.
-    fn take(&mut self, address: IpAddr) {
-        let taken = self.ahead.get(&address).map_or(&[][..], Vec::as_slice);
-        // In a new lineage of the group all were revoked that were not granted in it.
+    /// Takes more blocks provisionally, without a grant.
+    fn take_provisional(&mut self, address: IpAddr) {
+        let taken = self
+            .provisional
+            .get(&address)
+            .map_or(&[][..], Vec::as_slice);
+        // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
         let taken = self.data_plane.nat_ports().granted(address, taken);
-        let more = next(&self.cluster.control.state(), self.pair(), address, &taken);
+        let more =
+            next_provisional_blocks(&self.cluster.control.state(), self.pair(), address, &taken);
         if more.is_empty() {
-            // They are all in use: `nat-exhausted` counts what finds none.
+            // All blocks are in use. Sessions that get no port are counted as `nat-exhausted`.
             return;
         }
         if taken.is_empty() {
@@ -127,68 +132,74 @@ impl PortBlocks {
             );
         }
         self.data_plane.nat_ports().grant(address, &more);
-        self.ahead.insert(address, [taken, more].concat());
+        self.provisional.insert(address, [taken, more].concat());
     }
 
-    /// Settles with the agreed state, which also has the answers that nobody waited for.
-    fn catch_up(&mut self, address: IpAddr) {
+    /// Applies the grants in the committed state, including those whose claim timed out.
+    fn sync_committed_grants(&mut self, address: IpAddr) {
         let granted = self.cluster.control.state().granted(self.site.id, address);
-        self.settle(address, &granted);
+        self.apply_grants(address, &granted);
     }
 
-    /// These blocks are granted now. Others are given back, unless the ports that are left are in those.
-    fn settle(&mut self, address: IpAddr, granted: &[u16]) {
-        // A grant makes the data plane tell of its shortage anew, which would never end when there is nothing more to get.
+    /// Passes the `granted` blocks to the data plane, and returns the provisional ones unless they hold the only free
+    /// ports.
+    fn apply_grants(&mut self, address: IpAddr, granted: &[u16]) {
+        // Grant only new blocks: each grant makes the data plane report its shortage again, which would loop once no
+        // blocks are left.
         let known = self.data_plane.nat_ports().granted(address, granted);
         if known.len() < granted.len() {
             self.data_plane.nat_ports().grant(address, granted);
         }
-        let Some(mut taken) = self.ahead.remove(&address) else {
+        let Some(mut taken) = self.provisional.remove(&address) else {
             return;
         };
         taken.retain(|block| !granted.contains(block));
         if !taken.is_empty() && !self.data_plane.nat_ports().give_back(address, &taken) {
-            self.ahead.insert(address, taken);
+            self.provisional.insert(address, taken);
         }
     }
 
-    /// This node and the other one. Where there is none nobody can be met.
+    /// The IDs of this node and its peer. Without a peer, any other ID will do, since no conflict is possible.
     fn pair(&self) -> (NodeId, NodeId) {
-        let me = self.site.id;
-        let other = self.site.peer().map_or(NodeId(me.0 ^ 1), |peer| peer.id);
-        (me, other)
+        let local_id = self.site.id;
+        let other = self
+            .site
+            .peer()
+            .map_or(NodeId(local_id.0 ^ 1), |peer| peer.id);
+        (local_id, other)
     }
 }
 
-/// Blocks of an address that nobody was granted.
-fn free(
+/// The blocks of `address` that are not granted to any node.
+fn free_blocks(
     state: &ControlState,
-    (me, other): (NodeId, NodeId),
+    (local_id, other): (NodeId, NodeId),
     address: IpAddr,
 ) -> impl Iterator<Item = u16> {
     let granted = state.port_blocks().get(&address);
-    port_block::ahead(me, other)
+    port_block::fallback_order(local_id, other)
         .filter(move |block| granted.is_none_or(|granted| !granted.contains_key(block)))
 }
 
-/// The next blocks beside those that were `taken`: some free ones, and when there are none all that others have.
-fn next(
+/// The next blocks to take provisionally, excluding `taken`: a few free ones or, if there are none, all blocks of other
+/// nodes.
+fn next_provisional_blocks(
     state: &ControlState,
-    (me, other): (NodeId, NodeId),
+    (local_id, other): (NodeId, NodeId),
     address: IpAddr,
     taken: &[u16],
 ) -> Vec<u16> {
-    let is_news = |block: &u16| !taken.contains(block);
-    let free = free(state, (me, other), address).filter(is_news);
-    let free: Vec<_> = free.take(usize::from(BLOCKS_A_CLAIM)).collect();
+    let is_new = |block: &u16| !taken.contains(block);
+    let free = free_blocks(state, (local_id, other), address).filter(is_new);
+    let free: Vec<_> = free.take(usize::from(BLOCKS_PER_CLAIM)).collect();
     if !free.is_empty() {
         return free;
     }
     let granted = state.port_blocks().get(&address).into_iter();
-    // Also those of a node that was removed, until they are free again.
+    // This includes the blocks of a removed node, until they are freed.
     let theirs = granted.flat_map(|blocks| blocks.iter());
-    let theirs = theirs.filter(|(_, owner)| **owner != me);
-    theirs.map(|(block, _)| *block).filter(is_news).collect()
+    let theirs = theirs.filter(|(_, owner)| **owner != local_id);
+    theirs.map(|(block, _)| *block).filter(is_new).collect()
 }
 
 #[cfg(test)]
@@ -218,18 +229,18 @@ mod tests {
         let theirs = state.granted(B, ADDRESS);
         let mut taken = Vec::new();
         loop {
-            let more = next(&state, (A, B), ADDRESS, &taken);
+            let more = next_provisional_blocks(&state, (A, B), ADDRESS, &taken);
             if more.is_empty() {
                 break;
             }
             assert!(more.iter().all(|block| !taken.contains(block)));
             taken.extend(more);
         }
-        let all = usize::from(port_block::COUNT - port_block::PREASSIGNED);
+        let all = usize::from(port_block::BLOCKS_PER_ADDRESS - port_block::PREASSIGNED);
         let (free, others) = taken.split_at(all - 10 - 80);
         assert!(free.iter().all(|block| !theirs.contains(block)));
         assert_eq!(others, theirs);
         claims(&mut state, B, 110);
-        assert_eq!(super::free(&state, (A, B), ADDRESS).next(), None);
+        assert_eq!(super::free_blocks(&state, (A, B), ADDRESS).next(), None);
     }
 }

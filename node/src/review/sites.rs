@@ -15,10 +15,10 @@ use types::{Giid, MacAddr, Name, Protocol};
 
 use crate::plan;
 use crate::plan::firewall::Fetched;
-use crate::plan::forwarding::Process;
+use crate::plan::forwarding::ProcessParams;
 use crate::plan::host_services::HostServices;
-use crate::plan::redundancy::Grouping;
-use crate::plan::routes::Intent;
+use crate::plan::redundancy::GroupAssignment;
+use crate::plan::routes::RoutingIntent;
 
 /// Stand-ins must count as ordinary Internet hosts. These blocks are not routed, and not in the usual bogon lists either.
 const MEMBERS_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
@@ -123,12 +123,12 @@ impl StandIns {
     /// Compiles `node` of a configuration that has passed through [`StandIns::lease`].
     pub(super) fn site(&self, valid: &Valid, router: &Router, node: &Node) -> Site {
         let (plan, _) = plan::forwarding::compile(
-            (Process::OFFLINE, &Grouping::of(router, node)),
+            (ProcessParams::OFFLINE, &GroupAssignment::of(router, node)),
             (valid.authority(), &self.fetched(valid)),
             router,
             node,
         );
-        let intent = Intent::of(router, node);
+        let intent = RoutingIntent::of(router, node);
         let dependent: Vec<_> = intent.dependent.iter().map(|(route, _)| *route).collect();
         let routing = Routing {
             fib: routing::overlay(&plan.fib, &fib::Fib::default(), &dependent).fib,
@@ -138,7 +138,7 @@ impl StandIns {
                 ..NextHops::default()
             }),
         };
-        let macs = vec![MacAddr::TWIN; plan.interfaces.len()];
+        let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
         let topology = Topology::new(plan, &macs);
         let mut assertions = valid.authority().firewall.assertions.iter();
         Site {
@@ -175,7 +175,7 @@ pub(super) fn distinct_nodes(router: &Router) -> impl Iterator<Item = &Node> {
 }
 
 /// For each prefix, one route with the next hops of all its static routes.
-fn floating_routes(intent: &Intent) -> fib::Fib {
+fn floating_routes(intent: &RoutingIntent) -> fib::Fib {
     let mut counts = BTreeMap::<_, usize>::new();
     for route in &intent.fixed {
         *counts.entry(route.prefix).or_default() += 1;

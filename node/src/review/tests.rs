@@ -50,7 +50,10 @@ fn the_examples_have_no_problems_and_no_change_against_themselves() {
         include_str!("../../../proto/config/examples/dual-router.conf"),
         include_str!("../../../proto/config/examples/peers.conf"),
     ] {
-        let valid = config::check(&config::secrets::pretend(&config::secrets::hide(text))).unwrap();
+        let valid = config::check(&config::secrets::fill_placeholders(&config::secrets::hide(
+            text,
+        )))
+        .unwrap();
         let Review { access, problems } = review(Some(&valid), &valid, None);
         assert_eq!((access, problems), (Vec::new(), Vec::new()));
     }

@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use config::valid::{RedundancyGroup, Router};
 use ha::placement::PlacementRequest;
-use ha::verdict::{Check, Failed, Verdict};
+use ha::verdict::{Check, CheckFailure, Verdict};
 use runtime::Clock;
 use types::{EpochGate, Giid, GroupId, Instant, Name, NodeId, PeerState, SwitchoverReason};
 use vrrp::{GroupState, GroupStatus, Handover, PeerStatus};
 
 use crate::plan;
 
-/// Between two looks at what has become of it.
+/// How often the group's state is polled during a switchover.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// For the heartbeat thread to do what it is told, and to say so.
-const OBEYED: Duration = Duration::from_millis(250);
+/// Time allowed for the heartbeat thread to execute a command and publish its new status.
+const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// This node's part in one redundancy group.
+/// A handle to one redundancy group on this node: its heartbeat thread and its epoch fence.
 #[derive(Clone, Debug)]
 pub(crate) struct Role {
     pub(crate) id: GroupId,
@@ -31,59 +31,59 @@ pub(crate) struct Role {
 
 /// Why the peer cannot take the role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
-pub(crate) enum Obstacle {
-    /// There is nothing to give away.
+pub(crate) enum SwitchoverError {
+    /// This node is not active, so it has no role to hand over.
     #[error("this node is not the active one")]
     NotActive,
-    /// Nobody is there.
+    /// No heartbeats arrive from the peer.
     #[error("the other node is unreachable on every HA link; see 'tandem show ha links'")]
-    Alone,
-    /// The other node could not forward.
+    PeerUnreachable,
+    /// The peer is in a state in which it cannot forward.
     #[error("the other node is reachable but cannot take over: its state is '{0}'")]
     NotReady(PeerState),
 }
 
-/// How it ended.
+/// The result of handing over the active role.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Outcome {
-    /// Another node has the role, and nothing comes here any more.
+pub(crate) enum SwitchoverOutcome {
+    /// Another node is active, and this node has finished draining.
     Taken(Handover),
-    /// It is this node's again: nobody wanted it, or not for long.
-    CameBack,
-    /// The process stops.
-    Overtaken,
-    /// Nobody has it yet.
-    Open,
+    /// This node is active again: no other node took the role, or kept it.
+    Returned,
+    /// The process is shutting down.
+    ShuttingDown,
+    /// No other node has taken the role yet.
+    Pending,
 }
 
-/// Who would take the role now, whatever it lacks, as long as it has a link at all.
-pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, Obstacle> {
+/// The peer, if it would take over after a failure of this node. It needs at least one working link.
+pub(crate) fn failover_target(status: &GroupStatus) -> Result<PeerStatus, SwitchoverError> {
     if !matches!(status.state, GroupState::Active { .. }) {
-        return Err(Obstacle::NotActive);
+        return Err(SwitchoverError::NotActive);
     }
-    let peer = status.peer.ok_or(Obstacle::Alone)?;
+    let peer = status.peer.ok_or(SwitchoverError::PeerUnreachable)?;
     match peer.state {
         PeerState::Backup => Ok(peer),
         PeerState::Fault if usize::from(peer.links_down()) < status.members.len() => Ok(peer),
         other @ (PeerState::Initialize
         | PeerState::Active
         | PeerState::Fault
-        | PeerState::Released) => Err(Obstacle::NotReady(other)),
+        | PeerState::Released) => Err(SwitchoverError::NotReady(other)),
     }
 }
 
-/// Who would take the role when it is offered: a node that has no fewer links than this one.
-pub(crate) fn successor(status: &GroupStatus) -> Result<NodeId, Obstacle> {
+/// The peer's ID, if it would accept a switchover. It must have no more links down than this node.
+pub(crate) fn successor(status: &GroupStatus) -> Result<NodeId, SwitchoverError> {
     let failover_target = failover_target(status)?;
     if failover_target.links_down() > status.links_down() {
-        return Err(Obstacle::NotReady(failover_target.state));
+        return Err(SwitchoverError::NotReady(failover_target.state));
     }
     Ok(failover_target.node)
 }
 
-/// Whether the other node might not go on with all that this one has.
-pub(crate) fn would_lose_something(failed: &Failed) -> bool {
-    if failed.may_go {
+/// Whether this failed check means that a switchover might lose sessions or connectivity.
+pub(crate) fn makes_switchover_unsafe(failed: &CheckFailure) -> bool {
+    if failed.allows_switchover {
         return false;
     }
     match failed.check {
@@ -98,12 +98,12 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
         | Check::Routing
         | Check::Services
         | Check::Drift => true,
-        // Without its control group a node has every session all the same.
+        // A node without its control group still has every session.
         Check::Groups => failed.verdict != Verdict::Degraded,
         Check::Maintenance
         | Check::HaLinks
         | Check::Witness
-        // Of the other node: what becomes of the role then has been looked at.
+        // These concern the peer, and placement has already taken their effect on the role into account.
         | Check::Neighbors
         | Check::Conditions
         | Check::Addresses
@@ -120,116 +120,130 @@ pub(crate) fn would_lose_something(failed: &Failed) -> bool {
 }
 
 impl Role {
-    /// What the configuration of `router` says of its group.
-    pub(crate) fn configured<'a>(&self, router: &'a Router) -> Option<&'a RedundancyGroup> {
-        plan::redundancy::configured(router, (self.id, &self.name))
+    /// This group's configuration in `router`.
+    pub(crate) fn group_config<'a>(&self, router: &'a Router) -> Option<&'a RedundancyGroup> {
+        plan::redundancy::find_group_config(router, (self.id, &self.name))
     }
 
-    /// Whether it is this node's.
-    pub(crate) fn is_ours(&self) -> bool {
+    /// Whether this node is active for the group.
+    pub(crate) fn is_active(&self) -> bool {
         self.gate.role().is_some()
     }
 
-    /// Whether the other node wants back what this one has, now or soon.
-    pub(crate) fn is_lent(&self) -> bool {
+    /// Whether this node holds the role only temporarily, and the peer expects it back.
+    pub(crate) fn is_temporarily_active(&self) -> bool {
         let status = self.redundancy.status();
         let had_for = status
             .last_transition
             .map(|last| self.clock.now() - last.decided_at);
-        let parting = status.peer.and_then(|peer| peer.parting);
-        let wish = PlacementRequest::told_by(parting, had_for.unwrap_or_default());
+        let reason = status.peer.and_then(|peer| peer.switchover_reason);
+        let wish = PlacementRequest::from_switchover(reason, had_for.unwrap_or_default());
         matches!(
             wish,
-            PlacementRequest::HereForNow | PlacementRequest::Back | PlacementRequest::Recalled
+            PlacementRequest::StayTemporarily
+                | PlacementRequest::Return
+                | PlacementRequest::Recalled
         )
     }
 
-    /// Behaves as if `interface` had no link, and looks for at most `timeout` whether the other node takes over.
-    pub(crate) async fn feign_link_loss(
+    /// Simulates a link loss on `interface`, and waits up to `timeout` for the peer to take over.
+    pub(crate) async fn simulate_link_loss(
         &self,
         interface: Giid,
-        begun: Instant,
+        started_at: Instant,
         timeout: Duration,
-    ) -> Outcome {
-        self.redundancy.feign_link_loss(interface);
-        self.watch(begun, timeout, |_| true).await
+    ) -> SwitchoverOutcome {
+        self.redundancy.simulate_link_failure(interface);
+        self.wait_for_outcome(started_at, timeout, |_| true).await
     }
 
-    /// Gives the role away, and looks for at most `timeout` what becomes of it.
-    pub(crate) async fn hand_over(&self, parting: SwitchoverReason, timeout: Duration) -> Outcome {
-        self.hand_over_since(self.clock.now(), parting, timeout)
+    /// Releases the active role, and waits up to `timeout` for the outcome.
+    pub(crate) async fn hand_over(
+        &self,
+        reason: SwitchoverReason,
+        timeout: Duration,
+    ) -> SwitchoverOutcome {
+        self.hand_over_since(self.clock.now(), reason, timeout)
             .await
     }
 
-    /// The same where the role may have gone since `begun` for the same reason.
+    /// Like `hand_over`, but also accepts a transition that has happened since `begun`.
     pub(crate) async fn hand_over_since(
         &self,
-        begun: Instant,
-        parting: SwitchoverReason,
+        started_at: Instant,
+        reason: SwitchoverReason,
         timeout: Duration,
-    ) -> Outcome {
-        self.redundancy.release(parting);
-        self.watch(begun, timeout, |_| true).await
+    ) -> SwitchoverOutcome {
+        self.redundancy.release(reason);
+        self.wait_for_outcome(started_at, timeout, |_| true).await
     }
 
-    /// Plays dead until the other node has taken over, and looks for at most `timeout` whether it does. Gives as well for how
-    /// long this node has said nothing.
-    pub(crate) async fn play_dead(&self, begun: Instant, timeout: Duration) -> (Outcome, Duration) {
-        self.redundancy.play_dead();
+    /// Simulates a node failure, and waits up to `timeout` for the peer to take over. Also returns how long this node
+    /// was silent.
+    pub(crate) async fn simulate_node_failure(
+        &self,
+        started_at: Instant,
+        timeout: Duration,
+    ) -> (SwitchoverOutcome, Duration) {
+        self.redundancy.simulate_node_failure();
         let mut silence = None;
-        let goes_on = |status: &GroupStatus| {
-            if status.is_silent {
+        let keep_waiting = |status: &GroupStatus| {
+            if status.is_simulating_failure {
                 let (since, _) = silence.unwrap_or((status.at, status.at));
                 silence = Some((since, status.at));
                 return true;
             }
-            let is_over = silence.is_some() || status.at > begun + OBEYED;
+            let is_over = silence.is_some() || status.at > started_at + COMMAND_TIMEOUT;
             !(is_over && matches!(status.state, GroupState::Active { .. }))
         };
-        let outcome = self.watch(begun, timeout, goes_on).await;
+        let outcome = self
+            .wait_for_outcome(started_at, timeout, keep_waiting)
+            .await;
         let silent_for = silence.map_or(Duration::ZERO, |(since, until)| until - since);
         (outcome, silent_for)
     }
 
-    /// What becomes of a role that may go from `begun` on, as long as that `goes_on`.
-    pub(crate) async fn watch(
+    /// Polls for the outcome of a role release after `begun`, until `timeout` or until `goes_on` returns false.
+    pub(crate) async fn wait_for_outcome(
         &self,
-        begun: Instant,
+        started_at: Instant,
         timeout: Duration,
-        mut goes_on: impl FnMut(&GroupStatus) -> bool,
-    ) -> Outcome {
-        let given_up = self.clock.now() + timeout;
-        while self.clock.now() < given_up {
+        mut keep_waiting: impl FnMut(&GroupStatus) -> bool,
+    ) -> SwitchoverOutcome {
+        let deadline = self.clock.now() + timeout;
+        while self.clock.now() < deadline {
             self.clock
                 .wait_until(Some(self.clock.now() + POLL_INTERVAL))
                 .await;
             let status = self.redundancy.status();
-            match outcome(&status, begun) {
-                Outcome::Taken(_) if self.gate.epoch().is_some() => {}
-                Outcome::Open if goes_on(&status) => {}
-                Outcome::Open => return Outcome::Open,
-                ended @ (Outcome::Taken(_) | Outcome::CameBack | Outcome::Overtaken) => {
+            match outcome(&status, started_at) {
+                SwitchoverOutcome::Taken(_) if self.gate.epoch().is_some() => {}
+                SwitchoverOutcome::Pending if keep_waiting(&status) => {}
+                SwitchoverOutcome::Pending => return SwitchoverOutcome::Pending,
+                ended @ (SwitchoverOutcome::Taken(_)
+                | SwitchoverOutcome::Returned
+                | SwitchoverOutcome::ShuttingDown) => {
                     return ended;
                 }
             }
         }
-        Outcome::Open
+        SwitchoverOutcome::Pending
     }
 }
 
-/// What has become of a role that was given away after `begun`.
-fn outcome(status: &GroupStatus, begun: Instant) -> Outcome {
+/// Derives the outcome of a role release after `begun` from the group's status.
+fn outcome(status: &GroupStatus, started_at: Instant) -> SwitchoverOutcome {
     let last = status.last_transition;
-    if last.is_none_or(|last| last.decided_at <= begun) {
-        return Outcome::Open;
+    if last.is_none_or(|last| last.decided_at <= started_at) {
+        return SwitchoverOutcome::Pending;
     }
-    let taken = status.last_handover.filter(|taken| taken.at > begun);
+    let taken = status.last_handover.filter(|taken| taken.at > started_at);
     match (&status.state, taken) {
-        (GroupState::Active { .. }, _) => Outcome::CameBack,
+        (GroupState::Active { .. }, _) => SwitchoverOutcome::Returned,
         (GroupState::Initialize | GroupState::Backup | GroupState::Fault { .. }, Some(taken)) => {
-            Outcome::Taken(taken)
+            SwitchoverOutcome::Taken(taken)
         }
-        (GroupState::Backup | GroupState::Fault { .. }, None) => Outcome::Open,
-        (GroupState::Initialize, None) => Outcome::Overtaken,
+        (GroupState::Backup | GroupState::Fault { .. }, None) => SwitchoverOutcome::Pending,
+        (GroupState::Initialize, None) => SwitchoverOutcome::ShuttingDown,
     }
 }

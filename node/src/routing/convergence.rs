@@ -7,17 +7,21 @@ use raft_state::{ControlCommand, Convergence};
 use routing::SweepCause;
 use runtime::{Clock, Mailbox};
 
-use super::Swept;
+use super::SweepRecord;
 use crate::process::format::millis;
 use crate::roles::switchover::Role;
 
-/// Records that wait for a quorum; further ones are in the node's own log only.
-pub(crate) const BOUND: usize = 32;
-/// Between two attempts to have one agreed on.
+/// Capacity of the queue of convergence records that wait for a quorum. Further records appear only in this node's log.
+pub(crate) const RECORD_QUEUE_CAPACITY: usize = 32;
+/// Delay between attempts to commit a record.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What there is to record of a sweep, while this node has `role`.
-pub(super) fn of(Swept { sweep, away_ms, .. }: &Swept, role: &Role) -> Option<Convergence> {
+/// Builds the convergence record of a sweep; `None` if this node is not active for `role` or the protocol was
+/// unconfigured.
+pub(super) fn from_sweep(
+    SweepRecord { sweep, away_ms, .. }: &SweepRecord,
+    role: &Role,
+) -> Option<Convergence> {
     Some(Convergence {
         group: role.name.clone(),
         epoch: role.gate.role()?,
@@ -30,11 +34,11 @@ pub(super) fn of(Swept { sweep, away_ms, .. }: &Swept, role: &Role) -> Option<Co
         },
         swept: sweep.swept as u64,
         kept: sweep.kept as u64,
-        away_ms: away_ms.clone(),
+        neighbor_outage_ms: away_ms.clone(),
     })
 }
 
-/// Until nobody has any more. May be dropped at any time.
+/// Commits each queued record, with retries, until the queue closes. Cancel safe.
 pub(crate) async fn record(mut records: Mailbox<Convergence>, control: Control, clock: Clock) {
     while let Some(record) = records.next().await {
         let command = ControlCommand::RecordConvergence(record);

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use config::valid::{Protocols, RestartMode};
 use fib::Origin;
-use forwarding::{InterfaceRole, Speaker};
-use frr::{Orders, Plan, Setting, Stack, Status};
+use forwarding::{InterfaceRole, RoutingPuntFilter};
+use frr::{DesiredState, Plan, PlanInputs, Stack, Status};
 use routing::{DependentRoute, Event, Rib};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox};
@@ -18,46 +18,46 @@ use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use super::replica::Replica;
-use super::{RoutingContext, Swept, home};
-use crate::plan::routes::Intent;
+use super::{RoutingContext, SweepRecord, socket_directory};
+use crate::plan::routes::RoutingIntent;
 use crate::process::format::millis;
 
-/// Batches of routes that wait for the RIB; then zebra does.
-const EVENTS: usize = 16;
-/// Between two attempts to make the namespaces.
+/// Capacity of the queue of route batches for the RIB. When it is full, zebra is blocked.
+const EVENT_QUEUE_CAPACITY: usize = 16;
+/// Delay before retrying to create FRR's network namespaces.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two looks at the links. One counts as down when it was so at two of them: by then the role has gone if it goes, and
-/// the other node holds the routes that this one's stack would withdraw.
-const LINKS: Duration = Duration::from_millis(250);
+/// How often link state is polled. A link is reported to FRR as down only after two polls: by then any failover has
+/// happened, and the peer holds the routes that FRR would withdraw.
+const LINK_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct LocalStack {
     pub(super) rib: Rib,
     pub(super) replica: Replica,
-    /// What the RIB was told last.
+    /// The last configuration event sent to the RIB.
     configured: Option<Event>,
-    run: Option<Run>,
-    /// Why there is none, and when it is tried again.
+    run: Option<StackInstance>,
+    /// Why the stack failed to start, and when to retry.
     pub(super) failure: Option<(String, Instant)>,
-    /// Without a link at the last look, and when the next one is.
+    /// The interfaces that were down at the last poll, and the time of the next poll.
     links: (BTreeSet<Giid>, Instant),
-    /// Since when each BGP neighbour has had routes of ours, and whether it keeps them while we restart.
+    /// For each BGP neighbour: since when it has had this node's routes, and whether it is a graceful restart helper.
     announced: BTreeMap<IpAddr, (Instant, bool)>,
     collisions: frr::CollisionGuard,
 }
 
-/// One life of the stack. Dropped, it ends.
-struct Run {
-    /// What its orders were made of.
-    made_of: (Arc<Intent>, Vec<DependentRoute>, bool),
+/// One running instance of the FRR stack. Dropping it stops the daemons.
+struct StackInstance {
+    /// The inputs of the current FRR plan: the routing intent, the dependent routes, and whether this node is standby.
+    plan_inputs: (Arc<RoutingIntent>, Vec<DependentRoute>, bool),
     /// The FRR version that the plan is for.
     version: frr::Version,
     /// The directory of the daemons' sockets.
     home: PathBuf,
     /// The time of the last daemon failure after which `home` was checked.
     checked_failure: Option<Instant>,
-    speaker: Arc<Speaker>,
-    orders: watch::Sender<Orders>,
+    speaker: Arc<RoutingPuntFilter>,
+    orders: watch::Sender<DesiredState>,
     events: Mailbox<Event>,
     status: watch::Receiver<Status>,
     tasks: JoinSet<()>,
@@ -73,26 +73,26 @@ impl LocalStack {
         self.run.as_ref().map(|run| run.home.as_path())
     }
 
-    pub(super) fn speaker(&self) -> Option<Arc<Speaker>> {
+    pub(super) fn speaker(&self) -> Option<Arc<RoutingPuntFilter>> {
         self.run.as_ref().map(|run| Arc::clone(&run.speaker))
     }
 
-    /// What the RIB has to hear of `protocols`, if that is news.
+    /// Returns the configuration event for the RIB, if `protocols` has changed it.
     pub(super) fn configure(&mut self, protocols: &Protocols) -> Option<Event> {
         let event = Some(Event::Configured(
-            spoken(protocols).collect(),
+            configured_origins(protocols).collect(),
             protocols.hold_fib_time,
         ));
         let before = std::mem::replace(&mut self.configured, event.clone());
         event.filter(|_| before != self.configured)
     }
 
-    /// What the stack says next. Cancel safe.
+    /// Waits for the stack's next event. Cancel safe.
     pub(super) async fn next(&mut self) -> Event {
         let Some(run) = &mut self.run else {
             return std::future::pending().await;
         };
-        // Cancel safe: both only wait.
+        // Cancel safe: both branches only wait.
         let event = tokio::select! {
             event = run.events.next() => event,
             _ended = run.tasks.join_next() => None,
@@ -104,7 +104,12 @@ impl LocalStack {
         })
     }
 
-    pub(super) fn handle(&mut self, event: Event, intent: &Intent, clock: Clock) -> Vec<Swept> {
+    pub(super) fn handle(
+        &mut self,
+        event: Event,
+        intent: &RoutingIntent,
+        clock: Clock,
+    ) -> Vec<SweepRecord> {
         let sweeps = self.rib.handle(event, clock.now());
         let bgp = intent.protocols.as_ref().and_then(|it| it.bgp.as_ref());
         let asks = bgp.is_some_and(|bgp| bgp.restart == RestartMode::Enabled);
@@ -125,15 +130,15 @@ impl LocalStack {
                 kept,
                 "stale routes swept"
             );
-            let forgetful = self
+            let non_helpers = self
                 .announced
                 .iter()
                 .filter(|(_, (_, helps))| !(asks && *helps));
-            let away = forgetful.filter_map(|(neighbor, (since, _))| {
+            let away = non_helpers.filter_map(|(neighbor, (since, _))| {
                 let away = held_for.checked_sub(clock.now() - *since)?;
                 (sweep.origin == Origin::Bgp).then_some((*neighbor, millis(away)))
             });
-            Swept {
+            SweepRecord {
                 unix_ms: clock.unix_millis(),
                 away_ms: away.collect(),
                 sweep,
@@ -142,43 +147,43 @@ impl LocalStack {
         sweeps.into_iter().map(record).collect()
     }
 
-    /// Kills the stack; the next look starts it again.
+    /// Kills the stack; the next poll starts it again.
     pub(super) fn stop(&mut self, now: Instant) {
         if self.run.take().is_some() {
-            // Holds begin here, and those that are over by now have ended at the last look.
+            // This only starts holds. Those that had expired were swept at the last poll.
             self.rib.handle(Event::Disconnected, now);
         }
         self.failure = None;
     }
 
-    /// Makes the stack what it should be.
-    pub(super) async fn follow(
+    /// Starts, restarts or reconfigures FRR to match the routing intent and the link state.
+    pub(super) async fn reconcile(
         &mut self,
-        around: &RoutingContext,
-        (intent, dependent): (&Arc<Intent>, &[DependentRoute]),
-        stands_by: bool,
+        ctx: &RoutingContext,
+        (intent, dependent): (&Arc<RoutingIntent>, &[DependentRoute]),
+        is_standby: bool,
     ) {
-        let now = around.clock.now();
-        let version = around.programs.version(now).ok();
+        let now = ctx.clock.now();
+        let version = ctx.programs.version(now).ok();
         if self.run.as_mut().is_some_and(|run| {
-            run.made_of.0.twins != intent.twins
+            run.plan_inputs.0.punt_interfaces != intent.punt_interfaces
                 || version.is_some_and(|it| it != run.version)
-                || run.needs_new_home(&around.home)
+                || run.needs_new_home(&ctx.home)
         }) {
             self.stop(now);
         }
         if self.run.is_none() && self.failure.as_ref().is_none_or(|(_, at)| now >= *at) {
-            match Run::start(around, (intent, dependent), stands_by).await {
+            match StackInstance::start(ctx, (intent, dependent), is_standby).await {
                 Ok(run) => (self.run, self.failure) = (Some(run), None),
                 Err(error) => self.failure = Some((format!("{error:#}"), now + RETRY_INTERVAL)),
             }
         }
-        self.look_at_sessions(now);
-        let down = self.look_at_links(around, now);
+        self.poll_bgp_sessions(now);
+        let down = self.poll_links(ctx, now);
         let Some(run) = &mut self.run else { return };
-        let (known, routes, stood_by) = &run.made_of;
-        if !Arc::ptr_eq(known, intent) || routes != dependent || *stood_by != stands_by {
-            run.made_of = (Arc::clone(intent), dependent.to_vec(), stands_by);
+        let (known, routes, stood_by) = &run.plan_inputs;
+        if !Arc::ptr_eq(known, intent) || routes != dependent || *stood_by != is_standby {
+            run.plan_inputs = (Arc::clone(intent), dependent.to_vec(), is_standby);
             run.replan();
         }
         let protocols = self.rib.protocols().iter();
@@ -193,8 +198,8 @@ impl LocalStack {
         self.guard_restarts(intent, now);
     }
 
-    /// Has the data plane withhold the packets that would end a graceful restart.
-    fn guard_restarts(&mut self, intent: &Intent, now: Instant) {
+    /// Makes the data plane withhold the packets that would abort a graceful restart.
+    fn guard_restarts(&mut self, intent: &RoutingIntent, now: Instant) {
         let status = self.status();
         let Some(run) = &mut self.run else { return };
         let is_held = self
@@ -220,64 +225,76 @@ impl LocalStack {
         }
     }
 
-    fn look_at_sessions(&mut self, now: Instant) {
+    fn poll_bgp_sessions(&mut self, now: Instant) {
         let sessions = self.status().observation.sessions.into_iter();
         let served = sessions.filter(|session| session.up_for.is_some() && session.sent > 0);
         let announced = served.map(|session| {
             let known = self.announced.get(&session.neighbor);
             (
                 session.neighbor,
-                known.copied().unwrap_or((now, session.helps)),
+                known
+                    .copied()
+                    .unwrap_or((now, session.has_graceful_restart)),
             )
         });
         self.announced = announced.collect();
     }
 
-    fn look_at_links(&mut self, around: &RoutingContext, now: Instant) -> Option<BTreeSet<Giid>> {
+    fn poll_links(&mut self, ctx: &RoutingContext, now: Instant) -> Option<BTreeSet<Giid>> {
         if now < self.links.1 {
             return None;
         }
-        let interfaces = around.data_plane.interfaces().list().into_iter();
-        let down = interfaces.filter(|it| !it.link.oper_up && it.role != InterfaceRole::Borrowed);
-        let next = (down.map(|interface| interface.giid).collect(), now + LINKS);
+        let interfaces = ctx.data_plane.interfaces().list().into_iter();
+        let down = interfaces.filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
+        let next = (
+            down.map(|interface| interface.giid).collect(),
+            now + LINK_POLL_INTERVAL,
+        );
         let (before, _) = std::mem::replace(&mut self.links, next);
         Some(&before & &self.links.0)
     }
 }
 
-/// Whose routes come of `protocols`.
-pub(super) fn spoken(protocols: &Protocols) -> impl Iterator<Item = Origin> {
+/// The route origins of the protocols configured in `protocols`.
+pub(super) fn configured_origins(protocols: &Protocols) -> impl Iterator<Item = Origin> {
     let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
     bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf))
 }
 
-impl Run {
+impl StackInstance {
     async fn start(
-        around: &RoutingContext,
-        (intent, dependent): (&Arc<Intent>, &[DependentRoute]),
-        stands_by: bool,
+        ctx: &RoutingContext,
+        (intent, dependent): (&Arc<RoutingIntent>, &[DependentRoute]),
+        is_standby: bool,
     ) -> anyhow::Result<Self> {
-        let version = around.programs.version(around.clock.now());
-        let home = home::choose(&around.home);
-        let folders = (around.programs.directory(), home.as_path());
-        let stack = Stack::prepare(folders, &intent.twins, around.clock).await?;
+        let version = ctx.programs.version(ctx.clock.now());
+        let home = socket_directory::choose(&ctx.home);
+        let folders = (ctx.programs.directory(), home.as_path());
+        let stack = Stack::prepare(folders, &intent.punt_interfaces, ctx.clock).await?;
         let mut tasks = JoinSet::new();
-        let (namespace, ends) = stack.twins();
-        for &frr::Ends { giid, outer, .. } in ends {
-            let twin = namespace
-                .run(move || forwarding::PuntPort::open(giid, outer))
+        let (namespace, ends) = stack.veth_pairs();
+        for &frr::VethPair {
+            giid,
+            data_plane_ifindex,
+            ..
+        } in ends
+        {
+            let punt_interface = namespace
+                .run(move || forwarding::PuntPort::open(giid, data_plane_ifindex))
                 .await?;
-            let serving = around.data_plane.punt().serve(twin);
+            let serving = ctx.data_plane.punt().serve(punt_interface);
             tasks.spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, %giid, "the routing stack has lost an interface");
                 }
             });
         }
-        let ((outlet, events), (told, status)) =
-            (mailbox(EVENTS), watch::channel(Status::default()));
+        let ((outlet, events), (status_tx, status)) = (
+            mailbox(EVENT_QUEUE_CAPACITY),
+            watch::channel(Status::default()),
+        );
         let mut run = Self {
-            made_of: (Arc::clone(intent), dependent.to_vec(), stands_by),
+            plan_inputs: (Arc::clone(intent), dependent.to_vec(), is_standby),
             version: version.unwrap_or(frr::Version::OLDEST),
             home,
             checked_failure: None,
@@ -289,7 +306,7 @@ impl Run {
         };
         run.replan();
         run.tasks
-            .spawn(stack.run(run.orders.subscribe(), outlet, told));
+            .spawn(stack.run(run.orders.subscribe(), outlet, status_tx));
         Ok(run)
     }
 
@@ -304,11 +321,11 @@ impl Run {
             .max();
         std::mem::replace(&mut self.checked_failure, latest) != latest
             && self.home == usual
-            && home::choose(usual) != usual
+            && socket_directory::choose(usual) != usual
     }
 
     fn replan(&mut self) {
-        let (intent, dependent, stands_by) = &self.made_of;
+        let (intent, dependent, is_standby) = &self.plan_inputs;
         let Some(protocols) = &intent.protocols else {
             return;
         };
@@ -318,16 +335,16 @@ impl Run {
             .iter()
             .cloned()
             .chain(held.map(|it| (*it).into()));
-        let setting = Setting {
+        let setting = PlanInputs {
             protocols,
-            twins: &intent.twins,
+            interfaces: &intent.punt_interfaces,
             names: &intent.names,
             statics: &statics.collect::<Vec<_>>(),
-            stands_by: *stands_by,
+            is_standby: *is_standby,
             version: self.version,
         };
         let with_bfd = setting.neighbors().filter(|it| it.bfd.is_some());
-        self.speaker = Arc::new(Speaker {
+        self.speaker = Arc::new(RoutingPuntFilter {
             pim: protocols
                 .pim
                 .iter()

@@ -8,12 +8,12 @@ use std::time::Duration;
 use config::valid::{Authority, Node, Router};
 use forwarding::{InterfaceRole, InterfaceStatus, NextHops, Routing};
 use types::{Endpoint, FlowKey, Giid, Hop, Instant, Protocol};
-use vrrp::{NeighborStatus, Standing};
+use vrrp::{NeighborReachability, NeighborStatus};
 
 use super::RoutingContext;
 use super::peer_failures::{PeerFailures, gateway_id};
 use super::service_paths::{Observations, ServicePaths};
-use crate::plan::routes::Intent;
+use crate::plan::routes::RoutingIntent;
 
 /// Between two polls of links and probes.
 pub(super) const POLL: Duration = Duration::from_millis(250);
@@ -25,12 +25,12 @@ const MAX_REPORTED: usize = 1_024;
 /// The next hops of one configuration, and their state.
 #[derive(Default)]
 pub(super) struct Monitor {
-    intent: Arc<Intent>,
+    intent: Arc<RoutingIntent>,
     pub(super) services: ServicePaths,
     peer: PeerFailures,
     /// The interfaces on which this node was standby at the last poll.
     standby: BTreeSet<Giid>,
-    /// The next hop of each route of [`Intent::fixed`].
+    /// The next hop of each route of [`RoutingIntent::fixed`].
     routes: Vec<Option<Hop>>,
     /// Since when each gateway, and each link, has been failing.
     failing: (BTreeMap<Hop, Instant>, BTreeMap<Giid, Instant>),
@@ -42,7 +42,7 @@ pub(super) struct Monitor {
 impl Monitor {
     pub(super) fn configure(
         &mut self,
-        intent: &Arc<Intent>,
+        intent: &Arc<RoutingIntent>,
         authority: &Authority,
         router: &Router,
         node: &Node,
@@ -74,7 +74,7 @@ impl Monitor {
         };
         let down = interfaces
             .iter()
-            .filter(|it| !it.link.oper_up && it.role != InterfaceRole::Borrowed);
+            .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
         let links_down = held(&mut self.failing.1, down.map(|it| it.giid), now);
         let configured = self.services.hops().chain(self.routes.iter().flatten());
         let probed: BTreeSet<_> = configured
@@ -87,7 +87,7 @@ impl Monitor {
             around
                 .data_plane
                 .routes()
-                .silent_gateways()
+                .unresponsive_gateways()
                 .intersection(&probed),
         );
         let dead = held(&mut self.failing.0, dead.into_iter(), now);
@@ -113,7 +113,7 @@ impl Monitor {
     ) {
         let current = interfaces
             .iter()
-            .filter(|it| matches!(it.role, InterfaceRole::Standby | InterfaceRole::Lent));
+            .filter(|it| matches!(it.role, InterfaceRole::Standby | InterfaceRole::ServingPeer));
         // The first poll after a takeover still adopts the peer's last report.
         let mut standby = std::mem::replace(&mut self.standby, current.map(|it| it.giid).collect());
         standby.extend(&self.standby);
@@ -217,7 +217,7 @@ impl Monitor {
 }
 
 /// `state` with the static routes of another configuration.
-pub(crate) fn with_routes_of(intent: &Intent, state: &NextHops) -> NextHops {
+pub(crate) fn with_routes_of(intent: &RoutingIntent, state: &NextHops) -> NextHops {
     let mut live = intent.fixed.clone();
     live.retain(|route| next_hop(intent, route).is_none_or(|it| state.is_live(it)));
     NextHops {
@@ -226,7 +226,7 @@ pub(crate) fn with_routes_of(intent: &Intent, state: &NextHops) -> NextHops {
     }
 }
 
-fn next_hop(intent: &Intent, route: &routing::StaticRoute) -> Option<Hop> {
+fn next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop> {
     let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
     let hop = *fib
         .iter()
@@ -271,7 +271,7 @@ fn lost_gateways<'a>(
         // Probes do not cross the fabric, so they fail on an interface that uses the peer's link.
         let own = interfaces
             .iter()
-            .find(|it| it.device == target.device && it.role != InterfaceRole::Borrowed);
+            .find(|it| it.device == target.device && it.role != InterfaceRole::ViaPeer);
         if let Some(interface) = own {
             let hop = Hop {
                 interface: interface.giid,
@@ -279,7 +279,7 @@ fn lost_gateways<'a>(
             };
             *all_lost
                 .entry((hop, target.gateway.is_some()))
-                .or_insert(true) &= target.standing != Standing::Reached;
+                .or_insert(true) &= target.reachability != NeighborReachability::Reached;
         }
     }
     all_lost

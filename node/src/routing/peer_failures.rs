@@ -30,8 +30,8 @@ impl PeerFailures {
         standby: &BTreeSet<Giid>,
     ) {
         let peer = around.site.peer().filter(|_| !standby.is_empty());
-        if let Some((report, at)) =
-            peer.and_then(|it| status_message::news(&around.state, it.id, self.received_at))
+        if let Some((report, at)) = peer
+            .and_then(|it| status_message::latest_if_new(&around.state, it.id, self.received_at))
         {
             self.reported = report.facts.traffic.failed_paths.into_iter().collect();
             self.received_at = Some(at);
@@ -43,7 +43,7 @@ impl PeerFailures {
                 self.dead_gateways.contains(hop)
             }
         };
-        let answering = around.data_plane.routes().answering_gateways();
+        let answering = around.data_plane.routes().responsive_gateways();
         self.dead_gateways = probed
             .difference(&answering)
             .copied()

@@ -10,49 +10,55 @@ use types::Instant;
 
 use super::RoutingContext;
 
-/// A copy that has been no version of ours for so long is behind.
-const LATE: Duration = Duration::from_secs(5);
+/// The replicated routes count as lagging after matching no recent local version for this long.
+const MAX_REPLICA_LAG: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Replica {
-    /// What the cluster had is taken over: until then our table would take routes away from the other node.
-    has_heard: bool,
-    /// Checksums of our latest versions, with when each was ours last.
+    /// Whether the replicated routes have been inherited. Publishing before that would withdraw routes from the peer.
+    has_inherited: bool,
+    /// Checksums of the recent local route tables, each with the last time it was current.
     versions: VecDeque<(u64, Instant)>,
-    /// Since when the copy has been none of them.
+    /// Since when the replicated routes have matched none of `versions`.
     differs_since: Option<Instant>,
 }
 
 impl Replica {
-    /// The agreed routes, once: as soon as this node knows what the cluster knows.
-    pub(super) fn hear(&mut self, around: &RoutingContext) -> Option<Fib> {
-        if self.has_heard {
+    /// Returns the committed routes once, as soon as this node is a voter in a state group with a leader.
+    pub(super) fn take_committed_routes(&mut self, ctx: &RoutingContext) -> Option<Fib> {
+        if self.has_inherited {
             return None;
         }
-        let status = around.state.status();
-        let me = status.member(around.site.id);
-        self.has_heard =
+        let status = ctx.state.status();
+        let me = status.member(ctx.site.id);
+        self.has_inherited =
             status.health == Health::Ok && me.is_some_and(|me| me.role == MemberRole::Voter);
-        self.has_heard.then(|| around.state.routes().fib)
+        self.has_inherited.then(|| ctx.state.routes().fib)
     }
 
-    /// What the cluster is to have of `learnt`.
-    pub(super) fn offer(&mut self, learnt: &Fib, around: &RoutingContext) -> Option<Fib> {
-        let now = around.clock.now();
+    /// Records the checksum of `learnt`, and returns the routes to replicate; `None` until the committed routes have
+    /// been inherited.
+    pub(super) fn offer(&mut self, learnt: &Fib, ctx: &RoutingContext) -> Option<Fib> {
+        let now = ctx.clock.now();
         let ours = learnt.checksum();
         self.versions
-            .retain(|(version, at)| *version != ours && now - *at < LATE);
+            .retain(|(version, at)| *version != ours && now - *at < MAX_REPLICA_LAG);
         self.versions.push_back((ours, now));
-        let agreed = around.state.routes().fib.checksum();
-        if self.versions.iter().any(|(version, _)| *version == agreed) {
+        let committed = ctx.state.routes().fib.checksum();
+        if self
+            .versions
+            .iter()
+            .any(|(version, _)| *version == committed)
+        {
             self.differs_since = None;
         } else {
             self.differs_since.get_or_insert(now);
         }
-        self.has_heard.then(|| learnt.clone())
+        self.has_inherited.then(|| learnt.clone())
     }
 
     pub(super) fn is_behind(&self, now: Instant) -> bool {
-        self.differs_since.is_some_and(|since| now - since > LATE)
+        self.differs_since
+            .is_some_and(|since| now - since > MAX_REPLICA_LAG)
     }
 }

@@ -4,41 +4,43 @@ use std::time::Duration;
 
 use fib::{Fib, Origin};
 use routing::{Event, Sweep, SweepCause};
-use types::{Durations, Instant};
+use types::{DurationHistogram, Instant};
 use wire::fpm::Message;
 
-/// Between two versions for the data plane, at least and at most.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(150));
-/// For each route in a version. Several times what a route takes, so only news that keep coming put their version off.
-const PAUSE_A_ROUTE: Duration = Duration::from_micros(20);
+/// The minimum and maximum delay between two FIB versions published to the data plane.
+const PUBLISH_DELAY_RANGE: (Duration, Duration) =
+    (Duration::from_millis(10), Duration::from_millis(150));
+/// Publishing delay added per pending route update. It is several times the processing time of a route, so only a
+/// sustained burst postpones publishing.
+const PUBLISH_DELAY_PER_ROUTE: Duration = Duration::from_micros(20);
 
-/// Since the node's start.
+/// Route update counters and latencies since the node started.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Updates {
+pub(crate) struct RouteUpdateStats {
     pub(crate) added: u64,
     pub(crate) withdrawn: u64,
-    /// From the oldest news in the data plane's last version until it had that.
+    /// The time from the oldest update in the last FIB version until that version was published.
     pub(crate) latency: Option<Duration>,
-    /// The same of each version.
-    pub(crate) latencies: Durations,
-    /// From the beginning of each hold to its sweep.
-    pub(crate) holds: Durations,
-    /// Those of them in which packets followed stale routes.
-    pub(crate) restarts: Durations,
-    /// The protocols whose present hold is one of those.
+    /// The distribution of that latency over all FIB versions.
+    pub(crate) latencies: DurationHistogram,
+    /// The durations of stale-route holds, each from its start to its sweep.
+    pub(crate) holds: DurationHistogram,
+    /// The durations of the holds in which stale routes were in use, that is, of graceful restarts.
+    pub(crate) restarts: DurationHistogram,
+    /// For each protocol, whether its current hold is a graceful restart.
     restarting: [bool; Origin::ALL.len()],
-    /// The oldest news that the data plane lacks.
-    heard_at: Option<Instant>,
-    /// How many it lacks.
+    /// When the oldest unpublished update arrived.
+    oldest_pending_at: Option<Instant>,
+    /// The number of updates not yet published to the data plane.
     waiting: u32,
 }
 
-impl Updates {
-    pub(super) fn hear(&mut self, event: &Event, now: Instant) {
-        let Event::Told(messages, _) = event else {
+impl RouteUpdateStats {
+    pub(super) fn record_event(&mut self, event: &Event, now: Instant) {
+        let Event::FpmMessages(messages, _) = event else {
             return;
         };
-        self.heard_at.get_or_insert(now);
+        self.oldest_pending_at.get_or_insert(now);
         for message in messages {
             self.waiting = self.waiting.saturating_add(1);
             match message {
@@ -49,7 +51,8 @@ impl Updates {
         }
     }
 
-    /// These routes are stale now. A restart goes on until its sweep, though all have been confirmed before that.
+    /// Marks the protocols with routes in `stale` as restarting. They stay so until their sweep, even if all routes are
+    /// refreshed earlier.
     pub(super) fn hold(&mut self, stale: &Fib) {
         for (is_restarting, origin) in self.restarting.iter_mut().zip(Origin::ALL) {
             *is_restarting |= stale.len_of(origin) > 0;
@@ -69,21 +72,22 @@ impl Updates {
         }
     }
 
-    /// Whether packets follow, or have followed, stale routes in the present hold of `origin`.
+    /// Whether stale routes have been in use during the current hold of `origin`.
     pub(crate) fn is_restarting(&self, origin: Origin) -> bool {
         self.restarting.get(origin as usize) == Some(&true)
     }
 
-    /// From the last version to the next. Each costs a copy of the nodes that change after it, which in a storm is most of the work.
-    pub(super) fn pause(&self) -> Duration {
-        (PAUSE_A_ROUTE * self.waiting).clamp(PAUSES.0, PAUSES.1)
+    /// The delay until the next FIB version. Each version forces a copy of the trie nodes that change afterwards, which
+    /// dominates the work in a burst.
+    pub(super) fn publish_delay(&self) -> Duration {
+        (PUBLISH_DELAY_PER_ROUTE * self.waiting).clamp(PUBLISH_DELAY_RANGE.0, PUBLISH_DELAY_RANGE.1)
     }
 
-    /// A look that `began` then is over; with the moment at which it gave the data plane a version, if it did. What the stack
-    /// has not told, that look has found out itself.
-    pub(super) fn looked(&mut self, began: Instant, programmed: Option<Instant>) {
+    /// Finishes a poll that started at `began`, and records the latency if it published a FIB version at `programmed`.
+    /// Without updates from FRR, latency counts from the start of the poll.
+    pub(super) fn finish_poll(&mut self, began: Instant, programmed: Option<Instant>) {
         self.waiting = 0;
-        let since = self.heard_at.take().unwrap_or(began);
+        let since = self.oldest_pending_at.take().unwrap_or(began);
         if let Some(at) = programmed {
             self.latency = Some(at - since);
             self.latencies.add(at - since);
@@ -96,13 +100,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_routes_are_in_force_at_once_and_a_storm_in_large_steps() {
+    fn fib_publish_delay_grows_with_the_number_of_pending_updates() {
         let gone = Message::Withdrawal("192.0.2.0/24".parse().unwrap());
-        let mut updates = Updates::default();
+        let mut updates = RouteUpdateStats::default();
         for (routes, ms) in [(20_000, 150), (2_000, 40), (5, 10)] {
-            updates.hear(&Event::Told(vec![gone.clone(); routes], 0), Instant::START);
-            assert_eq!(updates.pause(), Duration::from_millis(ms));
-            updates.looked(Instant::START, None);
+            updates.record_event(
+                &Event::FpmMessages(vec![gone.clone(); routes], 0),
+                Instant::START,
+            );
+            assert_eq!(updates.publish_delay(), Duration::from_millis(ms));
+            updates.finish_poll(Instant::START, None);
         }
     }
 
@@ -115,7 +122,7 @@ mod tests {
             swept: 0,
             kept: 1,
         };
-        let mut updates = Updates::default();
+        let mut updates = RouteUpdateStats::default();
         updates.hold(&Fib::default());
         updates.swept(&sweep);
         updates.restarting[Origin::Bgp as usize] = true;
@@ -126,19 +133,19 @@ mod tests {
     }
 
     #[test]
-    fn latency_is_that_of_the_oldest_news_and_news_without_effect_do_not_count() {
+    fn fib_latency_starts_at_the_oldest_update_and_ignores_updates_without_effect() {
         let at = |ms| Instant::START + Duration::from_millis(ms);
-        let told = Event::Told(
+        let reported = Event::FpmMessages(
             vec![Message::Withdrawal("192.0.2.0/24".parse().unwrap())],
             0,
         );
-        let mut updates = Updates::default();
-        updates.hear(&told, at(1));
-        updates.looked(at(10), None);
-        updates.hear(&told, at(12));
-        updates.hear(&told, at(15));
-        updates.looked(at(20), Some(at(21)));
-        updates.looked(at(30), None);
+        let mut updates = RouteUpdateStats::default();
+        updates.record_event(&reported, at(1));
+        updates.finish_poll(at(10), None);
+        updates.record_event(&reported, at(12));
+        updates.record_event(&reported, at(15));
+        updates.finish_poll(at(20), Some(at(21)));
+        updates.finish_poll(at(30), None);
         assert_eq!(
             (updates.withdrawn, updates.latency),
             (3, Some(Duration::from_millis(9)))

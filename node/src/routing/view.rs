@@ -8,48 +8,49 @@ use std::time::Duration;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use ha::verdict::RoutingFault;
-use routing::{Computed, Convergence, DependentRoute, Sweep, Unresolved};
+use routing::{ComputedRoutes, Convergence, DependentRoute, Sweep, Unresolved};
 use types::Instant;
 
-use super::Router;
+use super::RoutingTask;
 use super::local::LocalStack;
-use super::updates::Updates;
-use crate::plan::routes::Intent;
+use super::updates::RouteUpdateStats;
+use crate::plan::routes::RoutingIntent;
 
-/// A daemon that has ended counts as well again when the next one has run for so long.
-const RECOVERED: Duration = Duration::from_secs(5);
+/// A crashed daemon counts as healthy again once its replacement has run for this long.
+const DAEMON_RECOVERED_AFTER: Duration = Duration::from_secs(5);
 
 /// A daemon that answers no poll for this long is reported, well before it is restarted.
-const UNRESPONSIVE: Duration = Duration::from_secs(10);
+const DAEMON_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 
-/// One moment. A clone is cheap.
+/// A snapshot of this node's routing state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct View {
-    pub(crate) intent: Arc<Intent>,
+pub(crate) struct RoutingSnapshot {
+    pub(crate) intent: Arc<RoutingIntent>,
     pub(crate) dependent: Vec<DependentRoute>,
-    /// Those of them that lead nowhere.
+    /// The dependent static routes whose gateway cannot be resolved.
     pub(crate) unresolved: Vec<Unresolved>,
-    /// By this node or by the other one.
+    /// The routes learned by routing protocols, on this node or on its peer.
     pub(crate) learnt: Fib,
-    /// What the data plane has.
+    /// The routing state published to the data plane.
     pub(crate) routing: Routing,
-    /// `None` while the stack is not this node's to run.
+    /// The state of FRR and its RIB; `None` while routing is not placed on this node.
     pub(crate) stack: Option<StackView>,
-    pub(crate) sweeps: Vec<Swept>,
-    pub(crate) lacks: Vec<RoutingFault>,
+    pub(crate) sweeps: Vec<SweepRecord>,
+    pub(crate) faults: Vec<RoutingFault>,
     /// Services and routes without a live next hop.
     pub(crate) unreachable: BTreeSet<String>,
     pub(crate) service_paths: Arc<Vec<super::service_paths::PathStatus>>,
     /// The IDs of dead gateways and failed paths, for the peer.
     pub(crate) failed_paths: Vec<u64>,
-    /// The node has sessions that no other one would go on with.
-    pub(crate) speaks_for_itself: bool,
-    /// With the role it would have routes, as far as it can know.
+    /// Whether this node runs routing sessions that no peer would continue, so that it must notify its neighbours at
+    /// shutdown.
+    pub(crate) must_notify_neighbors: bool,
+    /// Whether this node expects to have routes if it becomes active.
     pub(crate) is_ready: bool,
-    pub(crate) updates: Updates,
+    pub(crate) updates: RouteUpdateStats,
 }
 
-/// The stack and its RIB.
+/// A snapshot of the local FRR stack and its RIB.
 #[derive(Clone, Debug)]
 pub(crate) struct StackView {
     /// The directory of the daemons' sockets.
@@ -62,24 +63,25 @@ pub(crate) struct StackView {
     pub(crate) status: frr::Status,
 }
 
-/// A sweep as it is remembered.
+/// The record of one sweep of stale routes.
 #[derive(Clone, Debug)]
-pub(crate) struct Swept {
+pub(crate) struct SweepRecord {
     pub(crate) unix_ms: u64,
     pub(crate) sweep: Sweep,
-    /// BGP neighbours that did not keep our routes meanwhile, each with the milliseconds until it was sent them again.
+    /// The BGP neighbours that did not retain this node's routes during the restart, each with the milliseconds until
+    /// it received them again.
     pub(crate) away_ms: Vec<(IpAddr, u64)>,
 }
 
-impl View {
-    pub(super) fn of(router: &Router, learnt: Fib) -> Self {
-        let (intent, here) = (&router.intent, router.here.as_ref());
-        let before = router.around.view.borrow().clone();
+impl RoutingSnapshot {
+    pub(super) fn of(router: &RoutingTask, learnt: Fib) -> Self {
+        let (intent, here) = (&router.intent, router.local_stack.as_ref());
+        let before = router.ctx.view.borrow().clone();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learnt.checksum() == learnt.checksum()
             && before.dependent == router.dependent;
         let moment = if is_as_before {
-            Computed {
+            ComputedRoutes {
                 fib: before.routing.fib,
                 unresolved: before.unresolved,
             }
@@ -97,15 +99,15 @@ impl View {
             status: here.status(),
         });
         let needed = intent.protocols.as_ref().map(frr::Daemon::needed_for);
-        let now = router.around.clock.now();
-        let missing = needed.and_then(|it| router.around.programs.check(it, now).err());
+        let now = router.ctx.clock.now();
+        let missing = needed.and_then(|it| router.ctx.programs.check(it, now).err());
         let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
         let is_ready = missing.is_none() && (has_routes || router.is_shared());
-        let lacks = match missing {
-            Some(program) => vec![RoutingFault::Program(program.to_string())],
+        let faults = match missing {
+            Some(program) => vec![RoutingFault::MissingProgram(program.to_string())],
             None => here
                 .zip(stack.as_ref())
-                .map(|(here, stack)| stack.lacks(here, now))
+                .map(|(here, stack)| stack.faults(here, now))
                 .unwrap_or_default(),
         };
         Self {
@@ -123,8 +125,8 @@ impl View {
             failed_paths: router.next_hops.failures(),
             stack,
             sweeps: router.sweeps.iter().cloned().collect(),
-            lacks,
-            speaks_for_itself: here.is_some() && !router.has_failover_target(),
+            faults,
+            must_notify_neighbors: here.is_some() && !router.has_failover_target(),
             is_ready,
             updates: router.updates,
         }
@@ -132,15 +134,15 @@ impl View {
 }
 
 impl StackView {
-    /// Of any BGP neighbour, if one is wanted.
-    fn has_routes(&self, intent: &Intent) -> bool {
+    /// Whether any BGP neighbour has sent its full table, or none is enabled.
+    fn has_routes(&self, intent: &RoutingIntent) -> bool {
         let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
         let mut sessions = self.status.observation.sessions.iter();
-        sessions.any(frr::BgpSession::is_whole)
+        sessions.any(frr::BgpSession::is_converged)
             || bgp.flat_map(|bgp| &bgp.neighbors).all(|it| it.is_shut_down)
     }
 
-    fn lacks(&self, here: &LocalStack, now: Instant) -> Vec<RoutingFault> {
+    fn faults(&self, here: &LocalStack, now: Instant) -> Vec<RoutingFault> {
         if let Some((why, _)) = &here.failure {
             return vec![RoutingFault::Namespace(why.clone())];
         }
@@ -148,17 +150,16 @@ impl StackView {
             let (_, why) = state.last_failure.as_ref()?;
             let is_well = state
                 .running
-                .is_some_and(|(_, since)| now.saturating_since(since) > RECOVERED);
+                .is_some_and(|(_, since)| now.saturating_since(since) > DAEMON_RECOVERED_AFTER);
             (!is_well).then(|| RoutingFault::Daemon(format!("{daemon} {why}")))
         });
         // The daemons are polled in turn, so a hung one delays the answers of all.
-        let is_hung =
-            self.status.daemons.values().any(|it| {
-                it.running.is_some() && now.saturating_since(it.answered_at) > UNRESPONSIVE
-            });
+        let is_hung = self.status.daemons.values().any(|it| {
+            it.running.is_some() && now.saturating_since(it.answered_at) > DAEMON_UNRESPONSIVE_AFTER
+        });
         let hung = is_hung.then(|| {
             RoutingFault::Daemon(format!(
-                "a routing daemon has not answered for {UNRESPONSIVE:?}"
+                "a routing daemon has not answered for {DAEMON_UNRESPONSIVE_AFTER:?}"
             ))
         });
         let holding = self
@@ -177,7 +178,10 @@ impl StackView {
         };
         let absent = absent.filter(|(origin, _)| is_converged(origin));
         let neighbors = absent.map(|(_, words)| RoutingFault::Neighbor(words.clone()));
-        let copy = here.replica.is_behind(now).then_some(RoutingFault::Copy);
+        let copy = here
+            .replica
+            .is_behind(now)
+            .then_some(RoutingFault::ReplicaLag);
         daemons
             .chain(hung)
             .chain(protocols)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use alarms::{Definition, Key, Shelves, Topic};
+use alarms::{AlarmDefinition, AlarmKey, Shelves, Topic};
 use config::Valid;
 use ops::{ApiError, EventFilter};
 use proto::ops::{Alarm, AlarmsReply, Event, EventsReply};
@@ -32,7 +32,7 @@ pub(crate) fn answer_alarms(
     })
 }
 
-/// Those that are not shelved.
+/// The number of active alarms that are not shelved.
 pub(crate) fn alarm_count(ctx: &NodeView) -> u32 {
     let all = all_alarms(ctx);
     let shown = all.iter().filter(|(_, it)| it.shelved.is_none());
@@ -46,7 +46,7 @@ pub(crate) fn answer_events(ctx: &NodeView, filter: &EventFilter) -> Result<Even
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let (picture, valid) = (Arc::clone(&ctx.records.board.borrow().picture), ctx.valid());
+    let (picture, valid) = (Arc::clone(&ctx.records.snapshot.borrow().view), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
     let from = filter.since.map_or(0, |since| {
         ctx.clock.unix_millis().saturating_sub(millis(since))
@@ -84,7 +84,7 @@ pub(crate) fn event_row(
         message: it.message.clone(),
         change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
         source: key.map(|key| alarm_source(ctx, key)),
-        category: key.map(|key| Definition::of(&key.kind).category.as_str().to_owned()),
+        category: key.map(|key| AlarmDefinition::of(&key.kind).category.as_str().to_owned()),
         shelved: key.and_then(|key| shelves?.reason(key, &it.message)),
     }
 }
@@ -93,20 +93,20 @@ pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
     format!("{raised_by}.{}:{number}", ctx.site.router)
 }
 
-/// The most urgent first, then the oldest.
-pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(Key, Alarm)> {
-    let (board, valid) = (ctx.records.board.borrow().clone(), ctx.valid());
+/// All active alarms, sorted by descending severity and then oldest first.
+pub(crate) fn all_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
+    let (board, valid) = (ctx.records.snapshot.borrow().clone(), ctx.valid());
     let shelves = alarm_shelves(ctx, &valid);
-    let mut all: Vec<_> = board.picture.alarms.iter().collect();
+    let mut all: Vec<_> = board.view.alarms.iter().collect();
     all.sort_by_key(|(key, it)| {
         (
-            core::cmp::Reverse(Definition::of(&key.kind).severity),
+            core::cmp::Reverse(AlarmDefinition::of(&key.kind).severity),
             it.number,
         )
     });
-    let row = |(key, alarm): (&Key, &alarms::Alarm)| {
-        let definition = Definition::of(&key.kind);
-        // What this node finds now is better than what was found first.
+    let row = |(key, alarm): (&AlarmKey, &alarms::Alarm)| {
+        let definition = AlarmDefinition::of(&key.kind);
+        // Prefer the condition's current message to the one that raised the alarm.
         let found = board.conditions.iter().find(|it| it.key == *key);
         let message = found.map_or(&alarm.message, |it| &it.message);
         let (acknowledged_by, comment) = alarm.acknowledged.clone().unzip();
@@ -160,12 +160,15 @@ pub(crate) fn alarm_shelves<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<Shel
     ))
 }
 
-fn alarm_source(ctx: &NodeView, key: &Key) -> String {
+fn alarm_source(ctx: &NodeView, key: &AlarmKey) -> String {
     key.node.as_ref().unwrap_or(&ctx.site.router).clone()
 }
 
 /// The alarm with this id, or the only one with this number.
-pub(crate) fn find<'a>(all: &'a [(Key, Alarm)], id: &str) -> Result<&'a (Key, Alarm), ApiError> {
+pub(crate) fn find<'a>(
+    all: &'a [(AlarmKey, Alarm)],
+    id: &str,
+) -> Result<&'a (AlarmKey, Alarm), ApiError> {
     let mut found = all
         .iter()
         .filter(|(_, it)| it.id == id || it.id.rsplit(':').next() == Some(id));

@@ -10,22 +10,24 @@ use super::quorum::quorum_view;
 use crate::process::format::millis;
 
 pub(crate) fn answer_cluster(ctx: &NodeView) -> ClusterReply {
-    let agreed = ctx.cluster.control.state();
+    let committed = ctx.cluster.control.state();
     let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
-    let state_founder = agreed.lineage().map(|lineage| lineage.founder);
+    let state_founder = committed
+        .state_generation()
+        .map(|cluster_generation| cluster_generation.bootstrap_node);
     ClusterReply {
         groups: vec![
             raft_group(ctx, &control, control.founder),
             raft_group(ctx, &state, state_founder.filter(|_| state.generation != 0)),
         ],
         quorum: quorum_view(ctx),
-        survivals: survivals(ctx, &agreed),
-        candidates: candidates(ctx, &agreed),
+        survivals: forced_quorums(ctx, &committed),
+        candidates: candidates(ctx, &committed),
         ..ClusterReply::default()
     }
 }
 
-fn raft_group(ctx: &NodeView, status: &GroupStatus, founder: Option<NodeId>) -> RaftGroup {
+fn raft_group(ctx: &NodeView, status: &GroupStatus, bootstrap_node: Option<NodeId>) -> RaftGroup {
     RaftGroup {
         name: status.group.to_string(),
         leader: status.leader.map(|leader| ctx.site.name(leader)),
@@ -34,34 +36,36 @@ fn raft_group(ctx: &NodeView, status: &GroupStatus, founder: Option<NodeId>) -> 
         applied_index: Some(status.applied),
         members: status.members.iter().map(member).collect(),
         generation: (status.generation != 0).then_some(status.generation),
-        founder: founder.map(|founder| ctx.site.name(founder)),
+        founder: bootstrap_node.map(|bootstrap_node| ctx.site.name(bootstrap_node)),
     }
 }
 
-fn survivals(ctx: &NodeView, agreed: &ControlState) -> Vec<Survival> {
-    let mark = |gave_way| move |survival| (survival, gave_way);
-    let won = agreed.survivals().iter().map(mark(false));
-    let mut survivals: Vec<_> = won
-        .chain(agreed.given_way().iter().map(mark(true)))
+fn forced_quorums(ctx: &NodeView, committed: &ControlState) -> Vec<Survival> {
+    let mark = |gave_way| move |forced_quorum| (forced_quorum, gave_way);
+    let won = committed.forced_quorums().iter().map(mark(false));
+    let mut forced_quorums: Vec<_> = won
+        .chain(committed.superseded_forced_quorums().iter().map(mark(true)))
         .collect();
-    survivals.sort_by_key(|(survival, _)| survival.at_unix_ms);
-    survivals
+    forced_quorums.sort_by_key(|(forced_quorum, _)| forced_quorum.at_unix_ms);
+    forced_quorums
         .into_iter()
-        .map(|(survival, gave_way)| Survival {
-            generation: survival.lineage.generation,
-            founder: ctx.site.name(survival.lineage.founder),
-            reason: survival.reason.to_string(),
-            by: survival.by.clone(),
-            at_unix_ms: survival.at_unix_ms,
-            revision: survival.revision.0,
+        .map(|(forced_quorum, gave_way)| Survival {
+            generation: forced_quorum.cluster_generation.generation,
+            founder: ctx
+                .site
+                .name(forced_quorum.cluster_generation.bootstrap_node),
+            reason: forced_quorum.reason.to_string(),
+            by: forced_quorum.by.clone(),
+            at_unix_ms: forced_quorum.at_unix_ms,
+            revision: forced_quorum.revision.0,
             gave_way,
         })
         .collect()
 }
 
-fn candidates(ctx: &NodeView, agreed: &ControlState) -> Vec<Candidate> {
-    let mut candidates: Vec<_> = agreed.candidates().iter().collect();
-    // By name 10 would come before 9.
+fn candidates(ctx: &NodeView, committed: &ControlState) -> Vec<Candidate> {
+    let mut candidates: Vec<_> = committed.candidates().iter().collect();
+    // Sort by revision: by name, 10 would come before 9.
     candidates.sort_by_key(|(_, candidate)| (candidate.node, candidate.record.revision));
     candidates
         .into_iter()
@@ -71,7 +75,7 @@ fn candidates(ctx: &NodeView, agreed: &ControlState) -> Vec<Candidate> {
             author: candidate.record.author.clone(),
             at_unix_ms: candidate.record.at_unix_ms,
             held_by: ctx.site.name(candidate.node),
-            lineage: candidate.lineage.to_string(),
+            lineage: candidate.cluster_generation.to_string(),
             text_bytes: candidate.record.text.len().to_string(),
         })
         .collect()
@@ -86,8 +90,8 @@ fn member(member: &MemberStatus) -> RaftMember {
             MemberKind::Witness => "witness",
         }
         .to_owned(),
-        vote: member.role.word().to_owned(),
-        last_heard_ms: member.heard_ago.map(millis),
+        vote: member.role.as_str().to_owned(),
+        last_heard_ms: member.last_seen_ago.map(millis),
         matched_index: member.matched,
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ::ha::drift::Equality;
-use ::ha::report::{Direction, DriftStats};
+use ::ha::drift::TableEquality;
+use ::ha::report::{DirectionStats, DriftStats};
 use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
 use types::{DIGEST_SHARDS, Instant};
 
@@ -19,8 +19,8 @@ pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
     };
     if let Some(at) = status.at {
         let tables = "programmed with agreed".to_owned();
-        let differing = Some(status.figures.sessions_differing);
-        let equality = status.figures.equality;
+        let differing = Some(status.stats.sessions_differing);
+        let equality = status.stats.comparison;
         reply
             .comparisons
             .push(comparison(ctx, (here, tables), &equality, differing, at));
@@ -29,9 +29,9 @@ pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
             ("from-cluster", &status.inbound),
         ];
         reply.directions.extend(directions(here, ways));
-        reply.repairs.push(repairs(here, &status.figures));
+        reply.repairs.push(repairs(here, &status.stats));
     }
-    if let Some(peer) = status.of(ctx.site.peer().as_ref()) {
+    if let Some(peer) = status.status_of(ctx.site.peer().as_ref()) {
         let name = peer.peer.name.as_str();
         let tables = format!("programmed on {name} with agreed here");
         reply.comparisons.push(comparison(
@@ -44,7 +44,7 @@ pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
         let report = &peer.report;
         let tables = "programmed with agreed".to_owned();
         let differing = Some(report.drift.sessions_differing);
-        let equality = report.drift.equality;
+        let equality = report.drift.comparison;
         reply.comparisons.push(comparison(
             ctx,
             (name, tables),
@@ -65,7 +65,7 @@ pub(crate) fn answer_drift(ctx: &NodeView) -> HaDriftReply {
 fn comparison(
     ctx: &NodeView,
     (by, tables): (&str, String),
-    equality: &Equality,
+    equality: &TableEquality,
     sessions_differing: Option<u64>,
     looked_at: Instant,
 ) -> TableComparison {
@@ -87,7 +87,7 @@ fn comparison(
 
 fn directions<'a>(
     node: &'a str,
-    ways: [(&'a str, &'a Direction); 2],
+    ways: [(&'a str, &'a DirectionStats); 2],
 ) -> impl Iterator<Item = ReplicationDirection> + 'a {
     ways.into_iter()
         .map(move |(way, figures)| ReplicationDirection {
@@ -114,8 +114,8 @@ fn repairs(node: &str, figures: &DriftStats) -> DriftRepairs {
         unknown: found.unknown,
         installed: repaired.installed,
         removed: repaired.removed,
-        told_again: repaired.told_again,
-        ended_again: repaired.ended_again,
+        told_again: repaired.republished,
+        ended_again: repaired.removals_republished,
         full: repaired.full,
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ::ha::Reason;
-use ::ha::explain::{Consequence, Part, Site, Timers, explain};
+use ::ha::NotReadyReason;
+use ::ha::explain::{Component, Consequence, ExplainInputs, Timers, explain};
 use ::vrrp::GroupStatus;
 use ops::ApiError;
 use proto::ops::{HaConsequence, HaExplainReply};
@@ -13,7 +13,7 @@ use super::NodeView;
 use super::ha::failed_checks;
 use super::redundancy::interfaces_of;
 use crate::plan;
-use crate::probe::Neighbour;
+use crate::probe::ProbeDestination;
 
 pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, ApiError> {
     let peer = ctx
@@ -22,7 +22,7 @@ pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, Api
         .pair
         .as_ref()
         .and_then(|facts| facts.peer.clone());
-    let answers_on = if peer.is_some_and(|peer| !peer.heard) {
+    let answers_on = if peer.is_some_and(|peer| !peer.has_heartbeats) {
         peer_answers_on(ctx).await
     } else {
         None
@@ -35,73 +35,84 @@ pub(crate) async fn answer_explain(ctx: &NodeView) -> Result<HaExplainReply, Api
     })
 }
 
-/// The same for figures, which ask nobody: a node that is not heard is not counted on. None where nobody could take over.
-pub(crate) fn what_if(ctx: &NodeView) -> Vec<HaConsequence> {
+/// The consequences of each possible failure, for metrics. Unlike `answer_explain`, it does not probe an unreachable
+/// peer. Empty if there is no failover target.
+pub(crate) fn failure_consequences(ctx: &NodeView) -> Vec<HaConsequence> {
     consequences(ctx, None).unwrap_or_default()
 }
 
-fn consequences(ctx: &NodeView, answers_on: Option<&Name>) -> Result<Vec<HaConsequence>, ApiError> {
+fn consequences(
+    ctx: &NodeView,
+    peer_replies_on: Option<&Name>,
+) -> Result<Vec<HaConsequence>, ApiError> {
     let missing = "shared interface, and therefore no failover target";
-    ctx.roles.first().ok_or(ApiError::NotYet { missing })?;
+    ctx.roles
+        .first()
+        .ok_or(ApiError::NotYetAvailable { missing })?;
     let verdict = ctx.verdict.borrow().clone();
     let missing = "verdict";
-    let pair = verdict.pair.ok_or(ApiError::NotYet { missing })?;
+    let pair = verdict.pair.ok_or(ApiError::NotYetAvailable { missing })?;
     let is_unheard = verdict
         .assessment
         .reasons
-        .contains(&Reason::SessionsUnheard);
+        .contains(&NotReadyReason::SessionsNotArriving);
     let (mut all, mut between) = (Vec::new(), Vec::new());
     for role in ctx.roles.iter() {
         let status = role.redundancy.status();
         let names = interfaces_of(ctx, &status);
         let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
         let group = pair.groups.iter().find(|group| group.name == role.name);
-        let of_group = group.map(|group| pair.of_group(group));
-        let consequences = explain(&Site {
-            answers_on,
+        let of_group = group.map(|group| pair.for_group(group));
+        let consequences = explain(&ExplainInputs {
+            peer_replies_on,
             facts: of_group.as_ref().unwrap_or(&pair),
-            sessions: Some(verdict.programmed.sessions).filter(|_| !is_unheard),
+            sessions: Some(verdict.installed_table.sessions).filter(|_| !is_unheard),
             interfaces: &interfaces,
             timers: timers(&status),
         });
-        let is_between =
-            |told: &Consequence| matches!(told.part, Part::HaLink(_) | Part::Witness(_));
+        let is_between = |outcome: &Consequence| {
+            matches!(outcome.part, Component::HaLink(_) | Component::Witness(_))
+        };
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
         all.extend(
             own.into_iter()
-                .map(|told| consequence(told, ctx.roles.label(role))),
+                .map(|outcome| consequence(outcome, ctx.roles.label(role))),
         );
-        // They are the same for every group.
+        // The consequences of losing an HA link or the witness are the same for every group.
         if between.is_empty() {
             between = shared;
         }
     }
-    all.extend(between.into_iter().map(|told| consequence(told, None)));
+    all.extend(
+        between
+            .into_iter()
+            .map(|outcome| consequence(outcome, None)),
+    );
     Ok(all)
 }
 
-/// Asks the other node at its own addresses on the shared interfaces; the first device on which it answers.
+/// Probes the peer's utility addresses on the shared interfaces, and returns the first device on which it replies.
 async fn peer_answers_on(ctx: &NodeView) -> Option<Name> {
     let valid = ctx.running.borrow().valid.clone();
     let (router, node) = plan::locate(&valid, &ctx.site.router, &ctx.site.node).ok()?;
     let peer = router.node(ctx.site.peer()?.name.as_str())?;
     let clock = ctx.clock;
-    let ask = |(device, neighbour): (Name, Neighbour)| {
-        tokio::task::spawn_blocking(move || neighbour.answers(clock).then_some(device))
+    let ask = |(device, neighbour): (Name, ProbeDestination)| {
+        tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(device))
     };
-    let asked: Vec<_> = Neighbour::of_peer(node, peer)
+    let asked: Vec<_> = ProbeDestination::of_peer(node, peer)
         .into_iter()
         .map(ask)
         .collect();
-    for question in asked {
-        if let Ok(Some(device)) = question.await {
+    for probe in asked {
+        if let Ok(Some(device)) = probe.await {
             return Some(device);
         }
     }
     None
 }
 
-/// The standby's skew is that of its priority, whichever of the two it is.
+/// The timers that determine the failover gap. The skew time uses the standby's priority, whichever node that is.
 fn timers(status: &GroupStatus) -> Timers {
     let is_active = matches!(status.state, ::vrrp::GroupState::Active { .. });
     let standby = status.peer.filter(|_| is_active);
@@ -109,10 +120,11 @@ fn timers(status: &GroupStatus) -> Timers {
     Timers {
         heartbeat: status.heartbeat,
         advertisement: status.interval,
-        detection: status.missed_after(),
-        // Whether its advertisements arrive, an active node that is out of touch cannot know.
-        held: if status.is_held_by_probes || is_active && status.peer.is_none() {
-            ::vrrp::PROBE_HOLDS
+        detection: status.failure_detection_time(),
+        // An active node without heartbeats from the peer cannot know whether its advertisements arrive, so assume the
+        // hold.
+        probe_hold: if status.is_held_by_probes || is_active && status.peer.is_none() {
+            ::vrrp::PROBE_HOLD_TIME
         } else {
             Duration::ZERO
         },
@@ -122,11 +134,11 @@ fn timers(status: &GroupStatus) -> Timers {
 
 fn consequence(consequence: Consequence, group: Option<String>) -> HaConsequence {
     let (kind, name) = match consequence.part {
-        Part::Active(name) => ("active-node", name),
-        Part::Standby(name) => ("standby-node", name),
-        Part::Interface(name) => ("interface", name.to_string()),
-        Part::HaLink(name) => ("ha-link", name.to_string()),
-        Part::Witness(name) => ("witness", name),
+        Component::Active(name) => ("active-node", name),
+        Component::Standby(name) => ("standby-node", name),
+        Component::Interface(name) => ("interface", name.to_string()),
+        Component::HaLink(name) => ("ha-link", name.to_string()),
+        Component::Witness(name) => ("witness", name),
     };
     HaConsequence {
         kind: kind.to_owned(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::ha::verdict::{Check, Failed};
+use ::ha::verdict::{Check, CheckFailure};
 use ::ha::{Failover, NodeRole};
 use ::vrrp::{GroupStatus, LinkStatus};
 use proto::ops::{FailedCheck, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
@@ -13,34 +13,34 @@ use types::{Epoch, PeerState};
 use super::quorum::advice_without_quorum;
 use super::redundancy::interfaces_of;
 use super::{NodeView, links};
-use crate::health::Verdict;
+use crate::health::HealthSnapshot;
 use crate::process::format::{micros, millis};
 use crate::roles::switchover::Role;
 
-/// Longer than between two looks at this node.
-const SEEN: Duration = Duration::from_secs(1);
+/// How long `show ha` waits for the verdict to reflect a role change. It exceeds the health monitor's polling interval.
+const VERDICT_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Until the verdict is one on the roles as they are. It is made ten times a second and a role moves in a millisecond:
-/// told as it stands, it would call a node active whose successor says the same already.
+/// Waits until the verdict reflects the current roles. It is computed ten times a second, so just after a switchover it
+/// could show both nodes as active.
 pub(crate) async fn await_role_status(ctx: &NodeView) {
-    let is_current = |verdict: &Verdict| {
+    let is_current = |verdict: &HealthSnapshot| {
         let groups = verdict.pair.iter().flat_map(|pair| &pair.groups);
-        let mut groups = groups.zip(ctx.roles.several());
+        let mut groups = groups.zip(ctx.roles.groups_if_several());
         (verdict.assessment.role == NodeRole::Active) == ctx.roles.is_active()
-            && groups.all(|(seen, role)| seen.here.is_some() == role.is_ours())
+            && groups.all(|(seen, role)| seen.here.is_some() == role.is_active())
     };
     let mut verdict = ctx.verdict.clone();
-    let given_up = Some(ctx.clock.now() + SEEN);
-    // Cancel safe: both only wait.
+    let deadline = Some(ctx.clock.now() + VERDICT_REFRESH_TIMEOUT);
+    // Cancel safe: both branches only wait.
     tokio::select! {
         _ = verdict.wait_for(is_current) => {}
-        () = ctx.clock.wait_until(given_up) => {}
+        () = ctx.clock.wait_until(deadline) => {}
     }
 }
 
 pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
     let verdict = ctx.verdict.borrow().clone();
-    let redundancy = ctx.roles.status();
+    let redundancy = ctx.roles.first_status();
     let recorded = ctx.cluster.control.state().highest_epoch();
     let statuses = ctx.roles.statuses();
     let epoch = statuses
@@ -61,10 +61,10 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
             state: leader_name(ctx, &ctx.cluster.state.status()),
         }),
         config_revision,
-        sessions: verdict.programmed.sessions,
-        sessions_checksum: format!("{:016x}", verdict.programmed.checksum),
-        sessions_agreed: Some(verdict.agreed.sessions),
-        sessions_agreed_checksum: Some(format!("{:016x}", verdict.agreed.checksum)),
+        sessions: verdict.installed_table.sessions,
+        sessions_checksum: format!("{:016x}", verdict.installed_table.checksum),
+        sessions_agreed: Some(verdict.committed_table.sessions),
+        sessions_agreed_checksum: Some(format!("{:016x}", verdict.committed_table.checksum)),
         session_lag_ms: millis(verdict.lag),
         links: redundancy
             .iter()
@@ -74,7 +74,7 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
         failovers: failovers(ctx),
         groups: ctx
             .roles
-            .several()
+            .groups_if_several()
             .iter()
             .map(|role| group_owner(ctx, role))
             .collect(),
@@ -85,12 +85,12 @@ pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
     }
 }
 
-/// The failed checks. What to do about a lack of a quorum is said in the words of `show cluster`.
-pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<Failed>) -> Vec<FailedCheck> {
-    let way_on = advice_without_quorum(ctx);
-    let with_way_on = |failed: Failed| match (failed.check, &way_on) {
-        (Check::Quorum, Some(way_on)) => Failed {
-            next_step: way_on.clone(),
+/// Converts the failed checks into reply rows. A failed quorum check gets the same advice as in `show cluster`.
+pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<FailedCheck> {
+    let quorum_advice = advice_without_quorum(ctx);
+    let with_advice = |failed: CheckFailure| match (failed.check, &quorum_advice) {
+        (Check::Quorum, Some(quorum_advice)) => CheckFailure {
+            next_step: quorum_advice.clone(),
             ..failed
         },
         (_, Some(_) | None) => failed,
@@ -100,17 +100,17 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<Failed>) -> Vec<FailedCh
         .map(|it| it.alarm.as_deref().unwrap_or(it.check.as_str()))
         .collect();
     let causes = alarms::root_causes(&kinds);
-    let row = |(failed, cause): (Failed, Option<usize>)| FailedCheck {
+    let row = |(failed, cause): (CheckFailure, Option<usize>)| FailedCheck {
         caused_by: cause.and_then(|it| it.try_into().ok()),
-        ..check(with_way_on(failed))
+        ..check(with_advice(failed))
     };
     failed.into_iter().zip(causes).map(row).collect()
 }
 
 fn storage_status(ctx: &NodeView) -> Option<HaStorage> {
     let health = ctx.cluster.control.storage();
-    let room = health.room?;
-    let waiting = health.full.map(|full| ctx.clock.now() - full.since);
+    let room = health.headroom?;
+    let waiting = health.blocked.map(|full| ctx.clock.now() - full.since);
     Some(HaStorage {
         free_bytes: room.free,
         total_bytes: room.total,
@@ -123,22 +123,28 @@ fn leader_name(ctx: &NodeView, status: &RaftStatus) -> Option<String> {
     status.leader.map(|leader| ctx.site.name(leader))
 }
 
-fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict) -> Option<HaPeer> {
+fn peer_status(
+    ctx: &NodeView,
+    statuses: &[Arc<GroupStatus>],
+    verdict: &HealthSnapshot,
+) -> Option<HaPeer> {
     let peer = ctx.site.peer()?;
-    let mut heard = statuses.iter().filter_map(|status| status.peer);
-    let epoch = heard.clone().map(|peer| peer.epoch).max();
-    let active = heard.clone().find(|peer| peer.state == PeerState::Active);
-    let heard = active.or_else(|| heard.next());
+    let mut received = statuses.iter().filter_map(|status| status.peer);
+    let epoch = received.clone().map(|peer| peer.epoch).max();
+    let active = received
+        .clone()
+        .find(|peer| peer.state == PeerState::Active);
+    let received = active.or_else(|| received.next());
     let control = ctx.cluster.control.status();
     let state = ctx.cluster.state.status();
     let heard_ago = [&control, &state]
         .into_iter()
-        .filter_map(|status| status.member(peer.id)?.heard_ago)
+        .filter_map(|status| status.member(peer.id)?.last_seen_ago)
         .min();
-    // Heartbeats are faster: a report from before the role has moved is not told.
+    // Heartbeats are more recent than status reports: ignore a report from before the last role change.
     let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
     let report = facts.and_then(|peer| peer.report.as_ref());
-    let report = report.filter(|it| heard.is_some() && it.active.is_some() == active.is_some());
+    let report = report.filter(|it| received.is_some() && it.active.is_some() == active.is_some());
     let committed = ctx.cluster.control.state();
     let takeovers = committed
         .role_changes()
@@ -149,11 +155,11 @@ fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict)
         name: peer.name.to_string(),
         role: report
             .map(|it| it.role.to_string())
-            .or_else(|| heard.map(|peer| peer.state.to_string())),
+            .or_else(|| received.map(|peer| peer.state.to_string())),
         config_revision: report.map(|it| it.revision.0),
         session_lag_ms: report.map(|it| millis(it.lag)),
         ready: report.map(|it| match it.active {
-            Some(_) => it.holds_everything && it.interfaces_down.is_empty(),
+            Some(_) => it.has_all_state && it.interfaces_down.is_empty(),
             None => it.role == NodeRole::StandbyReady,
         }),
         last_takeover_unix_ms,
@@ -164,7 +170,7 @@ fn peer_status(ctx: &NodeView, statuses: &[Arc<GroupStatus>], verdict: &Verdict)
 
 fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
     let status = role.redundancy.status();
-    let here = role.is_ours().then(|| ctx.site.node.clone());
+    let here = role.is_active().then(|| ctx.site.node.clone());
     let there = status.peer.filter(|peer| peer.state == PeerState::Active);
     HaGroup {
         name: role.name.to_string(),
@@ -177,17 +183,17 @@ fn group_owner(ctx: &NodeView, role: &Role) -> HaGroup {
     }
 }
 
-/// Of all groups, oldest first.
+/// The takeovers of all groups by this node, oldest first.
 fn failovers(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let told = |takeover: &Failover| {
+        let to_row = |takeover: &Failover| {
             (
                 takeover.decided,
                 failover_row(ctx, takeover, ctx.roles.label(role)),
             )
         };
-        all.extend(timelines.borrow().films().map(told));
+        all.extend(timelines.borrow().failovers().map(to_row));
     }
     all.sort_by_key(|(decided, _)| *decided);
     all.into_iter().map(|(_, takeover)| takeover).collect()
@@ -223,7 +229,7 @@ fn failover_row(
     }
 }
 
-pub(crate) fn check(failed: Failed) -> FailedCheck {
+pub(crate) fn check(failed: CheckFailure) -> FailedCheck {
     FailedCheck {
         name: failed.check.as_str().to_owned(),
         verdict: failed.verdict.to_string(),

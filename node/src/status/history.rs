@@ -9,12 +9,12 @@ use tokio::sync::watch;
 
 use super::NodeView;
 use super::stats::stats;
-use crate::process::format::exact;
+use crate::process::format::count_to_f64;
 use crate::roles::switchover::Role;
 
 pub(crate) fn answer_history(ctx: &NodeView) -> HaHistoryReply {
     let state = ctx.cluster.control.state();
-    let changes = in_time(state.role_changes().iter()).into_iter().rev();
+    let changes = sort_by_time(state.role_changes().iter()).into_iter().rev();
     HaHistoryReply {
         changes: changes
             .map(|change| role_change(ctx, change, &state))
@@ -29,15 +29,15 @@ pub(crate) fn answer_history(ctx: &NodeView) -> HaHistoryReply {
     }
 }
 
-/// How often this node has taken each role since its start, and what is on record of the last time.
+/// Per redundancy group: the number of takeovers since this node started, and the measurements of the last one.
 pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = ctx.cluster.control.state();
     let of = |(role, timelines): (&Role, &watch::Receiver<Timeline>)| {
         let changes = state.role_changes().iter().rev();
         let mut ours = changes.filter(|it| it.node == ctx.site.id && it.group == role.name);
-        let last = ours.find_map(|it| Some(film(it, it.takeover?, &state)));
+        let last = ours.find_map(|it| Some(takeover_report(it, it.takeover?, &state)));
         let missing = last.as_ref().and_then(|it| it.lost);
-        let figures = [
+        let values = [
             ("count", Some(timelines.borrow().takeovers())),
             ("detect-time", last.as_ref().map(|it| it.detected_us)),
             ("duration", last.as_ref().map(|it| it.programmed_us)),
@@ -49,7 +49,7 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         stats(
             &[role.name.as_str()],
-            figures.map(|(name, value)| (name, value.map(exact))),
+            values.map(|(name, value)| (name, value.map(count_to_f64))),
         )
     };
     ctx.roles.iter().zip(&ctx.timelines).flat_map(of).collect()
@@ -58,7 +58,7 @@ pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
 fn drill_report(ctx: &NodeView, report: &raft_state::DrillReport) -> DrillReport {
     DrillReport {
         at_unix_ms: report.at_unix_ms,
-        name: ctx.site.name(report.tried),
+        name: ctx.site.name(report.tested_node),
         group: report.group.to_string(),
         kind: report.kind.clone(),
         by: report.by.clone(),
@@ -82,12 +82,13 @@ fn role_change(
         epoch: change.epoch.to_string(),
         cause: change.cause.clone(),
         at_unix_ms: change.at_unix_ms,
-        takeover: takeover.map(|taken| film(change, taken, state)),
+        takeover: takeover.map(|taken| takeover_report(change, taken, state)),
     }
 }
 
-/// Changes that are `by_epoch`, oldest first by the clock. A clock that is wrong puts nothing before its group's last takeover.
-fn in_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleChange> {
+/// Sorts role changes, given in epoch order, by wall-clock time. Even with a wrong clock, no change is placed before
+/// its group's preceding takeover.
+fn sort_by_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleChange> {
     let mut last_taken = BTreeMap::new();
     let mut timed: Vec<_> = by_epoch
         .map(|change| {
@@ -103,10 +104,12 @@ fn in_time<'a>(by_epoch: impl Iterator<Item = &'a RoleChange>) -> Vec<&'a RoleCh
     timed.into_iter().map(|(_, change)| change).collect()
 }
 
-/// All that is on record of one takeover, from both nodes.
-fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
-    let aftermath = state.aftermaths().of(&taken.group, taken.epoch);
-    let clock_ahead_us = aftermath.and_then(|told| told.clock_ahead_us);
+/// Combines both nodes' records of one takeover into a reply.
+fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeover {
+    let impact = state
+        .failover_impacts()
+        .for_takeover(&taken.group, taken.epoch);
+    let clock_ahead_us = impact.and_then(|record| record.clock_ahead_us);
     let mut earlier = state.role_changes().iter().rev();
     let before = earlier.find(|other| other.group == taken.group && other.epoch < taken.epoch);
     let left = before.filter(|before| before.takeover.is_none() && before.node != taken.node);
@@ -115,15 +118,15 @@ fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeov
         let apart_ms = i128::from(left) - i128::from(taken.at_unix_ms);
         i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
     };
-    let back = state.convergences().of(&taken.group, taken.epoch);
+    let back = state.convergences().for_takeover(&taken.group, taken.epoch);
     Takeover {
-        lost: aftermath.map(|told| LostSessions {
-            not_replicated: told.lost.not_replicated,
-            no_room: told.lost.no_room,
-            port_collision: told.lost.port_collision,
+        lost: impact.map(|record| LostSessions {
+            not_replicated: record.lost.not_replicated,
+            no_room: record.lost.table_full,
+            port_collision: record.lost.port_collision,
         }),
         routing: back
-            .map(|told| super::routing::on_record(told, taken.at_unix_ms))
+            .map(|record| super::routing::recorded_sweep(record, taken.at_unix_ms))
             .collect(),
         clock_ahead_us,
         left_unix_ms,
@@ -132,9 +135,10 @@ fn film(taken: &RoleChange, own: TakeoverPhases, state: &ControlState) -> Takeov
     }
 }
 
-/// As `show ha` prints them: since the former active node was last heard, or since its loss was noticed.
+/// Converts the phase times into offsets from the last message of the previous active node, or else from the detection
+/// of its loss, as `show ha` prints them.
 fn phases(phases: TakeoverPhases) -> Takeover {
-    let decided = phases.last_heard_us.unwrap_or(phases.detected_us);
+    let decided = phases.last_seen_us.unwrap_or(phases.detected_us);
     Takeover {
         detected_us: decided.saturating_sub(phases.detected_us),
         decided_us: decided,
@@ -154,10 +158,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_go_by_the_clock_but_never_before_the_takeover_that_they_follow() {
+    fn role_changes_sort_by_time_but_never_before_their_preceding_takeover() {
         let by_epoch = [
             ("one", 1, 100, true),
-            // It had not heard that the other node was active too.
+            // Recorded late: this node had not yet noticed that the peer was active too.
             ("one", 1, 300, false),
             ("two", 1, 400, true),
             ("one", 2, 200, true),
@@ -171,12 +175,14 @@ mod tests {
             cause: String::new(),
             takeover: is_taken.then(TakeoverPhases::default),
         });
-        let times = in_time(by_epoch.iter()).into_iter().map(|it| it.at_unix_ms);
+        let times = sort_by_time(by_epoch.iter())
+            .into_iter()
+            .map(|it| it.at_unix_ms);
         assert_eq!(times.collect::<Vec<_>>(), [100, 200, 5, 300, 400]);
     }
 
     #[test]
-    fn the_other_nodes_part_is_put_on_this_nodes_clock() {
+    fn peer_departure_time_is_corrected_for_clock_offset() {
         let change = |node, epoch, at_unix_ms, takeover| RoleChange {
             group: "pair".into(),
             epoch: Epoch(epoch),
@@ -194,20 +200,23 @@ mod tests {
             9,
             Some(phases),
         )));
-        state.apply(&ControlCommand::RecordAftermath(FailoverImpact {
+        state.apply(&ControlCommand::RecordFailoverImpact(FailoverImpact {
             group: "pair".into(),
             epoch: taken.epoch,
             clock_ahead_us: Some(3_000_000),
             lost: raft_state::LostSessions::default(),
         }));
         assert_eq!(
-            film(&taken, phases, &state).left_after_us,
+            takeover_report(&taken, phases, &state).left_after_us,
             None,
-            "it has died"
+            "the peer died without recording a departure"
         );
         state.apply(&ControlCommand::RecordRoleChange(change(
             1, 0x101, 52_998, None,
         )));
-        assert_eq!(film(&taken, phases, &state).left_after_us, Some(-2_000));
+        assert_eq!(
+            takeover_report(&taken, phases, &state).left_after_us,
+            Some(-2_000)
+        );
     }
 }

@@ -23,16 +23,16 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
     let redundancy = match status.role {
         InterfaceRole::Unshared => "non-redundant",
         InterfaceRole::Active => "vrrp-active",
-        InterfaceRole::Borrowed => "vrrp-active, by the other node",
+        InterfaceRole::ViaPeer => "vrrp-active, by the other node",
         InterfaceRole::Standby => "vrrp-standby",
-        InterfaceRole::Lent => "vrrp-standby, lent",
+        InterfaceRole::ServingPeer => "vrrp-standby, lent",
     };
     let is_isolated = ctx
         .roles
         .statuses()
         .iter()
         .any(|it| it.link_checks.is_isolated(status.giid));
-    let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::Borrowed);
+    let answers_virtually = matches!(status.role, InterfaceRole::Active | InterfaceRole::ViaPeer);
     let mac = status
         .virtual_mac
         .filter(|_| answers_virtually)
@@ -69,7 +69,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
     }
 }
 
-/// Its device-interface, and its addresses.
+/// The name of the interface's device-interface, and its configured addresses.
 fn configured_addresses(
     ctx: &NodeView,
     status: &InterfaceStatus,

@@ -5,10 +5,10 @@ use proto::ops::{HaLinkDetail, HaLinksReply, Stat};
 
 use super::NodeView;
 use super::stats::{count, flag, stats};
-use crate::process::format::exact;
+use crate::process::format::count_to_f64;
 
 pub(crate) fn answer_links(ctx: &NodeView) -> HaLinksReply {
-    let redundancy = ctx.roles.status();
+    let redundancy = ctx.roles.first_status();
     let has_peer = ctx.site.peer().is_some();
     HaLinksReply {
         links: redundancy
@@ -21,18 +21,19 @@ pub(crate) fn answer_links(ctx: &NodeView) -> HaLinksReply {
 }
 
 pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
-    let (redundancy, has_peer) = (ctx.roles.status(), ctx.site.peer().is_some());
+    let (redundancy, has_peer) = (ctx.roles.first_status(), ctx.site.peer().is_some());
     let of = |status: &LinkStatus| {
         let shown = link(status, has_peer);
         let figures = [
             (
                 "bytes",
-                forwarding::bytes_at(status.local.ip()).map(|[came, went]| exact(came + went)),
+                forwarding::byte_counts_by_address(status.local.ip())
+                    .map(|[came, went]| count_to_f64(came + went)),
             ),
             ("heard", count(shown.heard)),
             ("loss", Some(shown.loss_percent)),
             ("lost", count(shown.lost)),
-            ("rtt", shown.rtt_us.map(exact)),
+            ("rtt", shown.rtt_us.map(count_to_f64)),
             ("sent", count(shown.sent)),
             ("up", flag(shown.state == "up")),
             ("up-transitions", count(status.up_transitions)),
@@ -46,9 +47,9 @@ pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
         .collect()
 }
 
-/// How a link is, in a word.
+/// The state of an HA link: `up`, `one-way`, `down` or `no-peer`.
 pub(crate) const fn state(link: &LinkStatus, has_peer: bool) -> &'static str {
-    match (has_peer, link.up, link.peer_hears_us) {
+    match (has_peer, link.up, link.is_bidirectional) {
         (false, _, _) => "no-peer",
         (true, true, true) => "up",
         (true, true, false) => "one-way",

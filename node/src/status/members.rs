@@ -29,7 +29,7 @@ pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
 pub(crate) fn token_rows(ctx: &NodeView, open: Vec<OpenToken>) -> Vec<proto::ops::OpenToken> {
     let token = |token: OpenToken| proto::ops::OpenToken {
         id: token.id,
-        kind: token.kind.word().to_owned(),
+        kind: token.kind.as_str().to_owned(),
         replaces: token.replaces.map(|id| ctx.site.name(id)),
         expires_unix_ms: token.expires_unix_s * 1_000,
     };
@@ -42,25 +42,25 @@ pub(crate) fn member(
     record: Option<&MemberRecord>,
 ) -> Option<ClusterMember> {
     let status = control.member(id)?;
-    let stays = record.is_none_or(Membership::stays);
+    let stays = record.is_none_or(Membership::is_staying);
     let newest = record.and_then(|record| record.certificates.first());
     let known = record.map_or(0, |record| record.certificates.len());
-    let told = record.map(|record| record.software.clone());
+    let reported = record.map(|record| record.software.clone());
     Some(ClusterMember {
         id: u32::from(id.0),
         name: status.name.to_string(),
-        kind: status.kind.word().to_owned(),
+        kind: status.kind.as_str().to_owned(),
         standing: if stays { "member" } else { "leaving" }.to_owned(),
-        control: status.role.word().to_owned(),
+        control: status.role.as_str().to_owned(),
         state: state
             .member(id)
             .map_or(MemberRole::Absent, |member| member.role)
-            .word()
+            .as_str()
             .to_owned(),
         leader: control.leader == Some(id),
-        software: status.software.clone().or(told),
+        software: status.software.clone().or(reported),
         addresses: status.addresses.iter().map(ToString::to_string).collect(),
-        heard_ms: status.heard_ago.map(millis),
+        heard_ms: status.last_seen_ago.map(millis),
         fingerprint: newest.map(|certificate| certificate.fingerprint.to_string()),
         valid_until_unix_ms: newest.map(|certificate| certificate.until_unix_s * 1_000),
         certificates: u32::try_from(known).unwrap_or(u32::MAX),

@@ -3,41 +3,41 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use forwarding::{Count, KnownPath, RECOVERY_BOUNDS};
+use forwarding::{PathCounter, PathSnapshot, RECOVERY_BOUNDS};
 use proto::ops::{PathQuality, PeerPath, PeersReply, Stat};
 
 use super::NodeView;
 
-const METADATA: [(&str, Count); 9] = [
-    ("added", Count::Added),
-    ("removed", Count::Removed),
-    ("add-false-positive-correction", Count::FalsePositive),
-    ("hmac invalid", Count::Forged),
-    ("stale", Count::Stale),
-    ("moved", Count::Moved),
-    ("duplication sent", Count::Duplicated),
-    ("duplication eliminated", Count::Eliminated),
-    ("duplication too-big", Count::TooBigToDuplicate),
+const METADATA: [(&str, PathCounter); 9] = [
+    ("added", PathCounter::MetadataAdded),
+    ("removed", PathCounter::MetadataRemoved),
+    ("add-false-positive-correction", PathCounter::FalsePositive),
+    ("hmac invalid", PathCounter::Forged),
+    ("stale", PathCounter::Stale),
+    ("moved", PathCounter::SessionMoved),
+    ("duplication sent", PathCounter::Duplicated),
+    ("duplication eliminated", PathCounter::DuplicateEliminated),
+    ("duplication too-big", PathCounter::TooBigToDuplicate),
 ];
 
-const RECOVERY: [(&str, Count); 9] = [
-    ("peer-restarts", Count::PeerLost),
-    ("suspect", Count::Suspect),
-    ("probing", Count::Probing),
-    ("sent-enable-metadata", Count::SentEnable),
-    ("received-enable-metadata", Count::ReceivedEnable),
-    ("recovered", Count::Recovered),
-    ("rebuilt", Count::Rebuilt),
-    ("lost", Count::Lost),
-    ("stale-answers", Count::Stale),
+const RECOVERY: [(&str, PathCounter); 9] = [
+    ("peer-restarts", PathCounter::PeerLost),
+    ("suspect", PathCounter::SessionSuspect),
+    ("probing", PathCounter::SessionProbed),
+    ("sent-enable-metadata", PathCounter::SentEnable),
+    ("received-enable-metadata", PathCounter::ReceivedEnable),
+    ("recovered", PathCounter::SessionRecovered),
+    ("rebuilt", PathCounter::SessionRebuilt),
+    ("lost", PathCounter::SessionLost),
+    ("stale-answers", PathCounter::Stale),
 ];
 
 pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     let (peers, now) = (ctx.data_plane.status().peers(), ctx.clock.now());
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-    let path = |KnownPath { plan, state, .. }: &KnownPath| {
+    let path = |PathSnapshot { plan, state, .. }: &PathSnapshot| {
         let status = peers
-            .spoken_since
+            .active_since
             .map_or("standby", |_| state.status.as_str());
         let seen_as = state
             .observed
@@ -61,7 +61,7 @@ pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     PeersReply {
         paths: peers.paths.iter().map(path).collect(),
         active_since_unix_ms: peers
-            .spoken_since
+            .active_since
             .map(|it| ctx.clock.unix_nanos(it) / 1_000_000),
         ..PeersReply::default()
     }
@@ -77,16 +77,16 @@ pub(crate) fn recovery_stats(ctx: &NodeView) -> Vec<Stat> {
         let classes = bounds.into_iter().chain(["longer".to_owned()]);
         let classes = classes.map(|class| format!("time-to-recover {class}"));
         let mut all = counts(&RECOVERY, path);
-        all.extend(classes.zip(path.tally.times()));
+        all.extend(classes.zip(path.counters.recovery_times()));
         all
     })
 }
 
-/// The figures of each peer, summed over its paths.
-fn by_peer(ctx: &NodeView, figures: impl Fn(&KnownPath) -> Vec<(String, u64)>) -> Vec<Stat> {
+/// The per-path counters that `figures` returns, summed for each peer router.
+fn by_peer(ctx: &NodeView, counters: impl Fn(&PathSnapshot) -> Vec<(String, u64)>) -> Vec<Stat> {
     let mut sums = BTreeMap::<_, u64>::new();
     for path in &ctx.data_plane.status().peers().paths {
-        for (metric, value) in figures(path) {
+        for (metric, value) in counters(path) {
             *sums
                 .entry((metric, path.plan.peer.to_string()))
                 .or_default() += value;
@@ -101,7 +101,8 @@ fn by_peer(ctx: &NodeView, figures: impl Fn(&KnownPath) -> Vec<(String, u64)>) -
     sums.into_iter().map(stat).collect()
 }
 
-fn counts(which: &[(&str, Count)], path: &KnownPath) -> Vec<(String, u64)> {
-    let count = |(metric, what): &(&str, Count)| ((*metric).to_owned(), path.tally.get(*what));
+fn counts(which: &[(&str, PathCounter)], path: &PathSnapshot) -> Vec<(String, u64)> {
+    let count =
+        |(metric, what): &(&str, PathCounter)| ((*metric).to_owned(), path.counters.get(*what));
     which.iter().map(count).collect()
 }

@@ -9,12 +9,12 @@ use proto::ops::{PlatformDevice, PlatformReply};
 
 use super::NodeView;
 use crate::plan;
-use crate::plan::forwarding::{cores, why_so_many};
+use crate::plan::forwarding::{cores, worker_count_reason};
 
 pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, ApiError> {
     let mut devices = platform_devices(ctx);
-    // The kernel may take its time, and keeps files for what it says of itself.
-    let asking = tokio::task::spawn_blocking(move || {
+    // Driver queries and `/proc` reads may block.
+    let query = tokio::task::spawn_blocking(move || {
         for (name, device) in &mut devices {
             let Driver {
                 name: driver,
@@ -24,10 +24,10 @@ pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, Api
             (device.driver, device.bus) = (driver, bus);
             device.receive_queues = receive_queues;
         }
-        machine(devices.into_values().collect())
+        host_platform(devices.into_values().collect())
     });
     let part = "platform query thread";
-    let machine = asking.await.map_err(|_| ApiError::NotRunning { part })?;
+    let machine = query.await.map_err(|_| ApiError::NotRunning { part })?;
     let cores = cores();
     let processors = ctx.data_plane.status().processors().len();
     Ok(PlatformReply {
@@ -39,7 +39,7 @@ pub(crate) async fn answer_platform(ctx: &NodeView) -> Result<PlatformReply, Api
     })
 }
 
-/// By their names, without what only the kernel knows.
+/// The data plane's devices by name, without the driver details that must be queried from the kernel.
 fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
     let mut devices = BTreeMap::new();
     for interface in ctx.data_plane.interfaces().list() {
@@ -65,17 +65,17 @@ fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
     let located = plan::locate(&running.valid, &ctx.site.router, &ctx.site.node);
     located.map_or_else(
         |_| String::new(),
-        |(_, node)| why_so_many(node.session_processors, cores),
+        |(_, node)| worker_count_reason(node.session_processors, cores),
     )
 }
 
 fn heartbeats(ctx: &NodeView) -> String {
-    let status = ctx.roles.status();
+    let status = ctx.roles.first_status();
     status.map_or_else(String::new, |status| status.scheduling.to_string())
 }
 
-/// What the kernel and the system say of the machine.
-fn machine(devices: Vec<PlatformDevice>) -> PlatformReply {
+/// Reads the operating system, kernel, CPU and memory details of this machine.
+fn host_platform(devices: Vec<PlatformDevice>) -> PlatformReply {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
     let memory = read("/proc/meminfo");
     let bytes = |name| {
@@ -114,7 +114,7 @@ fn processor_name(cpuinfo: &str) -> Option<String> {
     })
 }
 
-/// The value behind `name` in a list of such lines.
+/// The value of the first `name` entry in `text`, whose lines have the form name, `separator`, value.
 fn field<'a>(text: &'a str, name: &str, separator: char) -> Option<&'a str> {
     let fields = text.lines().filter_map(|line| line.split_once(separator));
     let mut named = fields.filter(|(known, _)| known.trim() == name);
@@ -136,15 +136,15 @@ mod tests {
     }
 
     #[test]
-    fn files_of_the_system_are_read_by_name() {
+    fn field_returns_the_first_value_with_the_exact_name() {
         let files = "processor\t: 0\nmodel name\t: Some CPU: fast\nmodel name\t: Another\nodd";
         assert_eq!(field(files, "model name", ':'), Some("Some CPU: fast"));
         assert_eq!(field(files, "model", ':'), None);
     }
 
     #[test]
-    fn this_machine_has_memory_and_a_kernel() {
-        let machine = machine(Vec::new());
+    fn host_platform_reports_memory_and_kernel_version() {
+        let machine = host_platform(Vec::new());
         assert!(machine.memory_bytes > machine.memory_available_bytes);
         assert!(machine.memory_available_bytes > 0);
         assert!(machine.kernel.ends_with(ARCH) && machine.kernel != format!(" {ARCH}"));

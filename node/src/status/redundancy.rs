@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ::vrrp::{BfdStatus, GroupState, GroupStatus, NeighborStatus, PeerStatus, Standing};
+use ::vrrp::{
+    BfdStatus, GroupState, GroupStatus, NeighborReachability, NeighborStatus, PeerStatus,
+};
 use proto::ops::{
     BfdSession, GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedCondition,
     TrackedNeighbor,
@@ -45,16 +47,18 @@ pub(crate) fn interfaces_of(ctx: &NodeView, status: &GroupStatus) -> Vec<String>
 fn redundancy_group(
     ctx: &NodeView,
     status: &GroupStatus,
-    placement: placement::View,
+    placement: placement::PlacementStatus,
 ) -> RedundancyGroup {
-    let peer = status.peer.map(|peer| of_peer(ctx, peer));
+    let peer = status.peer.map(|peer| peer_member(ctx, peer));
     RedundancyGroup {
         name: status.group.to_string(),
         preempt: status.preempt,
         interfaces: interfaces_of(ctx, status),
-        nodes: std::iter::once(of_this(ctx, status)).chain(peer).collect(),
+        nodes: std::iter::once(local_member(ctx, status))
+            .chain(peer)
+            .collect(),
         revert_policy: placement.policy.to_string(),
-        placement: placement.outlook.to_string(),
+        placement: placement.next_action.to_string(),
         tracked: status
             .neighbors
             .iter()
@@ -70,7 +74,7 @@ fn redundancy_group(
     }
 }
 
-fn of_this(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
+fn local_member(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
     let last = status.last_transition;
     GroupMember {
         name: ctx.site.node.clone(),
@@ -83,7 +87,7 @@ fn of_this(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
         .to_owned(),
         epoch: status.epoch.to_string(),
         priority_configured: u32::from(status.priority),
-        priority_effective: effective(status.priority, status.lost),
+        priority_effective: effective_priority(status.priority, status.penalty),
         transitions: Some(status.transitions),
         last_change_unix_ms: last.map(|last| unix_ms(ctx, last.decided_at)),
         last_cause: last
@@ -91,14 +95,14 @@ fn of_this(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
     }
 }
 
-/// As far as its heartbeats tell.
-fn of_peer(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
+/// The peer's state in a redundancy group, as reported by its heartbeats.
+fn peer_member(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
     GroupMember {
         name: ctx.site.name(peer.node),
         state: peer.state.to_string(),
         epoch: peer.epoch.to_string(),
         priority_configured: u32::from(peer.priority),
-        priority_effective: effective(peer.priority, peer.lost),
+        priority_effective: effective_priority(peer.priority, peer.penalty),
         ..GroupMember::default()
     }
 }
@@ -112,11 +116,11 @@ fn tracked(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNeighbor {
         http_status: neighbor.http_status.map(u32::from),
         device: neighbor.device.clone(),
         weight: u32::from(neighbor.weight),
-        state: neighbor.standing.to_string(),
-        asked: neighbor.asked,
-        answered: neighbor.answered,
-        last_answer_unix_ms: neighbor.answered_at.map(|at| unix_ms(ctx, at)),
-        bfd: neighbor.bfd.map(session),
+        state: neighbor.reachability.to_string(),
+        asked: neighbor.probes_sent,
+        answered: neighbor.replies_received,
+        last_answer_unix_ms: neighbor.last_reply_at.map(|at| unix_ms(ctx, at)),
+        bfd: neighbor.bfd.map(bfd_session),
     }
 }
 
@@ -128,21 +132,21 @@ fn condition(found: &ConditionStatus) -> TrackedCondition {
     TrackedCondition {
         name: found.name.clone(),
         weight: found.tracked.weight.into(),
-        state: match found.tracked.standing {
-            Standing::Reached => "holds",
-            Standing::Lost => "fails",
-            Standing::Returning => "returning",
+        state: match found.tracked.reachability {
+            NeighborReachability::Reached => "holds",
+            NeighborReachability::Lost => "fails",
+            NeighborReachability::Returning => "returning",
         }
         .to_owned(),
     }
 }
 
-/// What tracking leaves of a priority; at least 1, as advertisements have it.
-fn effective(priority: u8, lost: u16) -> u32 {
+/// The priority minus the tracking penalty `lost`, but at least 1, as in advertisements.
+fn effective_priority(priority: u8, lost: u16) -> u32 {
     u32::from(priority).saturating_sub(lost.into()).max(1)
 }
 
-fn session(status: BfdStatus) -> BfdSession {
+fn bfd_session(status: BfdStatus) -> BfdSession {
     let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     BfdSession {
         state: status.state.to_string(),

@@ -15,23 +15,23 @@ use types::Giid;
 use super::NodeView;
 use super::routing::answer_routing;
 use super::stats::{count, stats};
-use crate::process::format::exact;
-use crate::routing::View;
+use crate::process::format::count_to_f64;
+use crate::routing::RoutingSnapshot;
 
-/// The tables of one moment.
-pub(crate) struct Routes {
-    view: View,
-    /// In force in the data plane: of the configuration, and of the moment.
+/// A snapshot of the routing state and the FIB tables, for one query.
+pub(crate) struct RouteTables {
+    view: RoutingSnapshot,
+    /// The data plane's two FIBs: the one compiled from the configuration, and the dynamic one.
     tables: [Fib; 2],
     names: BTreeMap<Giid, String>,
 }
 
-/// A route of the RIB that the configuration names, and why it leads nowhere if it does not.
-type Typed = (IpNet, Path, Option<String>);
+/// A connected or static route, with the reason if it cannot be resolved.
+type ConfiguredRoute = (IpNet, Path, Option<String>);
 
-pub(crate) fn route_tables(ctx: &NodeView) -> Routes {
+pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
-    Routes {
+    RouteTables {
         view: ctx.routing.borrow().clone(),
         tables: ctx.data_plane.routes().fib(),
         names: interfaces
@@ -75,8 +75,8 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
     let of = |(origin, routes): (Origin, u64)| {
         let last = sweeps.iter().rfind(|it| it.protocol == origin.as_str());
         let figures = [
-            ("convergence-time", last.map(|it| exact(it.held_ms))),
-            ("routes", Some(exact(routes))),
+            ("convergence-time", last.map(|it| count_to_f64(it.held_ms))),
+            ("routes", Some(count_to_f64(routes))),
         ];
         stats(&[origin.as_str()], figures)
     };
@@ -89,7 +89,7 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
 
 pub(crate) async fn read_routes<T: Send + 'static>(
     ctx: &NodeView,
-    read: impl FnOnce(&Routes) -> T + Send + 'static,
+    read: impl FnOnce(&RouteTables) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let routes = route_tables(ctx);
     let reading = tokio::task::spawn_blocking(move || read(&routes));
@@ -98,9 +98,9 @@ pub(crate) async fn read_routes<T: Send + 'static>(
     })
 }
 
-impl Routes {
+impl RouteTables {
     pub(crate) fn fib(&self, filter: FibFilter) -> FibReply {
-        let [configured, moment] = &self.tables;
+        let [configured, dynamic] = &self.tables;
         let rows = |route: fib::Route<'_>| {
             let route = fib::Route {
                 path: self.in_use(route.prefix, route.path),
@@ -111,14 +111,14 @@ impl Routes {
         let (routes, address) = match filter {
             FibFilter::First(limit) => (
                 configured
-                    .iter_with(moment)
+                    .iter_with(dynamic)
                     .take(limit)
                     .flat_map(rows)
                     .collect(),
                 None,
             ),
             FibFilter::Lookup(address) => {
-                let found = configured.lookup_with(moment, address).map(rows);
+                let found = configured.lookup_with(dynamic, address).map(rows);
                 (found.unwrap_or_default(), Some(address.to_string()))
             }
         };
@@ -138,7 +138,7 @@ impl Routes {
                 .as_ref()
                 .is_none_or(|it| it == origin.as_str())
         };
-        let typed = self.typed();
+        let typed = self.configured_routes();
         let sources = Origin::ALL.map(|origin| (origin, self.source(origin, &typed)));
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
@@ -160,7 +160,7 @@ impl Routes {
             .flat_map(|(prefix, path, obstacle)| {
                 let is_selected = self
                     .selected(*prefix)
-                    .is_some_and(|it| self.in_use(*prefix, it).says_the_same(path));
+                    .is_some_and(|it| self.in_use(*prefix, it).eq_ignoring_age(path));
                 let state = if is_selected { "selected" } else { "beaten" };
                 self.rows(*prefix, path, obstacle.as_deref().unwrap_or(state))
             });
@@ -176,7 +176,7 @@ impl Routes {
 
     /// How many routes the RIB has of each origin.
     fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
-        let typed = self.typed();
+        let typed = self.configured_routes();
         Origin::ALL.map(|origin| (origin, self.source(origin, &typed).routes))
     }
 
@@ -222,17 +222,17 @@ impl Routes {
     }
 
     fn in_fib(&self, origin: Origin) -> u64 {
-        let [configured, moment] = &self.tables;
-        // Of a prefix that both have, one route is beaten.
+        let [configured, dynamic] = &self.tables;
+        // If both tables have a prefix, count only the preferred route.
         let beaten = configured.iter().filter_map(|route| {
-            let both = [route.path, moment.get(route.prefix)?].into_iter();
+            let both = [route.path, dynamic.get(route.prefix)?].into_iter();
             both.map(|path| (path.distance(), path.origin())).max()
         });
         let beaten = beaten.filter(|(_, its)| *its == origin).count();
-        (configured.len_of(origin) + moment.len_of(origin) - beaten) as u64
+        (configured.len_of(origin) + dynamic.len_of(origin) - beaten) as u64
     }
 
-    pub(crate) fn source(&self, origin: Origin, typed: &[Typed]) -> RouteSource {
+    pub(crate) fn source(&self, origin: Origin, typed: &[ConfiguredRoute]) -> RouteSource {
         let stack = self.view.stack.as_ref();
         let learnt = stack.and_then(|stack| stack.selected.get(&origin).copied());
         let typed = typed.iter().filter(|(_, path, _)| path.origin() == origin);
@@ -244,8 +244,8 @@ impl Routes {
         }
     }
 
-    /// Connected and static routes, each as it is resolved whether it is the best one or not.
-    fn typed(&self) -> Vec<Typed> {
+    /// All connected and static routes with their resolved paths, whether selected or not.
+    fn configured_routes(&self) -> Vec<ConfiguredRoute> {
         let (view, intent) = (&self.view, &self.view.intent);
         let connected = routing::compute(&intent.connected, &[]).fib;
         let mut all: Vec<_> = connected
@@ -269,7 +269,11 @@ impl Routes {
                 .find(is_it)
             {
                 Some(path) => Path::clone(path),
-                None => Path::new(Origin::Static, route.distance, as_typed(route.target)),
+                None => Path::new(
+                    Origin::Static,
+                    route.distance,
+                    unresolved_target(route.target),
+                ),
             };
             all.push((route.prefix, path, obstacle));
         }
@@ -308,8 +312,8 @@ impl Routes {
     }
 }
 
-/// No interface has the number 0.
-fn as_typed(target: StaticTarget) -> Target {
+/// Converts an unresolved static target as configured. ID 0, which no interface has, stands for an unknown interface.
+fn unresolved_target(target: StaticTarget) -> Target {
     match target {
         StaticTarget::Gateway { gateway, via } => {
             Target::hop(via.unwrap_or(Giid(0)), Some(gateway))

@@ -11,9 +11,9 @@ use routing::{Convergence, SweepCause};
 
 use super::NodeView;
 use crate::process::format::millis;
-use crate::routing::{StackView, Swept, View};
+use crate::routing::{RoutingSnapshot, StackView, SweepRecord};
 
-/// Causes of a sweep.
+/// The causes of a stale-route sweep, as shown to operators.
 const CONVERGED: &str = "converged";
 const HOLD_TIME: &str = "hold time";
 
@@ -23,7 +23,7 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         Placement::Active => "active".to_owned(),
         Placement::Both => "both".to_owned(),
     });
-    let lacks = view.lacks.iter();
+    let lacks = view.faults.iter();
     let troubles = lacks.filter(|lack| !matches!(lack, RoutingFault::Convergence { .. }));
     let elsewhere = RoutingReply {
         placement,
@@ -52,7 +52,11 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     }
 }
 
-fn protocol_rows(ctx: &NodeView, view: &View, stack: &StackView) -> Vec<RoutingProtocol> {
+fn protocol_rows(
+    ctx: &NodeView,
+    view: &RoutingSnapshot,
+    stack: &StackView,
+) -> Vec<RoutingProtocol> {
     let hold = view.intent.protocols.as_ref().map(|it| it.hold_fib_time);
     let protocols = stack.protocols.iter().map(|(&origin, protocol)| {
         let (state, since) = match *protocol {
@@ -115,18 +119,18 @@ fn bgp_neighbor(session: &frr::BgpSession) -> BgpNeighbor {
         uptime_ms: session.up_for.map(millis),
         prefixes_accepted: session.accepted,
         prefixes_sent: session.sent,
-        graceful_restart: session.helps,
+        graceful_restart: session.has_graceful_restart,
         end_of_rib: session.has_sent_end_of_rib,
         last_reset: session.last_reset.clone(),
     }
 }
 
 fn sweep(
-    Swept {
+    SweepRecord {
         unix_ms,
         sweep,
         away_ms,
-    }: &Swept,
+    }: &SweepRecord,
 ) -> RouteSweep {
     let (cause, awaited) = match &sweep.cause {
         SweepCause::Converged => (CONVERGED, Vec::new()),
@@ -145,22 +149,22 @@ fn sweep(
     }
 }
 
-/// The same as the cluster remembers it, of a takeover at `taken_unix_ms`.
-pub(crate) fn on_record(told: &raft_state::Convergence, taken_unix_ms: u64) -> RouteSweep {
+/// Builds the sweep row from the control group's convergence record of a takeover at `taken_unix_ms`.
+pub(crate) fn recorded_sweep(record: &raft_state::Convergence, taken_unix_ms: u64) -> RouteSweep {
     RouteSweep {
-        unix_ms: taken_unix_ms.saturating_add(told.held_ms),
-        protocol: told.protocol.clone(),
-        cause: if told.awaited.is_empty() {
+        unix_ms: taken_unix_ms.saturating_add(record.held_ms),
+        protocol: record.protocol.clone(),
+        cause: if record.awaited.is_empty() {
             CONVERGED
         } else {
             HOLD_TIME
         }
         .to_owned(),
-        awaited: told.awaited.clone(),
-        held_ms: told.held_ms,
-        swept: told.swept,
-        kept: told.kept,
-        without_graceful_restart: absences(&told.away_ms),
+        awaited: record.awaited.clone(),
+        held_ms: record.held_ms,
+        swept: record.swept,
+        kept: record.kept,
+        without_graceful_restart: absences(&record.neighbor_outage_ms),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use forwarding::{Stopped, Volumes};
+use forwarding::{SessionTraffic, Stopped};
 use ops::view::Selection;
 use ops::{ApiError, SessionFilter};
 use proto::ops::{SessionsReply, Stat};
@@ -23,12 +23,12 @@ pub(crate) async fn answer_sessions(
     let listed = ctx
         .data_plane
         .sessions()
-        .list(|it| selection.offer(it.record, it.bandwidth));
+        .list(|it| selection.offer(it.record, it.bandwidth_bps));
     listed.await.map_err(stopped)?;
     let volumes = ctx.data_plane.sessions().volumes(&selection.ids()).await;
     let volumes: HashMap<_, _> = volumes.map_err(stopped)?.into_iter().collect();
     let volume = |id, direction| {
-        let volumes: &Volumes = volumes.get(&id)?;
+        let volumes: &SessionTraffic = volumes.get(&id)?;
         Some(match direction {
             Direction::Forward => volumes.forward,
             Direction::Reverse => volumes.reverse,
@@ -55,7 +55,7 @@ pub(crate) async fn answer_sessions(
         if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
             session.owner_name.clone_from(name);
         }
-        let state = volumes.get(&id).and_then(|it| it.dialogue);
+        let state = volumes.get(&id).and_then(|it| it.handshake);
         if let Some((peer, state)) = session.peer.as_mut().zip(state) {
             state.as_str().clone_into(&mut peer.state);
         }
@@ -66,10 +66,10 @@ pub(crate) async fn answer_sessions(
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let (counts, all) = (
         ctx.data_plane.status().counts(),
-        ctx.records.shares.borrow().all,
+        ctx.records.traffic.borrow().all,
     );
-    let arrivals = ctx.census.borrow().arrivals;
-    let utilization = ctx.census.borrow().load.average;
+    let arrivals = ctx.thread_stats.borrow().new_sessions_per_s;
+    let utilization = ctx.thread_stats.borrow().load.average;
     let figures = [
         ("bandwidth", Some(all.received.all + all.transmitted.all)),
         (
@@ -80,9 +80,9 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
             "bandwidth-udp",
             Some(all.received.udp + all.transmitted.udp),
         ),
-        ("fabric-packets-crossed", count(counts.crossed)),
+        ("fabric-packets-crossed", count(counts.sent_to_peer)),
         ("fabric-sessions-taken", count(counts.moved_in)),
-        ("modify-queue-depth", count(counts.to_modify)),
+        ("modify-queue-depth", count(counts.pending_revalidation)),
         ("packets", Some(all.packets)),
         ("session-arrival-rate", Some(arrivals)),
         ("session-count", count(counts.sessions)),
@@ -96,7 +96,7 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
 
 pub(crate) fn share_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
     ctx.records
-        .shares
+        .traffic
         .borrow()
         .of(family)
         .flat_map(of_share)

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use alarms::Definition;
+use alarms::AlarmDefinition;
 use proto::ops::{HaConsequence, Interface, PeerPath, Stat, VirtualRouter};
 use raft::{GroupStatus, RaftStats};
 use telemetry::Signal;
@@ -12,7 +12,7 @@ use types::alarm::Severity;
 use types::stat::Family;
 
 use super::NodeView;
-use super::explain::what_if;
+use super::explain::failure_consequences;
 use super::ha::answer_ha;
 use super::history::failover_stats;
 use super::interfaces::answer_interfaces;
@@ -20,13 +20,13 @@ use super::links::link_stats;
 use super::peers::{answer_peers, metadata_stats, recovery_stats};
 use super::routes::{fib_stats, rib_stats, route_update_stats};
 use super::sessions::{session_stats, share_stats};
-use super::tables::{Table, table_usage};
+use super::tables::{TableUsage, table_usage};
 use super::threads::{service_area_stats, thread_stats};
 use super::vrrp::answer_vrrp;
-use crate::process::format::{exact, millis};
+use crate::process::format::{count_to_f64, millis};
 
-/// A metric in words, and its value if that is known.
-pub(crate) type Figure = (&'static str, Option<f64>);
+/// A metric's name, and its value if one is available.
+pub(crate) type NamedValue = (&'static str, Option<f64>);
 
 #[expect(clippy::too_many_lines, reason = "a table with a row for each family")]
 pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
@@ -41,23 +41,33 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         | Family::ByNetworkInterface => share_stats(ctx, family),
         Family::Failovers => failover_stats(ctx),
         Family::Rib => rib_stats(ctx),
-        Family::Tables => table_usage(ctx).iter().flat_map(of_table).collect(),
+        Family::Tables => table_usage(ctx).iter().flat_map(table_stats).collect(),
         Family::Alarms => alarm_stats(ctx),
         Family::Audit => stats(
             &[],
-            [("events produced", count(ctx.records.board.borrow().audited))],
+            [(
+                "events produced",
+                count(ctx.records.snapshot.borrow().audited),
+            )],
         ),
         Family::Config => config_stats(ctx),
         Family::Metadata => metadata_stats(ctx),
         Family::SessionRecovery => recovery_stats(ctx),
-        Family::PeerPaths => answer_peers(ctx).paths.iter().flat_map(of_path).collect(),
-        Family::WhatIf => what_if(ctx).iter().flat_map(cost).collect(),
+        Family::PeerPaths => answer_peers(ctx)
+            .paths
+            .iter()
+            .flat_map(peer_path_stats)
+            .collect(),
+        Family::WhatIf => failure_consequences(ctx)
+            .iter()
+            .flat_map(failure_cost_stats)
+            .collect(),
         Family::Pair => pair_stats(ctx),
         Family::Raft => {
             let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
             [
-                of_group(ctx, &control.status(), &control.effort()),
-                of_group(ctx, &state.status(), &state.effort()),
+                raft_group_stats(ctx, &control.status(), &control.stats()),
+                raft_group_stats(ctx, &state.status(), &state.stats()),
             ]
             .concat()
         }
@@ -66,29 +76,32 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
         Family::Vrrp => answer_vrrp(ctx)
             .virtual_routers
             .iter()
-            .flat_map(of_router)
+            .flat_map(virtual_router_stats)
             .collect(),
         Family::Interfaces => answer_interfaces(ctx)
             .interfaces
             .iter()
-            .flat_map(of_interface)
+            .flat_map(interface_stats)
             .collect(),
         Family::Drops => drop_stats(ctx),
         Family::Fib => fib_stats(ctx),
         Family::RouteUpdates => route_update_stats(ctx),
         Family::Host => host_stats(ctx),
-        Family::WebSocket => of_sockets(&ctx.web.census()),
+        Family::WebSocket => websocket_stats(&ctx.web.hub_stats()),
         Family::Telemetry => Signal::ALL
             .into_iter()
-            .flat_map(|it| of_signal(it, ctx.exporter.counts(it)))
+            .flat_map(|it| otlp_signal_stats(it, ctx.exporter.counts(it)))
             .collect(),
         Family::Store => {
-            let kept = *ctx.records.kept.borrow();
+            let kept = *ctx.records.store_stats.borrow();
             stats(
                 &[],
                 [
                     ("bytes", count(kept.bytes)),
-                    ("compaction-time", Some(kept.took.as_secs_f64() * 1e6)),
+                    (
+                        "compaction-time",
+                        Some(kept.last_write_time.as_secs_f64() * 1e6),
+                    ),
                     ("dropped", count(kept.dropped)),
                     ("series", count(kept.series)),
                 ],
@@ -98,17 +111,17 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: Family) -> Vec<Stat> {
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
-    let picture = Arc::clone(&ctx.records.board.borrow().picture);
+    let picture = Arc::clone(&ctx.records.snapshot.borrow().view);
     let of = |(word, severity): &(&str, Severity)| {
         let keys = picture.alarms.keys();
-        let active = keys.filter(|key| Definition::of(&key.kind).severity == *severity);
+        let active = keys.filter(|key| AlarmDefinition::of(&key.kind).severity == *severity);
         stats(&[word], [("active", size(active.count()))])
     };
     Severity::WORDS.iter().flat_map(of).collect()
 }
 
 fn config_stats(ctx: &NodeView) -> Vec<Stat> {
-    let figures = [
+    let values = [
         (
             "committed-revision",
             count(ctx.cluster.control.state().revision().0),
@@ -118,12 +131,12 @@ fn config_stats(ctx: &NodeView) -> Vec<Stat> {
             count(ctx.running.borrow().record.revision.0),
         ),
     ];
-    stats(&[], figures)
+    stats(&[], values)
 }
 
 fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
     let verdict = ctx.verdict.borrow();
-    let figures = [
+    let values = [
         ("active", flag(ctx.roles.is_active())),
         (
             "failed-checks",
@@ -135,36 +148,38 @@ fn pair_stats(ctx: &NodeView) -> Vec<Stat> {
         ),
         ("ready", flag(verdict.assessment.ready)),
     ];
-    stats(&[], figures)
+    stats(&[], values)
 }
 
-fn of_group(ctx: &NodeView, group: &GroupStatus, effort: &RaftStats) -> Vec<Stat> {
-    let figures = [
-        ("append-failures", count(effort.append_failures)),
+fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats) -> Vec<Stat> {
+    let values = [
+        ("append-failures", count(raft_stats.append_failures)),
         ("applied-index", count(group.applied)),
         ("commit-index", count(group.committed)),
         ("last-index", count(group.last_log)),
         ("leader", flag(group.leader == Some(ctx.site.id))),
-        ("leader-changes", count(effort.leader_changes)),
+        ("leader-changes", count(raft_stats.leader_changes)),
         (
             "proposal-latency",
-            Some(effort.proposal_latency.as_secs_f64() * 1e6),
+            Some(raft_stats.proposal_latency.as_secs_f64() * 1e6),
         ),
-        ("proposals", count(effort.proposals)),
-        ("snapshot-bytes", count(effort.snapshot_bytes)),
+        ("proposals", count(raft_stats.proposals)),
+        ("snapshot-bytes", count(raft_stats.snapshot_bytes)),
         ("term", count(group.term)),
     ];
-    stats(&[&group.group.to_string()], figures)
+    stats(&[&group.group.to_string()], values)
 }
 
 fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
-    let arriving = ctx.cluster.state.arriving();
-    let figures = [
+    let arriving = ctx.cluster.state.snapshot_progress();
+    let values = [
         (
             "bulk-progress",
-            Some(arriving.map_or(100.0, |(some, all)| 100.0 * exact(some) / exact(all.max(1)))),
+            Some(arriving.map_or(100.0, |(some, all)| {
+                100.0 * count_to_f64(some) / count_to_f64(all.max(1))
+            })),
         ),
-        ("bytes", count(ctx.cluster.state.effort().proposed_bytes)),
+        ("bytes", count(ctx.cluster.state.stats().proposed_bytes)),
         (
             "committed",
             count(ctx.data_plane.status().counts().installed),
@@ -173,13 +188,18 @@ fn replication_stats(ctx: &NodeView) -> Vec<Stat> {
         ("lag", count(millis(ctx.verdict.borrow().lag))),
         (
             "pending",
-            ctx.cluster.state.pending().try_into().ok().map(exact),
+            ctx.cluster
+                .state
+                .pending()
+                .try_into()
+                .ok()
+                .map(count_to_f64),
         ),
     ];
-    stats(&[], figures)
+    stats(&[], values)
 }
 
-/// Reasons that have never dropped anything are there too: a series that begins with its first drop would hide that one.
+/// The drop counter of every reason, including zeros: a series that started at its first drop would hide that increase.
 fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
     let drops = ctx.data_plane.status().drops();
     let of = |reason: &DropReason| {
@@ -187,37 +207,39 @@ fn drop_stats(ctx: &NodeView) -> Vec<Stat> {
             .iter()
             .find(|it| it.reason == *reason)
             .map_or(0, |it| it.count);
-        stat("dropped", &[&reason.to_string()], exact(dropped))
+        stat("dropped", &[&reason.to_string()], count_to_f64(dropped))
     };
     DropReason::ALL.iter().map(of).collect()
 }
 
 fn host_stats(ctx: &NodeView) -> Vec<Stat> {
-    let host = ctx.census.borrow().host;
+    let host = ctx.thread_stats.borrow().host;
     let disk = answer_ha(ctx).storage.filter(|disk| disk.total_bytes > 0);
-    let figures = [
+    let values = [
         ("cpu usage", host.cpu),
         (
             "disk usage",
-            disk.map(|it| 100.0 * (1.0 - exact(it.free_bytes) / exact(it.total_bytes))),
+            disk.map(|it| {
+                100.0 * (1.0 - count_to_f64(it.free_bytes) / count_to_f64(it.total_bytes))
+            }),
         ),
         ("memory resident", host.resident),
         ("memory usage", host.memory),
     ];
-    stats(&[], figures)
+    stats(&[], values)
 }
 
-fn of_table(table: &Table) -> Vec<Stat> {
-    let figures = [
+fn table_stats(table: &TableUsage) -> Vec<Stat> {
+    let values = [
         ("entries", count(table.used)),
         ("limit", count(table.limit)),
         ("usage", Some(table.percent())),
     ];
-    stats(&[&table.name], figures)
+    stats(&[&table.name], values)
 }
 
-fn of_sockets(now: &recovery::Census) -> Vec<Stat> {
-    let figures = [
+fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
+    let values = [
         ("cache-bytes", size(now.bytes)),
         (
             "conflated",
@@ -235,24 +257,27 @@ fn of_sockets(now: &recovery::Census) -> Vec<Stat> {
         ("slow-disconnects", count(now.counts.slow)),
         ("subscriptions", size(now.subscriptions)),
     ];
-    stats(&[], figures)
+    stats(&[], values)
 }
 
-fn of_signal(signal: Signal, counts: telemetry::Counts) -> Vec<Stat> {
-    let figures = [
+fn otlp_signal_stats(signal: Signal, counts: telemetry::Counts) -> Vec<Stat> {
+    let values = [
         ("dropped", count(counts.dropped)),
         ("exported", count(counts.exported)),
         ("failures", count(counts.failures)),
         ("queue-bytes", size(counts.queue_bytes)),
         ("rejected", count(counts.rejected)),
     ];
-    stats(&[signal.as_str()], figures)
+    stats(&[signal.as_str()], values)
 }
 
-fn of_path(path: &PeerPath) -> Vec<Stat> {
-    let figures = [
-        ("jitter", path.quality.map(|it| exact(it.jitter_us))),
-        ("latency", path.quality.map(|it| exact(it.latency_us))),
+fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
+    let values = [
+        ("jitter", path.quality.map(|it| count_to_f64(it.jitter_us))),
+        (
+            "latency",
+            path.quality.map(|it| count_to_f64(it.latency_us)),
+        ),
         ("loss", path.quality.map(|it| it.loss_percent)),
         ("up", flag(path.status == "up")),
     ];
@@ -261,25 +286,25 @@ fn of_path(path: &PeerPath) -> Vec<Stat> {
             &path.peer,
             &format!("{}/{}", path.interface, path.destination),
         ],
-        figures,
+        values,
     )
 }
 
-fn cost(failure: &HaConsequence) -> Vec<Stat> {
-    let figures = [
+fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {
+    let values = [
         ("survived", flag(failure.gap_ms.is_some())),
-        ("gap-ms", failure.gap_ms.map(exact)),
-        ("sessions-lost", failure.sessions_lost.map(exact)),
+        ("gap-ms", failure.gap_ms.map(count_to_f64)),
+        ("sessions-lost", failure.sessions_lost.map(count_to_f64)),
     ];
     let name = match &failure.group {
         Some(group) => format!("{}/{group}", failure.name),
         None => failure.name.clone(),
     };
-    stats(&[&failure.kind, &name], figures)
+    stats(&[&failure.kind, &name], values)
 }
 
-fn of_router(router: &VirtualRouter) -> Vec<Stat> {
-    let figures = [
+fn virtual_router_stats(router: &VirtualRouter) -> Vec<Stat> {
+    let values = [
         ("active", flag(router.state.eq_ignore_ascii_case("active"))),
         ("advertisements-received", count(router.adverts_received)),
         ("advertisements-sent", count(router.adverts_sent)),
@@ -289,11 +314,11 @@ fn of_router(router: &VirtualRouter) -> Vec<Stat> {
         ("priority-zero", count(router.resignations_received)),
         ("transitions", count(router.transitions)),
     ];
-    stats(&[&router.interface, &router.family], figures)
+    stats(&[&router.interface, &router.family], values)
 }
 
-fn of_interface(interface: &Interface) -> Vec<Stat> {
-    let figures = [
+fn interface_stats(interface: &Interface) -> Vec<Stat> {
+    let values = [
         ("received bytes", interface.rx_bytes.parse().ok()),
         ("received dropped", count(interface.drops)),
         ("received packets", count(interface.rx_packets)),
@@ -301,13 +326,13 @@ fn of_interface(interface: &Interface) -> Vec<Stat> {
         ("sent packets", count(interface.tx_packets)),
         ("up", flag(interface.oper == "up")),
     ];
-    stats(&[&interface.name], figures)
+    stats(&[&interface.name], values)
 }
 
-/// What is not known has no figure.
-pub(crate) fn stats(labels: &[&str], figures: impl IntoIterator<Item = Figure>) -> Vec<Stat> {
-    let known = |(metric, value): Figure| Some(stat(metric, labels, value?));
-    figures.into_iter().filter_map(known).collect()
+/// Builds one `Stat` with `labels` for each metric that has a value.
+pub(crate) fn stats(labels: &[&str], values: impl IntoIterator<Item = NamedValue>) -> Vec<Stat> {
+    let known = |(metric, value): NamedValue| Some(stat(metric, labels, value?));
+    values.into_iter().filter_map(known).collect()
 }
 
 pub(crate) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
@@ -320,14 +345,14 @@ pub(crate) fn stat(metric: &str, labels: &[&str], value: f64) -> Stat {
 
 #[expect(
     clippy::unnecessary_wraps,
-    reason = "a figure that is always known, in a row of some that are not"
+    reason = "used in arrays with values that are optional"
 )]
 pub(crate) const fn count(count: u64) -> Option<f64> {
-    Some(exact(count))
+    Some(count_to_f64(count))
 }
 
 fn size(size: usize) -> Option<f64> {
-    size.try_into().ok().map(exact)
+    size.try_into().ok().map(count_to_f64)
 }
 
 pub(crate) fn flag(is_so: bool) -> Option<f64> {

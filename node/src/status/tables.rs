@@ -1,24 +1,24 @@
 //! Usage and limits of the data plane's tables.
 
 use super::NodeView;
-use crate::process::format::exact;
+use crate::process::format::count_to_f64;
 
-/// One such thing.
-pub(crate) struct Table {
+/// The usage and limit of one data-plane table.
+pub(crate) struct TableUsage {
     pub(crate) name: String,
     pub(crate) used: u64,
     pub(crate) limit: u64,
 }
 
-impl Table {
+impl TableUsage {
     pub(crate) fn percent(&self) -> f64 {
-        100.0 * exact(self.used) / exact(self.limit)
+        100.0 * count_to_f64(self.used) / count_to_f64(self.limit)
     }
 }
 
-/// Sessions, neighbours, and the ports of each address that sessions are translated to.
-pub(crate) fn table_usage(ctx: &NodeView) -> Vec<Table> {
-    let table = |name: &str, used, limit| Table {
+/// The usage of the session table, the neighbour table and the ports of each source NAT address.
+pub(crate) fn table_usage(ctx: &NodeView) -> Vec<TableUsage> {
+    let table = |name: &str, used, limit| TableUsage {
         name: name.to_owned(),
         used,
         limit,
@@ -34,7 +34,7 @@ pub(crate) fn table_usage(ctx: &NodeView) -> Vec<Table> {
     ];
     for (address, used) in ctx.data_plane.nat_ports().in_use() {
         let name = format!("source-nat/{address}");
-        tables.push(table(&name, used.into(), forwarding::PORTS_OF_AN_ADDRESS));
+        tables.push(table(&name, used.into(), forwarding::NAT_PORTS_PER_ADDRESS));
     }
     tables
 }

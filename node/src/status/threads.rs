@@ -4,24 +4,24 @@ use proto::ops::{Processor, ProcessorsReply, Stat};
 
 use super::NodeView;
 use super::stats::stat;
-use crate::process::format::{exact, millis};
-use crate::process::threads::{PROCESSOR, Tasks, Thread};
+use crate::process::format::{count_to_f64, millis};
+use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
 
-/// The process as operators of session-smart routers know it.
-pub(crate) const PROCESS: &str = "highway";
-/// What stands for the queues of all session processors together.
-const PIPELINE: &str = "SessionPipeline";
-/// Who works on first packets.
-const SERVICE_AREA: &str = "Service Area";
+/// The process label in thread metrics. It is the name that SSR uses for its forwarding process.
+pub(crate) const PROCESS_LABEL: &str = "highway";
+/// The thread label for the combined queues of all session processors.
+const PIPELINE_LABEL: &str = "SessionPipeline";
+/// The SSR-compatible label for first-packet processing.
+const SERVICE_AREA_LABEL: &str = "Service Area";
 
 pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
-    let census = ctx.census.borrow();
+    let stats = ctx.thread_stats.borrow();
     let processors = ctx.data_plane.status().processors().into_iter();
     let processors = processors.map(|processor| {
-        let thread = census.threads.get(processor.thread);
+        let thread = stats.threads.get(processor.thread);
         Processor {
             thread: processor.thread.to_owned(),
-            utilization_percent: thread.map(Thread::utilization),
+            utilization_percent: thread.map(ThreadUsage::utilization),
             peak_percent: thread.map_or(0.0, |thread| thread.peak),
             sessions: processor.sessions,
             packets: processor.packets,
@@ -32,73 +32,75 @@ pub(crate) fn answer_processors(ctx: &NodeView) -> ProcessorsReply {
     });
     ProcessorsReply {
         processors: processors.collect(),
-        average_percent: census.load.average,
-        triggered_for_ms: census.load.of_average.raised_for().map(millis),
-        changes_in_ms: census
+        average_percent: stats.load.average,
+        triggered_for_ms: stats.load.average_alarm.raised_for().map(millis),
+        changes_in_ms: stats
             .load
-            .of_average
+            .average_alarm
             .ends_at()
             .map(|at| millis(at.saturating_since(ctx.clock.now()))),
-        alarm_state: census.load.of_average.state().as_str().to_owned(),
+        alarm_state: stats.load.average_alarm.state().as_str().to_owned(),
         ..ProcessorsReply::default()
     }
 }
 
 pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
-    let census = ctx.census.borrow();
-    let each = census
+    let stats = ctx.thread_stats.borrow();
+    let each = stats
         .threads
         .iter()
         .flat_map(|(name, thread)| of_thread(name, thread));
-    let tasks = census.threads.values().filter_map(|thread| thread.tasks);
-    each.chain(queues(PIPELINE, pipeline(tasks))).collect()
+    let tasks = stats.threads.values().filter_map(|thread| thread.tasks);
+    each.chain(queues(PIPELINE_LABEL, pipeline(tasks)))
+        .collect()
 }
 
 pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
-    let census = ctx.census.borrow();
-    let processors = census
+    let stats = ctx.thread_stats.borrow();
+    let processors = stats
         .threads
         .iter()
-        .filter(|(name, _)| name.starts_with(PROCESSOR));
+        .filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
     service_area(pipeline(processors.filter_map(|(_, thread)| thread.tasks)))
 }
 
-fn of_thread(name: &str, thread: &Thread) -> Vec<Stat> {
+fn of_thread(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
     let cpu = thread.cpu;
-    let figures = [
+    let values = [
         ("cpu iowait", cpu.iowait),
         ("cpu system-usage", cpu.system),
         ("cpu usage", cpu.usage()),
         ("cpu user-usage", cpu.user),
     ];
-    let figures = figures.map(|(metric, value)| stat(metric, &[PROCESS, name], value));
+    let values = values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value));
     let tasks = thread.tasks.map(|tasks| {
-        let figures = [
-            ("task errors", exact(tasks.work.errors)),
+        let values = [
+            ("task errors", count_to_f64(tasks.work.errors)),
             ("task execution-time", tasks.execution_us),
-            ("task total", exact(tasks.work.queued)),
+            ("task total", count_to_f64(tasks.work.queued)),
         ];
-        let figures = figures.map(|(metric, value)| stat(metric, &[PROCESS, name], value));
-        queues(name, tasks).into_iter().chain(figures)
+        let values = values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value));
+        queues(name, tasks).into_iter().chain(values)
     });
-    figures
+    values
         .into_iter()
         .chain(tasks.into_iter().flatten())
         .collect()
 }
 
-fn queues(name: &str, tasks: Tasks) -> [Stat; 3] {
-    let figures = [
+fn queues(name: &str, tasks: QueueStats) -> [Stat; 3] {
+    let values = [
         ("queue delay", tasks.delay_us),
         ("queue depth", tasks.depth),
-        ("queue total", exact(tasks.work.queued)),
+        ("queue total", count_to_f64(tasks.work.queued)),
     ];
-    figures.map(|(metric, value)| stat(metric, &[PROCESS, name], value))
+    values.map(|(metric, value)| stat(metric, &[PROCESS_LABEL, name], value))
 }
 
-/// All session processors as one. A frame that went from one to another has waited twice and is one frame.
-fn pipeline(all: impl Iterator<Item = Tasks>) -> Tasks {
-    let mut sum = Tasks::default();
+/// Combines the queue statistics of all session processors. A frame handed from one to another counts once, with both
+/// waiting times.
+fn pipeline(all: impl Iterator<Item = QueueStats>) -> QueueStats {
+    let mut sum = QueueStats::default();
     for tasks in all {
         sum.rate += tasks.rate;
         sum.depth += tasks.depth;
@@ -108,7 +110,7 @@ fn pipeline(all: impl Iterator<Item = Tasks>) -> Tasks {
         work.refused += more.refused;
         work.timeouts += more.timeouts;
         work.resumed += more.resumed;
-        work.plans = work.plans.max(more.plans);
+        work.plans_applied = work.plans_applied.max(more.plans_applied);
     }
     if sum.rate > 0.0 {
         sum.delay_us = sum.depth / sum.rate * 1e6;
@@ -116,11 +118,11 @@ fn pipeline(all: impl Iterator<Item = Tasks>) -> Tasks {
     sum
 }
 
-/// The counters that operators know. There is one class of traffic, and no queue that drops before it is full.
-fn service_area(all: Tasks) -> Vec<Stat> {
+/// The SSR-compatible service area counters. There is only one traffic class, and no active queue management.
+fn service_area(all: QueueStats) -> Vec<Stat> {
     let work = all.work;
     let done = work.queued.saturating_sub(work.timeouts);
-    let figures = [
+    let values = [
         (
             "per-traffic-class buffer-capacity-exceeded-packets",
             work.refused,
@@ -135,34 +137,34 @@ fn service_area(all: Tasks) -> Vec<Stat> {
         ("per-traffic-class schedule-success-packets", work.queued),
         ("schedule-failure", work.refused),
         ("schedule-success", work.queued),
-        ("scheduler-reset", work.plans),
+        ("scheduler-reset", work.plans_applied),
         ("sent-retry", work.resumed),
         ("sent-success", done),
         ("sent-timeout", work.timeouts),
     ];
-    figures
-        .map(|(metric, count)| stat(metric, &[SERVICE_AREA], exact(count)))
+    values
+        .map(|(metric, count)| stat(metric, &[SERVICE_AREA_LABEL], count_to_f64(count)))
         .into()
 }
 
 #[cfg(test)]
 mod tests {
-    use forwarding::Work;
+    use forwarding::WorkerTotals;
 
     use super::*;
 
-    /// Two processors: one is busy, and gave a fifth of its frames to the other one.
-    fn tasks() -> [Tasks; 2] {
-        let work = |queued, handed_over| Work {
+    /// Queue statistics of two session processors. The busy one handed a fifth of its frames to the other.
+    fn tasks() -> [QueueStats; 2] {
+        let work = |queued, handed_over| WorkerTotals {
             queued,
             handed_over,
             refused: 7,
             timeouts: 3,
             resumed: 2,
-            plans: 4,
-            ..Work::default()
+            plans_applied: 4,
+            ..WorkerTotals::default()
         };
-        let tasks = |rate, delay_us, work| Tasks {
+        let tasks = |rate, delay_us, work| QueueStats {
             rate,
             depth: rate * delay_us / 1e6,
             delay_us,
@@ -186,11 +188,11 @@ mod tests {
     }
 
     #[test]
-    fn a_thread_has_the_figures_that_operators_know() {
+    fn thread_metrics_use_the_ssr_names() {
         let [tasks, _] = tasks();
-        let thread = Thread {
+        let thread = ThreadUsage {
             tasks: Some(tasks),
-            ..Thread::default()
+            ..ThreadUsage::default()
         };
         let metrics: Vec<_> = of_thread("SessionProc-00", &thread)
             .into_iter()
@@ -212,16 +214,16 @@ mod tests {
     }
 
     #[test]
-    fn the_pipeline_is_the_mean_of_its_frames() {
+    fn pipeline_queue_delay_is_weighted_by_frame_rate() {
         let sum = pipeline(tasks().into_iter());
         let near = |figure: f64, expected: f64| (figure - expected).abs() < 1e-9;
-        // 0.9 and 1.0 wait; of 10 000 frames a second each waits 190 us.
+        // Queue depths of 0.9 and 1.0 at 10 000 frames per second give a delay of 190 us.
         assert!(near(sum.depth, 1.9) && near(sum.delay_us, 190.0), "{sum:?}");
         assert_eq!(sum.work.queued, 1_100);
     }
 
     #[test]
-    fn the_service_area_counts_each_packet_once() {
+    fn service_area_counters_count_handed_over_packets_once() {
         let stats = service_area(pipeline(tasks().into_iter()));
         let expected = owned([
             ("per-traffic-class buffer-capacity-exceeded-packets", 14.0),

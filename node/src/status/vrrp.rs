@@ -47,11 +47,11 @@ fn virtual_router(ctx: &NodeView, configured: u8, member: &MemberStatus) -> Virt
         addresses: member.addresses.iter().map(IpAddr::to_string).collect(),
         source: member.source.to_string(),
         down_interval_us: micros(down_interval(member)),
-        heard_ms: member.heard_at.map(|at| millis(ctx.clock.now() - at)),
+        heard_ms: member.last_advert_at.map(|at| millis(ctx.clock.now() - at)),
         resignations_received: member.resignations_received,
         send_errors: member.send_errors,
         invalid: member.invalid.iter().map(invalid).collect(),
-        other_addresses: member.other_addresses,
+        other_addresses: member.address_list_mismatches,
         pseudo_header_checksums: member.pseudo_header_checksums,
     }
 }

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use ha::timeline::Reason;
+use ha::timeline::FailoverReason;
 use raft_state::{RoleChange, TakeoverPhases};
 use telemetry::kinds::{FAILOVER, FAILOVER_SESSIONS, FAILOVERS, OUTAGE};
 use types::{Epoch, Name};
 
 use super::Telemetry;
-use super::failover_trace::{CAUSE, PHASE, parts, whole};
-use crate::process::format::exact;
+use super::failover_trace::{CAUSE, PHASE, phase_spans, takeover_time_range};
+use crate::process::format::count_to_f64;
 
 #[rustfmt::skip]
 const PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "forwarding", "total"];
@@ -32,15 +32,15 @@ struct Done {
 impl Counted {
     pub(super) fn new(ctx: &Telemetry) -> Self {
         for phase in PHASES {
-            ctx.tally.expect(&FAILOVER, &[(PHASE, phase)]);
+            ctx.tally.register(&FAILOVER, &[(PHASE, phase)]);
         }
-        for reason in Reason::ALL {
-            ctx.tally.expect(&FAILOVERS, &named(reason));
-            ctx.tally.expect(&OUTAGE, &[(CAUSE, reason.as_str())]);
+        for reason in FailoverReason::ALL {
+            ctx.tally.register(&FAILOVERS, &named(reason));
+            ctx.tally.register(&OUTAGE, &[(CAUSE, reason.as_str())]);
         }
         for outcome in ["adopted", "lost"] {
             ctx.tally
-                .expect(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
+                .register(&FAILOVER_SESSIONS, &[("outcome", outcome)]);
         }
         Self(BTreeMap::new())
     }
@@ -51,12 +51,18 @@ impl Counted {
             std::mem::take(&mut self.0),
         );
         let sessions = |outcome, count| {
-            ctx.tally
-                .add(&FAILOVER_SESSIONS, &[("outcome", outcome)], exact(count));
+            ctx.tally.add(
+                &FAILOVER_SESSIONS,
+                &[("outcome", outcome)],
+                count_to_f64(count),
+            );
         };
         for (role, timelines) in ctx.view.roles.iter().zip(&ctx.view.timelines) {
             let timelines = timelines.borrow();
-            for (takeover, reason) in timelines.films().filter_map(|it| Some((it, it.reason?))) {
+            for (takeover, reason) in timelines
+                .failovers()
+                .filter_map(|it| Some((it, it.reason?)))
+            {
                 let key = (role.name.clone(), takeover.epoch);
                 let mut done = before.get(&key).copied().unwrap_or_else(|| {
                     ctx.tally.add(&FAILOVERS, &named(reason), 1.0);
@@ -79,11 +85,14 @@ impl Counted {
                     done.phases = true;
                 }
                 if !done.losses
-                    && let Some(lost) = state.aftermaths().of(&key.0, key.1).map(|it| it.lost)
+                    && let Some(lost) = state
+                        .failover_impacts()
+                        .for_takeover(&key.0, key.1)
+                        .map(|it| it.lost)
                 {
                     sessions(
                         "lost",
-                        lost.not_replicated + lost.no_room + lost.port_collision,
+                        lost.not_replicated + lost.table_full + lost.port_collision,
                     );
                     done.losses = true;
                 }
@@ -93,7 +102,7 @@ impl Counted {
     }
 }
 
-const fn named(reason: Reason) -> [(&'static str, &'static str); 2] {
+const fn named(reason: FailoverReason) -> [(&'static str, &'static str); 2] {
     let planned = if reason.is_planned() { "true" } else { "false" };
     [
         (CAUSE, reason.as_str()),
@@ -102,11 +111,11 @@ const fn named(reason: Reason) -> [(&'static str, &'static str); 2] {
 }
 
 fn time(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
-    let parts = parts(taken, phases).into_iter();
+    let parts = phase_spans(taken, phases).into_iter();
     let parts: Vec<_> = parts
         .filter_map(|(_, phase, time)| Some((phase, time?)))
         .collect();
-    let all = whole(taken, phases);
+    let all = takeover_time_range(taken, phases);
     let length = |time: &Range<u64>| Duration::from_nanos(time.end.saturating_sub(time.start));
     for (phase, time) in parts.iter().chain([&("total", all)]) {
         ctx.tally.time(&FAILOVER, &[(PHASE, phase)], length(time));

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ha::timeline::Reason;
+use ha::timeline::FailoverReason;
 use raft_state::{ControlState, Convergence, FailoverImpact, RoleChange, TakeoverPhases};
 use telemetry::{ExportPriority, Record, Span, TraceId};
 use types::alarm::Severity;
@@ -17,7 +17,7 @@ pub(super) struct FailoverTrace<'a> {
     pub(super) ctx: &'a Telemetry,
     pub(super) state: &'a ControlState,
     pub(super) taken: &'a RoleChange,
-    /// The takeover before it.
+    /// The previous takeover of the same redundancy group.
     pub(super) before: Option<&'a RoleChange>,
 }
 
@@ -31,45 +31,48 @@ impl FailoverTrace<'_> {
         ])
     }
 
-    fn marked(&self, span: Span, phase: &str) -> Span {
+    fn with_common_attributes(&self, span: Span, phase: &str) -> Span {
         let ahead_us = self
             .ctx
             .view
             .roles
-            .status()
+            .first_status()
             .and_then(|it| it.clock_ahead_us());
         let span = span
-            .with_known("tandem.clock.offset", ahead_us.map(super::seconds))
+            .with_optional("tandem.clock.offset", ahead_us.map(super::seconds))
             .with("tandem.node.name", self.ctx.view.site.node.as_str())
             .with(PHASE, phase);
         span.with("tandem.ha.epoch", self.taken.epoch.to_string().as_str())
             .with("tandem.ha.group", self.taken.group.as_str())
     }
 
-    pub(super) fn took(&self, phases: TakeoverPhases) {
+    pub(super) fn export_phases(&self, phases: TakeoverPhases) {
         let (taken, trace, node) = (self.taken, self.trace(self.taken), &self.ctx.view.site.node);
-        let parts = parts(taken, phases);
+        let parts = phase_spans(taken, phases);
         let decided = nanos(taken.at_unix_ms);
         let announced =
             decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
         let transition = self.transition(decided..announced, "active");
         let part = |(name, phase, time): (_, _, Option<_>)| {
-            let span = self.marked(Span::child(trace, node, name, time?), phase);
+            let span = self.with_common_attributes(Span::child(trace, node, name, time?), phase);
             Some(if phase == "vip" {
-                span.below(&transition)
+                span.with_parent(&transition)
             } else {
                 span
             })
         };
         let mut spans: Vec<_> = parts.into_iter().filter_map(part).collect();
-        let Range { start: begun, end } = whole(taken, phases);
+        let Range {
+            start: started,
+            end,
+        } = takeover_time_range(taken, phases);
         spans.push(transition);
         self.ctx.view.exporter.spans(spans, ExportPriority::Failure);
         let body = format!(
             "node {node} is taking over {}: {}",
             taken.group, taken.cause
         );
-        self.log("tandem.ha.failover.started", begun, body);
+        self.log("tandem.ha.failover.started", started, body);
         self.log(
             "tandem.ha.failover.completed",
             end,
@@ -77,23 +80,23 @@ impl FailoverTrace<'_> {
         );
     }
 
-    /// The root, which is told after its phases: it has what came of them.
-    pub(super) fn ended(&self, phases: TakeoverPhases) {
+    /// Exports the root span. It follows the phase spans, because it carries the takeover's results.
+    pub(super) fn export_root(&self, phases: TakeoverPhases) {
         let (taken, site) = (self.taken, &self.ctx.view.site);
-        let time = whole(taken, phases);
+        let time = takeover_time_range(taken, phases);
         let lost = self
-            .aftermath()
-            .map(|it| it.lost.not_replicated + it.lost.no_room + it.lost.port_collision);
+            .impact()
+            .map(|it| it.lost.not_replicated + it.lost.table_full + it.lost.port_collision);
         let from = self.before.map(|it| site.name(it.node));
         let root = Span::root(self.trace(taken), "ha.failover", time)
-            .after(self.before.map(|it| self.trace(it)))
-            .with_known("tandem.failover.from", from.as_deref())
+            .linked_to(self.before.map(|it| self.trace(it)))
+            .with_optional("tandem.failover.from", from.as_deref())
             .with("tandem.failover.to", site.node.as_str())
-            .with_known("tandem.failover.outage_s", self.outage_s())
+            .with_optional("tandem.failover.outage_s", self.outage_s())
             .with("tandem.failover.sessions.kept", phases.sessions)
-            .with_known("tandem.failover.sessions.lost", lost);
-        let root = explained(
-            self.marked(root, "total"),
+            .with_optional("tandem.failover.sessions.lost", lost);
+        let root = with_cause(
+            self.with_common_attributes(root, "total"),
             (reason(self.ctx, taken), &taken.cause),
         );
         self.ctx
@@ -108,17 +111,19 @@ impl FailoverTrace<'_> {
             .find(|(role, _)| role.name == self.taken.group)?
             .1
             .borrow();
-        let failover = timeline.films().find(|it| it.epoch == self.taken.epoch)?;
+        let failover = timeline
+            .failovers()
+            .find(|it| it.epoch == self.taken.epoch)?;
         Some(failover.outage()?.as_secs_f64())
     }
 
-    pub(super) fn aftermath(&self) -> Option<&FailoverImpact> {
+    pub(super) fn impact(&self) -> Option<&FailoverImpact> {
         self.state
-            .aftermaths()
-            .of(&self.taken.group, self.taken.epoch)
+            .failover_impacts()
+            .for_takeover(&self.taken.group, self.taken.epoch)
     }
 
-    /// Of all virtual routers of the group, which move as one.
+    /// Builds one VRRP transition span for all virtual routers of the group, which change state together.
     fn transition(&self, time: Range<u64>, to: &str) -> Span {
         let span = Span::child(
             self.trace(self.taken),
@@ -126,30 +131,33 @@ impl FailoverTrace<'_> {
             "vrrp.transition",
             time,
         );
-        self.marked(span.with(STATE, to), "vip")
+        self.with_common_attributes(span.with(STATE, to), "vip")
     }
 
-    /// Tells of the WebSocket sessions that have followed the role; `None` while there is nothing to tell.
-    pub(super) fn adopted(&self, is_last: bool) -> Option<()> {
-        let (ctx, begun) = (self.ctx, self.taken.at_unix_ms);
-        let (count, last) = ctx
-            .moves
-            .after(begun, ctx.view.clock.unix_millis(), is_last)?;
+    /// Exports the span of WebSocket sessions recovered on this node after the takeover; `None` if there is nothing to
+    /// export yet.
+    pub(super) fn export_adopted_sessions(&self, is_last: bool) -> Option<()> {
+        let (ctx, started) = (self.ctx, self.taken.at_unix_ms);
+        let (count, last) =
+            ctx.moves
+                .after_takeover(started, ctx.view.clock.unix_millis(), is_last)?;
         let span = Span::child(
             self.trace(self.taken),
             &ctx.view.site.node,
             "ops.takeover",
-            nanos(begun)..nanos(last),
+            nanos(started)..nanos(last),
         );
-        let span = self.marked(span.with("tandem.ws.sessions.adopted", count), "ops");
+        let span =
+            self.with_common_attributes(span.with("tandem.ws.sessions.adopted", count), "ops");
         ctx.view.exporter.spans(vec![span], ExportPriority::Failure);
         Some(())
     }
 
-    /// Packets have passed all the while, so the root does not wait for it.
-    pub(super) fn converged(&self, protocol: &Convergence) {
-        let begun = self.taken.at_unix_ms;
-        let [start, end] = [begun, begun.saturating_add(protocol.held_ms)].map(nanos);
+    /// Exports a routing protocol's convergence span. The root span does not wait for it, because forwarding continues
+    /// meanwhile.
+    pub(super) fn export_convergence(&self, protocol: &Convergence) {
+        let started = self.taken.at_unix_ms;
+        let [start, end] = [started, started.saturating_add(protocol.held_ms)].map(nanos);
         let part = format!("{}/{}", self.ctx.view.site.node, protocol.protocol);
         let mut span = Span::child(
             self.trace(self.taken),
@@ -161,22 +169,22 @@ impl FailoverTrace<'_> {
         .with("tandem.routing.routes.kept", protocol.kept)
         .with("tandem.routing.routes.swept", protocol.swept);
         span.is_error = !protocol.awaited.is_empty();
-        self.ctx
-            .view
-            .exporter
-            .spans(vec![self.marked(span, "control")], ExportPriority::Failure);
+        self.ctx.view.exporter.spans(
+            vec![self.with_common_attributes(span, "control")],
+            ExportPriority::Failure,
+        );
     }
 
-    pub(super) fn died(&self, back_ms: u64) {
+    pub(super) fn export_crash(&self, back_ms: u64) {
         let (at, why) = (self.taken.at_unix_ms, "its process exited");
-        self.left(at..back_ms, (Some(Reason::ProcessDead), why));
+        self.export_demotion(at..back_ms, (Some(FailoverReason::ProcessDead), why));
         let body = format!("node {} exited unexpectedly", self.ctx.view.site.node);
-        self.log(super::logs::EXITED, nanos(at), body);
+        self.log(super::logs::PROCESS_EXITED_EVENT, nanos(at), body);
     }
 
-    pub(super) fn gave_way(&self, left: &RoleChange) {
+    pub(super) fn export_step_down(&self, left: &RoleChange) {
         let at = left.at_unix_ms;
-        self.left(at..at, (reason(self.ctx, left), &left.cause));
+        self.export_demotion(at..at, (reason(self.ctx, left), &left.cause));
         let transition = self.transition(nanos(at)..nanos(at), "backup");
         self.ctx
             .view
@@ -184,19 +192,23 @@ impl FailoverTrace<'_> {
             .spans(vec![transition], ExportPriority::Failure);
     }
 
-    fn left(&self, unix_ms: Range<u64>, why @ (_, cause): (Option<Reason>, &str)) {
+    fn export_demotion(
+        &self,
+        unix_ms: Range<u64>,
+        why @ (_, cause): (Option<FailoverReason>, &str),
+    ) {
         let (node, [start, end]) = (
             &self.ctx.view.site.node,
             [unix_ms.start, unix_ms.end].map(nanos),
         );
-        let span = self.marked(
+        let span = self.with_common_attributes(
             Span::child(self.trace(self.taken), node, "ha.demote", start..end),
             "demote",
         );
         self.ctx
             .view
             .exporter
-            .spans(vec![explained(span, why)], ExportPriority::Failure);
+            .spans(vec![with_cause(span, why)], ExportPriority::Failure);
         self.log(
             "tandem.ha.demoted",
             start,
@@ -224,8 +236,8 @@ impl FailoverTrace<'_> {
     }
 }
 
-/// Of a change that this node has made in this life: the record has only the sentence.
-pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<Reason> {
+/// Looks up the reason for a role change that this process made. The control group's record has only the cause as text.
+pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<FailoverReason> {
     let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
     let timelines = groups
         .find(|(role, _)| role.name == change.group)?
@@ -234,7 +246,7 @@ pub(super) fn reason(ctx: &Telemetry, change: &RoleChange) -> Option<Reason> {
     match change.takeover {
         Some(_) => {
             timelines
-                .films()
+                .failovers()
                 .find(|it| it.epoch == change.epoch)?
                 .reason
         }
@@ -251,7 +263,7 @@ const fn nanos(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
 }
 
-fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
+fn with_cause(span: Span, (reason, sentence): (Option<FailoverReason>, &str)) -> Span {
     let span = span.with("tandem.failover.description", sentence);
     match reason {
         Some(it) => span
@@ -261,9 +273,9 @@ fn explained(span: Span, (reason, sentence): (Option<Reason>, &str)) -> Span {
     }
 }
 
-/// The whole takeover, without the wait for a first packet.
-pub(super) fn whole(taken: &RoleChange, phases: TakeoverPhases) -> Range<u64> {
-    let [steps @ .., _] = parts(taken, phases);
+/// The time range of a takeover in Unix nanoseconds, excluding the wait for the first packet.
+pub(super) fn takeover_time_range(taken: &RoleChange, phases: TakeoverPhases) -> Range<u64> {
+    let [steps @ .., _] = phase_spans(taken, phases);
     let both = |all: Range<u64>, it: Range<u64>| all.start.min(it.start)..all.end.max(it.end);
     steps
         .into_iter()
@@ -272,23 +284,23 @@ pub(super) fn whole(taken: &RoleChange, phases: TakeoverPhases) -> Range<u64> {
         .unwrap_or_default()
 }
 
-/// The spans of a takeover, each with its phase and, if it has come to that, its time.
-pub(super) fn parts(
+/// The spans of a takeover, as (span name, phase, time range). The range is `None` for a phase that was not reached.
+pub(super) fn phase_spans(
     taken: &RoleChange,
     phases: TakeoverPhases,
 ) -> [(&'static str, &'static str, Option<Range<u64>>); 5] {
     let decided = nanos(taken.at_unix_ms);
     let earlier = |us: u64| decided.saturating_sub(us.saturating_mul(1_000));
     let later = |us: u64| decided.saturating_add(us.saturating_mul(1_000));
-    let (begun, programmed) = (
-        earlier(phases.last_heard_us.unwrap_or(phases.detected_us)),
+    let (started, programmed) = (
+        earlier(phases.last_seen_us.unwrap_or(phases.detected_us)),
         later(phases.programmed_us),
     );
     [
         (
             "ha.detect",
             "detect",
-            Some(begun..earlier(phases.detected_us)),
+            Some(started..earlier(phases.detected_us)),
         ),
         (
             "ha.decide",

@@ -8,29 +8,30 @@ use telemetry::{Attribute, ExportPriority, Record};
 use types::Instant;
 use types::alarm::Severity;
 
-use super::{Reader, Telemetry, unix_nanos};
-use crate::records::{LOGGING_IN, PEER_PATH, RECOVERING};
+use super::{JournalReader, Telemetry, unix_nanos};
+use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, PEER_PATH_PREFIX};
 use crate::status::alarms::answer_alarms;
 
-pub(super) const EXITED: &str = "tandem.process.exited";
+pub(super) const PROCESS_EXITED_EVENT: &str = "tandem.process.exited";
 
 #[derive(Default)]
 pub(super) struct ExportState {
-    journal: Reader,
-    /// The ids of this node's alarms that are: shelving is the configuration's doing, and no entry of the journal.
+    journal: JournalReader,
+    /// The IDs of this node's shelved alarms. Shelving follows from the configuration and has no journal entry, so it
+    /// is detected by comparison.
     shelved: BTreeSet<String>,
 }
 
 impl ExportState {
-    pub(super) fn tell(&mut self, ctx: &Telemetry, is_last: bool) {
-        self.journal.each(ctx, |event| {
+    pub(super) fn export(&mut self, ctx: &Telemetry, is_last: bool) {
+        self.journal.for_each_new(ctx, |event| {
             let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
-            let worth = if is_wanted {
+            let priority = if is_wanted {
                 ExportPriority::Failure
             } else {
                 ExportPriority::Rare
             };
-            ctx.view.exporter.record(record(ctx, event), worth);
+            ctx.view.exporter.record(record(ctx, event), priority);
         });
         let before = std::mem::take(&mut self.shelved);
         let shelved = answer_alarms(&ctx.view, true, None)
@@ -43,14 +44,14 @@ impl ExportState {
             if !before.contains(&alarm.id) {
                 let body = format!("{} is shelved by {}", alarm.message, alarm.shelved());
                 let kind = ("tandem.alarm.kind", alarm.kind.as_str().into());
-                tell_now(ctx, "tandem.alarm.shelved", body, Some(kind));
+                export_record_now(ctx, "tandem.alarm.shelved", body, Some(kind));
             }
             self.shelved.insert(alarm.id);
         }
         if is_last {
-            tell_now(
+            export_record_now(
                 ctx,
-                EXITED,
+                PROCESS_EXITED_EVENT,
                 format!("node {} stops", ctx.view.site.node),
                 None,
             );
@@ -58,7 +59,7 @@ impl ExportState {
     }
 }
 
-fn tell_now(
+fn export_record_now(
     ctx: &Telemetry,
     name: &'static str,
     body: String,
@@ -69,14 +70,15 @@ fn tell_now(
         unix_ns: unix_nanos(&ctx.view),
         severity: Severity::Info,
         body,
-        attributes: process(ctx).into_iter().chain(more).collect(),
+        attributes: process_attributes(ctx).into_iter().chain(more).collect(),
         trace: None,
     };
     ctx.view.exporter.record(record, ExportPriority::Failure);
 }
 
-/// Not in the resource, where each restart would end all series.
-fn process(ctx: &Telemetry) -> Vec<(&'static str, Attribute)> {
+/// The process attributes of a log record. They are not in the resource, where each restart would start new metric
+/// series.
+fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, Attribute)> {
     let started = UNIX_EPOCH + Duration::from_nanos(ctx.view.clock.unix_nanos(Instant::START));
     let started = humantime::format_rfc3339_seconds(started).to_string();
     vec![
@@ -92,9 +94,11 @@ fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
         (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
         (Topic::Alarm, Some("clear")) => ("tandem.alarm.cleared", Severity::Info),
         (Topic::Alarm, _) => ("tandem.alarm.acknowledged", Severity::Info),
-        (Topic::Audit, _) if is_of(LOGGING_IN) => ("tandem.user.login", event.severity),
-        (Topic::Audit, _) if is_of(RECOVERING) => ("tandem.ws.recovery", event.severity),
-        (Topic::Routing, _) if is_of(PEER_PATH) => ("tandem.peer_path.state", event.severity),
+        (Topic::Audit, _) if is_of(AUDIT_LOGIN) => ("tandem.user.login", event.severity),
+        (Topic::Audit, _) if is_of(AUDIT_RECOVER_SESSION) => ("tandem.ws.recovery", event.severity),
+        (Topic::Routing, _) if is_of(PEER_PATH_PREFIX) => {
+            ("tandem.peer_path.state", event.severity)
+        }
         (Topic::Audit, _) => ("tandem.audit", event.severity),
         (Topic::Config, _) => ("tandem.config.committed", event.severity),
         (Topic::Ha, _) => ("tandem.ha.state", event.severity),
@@ -108,7 +112,7 @@ fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
         Some(Change::Leader { .. }) => "tandem.raft.leader.changed",
         Some(Change::Verdict { .. } | Change::Peer { .. }) | None => name,
     };
-    let mut attributes = process(ctx);
+    let mut attributes = process_attributes(ctx);
     attributes.push(("tandem.event.sequence", event.sequence.into()));
     attributes.extend(event.by.as_deref().map(|by| ("user.name", by.into())));
     if let Some((_, key)) = &event.alarm {
@@ -117,7 +121,10 @@ fn record(ctx: &Telemetry, event: &alarms::Event) -> Record {
             ("tandem.alarm.severity", event.severity.as_str().into()),
             (
                 "tandem.alarm.category",
-                alarms::Definition::of(&key.kind).category.as_str().into(),
+                alarms::AlarmDefinition::of(&key.kind)
+                    .category
+                    .as_str()
+                    .into(),
             ),
         ]);
     }

@@ -4,17 +4,17 @@ use std::ops::Range;
 use std::time::Duration;
 
 use forwarding::stats::sessions::{Sample, SessionStats};
-use ops::web::Served;
+use ops::web::CompletedCall;
 use proto::ops::CommitConfigReply;
 use raft_state::ConfigRecord;
-use recovery::Attempt;
+use recovery::RecoveryAttempt;
 use runtime::trace::{TARGET, TraceContext};
 use telemetry::kinds::{RECOVERIES, RECOVERY, REPLAYED, REQUEST};
 use telemetry::{ExportPriority, Span, TraceId};
 use tracing::field::Empty;
 
-use super::{Telemetry, measures, unix_nanos};
-use crate::process::format::exact;
+use super::{Telemetry, collect, unix_nanos};
+use crate::process::format::count_to_f64;
 use crate::status::NodeView;
 
 /// The span of a commit. A dry run has none.
@@ -46,7 +46,7 @@ pub(crate) fn validate_span() -> tracing::Span {
     tracing::info_span!(target: TARGET, "config.validate")
 }
 
-/// The span of the entered commit's proposals. Its context tells each node the parent for [`trace_apply`].
+/// The span of the current commit's Raft proposals. Its context gives each node the parent span for [`trace_apply`].
 pub(crate) fn replicate_span() -> tracing::Span {
     let mut context = TraceContext::current().unwrap_or_default();
     context.commit.clone_from(&context.parent);
@@ -60,12 +60,12 @@ pub(super) fn trace_apply(view: &NodeView, record: &ConfigRecord) {
     let time = record.at_unix_ms.saturating_mul(1_000_000)..unix_nanos(view);
     let mut span = Span::child(fallback, &view.site.node, "config.apply", time);
     if let Some(context) = view.cluster.control.commit_trace(record) {
-        span.follow(&context.commit);
+        span.set_traceparent(&context.commit);
     }
     view.exporter.spans(vec![span], ExportPriority::Rare);
 }
 
-/// What the session processors have set aside since the last look.
+/// Exports a span for each session setup that the session processors have sampled since the last call.
 pub(super) fn trace_setups(ctx: &Telemetry) {
     let samples = ctx
         .view
@@ -93,7 +93,7 @@ pub(super) fn trace_setups(ctx: &Telemetry) {
 }
 
 /// Adds an authenticated REST call to the duration histogram.
-pub(crate) fn time_call(ctx: &Telemetry, call: Served<'_>) {
+pub(crate) fn time_call(ctx: &Telemetry, call: CompletedCall<'_>) {
     let attributes = [
         ("http.request.method", call.method),
         ("http.route", call.route),
@@ -102,14 +102,15 @@ pub(crate) fn time_call(ctx: &Telemetry, call: Served<'_>) {
     ctx.tally.time(&REQUEST, &attributes, call.took);
 }
 
-/// Each is timed. Each that has moved a session here is traced, and one in ten of the others.
-pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &Attempt) {
-    let outcome = measures::recovery_outcome(attempt);
+/// Records the metrics of a WebSocket recovery attempt. Exports a span for every attempt that moves a session from the
+/// peer, and for one in ten others.
+pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &RecoveryAttempt) {
+    let outcome = collect::recovery_outcome(attempt);
     ctx.tally.add(&RECOVERIES, &[("outcome", &outcome)], 1.0);
     ctx.tally
         .time(&RECOVERY, &[("outcome", &outcome)], attempt.took);
     if let Ok(replayed) = attempt.outcome {
-        ctx.tally.add(&REPLAYED, &[], exact(replayed));
+        ctx.tally.add(&REPLAYED, &[], count_to_f64(replayed));
     }
     if attempt.has_moved && attempt.outcome.is_ok() {
         ctx.moves.add(ctx.view.clock.unix_millis());
@@ -117,7 +118,7 @@ pub(crate) fn trace_recovery(ctx: &Telemetry, attempt: &Attempt) {
     let mut span = served_span(&ctx.view, "ws.recover", attempt.took)
         .with("tandem.ws.moved", attempt.has_moved);
     span.is_error = attempt.outcome.is_err();
-    if attempt.has_moved || span.is_chosen() {
+    if attempt.has_moved || span.is_sampled() {
         let span = match attempt.outcome {
             Ok(replayed) => span.with("tandem.ws.replayed", replayed),
             Err(code) => span.with("error.type", code),

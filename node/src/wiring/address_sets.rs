@@ -2,12 +2,12 @@
 
 use runtime::Subsystem;
 
-use super::Parts;
+use super::SharedHandles;
 use crate::address_sets::AddressSetTask;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
 
-pub(super) fn start(parts: &Parts, view: &NodeView, subsystem: &mut Subsystem) {
+pub(super) fn start(parts: &SharedHandles, view: &NodeView, subsystem: &mut Subsystem) {
     let task = AddressSetTask {
         sets: parts.address_sets.clone(),
         clock: parts.clock,

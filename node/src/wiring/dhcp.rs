@@ -4,14 +4,14 @@ use runtime::Subsystem;
 use tokio::sync::watch;
 use types::{Instant, Revision};
 
-use super::Parts;
-use crate::configuration::running::Running;
+use super::SharedHandles;
+use crate::configuration::running::RunningConfig;
 use crate::dhcp::{Dhcp, LEASE_FILE};
 use crate::peer::rpc::PeerClient;
 
 pub(super) fn start(
-    parts: &Parts,
-    running: &watch::Receiver<Running>,
+    parts: &SharedHandles,
+    running: &watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
 ) -> Dhcp {
     let record = running.borrow().record.clone();

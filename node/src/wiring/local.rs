@@ -3,8 +3,8 @@
 use anyhow::Context;
 use config::valid::{Node, SessionProcessors};
 use runtime::mailbox::mailbox;
-use runtime::{Clock, Mailbox, Outlet, Subsystem};
-use types::{Epoch, Gates, GroupId};
+use runtime::{Clock, Mailbox, MailboxSender, Subsystem};
+use types::{Epoch, GroupGates, GroupId};
 use vrrp::GroupPlan;
 
 use crate::redundancy::takeover;
@@ -13,9 +13,9 @@ use crate::roles::switchover::Role;
 
 pub(super) fn start_data_plane(
     (plan, unresolved): (forwarding::Plan, Vec<routing::Unresolved>),
-    gates: &Gates,
+    gates: &GroupGates,
     clock: Clock,
-    events: Outlet<forwarding::Event>,
+    events: MailboxSender<forwarding::Event>,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<forwarding::Handle> {
     for route in unresolved {
@@ -37,21 +37,21 @@ pub(super) fn warn_about_cores(node: &Node, cores: usize) {
     }
 }
 
-/// Starts a heartbeat thread for each group; gives what they tell as well, in the same order. Without any group the node
-/// forwards under the epoch `alone`.
+/// Starts a heartbeat thread for each group, and returns the groups with their event queues in the same order. Without
+/// groups, the node forwards in the epoch `alone`.
 pub(super) fn start_redundancy(
     plans: impl Iterator<Item = GroupPlan>,
     alone: Epoch,
-    gates: Gates,
+    gates: GroupGates,
     data_plane: &forwarding::Handle,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<(Roles, Vec<Mailbox<vrrp::Event>>)> {
-    let (mut roles, mut told) = (Vec::new(), Vec::new());
+    let (mut roles, mut event_queues) = (Vec::new(), Vec::new());
     for plan in plans {
-        let (id, name) = (plan.place, plan.group.clone());
+        let (id, name) = (plan.group_id, plan.group.clone());
         let gate = gates.of(id).clone();
-        let (outlet, events) = mailbox(takeover::BOUND);
+        let (outlet, events) = mailbox(takeover::EVENT_QUEUE_CAPACITY);
         let redundancy = vrrp::start(
             plan,
             gate.clone(),
@@ -61,7 +61,7 @@ pub(super) fn start_redundancy(
             subsystem,
         )
         .with_context(|| format!("redundancy group {name} cannot be started"))?;
-        told.push(events);
+        event_queues.push(events);
         roles.push(Role {
             id,
             name,
@@ -71,8 +71,8 @@ pub(super) fn start_redundancy(
         });
     }
     if roles.is_empty() {
-        // Nothing is shared, so nobody else can be active: this node forwards from the first packet.
+        // Without shared addresses no other node can be active, so this node forwards at once.
         gates.of(GroupId::First).open(alone);
     }
-    Ok((Roles::new(roles, gates), told))
+    Ok((Roles::new(roles, gates), event_queues))
 }

@@ -2,24 +2,28 @@
 
 use anyhow::Context as _;
 use runtime::mailbox::mailbox;
-use runtime::{Outlet, Subsystem};
+use runtime::{MailboxSender, Subsystem};
 use tokio::sync::watch;
 
-use super::Parts;
-use crate::configuration::running::Running;
-use crate::routing::{Order, Router, RoutingContext, View, convergence};
+use super::SharedHandles;
+use crate::configuration::running::RunningConfig;
+use crate::routing::{RoutingCommand, RoutingContext, RoutingSnapshot, RoutingTask, convergence};
 
-/// Gives what the actor shows of itself, and the way to give it orders: one waits, and a second restart would add nothing.
+/// Starts routing, and returns its snapshot and its command queue. The queue holds one command, as a second restart
+/// would add nothing.
 pub(super) fn start(
-    parts: &Parts,
-    running: watch::Receiver<Running>,
+    parts: &SharedHandles,
+    running: watch::Receiver<RunningConfig>,
     subsystem: &mut Subsystem,
-) -> anyhow::Result<(watch::Receiver<View>, Outlet<Order>)> {
-    let (shared, wanted) = watch::channel(None);
-    let (view, shown) = watch::channel(View::default());
+) -> anyhow::Result<(
+    watch::Receiver<RoutingSnapshot>,
+    MailboxSender<RoutingCommand>,
+)> {
+    let (replicated_routes, wanted) = watch::channel(None);
+    let (view, shown) = watch::channel(RoutingSnapshot::default());
     let (order_sender, orders) = mailbox(1);
-    let (film, records) = mailbox(convergence::BOUND);
-    let router = Router::new(RoutingContext {
+    let (convergence_records, records) = mailbox(convergence::RECORD_QUEUE_CAPACITY);
+    let router = RoutingTask::new(RoutingContext {
         site: parts.site.clone(),
         clock: parts.clock,
         state: parts.cluster.state.clone(),
@@ -27,19 +31,19 @@ pub(super) fn start(
         roles: parts.roles.clone(),
         programs: frr::Installation::new(parts.frr_directory.clone()),
         home: parts.data_directory.join("frr"),
-        shared,
+        replicated_routes,
         view,
-        film,
+        convergence_records,
     });
     let runtime = tokio::runtime::Handle::current();
     let route = move |shutdown| runtime.block_on(router.run(running, orders, shutdown));
     let started = subsystem.spawn_thread("routing", route);
     started.context("cannot start the routing thread")?;
-    let sharing = parts.cluster.state.clone().share_routes(wanted);
+    let sharing = parts.cluster.state.clone().replicate_routes(wanted);
     let recording = convergence::record(records, parts.cluster.control.clone(), parts.clock);
     let mut shutdown = subsystem.shutdown();
     subsystem.spawn("routes", async move {
-        // Cancel safe: whoever learns routes next compares again.
+        // Cancel safe: the next node to learn routes compares them with the replicated ones again.
         tokio::select! {
             () = sharing => {}
             () = recording => {}

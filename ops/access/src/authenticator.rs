@@ -5,34 +5,34 @@ use types::access::{Caller, Capability};
 use types::{Instant, Name};
 
 use crate::lockout::{Lockouts, Source};
-use crate::secret::{hash_key, is_password};
+use crate::secret::{hash_key, verify_password};
 
 /// Why authentication failed.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Denied {
-    /// The account is nobody, and shows nothing.
+    /// The Unix account belongs to no user, and no credentials were given.
     #[error(
         "this account is not a router user: set TANDEM_USER and TANDEM_PASSWORD, or TANDEM_API_KEY"
     )]
-    Stranger,
-    /// Which of the two is not told.
+    UnknownAccount,
+    /// The user name or the password is wrong; the error does not reveal which.
     #[error("wrong user name or password")]
     Password,
-    /// It may be the right one this time.
+    /// The user is locked out, even if the password is right.
     #[error("user {user} is locked out for another {seconds} s, after too many wrong passwords")]
     LockedOut {
-        /// Who.
+        /// The user's name.
         user: Name,
-        /// For how long.
+        /// The remaining lockout time, in seconds.
         seconds: u64,
     },
-    /// It may have been deleted.
+    /// The API key is unknown, or has been deleted.
     #[error("unknown API key")]
     Key,
 }
 
-/// Who the account `uid` is that shows this `key` or nothing, at a node that runs as `own_uid`.
-pub fn recognize(
+/// Authenticates the Unix account `uid`, with its API `key` if given, on a node that runs as `own_uid`.
+pub fn authenticate_local(
     access: &Access,
     [uid, own_uid]: [u32; 2],
     key: Option<&str>,
@@ -42,18 +42,21 @@ pub fn recognize(
             return Ok(Caller::administrator(format!("uid {uid}")));
         }
         let user = access.users.iter().find(|user| user.uid == Some(uid));
-        return Ok(caller(user.ok_or(Denied::Stranger)?, &format!("uid {uid}")));
+        return Ok(caller(
+            user.ok_or(Denied::UnknownAccount)?,
+            &format!("uid {uid}"),
+        ));
     };
     let key = access
         .api_keys
         .iter()
         .find(|known| known.hash.0 == hash)
         .ok_or(Denied::Key)?;
-    of_key(access, key, &format!("key {}, uid {uid}", key.name)).ok_or(Denied::Key)
+    caller_for_key(access, key, &format!("key {}, uid {uid}", key.name)).ok_or(Denied::Key)
 }
 
-/// A key may do what both its scopes and its user's roles allow.
-pub(crate) fn of_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller> {
+/// The caller for an API key, with the permissions that both its scopes and its user's roles allow.
+pub(crate) fn caller_for_key(access: &Access, key: &ApiKey, how: &str) -> Option<Caller> {
     let of_user = caller(access.users.iter().find(|user| user.name == key.user)?, how);
     let capabilities = key
         .scopes
@@ -90,7 +93,7 @@ impl Authenticator {
             });
         }
         let hash = user.password_hash.as_ref();
-        if !hash.is_some_and(|hash| is_password(password, &hash.0)) {
+        if !hash.is_some_and(|hash| verify_password(password, &hash.0)) {
             self.lockouts.fail(access, user, source, now);
             return Err(Denied::Password);
         }
@@ -139,7 +142,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::{hash_password, new_key};
 
-    const OWN: u32 = 500;
+    const NODE_UID: u32 = 500;
 
     pub(crate) fn access(lines: &[&str]) -> Access {
         let lines = lines
@@ -173,13 +176,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn once_there_is_a_user_strangers_stay_out_and_root_does_not() {
-        let admit = |access: &Access, uid| recognize(access, [uid, OWN], None);
+    fn configuring_a_user_denies_unknown_accounts_but_not_root() {
+        let admit = |access: &Access, uid| authenticate_local(access, [uid, NODE_UID], None);
         assert!(admit(&access(&[]), 7).unwrap().is_administrator());
         let team = team();
-        assert_eq!(admit(&team, 7), Err(Denied::Stranger));
+        assert_eq!(admit(&team, 7), Err(Denied::UnknownAccount));
         assert!(
-            [0, OWN]
+            [0, NODE_UID]
                 .iter()
                 .all(|uid| admit(&team, *uid).unwrap().is_administrator())
         );
@@ -195,24 +198,25 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_key_may_do_what_both_it_and_its_user_may_even_in_the_hands_of_root() {
+    fn api_key_is_limited_by_its_scopes_and_user_even_for_root() {
         let team = team();
-        let admit = |byte| recognize(&team, [0, OWN], Some(&new_key(&[byte; 32]).0));
+        let admit = |byte| authenticate_local(&team, [0, NODE_UID], Some(&new_key(&[byte; 32]).0));
         assert_eq!(admit(1).unwrap().capabilities, [Capability::ConfigRead]);
         assert_eq!(admit(2), Err(Denied::Key));
     }
 
     #[test]
-    fn too_many_wrong_passwords_in_a_row_lock_out_for_a_time() {
-        let (team, mut door) = (team(), Authenticator::default());
+    fn consecutive_wrong_passwords_cause_a_temporary_lockout() {
+        let (team, mut authenticator) = (team(), Authenticator::default());
         let mut admit = |second, password: &str| {
-            door.admit(
-                &team,
-                Source::Account(7),
-                ("ann", password),
-                Instant::START + Duration::from_secs(second),
-            )
-            .err()
+            authenticator
+                .admit(
+                    &team,
+                    Source::Account(7),
+                    ("ann", password),
+                    Instant::START + Duration::from_secs(second),
+                )
+                .err()
         };
         assert_eq!(
             [admit(0, "wrong"), admit(1, "right")],

@@ -7,9 +7,9 @@
 use config::valid::{Access, ApiKey, User};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::hmac;
-use types::access::{Caller, Holder};
+use types::access::{AuthenticatedClient, Caller};
 
-use crate::authenticator::{caller, of_key};
+use crate::authenticator::{caller, caller_for_key};
 use crate::secret::hash_key;
 
 /// A login token with more time left was issued before the clock was set back, and is refused.
@@ -17,56 +17,58 @@ const MAX_LOGIN_S: u64 = 86_400;
 
 /// The users and API keys that may access an HA pair.
 pub struct Realm<'a> {
-    /// As it is configured.
+    /// The configured users and API keys.
     pub access: &'a Access,
-    /// What both nodes know, and the configuration does not hold.
+    /// A secret that both nodes share and that is not in the configuration.
     pub secret: Vec<u8>,
 }
 
 impl Realm<'_> {
-    /// The token with which `user` is let in until that second of Unix time; `nonce` is to be random. `None` without a password.
+    /// Issues a login token for `user` that expires at `until_unix_s`. `nonce` must be random. `None` if the user has
+    /// no password.
     pub fn login(&self, user: &str, until_unix_s: u64, nonce: &[u8; 8]) -> Option<String> {
         let claim = format!("login.{user}.{until_unix_s}.{}", HEXLOWER.encode(nonce));
-        self.signed(&claim).map(|(token, ..)| token)
+        self.sign_claim(&claim).map(|(token, ..)| token)
     }
 
-    /// Whose `secret` is.
-    pub fn bearer(&self, secret: &str, unix_s: u64) -> Option<Holder> {
+    /// Authenticates a bearer `secret`, which is an API key or a login token.
+    pub fn bearer(&self, secret: &str, unix_s: u64) -> Option<AuthenticatedClient> {
         let hash = hash_key(secret);
         let id = match secret.rsplit_once('.') {
             Some((claim, _)) => id(claim, &hash),
             None => key_id(self.access.api_keys.iter().find(|key| key.hash.0 == hash)?),
         };
-        self.holder(&id, unix_s)
+        self.client_by_id(&id, unix_s)
     }
 
-    /// Who the holder with this id is by now. An id is no secret: it proves nothing to anybody who has not seen the bearer.
-    pub fn holder(&self, id: &str, unix_s: u64) -> Option<Holder> {
+    /// Looks up the current permissions of a client that has authenticated earlier under `id`. The ID is not a secret
+    /// and is not a credential by itself.
+    pub fn client_by_id(&self, id: &str, unix_s: u64) -> Option<AuthenticatedClient> {
         let (caller, until_unix_s) = match self.access.api_keys.iter().find(|key| key_id(key) == id)
         {
             Some(key) => (
-                of_key(self.access, key, &format!("key {}", key.name))?,
+                caller_for_key(self.access, key, &format!("key {}", key.name))?,
                 None,
             ),
-            None => self.of_login(id, unix_s)?,
+            None => self.caller_for_login(id, unix_s)?,
         };
-        Some(Holder {
+        Some(AuthenticatedClient {
             id: id.to_owned(),
             caller,
             until_unix_s,
         })
     }
 
-    fn of_login(&self, known: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
+    fn caller_for_login(&self, known: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = known.split_once('/')?;
-        let (token, user, until) = self.signed(claim)?;
+        let (token, user, until) = self.sign_claim(claim)?;
         (id(claim, &hash_key(&token)) == known
             && (1..=MAX_LOGIN_S).contains(&until.saturating_sub(unix_s)))
         .then(|| (caller(user, "login"), Some(until)))
     }
 
-    /// The token for `claim`, whose it is, and until when.
-    fn signed(&self, claim: &str) -> Option<(String, &User, u64)> {
+    /// Signs `claim`, and returns the login token, its user and its expiry.
+    fn sign_claim(&self, claim: &str) -> Option<(String, &User, u64)> {
         let ["login", name, until, _nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -88,7 +90,7 @@ fn key_id(key: &ApiKey) -> String {
     id(&format!("key.{}", key.name), &key.hash.0)
 }
 
-/// Only digests of secrets are compared, so the time that it takes tells nothing.
+/// Builds a credential's ID from a digest of its hash, so that comparing IDs leaks nothing through timing.
 fn id(name: &str, hash: &str) -> String {
     format!("{name}/{}", hash_key(hash))
 }
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_alone_makes_no_login() {
+    fn login_token_cannot_be_forged_from_the_configuration_alone() {
         let forged = Realm {
             access: &team(),
             secret: Vec::new(),
@@ -118,17 +120,20 @@ mod tests {
     }
 
     #[test]
-    fn a_login_is_good_until_its_time_or_another_password() {
+    fn login_token_is_invalid_after_expiry_or_a_password_change() {
         let token = realm(&team()).login("ann", 100, &[3; 8]).unwrap();
         let found = realm(&team()).bearer(&token, 99).unwrap();
         assert_eq!(found.caller.name, "ann (login)");
-        assert_eq!(realm(&team()).holder(&found.id, 99), Some(found.clone()));
+        assert_eq!(
+            realm(&team()).client_by_id(&found.id, 99),
+            Some(found.clone())
+        );
         assert_eq!(realm(&team()).bearer(&token, 100), None);
         let other = format!(
             "access-management user ann password-hash {}",
             hash_password("other", &[7; 16]).unwrap()
         );
-        assert_eq!(realm(&access(&[&other])).holder(&found.id, 99), None);
+        assert_eq!(realm(&access(&[&other])).client_by_id(&found.id, 99), None);
     }
 
     #[test]
@@ -138,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_but_the_secret_itself_lets_in() {
+    fn altered_tokens_ids_and_hashes_are_rejected_as_bearer_secrets() {
         let (token, key) = (
             realm(&team()).login("ann", 100, &[3; 8]).unwrap(),
             new_key(&[1; 32]),

@@ -13,7 +13,7 @@ mod bearer;
 mod lockout;
 mod secret;
 
-pub use authenticator::{Authenticator, Denied, recognize};
+pub use authenticator::{Authenticator, Denied, authenticate_local};
 pub use bearer::Realm;
 pub use lockout::Source;
 pub use secret::{hash_password, new_key};

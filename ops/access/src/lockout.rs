@@ -65,7 +65,7 @@ impl Lockouts {
         now: Instant,
     ) -> Option<Duration> {
         let (count, left) = self.current(access, user, source, now)?;
-        (count >= access.password_policy.deny).then_some(left)
+        (count >= access.password_policy.max_failures).then_some(left)
     }
 
     /// Counts a wrong password.

@@ -4,20 +4,22 @@ use argon2::{Argon2, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use ring::digest::{SHA256, digest};
 
-/// Argon2id with 19 MiB and two passes (RFC 9106), as a PHC string; `salt` is to be random. `None` for a password of 4 GiB.
+/// Hashes a password with Argon2id (19 MiB, two passes; RFC 9106) into a PHC string. `salt` must be random. `None` for
+/// a password of 4 GiB or more.
 pub fn hash_password(password: &str, salt: &[u8; 16]) -> Option<String> {
     let hash = Argon2::default().hash_password_with_salt(password.as_bytes(), salt);
     hash.ok().map(|hash| hash.to_string())
 }
 
-/// An API key made of `random` bytes, and what is kept of it.
+/// Creates an API key from `random` bytes. Returns the key and the hash to store.
 pub fn new_key(random: &[u8; 32]) -> (String, String) {
     let key = format!("tandem_{}", BASE64URL_NOPAD.encode(random));
     let hash = hash_key(&key);
     (key, hash)
 }
 
-/// Nobody guesses 256 random bits, so a fast hash is enough; nor does the time of comparing hashes tell anything of a key.
+/// Hashes an API key with SHA-256. A fast hash suffices for 256 random bits, and comparing hashes leaks nothing about
+/// the key through timing.
 pub(crate) fn hash_key(key: &str) -> String {
     format!(
         "sha256:{}",
@@ -25,11 +27,12 @@ pub(crate) fn hash_key(key: &str) -> String {
     )
 }
 
-pub(crate) fn is_password(password: &str, hash: &str) -> bool {
-    /// A hash names its own cost, and a slip in it must not take the router's memory: KiB, and passes.
-    const MOST: [(&str, u32); 2] = [("m", 256 << 10), ("t", 16)];
+pub(crate) fn verify_password(password: &str, hash: &str) -> bool {
+    /// Limits on the Argon2 cost that a stored hash may specify, so that a mistake cannot exhaust memory: KiB, and
+    /// passes.
+    const MAX_COST: [(&str, u32); 2] = [("m", 256 << 10), ("t", 16)];
     PasswordHash::new(hash).is_ok_and(|hash| {
-        let is_bearable = MOST
+        let is_bearable = MAX_COST
             .iter()
             .all(|(name, most)| hash.params.get_decimal(*name).is_some_and(|it| it <= *most));
         is_bearable

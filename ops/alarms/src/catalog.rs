@@ -4,27 +4,27 @@ use core::time::Duration;
 
 use types::alarm::{Category, Severity};
 
-/// One kind of alarm.
+/// The definition of one kind of alarm in the catalog.
 #[derive(Debug, Eq, PartialEq)]
-pub struct Definition {
-    /// Its name.
+pub struct AlarmDefinition {
+    /// The name of the alarm kind, such as `interface-down`.
     pub kind: &'static str,
-    /// What it is about.
+    /// The subsystem or resource that the alarm concerns.
     pub category: Category,
-    /// How soon somebody has to act.
+    /// How urgently the alarm needs attention.
     pub severity: Severity,
-    /// For how many seconds its condition must hold before it is raised, and be gone before it is cleared.
-    pub seconds: (u64, u64),
-    /// Why it is raised.
+    /// How long the condition must be present to raise the alarm, and absent to clear it, in seconds.
+    pub hold_times_s: (u64, u64),
+    /// The condition that raises the alarm, for operators.
     pub cause: &'static str,
-    /// What follows from that.
+    /// The condition's effect on service, for operators.
     pub impact: &'static str,
-    /// What to do.
+    /// The recommended action, for operators.
     pub next_step: &'static str,
 }
 
-impl Definition {
-    /// The one of this name; the other node may run a version that has more.
+impl AlarmDefinition {
+    /// Finds the definition of `kind`, or a generic one for a kind that only the peer's software version defines.
     pub fn of(kind: &str) -> &'static Self {
         CATALOG
             .iter()
@@ -34,393 +34,393 @@ impl Definition {
 
     pub(crate) const fn windows(&self) -> (Duration, Duration) {
         (
-            Duration::from_secs(self.seconds.0),
-            Duration::from_secs(self.seconds.1),
+            Duration::from_secs(self.hold_times_s.0),
+            Duration::from_secs(self.hold_times_s.1),
         )
     }
 }
 
-static UNKNOWN: Definition = Definition {
+static UNKNOWN: AlarmDefinition = AlarmDefinition {
     kind: "unknown",
     category: Category::System,
     severity: Severity::Major,
-    seconds: (0, 0),
+    hold_times_s: (0, 0),
     cause: "The other node raised an alarm that this version does not define.",
     impact: "See the alarm's message.",
     next_step: "Inspect the alarm on that node.",
 };
 
-/// All of them.
+/// The definitions of all alarms.
 #[rustfmt::skip]
-pub static CATALOG: &[Definition] = &[
-    Definition {
-        kind: "session-processing", category: Category::PlatformStat, severity: Severity::Major, seconds: (0, 0),
+pub static CATALOG: &[AlarmDefinition] = &[
+    AlarmDefinition {
+        kind: "session-processing", category: Category::PlatformStat, severity: Severity::Major, hold_times_s: (0, 0),
         cause: "A node's session processors are busier on average than service-area-alarm-threshold-profile allows.",
         impact: "A burst, such as that of a path failure, would delay or drop first packets.",
         next_step: "See 'tandem show system utilization session-processors'; add session processors, or find the source of the sessions.",
     },
-    Definition {
-        kind: "session-processing-thread", category: Category::PlatformStat, severity: Severity::Major, seconds: (0, 0),
+    AlarmDefinition {
+        kind: "session-processing-thread", category: Category::PlatformStat, severity: Severity::Major, hold_times_s: (0, 0),
         cause: "One of several session processors is near its limit.",
         impact: "Sessions on that processor are delayed although the average load is normal.",
         next_step: "See 'tandem show processors' and look for one large flow.",
     },
-    Definition {
-        kind: "interface-down", category: Category::Interface, severity: Severity::Critical, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "interface-down", category: Category::Interface, severity: Severity::Critical, hold_times_s: (1, 1),
         cause: "An interface has no link.",
         impact: "This node can forward on it only through the other node.",
         next_step: "Check the cable, the switch and 'tandem show interfaces'.",
     },
-    Definition {
-        kind: "interface-disabled", category: Category::Interface, severity: Severity::Info, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "interface-disabled", category: Category::Interface, severity: Severity::Info, hold_times_s: (1, 1),
         cause: "An interface's device is administratively down.",
         impact: "This node does not forward on it.",
         next_step: "Bring it up with 'ip link', or remove it from the configuration.",
     },
-    Definition {
-        kind: "peer-path-down", category: Category::Peer, severity: Severity::Major, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "peer-path-down", category: Category::Peer, severity: Severity::Major, hold_times_s: (1, 1),
         cause: "BFD does not come up on a path to a peer.",
         impact: "Sessions take the other paths, if their policy lets them.",
         next_step: "Check 'tandem show peers' and the network path.",
     },
-    Definition {
-        kind: "peer-unreachable", category: Category::Peer, severity: Severity::Critical, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "peer-unreachable", category: Category::Peer, severity: Severity::Critical, hold_times_s: (1, 1),
         cause: "All paths to a peer are down.",
         impact: "Services behind it cannot be reached.",
         next_step: "Check 'tandem show peers' and that the peer is running.",
     },
-    Definition {
-        kind: "peer-loses-sessions", category: Category::Peer, severity: Severity::Major, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "peer-loses-sessions", category: Category::Peer, severity: Severity::Major, hold_times_s: (1, 1),
         cause: "A peer has lost sessions three times in ten minutes: it restarts, or a NAT on the path expires them.",
         impact: "Their packets are lost each time, until the sessions are recovered.",
         next_step: "See 'tandem show stats session-recovery': if peer-restarts grows check the peer, otherwise the NAT timeouts on the path.",
     },
-    Definition {
-        kind: "bgp-neighbor-down", category: Category::BgpNeighbor, severity: Severity::Major, seconds: (10, 1),
+    AlarmDefinition {
+        kind: "bgp-neighbor-down", category: Category::BgpNeighbor, severity: Severity::Major, hold_times_s: (10, 1),
         cause: "A BGP session is not established.",
         impact: "Routes of that neighbour are missing, or held as stale.",
         next_step: "See 'tandem show bgp summary'.",
     },
-    Definition {
-        kind: "service-path-down", category: Category::Interface, severity: Severity::Major, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "service-path-down", category: Category::Interface, severity: Severity::Major, hold_times_s: (1, 1),
         cause: "A path of a service-route fails its probes, or has no link, address or live gateway.",
         impact: "Sessions take another route of the service, if one is up. Those with source NAT reconnect.",
         next_step: "See the reason in 'tandem show service-path', and check the provider or server.",
     },
-    Definition {
-        kind: "gateway-down", category: Category::Interface, severity: Severity::Major, seconds: (1, 1),
+    AlarmDefinition {
+        kind: "gateway-down", category: Category::Interface, severity: Severity::Major, hold_times_s: (1, 1),
         cause: "The gateway of a static route or service-route does not answer, or every tracked host behind it is lost.",
         impact: "Traffic takes another next hop, if there is one.",
         next_step: "Check the gateway; see 'tandem show rib' and 'tandem show redundancy-groups'.",
     },
-    Definition {
-        kind: "process-exited", category: Category::Process, severity: Severity::Major, seconds: (1, 5),
+    AlarmDefinition {
+        kind: "process-exited", category: Category::Process, severity: Severity::Major, hold_times_s: (1, 5),
         cause: "A routing daemon is not running.",
         impact: "Its routes are held, and do not follow changes.",
         next_step: "See 'tandem show routing convergence' for its last output.",
     },
-    Definition {
-        kind: "dnsmasq-down", category: Category::Process, severity: Severity::Critical, seconds: (2, 1),
+    AlarmDefinition {
+        kind: "dnsmasq-down", category: Category::Process, severity: Severity::Critical, hold_times_s: (2, 1),
         cause: "dnsmasq is missing or keeps failing.",
         impact: "While this node is active, DHCP or DNS requests get no answer.",
         next_step: "See 'tandem show dhcp' and the node's log. If the program is missing, install dnsmasq-base or correct dnsmasq-program in node.toml.",
     },
-    Definition {
-        kind: "dns-no-resolver", category: Category::Interface, severity: Severity::Critical, seconds: (0, 1),
+    AlarmDefinition {
+        kind: "dns-no-resolver", category: Category::Interface, severity: Severity::Critical, hold_times_s: (0, 1),
         cause: "The DNS forwarder has no upstream resolver, or none has answered for 8 s.",
         impact: "Hosts resolve only cached and local names.",
         next_step: "Check the uplinks and the resolvers in 'tandem show dhcp', or set a dns server that every uplink reaches.",
     },
-    Definition {
-        kind: "dhcp-lease-file", category: Category::System, severity: Severity::Major, seconds: (5, 1),
+    AlarmDefinition {
+        kind: "dhcp-lease-file", category: Category::System, severity: Severity::Major, hold_times_s: (5, 1),
         cause: "The lease file cannot be read or written, or was missing or damaged at startup.",
         impact: "Leases continue. An address whose lease both nodes forget is protected only while its host answers ARP.",
         next_step: "Free space in the data directory. After a lost file, start the other node.",
     },
-    Definition {
-        kind: "address-set-fetch-failed", category: Category::System, severity: Severity::Major, seconds: (0, 1),
+    AlarmDefinition {
+        kind: "address-set-fetch-failed", category: Category::System, severity: Severity::Major, hold_times_s: (0, 1),
         cause: "The list of an address-set cannot be downloaded, is too large or is invalid, or one of its host names does not resolve.",
         impact: "Firewall rules use the last good copy.",
         next_step: "Check the url or host-name, the router's dns server and the route to the server.",
     },
-    Definition {
-        kind: "address-set-missing", category: Category::System, severity: Severity::Critical, seconds: (10, 1),
+    AlarmDefinition {
+        kind: "address-set-missing", category: Category::System, severity: Severity::Critical, hold_times_s: (10, 1),
         cause: "An address-set has no copy of its list, or none of its host names has resolved yet.",
         impact: "Firewall rules match none of those addresses, so a block list blocks nothing.",
         next_step: "See 'tandem show firewall' for the error of the last attempt.",
     },
-    Definition {
-        kind: "address-set-differs", category: Category::System, severity: Severity::Major, seconds: (0, 1),
+    AlarmDefinition {
+        kind: "address-set-differs", category: Category::System, severity: Severity::Major, hold_times_s: (0, 1),
         cause: "The nodes have had different copies of an address-set for 5 s.",
         impact: "A failover would change what firewall rules match.",
         next_step: "Check the HA links, and that both nodes run the same revision.",
     },
-    Definition {
-        kind: "address-set-file", category: Category::System, severity: Severity::Minor, seconds: (5, 1),
+    AlarmDefinition {
+        kind: "address-set-file", category: Category::System, severity: Severity::Minor, hold_times_s: (5, 1),
         cause: "The copy of an address-set cannot be written to disk.",
         impact: "After a restart, the node uses an older copy or none until the other node or the server answers.",
         next_step: "Free space in the data directory.",
     },
-    Definition {
-        kind: "dhcp-pool-exhausted", category: Category::Interface, severity: Severity::Major, seconds: (0, 1),
+    AlarmDefinition {
+        kind: "dhcp-pool-exhausted", category: Category::Interface, severity: Severity::Major, hold_times_s: (0, 1),
         cause: "A DHCP client found no free address in the last two minutes.",
         impact: "New hosts get no address.",
         next_step: "Enlarge the pool or shorten max-lease-time. Without the other node, only half of a pool is available.",
     },
-    Definition {
-        kind: "dhcp-no-lease", category: Category::Interface, severity: Severity::Critical, seconds: (10, 1),
+    AlarmDefinition {
+        kind: "dhcp-no-lease", category: Category::Interface, severity: Severity::Critical, hold_times_s: (10, 1),
         cause: "An interface with dhcp v4 has no usable lease.",
         impact: "It carries no IPv4 traffic.",
         next_step: "See 'tandem show dhcp' for the reason, and check the provider's equipment.",
     },
-    Definition {
-        kind: "memory", category: Category::System, severity: Severity::Critical, seconds: (5, 5),
+    AlarmDefinition {
+        kind: "memory", category: Category::System, severity: Severity::Critical, hold_times_s: (5, 5),
         cause: "More than 90 % of a machine's memory is in use; it clears at 80 %.",
         impact: "The kernel may kill the node.",
         next_step: "Find what uses it; 'tandem show stats system'.",
     },
-    Definition {
-        kind: "host-cpu", category: Category::System, severity: Severity::Major, seconds: (30, 30),
+    AlarmDefinition {
+        kind: "host-cpu", category: Category::System, severity: Severity::Major, hold_times_s: (30, 30),
         cause: "A machine's cores are more than 85 % busy; it clears at 70 %.",
         impact: "Session processors and heartbeats have to wait.",
         next_step: "See 'tandem show stats process thread', and what else runs there.",
     },
-    Definition {
-        kind: "table-full", category: Category::Platform, severity: Severity::Major, seconds: (1, 5),
+    AlarmDefinition {
+        kind: "table-full", category: Category::Platform, severity: Severity::Major, hold_times_s: (1, 5),
         cause: "More than 90 % of the session table, the neighbour table or the ports of a NAT address is in use; it clears at 80 %.",
         impact: "When it is full, new sessions are refused, new neighbours cannot be resolved, or NAT ports are shared.",
         next_step: "'tandem show stats aggregate-session by-tenant' and 'by-service' show the source of the sessions; shorten their timeouts, or raise max-sessions.",
     },
-    Definition {
-        kind: "version", category: Category::Asset, severity: Severity::Critical, seconds: (5, 0),
+    AlarmDefinition {
+        kind: "version", category: Category::Asset, severity: Severity::Critical, hold_times_s: (5, 0),
         cause: "The two nodes run different versions of the software.",
         impact: "They may treat traffic differently, and settings of the newer version cannot be committed.",
         next_step: "Finish the upgrade; 'tandem show system version'.",
     },
-    Definition {
-        kind: "certificate", category: Category::System, severity: Severity::Major, seconds: (5, 0),
+    AlarmDefinition {
+        kind: "certificate", category: Category::System, severity: Severity::Major, hold_times_s: (5, 0),
         cause: "The certificate of a member expires within two weeks, and has not been renewed.",
         impact: "After expiry the other members reject its connections.",
         next_step: "Fix the cause given in that member's log, then run 'tandem cluster rotate' there.",
     },
-    Definition {
-        kind: "metrics-dropped", category: Category::System, severity: Severity::Minor, seconds: (0, 300),
+    AlarmDefinition {
+        kind: "metrics-dropped", category: Category::System, severity: Severity::Minor, hold_times_s: (0, 300),
         cause: "Samples were dropped: no disk space, too many series, or the clock was set back.",
         impact: "The history has gaps.",
         next_step: "See 'tandem show metrics retention' and the node's log.",
     },
-    Definition {
-        kind: "host-link-failed", category: Category::Interface, severity: Severity::Major, seconds: (2, 0),
+    AlarmDefinition {
+        kind: "host-link-failed", category: Category::Interface, severity: Severity::Major, hold_times_s: (2, 0),
         cause: "A node cannot create or configure a device that connects the router to its Linux.",
         impact: "Its host services or a host interface are unreachable.",
         next_step: "Fix the cause given in the message; the node retries automatically.",
     },
-    Definition {
-        kind: "host-service-down", category: Category::Process, severity: Severity::Major, seconds: (5, 1),
+    AlarmDefinition {
+        kind: "host-service-down", category: Category::Process, severity: Severity::Major, hold_times_s: (5, 1),
         cause: "No program listens on the port of a host service, although one did, or does on the other node.",
         impact: "The service is unavailable while this node is active.",
         next_step: "Start the program on that node, or delete the host-service.",
     },
-    Definition {
-        kind: "hook-failed", category: Category::System, severity: Severity::Major, seconds: (0, 0),
+    AlarmDefinition {
+        kind: "hook-failed", category: Category::System, severity: Severity::Major, hold_times_s: (0, 0),
         cause: "A hook of the last role change did not start, failed or timed out, or a hook names an unknown redundancy group.",
         impact: "A program that should follow the active role may be in the wrong state.",
         next_step: "See the hook's output in the node's log. The next role change runs the hooks again.",
     },
-    Definition {
-        kind: "api-unavailable", category: Category::System, severity: Severity::Minor, seconds: (5, 0),
+    AlarmDefinition {
+        kind: "api-unavailable", category: Category::System, severity: Severity::Minor, hold_times_s: (5, 0),
         cause: "A node cannot listen at its api-address, or cannot use its certificate.",
         impact: "It serves neither the API over HTTPS nor the web page. The shell works.",
         next_step: "Fix the cause given in the message; the node retries automatically.",
     },
-    Definition {
-        kind: "api-sessions-unreplicated", category: Category::Redundancy, severity: Severity::Minor, seconds: (10, 5),
+    AlarmDefinition {
+        kind: "api-sessions-unreplicated", category: Category::Redundancy, severity: Severity::Minor, hold_times_s: (10, 5),
         cause: "The other node does not acknowledge messages of recoverable WebSocket sessions within peer-ack-timeout.",
         impact: "If this node fails, their clients have to open new sessions.",
         next_step: "See 'tandem show ha'.",
     },
-    Definition {
-        kind: "collector-unreachable", category: Category::System, severity: Severity::Minor, seconds: (60, 0),
+    AlarmDefinition {
+        kind: "collector-unreachable", category: Category::System, severity: Severity::Minor, hold_times_s: (60, 0),
         cause: "Exports to the OpenTelemetry collector fail.",
         impact: "Telemetry is queued in memory and the oldest is dropped, failover traces last.",
         next_step: "Fix the cause given in the message; 'tandem show stats telemetry' counts what is lost.",
     },
-    Definition {
-        kind: "unconfirmed-commit", category: Category::System, severity: Severity::Minor, seconds: (0, 0),
+    AlarmDefinition {
+        kind: "unconfirmed-commit", category: Category::System, severity: Severity::Minor, hold_times_s: (0, 0),
         cause: "The running configuration awaits confirmation.",
         impact: "It is rolled back when the confirmation timeout expires.",
         next_step: "'tandem configure confirm' keeps it.",
     },
-    Definition {
-        kind: "dual-active", category: Category::Redundancy, severity: Severity::Major, seconds: (0, 0),
+    AlarmDefinition {
+        kind: "dual-active", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (0, 0),
         cause: "The nodes lost contact and both became active. One has since stepped down; the alarm clears after ten minutes.",
         impact: "Both nodes forwarded, and sessions opened meanwhile may have broken.",
         next_step: "See 'tandem show ha history'. Look for a point of failure common to the HA links and the shared interfaces.",
     },
-    Definition {
-        kind: "other-router-bfd", category: Category::Redundancy, severity: Severity::Minor, seconds: (10, 2),
+    AlarmDefinition {
+        kind: "other-router-bfd", category: Category::Redundancy, severity: Severity::Minor, hold_times_s: (10, 2),
         cause: "BFD with the other node, or the other router, does not come up on a shared interface.",
         impact: "A takeover would wait for advertisements there.",
         next_step: "See 'tandem show redundancy-groups', and whether UDP port 3784 passes between the two.",
     },
-    Definition {
-        kind: "role-held", category: Category::Redundancy, severity: Severity::Major, seconds: (0, 2),
+    AlarmDefinition {
+        kind: "role-held", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (0, 2),
         cause: "A switchover is suppressed after too many for the same reason in the last hour.",
         impact: "The node with lower priority or reachability stays active. Failover still works.",
         next_step: "See 'tandem show ha history' for what flaps and 'tandem show redundancy-groups' for the remaining time.",
     },
-    Definition {
-        kind: "revert-pending", category: Category::Redundancy, severity: Severity::Minor, seconds: (30, 0),
+    AlarmDefinition {
+        kind: "revert-pending", category: Category::Redundancy, severity: Severity::Minor, hold_times_s: (30, 0),
         cause: "A revert to the node with the higher priority is pending.",
         impact: "None while this node is healthy.",
         next_step: "See 'tandem show redundancy-groups' for the reason, or run 'tandem request ha switchover' to revert now.",
     },
-    Definition {
-        kind: "peer", category: Category::System, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "peer", category: Category::System, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "The other node sends no heartbeats or no status reports.",
         impact: "No standby is available to take over.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "roles", category: Category::Redundancy, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "roles", category: Category::Redundancy, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "Both nodes are active, or neither is.",
         impact: "Both nodes forward, or neither does, and sessions break.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "quorum", category: Category::Redundancy, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "quorum", category: Category::Redundancy, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "A Raft group has no leader.",
         impact: "Nothing can be committed, or sessions are not replicated; packets flow.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "groups", category: Category::Redundancy, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "groups", category: Category::Redundancy, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "A Raft group has stopped on a node.",
         impact: "That node receives no updates.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "standby", category: Category::Redundancy, severity: Severity::Critical, seconds: (30, 30),
+    AlarmDefinition {
+        kind: "standby", category: Category::Redundancy, severity: Severity::Critical, hold_times_s: (30, 30),
         cause: "The standby is not ready to take over.",
         impact: "A failure now would cost sessions.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "ha-links", category: Category::Redundancy, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "ha-links", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "An HA link is down, works one way only or loses heartbeats.",
         impact: "Without any HA link the nodes cannot distinguish a partition from a node failure.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "witness", category: Category::Redundancy, severity: Severity::Major, seconds: (5, 2),
+    AlarmDefinition {
+        kind: "witness", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (5, 2),
         cause: "The witness is unreachable or cannot vote.",
         impact: "A node failure would also lose the quorum.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "interfaces", category: Category::Redundancy, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "interfaces", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "A shared interface is down on a node, or has no connectivity.",
         impact: "That node's effective priority is reduced.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "devices", category: Category::Interface, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "devices", category: Category::Interface, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "An interface has no network device that can be used.",
         impact: "It is out of service on that node.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "neighbors", category: Category::Redundancy, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "neighbors", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "A tracked neighbour does not answer a node.",
         impact: "That node's effective priority is reduced.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "conditions", category: Category::Redundancy, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "conditions", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "A tracked process or interface of a node is down.",
         impact: "That node's effective priority is reduced.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "addresses", category: Category::Redundancy, severity: Severity::Critical, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "addresses", category: Category::Redundancy, severity: Severity::Critical, hold_times_s: (2, 2),
         cause: "Another host claims a virtual address.",
         impact: "Hosts send their packets there.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "configuration", category: Category::System, severity: Severity::Major, seconds: (5, 2),
+    AlarmDefinition {
+        kind: "configuration", category: Category::System, severity: Severity::Major, hold_times_s: (5, 2),
         cause: "A node does not run the committed configuration, or needs a restart for a part of it.",
         impact: "The nodes may treat traffic differently.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "replication", category: Category::Redundancy, severity: Severity::Major, seconds: (5, 5),
+    AlarmDefinition {
+        kind: "replication", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (5, 5),
         cause: "Session replication to the other node is lagging.",
         impact: "A takeover would lose the newest sessions.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "refusals", category: Category::Redundancy, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "refusals", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "Session changes were dropped before replication.",
         impact: "A takeover may lose those sessions.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "drift", category: Category::Redundancy, severity: Severity::Major, seconds: (5, 5),
+    AlarmDefinition {
+        kind: "drift", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (5, 5),
         cause: "The session tables differ from the committed state.",
         impact: "A takeover may lose sessions until they are repaired.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "storage", category: Category::System, severity: Severity::Major, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "storage", category: Category::System, severity: Severity::Major, hold_times_s: (2, 2),
         cause: "A node's disk is nearly full, or its store was damaged.",
         impact: "Commits may be refused.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "candidates", category: Category::System, severity: Severity::Minor, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "candidates", category: Category::System, severity: Severity::Minor, hold_times_s: (2, 2),
         cause: "A configuration committed during a partition is not running.",
         impact: "An operator's change is not applied.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "drill", category: Category::Redundancy, severity: Severity::Minor, seconds: (2, 2),
+    AlarmDefinition {
+        kind: "drill", category: Category::Redundancy, severity: Severity::Minor, hold_times_s: (2, 2),
         cause: "The standby has not been active within drill-interval, or has failed a drill.",
         impact: "Failover is unverified.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "clocks", category: Category::System, severity: Severity::Major, seconds: (5, 5),
+    AlarmDefinition {
+        kind: "clocks", category: Category::System, severity: Severity::Major, hold_times_s: (5, 5),
         cause: "The nodes' clocks differ.",
         impact: "Events and metrics of the two cannot be compared, and certificates may be refused.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "routing", category: Category::Redundancy, severity: Severity::Major, seconds: (10, 5),
+    AlarmDefinition {
+        kind: "routing", category: Category::Redundancy, severity: Severity::Major, hold_times_s: (10, 5),
         cause: "The routing stack does not run or has not converged, or the standby lacks its routes.",
         impact: "Routes may be missing, now or after a takeover.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "nat-ports", category: Category::Platform, severity: Severity::Critical, seconds: (1, 2),
+    AlarmDefinition {
+        kind: "nat-ports", category: Category::Platform, severity: Severity::Critical, hold_times_s: (1, 2),
         cause: "A new session found no source NAT port for its destination in the last 10 s.",
         impact: "New sessions to that destination are refused, those of the busiest hosts first.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "session-table", category: Category::Platform, severity: Severity::Critical, seconds: (1, 2),
+    AlarmDefinition {
+        kind: "session-table", category: Category::Platform, severity: Severity::Critical, hold_times_s: (1, 2),
         cause: "A new session found the session table full in the last 10 s.",
         impact: "New sessions are refused, those of the busiest hosts first.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "virtual-mac", category: Category::Interface, severity: Severity::Critical, seconds: (1, 2),
+    AlarmDefinition {
+        kind: "virtual-mac", category: Category::Interface, severity: Severity::Critical, hold_times_s: (1, 2),
         cause: "A switch or hypervisor does not deliver frames for a virtual MAC address to the active node.",
         impact: "Hosts on that network cannot use the gateway.",
         next_step: "See 'tandem show ha' for the next step.",
     },
-    Definition {
-        kind: "next-hop", category: Category::Interface, severity: Severity::Critical, seconds: (1, 2),
+    AlarmDefinition {
+        kind: "next-hop", category: Category::Interface, severity: Severity::Critical, hold_times_s: (1, 2),
         cause: "Every next hop of a service or static route has lost its link or fails its probes.",
         impact: "Traffic to these destinations is probably lost.",
         next_step: "See 'tandem show ha' for the next step.",

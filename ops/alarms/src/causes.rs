@@ -49,7 +49,7 @@ pub fn root_causes(kinds: &[&str]) -> Vec<Option<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Definition;
+    use crate::AlarmDefinition;
 
     #[test]
     fn a_failed_peer_explains_its_consequences_but_no_other_fault() {
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn all_kinds_are_in_the_catalogue_and_none_causes_itself() {
         fn visit(kind: &str, depth: usize) {
-            assert_eq!(Definition::of(kind).kind, kind);
+            assert_eq!(AlarmDefinition::of(kind).kind, kind);
             assert!(depth < CAUSES.len(), "{kind} is on a cycle");
             for cause in CAUSES.iter().filter(|it| it.0 == kind).flat_map(|it| it.1) {
                 visit(cause, depth + 1);

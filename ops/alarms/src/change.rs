@@ -5,52 +5,52 @@ use serde::{Deserialize, Serialize};
 /// A state change on the reporting node. Append new variants: the wire format encodes them by position.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Change {
-    /// A redundancy group is in another state here, or under another epoch.
+    /// A redundancy group changed its state or epoch on this node.
     Role {
-        /// Which.
+        /// The redundancy group.
         group: Group,
-        /// `initialize`, `backup`, `active` or `fault`.
+        /// The previous state: `initialize`, `backup`, `active` or `fault`.
         from: String,
-        /// The same.
+        /// The new state: `initialize`, `backup`, `active` or `fault`.
         to: String,
-        /// The one that begins or ends, as `count.node`.
+        /// The epoch that begins or ends, as `count.node`.
         epoch: String,
-        /// For people.
+        /// A human-readable cause of the change.
         cause: String,
     },
-    /// The other node is active beside this one, or is so no more.
+    /// A dual-active conflict with the peer node started or ended.
     Conflict {
-        /// In which.
+        /// The redundancy group in which both nodes are or were active.
         group: Group,
-        /// It is so no more.
+        /// Whether the conflict has ended.
         is_over: bool,
     },
-    /// An interface is up or down.
+    /// An interface went up or down.
     Link {
         /// The interface.
         name: String,
-        /// How it is now, as `show interfaces` has it.
+        /// The new operational status, as in `show interfaces`.
         oper: String,
-        /// Of one that was back before anybody had looked: for how long it was down, in milliseconds.
+        /// If the link recovered before the outage was polled: how long it was down, in milliseconds.
         down_for_ms: Option<u64>,
     },
-    /// The verdict on the pair.
+    /// The overall HA status of the pair changed.
     Verdict {
-        /// As `show ha` has it.
+        /// The new verdict, as in `show ha`.
         verdict: String,
     },
     /// A Raft group has another leader, or none.
     Leader {
         /// `control` or `state`.
         group: String,
-        /// The member's name.
+        /// The new leader's name; `None` if there is no leader.
         leader: Option<String>,
     },
-    /// The other node is heard, or not.
+    /// The peer node became reachable or unreachable.
     Peer {
-        /// Its name.
+        /// The peer node's name.
         peer: String,
-        /// Whether it is.
+        /// Whether the peer is reachable.
         answers: bool,
     },
 }
@@ -58,7 +58,7 @@ pub enum Change {
 /// A redundancy group and the resources that fail over with it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its name.
+    /// The redundancy group's name.
     pub name: String,
     /// Its virtual routers, each once for both address families.
     pub virtual_routers: Vec<VirtualRouter>,
@@ -69,6 +69,6 @@ pub struct Group {
 pub struct VirtualRouter {
     /// The name of its network interface.
     pub interface: String,
-    /// RFC 9568 §5.2.3.
+    /// The virtual router identifier (RFC 9568 §5.2.3).
     pub vrid: u8,
 }

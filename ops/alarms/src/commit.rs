@@ -2,7 +2,7 @@
 //!
 //! The revision is stored in the message, so that every release can read the journal.
 
-use crate::journal::{Entry, Fact, Note, Topic, line};
+use crate::journal::{Entry, EntryPayload, EventNote, Topic, single_line};
 use crate::view::Event;
 
 const PREFIX: &str = "configuration revision ";
@@ -14,11 +14,11 @@ fn revision_in(topic: Topic, message: &str) -> Option<u64> {
     rest.split(' ').next()?.parse().ok()
 }
 
-impl Note {
+impl EventNote {
     /// The event of a commit. Its entry must have the time of the commit.
     pub fn commit(revision: u64, author: &str) -> Self {
         Self {
-            by: Some(line(author)),
+            by: Some(single_line(author)),
             ..Self::new(
                 Topic::Config,
                 &format!("{PREFIX}{revision} by {author} is committed"),
@@ -30,7 +30,7 @@ impl Note {
 impl Entry {
     /// Whether this records the commit of `revision` at `unix_ms`. A forced quorum can repeat a revision number.
     pub fn is_commit(&self, revision: u64, unix_ms: u64) -> bool {
-        let Fact::Noted(note) = &self.fact else {
+        let EntryPayload::Noted(note) = &self.fact else {
             return false;
         };
         // Older builds recorded the time of a later poll, and no author.

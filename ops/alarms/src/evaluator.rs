@@ -8,21 +8,21 @@ use std::collections::BTreeMap;
 
 use types::Instant;
 
-use crate::catalog::Definition;
-use crate::journal::{Fact, Key, line};
+use crate::catalog::AlarmDefinition;
+use crate::journal::{AlarmKey, EntryPayload, single_line};
 use crate::view::JournalView;
-use crate::window::{Reading, State, Window};
+use crate::window::{Hysteresis, Reading, State};
 
 /// A fault condition that is currently present.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Condition {
-    /// Which alarm it is.
-    pub key: Key,
-    /// What was found.
+    /// Identifies the alarm that this condition raises.
+    pub key: AlarmKey,
+    /// A description of the fault.
     pub message: String,
-    /// What to do about it, where more is known than the catalog says.
+    /// A recommended action that is more specific than the catalog's.
     pub next_step: Option<String>,
-    /// [`Reading::Between`] keeps an alarm and raises none.
+    /// The value relative to its thresholds. [`Reading::Between`] keeps an active alarm, but raises no new one.
     pub reading: Reading,
 }
 
@@ -30,57 +30,62 @@ pub struct Condition {
 #[derive(Debug)]
 pub struct AlarmEvaluator {
     node: String,
-    /// With the last message.
-    windows: BTreeMap<Key, (Window, String)>,
+    /// The hysteresis state and latest message of each alarm.
+    windows: BTreeMap<AlarmKey, (Hysteresis, String)>,
 }
 
 impl AlarmEvaluator {
-    /// For `node`, which goes on with what it held in its last life.
-    pub fn new(node: &str, picture: &JournalView, now: Instant) -> Self {
-        let held = picture
+    /// Creates the evaluator of `node`, and restores the alarms that it held before a restart.
+    pub fn new(node: &str, view: &JournalView, now: Instant) -> Self {
+        let held = view
             .alarms
             .iter()
             .filter(|(_, alarm)| alarm.holders.contains(node));
-        let held =
-            held.map(|(key, alarm)| (key.clone(), (Window::raised(now), alarm.message.clone())));
+        let held = held.map(|(key, alarm)| {
+            (
+                key.clone(),
+                (Hysteresis::raised(now), alarm.message.clone()),
+            )
+        });
         Self {
             node: node.to_owned(),
             windows: held.collect(),
         }
     }
 
-    /// What to write, given all that is wrong `now`. What another node holds is released unless that one is `vouched` for.
-    pub fn look(
+    /// Returns the journal entries to write, given all current `conditions`. Alarms held by another node are released
+    /// unless it is the `reachable_peer`.
+    pub fn evaluate(
         &mut self,
         conditions: &[Condition],
-        picture: &JournalView,
-        vouched: Option<&str>,
+        view: &JournalView,
+        reachable_peer: Option<&str>,
         now: Instant,
-    ) -> Vec<Fact> {
+    ) -> Vec<EntryPayload> {
         let present: BTreeMap<_, _> = conditions.iter().map(|it| (&it.key, it)).collect();
         for (key, condition) in &present {
-            self.windows.entry((*key).clone()).or_default().1 = line(&condition.message);
+            self.windows.entry((*key).clone()).or_default().1 = single_line(&condition.message);
         }
         self.windows.retain(|key, (window, _)| {
             let reading = present.get(key).map_or(Reading::Low, |it| it.reading);
-            window.note(reading, Definition::of(&key.kind).windows(), now);
+            window.update(reading, AlarmDefinition::of(&key.kind).windows(), now);
             window.state() != State::Normal
         });
-        let is_raised = |window: &Window| window.raised_for().is_some();
+        let is_raised = |window: &Hysteresis| window.raised_for().is_some();
         let mut facts = Vec::new();
         for (key, (window, message)) in &self.windows {
-            let is_held = picture
+            let is_held = view
                 .alarms
                 .get(key)
                 .is_some_and(|it| it.holders.contains(&self.node));
             if is_raised(window) && !is_held {
-                facts.push(Fact::Holds {
+                facts.push(EntryPayload::Holds {
                     key: key.clone(),
                     message: message.clone(),
                 });
             }
         }
-        for (key, alarm) in &picture.alarms {
+        for (key, alarm) in &view.alarms {
             let is_over = |holder: &&String| {
                 if **holder == self.node {
                     !self
@@ -88,11 +93,11 @@ impl AlarmEvaluator {
                         .get(key)
                         .is_some_and(|(window, _)| is_raised(window))
                 } else {
-                    Some(holder.as_str()) != vouched
+                    Some(holder.as_str()) != reachable_peer
                 }
             };
             let over = alarm.holders.iter().filter(is_over);
-            facts.extend(over.map(|holder| Fact::Released {
+            facts.extend(over.map(|holder| EntryPayload::Released {
                 key: key.clone(),
                 holder: holder.clone(),
             }));

@@ -13,26 +13,27 @@ use types::alarm::Severity;
 
 use crate::Change;
 
-/// One incarnation of a node. A node that lost its disk counts from 1 again, so it needs a new identity.
+/// The writer of journal entries: one incarnation of a node. A node that lost its disk counts from 1 again, so it needs
+/// a new identity.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Author {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// Any number that no other life of it has.
+    /// A number that is unique to this incarnation of the node.
     pub life: u64,
 }
 
 /// Whether a node uses odd or even sequence numbers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SequenceParity {
-    /// 1, 3, 5 …
+    /// Odd sequence numbers: 1, 3, 5 and so on.
     Odd,
-    /// 2, 4, 6 …
+    /// Even sequence numbers: 2, 4, 6 and so on.
     Even,
 }
 
 impl SequenceParity {
-    /// That of `node` beside its `peer`: never the same for both.
+    /// Chooses the parity of `node` by comparing names, so that it always differs from that of its `peer`.
     pub fn of(node: &str, peer: Option<&str>) -> Self {
         if peer.is_some_and(|peer| peer < node) {
             Self::Even
@@ -52,22 +53,22 @@ impl SequenceParity {
 /// One journal entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its place in the order.
+    /// The entry's Lamport timestamp, which orders the journal.
     pub sequence: u64,
-    /// Who saw it.
+    /// The node incarnation that wrote the entry.
     pub author: Author,
-    /// When, by that node's clock, in milliseconds of Unix time.
+    /// When the entry was written, by its author's clock, in milliseconds of Unix time.
     pub unix_ms: u64,
-    /// What.
-    pub fact: Fact,
+    /// The alarm change or event that the entry records.
+    pub fact: EntryPayload,
 }
 
 impl Entry {
-    /// The same for a node that knows no [`Change`].
+    /// Removes the structured [`Change`] from the entry, for an older node that cannot decode it.
     #[must_use]
-    pub fn in_words(mut self) -> Self {
-        if let Fact::Changed(note, _) = self.fact {
-            self.fact = Fact::Noted(note);
+    pub fn without_change(mut self) -> Self {
+        if let EntryPayload::Changed(note, _) = self.fact {
+            self.fact = EntryPayload::Noted(note);
         }
         self
     }
@@ -75,83 +76,83 @@ impl Entry {
 
 /// Identifies an alarm. Reports with equal keys are merged.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
-pub struct Key {
-    /// Its name in the [catalog](crate::CATALOG).
+pub struct AlarmKey {
+    /// The name of the alarm kind in the [catalog](crate::CATALOG).
     pub kind: String,
-    /// The node that it is about; `None` for the router as a whole.
+    /// The affected node; `None` for the router as a whole.
     pub node: Option<String>,
-    /// What of that, such as an interface; may be empty.
+    /// The affected object, such as an interface; may be empty.
     pub subject: String,
 }
 
-/// The payload of an entry.
+/// The payload of a journal entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Fact {
-    /// The author holds this alarm from now on.
+pub enum EntryPayload {
+    /// The author raises this alarm, or reports it in addition to the other node.
     Holds {
-        /// Which.
-        key: Key,
-        /// What it has found.
+        /// The alarm that is raised.
+        key: AlarmKey,
+        /// A description of the fault.
         message: String,
     },
-    /// A node holds it no more: the author itself, or one that the author does not hear.
+    /// A node no longer reports the alarm: the author itself, or a peer that is unreachable.
     Released {
-        /// Which.
-        key: Key,
-        /// That node.
+        /// The alarm that is released.
+        key: AlarmKey,
+        /// The node that no longer reports the alarm.
         holder: String,
     },
-    /// An operator has seen it.
+    /// An operator has acknowledged the alarm.
     Acknowledged {
-        /// Which.
-        key: Key,
-        /// Who.
+        /// The alarm that is acknowledged.
+        key: AlarmKey,
+        /// The operator's name.
         by: String,
-        /// What the operator says; may be empty.
+        /// The operator's comment; may be empty.
         comment: String,
     },
-    /// Anything else.
-    Noted(Note),
-    /// The same, and what programs can read of it.
-    Changed(Note, Change),
+    /// An event other than an alarm.
+    Noted(EventNote),
+    /// An event other than an alarm, with its machine-readable state change.
+    Changed(EventNote, Change),
 }
 
 /// An event other than an alarm.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Note {
-    /// What it is about.
+pub struct EventNote {
+    /// The event's category.
     pub topic: Topic,
-    /// How much it matters.
+    /// The event's severity.
     pub severity: Severity,
-    /// Who did it, if anybody did.
+    /// The operator who caused the event, if any.
     pub by: Option<String>,
-    /// One line.
+    /// A one-line description of the event.
     pub message: String,
 }
 
-impl Note {
-    /// One that only informs. The message is made one line of bounded length.
+impl EventNote {
+    /// Creates an informational event. The message is reduced to one line of bounded length.
     pub fn new(topic: Topic, message: &str) -> Self {
         Self {
             topic,
             severity: Severity::Info,
             by: None,
-            message: line(message),
+            message: single_line(message),
         }
     }
 }
 
-impl From<Note> for Fact {
-    fn from(note: Note) -> Self {
+impl From<EventNote> for EntryPayload {
+    fn from(note: EventNote) -> Self {
         Self::Noted(note)
     }
 }
 
-/// `text` without control characters, and 600 characters of it at most.
-pub(crate) fn line(text: &str) -> String {
+/// Replaces control characters in `text` with spaces, and truncates it to 600 characters.
+pub(crate) fn single_line(text: &str) -> String {
     text.chars()
         .take(600)
-        .map(|letter| if letter.is_control() { ' ' } else { letter })
+        .map(|message| if message.is_control() { ' ' } else { message })
         .collect()
 }
 
@@ -160,20 +161,20 @@ pub(crate) fn line(text: &str) -> String {
 pub enum Topic {
     /// Alarms that are added, acknowledged and cleared.
     Alarm,
-    /// What operators did, or were refused.
+    /// Operator actions, including denied ones.
     Audit,
-    /// Configurations that came into force.
+    /// Configurations that were applied.
     Config,
-    /// Roles and the verdict.
+    /// Changes of the active role and of the HA verdict.
     Ha,
-    /// Protocols' neighbours, and paths to peers.
+    /// Changes of routing protocol neighbours and peer paths.
     Routing,
-    /// Starts and links.
+    /// Node starts and link changes.
     System,
 }
 
 impl Topic {
-    /// The word that operators type and read.
+    /// The topic's keyword in commands and output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Alarm => "alarm",
@@ -190,28 +191,34 @@ impl Topic {
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct VersionVector {
     newest: BTreeMap<Author, u64>,
-    /// It is full, and would forget at once what comes before this.
+    /// If the journal is full, its oldest sequence number, since earlier entries would be trimmed at once; otherwise 0.
     floor: u64,
 }
 
-/// The last entries of all nodes. Clones share them.
+/// The most recent journal entries of all nodes. Clones share the entries.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Journal {
     entries: Vec<Arc<Entry>>,
 }
 
 impl Journal {
-    /// Most entries; the oldest go first.
+    /// The maximum number of entries; the oldest are dropped first.
     pub const CAPACITY: usize = 10_000;
 
-    /// In their order.
+    /// Iterates over the entries in sequence order.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.entries.iter().map(AsRef::as_ref)
     }
 
-    /// Adds what `author` has seen just now.
-    pub fn write(&mut self, author: &Author, lane: SequenceParity, unix_ms: u64, fact: Fact) {
-        let sequence = lane.after(self.entries.last().map_or(0, |last| last.sequence));
+    /// Appends a new entry by `author`, with the next sequence number of the given parity.
+    pub fn write(
+        &mut self,
+        author: &Author,
+        parity: SequenceParity,
+        unix_ms: u64,
+        fact: EntryPayload,
+    ) {
+        let sequence = parity.after(self.entries.last().map_or(0, |last| last.sequence));
         self.entries.push(Arc::new(Entry {
             sequence,
             author: author.clone(),
@@ -221,7 +228,7 @@ impl Journal {
         self.trim();
     }
 
-    /// Adds entries of another journal; whether any was new.
+    /// Merges entries from another journal, and returns whether any was new.
     pub fn merge(&mut self, entries: impl IntoIterator<Item = Entry>) -> bool {
         let before = self.entries.len();
         self.entries.extend(entries.into_iter().map(Arc::new));
@@ -238,8 +245,8 @@ impl Journal {
         is_more
     }
 
-    /// What to tell another journal, to be sent the rest.
-    pub fn knowledge(&self) -> VersionVector {
+    /// The version vector to send to another journal, which replies with the missing entries.
+    pub fn version_vector(&self) -> VersionVector {
         let newest: BTreeMap<_, _> = self.entries().map(|it| (&it.author, it.sequence)).collect();
         let oldest = self
             .entries
@@ -254,8 +261,8 @@ impl Journal {
         }
     }
 
-    /// The first `most` entries that a journal with that knowledge lacks.
-    pub fn beyond(&self, known: &VersionVector, most: usize) -> Vec<Entry> {
+    /// The first `limit` entries that a journal with the version vector `known` lacks.
+    pub fn entries_missing_from(&self, known: &VersionVector, limit: usize) -> Vec<Entry> {
         let is_new = |it: &&Entry| {
             it.sequence
                 > known
@@ -265,7 +272,7 @@ impl Journal {
                     .unwrap_or(0)
                     .max(known.floor)
         };
-        self.entries().filter(is_new).take(most).cloned().collect()
+        self.entries().filter(is_new).take(limit).cloned().collect()
     }
 
     fn trim(&mut self) {

@@ -18,11 +18,13 @@ mod shelving;
 mod view;
 mod window;
 
-pub use catalog::{CATALOG, Definition};
+pub use catalog::{AlarmDefinition, CATALOG};
 pub use causes::root_causes;
 pub use change::{Change, Group, VirtualRouter};
 pub use evaluator::{AlarmEvaluator, Condition};
-pub use journal::{Author, Entry, Fact, Journal, Key, Note, SequenceParity, Topic, VersionVector};
+pub use journal::{
+    AlarmKey, Author, Entry, EntryPayload, EventNote, Journal, SequenceParity, Topic, VersionVector,
+};
 pub use shelving::Shelves;
 pub use view::{Alarm, Event, JournalView};
-pub use window::{Reading, State, Window};
+pub use window::{Hysteresis, Reading, State};

@@ -3,19 +3,19 @@
 use config::valid::{MatchType, Router, Shelf};
 use regex_lite::Regex;
 
-use crate::catalog::Definition;
-use crate::journal::Key;
+use crate::catalog::AlarmDefinition;
+use crate::journal::AlarmKey;
 
 /// The configured alarm shelves that apply to one router.
 #[derive(Debug)]
 pub struct Shelves<'a> {
     router: &'a Router,
-    /// Each with its patterns for the node, the router and the message.
+    /// Each shelf with its compiled patterns for node name, router name and message.
     shelves: Vec<(&'a Shelf, [Option<Regex>; 3])>,
 }
 
 impl<'a> Shelves<'a> {
-    /// Those of the authority.
+    /// Compiles the authority's `shelves` for `router`.
     pub fn new(shelves: &'a [Shelf], router: &'a Router) -> Self {
         let patterns = |shelf: &Shelf| {
             [&shelf.node_pattern, &shelf.router_pattern, &shelf.message]
@@ -31,11 +31,11 @@ impl<'a> Shelves<'a> {
     }
 
     /// Why the alarm is shelved, if it is.
-    pub fn reason(&self, key: &Key, message: &str) -> Option<String> {
+    pub fn reason(&self, key: &AlarmKey, message: &str) -> Option<String> {
         if self.router.maintenance_mode {
             return Some("maintenance-mode".to_owned());
         }
-        let definition = Definition::of(&key.kind);
+        let definition = AlarmDefinition::of(&key.kind);
         let takes = |(shelf, [node, router, text]): &&(&Shelf, [Option<Regex>; 3])| {
             let marks = [
                 shelf.category.map(|it| it == definition.category),

@@ -5,50 +5,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::alarm::Severity;
 
 use crate::Change;
-use crate::catalog::Definition;
-use crate::journal::{Entry, Fact, Journal, Key, Topic};
+use crate::catalog::AlarmDefinition;
+use crate::journal::{AlarmKey, Entry, EntryPayload, Journal, Topic};
 
 /// An alarm that is active.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Alarm {
-    /// The sequence of the entry that added it.
+    /// The sequence number of the journal entry that raised the alarm.
     pub number: u64,
-    /// The node that saw it first.
+    /// The node that raised the alarm first.
     pub raised_by: String,
-    /// When, in milliseconds of Unix time.
+    /// When the alarm was raised, in milliseconds of Unix time.
     pub unix_ms: u64,
-    /// What was found then.
+    /// The description of the fault when the alarm was raised.
     pub message: String,
-    /// The nodes that see it; at least one.
+    /// The nodes that currently report the alarm; at least one.
     pub holders: BTreeSet<String>,
-    /// Who has seen it, and what they said.
+    /// The operator who acknowledged the alarm, and their comment.
     pub acknowledged: Option<(String, String)>,
 }
 
-/// One line of the cluster's log.
+/// One event in the cluster's event log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Event {
-    /// Its place in the order.
+    /// The sequence number of the event's journal entry.
     pub sequence: u64,
-    /// Who saw it.
+    /// The node that recorded the event.
     pub node: String,
-    /// In which of its lives.
-    pub life: u64,
-    /// When, in milliseconds of Unix time.
+    /// The incarnation of the node that recorded the event.
+    pub incarnation: u64,
+    /// When the event was recorded, in milliseconds of Unix time.
     pub unix_ms: u64,
-    /// What it is about.
+    /// The event's category.
     pub topic: Topic,
-    /// Of an alarm: `add`, `acknowledge` or `clear`, and which.
-    pub alarm: Option<(&'static str, Key)>,
-    /// Of an alarm too: who has raised it, and its number.
+    /// For an alarm event: the action (`add`, `acknowledge` or `clear`) and the alarm's key.
+    pub alarm: Option<(&'static str, AlarmKey)>,
+    /// For an alarm event: the node that raised the alarm, and the alarm's number.
     pub raised: Option<(String, u64)>,
-    /// How much it matters.
+    /// The event's severity.
     pub severity: Severity,
-    /// Who did it, if anybody did.
+    /// The operator who caused the event, if any.
     pub by: Option<String>,
-    /// What.
+    /// A one-line description of the event.
     pub message: String,
-    /// The same for programs, if it is a change of state.
+    /// The machine-readable form, if the event is a state change.
     pub change: Option<Change>,
 }
 
@@ -57,7 +57,7 @@ impl Event {
         Self {
             sequence: entry.sequence,
             node: entry.author.node.clone(),
-            life: entry.author.life,
+            incarnation: entry.author.life,
             unix_ms: entry.unix_ms,
             topic,
             alarm: None,
@@ -73,41 +73,45 @@ impl Event {
 /// The active alarms and the event log. Equal journals give equal views.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct JournalView {
-    /// Active now.
-    pub alarms: BTreeMap<Key, Alarm>,
-    /// Oldest first. That a second node sees an alarm too, or one of two no more, is no event.
+    /// The currently active alarms.
+    pub alarms: BTreeMap<AlarmKey, Alarm>,
+    /// The events, oldest first. A second node that starts or stops reporting an active alarm causes no event.
     pub events: Vec<Event>,
 }
 
 impl JournalView {
-    /// Goes through `journal`.
+    /// Builds the view by replaying `journal`.
     pub fn of(journal: &Journal) -> Self {
-        let mut picture = Self::default();
+        let mut view = Self::default();
         for entry in journal.entries() {
-            let event = picture.follow(entry);
-            picture.events.extend(event);
+            let event = view.apply_entry(entry);
+            view.events.extend(event);
         }
-        picture
+        view
     }
 
-    fn follow(&mut self, entry: &Entry) -> Option<Event> {
+    fn apply_entry(&mut self, entry: &Entry) -> Option<Event> {
         let node = &entry.author.node;
         let event = |topic, severity, message: &str| Event::of(entry, topic, severity, message);
-        let of_alarm = |change, key: &Key, alarm: &Alarm, message: &str| Event {
+        let of_alarm = |change, key: &AlarmKey, alarm: &Alarm, message: &str| Event {
             raised: Some((alarm.raised_by.clone(), alarm.number)),
             alarm: Some((change, key.clone())),
-            ..event(Topic::Alarm, Definition::of(&key.kind).severity, message)
+            ..event(
+                Topic::Alarm,
+                AlarmDefinition::of(&key.kind).severity,
+                message,
+            )
         };
         match &entry.fact {
-            Fact::Noted(it) => Some(Event {
+            EntryPayload::Noted(it) => Some(Event {
                 by: it.by.clone(),
                 ..event(it.topic, it.severity, &it.message)
             }),
-            Fact::Changed(it, change) => Some(Event {
+            EntryPayload::Changed(it, change) => Some(Event {
                 change: Some(change.clone()),
                 ..event(it.topic, it.severity, &it.message)
             }),
-            Fact::Holds { key, message } => {
+            EntryPayload::Holds { key, message } => {
                 let is_new = !self.alarms.contains_key(key);
                 let alarm = self.alarms.entry(key.clone()).or_insert_with(|| Alarm {
                     number: entry.sequence,
@@ -120,7 +124,7 @@ impl JournalView {
                 alarm.holders.insert(node.clone());
                 is_new.then(|| of_alarm("add", key, alarm, message))
             }
-            Fact::Released { key, holder } => {
+            EntryPayload::Released { key, holder } => {
                 let others = &mut self.alarms.get_mut(key)?.holders;
                 others.remove(holder);
                 let alarm = others.is_empty().then(|| self.alarms.remove(key))??;
@@ -136,7 +140,7 @@ impl JournalView {
                     &format!("{}{why}", alarm.message),
                 ))
             }
-            Fact::Acknowledged { key, by, comment } => {
+            EntryPayload::Acknowledged { key, by, comment } => {
                 let alarm = self.alarms.get_mut(key)?;
                 alarm.acknowledged = Some((by.clone(), comment.clone()));
                 Some(Event {

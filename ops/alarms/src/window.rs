@@ -11,8 +11,8 @@ use core::time::Duration;
 use types::Instant;
 use types::alarm::Thresholds;
 
-/// Readings that are farther apart have missed some.
-const MISSED: Duration = Duration::from_secs(5);
+/// A longer gap between readings does not count towards a hysteresis window.
+const MAX_READING_GAP: Duration = Duration::from_secs(5);
 
 /// A value's position relative to its thresholds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -26,7 +26,7 @@ pub enum Reading {
 }
 
 impl Reading {
-    /// Where `percent` is.
+    /// Classifies `percent` against the `trigger` and `clear` thresholds.
     pub fn of(percent: f64, trigger: u8, clear: u8) -> Self {
         if percent >= f64::from(trigger) {
             Self::High
@@ -41,19 +41,19 @@ impl Reading {
 /// The hysteresis state.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum State {
-    /// All is well.
+    /// The alarm is not raised.
     #[default]
     Normal,
-    /// The trigger window runs.
+    /// The value is high, but not yet for the whole trigger window.
     PendingTrigger,
     /// The alarm is raised.
     Triggered,
-    /// It still is, and the clear window runs.
+    /// The alarm is still raised; the value is low, but not yet for the whole clear window.
     PendingClear,
 }
 
 impl State {
-    /// The word of the API.
+    /// The state's name in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Normal => "normal",
@@ -64,17 +64,17 @@ impl State {
     }
 }
 
-/// The hysteresis state machine.
+/// The hysteresis state machine of one alarm.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Window {
+pub struct Hysteresis {
     raised_at: Option<Instant>,
-    /// How much of the window has run and how long it is, while one runs.
+    /// The elapsed time and the length of the trigger or clear window, while one is running.
     running: Option<(Duration, Duration)>,
     read_at: Instant,
 }
 
-impl Window {
-    /// One that is raised already.
+impl Hysteresis {
+    /// Creates the state of an alarm that is already raised.
     pub const fn raised(now: Instant) -> Self {
         Self {
             raised_at: Some(now),
@@ -83,16 +83,21 @@ impl Window {
         }
     }
 
-    /// Takes a figure in percent.
+    /// Updates the state with a measured percentage.
     pub fn measure(&mut self, percent: f64, limits: Thresholds, now: Instant) {
         let reading = Reading::of(percent, limits.trigger_percent, limits.clear_percent);
-        self.note(reading, (limits.trigger_window, limits.clear_window), now);
+        self.update(reading, (limits.trigger_window, limits.clear_window), now);
     }
 
-    /// Takes a reading, under the trigger window and the clear window that hold now.
-    pub fn note(&mut self, reading: Reading, (trigger, clear): (Duration, Duration), now: Instant) {
+    /// Updates the state with a reading, given the current lengths of the trigger and clear windows.
+    pub fn update(
+        &mut self,
+        reading: Reading,
+        (trigger, clear): (Duration, Duration),
+        now: Instant,
+    ) {
         let passed = now.saturating_since(core::mem::replace(&mut self.read_at, now));
-        let counted = if passed > MISSED {
+        let counted = if passed > MAX_READING_GAP {
             Duration::ZERO
         } else {
             passed
@@ -110,7 +115,7 @@ impl Window {
         }
     }
 
-    /// Where it is.
+    /// The current hysteresis state.
     pub const fn state(&self) -> State {
         match (self.raised_at, self.running) {
             (None, None) => State::Normal,
@@ -125,7 +130,7 @@ impl Window {
         self.raised_at.map(|at| self.read_at.saturating_since(at))
     }
 
-    /// When the window that runs is over, if readings stay as they are.
+    /// When the running trigger or clear window ends, if the readings do not change.
     pub fn ends_at(&self) -> Option<Instant> {
         self.running
             .map(|(run, window)| self.read_at + window.saturating_sub(run))
@@ -136,21 +141,25 @@ impl Window {
 mod tests {
     use super::*;
 
-    const SEED: Thresholds = Thresholds {
+    const THRESHOLDS: Thresholds = Thresholds {
         trigger_percent: 85,
         trigger_window: Duration::from_mins(3),
         clear_percent: 70,
         clear_window: Duration::from_mins(3),
     };
 
-    /// A reading at each of these seconds; gives the state and the seconds that remain.
+    /// Feeds `percent` at each of the `seconds`, and returns the state and the seconds left in the window.
     fn hold(
-        window: &mut Window,
+        window: &mut Hysteresis,
         percent: f64,
         seconds: core::ops::RangeInclusive<u64>,
     ) -> (State, Option<u64>) {
         for second in seconds {
-            window.measure(percent, SEED, Instant::START + Duration::from_secs(second));
+            window.measure(
+                percent,
+                THRESHOLDS,
+                Instant::START + Duration::from_secs(second),
+            );
         }
         (
             window.state(),
@@ -159,8 +168,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_load_that_lasts_raises_and_only_a_calm_that_lasts_clears() {
-        let window = &mut Window::default();
+    fn alarm_triggers_and_clears_only_after_a_full_window() {
+        let window = &mut Hysteresis::default();
         assert_eq!(
             hold(window, 85.0, 0..=179),
             (State::PendingTrigger, Some(1))
@@ -182,7 +191,7 @@ mod tests {
 
     #[test]
     fn time_without_readings_freezes_the_window() {
-        let window = &mut Window::default();
+        let window = &mut Hysteresis::default();
         hold(window, 90.0, 0..=100);
         assert_eq!(
             hold(window, 90.0, 900..=900),

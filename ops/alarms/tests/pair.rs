@@ -3,71 +3,71 @@
 use core::time::Duration;
 
 use alarms::{
-    AlarmEvaluator, Author, Condition, Fact, Journal, JournalView, Key, Note, Reading,
-    SequenceParity, Shelves, Topic,
+    AlarmEvaluator, AlarmKey, Author, Condition, EntryPayload, EventNote, Journal, JournalView,
+    Reading, SequenceParity, Shelves, Topic,
 };
 use proptest::prelude::*;
 use types::Instant;
 
 #[test]
-fn what_both_nodes_see_is_one_alarm_that_ends_when_neither_does() {
+fn fault_on_both_nodes_is_one_alarm_that_clears_when_both_recover() {
     let mut pair = Pair::new();
-    pair.live(1, [true, true]);
-    assert!(pair.changes().is_empty(), "a blink is no alarm");
-    pair.live(3, [true, true]);
-    pair.live(9, [false, true]);
+    pair.run_for(1, [true, true]);
+    assert!(pair.changes().is_empty(), "a brief fault raises no alarm");
+    pair.run_for(3, [true, true]);
+    pair.run_for(9, [false, true]);
     assert_eq!(pair.changes(), ["add"]);
-    pair.live(3, [false, false]);
+    pair.run_for(3, [false, false]);
     assert_eq!(pair.changes(), ["add", "clear"]);
 }
 
 #[test]
-fn an_alarm_of_a_node_that_is_not_heard_ends_and_comes_back_with_it() {
+fn alarm_of_an_unreachable_node_clears_and_returns_on_reconnect() {
     let mut pair = Pair::new();
-    pair.live(4, [false, true]);
-    pair.is_cut = true;
-    pair.live(2, [false, true]);
-    assert_eq!(pair.pictures().map(|it| it.alarms.len()), [0, 1]);
-    pair.is_cut = false;
-    pair.live(2, [false, true]);
-    assert_eq!(pair.pictures().map(|it| it.alarms.len()), [1, 1]);
+    pair.run_for(4, [false, true]);
+    pair.is_partitioned = true;
+    pair.run_for(2, [false, true]);
+    assert_eq!(pair.views().map(|it| it.alarms.len()), [0, 1]);
+    pair.is_partitioned = false;
+    pair.run_for(2, [false, true]);
+    assert_eq!(pair.views().map(|it| it.alarms.len()), [1, 1]);
 }
 
 #[test]
 fn an_alarm_and_its_acknowledgement_outlive_a_restart() {
     let mut pair = Pair::new();
-    pair.live(4, [true, false]);
+    pair.run_for(4, [true, false]);
     let [a, b] = &mut pair.nodes;
     b.journal.write(
         &b.author,
         SequenceParity::Even,
         0,
-        Fact::Acknowledged {
+        EntryPayload::Acknowledged {
             key: key(),
             by: "ann".into(),
             comment: String::new(),
         },
     );
     *a = Node::new("a", 2, a.journal.clone());
-    pair.live(9, [true, false]);
+    pair.run_for(9, [true, false]);
     assert_eq!(pair.changes(), ["add", "acknowledge"]);
 }
 
 #[test]
-fn a_full_journal_forgets_its_oldest_entries_and_is_not_sent_them_again() {
+fn full_journal_drops_its_oldest_entries_and_is_not_sent_them_again() {
     let (mut full, mut old) = (Journal::default(), Journal::default());
-    let note = || Note::new(Topic::System, "x").into();
+    let note = || EventNote::new(Topic::System, "x").into();
     old.write(&author("b", 1), SequenceParity::Even, 0, note());
     for _ in 0..Journal::CAPACITY + 5 {
         full.write(&author("a", 1), SequenceParity::Odd, 0, note());
     }
     assert_eq!(full.entries().next().map(|it| it.sequence), Some(11));
-    assert_eq!(old.beyond(&full.knowledge(), 9), []);
+    assert_eq!(old.entries_missing_from(&full.version_vector(), 9), []);
 }
 
 #[test]
-fn what_two_nodes_write_while_they_are_apart_has_numbers_of_its_own() {
-    let note = || Note::new(Topic::System, "").into();
+fn concurrent_journal_entries_get_distinct_sequence_numbers() {
+    let note = || EventNote::new(Topic::System, "").into();
     let [mut a, mut b] = [Journal::default(), Journal::default()];
     for round in 0..3 {
         for _ in 0..=round {
@@ -92,7 +92,7 @@ fn what_two_nodes_write_while_they_are_apart_has_numbers_of_its_own() {
 }
 
 #[test]
-fn a_shelf_takes_what_all_or_any_of_its_marks_fit() {
+fn shelf_matches_alarms_by_all_or_any_of_its_criteria() {
     let reason = |marks: &[&str]| {
         let lines = marks
             .iter()
@@ -100,7 +100,7 @@ fn a_shelf_takes_what_all_or_any_of_its_marks_fit() {
         let text = include_str!("../../../proto/config/examples/site.conf").to_owned()
             + &lines.collect::<String>();
         let valid = config::check(&text).unwrap();
-        let key = Key {
+        let key = AlarmKey {
             node: Some("b".into()),
             ..key()
         };
@@ -137,33 +137,34 @@ fn a_shelf_takes_what_all_or_any_of_its_marks_fit() {
 }
 
 proptest! {
-    /// Each step: for how long, who sees the trouble, whether the nodes are apart, and whether b loses its disk.
+    /// Each step gives a duration, which nodes detect the fault, whether they are partitioned, and whether node b loses
+    /// its disk.
     #[test]
-    fn whatever_happened_both_nodes_end_with_one_picture_of_what_is_true(
+    fn alarms_of_both_nodes_converge_after_partitions_and_disk_loss(
         steps in proptest::collection::vec((1_u64..5, any::<[bool; 2]>(), any::<bool>(), prop::bool::weighted(0.1)), 0..20),
         last: [bool; 2],
     ) {
         let mut pair = Pair::new();
-        for (life, (seconds, sees, is_cut, is_wiped)) in (2..).zip(steps) {
-            pair.is_cut = is_cut;
+        for (incarnation, (seconds, sees, is_partitioned, is_wiped)) in (2..).zip(steps) {
+            pair.is_partitioned = is_partitioned;
             if is_wiped {
                 let [_, b] = &mut pair.nodes;
-                *b = Node::new("b", life, Journal::default());
+                *b = Node::new("b", incarnation, Journal::default());
             }
-            pair.live(seconds, sees);
+            pair.run_for(seconds, sees);
         }
-        pair.is_cut = false;
-        pair.live(5, last);
-        let [a, b] = pair.pictures();
+        pair.is_partitioned = false;
+        pair.run_for(5, last);
+        let [a, b] = pair.views();
         prop_assert_eq!(&a, &b);
         let holders = a.alarms.get(&key()).map(|it| it.holders.clone()).unwrap_or_default();
         prop_assert_eq!(["a", "b"].map(|name| holders.contains(name)), last);
     }
 }
 
-/// Its windows are two seconds each.
-fn key() -> Key {
-    Key {
+/// The key of an alarm whose trigger and clear windows are two seconds each.
+fn key() -> AlarmKey {
+    AlarmKey {
         kind: "ha-links".into(),
         node: None,
         subject: String::new(),
@@ -180,16 +181,16 @@ fn author(node: &str, life: u64) -> Author {
 struct Node {
     author: Author,
     journal: Journal,
-    sentry: AlarmEvaluator,
+    evaluator: AlarmEvaluator,
 }
 
 impl Node {
-    fn new(name: &str, life: u64, journal: Journal) -> Self {
-        let sentry = AlarmEvaluator::new(name, &JournalView::of(&journal), Instant::START);
+    fn new(name: &str, incarnation: u64, journal: Journal) -> Self {
+        let evaluator = AlarmEvaluator::new(name, &JournalView::of(&journal), Instant::START);
         Self {
-            author: author(name, life),
+            author: author(name, incarnation),
             journal,
-            sentry,
+            evaluator,
         }
     }
 }
@@ -197,7 +198,7 @@ impl Node {
 struct Pair {
     nodes: [Node; 2],
     now: Instant,
-    is_cut: bool,
+    is_partitioned: bool,
 }
 
 impl Pair {
@@ -206,11 +207,11 @@ impl Pair {
         Self {
             nodes,
             now: Instant::START,
-            is_cut: false,
+            is_partitioned: false,
         }
     }
 
-    fn live(&mut self, seconds: u64, sees: [bool; 2]) {
+    fn run_for(&mut self, seconds: u64, sees: [bool; 2]) {
         for _ in 0..seconds {
             self.now += Duration::from_secs(1);
             for ((node, sees), other) in self.nodes.iter_mut().zip(sees).zip(["b", "a"]) {
@@ -221,35 +222,39 @@ impl Pair {
                     reading: Reading::High,
                 };
                 let conditions = Vec::from_iter(sees.then_some(condition));
-                let heard = (!self.is_cut).then_some(other);
-                for fact in node.sentry.look(
+                let received = (!self.is_partitioned).then_some(other);
+                for fact in node.evaluator.evaluate(
                     &conditions,
                     &JournalView::of(&node.journal),
-                    heard,
+                    received,
                     self.now,
                 ) {
                     let lane = SequenceParity::of(&node.author.node, Some("a"));
                     node.journal.write(&node.author, lane, 0, fact);
                 }
             }
-            if !self.is_cut {
+            if !self.is_partitioned {
                 let [a, b] = &mut self.nodes;
-                a.journal
-                    .merge(b.journal.beyond(&a.journal.knowledge(), 100));
-                b.journal
-                    .merge(a.journal.beyond(&b.journal.knowledge(), 100));
+                a.journal.merge(
+                    b.journal
+                        .entries_missing_from(&a.journal.version_vector(), 100),
+                );
+                b.journal.merge(
+                    a.journal
+                        .entries_missing_from(&b.journal.version_vector(), 100),
+                );
             }
         }
     }
 
-    fn pictures(&self) -> [JournalView; 2] {
+    fn views(&self) -> [JournalView; 2] {
         self.nodes
             .each_ref()
             .map(|node| JournalView::of(&node.journal))
     }
 
     fn changes(&self) -> Vec<&'static str> {
-        let [a, b] = self.pictures();
+        let [a, b] = self.views();
         assert_eq!(a, b);
         a.events
             .iter()

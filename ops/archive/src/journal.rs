@@ -11,14 +11,14 @@ use alarms::{Entry, Journal};
 #[derive(Debug)]
 pub struct JournalFile {
     path: PathBuf,
-    /// The journal as the file has it.
+    /// The journal as last written to the file.
     written: Journal,
-    /// `None` when the file may end in the middle of one, and has to be written anew.
+    /// The number of lines in the file; `None` if it may end with a partial line and must be rewritten.
     lines: Option<usize>,
 }
 
 impl JournalFile {
-    /// Reads the lines that make sense; there need be no file.
+    /// Loads the journal from the valid lines of the file, which need not exist.
     pub fn open(path: PathBuf) -> (Self, Journal) {
         let bytes = std::fs::read(&path).unwrap_or_default();
         let lines = || bytes.split_inclusive(|byte| *byte == b'\n');
@@ -36,9 +36,10 @@ impl JournalFile {
         )
     }
 
-    /// Appends what is new in `journal`, and waits for the disk. A file that has grown to twice what a journal holds begins anew.
-    pub fn keep(&mut self, journal: &Journal) -> io::Result<()> {
-        let new = journal.beyond(&self.written.knowledge(), usize::MAX);
+    /// Appends the new entries of `journal` and syncs the file. Rewrites the file once it has grown to twice the
+    /// journal's capacity.
+    pub fn persist(&mut self, journal: &Journal) -> io::Result<()> {
+        let new = journal.entries_missing_from(&self.written.version_vector(), usize::MAX);
         let lines = self.lines.take().map(|lines| lines + new.len());
         let lines = lines.filter(|lines| *lines <= 2 * Journal::CAPACITY && self.path.exists());
         if lines.is_some() {
@@ -46,7 +47,7 @@ impl JournalFile {
             file.write_all(&text(new.iter())?)?;
             file.sync_data()?;
         } else {
-            replace(&self.path, &text(journal.entries())?)?;
+            replace_file(&self.path, &text(journal.entries())?)?;
         }
         self.lines = lines.or_else(|| Some(journal.entries().count()));
         self.written = journal.clone();
@@ -63,8 +64,8 @@ fn text<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// Puts `bytes` in the place of the file at `path`, all of them or none.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+/// Atomically replaces the file at `path` with `bytes`.
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     let beside = path.with_extension("new");
     let mut file = File::options()
@@ -83,14 +84,14 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use alarms::{Author, Note, Topic};
+    use alarms::{Author, EventNote, Topic};
 
     use super::*;
 
     #[test]
-    fn a_line_that_was_cut_off_costs_itself_and_no_other() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("journal.jsonl");
+    fn truncated_journal_line_loses_only_its_own_entry() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("journal.jsonl");
         let live = |life, message: &str| {
             let (mut file, mut journal) = JournalFile::open(path.clone());
             for _ in 0..2 {
@@ -102,9 +103,9 @@ mod tests {
                     &author,
                     alarms::SequenceParity::Odd,
                     0,
-                    Note::new(Topic::System, message).into(),
+                    EventNote::new(Topic::System, message).into(),
                 );
-                file.keep(&journal).unwrap();
+                file.persist(&journal).unwrap();
             }
             journal
         };

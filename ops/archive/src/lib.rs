@@ -14,4 +14,4 @@ mod store;
 mod tier;
 
 pub use journal::JournalFile;
-pub use store::{FrameBatch, Store, Usage, Wanted};
+pub use store::{FrameBatch, ReplicaPosition, Store, Usage};

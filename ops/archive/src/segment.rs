@@ -19,12 +19,12 @@ use std::sync::Arc;
 use metrics::{Frame, Point, SeriesId, cell_bytes};
 use types::retention::{MAX_SERIES, Tier};
 
-use tiles::Tiles;
+use tiles::TiledLayout;
 
 const MAGIC: [u8; 4] = *b"TMS1";
-const MAGIC_OF_TILES: [u8; 4] = *b"TMS2";
-/// What stands before the cells of a frame.
-const HEAD: usize = 16;
+const TILED_MAGIC: [u8; 4] = *b"TMS2";
+/// The length of a frame header, which precedes the frame's cells.
+const FRAME_HEADER_LEN: usize = 16;
 
 /// A segment file and its cached metadata.
 #[derive(Debug)]
@@ -32,38 +32,39 @@ pub(crate) struct Segment {
     path: PathBuf,
     tier: Tier,
     pub(crate) ids: Arc<[SeriesId]>,
-    /// Of each frame, ascending.
+    /// The time range of each frame, ascending.
     pub(crate) times: Vec<Range<u64>>,
-    /// Of a file in the second form.
-    tiles: Option<Tiles>,
-    turning: Conversion,
+    /// The layout of the file, if it is in the tiled `TMS2` format.
+    tiles: Option<TiledLayout>,
+    conversion: Conversion,
 }
 
 /// Progress of a conversion to the tiled format.
 #[derive(Clone, Copy, Debug)]
 enum Conversion {
-    /// The series from this one on are still to come.
+    /// The series from this index on have not been converted yet.
     From(usize),
-    /// There was no room, say: the file stays as it is until the next start.
-    GivenUp,
+    /// The conversion failed, for example for lack of disk space, and is not retried until the next start.
+    Failed,
 }
 
 impl Segment {
-    /// Series come and go while samples are taken together, so a coarser frame may have more than one sample has.
+    /// The maximum number of series in a segment. It exceeds the limit per sample because series change during a
+    /// roll-up interval.
     pub(crate) const MAX_WIDTH: usize = 4 * MAX_SERIES;
 
-    /// Begins the file for `first` and frames like it.
-    pub(crate) fn create(folder: &Path, first: &Frame) -> io::Result<Self> {
+    /// Creates a segment file that starts with the frame `first`.
+    pub(crate) fn create(directory: &Path, first: &Frame) -> io::Result<Self> {
         let header = header(MAGIC, &first.ids)?;
-        let path = folder.join(format!("{:012}.seg", first.start));
-        std::fs::create_dir_all(folder)?;
+        let path = directory.join(format!("{:012}.seg", first.start));
+        std::fs::create_dir_all(directory)?;
         let mut segment = Self {
             path,
             tier: first.tier,
             ids: Arc::clone(&first.ids),
             times: Vec::new(),
             tiles: None,
-            turning: Conversion::From(0),
+            conversion: Conversion::From(0),
         };
         let made = std::fs::write(&segment.path, header).and_then(|()| segment.append(first));
         if made.is_err() {
@@ -72,8 +73,8 @@ impl Segment {
         made.map(|()| segment)
     }
 
-    /// Reads the times of its frames as far as they make sense, and none that begins before `earliest`. Only the `newest`
-    /// file can have been cut off in the middle of a write: of that one the cells are checked too.
+    /// Opens a segment and reads its frame times, up to the first frame that is invalid or starts before `earliest`.
+    /// Only the `newest` file can have a torn write, so only its checksums are verified.
     pub(crate) fn open(
         path: PathBuf,
         tier: Tier,
@@ -86,7 +87,7 @@ impl Segment {
         file.read_exact_at(&mut width, 4)?;
         let width = usize::try_from(u32::from_le_bytes(width))
             .ok()
-            .filter(|it| *it <= Self::MAX_WIDTH && [MAGIC, MAGIC_OF_TILES].contains(&magic));
+            .filter(|it| *it <= Self::MAX_WIDTH && [MAGIC, TILED_MAGIC].contains(&magic));
         let mut ids = vec![0; 8 * width.ok_or(io::ErrorKind::InvalidData)?];
         file.read_exact_at(&mut ids, 8)?;
         let ids = ids
@@ -101,14 +102,14 @@ impl Segment {
             ids,
             times: Vec::new(),
             tiles: None,
-            turning: Conversion::From(0),
+            conversion: Conversion::From(0),
         };
         let length = file.metadata()?.len();
-        if magic == MAGIC_OF_TILES {
-            segment.tiles = Some(Tiles::of_file(&segment, &file, length)?);
+        if magic == TILED_MAGIC {
+            segment.tiles = Some(TiledLayout::of_file(&segment, &file, length)?);
         }
         while segment.has_frame(segment.times.len(), length) {
-            let mut head = [0; HEAD];
+            let mut head = [0; FRAME_HEADER_LEN];
             file.read_exact_at(&mut head, segment.head_at(segment.times.len()))?;
             let [start @ .., a, b, c, d, _, _, _, _] = head;
             let start = u64::from_le_bytes(start);
@@ -126,51 +127,51 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Writes behind the last frame that is known, over whatever is left there.
+    /// Writes `frame` after the last valid frame, overwriting any leftover bytes.
     pub(crate) fn append(&mut self, frame: &Frame) -> io::Result<()> {
         let file = File::options().write(true).open(&self.path)?;
-        let bytes = [head(frame).as_slice(), &frame.cells].concat();
+        let bytes = [frame_header(frame).as_slice(), &frame.cells].concat();
         file.write_all_at(&bytes, self.bytes())?;
         self.times.push(frame.start..frame.end());
         Ok(())
     }
 
-    /// Whether it has the first form, and nobody has begun to give it the second.
+    /// Whether frames can be appended: the file is in the `TMS1` format and its conversion has not started.
     pub(crate) const fn is_open(&self) -> bool {
-        self.tiles.is_none() && matches!(self.turning, Conversion::From(0))
+        self.tiles.is_none() && matches!(self.conversion, Conversion::From(0))
     }
 
-    /// Does a small part of giving a complete file the second form; whether there was any left to do.
+    /// Runs one step of converting a complete file to the tiled format. Returns whether there was work to do.
     pub(crate) fn convert_some(&mut self) -> bool {
-        let (None, Conversion::From(first)) = (self.tiles, self.turning) else {
+        let (None, Conversion::From(first)) = (self.tiles, self.conversion) else {
             return false;
         };
-        let tiles = Tiles::new(self, self.times.len());
-        match tiles.write_band(self, first) {
-            Ok(Some(next)) => self.turning = Conversion::From(next),
+        let tiles = TiledLayout::new(self, self.times.len());
+        match tiles.convert_batch(self, first) {
+            Ok(Some(next)) => self.conversion = Conversion::From(next),
             Ok(None) => self.tiles = Some(tiles),
             Err(_) => {
-                self.turning = Conversion::GivenUp;
-                let _or_at_the_next_start = std::fs::remove_file(self.beside());
+                self.conversion = Conversion::Failed;
+                let _or_at_the_next_start = std::fs::remove_file(self.temporary_path());
             }
         }
         true
     }
 
-    /// Where the second form is made.
-    fn beside(&self) -> PathBuf {
+    /// The temporary path at which the tiled file is built.
+    fn temporary_path(&self) -> PathBuf {
         self.path.with_extension("new")
     }
 
-    /// Makes sure that the disk has it.
-    pub(crate) fn seal(&self) -> io::Result<()> {
+    /// Truncates the file after its last valid frame, and syncs it to disk.
+    pub(crate) fn truncate_and_sync(&self) -> io::Result<()> {
         let file = File::options().write(true).open(&self.path)?;
         file.set_len(self.bytes())?;
         file.sync_data()
     }
 
     pub(crate) fn delete(&self) -> io::Result<()> {
-        let _seldom_there = std::fs::remove_file(self.beside());
+        let _seldom_there = std::fs::remove_file(self.temporary_path());
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
@@ -179,10 +180,10 @@ impl Segment {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.tiles
-            .map_or_else(|| self.offset(self.times.len()), Tiles::end)
+            .map_or_else(|| self.offset(self.times.len()), TiledLayout::end)
     }
 
-    /// The frames that begin within `time`; one that is damaged or gone is a gap.
+    /// Reads the frames that start within `time`, skipping damaged or missing ones.
     pub(crate) fn frames(&self, time: Range<u64>) -> impl Iterator<Item = Frame> {
         let mut file = None;
         let wanted = self
@@ -199,7 +200,7 @@ impl Segment {
         })
     }
 
-    /// The points of one series that touch `time`.
+    /// The points of one series that overlap `time`.
     pub(crate) fn points(&self, id: SeriesId, time: &Range<u64>) -> Vec<Point> {
         let all = self.times.iter().enumerate();
         let mut wanted = all
@@ -222,7 +223,7 @@ impl Segment {
             let cell = if let Some(cells) = &tiled {
                 cells.get(index * size..(index + 1) * size)?
             } else {
-                let at = self.offset(index) + wide(HEAD + column * size);
+                let at = self.offset(index) + to_u64(FRAME_HEADER_LEN + column * size);
                 file.read_exact_at(&mut read, at).ok()?;
                 &read
             };
@@ -242,13 +243,16 @@ impl Segment {
             ids: Arc::clone(&self.ids),
             cells: vec![0; self.ids.len() * cell_bytes(self.tier)],
         };
-        let mut written = [0; HEAD];
+        let mut written = [0; FRAME_HEADER_LEN];
         file.read_exact_at(&mut written, self.head_at(index))?;
         match self.tiles {
             Some(tiles) => tiles.read_frame(file, index, &mut frame.cells)?,
-            None => file.read_exact_at(&mut frame.cells, self.offset(index) + wide(HEAD))?,
+            None => file.read_exact_at(
+                &mut frame.cells,
+                self.offset(index) + to_u64(FRAME_HEADER_LEN),
+            )?,
         }
-        (head(&frame) == written)
+        (frame_header(&frame) == written)
             .then_some(frame)
             .ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
@@ -265,10 +269,11 @@ impl Segment {
             .map_or_else(|| self.offset(index), |tiles| tiles.head_at(index))
     }
 
-    /// Of a frame in the first form.
+    /// The file offset of frame `index` in the `TMS1` format.
     fn offset(&self, index: usize) -> u64 {
         let width = self.ids.len();
-        wide(8 + 8 * width) + wide(index) * wide(HEAD + width * cell_bytes(self.tier))
+        to_u64(8 + 8 * width)
+            + to_u64(index) * to_u64(FRAME_HEADER_LEN + width * cell_bytes(self.tier))
     }
 }
 
@@ -282,8 +287,8 @@ fn header(magic: [u8; 4], ids: &[SeriesId]) -> io::Result<Vec<u8>> {
         .collect())
 }
 
-/// The check is against writes that were cut off, not against anybody's will.
-fn head(frame: &Frame) -> Vec<u8> {
+/// Encodes a frame's header. Its checksum detects torn writes, not tampering.
+fn frame_header(frame: &Frame) -> Vec<u8> {
     let mix =
         |sum: u64, word: u64| (sum.rotate_left(23) ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     let (words, rest) = frame.cells.as_chunks();
@@ -300,6 +305,6 @@ fn head(frame: &Frame) -> Vec<u8> {
     .concat()
 }
 
-fn wide(count: usize) -> u64 {
+fn to_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }

@@ -17,20 +17,20 @@ use types::retention::{Retention, Tier};
 use crate::segment::Segment;
 use crate::tier::TierSegments;
 
-/// One node's history.
+/// The on-disk metric history of one node.
 #[derive(Debug)]
 pub struct Store {
     names_file: PathBuf,
     names: BTreeMap<SeriesId, Series>,
-    shelves: [TierSegments; 3],
+    tier_segments: [TierSegments; 3],
 }
 
 /// What a replica already holds, so that only the rest is sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Wanted {
-    /// Of each tier, where its last frame ends; the end of time for a tier that it does not keep.
+pub struct ReplicaPosition {
+    /// For each tier, the end of the replica's last frame; `u64::MAX` for a tier that it does not keep.
     after: [u64; 3],
-    /// A sum of the ids that it has names for.
+    /// The wrapping sum of the series IDs whose names the replica has.
     names: u64,
 }
 
@@ -39,25 +39,25 @@ pub struct Wanted {
 pub struct FrameBatch {
     series: Vec<Series>,
     frames: Vec<Frame>,
-    /// More is waiting.
+    /// Whether more frames remain to be sent.
     pub is_partial: bool,
 }
 
-/// How full a tier is.
+/// The size and extent of one retention tier.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Usage {
-    /// In its newest frame.
+    /// The number of series in the tier's newest frame.
     pub series: usize,
-    /// On the disk.
+    /// The tier's size on disk, in bytes.
     pub bytes: u64,
-    /// When its oldest frame begins.
+    /// The start of the tier's oldest frame.
     pub since: Option<u64>,
 }
 
 impl Store {
-    /// Takes what is readable in `folder`, which is made when there is something to write.
-    pub fn open(folder: &Path) -> Self {
-        let names_file = folder.join("series.json");
+    /// Loads the readable history in `directory`, which is created on the first write.
+    pub fn open(directory: &Path) -> Self {
+        let names_file = directory.join("series.json");
         let names = std::fs::read(&names_file).ok();
         let names: Option<Vec<Series>> =
             names.and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -68,12 +68,13 @@ impl Store {
                 .flatten()
                 .map(|it| (it.id(), it))
                 .collect(),
-            shelves: Tier::ALL.map(|tier| TierSegments::open(folder.join(tier.as_str()), tier)),
+            tier_segments: Tier::ALL
+                .map(|tier| TierSegments::open(directory.join(tier.as_str()), tier)),
         }
     }
 
-    /// Adds the `sample`, whose series are among `series`, and makes the coarser frames that are complete with it, of the
-    /// series for which `tier_of` wants them. Fails for a sample from before the last one.
+    /// Stores `sample`, whose series must be among `series`, and rolls up the coarser frames that it completes.
+    /// `tier_of` gives the coarsest tier of each series. Fails if the sample is older than the last one.
     pub fn record<'a>(
         &mut self,
         sample: &Frame,
@@ -81,10 +82,10 @@ impl Store {
         tiers: &[Retention],
         tier_of: impl Fn(&Series) -> Tier,
     ) -> io::Result<()> {
-        if sample.start < self.shelf(Tier::Short).end() {
+        if sample.start < self.segments_of(Tier::Short).end() {
             return Err(io::Error::other("the clock is behind the last sample"));
         }
-        self.name(series.filter(|series| sample.ids.binary_search(&series.id()).is_ok()))?;
+        self.save_names(series.filter(|series| sample.ids.binary_search(&series.id()).is_ok()))?;
         self.append(sample, tiers)?;
         for (finer, coarser) in tiers.iter().zip(tiers.iter().skip(1)) {
             while let Some(time) = self
@@ -92,7 +93,7 @@ impl Store {
                 .filter(|it| it.end <= sample.end())
             {
                 let mut roll_up = RollUp::default();
-                self.shelf(finer.tier)
+                self.segments_of(finer.tier)
                     .frames(time.clone())
                     .for_each(|frame| roll_up.add(&frame));
                 let mut buckets = roll_up.finish();
@@ -111,21 +112,21 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes what is older than its tier keeps, and tiers that are not among `tiers`. To be called with each sample: it also
-    /// goes on with making the long tier quick to read.
+    /// Deletes expired segments, and tiers that are not in `tiers`. Call it with each sample: it also advances the long
+    /// tier's conversion to the tiled format.
     pub fn expire(&mut self, now: u64, tiers: &[Retention]) {
-        let [.., long] = &mut self.shelves;
-        long.tidy();
+        let [.., long] = &mut self.tier_segments;
+        long.convert_step();
         let mut is_less = false;
-        for (tier, shelf) in Tier::ALL.into_iter().zip(&mut self.shelves) {
+        for (tier, shelf) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
             let kept = tiers.iter().find(|kept| kept.tier == tier);
-            is_less |= shelf.forget_until(
+            is_less |= shelf.delete_until(
                 kept.map_or(u64::MAX, |it| now.saturating_sub(it.duration.as_secs())),
             );
         }
         if is_less {
             let mut lists: Vec<_> = self
-                .shelves
+                .tier_segments
                 .iter()
                 .flat_map(|it| &it.segments)
                 .map(|it| &it.ids)
@@ -136,16 +137,16 @@ impl Store {
         }
     }
 
-    /// Every series of which something is kept.
+    /// All series with stored data.
     pub fn series(&self) -> impl Iterator<Item = &Series> {
         self.names.values()
     }
 
-    /// `series` during `time`: from `tier` as far as that goes, and from the finer ones behind it.
+    /// The points of `series` during `time`: from `tier` as far as it reaches, and from finer tiers for the newer rest.
     pub fn history(&self, series: &Series, mut time: Range<u64>, tier: Tier) -> History {
         let (id, mut points) = (series.id(), Vec::new());
         for tier in Tier::ALL.into_iter().rev().filter(|finer| *finer <= tier) {
-            for segment in &self.shelf(tier).segments {
+            for segment in &self.segments_of(tier).segments {
                 points.extend(segment.points(id, &time));
             }
             time.start = points.last().map_or(time.start, |last| last.time.end);
@@ -153,9 +154,9 @@ impl Store {
         History(points)
     }
 
-    /// How full `tier` is.
+    /// The series count, disk usage and oldest frame of `tier`.
     pub fn usage(&self, tier: Tier) -> Usage {
-        let of = self.shelf(tier);
+        let of = self.segments_of(tier);
         Usage {
             series: of.segments.last().map_or(0, |newest| newest.ids.len()),
             bytes: of.segments.iter().map(Segment::bytes).sum(),
@@ -163,72 +164,72 @@ impl Store {
         }
     }
 
-    /// What this copy has.
-    pub fn wanted(&self, now: u64, tiers: &[Retention]) -> Wanted {
+    /// Describes what this replica holds, so that the source sends only newer frames.
+    pub fn replica_position(&self, now: u64, tiers: &[Retention]) -> ReplicaPosition {
         let after = |tier| {
             let kept = tiers.iter().find(|kept| kept.tier == tier);
             kept.map_or(u64::MAX, |it| {
-                self.shelf(tier)
+                self.segments_of(tier)
                     .end()
                     .max(now.saturating_sub(it.duration.as_secs()))
             })
         };
-        Wanted {
+        ReplicaPosition {
             after: Tier::ALL.map(after),
             names: self.names_sum(),
         }
     }
 
-    /// What a copy lacks, oldest first, as far as about `most` bytes go.
-    pub fn ship(&self, wanted: Wanted, most: usize) -> FrameBatch {
-        let (mut shipment, mut bytes) = (FrameBatch::default(), 0);
+    /// Collects the frames that a replica lacks, oldest first, up to about `max_bytes`.
+    pub fn export_batch(&self, wanted: ReplicaPosition, max_bytes: usize) -> FrameBatch {
+        let (mut batch, mut bytes) = (FrameBatch::default(), 0);
         let lacking = self
-            .shelves
+            .tier_segments
             .iter()
             .zip(wanted.after)
             .flat_map(|(shelf, after)| shelf.frames(after..u64::MAX));
         for frame in lacking {
-            if bytes >= most {
-                shipment.is_partial = true;
+            if bytes >= max_bytes {
+                batch.is_partial = true;
                 break;
             }
             bytes += size_of::<Frame>() + frame.cells.len() + size_of_val(&*frame.ids);
-            shipment.frames.push(frame);
+            batch.frames.push(frame);
         }
         if wanted.names != self.names_sum() {
-            let ids: BTreeSet<_> = shipment
+            let ids: BTreeSet<_> = batch
                 .frames
                 .iter()
                 .flat_map(|frame| frame.ids.iter())
                 .collect();
-            shipment.series = ids
+            batch.series = ids
                 .into_iter()
                 .filter_map(|id| self.names.get(id).cloned())
                 .collect();
         }
-        shipment
+        batch
     }
 
-    /// Adds what was shipped, as far as it is new and makes sense.
-    pub fn receive(&mut self, shipment: &FrameBatch, tiers: &[Retention]) -> io::Result<()> {
-        self.name(shipment.series.iter())?;
-        for frame in &shipment.frames {
+    /// Stores the frames of a replicated batch that are new and well formed.
+    pub fn receive(&mut self, batch: &FrameBatch, tiers: &[Retention]) -> io::Result<()> {
+        self.save_names(batch.series.iter())?;
+        for frame in &batch.frames {
             let fits = frame.is_well_formed() && frame.ids.len() <= Segment::MAX_WIDTH;
-            if fits && frame.start >= self.shelf(frame.tier).end() {
+            if fits && frame.start >= self.segments_of(frame.tier).end() {
                 self.append(frame, tiers)?;
             }
         }
         Ok(())
     }
 
-    /// The first interval of `coarser` that it lacks and that `finer` has something of.
+    /// The first interval that the `coarser` tier lacks and for which the `finer` tier has data.
     fn next_interval(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
         let (done, step) = (
-            self.shelf(coarser.tier).end(),
+            self.segments_of(coarser.tier).end(),
             coarser.interval.as_secs().max(1),
         );
         let first = self
-            .shelf(finer)
+            .segments_of(finer)
             .times()
             .rev()
             .take_while(|time| time.start >= done)
@@ -239,13 +240,13 @@ impl Store {
     }
 
     fn append(&mut self, frame: &Frame, tiers: &[Retention]) -> io::Result<()> {
-        let mut kept = tiers.iter().zip(&mut self.shelves);
+        let mut kept = tiers.iter().zip(&mut self.tier_segments);
         let found = kept.find(|(retention, _)| retention.tier == frame.tier);
         found.map_or(Ok(()), |(retention, shelf)| shelf.append(frame, *retention))
     }
 
-    /// Writes the names down if there are new ones: before any frame that needs them.
-    fn name<'a>(&mut self, series: impl Iterator<Item = &'a Series>) -> io::Result<()> {
+    /// Saves the names of new series. This must precede any frame that refers to them.
+    fn save_names<'a>(&mut self, series: impl Iterator<Item = &'a Series>) -> io::Result<()> {
         let new: Vec<_> = series
             .filter(|it| !self.names.contains_key(&it.id()))
             .collect();
@@ -253,7 +254,7 @@ impl Store {
             return Ok(());
         }
         let all: Vec<_> = self.names.values().chain(new.iter().copied()).collect();
-        crate::journal::replace(&self.names_file, &serde_json::to_vec(&all)?)?;
+        crate::journal::replace_file(&self.names_file, &serde_json::to_vec(&all)?)?;
         self.names
             .extend(new.into_iter().map(|it| (it.id(), it.clone())));
         Ok(())
@@ -263,8 +264,8 @@ impl Store {
         self.names.keys().fold(0, |sum, id| sum.wrapping_add(id.0))
     }
 
-    const fn shelf(&self, tier: Tier) -> &TierSegments {
-        let [short, intermediate, long] = &self.shelves;
+    const fn segments_of(&self, tier: Tier) -> &TierSegments {
+        let [short, intermediate, long] = &self.tier_segments;
         match tier {
             Tier::Short => short,
             Tier::Intermediate => intermediate,

@@ -10,20 +10,21 @@ use types::retention::{Retention, Tier};
 
 use crate::segment::Segment;
 
-/// Into how many segments a tier's duration is cut: one of them is what it takes of the disk beyond its need.
-const SEGMENTS: u64 = 32;
+/// The number of segments that a tier's retention time is divided into. Disk usage exceeds the need by at most one
+/// segment.
+const SEGMENTS_PER_TIER: u64 = 32;
 
 /// The segments of one tier, oldest first. None is empty.
 #[derive(Debug)]
 pub(crate) struct TierSegments {
-    folder: PathBuf,
+    directory: PathBuf,
     pub(crate) segments: Vec<Segment>,
 }
 
 impl TierSegments {
-    /// Takes what is in `folder`, and deletes files that hold nothing.
-    pub(crate) fn open(folder: PathBuf, tier: Tier) -> Self {
-        let files = std::fs::read_dir(&folder)
+    /// Loads the segments in `directory`, and deletes empty, damaged and temporary files.
+    pub(crate) fn open(directory: PathBuf, tier: Tier) -> Self {
+        let files = std::fs::read_dir(&directory)
             .into_iter()
             .flatten()
             .flatten()
@@ -35,7 +36,7 @@ impl TierSegments {
         }
         paths.sort();
         let mut shelf = Self {
-            folder,
+            directory,
             segments: Vec::new(),
         };
         let mut paths = paths.into_iter().peekable();
@@ -56,7 +57,7 @@ impl TierSegments {
         shelf
     }
 
-    /// Where its last frame ends; 0 without one.
+    /// The end time of the tier's last frame; 0 if it has none.
     pub(crate) fn end(&self) -> u64 {
         self.times().next_back().map_or(0, |time| time.end)
     }
@@ -78,26 +79,26 @@ impl TierSegments {
                 .times
                 .first()
                 .map_or(0, |first| frame.start - first.start);
-            let is_young = age < retention.duration.as_secs() / SEGMENTS;
+            let is_young = age < retention.duration.as_secs() / SEGMENTS_PER_TIER;
             if is_young && newest.is_open() && newest.ids == frame.ids {
                 match newest.append(frame) {
-                    // Somebody has made room: what was there is gone, and the history goes on.
+                    // The file was deleted externally, so continue in a new segment.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {
                         self.segments.pop();
                     }
                     done => return done,
                 }
             } else if newest.is_open() {
-                let _or_a_gap_after_a_power_cut = newest.seal();
+                let _or_a_gap_after_a_power_cut = newest.truncate_and_sync();
             }
         }
-        let segment = Segment::create(&self.folder, frame)?;
+        let segment = Segment::create(&self.directory, frame)?;
         self.push(segment);
         Ok(())
     }
 
-    /// Deletes the segments that end at `time` or before it; whether there were any.
-    pub(crate) fn forget_until(&mut self, time: u64) -> bool {
+    /// Deletes the segments that end at or before `time`. Returns whether any was deleted.
+    pub(crate) fn delete_until(&mut self, time: u64) -> bool {
         let before = self.segments.len();
         let is_old = |segment: &Segment| segment.times.last().is_none_or(|last| last.end <= time);
         self.segments
@@ -105,8 +106,8 @@ impl TierSegments {
         self.segments.len() < before
     }
 
-    /// Does a small part of making the complete segments quick to read.
-    pub(crate) fn tidy(&mut self) {
+    /// Runs one step of converting the complete segments to the tiled format.
+    pub(crate) fn convert_step(&mut self) {
         let _or_all_are = self
             .segments
             .iter_mut()

@@ -12,8 +12,8 @@ use proptest::prelude::*;
 use types::retention::{Retention, Tier};
 use types::stat::Kind;
 
-const ALWAYS: Range<u64> = 0..u64::MAX;
-const BEGINNING: u64 = 1_800_000_000;
+const ALL_TIME: Range<u64> = 0..u64::MAX;
+const START_TIME: u64 = 1_800_000_000;
 
 /// Samples of 1 s, points of 4 s and of 12 s.
 fn tiers() -> [Retention; 3] {
@@ -36,7 +36,8 @@ fn series(name: &str) -> Series {
     }
 }
 
-/// `kept` goes into all tiers, `passing` into the short one, and only now and then.
+/// Records one sample. The series `kept` goes into all tiers; `passing` appears only occasionally, and only in the
+/// short tier.
 fn record(store: &mut Store, now: u64, value: u16) {
     let reading = |name| Reading {
         series: series(name),
@@ -64,15 +65,15 @@ fn record(store: &mut Store, now: u64, value: u16) {
     store.expire(now, &tiers());
 }
 
-fn filled(folder: &Path, seconds: Range<u64>) -> Store {
-    let mut store = Store::open(folder);
-    seconds.for_each(|second| record(&mut store, BEGINNING + second, 1));
+fn filled(directory: &Path, seconds: Range<u64>) -> Store {
+    let mut store = Store::open(directory);
+    seconds.for_each(|second| record(&mut store, START_TIME + second, 1));
     store
 }
 
 fn copy(from: &Store, to: &mut Store, now: u64) {
     loop {
-        let shipment = from.ship(to.wanted(now, &tiers()), 500);
+        let shipment = from.export_batch(to.replica_position(now, &tiers()), 500);
         to.receive(&shipment, &tiers()).unwrap();
         if !shipment.is_partial {
             return;
@@ -83,15 +84,15 @@ fn copy(from: &Store, to: &mut Store, now: u64) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Each step is a value, how long the node is away before it, and whether it starts anew.
+    /// Each step gives a value, the seconds since the previous sample, and whether the store is reopened first.
     #[test]
-    fn every_point_of_every_tier_is_what_its_samples_make(
+    fn every_point_of_every_tier_aggregates_its_samples(
         steps in proptest::collection::vec((0_u16..1_000, prop_oneof![20 => Just(1_u64), 1 => 2_u64..30], prop::bool::weighted(0.1)), 1..120),
     ) {
-        let folder = tempfile::tempdir().unwrap();
-        let (own, other) = (folder.path().join("a"), folder.path().join("b"));
+        let directory = tempfile::tempdir().unwrap();
+        let (own, other) = (directory.path().join("a"), directory.path().join("b"));
         let (mut store, mut replica) = (Store::open(&own), Store::open(&other));
-        let (mut now, mut model) = (BEGINNING, Vec::new());
+        let (mut now, mut model) = (START_TIME, Vec::new());
         for (value, pause, restarts) in steps {
             if restarts {
                 store = Store::open(&own);
@@ -102,7 +103,7 @@ proptest! {
             model.push((now - 1, f64::from(value)));
         }
         for tier in Tier::ALL {
-            for point in store.history(&series("kept"), ALWAYS, tier).0 {
+            for point in store.history(&series("kept"), ALL_TIME, tier).0 {
                 let samples: Vec<_> = model.iter().filter(|(at, _)| point.time.contains(at)).map(|(_, value)| *value).collect();
                 let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
                 let it = point.bucket;
@@ -111,32 +112,32 @@ proptest! {
                 prop_assert_eq!(usize::try_from(it.count), Ok(samples.len()));
             }
         }
-        let all = store.history(&series("kept"), ALWAYS, Tier::Long);
-        prop_assert_eq!(usize::try_from(all.whole().unwrap().count), Ok(model.len()), "each sample once");
+        let all = store.history(&series("kept"), ALL_TIME, Tier::Long);
+        prop_assert_eq!(usize::try_from(all.merged().unwrap().count), Ok(model.len()), "each sample once");
         copy(&store, &mut replica, now);
-        prop_assert_eq!(Store::open(&other).history(&series("kept"), ALWAYS, Tier::Long), all);
+        prop_assert_eq!(Store::open(&other).history(&series("kept"), ALL_TIME, Tier::Long), all);
     }
 }
 
 #[test]
-fn a_node_that_was_away_leaves_a_gap_and_no_zero() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(filled(folder.path(), 1..11));
-    let history = filled(folder.path(), 31..41).history(&series("kept"), ALWAYS, Tier::Short);
-    let gap = BEGINNING + 10..BEGINNING + 30;
-    assert_eq!(history.gaps(BEGINNING..BEGINNING + 40, 0), [gap]);
+fn node_downtime_leaves_a_gap_instead_of_zeros() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(filled(directory.path(), 1..11));
+    let history = filled(directory.path(), 31..41).history(&series("kept"), ALL_TIME, Tier::Short);
+    let gap = START_TIME + 10..START_TIME + 30;
+    assert_eq!(history.gaps(START_TIME..START_TIME + 40, 0), [gap]);
     assert_eq!(
-        history.whole().map(|it| (it.min, it.count)),
+        history.merged().map(|it| (it.min, it.count)),
         Some((1.0, 20))
     );
 }
 
 #[test]
-fn a_write_that_was_cut_off_anywhere_costs_its_own_sample() {
+fn torn_write_loses_only_its_own_sample() {
     for (cut, zeroes) in [(1, false), (9, false), (25, false), (9, true)] {
-        let folder = tempfile::tempdir().unwrap();
-        drop(filled(folder.path(), 1..4));
-        let file = std::fs::read_dir(folder.path().join("short"))
+        let directory = tempfile::tempdir().unwrap();
+        drop(filled(directory.path(), 1..4));
+        let file = std::fs::read_dir(directory.path().join("short"))
             .unwrap()
             .next()
             .unwrap()
@@ -147,71 +148,84 @@ fn a_write_that_was_cut_off_anywhere_costs_its_own_sample() {
         bytes.truncate(whole - cut);
         bytes.resize(if zeroes { whole } else { bytes.len() }, 0);
         std::fs::write(&file, bytes).unwrap();
-        drop(filled(folder.path(), 4..5));
-        let history = Store::open(folder.path()).history(&series("kept"), ALWAYS, Tier::Short);
-        let ends: Vec<_> = history.0.iter().map(|it| it.time.end - BEGINNING).collect();
+        drop(filled(directory.path(), 4..5));
+        let history = Store::open(directory.path()).history(&series("kept"), ALL_TIME, Tier::Short);
+        let ends: Vec<_> = history
+            .0
+            .iter()
+            .map(|it| it.time.end - START_TIME)
+            .collect();
         assert_eq!(ends, [1, 2, 4], "{cut} {zeroes}");
     }
 }
 
 #[test]
-fn the_disk_stops_growing_and_series_that_have_ended_are_forgotten() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut store = Store::open(folder.path());
-    record(&mut store, BEGINNING, 7);
+fn expiry_bounds_disk_usage_and_removes_ended_series() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = Store::open(directory.path());
+    record(&mut store, START_TIME, 7);
     assert_eq!(store.series().count(), 2);
-    (1..300).for_each(|second| record(&mut store, BEGINNING + second, 1));
-    let points = store.history(&series("kept"), ALWAYS, Tier::Short).0.len();
+    (1..300).for_each(|second| record(&mut store, START_TIME + second, 1));
+    let points = store
+        .history(&series("kept"), ALL_TIME, Tier::Short)
+        .0
+        .len();
     assert!((128..=132).contains(&points), "{points}");
     assert_eq!(store.series().count(), 1);
 
-    store.expire(BEGINNING + 300, &tiers()[..1]);
+    store.expire(START_TIME + 300, &tiers()[..1]);
     assert_eq!(store.usage(Tier::Long).bytes, 0, "a tier that is disabled");
 }
 
 #[test]
 fn a_clock_that_is_set_back_overwrites_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut store = filled(folder.path(), 1..9);
-    let sample = Sampler::default().sample(BEGINNING + 3, 1, &[]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = filled(directory.path(), 1..9);
+    let sample = Sampler::default().sample(START_TIME + 3, 1, &[]);
     assert!(
         store
             .record(&sample, [].iter(), &tiers(), |_| Tier::Long)
             .is_err()
     );
     assert_eq!(
-        store.history(&series("kept"), ALWAYS, Tier::Short).0.len(),
+        store
+            .history(&series("kept"), ALL_TIME, Tier::Short)
+            .0
+            .len(),
         8
     );
 }
 
 #[test]
-fn the_history_goes_on_when_somebody_has_deleted_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let home = folder.path().join("a");
+fn recording_continues_after_the_directory_is_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let home = directory.path().join("a");
     let mut store = filled(&home, 1..3);
     std::fs::remove_dir_all(&home).unwrap();
-    record(&mut store, BEGINNING + 3, 1);
+    record(&mut store, START_TIME + 3, 1);
     let store = Store::open(&home);
     assert_eq!(
         (
             store.series().count(),
-            store.history(&series("kept"), ALWAYS, Tier::Short).0.len()
+            store
+                .history(&series("kept"), ALL_TIME, Tier::Short)
+                .0
+                .len()
         ),
         (1, 1)
     );
 }
 
-/// More series than are rewritten at once, and a last tile that is not full.
+/// Uses more series than one conversion step handles, and a last tile that is only partly filled.
 #[test]
-fn files_that_are_complete_have_each_series_and_each_frame_as_before() {
+fn conversion_to_the_tiled_format_preserves_all_points() {
     const SERIES: u16 = 1_061;
-    let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (mut store, end) = (Store::open(folder.path()), BEGINNING + 300);
+    let [directory, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (mut store, end) = (Store::open(directory.path()), START_TIME + 300);
     let value = |index: u16, now: u64| {
         f64::from(index) * 100.0 + f64::from(u32::try_from(now % 97).unwrap())
     };
-    for now in (BEGINNING + 12..=end).step_by(12) {
+    for now in (START_TIME + 12..=end).step_by(12) {
         let reading = |index: u16| Reading {
             series: series(&index.to_string()),
             kind: Kind::Gauge,
@@ -229,14 +243,14 @@ fn files_that_are_complete_have_each_series_and_each_frame_as_before() {
             .unwrap();
         store.expire(now, &tiers());
     }
-    let first = folder.path().join(format!("long/{BEGINNING:012}.seg"));
+    let first = directory.path().join(format!("long/{START_TIME:012}.seg"));
     assert!(std::fs::read(&first).unwrap().starts_with(b"TMS2"));
-    let (reopened, mut copied) = (Store::open(folder.path()), Store::open(other.path()));
+    let (reopened, mut copied) = (Store::open(directory.path()), Store::open(other.path()));
     copy(&reopened, &mut copied, end);
     for store in [&store, &reopened, &copied] {
         for index in 0..SERIES {
             let points = store
-                .history(&series(&index.to_string()), ALWAYS, Tier::Long)
+                .history(&series(&index.to_string()), ALL_TIME, Tier::Long)
                 .0;
             assert_eq!(points.len(), 25);
             assert!(
@@ -247,9 +261,9 @@ fn files_that_are_complete_have_each_series_and_each_frame_as_before() {
             );
         }
     }
-    // A file that has lost its end is a gap.
+    // A truncated file becomes a gap in the history.
     let file = std::fs::File::options().write(true).open(first).unwrap();
     file.set_len(file.metadata().unwrap().len() - 1).unwrap();
-    let rest = Store::open(folder.path()).history(&series("7"), ALWAYS, Tier::Long);
+    let rest = Store::open(directory.path()).history(&series("7"), ALL_TIME, Tier::Long);
     assert_eq!(rest.0.len(), 25 - 11);
 }

@@ -80,7 +80,8 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let unreadable =
         || cannot("cannot read the node's configuration: use the same build as the node");
     let candidate = config::parse(&base.text).map_err(|_| unreadable())?;
-    let valid = config::load(&config::secrets::pretend(&base.text)).map_err(|_| unreadable())?;
+    let valid =
+        config::load(&config::secrets::fill_placeholders(&base.text)).map_err(|_| unreadable())?;
     let router = valid.router(&base.router).ok_or_else(unreadable)?;
     let mut plan = Plan {
         candidate,
@@ -105,7 +106,8 @@ async fn create(args: &AdminArgs) -> Result<Page, Failure> {
     let reply = client
         .change(|mut node| async move { node.commit_config(request).await })
         .await;
-    let reply = reply.map_err(|it| it.of_a_change(&args.socket, "tandem show config history"))?;
+    let reply =
+        reply.map_err(|it| it.for_mutating_call(&args.socket, "tandem show config history"))?;
     if reply.outcome != "committed" {
         return Err(cannot(
             "another commit came first, and nothing was changed: run the command again",
@@ -261,5 +263,5 @@ fn path(words: &str) -> Result<Path, Failure> {
 }
 
 fn cannot(why: impl Display) -> Failure {
-    Failure::Cannot(why.to_string())
+    Failure::CommandFailed(why.to_string())
 }

@@ -48,7 +48,7 @@ pub use since::Since;
 pub use system::{Detail, DeviceInterfaceArgs, SystemArgs};
 pub(crate) use system::{SystemView, UtilizationView};
 
-/// Where a node listens unless its node.toml says otherwise.
+/// The default path of a node's API socket, which node.toml can override.
 pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
 
 /// Show the state of a running node.
@@ -275,7 +275,7 @@ Examples:
     Version(ShowOptions),
 }
 
-/// `tandem show vrrp`.
+/// Arguments of `tandem show vrrp`.
 #[derive(Args, Clone, Debug)]
 pub struct VrrpArgs {
     /// Show details for each virtual router.
@@ -287,7 +287,7 @@ pub struct VrrpArgs {
 }
 
 impl ShowCommand {
-    /// What all views have in common.
+    /// The options common to all `show` commands.
     pub(crate) const fn options(&self) -> &ShowOptions {
         match self {
             Self::Ha(args) => args.options(),
@@ -339,14 +339,14 @@ pub struct ShowOptions {
     #[arg(long, value_name = "NAME|all")]
     pub node: Option<String>,
     /// Maximum rows per table, or `all`. Limits JSON output only for sessions and routes.
-    #[arg(long, value_name = "N|all", default_value_t = Rows::At(50))]
+    #[arg(long, value_name = "N|all", default_value_t = Rows::AtMost(50))]
     pub rows: Rows,
     /// Repeat at this interval until interrupted.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub watch: Option<u32>,
 }
 
-/// `tandem show sessions`.
+/// Arguments of `tandem show sessions`.
 #[derive(Args, Clone, Debug)]
 pub struct SessionsArgs {
     /// `recovery`: peer sessions and their recovery state. `top`: the ten busiest sessions. `records`: the export of session records.
@@ -386,7 +386,7 @@ fn address_or_prefix(text: &str) -> Result<String, &'static str> {
         .ok_or("expected an IP address or prefix")
 }
 
-/// `tandem show config`.
+/// Arguments of `tandem show config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
     /// `history`: retained commits. `version`: the running revision.
@@ -400,7 +400,7 @@ pub struct ConfigArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem show service` and `tandem show tenant`.
+/// Arguments of `tandem show service` and `tandem show tenant`.
 #[derive(Args, Clone, Debug)]
 pub struct NamedArgs {
     /// Only the entry of this name.
@@ -410,7 +410,7 @@ pub struct NamedArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem show drops`.
+/// Arguments of `tandem show drops`.
 #[derive(Args, Clone, Debug)]
 pub struct DropsArgs {
     /// `recent`: the latest dropped flows, with addresses and rules.
@@ -430,7 +430,7 @@ pub struct DropsArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem validate`.
+/// Arguments of `tandem validate`.
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "A file that ends in .toml is read as a node.toml, any other file as a configuration.

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use proto::badge::CallMetadata;
+use proto::call_metadata::CallMetadata;
 use proto::ops::diagnostics_client::DiagnosticsClient;
 use proto::ops::flows_client::FlowsClient;
 use proto::ops::management_client::ManagementClient;
@@ -19,19 +19,19 @@ use types::access::Credentials;
 
 use crate::failure::Failure;
 
-/// Longest wait for an answer; the server gives up on its own parts before that.
+/// Timeout for connecting and for read-only calls. The server's internal timeouts are shorter.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Largest reply: a hundred thousand sessions, and room to spare.
-const LARGEST_REPLY: usize = 128 << 20;
+/// Maximum size of a reply. Enough for a list of 100,000 sessions, with a margin.
+const MAX_REPLY_BYTES: usize = 128 << 20;
 
-/// What this process shows, if not what its environment says: one process is one operator.
+/// Credentials set by `log_in`, for the whole process. They override those in the environment.
 static LOGIN: OnceLock<Credentials> = OnceLock::new();
 
-/// A connection whose calls say who makes them, and for which node.
+/// A gRPC channel that adds the credentials and the target node to the metadata of every call.
 pub(crate) type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
-/// From now on every call is made as `user`.
+/// Makes all later calls authenticate as `user`.
 pub(crate) fn log_in(user: String, password: String) {
     let _first = LOGIN.set(Credentials::Password(user, password));
 }
@@ -50,7 +50,7 @@ pub(crate) fn credentials() -> Credentials {
         })
 }
 
-/// A node that listens.
+/// A connection to a node's API socket.
 #[derive(Clone)]
 pub(crate) struct Client<'a> {
     socket: &'a Path,
@@ -59,29 +59,29 @@ pub(crate) struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    /// Connects to the node at `socket`, which has `node` answer if that is the other one.
+    /// Connects to the node at `socket`. If `node` names its peer, the calls are relayed to the peer.
     pub(crate) async fn connect(socket: &'a Path, node: Option<&str>) -> Result<Self, Failure> {
-        let connecting = |cause| Failure::connecting(socket, cause);
-        let stream = within(socket, proto::socket_path::connect(socket))
+        let connecting = |cause| Failure::from_connect_error(socket, cause);
+        let stream = with_timeout(socket, proto::socket_path::connect(socket))
             .await?
             .map_err(connecting)?;
-        // The stream is made out here, where the kernel's reason for refusing is still to be seen;
-        // the channel may use it once and has no second.
+        // Connect outside tonic to keep the OS error of a failed connection. The channel uses the stream once and
+        // cannot reconnect.
         let mut once = Some(TokioIo::new(stream));
         let connector = tower::service_fn(move |_| {
             let stream = once.take().ok_or(io::ErrorKind::NotConnected);
             async move { stream.map_err(io::Error::from) }
         });
         let endpoint = Endpoint::from_static("http://tandem");
-        let channel = within(socket, endpoint.connect_with_connector(connector)).await?;
-        let channel = channel.map_err(|error| Failure::lost(socket, &error))?;
-        let badge = CallMetadata {
+        let channel = with_timeout(socket, endpoint.connect_with_connector(connector)).await?;
+        let channel = channel.map_err(|error| Failure::connection_lost(socket, &error))?;
+        let metadata = CallMetadata {
             credentials: credentials(),
             node: node.map(str::to_owned),
         };
-        let channel = Channel::new(channel, badge);
+        let channel = Channel::new(channel, metadata);
         let operator =
-            OperatorClient::new(channel.clone()).max_decoding_message_size(LARGEST_REPLY);
+            OperatorClient::new(channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
         Ok(Self {
             socket,
             operator,
@@ -89,18 +89,18 @@ impl<'a> Client<'a> {
         })
     }
 
-    /// Makes one call and waits for its reply.
-    pub(crate) async fn ask<T, F>(
+    /// Makes one read-only call of the `Operator` service and waits for its reply.
+    pub(crate) async fn query<T, F>(
         self,
         call: impl FnOnce(OperatorClient<Channel>) -> F,
     ) -> Result<T, Failure>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        answer(self.socket, TIMEOUT, call(self.operator)).await
+        await_reply(self.socket, TIMEOUT, call(self.operator)).await
     }
 
-    /// Makes one call that changes something and waits for its reply, longer than for a view.
+    /// Makes one mutating call of the `Operator` service and waits up to `CONSENSUS_TIMEOUT` for its reply.
     pub(crate) async fn change<T, F>(
         self,
         call: impl FnOnce(OperatorClient<Channel>) -> F,
@@ -111,7 +111,7 @@ impl<'a> Client<'a> {
         let Self {
             socket, operator, ..
         } = self;
-        answer(socket, AGREEMENT, call(operator)).await
+        await_reply(socket, CONSENSUS_TIMEOUT, call(operator)).await
     }
 
     /// Makes one call of the `Flows` service.
@@ -122,8 +122,8 @@ impl<'a> Client<'a> {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.ask_on(|channel| {
-            call(FlowsClient::new(channel).max_decoding_message_size(LARGEST_REPLY))
+        self.call_service(|channel| {
+            call(FlowsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
         })
         .await
     }
@@ -137,11 +137,11 @@ impl<'a> Client<'a> {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let node =
-            DiagnosticsClient::new(self.channel.clone()).max_decoding_message_size(LARGEST_REPLY);
-        answer(self.socket, AGREEMENT, call(node)).await
+            DiagnosticsClient::new(self.channel.clone()).max_decoding_message_size(MAX_REPLY_BYTES);
+        await_reply(self.socket, CONSENSUS_TIMEOUT, call(node)).await
     }
 
-    /// Makes one call about the past or the alarms, and waits for its reply.
+    /// Makes one call of the `Management` service and waits for its reply.
     pub(crate) async fn manage<T, F>(
         self,
         call: impl FnOnce(ManagementClient<Channel>) -> F,
@@ -149,43 +149,46 @@ impl<'a> Client<'a> {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        self.ask_on(|channel| {
-            call(ManagementClient::new(channel).max_decoding_message_size(LARGEST_REPLY))
+        self.call_service(|channel| {
+            call(ManagementClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
         })
         .await
     }
 
-    /// Makes one call of another service and waits for its reply, longer than for a view.
-    pub(crate) async fn ask_on<T, F>(self, call: impl FnOnce(Channel) -> F) -> Result<T, Failure>
+    /// Makes one call of any service on the channel and waits up to `CONSENSUS_TIMEOUT` for its reply.
+    pub(crate) async fn call_service<T, F>(
+        self,
+        call: impl FnOnce(Channel) -> F,
+    ) -> Result<T, Failure>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        answer(self.socket, AGREEMENT, call(self.channel)).await
+        await_reply(self.socket, CONSENSUS_TIMEOUT, call(self.channel)).await
     }
 }
 
-async fn answer<T>(
+async fn await_reply<T>(
     socket: &Path,
     time_limit: Duration,
-    asked: impl Future<Output = Result<Response<T>, Status>>,
+    pending_call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
-    let answered = tokio::time::timeout(time_limit, asked).await;
-    let answered = answered.map_err(|_| Failure::Silent {
+    let answered = tokio::time::timeout(time_limit, pending_call).await;
+    let answered = answered.map_err(|_| Failure::TimedOut {
         path: socket.to_owned(),
         waited: time_limit,
     })?;
     answered
         .map(Response::into_inner)
-        .map_err(|status| Failure::calling(socket, &status))
+        .map_err(|status| Failure::from_status(socket, &status))
 }
 
-/// Longest wait for a change that members have to agree on several times.
-const AGREEMENT: Duration = Duration::from_secs(30);
+/// Timeout for calls that may need several rounds of consensus.
+const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn within<T>(socket: &Path, waiting: impl Future<Output = T>) -> Result<T, Failure> {
+async fn with_timeout<T>(socket: &Path, waiting: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::time::timeout(TIMEOUT, waiting)
         .await
-        .map_err(|_| Failure::Silent {
+        .map_err(|_| Failure::TimedOut {
             path: socket.to_owned(),
             waited: TIMEOUT,
         })

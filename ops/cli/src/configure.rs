@@ -14,7 +14,7 @@ use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
 use crate::failure::{EXIT_COMMAND, EXIT_STALE, Failure};
-use crate::regular_file::configuration_in;
+use crate::regular_file::read_configuration;
 use crate::render::millis;
 use crate::show::{Page, print};
 use crate::stopwatch::with_progress;
@@ -23,14 +23,14 @@ use crate::view::{View, ViewOptions, access_changes};
 
 /// Output and exit status of a `configure` command.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Committed {
+pub struct CommandResult {
     /// The process's exit status.
     pub exit: u8,
-    /// What to print.
+    /// The text for standard output and standard error.
     pub page: Page,
 }
 
-/// Runs `tandem configure …` and says how it went.
+/// Runs `tandem configure …`, prints the result and returns the exit status.
 pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
     let done = configure(&command).await.and_then(|committed| {
         print(&committed.page)?;
@@ -39,22 +39,22 @@ pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
     done.unwrap_or_else(|failure| failure.report(command.options().json))
 }
 
-/// Does it and returns what to print.
-pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure> {
+/// Executes a `configure` command and returns its output.
+pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Failure> {
     let options = command.options();
     let client = Client::connect(&options.socket, options.node.as_deref());
     let page = match command {
         ConfigureCommand::Commit(args) => return Box::pin(commit_file(args)).await,
         ConfigureCommand::Rollback { back, how } => {
-            let reply = send(
+            let reply = send_commit(
                 CommitConfigRequest {
                     rollback: Some(*back),
-                    ..request(how)
+                    ..base_request(how)
                 },
                 how,
             )
             .await?;
-            let mut done = told(
+            let mut done = commit_output(
                 &reply,
                 "the rollback",
                 how,
@@ -69,10 +69,10 @@ pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure>
             let confirming = client.await?.manage(|mut node| async move {
                 node.confirm_config(ConfirmConfigRequest {}).await
             });
-            let reply = confirming
-                .await
-                .map_err(|it| it.of_a_change(&options.socket, "tandem show config history"))?;
-            Page::of(&reply, options.json)?
+            let reply = confirming.await.map_err(|it| {
+                it.for_mutating_call(&options.socket, "tandem show config history")
+            })?;
+            Page::from_reply(&reply, options.json)?
         }
         ConfigureCommand::Compare { old, new, .. } => {
             let request = CompareConfigRequest {
@@ -84,11 +84,15 @@ pub async fn configure(command: &ConfigureCommand) -> Result<Committed, Failure>
                 .manage(|mut node| async move { node.compare_config(request).await })
                 .await?;
             let access = Box::pin(access_between(&reply, options)).await;
-            with_access(Page::of(&reply, options.json)?, access, options.json)?
+            with_access(
+                Page::from_reply(&reply, options.json)?,
+                access,
+                options.json,
+            )?
         }
         ConfigureCommand::Schema(_) => Page::from(format!("{:#}\n", config::json::schema())),
     };
-    Ok(Committed { exit: 0, page })
+    Ok(CommandResult { exit: 0, page })
 }
 
 /// The access difference between the revisions of `compared`, from a preview of the new one.
@@ -116,13 +120,13 @@ async fn access_between(
         let lines = compared
             .changes
             .iter()
-            .map(|it| config::secrets::pretend(&it.line));
+            .map(|it| config::secrets::fill_placeholders(&it.line));
         request.edits = lines.map(|it| it.trim_end().to_owned()).collect();
     }
     preview_access(request, options).await
 }
 
-/// Asks the node who gains and who loses access by a candidate.
+/// Queries the node for the access that a candidate configuration would grant and revoke.
 pub(crate) async fn preview_access(
     mut request: PreviewConfigRequest,
     options: &RequestOptions,
@@ -136,7 +140,10 @@ pub(crate) async fn preview_access(
         .await?;
     let error = reply.problems.iter().find(|it| it.severity == "error");
     match error.filter(|_| reply.access.is_empty()) {
-        Some(it) => Err(Failure::Cannot(format!("{}: {}", it.path, it.reason))),
+        Some(it) => Err(Failure::CommandFailed(format!(
+            "{}: {}",
+            it.path, it.reason
+        ))),
         None => Ok(reply.access),
     }
 }
@@ -161,42 +168,42 @@ pub(crate) fn with_access(
 
 /// The node's warnings that the client's own validation has not found, one on each line.
 pub(crate) fn other_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
-    // The node's copy of the text has other line numbers.
-    let placeless = |it: &Problem| {
+    // Compare without source positions: the node's copy of the text has different line numbers.
+    let without_position = |it: &Problem| {
         Problem {
             at: None,
             ..it.clone()
         }
         .to_string()
     };
-    let known: Vec<_> = known.iter().map(placeless).collect();
+    let known: Vec<_> = known.iter().map(without_position).collect();
     let warnings = reply.warnings.iter();
     let warnings = warnings.filter(|it| !known.iter().any(|known| it.ends_with(known)));
     warnings.flat_map(|it| [it, "\n"]).collect()
 }
 
-/// The word of the API for a commit that came too late.
-const STALE: &str = "stale";
+/// The `outcome` of a commit whose base revision is outdated.
+const OUTCOME_STALE: &str = "stale";
 
-async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed, Failure> {
-    let text = configuration_in(file)?;
-    let (valid, problems) = config::examine(&config::secrets::pretend(&text));
+async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandResult, Failure> {
+    let text = read_configuration(file)?;
+    let (valid, problems) = config::examine(&config::secrets::fill_placeholders(&text));
     if valid.is_none() {
-        return invalid(file, &problems, how.options.json);
+        return validation_failure_output(file, &problems, how.options.json);
     }
-    let reply = send(
+    let reply = send_commit(
         CommitConfigRequest {
             text,
-            ..request(how)
+            ..base_request(how)
         },
         how,
     )
     .await?;
-    let way_on = format!(
+    let stale_hint = format!(
         "Merge the later commits (`tandem show config`), then commit with --base {}",
         reply.revision
     );
-    let mut done = told(&reply, &file.display().to_string(), how, &way_on)?;
+    let mut done = commit_output(&reply, &file.display().to_string(), how, &stale_hint)?;
     if done.exit == 0 && !how.options.json {
         if how.base.is_none() && !how.dry_run {
             let (base, node) = (reply.base, &reply.node);
@@ -206,15 +213,15 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<Committed,
             done.page.out += &chosen;
         }
         if problems.warnings() > 0 {
-            done.page.err = validate::people(file, true, &problems);
+            done.page.err = validate::text_report(file, true, &problems);
         }
         done.page.err += &other_warnings(&reply, problems.listed());
     }
     Ok(done)
 }
 
-/// All but what is committed.
-pub(crate) fn request(how: &CommitOptions) -> CommitConfigRequest {
+/// Builds a commit request from the options, without the configuration text or rollback target.
+pub(crate) fn base_request(how: &CommitOptions) -> CommitConfigRequest {
     CommitConfigRequest {
         base: how.base,
         comment: how.comment.clone(),
@@ -225,13 +232,13 @@ pub(crate) fn request(how: &CommitOptions) -> CommitConfigRequest {
     }
 }
 
-pub(crate) async fn send(
+pub(crate) async fn send_commit(
     mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
     request.text = config::storable(request.text, ClusterVersion::NEWEST);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
-        return Err(Failure::Cannot(format!(
+        return Err(Failure::CommandFailed(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",
             request.text.len()
         )));
@@ -244,72 +251,77 @@ pub(crate) async fn send(
         if how.dry_run {
             failure
         } else {
-            failure.of_a_change(socket, "tandem show config")
+            failure.for_mutating_call(socket, "tandem show config")
         }
     })
 }
 
-/// What became of `what`; if it is stale, with the `way_on`.
-pub(crate) fn told(
+/// Formats the reply to a commit of `what`. If the base revision is stale, the error message ends with `stale_hint`.
+pub(crate) fn commit_output(
     reply: &CommitConfigReply,
     what: &str,
     how: &CommitOptions,
-    way_on: &str,
-) -> Result<Committed, Failure> {
-    if reply.outcome != STALE {
-        return Ok(Committed {
+    stale_hint: &str,
+) -> Result<CommandResult, Failure> {
+    if reply.outcome != OUTCOME_STALE {
+        return Ok(CommandResult {
             exit: 0,
-            page: Page::of(reply, how.options.json)?,
+            page: Page::from_reply(reply, how.options.json)?,
         });
     }
     let what = format!(
         "{what} is not committed, and nothing was changed: its base revision is {}, but the cluster \
-         is at {}. {way_on}",
+         is at {}. {stale_hint}",
         reply.base, reply.revision
     );
     let page = if how.options.json {
-        beside_error(&what, EXIT_STALE, serde_json::to_value(reply)?)
+        json_error_page(&what, EXIT_STALE, serde_json::to_value(reply)?)
     } else {
         Page {
             out: String::new(),
-            err: format!("tandem: {what}\n{}", reply.body(ViewOptions::WHOLE)),
+            err: format!("tandem: {what}\n{}", reply.body(ViewOptions::ALL_ROWS)),
         }
     };
-    Ok(Committed {
+    Ok(CommandResult {
         exit: EXIT_STALE,
         page,
     })
 }
 
-/// What is wrong with a configuration that is called `name`.
-pub(crate) fn invalid(name: &Path, problems: &Problems, json: bool) -> Result<Committed, Failure> {
+/// Formats the validation errors of the configuration called `name`.
+pub(crate) fn validation_failure_output(
+    name: &Path,
+    problems: &Problems,
+    json: bool,
+) -> Result<CommandResult, Failure> {
     let what = format!(
         "{} is not valid, and nothing was sent: fix the errors and commit again",
         name.display()
     );
     let page = if json {
-        beside_error(
+        json_error_page(
             &what,
             EXIT_COMMAND,
-            serde_json::to_value(validate::json(name, false, problems))?,
+            serde_json::to_value(validate::json_report(name, false, problems))?,
         )
     } else {
         Page {
             out: String::new(),
             err: format!(
                 "{}\ntandem: {what}\n",
-                validate::people(name, false, problems)
+                validate::text_report(name, false, problems)
             ),
         }
     };
-    Ok(Committed {
+    Ok(CommandResult {
         exit: EXIT_COMMAND,
         page,
     })
 }
 
-/// The object of a failure, and beside it what a program needs to go on.
-fn beside_error(what: &str, exit: u8, mut object: Value) -> Page {
+/// Builds the JSON output of a failure: `object`, with an added `error` field that holds the message and the exit
+/// status.
+fn json_error_page(what: &str, exit: u8, mut object: Value) -> Page {
     if let Some(fields) = object.as_object_mut() {
         let error = json!({ "what": what, "exit": exit });
         fields.insert("error".to_owned(), error);

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use crate::args::{DiagnosticCommand, SaveCommand};
 use crate::client::Client;
-use crate::configure::Committed;
+use crate::configure::CommandResult;
 use crate::failure::Failure;
 use crate::show::print;
 
@@ -34,7 +34,7 @@ pub async fn run_diagnostic(command: DiagnosticCommand) -> ExitCode {
 pub(crate) async fn diagnose(
     command: &DiagnosticCommand,
     output: Output,
-) -> Result<Committed, Failure> {
+) -> Result<CommandResult, Failure> {
     let options = command.options();
     let client = Client::connect(&options.socket, options.node.as_deref()).await?;
     match command {

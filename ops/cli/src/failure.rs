@@ -11,137 +11,138 @@ use serde_json::json;
 
 use crate::render::printable;
 
-/// The node answered that it could not do what was asked, or a file is not valid.
+/// Exit status: the node could not execute the request, or a file is invalid.
 pub const EXIT_COMMAND: u8 = 1;
-/// No node answered. (2 is a usage error; clap says that.)
+/// Exit status: no node replied. (Status 2 is a usage error, reported by clap.)
 pub const EXIT_NOT_REACHABLE: u8 = 3;
-/// The socket is there, for others.
+/// Exit status: the user may not open the socket or make this request.
 pub const EXIT_NOT_PERMITTED: u8 = 4;
-/// It may do harm, and was not forced.
+/// Exit status: the request is unsafe and `--force` was not given.
 pub const EXIT_NEEDS_FORCE: u8 = 5;
-/// Somebody has committed since the base.
+/// Exit status: the base revision is outdated by a later commit.
 pub const EXIT_STALE: u8 = 6;
-/// Of a view of all nodes: one of them has not answered.
+/// Exit status: a query of all nodes got no reply from one of them.
 pub const EXIT_PARTIAL: u8 = 6;
-/// It was tried, and nobody knows whether it is done.
+/// Exit status: the request was sent, but its outcome is unknown.
 pub const EXIT_UNKNOWN: u8 = 7;
 
 /// An error that ends a CLI command.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// There is no socket.
+    /// The socket file does not exist.
     #[error(
         "no API socket at {}: is `tandem node` running? Start it with `tandem node --config \
          /etc/tandem/node.toml`, or set the path with --socket or TANDEM_SOCKET. A witness has no \
          API socket; query a node", path.display()
     )]
     NoSocket {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
     },
-    /// There is a socket, and nobody behind it.
+    /// The socket file exists, but no process listens on it.
     #[error(
         "connection refused at {}: the node has stopped. Start it again with `tandem node --config \
          /etc/tandem/node.toml`, or select another socket with --socket or TANDEM_SOCKET",
         path.display()
     )]
-    NobodyThere {
-        /// The socket.
+    ConnectionRefused {
+        /// Path of the API socket.
         path: PathBuf,
     },
-    /// The socket is not ours to use.
+    /// The user lacks permission to connect to the socket.
     #[error(
         "permission denied at {}: run as the user that runs `tandem node`, or join the socket's \
          group (`ls -l {}` shows both)", path.display(), path.display()
     )]
     Denied {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
     },
-    /// The kernel would not connect.
+    /// Connecting to the socket failed for another reason.
     #[error("cannot connect to {}: {cause}. Check the path given with --socket or TANDEM_SOCKET", path.display())]
     Unreachable {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
-        /// What the kernel said.
+        /// The OS error.
         cause: io::Error,
     },
-    /// The connection ended before the answer.
+    /// The connection closed before the reply arrived.
     #[error("the node at {} closed the connection before replying: {cause}. Check its log and retry", path.display())]
-    Lost {
-        /// The socket.
+    ConnectionLost {
+        /// Path of the API socket.
         path: PathBuf,
-        /// What the transport said.
+        /// The transport's error message.
         cause: String,
     },
-    /// Neither an answer nor an end.
+    /// The node did not reply within the timeout.
     #[error("the node at {} did not answer within {waited:?}: check its log", path.display())]
-    Silent {
-        /// The socket.
+    TimedOut {
+        /// Path of the API socket.
         path: PathBuf,
-        /// How long it was given.
+        /// The timeout that expired.
         waited: Duration,
     },
-    /// The node answered, and will not do it.
+    /// The node rejected the request.
     #[error("the node at {} refused: {reason}", path.display())]
     Refused {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
-        /// Why, in its words.
+        /// The node's error message.
         reason: String,
     },
-    /// The node does not know the caller, or the caller may not.
+    /// Authentication or authorization failed.
     #[error("not permitted: {reason}")]
     Forbidden {
-        /// Why, in its words.
+        /// The node's error message.
         reason: String,
     },
-    /// The words are a command, and cannot be followed.
+    /// The command is well formed but cannot be executed, for the given reason.
     #[error("{0}")]
-    Cannot(String),
-    /// The node is there, but what was asked for is not, or did not answer in time.
+    CommandFailed(String),
+    /// The node replied with an error, for example because the requested data is unavailable or an internal call timed
+    /// out.
     #[error("the node at {} could not answer: {reason}", path.display())]
-    Unable {
-        /// The socket.
+    NodeError {
+        /// Path of the API socket.
         path: PathBuf,
-        /// Why, in its words.
+        /// The node's error message.
         reason: String,
     },
-    /// The node would do it if it were forced.
+    /// The node rejected the request as unsafe; `--force` overrides this.
     #[error("the node at {} refused an unsafe request: {reason}. To override, add --force", path.display())]
     NeedsForce {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
-        /// What speaks against it, in its words.
+        /// The node's explanation of the risk.
         reason: String,
     },
-    /// The node tried, and cannot tell what came of it.
+    /// The request may or may not have taken effect.
     #[error(
         "outcome unknown: {reason}. Check `{look}` on either node before retrying: the request may \
          have completed or may still complete"
     )]
     OutcomeUnknown {
-        /// The socket.
+        /// Path of the API socket.
         path: PathBuf,
-        /// Why it is not known.
+        /// Why the outcome is unknown.
         reason: String,
-        /// The command that shows it.
+        /// The CLI command that shows whether the request took effect.
         look: &'static str,
     },
     /// A file could not be read.
     #[error("cannot read {}: {cause}", path.display())]
     Unreadable {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What the kernel said, or what the file is not.
+        /// The I/O error, or why the file is unsuitable.
         cause: ReadError,
     },
-    /// Nothing of that name could fail.
+    /// `show ha explain` was given a name that is not a node or link of the requested failure type.
     #[error("{name} does not match this failure type: expected one of {known}")]
-    NothingToFail {
-        /// What was asked for.
+    UnknownFailureTarget {
+        /// The requested name.
         name: String,
-        /// What there is.
+        /// The list of valid names.
         known: String,
     },
     /// The reply could not be turned into JSON.
@@ -152,24 +153,24 @@ pub enum Failure {
     Output(#[from] io::Error),
 }
 
-/// Whether there is something that never was a socket.
-fn is_something_else(path: &Path) -> bool {
+/// Whether `path` exists and is not a socket.
+fn is_non_socket_file(path: &Path) -> bool {
     let found = path.metadata();
     found.is_ok_and(|found| !found.file_type().is_socket())
 }
 
 impl Failure {
-    /// Why connecting to `path` failed.
-    pub(crate) fn connecting(path: &Path, cause: io::Error) -> Self {
+    /// Classifies an error from connecting to the socket at `path`.
+    pub(crate) fn from_connect_error(path: &Path, cause: io::Error) -> Self {
         let path = path.to_owned();
         let kind = cause.kind();
         if kind == io::ErrorKind::NotFound {
             Self::NoSocket { path }
-        } else if kind == io::ErrorKind::ConnectionRefused && is_something_else(&path) {
+        } else if kind == io::ErrorKind::ConnectionRefused && is_non_socket_file(&path) {
             let cause = io::Error::other("not a socket");
             Self::Unreachable { path, cause }
         } else if kind == io::ErrorKind::ConnectionRefused {
-            Self::NobodyThere { path }
+            Self::ConnectionRefused { path }
         } else if kind == io::ErrorKind::PermissionDenied {
             Self::Denied { path }
         } else {
@@ -177,11 +178,11 @@ impl Failure {
         }
     }
 
-    /// Why a call over a connection to `path` failed. Only what the transport made up itself has a
-    /// source; what the node said has none.
-    pub(crate) fn calling(path: &Path, status: &tonic::Status) -> Self {
+    /// Classifies the status of a failed call to the node at `path`. A status has a source only if the local transport
+    /// generated it.
+    pub(crate) fn from_status(path: &Path, status: &tonic::Status) -> Self {
         match std::error::Error::source(status) {
-            Some(source) => Self::lost(path, source),
+            Some(source) => Self::connection_lost(path, source),
             None if status.code() == tonic::Code::Unknown => Self::OutcomeUnknown {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),
@@ -199,56 +200,56 @@ impl Failure {
                 reason: status.message().to_owned(),
             },
             None if status.code() == tonic::Code::Unimplemented && status.message().is_empty() => {
-                Self::Unable {
+                Self::NodeError {
                     path: path.to_owned(),
                     reason: "it runs an older build without this command; ask an upgraded node"
                         .to_owned(),
                 }
             }
-            None => Self::Unable {
+            None => Self::NodeError {
                 path: path.to_owned(),
                 reason: status.message().to_owned(),
             },
         }
     }
 
-    /// The same for a call that was to change something: who has sent it and heard nothing back does not
-    /// know what became of it; `look` shows it.
-    pub(crate) fn of_a_change(self, socket: &Path, look: &'static str) -> Self {
-        let unheard = |reason: String| Self::OutcomeUnknown {
+    /// Adapts the error to a mutating call: a lost connection or a timeout becomes `OutcomeUnknown`, with `look` as the
+    /// command that shows the outcome.
+    pub(crate) fn for_mutating_call(self, socket: &Path, look: &'static str) -> Self {
+        let outcome_unknown = |reason: String| Self::OutcomeUnknown {
             path: socket.to_owned(),
             reason,
             look,
         };
         match self {
-            Self::Lost { cause, .. } => unheard(format!(
+            Self::ConnectionLost { cause, .. } => outcome_unknown(format!(
                 "the node closed the connection before replying ({cause})"
             )),
-            Self::Silent { waited, .. } => {
-                unheard(format!("the node did not answer within {waited:?}"))
+            Self::TimedOut { waited, .. } => {
+                outcome_unknown(format!("the node did not answer within {waited:?}"))
             }
-            Self::OutcomeUnknown { reason, .. } => unheard(reason),
+            Self::OutcomeUnknown { reason, .. } => outcome_unknown(reason),
             known @ (Self::NoSocket { .. }
-            | Self::NobodyThere { .. }
+            | Self::ConnectionRefused { .. }
             | Self::Denied { .. }
             | Self::Unreachable { .. }
             | Self::Refused { .. }
             | Self::Forbidden { .. }
-            | Self::Cannot(_)
-            | Self::Unable { .. }
+            | Self::CommandFailed(_)
+            | Self::NodeError { .. }
             | Self::NeedsForce { .. }
             | Self::Unreadable { .. }
-            | Self::NothingToFail { .. }
+            | Self::UnknownFailureTarget { .. }
             | Self::Json(_)
             | Self::Output(_)) => known,
         }
     }
 
-    /// A connection to `path` that broke.
-    pub(crate) fn lost(path: &Path, error: &dyn std::error::Error) -> Self {
-        Self::Lost {
+    /// The error for a broken connection to `path`.
+    pub(crate) fn connection_lost(path: &Path, error: &dyn std::error::Error) -> Self {
+        Self::ConnectionLost {
             path: path.to_owned(),
-            cause: deepest(error),
+            cause: root_cause(error),
         }
     }
 
@@ -256,55 +257,55 @@ impl Failure {
     pub const fn status(&self) -> u8 {
         match self {
             Self::Refused { .. }
-            | Self::Cannot(_)
-            | Self::Unable { .. }
+            | Self::CommandFailed(_)
+            | Self::NodeError { .. }
             | Self::Unreadable { .. }
-            | Self::NothingToFail { .. }
+            | Self::UnknownFailureTarget { .. }
             | Self::Json(_)
             | Self::Output(_) => EXIT_COMMAND,
             Self::NoSocket { .. }
-            | Self::NobodyThere { .. }
+            | Self::ConnectionRefused { .. }
             | Self::Unreachable { .. }
-            | Self::Lost { .. }
-            | Self::Silent { .. } => EXIT_NOT_REACHABLE,
+            | Self::ConnectionLost { .. }
+            | Self::TimedOut { .. } => EXIT_NOT_REACHABLE,
             Self::Denied { .. } | Self::Forbidden { .. } => EXIT_NOT_PERMITTED,
             Self::NeedsForce { .. } => EXIT_NEEDS_FORCE,
             Self::OutcomeUnknown { .. } => EXIT_UNKNOWN,
         }
     }
 
-    /// Whether the reader of standard output has gone, as `head` does: no failure of ours.
+    /// Whether the reader closed standard output, as `head` does. This does not count as a failure.
     fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
-    /// Says it on standard error, to programs on standard output too, and turns it into the exit
-    /// status.
+    /// Prints the error, also as JSON on standard output if `json` is set, and returns the exit status.
     pub(crate) fn report(&self, json: bool) -> ExitCode {
         if self.is_closed_pipe() {
             return ExitCode::SUCCESS;
         }
-        self.say(json);
+        self.print(json);
         ExitCode::from(self.status())
     }
 
-    /// Says it on standard error, and to programs on standard output.
-    pub(crate) fn say(&self, json: bool) {
+    /// Prints the error on standard error and, if `json` is set, as JSON on standard output.
+    pub(crate) fn print(&self, json: bool) {
         eprintln!("tandem: {}", printable(&self.to_string()));
         if json {
-            // If nobody can read it, there is nobody left to tell.
-            let _gone = writeln!(io::stdout(), "{}", printable(&self.object().to_string()));
+            // A write error is ignored: there is nowhere left to report it.
+            let _gone = writeln!(io::stdout(), "{}", printable(&self.to_json().to_string()));
         }
     }
 
-    /// What `--json` prints instead of an answer.
-    pub fn object(&self) -> serde_json::Value {
+    /// The JSON object that `--json` prints for this error.
+    pub fn to_json(&self) -> serde_json::Value {
         json!({ "error": { "what": self.to_string(), "exit": self.status() } })
     }
 }
 
-/// The transport wraps its causes several times; the innermost is the one that says something.
-fn deepest(error: &dyn std::error::Error) -> String {
+/// The message of the innermost source of `error`. The transport wraps errors several times, and only the innermost is
+/// informative.
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;
@@ -312,7 +313,7 @@ fn deepest(error: &dyn std::error::Error) -> String {
     innermost.to_string()
 }
 
-/// Whether a node says with that code that it will not do something; with all others, that it cannot.
+/// Whether the gRPC status `code` means that the node rejected the request, as opposed to failing to execute it.
 fn is_refusal(code: tonic::Code) -> bool {
     use tonic::Code;
     matches!(code, Code::FailedPrecondition | Code::InvalidArgument)
@@ -323,7 +324,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_reason_decides_status_and_next_step() {
+    fn connect_error_kind_determines_exit_status_and_hint() {
         let path = Path::new("/var/lib/tandem/tandem.sock");
         for (kind, status, next_step) in [
             (
@@ -347,7 +348,7 @@ mod tests {
                 "Check the path",
             ),
         ] {
-            let failure = Failure::connecting(path, kind.into());
+            let failure = Failure::from_connect_error(path, kind.into());
             assert_eq!(failure.status(), status, "{kind:?}");
             let text = failure.to_string();
             assert!(
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_who_left_early_is_no_failure() {
+    fn only_broken_pipe_counts_as_closed_stdout() {
         let closed = Failure::Output(io::ErrorKind::BrokenPipe.into());
         assert!(closed.is_closed_pipe());
         assert!(!Failure::Output(io::ErrorKind::StorageFull.into()).is_closed_pipe());

@@ -7,14 +7,14 @@ use proto::ops::{DeleteSessionsRequest, TraceRequest};
 
 use crate::args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 use crate::client::Client;
-use crate::configure::Committed;
+use crate::configure::CommandResult;
 use crate::failure::{EXIT_PARTIAL, Failure};
-use crate::regular_file::configuration_in;
-use crate::show::{Page, print, status};
+use crate::regular_file::read_configuration;
+use crate::show::{Page, exit_status, print};
 
 /// Runs `tandem trace`.
 pub async fn run_trace(args: TraceArgs) -> ExitCode {
-    status(
+    exit_status(
         trace(&args, None).await.and_then(|page| print(&page)),
         args.options.json,
     )
@@ -23,7 +23,7 @@ pub async fn run_trace(args: TraceArgs) -> ExitCode {
 /// Asks the node and returns what to print. `draft` is the shell's candidate.
 pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Failure> {
     if args.candidate && draft.is_none() {
-        return Err(Failure::Cannot(
+        return Err(Failure::CommandFailed(
             "only the shell has a candidate; use --config FILE or --edit LINE".to_owned(),
         ));
     }
@@ -38,7 +38,7 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
         candidate: args
             .config
             .as_deref()
-            .map(configuration_in)
+            .map(read_configuration)
             .transpose()?
             .or(draft),
         edits: args.edit.clone(),
@@ -47,7 +47,7 @@ pub async fn trace(args: &TraceArgs, draft: Option<String>) -> Result<Page, Fail
     let reply = client
         .flows(|mut node| async move { node.trace(request).await })
         .await?;
-    Page::of(&reply, args.options.json)
+    Page::from_reply(&reply, args.options.json)
 }
 
 /// Runs `tandem delete`.
@@ -59,7 +59,7 @@ pub async fn run_delete(command: DeleteCommand) -> ExitCode {
     done.map_or_else(|failure| failure.report(args.options.json), ExitCode::from)
 }
 
-pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Committed, Failure> {
+pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<CommandResult, Failure> {
     let request = DeleteSessionsRequest {
         id: args.session_id.clone(),
         service: args.service.clone(),
@@ -74,13 +74,14 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Committ
     let reply = client
         .flows(|mut node| async move { node.delete_sessions(request).await })
         .await;
-    let reply = reply.map_err(|failure| failure.of_a_change(socket, "tandem show sessions"))?;
-    Ok(Committed {
+    let reply =
+        reply.map_err(|failure| failure.for_mutating_call(socket, "tandem show sessions"))?;
+    Ok(CommandResult {
         exit: if reply.warning.is_some() {
             EXIT_PARTIAL
         } else {
             0
         },
-        page: Page::of(&reply, args.options.json)?,
+        page: Page::from_reply(&reply, args.options.json)?,
     })
 }

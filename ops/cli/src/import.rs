@@ -9,7 +9,7 @@ use import::Note;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::regular_file::text_of;
+use crate::regular_file::read_regular_file;
 use crate::render::printable;
 
 /// The arguments of `tandem import`.
@@ -45,7 +45,7 @@ pub fn run_import(args: &ImportArgs) -> ExitCode {
 }
 
 fn convert(args: &ImportArgs) -> Result<(), Failure> {
-    let text = text_of(&args.file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| {
+    let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES).map_err(|cause| {
         Failure::Unreadable {
             path: args.file.clone(),
             cause,
@@ -56,7 +56,7 @@ fn convert(args: &ImportArgs) -> Result<(), Failure> {
         Format::Keepalived => import::keepalived(&text),
     };
     let import = result.map_err(|error| {
-        Failure::Cannot(format!("cannot import {}: {error}", args.file.display()))
+        Failure::CommandFailed(format!("cannot import {}: {error}", args.file.display()))
     })?;
     if args.json {
         let note = |it: &Note| {

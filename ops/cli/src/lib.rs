@@ -55,7 +55,7 @@ pub use args::{
     ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
-pub use configure::{Committed, configure, run_configure};
+pub use configure::{CommandResult, configure, run_configure};
 pub use diagnostics::run_diagnostic;
 pub use failure::{
     EXIT_COMMAND, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_PARTIAL,
@@ -64,11 +64,11 @@ pub use failure::{
 pub use flows::{run_delete, run_trace, trace};
 pub use import::{ImportArgs, run_import};
 pub use members::{MembersAction, members, run_members};
-pub use regular_file::{configuration_text, text_of};
+pub use regular_file::{configuration_text, read_regular_file};
 pub use render::date_line;
 pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, run_shell, with_dashes};
 pub use show::{Page, run_show, show};
 pub use top::{TopArgs, run_top, top_once};
-pub use validate::{Inspect, Review, Verdict, run_validate, validate};
+pub use validate::{BootstrapCheck, PolicyReview, ValidationResult, run_validate, validate};

@@ -13,7 +13,7 @@ use crate::args::{
 };
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{Page, print, status};
+use crate::show::{Page, exit_status, print};
 use crate::view::{View, ViewOptions, heading};
 
 /// A membership request to a running node.
@@ -51,44 +51,47 @@ impl MembersAction {
     }
 }
 
-/// Asks, and says how it went.
-pub async fn run_members(question: MembersAction) -> ExitCode {
-    let done = members(&question).await.and_then(|page| print(&page));
-    status(done, question.options().json)
+/// Runs a `tandem cluster` command, prints the result and returns the exit status.
+pub async fn run_members(action: MembersAction) -> ExitCode {
+    let done = members(&action).await.and_then(|page| print(&page));
+    exit_status(done, action.options().json)
 }
 
-/// Asks, and returns what to print.
+/// Sends the membership request to the node and returns the output.
 #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-pub async fn members(question: &MembersAction) -> Result<Page, Failure> {
-    /// One call, one reply, one page: the calls differ in their types alone.
+pub async fn members(action: &MembersAction) -> Result<Page, Failure> {
+    /// Makes one call and formats its reply. A macro, because each call has its own types.
     macro_rules! ask {
         ($call:ident, $request:expr) => {{
-            let socket = &question.options().socket;
+            let socket = &action.options().socket;
             let client = Client::connect(socket, None).await?;
             let request = $request;
-            let asked = client
-                .ask_on(|channel| async move { MembersClient::new(channel).$call(request).await });
-            let reply = asked.await.map_err(|failure| match question {
+            let asked = client.call_service(|channel| async move {
+                MembersClient::new(channel).$call(request).await
+            });
+            let reply = asked.await.map_err(|failure| match action {
                 MembersAction::Status(_) | MembersAction::Upgrade(UpgradeCommand::Status(_)) => {
                     failure
                 }
                 MembersAction::Upgrade(UpgradeCommand::Finalize(_)) => {
-                    failure.of_a_change(socket, "tandem cluster upgrade status")
+                    failure.for_mutating_call(socket, "tandem cluster upgrade status")
                 }
                 MembersAction::Token(_)
                 | MembersAction::Revoke(_)
                 | MembersAction::Remove(_)
                 | MembersAction::Replace(_)
-                | MembersAction::Rotate(_) => failure.of_a_change(socket, "tandem cluster status"),
+                | MembersAction::Rotate(_) => {
+                    failure.for_mutating_call(socket, "tandem cluster status")
+                }
             })?;
-            page(&reply, question.options())
+            page(&reply, action.options())
         }};
     }
-    match question {
+    match action {
         MembersAction::Token(args) => ask!(
             invite,
             InviteRequest {
-                kind: args.kind.word().to_owned(),
+                kind: args.kind.as_str().to_owned(),
                 life_s: args.life.0.as_secs(),
             }
         ),
@@ -128,11 +131,11 @@ fn page<V: View>(reply: &V, options: &MembersOptions) -> Result<Page, Failure> {
     let out = if options.json {
         serde_json::to_string(reply)? + "\n"
     } else {
-        let look = ViewOptions {
+        let view_options = ViewOptions {
             rows: Rows::All,
-            in_full: false,
+            detailed: false,
         };
-        format!("{}\n{}", heading(reply.stamp()), reply.body(look))
+        format!("{}\n{}", heading(reply.stamp()), reply.body(view_options))
     };
     Ok(Page {
         out,

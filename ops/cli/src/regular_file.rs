@@ -9,11 +9,11 @@ use config::text_file::{ReadError, read_text};
 
 use crate::failure::Failure;
 
-/// All of the file's text, if it is a file of at most `limit` bytes.
-pub fn text_of(file: &Path, limit: usize) -> Result<String, ReadError> {
+/// Reads `file` as text. Fails unless it is a regular file of at most `limit` bytes.
+pub fn read_regular_file(file: &Path, limit: usize) -> Result<String, ReadError> {
     let kind = fs::metadata(file)?.file_type();
     if !kind.is_file() {
-        return Err(ReadError::NotAFile(what(kind)));
+        return Err(ReadError::NotAFile(describe_file_type(kind)));
     }
     read_text(File::open(file)?, limit)
 }
@@ -22,7 +22,7 @@ pub fn text_of(file: &Path, limit: usize) -> Result<String, ReadError> {
 pub fn configuration_text(file: &Path) -> Result<String, ReadError> {
     let limit = types::MAX_CONFIGURATION_BYTES;
     let too_long = ReadError::TooLong { limit };
-    let text = match text_of(file, 4 * limit) {
+    let text = match read_regular_file(file, 4 * limit) {
         Ok(text) if text.len() > limit => text,
         Err(ReadError::TooLong { .. }) => return Err(too_long),
         other => return other,
@@ -36,7 +36,7 @@ pub fn configuration_text(file: &Path) -> Result<String, ReadError> {
         .ok_or(too_long)
 }
 
-fn what(kind: FileType) -> &'static str {
+fn describe_file_type(kind: FileType) -> &'static str {
     if kind.is_dir() {
         "a directory"
     } else if kind.is_fifo() {
@@ -48,8 +48,8 @@ fn what(kind: FileType) -> &'static str {
     }
 }
 
-/// The configuration in `file`, in the operators' grammar also if the file is JSON.
-pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
+/// Reads the configuration in `file`, and converts a JSON file to the text syntax.
+pub(crate) fn read_configuration(file: &Path) -> Result<String, Failure> {
     let text = configuration_text(file).map_err(|cause| Failure::Unreadable {
         path: file.to_owned(),
         cause,
@@ -58,7 +58,7 @@ pub(crate) fn configuration_in(file: &Path) -> Result<String, Failure> {
         return Ok(text);
     }
     let cannot = |why: String| {
-        Failure::Cannot(format!(
+        Failure::CommandFailed(format!(
             "{} is not a valid configuration: {why}; see 'tandem configure schema'",
             file.display()
         ))

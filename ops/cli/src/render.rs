@@ -7,18 +7,18 @@ mod size;
 mod table;
 mod time;
 
-pub(crate) use block::block;
-pub(crate) use fit::fit;
+pub(crate) use block::property_block;
+pub(crate) use fit::fit_to_width;
 pub(crate) use printable::printable;
 pub(crate) use size::size;
 pub(crate) use table::{Table, render};
 pub use time::date_line;
-pub(crate) use time::{elapsed_ns, micros, millis, moment, span, uptime};
+pub(crate) use time::{elapsed_ns, format_duration_ms, format_timestamp, micros, millis, uptime};
 
-/// What stands in a cell whose value is not known.
+/// Placeholder for an unknown value in a table cell.
 pub(crate) const UNKNOWN: &str = "--";
 
-/// The value, or the mark for a value that is not known.
+/// Formats `value`, or returns `UNKNOWN` for `None`.
 pub(crate) fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| UNKNOWN.to_owned(), |value| value.to_string())
 }

@@ -17,21 +17,21 @@ use crate::args::{
 };
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{Page, print, status};
+use crate::show::{Page, exit_status, print};
 
-/// A node that does not begin a drill says so earlier.
-const REFUSED_BY_THEN: Duration = Duration::from_secs(1);
+/// Delay before the progress message of a drill is printed. A node that rejects the drill replies sooner.
+const DRILL_PROGRESS_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs `tandem request …` and says how it went.
+/// Runs `tandem request …`, prints the result and returns the exit status.
 pub async fn run_request(command: RequestCommand) -> ExitCode {
     let done = request(&command).await.and_then(|page| print(&page));
-    status(done, command.options().json)
+    exit_status(done, command.options().json)
 }
 
-/// Tells the node and returns what to print.
-#[expect(clippy::too_many_lines, reason = "a table with a row for each order")]
+/// Sends the request to the node and returns the output.
+#[expect(clippy::too_many_lines, reason = "a table with a row for each request")]
 pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
-    /// One call, one reply, one page: the calls differ in their types alone.
+    /// Makes one call and formats its reply. A macro, because each call has its own types.
     macro_rules! tell {
         ($call:ident, $request:expr) => {
             tell!(change, $call, $request)
@@ -41,10 +41,10 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
             let client = Client::connect(socket, command.options().node.as_deref()).await?;
             let request = $request;
             let told = client.$way(|mut node| async move { node.$call(request).await });
-            let reply = told
-                .await
-                .map_err(|failure| failure.of_a_change(socket, look_at(command)))?;
-            Page::of(&reply, command.options().json)
+            let reply = told.await.map_err(|failure| {
+                failure.for_mutating_call(socket, verification_command(command))
+            })?;
+            Page::from_reply(&reply, command.options().json)
         }};
     }
     match command {
@@ -68,11 +68,12 @@ pub async fn request(command: &RequestCommand) -> Result<Page, Failure> {
         RequestCommand::Ha(HaRequest::Maintenance(args)) => tell!(maintain, maintenance(args)),
         RequestCommand::Ha(HaRequest::Drill(args)) => {
             let mut page = pin!(async { tell!(drill, drill(args)) });
-            // Whoever is refused hears so at once, and nothing of this. Cancel safe: both are kept, or only wait.
+            // A rejection arrives before the delay ends, so it gets no progress message. Cancel safe: the call is
+            // pinned, and the timer has no state to lose.
             tokio::select! {
                 page = &mut page => page,
-                () = tokio::time::sleep(REFUSED_BY_THEN), if !args.options.json => {
-                    writeln!(io::stderr(), "{}", meanwhile(args.kind))?;
+                () = tokio::time::sleep(DRILL_PROGRESS_DELAY), if !args.options.json => {
+                    writeln!(io::stderr(), "{}", drill_progress_message(args.kind))?;
                     page.await
                 }
             }
@@ -129,16 +130,16 @@ fn drill(args: &DrillArgs) -> DrillRequest {
     }
 }
 
-/// For whoever waits for the end of a drill.
-const fn meanwhile(kind: DrillKind) -> &'static str {
+/// The progress message to print while a drill runs.
+const fn drill_progress_message(kind: DrillKind) -> &'static str {
     match kind {
         DrillKind::Switchover | DrillKind::Link => "Making the peer active for ten seconds …",
         DrillKind::Node => "Simulating a node failure; the peer will take over for ten seconds …",
     }
 }
 
-/// What shows whether an order was followed.
-const fn look_at(command: &RequestCommand) -> &'static str {
+/// The `show` command that reveals whether `command` took effect.
+const fn verification_command(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::Alarms(_) => "tandem show alarms",
         RequestCommand::Stats(_) => "tandem show stats",

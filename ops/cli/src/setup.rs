@@ -43,7 +43,7 @@ pub fn run_setup(args: &SetupArgs) -> ExitCode {
 fn setup(args: &SetupArgs) -> Result<(), Failure> {
     let file = Some(args.output.as_path()).filter(|it| *it != Path::new("-"));
     if let Some(file) = file.filter(|it| it.exists()) {
-        return Err(Failure::Cannot(format!(
+        return Err(Failure::CommandFailed(format!(
             "{} exists; remove it, or choose another file with --output",
             file.display()
         )));
@@ -59,7 +59,7 @@ fn setup(args: &SetupArgs) -> Result<(), Failure> {
             .and_then(|()| File::create_new(file))
             .and_then(|mut it| it.write_all(text.as_bytes()))
             .map_err(|error| {
-                Failure::Cannot(format!("cannot write {}: {error}", file.display()))
+                Failure::CommandFailed(format!("cannot write {}: {error}", file.display()))
             })?;
     }
     let name = file.map(Path::to_string_lossy);

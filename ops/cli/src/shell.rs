@@ -16,7 +16,7 @@ mod parse;
 mod secret;
 mod terminal;
 
-pub(crate) use secret::ask as ask_password;
+pub(crate) use secret::read_hidden_line as ask_password;
 
 pub use parse::with_dashes;
 
@@ -31,17 +31,17 @@ use types::access::Credentials;
 
 use crate::args::DEFAULT_SOCKET;
 use crate::client::{self, Client};
-use crate::configure::Committed;
+use crate::configure::CommandResult;
 use crate::failure::Failure;
 use crate::show::{Page, print};
 use draft::Draft;
 use line::Line;
-pub(crate) use terminal::Raw;
+pub(crate) use terminal::RawModeGuard;
 
-/// Exit status of words that are no command.
+/// Exit status for a line that is not a valid command.
 const EXIT_USAGE: u8 = 2;
 
-/// What stands below the help of `tandem shell`.
+/// The text after the options in `tandem shell --help`.
 pub const SHELL_EXAMPLES: &str = "Commands are read from the arguments or standard input. A script stops at the first error, with that line's exit status.
 At a terminal, Tab completes, and a trailing ? lists the possible completions.
 
@@ -69,13 +69,13 @@ pub struct ShellArgs {
 #[derive(Debug)]
 pub struct Shell {
     socket: PathBuf,
-    /// `user@node.router`.
+    /// The identity shown in the prompt: `user@node.router`.
     name: String,
-    /// Fetched when it is first needed.
+    /// The candidate configuration, fetched on first use.
     draft: Option<Draft>,
-    /// The blocks that were entered, the innermost last; empty outside of the configuration.
+    /// The stack of entered configuration blocks, innermost last. Empty outside configuration mode.
     context: Vec<Path>,
-    is_over: bool,
+    should_exit: bool,
 }
 
 /// Why a shell line failed.
@@ -86,8 +86,8 @@ enum LineError {
 }
 
 impl From<PathError> for LineError {
-    fn from(misread: PathError) -> Self {
-        Self::Word(misread)
+    fn from(error: PathError) -> Self {
+        Self::Word(error)
     }
 }
 
@@ -97,40 +97,43 @@ impl From<Failure> for LineError {
     }
 }
 
-impl From<Page> for Committed {
+impl From<Page> for CommandResult {
     fn from(page: Page) -> Self {
         Self { exit: 0, page }
     }
 }
 
-/// What a line comes to.
-type Outcome = Result<Committed, LineError>;
+/// The result of executing one shell line.
+type Outcome = Result<CommandResult, LineError>;
 
-/// What is said when something was done.
-#[expect(clippy::unnecessary_wraps, reason = "the last word of what can fail")]
-fn said(text: impl Into<String>) -> Outcome {
+/// A successful result that prints `text`.
+#[expect(
+    clippy::unnecessary_wraps,
+    reason = "the tail expression of fallible functions"
+)]
+fn success_message(text: impl Into<String>) -> Outcome {
     Ok(Page::from(text.into()).into())
 }
 
-fn cannot(why: impl std::fmt::Display) -> LineError {
-    Failure::Cannot(why.to_string()).into()
+fn command_error(why: impl std::fmt::Display) -> LineError {
+    Failure::CommandFailed(why.to_string()).into()
 }
 
-/// Runs `lines`, or without any what comes from standard input, and says how it went.
+/// Runs `lines` or, if there are none, the commands on standard input, and returns the exit status.
 pub async fn run_shell(args: ShellArgs, lines: Vec<String>) -> ExitCode {
     let run = async {
         if let Some(user) = &args.user {
-            client::log_in(user.clone(), secret::ask("Password: ")?);
+            client::log_in(user.clone(), secret::read_hidden_line("Password: ")?);
         }
         let mut shell = Shell::open(args.socket).await?;
         if !lines.is_empty() {
-            shell.script(lines.into_iter().map(Ok), args.echo).await
+            shell.run_script(lines.into_iter().map(Ok), args.echo).await
         } else if io::stdin().is_terminal() && io::stdout().is_terminal() {
-            terminal::converse(&mut shell).await.map(|()| 0)
+            terminal::run_interactive(&mut shell).await.map(|()| 0)
         } else {
-            // Line by line, for a line may ask for a password.
+            // Lock standard input for one line at a time, because a command may read a password from it.
             shell
-                .script(std::iter::from_fn(|| io::stdin().lines().next()), args.echo)
+                .run_script(std::iter::from_fn(|| io::stdin().lines().next()), args.echo)
                 .await
         }
     };
@@ -139,11 +142,11 @@ pub async fn run_shell(args: ShellArgs, lines: Vec<String>) -> ExitCode {
 }
 
 impl Shell {
-    /// A session with the node at `socket`, if that answers and lets the caller in.
+    /// Opens a shell session with the node at `socket`. Fails if the node does not reply or rejects the credentials.
     pub async fn open(socket: PathBuf) -> Result<Self, Failure> {
         let client = Client::connect(&socket, None).await?;
         let node = client
-            .ask(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
+            .query(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
             .await?;
         let user = match client::credentials() {
             Credentials::Password(user, _) => user,
@@ -156,11 +159,12 @@ impl Shell {
             name,
             draft: None,
             context: Vec::new(),
-            is_over: false,
+            should_exit: false,
         })
     }
 
-    /// `*admin@a.west (tenant[name=lan])# `: a star while there is something to commit, and the block that was entered.
+    /// The prompt, such as `*admin@a.west (tenant[name=lan])# `. The star marks uncommitted changes, and the
+    /// parentheses show the current block.
     pub fn prompt(&self) -> String {
         let star = if self.is_modified() { "*" } else { "" };
         let block = self.context.last().map(|path| {
@@ -177,27 +181,27 @@ impl Shell {
         format!("{star}{}{}# ", self.name, block.unwrap_or_default())
     }
 
-    /// Does what `text` says, once, and returns what to print. A mistake changes nothing.
-    pub async fn execute(&mut self, text: &str) -> Committed {
-        let line = match Line::read(text) {
+    /// Executes the line `text` once and returns its output. An invalid line changes nothing.
+    pub async fn execute(&mut self, text: &str) -> CommandResult {
+        let line = match Line::parse(text) {
             Ok(line) => line,
-            Err((column, reason)) => return pointing(text, column, &reason),
+            Err((column, reason)) => return usage_error_at(text, column, &reason),
         };
-        let outcome = if line.asks {
+        let outcome = if line.wants_help {
             Ok(self.help(&line).await.into())
         } else {
-            Box::pin(self.follow(&line)).await
+            Box::pin(self.dispatch(&line)).await
         };
-        match outcome.and_then(|done| line.pipe(done)) {
+        match outcome.and_then(|done| line.apply_pipes(done)) {
             Ok(done) => done,
             Err(LineError::Word(PathError { word, reason })) => {
-                pointing(text, line.column(word), &reason)
+                usage_error_at(text, line.column(word), &reason)
             }
-            Err(LineError::Failure(failure)) => Committed {
+            Err(LineError::Failure(failure)) => CommandResult {
                 exit: failure.status(),
                 page: Page {
                     out: if line.wants_json() {
-                        format!("{}\n", failure.object())
+                        format!("{}\n", failure.to_json())
                     } else {
                         String::new()
                     },
@@ -207,7 +211,7 @@ impl Shell {
         }
     }
 
-    async fn script(
+    async fn run_script(
         &mut self,
         lines: impl Iterator<Item = io::Result<String>>,
         echo: bool,
@@ -215,7 +219,7 @@ impl Shell {
         for line in lines {
             let line = line?.trim_start_matches('\u{feff}').to_owned();
             if echo {
-                let shown = if config::secrets::may_be_in(&line) {
+                let shown = if config::secrets::may_contain_secret(&line) {
                     "(line hidden: it may contain a secret)"
                 } else {
                     line.trim()
@@ -224,10 +228,13 @@ impl Shell {
             }
             let done = self.execute(&line).await;
             print(&done.page)?;
-            if done.exit != 0 || self.is_over {
+            if done.exit != 0 || self.should_exit {
                 return Ok(done.exit);
             }
-            if let Some(pause) = Line::read(&line).ok().and_then(|line| line.repeats()) {
+            if let Some(pause) = Line::parse(&line)
+                .ok()
+                .and_then(|line| line.repeat_interval())
+            {
                 terminal::repeat(self, &line, pause).await?;
             }
         }
@@ -241,19 +248,20 @@ impl Shell {
         self.draft.as_ref().is_some_and(Draft::is_modified)
     }
 
-    fn here(&self) -> Path {
+    fn current_path(&self) -> Path {
         self.context.last().cloned().unwrap_or_default()
     }
 }
 
-/// The line again, with a mark under the word at `column`; what may be a secret is not repeated.
-fn pointing(text: &str, column: usize, reason: &str) -> Committed {
-    let place = if config::secrets::may_be_in(text) {
+/// Formats a usage error that repeats the line with a caret at `column`. A line that may contain a secret is not
+/// repeated.
+fn usage_error_at(text: &str, column: usize, reason: &str) -> CommandResult {
+    let place = if config::secrets::may_contain_secret(text) {
         String::new()
     } else {
         format!("  {text}\n  {:>1$}\n", "^", column.min(4_096))
     };
-    Committed {
+    CommandResult {
         exit: EXIT_USAGE,
         page: Page {
             out: String::new(),

@@ -18,22 +18,22 @@ use proto::ops::{
 use crate::args::{HaView, RibPart, SessionsArgs, ShowCommand, SystemView, UtilizationView};
 use crate::client::Client;
 use crate::failure::{EXIT_PARTIAL, Failure};
-use crate::render::{fit, printable};
+use crate::render::{fit_to_width, printable};
 use crate::stopwatch::Stopwatch;
 use crate::view::{
-    self, Part, View, ViewOptions, alarm_events, alarms, bgp_summary, catalog, events, explained,
-    heading, one_alarm, ospf_neighbors, recovery, rib_summary,
+    self, PartialView, View, ViewOptions, alarm_events, alarms, bgp_summary, catalog, events,
+    filter_consequences, heading, one_alarm, ospf_neighbors, recovery, rib_summary,
 };
 
-/// Moves the cursor home and clears the screen, so that a watched page stays in its place.
-const CLEAR: &str = "\x1b[H\x1b[2J";
+/// ANSI sequence that moves the cursor home and clears the screen, so that repeated output is redrawn in place.
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// A command's output, by stream.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Page {
-    /// For standard output.
+    /// The text for standard output.
     pub out: String,
-    /// For standard error: what surrounds text that must stay loadable.
+    /// The text for standard error: warnings, errors, and the header and footer of output that must remain loadable.
     pub err: String,
 }
 
@@ -47,78 +47,78 @@ impl From<String> for Page {
 }
 
 impl Page {
-    /// The whole of an answer to an order.
-    pub(crate) fn of(reply: &impl View, json: bool) -> Result<Self, Failure> {
+    /// Formats a complete `reply`, as JSON or as text with a heading.
+    pub(crate) fn from_reply(reply: &impl View, json: bool) -> Result<Self, Failure> {
         Ok(Self::from(if json {
             serde_json::to_string(reply)? + "\n"
         } else {
             format!(
                 "{}\n{}",
                 heading(reply.stamp()),
-                reply.body(ViewOptions::WHOLE)
+                reply.body(ViewOptions::ALL_ROWS)
             )
         }))
     }
 }
 
-/// The value of `--node` for both.
-pub(crate) const ALL: &str = "all";
+/// The value of `--node` that selects both nodes.
+pub(crate) const ALL_NODES: &str = "all";
 
-/// Runs `tandem show …` and says how it went.
+/// Runs `tandem show …`, prints the result and returns the exit status.
 pub async fn run_show(command: ShowCommand) -> ExitCode {
     let json = command.options().json;
     if let Some(seconds) = command.options().watch {
-        return status(
+        return exit_status(
             watch(&command, Duration::from_secs(u64::from(seconds))).await,
             json,
         );
     }
-    let shown = show_each(&command)
+    let shown = show_with_status(&command)
         .await
         .and_then(|(page, exit)| print(&page).map(|()| exit));
     shown.map_or_else(|failure| failure.report(json), ExitCode::from)
 }
 
-/// How a command ends that has printed what it had to say, or that tells now why it has not.
-pub(crate) fn status(done: Result<(), Failure>, json: bool) -> ExitCode {
+/// Converts a command's result to its exit status, and prints the error if there is one.
+pub(crate) fn exit_status(done: Result<(), Failure>, json: bool) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(json),
     }
 }
 
-/// Asks once and returns what to print.
+/// Runs the `show` query once and returns its output.
 pub async fn show(command: &ShowCommand) -> Result<Page, Failure> {
-    show_each(command).await.map(|(page, _)| page)
+    show_with_status(command).await.map(|(page, _)| page)
 }
 
-/// The same with the exit status: of all nodes, one may have failed to answer.
+/// Like `show`, but also returns the exit status, which is `EXIT_PARTIAL` if the peer does not reply to `--node all`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "every other view is of one node"
 )]
-pub(crate) async fn show_each(command: &ShowCommand) -> Result<(Page, u8), Failure> {
+pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<(Page, u8), Failure> {
     let options = command.options();
     let is_about_both = match command {
         ShowCommand::Stats(args) if args.words.is_empty() => {
             return Ok((catalog(options.json).into(), 0));
         }
-        // The other node's history is here too, and is wanted most when that one is away.
+        // This node stores the peer's metric history too, which matters most when the peer is down.
         ShowCommand::Stats(args) => args.since.is_some(),
         _ => false,
     };
     let node = options.node.as_deref().filter(|_| !is_about_both);
-    if node != Some(ALL) {
-        return Ok((show_of(command, node).await?, 0));
+    if node != Some(ALL_NODES) {
+        return Ok((show_for_node(command, node).await?, 0));
     }
-    let (mut page, mut exit) = (show_of(command, None).await?, 0);
+    let (mut page, mut exit) = (show_for_node(command, None).await?, 0);
     let client = Client::connect(&options.socket, None).await?;
     if let Some(peer) = client
-        .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
+        .query(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
         .await?
         .peer
     {
-        match show_of(command, Some(&peer.name)).await {
+        match show_for_node(command, Some(&peer.name)).await {
             Ok(other) => {
                 page.out
                     .extend([if options.json { "" } else { "\n" }, &other.out]);
@@ -139,14 +139,14 @@ pub(crate) async fn show_each(command: &ShowCommand) -> Result<(Page, u8), Failu
 }
 
 #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Failure> {
-    /// One call, one reply, one page: the calls differ in their types alone.
+async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<Page, Failure> {
+    /// Makes one call and formats its reply. A macro, because each call has its own types.
     macro_rules! ask {
         ($call:ident, $request:expr) => {
             ask!($call, $request, |reply| reply)
         };
         ($call:ident, $request:expr, |$reply:ident| $page:expr) => {
-            ask!(ask: $call, $request, |$reply| $page)
+            ask!(query: $call, $request, |$reply| $page)
         };
         ($way:ident: $call:ident, $request:expr, |$reply:ident| $page:expr) => {{
             let stopwatch = Stopwatch::start();
@@ -155,7 +155,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             let $reply = client
                 .$way(|mut node| async move { node.$call(request).await })
                 .await?;
-            page(&$page, command, &stopwatch)
+            format_reply(&$page, command, &stopwatch)
         }};
     }
     match command {
@@ -169,7 +169,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 id: args.id.clone(),
             };
             let part = if args.id.is_some() { one_alarm } else { alarms };
-            ask!(manage: show_alarms, request, |it| Part(it, part))
+            ask!(manage: show_alarms, request, |it| PartialView(it, part))
         }
         ShowCommand::Events(args) => {
             let part = if args.topic.as_deref() == Some("alarm") {
@@ -178,11 +178,11 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 events
             };
             let since_ms = requests::ago_ms(args.since, &args.options, node).await?;
-            ask!(manage: show_events, requests::events(args, since_ms), |it| Part(it, part))
+            ask!(manage: show_events, requests::events(args, since_ms), |it| PartialView(it, part))
         }
         ShowCommand::Metrics(_) => ask!(manage: show_retention, ShowRetentionRequest {}, |it| it),
         ShowCommand::Config(args) if args.part.as_deref() == Some("version") => {
-            ask!(show_config, requests::config(args), |it| Part(
+            ask!(show_config, requests::config(args), |it| PartialView(
                 it,
                 view::config_version
             ))
@@ -195,7 +195,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             ask!(show_stats, ShowStatsRequest { words })
         }
         ShowCommand::System(args) => match &args.view {
-            None => ask!(show_version, ShowVersionRequest {}, |it| Part(
+            None => ask!(show_version, ShowVersionRequest {}, |it| PartialView(
                 it,
                 view::system
             )),
@@ -206,12 +206,14 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 } else {
                     view::connectivity
                 };
-                ask!(show_ha, ShowHaRequest {}, |it| Part(it, part))
+                ask!(show_ha, ShowHaRequest {}, |it| PartialView(it, part))
             }
-            Some(SystemView::Processes(_)) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
-                it,
-                view::processes
-            )),
+            Some(SystemView::Processes(_)) => {
+                ask!(show_routing, ShowRoutingRequest {}, |it| PartialView(
+                    it,
+                    view::processes
+                ))
+            }
             Some(SystemView::Utilization(asked)) => {
                 let part = if matches!(
                     asked,
@@ -221,7 +223,7 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 } else {
                     view::utilization_detail
                 };
-                ask!(show_processors, ShowProcessorsRequest {}, |it| Part(
+                ask!(show_processors, ShowProcessorsRequest {}, |it| PartialView(
                     it, part
                 ))
             }
@@ -235,13 +237,13 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                     view::devices
                 },
             );
-            ask!(show_interfaces, ShowInterfacesRequest {}, |it| Part(
-                view::of_device(it, name)?,
+            ask!(show_interfaces, ShowInterfacesRequest {}, |it| PartialView(
+                view::filter_by_device(it, name)?,
                 part
             ))
         }
         ShowCommand::NetworkInterface(_) => {
-            ask!(show_interfaces, ShowInterfacesRequest {}, |it| Part(
+            ask!(show_interfaces, ShowInterfacesRequest {}, |it| PartialView(
                 it,
                 view::network_interfaces
             ))
@@ -251,8 +253,8 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
                 by_id: Some(id), ..
             },
         ) => {
-            ask!(show_sessions, requests::sessions(args), |it| Part(
-                view::found(it, id)?,
+            ask!(show_sessions, requests::sessions(args), |it| PartialView(
+                view::require_session(it, id)?,
                 view::one_session
             ))
         }
@@ -260,9 +262,9 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             None => ask!(show_ha, ShowHaRequest {}),
             Some(HaView::Drift(_)) => ask!(show_ha_drift, ShowHaDriftRequest {}),
             Some(HaView::Explain(args)) => {
-                ask!(show_ha_explain, ShowHaExplainRequest {}, |reply| explained(
-                    reply, args
-                )?)
+                ask!(show_ha_explain, ShowHaExplainRequest {}, |reply| {
+                    filter_consequences(reply, args)?
+                })
             }
             Some(HaView::History(_)) => ask!(show_ha_history, ShowHaHistoryRequest {}),
             Some(HaView::Links(_)) => ask!(show_ha_links, ShowHaLinksRequest {}),
@@ -301,21 +303,24 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
             } else {
                 view::top_sessions
             };
-            ask!(show_sessions, request, |it| Part(it, part))
+            ask!(show_sessions, request, |it| PartialView(it, part))
         }
         ShowCommand::Sessions(args) => ask!(show_sessions, requests::sessions(args)),
         ShowCommand::Cluster(_) => ask!(show_cluster, ShowClusterRequest {}),
         ShowCommand::Fib(args) => ask!(show_fib, requests::fib(args)),
         ShowCommand::Rib(args) if args.part == Some(RibPart::Summary) => {
-            ask!(show_rib, requests::rib(args), |it| Part(it, rib_summary))
+            ask!(show_rib, requests::rib(args), |it| PartialView(
+                it,
+                rib_summary
+            ))
         }
         ShowCommand::Rib(args) => ask!(show_rib, requests::rib(args)),
         ShowCommand::Routing(_) => ask!(show_routing, ShowRoutingRequest {}),
-        ShowCommand::Bgp(_) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
+        ShowCommand::Bgp(_) => ask!(show_routing, ShowRoutingRequest {}, |it| PartialView(
             it,
             bgp_summary
         )),
-        ShowCommand::Ospf(_) => ask!(show_routing, ShowRoutingRequest {}, |it| Part(
+        ShowCommand::Ospf(_) => ask!(show_routing, ShowRoutingRequest {}, |it| PartialView(
             it,
             ospf_neighbors
         )),
@@ -330,15 +335,15 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
         ShowCommand::Drops(_) => ask!(show_drops, ShowDropsRequest {}),
         ShowCommand::Config(args) => ask!(show_config, requests::config(args)),
         ShowCommand::Dhcp(_) => ask!(show_dhcp, ShowDhcpRequest {}),
-        ShowCommand::Igmp(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+        ShowCommand::Igmp(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| PartialView(
             it,
             view::igmp
         )),
-        ShowCommand::Pim(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+        ShowCommand::Pim(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| PartialView(
             it,
             view::pim
         )),
-        ShowCommand::Mroute(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| Part(
+        ShowCommand::Mroute(_) => ask!(show_multicast, ShowMulticastRequest {}, |it| PartialView(
             it,
             view::mroute
         )),
@@ -349,8 +354,8 @@ async fn show_of(command: &ShowCommand, node: Option<&str>) -> Result<Page, Fail
     }
 }
 
-/// Asks until interrupted. A node that does not answer is reported and asked again: whoever watches
-/// a failover watches nodes die and return.
+/// Repeats the query until interrupted. Errors are printed and the query is retried, because nodes go down and return
+/// during a watched failover.
 async fn watch(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
     let clears = !command.options().json && io::stdout().is_terminal();
     loop {
@@ -361,13 +366,17 @@ async fn watch(command: &ShowCommand, pause: Duration) -> Result<(), Failure> {
                 }
                 print(&page)?;
             }
-            Err(failure) => failure.say(command.options().json),
+            Err(failure) => failure.print(command.options().json),
         }
         tokio::time::sleep(pause).await;
     }
 }
 
-fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Result<Page, Failure> {
+fn format_reply<V: View>(
+    reply: &V,
+    command: &ShowCommand,
+    stopwatch: &Stopwatch,
+) -> Result<Page, Failure> {
     if command.options().json {
         let out = serde_json::to_string(reply)? + "\n";
         return Ok(Page {
@@ -375,13 +384,13 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
             err: String::new(),
         });
     }
-    let look = ViewOptions {
+    let view_options = ViewOptions {
         rows: command.options().rows,
-        in_full: matches!(command, ShowCommand::Drops(args) if args.all)
+        detailed: matches!(command, ShowCommand::Drops(args) if args.all)
             || matches!(command, ShowCommand::Vrrp(args) if args.detail.is_some()),
     };
     let top = heading(reply.stamp());
-    let body = reply.body(look);
+    let body = reply.body(view_options);
     let end = format!(
         "Completed in {:.2} seconds\n",
         stopwatch.elapsed().as_secs_f64()
@@ -389,7 +398,7 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
     Ok(if V::LOADABLE {
         Page {
             out: body,
-            err: top + &reply.beside() + &end,
+            err: top + &reply.stderr_notes() + &end,
         }
     } else {
         Page {
@@ -401,20 +410,20 @@ fn page<V: View>(reply: &V, command: &ShowCommand, stopwatch: &Stopwatch) -> Res
 
 /// Clears the terminal when the next page is printed.
 pub(crate) fn clear_screen() -> io::Result<()> {
-    io::stdout().write_all(CLEAR.as_bytes())
+    io::stdout().write_all(CLEAR_SCREEN.as_bytes())
 }
 
 /// Writes a page to its streams, with control characters escaped.
 pub(crate) fn print(page: &Page) -> Result<(), Failure> {
-    let (text, remarks) = (printable(&page.out), printable(&page.err));
+    let (text, error_text) = (printable(&page.out), printable(&page.err));
     let mut out = io::stdout().lock();
     let screen = out.is_terminal().then(crossterm::terminal::size);
     let columns = screen.and_then(Result::ok).map(|(columns, _)| columns);
     match columns.filter(|columns| *columns > 0) {
-        Some(columns) => out.write_all(fit(&text, columns.into()).as_bytes())?,
+        Some(columns) => out.write_all(fit_to_width(&text, columns.into()).as_bytes())?,
         None => out.write_all(text.as_bytes())?,
     }
     out.flush()?;
-    io::stderr().lock().write_all(remarks.as_bytes())?;
+    io::stderr().lock().write_all(error_text.as_bytes())?;
     Ok(())
 }

@@ -3,13 +3,13 @@
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
-/// Started when it is made.
+/// A timer for the duration of one command.
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
     #[expect(
         clippy::disallowed_methods,
-        reason = "a client is no node: it has no runtime::Clock, and nothing but `Completed in …` depends on this"
+        reason = "the CLI has no runtime::Clock, and nothing but `Completed in …` depends on this"
     )]
     pub(crate) fn start() -> Self {
         Self(Instant::now())
@@ -20,14 +20,14 @@ impl Stopwatch {
     }
 }
 
-/// What `work` comes to; a person at a terminal reads `meanwhile` if it takes more than a second.
-pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, meanwhile: &str) -> T {
+/// Awaits `work`. If it takes more than a second and standard error is a terminal, prints `message` there.
+pub(crate) async fn with_progress<T>(work: impl Future<Output = T>, message: &str) -> T {
     let mut work = std::pin::pin!(work);
     if let Ok(done) = tokio::time::timeout(Duration::from_secs(1), &mut work).await {
         return done;
     }
     if std::io::stderr().is_terminal() {
-        eprintln!("{meanwhile}");
+        eprintln!("{message}");
     }
     work.await
 }

@@ -22,13 +22,13 @@ use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::render::printable;
-use crate::shell::Raw;
-use crate::show::{Page, print, status};
+use crate::shell::RawModeGuard;
+use crate::show::{Page, exit_status, print};
 
-/// For the other node: the screen is wanted most while that one dies.
-const TIMEOUT: Duration = Duration::from_millis(800);
-/// Most events that any screen has room for.
-const EVENTS: u32 = 60;
+/// Timeout for sampling the peer. It is short so that the screen keeps updating while the peer fails.
+const PEER_TIMEOUT: Duration = Duration::from_millis(800);
+/// Number of events to fetch: as many as fit on a large screen.
+const MAX_EVENTS: u32 = 60;
 
 /// `tandem top`.
 #[derive(Args, Clone, Debug)]
@@ -41,7 +41,7 @@ Examples:
   tandem top --json | jq '.nodes[].processors.average_percent'"
 )]
 pub struct TopArgs {
-    /// Socket of the node to ask: `api-socket` in its node.toml.
+    /// API socket of the node to query: `api-socket` in its node.toml.
     #[arg(long, value_name = "PATH", env = "TANDEM_SOCKET", default_value = DEFAULT_SOCKET)]
     pub socket: PathBuf,
     /// Refresh interval.
@@ -58,11 +58,11 @@ pub struct TopArgs {
 /// The data for one screen.
 #[derive(Debug, Serialize)]
 struct Sample {
-    /// Those that have answered, by name.
+    /// The samples of the nodes that replied, sorted by node name.
     nodes: Vec<NodeSample>,
-    /// The one that has not.
+    /// The name of the peer, if it did not reply.
     silent: Option<String>,
-    /// As the node at the socket has them.
+    /// The HA status from the local node, which also supplies the alarms and events.
     ha: HaReply,
     alarms: AlarmsReply,
     events: EventsReply,
@@ -76,34 +76,34 @@ struct NodeSample {
     sessions: StatsReply,
 }
 
-/// Runs `tandem top` and says how it went.
+/// Runs `tandem top` and returns the exit status.
 pub async fn run_top(args: TopArgs) -> ExitCode {
     if args.once || args.json || !io::stdout().is_terminal() {
         let size = terminal::size()
             .ok()
             .filter(|_| io::stdout().is_terminal())
             .unwrap_or((80, 24));
-        return status(
+        return exit_status(
             top_once(&args, size).await.and_then(|page| print(&page)),
             args.json,
         );
     }
-    status(live(&args).await, false)
+    exit_status(run_interactive(&args).await, false)
 }
 
-/// One screen of so many columns and rows. Rates take two looks, an interval apart.
+/// Renders one screen of `size` columns and rows. Takes two samples, one interval apart, to compute rates.
 pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<Page, Failure> {
-    let first = look(args).await?;
+    let first = take_sample(args).await?;
     if args.json {
         return Ok((serde_json::to_string(&first)? + "\n").into());
     }
     tokio::time::sleep(Duration::from_secs(args.interval)).await;
-    Ok((frame::draw(&look(args).await?, Some(&first), size, "").join("\n") + "\n").into())
+    Ok((frame::draw(&take_sample(args).await?, Some(&first), size, "").join("\n") + "\n").into())
 }
 
-#[expect(clippy::wildcard_enum_match_arm, reason = "a keyboard has many keys")]
-async fn live(args: &TopArgs) -> Result<(), Failure> {
-    let (mut now, mut before) = (look(args).await?, None);
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other keys are ignored")]
+async fn run_interactive(args: &TopArgs) -> Result<(), Failure> {
+    let (mut now, mut before) = (take_sample(args).await?, None);
     let _screen = Screen::enter()?;
     let (mut interval, mut is_paused, mut is_stale) = (args.interval, false, false);
     loop {
@@ -120,7 +120,7 @@ async fn live(args: &TopArgs) -> Result<(), Failure> {
         ))?;
         if !event::poll(Duration::from_secs(interval))? {
             if !is_paused {
-                let next = look(args).await;
+                let next = take_sample(args).await;
                 is_stale = next.is_err();
                 before = next
                     .map(|next| std::mem::replace(&mut now, next))
@@ -139,25 +139,25 @@ async fn live(args: &TopArgs) -> Result<(), Failure> {
     }
 }
 
-async fn look(args: &TopArgs) -> Result<Sample, Failure> {
+async fn take_sample(args: &TopArgs) -> Result<Sample, Failure> {
     let client = Client::connect(&args.socket, None).await?;
-    let here = Box::pin(look_at(client.clone())).await?;
+    let here = Box::pin(sample_node(client.clone())).await?;
     let (ha, mut nodes, mut silent) = (here.ha.clone(), vec![here], None);
     if let Some(peer) = &ha.peer {
         let there = async {
-            Box::pin(look_at(
+            Box::pin(sample_node(
                 Client::connect(&args.socket, Some(&peer.name)).await?,
             ))
             .await
         };
-        match tokio::time::timeout(TIMEOUT, Box::pin(there)).await {
+        match tokio::time::timeout(PEER_TIMEOUT, Box::pin(there)).await {
             Ok(Ok(there)) => nodes.push(there),
             Ok(Err(_)) | Err(_) => silent = Some(peer.name.clone()),
         }
     }
     nodes.sort_by(|one, other| one.ha.node.cmp(&other.ha.node));
     let newest = ShowEventsRequest {
-        limit: EVENTS,
+        limit: MAX_EVENTS,
         ..ShowEventsRequest::default()
     };
     let (alarms, events) = tokio::try_join!(
@@ -175,21 +175,21 @@ async fn look(args: &TopArgs) -> Result<Sample, Failure> {
     })
 }
 
-async fn look_at(client: Client<'_>) -> Result<NodeSample, Failure> {
+async fn sample_node(client: Client<'_>) -> Result<NodeSample, Failure> {
     let sessions = ShowStatsRequest {
         words: vec!["aggregate-session/node".to_owned()],
     };
     let (ha, processors, interfaces, sessions) = tokio::try_join!(
         client
             .clone()
-            .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await }),
+            .query(|mut node| async move { node.show_ha(ShowHaRequest {}).await }),
         client
             .clone()
-            .ask(|mut node| async move { node.show_processors(ShowProcessorsRequest {}).await }),
+            .query(|mut node| async move { node.show_processors(ShowProcessorsRequest {}).await }),
         client
             .clone()
-            .ask(|mut node| async move { node.show_interfaces(ShowInterfacesRequest {}).await }),
-        client.ask(|mut node| async move { node.show_stats(sessions).await }),
+            .query(|mut node| async move { node.show_interfaces(ShowInterfacesRequest {}).await }),
+        client.query(|mut node| async move { node.show_stats(sessions).await }),
     )?;
     Ok(NodeSample {
         ha,
@@ -199,15 +199,15 @@ async fn look_at(client: Client<'_>) -> Result<NodeSample, Failure> {
     })
 }
 
-/// The whole terminal, until it is dropped.
+/// Guard that keeps the terminal in raw mode and on the alternate screen until it is dropped.
 struct Screen {
-    _raw: Raw,
+    _raw: RawModeGuard,
 }
 
 impl Screen {
     fn enter() -> io::Result<Self> {
         let screen = Self {
-            _raw: Raw::begin()?,
+            _raw: RawModeGuard::enable()?,
         };
         execute!(io::stdout(), terminal::EnterAlternateScreen, cursor::Hide).map(|()| screen)
     }

@@ -10,30 +10,34 @@ use serde::Serialize;
 
 use crate::args::ValidateArgs;
 use crate::failure::{EXIT_COMMAND, Failure};
-use crate::regular_file::{configuration_in, configuration_text, text_of};
+use crate::regular_file::{configuration_text, read_configuration, read_regular_file};
 use crate::show::{Page, print};
 use crate::view::access_changes;
 
-/// Most problems that people are shown: more than anybody mends before asking again.
-const MOST_SHOWN: usize = 100;
+/// Maximum number of problems listed in text output.
+const MAX_SHOWN_PROBLEMS: usize = 100;
 
 /// Result of validating a file.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Verdict {
-    /// Whether it can be used.
+pub struct ValidationResult {
+    /// Whether the file has no errors.
     pub valid: bool,
-    /// What to print.
+    /// The report to print.
     pub page: Page,
 }
 
-/// Finds what is wrong with the files that a node.toml names besides the configuration: who runs a node can tell.
-pub type Inspect = fn(&Bootstrap) -> Vec<Problem>;
+/// Callback that checks the files that a node.toml names, other than the configuration. The node binary provides it.
+pub type BootstrapCheck = fn(&Bootstrap) -> Vec<Problem>;
 
 /// Analyses the policy of a configuration. Returns the access difference from an older one, and the problems.
-pub type Review = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
+pub type PolicyReview = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
 
-/// Runs `tandem validate FILE` and says how it went.
-pub fn run_validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> ExitCode {
+/// Runs `tandem validate FILE`, prints the report and returns the exit status.
+pub fn run_validate(
+    args: &ValidateArgs,
+    inspect: BootstrapCheck,
+    review: PolicyReview,
+) -> ExitCode {
     let printed = validate(args, inspect, review).and_then(|verdict| {
         print(&verdict.page)?;
         Ok(if verdict.valid {
@@ -45,8 +49,12 @@ pub fn run_validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Ex
     printed.unwrap_or_else(|failure| failure.report(args.json))
 }
 
-/// Checks the file and returns what to print.
-pub fn validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Result<Verdict, Failure> {
+/// Validates the file and returns the report.
+pub fn validate(
+    args: &ValidateArgs,
+    inspect: BootstrapCheck,
+    review: PolicyReview,
+) -> Result<ValidationResult, Failure> {
     let file = &args.file;
     let is_bootstrap = file
         .extension()
@@ -55,18 +63,18 @@ pub fn validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Result
         None if is_bootstrap => (check_bootstrap(file, inspect)?, None),
         Some(_) if is_bootstrap => {
             let reason = "--against compares two configurations, and a node.toml is not one";
-            return Err(Failure::Cannot(reason.to_owned()));
+            return Err(Failure::CommandFailed(reason.to_owned()));
         }
         against => {
             let old = against.as_deref().map(old_configuration).transpose()?;
-            check_configuration(&configuration_in(file)?, old.as_ref(), review)
+            check_configuration(&read_configuration(file)?, old.as_ref(), review)
         }
     };
     let valid = problems.errors() == 0;
     let out = if args.json {
         let report = Report {
             access,
-            ..json(file, valid, &problems)
+            ..json_report(file, valid, &problems)
         };
         serde_json::to_string(&report)? + "\n"
     } else {
@@ -75,9 +83,9 @@ pub fn validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Result
             Some([]) => "\nAccess does not change.\n".to_owned(),
             Some(lines) => format!("\n{}", access_changes(lines, "")),
         };
-        people(file, valid, &problems) + &access
+        text_report(file, valid, &problems) + &access
     };
-    Ok(Verdict {
+    Ok(ValidationResult {
         valid,
         page: Page {
             out,
@@ -86,25 +94,29 @@ pub fn validate(args: &ValidateArgs, inspect: Inspect, review: Review) -> Result
     })
 }
 
-fn check_bootstrap(file: &Path, inspect: Inspect) -> Result<Problems, Failure> {
-    let text = text_of(file, MAX_BOOTSTRAP_BYTES).map_err(|cause| Failure::Unreadable {
-        path: file.to_owned(),
-        cause,
-    })?;
-    let folder = file.parent().unwrap_or(Path::new(""));
+fn check_bootstrap(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
+    let text =
+        read_regular_file(file, MAX_BOOTSTRAP_BYTES).map_err(|cause| Failure::Unreadable {
+            path: file.to_owned(),
+            cause,
+        })?;
+    let directory = file.parent().unwrap_or(Path::new(""));
     Ok(Problems::from(match config::bootstrap::read(&text) {
         Ok(bootstrap) => {
-            let bootstrap = bootstrap.rooted_in(folder);
-            [check_together(&bootstrap), inspect(&bootstrap)].concat()
+            let bootstrap = bootstrap.rooted_in(directory);
+            [check_against_configuration(&bootstrap), inspect(&bootstrap)].concat()
         }
         Err(problems) => problems,
     }))
 }
 
 fn old_configuration(file: &Path) -> Result<Valid, Failure> {
-    config::check(&config::secrets::pretend(&configuration_in(file)?)).map_err(|_| {
+    config::check(&config::secrets::fill_placeholders(&read_configuration(
+        file,
+    )?))
+    .map_err(|_| {
         let file = file.display();
-        Failure::Cannot(format!(
+        Failure::CommandFailed(format!(
             "cannot compare with {file}, which is not valid: see `tandem validate {file}`"
         ))
     })
@@ -114,9 +126,9 @@ fn old_configuration(file: &Path) -> Result<Valid, Failure> {
 fn check_configuration(
     text: &str,
     old: Option<&Valid>,
-    review: Review,
+    review: PolicyReview,
 ) -> (Problems, Option<Vec<String>>) {
-    let (valid, problems) = config::examine(&config::secrets::pretend(text));
+    let (valid, problems) = config::examine(&config::secrets::fill_placeholders(text));
     let Some(valid) = valid else {
         return (problems, None);
     };
@@ -136,8 +148,8 @@ fn check_configuration(
     (problems.with(found), old.map(|_| access))
 }
 
-/// A node.toml is right only together with the configuration that it names.
-fn check_together(bootstrap: &Bootstrap) -> Vec<Problem> {
+/// Checks a node.toml against the configuration file that it names.
+fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
     let Some(file) = &bootstrap.configuration else {
         return Vec::new();
     };
@@ -155,7 +167,7 @@ fn check_together(bootstrap: &Bootstrap) -> Vec<Problem> {
             let next = format!("see them with `tandem validate {}`", file.display());
             vec![problem(
                 Severity::Error,
-                format!("it is not valid: {}", counted(problems.errors(), "error")),
+                format!("it is not valid: {}", pluralize(problems.errors(), "error")),
                 next,
             )]
         }
@@ -168,8 +180,8 @@ fn check_together(bootstrap: &Bootstrap) -> Vec<Problem> {
     }
 }
 
-/// What people read about a file.
-pub(crate) fn people(file: &Path, valid: bool, problems: &Problems) -> String {
+/// Formats the validation result of `file` as text.
+pub(crate) fn text_report(file: &Path, valid: bool, problems: &Problems) -> String {
     let counts = [
         (problems.errors(), "error"),
         (problems.warnings(), "warning"),
@@ -177,7 +189,7 @@ pub(crate) fn people(file: &Path, valid: bool, problems: &Problems) -> String {
     let counts: Vec<_> = counts
         .into_iter()
         .filter(|(count, _)| *count > 0)
-        .map(|(count, word)| counted(count, word))
+        .map(|(count, word)| pluralize(count, word))
         .collect();
     let verdict = if valid { "is valid" } else { "is not valid" };
     let separator = if counts.is_empty() { "" } else { ": " };
@@ -186,12 +198,12 @@ pub(crate) fn people(file: &Path, valid: bool, problems: &Problems) -> String {
         file.display(),
         counts.join(", ")
     );
-    let shown = problems.listed().iter().take(MOST_SHOWN);
+    let shown = problems.listed().iter().take(MAX_SHOWN_PROBLEMS);
     for (number, problem) in (1..).zip(shown) {
-        entry(&mut text, number, problem);
+        write_problem(&mut text, number, problem);
     }
     let all = problems.errors() + problems.warnings();
-    if let Some(more) = all.checked_sub(MOST_SHOWN).filter(|more| *more > 0) {
+    if let Some(more) = all.checked_sub(MAX_SHOWN_PROBLEMS).filter(|more| *more > 0) {
         let _infallible = writeln!(
             text,
             "\n… and {more} more: fix these first, then validate again"
@@ -200,8 +212,8 @@ pub(crate) fn people(file: &Path, valid: bool, problems: &Problems) -> String {
     text
 }
 
-/// One problem, as a numbered paragraph.
-fn entry(text: &mut String, number: usize, problem: &Problem) {
+/// Appends `problem` to `text` as a numbered paragraph.
+fn write_problem(text: &mut String, number: usize, problem: &Problem) {
     let _infallible = write!(text, "\n{number}. {}", severity(problem.severity));
     if let Some(at) = problem.at {
         let _infallible = write!(text, " in line {}, column {}", at.line, at.column);
@@ -217,8 +229,8 @@ fn entry(text: &mut String, number: usize, problem: &Problem) {
     );
 }
 
-/// `1 error`, `2 errors`.
-fn counted(count: usize, word: &str) -> String {
+/// Formats `count` with the singular or plural of `word`: `1 error`, `2 errors`.
+fn pluralize(count: usize, word: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {word}{plural}")
 }
@@ -235,19 +247,19 @@ const fn severity(severity: Severity) -> &'static str {
 pub(crate) struct Report<'a> {
     file: String,
     valid: bool,
-    /// How many there are, listed or not.
+    /// The number of errors, including those not listed in `problems`.
     errors: usize,
     warnings: usize,
-    /// How many of both are not listed.
+    /// The number of errors and warnings omitted from `problems`.
     unlisted: usize,
-    problems: Vec<Entry<'a>>,
+    problems: Vec<ProblemEntry<'a>>,
     /// The access difference; only with `--against`.
     #[serde(skip_serializing_if = "Option::is_none")]
     access: Option<Vec<String>>,
 }
 
 #[derive(Serialize)]
-struct Entry<'a> {
+struct ProblemEntry<'a> {
     severity: &'static str,
     line: Option<u32>,
     column: Option<u32>,
@@ -257,9 +269,9 @@ struct Entry<'a> {
     next_step: &'a str,
 }
 
-/// What programs read about a file.
-pub(crate) fn json<'a>(file: &Path, valid: bool, problems: &'a Problems) -> Report<'a> {
-    let entry = |problem: &'a Problem| Entry {
+/// Builds the `--json` report for `file`.
+pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) -> Report<'a> {
+    let entry = |problem: &'a Problem| ProblemEntry {
         severity: severity(problem.severity),
         line: problem.at.map(|at| at.line),
         column: problem.at.map(|at| at.column),

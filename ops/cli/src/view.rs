@@ -35,7 +35,7 @@ mod utilization;
 mod version;
 mod vrrp;
 
-use proto::{Stamp, Stamped};
+use proto::{HasReplyHeader, ReplyHeader};
 use serde::{Serialize, Serializer};
 
 use crate::args::Rows;
@@ -45,36 +45,36 @@ pub(crate) use commit::access_changes;
 pub(crate) use config::config_version;
 pub(crate) use diagnostics::{ping_heading, ping_lines, ping_summary};
 pub(crate) use fib::rib_summary;
-pub(crate) use ha_explain::explained;
-pub(crate) use interfaces::{device_summary, devices, network_interfaces, of_device};
+pub(crate) use ha_explain::filter_consequences;
+pub(crate) use interfaces::{device_summary, devices, filter_by_device, network_interfaces};
 pub(crate) use multicast::{igmp, mroute, pim};
 pub(crate) use peers::recovery;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
-pub(crate) use sessions::{found, one_session, top_sessions};
-pub(crate) use stats::{catalog, figure};
+pub(crate) use sessions::{one_session, require_session, top_sessions};
+pub(crate) use stats::{catalog, format_metric_value};
 pub(crate) use system::{connectivity, internal_connectivity, processes, system};
 pub(crate) use utilization::{utilization, utilization_detail};
 
 /// Display options for a reply.
 #[derive(Clone, Copy)]
 pub(crate) struct ViewOptions {
-    /// Longest table.
+    /// The row limit of each table.
     pub(crate) rows: Rows,
-    /// Whether what usually says nothing is wanted as well: reasons that dropped no packet, a virtual router's timers.
-    pub(crate) in_full: bool,
+    /// Whether to show details that are hidden by default, such as drop reasons with a zero count and VRRP timers.
+    pub(crate) detailed: bool,
 }
 
 impl ViewOptions {
-    /// Every row, and no more than is usual.
-    pub(crate) const WHOLE: Self = Self {
+    /// All rows, without the details.
+    pub(crate) const ALL_ROWS: Self = Self {
         rows: Rows::All,
-        in_full: false,
+        detailed: false,
     };
 }
 
-/// The lines on top: the date, and the node as `node.router`.
-pub(crate) fn heading(stamp: Stamp<'_>) -> String {
-    let Stamp {
+/// The header of a text view: the date, and the replying node as `node.router`.
+pub(crate) fn heading(stamp: ReplyHeader<'_>) -> String {
+    let ReplyHeader {
         node,
         router,
         unix_ms,
@@ -82,41 +82,41 @@ pub(crate) fn heading(stamp: Stamp<'_>) -> String {
     format!("{}\nAnswered by {node}.{router}\n", date_line(unix_ms))
 }
 
-/// A reply that people can read.
-pub(crate) trait View: Serialize + Stamped {
-    /// Whether the body must stand alone on standard output, so that it can be loaded.
+/// An API reply that can be formatted as text.
+pub(crate) trait View: Serialize + HasReplyHeader {
+    /// Whether standard output must hold only the body, so that it can be loaded as a configuration.
     const LOADABLE: bool = false;
 
-    /// What stands beside a body that must stand alone.
-    fn beside(&self) -> String {
+    /// Additional text for standard error, used if the view is `LOADABLE`.
+    fn stderr_notes(&self) -> String {
         String::new()
     }
 
-    /// Its tables, each line complete.
-    fn body(&self, look: ViewOptions) -> String;
+    /// Formats the reply as newline-terminated lines of text.
+    fn body(&self, options: ViewOptions) -> String;
 }
 
-/// A reply of which people read one part, by this function.
-pub(crate) struct Part<R>(pub(crate) R, pub(crate) fn(&R, ViewOptions) -> String);
+/// Wraps a reply with a function that formats one part of it as text. The JSON output is still the whole reply.
+pub(crate) struct PartialView<R>(pub(crate) R, pub(crate) fn(&R, ViewOptions) -> String);
 
-impl<R: Serialize> Serialize for Part<R> {
+impl<R: Serialize> Serialize for PartialView<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.serialize(serializer)
     }
 }
 
-impl<R: Stamped> Stamped for Part<R> {
-    fn set_stamp(&mut self, stamp: Stamp<'_>) {
+impl<R: HasReplyHeader> HasReplyHeader for PartialView<R> {
+    fn set_stamp(&mut self, stamp: ReplyHeader<'_>) {
         self.0.set_stamp(stamp);
     }
 
-    fn stamp(&self) -> Stamp<'_> {
+    fn stamp(&self) -> ReplyHeader<'_> {
         self.0.stamp()
     }
 }
 
-impl<R: Serialize + Stamped> View for Part<R> {
-    fn body(&self, look: ViewOptions) -> String {
-        self.1(&self.0, look)
+impl<R: Serialize + HasReplyHeader> View for PartialView<R> {
+    fn body(&self, options: ViewOptions) -> String {
+        self.1(&self.0, options)
     }
 }

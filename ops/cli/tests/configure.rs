@@ -1,17 +1,14 @@
 //! `tandem configure commit` against a node over a real socket.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its site cannot be built"
-)]
+#![expect(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::sample::Sample;
+use crate::sample::SampleNode;
 use clap::Parser;
 use cli::{
-    Committed, ConfigureCommand, EXIT_COMMAND, EXIT_NOT_REACHABLE, EXIT_STALE, EXIT_UNKNOWN,
+    CommandResult, ConfigureCommand, EXIT_COMMAND, EXIT_NOT_REACHABLE, EXIT_STALE, EXIT_UNKNOWN,
     Failure,
 };
 use config::text_file::ReadError;
@@ -21,8 +18,8 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixListener;
 
 #[tokio::test]
-async fn a_commit_says_its_revision_and_whether_the_node_runs_it() {
-    let done = commit(&site(), "--base 3").await.unwrap();
+async fn commit_reports_its_revision_and_whether_the_node_applied_it() {
+    let done = commit(&example_config(), "--base 3").await.unwrap();
     assert_eq!(done.exit, 0);
     assert!(
         done.page.out.ends_with(
@@ -32,7 +29,7 @@ async fn a_commit_says_its_revision_and_whether_the_node_runs_it() {
         "{}",
         done.page.out
     );
-    let other = site().replace("vrid  10", "vrid  11");
+    let other = example_config().replace("vrid  10", "vrid  11");
     let done = commit(&other, "--base 3").await.unwrap();
     assert!(
         done.page.out.contains("Node b has not applied it yet"),
@@ -42,8 +39,8 @@ async fn a_commit_says_its_revision_and_whether_the_node_runs_it() {
 }
 
 #[tokio::test]
-async fn without_a_base_the_nodes_own_is_taken_and_said() {
-    let done = commit(&site(), "").await.unwrap();
+async fn commit_without_base_uses_and_reports_the_latest_revision() {
+    let done = commit(&example_config(), "").await.unwrap();
     assert!(
         done.page
             .out
@@ -51,7 +48,7 @@ async fn without_a_base_the_nodes_own_is_taken_and_said() {
         "{}",
         done.page.out
     );
-    let done = commit(&site(), "--json").await.unwrap();
+    let done = commit(&example_config(), "--json").await.unwrap();
     let reply: Value = serde_json::from_str(&done.page.out).unwrap();
     assert_eq!(
         (&reply["outcome"], &reply["revision"], &reply["base"]),
@@ -61,8 +58,8 @@ async fn without_a_base_the_nodes_own_is_taken_and_said() {
 }
 
 #[tokio::test]
-async fn a_stale_base_names_who_has_committed_since() {
-    let done = commit(&site(), "--base 1").await.unwrap();
+async fn commit_with_stale_base_lists_the_later_commits() {
+    let done = commit(&example_config(), "--base 1").await.unwrap();
     assert_eq!((done.exit, done.page.out.as_str()), (EXIT_STALE, ""));
     for words in [
         "its base revision is 1, but the cluster is at 3",
@@ -72,7 +69,7 @@ async fn a_stale_base_names_who_has_committed_since() {
     ] {
         assert!(done.page.err.contains(words), "{words}: {}", done.page.err);
     }
-    let done = commit(&site(), "--base 1 --json").await.unwrap();
+    let done = commit(&example_config(), "--base 1 --json").await.unwrap();
     let object: Value = serde_json::from_str(&done.page.out).unwrap();
     assert_eq!(object["error"]["exit"], EXIT_STALE);
     assert_eq!(
@@ -81,13 +78,13 @@ async fn a_stale_base_names_who_has_committed_since() {
     );
     assert_eq!(object["since"][1]["revision"], 3);
 
-    let done = commit(&site(), "--base 0").await.unwrap();
+    let done = commit(&example_config(), "--base 0").await.unwrap();
     assert!(
         done.page.err.contains("1 earlier commits"),
         "{}",
         done.page.err
     );
-    let done = commit(&site(), "--base 7").await.unwrap();
+    let done = commit(&example_config(), "--base 7").await.unwrap();
     assert!(
         done.page.err.contains("There is no configuration 7 yet"),
         "{}",
@@ -96,36 +93,36 @@ async fn a_stale_base_names_who_has_committed_since() {
 }
 
 #[tokio::test]
-async fn an_unknown_outcome_says_what_to_do_before_trying_again() {
-    let failure = commit(&site(), "--base 99").await.unwrap_err();
+async fn commit_with_unknown_outcome_names_the_command_to_check() {
+    let failure = commit(&example_config(), "--base 99").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_UNKNOWN);
     let text = failure.to_string();
     assert!(
         text.contains("did not answer within 5s") && text.contains("Check `tandem show config`"),
         "{text}"
     );
-    assert_eq!(failure.object()["error"]["exit"], EXIT_UNKNOWN);
+    assert_eq!(failure.to_json()["error"]["exit"], EXIT_UNKNOWN);
 }
 
 #[tokio::test]
-async fn a_refusal_is_a_command_error_with_the_nodes_own_words() {
-    let failure = commit(&site(), "--base 98").await.unwrap_err();
+async fn rejected_commit_is_a_command_error_with_the_node_message() {
+    let failure = commit(&example_config(), "--base 98").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().ends_with("nothing was changed"));
 }
 
-/// A pipe without a writer, a device without an end: nobody waits for either.
+/// Reading a FIFO without a writer, or an endless device, would hang.
 #[test]
-fn what_is_no_file_is_not_waited_for() {
-    let folder = tempfile::tempdir().unwrap();
-    let pipe = folder.path().join("pipe");
+fn commit_rejects_fifo_and_device_without_blocking() {
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
     for (file, what) in [(pipe, "a pipe"), (PathBuf::from("/dev/zero"), "a device")] {
-        let (told, answer) = std::sync::mpsc::sync_channel(1);
-        let command = command_of(&file, &folder.path().join("none.sock"), "");
+        let (sender, answer) = std::sync::mpsc::sync_channel(1);
+        let command = commit_command(&file, &directory.path().join("none.sock"), "");
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build();
-            told.send(runtime.unwrap().block_on(cli::configure(&command)))
+            sender.send(runtime.unwrap().block_on(cli::configure(&command)))
         });
         let answer = answer.recv_timeout(Duration::from_secs(10));
         let failure = answer.unwrap().unwrap_err();
@@ -139,11 +136,11 @@ fn what_is_no_file_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_of_a_file_with_errors() {
-    let text = site().replace("vrid  10", "vrid  256");
-    let folder = tempfile::tempdir().unwrap();
-    // Nobody listens: whoever tried to send it would say so.
-    let nowhere = folder.path().join("none.sock");
+async fn invalid_file_is_not_sent_to_the_node() {
+    let text = example_config().replace("vrid  10", "vrid  256");
+    let directory = tempfile::tempdir().unwrap();
+    // No server listens here, so an attempt to send the file would give a different error.
+    let nowhere = directory.path().join("none.sock");
     let done = commit_to(&nowhere, &text, "").await.unwrap();
     assert_eq!((done.exit, done.page.out.as_str()), (EXIT_COMMAND, ""));
     for words in ["   value:  256\n", "nothing was sent"] {
@@ -157,14 +154,16 @@ async fn nothing_is_sent_of_a_file_with_errors() {
         (&false.into(), &"256".into())
     );
 
-    let failure = commit_to(&nowhere, &site(), "").await.unwrap_err();
+    let failure = commit_to(&nowhere, &example_config(), "")
+        .await
+        .unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
 }
 
 #[tokio::test]
 async fn a_file_that_cannot_be_read_or_is_too_long_is_not_sent() {
-    let folder = tempfile::tempdir().unwrap();
-    let nowhere = folder.path().join("none.sock");
+    let directory = tempfile::tempdir().unwrap();
+    let nowhere = directory.path().join("none.sock");
     let long = "#".repeat(types::MAX_CONFIGURATION_BYTES + 1);
     let failure = commit_to(&nowhere, &long, "").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
@@ -172,25 +171,25 @@ async fn a_file_that_cannot_be_read_or_is_too_long_is_not_sent() {
         matches!(&failure, Failure::Unreadable { cause, .. } if matches!(cause, ReadError::TooLong { .. })),
         "{failure}"
     );
-    let command = command_of(Path::new("/nonexistent/site.conf"), &nowhere, "");
+    let command = commit_command(Path::new("/nonexistent/site.conf"), &nowhere, "");
     let failure = cli::configure(&command).await.unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().contains("/nonexistent/site.conf"));
 }
 
-/// The file is on its way when the node dies: perhaps it arrived.
+/// The node closes the connection while it receives the file, so the commit may have happened.
 #[tokio::test]
-async fn a_node_that_dies_while_it_is_told_leaves_the_outcome_unknown() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("dying.sock");
+async fn connection_loss_during_commit_gives_unknown_outcome() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("dying.sock");
     let listener = UnixListener::bind(&path).unwrap();
     let dies = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        // More than what surrounds the text.
-        let mut heard = vec![0; site().len()];
-        stream.read_exact(&mut heard).await.unwrap();
+        // Read more bytes than the request's framing, so that part of the text has arrived.
+        let mut received = vec![0; example_config().len()];
+        stream.read_exact(&mut received).await.unwrap();
     };
-    let text = site();
+    let text = example_config();
     let (answer, ()) = tokio::join!(commit_to(&path, &text, ""), dies);
     let failure = answer.unwrap_err();
     assert_eq!(failure.status(), EXIT_UNKNOWN);
@@ -203,7 +202,7 @@ async fn a_node_that_dies_while_it_is_told_leaves_the_outcome_unknown() {
 }
 
 #[test]
-fn words_that_mean_nothing_are_usage_errors() {
+fn invalid_commit_arguments_are_usage_errors() {
     for words in [
         "commit",
         "commit a b",
@@ -221,17 +220,17 @@ struct Line {
     command: ConfigureCommand,
 }
 
-/// The example of the manual.
-fn site() -> String {
+/// The text of the example configuration `example_config.conf`.
+fn example_config() -> String {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/config/examples/site.conf");
     std::fs::read_to_string(file).unwrap()
 }
 
-async fn commit(text: &str, words: &str) -> Result<Committed, Failure> {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("tandem.sock");
+async fn commit(text: &str, words: &str) -> Result<CommandResult, Failure> {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("tandem.sock");
     let mut parts = Subsystem::default();
-    ops::serve(&socket, Sample::default(), &mut parts)
+    ops::serve(&socket, SampleNode::default(), &mut parts)
         .await
         .unwrap();
     let done = commit_to(&socket, text, words).await;
@@ -239,14 +238,14 @@ async fn commit(text: &str, words: &str) -> Result<Committed, Failure> {
     done
 }
 
-async fn commit_to(socket: &Path, text: &str, words: &str) -> Result<Committed, Failure> {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("site.conf");
+async fn commit_to(socket: &Path, text: &str, words: &str) -> Result<CommandResult, Failure> {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("site.conf");
     std::fs::write(&file, text).unwrap();
-    cli::configure(&command_of(&file, socket, words)).await
+    cli::configure(&commit_command(&file, socket, words)).await
 }
 
-fn command_of(file: &Path, socket: &Path, words: &str) -> ConfigureCommand {
+fn commit_command(file: &Path, socket: &Path, words: &str) -> ConfigureCommand {
     let line = format!(
         "configure commit {} --socket {} {words}",
         file.display(),

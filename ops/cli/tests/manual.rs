@@ -1,9 +1,6 @@
 //! Checks that the manual documents every command, option and table column.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its files are missing"
-)]
+#![expect(clippy::unwrap_used, reason = "a missing file should fail the test")]
 
 use std::path::Path;
 
@@ -11,33 +8,33 @@ use clap::{CommandFactory, Parser};
 use cli::{RequestCommand, ShowCommand};
 
 #[derive(Parser)]
-struct Line {
+struct ShowLine {
     #[command(subcommand)]
     _show: ShowCommand,
 }
 
 #[derive(Parser)]
-struct Order {
+struct RequestLine {
     #[command(subcommand)]
     _request: RequestCommand,
 }
 
 #[test]
-fn every_order_has_its_section_and_its_options() {
+fn manual_documents_every_request_command_and_its_options() {
     let manual = manual();
-    let line = Order::command();
-    let orders = line.get_subcommands().flat_map(|group| {
+    let line = RequestLine::command();
+    let requests = line.get_subcommands().flat_map(|group| {
         group
             .get_subcommands()
-            .map(move |order| (group.get_name().to_owned(), order))
+            .map(move |request| (group.get_name().to_owned(), request))
     });
-    for (group, order) in orders {
-        let section = format!("\n## `tandem request {group} {}`\n", order.get_name());
+    for (group, request) in requests {
+        let section = format!("\n## `tandem request {group} {}`\n", request.get_name());
         assert!(
             manual.contains(&section),
             "docs/operate/commands.md lacks{section}"
         );
-        for option in order.get_arguments().filter_map(clap::Arg::get_long) {
+        for option in request.get_arguments().filter_map(clap::Arg::get_long) {
             let option = format!("`--{option}");
             assert!(manual.contains(&option), "the manual lacks {option}");
         }
@@ -45,9 +42,9 @@ fn every_order_has_its_section_and_its_options() {
 }
 
 #[test]
-fn every_command_has_its_section() {
+fn manual_has_a_section_for_every_show_command() {
     let manual = manual();
-    for command in Line::command().get_subcommands() {
+    for command in ShowLine::command().get_subcommands() {
         let section = format!("\n## `tandem show {}`\n", command.get_name());
         assert!(
             manual.contains(&section),
@@ -57,10 +54,10 @@ fn every_command_has_its_section() {
 }
 
 #[test]
-fn every_column_is_explained() {
+fn manual_documents_every_table_column() {
     let manual = manual();
     let mut columns = 0;
-    for page in std::fs::read_dir(folder().join("tests/pages")).unwrap() {
+    for page in std::fs::read_dir(crate_dir().join("tests/pages")).unwrap() {
         let path = page.unwrap().path();
         for title in titles(&std::fs::read_to_string(&path).unwrap()) {
             let line = format!("\n| {title} | ");
@@ -78,9 +75,9 @@ fn every_column_is_explained() {
 }
 
 #[test]
-fn every_option_is_explained() {
+fn manual_documents_every_show_option() {
     let manual = manual();
-    for command in Line::command().get_subcommands() {
+    for command in ShowLine::command().get_subcommands() {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let option = format!("`--{option}");
             assert!(
@@ -91,7 +88,7 @@ fn every_option_is_explained() {
     }
 }
 
-/// Titles stand between two rules of several columns, at least two blanks apart.
+/// Extracts the column headings from `page`: the text between two separator lines, split at runs of two or more spaces.
 fn titles(page: &str) -> Vec<String> {
     let lines: Vec<_> = page.lines().collect();
     let between = |window: &&[&str]| matches!(window, [above, _, below] if above.contains("= =") && above == below);
@@ -110,9 +107,9 @@ fn titles(page: &str) -> Vec<String> {
 }
 
 fn manual() -> String {
-    std::fs::read_to_string(folder().join("../../docs/operate/commands.md")).unwrap()
+    std::fs::read_to_string(crate_dir().join("../../docs/operate/commands.md")).unwrap()
 }
 
-fn folder() -> &'static Path {
+fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }

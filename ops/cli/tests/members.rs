@@ -1,21 +1,20 @@
 //! `tandem cluster …` against a node over a real socket.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its site cannot be built"
-)]
+#![expect(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 use std::time::Duration;
 
-use crate::sample::Sample;
+use crate::sample::SampleNode;
 use clap::Parser;
 use cli::{ClusterCommand, EXIT_COMMAND, Failure, MembersAction, Page};
 use runtime::Subsystem;
 use serde_json::Value;
 
 #[tokio::test]
-async fn a_token_is_shown_once_with_what_it_is_good_for() {
-    let page = ask("token --kind witness --life 15m").await.unwrap();
+async fn join_token_is_shown_with_member_kind_and_expiry() {
+    let page = run_cluster_command("token --kind witness --life 15m")
+        .await
+        .unwrap();
     assert!(
         page.out.contains(
             "Single-use join token for a witness, valid until Sat 2026-11-21 10:55:12 UTC:\n\n\
@@ -24,7 +23,7 @@ async fn a_token_is_shown_once_with_what_it_is_good_for() {
         "{}",
         page.out
     );
-    let page = ask("token --json").await.unwrap();
+    let page = run_cluster_command("token --json").await.unwrap();
     let reply: Value = serde_json::from_str(&page.out).unwrap();
     assert_eq!(
         (&reply["token"], &reply["kind"]),
@@ -36,41 +35,41 @@ async fn a_token_is_shown_once_with_what_it_is_good_for() {
 #[tokio::test]
 async fn tokens_are_revoked_by_their_ids_or_all_at_once() {
     for words in ["revoke 5a5a5a5a5a5a", "revoke --all"] {
-        let page = ask(words).await.unwrap();
+        let page = run_cluster_command(words).await.unwrap();
         assert!(
             page.out.contains("Token 5a5a5a5a5a5a is revoked"),
             "{}",
             page.out
         );
     }
-    let unknown = ask("revoke 5a5a").await.unwrap_err();
+    let unknown = run_cluster_command("revoke 5a5a").await.unwrap_err();
     assert!(unknown.to_string().contains("no open token 5a5a"));
     let neither = Line::try_parse_from(["cluster", "revoke"]).unwrap_err();
     assert!(neither.to_string().contains("<ID>"), "{neither}");
 }
 
 #[tokio::test]
-async fn who_is_replaced_stands_beside_the_token() {
-    let page = ask("replace a").await.unwrap();
+async fn replacement_token_names_the_replaced_member() {
+    let page = run_cluster_command("replace a").await.unwrap();
     assert!(page.out.contains("to replace a"), "{}", page.out);
 }
 
 #[tokio::test]
-async fn a_refusal_is_a_command_error_with_the_nodes_own_words() {
-    let failure = ask("remove b").await.unwrap_err();
+async fn rejected_member_removal_reports_the_node_message_and_exit_status() {
+    let failure = run_cluster_command("remove b").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().ends_with("remove it on another node"));
-    let failure = ask("remove a").await.unwrap_err();
+    let failure = run_cluster_command("remove a").await.unwrap_err();
     assert_eq!(failure.status(), cli::EXIT_NEEDS_FORCE);
     assert!(failure.to_string().contains("add --force"), "{failure}");
-    assert!(ask("remove a --force").await.is_ok());
-    let page = ask("remove w").await.unwrap();
+    assert!(run_cluster_command("remove a --force").await.is_ok());
+    let page = run_cluster_command("remove w").await.unwrap();
     assert!(page.out.contains("Member 3 w is removed"), "{}", page.out);
 }
 
 #[tokio::test]
-async fn status_names_everybody_with_standing_and_certificate() {
-    let page = ask("status").await.unwrap();
+async fn cluster_status_lists_members_with_status_and_certificate_expiry() {
+    let page = run_cluster_command("status").await.unwrap();
     for words in [
         "Cluster west-4f2a9c",
         "5a5a5a5a5a5a",
@@ -82,15 +81,15 @@ async fn status_names_everybody_with_standing_and_certificate() {
     ] {
         assert!(page.out.contains(words), "{words}: {}", page.out);
     }
-    let page = ask("status --json").await.unwrap();
+    let page = run_cluster_command("status --json").await.unwrap();
     let reply: Value = serde_json::from_str(&page.out).unwrap();
     assert_eq!(reply["members"].as_array().unwrap().len(), 3);
     assert!(reply["members"][1]["heard_ms"].is_null());
 }
 
 #[tokio::test]
-async fn a_renewal_says_until_when() {
-    let page = ask("rotate").await.unwrap();
+async fn certificate_rotation_reports_the_new_expiry() {
+    let page = run_cluster_command("rotate").await.unwrap();
     assert!(
         page.out.contains("Valid until Sat 2026-11-21"),
         "{}",
@@ -99,7 +98,7 @@ async fn a_renewal_says_until_when() {
 }
 
 #[test]
-fn what_init_and_join_need_is_asked_for() {
+fn usage_errors_of_init_join_and_token_name_the_expected_argument() {
     let missing = |words: &str| {
         Line::try_parse_from(words.split(' '))
             .unwrap_err()
@@ -111,7 +110,7 @@ fn what_init_and_join_need_is_asked_for() {
 }
 
 #[test]
-fn ttl_and_life_are_the_same_option() {
+fn ttl_and_life_flags_are_aliases() {
     for command in ["token", "replace a"] {
         let parse = |option: &str| {
             let words = format!("cluster {command} {option} 15m");
@@ -123,7 +122,7 @@ fn ttl_and_life_are_the_same_option() {
 
 #[tokio::test]
 async fn upgrade_status_shows_each_member_and_the_next_step() {
-    let page = ask("upgrade status").await.unwrap().out;
+    let page = run_cluster_command("upgrade status").await.unwrap().out;
     for text in [
         "Cluster version 13",
         "13 to 14",
@@ -132,7 +131,10 @@ async fn upgrade_status_shows_each_member_and_the_next_step() {
     ] {
         assert!(page.contains(text), "{page}");
     }
-    let refused = ask("upgrade finalize").await.unwrap_err().to_string();
+    let refused = run_cluster_command("upgrade finalize")
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("member b does not answer"), "{refused}");
 }
 
@@ -142,15 +144,15 @@ struct Line {
     command: ClusterCommand,
 }
 
-async fn ask(words: &str) -> Result<Page, Failure> {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("tandem.sock");
+async fn run_cluster_command(words: &str) -> Result<Page, Failure> {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("tandem.sock");
     let mut subsystem = Subsystem::default();
-    ops::serve(&socket, Sample::default(), &mut subsystem)
+    ops::serve(&socket, SampleNode::default(), &mut subsystem)
         .await
         .unwrap();
     let line = format!("cluster {words} --socket {}", socket.display());
-    let question = match Line::parse_from(line.split(' ')).command {
+    let action = match Line::parse_from(line.split(' ')).command {
         ClusterCommand::Token(args) => MembersAction::Token(args),
         ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
         ClusterCommand::Remove(args) => MembersAction::Remove(args),
@@ -158,9 +160,11 @@ async fn ask(words: &str) -> Result<Page, Failure> {
         ClusterCommand::Rotate(options) => MembersAction::Rotate(options),
         ClusterCommand::Status(options) => MembersAction::Status(options),
         ClusterCommand::Upgrade(command) => MembersAction::Upgrade(command),
-        ClusterCommand::Init(_) | ClusterCommand::Join(_) => unreachable!("they ask no node"),
+        ClusterCommand::Init(_) | ClusterCommand::Join(_) => {
+            unreachable!("init and join do not call a node")
+        }
     };
-    let page = cli::members(&question).await;
+    let page = cli::members(&action).await;
     subsystem.stop(Duration::from_secs(5)).await;
     page
 }

@@ -1,21 +1,18 @@
 //! `tandem request …` against a node over a real socket.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its site cannot be built"
-)]
+#![expect(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 use std::time::Duration;
 
-use crate::sample::Sample;
+use crate::sample::SampleNode;
 use clap::{CommandFactory as _, Parser};
 use cli::{EXIT_COMMAND, EXIT_NEEDS_FORCE, Failure, Page, RequestCommand};
 use runtime::Subsystem;
 use serde_json::Value;
 
 #[tokio::test]
-async fn surviving_while_the_peer_is_heard_needs_force_and_says_where_it_is_heard() {
-    let failure = tell("cluster survive").await.unwrap_err();
+async fn force_quorum_with_reachable_peer_needs_force_and_names_the_link() {
+    let failure = run_request_command("cluster survive").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
     let text = failure.to_string();
     assert!(
@@ -25,15 +22,19 @@ async fn surviving_while_the_peer_is_heard_needs_force_and_says_where_it_is_hear
 }
 
 #[tokio::test]
-async fn a_forced_survivor_says_which_generation_it_has_begun() {
-    let page = tell("cluster survive --force").await.unwrap();
+async fn force_quorum_reports_the_new_cluster_generation() {
+    let page = run_request_command("cluster survive --force")
+        .await
+        .unwrap();
     assert!(
         page.out
             .contains("Generation 3 of the control group was started by b with configuration 3.\n"),
         "{}",
         page.out
     );
-    let page = tell("cluster survive --force --json").await.unwrap();
+    let page = run_request_command("cluster survive --force --json")
+        .await
+        .unwrap();
     let reply: Value = serde_json::from_str(&page.out).unwrap();
     assert_eq!(
         (&reply["generation"], &reply["founder"]),
@@ -43,63 +44,69 @@ async fn a_forced_survivor_says_which_generation_it_has_begun() {
 }
 
 #[tokio::test]
-async fn a_switchover_says_who_is_active_and_how_long_it_took() {
-    let page = tell("ha switchover --force").await.unwrap();
-    let said = "Node a is active: it took over 312 us after node b released the active role, with 2 sessions.\n\
+async fn switchover_reports_the_active_node_and_takeover_time() {
+    let page = run_request_command("ha switchover --force").await.unwrap();
+    let expected = "Node a is active: it took over 312 us after node b released the active role, with 2 sessions.\n\
                 Node b kept forwarding during the switchover.\n\
                 Failed check: witness w is not heard. Next: start it.\n";
-    assert!(page.out.ends_with(said), "{}", page.out);
-    let page = tell("ha switchover --dry-run").await.unwrap();
-    let said = "Node a could take over now, with 2 sessions. Nothing was done.\n";
-    assert!(page.out.contains(said), "{}", page.out);
-    let failure = tell("ha switchover").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
-}
-
-#[tokio::test]
-async fn maintenance_says_until_when_and_who_serves_meanwhile() {
-    let failure = tell("ha maintenance").await.unwrap_err();
-    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
-    let page = tell("ha maintenance --for 90m --why fan --force")
+    assert!(page.out.ends_with(expected), "{}", page.out);
+    let page = run_request_command("ha switchover --dry-run")
         .await
         .unwrap();
-    let said = "Node b is in maintenance until 1970-01-01 01:30:00 UTC at the latest.\n\
-                Node a took over after 312 us; forwarding was not interrupted.\n\
-                Run 'tandem request ha maintenance --end' when the work is done.\n";
-    assert!(page.out.ends_with(said), "{}", page.out);
-    let page = tell("ha maintenance --end").await.unwrap();
-    let said = "Node b has left maintenance.\n";
-    assert!(page.out.ends_with(said), "{}", page.out);
+    let expected = "Node a could take over now, with 2 sessions. Nothing was done.\n";
+    assert!(page.out.contains(expected), "{}", page.out);
+    let failure = run_request_command("ha switchover").await.unwrap_err();
+    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
 }
 
 #[tokio::test]
-async fn a_drill_reports_both_ways() {
-    let page = tell("ha drill").await.unwrap();
-    let said = "Node a was active for 10.4 s, and node b is active again.\n\
+async fn maintenance_reports_its_deadline_and_the_node_that_took_over() {
+    let failure = run_request_command("ha maintenance").await.unwrap_err();
+    assert_eq!(failure.status(), EXIT_NEEDS_FORCE);
+    let page = run_request_command("ha maintenance --for 90m --why fan --force")
+        .await
+        .unwrap();
+    let expected = "Node b is in maintenance until 1970-01-01 01:30:00 UTC at the latest.\n\
+                Node a took over after 312 us; forwarding was not interrupted.\n\
+                Run 'tandem request ha maintenance --end' when the work is done.\n";
+    assert!(page.out.ends_with(expected), "{}", page.out);
+    let page = run_request_command("ha maintenance --end").await.unwrap();
+    let expected = "Node b has left maintenance.\n";
+    assert!(page.out.ends_with(expected), "{}", page.out);
+}
+
+#[tokio::test]
+async fn drill_reports_takeover_and_failback_times() {
+    let page = run_request_command("ha drill").await.unwrap();
+    let expected = "Node a was active for 10.4 s, and node b is active again.\n\
                 Takeover took 0.312 ms; failback took 1.004 ms.\n\
                 Loss was not measured: at least 50 packets per second are required.\n\
                 Sessions: 2 before, 3 now.\n";
-    assert!(page.out.ends_with(said), "{}", page.out);
-    let page = tell("ha drill --kind node").await.unwrap();
-    let said = "Node b simulated a failure, and node a took over after 0.312 ms: this is the expected outage if node b fails.\n\
+    assert!(page.out.ends_with(expected), "{}", page.out);
+    let page = run_request_command("ha drill --kind node").await.unwrap();
+    let expected = "Node b simulated a failure, and node a took over after 0.312 ms: this is the expected outage if node b fails.\n\
                 Forwarding was not interrupted. Node a was active for 10.4 s; failback took 1.004 ms.\n\
                 Loss was not measured: at least 50 packets per second are required.\n\
                 Sessions: 2 before, 3 now.\n";
-    assert!(page.out.ends_with(said), "{}", page.out);
+    assert!(page.out.ends_with(expected), "{}", page.out);
 }
 
 #[tokio::test]
-async fn a_refusal_is_a_command_error_with_the_node_s_own_words() {
-    let failure = tell("cluster thaw").await.unwrap_err();
+async fn rejected_request_is_a_command_error_with_the_node_message() {
+    let failure = run_request_command("cluster thaw").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().ends_with("this node has not frozen"));
 }
 
 #[tokio::test]
-async fn candidates_are_forgotten_by_their_names() {
-    let page = tell("cluster drop-candidate a-r4").await.unwrap();
+async fn drop_candidate_deletes_candidates_by_name() {
+    let page = run_request_command("cluster drop-candidate a-r4")
+        .await
+        .unwrap();
     assert!(page.out.ends_with("Candidate a-r4 is deleted.\n"));
-    let page = tell("cluster drop-candidate a-r5 a-r6").await.unwrap();
+    let page = run_request_command("cluster drop-candidate a-r5 a-r6")
+        .await
+        .unwrap();
     let both = "Candidate a-r5 is deleted.\nCandidate a-r6 is deleted.\n";
     assert!(page.out.ends_with(both));
 }
@@ -131,11 +138,11 @@ struct Line {
     request: RequestCommand,
 }
 
-async fn tell(words: &str) -> Result<Page, Failure> {
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("tandem.sock");
+async fn run_request_command(words: &str) -> Result<Page, Failure> {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("tandem.sock");
     let mut parts = Subsystem::default();
-    ops::serve(&socket, Sample::default(), &mut parts)
+    ops::serve(&socket, SampleNode::default(), &mut parts)
         .await
         .unwrap();
     let words = ["request"]
@@ -144,7 +151,7 @@ async fn tell(words: &str) -> Result<Page, Failure> {
         .map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
     let line = Line::try_parse_from(words.chain(socket)).unwrap();
-    let told = cli::request(&line.request).await;
+    let result = cli::request(&line.request).await;
     parts.stop(Duration::from_secs(5)).await;
-    told
+    result
 }

@@ -1,15 +1,12 @@
 //! Tests the text and JSON output of `tandem show` against a server on a real socket.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its site cannot be built"
-)]
+#![expect(clippy::unwrap_used, reason = "a failed setup should fail the test")]
 
 mod shell;
 mod tables;
 
-use crate::sample::{NOW_MS, Sample};
-use crate::site::{Line, Site, show};
+use crate::sample::{NOW_MS, SampleNode};
+use crate::site::{Line, TestNode, show};
 use clap::Parser;
 use cli::{EXIT_COMMAND, EXIT_NOT_REACHABLE};
 use ops::ApiError;
@@ -53,8 +50,8 @@ const VIEWS: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn config_leaves_standard_output_to_what_can_be_loaded() {
-    let site = Site::open(Sample::default()).await;
+async fn show_config_prints_only_loadable_text_on_stdout() {
+    let site = TestNode::open(SampleNode::default()).await;
     let page = site.show("config").await.unwrap();
     assert_eq!(
         page.out,
@@ -76,8 +73,8 @@ async fn config_leaves_standard_output_to_what_can_be_loaded() {
 }
 
 #[tokio::test]
-async fn a_candidate_s_text_can_be_loaded_like_the_running_one() {
-    let site = Site::open(Sample::default()).await;
+async fn show_config_prints_a_named_candidate_as_loadable_text() {
+    let site = TestNode::open(SampleNode::default()).await;
     let page = site.show("config --candidate a-r4").await.unwrap();
     assert_eq!(
         page.out,
@@ -88,8 +85,8 @@ async fn a_candidate_s_text_can_be_loaded_like_the_running_one() {
 }
 
 #[tokio::test]
-async fn json_is_one_line_with_one_object_that_says_who_answered() {
-    let site = Site::open(Sample::default()).await;
+async fn json_output_is_one_line_that_names_the_replying_node() {
+    let site = TestNode::open(SampleNode::default()).await;
     for &view in VIEWS {
         let page = site.show(&format!("{view} --json")).await.unwrap();
         assert_eq!(page.err, "");
@@ -102,10 +99,10 @@ async fn json_is_one_line_with_one_object_that_says_who_answered() {
     site.close().await;
 }
 
-/// Names and forms that programs rely on.
+/// Scripts depend on these field names and value formats.
 #[tokio::test]
-async fn ha_as_json_keeps_its_names_and_rounds_nothing() {
-    let site = Site::open(Sample::default()).await;
+async fn show_ha_json_has_stable_field_names_and_unrounded_values() {
+    let site = TestNode::open(SampleNode::default()).await;
     let page = site.show("ha --json").await.unwrap();
     let ha: Value = serde_json::from_str(&page.out).unwrap();
     assert_eq!(ha["role"], "active");
@@ -118,18 +115,18 @@ async fn ha_as_json_keeps_its_names_and_rounds_nothing() {
     assert_eq!(ha["sessions"], 200);
     assert_eq!(ha["sessions_checksum"], "9f3a6c0d11e2b47c");
     assert_eq!(ha["links"][0]["rtt_us"], 112);
-    let film = &ha["failovers"][0];
-    assert_eq!(film["detected_unix_ns"], "1795257522030125000");
-    assert_eq!(film["first_packet_unix_ns"], Value::Null);
+    let timeline = &ha["failovers"][0];
+    assert_eq!(timeline["detected_unix_ns"], "1795257522030125000");
+    assert_eq!(timeline["first_packet_unix_ns"], Value::Null);
     site.close().await;
 }
 
-/// Larger than the four megabytes that gRPC clients take unless told otherwise.
+/// The reply exceeds the default gRPC message limit of 4 MiB.
 #[tokio::test]
-async fn a_large_table_arrives_whole() {
-    let site = Site::open(Sample {
+async fn session_list_larger_than_the_default_grpc_limit_is_complete() {
+    let site = TestNode::open(SampleNode {
         sessions: 30_000,
-        ..Sample::default()
+        ..SampleNode::default()
     })
     .await;
     let page = site.show("sessions --json --rows all").await.unwrap();
@@ -140,13 +137,13 @@ async fn a_large_table_arrives_whole() {
 }
 
 #[tokio::test]
-async fn a_part_that_does_not_answer_is_a_command_error() {
+async fn query_of_a_stopped_subsystem_is_a_command_error() {
     let broken = ApiError::NotRunning {
         part: "control group",
     };
-    let site = Site::open(Sample {
+    let site = TestNode::open(SampleNode {
         cluster: Some(broken),
-        ..Sample::default()
+        ..SampleNode::default()
     })
     .await;
     let failure = site.show("cluster").await.unwrap_err();
@@ -159,42 +156,42 @@ async fn a_part_that_does_not_answer_is_a_command_error() {
     site.close().await;
 }
 
-/// A node that answers "no" has answered: only what is not there or too late could not.
+/// A rejection is reported as "refused"; only missing data and timeouts are "could not answer".
 #[tokio::test]
-async fn a_refusal_is_told_from_a_node_that_could_not_answer() {
+async fn error_message_distinguishes_rejection_from_unavailability() {
     let reason = || "there is nothing to survive".to_owned();
     let waited = std::time::Duration::from_secs(2);
     let kinds = [
         (ApiError::Refused { reason: reason() }, "refused: there is"),
         (
-            ApiError::NotYet { missing: "list" },
+            ApiError::NotYetAvailable { missing: "list" },
             "could not answer: there is no list",
         ),
         (
-            ApiError::Late {
+            ApiError::TimedOut {
                 part: "control group",
                 waited,
             },
             "could not answer: the control group did not",
         ),
     ];
-    for (unanswered, said) in kinds {
-        let site = Site::open(Sample {
-            cluster: Some(unanswered),
-            ..Sample::default()
+    for (error, expected) in kinds {
+        let site = TestNode::open(SampleNode {
+            cluster: Some(error),
+            ..SampleNode::default()
         })
         .await;
         let failure = site.show("cluster").await.unwrap_err();
         assert_eq!(failure.status(), EXIT_COMMAND);
-        assert!(failure.to_string().contains(said), "{failure}");
+        assert!(failure.to_string().contains(expected), "{failure}");
         site.close().await;
     }
 }
 
 #[tokio::test]
-async fn without_a_socket_the_node_is_not_reachable_and_the_next_step_is_said() {
-    let folder = tempfile::tempdir().unwrap();
-    let failure = show(&folder.path().join("none.sock"), "ha")
+async fn missing_socket_is_reported_as_unreachable_with_a_hint() {
+    let directory = tempfile::tempdir().unwrap();
+    let failure = show(&directory.path().join("none.sock"), "ha")
         .await
         .unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
@@ -203,15 +200,15 @@ async fn without_a_socket_the_node_is_not_reachable_and_the_next_step_is_said() 
         text.contains("none.sock: is `tandem node` running?"),
         "{text}"
     );
-    // Programs get the same as an object.
-    assert_eq!(failure.object()["error"]["what"], *text);
-    assert_eq!(failure.object()["error"]["exit"], EXIT_NOT_REACHABLE);
+    // The JSON error has the same message and exit status.
+    assert_eq!(failure.to_json()["error"]["what"], *text);
+    assert_eq!(failure.to_json()["error"]["exit"], EXIT_NOT_REACHABLE);
 }
 
 #[tokio::test]
-async fn a_socket_that_a_dead_node_left_behind_is_not_reachable() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("left.sock");
+async fn stale_socket_file_is_reported_as_unreachable() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("left.sock");
     drop(UnixListener::bind(&path).unwrap());
     let failure = show(&path, "ha").await.unwrap_err();
     assert_eq!(failure.status(), EXIT_NOT_REACHABLE);
@@ -222,9 +219,9 @@ async fn a_socket_that_a_dead_node_left_behind_is_not_reachable() {
 }
 
 #[tokio::test]
-async fn a_node_that_dies_while_it_is_asked_is_not_reachable() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("dying.sock");
+async fn connection_loss_during_query_is_reported_as_unreachable() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("dying.sock");
     let listener = UnixListener::bind(&path).unwrap();
     let dies = async { drop(listener.accept().await.unwrap()) };
     let (answer, ()) = tokio::join!(show(&path, "ha"), dies);
@@ -237,7 +234,7 @@ async fn a_node_that_dies_while_it_is_asked_is_not_reachable() {
 }
 
 #[test]
-fn words_that_mean_nothing_are_usage_errors() {
+fn invalid_show_arguments_are_usage_errors() {
     for words in [
         "nothing",
         "ha --rows 0",

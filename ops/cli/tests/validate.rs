@@ -1,16 +1,13 @@
 //! Tests the text and JSON output of `tandem validate` for valid and invalid files.
 
-#![expect(
-    clippy::unwrap_used,
-    reason = "a test ends where its files are missing"
-)]
+#![expect(clippy::unwrap_used, reason = "a missing file should fail the test")]
 
 use std::path::{Path, PathBuf};
 
-use cli::{EXIT_COMMAND, ValidateArgs, Verdict};
+use cli::{EXIT_COMMAND, ValidateArgs, ValidationResult};
 use serde_json::Value;
 
-fn validate(file: PathBuf, json: bool) -> Result<Verdict, cli::Failure> {
+fn validate(file: PathBuf, json: bool) -> Result<ValidationResult, cli::Failure> {
     let args = ValidateArgs {
         file,
         against: None,
@@ -20,12 +17,12 @@ fn validate(file: PathBuf, json: bool) -> Result<Verdict, cli::Failure> {
 }
 
 #[test]
-fn a_comparison_needs_a_valid_old_configuration() {
-    let folder = Folder::new();
-    folder.validate("old.conf", &three_errors(), false);
-    folder.validate("new.conf", &site(), false);
+fn validate_against_requires_a_valid_old_configuration() {
+    let directory = TestDir::new();
+    directory.validate("old.conf", &config_with_three_errors(), false);
+    directory.validate("new.conf", &example_config(), false);
     let compare = |file, old| {
-        let (file, against) = (folder.path(file), Some(folder.path(old)));
+        let (file, against) = (directory.path(file), Some(directory.path(old)));
         let args = ValidateArgs {
             file,
             against,
@@ -48,24 +45,24 @@ fn a_comparison_needs_a_valid_old_configuration() {
 }
 
 #[test]
-fn the_example_of_the_manual_is_valid() {
-    let folder = Folder::new();
-    let verdict = folder.validate("site.conf", &site(), false);
+fn example_configuration_is_valid() {
+    let directory = TestDir::new();
+    let verdict = directory.validate("site.conf", &example_config(), false);
     assert_eq!(
         verdict.page.out,
-        format!("{} is valid\n", folder.path("site.conf").display())
+        format!("{} is valid\n", directory.path("site.conf").display())
     );
     assert!(verdict.valid);
 }
 
 #[test]
-fn every_error_is_listed_with_number_place_path_and_value() {
-    let folder = Folder::new();
-    let text = three_errors();
-    let verdict = folder.validate("site.conf", &text, false);
+fn every_error_is_listed_with_number_position_path_and_value() {
+    let directory = TestDir::new();
+    let text = config_with_three_errors();
+    let verdict = directory.validate("site.conf", &text, false);
     assert!(!verdict.valid);
     let lines: Vec<_> = verdict.page.out.lines().collect();
-    let path = folder.path("site.conf");
+    let path = directory.path("site.conf");
     assert_eq!(
         lines.first().copied(),
         Some(&*format!("{} is not valid: 3 errors", path.display()))
@@ -92,26 +89,26 @@ fn every_error_is_listed_with_number_place_path_and_value() {
     assert_eq!((said("   reason: "), said("   next:   ")), (3, 3));
 }
 
-/// A pipe without a writer, a device without an end: nobody waits for either.
+/// Reading a FIFO without a writer, or an endless device, would hang.
 #[test]
-fn what_is_no_file_is_refused_at_once_with_what_it_is() {
-    let folder = Folder::new();
-    let pipe = folder.path("pipe");
+fn non_regular_file_is_rejected_immediately_with_its_type() {
+    let directory = TestDir::new();
+    let pipe = directory.path("pipe");
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
-    let socket = folder.path("socket");
+    let socket = directory.path("socket");
     let _listening = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     let others = [
         (pipe, "a pipe"),
         (socket, "a socket"),
-        (folder.0.path().to_owned(), "a directory"),
+        (directory.0.path().to_owned(), "a directory"),
         (PathBuf::from("/dev/zero"), "a device"),
     ];
     for (file, what) in others {
-        let (told, answer) = std::sync::mpsc::sync_channel(1);
-        let asked = file.clone();
+        let (sender, answer) = std::sync::mpsc::sync_channel(1);
+        let path = file.clone();
         std::thread::spawn(move || {
             let json = false;
-            told.send(validate(asked, json))
+            sender.send(validate(path, json))
         });
         let answer = answer.recv_timeout(std::time::Duration::from_secs(10));
         let failure = answer.unwrap().unwrap_err();
@@ -126,10 +123,10 @@ fn what_is_no_file_is_refused_at_once_with_what_it_is() {
 }
 
 #[test]
-fn json_is_one_line_with_one_object() {
-    let folder = Folder::new();
-    let text = three_errors();
-    let verdict = folder.validate("site.conf", &text, true);
+fn json_report_is_one_line_and_lists_the_problems() {
+    let directory = TestDir::new();
+    let text = config_with_three_errors();
+    let verdict = directory.validate("site.conf", &text, true);
     assert_eq!(verdict.page.out.matches('\n').count(), 1);
     let report: Value = serde_json::from_str(&verdict.page.out).unwrap();
     assert_eq!(report["valid"], false);
@@ -147,7 +144,7 @@ fn json_is_one_line_with_one_object() {
         "{first}"
     );
 
-    let verdict = folder.validate("site.conf", &site(), true);
+    let verdict = directory.validate("site.conf", &example_config(), true);
     let report: Value = serde_json::from_str(&verdict.page.out).unwrap();
     assert_eq!(
         (&report["valid"], &report["problems"]),
@@ -156,22 +153,22 @@ fn json_is_one_line_with_one_object() {
 }
 
 #[test]
-fn a_bootstrap_file_is_checked_together_with_the_configuration_it_names() {
-    let folder = Folder::new();
-    folder.validate("site.conf", &site(), false);
-    let verdict = folder.validate("node.toml", &bootstrap(), false);
+fn node_toml_is_validated_together_with_its_configuration_file() {
+    let directory = TestDir::new();
+    directory.validate("site.conf", &example_config(), false);
+    let verdict = directory.validate("node.toml", &bootstrap(), false);
     assert!(verdict.valid, "{}", verdict.page.out);
 
     let elsewhere = bootstrap().replace("router = \"pair\"", "router = \"other\"");
-    let verdict = folder.validate("node.toml", &elsewhere, false);
+    let verdict = directory.validate("node.toml", &elsewhere, false);
     assert!(
         !verdict.valid && verdict.page.out.contains("   value:  other\n"),
         "{}",
         verdict.page.out
     );
 
-    folder.validate("site.conf", &three_errors(), false);
-    let verdict = folder.validate("node.toml", &bootstrap(), false);
+    directory.validate("site.conf", &config_with_three_errors(), false);
+    let verdict = directory.validate("node.toml", &bootstrap(), false);
     assert!(
         !verdict.valid && verdict.page.out.contains("not valid: 3 errors"),
         "{}",
@@ -180,9 +177,9 @@ fn a_bootstrap_file_is_checked_together_with_the_configuration_it_names() {
 }
 
 #[test]
-fn a_configuration_that_is_not_there_yet_is_a_warning() {
-    let folder = Folder::new();
-    let verdict = folder.validate("node.toml", &bootstrap(), false);
+fn missing_configuration_file_in_node_toml_is_a_warning() {
+    let directory = TestDir::new();
+    let verdict = directory.validate("node.toml", &bootstrap(), false);
     assert!(verdict.valid);
     assert!(
         verdict
@@ -196,9 +193,9 @@ fn a_configuration_that_is_not_there_yet_is_a_warning() {
 
 #[test]
 fn a_bootstrap_file_with_errors_is_not_valid() {
-    let folder = Folder::new();
+    let directory = TestDir::new();
     let text = bootstrap().replace("id = 1", "id = 0");
-    let verdict = folder.validate("node.toml", &text, false);
+    let verdict = directory.validate("node.toml", &text, false);
     assert!(
         !verdict.valid
             && verdict
@@ -211,28 +208,28 @@ fn a_bootstrap_file_with_errors_is_not_valid() {
 }
 
 #[test]
-fn a_file_that_is_not_there_is_a_command_error_that_names_it() {
-    let file = Folder::new().path("none.conf");
+fn missing_file_is_a_command_error_with_its_name() {
+    let file = TestDir::new().path("none.conf");
     let failure = validate(file, true).unwrap_err();
     assert_eq!(failure.status(), EXIT_COMMAND);
     assert!(failure.to_string().contains("none.conf: "), "{failure}");
 }
 
 #[test]
-fn programs_are_told_of_a_failure_in_one_object() {
-    let file = Folder::new().path("none.conf");
+fn failure_as_json_has_message_and_exit_status() {
+    let file = TestDir::new().path("none.conf");
     let failure = validate(file, true).unwrap_err();
     assert_eq!(
-        failure.object(),
+        failure.to_json(),
         serde_json::json!({ "error": { "what": failure.to_string(), "exit": EXIT_COMMAND } })
     );
 }
 
 #[test]
-fn a_file_longer_than_a_cluster_takes_is_not_read_to_its_end() {
+fn file_over_the_size_limit_is_rejected() {
     for (name, limit) in [("site.conf", 4 << 20), ("node.toml", 64 << 10)] {
-        let folder = Folder::new();
-        let file = folder.path(name);
+        let directory = TestDir::new();
+        let file = directory.path(name);
         let write = |length| std::fs::write(&file, "#".repeat(length)).unwrap();
         let validate = || {
             let file = file.clone();
@@ -243,19 +240,19 @@ fn a_file_longer_than_a_cluster_takes_is_not_read_to_its_end() {
         write(limit + 1);
         let failure = validate().unwrap_err();
         assert_eq!(failure.status(), EXIT_COMMAND);
-        let said = failure.to_string();
+        let text = failure.to_string();
         assert!(
-            said.contains(name) && said.contains(&format!("more than {limit} bytes")),
-            "{said}"
+            text.contains(name) && text.contains(&format!("more than {limit} bytes")),
+            "{text}"
         );
     }
 }
 
 #[test]
-fn of_many_problems_a_hundred_are_printed_and_programs_get_a_thousand() {
-    let folder = Folder::new();
+fn problem_list_is_capped_at_100_in_text_and_1000_in_json() {
+    let directory = TestDir::new();
     let text = "banana\n".repeat(1_234);
-    let page = folder.validate("site.conf", &text, false).page.out;
+    let page = directory.validate("site.conf", &text, false).page.out;
     assert!(page.contains(" is not valid: 1234 errors\n"), "{page}");
     assert!(
         page.contains("\n100. error") && !page.contains("\n101. error"),
@@ -266,7 +263,7 @@ fn of_many_problems_a_hundred_are_printed_and_programs_get_a_thousand() {
         "{page}"
     );
 
-    let page = folder.validate("site.conf", &text, true).page.out;
+    let page = directory.validate("site.conf", &text, true).page.out;
     let report: Value = serde_json::from_str(&page).unwrap();
     assert_eq!(report["problems"].as_array().map(Vec::len), Some(1_000));
     let counts = (&report["errors"], &report["warnings"], &report["unlisted"]);
@@ -274,28 +271,26 @@ fn of_many_problems_a_hundred_are_printed_and_programs_get_a_thousand() {
 }
 
 #[test]
-fn a_byte_order_mark_is_passed_over() {
-    let folder = Folder::new();
-    let site = format!("\u{feff}{}", site());
-    assert!(folder.validate("site.conf", &site, false).valid);
+fn byte_order_mark_is_ignored() {
+    let directory = TestDir::new();
+    let site = format!("\u{feff}{}", example_config());
+    assert!(directory.validate("site.conf", &site, false).valid);
     let node = format!("\u{feff}{}", bootstrap());
-    assert!(folder.validate("node.toml", &node, false).valid);
+    assert!(directory.validate("node.toml", &node, false).valid);
 }
 
-/// Lines count from 1.
+/// The 1-based number of the first line of `text` that contains `word`.
 fn line_of(text: &str, word: &str) -> usize {
     1 + text.lines().position(|line| line.contains(word)).unwrap()
 }
 
-fn three_errors() -> String {
-    site().replace("priority  110", "priority  999").replacen(
-        "source-nat  disabled",
-        "source-nat  sometimes",
-        1,
-    )
+fn config_with_three_errors() -> String {
+    example_config()
+        .replace("priority  110", "priority  999")
+        .replacen("source-nat  disabled", "source-nat  sometimes", 1)
 }
 
-fn site() -> String {
+fn example_config() -> String {
     example("site.conf")
 }
 
@@ -304,13 +299,13 @@ fn bootstrap() -> String {
 }
 
 fn example(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/config/examples");
-    std::fs::read_to_string(folder.join(name)).unwrap()
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../proto/config/examples");
+    std::fs::read_to_string(directory.join(name)).unwrap()
 }
 
-struct Folder(tempfile::TempDir);
+struct TestDir(tempfile::TempDir);
 
-impl Folder {
+impl TestDir {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -319,7 +314,7 @@ impl Folder {
         self.0.path().join(name)
     }
 
-    fn validate(&self, name: &str, text: &str, json: bool) -> Verdict {
+    fn validate(&self, name: &str, text: &str, json: bool) -> ValidationResult {
         let file = self.path(name);
         std::fs::write(&file, text).unwrap();
         validate(file, json).unwrap()

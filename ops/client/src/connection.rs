@@ -13,15 +13,15 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::http::Uri;
 
-/// Of silence before a ping, and for anything to be answered.
-const QUIET: Duration = Duration::from_secs(1);
+/// Idle time after which the client sends a ping. `TIMEOUT` limits connecting, sending and the wait for the reply.
+const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct Connection(WebSocketStream<TlsStream<TcpStream>>);
 
 /// The connection ended, with the server's close code and reason if it sent them.
-pub(crate) struct Dropped(pub(crate) Option<(u16, String)>);
+pub(crate) struct Disconnected(pub(crate) Option<(u16, String)>);
 
 impl Connection {
     pub(crate) async fn open(url: &str, tls: &TlsConnector) -> Result<Self, String> {
@@ -46,34 +46,34 @@ impl Connection {
             .map_err(|error| error.to_string())
     }
 
-    pub(crate) async fn send(&mut self, message: &Value) -> Result<(), Dropped> {
+    pub(crate) async fn send(&mut self, message: &Value) -> Result<(), Disconnected> {
         let sent = timeout(TIMEOUT, self.0.send(Message::text(message.to_string()))).await;
-        sent.ok().and_then(Result::ok).ok_or(Dropped(None))
+        sent.ok().and_then(Result::ok).ok_or(Disconnected(None))
     }
 
-    pub(crate) async fn receive(&mut self) -> Result<Value, Dropped> {
+    pub(crate) async fn receive(&mut self) -> Result<Value, Disconnected> {
         loop {
-            let frame = if let Ok(frame) = timeout(QUIET, self.0.next()).await {
+            let frame = if let Ok(frame) = timeout(PING_AFTER_IDLE, self.0.next()).await {
                 frame
             } else {
                 self.send(&json!({ "type": "ping" })).await?;
                 timeout(TIMEOUT, self.0.next())
                     .await
-                    .map_err(|_| Dropped(None))?
+                    .map_err(|_| Disconnected(None))?
             };
             match frame {
                 Some(Ok(Message::Text(text))) => {
-                    return serde_json::from_str(&text).map_err(|_| Dropped(None));
+                    return serde_json::from_str(&text).map_err(|_| Disconnected(None));
                 }
                 Some(Ok(Message::Close(frame))) => {
-                    return Err(Dropped(
+                    return Err(Disconnected(
                         frame.map(|it| (it.code.into(), it.reason.to_string())),
                     ));
                 }
                 Some(Ok(
                     Message::Binary(_) | Message::Ping(_) | Message::Pong(_) | Message::Frame(_),
                 )) => {}
-                Some(Err(_)) | None => return Err(Dropped(None)),
+                Some(Err(_)) | None => return Err(Disconnected(None)),
             }
         }
     }

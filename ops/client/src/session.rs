@@ -7,26 +7,26 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio_rustls::TlsConnector;
 
-use crate::connection::{Connection, Dropped};
+use crate::connection::{Connection, Disconnected};
 
-/// Between two tries, at the second and at last.
+/// The initial and the maximum delay of the exponential reconnect backoff.
 const BACK_OFF: (Duration, Duration) = (Duration::from_millis(125), Duration::from_secs(5));
 
 /// An item returned by [`Client::next`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum News {
-    /// A message of kind `event`: each once, and in order.
+    /// A message of kind `event`. Each is delivered exactly once, in order.
     Event(Value),
-    /// A new session has begun. Whatever was derived from an earlier one may lack something.
+    /// A new session has started. Discard state derived from an earlier session, which may have missed events.
     Begun {
-        /// Where.
+        /// Name of the node that serves the session.
         node: String,
     },
-    /// The session goes on; all that was missed has come before this.
+    /// The session was recovered. All missed events were delivered before this item.
     Recovered {
-        /// Where.
+        /// Name of the node that serves the session after the recovery.
         node: String,
-        /// How many messages that were.
+        /// Number of missed messages that were replayed.
         replayed: u64,
     },
 }
@@ -34,42 +34,44 @@ pub enum News {
 /// A permanent error: retrying will not help.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Ended {
-    /// No node has ever been reached.
+    /// The first connection attempt failed.
     #[error("{url} cannot be reached: {why}")]
     Unreachable {
-        /// What was tried.
+        /// The URL that could not be reached.
         url: String,
-        /// What came of it.
+        /// The connection error.
         why: String,
     },
-    /// The key or a subscription is no good: the whole response.
+    /// The router rejected the API key or a subscription. Holds the whole response.
     #[error("the router refused the request: {0}")]
     Refused(Value),
-    /// The key has ended, or another client has the session: the close code and its reason.
+    /// The router closed the session, for example because the key expired or another client took it over. Holds the
+    /// close code and reason.
     #[error("the router has ended the session: {1} ({0})")]
     Closed(u16, String),
 }
 
 /// A recoverable WebSocket session.
 pub struct Client {
-    /// The first is the one in use.
+    /// The URLs of the known nodes. The first is the one in use.
     endpoints: VecDeque<String>,
     key: String,
     subscriptions: Value,
     tls: TlsConnector,
     connection: Option<Connection>,
-    /// What is still to be said on it.
+    /// Requests still to be sent on the connection.
     requests: VecDeque<Value>,
     token: Option<String>,
     last_seq: u64,
-    /// In a row; `None` until a node has been reached.
+    /// Number of consecutive failed connection attempts; `None` until a node has been reached.
     failures: Option<u32>,
-    /// What the router has asked for before the next try.
-    pause: Duration,
+    /// The delay before the next connection attempt, as requested by the router.
+    retry_after: Duration,
 }
 
 impl Client {
-    /// A client of the node at `url`, with an API key and the list that `subscribe` takes. It connects when it is first asked.
+    /// Creates a client for the node at `url`, with an API key and the `subscriptions` of a `subscribe` request. It
+    /// connects on the first call of `next`.
     pub fn new(url: &str, key: &str, subscriptions: Value, tls: rustls::ClientConfig) -> Self {
         Self {
             endpoints: [url.to_owned()].into(),
@@ -81,36 +83,36 @@ impl Client {
             token: None,
             last_seq: 0,
             failures: None,
-            pause: Duration::ZERO,
+            retry_after: Duration::ZERO,
         }
     }
 
-    /// Waits for what comes next, through any failure that can be outlived. Cancelling loses no event.
+    /// Waits for the next item, and reconnects after any recoverable failure. Cancel safe: no event is lost.
     pub async fn next(&mut self) -> Result<News, Ended> {
         loop {
             let Some(connection) = &mut self.connection else {
                 self.connect().await?;
                 continue;
             };
-            let heard = match self.requests.front() {
+            let received = match self.requests.front() {
                 Some(request) => connection.send(request).await.map(|()| None),
                 None => connection.receive().await.map(Some),
             };
-            match heard {
+            match received {
                 Ok(None) => drop(self.requests.pop_front()),
                 Ok(Some(message)) => {
-                    if let Some(news) = self.hear(message)? {
+                    if let Some(news) = self.handle_message(message)? {
                         return Ok(news);
                     }
                 }
-                Err(Dropped(Some((
+                Err(Disconnected(Some((
                     code @ (1002 | 1003 | 1007..=1009 | 4401 | 4403 | 4409),
                     reason,
                 )))) => {
                     return Err(Ended::Closed(code, reason));
                 }
-                Err(Dropped(_)) => {
-                    // Either node can go on with it, and the one that has just failed is the less likely.
+                Err(Disconnected(_)) => {
+                    // Either node can resume the session, so try the other endpoint first.
                     self.connection = None;
                     self.endpoints.rotate_left(1);
                 }
@@ -123,7 +125,7 @@ impl Client {
             .failures
             .and_then(|it| it.checked_sub(1))
             .map(|it| (BACK_OFF.0 * (1 << it.min(8))).min(BACK_OFF.1));
-        tokio::time::sleep(back_off.unwrap_or_default().max(self.pause)).await;
+        tokio::time::sleep(back_off.unwrap_or_default().max(self.retry_after)).await;
         let url = self.endpoints.front().cloned().unwrap_or_default();
         let opened = Connection::open(&url, &self.tls).await;
         match (opened, self.failures) {
@@ -131,18 +133,18 @@ impl Client {
             (Err(why), None) => return Err(Ended::Unreachable { url, why }),
             (Err(_), Some(_)) => self.endpoints.rotate_left(1),
         }
-        (self.failures, self.pause) = (Some(self.failures.unwrap_or(0) + 1), Duration::ZERO);
+        (self.failures, self.retry_after) = (Some(self.failures.unwrap_or(0) + 1), Duration::ZERO);
         match &self.token {
             Some(token) => {
                 let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": self.last_seq, "api_key": self.key });
                 self.requests = [request].into();
             }
-            None => self.begin(),
+            None => self.start_new_session(),
         }
         Ok(())
     }
 
-    fn begin(&mut self) {
+    fn start_new_session(&mut self) {
         (self.token, self.last_seq) = (None, 0);
         let subscribe = json!({ "type": "subscribe", "subscriptions": self.subscriptions });
         self.requests = [
@@ -153,8 +155,8 @@ impl Client {
         .into();
     }
 
-    /// Keeps a token, and where the nodes are.
-    fn learn(&mut self, message: &Value) {
+    /// Stores the recovery token and the recovery endpoints of `message`, if it has any.
+    fn store_recovery_info(&mut self, message: &Value) {
         if let Some(token) = message.get("recovery_token").and_then(Value::as_str) {
             self.token = Some(token.to_owned());
         }
@@ -166,8 +168,9 @@ impl Client {
         }
     }
 
-    /// The endpoint that a `goaway` names is tried next: the next one that we know may be another name of the same node.
-    fn heed(&mut self, notice: &Value) {
+    /// Makes the endpoint named in a `goaway` notice the next to try. The next known endpoint may be an alias of the
+    /// same node.
+    fn prefer_goaway_endpoint(&mut self, notice: &Value) {
         let named = notice
             .pointer("/recovery_endpoints/0")
             .and_then(Value::as_str);
@@ -177,7 +180,7 @@ impl Client {
         }
     }
 
-    fn hear(&mut self, message: Value) -> Result<Option<News>, Ended> {
+    fn handle_message(&mut self, message: Value) -> Result<Option<News>, Ended> {
         let text = |name| {
             message
                 .get(name)
@@ -193,13 +196,13 @@ impl Client {
             }
             seq => self.last_seq = seq.unwrap_or(self.last_seq),
         }
-        self.learn(&message);
+        self.store_recovery_info(&message);
         let (node, has_failed) = (text("node").to_owned(), !text("error").is_empty());
         let news = match (text("kind"), text("type"), has_failed) {
             ("event", "superseded", _) => None,
             ("event", ..) => return Ok(Some(News::Event(message))),
             (_, "auth", false) => Some(News::Begun { node }),
-            // It has dropped before its subscriptions were heard.
+            // The connection dropped before the server received the subscriptions, so send them again.
             (_, "recover_session", false)
                 if ["recovered_subscriptions", "dropped_subscriptions"]
                     .iter()
@@ -217,15 +220,15 @@ impl Client {
             (_, "recover_session", true) => {
                 match number("retry_after_ms") {
                     Some(time) => {
-                        (self.connection, self.pause) = (None, Duration::from_millis(time));
+                        (self.connection, self.retry_after) = (None, Duration::from_millis(time));
                     }
-                    None => self.begin(),
+                    None => self.start_new_session(),
                 }
                 None
             }
             (_, "goaway", _) => {
-                self.pause = Duration::from_millis(number("reconnect_in_ms").unwrap_or(0));
-                self.heed(&message);
+                self.retry_after = Duration::from_millis(number("reconnect_in_ms").unwrap_or(0));
+                self.prefer_goaway_endpoint(&message);
                 None
             }
             _ => None,

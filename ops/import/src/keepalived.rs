@@ -1,11 +1,11 @@
 //! Imports one machine's `keepalived.conf` as node `a` of a pair.
 //!
-//! Each pass removes the statements that it converts, and [`leftovers`] reports all others.
+//! Each pass removes the statements that it converts, and [`unconverted`] reports all others.
 
-mod leftovers;
 mod links;
 mod parse;
 mod routes;
+mod unconverted;
 mod vrrp;
 
 use crate::report::{Import, ImportError, NoteKind, Report};
@@ -44,7 +44,7 @@ pub fn keepalived(text: &str) -> Result<Import, ImportError> {
     router.add("node", &["b"]).set("mirror", "a");
     vrrp::convert(&mut source, &links, router, &mut report);
     routes::convert(&mut source, &links, router);
-    leftovers::report(&source, &mut report);
+    unconverted::report(&source, &mut report);
     report.note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
     let mut import = report.finish(&authority);
     import.configuration.push_str(POLICY_TEMPLATE);

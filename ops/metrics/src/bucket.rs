@@ -4,20 +4,21 @@
 /// counter value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
-    /// The lowest.
+    /// The lowest sample.
     pub min: f64,
-    /// The highest: no peak is averaged away.
+    /// The highest sample, kept so that averaging does not hide peaks.
     pub max: f64,
-    /// Of all.
+    /// The sum of all samples.
     pub sum: f64,
-    /// How many; at least one.
+    /// The number of samples; at least one.
     pub count: u32,
     /// The latest value.
     pub last: f64,
 }
 
 impl Bucket {
-    /// One sample: a gauge's value twice, or a counter's growth a second and its value.
+    /// A bucket of one sample. For a gauge, both arguments are its value; for a counter, `observed` is its rate per
+    /// second and `last` its value.
     pub const fn of(observed: f64, last: f64) -> Self {
         Self {
             min: observed,
@@ -28,9 +29,9 @@ impl Bucket {
         }
     }
 
-    /// This and what came after it.
+    /// Merges this bucket with one that is `later` in time.
     #[must_use]
-    pub fn and(self, later: Self) -> Self {
+    pub fn merge(self, later: Self) -> Self {
         Self {
             min: self.min.min(later.min),
             max: self.max.max(later.max),
@@ -40,7 +41,7 @@ impl Bucket {
         }
     }
 
-    /// The mean of the samples, however many buckets they went through.
+    /// The mean of the original samples, also after buckets have been merged.
     pub fn mean(self) -> f64 {
         self.sum / f64::from(self.count)
     }

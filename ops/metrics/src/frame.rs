@@ -15,22 +15,22 @@ use types::retention::{Retention, Tier};
 
 use crate::{Bucket, SeriesId};
 
-/// One interval of one tier.
+/// The encoded buckets of all series, for one interval of one retention tier.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
-    /// Whose cells these are.
+    /// The retention tier, which determines the cell format.
     pub tier: Tier,
-    /// When it begins.
+    /// Start of the interval, in Unix seconds.
     pub start: u64,
-    /// How many seconds it stands for.
+    /// Length of the interval, in seconds.
     pub step: u32,
-    /// Ascending.
+    /// The IDs of the series in this frame, in ascending order.
     pub ids: Arc<[SeriesId]>,
-    /// One for each of them.
+    /// One encoded cell for each of `ids`, in the same order.
     pub cells: Vec<u8>,
 }
 
-/// How long a cell of `tier` is.
+/// The size in bytes of one cell in `tier`.
 pub const fn cell_bytes(tier: Tier) -> usize {
     match tier {
         Tier::Short => 10,
@@ -38,16 +38,16 @@ pub const fn cell_bytes(tier: Tier) -> usize {
     }
 }
 
-/// About how much a tier takes of a disk once it is full with so many `series`.
-pub fn bytes_of(retention: Retention, series: usize) -> u64 {
+/// Estimates the disk space in bytes of a full tier with `series` series.
+pub fn estimated_disk_bytes(retention: Retention, series: usize) -> u64 {
     let frame = u64::try_from(series * cell_bytes(retention.tier)).unwrap_or(u64::MAX);
     let whole = frame.saturating_add(16).saturating_mul(retention.points());
-    // What is too old goes a segment at a time, and each segment names its series.
+    // Overhead: old data is deleted one segment at a time, and each segment lists its series.
     whole + whole / 16
 }
 
 impl Frame {
-    /// The frame of these buckets.
+    /// Encodes `buckets` as the frame of the `step` seconds from `start`.
     pub fn new(tier: Tier, start: u64, step: u32, buckets: &BTreeMap<SeriesId, Bucket>) -> Self {
         let mut cells = Vec::with_capacity(buckets.len() * cell_bytes(tier));
         for bucket in buckets.values() {
@@ -62,19 +62,19 @@ impl Frame {
         }
     }
 
-    /// When it ends.
+    /// End of the interval, in Unix seconds.
     pub fn end(&self) -> u64 {
         self.start.saturating_add(self.step.into())
     }
 
-    /// Whether it is what [`Frame::new`] makes; one from another node need not be.
+    /// Whether the frame satisfies the invariants of [`Frame::new`]. A frame received from the peer may not.
     pub fn is_well_formed(&self) -> bool {
         self.step > 0
             && self.cells.len() == self.ids.len() * cell_bytes(self.tier)
             && self.ids.is_sorted_by(|one, next| one < next)
     }
 
-    /// The bucket in one cell; `None` for bytes that are none.
+    /// Decodes the bucket in `cell`. Returns `None` if the bytes are not a valid cell.
     pub fn read(tier: Tier, cell: &[u8]) -> Option<Bucket> {
         let (&[a, b, c, d, e, f], rest) = cell.split_first_chunk()?;
         let last = f64::from_le_bytes([0, 0, a, b, c, d, e, f]);
@@ -84,8 +84,8 @@ impl Frame {
             )))
         };
         if tier == Tier::Short {
-            // A gauge is its last value, which has more digits.
-            let is_last = rest.first_chunk() == Some(&narrow(last));
+            // For a gauge, the sample equals `last`, which is stored with more precision.
+            let is_last = rest.first_chunk() == Some(&to_f32_bytes(last));
             return Some(Bucket::of(if is_last { last } else { float(0)? }, last));
         }
         let count = u16::from_le_bytes(*rest.get(12..)?.first_chunk()?).into();
@@ -103,17 +103,17 @@ impl Frame {
     clippy::cast_possible_truncation,
     reason = "seven digits are what is kept"
 )]
-fn narrow(figure: f64) -> [u8; 4] {
-    (figure as f32).to_le_bytes()
+fn to_f32_bytes(value: f64) -> [u8; 4] {
+    (value as f32).to_le_bytes()
 }
 
 fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
     let [_, _, last @ ..] = bucket.last.to_le_bytes();
     cells.extend_from_slice(&last);
-    cells.extend_from_slice(&narrow(bucket.sum));
+    cells.extend_from_slice(&to_f32_bytes(bucket.sum));
     if tier != Tier::Short {
-        cells.extend_from_slice(&narrow(bucket.min));
-        cells.extend_from_slice(&narrow(bucket.max));
+        cells.extend_from_slice(&to_f32_bytes(bucket.min));
+        cells.extend_from_slice(&to_f32_bytes(bucket.max));
         cells.extend_from_slice(
             &u16::try_from(bucket.count)
                 .unwrap_or(u16::MAX)
@@ -126,16 +126,17 @@ fn write(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
 #[derive(Debug, Default)]
 pub struct RollUp {
     done: BTreeMap<SeriesId, Bucket>,
-    /// Frames in a row nearly always have the same series: those are added up by their place.
+    /// The series of the previous frame. Consecutive frames nearly always have the same series, so `row` accumulates
+    /// them by index.
     ids: Arc<[SeriesId]>,
     row: Vec<Option<Bucket>>,
 }
 
 impl RollUp {
-    /// Takes the next frame.
+    /// Adds the next frame in time.
     pub fn add(&mut self, frame: &Frame) {
         if !Arc::ptr_eq(&self.ids, &frame.ids) && self.ids != frame.ids {
-            self.settle();
+            self.flush_row();
             self.ids = Arc::clone(&frame.ids);
             self.row = vec![None; frame.ids.len()];
         }
@@ -145,23 +146,23 @@ impl RollUp {
             .zip(frame.cells.chunks_exact(cell_bytes(frame.tier)))
         {
             if let Some(later) = Frame::read(frame.tier, cell) {
-                *sum = Some(sum.map_or(later, |sum| sum.and(later)));
+                *sum = Some(sum.map_or(later, |sum| sum.merge(later)));
             }
         }
     }
 
-    /// Each series that was in any of them.
+    /// Returns the merged bucket of each series that occurred in any added frame.
     pub fn finish(mut self) -> BTreeMap<SeriesId, Bucket> {
-        self.settle();
+        self.flush_row();
         self.done
     }
 
-    fn settle(&mut self) {
+    fn flush_row(&mut self) {
         for (id, later) in self.ids.iter().zip(self.row.drain(..)) {
             if let Some(later) = later {
                 self.done
                     .entry(*id)
-                    .and_modify(|sum| *sum = sum.and(later))
+                    .and_modify(|sum| *sum = sum.merge(later))
                     .or_insert(later);
             }
         }
@@ -176,7 +177,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_counter_comes_back_exactly(last in 0_u32.., factor in 1_u8..30, count in 1_u16..) {
+        fn counter_value_round_trips_exactly_through_a_frame(last in 0_u32.., factor in 1_u8..30, count in 1_u16..) {
             let last = f64::from(last) * f64::from(factor);
             let bucket = Bucket { min: 0.5, max: 9.0, sum: 70.0, count: count.into(), last };
             let frame = Frame::new(Tier::Long, 0, 1, &[(SeriesId(1), bucket)].into());
@@ -185,7 +186,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_bucket_or_none(cell: Vec<u8>) {
+        fn arbitrary_cell_bytes_decode_to_a_valid_bucket_or_none(cell: Vec<u8>) {
             for tier in Tier::ALL {
                 prop_assert!(Frame::read(tier, &cell).is_none_or(|it| it.count > 0 && cell.len() >= cell_bytes(tier)));
             }
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_gauge_keeps_its_last_digit_in_the_short_tier() {
+    fn large_gauge_keeps_full_precision_in_the_short_tier() {
         let (term, mut cell) = (Bucket::of(1_798_351_574.0, 1_798_351_574.0), Vec::new());
         write(&mut cell, Tier::Short, &term);
         assert_eq!(Frame::read(Tier::Short, &cell), Some(term));

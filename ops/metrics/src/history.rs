@@ -5,34 +5,34 @@ use core::str::FromStr;
 
 use crate::Bucket;
 
-/// One bucket with its time.
+/// One data point of a series: a time interval and its aggregated samples.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Point {
-    /// Which seconds it stands for.
+    /// The interval, in Unix seconds.
     pub time: Range<u64>,
-    /// What was seen in them.
+    /// The aggregated samples of the interval.
     pub bucket: Bucket,
 }
 
-/// Points in the order of time; later ones may be finer than earlier ones.
+/// The points of one series in time order. Later points may have a finer resolution than earlier ones.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History(pub Vec<Point>);
 
 /// An aggregate function over a history.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Function {
-    /// The mean of all samples; of a counter, its mean growth a second.
+    /// The mean of all samples; for a counter, the mean rate per second.
     Avg,
-    /// The same, said of counters.
+    /// The same as `Avg`, under the usual name for counters.
     Rate,
     /// The lowest sample.
     Min,
-    /// The highest.
+    /// The highest sample.
     Max,
     /// The latest value.
     Last,
-    /// What so many of a hundred samples are at or below (nearest rank). Where samples have been taken together, each counts
-    /// as their mean.
+    /// The given percentile, by the nearest-rank method. Samples that were merged into one bucket each count as its
+    /// mean.
     Percentile(u8),
 }
 
@@ -56,14 +56,17 @@ impl FromStr for Function {
 }
 
 impl History {
-    /// All of it in one; `None` of nothing.
-    pub fn whole(&self) -> Option<Bucket> {
-        self.0.iter().map(|point| point.bucket).reduce(Bucket::and)
+    /// Merges all points into one bucket. Returns `None` if there are no points.
+    pub fn merged(&self) -> Option<Bucket> {
+        self.0
+            .iter()
+            .map(|point| point.bucket)
+            .reduce(Bucket::merge)
     }
 
-    /// What `function` makes of it.
+    /// Evaluates `function` over all points. Returns `None` if there are no points.
     pub fn apply(&self, function: Function) -> Option<f64> {
-        let whole = self.whole()?;
+        let whole = self.merged()?;
         match function {
             Function::Avg | Function::Rate => Some(whole.mean()),
             Function::Min => Some(whole.min),
@@ -83,8 +86,8 @@ impl History {
         }
     }
 
-    /// The parts of `time` that no point stands for. Its ends need not be met more closely than `slack` seconds: the newest
-    /// sample is always on its way.
+    /// The parts of `time` that no point covers. Gaps of up to `slack` seconds at either end are ignored, because the
+    /// newest sample is always pending.
     pub fn gaps(&self, time: Range<u64>, slack: u64) -> Vec<Range<u64>> {
         let ends = [time.start]
             .into_iter()
@@ -104,20 +107,22 @@ impl History {
             .collect()
     }
 
-    /// At most `most` points, each for its share of `time`. Extremes and means stay what they are.
+    /// Downsamples to at most `max_points` points, each for an equal share of `time`. Preserves the minimum, maximum
+    /// and mean.
     #[must_use]
-    pub fn thinned(&self, time: Range<u64>, most: u32) -> Self {
+    pub fn downsampled(&self, time: Range<u64>, max_points: u32) -> Self {
         let width = time
             .end
             .saturating_sub(time.start)
-            .div_ceil(most.max(1).into())
+            .div_ceil(max_points.max(1).into())
             .max(1);
         let share = |point: &Point| {
-            (point.time.start.saturating_sub(time.start) / width).min(most.saturating_sub(1).into())
+            (point.time.start.saturating_sub(time.start) / width)
+                .min(max_points.saturating_sub(1).into())
         };
         let join = |one: Point, later: Point| Point {
             time: one.time.start..later.time.end,
-            bucket: one.bucket.and(later.bucket),
+            bucket: one.bucket.merge(later.bucket),
         };
         let shares = self.0.chunk_by(|one, next| share(one) == share(next));
         Self(
@@ -141,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_are_those_of_the_textbook() {
+    fn aggregate_functions_return_standard_results() {
         let history = history((0..100).map(|step| (step * 5, 100 - step)));
         let all = ["avg", "min", "max", "last", "p1", "p50", "p95"]
             .map(|it| history.apply(it.parse().unwrap()));
@@ -151,16 +156,16 @@ mod tests {
     }
 
     #[test]
-    fn one_missing_sample_is_a_gap_and_the_one_on_its_way_is_none() {
+    fn missing_sample_is_a_gap_but_the_pending_newest_sample_is_not() {
         let history = history([(100, 1), (105, 1), (115, 1)]);
         assert_eq!(history.gaps(50..128, 10), [50..100, 110..115]);
         assert_eq!(history.gaps(97..200, 10), [110..115, 120..200]);
     }
 
     #[test]
-    fn fewer_points_keep_the_peak_and_the_mean() {
+    fn downsampling_preserves_peak_and_mean() {
         let history = history((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));
-        let thin = history.thinned(0..3_600, 7);
-        assert_eq!((thin.0.len(), thin.whole()), (7, history.whole()));
+        let thin = history.downsampled(0..3_600, 7);
+        assert_eq!((thin.0.len(), thin.merged()), (7, history.merged()));
     }
 }

@@ -10,11 +10,11 @@ use crate::{Bucket, Frame, Series, SeriesId};
 /// The current value of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reading {
-    /// Whose.
+    /// The series that was read.
     pub series: Series,
-    /// What it is.
+    /// Whether the series is a counter or a gauge.
     pub kind: Kind,
-    /// The figure.
+    /// The current value.
     pub value: f64,
 }
 
@@ -27,8 +27,8 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// The frame of the `step` seconds that end at `now`. A counter that is seen for the first time has no growth yet, and is
-    /// in the next one.
+    /// Builds the frame of the `step` seconds that end at `now`. A new counter has no rate yet, so it first appears in
+    /// the next frame.
     pub fn sample(&mut self, now: u64, step: u32, readings: &[Reading]) -> Frame {
         let seconds =
             u32::try_from(now.saturating_sub(self.before_at)).map_or(f64::INFINITY, f64::from);
@@ -39,7 +39,7 @@ impl Sampler {
                 let id = reading.series.id();
                 (id, reading, self.before.get(&id).copied())
             });
-        // Those that were there keep their places.
+        // Existing series take precedence over new ones for the series budget.
         let (old, new): (Vec<_>, Vec<_>) = known.partition(|(_, _, before)| before.is_some());
         let (mut values, mut buckets) = (BTreeMap::new(), BTreeMap::new());
         for (id, reading, before) in old.into_iter().chain(new) {
@@ -51,7 +51,7 @@ impl Sampler {
             values.insert(id, value);
             let observed = match (reading.kind, before) {
                 (Kind::Gauge, _) => value,
-                // One that has fallen has begun anew.
+                // A counter that has decreased was reset to zero.
                 (Kind::Counter, Some(before)) if seconds > 0.0 => {
                     (if value < before {
                         value
@@ -67,7 +67,7 @@ impl Sampler {
         Frame::new(Tier::Short, now.saturating_sub(step.into()), step, &buckets)
     }
 
-    /// How many values were beyond the budget, since the start.
+    /// The total number of readings dropped because they exceeded the series budget.
     pub const fn refused(&self) -> u64 {
         self.refused
     }
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_is_kept_as_its_growth_also_when_it_begins_anew_or_a_sample_is_missed() {
+    fn counter_rate_handles_resets_and_missed_samples() {
         let mut sampler = Sampler::default();
         let mut rate = |now, value| {
             let frame = sampler.sample(now, 5, &[reading(0, Kind::Counter, value)]);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_series_beyond_the_budget_is_refused_and_takes_nobody_s_place() {
+    fn series_over_the_budget_is_dropped_and_evicts_no_existing_series() {
         let mut sampler = Sampler::default();
         let mut all: Vec<_> = (0..MAX_SERIES)
             .map(|name| reading(name, Kind::Gauge, 1.0))

@@ -2,12 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One series. It names its metric by path, so that it outlives versions that have other metrics.
+/// Identifies a time series. The metric is named by its path, which stays valid across versions with different sets of
+/// metrics.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Series {
-    /// Such as `/stats/process/thread/cpu/usage`.
+    /// The path of the metric, such as `/stats/process/thread/cpu/usage`.
     pub metric: String,
-    /// In the order in which the registry has the labels.
+    /// The label values, in the order in which the metric registry defines the labels.
     pub labels: Vec<String>,
 }
 
@@ -17,7 +18,7 @@ pub struct Series {
 pub struct SeriesId(pub u64);
 
 impl Series {
-    /// FNV-1a of its words, each ended by a byte that UTF-8 does not have.
+    /// The FNV-1a hash of the metric path and label values, each terminated by 0xff, which never occurs in UTF-8.
     pub fn id(&self) -> SeriesId {
         let words = [&self.metric].into_iter().chain(&self.labels);
         let bytes = words.flat_map(|word| word.bytes().chain([0xff]));
@@ -32,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_matters_where_one_label_ends() {
+    fn series_id_depends_on_label_boundaries() {
         let id = |labels: [&str; 2]| {
             Series {
                 metric: "m".into(),

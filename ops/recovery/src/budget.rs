@@ -3,11 +3,13 @@
 //! A hundred subscriptions can request a million log entries or as many table snapshots, and one thread
 //! serves all clients.
 
-/// Steps of numbering a message, and of a row in a snapshot; a look at an entry or a row is one.
-const MESSAGE: usize = 16;
-const ROW: usize = 8;
-/// For so many bytes of a query each step counts once more: entries are held against it, and messages repeat it.
-const QUERY: usize = 256;
+/// Cost in steps of sequencing one message. A snapshot row costs `STEPS_PER_ROW`, and examining an entry or row costs
+/// one step.
+const STEPS_PER_MESSAGE: usize = 16;
+const STEPS_PER_ROW: usize = 8;
+/// Each step is charged once more for every this many bytes of the query, because entries are matched against the query
+/// and messages repeat it.
+const QUERY_BYTES_PER_EXTRA_STEP: usize = 256;
 
 /// The remaining work budget, in steps.
 #[derive(Debug)]
@@ -17,54 +19,58 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// For a session without a client: it is in no hurry.
+    /// The budget of a detached session, whose work can wait in the backlog.
     pub(crate) const NONE: Self = Self::of(0);
-    /// For one with a client, whenever something happens to it: enough for what comes live.
-    pub(crate) const SHARE: Self = Self::of(32);
-    /// For all that have more to get, together; and for one session's changes of a table. It fills a cache, in some milliseconds.
-    pub(crate) const TURN: Self = Self::of(1_200);
-    /// For what belongs before the response to a recovery: about the rows that a cache has room for.
+    /// The budget of an attached session for each event that affects it. Enough for live traffic.
+    pub(crate) const PER_EVENT: Self = Self::of(32);
+    /// The budget of one round over all backlogged sessions, and of one session's table update. It fills a resend
+    /// cache, in a few milliseconds.
+    pub(crate) const PER_ROUND: Self = Self::of(1_200);
+    /// The budget for the messages that precede a recovery response: about as many rows as fit in a resend cache.
     pub(crate) const RECOVERY: Self = Self::of(8_000);
 
     const fn of(messages: usize) -> Self {
         Self {
-            steps: messages * MESSAGE,
+            steps: messages * STEPS_PER_MESSAGE,
             is_exceeded: false,
         }
     }
 
-    /// Whether a subscription of this `weight` may look at one more thing.
-    pub(crate) const fn look(&mut self, weight: usize) -> bool {
+    /// Charges for examining one item, for a subscription whose query has `weight` bytes. Returns `false` if the budget
+    /// was already spent.
+    pub(crate) const fn try_examine(&mut self, weight: usize) -> bool {
         self.is_exceeded = self.is_spent();
         self.spend(1, weight);
         !self.is_exceeded
     }
 
-    /// It has made a message of that.
-    pub(crate) const fn told(&mut self, weight: usize) {
-        self.spend(MESSAGE, weight);
+    /// Charges for producing one message.
+    pub(crate) const fn charge_message(&mut self, weight: usize) {
+        self.spend(STEPS_PER_MESSAGE, weight);
     }
 
-    /// It has held so many `rows` against its query.
-    pub(crate) const fn sifted(&mut self, rows: usize, weight: usize) {
+    /// Charges for matching `rows` rows against a query.
+    pub(crate) const fn charge_filtering(&mut self, rows: usize, weight: usize) {
         self.spend(rows, weight);
     }
 
-    /// It has put so many `rows` into messages.
-    pub(crate) const fn showed(&mut self, rows: usize, weight: usize) {
-        self.spend(rows * ROW, weight);
+    /// Charges for putting `rows` rows into messages.
+    pub(crate) const fn charge_rows(&mut self, rows: usize, weight: usize) {
+        self.spend(rows * STEPS_PER_ROW, weight);
     }
 
     pub(crate) const fn is_spent(&self) -> bool {
         self.steps == 0
     }
 
-    /// Whether somebody had more to get than it allowed.
+    /// Whether work was left undone because the budget ran out.
     pub(crate) const fn is_exceeded(&self) -> bool {
         self.is_exceeded
     }
 
     const fn spend(&mut self, steps: usize, weight: usize) {
-        self.steps = self.steps.saturating_sub(steps * (1 + weight / QUERY));
+        self.steps = self
+            .steps
+            .saturating_sub(steps * (1 + weight / QUERY_BYTES_PER_EXTRA_STEP));
     }
 }

@@ -5,23 +5,23 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoder::opening;
+use crate::encoder::seq_prefix;
 use crate::{BufferLimits, Role};
 
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Message {
     pub(crate) text: Arc<str>,
-    /// Who may read it.
+    /// The lowest role that may read the message.
     pub(crate) role: Role,
 }
 
 impl Message {
-    /// Whether it is the one with this number, as far as its first and last bytes tell.
-    pub(crate) fn is(&self, seq: u64) -> bool {
-        self.text.starts_with(&opening(seq)) && self.text.ends_with('}')
+    /// Whether this is the message with sequence number `seq`. Checks only its first and last bytes.
+    pub(crate) fn has_seq(&self, seq: u64) -> bool {
+        self.text.starts_with(&seq_prefix(seq)) && self.text.ends_with('}')
     }
 
-    /// The same number, id and time, and nothing of the content.
+    /// A placeholder with the same sequence number, ID and timestamp, but without the content.
     pub(crate) fn redacted(&self) -> Arc<str> {
         let stamp: String = self.text.split_inclusive(',').take(3).collect();
         format!(r#"{stamp}"kind":"event","type":"redacted"}}"#).into()
@@ -29,16 +29,16 @@ impl Message {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cache {
+pub(crate) struct ResendCache {
     messages: VecDeque<Message>,
-    /// The last number that was given; it outlives the content.
+    /// The last assigned sequence number. It is kept when messages are evicted.
     last: u64,
     bytes: usize,
 }
 
-impl Cache {
-    /// An empty one that goes on behind `last`.
-    pub(crate) fn behind(last: u64) -> Self {
+impl ResendCache {
+    /// Creates an empty cache whose next sequence number is `last + 1`.
+    pub(crate) fn starting_after(last: u64) -> Self {
         Self {
             last,
             ..Self::default()
@@ -49,7 +49,7 @@ impl Cache {
         self.last
     }
 
-    /// The last number that is not here any more.
+    /// The highest sequence number that has been evicted.
     pub(crate) fn floor(&self) -> u64 {
         self.last - self.messages.len() as u64
     }
@@ -64,22 +64,23 @@ impl Cache {
         self.messages.push_back(message);
     }
 
-    /// Those behind `seq` that are here.
+    /// The cached messages with a sequence number above `seq`.
     pub(crate) fn after(&self, seq: u64) -> impl Iterator<Item = &Message> {
         let skipped = usize::try_from(seq.saturating_sub(self.floor())).unwrap_or(usize::MAX);
         self.messages.range(skipped.min(self.messages.len())..)
     }
 
-    /// Forgets all up to `seq`.
-    pub(crate) fn forget(&mut self, seq: u64) {
+    /// Evicts all messages up to and including `seq`.
+    pub(crate) fn evict_through(&mut self, seq: u64) {
         while self.floor() < seq.min(self.last) {
             self.pop();
         }
     }
 
-    /// Forgets the oldest while there is too much, but none behind `seq`.
-    pub(crate) fn trim(&mut self, room: BufferLimits, seq: u64) {
-        while (self.messages.len() > room.messages || self.bytes > room.bytes) && self.floor() < seq
+    /// Evicts the oldest messages while the cache exceeds `limits`, but none with a sequence number above `seq`.
+    pub(crate) fn trim(&mut self, limits: BufferLimits, seq: u64) {
+        while (self.messages.len() > limits.messages || self.bytes > limits.bytes)
+            && self.floor() < seq
         {
             self.pop();
         }

@@ -12,36 +12,36 @@ use types::stat::Metric;
 use crate::error::RequestError;
 use crate::{Role, history};
 
-/// Most bytes of a query: each message repeats it.
-const LONGEST: usize = 2_048;
+/// Maximum size of a subscription query, which every message repeats.
+const MAX_QUERY_BYTES: usize = 2_048;
 
-/// So many of the busiest sessions are ranked.
-pub const TOP: u64 = 50;
+/// Maximum number of sessions in the ranking of the busiest forwarded sessions.
+pub const MAX_TOP_SESSIONS: u64 = 50;
 
 /// A channel that clients can subscribe to.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Channel {
-    /// Active alarms, and what becomes of them.
+    /// Active alarms and their changes.
     Alarms,
-    /// The cluster's log.
+    /// The cluster's event log.
     Events,
-    /// Figures of the registry.
+    /// Values of the registered metrics.
     Metrics,
-    /// The sessions that are forwarded.
+    /// The sessions of the data plane.
     Sessions,
-    /// Virtual routers.
+    /// The state of the VRRP virtual routers.
     Vrrp,
-    /// Nodes, verdict, leaders, failovers.
+    /// The HA status: nodes, overall state, Raft leaders and failovers.
     #[serde(alias = "ha")]
     Cluster,
     /// FIB and RIB.
     Routes,
     /// Network interfaces.
     Interfaces,
-    /// Commits.
+    /// Configuration commits.
     Config,
-    /// Who answers.
+    /// The identity of the serving node.
     System,
 }
 
@@ -67,14 +67,14 @@ const TOPICS: &[&str] = &[
 ];
 
 impl Channel {
-    /// All there are, in their order.
+    /// All channels, in declaration order.
     #[rustfmt::skip]
     pub const ALL: [Self; 10] = [
         Self::Alarms, Self::Events, Self::Metrics, Self::Sessions, Self::Vrrp,
         Self::Cluster, Self::Routes, Self::Interfaces, Self::Config, Self::System,
     ];
 
-    /// Its name.
+    /// The channel's name in the WebSocket protocol.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Alarms => "alarms",
@@ -105,7 +105,7 @@ impl Channel {
         }
     }
 
-    /// Whether entries of the cluster's log come on it.
+    /// Whether the channel carries entries of the cluster's event log.
     pub(crate) const fn has_log(self) -> bool {
         !matches!(
             self,
@@ -137,8 +137,8 @@ impl Channel {
 }
 
 impl FieldType {
-    /// What it should have been, if `value` is not that.
-    fn objection(self, value: &Value) -> Option<String> {
+    /// Returns a description of the expected type if `value` is invalid for it, and `None` if it is valid.
+    fn type_mismatch(self, value: &Value) -> Option<String> {
         let is_among = |words: &[&str], value: &Value| {
             value.as_str().is_some_and(|word| words.contains(&word))
         };
@@ -175,12 +175,14 @@ impl FieldType {
                 "5, 10, 60 or 300".to_owned(),
             ),
             Self::Span => (
-                history::span(value).is_some(),
+                history::parse_backfill_span(value).is_some(),
                 "a time such as 90s or 15m, and 1h at most".to_owned(),
             ),
             Self::Rank => (
-                value.as_u64().is_some_and(|it| (1..=TOP).contains(&it)),
-                format!("1 to {TOP}"),
+                value
+                    .as_u64()
+                    .is_some_and(|it| (1..=MAX_TOP_SESSIONS).contains(&it)),
+                format!("1 to {MAX_TOP_SESSIONS}"),
             ),
             Self::Prefix => (
                 prefix(value).is_some(),
@@ -208,7 +210,7 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Reads the entry of a list that stands at `index`.
+    /// Parses and validates `entry`. `index` is its position in the request's list, for error messages.
     pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, RequestError> {
         let channel = entry
             .get("channel")
@@ -218,12 +220,12 @@ impl Topic {
         let wrong = |why: String| RequestError::BadQuery(index, channel, why);
         let query = match entry.get("query") {
             None => Map::new(),
-            Some(whole @ Value::Object(query)) if whole.to_string().len() <= LONGEST => {
+            Some(whole @ Value::Object(query)) if whole.to_string().len() <= MAX_QUERY_BYTES => {
                 query.clone()
             }
             Some(_) => {
                 return Err(wrong(format!(
-                    "query must be an object of {LONGEST} bytes at most"
+                    "query must be an object of {MAX_QUERY_BYTES} bytes at most"
                 )));
             }
         };
@@ -235,7 +237,7 @@ impl Topic {
                     known.join(", ")
                 )));
             };
-            if let Some(wanted) = takes.objection(value) {
+            if let Some(wanted) = takes.type_mismatch(value) {
                 return Err(wrong(format!("{name} must be {wanted}")));
             }
         }
@@ -245,7 +247,7 @@ impl Topic {
         Ok(Self { channel, query })
     }
 
-    /// Below which nothing of it would ever come.
+    /// The lowest role that could receive any message of this topic.
     pub(crate) fn least_role(&self) -> Role {
         let is_guarded = |it: &Value| matches!(it.as_str(), Some("admin" | "audit" | "config"));
         match self.query.get("types").and_then(Value::as_array) {
@@ -254,34 +256,35 @@ impl Topic {
         }
     }
 
-    /// Its bytes as JSON.
+    /// The size of the topic as JSON, in bytes.
     pub(crate) fn weight(&self) -> usize {
         json!(self).to_string().len()
     }
 
-    /// Of metrics: between two ticks.
+    /// The interval between two ticks of a metrics subscription, in seconds.
     pub(crate) fn interval_s(&self) -> u64 {
-        let said = self.query.get("interval_s").and_then(Value::as_u64);
-        said.unwrap_or(5).max(1)
+        let requested = self.query.get("interval_s").and_then(Value::as_u64);
+        requested.unwrap_or(5).max(1)
     }
 
-    /// Whether a message with `data` is wanted.
-    pub(crate) fn admits(&self, data: &Value) -> bool {
-        let unsaid = |name: &str, value: Value| {
+    /// Whether a message with `data` matches the query.
+    pub(crate) fn matches(&self, data: &Value) -> bool {
+        let matches_default = |name: &str, value: Value| {
             self.query.contains_key(name) || data.get(name).is_none_or(|it| *it == value)
         };
         let is_unranked = self.query.contains_key("top") || data.get("rank").is_none();
-        let is_usual =
-            unsaid("table", json!("fib")) && unsaid("stream", json!(false)) && is_unranked;
+        let is_usual = matches_default("table", json!("fib"))
+            && matches_default("stream", json!(false))
+            && is_unranked;
         is_usual
             && self
                 .query
                 .iter()
-                .all(|(name, wanted)| passes(name, wanted, data))
+                .all(|(name, wanted)| field_matches(name, wanted, data))
     }
 }
 
-fn passes(name: &str, wanted: &Value, data: &Value) -> bool {
+fn field_matches(name: &str, wanted: &Value, data: &Value) -> bool {
     let field = |name| data.get(name).unwrap_or(&Value::Null);
     let mut listed = wanted
         .as_array()

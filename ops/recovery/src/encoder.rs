@@ -6,41 +6,41 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::request::Head;
-use crate::{BufferLimits, Channel, Moment};
+use crate::request::RequestHeader;
+use crate::{BufferLimits, Channel, ClockReading};
 
-/// Counters since startup.
+/// The hub's counters since startup.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Counts {
-    /// Were numbered.
+pub struct HubCounters {
+    /// Messages that were assigned a sequence number.
     pub messages: u64,
-    /// Requests of clients.
+    /// Requests received from clients.
     pub requests: u64,
-    /// In the order of [`Channel::ALL`].
+    /// The counters of each channel, in the order of [`Channel::ALL`].
     channels: [ChannelCounts; Channel::ALL.len()],
-    /// Connections that were closed with 4408.
+    /// Connections closed as slow consumers (close code 4408).
     pub slow: u64,
-    /// Recoveries of this node's sessions.
+    /// Successful recoveries of sessions that this node already owned.
     pub recovered_here: u64,
-    /// Recoveries of the other node's.
+    /// Successful recoveries of sessions that moved here from the peer.
     pub recovered_moved: u64,
     /// Recoveries that failed.
     pub refused: u64,
-    /// Those of them that came too often to be looked at.
+    /// Failed recoveries that the rate limit rejected. They also count in `refused`.
     pub limited: u64,
 }
 
 /// Counters of one channel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ChannelCounts {
-    /// Were numbered.
+    /// Messages that were assigned a sequence number.
     pub messages: u64,
-    /// Were replaced by newer ones.
+    /// Updates that were replaced by newer ones before they were sent.
     pub conflated: u64,
 }
 
-impl Counts {
-    /// Of each.
+impl HubCounters {
+    /// Each channel with its counters.
     pub fn channels(&self) -> impl Iterator<Item = (Channel, ChannelCounts)> {
         Channel::ALL.into_iter().zip(self.channels)
     }
@@ -53,11 +53,11 @@ impl Counts {
     }
 }
 
-/// What is kept of a token. The time of comparing two tells nothing of the tokens.
+/// The SHA-256 hash of a recovery token. Comparing hashes leaks nothing about the tokens through timing.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Digest(String);
+pub(crate) struct TokenDigest(String);
 
-impl Digest {
+impl TokenDigest {
     pub(crate) fn of(token: &str) -> Self {
         Self(HEXLOWER.encode(digest(&SHA256, token.as_bytes()).as_ref()))
     }
@@ -65,34 +65,35 @@ impl Digest {
 
 #[derive(Debug)]
 pub(crate) struct Encoder {
-    pub(crate) now: Moment,
-    pub(crate) room: BufferLimits,
-    pub(crate) counts: Counts,
+    pub(crate) now: ClockReading,
+    pub(crate) limits: BufferLimits,
+    pub(crate) counts: HubCounters,
     key: hmac::Key,
-    drawn: u64,
+    random_counter: u64,
 }
 
 impl Encoder {
-    pub(crate) fn new(seed: &[u8; 32], room: BufferLimits, now: Moment) -> Self {
+    pub(crate) fn new(seed: &[u8; 32], limits: BufferLimits, now: ClockReading) -> Self {
         Self {
             now,
-            room,
-            counts: Counts::default(),
+            limits,
+            counts: HubCounters::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, seed),
-            drawn: 0,
+            random_counter: 0,
         }
     }
 
-    /// HMAC over a counter: who sees some, as clients see message ids, learns nothing of the others.
-    pub(crate) fn draw(&mut self) -> u128 {
-        self.drawn += 1;
-        let tag = hmac::sign(&self.key, &self.drawn.to_be_bytes());
+    /// Returns 128 pseudorandom bits, the HMAC of a counter. Clients see some outputs as message IDs, but cannot
+    /// predict others.
+    pub(crate) fn next_random(&mut self) -> u128 {
+        self.random_counter += 1;
+        let tag = hmac::sign(&self.key, &self.random_counter.to_be_bytes());
         u128::from_be_bytes(tag.as_ref().first_chunk().copied().unwrap_or_default())
     }
 
-    /// Version 4 (RFC 9562 §5.4).
+    /// Generates a version 4 UUID (RFC 9562 §5.4).
     pub(crate) fn uuid(&mut self) -> String {
-        let bits = self.draw();
+        let bits = self.next_random();
         let part = |from: u32, length: u32| bits >> from & ((1 << length) - 1);
         format!(
             "{:08x}-{:04x}-4{:03x}-{:04x}-{:012x}",
@@ -104,9 +105,10 @@ impl Encoder {
         )
     }
 
-    /// What every message begins with, up to the comma behind it.
-    pub(crate) fn stamp(&mut self, seq: Option<u64>) -> String {
-        let seq = seq.map_or_else(|| "{".to_owned(), opening);
+    /// Builds the start of a JSON message: the optional `seq_id`, the `message_id`, the `timestamp_ms` and a trailing
+    /// comma.
+    pub(crate) fn envelope_prefix(&mut self, seq: Option<u64>) -> String {
+        let seq = seq.map_or_else(|| "{".to_owned(), seq_prefix);
         format!(
             r#"{seq}"message_id":"{}","timestamp_ms":{},"#,
             self.uuid(),
@@ -115,26 +117,26 @@ impl Encoder {
     }
 }
 
-/// The first bytes of the message with this number.
-pub(crate) fn opening(seq: u64) -> String {
+/// The first bytes of the message with sequence number `seq`.
+pub(crate) fn seq_prefix(seq: u64) -> String {
     format!(r#"{{"seq_id":{seq},"#)
 }
 
-/// The message with that `stamp` and the fields of the object `body`.
+/// Builds a JSON message from the envelope prefix `envelope_prefix` and the fields of the object `body`.
 pub(crate) fn message(stamp: &str, body: &Value) -> String {
     let body = body.to_string();
     [stamp, body.get(1..).unwrap_or_default()].concat()
 }
 
-/// The body of the response to `head`; it is a success unless `fields` say otherwise.
-pub(crate) fn response(head: &Head, fields: Value) -> Value {
+/// Builds the body of the response to the request `head`. It reports success unless `fields` override that.
+pub(crate) fn response(head: &RequestHeader, fields: Value) -> Value {
     let id = head
         .id
         .as_ref()
         .map(|id| json!({ "id": id }))
         .unwrap_or_default();
-    join(
-        join(
+    merge_objects(
+        merge_objects(
             json!({ "kind": "response", "type": head.kind, "success": true }),
             id,
         ),
@@ -142,8 +144,8 @@ pub(crate) fn response(head: &Head, fields: Value) -> Value {
     )
 }
 
-/// One object with the fields of both; the second's count.
-pub(crate) fn join(mut first: Value, second: Value) -> Value {
+/// Merges two JSON objects. Fields of `second` take precedence.
+pub(crate) fn merge_objects(mut first: Value, second: Value) -> Value {
     if let (Some(first), Value::Object(second)) = (first.as_object_mut(), second) {
         first.extend(second);
     }

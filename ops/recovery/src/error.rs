@@ -10,9 +10,9 @@ use crate::Channel;
 /// Why a request fails.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub(crate) enum RequestError {
-    /// Of the two requests of recovery: what is wrong.
+    /// Invalid payload of `enable_session_recovery` or `recover_session`, with the reason.
     Payload(String),
-    /// Of any other: its type, and what is wrong.
+    /// Invalid payload of any other request, with the request type and the reason.
     Malformed(String, String),
     Unauthenticated,
     RateLimited(Duration),
@@ -29,24 +29,24 @@ pub(crate) enum RequestError {
     BadKey,
     Forbidden(usize),
     KeyUsage,
-    /// Which entry, and why.
+    /// An invalid subscription, with its index in the request and the reason.
     BadSubscription(usize, String),
     BadQuery(usize, Channel, String),
     TooManySubscriptions,
     Full,
-    /// The operator wants no recovery.
+    /// Session recovery is disabled in the configuration.
     Disabled,
-    /// It was followed, too long ago to say how.
+    /// A duplicate request was executed earlier, but its response is no longer stored.
     Forgotten,
 }
 
-/// After this a recovery that was in the way is over.
-const IN_USE: Duration = Duration::from_millis(250);
+/// The retry delay reported to a client whose token is in use by another recovery.
+const TOKEN_IN_USE_RETRY_AFTER: Duration = Duration::from_millis(250);
 
 impl RequestError {
-    /// Its code, and its text where that is always the same.
+    /// The protocol's error code and default message for this error.
     #[rustfmt::skip]
-    pub(crate) const fn words(&self) -> (&'static str, &'static str) {
+    pub(crate) const fn code_and_message(&self) -> (&'static str, &'static str) {
         match self {
             Self::Payload(_) | Self::Malformed(..) => ("PAYLOAD_VALIDATION_ERROR", "PAYLOAD_VALIDATION_ERROR"),
             Self::Unauthenticated => ("AUTHENTICATION_FAILED", "AUTHENTICATION_FAILED"),
@@ -73,9 +73,9 @@ impl RequestError {
         }
     }
 
-    /// The fields of the response.
+    /// The JSON fields of the error response.
     pub(crate) fn fields(&self) -> Value {
-        let (code, text) = self.words();
+        let (code, text) = self.code_and_message();
         let after = |time: Duration| json!({ "retryable": true, "retry_after_ms": time.as_nanos().div_ceil(1_000_000) });
         let at = |index: &usize, why: &str| json!([{ "index": index, "message": why }]);
         let more = match self {
@@ -84,7 +84,7 @@ impl RequestError {
                 json!({ "error": format!("invalid {kind} payload {why}") })
             }
             Self::RateLimited(time) => after(*time),
-            Self::TokenInUse => after(IN_USE),
+            Self::TokenInUse => after(TOKEN_IN_USE_RETRY_AFTER),
             Self::Forbidden(index) => json!({ "details": at(index, "it takes config-read") }),
             Self::BadSubscription(index, why) => json!({ "details": at(index, why) }),
             Self::BadQuery(index, channel, why) => {
@@ -107,7 +107,7 @@ impl RequestError {
             | Self::Disabled
             | Self::Forgotten => Value::Null,
         };
-        crate::encoder::join(
+        crate::encoder::merge_objects(
             json!({ "success": false, "error": text, "code": code, "retryable": false }),
             more,
         )
@@ -117,23 +117,23 @@ impl RequestError {
 /// Why the server closes a connection.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Close {
-    /// RFC 6455 §7.4.
+    /// The WebSocket close code (RFC 6455 §7.4).
     pub code: u16,
-    /// For people.
+    /// The human-readable close reason.
     pub reason: &'static str,
 }
 
 impl Close {
     pub(crate) const BYE: Self = Self::new(1000, "bye");
-    pub(crate) const SILENT: Self = Self::new(1001, "no answer to pings");
-    /// The frames make no sense.
+    pub(crate) const PING_TIMEOUT: Self = Self::new(1001, "no answer to pings");
+    /// The client violated the WebSocket framing protocol.
     pub const PROTOCOL: Self = Self::new(1002, "protocol error");
-    /// A frame is binary.
+    /// The client sent a binary frame.
     pub const BINARY: Self = Self::new(1003, "binary");
-    /// A text is none.
+    /// A text frame is not valid UTF-8.
     pub const NOT_UTF8: Self = Self::new(1007, "bad UTF-8");
     pub(crate) const POLICY: Self = Self::new(1008, "policy");
-    /// A message is longer than [`crate::LARGEST_REQUEST`].
+    /// A message is longer than [`crate::MAX_REQUEST_BYTES`].
     pub const TOO_BIG: Self = Self::new(1009, "too big");
     pub(crate) const REPLAY_FAILED: Self = Self::new(1011, "replay failed");
     pub(crate) const RESTART: Self = Self::new(1012, "service restart");
@@ -149,7 +149,8 @@ impl Close {
         Self { code, reason }
     }
 
-    /// Whether a session is over when its connection ends with `code`. After 1011 its cache is not whole.
+    /// Whether closing a connection with `code` also ends its session. This includes 1011, after which the resend cache
+    /// is corrupt.
     pub(crate) const fn ends_session(code: u16) -> bool {
         matches!(code, 1000 | 1002 | 1003 | 1007..=1009 | 1011 | 4401 | 4403)
     }

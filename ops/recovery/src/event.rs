@@ -8,16 +8,16 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 
 use crate::{
-    Answer, Backfill, BackfillQuery, Channel, Close, Cursor, Entry, Limits, PeerRequest, Request,
+    Backfill, BackfillQuery, Channel, Close, Cursor, Entry, HubReply, Limits, PeerRequest, Request,
     Row,
 };
 
 /// The current time: monotonic for deadlines, wall clock for display only.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Moment {
-    /// On the node's own clock.
+pub struct ClockReading {
+    /// The node's monotonic time.
     pub at: Instant,
-    /// In milliseconds of Unix time.
+    /// The wall-clock time, in Unix milliseconds.
     pub unix_ms: u64,
 }
 
@@ -27,27 +27,27 @@ pub struct ConnectionId(pub u64);
 
 /// The hub's configuration.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Site {
+pub struct HubConfig {
     /// This node's name.
     pub node: String,
-    /// The router's.
+    /// The router's name.
     pub router: String,
     /// The URLs at which a session can be recovered, this node's first.
     pub endpoints: Vec<String>,
-    /// What clients may.
+    /// The limits that apply to clients.
     pub limits: Limits,
 }
 
 /// The authenticated owner of a session.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Principal {
-    /// Names one key or one login on both nodes, and does not give it away.
+    /// Identifies an API key or a login on both nodes, without revealing the secret.
     pub id: String,
-    /// As the audit trail has it.
+    /// The name that appears in the audit log.
     pub name: String,
-    /// What it may read.
+    /// The principal's read access level.
     pub role: Role,
-    /// How much longer it is good, if not for ever.
+    /// The time until the credential expires, or `None` if it never does.
     #[serde(skip)]
     pub ends_in: Option<Duration>,
 }
@@ -56,94 +56,96 @@ pub struct Principal {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Nobody is known: the channel `system`.
+    /// Not authenticated; may read only the `system` channel.
     Anonymous,
-    /// The router's state.
+    /// May read the router's operational state.
     Viewer,
-    /// Its configuration and the audit trail.
+    /// May also read the configuration and the audit log.
     Operator,
-    /// No more here, and everything elsewhere.
+    /// Has full access to the API. On the WebSocket, the same as `Operator`.
     Admin,
 }
 
 /// The status of the peer node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Peer {
-    /// It is there: its sessions are asked for.
-    Heard,
-    /// It is not heard, or there is none, and nobody has decided anything: its sessions are left alone.
-    Silent,
-    /// A quorum does without it: its sessions may be taken.
+pub enum PeerLiveness {
+    /// The peer is reachable, so its sessions are obtained by requesting a handover.
+    Reachable,
+    /// The peer is unreachable or absent, and no quorum has declared it dead, so its sessions are not taken over.
+    Unreachable,
+    /// A quorum has formed without the peer, so its sessions may be taken over.
     Dead,
 }
 
 /// An input to the hub.
 #[derive(Debug)]
 pub enum Event {
-    /// A client has upgraded.
+    /// A client has completed the WebSocket upgrade.
     Opened(ConnectionId, IpAddr),
-    /// It has sent a message; whose the credential in it is, if there is one and it is good.
-    Said(ConnectionId, Request, Option<Principal>),
-    /// It has answered the ping with this number.
+    /// A client has sent a request. Includes the principal if the request carries a valid credential.
+    ClientRequest(ConnectionId, Request, Option<Principal>),
+    /// A client has answered the ping with this number.
     Pong(ConnectionId, u64),
-    /// The socket has taken all up to this `seq_id`.
+    /// The socket has accepted all messages up to this `seq_id`.
     Flushed(ConnectionId, u64),
-    /// The connection is over, with the code of whichever side has said one.
+    /// The connection has closed, with the close code if either side sent one.
     Closed(ConnectionId, Option<u16>),
-    /// The cluster's log goes on so.
+    /// These entries were appended to the cluster's event log.
     Logged(Vec<Entry>),
-    /// A channel's state is this now; all that the log had up to this cursor has gone into it.
-    Looked(Channel, Vec<Row>, Cursor),
-    /// What has come of the [`Action::Recall`]. Each has exactly one.
-    Recalled(Option<Backfill>),
-    /// The principal with this id is this now, or nobody any more.
-    Rights(String, Option<Principal>),
+    /// A channel's current state, which reflects all log entries up to the cursor.
+    ChannelState(Channel, Vec<Row>, Cursor),
+    /// The result of an [`Action::QueryBackfill`]. Each such action gets exactly one.
+    BackfillResult(Option<Backfill>),
+    /// The current state of the principal with this ID; `None` if its credential is no longer valid.
+    PrincipalUpdated(String, Option<Principal>),
     /// The configuration has changed.
-    Configured(Site),
-    /// So it is with the other node now.
-    Peer(Peer),
-    /// The other node writes; the number comes back with the answer.
-    Asked(u64, PeerRequest),
-    /// What has come of the [`Action::Ask`] with this number. Each has exactly one.
-    Answered(u64, Option<Answer>),
-    /// At this moment the node has given its last role away, because an operator wanted it; `None` when it has one again.
-    GivenWay(Option<Instant>),
-    /// The node is going to stop, or to listen no more.
-    Leave,
-    /// The deadline has come.
+    Configured(HubConfig),
+    /// The peer's liveness has changed to this value.
+    Peer(PeerLiveness),
+    /// A request from the peer's hub. The number is returned with the reply.
+    PeerRequestReceived(u64, PeerRequest),
+    /// The reply to the [`Action::SendPeerRequest`] with this number, or `None` if it failed. Each such action gets
+    /// exactly one.
+    PeerReplyReceived(u64, Option<HubReply>),
+    /// The time at which the node released its last active role at an operator's request; `None` once it is active
+    /// again.
+    SwitchedOver(Option<Instant>),
+    /// The node is about to shut down or to stop listening.
+    Shutdown,
+    /// The time returned by `Hub::next_deadline` has been reached.
     Tick,
 }
 
 /// An action for the I/O driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Write this text; if it has a `seq_id`, say when it is [flushed](Event::Flushed).
+    /// Write this text frame. If it has a `seq_id`, report when it is [flushed](Event::Flushed).
     Send(ConnectionId, Option<u64>, Arc<str>),
     /// Write a ping frame with this number.
     Ping(ConnectionId, u64),
-    /// Close it. The hub has forgotten it already.
+    /// Close the connection. The hub has already removed its state.
     Close(ConnectionId, Close),
-    /// Write to the other node.
-    Ask(u64, PeerRequest),
-    /// Answer it.
-    Answer(u64, Answer),
-    /// Read the past of some series.
-    Recall(BackfillQuery),
-    /// Put a recovery on record.
-    Record(Attempt),
+    /// Send this numbered request to the peer's hub.
+    SendPeerRequest(u64, PeerRequest),
+    /// Reply to the peer's request with this number.
+    SendPeerReply(u64, HubReply),
+    /// Query the metric history for a backfill.
+    QueryBackfill(BackfillQuery),
+    /// Write a recovery attempt to the audit log.
+    AuditRecovery(RecoveryAttempt),
 }
 
 /// A completed `recover_session` attempt.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Attempt {
-    /// Where it came from.
+pub struct RecoveryAttempt {
+    /// The client's address.
     pub address: IpAddr,
-    /// Whose credential it had, if that was good.
+    /// The name of the principal, if the credential was valid.
     pub by: Option<String>,
-    /// How many messages were replayed, or the code of the error.
+    /// The number of replayed messages, or the error code.
     pub outcome: Result<u64, &'static str>,
-    /// The session was the other node's.
+    /// Whether the session moved here from the peer.
     pub has_moved: bool,
-    /// From the request to the answer.
+    /// The time from the request to the response.
     pub took: Duration,
 }

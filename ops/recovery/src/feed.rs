@@ -8,36 +8,35 @@ use serde_json::Value;
 
 use crate::{Channel, Role};
 
-/// Entries that are kept, as in the cluster's journal.
-const LOG: usize = 10_000;
-/// Most other strands in a bookmark: the present and the last life of two nodes.
-const BESIDE: usize = 4;
-/// Most bytes of a strand's name, and about those of its offset with the punctuation.
-const NAME: usize = 128;
-const OFFSET: usize = 12;
+/// Number of log entries kept, the same as in the cluster's event journal.
+const MAX_LOG_ENTRIES: usize = 10_000;
+/// Maximum number of other log streams in a bookmark: the current and the previous incarnation of two nodes.
+const MAX_BOOKMARK_STREAMS: usize = 4;
+/// Maximum length of a log stream's name. `OFFSET_JSON_BYTES` is the approximate JSON size of its offset.
+const MAX_STREAM_NAME_BYTES: usize = 128;
+const OFFSET_JSON_BYTES: usize = 12;
 
-/// A position in the log. Each node incarnation writes its own strand (sequence of entries), so no write
-/// needs a quorum.
+/// A position in the event log. Each node incarnation appends to its own log stream, so no write needs a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Position {
-    /// The strand.
+    /// The name of the log stream, which identifies the node incarnation that writes it.
     pub epoch: String,
-    /// Grows along it, and is above all that its author knew.
+    /// The offset in the stream. It exceeds every offset, of any stream, that the writer had seen.
     pub offset: u64,
 }
 
-/// A reader's position in each strand. Valid on both nodes, regardless of the order in which entries arrived.
+/// A reader's position in each log stream. Valid on both nodes, regardless of the order in which entries arrived.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Cursor(BTreeMap<String, u64>);
 
 impl Cursor {
-    /// Moves on to `position`; whether that was news.
-    pub fn pass(&mut self, position: &Position) -> bool {
-        let is_news = self.is_before(&position.epoch, position.offset);
-        if is_news {
+    /// Advances the cursor to `position`. Returns `false` if it was already at or past it.
+    pub fn advance(&mut self, position: &Position) -> bool {
+        let is_unread = self.is_before(&position.epoch, position.offset);
+        if is_unread {
             self.0.insert(position.epoch.clone(), position.offset);
         }
-        is_news
+        is_unread
     }
 
     pub(crate) fn bookmark(&self, position: &Position) -> Bookmark {
@@ -49,7 +48,7 @@ impl Cursor {
         others.sort_by_key(|(_, offset)| core::cmp::Reverse(**offset));
         let newest = others
             .into_iter()
-            .take(BESIDE)
+            .take(MAX_BOOKMARK_STREAMS)
             .map(|(epoch, offset)| (epoch.clone(), *offset));
         Bookmark {
             position: position.clone(),
@@ -57,8 +56,8 @@ impl Cursor {
         }
     }
 
-    /// Of somebody who has read what both have.
-    pub(crate) fn earlier(&self, other: &Self) -> Self {
+    /// The cursor that covers only the entries that both `self` and `other` have read.
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         let both = self
             .0
             .iter()
@@ -66,8 +65,8 @@ impl Cursor {
         Self(both.collect())
     }
 
-    /// Its bookmark at the last entry that was read; `None` before the first.
-    pub(crate) fn place(&self) -> Option<Bookmark> {
+    /// The bookmark of the last entry read, or `None` if nothing has been read.
+    pub(crate) fn last_bookmark(&self) -> Option<Bookmark> {
         let (epoch, offset) = self.0.iter().max_by_key(|(_, offset)| **offset)?;
         Some(self.bookmark(&Position {
             epoch: epoch.clone(),
@@ -75,18 +74,22 @@ impl Cursor {
         }))
     }
 
-    /// About its bytes in a shipment.
+    /// The cursor's approximate size in a replication batch, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        self.0.keys().map(|epoch| epoch.len() + OFFSET).sum()
+        self.0
+            .keys()
+            .map(|epoch| epoch.len() + OFFSET_JSON_BYTES)
+            .sum()
     }
 
-    /// Whether that place is still to come.
+    /// Whether the entry at `offset` in the log stream `epoch` is still unread.
     pub fn is_before(&self, epoch: &str, offset: u64) -> bool {
         self.0.get(epoch).is_none_or(|read| *read < offset)
     }
 }
 
-/// A position as a client gets it and gives it back: with how far it had read in the other strands by then.
+/// A resume position as exchanged with clients: an entry's position, and in `beside` the offsets read in the other log
+/// streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Bookmark {
     #[serde(flatten)]
@@ -95,10 +98,14 @@ pub(crate) struct Bookmark {
 }
 
 impl Bookmark {
-    /// Reads a client's. Its strands are kept and shipped with a subscription, so it is no larger than those that are given out.
+    /// Parses a client's bookmark. Rejects one larger than those the server issues, because it is stored and replicated
+    /// with the subscription.
     pub(crate) fn read(given: &Value) -> Option<Self> {
-        let is_small = |Cursor(strands): &Cursor| {
-            strands.len() <= BESIDE && strands.keys().all(|epoch| epoch.len() <= NAME)
+        let is_small = |Cursor(streams): &Cursor| {
+            streams.len() <= MAX_BOOKMARK_STREAMS
+                && streams
+                    .keys()
+                    .all(|epoch| epoch.len() <= MAX_STREAM_NAME_BYTES)
         };
         Self::deserialize(given)
             .ok()
@@ -109,41 +116,41 @@ impl Bookmark {
 /// An entry of the event log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// Where it stands.
+    /// The entry's position in the log.
     pub position: Position,
-    /// The channels that it comes on, each with the type that it has there.
+    /// The channels that carry the entry, each with the message type used there.
     pub types: Vec<(Channel, String)>,
-    /// Who may read it.
+    /// The lowest role that may read the entry.
     pub role: Role,
-    /// What it says.
+    /// The entry's payload.
     pub data: Value,
 }
 
 /// A row of a channel's current state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
-    /// Tells it from the others of its channel.
+    /// Identifies the row within its channel.
     pub key: String,
-    /// What is said when it changes.
-    pub names: Names,
-    /// An object.
+    /// The event types to emit when the row changes.
+    pub names: RowEventTypes,
+    /// The row's content, as a JSON object.
     pub data: Value,
 }
 
 /// The event types for changes to a row. An empty name suppresses the event.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Names {
-    /// It is new.
+pub struct RowEventTypes {
+    /// The event type for a new row.
     pub added: &'static str,
-    /// It is different.
+    /// The event type for a modified row.
     pub changed: &'static str,
-    /// It has gone.
+    /// The event type for a deleted row.
     pub removed: &'static str,
-    /// A client that is behind gets only the last of several.
+    /// Whether a lagging client gets only the latest of several changes to the row.
     pub is_conflated: bool,
 }
 
-/// A row as clients see it: with its key.
+/// A change to a row, as sent to clients. The row's data includes its key.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) kind: &'static str,
@@ -151,13 +158,14 @@ pub(crate) struct Change {
     pub(crate) is_removal: bool,
 }
 
-/// A row at two looks; at one of them it may be missing.
+/// The old and the new version of a row; `None` where the row does not exist.
 #[derive(Debug)]
-pub(crate) struct Difference([Option<Arc<Row>>; 2]);
+pub(crate) struct RowDiff([Option<Arc<Row>>; 2]);
 
-impl Difference {
-    /// What is said of it to a subscription that `admits` only some rows: a changed field can bring one into view, or take it out.
-    pub(crate) fn seen(&self, admits: impl Fn(&Row) -> bool) -> Option<Change> {
+impl RowDiff {
+    /// The change as seen by a subscription with the filter `admits`. A modified row can enter or leave the filter, and
+    /// is then reported as added or removed.
+    pub(crate) fn filtered_change(&self, admits: impl Fn(&Row) -> bool) -> Option<Change> {
         let visible = self
             .0
             .each_ref()
@@ -176,25 +184,25 @@ impl Difference {
     }
 }
 
-/// A channel's state.
+/// The current state of a channel, as rows by key.
 #[derive(Debug)]
 pub(crate) struct Table {
     pub(crate) rows: BTreeMap<String, Arc<Row>>,
-    /// The log up to here has gone into it, and maybe more.
+    /// The table reflects at least the log entries up to this cursor.
     pub(crate) as_of: Cursor,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Feeds {
-    /// In the order in which they have come here.
+    /// The retained log entries, in order of arrival at this node.
     log: VecDeque<Entry>,
-    /// How many have left its front.
-    forgotten: usize,
-    /// Of somebody who has read just those.
+    /// The number of entries evicted from the front of `log`.
+    evicted: usize,
+    /// The cursor of a reader that has read exactly the evicted entries.
     front: Cursor,
-    /// Of each strand in the log, its entries' offsets and numbers: both grow.
-    strands: BTreeMap<String, VecDeque<(u64, usize)>>,
-    /// Of somebody who has read all.
+    /// For each log stream, the offset and arrival index of its retained entries, both in ascending order.
+    streams: BTreeMap<String, VecDeque<(u64, usize)>>,
+    /// The cursor of a reader that has read every entry.
     pub(crate) end: Cursor,
     pub(crate) tables: BTreeMap<Channel, Table>,
 }
@@ -202,71 +210,72 @@ pub(crate) struct Feeds {
 impl Feeds {
     pub(crate) fn log(&mut self, entries: Vec<Entry>) {
         for entry in entries {
-            if self.end.pass(&entry.position) {
-                let strand = self.strands.entry(entry.position.epoch.clone());
-                let number = self.forgotten + self.log.len();
+            if self.end.advance(&entry.position) {
+                let strand = self.streams.entry(entry.position.epoch.clone());
+                let number = self.evicted + self.log.len();
                 strand
                     .or_default()
                     .push_back((entry.position.offset, number));
             }
             self.log.push_back(entry);
         }
-        let too_many = self.log.len().saturating_sub(LOG);
+        let too_many = self.log.len().saturating_sub(MAX_LOG_ENTRIES);
         for entry in self.log.drain(..too_many) {
-            self.front.pass(&entry.position);
+            self.front.advance(&entry.position);
         }
-        self.forgotten += too_many;
-        self.strands.retain(|_, strand| {
-            strand.drain(..strand.partition_point(|(_, number)| *number < self.forgotten));
+        self.evicted += too_many;
+        self.streams.retain(|_, strand| {
+            strand.drain(..strand.partition_point(|(_, number)| *number < self.evicted));
             !strand.is_empty()
         });
     }
 
-    /// The number of the first entry that is news to `cursor`, or of the next one to come. After a failover all sessions ask at
-    /// once, so it does not walk the log.
+    /// The arrival index of the first entry that `cursor` has not read, or of the next entry to arrive. Uses binary
+    /// search, because all sessions call this at once after a failover.
     pub(crate) fn first_unread(&self, cursor: &Cursor) -> usize {
-        let unread = self.strands.iter().filter_map(|(epoch, strand)| {
+        let unread = self.streams.iter().filter_map(|(epoch, strand)| {
             strand.get(strand.partition_point(|(offset, _)| !cursor.is_before(epoch, *offset)))
         });
         let first = unread.map(|(_, number)| *number).min();
-        first.unwrap_or(self.forgotten + self.log.len())
+        first.unwrap_or(self.evicted + self.log.len())
     }
 
-    /// Whether entries that are news to `cursor` have left the log. Strands of which it has read nothing do not count: they may
-    /// have ended before the log of the node that it comes from began.
-    pub(crate) fn has_forgotten(&self, cursor: &Cursor) -> bool {
-        let mut begun = cursor.0.iter().filter(|(_, read)| **read > 0);
-        begun.any(|(epoch, read)| self.front.0.get(epoch).is_some_and(|gone| read < gone))
+    /// Whether entries that `cursor` has not read were evicted. Ignores streams of which it has read nothing: they may
+    /// have ended before the log of the cursor's previous node started.
+    pub(crate) fn has_evicted_unread(&self, cursor: &Cursor) -> bool {
+        let mut started = cursor.0.iter().filter(|(_, read)| **read > 0);
+        started.any(|(epoch, read)| self.front.0.get(epoch).is_some_and(|gone| read < gone))
     }
 
-    /// How often a tenth of the log has been filled.
+    /// The number of entries received so far, in units of a tenth of the log's capacity.
     pub(crate) fn tenths(&self) -> usize {
-        (self.forgotten + self.log.len()) / (LOG / 10)
+        (self.evicted + self.log.len()) / (MAX_LOG_ENTRIES / 10)
     }
 
-    /// The number of the oldest entry that is kept.
+    /// The arrival index of the oldest retained entry.
     pub(crate) const fn first(&self) -> usize {
-        self.forgotten
+        self.evicted
     }
 
-    /// The entry that was the `number`th to come.
+    /// The entry with arrival index `number`, if it is retained.
     pub(crate) fn entry(&self, number: usize) -> Option<&Entry> {
-        self.log.get(number.checked_sub(self.forgotten)?)
+        self.log.get(number.checked_sub(self.evicted)?)
     }
 
-    /// Where a new subscription to `channel` begins: behind what its snapshot has, if it gets one.
+    /// The initial cursor of a new subscription to `channel`: the position of its snapshot if it gets one, otherwise
+    /// the end of the log.
     pub(crate) fn start(&self, channel: Channel, skips_snapshot: bool) -> Cursor {
         let table = self.tables.get(&channel).filter(|_| !skips_snapshot);
         table.map_or(&self.end, |table| &table.as_of).clone()
     }
 
-    /// The cursor of somebody who has read up to `bookmark`, and whether that is sure to miss nothing. If it is foreign or
-    /// forgotten, nothing old is to come.
+    /// The cursor for resuming at `bookmark`, and whether it is certain to miss nothing. An unknown or evicted bookmark
+    /// resumes at the end of the log.
     pub(crate) fn resume(&self, bookmark: &Bookmark) -> (Cursor, bool) {
         let Position { epoch, offset } = &bookmark.position;
-        // One of the other node may be ahead of what has come here.
+        // A bookmark issued by the peer may be ahead of the entries received here.
         let is_ahead = self.end.0.get(epoch).is_some_and(|newest| newest < offset);
-        let is_kept = self.strands.get(epoch).is_some_and(|strand| {
+        let is_kept = self.streams.get(epoch).is_some_and(|strand| {
             strand
                 .binary_search_by_key(offset, |(kept, _)| *kept)
                 .is_ok()
@@ -278,9 +287,9 @@ impl Feeds {
         let is_whole = bookmark
             .beside
             .as_ref()
-            .is_some_and(|it| it.0.len() < BESIDE);
-        read.pass(&bookmark.position);
-        // Strands that found no room in it had ended before those that did.
+            .is_some_and(|it| it.0.len() < MAX_BOOKMARK_STREAMS);
+        read.advance(&bookmark.position);
+        // Streams that did not fit in the bookmark had ended before those that did.
         let unnamed = if is_whole {
             0
         } else {
@@ -297,13 +306,13 @@ impl Feeds {
         )
     }
 
-    /// Takes a channel's new state, and gives what has changed; nothing, if there was no old one.
-    pub(crate) fn look(
+    /// Replaces a channel's table and returns the changed rows. Returns none if the channel had no table.
+    pub(crate) fn update_table(
         &mut self,
         channel: Channel,
         rows: Vec<Row>,
         as_of: Cursor,
-    ) -> Vec<Difference> {
+    ) -> Vec<RowDiff> {
         let keyed = |mut row: Row| {
             if let Some(data) = row.data.as_object_mut() {
                 data.insert("key".to_owned(), row.key.clone().into());
@@ -314,11 +323,11 @@ impl Feeds {
         let mut differences = Vec::new();
         if let Some(Table { rows: old, .. }) = self.tables.get(&channel) {
             let gone = old.values().filter(|row| !new.contains_key(&row.key));
-            differences.extend(gone.map(|row| Difference([Some(Arc::clone(row)), None])));
+            differences.extend(gone.map(|row| RowDiff([Some(Arc::clone(row)), None])));
             differences.extend(new.values().filter_map(|row| {
                 let before = old.get(&row.key);
                 let differs = before.is_none_or(|it| it.data != row.data);
-                differs.then(|| Difference([before.cloned(), Some(Arc::clone(row))]))
+                differs.then(|| RowDiff([before.cloned(), Some(Arc::clone(row))]))
             }));
         }
         self.tables.insert(channel, Table { rows: new, as_of });
@@ -343,13 +352,13 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn the_first_unread_entry_is_where_a_walk_would_find_it(
-            forgotten in 0..40_usize,
-            strands in prop::collection::vec(0..4_u8, 40),
-            read in prop::collection::vec((0..5_u8, prop_oneof![0..80_usize, LOG..LOG + 80]), 0..12),
+        fn first_unread_agrees_with_a_linear_scan_of_the_log(
+            evicted in 0..40_usize,
+            streams in prop::collection::vec(0..4_u8, 40),
+            read in prop::collection::vec((0..5_u8, prop_oneof![0..80_usize, MAX_LOG_ENTRIES..MAX_LOG_ENTRIES + 80]), 0..12),
         ) {
             let (mut feeds, mut cursor) = (Feeds::default(), Cursor::default());
-            let entries = strands.into_iter().cycle().zip(0..LOG + forgotten).map(|(strand, offset)| Entry {
+            let entries = streams.into_iter().cycle().zip(0..MAX_LOG_ENTRIES + evicted).map(|(strand, offset)| Entry {
                 position: position(strand, offset),
                 types: Vec::new(),
                 role: Role::Anonymous,
@@ -357,12 +366,12 @@ mod tests {
             });
             feeds.log(entries.collect());
             for (strand, offset) in read {
-                cursor.pass(&position(strand, offset));
+                cursor.advance(&position(strand, offset));
             }
             let has_read = |it: &&Entry| !cursor.is_before(&it.position.epoch, it.position.offset);
-            let walked = forgotten + feeds.log.iter().take_while(has_read).count();
+            let walked = evicted + feeds.log.iter().take_while(has_read).count();
             prop_assert_eq!(feeds.first_unread(&cursor), walked);
-            prop_assert_eq!(feeds.first_unread(&feeds.end), LOG + forgotten);
+            prop_assert_eq!(feeds.first_unread(&feeds.end), MAX_LOG_ENTRIES + evicted);
         }
     }
 }

@@ -8,10 +8,10 @@ use serde_json::Value;
 use crate::channel::Topic;
 use crate::feed::Table;
 
-/// Most points of one subscription, about 400 KiB: with more series, each gets fewer.
-const POINTS: u64 = 20_000;
-/// The short tier's.
-const LONGEST: Duration = Duration::from_hours(1);
+/// Maximum number of backfill points for one subscription, about 400 KiB. They are divided among its series.
+const MAX_BACKFILL_POINTS: u64 = 20_000;
+/// The longest backfill: the retention of the short metrics tier.
+const MAX_BACKFILL_SPAN: Duration = Duration::from_hours(1);
 
 /// Metric history by row key: Unix milliseconds and value, oldest first.
 pub type Backfill = BTreeMap<String, Vec<(u64, f64)>>;
@@ -19,41 +19,41 @@ pub type Backfill = BTreeMap<String, Vec<(u64, f64)>>;
 /// A query for a [`Backfill`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BackfillQuery {
-    /// Metrics that have series for the subscription, each once.
+    /// The paths of the metrics that have series matching the subscription, without duplicates.
     pub ids: Vec<String>,
     /// Only series with these labels and values.
     pub labels: Vec<(String, String)>,
-    /// Only this node's.
+    /// Only series of this node, if set.
     pub node: Option<String>,
-    /// How far back.
+    /// How far back the history should reach.
     pub since: Duration,
-    /// Most points of each series.
+    /// Maximum number of points per series.
     pub points: u64,
-    /// Those are fewer than the subscription's interval makes.
-    pub is_thinned: bool,
+    /// Whether `points` is lower than the subscription's interval would require.
+    pub is_downsampled: bool,
 }
 
-/// `90s`, `15m` or `1h`.
-pub(crate) fn span(text: &Value) -> Option<Duration> {
+/// Parses a backfill duration such as `90s`, `15m` or `1h`. Returns `None` if it is invalid, zero or too long.
+pub(crate) fn parse_backfill_span(text: &Value) -> Option<Duration> {
     let text = text.as_str()?;
     let (number, seconds) = [('s', 1), ('m', 60), ('h', 3_600)]
         .into_iter()
         .find_map(|(unit, seconds)| Some((text.strip_suffix(unit)?, seconds)))?;
     let span = Duration::from_secs(u64::from(number.parse::<u32>().ok()?) * seconds);
-    (!span.is_zero() && span <= LONGEST).then_some(span)
+    (!span.is_zero() && span <= MAX_BACKFILL_SPAN).then_some(span)
 }
 
 impl Topic {
     pub(crate) fn backfill(&self) -> Option<Duration> {
-        span(self.query.get("backfill")?)
+        parse_backfill_span(self.query.get("backfill")?)
     }
 
-    /// For its series in `table`.
-    pub(crate) fn recall(&self, table: &Table) -> BackfillQuery {
+    /// Builds the backfill query for the series in `table` that match this topic.
+    pub(crate) fn backfill_query(&self, table: &Table) -> BackfillQuery {
         let text = |it: &Value| it.as_str().map(str::to_owned);
-        let series = table.rows.values().filter(|row| self.admits(&row.data));
+        let series = table.rows.values().filter(|row| self.matches(&row.data));
         let mut ids: Vec<_> = series.filter_map(|row| text(row.data.get("id")?)).collect();
-        let most = (POINTS / (ids.len() as u64).max(1)).max(1);
+        let most = (MAX_BACKFILL_POINTS / (ids.len() as u64).max(1)).max(1);
         ids.dedup();
         let filters = self.query.get("filters").and_then(Value::as_object);
         let labels = filters.into_iter().flatten();
@@ -71,7 +71,7 @@ impl Topic {
                 .filter(|it| it != "all"),
             since,
             points: wanted.min(most),
-            is_thinned: wanted > most,
+            is_downsampled: wanted > most,
         }
     }
 }
@@ -81,8 +81,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_has_a_unit_and_is_an_hour_at_most() {
-        let seconds = |text: &str| span(&text.into()).map(|it| it.as_secs());
+    fn backfill_span_needs_a_unit_and_is_at_most_one_hour() {
+        let seconds = |text: &str| parse_backfill_span(&text.into()).map(|it| it.as_secs());
         assert_eq!(
             ["90s", "15m", "1h"].map(seconds),
             [90, 900, 3_600].map(Some)

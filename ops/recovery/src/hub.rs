@@ -24,13 +24,13 @@ use serde_json::{Value, json};
 use types::Instant;
 
 use crate::budget::Budget;
-use crate::encoder::{Counts, Encoder, message};
+use crate::encoder::{Encoder, HubCounters, message};
 use crate::feed::Feeds;
-use crate::limits::Attempts;
-use crate::session::{Presence, Record, Session, SessionId};
+use crate::limits::RecoveryLimiter;
+use crate::session::{Presence, Session, SessionId, SessionRecord};
 use crate::{
-    Action, Channel, Close, ConnectionId, Cursor, Entry, Event, Moment, Replication, Role, Row,
-    Site,
+    Action, Channel, ClockReading, Close, ConnectionId, Cursor, Entry, Event, HubConfig,
+    Replication, Role, Row,
 };
 use backfill::Backfills;
 use backlog::Backlog;
@@ -38,67 +38,68 @@ use connection::Connection;
 use recover::Claim;
 use replica::Replicas;
 
-/// Between two looks at all timers of seconds.
-const SWEEP: Duration = Duration::from_millis(250);
+/// Interval at which the coarse timers of all connections and sessions are checked.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The WebSocket session state machine of one node.
 #[derive(Debug)]
 pub struct Hub {
-    site: Site,
+    config: HubConfig,
     connections: BTreeMap<ConnectionId, Connection>,
     sessions: BTreeMap<SessionId, Session>,
-    /// Recoveries that wait for the other node.
+    /// Recoveries that are waiting for the peer.
     claims: BTreeMap<ConnectionId, Claim>,
-    attempts: BTreeMap<IpAddr, Attempts>,
+    attempts: BTreeMap<IpAddr, RecoveryLimiter>,
     feeds: Feeds,
     backfills: Backfills,
     backlog: Backlog,
-    mirror: Replicas,
-    press: Encoder,
+    replicas: Replicas,
+    encoder: Encoder,
     swept_at: Instant,
-    has_left: bool,
+    is_shut_down: bool,
     touched: BTreeSet<SessionId>,
     actions: Vec<Action>,
 }
 
 /// The channels needed by local sessions and, to be ready for failover, by the peer's sessions.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Wanted {
-    /// Channels with a state, each with whether that is known.
+pub struct RequiredChannels {
+    /// The subscribed channels that have a state table, each with whether the hub has that table yet.
     pub channels: BTreeMap<Channel, bool>,
-    /// The busiest sessions are among it.
+    /// Whether any subscription needs the ranking of the busiest sessions.
     pub has_top: bool,
 }
 
 /// Current statistics of the hub.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Census {
-    /// Open ones.
+pub struct HubStats {
+    /// Open connections.
     pub connections: usize,
-    /// Sessions with one.
+    /// Local sessions that have a connection.
     pub attached: usize,
-    /// Sessions without.
+    /// Local sessions without a connection.
     pub detached: usize,
-    /// Connections that wait for a session of the other node.
+    /// Connections waiting to recover a session that the peer owns.
     pub claims: usize,
-    /// Sessions of the other node.
+    /// Replicas of the peer's sessions.
     pub copies: usize,
-    /// Recoverable sessions that the other node may not have.
+    /// Recoverable sessions of which the peer may lack a current replica.
     pub unreplicated: usize,
-    /// Of its own sessions.
+    /// Subscriptions of local sessions.
     pub subscriptions: usize,
-    /// Of the messages of all of them.
+    /// Total size of the cached messages of local sessions and replicas.
     pub bytes: usize,
-    /// What has been.
-    pub counts: Counts,
+    /// The cumulative counters since startup.
+    pub counts: HubCounters,
 }
 
 impl Hub {
-    /// A hub without clients, whose other node is silent. Tokens are made of `seed`: it has to be secret and random.
-    pub fn new(site: Site, seed: &[u8; 32], now: Moment) -> Self {
-        let mut press = Encoder::new(seed, site.limits.room, now);
+    /// Creates a hub with no clients and an unreachable peer. Tokens are derived from `seed`, which must be secret and
+    /// random.
+    pub fn new(config: HubConfig, seed: &[u8; 32], now: ClockReading) -> Self {
+        let mut encoder = Encoder::new(seed, config.limits.buffers, now);
         Self {
-            site,
+            config,
             connections: BTreeMap::new(),
             sessions: BTreeMap::new(),
             claims: BTreeMap::new(),
@@ -106,60 +107,64 @@ impl Hub {
             feeds: Feeds::default(),
             backfills: Backfills::default(),
             backlog: Backlog::default(),
-            mirror: Replicas::new(u64::try_from(press.draw() >> 64).unwrap_or_default()),
-            press,
+            replicas: Replicas::new(u64::try_from(encoder.next_random() >> 64).unwrap_or_default()),
+            encoder,
             swept_at: now.at,
-            has_left: false,
+            is_shut_down: false,
             touched: BTreeSet::new(),
             actions: Vec::new(),
         }
     }
 
-    /// What follows from `event`.
-    pub fn handle(&mut self, event: Event, now: Moment) -> Vec<Action> {
-        self.press.now = now;
+    /// Processes `event` and returns the resulting actions.
+    pub fn handle(&mut self, event: Event, now: ClockReading) -> Vec<Action> {
+        self.encoder.now = now;
         match event {
             Event::Opened(id, address) => self.open(id, address),
-            Event::Said(id, request, principal) => {
-                self.press.counts.requests += 1;
-                self.hear(id, request, principal);
+            Event::ClientRequest(id, request, principal) => {
+                self.encoder.counts.requests += 1;
+                self.handle_request(id, request, principal);
             }
-            Event::Pong(id, flushed) => self.lives(id, Some(flushed)),
+            Event::Pong(id, flushed) => self.record_activity(id, Some(flushed)),
             Event::Flushed(id, seq) => {
-                if let Some((session, press)) = self.session_of(id) {
-                    session.flushed(seq, press);
+                if let Some((session, encoder)) = self.session_of(id) {
+                    session.flushed(seq, encoder);
                 }
             }
-            Event::Closed(id, code) => self.forget(id, code),
+            Event::Closed(id, code) => self.remove_connection(id, code),
             Event::Logged(entries) => self.log(entries),
-            Event::Looked(channel, rows, as_of) => self.look(channel, rows, as_of),
-            Event::Recalled(past) => self.recalled(past.as_ref()),
-            Event::Rights(id, principal) => self.rights(&id, principal.as_ref()),
-            Event::Configured(site) => self.configure(site),
-            Event::Peer(peer) => self.peer_is(peer),
-            Event::Asked(number, letter) => self.answer(number, letter),
-            Event::Answered(number, answer) => self.answered(number, answer),
-            Event::GivenWay(at) => self.give_way(at),
-            Event::Leave => self.leave(),
+            Event::ChannelState(channel, rows, as_of) => {
+                self.update_channel_state(channel, rows, as_of)
+            }
+            Event::BackfillResult(past) => self.finish_backfill(past.as_ref()),
+            Event::PrincipalUpdated(id, principal) => {
+                self.update_principal(&id, principal.as_ref())
+            }
+            Event::Configured(config) => self.configure(config),
+            Event::Peer(peer) => self.set_peer_liveness(peer),
+            Event::PeerRequestReceived(number, letter) => self.handle_peer_request(number, letter),
+            Event::PeerReplyReceived(number, answer) => self.handle_peer_reply(number, answer),
+            Event::SwitchedOver(at) => self.schedule_redirects(at),
+            Event::Shutdown => self.shut_down(),
             Event::Tick => self.tick(),
         }
-        self.settle();
+        self.run_pending_work();
         std::mem::take(&mut self.actions)
     }
 
-    /// When it wants [`Event::Tick`].
+    /// The time at which the driver must send the next [`Event::Tick`].
     pub fn next_deadline(&self) -> Option<Instant> {
         let claims = self.claims.values().map(|claim| claim.until);
         claims
-            .chain(self.receipt_deadline())
-            .chain(self.backlog.deadline(self.press.now.at))
-            .chain([self.swept_at + SWEEP])
+            .chain(self.ack_deadline())
+            .chain(self.backlog.deadline(self.encoder.now.at))
+            .chain([self.swept_at + SWEEP_INTERVAL])
             .min()
     }
 
-    /// Whose [state](Event::Looked) matters.
-    pub fn wanted(&self) -> Wanted {
-        let mut wanted = Wanted::default();
+    /// The channels whose state the driver must supply with `Event::ChannelState`.
+    pub fn required_channels(&self) -> RequiredChannels {
+        let mut wanted = RequiredChannels::default();
         for it in self.records().flat_map(|record| &record.subscriptions) {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
@@ -172,7 +177,8 @@ impl Hub {
         wanted
     }
 
-    /// The principals whose [rights](Event::Rights) matter.
+    /// The IDs of the principals that own a session or replica. The driver reports changes to them with
+    /// `Event::PrincipalUpdated`.
     pub fn principals(&self) -> BTreeSet<String> {
         let ids: BTreeSet<_> = self
             .records()
@@ -181,23 +187,23 @@ impl Hub {
         ids.into_iter().cloned().collect()
     }
 
-    /// Counts what there is.
-    pub fn census(&self) -> Census {
+    /// Collects the current statistics.
+    pub fn stats(&self) -> HubStats {
         let count = |is: fn(&&Session) -> bool| self.sessions.values().filter(is).count();
         let attached = count(|it| it.attachment().is_some());
-        Census {
+        HubStats {
             connections: self.connections.len(),
             attached,
             detached: self.sessions.len() - attached,
             claims: self.claims.len(),
-            copies: self.mirror.records().count(),
+            copies: self.replicas.records().count(),
             subscriptions: self
                 .sessions
                 .values()
                 .map(|it| it.record.subscriptions.len())
                 .sum(),
-            unreplicated: if self.mirror.is_in_step
-                && self.site.limits.replication != Replication::Off
+            unreplicated: if self.replicas.is_in_sync
+                && self.config.limits.replication != Replication::Off
             {
                 0
             } else {
@@ -208,57 +214,57 @@ impl Hub {
                 .values()
                 .map(|it| it.cache.bytes())
                 .sum::<usize>()
-                + self.mirror.bytes(),
-            counts: self.press.counts,
+                + self.replicas.bytes(),
+            counts: self.encoder.counts,
         }
     }
 
-    /// Of its own sessions, and of the other node's.
-    fn records(&self) -> impl Iterator<Item = &Record> {
+    /// The records of all local sessions and of all replicas of the peer's sessions.
+    fn records(&self) -> impl Iterator<Item = &SessionRecord> {
         let own = self.sessions.values().map(|it| &it.record);
-        own.chain(self.mirror.records())
+        own.chain(self.replicas.records())
     }
 
-    fn configure(&mut self, site: Site) {
-        self.press.room = site.limits.room;
-        // Who was silent between the rare pings of before has done nothing wrong.
-        if site.limits.ping_interval < self.site.limits.ping_interval {
+    fn configure(&mut self, config: HubConfig) {
+        self.encoder.limits = config.limits.buffers;
+        // Restart the idle timers, so that connections that were idle under the longer ping interval are not closed.
+        if config.limits.ping_interval < self.config.limits.ping_interval {
             for connection in self.connections.values_mut() {
-                connection.heard_at = self.press.now.at;
+                connection.last_seen = self.encoder.now.at;
             }
         }
-        self.keeping_clients_told(|hub| hub.site = site);
+        self.with_durability_notice(|hub| hub.config = config);
         self.touched.extend(self.sessions.keys().cloned());
     }
 
-    fn settle(&mut self) {
+    fn run_pending_work(&mut self) {
         self.serve_touched();
-        self.take_turn();
+        self.run_backlog_round();
         self.serve_touched();
-        self.ship();
-        self.recall();
+        self.send_batch();
+        self.start_next_backfill();
     }
 
     fn serve_touched(&mut self) {
-        let waits_for_copy = self.waits_for_copy();
+        let waits_for_copy = self.replicates_before_send();
         while let Some(id) = self.touched.pop_first() {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
-            if !self.has_left {
-                let mut allowance = match session.presence {
-                    Presence::Attached(_) => Budget::SHARE,
+            if !self.is_shut_down {
+                let mut budget = match session.presence {
+                    Presence::Attached(_) => Budget::PER_EVENT,
                     Presence::Detached { .. } => Budget::NONE,
                 };
-                session.pump(&self.feeds, &mut self.press, &mut allowance);
-                if allowance.is_exceeded() {
-                    self.backlog.enlist(session);
+                session.pump(&self.feeds, &mut self.encoder, &mut budget);
+                if budget.is_exceeded() {
+                    self.backlog.enqueue(session);
                 }
             }
-            if session.is_recoverable() && session.copied != Some(session.cache.last()) {
-                self.mirror.due.insert(id);
+            if session.is_recoverable() && session.replicated != Some(session.cache.last()) {
+                self.replicas.dirty.insert(id);
             }
-            let written = session.write(waits_for_copy, &self.press, &mut self.actions);
+            let written = session.write(waits_for_copy, &self.encoder, &mut self.actions);
             if let (Err(close), Some(connection)) =
                 (written, session.attachment().map(|it| it.connection))
             {
@@ -267,51 +273,51 @@ impl Hub {
         }
     }
 
-    /// The session of a connection, which is touched by that.
+    /// Returns the session of connection `id`, and marks it as touched so that its pending output is processed.
     fn session_of(&mut self, id: ConnectionId) -> Option<(&mut Session, &mut Encoder)> {
         let session = self.connections.get(&id)?.session.as_ref()?;
         self.touched.insert(session.clone());
-        Some((self.sessions.get_mut(session)?, &mut self.press))
+        Some((self.sessions.get_mut(session)?, &mut self.encoder))
     }
 
     fn close(&mut self, id: ConnectionId, close: Close) {
         if self.connections.contains_key(&id) {
-            self.press.counts.slow += u64::from(close == Close::SLOW);
+            self.encoder.counts.slow += u64::from(close == Close::SLOW);
             self.actions.push(Action::Close(id, close));
-            self.forget(id, Some(close.code));
+            self.remove_connection(id, Some(close.code));
         }
     }
 
-    fn forget(&mut self, id: ConnectionId, code: Option<u16>) {
+    fn remove_connection(&mut self, id: ConnectionId, code: Option<u16>) {
         self.claims.remove(&id);
         let Some(id) = self.connections.remove(&id).and_then(|it| it.session) else {
             return;
         };
-        let now = self.press.now.at;
+        let now = self.encoder.now.at;
         match self.sessions.get_mut(&id) {
             Some(session) if session.is_recoverable() && !code.is_some_and(Close::ends_session) => {
                 session.presence = Presence::Detached {
                     since: now,
-                    until: now + self.site.limits.ttl,
+                    until: now + self.config.limits.ttl,
                 };
                 self.touched.insert(id);
             }
-            Some(_) | None => self.end(&id),
+            Some(_) | None => self.end_session(&id),
         }
     }
 
-    /// Of a session that has no connection.
-    fn end(&mut self, id: &SessionId) {
+    /// Removes a session that has no connection, and queues the removal of its replica.
+    fn end_session(&mut self, id: &SessionId) {
         if self
             .sessions
             .remove(id)
             .is_some_and(|it| it.is_recoverable())
         {
-            self.mirror.ended.push(id.clone());
+            self.replicas.ended.push(id.clone());
         }
     }
 
-    /// Closes its connection, if it has one.
+    /// Closes the connection of session `id`, if it has one.
     fn detach(&mut self, id: &SessionId, close: Close) {
         if let Some(attachment) = self.sessions.get(id).and_then(Session::attachment) {
             self.close(attachment.connection, close);
@@ -322,42 +328,43 @@ impl Hub {
         let before = self.feeds.tenths();
         self.feeds.log(entries);
         self.touched.extend(self.sessions.keys().cloned());
-        // A session that wants none of them has no message to ship, and its copy's place would fall out of the log.
+        // Replicate periodically even if a session matches no entries. Otherwise its replica's cursor would fall behind
+        // the retained log.
         if self.feeds.tenths() > before {
-            self.mirror.due.extend(self.sessions.keys().cloned());
+            self.replicas.dirty.extend(self.sessions.keys().cloned());
         }
     }
 
-    fn look(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) {
-        let differences = self.feeds.look(channel, rows, as_of);
-        for (id, session) in self.sessions.iter_mut().filter(|_| !self.has_left) {
-            let (subscriptions, mut out) = session.parts(&mut self.press);
-            let mut allowance = Budget::TURN;
+    fn update_channel_state(&mut self, channel: Channel, rows: Vec<Row>, as_of: Cursor) {
+        let differences = self.feeds.update_table(channel, rows, as_of);
+        for (id, session) in self.sessions.iter_mut().filter(|_| !self.is_shut_down) {
+            let (subscriptions, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
+            let mut budget = Budget::PER_ROUND;
             for subscription in subscriptions
                 .iter_mut()
                 .filter(|it| it.topic.channel == channel)
             {
-                subscription.hear(&differences, &mut out, &mut allowance);
+                subscription.handle_changes(&differences, &mut out, &mut budget);
                 self.touched.insert(id.clone());
             }
         }
     }
 
-    /// An event about a session itself.
-    fn announce(&mut self, id: &SessionId, kind: &str, data: &Value) {
+    /// Queues a sequenced event about the session itself, such as a change of its role.
+    fn send_session_event(&mut self, id: &SessionId, kind: &str, data: &Value) {
         if let Some(session) = self.sessions.get_mut(id) {
             let body = json!({ "kind": "event", "type": kind, "data": data });
             session
-                .parts(&mut self.press)
+                .subscriptions_and_outbox(&mut self.encoder)
                 .1
-                .number(&body, Role::Anonymous);
+                .enqueue(&body, Role::Anonymous);
             self.touched.insert(id.clone());
         }
     }
 
-    /// A message that has no number, and is never replayed.
-    fn say(&mut self, id: ConnectionId, body: &Value) {
-        let text = message(&self.press.stamp(None), body);
+    /// Sends a message that has no sequence number and is never replayed.
+    fn send_unsequenced(&mut self, id: ConnectionId, body: &Value) {
+        let text = message(&self.encoder.envelope_prefix(None), body);
         self.actions.push(Action::Send(id, None, text.into()));
     }
 }

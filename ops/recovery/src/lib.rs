@@ -23,19 +23,22 @@ mod request;
 mod session;
 mod subscription;
 
-pub use channel::{Channel, TOP};
-pub use encoder::{ChannelCounts, Counts};
+pub use channel::{Channel, MAX_TOP_SESSIONS};
+pub use encoder::{ChannelCounts, HubCounters};
 pub use error::Close;
-pub use event::{Action, Attempt, ConnectionId, Event, Moment, Peer, Principal, Role, Site};
-pub use feed::{Cursor, Entry, Names, Position, Row};
+pub use event::{
+    Action, ClockReading, ConnectionId, Event, HubConfig, PeerLiveness, Principal, RecoveryAttempt,
+    Role,
+};
+pub use feed::{Cursor, Entry, Position, Row, RowEventTypes};
 pub use history::{Backfill, BackfillQuery};
-pub use hub::{Census, Hub, Wanted};
-pub use limits::{Bucket, BufferLimits, Limits, Replication, network_of};
-pub use peer_message::{Answer, PeerRequest};
+pub use hub::{Hub, HubStats, RequiredChannels};
+pub use limits::{BufferLimits, Limits, RateLimiter, Replication, network_of};
+pub use peer_message::{HubReply, PeerRequest};
 pub use request::{Credential, Request};
 
-/// What a client offers, and the server chooses, in `Sec-WebSocket-Protocol`.
+/// The subprotocol name that is negotiated in `Sec-WebSocket-Protocol`.
 pub const PROTOCOL: &str = "tandem-ops.v1.json";
 
-/// Most bytes of a client's message.
-pub const LARGEST_REQUEST: usize = 64 << 10;
+/// Maximum size of a message from a client.
+pub const MAX_REQUEST_BYTES: usize = 64 << 10;

@@ -7,56 +7,56 @@ use std::time::Duration;
 use ipnet::IpNet;
 use types::Instant;
 
-/// The configurable limits.
+/// The configurable limits of WebSocket connections and sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Limits {
-    /// Whether sessions get a token.
+    /// Whether sessions may obtain a recovery token.
     pub offers_recovery: bool,
-    /// For how long a session outlives its connection.
+    /// How long a session is kept after its connection closes.
     pub ttl: Duration,
-    /// What it holds.
-    pub room: BufferLimits,
-    /// When the other node gets that.
+    /// The buffer limits of each session.
+    pub buffers: BufferLimits,
+    /// When a session's messages are replicated to the peer.
     pub replication: Replication,
-    /// For the owner to answer, or for a quorum to do without it.
+    /// How long a recovery waits for the owner's reply, or for a quorum to declare the owner dead.
     pub claim_wait: Duration,
-    /// Of one address in ten seconds; 1 to 100.
+    /// Maximum number of recoveries per address in ten seconds; 1 to 100.
     pub recoveries: u16,
-    /// Between two pings.
+    /// Interval between pings to each client.
     pub ping_interval: Duration,
-    /// A connection without any frame for so long is closed.
+    /// A connection is closed after this long without receiving a frame.
     pub dead_after: Duration,
-    /// For how long a message waits for the other node.
+    /// How long a message is held for the peer's acknowledgement before it is sent anyway.
     pub peer_ack_timeout: Duration,
-    /// Of the node; and as many sessions may wait for one.
+    /// Maximum number of connections to the node. The same number of sessions may be detached.
     pub connections: usize,
-    /// Of one principal.
+    /// Maximum number of connections per principal.
     pub connections_per_key: usize,
-    /// Addresses without limits of their own.
+    /// Prefixes that are exempt from the per-address limits.
     pub trusted: Vec<IpNet>,
 }
 
 /// The buffer limits of one session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct BufferLimits {
-    /// Most messages in its cache.
+    /// Maximum number of messages in the resend cache.
     pub messages: usize,
-    /// Their most bytes.
+    /// Maximum total size of the messages in the resend cache.
     pub bytes: usize,
-    /// Unflushed bytes with which its client is behind.
+    /// Unflushed bytes at which the client counts as lagging, and updates are conflated.
     pub soft: usize,
-    /// Those with which it is given up, beside a whole replay.
+    /// Unflushed bytes, in addition to a full resend cache, at which the client is disconnected.
     pub hard: usize,
 }
 
-/// When the other node gets the messages of a recoverable session.
+/// When the messages of a recoverable session are replicated to the peer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Replication {
-    /// Before the client does.
+    /// The peer receives each message before the client does.
     BeforeSend,
-    /// When it does: a client may be ahead of the copy.
+    /// Messages are sent to the peer and the client concurrently, so a client may be ahead of the replica.
     Async,
-    /// Only with the session, if a living owner gives that away.
+    /// No replication. Messages reach the peer only if a running owner hands the session over.
     Off,
 }
 
@@ -65,7 +65,7 @@ impl Default for Limits {
         Self {
             offers_recovery: true,
             ttl: Duration::from_secs(30),
-            room: BufferLimits {
+            buffers: BufferLimits {
                 messages: 1_000,
                 bytes: 4 << 20,
                 soft: 512 << 10,
@@ -85,13 +85,14 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether `address` has no limits of its own.
+    /// Whether `address` is exempt from the per-address limits.
     pub fn trusts(&self, address: IpAddr) -> bool {
         self.trusted.iter().any(|prefix| prefix.contains(&address))
     }
 }
 
-/// What counts as one address: who has one of an IPv6 subnet has all.
+/// The key for per-address limits: an IPv4 address itself, or the /64 of an IPv6 address, since one host can use the
+/// whole subnet.
 pub fn network_of(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -101,10 +102,10 @@ pub fn network_of(address: IpAddr) -> IpAddr {
 
 /// A rate limiter with a two-second burst, stored as a theoretical arrival time (GCRA).
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Bucket(Instant);
+pub struct RateLimiter(Instant);
 
-impl Bucket {
-    /// Takes one of `per_second`, or says how long it is until there is one.
+impl RateLimiter {
+    /// Admits one request at a rate of `per_second`, or returns the time until one would be admitted.
     pub fn take(&mut self, per_second: u32, now: Instant) -> Result<(), Duration> {
         let paid = self.0.max(now) + Duration::from_secs(1) / per_second.max(1);
         let early = paid.saturating_since(now + Duration::from_secs(2));
@@ -115,31 +116,31 @@ impl Bucket {
         Ok(())
     }
 
-    /// Whether it is as good as a new one.
+    /// Whether the full burst is available, as in a new limiter.
     pub fn is_full(&self, now: Instant) -> bool {
         self.0 <= now
     }
 }
 
-/// The last `MOST` times, as far as they are within `SECONDS`.
+/// A sliding-window rate limiter that allows `MAX_EVENTS` events in `MEASURED_SECONDS` seconds.
 #[derive(Debug, Default)]
-pub(crate) struct Window<const MOST: usize, const SECONDS: u64>(VecDeque<Instant>);
+pub(crate) struct SlidingWindow<const MOST: usize, const SECONDS: u64>(VecDeque<Instant>);
 
-impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
+impl<const MOST: usize, const SECONDS: u64> SlidingWindow<MOST, SECONDS> {
     const SPAN: Duration = Duration::from_secs(SECONDS);
 
-    /// How long it is until there is room for one more; `None` if there is.
+    /// The time until another event is allowed, or `None` if one is allowed now.
     pub(crate) fn wait(&self, now: Instant) -> Option<Duration> {
         self.wait_within(MOST, now)
     }
 
-    /// The same where there is room for only `most`.
-    fn wait_within(&self, most: usize, now: Instant) -> Option<Duration> {
-        let oldest = self.0.get(self.0.len().checked_sub(most)?)?;
+    /// Like `wait`, but with a lower `limit` on the events in the window.
+    fn wait_within(&self, limit: usize, now: Instant) -> Option<Duration> {
+        let oldest = self.0.get(self.0.len().checked_sub(limit)?)?;
         Some((*oldest + Self::SPAN).saturating_since(now)).filter(|time| !time.is_zero())
     }
 
-    /// Counts one; whether it is full now.
+    /// Records an event, and returns whether the limit is now reached.
     pub(crate) fn count(&mut self, now: Instant) -> bool {
         if self.0.len() >= MOST {
             self.0.pop_front();
@@ -153,29 +154,31 @@ impl<const MOST: usize, const SECONDS: u64> Window<MOST, SECONDS> {
     }
 }
 
-/// The recoveries of one address: some in ten seconds, and none for a minute after ten that failed.
+/// Rate limits the recoveries of one address: a configured number in ten seconds, and none for a minute after ten
+/// failures.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts {
-    made: Window<100, 10>,
-    failed: Window<10, 60>,
+pub(crate) struct RecoveryLimiter {
+    made: SlidingWindow<100, 10>,
+    failed: SlidingWindow<10, 60>,
     barred_until: Instant,
-    /// Clients that were told to come back, and have not.
-    promised: u32,
+    /// The number of rate-limited clients that have not retried yet.
+    pending_retries: u32,
 }
 
-impl Attempts {
-    /// Counts one, or says when to come back: each `most` a window later, so that a crowd behind one address drains in order.
-    pub(crate) fn admit(&mut self, most: u16, now: Instant) -> Result<(), Duration> {
+impl RecoveryLimiter {
+    /// Admits one attempt, or returns the retry delay. Each group of `limit` waiting clients is deferred by one more
+    /// window, so that many clients behind one address recover in order.
+    pub(crate) fn admit(&mut self, limit: u16, now: Instant) -> Result<(), Duration> {
         if now < self.barred_until {
             return Err(self.barred_until - now);
         }
-        if let Some(wait) = self.made.wait_within(most.into(), now) {
-            let most = u32::from(most.max(1));
-            let behind = Duration::from_secs(10) * (self.promised / most);
-            self.promised = (self.promised + 1).min(11 * most);
+        if let Some(wait) = self.made.wait_within(limit.into(), now) {
+            let limit = u32::from(limit.max(1));
+            let behind = Duration::from_secs(10) * (self.pending_retries / limit);
+            self.pending_retries = (self.pending_retries + 1).min(11 * limit);
             return Err(wait + behind);
         }
-        self.promised = self.promised.saturating_sub(1);
+        self.pending_retries = self.pending_retries.saturating_sub(1);
         self.made.count(now);
         Ok(())
     }

@@ -6,68 +6,68 @@ use serde::{Deserialize, Serialize};
 use crate::cache::Message;
 use crate::error::RequestError;
 use crate::request::Resumption;
-use crate::session::{Record, SessionId};
+use crate::session::{SessionId, SessionRecord};
 
 /// A request to the peer's hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerRequest {
-    /// Of the hub that writes: another one has none of the sessions of the one before.
+    /// The incarnation of the sending hub. A new incarnation has none of the previous one's sessions.
     pub(crate) life: u64,
-    /// Grows with each letter of that life.
+    /// The request number, which increases within an incarnation.
     pub(crate) number: u64,
     pub(crate) matter: RequestKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum RequestKind {
-    /// Keep these.
+    /// A replication batch: session updates to store, and sessions that have ended.
     Shipment {
         parcels: Vec<SessionUpdate>,
         ended: Vec<SessionId>,
-        /// All recoverable sessions of the writer; not in every letter.
+        /// The IDs of all the sender's recoverable sessions. Included only in some batches.
         roster: Option<Vec<SessionId>>,
     },
-    /// A client is here for a session of yours.
+    /// Requests the handover of a session that a client wants to recover at the sender.
     Claim {
         asked: Resumption,
         principal: String,
     },
-    /// I stop: take mine without asking.
+    /// The sender is shutting down, so its sessions may be taken over without a handover.
     Farewell,
 }
 
 /// A reply from the peer's hub.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct HubReply {
     pub(crate) life: u64,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: ReplyKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Verdict {
-    /// It has all, but for these.
+pub(crate) enum ReplyKind {
+    /// Acknowledges a batch, with the exceptions listed.
     Receipt {
-        /// It wants them whole.
+        /// Sessions for which the replying hub needs a full copy.
         lacking: Vec<SessionId>,
-        /// They are its own, each in this generation.
+        /// Sessions that the replying hub owns, each with its generation.
         taken: Vec<(SessionId, u64)>,
     },
-    /// The session is yours now.
+    /// The claimed session is handed over to the requester.
     Granted(Box<SessionUpdate>),
     Refused(RequestError),
-    /// For all that I know it is yours.
+    /// According to the replying hub, the requester already owns the session.
     Yours,
 }
 
 /// A full or incremental copy of a session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SessionUpdate {
-    pub(crate) record: Record,
-    /// The node that sends it.
+    pub(crate) record: SessionRecord,
+    /// The name of the sending node.
     pub(crate) owner: String,
-    /// Nothing is kept up to this number.
+    /// The highest sequence number evicted from the sender's cache.
     pub(crate) floor: u64,
-    /// The number before the first of `messages`; `None` if they are all there is.
+    /// The sequence number before the first of `messages`; `None` for a full copy.
     pub(crate) after: Option<u64>,
     pub(crate) messages: Vec<Message>,
 }

@@ -6,29 +6,29 @@ use core::fmt;
 use serde_json::{Map, Value};
 
 use crate::channel::Topic;
-use crate::encoder::Digest;
+use crate::encoder::TokenDigest;
 use crate::error::RequestError;
 use crate::feed::Bookmark;
 
-/// The largest number that JavaScript holds exactly.
-pub(crate) const LAST_SEQ: u64 = (1 << 53) - 1;
-/// Most characters of what is sent back as it came: an `id`, a `type`.
-const ECHOED: usize = 200;
+/// The highest sequence number: the largest integer that JavaScript represents exactly.
+pub(crate) const MAX_SEQ: u64 = (1 << 53) - 1;
+/// Maximum length of the request fields that a response echoes: `id` and `type`.
+const MAX_ECHOED_LEN: usize = 200;
 
 pub(crate) const ENABLE: &str = "enable_session_recovery";
 pub(crate) const RECOVER: &str = "recover_session";
 
-/// One message of a client.
+/// A parsed request from a WebSocket client.
 #[derive(Debug)]
 pub struct Request {
-    pub(crate) head: Head,
+    pub(crate) head: RequestHeader,
     pub(crate) body: Result<Body, RequestError>,
     credential: Option<Credential>,
 }
 
-/// What a response repeats of it.
+/// The envelope fields of a request: its `type` and `id`, which the response echoes, and its `client_seq`.
 #[derive(Clone, Debug)]
-pub(crate) struct Head {
+pub(crate) struct RequestHeader {
     pub(crate) kind: String,
     pub(crate) id: Option<Value>,
     pub(crate) client_seq: Option<u64>,
@@ -39,7 +39,7 @@ pub(crate) struct Head {
 pub enum Credential {
     /// An API key, or the token of a login.
     Key(String),
-    /// What it has got for one, to show once.
+    /// A single-use ticket that was issued in exchange for a key or login.
     Ticket(String),
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum Body {
     Disable,
     Recover(Resumption),
     Subscribe(Vec<SubscriptionRequest>),
-    /// `None` for all.
+    /// Ends the listed subscriptions, or all if `None`.
     Unsubscribe(Option<Vec<SubscriptionRequest>>),
     List,
     Snapshot(Topic),
@@ -65,12 +65,12 @@ pub(crate) enum Body {
     Logout,
 }
 
-/// Which session a client wants back, and from where on.
+/// The parameters of `recover_session`: the session's token and the last sequence number that the client received.
 #[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Resumption {
-    pub(crate) token: Digest,
+    pub(crate) token: TokenDigest,
     pub(crate) last_seq: u64,
-    /// Better with a gap that is told than not at all.
+    /// Whether the client accepts a reported gap instead of a failed recovery.
     pub(crate) may_resync: bool,
 }
 
@@ -83,10 +83,10 @@ pub(crate) struct SubscriptionRequest {
 }
 
 impl Request {
-    /// Reads a text frame.
+    /// Parses a text frame.
     pub fn read(text: &str) -> Self {
         let mut request = Self {
-            head: Head {
+            head: RequestHeader {
                 kind: "error".to_owned(),
                 id: None,
                 client_seq: None,
@@ -95,47 +95,48 @@ impl Request {
             credential: None,
         };
         request.body = match serde_json::from_str(text) {
-            Ok(Value::Object(fields)) => request.understand(&fields),
-            Ok(_) => Err(request.wrong("not a JSON object")),
-            Err(_) => Err(request.wrong("not valid JSON")),
+            Ok(Value::Object(fields)) => request.parse_body(&fields),
+            Ok(_) => Err(request.payload_error("not a JSON object")),
+            Err(_) => Err(request.payload_error("not valid JSON")),
         };
         request
     }
 
-    /// What the shell has to check for it.
+    /// The credential in the request, which the I/O driver must verify.
     pub const fn credential(&self) -> Option<&Credential> {
         self.credential.as_ref()
     }
 
-    fn understand(&mut self, fields: &Map<String, Value>) -> Result<Body, RequestError> {
+    fn parse_body(&mut self, fields: &Map<String, Value>) -> Result<Body, RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str);
-        let is_short = |text: &str| text.len() <= ECHOED;
+        let is_short = |text: &str| text.len() <= MAX_ECHOED_LEN;
         let id = fields.get("id").filter(|id| !id.is_null());
         self.head.id = id
             .filter(|id| id.is_number() || id.as_str().is_some_and(is_short))
             .cloned();
         let kind = text("type").filter(|kind| is_short(kind));
-        kind.ok_or_else(|| self.wrong("type is missing"))?
+        kind.ok_or_else(|| self.payload_error("type is missing"))?
             .clone_into(&mut self.head.kind);
         if id.is_some() && self.head.id.is_none() {
-            return Err(self.wrong("id must be a number or a short string"));
+            return Err(self.payload_error("id must be a number or a short string"));
         }
         if fields.contains_key("client_seq") {
             self.head.client_seq = Some(self.number(fields, "client_seq", 1)?);
         }
         Ok(match kind.unwrap_or_default() {
-            "auth" => self.shows(fields).map(|()| Body::Auth)?,
+            "auth" => self.parse_credential(fields).map(|()| Body::Auth)?,
             ENABLE => Body::Enable,
             "disable_session_recovery" => Body::Disable,
             RECOVER => {
                 let resumption = self.resumption(fields)?;
-                self.shows(fields).map(|()| Body::Recover(resumption))?
+                self.parse_credential(fields)
+                    .map(|()| Body::Recover(resumption))?
             }
-            "subscribe" => Body::Subscribe(wishes(fields)?),
+            "subscribe" => Body::Subscribe(parse_subscriptions(fields)?),
             "unsubscribe" if fields.get("all") == Some(&Value::Bool(true)) => {
                 Body::Unsubscribe(None)
             }
-            "unsubscribe" => Body::Unsubscribe(Some(wishes(fields)?)),
+            "unsubscribe" => Body::Unsubscribe(Some(parse_subscriptions(fields)?)),
             "list_subscriptions" => Body::List,
             "snapshot" => Body::Snapshot(Topic::read(
                 0,
@@ -144,16 +145,17 @@ impl Request {
             "ping" => Body::Ping,
             "ack" => Body::Ack(self.number(fields, "last_seq_id", 0)?),
             "logout" => Body::Logout,
-            _ => return Err(self.wrong("unknown message type")),
+            _ => return Err(self.payload_error("unknown message type")),
         })
     }
 
-    fn shows(&mut self, fields: &Map<String, Value>) -> Result<(), RequestError> {
+    fn parse_credential(&mut self, fields: &Map<String, Value>) -> Result<(), RequestError> {
         let text = |name| fields.get(name).and_then(Value::as_str).map(str::to_owned);
         let shown = text("api_key")
             .map(Credential::Key)
             .or_else(|| text("ticket").map(Credential::Ticket));
-        self.credential = Some(shown.ok_or_else(|| self.wrong("api_key must be a string"))?);
+        self.credential =
+            Some(shown.ok_or_else(|| self.payload_error("api_key must be a string"))?);
         Ok(())
     }
 
@@ -162,14 +164,14 @@ impl Request {
             .get("recovery_token")
             .and_then(Value::as_str)
             .filter(|token| is_uuid(token));
-        let token = token.ok_or_else(|| self.wrong("recovery_token must be a UUID"))?;
+        let token = token.ok_or_else(|| self.payload_error("recovery_token must be a UUID"))?;
         Ok(Resumption {
-            token: Digest::of(&token.to_ascii_lowercase()),
+            token: TokenDigest::of(&token.to_ascii_lowercase()),
             last_seq: self.number(fields, "last_seq_id", 0)?,
             may_resync: match fields.get("on_gap").map(Value::as_str) {
                 None | Some(Some("error")) => false,
                 Some(Some("resync")) => true,
-                Some(_) => return Err(self.wrong("on_gap must be error or resync")),
+                Some(_) => return Err(self.payload_error("on_gap must be error or resync")),
             },
         })
     }
@@ -183,15 +185,15 @@ impl Request {
         let number = fields
             .get(name)
             .and_then(Value::as_u64)
-            .filter(|it| (least..=LAST_SEQ).contains(it));
+            .filter(|it| (least..=MAX_SEQ).contains(it));
         number.ok_or_else(|| {
-            self.wrong(&format!(
+            self.payload_error(&format!(
                 "{name} must be a whole number from {least} to 2^53-1"
             ))
         })
     }
 
-    fn wrong(&self, why: &str) -> RequestError {
+    fn payload_error(&self, why: &str) -> RequestError {
         match self.head.kind.as_str() {
             ENABLE | RECOVER => RequestError::Payload(why.to_owned()),
             kind => RequestError::Malformed(kind.to_owned(), why.to_owned()),
@@ -199,7 +201,9 @@ impl Request {
     }
 }
 
-fn wishes(fields: &Map<String, Value>) -> Result<Vec<SubscriptionRequest>, RequestError> {
+fn parse_subscriptions(
+    fields: &Map<String, Value>,
+) -> Result<Vec<SubscriptionRequest>, RequestError> {
     let list = fields
         .get("subscriptions")
         .and_then(Value::as_array)
@@ -225,7 +229,7 @@ fn wishes(fields: &Map<String, Value>) -> Result<Vec<SubscriptionRequest>, Reque
     list.iter().enumerate().map(wish).collect()
 }
 
-/// RFC 9562 §4.
+/// Whether `text` has the UUID string format of RFC 9562 §4.
 fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && text

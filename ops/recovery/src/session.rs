@@ -14,54 +14,58 @@ use serde_json::{Map, Value, json};
 use types::Instant;
 
 use crate::budget::Budget;
-use crate::cache::{Cache, Message};
-use crate::encoder::{Digest, Encoder, message};
+use crate::cache::{Message, ResendCache};
+use crate::encoder::{Encoder, TokenDigest, message};
 use crate::error::RequestError;
 use crate::feed::Feeds;
-use crate::limits::Window;
+use crate::limits::SlidingWindow;
 use crate::request::Resumption;
 use crate::subscription::Subscription;
 use crate::{Action, Close, ConnectionId, Principal, Role};
 
-/// With so many messages unflushed a client is behind, however small they are; with fewer bytes than these it is so no more.
-const BEHIND: u64 = 200;
-const CAUGHT_UP: usize = 16 << 10;
+/// A client counts as lagging from this many unflushed messages of any size, until its unflushed bytes fall below
+/// `CAUGHT_UP_BYTES`.
+const LAGGING_MESSAGES: u64 = 200;
+const CAUGHT_UP_BYTES: usize = 16 << 10;
 /// Backlog in bytes at which an unauthenticated client is disconnected.
 const UNAUTHENTICATED_BACKLOG: usize = 32 << 10;
-/// Anybody is when its socket has taken nothing for so long.
-const STUCK: Duration = Duration::from_secs(10);
-/// Most messages that the shell has and the socket has not.
-const IN_FLIGHT: u64 = 64;
-/// Flushed messages that are kept while recovery is not enabled: a client may enable it before it has read its first ones.
-const UNENABLED: u64 = 16;
+/// A client is disconnected if its socket accepts no pending data for this long.
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of messages passed to the I/O driver but not yet flushed to the socket.
+const MAX_IN_FLIGHT: u64 = 64;
+/// Number of flushed messages kept while recovery is not enabled, because a client may enable it before reading its
+/// first messages.
+const KEPT_WITHOUT_RECOVERY: u64 = 16;
 
-/// Responses that can be repeated, and the bytes of each of their fields.
-const REMEMBERED: (usize, usize) = (4, 512);
+/// The number of responses stored for duplicate requests, and the maximum size in bytes of each stored field.
+const STORED_RESPONSE_LIMITS: (usize, usize) = (4, 512);
 
 pub(crate) type SessionId = Arc<str>;
 
-/// All but the messages that another node needs to go on with a session.
+/// The state, other than the cached messages, that the peer needs to resume a session.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct SessionRecord {
     pub(crate) id: SessionId,
-    /// Grows with each move between the nodes. Who sees a higher one than its own serves the session no more.
+    /// Incremented each time the session moves between nodes. A node that sees a higher generation stops serving the
+    /// session.
     pub(crate) generation: u64,
     pub(crate) principal: Option<Principal>,
-    /// While recovery is enabled.
-    pub(crate) token: Option<Digest>,
-    /// The one that it was recovered with, until the client has shown that it has the new one.
-    pub(crate) previous: Option<Digest>,
+    /// The hash of the recovery token, while recovery is enabled.
+    pub(crate) token: Option<TokenDigest>,
+    /// The hash of the token used for the last recovery. It stays valid until the client is known to have the new
+    /// token.
+    pub(crate) previous: Option<TokenDigest>,
     pub(crate) subscriptions: Vec<Subscription>,
     /// The last requests that had a `client_seq`, oldest first, each with the fields of its response.
     pub(crate) answered: Vec<(u64, Value)>,
-    /// What a later release has written.
+    /// Unknown fields written by a later release, which are preserved.
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
 
-impl Record {
-    /// Whether it is `principal`'s, and `token` one of its tokens.
-    pub(crate) fn answers_to(&self, token: &Digest, principal: &str) -> bool {
+impl SessionRecord {
+    /// Whether the session belongs to `principal` and `token` is its current or previous token.
+    pub(crate) fn matches_token(&self, token: &TokenDigest, principal: &str) -> bool {
         [&self.token, &self.previous]
             .into_iter()
             .flatten()
@@ -76,10 +80,11 @@ impl Record {
         self.answered.last().map_or(0, |(number, _)| *number)
     }
 
-    /// Keeps the fields of a response, but for a token, and for lists that would make each shipment long.
-    pub(crate) fn remember(&mut self, number: u64, fields: &Value) {
+    /// Stores a response for duplicate detection. Omits the recovery token, and large fields that would inflate every
+    /// replication batch.
+    pub(crate) fn store_response(&mut self, number: u64, fields: &Value) {
         let is_kept = |(name, value): &(&String, &Value)| {
-            *name != "recovery_token" && value.to_string().len() <= REMEMBERED.1
+            *name != "recovery_token" && value.to_string().len() <= STORED_RESPONSE_LIMITS.1
         };
         let kept = fields.as_object().into_iter().flatten().filter(is_kept);
         self.answered.push((
@@ -88,16 +93,16 @@ impl Record {
                 .collect(),
         ));
         self.answered
-            .drain(..self.answered.len().saturating_sub(REMEMBERED.0));
+            .drain(..self.answered.len().saturating_sub(STORED_RESPONSE_LIMITS.0));
     }
 
-    /// About its bytes in a shipment.
+    /// The record's approximate size in a replication batch, in bytes.
     pub(crate) fn weight(&self) -> usize {
-        (1 + self.answered.len()) * REMEMBERED.1
+        (1 + self.answered.len()) * STORED_RESPONSE_LIMITS.1
             + self
                 .subscriptions
                 .iter()
-                .map(Subscription::shipped_weight)
+                .map(Subscription::replicated_bytes)
                 .sum::<usize>()
     }
 
@@ -109,7 +114,7 @@ impl Record {
 }
 
 /// Checks that the resend cache covers the position from which the client resumes.
-pub(crate) fn check_gap(cache: &Cache, last_seq: u64) -> Result<(), RequestError> {
+pub(crate) fn check_gap(cache: &ResendCache, last_seq: u64) -> Result<(), RequestError> {
     if last_seq > cache.last() {
         Err(RequestError::SeqAhead)
     } else if last_seq < cache.floor() {
@@ -131,22 +136,28 @@ pub(crate) struct Attachment {
     pub(crate) connection: ConnectionId,
     written: u64,
     pub(crate) flushed: u64,
-    /// Bytes behind `flushed`.
+    /// The total size of the messages after `flushed`.
     unflushed: usize,
-    /// Since when the socket has had something, and taken nothing.
+    /// Since when the socket has had pending data without accepting any.
     waits_since: Instant,
     is_behind: bool,
-    /// The number of the response that ends the replay; 0 without one.
+    /// The sequence number of the response that ends the replay; 0 if there is no replay.
     pub(crate) barrier: u64,
-    /// Responses with a token as this connection gets them. The cache has `superseded` in their place.
+    /// Responses that contain a token, which only this connection receives. The cache holds a `superseded` event in
+    /// their place.
     secrets: Vec<(u64, Arc<str>)>,
-    /// The connection is closed when all is flushed.
-    pub(crate) is_leaving: bool,
+    /// Whether to close the connection once all messages are flushed.
+    pub(crate) close_after_flush: bool,
 }
 
 impl Attachment {
-    /// For a client that has all of `cache` up to `seq`.
-    pub(crate) fn new(connection: ConnectionId, cache: &Cache, seq: u64, now: Instant) -> Self {
+    /// Creates the cursor for a client that has received the messages of `cache` up to `seq`.
+    pub(crate) fn new(
+        connection: ConnectionId,
+        cache: &ResendCache,
+        seq: u64,
+        now: Instant,
+    ) -> Self {
         Self {
             connection,
             written: seq,
@@ -156,36 +167,36 @@ impl Attachment {
             is_behind: false,
             barrier: 0,
             secrets: Vec::new(),
-            is_leaving: false,
+            close_after_flush: false,
         }
     }
 
     pub(crate) fn is_stuck(&self, now: Instant) -> bool {
-        self.written > self.flushed && now.saturating_since(self.waits_since) >= STUCK
+        self.written > self.flushed && now.saturating_since(self.waits_since) >= WRITE_STALL_TIMEOUT
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Session {
-    pub(crate) record: Record,
-    pub(crate) cache: Cache,
+    pub(crate) record: SessionRecord,
+    pub(crate) cache: ResendCache,
     pub(crate) presence: Presence,
-    /// The token itself, if it was made here.
+    /// The plaintext recovery token, if this node generated it.
     pub(crate) token: Option<String>,
-    pub(crate) enablings: Window<1, 10>,
-    /// Up to here the other node has it; `None` while it has nothing.
-    pub(crate) copied: Option<u64>,
-    /// Up to here it may be written.
+    pub(crate) enable_limiter: SlidingWindow<1, 10>,
+    /// The last sequence number that the peer has acknowledged; `None` while it has no replica.
+    pub(crate) replicated: Option<u64>,
+    /// The last sequence number that may be written to the client.
     pub(crate) safe: u64,
-    /// It is among those that have more to get than their share.
-    pub(crate) awaits_turn: bool,
+    /// Whether the session is queued in the hub's backlog.
+    pub(crate) is_backlogged: bool,
 }
 
-/// Where a session's messages get their numbers.
+/// Assigns sequence numbers to a session's outgoing messages and appends them to its resend cache.
 pub(crate) struct Outbox<'a> {
-    pub(crate) press: &'a mut Encoder,
+    pub(crate) encoder: &'a mut Encoder,
     pub(crate) role: Role,
-    cache: &'a mut Cache,
+    cache: &'a mut ResendCache,
     attachment: Option<&'a mut Attachment>,
 }
 
@@ -202,15 +213,15 @@ impl Outbox<'_> {
         self.attachment.is_some()
     }
 
-    /// Puts the next message into the cache, for who has `role`; gives its number.
-    pub(crate) fn number(&mut self, body: &Value, role: Role) -> u64 {
-        let stamp = self.press.stamp(Some(self.next()));
+    /// Appends `body` to the cache as the next message, readable from `role` upwards, and returns its sequence number.
+    pub(crate) fn enqueue(&mut self, body: &Value, role: Role) -> u64 {
+        let stamp = self.encoder.envelope_prefix(Some(self.next()));
         self.push(message(&stamp, body), role)
     }
 
-    /// The same for a response that holds a token, which only the connection of now is to see.
-    pub(crate) fn number_secret(&mut self, body: &Value) {
-        let (seq, stamp) = (self.next(), self.press.stamp(Some(self.next())));
+    /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
+    pub(crate) fn enqueue_secret(&mut self, body: &Value) {
+        let (seq, stamp) = (self.next(), self.encoder.envelope_prefix(Some(self.next())));
         if let Some(attachment) = &mut self.attachment {
             attachment.secrets.push((seq, message(&stamp, body).into()));
         }
@@ -224,32 +235,33 @@ impl Outbox<'_> {
         let seq = self.next();
         if let Some(it) = &mut self.attachment {
             it.unflushed += text.len();
-            it.is_behind |= seq - it.flushed >= BEHIND || it.unflushed >= self.press.room.soft;
+            it.is_behind |=
+                seq - it.flushed >= LAGGING_MESSAGES || it.unflushed >= self.encoder.limits.soft;
         }
         self.cache.push(Message {
             text: text.into(),
             role,
         });
         self.cache.trim(
-            self.press.room,
+            self.encoder.limits,
             self.attachment.as_ref().map_or(seq, |it| it.flushed),
         );
-        self.press.counts.messages += 1;
+        self.encoder.counts.messages += 1;
         seq
     }
 }
 
 impl Session {
-    pub(crate) fn new(record: Record, cache: Cache, presence: Presence) -> Self {
+    pub(crate) fn new(record: SessionRecord, cache: ResendCache, presence: Presence) -> Self {
         Self {
             safe: cache.last(),
             record,
             cache,
             presence,
             token: None,
-            enablings: Window::default(),
-            copied: None,
-            awaits_turn: false,
+            enable_limiter: SlidingWindow::default(),
+            replicated: None,
+            is_backlogged: false,
         }
     }
 
@@ -264,10 +276,10 @@ impl Session {
         }
     }
 
-    /// Its subscriptions, and where they put their messages.
-    pub(crate) fn parts<'a>(
+    /// Borrows the session's subscriptions together with the outbox for their messages.
+    pub(crate) fn subscriptions_and_outbox<'a>(
         &'a mut self,
-        press: &'a mut Encoder,
+        encoder: &'a mut Encoder,
     ) -> (&'a mut Vec<Subscription>, Outbox<'a>) {
         let attachment = match &mut self.presence {
             Presence::Attached(attachment) => Some(attachment),
@@ -277,7 +289,7 @@ impl Session {
         (
             &mut self.record.subscriptions,
             Outbox {
-                press,
+                encoder,
                 role,
                 cache: &mut self.cache,
                 attachment,
@@ -285,21 +297,21 @@ impl Session {
         )
     }
 
-    pub(crate) fn pump(&mut self, feeds: &Feeds, press: &mut Encoder, allowance: &mut Budget) {
-        let (subscriptions, mut out) = self.parts(press);
+    pub(crate) fn pump(&mut self, feeds: &Feeds, encoder: &mut Encoder, budget: &mut Budget) {
+        let (subscriptions, mut out) = self.subscriptions_and_outbox(encoder);
         for subscription in subscriptions {
-            subscription.pump(feeds, &mut out, allowance);
+            subscription.pump(feeds, &mut out, budget);
         }
     }
 
-    /// Makes the next token, and gives it.
-    pub(crate) fn new_token(&mut self, press: &mut Encoder) -> String {
-        let token = press.uuid();
-        self.record.token = Some(Digest::of(&token));
+    /// Generates, stores and returns a new recovery token.
+    pub(crate) fn new_token(&mut self, encoder: &mut Encoder) -> String {
+        let token = encoder.uuid();
+        self.record.token = Some(TokenDigest::of(&token));
         self.token.insert(token).clone()
     }
 
-    /// Ends the subscriptions that its role does not allow, and gives them.
+    /// Removes the subscriptions that the session's role does not permit, and returns their topics.
     pub(crate) fn drop_forbidden(&mut self) -> Vec<Value> {
         let role = self.record.role();
         let dropped = self
@@ -310,21 +322,21 @@ impl Session {
     }
 
     /// Validates a recovery request whose token belongs to this session.
-    pub(crate) fn check(&self, asked: &Resumption, now: Instant) -> Result<(), RequestError> {
+    pub(crate) fn check(&self, resumption: &Resumption, now: Instant) -> Result<(), RequestError> {
         match &self.presence {
             Presence::Detached { until, .. } if *until <= now => Err(RequestError::TokenUnknown),
             Presence::Attached(it) if it.flushed < it.barrier => Err(RequestError::TokenInUse),
-            Presence::Attached(_) if self.record.token.as_ref() != Some(&asked.token) => {
+            Presence::Attached(_) if self.record.token.as_ref() != Some(&resumption.token) => {
                 Err(RequestError::TokenUnknown)
             }
-            Presence::Attached(_) | Presence::Detached { .. } if asked.may_resync => Ok(()),
+            Presence::Attached(_) | Presence::Detached { .. } if resumption.may_resync => Ok(()),
             Presence::Attached(_) | Presence::Detached { .. } => {
-                check_gap(&self.cache, asked.last_seq)
+                check_gap(&self.cache, resumption.last_seq)
             }
         }
     }
 
-    pub(crate) fn flushed(&mut self, seq: u64, press: &Encoder) {
+    pub(crate) fn flushed(&mut self, seq: u64, encoder: &Encoder) {
         let is_recoverable = self.is_recoverable();
         let Presence::Attached(it) = &mut self.presence else {
             return;
@@ -332,20 +344,21 @@ impl Session {
         let seq = seq.clamp(it.flushed, it.written);
         let taken = self.cache.after(it.flushed).zip(it.flushed..seq);
         it.unflushed -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
-        (it.flushed, it.waits_since) = (seq, press.now.at);
-        it.is_behind &= it.unflushed >= CAUGHT_UP;
-        self.cache.trim(press.room, seq);
+        (it.flushed, it.waits_since) = (seq, encoder.now.at);
+        it.is_behind &= it.unflushed >= CAUGHT_UP_BYTES;
+        self.cache.trim(encoder.limits, seq);
         if !is_recoverable {
-            self.cache.forget(seq.saturating_sub(UNENABLED));
+            self.cache
+                .evict_through(seq.saturating_sub(KEPT_WITHOUT_RECOVERY));
         }
     }
 
-    /// Hands the shell what may be written, or says why the connection is to end. With `waits_for_copy`, that is only what the
-    /// other node has.
+    /// Passes the writable messages to the I/O driver, or returns the reason to close the connection. With
+    /// `replicates_before_send`, only messages that the peer has acknowledged are writable.
     pub(crate) fn write(
         &mut self,
         waits_for_copy: bool,
-        press: &Encoder,
+        encoder: &Encoder,
         actions: &mut Vec<Action>,
     ) -> Result<(), Close> {
         if !(waits_for_copy && self.is_recoverable()) {
@@ -359,18 +372,18 @@ impl Session {
             > if role == Role::Anonymous {
                 UNAUTHENTICATED_BACKLOG
             } else {
-                press.room.bytes + press.room.hard
+                encoder.limits.bytes + encoder.limits.hard
             }
         {
             return Err(Close::SLOW);
         }
         if it.written == it.flushed {
-            it.waits_since = press.now.at;
+            it.waits_since = encoder.now.at;
         }
-        let due = it.written + 1..=self.safe.min(it.flushed + IN_FLIGHT);
+        let due = it.written + 1..=self.safe.min(it.flushed + MAX_IN_FLIGHT);
         for (message, seq) in self.cache.after(it.written).zip(due) {
             let text = match it.secrets.extract_if(.., |(at, _)| *at == seq).next() {
-                _ if seq < it.barrier && !message.is(seq) => return Err(Close::REPLAY_FAILED),
+                _ if seq < it.barrier && !message.has_seq(seq) => return Err(Close::REPLAY_FAILED),
                 Some((_, text)) => text,
                 None if message.role > role => message.redacted(),
                 None => Arc::clone(&message.text),
@@ -378,7 +391,7 @@ impl Session {
             actions.push(Action::Send(it.connection, Some(seq), text));
             it.written = seq;
         }
-        if it.is_leaving && it.flushed == self.cache.last() {
+        if it.close_after_flush && it.flushed == self.cache.last() {
             return Err(Close::BYE);
         }
         Ok(())

@@ -12,21 +12,22 @@ use types::Instant;
 
 use crate::budget::Budget;
 use crate::channel::Topic;
-use crate::encoder::join;
-use crate::feed::{Change, Cursor, Difference, Feeds, Table};
+use crate::encoder::merge_objects;
+use crate::feed::{Change, Cursor, Feeds, RowDiff, Table};
 use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
-/// Most rows that wait for a client that is behind; with more, a snapshot is shorter.
-const WAITING: usize = 500;
+/// Maximum number of conflated rows held for a lagging client. Beyond this, a snapshot is sent instead.
+const MAX_PENDING_ROWS: usize = 500;
 
-/// When a snapshot that is owed is made.
+/// When a pending snapshot is generated.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-enum Due {
+enum SnapshotTiming {
     #[default]
-    InTurn,
-    /// It stands for changes. Without a client, one at each look would only push what matters out of the cache.
-    WithClient,
+    WhenBudgetAllows,
+    /// Only while a client is attached. The snapshot replaces dropped changes, and one for each table update would
+    /// evict useful messages from a detached session's cache.
+    WhenAttached,
 }
 
 /// A subscription. Only the state that the peer needs to resume it is serialised; the rest is reset there.
@@ -34,33 +35,33 @@ enum Due {
 pub(crate) struct Subscription {
     pub(crate) id: String,
     pub(crate) topic: Topic,
-    /// Of that.
+    /// The size of `topic` as JSON, in bytes.
     pub(crate) weight: usize,
     cursor: Cursor,
-    /// A snapshot is to come before anything else.
+    /// Whether a snapshot must be sent before any other message.
     pub(crate) is_owed: bool,
     #[serde(skip)]
-    due: Due,
-    /// That is to have the past of its series, which has not come yet.
+    due: SnapshotTiming,
+    /// Whether the snapshot is waiting for its metric history (backfill).
     #[serde(default)]
     pub(crate) wants_past: bool,
-    /// Entries that it has passed may not have reached the client, which is to be told.
+    /// Whether log entries before `cursor` may not have reached the client, so that a `log.gap` event is due.
     is_broken: bool,
-    /// The number of the last part of the last one.
+    /// The sequence number of the last part of the latest snapshot.
     pub(crate) snapshot_end: u64,
-    /// When the client has last asked for one.
+    /// When the client last requested a snapshot.
     #[serde(skip)]
     pub(crate) asked_at: Option<Instant>,
-    /// The next entry of this node's log to look at, once it has looked at any.
+    /// The index of the next entry to examine in this node's log; `None` before the first read.
     #[serde(skip)]
     next: Option<usize>,
-    /// The newest change of each row, and how many it has replaced.
+    /// The latest unsent change of each row, and the number of changes that it replaced.
     #[serde(skip)]
     waiting: BTreeMap<String, (Change, u64)>,
-    /// Of metrics: the series in the order of the snapshot, each with the value that was told last.
+    /// For metrics: the series in snapshot order, each with the last value sent.
     #[serde(skip)]
     series: Vec<(String, Value)>,
-    /// Of metrics: a tick that is due, by its time, and how many it has replaced.
+    /// For metrics: the timestamp of the pending tick, and the number of ticks that it replaced.
     #[serde(skip)]
     tick: Option<(u64, u64)>,
 }
@@ -72,7 +73,7 @@ impl Subscription {
             is_owed: topic.channel.has_snapshot() && !skips_snapshot,
             wants_past: topic.backfill().is_some() && !skips_snapshot,
             weight: topic.weight(),
-            due: Due::InTurn,
+            due: SnapshotTiming::WhenBudgetAllows,
             is_broken: false,
             topic,
             cursor,
@@ -85,9 +86,10 @@ impl Subscription {
         }
     }
 
-    /// The same at another node, which has seen the channel's state at other moments.
-    pub(crate) fn moved(mut self, feeds: &Feeds) -> Self {
-        // In an earlier version these had no log, and nobody kept a place in it.
+    /// Resets the subscription after a move from the peer. It gets a new snapshot, because the nodes sample channel
+    /// state at different times.
+    pub(crate) fn after_move(mut self, feeds: &Feeds) -> Self {
+        // Earlier releases have no log for these channels, so their subscriptions arrive with an empty cursor.
         let was_a_state = matches!(
             self.topic.channel,
             Channel::Vrrp | Channel::Cluster | Channel::Interfaces
@@ -96,29 +98,29 @@ impl Subscription {
             self.cursor = feeds.start(self.topic.channel, false);
         }
         Self {
-            is_broken: self.is_broken || feeds.has_forgotten(&self.cursor),
+            is_broken: self.is_broken || feeds.has_evicted_unread(&self.cursor),
             wants_past: self.wants_past,
             ..Self::new(self.id, self.topic, self.cursor, false)
         }
     }
 
-    /// About its bytes in a shipment.
-    pub(crate) fn shipped_weight(&self) -> usize {
+    /// The subscription's approximate size in a replication batch, in bytes.
+    pub(crate) fn replicated_bytes(&self) -> usize {
         self.weight + self.cursor.weight()
     }
 
-    /// The client has not got all that was numbered for it.
-    pub(crate) const fn break_off(&mut self) {
+    /// Marks that the client missed sequenced messages, so that it gets a new snapshot and a gap event.
+    pub(crate) const fn mark_gap(&mut self) {
         (self.is_owed, self.is_broken) = (self.topic.channel.has_snapshot(), true);
     }
 
-    /// Takes what has changed in its channel's table. If the session's other subscriptions have spent the `allowance` on that,
-    /// a snapshot in its turn stands for it.
-    pub(crate) fn hear(
+    /// Processes the changed rows of the channel's table. If the session's other subscriptions have spent the `budget`,
+    /// schedules a snapshot instead.
+    pub(crate) fn handle_changes(
         &mut self,
-        differences: &[Difference],
+        differences: &[RowDiff],
         out: &mut Outbox<'_>,
-        allowance: &mut Budget,
+        budget: &mut Budget,
     ) {
         if self.is_owed {
             return;
@@ -126,60 +128,63 @@ impl Subscription {
         if self.topic.channel == Channel::Metrics {
             let (every, t) = (
                 self.topic.interval_s() * 1_000,
-                out.press.now.unix_ms / 5_000 * 5_000,
+                out.encoder.now.unix_ms / 5_000 * 5_000,
             );
             if t.is_multiple_of(every) {
-                out.press
+                out.encoder
                     .counts
                     .add(Channel::Metrics, 0, self.tick.is_some());
                 self.tick = Some((t, self.tick.map_or(0, |(_, replaced)| replaced + 1)));
             }
             return;
         }
-        if allowance.is_spent() {
-            return self.owe();
+        if budget.is_spent() {
+            return self.schedule_snapshot();
         }
-        allowance.sifted(differences.len(), self.weight);
+        budget.charge_filtering(differences.len(), self.weight);
         for difference in differences {
-            let Some(change) = difference.seen(|row| self.topic.admits(&row.data)) else {
+            let Some(change) = difference.filtered_change(|row| self.topic.matches(&row.data))
+            else {
                 continue;
             };
             let before = self
                 .waiting
                 .remove(&change.row.key)
                 .map(|(_, replaced)| replaced + 1);
-            out.press
+            out.encoder
                 .counts
                 .add(self.topic.channel, 0, before.is_some());
-            if change.row.names.is_conflated && (out.is_behind() || !allowance.look(self.weight)) {
+            if change.row.names.is_conflated
+                && (out.is_behind() || !budget.try_examine(self.weight))
+            {
                 self.waiting
                     .insert(change.row.key.clone(), (change, before.unwrap_or(0)));
             } else {
-                self.tell(&change, before.unwrap_or(0), out);
-                allowance.told(self.weight);
+                self.emit_change(&change, before.unwrap_or(0), out);
+                budget.charge_message(self.weight);
             }
-            if self.waiting.len() > WAITING {
-                return self.owe();
+            if self.waiting.len() > MAX_PENDING_ROWS {
+                return self.schedule_snapshot();
             }
         }
     }
 
-    fn owe(&mut self) {
+    fn schedule_snapshot(&mut self) {
         self.waiting.clear();
-        (self.is_owed, self.due) = (true, Due::WithClient);
+        (self.is_owed, self.due) = (true, SnapshotTiming::WhenAttached);
     }
 
-    /// Numbers what is due, for as long as the client keeps up. The log waits where it is, and loses nothing.
-    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Budget) {
+    /// Sequences pending messages until the client lags or the budget is spent. Unread log entries stay in the log.
+    pub(crate) fn pump(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, budget: &mut Budget) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_behind()) {
-            if self.tick.is_some() && allowance.look(self.weight) {
+            if self.tick.is_some() && budget.try_examine(self.weight) {
                 self.sample(table, out);
-                allowance.sifted(table.rows.len(), self.weight);
-                allowance.showed(self.series.len(), self.weight);
+                budget.charge_filtering(table.rows.len(), self.weight);
+                budget.charge_rows(self.series.len(), self.weight);
             }
-            if self.due == Due::InTurn || out.has_client() {
-                self.settle(feeds, out, allowance);
+            if self.due == SnapshotTiming::WhenBudgetAllows || out.has_client() {
+                self.emit_pending_snapshot(feeds, out, budget);
             }
         }
         if self.is_owed {
@@ -187,41 +192,41 @@ impl Subscription {
         }
         while !out.is_behind()
             && let Some(first) = self.waiting.first_entry()
-            && allowance.look(self.weight)
+            && budget.try_examine(self.weight)
         {
             let (change, replaced) = first.remove();
-            self.tell(&change, replaced, out);
-            allowance.told(self.weight);
+            self.emit_change(&change, replaced, out);
+            budget.charge_message(self.weight);
         }
-        self.read(feeds, out, allowance);
+        self.read_log(feeds, out, budget);
     }
 
-    /// Numbers what is new in its channel's log, if that has one.
-    pub(crate) fn read(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, allowance: &mut Budget) {
+    /// Sequences the unread entries of the channel's log, if the channel has one.
+    pub(crate) fn read_log(&mut self, feeds: &Feeds, out: &mut Outbox<'_>, budget: &mut Budget) {
         if !self.topic.channel.has_log() {
             return;
         }
         let mut next = self
             .next
             .unwrap_or_else(|| feeds.first_unread(&self.cursor));
-        if (self.is_broken || next < feeds.first()) && allowance.look(self.weight) {
+        if (self.is_broken || next < feeds.first()) && budget.try_examine(self.weight) {
             self.is_broken = false;
             self.emit("log.gap", json!({ "data": {} }), Role::Anonymous, out);
             next = next.max(feeds.first());
         }
         while !out.is_behind()
             && let Some(entry) = feeds.entry(next)
-            && allowance.look(self.weight)
+            && budget.try_examine(self.weight)
         {
             next += 1;
             let kind = entry
                 .types
                 .iter()
                 .find(|(channel, _)| *channel == self.topic.channel);
-            if self.cursor.pass(&entry.position)
+            if self.cursor.advance(&entry.position)
                 && let Some((_, kind)) = kind
                 && entry.role <= out.role
-                && self.topic.admits(&entry.data)
+                && self.topic.matches(&entry.data)
             {
                 self.emit(
                     kind,
@@ -229,13 +234,14 @@ impl Subscription {
                     entry.role,
                     out,
                 );
-                allowance.told(self.weight);
+                budget.charge_message(self.weight);
             }
         }
         self.next = Some(next);
     }
 
-    /// A series that the client does not know makes a new snapshot due; one that has gone is `null`.
+    /// Sends the pending metrics tick. A new series schedules a snapshot instead; a removed series has the value
+    /// `null`.
     fn sample(&mut self, table: &Table, out: &mut Outbox<'_>) {
         let Some((t, replaced)) = self.tick.take() else {
             return;
@@ -249,28 +255,28 @@ impl Subscription {
             self.is_owed = true;
             return;
         }
-        let tells_all = self
+        let sends_all = self
             .topic
             .query
             .get("mode")
             .is_none_or(|mode| mode == "sample");
         let mut points = Vec::new();
-        for (index, (key, told)) in self.series.iter_mut().enumerate() {
+        for (index, (key, last_sent)) in self.series.iter_mut().enumerate() {
             let now = table
                 .rows
                 .get(key)
                 .map(|row| value(row))
                 .unwrap_or_default();
-            if tells_all || now != *told {
+            if sends_all || now != *last_sent {
                 points.push(json!([index, now]));
-                *told = now;
+                *last_sent = now;
             }
         }
-        if tells_all || !points.is_empty() {
+        if sends_all || !points.is_empty() {
             let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
             self.emit(
                 "metrics.tick",
-                join(data, conflated(replaced)),
+                merge_objects(data, conflated(replaced)),
                 Role::Anonymous,
                 out,
             );
@@ -281,33 +287,34 @@ impl Subscription {
         table
             .rows
             .values()
-            .filter(|row| self.topic.admits(&row.data))
+            .filter(|row| self.topic.matches(&row.data))
             .collect()
     }
 
-    fn tell(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {
+    fn emit_change(&self, change: &Change, replaced: u64, out: &mut Outbox<'_>) {
         let gone = if change.is_removal {
             json!({ "removed": true })
         } else {
             Value::Null
         };
-        let fields = json!({ "data": join(change.row.data.clone(), gone) });
+        let fields = json!({ "data": merge_objects(change.row.data.clone(), gone) });
         self.emit(
             change.kind,
-            join(fields, conflated(replaced)),
+            merge_objects(fields, conflated(replaced)),
             Role::Anonymous,
             out,
         );
     }
 
-    /// It is for who has `role`, and the channel's.
+    /// Sequences an event of this subscription and returns its number. Reading it requires both `role` and the
+    /// channel's role.
     fn emit(&self, kind: &str, fields: Value, role: Role, out: &mut Outbox<'_>) -> u64 {
-        let body = join(
+        let body = merge_objects(
             json!({ "kind": "event", "type": kind, "subscription": self.topic }),
             fields,
         );
-        out.press.counts.add(self.topic.channel, 1, false);
-        out.number(&body, role.max(self.topic.channel.role()))
+        out.encoder.counts.add(self.topic.channel, 1, false);
+        out.enqueue(&body, role.max(self.topic.channel.role()))
     }
 }
 

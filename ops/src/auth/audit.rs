@@ -19,9 +19,9 @@ impl AuditDetails {
         request.extensions().get().cloned()
     }
 
-    /// The call is an order, with these particulars.
-    pub(crate) fn tell(&self, particulars: String) {
-        *self.0.lock() = Some(particulars);
+    /// Marks the call as mutating and records its `parameters` for the audit log.
+    pub(crate) fn set(&self, parameters: String) {
+        *self.0.lock() = Some(parameters);
     }
 
     pub(crate) fn take(&self) -> Option<String> {
@@ -29,19 +29,20 @@ impl AuditDetails {
     }
 }
 
-/// Whom the gate has let pass.
+/// The authenticated caller that the dispatcher attached to `request`.
 pub(crate) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get().cloned();
     caller.ok_or_else(|| Status::internal("the request has no authenticated caller"))
 }
 
-/// Puts an order without secrets on record, and gives the name in which it is followed.
-pub(crate) fn order<T: Serialize>(request: &Request<T>) -> Result<String, Status> {
-    if let Some(trail) = AuditDetails::of(request) {
+/// Records the parameters of a mutating request for the audit log, and returns the caller's name. The request must
+/// contain no secrets.
+pub(crate) fn audit_request<T: Serialize>(request: &Request<T>) -> Result<String, Status> {
+    if let Some(details) = AuditDetails::of(request) {
         let fields = serde_json::to_value(request.get_ref()).unwrap_or_default();
         let fields = fields.as_object().into_iter().flatten();
         let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");
-        trail.tell(
+        details.set(
             set.map(|(name, value)| format!("{name}={value}"))
                 .collect::<Vec<_>>()
                 .join(" "),

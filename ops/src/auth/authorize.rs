@@ -13,7 +13,8 @@ pub(crate) enum Requirement {
 }
 
 impl Requirement {
-    /// A call that is not named here takes everything. So do those that let a machine in, which learns all secrets.
+    /// The requirement of the RPC `method`. Unlisted methods need all capabilities, including those that admit a new
+    /// member, which receives all secrets.
     pub(crate) fn of(method: &str) -> Self {
         match method {
             _ if method.starts_with("ShowConfig")
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_no_role_may_look_at_the_state_and_no_more() {
+    fn caller_without_capabilities_may_only_read_operational_state() {
         let schemas = [
             include_str!("../../../proto/schema/ops.proto"),
             include_str!("../../../proto/schema/flows.proto"),

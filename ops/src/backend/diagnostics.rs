@@ -6,22 +6,25 @@ use proto::ops::{
     TracerouteReply, TracerouteRequest,
 };
 
-use super::ports::Answer;
+use super::ports::ReplyFuture;
 
 /// Packet capture, probes and the support bundle. The implementation validates the requests.
 pub trait DiagnosticsPort: Send + Sync {
     /// Starts a capture.
-    fn start_capture(&self, request: StartCaptureRequest) -> Answer<'_, CaptureReply>;
+    fn start_capture(&self, request: StartCaptureRequest) -> ReplyFuture<'_, CaptureReply>;
     /// Returns its next part.
-    fn read_capture(&self, request: ReadCaptureRequest) -> Answer<'_, CaptureReply>;
+    fn read_capture(&self, request: ReadCaptureRequest) -> ReplyFuture<'_, CaptureReply>;
     /// Pings from a router address.
-    fn ping(&self, request: PingRequest) -> Answer<'_, PingReply>;
+    fn ping(&self, request: PingRequest) -> ReplyFuture<'_, PingReply>;
     /// Pings as a host.
-    fn service_ping(&self, request: ServicePingRequest) -> Answer<'_, PingReply>;
+    fn service_ping(&self, request: ServicePingRequest) -> ReplyFuture<'_, PingReply>;
     /// Probes each hop of a path.
-    fn traceroute(&self, request: TracerouteRequest) -> Answer<'_, TracerouteReply>;
+    fn traceroute(&self, request: TracerouteRequest) -> ReplyFuture<'_, TracerouteReply>;
     /// Removes neighbour entries.
-    fn clear_neighbors(&self, request: ClearNeighborsRequest) -> Answer<'_, ClearNeighborsReply>;
+    fn clear_neighbors(
+        &self,
+        request: ClearNeighborsRequest,
+    ) -> ReplyFuture<'_, ClearNeighborsReply>;
     /// Archives the node's state, without secrets.
-    fn support_bundle(&self) -> Answer<'_, SupportBundleReply>;
+    fn support_bundle(&self) -> ReplyFuture<'_, SupportBundleReply>;
 }

@@ -5,7 +5,7 @@ use proto::ops::{
     TenantsReply, TraceReply,
 };
 
-use super::ports::Answer;
+use super::ports::ReplyFuture;
 use crate::query::flows::{DropFilter, NameFilter, TracedFlow};
 use crate::query::view::SessionFilter;
 
@@ -17,17 +17,17 @@ pub trait FlowsPort: Send + Sync {
         flow: TracedFlow,
         candidate: Option<String>,
         edits: Vec<String>,
-    ) -> Answer<'_, TraceReply>;
+    ) -> ReplyFuture<'_, TraceReply>;
     /// The most recent drops.
-    fn recent_drops(&self, filter: DropFilter) -> Answer<'_, RecentDropsReply>;
+    fn recent_drops(&self, filter: DropFilter) -> ReplyFuture<'_, RecentDropsReply>;
     /// Services with their hit counts.
-    fn services(&self, filter: NameFilter) -> Answer<'_, ServicesReply>;
+    fn services(&self, filter: NameFilter) -> ReplyFuture<'_, ServicesReply>;
     /// The effective policy, with at most `limit` entries in each list.
-    fn firewall(&self, limit: usize) -> Answer<'_, FirewallReply>;
+    fn firewall(&self, limit: usize) -> ReplyFuture<'_, FirewallReply>;
     /// Tenants with their hit counts.
-    fn tenants(&self, filter: NameFilter) -> Answer<'_, TenantsReply>;
+    fn tenants(&self, filter: NameFilter) -> ReplyFuture<'_, TenantsReply>;
     /// The state of the export of session records.
-    fn session_records(&self) -> Answer<'_, SessionRecordsReply>;
+    fn session_records(&self) -> ReplyFuture<'_, SessionRecordsReply>;
     /// Deletes the matching sessions on both nodes.
-    fn delete_sessions(&self, filter: SessionFilter) -> Answer<'_, DeleteSessionsReply>;
+    fn delete_sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, DeleteSessionsReply>;
 }

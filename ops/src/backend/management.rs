@@ -11,52 +11,54 @@ use serde::{Deserialize, Serialize};
 use types::Revision;
 use types::access::{Caller, Credentials};
 
-use super::ports::Answer;
+use super::ports::ReplyFuture;
 use crate::query::stats::Selection;
 
 /// Authentication, auditing, alarms and history, as implemented by the node.
 pub trait ManagementPort: Send + Sync {
-    /// Who the account `uid` is that shows `credentials`. A refusal goes into the audit trail.
-    fn admit(&self, uid: u32, credentials: Credentials) -> Answer<'_, Caller>;
-    /// Puts on record that `by` has ordered `what`, and why that failed if it did. Never waits.
+    /// Authenticates the Unix account `uid` with `credentials`. A failure is written to the audit log.
+    fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller>;
+    /// Writes to the audit log that `by` requested `what`, with the reason if it failed. Never blocks.
     fn audit(&self, by: &str, what: &str, failure: Option<&str>);
-    /// The same for what takes no right to cause, such as a refusal: of a flood only some are kept.
-    fn audit_stray(&self, by: &str, what: &str, failure: Option<&str>) {
+    /// Like `audit`, for events that need no privilege to cause, such as a denied request. Only some entries of a flood
+    /// are kept.
+    fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
         self.audit(by, what, failure);
     }
-    /// Has the other `node` answer `call`.
-    fn relay(&self, node: String, call: Relayed) -> Answer<'_, RelayedReply>;
-    /// The commits that are kept.
-    fn config_history(&self) -> Answer<'_, ConfigHistoryReply>;
-    /// What makes `new` of `old`; without them the newest, and the one before `new`.
+    /// Forwards `call` to the peer `node` and returns its reply.
+    fn relay(&self, node: String, call: Relayed) -> ReplyFuture<'_, RelayedReply>;
+    /// The retained configuration commits.
+    fn config_history(&self) -> ReplyFuture<'_, ConfigHistoryReply>;
+    /// The changes from revision `old` to `new`. By default, `new` is the latest revision and `old` the one before
+    /// `new`.
     fn compare(
         &self,
         old: Option<Revision>,
         new: Option<Revision>,
-    ) -> Answer<'_, CompareConfigReply>;
+    ) -> ReplyFuture<'_, CompareConfigReply>;
     /// Edits and validates a candidate without committing it.
-    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply>;
-    /// Describes every setting.
+    fn preview(&self, request: PreviewConfigRequest) -> ReplyFuture<'_, PreviewConfigReply>;
+    /// The schema of all configuration settings.
     fn config_schema(&self) -> ConfigSchemaReply;
-    /// Ends the trial of the running configuration.
-    fn confirm(&self, by: Caller) -> Answer<'_, ConfirmConfigReply>;
-    /// The newest configuration that is agreed on.
-    fn committed(&self) -> Answer<'_, ConfigReply>;
-    /// Those that are `shelved` or not, or the one with this `id`.
-    fn alarms(&self, shelved: bool, id: Option<String>) -> Answer<'_, AlarmsReply>;
-    /// Notes that `by` has seen these alarms.
+    /// Confirms the running configuration, which cancels its automatic rollback.
+    fn confirm(&self, by: Caller) -> ReplyFuture<'_, ConfirmConfigReply>;
+    /// The latest committed configuration.
+    fn committed(&self) -> ReplyFuture<'_, ConfigReply>;
+    /// The shelved or the unshelved alarms, as `shelved` selects, or only the alarm with this `id`.
+    fn alarms(&self, shelved: bool, id: Option<String>) -> ReplyFuture<'_, AlarmsReply>;
+    /// Marks the alarms `ids` as acknowledged by the user `by`.
     fn acknowledge(
         &self,
         ids: Vec<String>,
         comment: String,
         by: String,
-    ) -> Answer<'_, AcknowledgeAlarmsReply>;
-    /// The cluster's log.
-    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply>;
-    /// The history of figures.
-    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply>;
-    /// What is kept of it.
-    fn retention(&self) -> Answer<'_, RetentionReply>;
+    ) -> ReplyFuture<'_, AcknowledgeAlarmsReply>;
+    /// The entries of the cluster's event log that match `filter`.
+    fn events(&self, filter: EventFilter) -> ReplyFuture<'_, EventsReply>;
+    /// The metric history that matches `query`.
+    fn history(&self, query: HistoryQuery) -> ReplyFuture<'_, StatsHistoryReply>;
+    /// The retention tiers of the metric history, and the metrics that they keep.
+    fn retention(&self) -> ReplyFuture<'_, RetentionReply>;
     /// The custom reports that are configured.
     fn reports(&self) -> Vec<Report>;
 }
@@ -64,32 +66,32 @@ pub trait ManagementPort: Send + Sync {
 /// Selects events from the event log.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct EventFilter {
-    /// Only those about this.
+    /// Only events with this topic.
     pub topic: Option<String>,
-    /// Only those that are no older.
+    /// Only events of at most this age.
     pub since: Option<Duration>,
-    /// The newest so many.
+    /// Maximum number of events; the newest are returned.
     pub limit: Option<usize>,
-    /// The caller may read what operators did.
+    /// Whether to include audit events, which the caller must be permitted to read.
     pub with_audit: bool,
 }
 
 /// A query for metric history.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HistoryQuery {
-    /// Of which series.
+    /// The series to query.
     pub selection: Selection,
-    /// Of which node; `None` for all.
+    /// The node whose series to query; `None` for all nodes.
     pub node: Option<String>,
-    /// How far back.
+    /// How far back the history should reach.
     pub since: Duration,
-    /// What to make of each series; nobody has checked it yet.
+    /// The name of the aggregate function to apply to each series. Not validated yet.
     pub function: Option<String>,
-    /// Most points of each.
+    /// Maximum number of points per series.
     pub points: u32,
 }
 
-/// A call relayed between nodes.
+/// An API call that one node forwards to its peer, with the authenticated caller.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Relayed {
     pub(crate) caller: Caller,

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use proto::Stamp;
+use proto::ReplyHeader;
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DhcpReply, DrillReply, DropCandidatesReply,
     DropsReply, FibReply, HaDriftReply, HaExplainReply, HaHistoryReply, HaLinksReply, HaReply,
@@ -22,7 +22,7 @@ use super::members::MembersPort;
 use crate::query::view::{FibFilter, RibFilter, SessionFilter};
 
 /// A pending reply. Boxed, so that [`Node`] is dyn compatible.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
+pub type ReplyFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> + Send + 'a>>;
 
 /// The fields common to all replies.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -31,13 +31,13 @@ pub struct Header {
     pub node: String,
     /// The router's name.
     pub router: String,
-    /// Now, in milliseconds of Unix time.
+    /// The time of the reply, in Unix milliseconds.
     pub unix_ms: u64,
 }
 
 impl Header {
-    pub(crate) fn stamp(&self) -> Stamp<'_> {
-        Stamp {
+    pub(crate) fn stamp(&self) -> ReplyHeader<'_> {
+        ReplyHeader {
             node: &self.node,
             router: &self.router,
             unix_ms: self.unix_ms,
@@ -50,79 +50,81 @@ impl Header {
 /// Replies may leave `node`, `router` and `unix_ms` at their defaults: the server fills them in from
 /// [`Node::header`]. The server drops a future that times out, so the futures must be cancel safe.
 pub trait Node: Send + Sync + 'static {
-    /// Who answers, and when.
+    /// The node name, router name and current time to put in a reply.
     fn header(&self) -> Header;
-    /// Role, readiness, HA links, past takeovers.
-    fn ha(&self) -> Answer<'_, HaReply>;
-    /// Equality of the session tables, and repairs.
-    fn ha_drift(&self) -> Answer<'_, HaDriftReply>;
-    /// HA links.
-    fn ha_links(&self) -> Answer<'_, HaLinksReply>;
-    /// What would happen if a part of the site failed now.
-    fn ha_explain(&self) -> Answer<'_, HaExplainReply>;
-    /// Who took the roles of the pair and who left them.
-    fn ha_history(&self) -> Answer<'_, HaHistoryReply>;
-    /// VRRP virtual routers.
-    fn vrrp(&self) -> Answer<'_, VrrpReply>;
-    /// Redundancy groups.
-    fn redundancy_groups(&self) -> Answer<'_, RedundancyGroupsReply>;
-    /// Network interfaces.
-    fn interfaces(&self) -> Answer<'_, InterfacesReply>;
-    /// Sessions that `filter` admits; [`crate::view::Selection`] makes the reply from records.
-    fn sessions(&self, filter: SessionFilter) -> Answer<'_, SessionsReply>;
+    /// The HA status: role, readiness, HA links and past takeovers.
+    fn ha(&self) -> ReplyFuture<'_, HaReply>;
+    /// The consistency of the two nodes' session tables, and the repairs made.
+    fn ha_drift(&self) -> ReplyFuture<'_, HaDriftReply>;
+    /// The state of the HA links.
+    fn ha_links(&self) -> ReplyFuture<'_, HaLinksReply>;
+    /// The predicted effect if a node, an interface or an HA link failed now.
+    fn ha_explain(&self) -> ReplyFuture<'_, HaExplainReply>;
+    /// The history of role changes of both nodes.
+    fn ha_history(&self) -> ReplyFuture<'_, HaHistoryReply>;
+    /// The state of the VRRP virtual routers.
+    fn vrrp(&self) -> ReplyFuture<'_, VrrpReply>;
+    /// The state of the redundancy groups.
+    fn redundancy_groups(&self) -> ReplyFuture<'_, RedundancyGroupsReply>;
+    /// The state and counters of the network interfaces.
+    fn interfaces(&self) -> ReplyFuture<'_, InterfacesReply>;
+    /// The sessions that match `filter`. [`crate::view::Selection`] builds the reply from session records.
+    fn sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, SessionsReply>;
     /// Raft groups and their members.
-    fn cluster(&self) -> Answer<'_, ClusterReply>;
-    /// Routes that packets follow.
-    fn fib(&self, filter: FibFilter) -> Answer<'_, FibReply>;
-    /// Routes that this node knows of itself.
-    fn rib(&self, filter: RibFilter) -> Answer<'_, RibReply>;
-    /// The routing stack.
-    fn routing(&self) -> Answer<'_, RoutingReply>;
+    fn cluster(&self) -> ReplyFuture<'_, ClusterReply>;
+    /// The FIB routes that match `filter`.
+    fn fib(&self, filter: FibFilter) -> ReplyFuture<'_, FibReply>;
+    /// The routes in this node's RIB that match `filter`.
+    fn rib(&self, filter: RibFilter) -> ReplyFuture<'_, RibReply>;
+    /// The state of the routing stack (FRR) and its protocols.
+    fn routing(&self) -> ReplyFuture<'_, RoutingReply>;
     /// Resets the BGP session with `neighbor`, or all sessions. With `soft`, only refreshes their routes.
     fn clear_bgp(
         &self,
         neighbor: Option<std::net::IpAddr>,
         soft: bool,
         by: String,
-    ) -> Answer<'_, proto::ops::ClearBgpReply>;
-    /// Starts the routing stack anew, in the name of `by`.
-    fn restart_routing(&self, by: String) -> Answer<'_, RestartRoutingReply>;
-    /// Drop counters; [`crate::view::drops`] makes the reply from them.
-    fn drops(&self) -> Answer<'_, DropsReply>;
+    ) -> ReplyFuture<'_, proto::ops::ClearBgpReply>;
+    /// Restarts the routing stack on behalf of the user `by`.
+    fn restart_routing(&self, by: String) -> ReplyFuture<'_, RestartRoutingReply>;
+    /// The drop counters. [`crate::view::drops`] builds the reply from them.
+    fn drops(&self) -> ReplyFuture<'_, DropsReply>;
     /// The running configuration as text, or the candidate of that name.
-    fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply>;
-    /// Resolved neighbours; [`crate::view::neighbors`] makes the reply from records.
-    fn neighbors(&self) -> Answer<'_, NeighborsReply>;
+    fn config(&self, candidate: Option<String>) -> ReplyFuture<'_, ConfigReply>;
+    /// The resolved neighbours. [`crate::view::neighbors`] builds the reply from their records.
+    fn neighbors(&self) -> ReplyFuture<'_, NeighborsReply>;
     /// IGMP and MLD memberships, PIM neighbours and multicast routes.
-    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply>;
+    fn multicast(&self) -> ReplyFuture<'_, proto::ops::MulticastReply>;
     /// DHCP servers, relay agents, clients and leases.
-    fn dhcp(&self) -> Answer<'_, DhcpReply>;
-    /// The paths to peers.
-    fn peers(&self) -> Answer<'_, PeersReply>;
+    fn dhcp(&self) -> ReplyFuture<'_, DhcpReply>;
+    /// The SVR paths to peer routers.
+    fn peers(&self) -> ReplyFuture<'_, PeersReply>;
     /// The paths of service-routes.
-    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply>;
-    /// Session processors.
-    fn processors(&self) -> Answer<'_, ProcessorsReply>;
-    /// Every figure of `family`; the server chooses among them.
-    fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>>;
-    /// The machine, and what the node makes of it.
-    fn platform(&self) -> Answer<'_, PlatformReply>;
-    /// Which software runs, and since when.
-    fn version(&self) -> Answer<'_, VersionReply>;
-    /// Goes on without the other node, in the name of `by`.
-    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply>;
-    /// Gives the role to the other node, in the name of `by`.
-    fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply>;
-    /// Begins or ends maintenance of this node, in the name of `by`.
-    fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply>;
-    /// Lends the role to the other node for a moment, in the name of `by`. Dropping the future changes nothing.
-    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply>;
-    /// Forgets the candidate `name`.
-    fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply>;
-    /// Makes `commit` the running configuration of the cluster, in the name of `by`. Dropping the future
-    /// leaves open whether it is done.
-    fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply>;
-    /// What operators may do about members; `None` where there are none.
+    fn service_paths(&self) -> ReplyFuture<'_, proto::ops::ServicePathsReply>;
+    /// The load and counters of the session processors.
+    fn processors(&self) -> ReplyFuture<'_, ProcessorsReply>;
+    /// The current values of all metrics of `family`. The server filters them.
+    fn stats(&self, family: Family) -> ReplyFuture<'_, Vec<Stat>>;
+    /// The host's platform details and the node's use of them, for `show platform`.
+    fn platform(&self) -> ReplyFuture<'_, PlatformReply>;
+    /// The software version and the uptime.
+    fn version(&self) -> ReplyFuture<'_, VersionReply>;
+    /// Forces a quorum without the peer or unfreezes the node, as `request` selects, on behalf of the user `by`.
+    fn recover_quorum(&self, request: QuorumRecovery, by: String) -> ReplyFuture<'_, LineageReply>;
+    /// Moves the active role to the peer, on behalf of the user `by`.
+    fn switch_over(&self, request: SwitchOver, by: String) -> ReplyFuture<'_, SwitchoverReply>;
+    /// Starts or ends maintenance mode of this node, on behalf of the user `by`.
+    fn maintain(&self, request: MaintenanceAction, by: String)
+    -> ReplyFuture<'_, MaintenanceReply>;
+    /// Runs a failover drill, which briefly makes the peer active, on behalf of the user `by`. Dropping the future does
+    /// not cancel the drill.
+    fn drill(&self, request: Drill, by: String) -> ReplyFuture<'_, DrillReply>;
+    /// Deletes the saved candidate configurations `names`.
+    fn drop_candidates(&self, names: Vec<String>) -> ReplyFuture<'_, DropCandidatesReply>;
+    /// Commits a configuration to the cluster on behalf of the user `by`. If the future is dropped, the commit may
+    /// still take effect.
+    fn commit(&self, commit: Commit, by: String) -> ReplyFuture<'_, CommitConfigReply>;
+    /// Membership operations; `None` if the process is not part of a cluster.
     fn members_port(&self) -> Option<&dyn MembersPort> {
         None
     }
@@ -135,7 +137,8 @@ pub trait Node: Send + Sync + 'static {
     fn diagnostics_port(&self) -> Option<&dyn DiagnosticsPort> {
         None
     }
-    /// The past, the alarms and who may do what; `None` where nothing is kept and everybody may do everything.
+    /// History, alarms and access control. `None` if the process has none, in which case every caller is an
+    /// administrator.
     fn management_port(&self) -> Option<&dyn ManagementPort> {
         None
     }
@@ -144,136 +147,137 @@ pub trait Node: Send + Sync + 'static {
 /// A request to commit a configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Commit {
-    /// The whole tree in the operators' grammar; nobody has checked it yet.
+    /// The complete configuration in the text syntax, not validated yet.
     pub text: String,
-    /// The revision that it was made from; without it, the newest one that the node knows of.
+    /// The revision on which the change is based. Defaults to the latest revision known to the node.
     pub base: Option<Revision>,
-    /// Instead of the text: what ran so many commits before the base.
+    /// Alternative to `text`: restore the configuration from this many commits before the base.
     pub rollback: Option<u32>,
-    /// Instead of the text: lines that change the base.
+    /// Alternative to `text`: edit lines to apply to the base revision.
     pub edits: Vec<String>,
-    /// Why it is made; may be empty.
+    /// The commit comment; may be empty.
     pub comment: String,
-    /// It is rolled back unless it is confirmed within this time.
+    /// If set, the commit is rolled back unless it is confirmed within this time.
     pub confirm_within: Option<Duration>,
-    /// The other node is not asked whether it suits its machine.
+    /// Whether to skip validation on the peer.
     pub validate_local: bool,
-    /// Only check it, and say what it would disturb.
+    /// Whether to only validate the configuration and report its impact.
     pub dry_run: bool,
-    /// The only parts that its author may change, if there are such.
+    /// If set, the only parts of the configuration that the author may change.
     pub resources: Option<Vec<String>>,
 }
 
 /// A request to move the active role to the peer.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SwitchOver {
-    /// Of this redundancy group; `None` for all that the node is active for.
+    /// The redundancy group to move; `None` for all groups for which this node is active.
     pub group: Option<String>,
-    /// Only say what would come of it.
+    /// Whether to only report the expected result.
     pub dry_run: bool,
-    /// Although something might be lost.
+    /// Whether to proceed even if traffic or sessions might be lost.
     pub force: bool,
 }
 
 /// A request to enter or leave maintenance mode.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Maintain {
-    /// It begins.
-    Begin {
-        /// It ends by itself after this time.
+pub enum MaintenanceAction {
+    /// Enter maintenance mode.
+    Start {
+        /// The duration after which maintenance mode ends automatically.
         time: Duration,
-        /// What for; may be empty.
+        /// The operator's reason; may be empty.
         why: String,
-        /// Although something might be lost, or nobody else could serve.
+        /// Whether to proceed even if traffic or sessions might be lost, or the peer cannot take over.
         force: bool,
     },
-    /// It is done.
+    /// Leave maintenance mode.
     End,
 }
 
 /// A request for a failover drill.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Drill {
-    /// How.
+    /// The event to simulate.
     pub kind: DrillKind,
-    /// With this redundancy group; `None` for the only one that the node is active for.
+    /// The redundancy group to test; `None` for the only group for which this node is active.
     pub group: Option<String>,
-    /// It is aborted when an interface lacks more than so many of a hundred packets; 100 for never.
+    /// The drill is aborted if packet loss on an interface exceeds this percentage; 100 disables the check.
     pub loss_limit_percent: u8,
 }
 
 impl Drill {
-    /// Traffic varies by itself: a node that cannot serve lacks far more.
+    /// The default loss limit. It is above normal traffic variation, and far below the loss at a node that cannot
+    /// forward.
     pub const LOSS_LIMIT_PERCENT: u8 = 50;
 }
 
 /// The event that a drill simulates.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DrillKind {
-    /// It is given.
+    /// A planned switchover.
     Switchover,
-    /// As from a dead node.
+    /// A failure of this node.
     NodeFailure,
-    /// As from a node that has lost the link of this interface; `None` for the group's first one.
+    /// The loss of this interface's link; `None` for the group's first interface.
     LinkFailure(Option<String>),
 }
 
 /// How an operator recovers from a lost quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum QuorumRecovery {
-    /// If the other node is not heard anywhere.
-    Survive,
-    /// Even if it is.
-    SurviveForced,
-    /// The node has frozen, and the operator confirms that the other one is off.
-    Thaw,
+    /// Force a quorum, provided that the peer is unreachable on all paths.
+    ForceQuorum,
+    /// Force a quorum even if the peer is reachable.
+    ForceQuorumDespitePeer,
+    /// Unfreeze a frozen node. The operator confirms that the peer is off.
+    Unfreeze,
 }
 
 /// Why the node failed or refused a request.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ApiError {
-    /// The actor that knows has ended or was never started.
+    /// The subsystem that handles the request has stopped or was never started.
     #[error("the {part} is not running")]
     NotRunning {
-        /// The actor, such as `control group`.
+        /// The name of the subsystem, such as `control group`.
         part: &'static str,
     },
-    /// The actor that knows is too busy, or stuck.
+    /// The subsystem that handles the request did not reply in time.
     #[error("the {part} did not answer within {waited:?}")]
-    Late {
-        /// The actor.
+    TimedOut {
+        /// The name of the subsystem.
         part: &'static str,
-        /// How long it was given.
+        /// The timeout that expired.
         waited: Duration,
     },
-    /// What was asked for does not exist yet on this node.
+    /// The requested data does not exist on this node yet.
     #[error("there is no {missing} on this node yet")]
-    NotYet {
-        /// Such as `committed configuration`.
+    NotYetAvailable {
+        /// The name of the missing data, such as `committed configuration`.
         missing: &'static str,
     },
-    /// The node will not do what it was told to.
+    /// The node rejected the request.
     #[error("{reason}")]
     Refused {
-        /// Why, and what to do instead.
+        /// The reason, and what to do instead.
         reason: String,
     },
-    /// The caller is nobody, or may not.
+    /// Authentication or authorization failed.
     #[error("{reason}")]
     Denied {
-        /// Which of the two.
+        /// The reason for the denial.
         reason: String,
     },
-    /// It was tried, and may be done now or later: nobody knows.
+    /// The request was attempted, and may have taken effect or may still do so.
     #[error("{reason}")]
     OutcomeUnknown {
-        /// What happened, and how to find out.
+        /// What happened, and how to check the outcome.
         reason: String,
     },
-    /// The node will not do it without being forced, because it may disturb traffic or lose work.
+    /// The request may disrupt traffic or lose changes, so it requires `force`.
     #[error("{reason}")]
     NeedsForce {
-        /// What speaks against it.
+        /// The explanation of the risk.
         reason: String,
     },
 }

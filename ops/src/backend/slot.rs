@@ -15,7 +15,7 @@ use crate::query::baselines::Baselines;
 #[derive(Clone)]
 pub struct NodeSlot {
     node: Arc<OnceLock<Arc<dyn Node>>>,
-    waits_for: Arc<dyn Fn() -> String + Send + Sync>,
+    wait_reason: Arc<dyn Fn() -> String + Send + Sync>,
     pub(crate) cleared: Baselines,
 }
 
@@ -29,24 +29,24 @@ impl fmt::Debug for NodeSlot {
 }
 
 impl NodeSlot {
-    /// Nobody stands there yet; `waits_for` says why, and what an operator can do about it.
-    pub fn empty(waits_for: impl Fn() -> String + Send + Sync + 'static) -> Self {
+    /// Creates an empty slot. `wait_reason` explains why startup is waiting and what an operator can do.
+    pub fn empty(wait_reason: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self {
             node: Arc::default(),
-            waits_for: Arc::new(waits_for),
+            wait_reason: Arc::new(wait_reason),
             cleared: Baselines::default(),
         }
     }
 
-    /// From now on `node` answers. Whoever came first stays.
-    pub fn take(&self, node: impl Node) {
+    /// Installs `node` as the backend for all later calls. Does nothing if the slot is already filled.
+    pub fn fill(&self, node: impl Node) {
         let _first = self.node.get_or_init(|| Arc::new(node));
     }
 
     pub(crate) fn node(&self) -> Result<&dyn Node, Status> {
         let node = self.node.get();
         node.map(AsRef::as_ref)
-            .ok_or_else(|| Status::unavailable((self.waits_for)()))
+            .ok_or_else(|| Status::unavailable((self.wait_reason)()))
     }
 
     pub(crate) fn management(&self) -> Result<&dyn ManagementPort, Status> {
@@ -59,8 +59,8 @@ impl NodeSlot {
 
 impl<N: Node> From<N> for NodeSlot {
     fn from(node: N) -> Self {
-        let place = Self::empty(String::new);
-        place.take(node);
-        place
+        let slot = Self::empty(String::new);
+        slot.fill(node);
+        slot
     }
 }

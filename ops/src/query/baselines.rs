@@ -8,27 +8,28 @@ use parking_lot::Mutex;
 use proto::ops::Stat;
 use types::stat::{Family, Kind};
 
-/// Operators whose marks are kept; who cleared longest ago sees the whole counters again.
-const OPERATORS: usize = 64;
+/// Maximum number of operators with baselines. Beyond this, the oldest baseline is dropped and its operator sees the
+/// full counters again.
+const MAX_OPERATORS: usize = 64;
 
 /// The baselines of all operators. Like the counters, they last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Baselines(Arc<Mutex<VecDeque<Marks>>>);
+pub(crate) struct Baselines(Arc<Mutex<VecDeque<OperatorBaseline>>>);
 
 #[derive(Debug)]
-struct Marks {
+struct OperatorBaseline {
     operator: String,
     unix_ms: u64,
     values: BTreeMap<(Family, String, Vec<String>), f64>,
 }
 
 impl Baselines {
-    /// Notes where the counters among `stats` stand; gives how many they are.
-    pub(crate) fn mark(&self, operator: &str, unix_ms: u64, stats: Vec<(Family, Stat)>) -> usize {
+    /// Records the counters among `stats` as the baseline of `operator`, and returns their number.
+    pub(crate) fn record(&self, operator: &str, unix_ms: u64, stats: Vec<(Family, Stat)>) -> usize {
         let is_counter = |(family, stat): &(Family, Stat)| {
             family
                 .metrics()
-                .any(|it| it.row.kind == Kind::Counter && it.words() == stat.metric)
+                .any(|it| it.row.kind == Kind::Counter && it.display_name() == stat.metric)
         };
         let counters = stats.into_iter().filter(is_counter);
         let values: BTreeMap<_, _> = counters
@@ -36,8 +37,8 @@ impl Baselines {
             .collect();
         let (count, mut all) = (values.len(), self.0.lock());
         all.retain(|marks| marks.operator != operator);
-        all.truncate(OPERATORS - 1);
-        all.push_front(Marks {
+        all.truncate(MAX_OPERATORS - 1);
+        all.push_front(OperatorBaseline {
             operator: operator.to_owned(),
             unix_ms,
             values,
@@ -45,7 +46,7 @@ impl Baselines {
         count
     }
 
-    /// Makes `stats` what `operator` is to see; gives when that one has cleared, if ever.
+    /// Subtracts the baseline of `operator` from `stats`. Returns the time of that baseline, if there is one.
     pub(crate) fn subtract(
         &self,
         operator: &str,
@@ -58,7 +59,7 @@ impl Baselines {
             let mark = marks
                 .values
                 .get(&(family, stat.metric.clone(), stat.labels.clone()));
-            // One that is below its mark has begun anew since.
+            // A counter below its baseline has been reset since.
             stat.value -= mark
                 .copied()
                 .filter(|mark| *mark <= stat.value)
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_cleared_sees_counters_from_then_on_and_gauges_as_they_are() {
+    fn clearing_affects_only_counters_and_only_for_that_operator() {
         let stats = |value| {
             ["session-modified", "session-count"].map(|it| Stat {
                 metric: it.into(),
@@ -83,7 +84,7 @@ mod tests {
         };
         let cleared = Baselines::default();
         assert_eq!(
-            cleared.mark(
+            cleared.record(
                 "ann",
                 5,
                 stats(10.0).map(|it| (Family::Sessions, it)).into()

@@ -14,72 +14,76 @@ use types::stat::Family;
 /// Why the arguments select no metrics.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum UnknownStats {
-    /// They begin with no path.
+    /// The arguments do not start with the path of a metric family.
     #[error("unknown statistics '{words}'; available: {}", paths(.words))]
     Path {
-        /// What was asked for.
+        /// The arguments as given.
         words: String,
     },
-    /// A label that these figures do not have.
+    /// The metric family has no such label.
     #[error(
         "'{label}' is neither a metric nor a label of these statistics; expected one of: {known}"
     )]
     Label {
-        /// What was asked for.
+        /// The unknown word.
         label: String,
-        /// Those that there are.
+        /// The list of valid metric names and labels.
         known: String,
     },
-    /// Nothing has this value.
+    /// No series has this value for the label.
     #[error("unknown {label} '{value}'; available: {known}")]
     Choice {
-        /// The label.
+        /// The label's name.
         label: &'static str,
-        /// What was asked for.
+        /// The requested value.
         value: String,
-        /// Those that there are.
+        /// The list of existing values.
         known: String,
     },
     /// The last label has no value.
     #[error("missing value after '{label}'")]
     Value {
-        /// The label.
+        /// The label's name.
         label: String,
     },
 }
 
-/// The family that `words` begin with, or are the beginning of alone, and the words behind it.
+/// Finds the family whose path `words` start with, or the only one that they abbreviate. Returns it with the remaining
+/// words.
 fn family_of(words: &[String]) -> Option<(Family, &[String])> {
-    let behind = |family: Family| {
+    let match_family = |family: Family| {
         let mut rest = words.iter();
-        let is_meant = family
+        let is_match = family
             .table()
             .path
             .split('/')
             .all(|known| rest.next().is_some_and(|word| word == known));
-        is_meant.then_some((family, rest.as_slice()))
+        is_match.then_some((family, rest.as_slice()))
     };
-    Family::ALL.into_iter().find_map(behind).or_else(|| {
-        let mut begun = begun_by(&words.join(" "));
-        Some((begun.next().filter(|_| begun.next().is_none())?, &[][..]))
+    Family::ALL.into_iter().find_map(match_family).or_else(|| {
+        let mut candidates = families_with_prefix(&words.join(" "));
+        Some((
+            candidates.next().filter(|_| candidates.next().is_none())?,
+            &[][..],
+        ))
     })
 }
 
-/// The families whose paths go on behind `words`.
-fn begun_by(words: &str) -> impl Iterator<Item = Family> + use<> {
+/// The families whose path has `words` as a proper prefix.
+fn families_with_prefix(words: &str) -> impl Iterator<Item = Family> + use<> {
     let beginning = words.replace(' ', "/") + "/";
     Family::ALL
         .into_iter()
         .filter(move |it| it.table().path.starts_with(&beginning))
 }
 
-/// Those that `words` begin, or else all.
+/// Lists the family paths that start with `words`, or all paths if none does.
 fn paths(words: &str) -> String {
-    let begun: Vec<_> = begun_by(words).collect();
-    let families = if begun.is_empty() {
+    let candidates: Vec<_> = families_with_prefix(words).collect();
+    let families = if candidates.is_empty() {
         &Family::ALL[..]
     } else {
-        &begun
+        &candidates
     };
     let paths = families
         .iter()
@@ -87,9 +91,12 @@ fn paths(words: &str) -> String {
     paths.collect::<Vec<_>>().join(", ")
 }
 
-/// The words that may follow the beginning of a metric's name.
-fn following(family: Family, metric: &str) -> String {
-    let names: Vec<_> = family.metrics().map(types::stat::Metric::words).collect();
+/// Lists the words that may follow the metric name prefix `metric`: further name parts and labels.
+fn valid_next_words(family: Family, metric: &str) -> String {
+    let names: Vec<_> = family
+        .metrics()
+        .map(types::stat::Metric::display_name)
+        .collect();
     let mut next: Vec<_> = names
         .iter()
         .filter_map(|name| name.strip_prefix(metric)?.split(' ').next())
@@ -102,16 +109,16 @@ fn following(family: Family, metric: &str) -> String {
 /// A metric family, with the selected metrics and labels.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Selection {
-    /// Which figures.
+    /// The selected metric family.
     pub family: Family,
-    /// How the names of the metrics begin; a blank follows each word.
+    /// The prefix of the selected metric names, with a space after each word.
     metric: String,
-    /// Place of a label, and the value that it has to have.
+    /// The label filters: each label's index and its required value.
     wanted: Vec<(usize, String)>,
 }
 
 impl Selection {
-    /// Reads the words of a question.
+    /// Parses the arguments of `show stats`.
     pub fn parse(words: &[String]) -> Result<Self, UnknownStats> {
         let (first, rest) = words
             .split_first()
@@ -130,7 +137,7 @@ impl Selection {
             let longer = format!("{metric}{word} ");
             if !family
                 .metrics()
-                .any(|it| (it.words() + " ").starts_with(&longer))
+                .any(|it| (it.display_name() + " ").starts_with(&longer))
             {
                 break;
             }
@@ -141,21 +148,21 @@ impl Selection {
             let [label, rest @ ..] = pair else {
                 continue;
             };
-            let place = family
+            let index = family
                 .table()
                 .labels
                 .iter()
                 .position(|known| known == label);
-            let place = place.ok_or_else(|| UnknownStats::Label {
+            let index = index.ok_or_else(|| UnknownStats::Label {
                 label: label.clone(),
-                known: following(family, &metric),
+                known: valid_next_words(family, &metric),
             })?;
             let [value] = rest else {
                 return Err(UnknownStats::Value {
                     label: label.clone(),
                 });
             };
-            wanted.push((place, value.clone()));
+            wanted.push((index, value.clone()));
         }
         Ok(Self {
             family,
@@ -164,18 +171,18 @@ impl Selection {
         })
     }
 
-    /// Whether the series of `metric`, in words, with these values of its labels is among those that are wanted.
-    pub fn admits(&self, metric: &str, labels: &[String]) -> bool {
+    /// Whether the series with the space-separated name `metric` and the label values `labels` is selected.
+    pub fn matches(&self, metric: &str, labels: &[String]) -> bool {
         let mut wanted = self.wanted.iter();
         format!("{metric} ").starts_with(&self.metric)
-            && wanted.all(|(place, value)| labels.get(*place) == Some(value))
+            && wanted.all(|(index, value)| labels.get(*index) == Some(value))
     }
 
-    /// The reply: what was chosen of `stats`, by metric and labels. A value that none of them has is an error, as long as there
-    /// are any.
+    /// Builds the reply from the selected `stats`, sorted by metric and labels. A label value that no series has is an
+    /// error, unless there are no series.
     pub fn reply(&self, stats: Vec<Stat>) -> Result<StatsReply, UnknownStats> {
-        for (place, value) in &self.wanted {
-            let values = stats.iter().filter_map(|stat| stat.labels.get(*place));
+        for (index, value) in &self.wanted {
+            let values = stats.iter().filter_map(|stat| stat.labels.get(*index));
             let known: BTreeSet<_> = values.map(String::as_str).collect();
             if !known.is_empty() && !known.contains(value.as_str()) {
                 return Err(UnknownStats::Choice {
@@ -183,7 +190,7 @@ impl Selection {
                         .family
                         .table()
                         .labels
-                        .get(*place)
+                        .get(*index)
                         .copied()
                         .unwrap_or_default(),
                     value: value.clone(),
@@ -191,7 +198,7 @@ impl Selection {
                 });
             }
         }
-        let is_wanted = |stat: &Stat| self.admits(&stat.metric, &stat.labels);
+        let is_wanted = |stat: &Stat| self.matches(&stat.metric, &stat.labels);
         let mut stats: Vec<_> = stats.into_iter().filter(is_wanted).collect();
         stats.sort_by(|one, other| (&one.metric, &one.labels).cmp(&(&other.metric, &other.labels)));
         Ok(StatsReply {
@@ -219,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_choose_among_the_figures_of_a_path() {
+    fn path_and_labels_select_the_matching_series() {
         let stat = |metric: &str, thread: &str| Stat {
             metric: metric.to_owned(),
             labels: vec!["highway".to_owned(), thread.to_owned()],
@@ -263,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_choose_nothing_are_answered_with_those_that_do() {
+    fn invalid_stats_path_error_lists_the_valid_alternatives() {
         let why = |words: &str| parse(words).unwrap_err().to_string();
         assert!(
             why("process thred")

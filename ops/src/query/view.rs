@@ -9,7 +9,7 @@ use types::{DropReason, Giid, NeighborRecord};
 pub use filter::{FibFilter, InvalidFilter, RibFilter, SessionFilter};
 pub use session::Selection;
 
-/// Drop counters as a reply, every reason in the order it came.
+/// Builds the reply from drop counters, with every reason in the given order.
 pub fn drops(counts: impl IntoIterator<Item = (DropReason, u64)>) -> DropsReply {
     let line = |(reason, count): (DropReason, u64)| DropLine {
         reason: reason.as_str().to_owned(),
@@ -22,7 +22,8 @@ pub fn drops(counts: impl IntoIterator<Item = (DropReason, u64)>) -> DropsReply 
     }
 }
 
-/// Neighbours as a reply, by interface and address. `name` gives an interface's operator name.
+/// Builds the reply from neighbour records, sorted by interface and address. `name` returns an interface's configured
+/// name.
 pub fn neighbors(
     records: impl IntoIterator<Item = NeighborRecord>,
     name: impl Fn(Giid) -> String,

@@ -13,7 +13,7 @@ use types::access::Capability;
 
 use super::error;
 use super::operator::{Api, Reply};
-use crate::auth::audit::{caller, order};
+use crate::auth::audit::{audit_request, caller};
 use crate::auth::authorize::Requirement;
 use crate::backend::diagnostics::DiagnosticsPort;
 
@@ -30,53 +30,53 @@ impl Api {
 #[tonic::async_trait]
 impl Diagnostics for Api {
     async fn start_capture(&self, request: Request<StartCaptureRequest>) -> Reply<CaptureReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let reply = self.diagnostics()?.start_capture(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn read_capture(&self, request: Request<ReadCaptureRequest>) -> Reply<CaptureReply> {
         let reply = self.diagnostics()?.read_capture(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn ping(&self, request: Request<PingRequest>) -> Reply<PingReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let reply = self.diagnostics()?.ping(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn service_ping(&self, request: Request<ServicePingRequest>) -> Reply<PingReply> {
-        order(&request)?;
+        audit_request(&request)?;
         // The reply shows access rules.
         Requirement::One(Capability::ConfigRead)
             .check(&caller(&request)?)
             .map_err(|it| error::status(&it))?;
         let reply = self.diagnostics()?.service_ping(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn traceroute(&self, request: Request<TracerouteRequest>) -> Reply<TracerouteReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let reply = self.diagnostics()?.traceroute(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn clear_neighbors(
         &self,
         request: Request<ClearNeighborsRequest>,
     ) -> Reply<ClearNeighborsReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let reply = self.diagnostics()?.clear_neighbors(request.into_inner());
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 
     async fn create_support_bundle(
         &self,
         request: Request<SupportBundleRequest>,
     ) -> Reply<SupportBundleReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let reply = self.diagnostics()?.support_bundle();
-        self.answer_within(TIMEOUT, reply).await
+        self.await_mutation(TIMEOUT, reply).await
     }
 }

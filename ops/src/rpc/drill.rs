@@ -4,8 +4,8 @@ use proto::ops::DrillRequest;
 
 use crate::backend::ports::{Drill, DrillKind};
 
-/// The error says what is wrong with it.
-pub(crate) fn order(request: DrillRequest) -> Result<Drill, &'static str> {
+/// Validates `request` and converts it to a `Drill`. The error is a message for the operator.
+pub(crate) fn parse_drill(request: DrillRequest) -> Result<Drill, &'static str> {
     let kind = match (request.plays_dead, request.loses_link, request.interface) {
         (false, false, None) => DrillKind::Switchover,
         (true, false, None) => DrillKind::NodeFailure,
@@ -31,9 +31,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_contradicts_itself_or_is_no_percentage_is_refused() {
+    fn drill_with_conflicting_options_or_invalid_loss_limit_is_rejected() {
         let usual = DrillRequest::default;
-        assert_eq!(order(usual()).map(|it| it.loss_limit_percent), Ok(50));
+        assert_eq!(parse_drill(usual()).map(|it| it.loss_limit_percent), Ok(50));
         for request in [
             DrillRequest {
                 plays_dead: true,
@@ -53,7 +53,7 @@ mod tests {
                 ..usual()
             },
         ] {
-            assert!(order(request.clone()).is_err(), "{request:?}");
+            assert!(parse_drill(request.clone()).is_err(), "{request:?}");
         }
     }
 }

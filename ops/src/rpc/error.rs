@@ -9,48 +9,50 @@ use tonic::Status;
 
 use crate::backend::ports::ApiError;
 
-/// Longest text in bytes. It travels in a header, where a byte may take three, and clients hang up at 16 KiB of them.
-const LONGEST: usize = 4 * 1024;
+/// Maximum length of a status message. It is sent in a header, where percent-encoding can triple it, and clients reject
+/// headers above 16 KiB.
+const MAX_MESSAGE_BYTES: usize = 4 * 1024;
 
-/// The question itself makes no sense.
+/// The status for a malformed request.
 pub(crate) fn invalid(error: &impl Display) -> Status {
-    Status::invalid_argument(readable(&error.to_string()))
+    Status::invalid_argument(sanitize(&error.to_string()))
 }
 
-/// Each kind has a code of its own: clients tell a refusal from a node that could not answer.
+/// Maps `error` to a status. Each variant has its own code, so that clients can distinguish a rejection from
+/// unavailability.
 pub(crate) fn status(error: &ApiError) -> Status {
-    let text = readable(&error.to_string());
+    let text = sanitize(&error.to_string());
     match error {
         ApiError::NotRunning { .. } => Status::unavailable(text),
-        ApiError::Late { .. } => Status::deadline_exceeded(text),
-        ApiError::NotYet { .. } => Status::not_found(text),
+        ApiError::TimedOut { .. } => Status::deadline_exceeded(text),
+        ApiError::NotYetAvailable { .. } => Status::not_found(text),
         ApiError::Refused { .. } => Status::failed_precondition(text),
         ApiError::Denied { .. } => Status::permission_denied(text),
-        // The one code by which a caller learns that it may be done.
+        // Only this code indicates that the request may have taken effect.
         ApiError::OutcomeUnknown { .. } => Status::unknown(text),
-        // A code of its own, because the client's exit status says so, too.
+        // A separate code, because the CLI has a separate exit status for it.
         ApiError::NeedsForce { .. } => Status::aborted(text),
     }
 }
 
-/// Whether a letter changes how others are shown (Unicode's Cc, and of Cf the marks that turn or hide text).
-pub fn is_unseen(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+/// Whether `letter` is a control character (Unicode Cc), or a format character (Cf) that reorders or hides text.
+pub fn is_nonprinting(message: char) -> bool {
+    message.is_control()
+        || matches!(message, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// The beginning of `text`, where letters that are not seen are named; its lines stay.
-fn readable(text: &str) -> String {
+/// Truncates `text` to the length limit and escapes non-printing characters, except line breaks.
+fn sanitize(text: &str) -> String {
     let mut readable = String::new();
-    for letter in text.chars() {
-        if readable.len() >= LONGEST {
+    for message in text.chars() {
+        if readable.len() >= MAX_MESSAGE_BYTES {
             readable.push('…');
             break;
         }
-        if is_unseen(letter) && letter != '\n' {
-            readable.extend(letter.escape_unicode());
+        if is_nonprinting(message) && message != '\n' {
+            readable.extend(message.escape_unicode());
         } else {
-            readable.push(letter);
+            readable.push(message);
         }
     }
     readable
@@ -61,22 +63,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_is_told_what_it_must_not_do() {
-        let told = readable("no \u{1b}[2J\r\n‘é’\u{202e}");
-        assert_eq!(told, "no \\u{1b}[2J\\u{d}\n‘é’\\u{202e}");
+    fn control_and_bidi_characters_in_errors_are_escaped() {
+        let sanitized = sanitize("no \u{1b}[2J\r\n‘é’\u{202e}");
+        assert_eq!(sanitized, "no \\u{1b}[2J\\u{d}\n‘é’\\u{202e}");
     }
 
     #[test]
-    fn a_long_reason_is_cut_and_says_so() {
-        for letter in ["x", "€", "\u{0}"] {
-            let told = readable(&letter.repeat(1 << 20));
+    fn long_error_message_is_truncated_with_an_ellipsis() {
+        for message in ["x", "€", "\u{0}"] {
+            let sanitized = sanitize(&message.repeat(1 << 20));
             assert!(
-                told.ends_with('…') && told.len() < LONGEST + 16,
+                sanitized.ends_with('…') && sanitized.len() < MAX_MESSAGE_BYTES + 16,
                 "{}",
-                told.len()
+                sanitized.len()
             );
         }
-        let fits = "x".repeat(LONGEST);
-        assert_eq!(readable(&fits), fits);
+        let fits = "x".repeat(MAX_MESSAGE_BYTES);
+        assert_eq!(sanitize(&fits), fits);
     }
 }

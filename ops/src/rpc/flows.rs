@@ -14,7 +14,7 @@ use types::access::Capability;
 
 use super::error;
 use super::operator::{Api, Reply};
-use crate::auth::audit::{caller, order};
+use crate::auth::audit::{audit_request, caller};
 use crate::auth::authorize::Requirement;
 use crate::backend::flows::FlowsPort;
 use crate::backend::ports::ApiError;
@@ -43,9 +43,9 @@ impl Flows for Api {
         let flow = TracedFlow::try_from(&request).map_err(|it| error::invalid(&it))?;
         // The rate-limited audit, so that a script of traces cannot displace the record of a change.
         if let Some(port) = self.node()?.management_port() {
-            port.audit_stray(&caller.to_string(), &format!("Trace {}", flow.key), None);
+            port.audit_rate_limited(&caller.to_string(), &format!("Trace {}", flow.key), None);
         }
-        self.answer_within(
+        self.await_mutation(
             LONG_TIMEOUT,
             self.flows()?.trace(flow, request.candidate, request.edits),
         )
@@ -57,23 +57,23 @@ impl Flows for Api {
         request: Request<ShowRecentDropsRequest>,
     ) -> Reply<RecentDropsReply> {
         let filter = DropFilter::try_from(request.get_ref()).map_err(|it| error::invalid(&it))?;
-        self.answer(self.flows()?.recent_drops(filter)).await
+        self.await_query(self.flows()?.recent_drops(filter)).await
     }
 
     async fn show_services(&self, request: Request<ShowServicesRequest>) -> Reply<ServicesReply> {
         let ShowServicesRequest { limit, name } = request.into_inner();
-        self.answer(self.flows()?.services(NameFilter::new(limit, name)))
+        self.await_query(self.flows()?.services(NameFilter::new(limit, name)))
             .await
     }
 
     async fn show_firewall(&self, request: Request<ShowFirewallRequest>) -> Reply<FirewallReply> {
         let filter = NameFilter::new(request.get_ref().limit.unwrap_or_default(), None);
-        self.answer(self.flows()?.firewall(filter.limit)).await
+        self.await_query(self.flows()?.firewall(filter.limit)).await
     }
 
     async fn show_tenants(&self, request: Request<ShowTenantsRequest>) -> Reply<TenantsReply> {
         let ShowTenantsRequest { limit, name } = request.into_inner();
-        self.answer(self.flows()?.tenants(NameFilter::new(limit, name)))
+        self.await_query(self.flows()?.tenants(NameFilter::new(limit, name)))
             .await
     }
 
@@ -81,14 +81,14 @@ impl Flows for Api {
         &self,
         _: Request<ShowSessionRecordsRequest>,
     ) -> Reply<SessionRecordsReply> {
-        self.answer(self.flows()?.session_records()).await
+        self.await_query(self.flows()?.session_records()).await
     }
 
     async fn delete_sessions(
         &self,
         request: Request<DeleteSessionsRequest>,
     ) -> Reply<DeleteSessionsReply> {
-        order(&request)?;
+        audit_request(&request)?;
         let request = request.into_inner();
         if request == DeleteSessionsRequest::default() {
             let reason =
@@ -106,7 +106,7 @@ impl Flows for Api {
             ..ShowSessionsRequest::default()
         });
         let filter = filter.map_err(|it| error::invalid(&it))?;
-        self.answer_within(LONG_TIMEOUT, self.flows()?.delete_sessions(filter))
+        self.await_mutation(LONG_TIMEOUT, self.flows()?.delete_sessions(filter))
             .await
     }
 }

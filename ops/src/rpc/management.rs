@@ -18,16 +18,16 @@ use types::stat::{Family, Metric};
 
 use super::error;
 use super::operator::{Api, MUTATION_TIMEOUT, Reply};
-use crate::auth::audit::{caller, order};
+use crate::auth::audit::{audit_request, caller};
 use crate::backend::management::{EventFilter, HistoryQuery, ManagementPort};
 use crate::query::stats::Selection;
 
-/// Most points of one series in a reply: more than a screen has columns.
-const POINTS: u32 = 2_000;
+/// Maximum number of points per series in a reply; more than a screen can show.
+const MAX_POINTS: u32 = 2_000;
 
 impl Api {
     fn port(&self) -> Result<&dyn ManagementPort, Status> {
-        self.place.management()
+        self.slot.management()
     }
 }
 
@@ -37,14 +37,14 @@ impl Management for Api {
         &self,
         _: Request<ShowConfigHistoryRequest>,
     ) -> Reply<ConfigHistoryReply> {
-        self.answer(self.port()?.config_history()).await
+        self.await_query(self.port()?.config_history()).await
     }
 
     async fn show_config_committed(
         &self,
         _: Request<ShowConfigCommittedRequest>,
     ) -> Reply<ConfigReply> {
-        self.answer(self.port()?.committed()).await
+        self.await_query(self.port()?.committed()).await
     }
 
     async fn compare_config(
@@ -52,7 +52,7 @@ impl Management for Api {
         request: Request<CompareConfigRequest>,
     ) -> Reply<CompareConfigReply> {
         let CompareConfigRequest { old, new } = request.into_inner();
-        self.answer(self.port()?.compare(old.map(Revision), new.map(Revision)))
+        self.await_query(self.port()?.compare(old.map(Revision), new.map(Revision)))
             .await
     }
 
@@ -60,7 +60,7 @@ impl Management for Api {
         &self,
         request: Request<PreviewConfigRequest>,
     ) -> Reply<PreviewConfigReply> {
-        self.answer_within(MUTATION_TIMEOUT, self.port()?.preview(request.into_inner()))
+        self.await_mutation(MUTATION_TIMEOUT, self.port()?.preview(request.into_inner()))
             .await
     }
 
@@ -69,30 +69,30 @@ impl Management for Api {
         _: Request<ShowConfigSchemaRequest>,
     ) -> Reply<ConfigSchemaReply> {
         let reply = self.port()?.config_schema();
-        self.answer(Box::pin(async { Ok(reply) })).await
+        self.await_query(Box::pin(async { Ok(reply) })).await
     }
 
     async fn confirm_config(
         &self,
         request: Request<ConfirmConfigRequest>,
     ) -> Reply<ConfirmConfigReply> {
-        order(&request)?;
-        self.answer_within(MUTATION_TIMEOUT, self.port()?.confirm(caller(&request)?))
+        audit_request(&request)?;
+        self.await_mutation(MUTATION_TIMEOUT, self.port()?.confirm(caller(&request)?))
             .await
     }
 
     async fn show_alarms(&self, request: Request<ShowAlarmsRequest>) -> Reply<AlarmsReply> {
         let ShowAlarmsRequest { shelved, id } = request.into_inner();
-        self.answer(self.port()?.alarms(shelved, id)).await
+        self.await_query(self.port()?.alarms(shelved, id)).await
     }
 
     async fn acknowledge_alarms(
         &self,
         request: Request<AcknowledgeAlarmsRequest>,
     ) -> Reply<AcknowledgeAlarmsReply> {
-        let by = order(&request)?;
+        let by = audit_request(&request)?;
         let AcknowledgeAlarmsRequest { ids, comment } = request.into_inner();
-        self.answer(self.port()?.acknowledge(ids, comment, by))
+        self.await_query(self.port()?.acknowledge(ids, comment, by))
             .await
     }
 
@@ -109,23 +109,24 @@ impl Management for Api {
             limit: usize::try_from(limit).ok().filter(|limit| *limit > 0),
             with_audit,
         };
-        self.answer(self.port()?.events(filter)).await
+        self.await_query(self.port()?.events(filter)).await
     }
 
     async fn query_stats(&self, request: Request<QueryStatsRequest>) -> Reply<StatsHistoryReply> {
-        let asked = request.into_inner();
+        let parameters = request.into_inner();
         let query = HistoryQuery {
-            selection: Selection::parse(&asked.words).map_err(|error| error::invalid(&error))?,
-            node: asked.of_node,
-            since: Duration::from_millis(asked.since_ms),
-            function: asked.function,
-            points: asked.points.min(POINTS),
+            selection: Selection::parse(&parameters.words)
+                .map_err(|error| error::invalid(&error))?,
+            node: parameters.of_node,
+            since: Duration::from_millis(parameters.since_ms),
+            function: parameters.function,
+            points: parameters.points.min(MAX_POINTS),
         };
-        self.answer(self.port()?.history(query)).await
+        self.await_query(self.port()?.history(query)).await
     }
 
     async fn show_retention(&self, _: Request<ShowRetentionRequest>) -> Reply<RetentionReply> {
-        self.answer(self.port()?.retention()).await
+        self.await_query(self.port()?.retention()).await
     }
 
     async fn show_catalog(&self, _: Request<ShowCatalogRequest>) -> Reply<CatalogReply> {
@@ -147,7 +148,7 @@ impl Management for Api {
             reports: self.port()?.reports(),
             ..CatalogReply::default()
         };
-        self.answer(Box::pin(async { Ok(reply) })).await
+        self.await_query(Box::pin(async { Ok(reply) })).await
     }
 
     async fn clear_stats(&self, request: Request<ClearStatsRequest>) -> Reply<ClearStatsReply> {
@@ -163,14 +164,14 @@ impl Management for Api {
                 );
             }
             let counters = self
-                .place
+                .slot
                 .cleared
-                .mark(&by.name, node.header().unix_ms, all);
+                .record(&by.name, node.header().unix_ms, all);
             Ok(ClearStatsReply {
                 counters: counters.try_into().unwrap_or(u64::MAX),
                 ..ClearStatsReply::default()
             })
         };
-        self.answer(Box::pin(clearing)).await
+        self.await_query(Box::pin(clearing)).await
     }
 }

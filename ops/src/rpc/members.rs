@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::Stamped;
+use proto::HasReplyHeader;
 use proto::ops::members_server::Members;
 use proto::ops::{
     FinalizeUpgradeRequest, InvitationReply, InviteRequest, MembersReply, RemoveRequest,
@@ -10,50 +10,59 @@ use proto::ops::{
     ShowMembersRequest, ShowUpgradeRequest, UpgradeReply,
 };
 use tonic::{Request, Response, Status};
-use types::MAX_TOKEN_LIFE;
+use types::MAX_TOKEN_TTL;
 
 use super::error;
-use crate::auth::audit::order;
+use crate::auth::audit::audit_request;
 use crate::backend::members::{MembersPort, Removal};
-use crate::backend::ports::{Answer, ApiError};
+use crate::backend::ports::{ApiError, ReplyFuture};
 use crate::backend::slot::NodeSlot;
 
-/// Longest that a change of members may take: several agreements, one after the other.
+/// Timeout of a membership change, which takes several consecutive rounds of consensus.
 const TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Implements the `Members` service.
 pub(crate) struct MembersApi {
-    pub(crate) place: NodeSlot,
+    pub(crate) slot: NodeSlot,
 }
 
 impl MembersApi {
     fn port(&self) -> Result<&dyn MembersPort, Status> {
-        self.place.node()?.members_port().ok_or_else(|| {
+        self.slot.node()?.members_port().ok_or_else(|| {
             Status::unimplemented("this process does not provide the membership service")
         })
     }
 
-    async fn answer<T: Stamped>(&self, asked: Answer<'_, T>) -> Result<Response<T>, Status> {
-        let late = |_| ApiError::Late {
+    async fn await_query<T: HasReplyHeader>(
+        &self,
+        call: ReplyFuture<'_, T>,
+    ) -> Result<Response<T>, Status> {
+        let late = |_| ApiError::TimedOut {
             part: "cluster",
             waited: TIMEOUT,
         };
-        let answered = tokio::time::timeout(TIMEOUT, asked).await;
+        let answered = tokio::time::timeout(TIMEOUT, call).await;
         self.reply(answered.map_err(late).flatten())
     }
 
-    /// The answer to an order: too late is not too little.
-    async fn follow<T: Stamped>(&self, order: Answer<'_, T>) -> Result<Response<T>, Status> {
+    /// Awaits a mutating call. A timeout gives `OutcomeUnknown`, because the change may still complete.
+    async fn await_mutation<T: HasReplyHeader>(
+        &self,
+        call: ReplyFuture<'_, T>,
+    ) -> Result<Response<T>, Status> {
         let late = |_| ApiError::OutcomeUnknown {
             reason: format!("the cluster did not answer within {TIMEOUT:?}"),
         };
-        let answered = tokio::time::timeout(TIMEOUT, order).await;
+        let answered = tokio::time::timeout(TIMEOUT, call).await;
         self.reply(answered.map_err(late).flatten())
     }
 
-    fn reply<T: Stamped>(&self, answered: Result<T, ApiError>) -> Result<Response<T>, Status> {
+    fn reply<T: HasReplyHeader>(
+        &self,
+        answered: Result<T, ApiError>,
+    ) -> Result<Response<T>, Status> {
         let mut reply = answered.map_err(|error| error::status(&error))?;
-        reply.set_stamp(self.place.node()?.header().stamp());
+        reply.set_stamp(self.slot.node()?.header().stamp());
         Ok(Response::new(reply))
     }
 }
@@ -64,42 +73,44 @@ impl Members for MembersApi {
         &self,
         request: Request<InviteRequest>,
     ) -> Result<Response<InvitationReply>, Status> {
-        order(&request)?;
+        audit_request(&request)?;
         let InviteRequest { kind, life_s } = request.into_inner();
-        let life = life(life_s)?;
-        self.follow(self.port()?.invite(kind, life)).await
+        let incarnation = token_ttl(life_s)?;
+        self.await_mutation(self.port()?.invite(kind, incarnation))
+            .await
     }
 
     async fn replace(
         &self,
         request: Request<ReplaceRequest>,
     ) -> Result<Response<InvitationReply>, Status> {
-        order(&request)?;
+        audit_request(&request)?;
         let ReplaceRequest {
             name,
             life_s,
             force,
         } = request.into_inner();
-        let (leaving, life) = (Removal { name, force }, life(life_s)?);
-        self.follow(self.port()?.replace(leaving, life)).await
+        let (leaving, incarnation) = (Removal { name, force }, token_ttl(life_s)?);
+        self.await_mutation(self.port()?.replace(leaving, incarnation))
+            .await
     }
 
     async fn revoke(
         &self,
         request: Request<RevokeRequest>,
     ) -> Result<Response<RevokedReply>, Status> {
-        order(&request)?;
+        audit_request(&request)?;
         let RevokeRequest { ids } = request.into_inner();
-        self.follow(self.port()?.revoke(ids)).await
+        self.await_mutation(self.port()?.revoke(ids)).await
     }
 
     async fn remove(
         &self,
         request: Request<RemoveRequest>,
     ) -> Result<Response<RemovedReply>, Status> {
-        let by = order(&request)?;
+        let by = audit_request(&request)?;
         let RemoveRequest { name, force } = request.into_inner();
-        self.follow(self.port()?.remove(Removal { name, force }, by))
+        self.await_mutation(self.port()?.remove(Removal { name, force }, by))
             .await
     }
 
@@ -107,40 +118,40 @@ impl Members for MembersApi {
         &self,
         request: Request<RotateRequest>,
     ) -> Result<Response<RotatedReply>, Status> {
-        order(&request)?;
-        self.follow(self.port()?.rotate()).await
+        audit_request(&request)?;
+        self.await_mutation(self.port()?.rotate()).await
     }
 
     async fn show_upgrade(
         &self,
         _: Request<ShowUpgradeRequest>,
     ) -> Result<Response<UpgradeReply>, Status> {
-        self.answer(self.port()?.upgrade_status()).await
+        self.await_query(self.port()?.upgrade_status()).await
     }
 
     async fn finalize_upgrade(
         &self,
         request: Request<FinalizeUpgradeRequest>,
     ) -> Result<Response<UpgradeReply>, Status> {
-        order(&request)?;
-        self.follow(self.port()?.finalize_upgrade()).await
+        audit_request(&request)?;
+        self.await_mutation(self.port()?.finalize_upgrade()).await
     }
 
     async fn show_members(
         &self,
         _: Request<ShowMembersRequest>,
     ) -> Result<Response<MembersReply>, Status> {
-        self.answer(self.port()?.members()).await
+        self.await_query(self.port()?.members()).await
     }
 }
 
-/// For how long a token is good.
-fn life(seconds: u64) -> Result<Duration, Status> {
+/// Validates the TTL of a join token, given in seconds.
+fn token_ttl(seconds: u64) -> Result<Duration, Status> {
     let life = Duration::from_secs(seconds);
-    if life.is_zero() || life > MAX_TOKEN_LIFE {
+    if life.is_zero() || life > MAX_TOKEN_TTL {
         return Err(error::invalid(&format!(
             "the token TTL must be 1 to {} seconds, not {seconds}",
-            MAX_TOKEN_LIFE.as_secs()
+            MAX_TOKEN_TTL.as_secs()
         )));
     }
     Ok(life)

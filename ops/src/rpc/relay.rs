@@ -8,11 +8,11 @@ use tonic::{Code, Status};
 use types::access::Caller;
 
 use super::error;
-use super::operator::LARGEST_REQUEST;
+use super::operator::MAX_REQUEST_BYTES;
 use crate::backend::management::{ManagementPort, Relayed, RelayedReply};
 
-/// Largest reply that is carried back: members' messages may be twice that.
-pub(crate) const LARGEST_REPLY: usize = 32 << 20;
+/// Maximum size of a relayed reply, half the limit on messages between members.
+pub(crate) const MAX_REPLY_BYTES: usize = 32 << 20;
 
 pub(crate) async fn forward(
     port: &dyn ManagementPort,
@@ -21,7 +21,7 @@ pub(crate) async fn forward(
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let path = request.uri().path().to_owned();
-    let body = whole(request.into_body(), LARGEST_REQUEST).await?;
+    let body = collect_body(request.into_body(), MAX_REQUEST_BYTES).await?;
     let reply = port.relay(node, Relayed { caller, path, body }).await;
     let RelayedReply(reply) = reply.map_err(|error| error::status(&error))?;
     let body = reply.map_err(|(code, message)| Status::new(Code::from(code), message))?;
@@ -34,8 +34,8 @@ pub(crate) async fn forward(
         .map_err(|error| Status::internal(error.to_string()))
 }
 
-pub(crate) async fn whole(body: Body, most: usize) -> Result<Vec<u8>, Status> {
-    let collected = Limited::new(body, most).collect().await;
+pub(crate) async fn collect_body(body: Body, max_bytes: usize) -> Result<Vec<u8>, Status> {
+    let collected = Limited::new(body, max_bytes).collect().await;
     let collected = collected
         .map_err(|error| Status::out_of_range(format!("cannot relay the message: {error}")))?;
     Ok(collected.to_bytes().into())

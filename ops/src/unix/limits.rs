@@ -11,41 +11,42 @@ use futures::Stream;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A site's operators, their scripts and what watches the router.
+/// Maximum number of concurrent connections, enough for a site's operators, scripts and monitoring.
 pub(crate) const MAX_CONNECTIONS: usize = 256;
-/// After the kernel could give no connection: there are no descriptors, and asking at once finds none.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay after a failed `accept`. The process is probably out of file descriptors, so an immediate retry would fail
+/// too.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Connections that come to `listener`, for ever; `places` of them at once.
-pub(crate) fn watch(
+/// An endless stream of the connections accepted by `listener`, with at most `slots` open at once.
+pub(crate) fn limited_incoming(
     listener: UnixListener,
-    places: usize,
+    slots: usize,
 ) -> impl Stream<Item = io::Result<AdmittedConnection>> + Send {
-    let door = (listener, Arc::new(Semaphore::new(places)), 0);
-    futures::stream::unfold(door, |(listener, places, mut refused)| async move {
-        let guest = next(&listener, &places, &mut refused).await;
-        Some((Ok(guest), (listener, places, refused)))
+    let state = (listener, Arc::new(Semaphore::new(slots)), 0);
+    futures::stream::unfold(state, |(listener, slots, mut refused)| async move {
+        let connection = accept_next(&listener, &slots, &mut refused).await;
+        Some((Ok(connection), (listener, slots, refused)))
     })
 }
 
-async fn next(
+async fn accept_next(
     listener: &UnixListener,
-    places: &Arc<Semaphore>,
+    slots: &Arc<Semaphore>,
     refused: &mut u64,
 ) -> AdmittedConnection {
     loop {
         let why = match listener.accept().await {
-            Ok((stream, _)) => match Arc::clone(places).try_acquire_owned() {
-                Ok(place) => return AdmittedConnection::new(stream, place),
+            Ok((stream, _)) => match Arc::clone(slots).try_acquire_owned() {
+                Ok(slot) => return AdmittedConnection::new(stream, slot),
                 Err(_) => "connection limit reached".to_owned(),
             },
             Err(error) => {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 error.to_string()
             }
         };
         *refused += 1;
-        // A flood must not become a flood of lines.
+        // Log at powers of two, so that a connection flood does not flood the log.
         if refused.is_power_of_two() {
             tracing::warn!(refused, why, "refusing connections to the API socket");
         }
@@ -63,18 +64,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_too_many_is_closed_at_once_and_a_place_is_given_again() {
+    async fn excess_connection_is_closed_and_a_freed_slot_is_reused() {
         let path = std::env::temp_dir().join(format!("tandem-door-{}", std::process::id()));
         let listener = UnixListener::bind(&path).unwrap();
-        let mut guests = Box::pin(watch(listener, 2));
+        let mut incoming = Box::pin(limited_incoming(listener, 2));
         let _first = UnixStream::connect(&path).await.unwrap();
         let _second = UnixStream::connect(&path).await.unwrap();
-        let inside = guests.next().await.unwrap().unwrap();
-        let _inside = guests.next().await.unwrap().unwrap();
+        let inside = incoming.next().await.unwrap().unwrap();
+        let _inside = incoming.next().await.unwrap().unwrap();
 
         let mut third = UnixStream::connect(&path).await.unwrap();
         let mut byte = [0];
-        let next = guests.next();
+        let next = incoming.next();
         tokio::pin!(next);
         let closed = tokio::select! {
             _ = &mut next => None,

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use tokio::net::{UnixListener, UnixStream};
 
-/// Longest path that fits `sockaddr_un`, whose 108 bytes end in a zero.
+/// Maximum length of a socket path: `sockaddr_un` holds 108 bytes, including the terminating zero.
 const PATH_LIMIT: usize = 107;
 
-/// Owner and group may ask; others may not, since sessions tell who talks to whom.
+/// Permissions of the socket: owner and group only, because the session list reveals who communicates with whom.
 const SOCKET_MODE: u32 = 0o660;
 
-/// The same for a folder that is made for the socket.
-const FOLDER_MODE: u32 = 0o750;
+/// Permissions of a directory created for the socket: owner and group only.
+const DIRECTORY_MODE: u32 = 0o750;
 
 /// How long a listener may take to accept before it counts as alive but busy.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,58 +26,58 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why the API socket could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The kernel cannot take it as a socket's name.
+    /// The path is too long for a Unix socket address.
     #[error(
         "the socket path {} is {length} bytes long, the kernel limit is {limit}: choose a shorter one",
         path.display()
     )]
     PathTooLong {
-        /// The path.
+        /// The socket path.
         path: PathBuf,
-        /// Its length in bytes.
+        /// The length of the path in bytes.
         length: usize,
-        /// The longest that fits.
+        /// The maximum length in bytes.
         limit: usize,
     },
-    /// Another process answers there.
+    /// Another process is listening on the socket.
     #[error(
         "another process is listening on {}: stop it, or give this node another socket path",
         path.display()
     )]
     Occupied {
-        /// The path.
+        /// The socket path.
         path: PathBuf,
     },
-    /// Something else has that name, and it may be precious.
+    /// The path exists and is not a socket, so it is not replaced.
     #[error("{} exists and is not a socket: move it away, or choose another path", path.display())]
     NotASocket {
-        /// The path.
+        /// The socket path.
         path: PathBuf,
     },
-    /// Whether anybody answers could not be found out.
+    /// Checking whether an existing socket is in use failed.
     #[error("cannot check whether the socket {} is in use", path.display())]
-    Unknown {
-        /// The path.
+    ProbeFailed {
+        /// The socket path.
         path: PathBuf,
-        /// What the kernel said.
+        /// The OS error.
         #[source]
         cause: io::Error,
     },
-    /// The folder of the socket could not be made.
+    /// The socket's directory could not be created.
     #[error("cannot create the directory {}", path.display())]
-    Folder {
-        /// The folder.
+    CreateDirectory {
+        /// The path of the directory.
         path: PathBuf,
-        /// What the kernel said.
+        /// The OS error.
         #[source]
         cause: io::Error,
     },
-    /// The socket could not be made, or not with its permissions.
+    /// Binding the socket or setting its permissions failed.
     #[error("cannot open a socket at {}", path.display())]
     Bind {
-        /// The path.
+        /// The socket path.
         path: PathBuf,
-        /// What the kernel said.
+        /// The OS error.
         #[source]
         cause: io::Error,
     },
@@ -86,10 +86,11 @@ pub enum ServeError {
 impl ServeError {
     /// Whether the socket's disk is full, read-only or failing.
     pub(super) fn is_disk_fault(&self) -> bool {
-        /// `io::ErrorKind` has no variant for it.
+        /// The errno of an I/O error, for which `io::ErrorKind` has no variant.
         const EIO: i32 = 5;
-        let (Self::Unknown { cause, .. } | Self::Folder { cause, .. } | Self::Bind { cause, .. }) =
-            self
+        let (Self::ProbeFailed { cause, .. }
+        | Self::CreateDirectory { cause, .. }
+        | Self::Bind { cause, .. }) = self
         else {
             return false;
         };
@@ -103,7 +104,7 @@ impl ServeError {
     }
 }
 
-/// Listens at `path`, in the place of a socket that nobody answers on any more.
+/// Listens at `path`, replacing a stale socket file if there is one.
 pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
     let length = path.as_os_str().as_bytes().len();
     if length > PATH_LIMIT {
@@ -114,7 +115,7 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
             limit,
         });
     }
-    make_folder(path)?;
+    create_parent_directory(path)?;
     remove_stale(path).await?;
 
     let failed = |cause| ServeError::Bind {
@@ -127,10 +128,10 @@ pub(crate) async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
     Ok(listener)
 }
 
-/// Removes the socket after its listener has been closed, unless another node has taken it since.
+/// Removes the socket after its listener has been closed, unless another node has bound the path since.
 ///
-/// Asking whether anybody answers is the same rule as at the start; inode numbers would not do,
-/// because file systems hand them out again at once.
+/// As at startup, this is checked by connecting. Comparing inode numbers would not work, because file systems reuse
+/// them immediately.
 pub(crate) async fn unlink(path: &Path) {
     match remove_stale(path).await {
         Ok(()) | Err(ServeError::Occupied { .. }) => {}
@@ -138,27 +139,30 @@ pub(crate) async fn unlink(path: &Path) {
     }
 }
 
-/// Makes the last folder of the path if it is missing: /run is empty after each boot.
-fn make_folder(path: &Path) -> Result<(), ServeError> {
-    let Some(folder) = path
+/// Creates the parent directory of `path` if it is missing, because /run is empty after each boot.
+fn create_parent_directory(path: &Path) -> Result<(), ServeError> {
+    let Some(directory) = path
         .parent()
-        .filter(|folder| !folder.as_os_str().is_empty())
+        .filter(|directory| !directory.as_os_str().is_empty())
     else {
         return Ok(());
     };
-    match std::fs::DirBuilder::new().mode(FOLDER_MODE).create(folder) {
+    match std::fs::DirBuilder::new()
+        .mode(DIRECTORY_MODE)
+        .create(directory)
+    {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(cause) => Err(ServeError::Folder {
-            path: folder.to_owned(),
+        Err(cause) => Err(ServeError::CreateDirectory {
+            path: directory.to_owned(),
             cause,
         }),
     }
 }
 
-/// Removes what stands at `path` if it is a socket without a listener.
+/// Removes the file at `path` if it is a socket without a listener.
 async fn remove_stale(path: &Path) -> Result<(), ServeError> {
-    let unknown = |cause| ServeError::Unknown {
+    let unknown = |cause| ServeError::ProbeFailed {
         path: path.to_owned(),
         cause,
     };
@@ -173,7 +177,7 @@ async fn remove_stale(path: &Path) -> Result<(), ServeError> {
         });
     }
     match tokio::time::timeout(PROBE_TIMEOUT, UnixStream::connect(path)).await {
-        // A full backlog makes connecting wait: somebody is there, only slow.
+        // A timeout means that the backlog is full: a listener exists but is slow.
         Ok(Ok(_)) | Err(_) => Err(ServeError::Occupied {
             path: path.to_owned(),
         }),
@@ -191,18 +195,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn owner_and_group_may_connect_and_nobody_else() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("run/tandem.sock");
+    async fn socket_is_accessible_only_to_owner_and_group() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("run/tandem.sock");
         let _listener = bind(&path).await.unwrap();
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o660);
     }
 
     #[tokio::test]
-    async fn a_socket_that_a_dead_node_left_behind_is_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tandem.sock");
+    async fn stale_socket_file_is_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tandem.sock");
         // Closing a listener leaves its file, as a kill does.
         drop(UnixListener::bind(&path).unwrap());
         let _listener = bind(&path).await.unwrap();
@@ -210,9 +214,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_living_node_keeps_its_socket() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tandem.sock");
+    async fn socket_with_a_listener_is_not_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tandem.sock");
         let _living = UnixListener::bind(&path).unwrap();
         let refused = bind(&path).await.unwrap_err();
         assert!(
@@ -223,9 +227,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_is_no_socket_is_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notes.txt");
+    async fn regular_file_at_the_socket_path_is_not_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("notes.txt");
         std::fs::write(&path, "precious").unwrap();
         let refused = bind(&path).await.unwrap_err();
         assert!(
@@ -236,7 +240,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_path_that_the_kernel_cannot_take_is_refused_with_its_length() {
+    async fn overlong_socket_path_is_rejected_with_its_length() {
         let path = PathBuf::from(format!("/tmp/{}", "x".repeat(120)));
         let refused = bind(&path).await.unwrap_err();
         assert!(
@@ -253,16 +257,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_our_own_socket_is_removed_at_the_end() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("tandem.sock");
+    async fn unlink_keeps_a_socket_that_another_node_listens_on() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("tandem.sock");
         drop(bind(&path).await.unwrap());
         let second = bind(&path).await.unwrap();
 
         unlink(&path).await;
         assert!(
             path.exists(),
-            "the second node's socket went with the first node"
+            "the first node removed the second node's socket"
         );
         drop(second);
         unlink(&path).await;

@@ -35,7 +35,7 @@ pub(super) fn is_file(path: &str) -> bool {
         .any(|(name, _)| path.strip_prefix('/') == Some(*name))
 }
 
-pub(super) async fn answer(
+pub(super) async fn serve_asset(
     State(state): State<Arc<HttpState>>,
     request: Request,
 ) -> Result<Response, Problem> {
@@ -56,7 +56,7 @@ pub(super) async fn answer(
         Some("svg") => "image/svg+xml",
         Some(_) | None => "text/javascript; charset=utf-8",
     };
-    // A source of the policy cannot be an IPv6 address: then its scheme has to do.
+    // A Content Security Policy source cannot be an IPv6 address, so allow the whole scheme in that case.
     let source = |socket: &String| match socket
         .strip_prefix("wss://")
         .and_then(|rest| rest.split('/').next())
@@ -67,7 +67,7 @@ pub(super) async fn answer(
     let nodes: String = state
         .context
         .settings()
-        .site
+        .hub
         .endpoints
         .iter()
         .map(source)
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_has_less_than_400_kib_even_without_compression() {
+    fn web_ui_assets_are_under_400_kib_uncompressed() {
         assert!(
             FILES
                 .iter()

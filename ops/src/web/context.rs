@@ -3,34 +3,34 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use recovery::{Census, Close, ConnectionId, Event};
-use runtime::{Clock, Outlet};
+use recovery::{Close, ConnectionId, Event, HubStats};
+use runtime::{Clock, MailboxSender};
 use tokio::sync::{oneshot, watch};
 
 use super::port::{Settings, WebPort};
 use crate::backend::slot::NodeSlot;
 
-/// Each REST call subscribes while it is answered.
-pub(super) type Calls = watch::Sender<()>;
+/// Counts the REST calls in progress: each call holds a receiver of this channel.
+pub(super) type CallCounter = watch::Sender<()>;
 
 #[derive(Debug, Default)]
 pub(super) struct Status {
-    pub(super) driver: Option<Outlet<DriverMessage>>,
-    pub(super) census: Census,
-    pub(super) calls: Calls,
-    pub(super) trouble: Option<String>,
+    pub(super) driver: Option<MailboxSender<DriverMessage>>,
+    pub(super) hub_stats: HubStats,
+    pub(super) calls: CallCounter,
+    pub(super) error: Option<String>,
 }
 
 /// State shared by all tasks of the HTTPS server.
 pub(super) struct Context {
     pub(super) port: Arc<dyn WebPort>,
-    pub(super) place: NodeSlot,
+    pub(super) slot: NodeSlot,
     pub(super) clock: Clock,
     pub(super) settings: watch::Receiver<Arc<Settings>>,
-    pub(super) driver: Outlet<DriverMessage>,
-    /// Each WebSocket subscribes, so that the end of the last one can be waited for.
+    pub(super) driver: MailboxSender<DriverMessage>,
+    /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.
     pub(super) sockets: watch::Sender<()>,
-    pub(super) calls: Calls,
+    pub(super) calls: CallCounter,
 }
 
 impl Context {
@@ -41,19 +41,19 @@ impl Context {
 
 #[derive(Debug)]
 pub(super) enum DriverMessage {
-    /// A client has upgraded, and is told its number.
+    /// A client has completed the WebSocket upgrade. The driver replies with its connection ID.
     Opened(IpAddr, SocketHandle, oneshot::Sender<ConnectionId>),
     Event(Event),
-    /// Of the other node, with the way back.
-    Letter(Vec<u8>, oneshot::Sender<Vec<u8>>),
-    Leave,
+    /// An encoded request from the peer's hub, with the channel for the reply.
+    PeerRequest(Vec<u8>, oneshot::Sender<Vec<u8>>),
+    Shutdown,
 }
 
 /// The driver's handle to one WebSocket.
 #[derive(Debug)]
 pub(super) struct SocketHandle {
-    pub(super) frames: Outlet<Frame>,
-    /// Dropped, it reaches a socket that is stuck in a write too.
+    pub(super) frames: MailboxSender<Frame>,
+    /// Dropping this closes the socket, even if it is blocked in a write.
     pub(super) _open: oneshot::Sender<()>,
 }
 

@@ -17,16 +17,17 @@ use types::Instant;
 
 use super::problem::Problem;
 
-pub(super) const LONGEST_KEY: usize = 128;
-/// For how long an order is known.
-const MEMORY: Duration = Duration::from_mins(10);
-/// Orders that are, of one user and of all.
+pub(super) const MAX_KEY_LEN: usize = 128;
+/// How long a request and its reply are cached.
+const CACHE_TTL: Duration = Duration::from_mins(10);
+/// Maximum number of cached requests per user. `MAX_TOTAL` limits those of all users.
 const MAX_PER_CALLER: usize = 256;
 const MAX_TOTAL: usize = 2_048;
-/// Orders that are followed at a time: no connection bounds them.
+/// Maximum number of requests executing at once. They outlive their connections, so the connection limit does not bound
+/// them.
 const MAX_IN_PROGRESS: usize = 16;
-/// Bytes of a reply that is kept.
-const LARGEST: usize = 16 << 10;
+/// Maximum size of a cached reply.
+const MAX_CACHED_REPLY_BYTES: usize = 16 << 10;
 
 /// The name of the user or API key, and the header's value.
 pub(super) type Key = (String, String);
@@ -34,7 +35,7 @@ pub(super) type Key = (String, String);
 #[derive(Debug, Default)]
 pub(super) struct IdempotencyCache {
     known: Mutex<BTreeMap<Key, CachedRequest>>,
-    under_way: Mutex<JoinSet<()>>,
+    in_progress: Mutex<JoinSet<()>>,
 }
 
 #[derive(Debug)]
@@ -46,18 +47,19 @@ struct CachedRequest {
 
 #[derive(Debug)]
 enum Outcome {
-    Open,
-    Kept(StatusCode, HeaderMap, Bytes),
+    InProgress,
+    Cached(StatusCode, HeaderMap, Bytes),
     TooLong(StatusCode),
 }
 
 impl IdempotencyCache {
-    /// What `request` is answered at once; `None` if it is to be followed, and then [ended](Self::end).
+    /// Returns the immediate response to `request`: a cached reply or an error. On `None`, the caller executes the
+    /// request and then calls `end`.
     pub(super) fn begin(&self, key: &Key, request: &[u8], now: Instant) -> Option<Response> {
         let refuse =
             |status, kind, detail: &str| Some(Problem::new(status, kind, detail).into_response());
-        if !(1..=LONGEST_KEY).contains(&key.1.len()) {
-            let detail = format!("Idempotency-Key must be 1 to {LONGEST_KEY} ASCII characters");
+        if !(1..=MAX_KEY_LEN).contains(&key.1.len()) {
+            let detail = format!("Idempotency-Key must be 1 to {MAX_KEY_LEN} ASCII characters");
             return refuse(StatusCode::BAD_REQUEST, "invalid", &detail);
         }
         let digest = digest(&SHA256, request).as_ref().to_vec();
@@ -75,7 +77,7 @@ impl IdempotencyCache {
             }
             let open = all
                 .values()
-                .filter(|it| matches!(it.outcome, Outcome::Open));
+                .filter(|it| matches!(it.outcome, Outcome::InProgress));
             if open.count() >= MAX_IN_PROGRESS {
                 return refuse(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -83,7 +85,7 @@ impl IdempotencyCache {
                     "too many requests in progress: try again",
                 );
             }
-            let (until, outcome) = (now + MEMORY, Outcome::Open);
+            let (until, outcome) = (now + CACHE_TTL, Outcome::InProgress);
             all.insert(
                 key.clone(),
                 CachedRequest {
@@ -100,7 +102,7 @@ impl IdempotencyCache {
                 "key-reused",
                 "this Idempotency-Key was used for a different request: use a new key for each",
             ),
-            Outcome::Open => refuse(
+            Outcome::InProgress => refuse(
                 StatusCode::CONFLICT,
                 "under-way",
                 "this request is still in progress: retry to get its outcome",
@@ -110,24 +112,25 @@ impl IdempotencyCache {
                 "forgotten",
                 &format!("this request returned {status}; its reply was too large to cache"),
             ),
-            Outcome::Kept(status, headers, body) => {
+            Outcome::Cached(status, headers, body) => {
                 Some((*status, headers.clone(), body.clone()).into_response())
             }
         }
     }
 
-    /// `order` goes on when its caller hangs up, who will ask what has come of it.
+    /// Spawns `execution`, so that it continues if the client disconnects. The client can retry to get the outcome.
     pub(super) fn run_to_completion(
         &self,
-        order: impl Future<Output = Response> + Send + 'static,
+        execution: impl Future<Output = Response> + Send + 'static,
     ) -> oneshot::Receiver<Response> {
-        let ((reply, replied), mut all) = (oneshot::channel(), self.under_way.lock());
+        let ((reply, replied), mut all) = (oneshot::channel(), self.in_progress.lock());
         while all.try_join_next().is_some() {}
-        all.spawn(async { reply.send(order.await).unwrap_or_default() });
+        all.spawn(async { reply.send(execution.await).unwrap_or_default() });
         replied
     }
 
-    /// Keeps `reply`, unless it says that nothing was done: then the order may come again.
+    /// Caches `reply`. If its status shows that the request was not executed, removes the key so that the request can
+    /// be retried.
     pub(super) async fn end(&self, key: &Key, reply: Response) -> Response {
         let (head, body) = reply.into_parts();
         let body = axum::body::to_bytes(body, usize::MAX)
@@ -136,11 +139,11 @@ impl IdempotencyCache {
         let mut all = self.known.lock();
         if head.status.is_client_error() || head.status == StatusCode::SERVICE_UNAVAILABLE {
             all.remove(key);
-        } else if let Some(order) = all.get_mut(key) {
-            order.outcome = if body.len() > LARGEST {
+        } else if let Some(cached) = all.get_mut(key) {
+            cached.outcome = if body.len() > MAX_CACHED_REPLY_BYTES {
                 Outcome::TooLong(head.status)
             } else {
-                Outcome::Kept(head.status, head.headers.clone(), body.clone())
+                Outcome::Cached(head.status, head.headers.clone(), body.clone())
             };
         }
         Response::from_parts(head, body.into())
@@ -156,10 +159,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_order_is_known_from_its_beginning_until_it_is_refused_or_old() {
-        let (orders, now) = (IdempotencyCache::default(), Instant::START);
+    async fn idempotency_key_is_cached_until_the_request_is_rejected_or_expires() {
+        let (cache, now) = (IdempotencyCache::default(), Instant::START);
         let ask = |holder, request: &[u8], now| {
-            let reply = orders.begin(&key(holder, 1), request, now);
+            let reply = cache.begin(&key(holder, 1), request, now);
             reply.map(|it| it.status().as_u16())
         };
         assert_eq!(
@@ -173,23 +176,23 @@ mod tests {
         for (status, length, next) in [
             (409, 0, None),
             (504, 0, Some(504)),
-            (200, LARGEST + 1, Some(409)),
-            (200, LARGEST, Some(200)),
+            (200, MAX_CACHED_REPLY_BYTES + 1, Some(409)),
+            (200, MAX_CACHED_REPLY_BYTES, Some(200)),
         ] {
             let reply = (StatusCode::from_u16(status).unwrap(), vec![0; length]);
-            orders.end(&key("ann", 1), reply.into_response()).await;
+            cache.end(&key("ann", 1), reply.into_response()).await;
             assert_eq!(ask("ann", b"go", now), next);
         }
-        assert_eq!(ask("ann", b"go", now + MEMORY), None);
+        assert_eq!(ask("ann", b"go", now + CACHE_TTL), None);
     }
 
     #[tokio::test]
-    async fn one_user_cannot_take_the_room_of_all() {
-        let orders = IdempotencyCache::default();
-        let is_taken = |key: &Key| orders.begin(key, b"", Instant::START).is_none();
+    async fn cached_requests_per_user_and_requests_in_progress_are_limited() {
+        let cache = IdempotencyCache::default();
+        let is_taken = |key: &Key| cache.begin(key, b"", Instant::START).is_none();
         for key in (0..MAX_PER_CALLER).map(|it| key("ann", it)) {
             assert!(is_taken(&key));
-            orders.end(&key, Response::default()).await;
+            cache.end(&key, Response::default()).await;
         }
         assert!(!is_taken(&key("ann", "more")) && !is_taken(&key("bob", "")));
         let open = (0..MAX_PER_CALLER).filter(|it| is_taken(&key("bob", it)));

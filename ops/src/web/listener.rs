@@ -22,29 +22,29 @@ use tower::Layer as _;
 
 use super::context::Context;
 use super::router;
-use super::state::Client;
+use super::state::ClientAddress;
 use super::tls::Certificate;
 
-/// Connections beside the WebSockets that are configured, and of one address.
-const SPARE: usize = 128;
+/// Number of HTTP connections allowed in addition to the configured WebSocket limit.
+const EXTRA_HTTP_CONNECTIONS: usize = 128;
 const MAX_PER_ADDRESS: usize = 100;
-/// More connections, which only trusted addresses get: strangers who have taken all others do not keep the operators out.
+/// Additional connections reserved for trusted addresses, so that unauthenticated clients cannot lock out operators.
 const TRUSTED_RESERVE: usize = 128;
-/// Descriptors that clients leave to the data plane, the store and the other members.
-const RESERVED: usize = 512;
-/// For a handshake; and for the head of a request, so for an idle connection too.
+/// File descriptors that are kept free for the data plane, the store and connections to other members.
+const RESERVED_DESCRIPTORS: usize = 512;
+/// Timeout for the TLS handshake and for reading a request's headers, which also limits idle connections.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// For a client to take what is sent.
-const UNREAD: Duration = Duration::from_secs(30);
-/// What the kernel holds for one client. Left to itself it would hide a slow one behind megabytes.
+/// How long sent data may remain unacknowledged before the connection is dropped (`TCP_USER_TIMEOUT`).
+const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Size of each socket's kernel send buffer. With autotuning, megabytes of buffer would hide a slow client.
 const SEND_BUFFER: u32 = 128 << 10;
 /// A closing connection is dropped after this time without data.
 const LINGER: Duration = Duration::from_secs(2);
 const BACKLOG: u32 = 1_024;
-/// After the kernel could give no connection.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Between two looks at the operator's certificate.
-const REFRESH: Duration = Duration::from_secs(5);
+/// Delay after a failed `accept`.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Interval for checking whether the certificate must be reloaded.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Connection counts by address.
 type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
@@ -53,15 +53,16 @@ type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 struct ConnectionSlot(ConnectionCounts, IpAddr);
 
 impl ConnectionSlot {
-    /// `None` if there is none for `address`. The process has `descriptors` for all.
+    /// Takes a slot for a connection from `address`, or returns `None` if a limit is reached. `descriptors` is the
+    /// number of file descriptors available to all clients.
     fn take(
-        seats: &ConnectionCounts,
+        counts: &ConnectionCounts,
         address: IpAddr,
         limits: &Limits,
         descriptors: usize,
     ) -> Option<Self> {
-        let (network, mut taken) = (network_of(address), seats.lock());
-        let all = descriptors.min(limits.connections + SPARE + TRUSTED_RESERVE);
+        let (network, mut taken) = (network_of(address), counts.lock());
+        let all = descriptors.min(limits.connections + EXTRA_HTTP_CONNECTIONS + TRUSTED_RESERVE);
         let (of_all, of_one) = if limits.trusts(address) {
             (all, all)
         } else {
@@ -70,16 +71,16 @@ impl ConnectionSlot {
         let own = taken.get(&network).copied().unwrap_or_default();
         (own < of_one && taken.values().sum::<usize>() < of_all).then(|| {
             taken.insert(network, own + 1);
-            Self(Arc::clone(seats), network)
+            Self(Arc::clone(counts), network)
         })
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut seats = self.0.lock();
-        if let Some(others) = seats.remove(&self.1).filter(|taken| *taken > 1) {
-            seats.insert(self.1, others - 1);
+        let mut counts = self.0.lock();
+        if let Some(others) = counts.remove(&self.1).filter(|taken| *taken > 1) {
+            counts.insert(self.1, others - 1);
         }
     }
 }
@@ -105,8 +106,8 @@ pub(super) fn bind_with(address: SocketAddr, freebind: bool) -> io::Result<TcpLi
     socket.listen(BACKLOG)
 }
 
-/// Says why clients cannot reach `address`, if no device has it.
-pub(super) fn absence(address: SocketAddr) -> Option<String> {
+/// Returns an error message if no device has `address`, so that clients cannot reach it.
+pub(super) fn missing_address_error(address: SocketAddr) -> Option<String> {
     let error = std::net::UdpSocket::bind((address.ip(), 0)).err()?;
     (error.kind() == io::ErrorKind::AddrNotAvailable)
         .then(|| format!("cannot listen on {address}: {error}"))
@@ -117,7 +118,7 @@ pub(super) fn absence(address: SocketAddr) -> Option<String> {
 struct ExtraListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
 
 impl ExtraListeners {
-    fn follow(&mut self, addresses: &[SocketAddr]) {
+    fn sync_with(&mut self, addresses: &[SocketAddr]) {
         self.0.retain(|address, _| addresses.contains(address));
         for &address in addresses {
             let entry = self
@@ -128,7 +129,7 @@ impl ExtraListeners {
         }
     }
 
-    /// Cancel safe.
+    /// Accepts a connection on any of the listeners. Cancel safe.
     async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         std::future::poll_fn(|context| {
             let mut polls = self.0.values().flatten().map(|it| it.poll_accept(context));
@@ -138,27 +139,28 @@ impl ExtraListeners {
     }
 }
 
-/// Serves for ever. Cancelled, it ends all connections but the WebSockets.
+/// Accepts and serves connections forever. Cancelling closes all connections except the WebSockets.
 pub(super) async fn run(
     listener: TcpListener,
     mut certificate: Certificate,
     context: &Arc<Context>,
 ) {
-    let (router, seats, mut connections) = (
+    let (router, counts, mut connections) = (
         router::router(context),
         ConnectionCounts::default(),
         JoinSet::new(),
     );
-    let descriptors = runtime::resident::most_descriptors().saturating_sub(RESERVED);
+    let descriptors =
+        runtime::resident::raise_descriptor_limit().saturating_sub(RESERVED_DESCRIPTORS);
     let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
-    let mut refresh = tokio::time::interval(REFRESH);
+    let mut refresh = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
     loop {
-        // Cancel safe: nothing is taken until one of them wins.
+        // Cancel safe: no branch consumes anything until it completes.
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             accepted = extra.accept() => accepted,
             Ok(()) = configured.changed() => {
-                extra.follow(&context.settings().also_listen);
+                extra.sync_with(&context.settings().also_listen);
                 continue;
             }
             Some(_) = connections.join_next() => continue,
@@ -168,16 +170,16 @@ pub(super) async fn run(
             }
         };
         let Ok((stream, from)) = accepted else {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
-        if let Some(seat) =
-            ConnectionSlot::take(&seats, address, &settings.site.limits, descriptors)
+        if let Some(slot) =
+            ConnectionSlot::take(&counts, address, &settings.hub.limits, descriptors)
         {
             connections.spawn(serve(
                 stream,
-                (seat, Client(address)),
+                (slot, ClientAddress(address)),
                 certificate.acceptor.clone(),
                 router.clone(),
             ));
@@ -185,20 +187,20 @@ pub(super) async fn run(
     }
 }
 
-/// How it ends is the client's business.
+/// Serves one connection: TLS handshake, then HTTP. Errors are caused by the client and are ignored.
 async fn serve(
     stream: TcpStream,
-    (seat, client): (ConnectionSlot, Client),
+    (slot, client): (ConnectionSlot, ClientAddress),
     acceptor: TlsAcceptor,
     router: Router,
 ) -> Option<()> {
     stream.set_nodelay(true).ok()?;
     socket2::SockRef::from(&stream)
-        .set_tcp_user_timeout(Some(UNREAD))
+        .set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))
         .ok()?;
     let stream = tokio::time::timeout(
         TIMEOUT,
-        acceptor.accept(AdmittedConnection::new(stream, seat)),
+        acceptor.accept(AdmittedConnection::new(stream, slot)),
     )
     .await
     .ok()?
@@ -228,22 +230,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_who_take_all_that_they_get_leave_room_for_the_trusted() {
+    fn untrusted_clients_cannot_use_the_connections_reserved_for_trusted_ones() {
         let limits = Limits {
             connections: 500,
             trusted: vec!["192.0.2.1/32".parse().unwrap()],
             ..Limits::default()
         };
-        for (descriptors, strangers, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
-            let seats = ConnectionCounts::default();
+        for (descriptors, untrusted, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
+            let counts = ConnectionCounts::default();
             let all_of = |host: u8| {
-                let take =
-                    || ConnectionSlot::take(&seats, [192, 0, 2, host].into(), &limits, descriptors);
+                let take = || {
+                    ConnectionSlot::take(&counts, [192, 0, 2, host].into(), &limits, descriptors)
+                };
                 std::iter::from_fn(take).collect::<Vec<_>>()
             };
             assert_eq!(all_of(2).len(), 100);
             let held: Vec<_> = (2..20).flat_map(all_of).collect();
-            assert_eq!((held.len(), all_of(1).len()), (strangers, trusted));
+            assert_eq!((held.len(), all_of(1).len()), (untrusted, trusted));
         }
     }
 }

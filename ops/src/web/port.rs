@@ -4,66 +4,66 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use recovery::{Attempt, Entry, Peer, Site};
+use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use types::Instant;
-use types::access::Holder;
+use types::access::AuthenticatedClient;
 
-use crate::backend::ports::Answer;
+use crate::backend::ports::ReplyFuture;
 
 /// The node services that only the HTTPS server needs.
 pub trait WebPort: Send + Sync + 'static {
-    /// What is configured now; `None` for no API over HTTPS.
+    /// The current settings; `None` if the HTTPS API is disabled.
     fn settings(&self) -> Option<Settings>;
-    /// Whose an API key or a login's token is.
-    fn bearer(&self, secret: &str) -> Option<Holder>;
-    /// Who the holder with this id is by now.
-    fn holder(&self, id: &str) -> Option<Holder>;
-    /// The token of a login, if the password is right.
-    fn login(&self, user: String, password: String, from: IpAddr) -> Answer<'_, String>;
-    /// How it is with the other node.
-    fn peer(&self) -> Peer;
-    /// When this node has given its last role away because an operator wanted it, if it has none since.
-    fn given_way(&self) -> Option<Instant>;
-    /// Has the other node's [`Web::deliver`](super::Web::deliver) answer a hub message.
-    fn post(&self, letter: Vec<u8>) -> Answer<'_, Vec<u8>>;
-    /// The cluster's log: all that there is, and then what comes.
+    /// Looks up the holder of an API key or login token.
+    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
+    /// The current state of the credential holder with this `id`; `None` if the credential is no longer valid.
+    fn holder(&self, id: &str) -> Option<AuthenticatedClient>;
+    /// Verifies a user's password and returns a login token.
+    fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String>;
+    /// The liveness of the peer node.
+    fn peer(&self) -> PeerLiveness;
+    /// When this node released its last active role at an operator's request, if it has not been active since.
+    fn switched_over_at(&self) -> Option<Instant>;
+    /// Sends a hub `message` to the peer's [`Web::deliver`](super::Web::deliver) and returns the reply.
+    fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>>;
+    /// The cluster's event log: first all existing entries, then new ones as they arrive.
     fn log(&self) -> BoxStream<'static, Vec<Entry>>;
-    /// This node's figures, as Prometheus reads them.
+    /// This node's metrics in the Prometheus exposition format.
     fn exposition(&self) -> String;
-    /// A REST call is over. Never waits.
-    fn served(&self, call: Served<'_>);
-    /// A recovery is. Never waits.
-    fn recovered(&self, attempt: &Attempt);
+    /// Reports a completed REST call. Never blocks.
+    fn record_call(&self, call: CompletedCall<'_>);
+    /// Reports a completed WebSocket recovery attempt. Never blocks.
+    fn record_recovery(&self, attempt: &RecoveryAttempt);
 }
 
 /// The HTTPS server's configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Settings {
-    /// Where this node listens.
+    /// The address on which this node listens.
     pub listen: SocketAddr,
-    /// More addresses to listen on. A change ends no connection.
+    /// Additional addresses to listen on. Changing them closes no connection.
     pub also_listen: Vec<SocketAddr>,
-    /// Names, endpoints and limits of WebSocket sessions.
-    pub site: Site,
-    /// The other node's name, if there is one.
+    /// The configuration of the WebSocket hub: names, endpoints and limits.
+    pub hub: HubConfig,
+    /// The name of the peer node, if there is one.
     pub peer: Option<String>,
-    /// Where pages may come from that call the API; the nodes' own are among them.
+    /// The origins allowed to call the API from a browser, including those of both nodes.
     pub origins: Vec<String>,
-    /// REST calls of one address.
+    /// The rate limit on REST calls per client address.
     pub requests_per_second: u32,
-    /// Whether there is `/metrics`.
+    /// Whether the `/metrics` endpoint is enabled.
     pub prometheus: bool,
 }
 
 /// A completed REST call, for telemetry.
 #[derive(Clone, Copy, Debug)]
-pub struct Served<'a> {
-    /// Of HTTP.
+pub struct CompletedCall<'a> {
+    /// The HTTP method.
     pub method: &'a str,
-    /// The path of its route.
+    /// The path of the matched route.
     pub route: &'a str,
-    /// Of the response.
+    /// The HTTP status code of the response.
     pub status: u16,
-    /// Until that was made.
+    /// The time taken to produce the response.
     pub took: Duration,
 }

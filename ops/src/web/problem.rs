@@ -8,10 +8,10 @@ use tonic::{Code, Status};
 #[derive(Debug)]
 pub(super) struct Problem {
     status: StatusCode,
-    /// The end of its `type`, for programs.
+    /// The stable error name at the end of the problem's `type` URN.
     kind: &'static str,
     detail: String,
-    /// What the node has said beside that.
+    /// The node's full reply, if it has details beyond the message.
     pub(super) reply: Option<Box<Value>>,
     pub(super) retry_after_s: Option<u64>,
 }
@@ -37,8 +37,8 @@ impl Problem {
 }
 
 impl From<Status> for Problem {
-    fn from(said: Status) -> Self {
-        let (status, kind) = match said.code() {
+    fn from(grpc_status: Status) -> Self {
+        let (status, kind) = match grpc_status.code() {
             Code::InvalidArgument => (StatusCode::BAD_REQUEST, "invalid"),
             Code::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
             Code::PermissionDenied => (StatusCode::FORBIDDEN, "forbidden"),
@@ -55,7 +55,7 @@ impl From<Status> for Problem {
                 (StatusCode::INTERNAL_SERVER_ERROR, "internal")
             }
         };
-        Self::new(status, kind, said.message())
+        Self::new(status, kind, grpc_status.message())
     }
 }
 

@@ -18,13 +18,13 @@ use super::problem::Problem;
 use super::rest::handler::{self, reply_with};
 use super::rest::openapi::openapi;
 use super::rest::routes::{BASE, ROUTES};
-use super::state::{HttpState, address, text};
+use super::state::{HttpState, address, header_text};
 use super::ws::{driver, socket};
 
-/// For how long a ticket is good, and how many may be open.
-const TICKET: Duration = Duration::from_secs(30);
-const TICKETS: usize = 4_096;
-/// Each takes a core for some tens of milliseconds.
+/// How long a WebSocket ticket is valid.
+const TICKET_TTL: Duration = Duration::from_secs(30);
+const MAX_UNUSED_TICKETS: usize = 4_096;
+/// Rate limit on logins per address. Checking a password takes tens of milliseconds of CPU time.
 const LOGINS_PER_SECOND: u32 = 2;
 
 pub(super) fn router(context: &Arc<Context>) -> Router {
@@ -32,7 +32,7 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
     let mut router = Router::new();
     for route in ROUTES {
         if let Ok(method) = MethodFilter::try_from(route.method.clone()) {
-            let answer = move |State(state), request| handler::answer(state, route, request);
+            let answer = move |State(state), request| handler::handle(state, route, request);
             router = router.route(&[BASE, route.path].concat(), on(method, answer));
         }
     }
@@ -49,19 +49,19 @@ pub(super) fn router(context: &Arc<Context>) -> Router {
                 "method not allowed for this path: see the Allow header",
             )
         })
-        .fallback(assets::answer)
+        .fallback(assets::serve_asset)
         .layer(from_fn_with_state(Arc::clone(&state), guard))
         .with_state(state)
 }
 
-/// Refuses foreign pages and floods, and tells browsers what they may.
+/// Middleware that enforces the allowed origins and the rate limit, and adds the CORS and security headers.
 async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next) -> Response {
     let settings = state.context.settings();
     let own = format!(
         "https://{}",
-        text(request.headers(), "host").unwrap_or_default()
+        header_text(request.headers(), "host").unwrap_or_default()
     );
-    let origin = text(request.headers(), "origin")
+    let origin = header_text(request.headers(), "origin")
         .map(|origin| origin == own || settings.origins.iter().any(|it| it == origin));
     let allowed = request
         .headers()
@@ -75,7 +75,7 @@ async fn guard(State(state): State<Arc<HttpState>>, request: Request, next: Next
     };
     let mut response = match (
         origin,
-        state.pace(
+        state.check_rate_limit(
             address(&request),
             false,
             settings.requests_per_second * factor,
@@ -120,8 +120,8 @@ const PREFLIGHT: (StatusCode, [(&str, &str); 3]) = (
 
 async fn login(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, Problem> {
     let (address, port) = (address(&request), &state.context.port);
-    state.pace(address, true, LOGINS_PER_SECOND)?;
-    let fields = handler::object(request.into_body(), 4 << 10).await?;
+    state.check_rate_limit(address, true, LOGINS_PER_SECOND)?;
+    let fields = handler::read_json_object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
         .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
     else {
@@ -151,7 +151,7 @@ async fn ticket(
     let mut tickets = state.tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
     let ticket = driver::random()
-        .filter(|_| tickets.len() < TICKETS)
+        .filter(|_| tickets.len() < MAX_UNUSED_TICKETS)
         .map(|random| BASE64URL_NOPAD.encode(&random));
     let ticket = ticket.ok_or_else(|| {
         Problem::new(
@@ -160,9 +160,9 @@ async fn ticket(
             "too many unused tickets: try again later",
         )
     })?;
-    tickets.insert(ticket.clone(), (holder.id, now + TICKET));
+    tickets.insert(ticket.clone(), (holder.id, now + TICKET_TTL));
     Ok(reply_with(
-        &json!({ "ticket": ticket, "ttl_seconds": TICKET.as_secs() }),
+        &json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() }),
     ))
 }
 

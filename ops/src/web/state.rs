@@ -7,26 +7,26 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode};
 use parking_lot::Mutex;
-use recovery::{Bucket, Credential, network_of};
+use recovery::{Credential, RateLimiter, network_of};
 use types::Instant;
-use types::access::{Caller, Holder};
+use types::access::{AuthenticatedClient, Caller};
 
 use super::context::Context;
 use super::idempotency::IdempotencyCache;
 use super::problem::Problem;
 
-/// Addresses whose rate is known; while there are more, new ones share one.
-const ADDRESSES: usize = 4_096;
+/// Maximum number of addresses with their own rate limiter. Further addresses share one.
+const MAX_TRACKED_ADDRESSES: usize = 4_096;
 
 /// State shared by all HTTP handlers.
 pub(super) struct HttpState {
     pub(super) context: Arc<Context>,
-    pub(super) orders: IdempotencyCache,
-    /// Held by who is the next to read a far page; as many wait as there are connections.
-    pub(super) far_pages: tokio::sync::Mutex<()>,
-    /// By address, and whether it is that of logins.
-    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), Bucket>>,
-    /// The holder's id, and when it ends.
+    pub(super) idempotency: IdempotencyCache,
+    /// Serializes the delays before pages at large offsets. The number of waiters is bounded by the connection limit.
+    pub(super) deep_pages: tokio::sync::Mutex<()>,
+    /// The rate limiters, by client address and by whether they limit logins.
+    rates: Mutex<BTreeMap<(Option<IpAddr>, bool), RateLimiter>>,
+    /// The unused WebSocket tickets, each with its holder's ID and expiry time.
     pub(super) tickets: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
@@ -34,14 +34,14 @@ impl HttpState {
     pub(super) fn new(context: &Arc<Context>) -> Self {
         Self {
             context: Arc::clone(context),
-            orders: IdempotencyCache::default(),
-            far_pages: tokio::sync::Mutex::default(),
+            idempotency: IdempotencyCache::default(),
+            deep_pages: tokio::sync::Mutex::default(),
             rates: Mutex::default(),
             tickets: Mutex::default(),
         }
     }
 
-    /// Who has sent `request`, and from where.
+    /// Authenticates `request`. The caller's name includes the source address.
     pub(super) fn caller(&self, request: &Request) -> Result<Caller, Problem> {
         let caller = self.holder(request)?.caller;
         Ok(Caller {
@@ -50,9 +50,9 @@ impl HttpState {
         })
     }
 
-    pub(super) fn holder(&self, request: &Request) -> Result<Holder, Problem> {
+    pub(super) fn holder(&self, request: &Request) -> Result<AuthenticatedClient, Problem> {
         let shown =
-            text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
+            header_text(request.headers(), "authorization").and_then(|value| value.split_once(' '));
         let secret = shown.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         secret.and_then(|(_, secret)| self.context.port.bearer(secret.trim())).ok_or_else(|| {
             let detail = "send 'Authorization: Bearer KEY' with a login token or a key from the shell command 'create api-key'";
@@ -60,8 +60,8 @@ impl HttpState {
         })
     }
 
-    /// Whose the credential in a WebSocket's message is. A ticket is used up by that.
-    pub(super) fn redeem(&self, credential: &Credential) -> Option<Holder> {
+    /// Looks up the holder of a WebSocket `credential`. A ticket is consumed.
+    pub(super) fn redeem(&self, credential: &Credential) -> Option<AuthenticatedClient> {
         match credential {
             Credential::Key(secret) => self.context.port.bearer(secret),
             Credential::Ticket(ticket) => {
@@ -75,21 +75,21 @@ impl HttpState {
         }
     }
 
-    pub(super) fn pace(
+    pub(super) fn check_rate_limit(
         &self,
         address: IpAddr,
         is_login: bool,
         per_second: u32,
     ) -> Result<(), Problem> {
-        if !is_login && self.context.settings().site.limits.trusts(address) {
+        if !is_login && self.context.settings().hub.limits.trusts(address) {
             return Ok(());
         }
         let (mut rates, now) = (self.rates.lock(), self.context.clock.now());
-        if rates.len() >= ADDRESSES {
+        if rates.len() >= MAX_TRACKED_ADDRESSES {
             rates.retain(|_, bucket| !bucket.is_full(now));
         }
         let own = (Some(network_of(address)), is_login);
-        let key = if rates.len() < ADDRESSES || rates.contains_key(&own) {
+        let key = if rates.len() < MAX_TRACKED_ADDRESSES || rates.contains_key(&own) {
             own
         } else {
             (None, is_login)
@@ -114,14 +114,14 @@ pub(super) fn address(request: &Request) -> IpAddr {
     request
         .extensions()
         .get()
-        .map_or(IpAddr::from([0; 4]), |Client(address)| *address)
+        .map_or(IpAddr::from([0; 4]), |ClientAddress(address)| *address)
 }
 
 /// The source address of a request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Client(pub(super) IpAddr);
+pub(super) struct ClientAddress(pub(super) IpAddr);
 
-pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers
         .get(name)
         .map(|value| value.to_str().unwrap_or_default())

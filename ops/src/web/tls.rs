@@ -17,17 +17,17 @@ use types::Instant;
 use self::self_signed::SelfSigned;
 use super::port::Settings;
 
-/// The operator's key and chain, in one file so that they change together.
-const GIVEN: &str = "api.pem";
-/// A running node keeps a self-signed certificate for this long outside its dates, in case the clock is wrong.
+/// File name of the operator's key and certificate chain, kept in one file so that they change together.
+const OPERATOR_PEM_FILE: &str = "api.pem";
+/// How long a running node keeps a self-signed certificate outside its validity period, in case the clock is wrong.
 const REPLACEMENT_DELAY: Duration = Duration::from_mins(10);
 
 pub(super) struct Certificate {
     pub(super) acceptor: TlsAcceptor,
     leaf: Vec<u8>,
-    /// The operator's file, and what was last read there.
-    given: (PathBuf, Vec<u8>),
-    /// `None` while the operator's certificate is in use.
+    /// The path of the operator's PEM file, and its content when last read.
+    operator_pem: (PathBuf, Vec<u8>),
+    /// The self-signed certificate; `None` while the operator's certificate is in use.
     own: Option<SelfSigned>,
     /// When the self-signed certificate was loaded or last found valid.
     valid_at: Instant,
@@ -39,14 +39,12 @@ impl Certificate {
         settings: &Settings,
         clock: Clock,
     ) -> Result<Self, String> {
-        let given = directory.join(GIVEN);
-        restrict_to_owner(&given);
-        let name = format!(
-            "Tandem node {}.{}",
-            settings.site.node, settings.site.router
-        );
-        let own = (!given.exists()).then(|| SelfSigned::new(directory, settings.listen.ip(), name));
-        let file = own.as_ref().map_or(&given, |it| &it.file).clone();
+        let operator_pem = directory.join(OPERATOR_PEM_FILE);
+        restrict_to_owner(&operator_pem);
+        let name = format!("Tandem node {}.{}", settings.hub.node, settings.hub.router);
+        let own = (!operator_pem.exists())
+            .then(|| SelfSigned::new(directory, settings.listen.ip(), name));
+        let file = own.as_ref().map_or(&operator_pem, |it| &it.file).clone();
         let wrong =
             |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", file.display());
         let pem = match &own {
@@ -54,7 +52,7 @@ impl Certificate {
             None => std::fs::read(&file).map_err(Into::into),
         };
         let pem = pem.map_err(|error| wrong(&error))?;
-        let loaded = Self::of(&pem, (given, pem.clone())).map_err(|error| wrong(&error))?;
+        let loaded = Self::of(&pem, (operator_pem, pem.clone())).map_err(|error| wrong(&error))?;
         Ok(Self {
             own,
             valid_at: clock.now(),
@@ -62,7 +60,10 @@ impl Certificate {
         })
     }
 
-    fn of(pem: &[u8], given: (PathBuf, Vec<u8>)) -> Result<Self, Box<dyn std::error::Error>> {
+    fn of(
+        pem: &[u8],
+        operator_pem: (PathBuf, Vec<u8>),
+    ) -> Result<Self, Box<dyn std::error::Error>> {
         let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
         let leaf = chain
             .first()
@@ -81,22 +82,26 @@ impl Certificate {
         Ok(Self {
             acceptor: Arc::new(config).into(),
             leaf,
-            given,
+            operator_pem,
             own: None,
             valid_at: Instant::START,
         })
     }
 
-    /// Follows the operator's file and the date.
+    /// Reloads the operator's file if it has changed, and replaces a self-signed certificate that is no longer valid.
     pub(super) fn refresh(&mut self, clock: Clock) {
-        self.follow_file();
-        if let Err(error) = self.follow_date(clock.unix_millis() / 1_000, clock.now()) {
+        self.reload_if_changed();
+        if let Err(error) = self.renew_if_invalid(clock.unix_millis() / 1_000, clock.now()) {
             tracing::debug!(%error, "cannot replace the self-signed API certificate");
         }
     }
 
     /// Replaces a self-signed certificate that is not valid at `unix_s`.
-    fn follow_date(&mut self, unix_s: u64, now: Instant) -> Result<(), Box<dyn std::error::Error>> {
+    fn renew_if_invalid(
+        &mut self,
+        unix_s: u64,
+        now: Instant,
+    ) -> Result<(), Box<dyn std::error::Error>> {
         let Some(own) = &self.own else {
             return Ok(());
         };
@@ -112,7 +117,7 @@ impl Certificate {
         } else {
             own.prepare(unix_s)?;
         }
-        let next = Self::of(&std::fs::read(&own.file)?, self.given.clone())?;
+        let next = Self::of(&std::fs::read(&own.file)?, self.operator_pem.clone())?;
         if next.leaf != self.leaf {
             tracing::info!(sha256 = next.fingerprint(), "API certificate replaced");
             (self.acceptor, self.leaf) = (next.acceptor, next.leaf);
@@ -120,9 +125,9 @@ impl Certificate {
         Ok(())
     }
 
-    /// Takes the operator's file if that has changed. One that is no good changes nothing.
-    fn follow_file(&mut self) {
-        let (file, read) = &mut self.given;
+    /// Loads the operator's file if it has changed. An invalid file leaves the current certificate in use.
+    fn reload_if_changed(&mut self) {
+        let (file, read) = &mut self.operator_pem;
         let Some(pem) = std::fs::read(&file).ok().filter(|pem| pem != read) else {
             return;
         };
@@ -136,7 +141,7 @@ impl Certificate {
         }
     }
 
-    /// SHA-256, as browsers show it.
+    /// The SHA-256 fingerprint of the leaf certificate, in hexadecimal.
     pub(super) fn fingerprint(&self) -> String {
         HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf).as_ref())
     }

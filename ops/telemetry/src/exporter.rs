@@ -8,27 +8,27 @@ use opentelemetry_sdk::trace::SpanData;
 use parking_lot::Mutex;
 use runtime::Clock;
 use tokio::sync::{Notify, watch};
-use types::{Durations, Instant};
+use types::{DurationHistogram, Instant};
 
-use crate::queue::{ITEMS, Queue, QueuedRequest, REQUEST};
+use crate::queue::{MAX_QUEUED_ITEMS, Queue, QueuedRequest, TARGET_REQUEST_BYTES};
 use crate::response::Outcome;
 use crate::{
     Collector, Collectors, Counts, ExportPriority, Measure, MetricValue, Record, Resource, Signal,
     Span, kinds, otlp,
 };
 
-/// How long a request waits to fill.
+/// Maximum time to wait for more data before a request is sent.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
-/// The longest delay that a collector can ask for.
+/// Upper limit on the retry delay that a collector can request.
 const MAX_THROTTLE: Duration = Duration::from_mins(5);
-/// Between two log lines about one signal.
+/// Minimum interval between two warnings about one signal.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
-/// Session records that share one copy of the resource, and are dropped together.
+/// Number of session records per queue item. They share one copy of the resource and are dropped together.
 const RECORDS_PER_PIECE: usize = 128;
 
-/// Exports telemetry. Discards it until a [collector is set](Exporter::configure). Clones share state.
+/// Exports telemetry over OTLP. Discards it until a [collector is set](Exporter::configure). Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Exporter(Arc<Shared>);
 
@@ -43,12 +43,12 @@ struct Shared {
 struct State {
     resource: Arc<Resource>,
     queue: Queue,
-    /// Why each signal is being retried.
+    /// The last error of each signal whose export is being retried.
     retrying: BTreeMap<Signal, String>,
     /// Why the last answered request was rejected.
     rejection: Option<String>,
     logged_at: BTreeMap<Signal, Instant>,
-    requests: Durations,
+    requests: DurationHistogram,
 }
 
 impl Exporter {
@@ -81,7 +81,7 @@ impl Exporter {
         !self.0.collectors.borrow().is_empty()
     }
 
-    /// Queues `spans`.
+    /// Queues `spans` for export.
     pub fn spans(&self, spans: Vec<Span>, priority: ExportPriority) {
         self.push(Signal::Traces, priority, |resource| {
             (
@@ -97,7 +97,7 @@ impl Exporter {
         });
     }
 
-    /// Queues `record`.
+    /// Queues the log `record` for export.
     pub fn record(&self, record: Record, priority: ExportPriority) {
         self.push(Signal::Logs, priority, |resource| {
             (1, resource.records(std::iter::once(record)))
@@ -120,28 +120,28 @@ impl Exporter {
         self.0.state.lock().queue.lost_bulk
     }
 
-    /// Queues `figures` and `measures`, as of that nanosecond of Unix time.
-    pub fn figures(&self, figures: &[MetricValue], measures: &[Measure], unix_ns: u64) {
+    /// Queues the registry values `metrics` and the `measures` for export, with the timestamp `unix_ns`.
+    pub fn metrics(&self, figures: &[MetricValue], measures: &[Measure], unix_ns: u64) {
         self.push(Signal::Metrics, ExportPriority::Common, |resource| {
-            let (bytes, points) = resource.figures(figures, measures, unix_ns);
+            let (bytes, points) = resource.metrics(figures, measures, unix_ns);
             (points, bytes)
         });
     }
 
-    /// What has become of a signal.
+    /// The export counters of `signal`.
     pub fn counts(&self, signal: Signal) -> Counts {
         *self.0.state.lock().queue.counts(signal)
     }
 
-    /// The same as OpenTelemetry's conventions have it.
+    /// The exporter's own metrics, named as in the OpenTelemetry semantic conventions.
     pub fn measures(&self) -> Vec<Measure> {
         let [spans, logs, points] = Signal::ALL.map(|signal| self.counts(signal));
         let mut all = vec![
             kinds::EXPORT.of(&[], self.0.state.lock().requests),
             kinds::SPANS_QUEUED.of(&[], spans.queued),
-            kinds::SPANS_CAPACITY.of(&[], ITEMS),
+            kinds::SPANS_CAPACITY.of(&[], MAX_QUEUED_ITEMS),
             kinds::LOGS_QUEUED.of(&[], logs.queued),
-            kinds::LOGS_CAPACITY.of(&[], ITEMS),
+            kinds::LOGS_CAPACITY.of(&[], MAX_QUEUED_ITEMS),
         ];
         for (counts, exported, in_flight) in [
             (spans, &kinds::SPANS_EXPORTED, &kinds::SPANS_INFLIGHT),
@@ -158,7 +158,7 @@ impl Exporter {
     }
 
     /// Why the export is failing, if it is.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn error(&self) -> Option<String> {
         let state = self.0.state.lock();
         state
             .retrying
@@ -196,7 +196,9 @@ impl Exporter {
     async fn run_signal(&self, signal: Signal, clock: Clock) {
         loop {
             self.await_queued(signal, 1).await;
-            let _full = tokio::time::timeout(BATCH_DELAY, self.await_queued(signal, REQUEST)).await;
+            let _full =
+                tokio::time::timeout(BATCH_DELAY, self.await_queued(signal, TARGET_REQUEST_BYTES))
+                    .await;
             // A request holds data of one priority.
             for _ in 0..ExportPriority::COUNT {
                 self.send_with_retries(signal, clock).await;
@@ -223,7 +225,7 @@ impl Exporter {
         }
     }
 
-    /// Sends one request. Fails if it must be retried, with the delay that the collector asks for.
+    /// Sends one request. If it must be retried, fails with the delay that the collector requested, if any.
     async fn send(&self, signal: Signal, clock: Clock) -> Result<(), Option<Duration>> {
         let pieces = self.0.state.lock().queue.take(signal);
         let mut request = InFlight {
@@ -242,7 +244,7 @@ impl Exporter {
             .map(|it| it.bytes.as_slice())
             .collect::<Vec<_>>()
             .concat();
-        let begun = clock.now();
+        let started = clock.now();
         let outcome = collector
             .send(
                 body,
@@ -252,7 +254,7 @@ impl Exporter {
         let message = self.log(signal, &collector, &outcome, clock.now());
         let items: u64 = request.pieces.iter().map(|it| it.items).sum();
         let mut state = self.0.state.lock();
-        state.requests.add(clock.now() - begun);
+        state.requests.add(clock.now() - started);
         let (rejected, rejection) = match outcome {
             Outcome::Accepted(rejected, _) => (rejected.min(items), None),
             Outcome::Rejected(_) => (items, Some(message)),

@@ -1,19 +1,19 @@
 //! Declares the instruments that have no registry path, or more attributes than their path. Those of the
 //! OpenTelemetry semantic conventions are included, so that each name is defined once.
 
-use crate::Shape::{self, Counter, Gauge, Histogram, UpDown};
+use crate::InstrumentType::{self, Counter, Gauge, Histogram, UpDown};
 
-/// An instrument without a path.
+/// The definition of an exported instrument that has no registry path.
 #[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Kind {
     pub(crate) name: &'static str,
-    pub(crate) shape: Shape,
-    /// UCUM.
+    pub(crate) shape: InstrumentType,
+    /// The unit, in UCUM notation.
     pub(crate) unit: &'static str,
     pub(crate) help: &'static str,
 }
 
-/// Declares each with its help as its documentation.
+/// Declares a `Kind` for each entry, with its help text as documentation.
 macro_rules! kinds {
     ($($kind:ident: $name:literal, $shape:expr, $unit:literal, $help:literal;)*) => {
         $(#[doc = $help] pub static $kind: Kind = Kind { name: $name, shape: $shape, unit: $unit, help: $help };)*

@@ -28,7 +28,7 @@ pub use environment::Environment;
 pub use exporter::Exporter;
 pub use live::layer;
 pub use measure::{Buckets, Measure, Tally, Value};
-pub use names::{Instrument, MetricValue, Shape};
+pub use names::{Instrument, InstrumentType, MetricValue};
 pub use opentelemetry_otlp::Protocol;
 pub use options::{Collector, Collectors, Endpoint, Options};
 pub use otlp::{Attribute, Record, Resource, instance_id};

@@ -103,7 +103,7 @@ impl SpanProcessor for Processor {
 fn is_sampled(call: &SpanData) -> bool {
     let is_chosen = match attribute(call, CALLER_SAMPLED) {
         Some(decision) => *decision == Value::Bool(true),
-        None => TraceId(call.span_context.trace_id().to_bytes()).is_chosen(),
+        None => TraceId(call.span_context.trace_id().to_bytes()).is_sampled(),
     };
     is_chosen
         || matches!(call.status, Status::Error { .. })

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use types::Durations;
+use types::DurationHistogram;
 
-use crate::Shape;
+use crate::InstrumentType;
 use crate::kinds::Kind;
 
-/// Series that a [`Tally`] keeps. Their attributes are ours, not a client's, and come to less.
-const SERIES: usize = 1_000;
-/// Upper ends of the classes of a histogram that counts things.
-const SIZES: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
+/// Maximum number of series in a [`Tally`]. Clients do not control their attributes, and the node creates fewer.
+const MAX_SERIES: usize = 1_000;
+/// Upper bounds of the buckets of a histogram of counts.
+const COUNT_BUCKET_BOUNDS: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
 
 type Attributes = Vec<(&'static str, String)>;
 
@@ -29,39 +29,41 @@ pub struct Measure {
 /// The value of a series.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// In its instrument's unit.
+    /// A counter or gauge value, in the instrument's unit.
     Number(f64),
-    /// Of a histogram, since the node's start.
-    Classes(Buckets),
+    /// A histogram's buckets, cumulative since the node started.
+    Histogram(Buckets),
 }
 
 /// The buckets of a histogram.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Buckets {
-    /// Upper ends, each of which belongs to its class; the last class has none.
+    /// The inclusive upper bound of each bucket except the last, which is unbounded.
     pub(crate) bounds: Vec<f64>,
     pub(crate) counts: Vec<u64>,
     pub(crate) sum: f64,
 }
 
 impl Value {
-    /// Before anything has happened.
-    fn first_of(kind: &Kind) -> Self {
+    /// The initial value of a series of `kind`: zero or an empty histogram.
+    fn initial(kind: &Kind) -> Self {
         match (kind.shape, kind.unit) {
-            (Shape::Histogram, "s") => Durations::NONE.into(),
-            (Shape::Histogram, _) => Self::Classes(Buckets {
-                bounds: SIZES.into(),
-                counts: vec![0; SIZES.len() + 1],
+            (InstrumentType::Histogram, "s") => DurationHistogram::EMPTY.into(),
+            (InstrumentType::Histogram, _) => Self::Histogram(Buckets {
+                bounds: COUNT_BUCKET_BOUNDS.into(),
+                counts: vec![0; COUNT_BUCKET_BOUNDS.len() + 1],
                 sum: 0.0,
             }),
-            (Shape::Counter | Shape::UpDown | Shape::Gauge, _) => Self::Number(0.0),
+            (InstrumentType::Counter | InstrumentType::UpDown | InstrumentType::Gauge, _) => {
+                Self::Number(0.0)
+            }
         }
     }
 
     fn add(&mut self, amount: f64) {
         match self {
             Self::Number(sum) => *sum += amount,
-            Self::Classes(Buckets {
+            Self::Histogram(Buckets {
                 bounds,
                 counts,
                 sum,
@@ -78,7 +80,7 @@ impl Value {
 impl From<u64> for Value {
     #[expect(
         clippy::cast_precision_loss,
-        reason = "beyond 2^53 the last digits say nothing"
+        reason = "precision beyond 2^53 is not needed"
     )]
     fn from(count: u64) -> Self {
         Self::Number(count as f64)
@@ -97,10 +99,12 @@ impl From<f64> for Value {
     }
 }
 
-impl From<Durations> for Value {
-    fn from(durations: Durations) -> Self {
-        Self::Classes(Buckets {
-            bounds: Durations::bounds().map(|it| it.as_secs_f64()).collect(),
+impl From<DurationHistogram> for Value {
+    fn from(durations: DurationHistogram) -> Self {
+        Self::Histogram(Buckets {
+            bounds: DurationHistogram::bounds()
+                .map(|it| it.as_secs_f64())
+                .collect(),
             counts: durations.counts.into(),
             sum: durations.sum.as_secs_f64(),
         })
@@ -108,7 +112,7 @@ impl From<Durations> for Value {
 }
 
 impl Kind {
-    /// Its series with these attributes.
+    /// Creates one series of this instrument, with `attributes` and `value`.
     pub fn of(
         &'static self,
         attributes: &[(&'static str, &str)],
@@ -121,8 +125,8 @@ impl Kind {
         }
     }
 
-    /// A series for each of `values`, which the attribute `name` tells apart.
-    pub fn by<'a, V: Into<Value>>(
+    /// Creates one series for each of `values`, distinguished by the attribute `name`.
+    pub fn by_attribute<'a, V: Into<Value>>(
         &'static self,
         attributes: &[(&'static str, &str)],
         name: &'static str,
@@ -132,18 +136,18 @@ impl Kind {
         values.into_iter().map(series).collect()
     }
 
-    /// One for what has come, and one for what has gone.
-    pub fn both_ways<V: Into<Value>>(
+    /// Creates two series, for the receive and the transmit direction.
+    pub fn by_direction<V: Into<Value>>(
         &'static self,
         attributes: &[(&'static str, &str)],
         [received, sent]: [V; 2],
     ) -> Vec<Measure> {
-        let ways = [("receive", received), ("transmit", sent)];
-        self.by(attributes, "network.io.direction", ways)
+        let directions = [("receive", received), ("transmit", sent)];
+        self.by_attribute(attributes, "network.io.direction", directions)
     }
 
-    /// A series for each of `states` under the attribute `name`: 1 for the `present` one, 0 for the others. One that is not
-    /// among them is added, so that the sum is always 1.
+    /// Creates a series for each of `states` under the attribute `name`: 1 for the `present` state and 0 for the
+    /// others. An unlisted state is added, so that the sum is always 1.
     pub fn one_hot(
         &'static self,
         attributes: &[(&'static str, &str)],
@@ -153,7 +157,7 @@ impl Kind {
         let present = present.to_ascii_lowercase().replace('-', "_");
         let unlisted = Some(present.as_str()).filter(|it| !states.contains(it));
         let states = states.iter().copied().chain(unlisted);
-        self.by(
+        self.by_attribute(
             attributes,
             name,
             states.map(|it| (it, u64::from(it == present))),
@@ -166,29 +170,29 @@ impl Kind {
 pub struct Tally(Arc<Mutex<BTreeMap<(&'static Kind, Attributes), Value>>>);
 
 impl Tally {
-    /// Makes a series of something rare before it happens: else Prometheus sees no increase the first time.
-    pub fn expect(&self, kind: &'static Kind, attributes: &[(&'static str, &str)]) {
+    /// Creates a series with its initial value. Otherwise Prometheus would not see the first event as an increase.
+    pub fn register(&self, kind: &'static Kind, attributes: &[(&'static str, &str)]) {
         let mut all = self.0.lock();
         all.entry((kind, owned(attributes)))
-            .or_insert_with(|| Value::first_of(kind));
+            .or_insert_with(|| Value::initial(kind));
     }
 
-    /// So many more for a counter; for a histogram, one more of that size.
+    /// Adds `amount` to a counter, or records it as one sample of a histogram.
     pub fn add(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], amount: f64) {
         let (series, mut all) = ((kind, owned(attributes)), self.0.lock());
-        if all.len() < SERIES || all.contains_key(&series) {
+        if all.len() < MAX_SERIES || all.contains_key(&series) {
             all.entry(series)
-                .or_insert_with(|| Value::first_of(kind))
+                .or_insert_with(|| Value::initial(kind))
                 .add(amount);
         }
     }
 
-    /// Something has taken so long.
+    /// Records the duration `took`, in seconds.
     pub fn time(&self, kind: &'static Kind, attributes: &[(&'static str, &str)], took: Duration) {
         self.add(kind, attributes, took.as_secs_f64());
     }
 
-    /// All that there are.
+    /// The current values of all series.
     pub fn measures(&self) -> Vec<Measure> {
         let all = self.0.lock();
         let measures = all.iter().map(|((kind, attributes), value)| Measure {
@@ -213,7 +217,7 @@ mod tests {
     use crate::kinds::{COMMITS, REPLAYED, REQUEST, VERDICT};
 
     #[test]
-    fn o22_the_states_of_one_thing_sum_to_one_whatever_it_is_in() {
+    fn o22_one_hot_series_sum_to_one_even_for_an_unlisted_state() {
         for (present, values) in [
             ("No-Quorum", &[0.0, 1.0][..]),
             ("unheard-of", &[0.0, 0.0, 1.0]),
@@ -228,18 +232,18 @@ mod tests {
     }
 
     #[test]
-    fn series_beyond_the_bound_are_not_kept_and_the_others_go_on() {
+    fn series_over_the_limit_are_dropped_and_existing_ones_keep_counting() {
         let tally = Tally::default();
-        for route in (0..=SERIES).chain([0]) {
+        for route in (0..=MAX_SERIES).chain([0]) {
             tally.time(&REQUEST, &[("route", &route.to_string())], Duration::ZERO);
         }
         let all = tally.measures();
-        assert_eq!(all.len(), SERIES);
-        assert!(matches!(&all[0].value, Value::Classes(it) if it.counts[0] == 2));
+        assert_eq!(all.len(), MAX_SERIES);
+        assert!(matches!(&all[0].value, Value::Histogram(it) if it.counts[0] == 2));
     }
 
     #[test]
-    fn a_counter_sums_what_a_histogram_sorts() {
+    fn counter_sums_amounts_and_histogram_assigns_them_to_buckets() {
         let tally = Tally::default();
         for amount in [0.0, 3.0, 4.0, 20_000.0] {
             tally.add(&COMMITS, &[], amount);
@@ -248,7 +252,7 @@ mod tests {
         let all = tally.measures();
         assert_eq!(all[0].value, Value::Number(20_007.0));
         assert!(
-            matches!(&all[1].value, Value::Classes(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])
+            matches!(&all[1].value, Value::Histogram(it) if it.counts == [1, 0, 1, 1, 0, 0, 0, 0, 0, 1])
         );
     }
 }

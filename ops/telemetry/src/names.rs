@@ -11,43 +11,44 @@ use crate::measure::Value;
 /// The current value of one registry series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetricValue {
-    /// Of which metric.
+    /// The registry metric.
     pub metric: Metric,
-    /// A value for each label of its family.
+    /// A value for each label of the metric's family.
     pub labels: Vec<String>,
-    /// In the registry's unit.
+    /// The value, in the registry's unit.
     pub value: f64,
 }
 
 /// The OpenTelemetry instrument type.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Shape {
+pub enum InstrumentType {
     /// A monotonic sum.
     Counter,
-    /// A sum that may shrink.
+    /// A sum that can also decrease.
     UpDown,
-    /// What makes no sense when added up.
+    /// A value that is not additive across series.
     Gauge,
-    /// Durations by class.
+    /// A distribution of values in buckets.
     Histogram,
 }
 
 /// The exported identity of a metric. Several metrics may share an instrument and differ by an attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Instrument {
-    /// Such as `tandem.thread.queue.delay`.
+    /// The instrument name, such as `tandem.thread.queue.delay`.
     pub name: String,
-    /// UCUM.
+    /// The unit, in UCUM notation.
     pub unit: String,
-    /// How it behaves.
-    pub shape: Shape,
-    /// What the registry's values are divided by.
+    /// The OpenTelemetry instrument type.
+    pub shape: InstrumentType,
+    /// The divisor that converts registry values to `unit`.
     divisor: f64,
-    /// What tells this metric from the others of its instrument.
+    /// The attribute that distinguishes this metric from others that share its instrument.
     pub attribute: Option<(&'static str, &'static str)>,
 }
 
-/// Paths that are not exported: they are the sums of others, or a [kind](crate::kinds) says the same with more attributes.
+/// Registry paths that are not exported, because they are sums of others or a [kind](crate::kinds) exports the same
+/// data with more attributes.
 #[rustfmt::skip]
 const EXPORTED_ELSEWHERE: &[&str] = &[
     "process/thread/cpu/usage", "aggregate-session/node/session-count", "aggregate-session/node/session-modified",
@@ -59,7 +60,7 @@ const EXPORTED_ELSEWHERE: &[&str] = &[
     "telemetry/exported", "telemetry/rejected", "interface/received/dropped",
 ];
 
-/// Path, name, the unit where it is not the usual one, and an attribute.
+/// Explicit mappings: registry path, instrument name, unit (empty for the default) and attribute.
 #[rustfmt::skip]
 const CATALOGUE: &[(&str, &str, &str, &str)] = &[
     ("process/thread/cpu/user-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=user"),
@@ -137,7 +138,7 @@ const CATALOGUE: &[(&str, &str, &str, &str)] = &[
 ];
 
 impl Instrument {
-    /// That of `metric`; `None` for one that others say.
+    /// The instrument of `metric`; `None` if other instruments export its data.
     pub fn of(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.table().path, metric.row.name);
         if EXPORTED_ELSEWHERE.contains(&path.as_str()) {
@@ -173,9 +174,9 @@ impl Instrument {
                 unit.to_owned()
             },
             shape: match metric.row.kind {
-                Kind::Counter => Shape::Counter,
-                Kind::Gauge if is_amount => Shape::UpDown,
-                Kind::Gauge => Shape::Gauge,
+                Kind::Counter => InstrumentType::Counter,
+                Kind::Gauge if is_amount => InstrumentType::UpDown,
+                Kind::Gauge => InstrumentType::Gauge,
             },
             divisor,
             attribute: attribute.split_once('='),
@@ -219,12 +220,12 @@ fn attribute(label: &'static str) -> &'static str {
 /// One series of an instrument: its attributes, and its value in the instrument's unit.
 pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, Value);
 
-/// All by instrument, each with a description.
+/// Groups all series by instrument, each with its description.
 pub(crate) fn instruments<'a>(
-    figures: &'a [MetricValue],
+    values: &'a [MetricValue],
     measures: &'a [Measure],
 ) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
-    let mut all = of_registry(figures);
+    let mut all = of_registry(values);
     for Measure {
         kind,
         attributes,
@@ -249,12 +250,12 @@ pub(crate) fn instruments<'a>(
     all
 }
 
-fn of_registry(figures: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
+fn of_registry(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
     let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
     for (metric, instrument) in
         Metric::all().filter_map(|metric| Some((metric, Instrument::of(metric)?)))
     {
-        let points = figures.iter().filter(|it| it.metric == metric).map(|it| {
+        let points = values.iter().filter(|it| it.metric == metric).map(|it| {
             let labels = metric
                 .family
                 .table()
@@ -262,7 +263,7 @@ fn of_registry(figures: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_
                 .iter()
                 .zip(&it.labels)
                 .map(|(label, value)| (attribute(label), value.as_str()));
-            // There is one class of traffic.
+            // There is only one traffic class.
             let class = ("tandem.traffic_class", "best-effort");
             let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
             (
@@ -276,9 +277,9 @@ fn of_registry(figures: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_
             .iter_mut()
             .find(|(known, ..)| known.name == instrument.name)
         {
-            Some((_, known, theirs)) => {
+            Some((_, known, known_points)) => {
                 *known = format!("{known} {help}");
-                theirs.extend(points);
+                known_points.extend(points);
             }
             None => all.push((instrument, help, points)),
         }
@@ -292,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_of_the_catalogue_is_about_a_metric() {
+    fn every_mapped_path_names_a_registry_metric() {
         for path in CATALOGUE
             .iter()
             .map(|(path, ..)| path)
@@ -302,9 +303,9 @@ mod tests {
         }
     }
 
-    /// That a node has figures for them is seen by the collector of `integration/onlookers`.
+    /// The collector in `integration/onlookers` checks that a running node exports values for these instruments.
     #[test]
-    fn each_instrument_of_the_catalogue_is_there_with_its_shape_and_unit() {
+    fn every_catalogue_instrument_exists_with_its_type_and_unit() {
         let of_paths = Metric::all().filter_map(Instrument::of);
         let of_paths = of_paths.map(|it| format!("{} {:?} {}", it.name, it.shape, it.unit));
         let kinds = crate::kinds::ALL.iter();
@@ -322,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn o01_metrics_of_one_name_agree_in_unit_and_shape_and_differ_by_an_attribute() {
+    fn o01_metrics_sharing_an_instrument_have_equal_unit_and_type_and_distinct_attributes() {
         let all: Vec<_> = Metric::all().filter_map(Instrument::of).collect();
         for (index, one) in all.iter().enumerate() {
             assert!(

@@ -14,21 +14,22 @@ use types::alarm::Severity;
 
 use crate::measure::Value;
 use crate::names::{Point, instruments};
-use crate::{Measure, MetricValue, Shape, Span, TraceId};
+use crate::{InstrumentType, Measure, MetricValue, Span, TraceId};
 
-/// The version of the conventions that names follow.
+/// The schema URL of the OpenTelemetry semantic conventions that the exported names follow.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.44.0";
 
 /// The OpenTelemetry resource that identifies this node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Resource {
-    /// Never the role: that changes, and would cut every series in two.
+    /// The resource attributes. They exclude the HA role, because a change would split every series.
     pub attributes: BTreeMap<String, String>,
-    /// When counters were 0, in nanoseconds of Unix time.
+    /// The start time of all counters, in Unix nanoseconds.
     pub started_unix_ns: u64,
 }
 
-/// A `service.instance.id`: the UUID of version 5 (RFC 9562 §5.5) of `name`, in the namespace that OpenTelemetry has for these.
+/// Derives a `service.instance.id`: the version 5 UUID (RFC 9562 §5.5) of `name` in OpenTelemetry's namespace for
+/// instance IDs.
 pub fn instance_id(name: &str) -> String {
     const NAMESPACE: u128 = 0x4d63_009a_8d0f_11ee_aad7_4c79_6ed8_e320;
     let named = [&NAMESPACE.to_be_bytes(), name.as_bytes()].concat();
@@ -72,20 +73,20 @@ impl From<bool> for Attribute {
     }
 }
 
-/// An event, as a log record.
+/// An event to export as an OTLP log record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// What kind it is, such as `tandem.alarm.raised`.
+    /// The event name, such as `tandem.alarm.raised`.
     pub name: &'static str,
-    /// When, in nanoseconds of Unix time.
+    /// The time of the event, in Unix nanoseconds.
     pub unix_ns: u64,
-    /// How much it matters.
+    /// The severity of the event.
     pub severity: Severity,
-    /// What people read.
+    /// The human-readable message.
     pub body: String,
-    /// What programs do.
+    /// The structured attributes of the event.
     pub attributes: Vec<(&'static str, Attribute)>,
-    /// What it belongs to.
+    /// The trace to which the event belongs, if any.
     pub trace: Option<TraceId>,
 }
 
@@ -100,7 +101,8 @@ fn pairs<'a, V: Into<Attribute>>(all: impl IntoIterator<Item = (&'a str, V)>) ->
     all.into_iter().map(pair).collect()
 }
 
-/// Of the span, event or instrument with that name: `tandem.ha` for `ha.failover` and for `tandem.ha.verdict`.
+/// The instrumentation scope of the span, event or instrument `name`: `tandem.ha` for both `ha.failover` and
+/// `tandem.ha.verdict`.
 fn scope(name: &str) -> InstrumentationScope {
     InstrumentationScope {
         name: format!("tandem.{}", family(name)),
@@ -109,7 +111,7 @@ fn scope(name: &str) -> InstrumentationScope {
     }
 }
 
-/// A call's span is named by its method and route.
+/// The first component of `name` after `tandem.`. Gives `http` for an HTTP span, whose name is a method and a route.
 fn family(name: &str) -> &str {
     let name = name.strip_prefix("tandem.").unwrap_or(name);
     if name.contains(' ') {
@@ -119,7 +121,7 @@ fn family(name: &str) -> &str {
     }
 }
 
-/// Each signal's `…Data` is its `Export…ServiceRequest` on the wire.
+/// Each signal's `…Data` message has the same wire format as its `Export…ServiceRequest`.
 impl Resource {
     fn message(&self) -> resource::Resource {
         resource::Resource {
@@ -175,8 +177,8 @@ impl Resource {
         .encode_to_vec()
     }
 
-    /// The request, and how many data points it has.
-    pub(crate) fn figures(
+    /// Encodes a metrics export request. Returns it with its number of data points.
+    pub(crate) fn metrics(
         &self,
         figures: &[MetricValue],
         measures: &[Measure],
@@ -217,8 +219,8 @@ impl Resource {
     }
 }
 
-/// The series of one instrument, which has counted during `time`.
-fn data(shape: Shape, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metric::Data {
+/// Converts the `points` of one instrument to OTLP data, cumulative over `time`.
+fn data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metric::Data {
     let (mut numbers, mut histograms) = (Vec::new(), Vec::new());
     for (attributes, value) in points {
         match value {
@@ -229,29 +231,31 @@ fn data(shape: Shape, points: Vec<Point<'_>>, time: Range<u64>) -> metrics::metr
                 value: Some(metrics::number_data_point::Value::AsDouble(number)),
                 ..Default::default()
             }),
-            Value::Classes(classes) => histograms.push(metrics::HistogramDataPoint {
+            Value::Histogram(buckets) => histograms.push(metrics::HistogramDataPoint {
                 attributes: pairs(attributes),
                 start_time_unix_nano: time.start,
                 time_unix_nano: time.end,
-                count: classes.counts.iter().sum(),
-                sum: Some(classes.sum),
-                bucket_counts: classes.counts,
-                explicit_bounds: classes.bounds,
+                count: buckets.counts.iter().sum(),
+                sum: Some(buckets.sum),
+                bucket_counts: buckets.counts,
+                explicit_bounds: buckets.bounds,
                 ..Default::default()
             }),
         }
     }
     let aggregation_temporality = metrics::AggregationTemporality::Cumulative.into();
     match shape {
-        Shape::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
+        InstrumentType::Gauge => metrics::metric::Data::Gauge(metrics::Gauge {
             data_points: numbers,
         }),
-        Shape::Counter | Shape::UpDown => metrics::metric::Data::Sum(metrics::Sum {
-            data_points: numbers,
-            aggregation_temporality,
-            is_monotonic: shape == Shape::Counter,
-        }),
-        Shape::Histogram => metrics::metric::Data::Histogram(metrics::Histogram {
+        InstrumentType::Counter | InstrumentType::UpDown => {
+            metrics::metric::Data::Sum(metrics::Sum {
+                data_points: numbers,
+                aggregation_temporality,
+                is_monotonic: shape == InstrumentType::Counter,
+            })
+        }
+        InstrumentType::Histogram => metrics::metric::Data::Histogram(metrics::Histogram {
             data_points: histograms,
             aggregation_temporality,
         }),

@@ -5,10 +5,10 @@ use std::fmt::{Display, Write as _};
 
 use crate::measure::{Buckets, Value};
 use crate::names::instruments;
-use crate::{Instrument, Measure, MetricValue, Resource, Shape};
+use crate::{Instrument, InstrumentType, Measure, MetricValue, Resource};
 
-/// `figures`, `measures`, and `resource` as `target_info`.
-pub fn exposition(resource: &Resource, figures: &[MetricValue], measures: &[Measure]) -> String {
+/// Formats `values` and `measures` in the Prometheus text format, with `resource` as `target_info`.
+pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measure]) -> String {
     let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
     sample(
         &mut text,
@@ -18,18 +18,18 @@ pub fn exposition(resource: &Resource, figures: &[MetricValue], measures: &[Meas
             .map(|(name, value)| (name.as_str(), value.as_str())),
         1.0,
     );
-    for (instrument, help, points) in instruments(figures, measures) {
+    for (instrument, help, points) in instruments(values, measures) {
         let name = instrument.prometheus_name();
         let kind = match instrument.shape {
-            Shape::Counter => "counter",
-            Shape::UpDown | Shape::Gauge => "gauge",
-            Shape::Histogram => "histogram",
+            InstrumentType::Counter => "counter",
+            InstrumentType::UpDown | InstrumentType::Gauge => "gauge",
+            InstrumentType::Histogram => "histogram",
         };
         let _infallible = write!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n");
         for (attributes, value) in points {
             match value {
                 Value::Number(number) => sample(&mut text, &name, attributes.into_iter(), number),
-                Value::Classes(classes) => histogram(&mut text, &name, &attributes, &classes),
+                Value::Histogram(buckets) => histogram(&mut text, &name, &attributes, &buckets),
             }
         }
     }
@@ -53,12 +53,12 @@ fn target_labels(resource: &Resource) -> BTreeMap<String, String> {
 }
 
 impl Instrument {
-    /// Such as `tandem_thread_queue_delay_seconds`.
+    /// The instrument's Prometheus name, such as `tandem_thread_queue_delay_seconds`.
     pub fn prometheus_name(&self) -> String {
         let unit = match self.unit.as_str() {
             "s" => "_seconds",
             "By" => "_bytes",
-            "1" if self.shape == Shape::Gauge => "_ratio",
+            "1" if self.shape == InstrumentType::Gauge => "_ratio",
             "Cel" => "_celsius",
             "W" => "_watts",
             "rpm" => "_rpm",
@@ -67,7 +67,7 @@ impl Instrument {
             rate if rate.ends_with("/s") => "_per_second",
             _ => "",
         };
-        let total = if self.shape == Shape::Counter && !self.name.ends_with("total") {
+        let total = if self.shape == InstrumentType::Counter && !self.name.ends_with("total") {
             "_total"
         } else {
             ""
@@ -76,11 +76,11 @@ impl Instrument {
     }
 }
 
-/// Each bucket has those before it too.
-fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], classes: &Buckets) {
+/// Appends a histogram's samples to `text`, with cumulative bucket counts.
+fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
     let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
-    let bounds = classes.bounds.iter().map(f64::to_string);
-    for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&classes.counts) {
+    let bounds = buckets.bounds.iter().map(f64::to_string);
+    for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&buckets.counts) {
         count += more;
         sample(
             text,
@@ -89,7 +89,7 @@ fn histogram(text: &mut String, name: &str, labels: &[(&str, &str)], classes: &B
             count,
         );
     }
-    sample(text, &format!("{name}_sum"), labels.clone(), classes.sum);
+    sample(text, &format!("{name}_sum"), labels.clone(), buckets.sum);
     sample(text, &format!("{name}_count"), labels, count);
 }
 
@@ -118,13 +118,13 @@ fn sample<'a>(
 
 #[cfg(test)]
 mod tests {
-    use types::Durations;
+    use types::DurationHistogram;
     use types::stat::Metric;
 
     use super::*;
 
     #[test]
-    fn every_label_of_the_registry_gets_a_name_that_prometheus_takes() {
+    fn every_registry_label_maps_to_a_valid_prometheus_name() {
         let figure = |metric: Metric| MetricValue {
             metric,
             labels: vec![String::new(); metric.family.table().labels.len()],
@@ -154,13 +154,13 @@ mod tests {
     }
 
     #[test]
-    fn o22_units_are_base_units_and_names_say_them() {
+    fn o22_values_use_base_units_and_names_have_unit_suffixes() {
         let figure = |path, labels: &[&str], value| MetricValue {
             metric: Metric::find(path).unwrap(),
             labels: labels.iter().map(ToString::to_string).collect(),
             value,
         };
-        let figures = [
+        let values = [
             figure("process/thread/cpu/user-usage", &["highway", "a\"b"], 25.0),
             figure("process/thread/cpu/usage", &["highway", "a\"b"], 30.0),
             figure("process/thread/queue/delay", &["highway", "T"], 40.0),
@@ -171,7 +171,7 @@ mod tests {
             ),
             figure("aggregate-session/node/session-arrival-rate", &[], 7.5),
         ];
-        let text = exposition(&Resource::default(), &figures, &[]);
+        let text = exposition(&Resource::default(), &values, &[]);
         assert_eq!(
             text.lines()
                 .filter(|line| !line.starts_with('#'))
@@ -201,8 +201,8 @@ mod tests {
     }
 
     #[test]
-    fn the_buckets_of_a_histogram_add_up() {
-        let mut durations = Durations::default();
+    fn histogram_buckets_are_cumulative() {
+        let mut durations = DurationHistogram::default();
         for ms in [1, 2, 90_000] {
             durations.add(core::time::Duration::from_millis(ms));
         }

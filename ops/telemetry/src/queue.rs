@@ -4,28 +4,28 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-const BYTES: usize = 8 << 20;
-/// Spans, and log records.
-pub(crate) const ITEMS: u64 = 16_384;
-/// A request takes no more once it has this much; collectors refuse 4 MiB.
-pub(crate) const REQUEST: usize = 256 << 10;
+const MAX_QUEUE_BYTES: usize = 8 << 20;
+/// Maximum number of queued spans, and separately of queued log records.
+pub(crate) const MAX_QUEUED_ITEMS: u64 = 16_384;
+/// Size after which no more items are added to a request. Collectors reject requests of 4 MiB.
+pub(crate) const TARGET_REQUEST_BYTES: usize = 256 << 10;
 
 /// An OTLP signal type.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Signal {
-    /// Spans.
+    /// Trace spans.
     Traces,
     /// Log records.
     Logs,
-    /// Data points.
+    /// Metric data points.
     Metrics,
 }
 
 impl Signal {
-    /// All there are.
+    /// All signal types.
     pub const ALL: [Self; 3] = [Self::Traces, Self::Logs, Self::Metrics];
 
-    /// As in OTLP's URLs.
+    /// The signal's name, as used in OTLP URLs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Traces => "traces",
@@ -40,11 +40,12 @@ impl Signal {
 pub enum ExportPriority {
     /// Session records, whose rate depends on traffic.
     Bulk,
-    /// There will be more of it: metrics, calls.
+    /// Recurring data, such as metrics and the spans of API calls.
     Common,
-    /// It has happened once: events.
+    /// One-off data, such as events.
     Rare,
-    /// It is what somebody will look for, and the collector is often behind the path that has failed.
+    /// Data about failures, dropped last: it is needed for diagnosis, and the failure often makes the collector
+    /// unreachable.
     Failure,
 }
 
@@ -55,19 +56,19 @@ impl ExportPriority {
 /// Export counters of one signal.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Counts {
-    /// The collector has taken them.
+    /// Items accepted by the collector.
     pub exported: u64,
-    /// There was no room for them.
+    /// Items dropped from the queue without being sent.
     pub dropped: u64,
-    /// The collector will not have them.
+    /// Items that the collector rejected permanently.
     pub rejected: u64,
-    /// Requests that are tried again.
+    /// Failed requests that were retried.
     pub failures: u64,
-    /// What waits now.
+    /// The current size of the queued data.
     pub queue_bytes: usize,
-    /// How many items that is.
+    /// The current number of queued items.
     pub queued: u64,
-    /// Those in a request that is not answered yet.
+    /// Items in requests that have not been answered yet.
     pub in_flight: u64,
 }
 
@@ -94,7 +95,7 @@ pub(crate) struct QueuedRequest {
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Each lane has its oldest request first. Lanes are ordered as they are dropped.
+    /// One FIFO per priority and signal, ordered so that the first to be dropped comes first.
     lanes: BTreeMap<(ExportPriority, Reverse<Signal>), VecDeque<QueuedRequest>>,
     /// Items of [`ExportPriority::Bulk`] that were dropped or rejected.
     pub(crate) lost_bulk: u64,
@@ -115,7 +116,7 @@ impl Queue {
         piece.bytes.shrink_to_fit();
         self.counts(piece.signal).enter(&piece);
         self.lane(&piece).push_back(piece);
-        self.shed();
+        self.enforce_limits();
     }
 
     fn lane(&mut self, piece: &QueuedRequest) -> &mut VecDeque<QueuedRequest> {
@@ -124,7 +125,7 @@ impl Queue {
             .or_default()
     }
 
-    /// The next request of `signal`: its oldest pieces of the highest priority.
+    /// Removes the items for the next request of `signal`: the oldest of the highest priority.
     pub(crate) fn take(&mut self, signal: Signal) -> Vec<QueuedRequest> {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         if let Some((_, lane)) = self
@@ -132,7 +133,7 @@ impl Queue {
             .iter_mut()
             .rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty())
         {
-            while bytes < REQUEST
+            while bytes < TARGET_REQUEST_BYTES
                 && let Some(piece) = lane.pop_front()
             {
                 bytes += piece.bytes.len();
@@ -146,36 +147,38 @@ impl Queue {
         taken
     }
 
-    /// Drops everything of `signal`.
+    /// Drops all queued items of `signal`.
     pub(crate) fn clear(&mut self, signal: Signal) {
         while self.drop_one(|it| it == signal) {}
     }
 
-    /// What was taken is to be tried again.
+    /// Returns the items of a failed request to the front of the queue, to be retried.
     pub(crate) fn put_back(&mut self, pieces: Vec<QueuedRequest>) {
         for piece in pieces.into_iter().rev() {
             self.counts(piece.signal).in_flight -= piece.items;
             self.counts(piece.signal).enter(&piece);
             self.lane(&piece).push_front(piece);
         }
-        self.shed();
+        self.enforce_limits();
     }
 
-    /// Drops until no more than [`BYTES`] are left, and no more than [`ITEMS`].
-    fn shed(&mut self) {
+    /// Drops items until the queue is within [`MAX_QUEUE_BYTES`] and [`MAX_QUEUED_ITEMS`].
+    fn enforce_limits(&mut self) {
         for signal in [Signal::Traces, Signal::Logs] {
-            while self.counts(signal).queued > ITEMS && self.drop_one(|it| it == signal) {}
+            while self.counts(signal).queued > MAX_QUEUED_ITEMS && self.drop_one(|it| it == signal)
+            {
+            }
         }
         let bytes = |queue: &Self| queue.counts.iter().map(|it| it.queue_bytes).sum::<usize>();
-        while bytes(self) > BYTES && self.drop_one(|_| true) {}
+        while bytes(self) > MAX_QUEUE_BYTES && self.drop_one(|_| true) {}
     }
 
-    /// The oldest of the least priority among the signals that are meant; whether there was one.
-    fn drop_one(&mut self, is_meant: impl Fn(Signal) -> bool) -> bool {
+    /// Drops the oldest item of the lowest priority among the selected signals. Returns whether there was one.
+    fn drop_one(&mut self, is_selected: impl Fn(Signal) -> bool) -> bool {
         let mut lanes = self
             .lanes
             .iter_mut()
-            .filter(|((_, signal), _)| is_meant(signal.0));
+            .filter(|((_, signal), _)| is_selected(signal.0));
         let Some(piece) = lanes.find_map(|(_, lane)| lane.pop_front()) else {
             return false;
         };
@@ -203,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn small_spans_have_a_limit_of_their_own() {
+    fn span_count_is_limited_independently_of_size() {
         let mut queue = Queue::default();
         for _ in 0..2_000 {
             queue.push(piece(Signal::Traces, ExportPriority::Common, 0, 1));
@@ -230,7 +233,7 @@ mod tests {
         let first = queue.take(Signal::Logs);
         assert!(first.len() == 100 && first.iter().all(|it| it.bytes[0] == 1));
         let counts = *queue.counts(Signal::Logs);
-        assert!(counts.queue_bytes <= BYTES);
+        assert!(counts.queue_bytes <= MAX_QUEUE_BYTES);
         assert_eq!(
             (queue.lost_bulk, counts.queued + counts.dropped),
             (counts.dropped, 100_000)
@@ -238,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn o19_a_flood_costs_the_oldest_metrics_and_never_the_failover() {
+    fn o19_full_queue_drops_the_oldest_metrics_and_keeps_failover_spans() {
         let mut queue = Queue::default();
         queue.push(piece(Signal::Traces, ExportPriority::Failure, 0, 1_000));
         for mark in 1..=100 {

@@ -8,18 +8,18 @@ use ring::digest::{SHA256, digest};
 
 use crate::Attribute;
 
-/// Names a trace.
+/// The 16-byte ID of a trace.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TraceId(pub(crate) [u8; 16]);
 
 impl TraceId {
-    /// The one that these words stand for, on any node.
-    pub fn derive(words: &[&str]) -> Self {
-        Self(derive(words.join("|").as_bytes()))
+    /// Derives an ID from `parts`. Every node derives the same ID from the same parts.
+    pub fn derive(parts: &[&str]) -> Self {
+        Self(derive(parts.join("|").as_bytes()))
     }
 
-    /// Whether this is among the one in ten common traces that are exported.
-    pub(crate) const fn is_chosen(self) -> bool {
+    /// Whether this trace is sampled. One in ten common traces is exported.
+    pub(crate) const fn is_sampled(self) -> bool {
         u128::from_be_bytes(self.0).is_multiple_of(10)
     }
 
@@ -49,19 +49,19 @@ pub struct Span {
     pub(crate) id: [u8; 8],
     pub(crate) parent: Option<[u8; 8]>,
     pub(crate) name: String,
-    /// When, in nanoseconds of Unix time.
+    /// The start and end time, in Unix nanoseconds.
     pub time: Range<u64>,
     pub(crate) attributes: Vec<(&'static str, Attribute)>,
-    /// The root of a trace that has led to this one.
+    /// A link to the root span of the trace that caused this one.
     pub(crate) link: Option<(TraceId, [u8; 8])>,
-    /// It answers a client.
+    /// Whether the span handles a client's request.
     pub is_server: bool,
-    /// It has gone wrong.
+    /// Whether the operation failed.
     pub is_error: bool,
 }
 
 impl Span {
-    /// The root of `trace`.
+    /// Creates the root span of `trace`.
     pub fn root(trace: TraceId, name: &str, time: Range<u64>) -> Self {
         let (id, name) = (trace.span("root"), name.to_owned());
         Self {
@@ -77,7 +77,8 @@ impl Span {
         }
     }
 
-    /// A child of that root. Each `node` has one of a name.
+    /// Creates a child of the root span of `trace`. Its ID is derived from `node` and `name`, so that pair must be
+    /// unique.
     pub fn child(trace: TraceId, node: &str, name: &str, time: Range<u64>) -> Self {
         Self {
             id: trace.span(&format!("{node}|{name}")),
@@ -86,41 +87,45 @@ impl Span {
         }
     }
 
-    /// A child of `parent` instead.
+    /// Makes this span a child of `parent`.
     #[must_use]
-    pub fn below(self, parent: &Self) -> Self {
+    pub fn with_parent(self, parent: &Self) -> Self {
         Self {
             parent: Some(parent.id),
             ..self
         }
     }
 
-    /// With one more attribute.
+    /// Adds an attribute.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: impl Into<Attribute>) -> Self {
         self.attributes.push((name, value.into()));
         self
     }
 
-    /// The same, if its value is known.
+    /// Adds an attribute if `value` is `Some`.
     #[must_use]
-    pub fn with_known(mut self, name: &'static str, value: Option<impl Into<Attribute>>) -> Self {
+    pub fn with_optional(
+        mut self,
+        name: &'static str,
+        value: Option<impl Into<Attribute>>,
+    ) -> Self {
         self.attributes.extend(value.map(|it| (name, it.into())));
         self
     }
 
-    /// With a link to the root of `before`.
+    /// Adds a link to the root span of the trace `before`, if there is one.
     #[must_use]
-    pub fn after(self, before: Option<TraceId>) -> Self {
+    pub fn linked_to(self, before: Option<TraceId>) -> Self {
         Self {
             link: before.map(|trace| (trace, trace.span("root"))),
             ..self
         }
     }
 
-    /// Makes it a child of the span that a `traceparent` names (W3C Trace Context §3.2), and gives whether that is sampled.
-    /// `None` if the header is none.
-    pub fn follow(&mut self, traceparent: &str) -> Option<bool> {
+    /// Makes this span a child of the span in a `traceparent` header (W3C Trace Context §3.2), and returns its sampled
+    /// flag. Returns `None` if the header is invalid.
+    pub fn set_traceparent(&mut self, traceparent: &str) -> Option<bool> {
         let number = |text: &str, digits| {
             u128::from_str_radix(text, 16).ok().filter(|_| {
                 text.len() == digits && text.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -138,9 +143,9 @@ impl Span {
         Some(flags & 1 == 1)
     }
 
-    /// Whether its trace is among the one in ten that are kept of what is common.
-    pub fn is_chosen(&self) -> bool {
-        self.trace.is_chosen()
+    /// Whether the span's trace is sampled. One in ten common traces is exported.
+    pub fn is_sampled(&self) -> bool {
+        self.trace.is_sampled()
     }
 }
 
@@ -149,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_traceparent_is_followed() {
+    fn only_a_valid_traceparent_sets_the_parent() {
         let mut span = Span::root(TraceId::derive(&["x"]), "GET", 0..1);
         let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
         for wrong in [
@@ -158,9 +163,12 @@ mod tests {
             format!("00-{}-{parent}-01", "0".repeat(32)),
             format!("00-{trace}-+0f067aa0ba902b7-01"),
         ] {
-            assert_eq!(span.follow(&wrong), None, "{wrong}");
+            assert_eq!(span.set_traceparent(&wrong), None, "{wrong}");
         }
-        assert_eq!(span.follow(&format!("00-{trace}-{parent}-01")), Some(true));
+        assert_eq!(
+            span.set_traceparent(&format!("00-{trace}-{parent}-01")),
+            Some(true)
+        );
         assert_eq!(span.trace.to_string(), trace);
     }
 }

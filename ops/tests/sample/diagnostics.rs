@@ -1,6 +1,6 @@
 //! The sample node's diagnostics: every probe gets one reply, and every file holds "abc".
 
-use ops::{Answer, DiagnosticsPort};
+use ops::{DiagnosticsPort, ReplyFuture};
 use proto::ops::{
     CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, EchoResult, PingReply, PingRequest,
     ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply, TracerouteHop,
@@ -29,12 +29,12 @@ fn answered(destination: String) -> PingReply {
     }
 }
 
-impl DiagnosticsPort for super::Sample {
-    fn start_capture(&self, _: StartCaptureRequest) -> Answer<'_, CaptureReply> {
+impl DiagnosticsPort for super::SampleNode {
+    fn start_capture(&self, _: StartCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
         ready(CaptureReply::default())
     }
 
-    fn read_capture(&self, _: ReadCaptureRequest) -> Answer<'_, CaptureReply> {
+    fn read_capture(&self, _: ReadCaptureRequest) -> ReplyFuture<'_, CaptureReply> {
         ready(CaptureReply {
             data: FILE_BASE64.to_owned(),
             packets: 2,
@@ -44,15 +44,15 @@ impl DiagnosticsPort for super::Sample {
         })
     }
 
-    fn ping(&self, request: PingRequest) -> Answer<'_, PingReply> {
+    fn ping(&self, request: PingRequest) -> ReplyFuture<'_, PingReply> {
         ready(answered(request.destination))
     }
 
-    fn service_ping(&self, request: ServicePingRequest) -> Answer<'_, PingReply> {
+    fn service_ping(&self, request: ServicePingRequest) -> ReplyFuture<'_, PingReply> {
         ready(answered(request.destination))
     }
 
-    fn traceroute(&self, request: TracerouteRequest) -> Answer<'_, TracerouteReply> {
+    fn traceroute(&self, request: TracerouteRequest) -> ReplyFuture<'_, TracerouteReply> {
         let ping = answered(request.destination);
         ready(TracerouteReply {
             source: ping.source,
@@ -68,14 +68,14 @@ impl DiagnosticsPort for super::Sample {
         })
     }
 
-    fn clear_neighbors(&self, _: ClearNeighborsRequest) -> Answer<'_, ClearNeighborsReply> {
+    fn clear_neighbors(&self, _: ClearNeighborsRequest) -> ReplyFuture<'_, ClearNeighborsReply> {
         ready(ClearNeighborsReply {
             cleared: 2,
             ..ClearNeighborsReply::default()
         })
     }
 
-    fn support_bundle(&self) -> Answer<'_, SupportBundleReply> {
+    fn support_bundle(&self) -> ReplyFuture<'_, SupportBundleReply> {
         ready(SupportBundleReply {
             data: FILE_BASE64.to_owned(),
             ..SupportBundleReply::default()

@@ -1,12 +1,12 @@
 //! The sample node's flow diagnostics: service `web` denies tenant `guest`.
 
-use ops::{Answer, DropFilter, FlowsPort, NameFilter, SessionFilter, TracedFlow};
+use ops::{DropFilter, FlowsPort, NameFilter, ReplyFuture, SessionFilter, TracedFlow};
 use proto::ops::{
     DeleteSessionsReply, FirewallEntry, FirewallReply, FirewallSet, RecentDropsReply, RuleHits,
     ServiceHits, ServicesReply, SessionRecordsReply, TenantHits, TenantsReply, TraceReply,
 };
 
-pub(super) fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
+pub(super) fn ready<'a, T: Send + 'a>(reply: T) -> ReplyFuture<'a, T> {
     Box::pin(std::future::ready(Ok(reply)))
 }
 
@@ -26,13 +26,13 @@ fn entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
     }
 }
 
-impl FlowsPort for super::Sample {
+impl FlowsPort for super::SampleNode {
     fn trace(
         &self,
         flow: TracedFlow,
         candidate: Option<String>,
         _: Vec<String>,
-    ) -> Answer<'_, TraceReply> {
+    ) -> ReplyFuture<'_, TraceReply> {
         ready(TraceReply {
             verdict: "drop".to_owned(),
             reason: Some("access-denied".to_owned()),
@@ -49,11 +49,11 @@ impl FlowsPort for super::Sample {
         })
     }
 
-    fn recent_drops(&self, _: DropFilter) -> Answer<'_, RecentDropsReply> {
+    fn recent_drops(&self, _: DropFilter) -> ReplyFuture<'_, RecentDropsReply> {
         ready(RecentDropsReply::default())
     }
 
-    fn services(&self, _: NameFilter) -> Answer<'_, ServicesReply> {
+    fn services(&self, _: NameFilter) -> ReplyFuture<'_, ServicesReply> {
         let web = ServiceHits {
             name: "web".to_owned(),
             addresses: vec!["203.0.113.10/32".to_owned()],
@@ -71,7 +71,7 @@ impl FlowsPort for super::Sample {
         })
     }
 
-    fn firewall(&self, _: usize) -> Answer<'_, FirewallReply> {
+    fn firewall(&self, _: usize) -> ReplyFuture<'_, FirewallReply> {
         let limited = FirewallEntry {
             rate_limited: Some(4),
             options: vec!["log".to_owned(), "rate-limit 5/s".to_owned()],
@@ -108,7 +108,7 @@ impl FlowsPort for super::Sample {
         })
     }
 
-    fn tenants(&self, _: NameFilter) -> Answer<'_, TenantsReply> {
+    fn tenants(&self, _: NameFilter) -> ReplyFuture<'_, TenantsReply> {
         let guest = TenantHits {
             name: "guest".to_owned(),
             interfaces: vec!["lan".to_owned()],
@@ -122,11 +122,11 @@ impl FlowsPort for super::Sample {
         })
     }
 
-    fn session_records(&self) -> Answer<'_, SessionRecordsReply> {
+    fn session_records(&self) -> ReplyFuture<'_, SessionRecordsReply> {
         ready(SessionRecordsReply::default())
     }
 
-    fn delete_sessions(&self, _: SessionFilter) -> Answer<'_, DeleteSessionsReply> {
+    fn delete_sessions(&self, _: SessionFilter) -> ReplyFuture<'_, DeleteSessionsReply> {
         ready(DeleteSessionsReply::default())
     }
 }

@@ -1,7 +1,9 @@
 //! Sample alarms and history: the provider link failed a minute ago, and node a sends heartbeats but answers
 //! no API calls.
 
-use ops::{Answer, ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply};
+use ops::{
+    ApiError, EventFilter, HistoryQuery, ManagementPort, Relayed, RelayedReply, ReplyFuture,
+};
 use proto::ops::{
     AcknowledgeAlarmsReply, Alarm, AlarmsReply, CompareConfigReply, ConfigChange,
     ConfigHistoryReply, ConfigSchemaReply, ConfigVersion, ConfirmConfigReply, Event, EventsReply,
@@ -11,23 +13,23 @@ use proto::ops::{
 use types::Revision;
 use types::access::{Caller, Credentials};
 
-use super::{NOW_MS, Sample};
+use super::{NOW_MS, SampleNode};
 
 const MINUTE: u64 = 60_000;
 const DOWN: &str = "interface wan is operationally down";
 
-fn ready<'a, T: Send + 'a>(reply: T) -> Answer<'a, T> {
+fn ready<'a, T: Send + 'a>(reply: T) -> ReplyFuture<'a, T> {
     Box::pin(async { Ok(reply) })
 }
 
-impl ManagementPort for Sample {
-    fn admit(&self, uid: u32, _: Credentials) -> Answer<'_, Caller> {
+impl ManagementPort for SampleNode {
+    fn authenticate(&self, uid: u32, _: Credentials) -> ReplyFuture<'_, Caller> {
         ready(Caller::administrator(format!("uid {uid}")))
     }
 
     fn audit(&self, _: &str, _: &str, _: Option<&str>) {}
 
-    fn relay(&self, node: String, _: Relayed) -> Answer<'_, RelayedReply> {
+    fn relay(&self, node: String, _: Relayed) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move {
             Err(ApiError::Refused {
                 reason: format!("node {node} cannot be asked"),
@@ -35,7 +37,7 @@ impl ManagementPort for Sample {
         })
     }
 
-    fn config_history(&self) -> Answer<'_, ConfigHistoryReply> {
+    fn config_history(&self) -> ReplyFuture<'_, ConfigHistoryReply> {
         let commit = |revision, comment: &str| ConfigVersion {
             revision,
             author: "ann (uid 1000)".into(),
@@ -58,7 +60,7 @@ impl ManagementPort for Sample {
         &self,
         old: Option<Revision>,
         _: Option<Revision>,
-    ) -> Answer<'_, CompareConfigReply> {
+    ) -> ReplyFuture<'_, CompareConfigReply> {
         let changes = vec![ConfigChange {
             line: "delete config authority tenant guest".into(),
             disturbs: "none".into(),
@@ -71,11 +73,11 @@ impl ManagementPort for Sample {
         })
     }
 
-    fn committed(&self) -> Answer<'_, proto::ops::ConfigReply> {
+    fn committed(&self) -> ReplyFuture<'_, proto::ops::ConfigReply> {
         ops::Node::config(self, None)
     }
 
-    fn preview(&self, request: PreviewConfigRequest) -> Answer<'_, PreviewConfigReply> {
+    fn preview(&self, request: PreviewConfigRequest) -> ReplyFuture<'_, PreviewConfigReply> {
         ready(PreviewConfigReply {
             text: request.text.unwrap_or_default(),
             ..PreviewConfigReply::default()
@@ -86,14 +88,14 @@ impl ManagementPort for Sample {
         ConfigSchemaReply::default()
     }
 
-    fn confirm(&self, _: Caller) -> Answer<'_, ConfirmConfigReply> {
+    fn confirm(&self, _: Caller) -> ReplyFuture<'_, ConfirmConfigReply> {
         ready(ConfirmConfigReply {
             revision: 3,
             ..ConfirmConfigReply::default()
         })
     }
 
-    fn alarms(&self, shelved: bool, _: Option<String>) -> Answer<'_, AlarmsReply> {
+    fn alarms(&self, shelved: bool, _: Option<String>) -> ReplyFuture<'_, AlarmsReply> {
         let alarm = Alarm {
 caused_by: None,
             id: "a.branch:41".into(),
@@ -123,14 +125,14 @@ caused_by: None,
         ids: Vec<String>,
         _: String,
         _: String,
-    ) -> Answer<'_, AcknowledgeAlarmsReply> {
+    ) -> ReplyFuture<'_, AcknowledgeAlarmsReply> {
         ready(AcknowledgeAlarmsReply {
             ids,
             ..AcknowledgeAlarmsReply::default()
         })
     }
 
-    fn events(&self, filter: EventFilter) -> Answer<'_, EventsReply> {
+    fn events(&self, filter: EventFilter) -> ReplyFuture<'_, EventsReply> {
         let added = Event {
             sequence: 41,
             node: "a".into(),
@@ -162,7 +164,7 @@ caused_by: None,
         })
     }
 
-    fn history(&self, query: HistoryQuery) -> Answer<'_, StatsHistoryReply> {
+    fn history(&self, query: HistoryQuery) -> ReplyFuture<'_, StatsHistoryReply> {
         let at = |minute: u64| NOW_MS - (5 - minute) * MINUTE;
         let point = |minute, max| StatPoint {
             from_unix_ms: at(minute),
@@ -206,7 +208,7 @@ caused_by: None,
         Vec::new()
     }
 
-    fn retention(&self) -> Answer<'_, RetentionReply> {
+    fn retention(&self) -> ReplyFuture<'_, RetentionReply> {
         let off = RetentionTier {
             tier: "long".into(),
             of_node: "a".into(),

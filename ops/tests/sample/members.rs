@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ops::{Answer, ApiError, MembersPort, Removal};
+use ops::{ApiError, MembersPort, Removal, ReplyFuture};
 use proto::ops::{
     ClusterMember, InvitationReply, MembersReply, OpenToken, RemovedReply, RevokedReply,
     RotatedReply, UpgradeMember, UpgradeReply,
 };
 
-use super::{NOW_MS, Sample};
+use super::{NOW_MS, SampleNode};
 
 fn open_token() -> OpenToken {
     OpenToken {
@@ -19,8 +19,8 @@ fn open_token() -> OpenToken {
     }
 }
 
-impl MembersPort for Sample {
-    fn invite(&self, kind: String, life: Duration) -> Answer<'_, InvitationReply> {
+impl MembersPort for SampleNode {
+    fn invite(&self, kind: String, life: Duration) -> ReplyFuture<'_, InvitationReply> {
         Box::pin(async move {
             Ok(InvitationReply {
                 id: "5a5a5a5a5a5a".to_owned(),
@@ -32,7 +32,7 @@ impl MembersPort for Sample {
         })
     }
 
-    fn replace(&self, leaving: Removal, _: Duration) -> Answer<'_, InvitationReply> {
+    fn replace(&self, leaving: Removal, _: Duration) -> ReplyFuture<'_, InvitationReply> {
         Box::pin(async move {
             Ok(InvitationReply {
                 id: "5a5a5a5a5a5a".to_owned(),
@@ -45,7 +45,7 @@ impl MembersPort for Sample {
         })
     }
 
-    fn revoke(&self, ids: Vec<String>) -> Answer<'_, RevokedReply> {
+    fn revoke(&self, ids: Vec<String>) -> ReplyFuture<'_, RevokedReply> {
         let open = open_token();
         Box::pin(async move {
             if let Some(unknown) = ids.into_iter().find(|id| *id != open.id) {
@@ -59,7 +59,7 @@ impl MembersPort for Sample {
         })
     }
 
-    fn remove(&self, removal: Removal, by: String) -> Answer<'_, RemovedReply> {
+    fn remove(&self, removal: Removal, by: String) -> ReplyFuture<'_, RemovedReply> {
         Box::pin(async move {
             let Removal { name, force } = removal;
             if name == "a" && !force {
@@ -82,7 +82,7 @@ impl MembersPort for Sample {
         })
     }
 
-    fn upgrade_status(&self) -> Answer<'_, UpgradeReply> {
+    fn upgrade_status(&self) -> ReplyFuture<'_, UpgradeReply> {
         let member = |name: &str, newest: Option<u32>| UpgradeMember {
             name: name.to_owned(),
             kind: "node".to_owned(),
@@ -99,12 +99,12 @@ impl MembersPort for Sample {
         })))
     }
 
-    fn finalize_upgrade(&self) -> Answer<'_, UpgradeReply> {
+    fn finalize_upgrade(&self) -> ReplyFuture<'_, UpgradeReply> {
         let reason = "member b does not answer".to_owned();
         Box::pin(std::future::ready(Err(ApiError::Refused { reason })))
     }
 
-    fn rotate(&self) -> Answer<'_, RotatedReply> {
+    fn rotate(&self) -> ReplyFuture<'_, RotatedReply> {
         Box::pin(async {
             Ok(RotatedReply {
                 fingerprint: "5a".repeat(32),
@@ -115,7 +115,7 @@ impl MembersPort for Sample {
         })
     }
 
-    fn members(&self) -> Answer<'_, MembersReply> {
+    fn members(&self) -> ReplyFuture<'_, MembersReply> {
         let member = |id: u32, name: &str, kind: &str, standing: &str| ClusterMember {
             id,
             name: name.to_owned(),

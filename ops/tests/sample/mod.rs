@@ -15,8 +15,8 @@ mod routing;
 mod service_paths;
 
 use ops::{
-    Answer, ApiError, Commit, Drill, Header, Maintain, Node, QuorumRecovery, SessionFilter,
-    SwitchOver, view,
+    ApiError, Commit, Drill, Header, MaintenanceAction, Node, QuorumRecovery, ReplyFuture,
+    SessionFilter, SwitchOver, view,
 };
 use proto::ops::{
     ClusterReply, CommitConfigReply, ConfigReply, DhcpReply, DrillReply, DropCandidatesReply,
@@ -30,18 +30,18 @@ use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, Vol
 
 use pages::{cluster, commit_of, drift, ha, interface, platform, session};
 
-/// Sat 2026-11-21 10:40:12.000 UTC.
+/// The mock node's fixed time: Sat 2026-11-21 10:40:12.000 UTC.
 pub(crate) const NOW_MS: u64 = 1_795_257_612_000;
 
-/// The node.
-pub(crate) struct Sample {
-    /// What the cluster view says instead of answering.
+/// A mock node with fixed replies.
+pub(crate) struct SampleNode {
+    /// If set, the error that the cluster query returns.
     pub(crate) cluster: Option<ApiError>,
-    /// Sessions in its table, at most as many as there are ports.
+    /// The number of sessions in the table. Each has its own port.
     pub(crate) sessions: u16,
 }
 
-impl Default for Sample {
+impl Default for SampleNode {
     fn default() -> Self {
         Self {
             cluster: None,
@@ -50,7 +50,7 @@ impl Default for Sample {
     }
 }
 
-impl Node for Sample {
+impl Node for SampleNode {
     fn diagnostics_port(&self) -> Option<&dyn ops::DiagnosticsPort> {
         Some(self)
     }
@@ -75,35 +75,35 @@ impl Node for Sample {
         }
     }
 
-    fn ha(&self) -> Answer<'_, HaReply> {
+    fn ha(&self) -> ReplyFuture<'_, HaReply> {
         Box::pin(async { Ok(ha()) })
     }
 
-    fn ha_drift(&self) -> Answer<'_, HaDriftReply> {
+    fn ha_drift(&self) -> ReplyFuture<'_, HaDriftReply> {
         Box::pin(async { Ok(drift()) })
     }
 
-    fn ha_links(&self) -> Answer<'_, HaLinksReply> {
+    fn ha_links(&self) -> ReplyFuture<'_, HaLinksReply> {
         Box::pin(async { Ok(redundancy::ha_links()) })
     }
 
-    fn ha_explain(&self) -> Answer<'_, HaExplainReply> {
+    fn ha_explain(&self) -> ReplyFuture<'_, HaExplainReply> {
         Box::pin(async { Ok(redundancy::ha_explain()) })
     }
 
-    fn ha_history(&self) -> Answer<'_, HaHistoryReply> {
+    fn ha_history(&self) -> ReplyFuture<'_, HaHistoryReply> {
         Box::pin(async { Ok(redundancy::ha_history()) })
     }
 
-    fn vrrp(&self) -> Answer<'_, VrrpReply> {
+    fn vrrp(&self) -> ReplyFuture<'_, VrrpReply> {
         Box::pin(async { Ok(redundancy::vrrp()) })
     }
 
-    fn redundancy_groups(&self) -> Answer<'_, RedundancyGroupsReply> {
+    fn redundancy_groups(&self) -> ReplyFuture<'_, RedundancyGroupsReply> {
         Box::pin(async { Ok(redundancy::redundancy_groups()) })
     }
 
-    fn interfaces(&self) -> Answer<'_, InterfacesReply> {
+    fn interfaces(&self) -> ReplyFuture<'_, InterfacesReply> {
         let interfaces = vec![Interface {
             name: "lan".to_owned(),
             device: "eth1".to_owned(),
@@ -136,7 +136,7 @@ impl Node for Sample {
         })
     }
 
-    fn sessions(&self, filter: SessionFilter) -> Answer<'_, SessionsReply> {
+    fn sessions(&self, filter: SessionFilter) -> ReplyFuture<'_, SessionsReply> {
         let records = (1..=self.sessions).map(|number| session(u128::from(number), number));
         let records = records.chain(filter.by_peer.then(peers::session));
         let mut selection = view::Selection::new(filter);
@@ -148,7 +148,7 @@ impl Node for Sample {
                 Direction::Forward => 12,
                 Direction::Reverse => 1_000,
             };
-            // The second one has ended meanwhile.
+            // Only the first session has counters, as if the others had just ended.
             (number == 1).then_some(Volume {
                 packets,
                 bytes: packets * 60,
@@ -158,7 +158,7 @@ impl Node for Sample {
         Box::pin(async move { Ok(reply) })
     }
 
-    fn cluster(&self) -> Answer<'_, ClusterReply> {
+    fn cluster(&self) -> ReplyFuture<'_, ClusterReply> {
         let answer = match &self.cluster {
             Some(broken) => Err(broken.clone()),
             None => Ok(cluster()),
@@ -166,15 +166,15 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn fib(&self, filter: ops::FibFilter) -> Answer<'_, FibReply> {
+    fn fib(&self, filter: ops::FibFilter) -> ReplyFuture<'_, FibReply> {
         Box::pin(async move { Ok(routing::fib(filter)) })
     }
 
-    fn rib(&self, _: ops::RibFilter) -> Answer<'_, proto::ops::RibReply> {
+    fn rib(&self, _: ops::RibFilter) -> ReplyFuture<'_, proto::ops::RibReply> {
         Box::pin(async { Ok(routing::rib()) })
     }
 
-    fn routing(&self) -> Answer<'_, proto::ops::RoutingReply> {
+    fn routing(&self) -> ReplyFuture<'_, proto::ops::RoutingReply> {
         Box::pin(async { Ok(routing::stack()) })
     }
 
@@ -183,7 +183,7 @@ impl Node for Sample {
         neighbor: Option<std::net::IpAddr>,
         soft: bool,
         _: String,
-    ) -> Answer<'_, proto::ops::ClearBgpReply> {
+    ) -> ReplyFuture<'_, proto::ops::ClearBgpReply> {
         let neighbors = neighbor.iter().map(ToString::to_string).collect();
         Box::pin(async move {
             Ok(proto::ops::ClearBgpReply {
@@ -194,30 +194,30 @@ impl Node for Sample {
         })
     }
 
-    fn restart_routing(&self, _: String) -> Answer<'_, proto::ops::RestartRoutingReply> {
+    fn restart_routing(&self, _: String) -> ReplyFuture<'_, proto::ops::RestartRoutingReply> {
         Box::pin(async { Ok(routing::restarted()) })
     }
 
-    fn service_paths(&self) -> Answer<'_, proto::ops::ServicePathsReply> {
+    fn service_paths(&self) -> ReplyFuture<'_, proto::ops::ServicePathsReply> {
         Box::pin(async { Ok(service_paths::reply()) })
     }
 
-    fn peers(&self) -> Answer<'_, PeersReply> {
+    fn peers(&self) -> ReplyFuture<'_, PeersReply> {
         Box::pin(async { Ok(peers::reply()) })
     }
 
-    fn drops(&self) -> Answer<'_, DropsReply> {
+    fn drops(&self) -> ReplyFuture<'_, DropsReply> {
         let counts = [(DropReason::Standby, 0), (DropReason::NoRoute, 12)];
         Box::pin(async move { Ok(view::drops(counts)) })
     }
 
-    fn config(&self, candidate: Option<String>) -> Answer<'_, ConfigReply> {
+    fn config(&self, candidate: Option<String>) -> ReplyFuture<'_, ConfigReply> {
         let (revision, name) = match candidate.as_deref() {
             None => (3, "lab"),
             Some("a-r4") => (4, "lost"),
             Some(_) => {
                 let missing = "candidate of this name";
-                return Box::pin(async move { Err(ApiError::NotYet { missing }) });
+                return Box::pin(async move { Err(ApiError::NotYetAvailable { missing }) });
             }
         };
         let text = format!("config\n    authority\n        name {name}\n    exit\nexit\n");
@@ -234,8 +234,8 @@ impl Node for Sample {
         })
     }
 
-    /// What became of a commit depends on its base alone: there are 3, and nobody commits but uids.
-    fn commit(&self, commit: Commit, by: String) -> Answer<'_, CommitConfigReply> {
+    /// The outcome depends on the base revision. The latest is 3, and only a caller identified by uid can commit.
+    fn commit(&self, commit: Commit, by: String) -> ReplyFuture<'_, CommitConfigReply> {
         let base = commit.base.map_or(3, |base| base.0);
         let reply = CommitConfigReply {
             base,
@@ -278,32 +278,34 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn go_on(&self, order: QuorumRecovery, by: String) -> Answer<'_, LineageReply> {
-        let answer = match order {
-            QuorumRecovery::SurviveForced if by.starts_with("uid ") => Ok(LineageReply {
+    fn recover_quorum(&self, request: QuorumRecovery, by: String) -> ReplyFuture<'_, LineageReply> {
+        let answer = match request {
+            QuorumRecovery::ForceQuorumDespitePeer if by.starts_with("uid ") => Ok(LineageReply {
                 generation: 3,
                 founder: "b".to_owned(),
                 config_revision: 3,
                 ..LineageReply::default()
             }),
-            QuorumRecovery::SurviveForced | QuorumRecovery::Thaw => Err(ApiError::Refused {
-                reason: "this node has not frozen".to_owned(),
-            }),
-            QuorumRecovery::Survive => Err(ApiError::NeedsForce {
+            QuorumRecovery::ForceQuorumDespitePeer | QuorumRecovery::Unfreeze => {
+                Err(ApiError::Refused {
+                    reason: "this node has not frozen".to_owned(),
+                })
+            }
+            QuorumRecovery::ForceQuorum => Err(ApiError::NeedsForce {
                 reason: "the peer is heard on ha0".to_owned(),
             }),
         };
         Box::pin(async { answer })
     }
 
-    fn switch_over(&self, order: SwitchOver, by: String) -> Answer<'_, SwitchoverReply> {
-        let answer = if order.force || order.dry_run {
+    fn switch_over(&self, request: SwitchOver, by: String) -> ReplyFuture<'_, SwitchoverReply> {
+        let answer = if request.force || request.dry_run {
             Ok(SwitchoverReply {
                 to: "a".to_owned(),
-                dry_run: order.dry_run,
+                dry_run: request.dry_run,
                 sessions: 2,
-                groups: order.group.into_iter().collect(),
-                taken_after_us: (!order.dry_run && by.starts_with("uid ")).then_some(312),
+                groups: request.group.into_iter().collect(),
+                taken_after_us: (!request.dry_run && by.starts_with("uid ")).then_some(312),
                 checks: vec![FailedCheck {
                     caused_by: None,
                     name: "witness".to_owned(),
@@ -321,13 +323,17 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn maintain(&self, order: Maintain, by: String) -> Answer<'_, MaintenanceReply> {
-        let answer = match order {
-            Maintain::End => Ok(MaintenanceReply::default()),
-            Maintain::Begin { force: false, .. } => Err(ApiError::NeedsForce {
+    fn maintain(
+        &self,
+        request: MaintenanceAction,
+        by: String,
+    ) -> ReplyFuture<'_, MaintenanceReply> {
+        let answer = match request {
+            MaintenanceAction::End => Ok(MaintenanceReply::default()),
+            MaintenanceAction::Start { force: false, .. } => Err(ApiError::NeedsForce {
                 reason: "node a is in maintenance, by uid 0".to_owned(),
             }),
-            Maintain::Begin { time, .. } => Ok(MaintenanceReply {
+            MaintenanceAction::Start { time, .. } => Ok(MaintenanceReply {
                 until_unix_ms: u64::try_from(time.as_millis()).ok(),
                 to: by.starts_with("uid ").then(|| "a".to_owned()),
                 taken_after_us: Some(312),
@@ -337,7 +343,7 @@ impl Node for Sample {
         Box::pin(async { answer })
     }
 
-    fn drill(&self, order: Drill, by: String) -> Answer<'_, DrillReply> {
+    fn drill(&self, request: Drill, by: String) -> ReplyFuture<'_, DrillReply> {
         Box::pin(async move {
             Ok(DrillReply {
                 to: "a".to_owned(),
@@ -346,13 +352,13 @@ impl Node for Sample {
                 away_ms: if by.starts_with("uid ") { 10_432 } else { 0 },
                 sessions_before: 2,
                 sessions_after: 3,
-                played_dead: order.kind == ops::DrillKind::NodeFailure,
+                played_dead: request.kind == ops::DrillKind::NodeFailure,
                 ..DrillReply::default()
             })
         })
     }
 
-    fn drop_candidates(&self, names: Vec<String>) -> Answer<'_, DropCandidatesReply> {
+    fn drop_candidates(&self, names: Vec<String>) -> ReplyFuture<'_, DropCandidatesReply> {
         Box::pin(async {
             Ok(DropCandidatesReply {
                 names,
@@ -361,15 +367,15 @@ impl Node for Sample {
         })
     }
 
-    fn multicast(&self) -> Answer<'_, proto::ops::MulticastReply> {
+    fn multicast(&self) -> ReplyFuture<'_, proto::ops::MulticastReply> {
         Box::pin(async { Ok(multicast::reply()) })
     }
 
-    fn dhcp(&self) -> Answer<'_, DhcpReply> {
+    fn dhcp(&self) -> ReplyFuture<'_, DhcpReply> {
         Box::pin(async { Ok(dhcp::reply()) })
     }
 
-    fn neighbors(&self) -> Answer<'_, NeighborsReply> {
+    fn neighbors(&self) -> ReplyFuture<'_, NeighborsReply> {
         let record = NeighborRecord {
             interface: Giid(2),
             ip: [198, 51, 100, 254].into(),
@@ -378,7 +384,7 @@ impl Node for Sample {
         Box::pin(async move { Ok(view::neighbors([record], interface)) })
     }
 
-    fn processors(&self) -> Answer<'_, ProcessorsReply> {
+    fn processors(&self) -> ReplyFuture<'_, ProcessorsReply> {
         let processor = |thread: &str, sessions, utilization_percent| Processor {
             thread: thread.to_owned(),
             sessions,
@@ -402,8 +408,11 @@ impl Node for Sample {
         })
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the sample has these two")]
-    fn stats(&self, family: Family) -> Answer<'_, Vec<Stat>> {
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the mock has only these two families"
+    )]
+    fn stats(&self, family: Family) -> ReplyFuture<'_, Vec<Stat>> {
         let stat = |metric: &str, thread: &str, value| Stat {
             metric: metric.to_owned(),
             labels: vec!["highway".to_owned(), thread.to_owned()],
@@ -425,11 +434,11 @@ impl Node for Sample {
         Box::pin(async { Ok(stats) })
     }
 
-    fn platform(&self) -> Answer<'_, PlatformReply> {
+    fn platform(&self) -> ReplyFuture<'_, PlatformReply> {
         Box::pin(async { Ok(platform()) })
     }
 
-    fn version(&self) -> Answer<'_, VersionReply> {
+    fn version(&self) -> ReplyFuture<'_, VersionReply> {
         let reply = VersionReply {
             version: "0.1.0".to_owned(),
             uptime_ms: 93_784_000,

@@ -162,13 +162,13 @@ pub(super) fn drift() -> HaDriftReply {
 }
 
 fn survival(
-    (founder, reason, by): (&str, &str, &str),
+    (bootstrap_node, reason, by): (&str, &str, &str),
     seconds_ago: u64,
     gave_way: bool,
 ) -> Survival {
     Survival {
         generation: 2,
-        founder: founder.to_owned(),
+        founder: bootstrap_node.to_owned(),
         reason: reason.to_owned(),
         by: by.to_owned(),
         at_unix_ms: NOW_MS - seconds_ago * 1_000,

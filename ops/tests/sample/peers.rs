@@ -1,7 +1,7 @@
 //! Sample peer paths: a branch behind NAT with two paths to its hub.
 
 use proto::ops::{PathQuality, PeerPath, PeersReply};
-use types::{End, Endpoint, Peering, SessionRecord};
+use types::{Endpoint, Peering, SessionRecord, SvrRole};
 
 pub(crate) fn reply() -> PeersReply {
     let up = PeerPath {
@@ -34,20 +34,20 @@ pub(crate) fn reply() -> PeersReply {
     }
 }
 
-/// One that has moved once.
+/// A sample SVR session that has moved to another path once.
 pub(crate) fn session() -> SessionRecord {
     let mut record = super::pages::session(77, 7);
     record.reverse.src = Endpoint::new([198, 51, 100, 2].into(), 31_337);
     record.reverse.dst.port = 16_400;
     record.peering = Some(Box::new(Peering {
         encrypted: false,
-        end: End::Initiator,
+        end: SvrRole::Initiator,
         peer: "hub".into(),
         uuid: 0x6f1c_2d3e_4a5b_4c7d_8e9f_a0b1_c2d3_e4f5,
         context: record.forward,
         moves: 1,
-        far: None,
-        second: None,
+        remote: None,
+        duplicate_path: None,
     }));
     record
 }

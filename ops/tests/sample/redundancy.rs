@@ -29,7 +29,7 @@ pub(super) fn ha_links() -> HaLinksReply {
 }
 
 pub(super) fn ha_explain() -> HaExplainReply {
-    let told = |kind: &str, name: &str, effect: &str, gap_ms, sessions_lost| HaConsequence {
+    let reported = |kind: &str, name: &str, effect: &str, gap_ms, sessions_lost| HaConsequence {
         group: None,
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -38,15 +38,15 @@ pub(super) fn ha_explain() -> HaExplainReply {
         sessions_lost: Some(sessions_lost),
     };
     let consequences = vec![
-        told("active-node", "b", "node a takes over", Some(21), 3),
-        told(
+        reported("active-node", "b", "node a takes over", Some(21), 3),
+        reported(
             "standby-node",
             "a",
             "node b keeps forwarding, unprotected",
             Some(0),
             0,
         ),
-        told(
+        reported(
             "interface",
             "lan",
             "forwarding stops until it is repaired",

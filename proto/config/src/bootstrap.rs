@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use types::{Edition, Name, NodeId};
+use types::{MembershipVersion, Name, NodeId};
 
 mod check;
 mod cross_check;
@@ -20,27 +20,27 @@ mod policy;
 pub use check::read;
 pub use hook::{Hook, HookRole};
 
-/// A checked `node.toml`.
+/// A validated `node.toml`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Bootstrap {
-    /// Name of the cluster; members of another cluster are turned away.
+    /// The cluster's name; members of another cluster are rejected.
     pub cluster: Name,
     /// The router this process belongs to.
     pub router: Name,
-    /// This process among the members.
+    /// This process's ID in `members`.
     pub local: NodeId,
-    /// Everything that votes, this process included, ordered by id.
+    /// All members of the cluster, including this process, ordered by ID.
     pub members: Vec<Member>,
-    /// Of which list of the cluster they are; the default for members that a person wrote down.
-    pub edition: Edition,
-    /// Where state is kept.
+    /// The version of the cluster's member list that `members` reflects; the default for a hand-written list.
+    pub membership_version: MembershipVersion,
+    /// The directory that holds the persistent state.
     pub data_directory: PathBuf,
-    /// Proposed as the first configuration when the cluster has none.
+    /// The configuration file that is proposed as the first revision when the cluster has none.
     pub configuration: Option<PathBuf>,
-    /// Where the operators' tools connect.
+    /// The path of the Unix socket for the operator API.
     pub api_socket: PathBuf,
-    /// Where FRR's daemons are.
+    /// The directory that contains FRR's daemons.
     pub frr_directory: PathBuf,
     /// The dnsmasq executable.
     pub dnsmasq_program: PathBuf,
@@ -50,32 +50,32 @@ pub struct Bootstrap {
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.
     pub hooks: Vec<Hook>,
-    /// What the cluster does when it has no quorum.
+    /// The cluster's policy when it has no quorum.
     pub without_quorum: WithoutQuorum,
-    /// How members prove who they are.
+    /// How members authenticate each other.
     pub security: Security,
-    /// The library that keeps the control group's data.
+    /// The storage engine for the control group's data.
     pub store: StoreChoice,
     /// How packets are sent and received.
     pub port: PortChoice,
-    /// Whether known sessions may be forwarded by a program in the kernel.
+    /// Whether established sessions may be forwarded by XDP or TC.
     pub fast_path: FastPathChoice,
-    /// Session changes that may wait to be agreed on; `None` for the product's own bound.
+    /// The maximum number of session changes that may wait for replication; `None` for the default.
     pub replication_queue: Option<u32>,
-    /// How long the farthest member takes to answer, in milliseconds; 0 for members beside each other.
+    /// The round-trip time to the most distant member, in milliseconds; 0 for members at one site.
     pub rtt_ms: u32,
-    /// Twice this long may the control group's leader be silent, and once or twice more until others stand
-    /// for election; `None` for the product's own patience. The same for every member.
+    /// The control group's election timeout; `None` for the default. A leader may be silent for twice this time, and
+    /// others campaign after one to two more. It must be equal on all members.
     pub election_timeout: Option<Duration>,
 }
 
 impl Bootstrap {
-    /// This process's own entry.
+    /// This process's own entry in `members`.
     pub fn local_member(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.id == self.local)
     }
 
-    /// The same with relative paths completed: they start at `directory`, where the file lies.
+    /// Resolves all relative paths against `directory`, which contains the file.
     #[must_use]
     pub fn rooted_in(self, directory: &Path) -> Self {
         let root = |path: PathBuf| directory.join(path);
@@ -105,7 +105,7 @@ impl Bootstrap {
         }
     }
 
-    /// Whether this process only votes.
+    /// Whether this process is the witness, which only votes.
     pub fn is_witness(&self) -> bool {
         self.local_member()
             .is_some_and(|member| member.kind == MemberKind::Witness)
@@ -119,38 +119,38 @@ impl Bootstrap {
     }
 }
 
-/// A process that votes.
+/// A cluster member in `node.toml`: a node or the witness.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its number, the same in every member's file and never used again.
+    /// The member's ID, which is equal in every member's file and never reused.
     pub id: NodeId,
-    /// Its name; a node's is the one that the configuration tree uses.
+    /// The member's name; for a node, the one that the configuration tree uses.
     pub name: Name,
-    /// Whether it forwards.
+    /// Whether the member is a forwarding node or the witness.
     pub kind: MemberKind,
-    /// Where it listens for the other members, in order of preference: one to eight.
+    /// One to eight addresses on which the member listens for the others, in order of preference.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// What a member does.
+/// Whether a cluster member is a forwarding node or a witness.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MemberKind {
-    /// Forwards and votes.
+    /// A node, which forwards packets and votes.
     Node,
-    /// Only votes.
+    /// A witness, which only votes.
     Witness,
 }
 
-/// A path on which two nodes hear each other's heartbeats.
+/// A link on which the two nodes exchange heartbeats.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct HaLink {
     /// The link's name.
     pub name: Name,
-    /// Our end.
+    /// The local UDP endpoint.
     pub local: SocketAddr,
-    /// The peer's end.
+    /// The peer's UDP endpoint.
     pub remote: SocketAddr,
     /// The network device to send through, where routing alone would not choose it.
     pub device: Option<String>,
@@ -161,11 +161,11 @@ pub struct HaLink {
 pub enum WithoutQuorum {
     /// The configuration is read-only until the peer is back, or an operator confirms that it is off.
     Freeze,
-    /// A node that has lost its peer by all evidence goes on alone.
+    /// A node forces quorum and continues alone once all evidence shows that its peer is down.
     Survive {
-        /// How long the peer must have been silent everywhere.
+        /// How long the peer must have been unreachable on all links.
         hold_time: Duration,
-        /// Neighbours of which at least one must answer; at least one.
+        /// Tie-breaker hosts, of which at least one must reply. The list is never empty.
         anchors: Vec<IpAddr>,
     },
 }
@@ -177,30 +177,30 @@ pub enum Security {
     Tls {
         /// Certificates of the authorities that sign members.
         ca: PathBuf,
-        /// This process's certificate.
+        /// This process's certificate file.
         certificate: PathBuf,
-        /// Its private key.
+        /// The private key file of that certificate.
         key: PathBuf,
         /// The authority's private key, on nodes of a cluster that makes its own certificates.
         authority_key: Option<PathBuf>,
-        /// The key of the heartbeats; always there on a node that has HA links.
+        /// The file with the heartbeat key; always set on a node that has HA links.
         heartbeat_key_file: Option<PathBuf>,
     },
-    /// None at all: for a lab whose network nobody else can reach.
+    /// No authentication, for a lab whose network is isolated.
     InsecureLab,
 }
 
-/// The library that keeps the control group's data.
+/// The storage engine for the control group's data.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum StoreChoice {
-    /// sled.
+    /// The sled embedded database.
     #[default]
     Sled,
-    /// redb.
+    /// The redb embedded database.
     Redb,
 }
 
-/// Whether known sessions may be forwarded by a program in the kernel.
+/// Which kernel hook, if any, forwards established sessions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum FastPathChoice {
     /// XDP or TC, whichever suits the device.
@@ -212,16 +212,16 @@ pub enum FastPathChoice {
     Tc,
     /// Native or generic XDP, also where it cannot see VLAN tags.
     Untagged,
-    /// Never.
+    /// No fast path: the session processors forward all packets.
     Off,
 }
 
 /// How packets are sent and received.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum PortChoice {
-    /// Packet sockets, many frames a system call.
+    /// Raw packet sockets, with many frames per system call.
     #[default]
     Raw,
-    /// The pnet library's sockets, one frame a call.
+    /// The pnet library's sockets, with one frame per system call.
     Pnet,
 }

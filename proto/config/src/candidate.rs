@@ -1,7 +1,7 @@
 //! A parsed candidate configuration: its keywords are known, but it is not validated.
 //!
-//! The tree follows the schema: a block for each branch, words for its leaves. Blocks keep their entries in
-//! the order of the schema, so that two candidates with the same content are equal however they were typed.
+//! The tree follows the schema: a block for each branch, and values for its leaves. Blocks keep their entries in the
+//! order of the schema, so that two candidates with the same content are equal however they were typed.
 
 mod entries;
 
@@ -14,9 +14,9 @@ use crate::text::excerpt;
 use entries::Entries;
 
 /// Lists up to this length are searched without an index. Most have one element.
-const UNINDEXED: usize = 8;
+const MAX_UNINDEXED_LEN: usize = 8;
 
-/// A configuration as it was typed.
+/// A parsed configuration that has not been validated.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Candidate {
     pub(crate) config: Block,
@@ -31,13 +31,13 @@ impl Default for Candidate {
 }
 
 impl Candidate {
-    /// Whether nothing has been typed.
+    /// Whether the configuration has no content.
     pub const fn is_empty(&self) -> bool {
         self.config.is_empty()
     }
 }
 
-/// A word with the place where it was typed. Places do not count when words are compared.
+/// A key or leaf value with its position in the input. Comparisons ignore the position.
 #[derive(Clone, Debug)]
 pub(crate) struct Word {
     pub(crate) text: String,
@@ -67,19 +67,19 @@ impl Hash for Word {
     }
 }
 
-/// A container or one entry of a list.
+/// A node of the configuration tree: a container, or one entry of a list.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     pub(crate) branch: &'static Branch,
     /// The values of the branch's keys, one for each.
     pub(crate) keys: Vec<Word>,
-    /// What was typed for its leaves, in the order of the schema.
+    /// The values of the block's leaves, in schema order.
     values: Vec<Values>,
-    /// What was typed for its branches, in the same order.
+    /// The child blocks by branch, in schema order.
     entries: Vec<Entries>,
-    /// Where it was opened first.
+    /// The position at which the block was first opened.
     pub(crate) at: Option<Position>,
-    /// Words from the top, without `config`.
+    /// The block's path from the root, without the leading `config`.
     pub(crate) path: String,
 }
 
@@ -95,13 +95,14 @@ impl PartialEq for Block {
 
 impl Eq for Block {}
 
-/// The values of one leaf, in the order of typing.
+/// The values of one leaf, in input order.
 #[derive(Clone, Debug)]
 struct Values {
     leaf: &'static Leaf,
     words: Vec<Word>,
-    /// The words again, or empty while they are few: a long list must not be searched for each line.
-    known: HashSet<Word>,
+    /// A set of `words` for duplicate checks, so that a long list is not searched for each line; empty while the list
+    /// is short.
+    index: HashSet<Word>,
 }
 
 impl PartialEq for Values {
@@ -113,37 +114,37 @@ impl PartialEq for Values {
 impl Eq for Values {}
 
 impl Values {
-    fn put(&mut self, word: Word) -> Put {
+    fn put(&mut self, word: Word) -> PutOutcome {
         if self.leaf.is_list() {
-            if self.known.is_empty() && self.words.len() >= UNINDEXED {
-                self.known.extend(self.words.iter().cloned());
+            if self.index.is_empty() && self.words.len() >= MAX_UNINDEXED_LEN {
+                self.index.extend(self.words.iter().cloned());
             }
-            let is_new = if self.known.is_empty() {
+            let is_new = if self.index.is_empty() {
                 !self.words.contains(&word)
             } else {
-                self.known.insert(word.clone())
+                self.index.insert(word.clone())
             };
             if is_new {
                 self.words.push(word);
             }
-            return Put::Done;
+            return PutOutcome::Done;
         }
         match self.words.first() {
             None => self.words.push(word),
             Some(first) if *first == word => {}
-            Some(first) => return Put::Taken(first.clone()),
+            Some(first) => return PutOutcome::Conflict(first.clone()),
         }
-        Put::Done
+        PutOutcome::Done
     }
 }
 
-/// What became of a value that was put into a block.
+/// The result of adding a value to a block.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum Put {
-    /// It stands there now, or already did.
+pub(crate) enum PutOutcome {
+    /// The value was added, or was already present.
     Done,
-    /// Another value stands there.
-    Taken(Word),
+    /// The leaf takes one value, and already has this different one.
+    Conflict(Word),
 }
 
 impl Block {
@@ -158,13 +159,13 @@ impl Block {
         }
     }
 
-    /// Whether nothing but its keys has been typed.
+    /// Whether the block has no content besides its keys.
     pub(crate) const fn is_empty(&self) -> bool {
         self.values.is_empty() && self.entries.is_empty()
     }
 
-    /// Puts a value in. A leaf that takes one value keeps the first.
-    pub(crate) fn put(&mut self, leaf: &'static Leaf, word: Word) -> Put {
+    /// Adds a value to `leaf`. A leaf that takes one value keeps the first.
+    pub(crate) fn put(&mut self, leaf: &'static Leaf, word: Word) -> PutOutcome {
         let same = |values: &mut Values| core::ptr::eq(values.leaf, leaf);
         if let Some(values) = self
             .values
@@ -173,35 +174,35 @@ impl Block {
         {
             return values.put(word);
         }
-        let rank = self.rank(leaf.name);
+        let rank = self.schema_index(leaf.name);
         let index = self
             .values
-            .partition_point(|values| self.rank(values.leaf.name) <= rank);
+            .partition_point(|values| self.schema_index(values.leaf.name) <= rank);
         let values = Values {
             leaf,
             words: Vec::with_capacity(1),
-            known: HashSet::new(),
+            index: HashSet::new(),
         };
         self.values.reserve_exact(1);
         self.values.insert_mut(index, values).put(word)
     }
 
-    /// The block of `branch` with these keys: the one that is there, or a new one.
+    /// Returns the child block of `branch` with these keys, and creates it if it is missing.
     pub(crate) fn enter(
         &mut self,
         branch: &'static Branch,
         keys: &[Word],
         at: Option<Position>,
     ) -> &mut Self {
-        // There are as many of these as the schema has branches here: a handful.
+        // A linear search is enough, because a block has only a few branches in the schema.
         let found = self.entries.iter().position(|of| of.is_of(branch));
         let (index, entries) = if let Some(index) = found {
             (index, self.entries.remove(index))
         } else {
-            let rank = self.rank(branch.name);
+            let rank = self.schema_index(branch.name);
             let index = self
                 .entries
-                .partition_point(|of| self.rank(of.branch().name) <= rank);
+                .partition_point(|of| self.schema_index(of.branch().name) <= rank);
             (index, Entries::new(branch))
         };
         let parent = self.path.as_str();
@@ -213,17 +214,21 @@ impl Block {
             })
     }
 
-    /// Takes the values of `leaf` away that `is_meant` picks; whether there were any.
-    pub(crate) fn unset(&mut self, leaf: &'static Leaf, is_meant: impl Fn(&str) -> bool) -> bool {
+    /// Removes the values of `leaf` that `should_remove` selects, and returns whether there were any.
+    pub(crate) fn unset(
+        &mut self,
+        leaf: &'static Leaf,
+        should_remove: impl Fn(&str) -> bool,
+    ) -> bool {
         let mut all = self.values.iter_mut();
         let Some(values) = all.find(|values| core::ptr::eq(values.leaf, leaf)) else {
             return false;
         };
         let before = values.words.len();
-        values.words.retain(|word| !is_meant(&word.text));
-        values.known.retain(|word| !is_meant(&word.text));
+        values.words.retain(|word| !should_remove(&word.text));
+        values.index.retain(|word| !should_remove(&word.text));
         let is_changed = values.words.len() < before;
-        // Equal content is equal however it came about.
+        // Drop empty leaves, so that equal content compares equal whatever edits led to it.
         self.values.retain(|values| !values.words.is_empty());
         is_changed
     }
@@ -233,7 +238,7 @@ impl Block {
         self.entries.retain(|of| !of.is_of(branch));
     }
 
-    /// Takes the block of `branch` with these keys away.
+    /// Removes the child block of `branch` with these keys.
     pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[Word]) {
         if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
             entries.take(keys);
@@ -241,30 +246,31 @@ impl Block {
         self.entries.retain(|of| of.iter().next().is_some());
     }
 
-    /// Gives it the place that `place` makes of that of the block with the keys `beside`.
-    pub(crate) fn shift(
+    /// Moves the entry with `keys` within its list. `place` computes the new index from that of the entry with the keys
+    /// `beside`.
+    pub(crate) fn move_entry(
         &mut self,
         branch: &'static Branch,
         [keys, beside]: [&[Word]; 2],
         place: impl FnOnce(Option<usize>) -> usize,
     ) {
         if let Some(entries) = self.entries.iter_mut().find(|of| of.is_of(branch)) {
-            entries.shift(keys, beside, place);
+            entries.move_entry(keys, beside, place);
         }
     }
 
-    /// The block of `branch` with these keys, if it is there.
+    /// The child block of `branch` with these keys, if it exists.
     pub(crate) fn entry(&self, branch: &'static Branch, keys: &[Word]) -> Option<&Self> {
         self.entries.iter().find(|of| of.is_of(branch))?.get(keys)
     }
 
-    /// Where the schema shows the item.
-    fn rank(&self, name: &str) -> usize {
+    /// The index of the item `name` in the schema of this block's branch.
+    fn schema_index(&self, name: &str) -> usize {
         let items = self.branch.items.iter();
         items.take_while(|item| item.name() != name).count()
     }
 
-    /// The typed values of `leaf`; a key's value too.
+    /// The explicitly set values of `leaf`, which may also be one of the block's keys.
     pub(crate) fn words(&self, leaf: &'static Leaf) -> impl Iterator<Item = &Word> {
         let mut keys = self.branch.keys.iter().zip(&self.keys);
         if let Some((_, key)) = keys.find(|(key, _)| core::ptr::eq(**key, leaf)) {
@@ -277,7 +283,7 @@ impl Block {
         values.map(|it| it.words.iter()).unwrap_or_default()
     }
 
-    /// The blocks of `branch` in here.
+    /// The child blocks of `branch`.
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
         let of_branch = self.entries.iter().find(|of| of.is_of(branch));
         of_branch.into_iter().flat_map(Entries::iter)
@@ -303,12 +309,12 @@ impl Block {
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 
-    /// All blocks in here.
-    pub(crate) fn inner(&self) -> impl Iterator<Item = &Self> {
+    /// All direct child blocks.
+    pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
         self.entries.iter().flat_map(Entries::iter)
     }
 
-    /// The block of `branch` in here, for a container.
+    /// The child block of the container `branch`, if it exists.
     pub(crate) fn block(&self, branch: &'static Branch) -> Option<&Self> {
         self.blocks(branch).next()
     }
@@ -319,7 +325,7 @@ impl Block {
     }
 }
 
-/// The path of a block inside another. Keys are cut: each block below repeats them.
+/// The path of a block inside `parent`. Long keys are truncated, because every block below repeats them.
 pub(crate) fn path_of(parent: &str, branch: &Branch, keys: &[Word]) -> String {
     let key_bytes: usize = keys.iter().map(|key| 1 + key.text.len()).sum();
     let mut path = String::with_capacity(parent.len() + 1 + branch.name.len() + key_bytes);

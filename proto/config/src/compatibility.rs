@@ -43,7 +43,11 @@ fn newer_than(block: &Block, version: ClusterVersion) -> Option<(String, Cluster
         }
         Item::Leaf(_) | Item::Branch(_) => None,
     });
-    leaf.or_else(|| block.inner().find_map(|inner| newer_than(inner, version)))
+    leaf.or_else(|| {
+        block
+            .children()
+            .find_map(|inner| newer_than(inner, version))
+    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! ```text
 //! words ─► Path::follow ─► Edit ─► Candidate::apply
 //!                           ▲
-//!        diff(old, new) ────┘   applied to old, they make new;  merge applies ours to theirs
+//!        diff(old, new) ────┘   applied to old, they yield new;  merge applies ours to theirs
 //! ```
 
 mod diff;
@@ -16,53 +16,53 @@ use core::fmt;
 use crate::candidate::{Block, Candidate, Word};
 use crate::grammar::{quote, render_block};
 use crate::schema::{Branch, Leaf};
-use crate::secrets::{HIDDEN, shown};
+use crate::secrets::{HIDDEN, mask_if_secret};
 
 pub use diff::{Change, diff};
 pub use merge::{Conflict, Merged, Side, conflicts, merge};
-pub use path::{End, Path, PathError, Reach, Step};
+pub use path::{Path, PathEnd, PathError, PathStep, ResolvedPath};
 
-/// One change of a candidate. It is displayed as the line that makes it in the shell, but for secrets.
+/// One change to a candidate. It is displayed as the equivalent shell line, with secrets hidden.
 #[derive(Clone, Debug)]
 pub enum Edit {
-    /// The block is there afterwards, and all above it.
+    /// Creates the block and its ancestors, if they are missing.
     Create(Path),
-    /// The leaf has this value instead of its own; or, if it takes several, this one too.
+    /// Replaces the leaf's value, or adds a value if the leaf takes several.
     Set(Path, &'static Leaf, String),
-    /// The leaf loses this value, or all.
+    /// Removes this value from the leaf, or all values with `None`.
     Unset(Path, &'static Leaf, Option<String>),
-    /// The block goes, with all in it.
+    /// Deletes the block and all its content.
     Delete(Path),
-    /// The entry gets another place in its list.
+    /// Moves the entry to another position in its list.
     Move(Path, MoveTarget),
 }
 
 /// The target position of a move within a list.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum MoveTarget {
-    /// Its beginning.
+    /// The start of the list.
     First,
-    /// Its end.
+    /// The end of the list.
     Last,
     /// Before the entry with these keys.
     Before(Vec<String>),
-    /// Behind it.
+    /// After the entry with these keys.
     After(Vec<String>),
 }
 
-/// Why an edit changes nothing.
+/// Why an edit could not be applied.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum EditError {
-    /// What it is about is not there.
+    /// The block or value that the edit refers to does not exist.
     #[error("there is no {0}")]
     Absent(String),
-    /// What it would make is there.
+    /// The block that the edit would create exists already.
     #[error("there is {0} already")]
     Present(String),
 }
 
 impl Edit {
-    /// The block that it is about.
+    /// The path of the block that the edit affects.
     pub const fn path(&self) -> &Path {
         match self {
             Self::Create(path)
@@ -73,7 +73,7 @@ impl Edit {
         }
     }
 
-    /// The leaf in it, if it is about one.
+    /// The leaf that the edit sets or unsets, if any.
     pub const fn leaf(&self) -> Option<&'static Leaf> {
         match self {
             Self::Set(_, leaf, _) | Self::Unset(_, leaf, _) => Some(leaf),
@@ -81,7 +81,7 @@ impl Edit {
         }
     }
 
-    /// Whether all that it changes is at or below `resource`, a path such as `/authority/tenant`.
+    /// Whether everything that the edit changes is at or below `resource`, a path such as `/authority/tenant`.
     pub fn is_within(&self, resource: &str) -> bool {
         let mut words = self.path().words().chain(self.leaf().map(|leaf| leaf.name));
         resource
@@ -102,7 +102,12 @@ impl fmt::Display for Edit {
         match self {
             Self::Create(path) => write!(f, "{path}"),
             Self::Set(path, leaf, value) => {
-                write!(f, "{path} {} {}", leaf.name, quote(shown(leaf, value)))
+                write!(
+                    f,
+                    "{path} {} {}",
+                    leaf.name,
+                    quote(mask_if_secret(leaf, value))
+                )
             }
             Self::Unset(path, leaf, None) => write!(f, "delete {path} {}", leaf.name),
             Self::Unset(path, leaf, Some(value)) => {
@@ -110,7 +115,7 @@ impl fmt::Display for Edit {
                     f,
                     "delete {path} {} {}",
                     leaf.name,
-                    quote(shown(leaf, value))
+                    quote(mask_if_secret(leaf, value))
                 )
             }
             Self::Delete(path) => write!(f, "delete {path}"),
@@ -127,14 +132,14 @@ impl fmt::Display for Edit {
 }
 
 impl Candidate {
-    /// Makes `edit`, or nothing. Whether values are values is [`Candidate::validate`]'s to say.
+    /// Applies `edit`, or changes nothing on an error. Values are checked only by [`Candidate::validate`].
     pub fn apply(&mut self, edit: &Edit) -> Result<(), EditError> {
         match edit {
             Edit::Create(path) => {
-                self.make(path.steps());
+                self.find_or_create(path.steps());
             }
             Edit::Set(path, leaf, value) => {
-                let block = self.make(path.steps());
+                let block = self.find_or_create(path.steps());
                 if !leaf.is_list() {
                     block.unset(leaf, |_| true);
                 }
@@ -144,7 +149,7 @@ impl Candidate {
                 self.find(path)?;
                 let value = value.as_deref().map(|it| leaf.standard(it));
                 let is_meant = |word: &str| value.as_ref().is_none_or(|value| value == word);
-                if !self.make(path.steps()).unset(leaf, is_meant) {
+                if !self.find_or_create(path.steps()).unset(leaf, is_meant) {
                     return Err(EditError::Absent(format!(
                         "such value of {path} {}",
                         leaf.name
@@ -152,24 +157,24 @@ impl Candidate {
                 }
             }
             Edit::Delete(path) => {
-                let (block, last) = self.around(path)?;
+                let (block, last) = self.parent_of(path)?;
                 block.delete(last.branch, &last.key_words());
             }
-            Edit::Move(path, whither) => self.shift(path, whither)?,
+            Edit::Move(path, target) => self.move_entry(path, target)?,
         }
         Ok(())
     }
 
-    /// Copies the entry at `path` to one with other `keys` in the same list, without secrets that are hidden.
+    /// Copies the entry at `path` to a new one with `keys` in the same list. Hidden secrets are not copied.
     pub fn copy(&mut self, path: &Path, keys: Vec<String>) -> Result<(), EditError> {
         let target = path.with_keys(keys);
         if self.has(&target) {
             return Err(EditError::Present(target.to_string()));
         }
-        let mut changes = diff::making(self.find(path)?, &target);
-        // The mark would stand for whatever secret the cluster has at the new place.
+        let mut changes = diff::changes_to_create(self.find(path)?, &target);
+        // The placeholder would stand for whatever secret the cluster has at the new path.
         changes.retain(|it| !matches!(&it.edit, Edit::Set(_, leaf, value) if leaf.kind.is_secret() && value == HIDDEN));
-        self.make(target.steps());
+        self.find_or_create(target.steps());
         changes
             .iter()
             .try_for_each(|change| self.apply(&change.edit))
@@ -180,19 +185,19 @@ impl Candidate {
         self.find(path).is_ok()
     }
 
-    /// The block at `path` as it is typed. Its secrets are in it.
+    /// Renders the block at `path` as configuration text, including its secrets.
     pub fn render_at(&self, path: &Path) -> Result<String, EditError> {
         self.find(path).map(render_block)
     }
 
-    /// What was typed for `leaf` in the block at `path`, as far as it may be shown.
+    /// The explicitly set values of `leaf` in the block at `path`, with secrets hidden.
     pub fn values(&self, path: &Path, leaf: &'static Leaf) -> Vec<String> {
         let words = self
             .find(path)
             .into_iter()
             .flat_map(|block| block.words(leaf));
         words
-            .map(|word| shown(leaf, &word.text).to_owned())
+            .map(|word| mask_if_secret(leaf, &word.text).to_owned())
             .collect()
     }
 
@@ -202,10 +207,11 @@ impl Candidate {
             .find(path)
             .into_iter()
             .flat_map(|block| block.blocks(list));
-        entries.map(|entry| Step::of(entry).keys).collect()
+        entries.map(|entry| PathStep::of(entry).keys).collect()
     }
 
-    /// The names of the entries of every list that is called `list`, wherever it is: what a reference may be.
+    /// The names of the entries of every list called `list`, anywhere in the tree. They are the possible targets of a
+    /// reference.
     pub fn names(&self, list: &str) -> Vec<String> {
         let mut names = Vec::new();
         let mut pending = vec![&self.config];
@@ -213,7 +219,7 @@ impl Candidate {
             if block.branch.name == list {
                 names.push(block.key().to_owned());
             }
-            pending.extend(block.inner());
+            pending.extend(block.children());
         }
         names.sort();
         names.dedup();
@@ -221,37 +227,37 @@ impl Candidate {
     }
 
     pub(crate) fn find(&self, path: &Path) -> Result<&Block, EditError> {
-        let down = |block, step: &Step| step.find(block);
+        let down = |block, step: &PathStep| step.find(block);
         let found = path.steps().iter().try_fold(&self.config, down);
         found.ok_or_else(|| EditError::Absent(path.to_string()))
     }
 
-    pub(crate) fn make(&mut self, steps: &[Step]) -> &mut Block {
-        let down = |block, step: &Step| step.make(block);
+    pub(crate) fn find_or_create(&mut self, steps: &[PathStep]) -> &mut Block {
+        let down = |block, step: &PathStep| step.find_or_create(block);
         steps.iter().fold(&mut self.config, down)
     }
 
-    /// The block around the one at `path`, and the last step.
-    fn around<'a>(&mut self, path: &'a Path) -> Result<(&mut Block, &'a Step), EditError> {
+    /// The parent of the block at `path`, and the path's last step.
+    fn parent_of<'a>(&mut self, path: &'a Path) -> Result<(&mut Block, &'a PathStep), EditError> {
         self.find(path)?;
         let split = path.steps().split_last();
         let (last, above) =
             split.ok_or_else(|| EditError::Absent("list that config is in".to_owned()))?;
-        Ok((self.make(above), last))
+        Ok((self.find_or_create(above), last))
     }
 
-    fn shift(&mut self, path: &Path, whither: &MoveTarget) -> Result<(), EditError> {
-        let beside: Vec<Word> = match whither {
+    fn move_entry(&mut self, path: &Path, target: &MoveTarget) -> Result<(), EditError> {
+        let beside: Vec<Word> = match target {
             MoveTarget::First | MoveTarget::Last => Vec::new(),
             MoveTarget::Before(keys) | MoveTarget::After(keys) => {
                 self.find(&path.with_keys(keys.clone()))?.keys.clone()
             }
         };
-        let (block, last) = self.around(path)?;
-        block.shift(
+        let (block, last) = self.parent_of(path)?;
+        block.move_entry(
             last.branch,
             [&last.key_words(), &beside],
-            |beside| match whither {
+            |beside| match target {
                 MoveTarget::First => 0,
                 MoveTarget::Last => usize::MAX,
                 MoveTarget::Before(_) => beside.unwrap_or_default(),

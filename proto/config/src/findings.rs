@@ -7,11 +7,11 @@ use types::ClusterVersion;
 use crate::candidate::Block;
 use crate::problem::{Problem, Problems, Severity};
 
-/// Everything that was found so far.
+/// The validation errors and warnings found so far.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    errors: Kept,
-    warnings: Kept,
+    errors: BoundedProblems,
+    warnings: BoundedProblems,
     is_lenient: bool,
     copies: Copies,
     /// The first use of the newest feature that the schema's `since` cannot express.
@@ -19,14 +19,14 @@ pub(crate) struct Findings {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct BoundedProblems {
     first: Vec<Problem>,
     found: usize,
 }
 
-impl Kept {
+impl BoundedProblems {
     fn push(&mut self, copies: &mut Copies, problem: impl FnOnce() -> Problem) {
-        if self.first.len() < Problems::MOST {
+        if self.first.len() < Problems::MAX_LISTED {
             let problem = problem();
             if copies.repeats(&problem) {
                 return;
@@ -89,7 +89,7 @@ impl Findings {
         self.requirement
     }
 
-    /// Records errors as warnings.
+    /// Creates a collector that records errors as warnings.
     pub(crate) fn lenient() -> Self {
         Self {
             is_lenient: true,
@@ -101,7 +101,8 @@ impl Findings {
         self.error_with(|| problem);
     }
 
-    /// An error whose text takes some work, such as a search for what was probably meant.
+    /// Records an error that is built only if it will be listed, for messages that are expensive, such as spelling
+    /// suggestions.
     pub(crate) fn error_with(&mut self, problem: impl FnOnce() -> Problem) {
         if self.is_lenient {
             self.warning(problem());
@@ -121,7 +122,7 @@ impl Findings {
         self.errors.found > 0
     }
 
-    /// What was found, in order.
+    /// The collected problems, errors first.
     pub(crate) fn finish(self) -> Problems {
         let (errors, warnings) = (self.errors.found, self.warnings.found);
         let first = self.errors.first.into_iter().chain(self.warnings.first);
@@ -134,10 +135,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn beyond_the_limit_problems_are_counted_and_not_made() {
+    fn problems_beyond_the_limit_are_counted_but_not_built() {
         let mut findings = Findings::default();
         let mut made = 0;
-        for _ in 0..Problems::MOST + 7 {
+        for _ in 0..Problems::MAX_LISTED + 7 {
             findings.error_with(|| {
                 made += 1;
                 problem()
@@ -145,12 +146,12 @@ mod tests {
         }
         findings.warning(problem());
         let problems = findings.finish();
-        assert_eq!(made, Problems::MOST);
+        assert_eq!(made, Problems::MAX_LISTED);
         assert_eq!(
             (problems.errors(), problems.warnings(), problems.unlisted()),
-            (Problems::MOST + 7, 1, 8)
+            (Problems::MAX_LISTED + 7, 1, 8)
         );
-        // Errors come before warnings where there is not room for both.
+        // Errors take precedence over warnings when not all can be listed.
         assert!(problems.listed().iter().all(Problem::is_error));
     }
 

@@ -1,7 +1,7 @@
-//! The configuration as JSON, for programs that make one, and the JSON Schema of that.
+//! Conversion of the configuration to and from JSON, and its JSON Schema.
 //!
-//! A container is an object, a list an array of objects with their keys in them, a leaf a boolean, a whole number or a string,
-//! or an array of those if it takes several.
+//! A container is an object, and a list is an array of objects that include their keys. A leaf is a boolean, an integer
+//! or a string, or an array of these if it takes several values.
 
 use serde_json::{Map, Value, json};
 
@@ -14,32 +14,33 @@ use crate::schema::{Branch, CONFIG, Item, Kind, Leaf, Presence};
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{path}: {reason}")]
 pub struct JsonShapeError {
-    /// In the words of the grammar.
+    /// The configuration path of the value, as space-separated keywords.
     pub path: String,
-    /// What is wrong.
+    /// Why the value does not match the schema.
     pub reason: String,
 }
 
-/// The object for `candidate`. Its secrets are in it.
+/// Converts `candidate` to a JSON object, including its secrets.
 pub fn write(candidate: &Candidate) -> Value {
     object(&candidate.config)
 }
 
-/// The same for the block at `path`.
+/// Converts the block of `candidate` at `path` to a JSON object, including its secrets.
 pub fn write_at(candidate: &Candidate, path: &Path) -> Result<Value, EditError> {
     candidate.find(path).map(object)
 }
 
-/// The lines of the grammar that say what `tree` does. Its values are not checked yet.
+/// Converts the JSON `tree` to configuration text. Checks the structure, but not the values.
 pub fn read(tree: &Value) -> Result<String, JsonShapeError> {
     let mut text = String::new();
-    lines(tree, &CONFIG, "", &mut text)?;
+    write_lines(tree, &CONFIG, "", &mut text)?;
     Ok(text)
 }
 
-/// Draft 2020-12, with `x-unit` and `x-disturbs` of our own. What values must be among each other is not in it.
+/// The JSON Schema (draft 2020-12) of the configuration, with the extensions `x-unit` and `x-disturbs`. It omits
+/// constraints between values.
 pub fn schema() -> Value {
-    let mut schema = of_branch(&CONFIG);
+    let mut schema = branch_schema(&CONFIG);
     extend(
         &mut schema,
         "$schema",
@@ -94,7 +95,7 @@ fn scalar(leaf: &Leaf, text: &str) -> Value {
     typed.unwrap_or_else(|| text.into())
 }
 
-fn lines(
+fn write_lines(
     value: &Value,
     branch: &'static Branch,
     above: &str,
@@ -141,7 +142,7 @@ fn lines(
         };
         for value in all.ok_or_else(|| wrong(&path, format!("{} is not an array", item.name())))? {
             match item {
-                Item::Branch(inner) => lines(value, inner, &format!("{path} "), text)?,
+                Item::Branch(inner) => write_lines(value, inner, &format!("{path} "), text)?,
                 Item::Leaf(leaf) => {
                     let value = word(value)
                         .ok_or_else(|| wrong(&path, format!("{} is not a scalar", leaf.name)))?;
@@ -153,11 +154,11 @@ fn lines(
     Ok(())
 }
 
-fn of_branch(branch: &'static Branch) -> Value {
+fn branch_schema(branch: &'static Branch) -> Value {
     let property = |item: Item| {
         let one = match item {
-            Item::Leaf(leaf) => of_leaf(leaf),
-            Item::Branch(inner) => of_branch(inner),
+            Item::Leaf(leaf) => leaf_schema(leaf),
+            Item::Branch(inner) => branch_schema(inner),
         };
         (
             item.name().to_owned(),
@@ -181,9 +182,9 @@ fn of_branch(branch: &'static Branch) -> Value {
 
 #[expect(
     clippy::wildcard_enum_match_arm,
-    reason = "whatever JSON has no type for is a string"
+    reason = "kinds without a JSON type are strings"
 )]
-fn of_leaf(leaf: &Leaf) -> Value {
+fn leaf_schema(leaf: &Leaf) -> Value {
     let mut schema = match leaf.kind {
         Kind::Flag => json!({ "type": "boolean" }),
         Kind::Number { min, max, step } => {
@@ -220,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_goes_to_json_and_back() {
+    fn example_config_round_trips_through_json() {
         let site = crate::parse(include_str!("../examples/site.conf")).unwrap();
         let tree = write(&site);
         assert!(
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_another_shape_is_refused_by_its_place() {
+    fn json_of_wrong_shape_is_rejected_with_its_path() {
         for (authority, why) in [
             (
                 json!({ "tenant": {} }),

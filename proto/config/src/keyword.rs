@@ -6,18 +6,18 @@ use crate::valid::{
     RouteSource, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
 };
 
-/// A type whose values operators type as words.
+/// An enum whose values are written as keywords in the configuration.
 pub(crate) trait Keyword: Copy + 'static {
-    /// Every word with its value, in the order of the help.
+    /// Each keyword with its value, in the order in which the help lists them.
     const WORDS: &'static [(&'static str, Self)];
 }
 
-/// The words alone, for the schema.
+/// The keywords of `K`, for the schema.
 pub(crate) fn words<K: Keyword>() -> Vec<&'static str> {
     K::WORDS.iter().map(|(word, _)| *word).collect()
 }
 
-/// The value that `text` stands for.
+/// Parses the keyword `text` as a value of `K`.
 pub(crate) fn value<K: Keyword>(text: &str) -> Option<K> {
     let found = K::WORDS.iter().find(|(word, _)| *word == text);
     found.map(|(_, value)| *value)
@@ -43,43 +43,43 @@ impl Keyword for crate::valid::MatchType {
     const WORDS: &'static [(&'static str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
-/// Who says how many session processors a node runs.
+/// How the number of session processors of a node is chosen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ProcessorMode {
-    /// The node itself.
+    /// The node chooses the number.
     Automatic,
-    /// The operator.
+    /// The number is configured.
     Manual,
 }
 
-/// How long a signature is good.
+/// Whether an HMAC signature expires.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum HmacMode {
-    /// For ever.
+    /// The signature does not expire.
     Regular,
-    /// For seconds.
+    /// The signature includes the time and is valid for a few seconds.
     TimeBased,
 }
 
 /// `session-recovery-detection mode`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RecoveryMode {
-    /// By any packet.
+    /// Any packet can trigger session recovery.
     PacketBased,
-    /// By a health check.
+    /// A health check of an inactive session triggers its recovery.
     InactivityBased,
-    /// Not at all.
+    /// Sessions are not recovered.
     Disabled,
 }
 
-/// An interface's place in a neighborhood.
+/// An interface's role in a neighborhood, which determines its adjacencies.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Topology {
-    /// With all.
+    /// Forms adjacencies with all other interfaces.
     Mesh,
-    /// With all but hubs.
+    /// Forms adjacencies with all interfaces except hubs.
     Hub,
-    /// With all but spokes.
+    /// Forms adjacencies with all interfaces except spokes.
     Spoke,
 }
 

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-/// Where a word stands in the text that was loaded; both count from 1.
+/// A position in the configuration text. Line and column count from 1.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct Position {
     /// Line.
@@ -17,33 +17,33 @@ impl fmt::Display for Position {
     }
 }
 
-/// Whether a problem keeps the configuration from being used.
+/// Whether a problem causes the configuration to be rejected.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Severity {
-    /// The configuration is refused.
+    /// The configuration is rejected.
     Error,
-    /// The configuration is taken, but probably not what was meant.
+    /// The configuration is accepted, but probably contains a mistake.
     Warning,
 }
 
-/// One thing that is wrong: where, what was found, why it cannot stay, what to do.
+/// A configuration error or warning, with its location, the offending value, the reason and a suggested fix.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Problem {
-    /// Whether it is refused or only doubted.
+    /// Whether this is an error or a warning.
     pub severity: Severity,
-    /// Where it stands in the file; `None` when what is wrong is that something is missing.
+    /// The position in the file; `None` if the problem is a missing item.
     pub at: Option<Position>,
     /// The configuration path, such as `authority router pair node a`.
     pub path: String,
-    /// What was found there.
+    /// The offending value.
     pub value: Option<String>,
-    /// Why it cannot stay.
+    /// Why the value is wrong.
     pub reason: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub next_step: String,
 }
 
-/// `12:9: error: authority name 'x y': reason; next step`.
+/// Formats a problem as `12:9: error: authority name 'x y': reason; next step`.
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(at) = self.at {
@@ -61,7 +61,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What was found in a text: the first problems in full, the others as a number.
+/// The errors and warnings of a configuration. The first ones are listed; the rest are only counted.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Problems {
     listed: Vec<Problem>,
@@ -70,12 +70,13 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Most problems that are listed. Where there are more, errors come before warnings.
-    pub const MOST: usize = 1_000;
+    /// Maximum number of listed problems. If there are more, errors take precedence over warnings.
+    pub const MAX_LISTED: usize = 1_000;
 
-    /// `first` holds errors before warnings; the numbers count those that it leaves out too.
+    /// `first` must have errors before warnings. The counts `errors` and `warnings` include problems that are not in
+    /// `first`.
     pub(crate) fn new(mut first: Vec<Problem>, errors: usize, warnings: usize) -> Self {
-        first.truncate(Self::MOST);
+        first.truncate(Self::MAX_LISTED);
         first.sort_by_key(|problem| problem.at);
         Self {
             listed: first,
@@ -94,12 +95,12 @@ impl Problems {
         Self::new(self.listed, self.errors + errors, self.warnings + warnings)
     }
 
-    /// In the order of the file; what has no place in it stands first.
+    /// The listed problems in file order; problems without a position come first.
     pub fn listed(&self) -> &[Problem] {
         &self.listed
     }
 
-    /// The same, taken out.
+    /// Returns the listed problems by value, in file order.
     pub fn into_listed(self) -> Vec<Problem> {
         self.listed
     }
@@ -114,13 +115,13 @@ impl Problems {
         self.warnings
     }
 
-    /// How many of both are not listed.
+    /// How many errors and warnings are counted but not listed.
     pub const fn unlisted(&self) -> usize {
         (self.errors + self.warnings).saturating_sub(self.listed.len())
     }
 }
 
-/// Problems that were all kept.
+/// Builds the list and the counts from a complete set of problems.
 impl From<Vec<Problem>> for Problems {
     fn from(mut all: Vec<Problem>) -> Self {
         all.sort_by_key(|problem| !problem.is_error());
@@ -131,7 +132,7 @@ impl From<Vec<Problem>> for Problems {
 }
 
 impl Problem {
-    /// Whether it keeps the configuration from being used.
+    /// Whether the problem causes the configuration to be rejected.
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error
     }

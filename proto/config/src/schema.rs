@@ -1,7 +1,7 @@
 //! The configuration schema: branches, leaves, value types and defaults.
 //!
-//! Parser, validation, help and manual all read these tables, so none of them can disagree. A leaf
-//! is in here only when something acts on it.
+//! Parser, validation, help and manual all read these tables, so they stay consistent. The schema has only leaves that
+//! are implemented.
 //!
 //! ```text
 //! branch  config > authority > router <name> > node <name> > …      a container, or a list with keys
@@ -39,9 +39,9 @@ pub mod sessions;
 pub mod telemetry;
 
 pub use kind::term::TermKind;
-pub use kind::{Fault, Kind};
+pub use kind::{InvalidValue, Kind};
 
-/// What a branch holds.
+/// A child of a schema branch.
 #[derive(Clone, Copy, Debug)]
 pub enum Item {
     /// A container or a list.
@@ -51,7 +51,7 @@ pub enum Item {
 }
 
 impl Item {
-    /// The word that operators type.
+    /// The item's keyword in the configuration.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Branch(branch) => branch.name,
@@ -59,7 +59,7 @@ impl Item {
         }
     }
 
-    /// One line for people.
+    /// The item's one-line help text.
     pub const fn help(&self) -> &'static str {
         match self {
             Self::Branch(branch) => branch.help,
@@ -68,23 +68,23 @@ impl Item {
     }
 }
 
-/// A container (no keys) or a list, whose entries their keys tell apart.
+/// An inner node of the schema: a container (no keys), or a list whose entries are identified by keys.
 #[derive(Debug)]
 pub struct Branch {
-    /// The word that operators type.
+    /// The branch's keyword in the configuration.
     pub name: &'static str,
-    /// What identifies an entry of a list; empty for a container.
+    /// The leaves that identify a list entry; empty for a container.
     pub keys: &'static [&'static Leaf],
-    /// What it holds, in the order in which it is shown.
+    /// The child items, in display order.
     pub items: &'static [Item],
-    /// The cluster version that a commit needs to use it.
+    /// The minimum cluster version for committing a configuration that uses this branch.
     pub since: ClusterVersion,
-    /// One line for people.
+    /// One-line help text.
     pub help: &'static str,
 }
 
 impl Branch {
-    /// What `name` means in here, in any letter case; keys are not among it.
+    /// Finds the child item called `name`, ignoring case. Keys are not searched.
     pub fn item(&self, name: &str) -> Option<Item> {
         self.items
             .iter()
@@ -92,7 +92,7 @@ impl Branch {
             .copied()
     }
 
-    /// Every word that may stand in here: keys first, then items.
+    /// All keywords that are valid in this branch: keys first, then items.
     pub fn words(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.keys
             .iter()
@@ -101,34 +101,34 @@ impl Branch {
     }
 }
 
-/// A value.
+/// The schema of one configuration value, or of a list of values.
 #[derive(Debug)]
 pub struct Leaf {
-    /// The word that operators type.
+    /// The leaf's keyword in the configuration.
     pub name: &'static str,
-    /// Which values are values.
+    /// The value type, which determines the accepted values.
     pub kind: Kind,
-    /// Whether it may be left out, and what holds then.
+    /// Whether the leaf is required, optional, has a default or takes several values.
     pub presence: Presence,
     /// Unit of a number, such as `ms`; empty when it has none.
     pub unit: &'static str,
-    /// What a change can disturb.
-    pub disturbs: Disturbs,
-    /// The cluster version that a commit needs to use it.
+    /// What changing this leaf can disrupt on a running node.
+    pub disturbs: ChangeImpact,
+    /// The minimum cluster version for committing a configuration that uses this leaf.
     pub since: ClusterVersion,
-    /// One line for people.
+    /// One-line help text.
     pub help: &'static str,
 }
 
 impl Leaf {
-    /// An optional leaf that disturbs nothing.
+    /// Creates an optional leaf that can be changed without disruption.
     const fn new(name: &'static str, kind: Kind, help: &'static str) -> Self {
         Self {
             name,
             kind,
             presence: Presence::Optional,
             unit: "",
-            disturbs: Disturbs::None,
+            disturbs: ChangeImpact::None,
             since: ClusterVersion::V13,
             help,
         }
@@ -166,7 +166,7 @@ impl Leaf {
         self
     }
 
-    const fn disturbs(mut self, disturbs: Disturbs) -> Self {
+    const fn disturbs(mut self, disturbs: ChangeImpact) -> Self {
         self.disturbs = disturbs;
         self
     }
@@ -179,7 +179,7 @@ impl Leaf {
         }
     }
 
-    /// Whether it takes several values, one a line.
+    /// Whether the leaf takes several values, one per line.
     pub const fn is_list(&self) -> bool {
         match self.presence {
             Presence::AtLeastOne | Presence::Any => true,
@@ -190,43 +190,46 @@ impl Leaf {
     /// Whether a change takes effect only when the process starts again.
     pub const fn needs_restart(&self) -> bool {
         match self.disturbs {
-            Disturbs::Restart => true,
-            Disturbs::None | Disturbs::Flow | Disturbs::Interface | Disturbs::Failover => false,
+            ChangeImpact::Restart => true,
+            ChangeImpact::None
+            | ChangeImpact::Flow
+            | ChangeImpact::Interface
+            | ChangeImpact::Failover => false,
         }
     }
 }
 
-/// Whether a leaf may be left out, and what holds then.
+/// How many values a leaf takes, and what applies if it is omitted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Presence {
-    /// It must be there.
+    /// The leaf must be set.
     Required,
-    /// It may be missing, and that means something of its own.
+    /// The leaf may be omitted and has no default.
     Optional,
-    /// Left out, it has this value.
+    /// The leaf has this value if it is omitted.
     Default(&'static str),
-    /// It takes several values, at least one.
+    /// The leaf takes one or more values.
     AtLeastOne,
-    /// It takes zero or more values.
+    /// The leaf takes zero or more values.
     Any,
 }
 
-/// What a change of a leaf can disturb on a running node.
+/// What changing a leaf can disrupt on a running node.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum Disturbs {
-    /// Nothing.
+pub enum ChangeImpact {
+    /// The change disrupts nothing.
     None,
-    /// Sessions that it is about.
+    /// The change can affect the sessions that the leaf applies to.
     Flow,
-    /// All traffic of one interface.
+    /// The change can disrupt all traffic of one interface.
     Interface,
-    /// It may move the active role.
+    /// The change can cause a failover.
     Failover,
-    /// It needs a restart of the node's process.
+    /// The change needs a restart of the node's process.
     Restart,
 }
 
-impl fmt::Display for Disturbs {
+impl fmt::Display for ChangeImpact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::None => "none",
@@ -246,7 +249,7 @@ pub static DESCRIPTION: Leaf = Leaf::new(
 )
 .since(ClusterVersion::V16);
 
-/// The top of the tree.
+/// The root of the schema.
 pub static CONFIG: Branch = Branch {
     name: "config",
     keys: &[],
@@ -258,52 +261,52 @@ pub static CONFIG: Branch = Branch {
 /// Idle timeouts of a protocol, for traffic that no session-type matches.
 #[derive(Debug)]
 pub struct ProtocolTimeouts {
-    /// The protocol.
+    /// The protocol name, such as `tcp`.
     pub protocol: &'static str,
-    /// Once established, in milliseconds.
+    /// Idle timeout of an established session, in milliseconds.
     pub timeout_ms: u64,
-    /// Until established, in milliseconds.
+    /// Idle timeout until the session is established, in milliseconds.
     pub initial_timeout_ms: u64,
 }
 
-/// TCP without a session-type.
+/// Idle timeouts of TCP sessions that match no session-type.
 pub static TCP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
     protocol: "tcp",
     timeout_ms: 1_900_000,
     initial_timeout_ms: 10_000,
 };
 
-/// UDP without a session-type. A sender that nobody answers keeps its mapping as long as any other:
-/// RFC 4787 REQ-5 wants two minutes at least.
+/// Idle timeouts of UDP sessions that match no session-type. Flows without a reply get the same timeout, because RFC
+/// 4787 REQ-5 requires at least two minutes.
 pub static UDP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
     protocol: "udp",
     timeout_ms: 180_000,
     initial_timeout_ms: 180_000,
 };
 
-/// ICMP and ICMPv6 without a session-type.
+/// Idle timeouts of ICMP and ICMPv6 sessions that match no session-type.
 pub static ICMP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
     protocol: "icmp",
     timeout_ms: 10_000,
     initial_timeout_ms: 10_000,
 };
 
-/// A place in the schema.
+/// A schema item with its path and depth, as yielded by `walk`.
 #[derive(Clone, Debug)]
-pub struct Place {
-    /// Words from the top, without `config`; keys stand in angle brackets.
+pub struct SchemaEntry {
+    /// The keywords from the root, without `config`; keys are in angle brackets.
     pub path: String,
-    /// What stands there.
+    /// The branch or leaf at this path.
     pub item: Item,
-    /// Whether it is one of the keys of the list that holds it.
+    /// Whether the item is a key of its parent list.
     pub is_key: bool,
-    /// How deep it stands; the authority is at 1.
+    /// Nesting depth; `authority` is at depth 1.
     pub depth: usize,
 }
 
-/// Everything in the schema, parents before their children.
-pub fn walk() -> impl Iterator<Item = Place> {
-    let mut pending = vec![Place {
+/// Iterates over all schema items, parents before their children.
+pub fn walk() -> impl Iterator<Item = SchemaEntry> {
+    let mut pending = vec![SchemaEntry {
         path: String::new(),
         item: Item::Branch(&CONFIG),
         is_key: false,
@@ -320,7 +323,7 @@ pub fn walk() -> impl Iterator<Item = Place> {
     .skip(1) // `config` itself has neither a path nor anything to say
 }
 
-fn children(parent: &Place, branch: &'static Branch) -> Vec<Place> {
+fn children(parent: &SchemaEntry, branch: &'static Branch) -> Vec<SchemaEntry> {
     let place = |item: Item, is_key: bool| {
         let mut path = parent.path.clone();
         if !path.is_empty() {
@@ -334,7 +337,7 @@ fn children(parent: &Place, branch: &'static Branch) -> Vec<Place> {
                 path.push('>');
             }
         }
-        Place {
+        SchemaEntry {
             path,
             item,
             is_key,
@@ -351,7 +354,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_default_is_a_value_of_its_own_leaf() {
+    fn every_default_is_valid_for_its_leaf() {
         for place in walk() {
             if let Item::Leaf(leaf) = place.item
                 && let Some(value) = leaf.default_value()
@@ -362,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn every_item_has_help_that_is_a_sentence_and_a_name_of_its_own() {
+    fn every_item_has_a_help_sentence_and_a_unique_name() {
         for place in walk() {
             let help = place.item.help();
             assert!(help.ends_with('.') && help.len() > 10, "{}", place.path);
@@ -376,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn the_walk_comes_to_the_leaf_that_lies_deepest() {
+    fn schema_walk_reaches_the_deepest_leaf() {
         let paths: Vec<_> = walk().map(|place| place.path).collect();
         let deepest = "authority router <name> node <name> device-interface <name> \
                        network-interface <name> address <ip-address> utility-ip-address";

@@ -8,13 +8,13 @@ use crate::candidate::{Block, Candidate, Word};
 use crate::edit::Path;
 use crate::grammar::{quote, read, split};
 use crate::schema::{Item, Kind, Leaf};
-use crate::text::without_mark;
+use crate::text::strip_bom;
 
-/// What stands in the place of a secret. It is no value of any leaf.
+/// The mask that is displayed instead of a secret. No leaf accepts it as a value.
 pub const HIDDEN: &str = "(hidden)";
 
-/// Whether `text`, which may be any line of the shell, could have a secret in it.
-pub fn may_be_in(text: &str) -> bool {
+/// Whether `text`, which may be any shell input, might contain a secret.
+pub fn may_contain_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     SECRET_WORDS.iter().any(|word| text.contains(word))
 }
@@ -26,23 +26,23 @@ fn is_secret(keyword: &str) -> bool {
 }
 
 impl Candidate {
-    /// The same with a mark in the place of each secret.
+    /// Returns a copy with each secret replaced by the mask.
     #[must_use]
     pub fn hidden(&self) -> Self {
         self.with_secrets(|_| Some(HIDDEN.to_owned()))
     }
 
-    /// The same with a value of the right form for each mark; see [`pretend`].
+    /// Returns a copy with each mask replaced by a well-formed dummy value; see [`fill_placeholders`].
     #[must_use]
     pub fn with_placeholders(&self) -> Self {
         self.with_secrets(|found| (found.word.text == HIDDEN).then(|| placeholder(found.leaf)))
     }
 
-    fn with_secrets(&self, replacement: impl Fn(&Found) -> Option<String>) -> Self {
+    fn with_secrets(&self, replacement: impl Fn(&SecretValue) -> Option<String>) -> Self {
         let mut copy = self.clone();
         for found in secrets_of(self) {
             if let Some(text) = replacement(&found) {
-                let block = copy.make(found.path.steps());
+                let block = copy.find_or_create(found.path.steps());
                 block.unset(found.leaf, |old| old == found.word.text);
                 block.put(
                     found.leaf,
@@ -57,12 +57,12 @@ impl Candidate {
     }
 }
 
-/// `text` with the mark in the place of each secret.
+/// Returns `text` with each secret replaced by the mask.
 pub fn hide(text: &str) -> String {
-    if !may_be_in(text) {
+    if !may_contain_secret(text) {
         return text.to_owned();
     }
-    // The tree has the first place of a value only: a line may be repeated.
+    // The tree records only the first position of a value, but a line may be repeated.
     let values: Vec<_> = secrets(text)
         .into_iter()
         .map(|found| found.word.text)
@@ -82,8 +82,8 @@ pub fn hide(text: &str) -> String {
     lines.map(hide_in_comment).collect()
 }
 
-/// A comment may be a line that had a secret, so it is cut behind the name of any secret leaf. What is cut never depends on a
-/// secret's value: else whoever may commit comments could try thousands of guesses at once.
+/// Masks the rest of a comment after the name of a secret leaf, since it may be a commented-out secret. The result
+/// never depends on a secret's value; otherwise a user who can commit comments could test thousands of guesses at once.
 fn hide_in_comment(line: &str) -> String {
     if !line.contains('#') {
         return line.to_owned();
@@ -105,24 +105,25 @@ fn hide_in_comment(line: &str) -> String {
     line.to_owned()
 }
 
-/// `text` with the secrets of `from` where it has the mark. A mark without a secret at its place stays, and is not valid.
+/// Replaces each mask in `text` with the secret at the same path in `from`. A mask without such a secret stays, and
+/// fails validation.
 pub fn restore(text: &str, from: &str) -> String {
     if !text.contains(HIDDEN) {
         return text.to_owned();
     }
     let known: BTreeMap<_, _> = secrets(from)
         .into_iter()
-        .map(|it| (it.place, it.word.text))
+        .map(|it| (it.leaf_path, it.word.text))
         .collect();
-    unmark(text, |found| known.get(&found.place).cloned())
+    replace_masks(text, |found| known.get(&found.leaf_path).cloned())
 }
 
-/// `text` with some value of the right form where it has the mark: for checking all the rest where no secret is known.
-pub fn pretend(text: &str) -> String {
+/// Replaces each mask in `text` with a well-formed dummy value, so that the rest can be validated without the secrets.
+pub fn fill_placeholders(text: &str) -> String {
     if !text.contains(HIDDEN) {
         return text.to_owned();
     }
-    unmark(text, |found| Some(placeholder(found.leaf)))
+    replace_masks(text, |found| Some(placeholder(found.leaf)))
 }
 
 pub(crate) fn placeholder(leaf: &Leaf) -> String {
@@ -134,22 +135,22 @@ pub(crate) fn placeholder(leaf: &Leaf) -> String {
     format!("{method}{}", "0".repeat(64))
 }
 
-/// What may be shown of a value of `leaf`.
-pub(crate) const fn shown<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
+/// Returns `value`, or the mask if `leaf` is a secret.
+pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
     if leaf.kind.is_secret() { HIDDEN } else { value }
 }
 
-/// The names of all secret leaves: most texts have none, and need not be parsed.
+/// The names of all secret leaves. Text without any of them need not be parsed.
 const SECRET_WORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
 
-struct Found {
+struct SecretValue {
     path: Path,
-    place: String,
+    leaf_path: String,
     leaf: &'static Leaf,
     word: Word,
 }
 
-fn unmark(text: &str, value: impl Fn(&Found) -> Option<String>) -> String {
+fn replace_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
     let marks = secrets(text)
         .into_iter()
         .filter(|found| found.word.text == HIDDEN);
@@ -158,13 +159,13 @@ fn unmark(text: &str, value: impl Fn(&Found) -> Option<String>) -> String {
     rewrite(text, |line, _| values.get(&line).cloned())
 }
 
-/// Replaces the last word of each line for which `value` has another one, and what follows it.
+/// On each line for which `value` returns a replacement, substitutes it for the last word and anything after it.
 fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
-    for (number, line) in (1..).zip(without_mark(text).split_inclusive('\n')) {
+    for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split(line).ok()?.pop()?))) {
             Some((value, (_, column))) => {
-                out.extend((1..column).zip(line.chars()).map(|(_, letter)| letter));
+                out.extend((1..column).zip(line.chars()).map(|(_, message)| message));
                 out.push_str(&quote(&value));
                 out.push('\n');
             }
@@ -174,24 +175,24 @@ fn rewrite(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     out
 }
 
-fn secrets(text: &str) -> Vec<Found> {
+fn secrets(text: &str) -> Vec<SecretValue> {
     secrets_of(&read(text).0)
 }
 
-fn secrets_of(candidate: &Candidate) -> Vec<Found> {
+fn secrets_of(candidate: &Candidate) -> Vec<SecretValue> {
     let mut found = Vec::new();
     collect(&candidate.config, &Path::default, &mut found);
     found
 }
 
-/// `path` is a function because few blocks have a secret.
-fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<Found>) {
+/// Appends all secrets in and below `block` to `found`. `path` is computed lazily because few blocks have a secret.
+fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<SecretValue>) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) if leaf.kind.is_secret() => {
-                found.extend(block.words(leaf).map(|word| Found {
+                found.extend(block.words(leaf).map(|word| SecretValue {
                     path: path(),
-                    place: format!("{} {}", path(), leaf.name),
+                    leaf_path: format!("{} {}", path(), leaf.name),
                     leaf,
                     word: word.clone(),
                 }));
@@ -199,7 +200,7 @@ fn collect(block: &Block, path: &dyn Fn() -> Path, found: &mut Vec<Found>) {
             Item::Leaf(_) => {}
             Item::Branch(branch) => {
                 for inner in block.blocks(branch) {
-                    collect(inner, &|| path().below(inner), found);
+                    collect(inner, &|| path().child(inner), found);
                 }
             }
         }
@@ -215,7 +216,7 @@ mod tests {
         config authority security s key 1 secret one#1\nconfig authority tenant secret\n";
 
     #[test]
-    fn every_secret_leaf_is_looked_for() {
+    fn secret_words_lists_exactly_the_secret_leaves() {
         for place in walk() {
             if let Item::Leaf(leaf) = place.item {
                 assert_eq!(
@@ -229,14 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_hidden_as_often_as_it_was_typed_and_the_rest_stays() {
+    fn every_occurrence_of_a_secret_is_masked_and_other_text_is_kept() {
         let hidden = "# ours\nconfig authority security s key 1 secret  (hidden)\n\
             config authority security s key 1 secret (hidden)\nconfig authority tenant secret\n";
         assert_eq!(hide(TEXT), hidden);
     }
 
     #[test]
-    fn a_comment_gives_away_no_former_secret_and_confirms_no_guess() {
+    fn comments_are_masked_by_keyword_and_never_by_secret_value() {
         let kept = "config authority name \"a # secret b\" # is it one#1?\n# no secret\n";
         let former = "# # was: key 2 secret \"öld one\" (May)\n#auth-password\tx\n";
         let hidden = "# # was: key 2 secret (hidden)\n#auth-password\t(hidden)\n";
@@ -247,14 +248,14 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_gets_the_secret_of_its_own_place_and_no_other() {
+    fn mask_is_restored_only_from_the_secret_at_the_same_path() {
         let text = "config authority security s key 1 secret (hidden)\nconfig authority security s key 2 secret (hidden)\n";
         assert_eq!(restore(text, TEXT), text.replacen(HIDDEN, "one#1", 1));
         assert!(Kind::Password.check(HIDDEN).is_err());
     }
 
     #[test]
-    fn an_import_placeholder_is_named_although_the_value_is_hidden() {
+    fn import_placeholder_is_reported_without_showing_its_value() {
         let problems =
             crate::check("config authority security s key 1 secret \"SUPPLY: canary\"\n")
                 .unwrap_err();
@@ -266,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn no_problem_repeats_a_secret() {
+    fn error_messages_never_contain_a_secret() {
         let text = "config authority security s key 1 secret canary?\nconfig authority security s key 1 secret canary2\n\
             config authority security s key 2 secret my canary\n";
         let problems = crate::check(text).unwrap_err();

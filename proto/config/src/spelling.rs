@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 use crate::schema::authority::{END_PORT, START_PORT};
 use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
-use crate::schema::{Branch, Fault, Item, Kind, Leaf};
+use crate::schema::{Branch, InvalidValue, Item, Kind, Leaf};
 
 /// Units that convert into each other, as multiples of the smallest.
 #[rustfmt::skip]
@@ -95,7 +95,7 @@ impl Leaf {
             Kind::Percentage if unit == "%" => {
                 crate::text::percentage(number).map(|_| number.to_owned())
             }
-            Kind::Span => Some(format!("{number}{unit}"))
+            Kind::Duration => Some(format!("{number}{unit}"))
                 .filter(|it| unit.len() == 1 && self.kind.check(it).is_ok())
                 .or_else(|| Some(format!("{}s", convert(number, unit, "s")?))),
             _ => None,
@@ -103,7 +103,7 @@ impl Leaf {
     }
 
     /// Checks a value in its standard spelling. The error of a number names the unit.
-    pub fn check(&self, text: &str) -> Result<(), Fault> {
+    pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         self.kind.check(text).map_err(|mut fault| {
             if !self.unit.is_empty() {
                 fault.next_step = format!("{} (in {})", fault.next_step, self.unit);

@@ -5,40 +5,43 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-/// A prefix, or an address alone as the prefix of one host.
+/// Parses an IP prefix. A bare address is read as a host prefix.
 pub(crate) fn prefix(text: &str) -> Option<IpNet> {
     let host = || text.parse::<IpAddr>().ok().map(IpNet::from);
     text.parse().ok().or_else(host)
 }
 
-/// Longest part of a text that problems repeat, in characters: enough to recognise it by.
-pub(crate) const EXCERPT: usize = 80;
+/// Maximum number of characters of input that an error message quotes.
+pub(crate) const MAX_EXCERPT_CHARS: usize = 80;
 
-/// The text, or its beginning and a mark when it is long.
+/// Returns `text`, truncated with an ellipsis if it is too long to quote.
 pub(crate) fn excerpt(text: &str) -> Cow<'_, str> {
-    let end = text.char_indices().nth(EXCERPT).map(|(end, _)| end);
+    let end = text
+        .char_indices()
+        .nth(MAX_EXCERPT_CHARS)
+        .map(|(end, _)| end);
     match end.and_then(|end| text.get(..end)) {
         Some(beginning) => Cow::Owned(format!("{beginning}…")),
         None => Cow::Borrowed(text),
     }
 }
 
-/// The text without the byte order mark that some editors put before it: it is no part of what was typed.
-pub(crate) fn without_mark(text: &str) -> &str {
+/// Removes the byte order mark that some editors write at the start of a file.
+pub(crate) fn strip_bom(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
-/// The known word that `typed` was probably meant to be.
+/// Finds the word in `known` that is closest to the misspelt `typed`, if any is close enough.
 pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     // No keyword or name is this long, and the comparison takes quadratic time.
     if typed.chars().count() > 64 {
         return None;
     }
-    // Beyond this many wrong letters a suggestion is a guess, and a guess misleads.
+    // A suggestion at a larger edit distance would be misleading.
     let limit = typed.chars().count().div_ceil(3).clamp(1, 4);
     known
         .into_iter()
-        // Each letter more or less is one step by itself.
+        // The edit distance is at least the difference in length.
         .filter(|word| word.len().abs_diff(typed.len()) <= 4 * limit)
         .map(|word| (strsim::levenshtein(typed, word), word))
         .filter(|(distance, _)| *distance <= limit)
@@ -46,7 +49,7 @@ pub fn nearest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
         .map(|(_, word)| word)
 }
 
-/// Hundredths of a percent: 50 of `0.5`.
+/// Parses a percentage into hundredths of a percent: `0.5` gives 50.
 pub(crate) fn percentage(text: &str) -> Option<u16> {
     let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
     let is_number =
@@ -61,14 +64,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_repeated_up_to_80_characters() {
-        let short = "é".repeat(EXCERPT);
+    fn excerpt_is_truncated_after_80_characters() {
+        let short = "é".repeat(MAX_EXCERPT_CHARS);
         assert_eq!(excerpt(&short), short);
         assert_eq!(excerpt(&format!("{short}x")), format!("{short}…"));
     }
 
     #[test]
-    fn a_slip_of_the_finger_is_recognised_and_a_stranger_is_not() {
+    fn typo_gets_a_suggestion_and_unrelated_word_does_not() {
         let known = ["vrid", "priority", "advertisement-interval"];
         assert_eq!(nearest("prioirty", known), Some("priority"));
         assert_eq!(

@@ -2,34 +2,34 @@
 
 use std::io::{self, Read};
 
-use crate::text::without_mark;
+use crate::text::strip_bom;
 
-/// Longest `node.toml`, in bytes; the longest that can mean anything is a tenth of it.
+/// Maximum size of `node.toml`, in bytes; ten times the largest meaningful file.
 pub const MAX_BOOTSTRAP_BYTES: usize = 64 << 10;
 
-/// Why there is no text.
+/// Why a text file could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// More follows than anybody would take.
+    /// The input exceeds the size limit.
     #[error("it has more than {limit} bytes, which is the limit: is it the right file?")]
     TooLong {
-        /// The limit.
+        /// The size limit, in bytes.
         limit: usize,
     },
-    /// Something else has the name of a file.
+    /// The path is not a regular file; the string names its type.
     #[error(
         "it is {0}, not a file: name the file that holds the text, or save the text to one first"
     )]
     NotAFile(&'static str),
-    /// The line with this number has another encoding.
+    /// The line with this number is not valid UTF-8.
     #[error("line {0} is not text in UTF-8: save the file in that encoding")]
     NotText(usize),
-    /// What the kernel said.
+    /// An I/O error.
     #[error(transparent)]
     Failed(#[from] io::Error),
 }
 
-/// Reads to the end, or to one byte beyond `limit`.
+/// Reads all of `from` as text. Fails after reading one byte more than `limit`.
 pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     let mut bytes = Vec::new();
     let reading = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
@@ -37,7 +37,7 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     if bytes.len() > limit {
         return Err(ReadError::TooLong { limit });
     }
-    if let Some(text) = utf16(&bytes) {
+    if let Some(text) = decode_utf16(&bytes) {
         return Ok(text);
     }
     String::from_utf8(bytes).map_err(|error| {
@@ -47,7 +47,7 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
 }
 
 /// Decodes UTF-16 with a byte order mark, which a redirection on Windows writes.
-fn utf16(bytes: &[u8]) -> Option<String> {
+fn decode_utf16(bytes: &[u8]) -> Option<String> {
     let (pairs, []) = bytes.as_chunks::<2>() else {
         return None;
     };
@@ -59,5 +59,5 @@ fn utf16(bytes: &[u8]) -> Option<String> {
     let text: String = char::decode_utf16(pairs.iter().copied().map(decode))
         .collect::<Result<_, _>>()
         .ok()?;
-    Some(without_mark(&text).to_owned())
+    Some(strip_bom(&text).to_owned())
 }

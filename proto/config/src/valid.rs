@@ -40,14 +40,14 @@ pub use firewall::{
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::LeasedAddress;
-pub use monitoring::{KeptProfile, MatchType, Monitoring, Shelf};
+pub use monitoring::{MatchType, Monitoring, RetainedProfile, Shelf};
 pub use multicast::{MembershipInterface, Pim, PimInterface, is_group_range};
 pub use nat::{BidirectionalNat, NatPool, PoolEntry, PoolType};
 pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
 pub use router::{
     Bfd, Condition, Delivery, ForwardFlooded, Member, NextHop, Node, NodeInterface,
     RedundancyGroup, Revert, RevertPolicy, Router, ServiceRoute, SessionProcessors, StaticRoute,
-    StaticTarget, Tracked,
+    StaticTarget, TrackedHost,
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
 pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};
@@ -59,7 +59,7 @@ pub use routing::{
     OspfVersion, Placement, Protocols, Redistribution, RestartMode, RouteSource, Statement,
 };
 
-/// The whole tree, checked.
+/// A complete configuration that has passed validation.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Valid {
     pub(crate) authority: Authority,
@@ -68,24 +68,24 @@ pub struct Valid {
 }
 
 impl Valid {
-    /// What all routers share.
+    /// The settings that all routers share.
     pub const fn authority(&self) -> &Authority {
         &self.authority
     }
 
-    /// Every router of the authority, in the order it was typed.
+    /// All routers of the authority, in configuration order.
     pub fn routers(&self) -> &[Router] {
         &self.routers
     }
 
-    /// The router that `node.toml` names.
+    /// Finds a router by name, as given in `node.toml`.
     pub fn router(&self, name: &str) -> Option<&Router> {
         self.routers
             .iter()
             .find(|router| router.name.as_str() == name)
     }
 
-    /// What is allowed but probably not meant; never an error.
+    /// The warnings from validation; contains no errors.
     pub fn warnings(&self) -> &[Problem] {
         &self.warnings
     }

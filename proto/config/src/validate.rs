@@ -46,11 +46,10 @@ use crate::problem::{Problem, Problems};
 use crate::schema::authority::AUTHORITY;
 use crate::valid::Valid;
 
-/// Text to checked value, with everything that is wrong at once.
+/// Parses and validates configuration text, and reports all errors at once.
 ///
-/// Where the text itself makes no sense in places, those are reported together with every value that
-/// is wrong in itself. Relations between values are judged once all words are understood: before that
-/// half of the complaints would be about what was merely misspelt.
+/// Syntax errors are reported together with individually invalid values. Constraints between values are checked only if
+/// the text parses, because a misspelling would otherwise cause many follow-on errors.
 pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
     match examine(text) {
         (Some(valid), _) => Ok(valid),
@@ -58,15 +57,14 @@ pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
     }
 }
 
-/// The same for who wants to know how many problems there are too: the checked value when there is
-/// no error, and everything that was found.
+/// Like `check`, but returns the configuration (if there is no error) together with all problems and their counts.
 pub fn examine(text: &str) -> (Option<Valid>, Problems) {
     let (candidate, mut findings) = crate::grammar::read(text);
     if !findings.has_error() {
         return candidate.examine(Findings::default());
     }
     wellformed::check(&candidate.config, &mut |problem| {
-        // Something that is missing may stand in a line that was not understood.
+        // An item that seems to be missing may be on a line that failed to parse.
         if problem.value.is_some() && problem.at.is_some() {
             findings.error(problem);
         }
@@ -82,7 +80,7 @@ pub fn load(text: &str) -> Result<Valid, Vec<Problem>> {
 }
 
 impl Candidate {
-    /// Checks everything. Errors come all together, with the warnings, in the order of the file.
+    /// Validates the candidate. On failure, returns all errors and warnings in file order.
     pub fn validate(&self) -> Result<Valid, Vec<Problem>> {
         match self.examine(Findings::default()) {
             (Some(valid), _) => Ok(valid),
@@ -103,7 +101,7 @@ impl Candidate {
         let config = expand::expanded(&self.config, &mut findings);
         wellformed::check(&config, &mut |problem| findings.error(problem));
         let Some(authority) = config.block(&AUTHORITY) else {
-            findings.error(self.config.complain(
+            findings.error(self.config.block_problem(
                 "it holds no authority",
                 "begin with config, and authority below it",
             ));
@@ -123,7 +121,7 @@ impl Candidate {
     }
 }
 
-/// Values against each other.
+/// Checks the constraints between values.
 fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
     tenant::check(authority, routers, findings);
     session_records::check(authority, findings);

@@ -1,9 +1,9 @@
-//! Typed values of a block: a word, or the schema's default, as the type that code works with.
+//! Reads the leaves of a block as Rust values, with schema defaults, and builds errors about them.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
-use types::retention::{parse_span, span_words};
+use types::retention::{format_span, parse_span};
 use types::stat::Metric;
 use types::{EnforcedMss, MacAddr, Name};
 
@@ -11,29 +11,28 @@ use crate::candidate::{Block, Word};
 use crate::keyword::{self, Keyword};
 use crate::problem::{Problem, Severity};
 use crate::schema::kind::term::Parse;
-use crate::schema::{Branch, Fault, Kind, Leaf, Presence};
-use crate::secrets::shown;
+use crate::schema::{Branch, InvalidValue, Kind, Leaf, Presence};
+use crate::secrets::mask_if_secret;
 use crate::text::{self, excerpt};
 use crate::valid::{Addresses, Ports, Source, Term};
 
-/// Most known names among which the one that was meant is looked for: each costs some time, and many
-/// lines may be wrong.
-const SEARCHED: usize = 1_000;
+/// The maximum number of known names searched for a spelling suggestion, to bound the time per error.
+const MAX_SUGGESTION_CANDIDATES: usize = 1_000;
 
 /// Starts a value that `tandem import` leaves to the user. The space makes it invalid as a name, device, address or password.
 pub const IMPORT_PLACEHOLDER: &str = "SUPPLY: ";
 
-/// Most known names that a problem lists.
-const SHOWN: usize = 10;
+/// The maximum number of known names that an error message lists.
+const MAX_LISTED_NAMES: usize = 10;
 
-/// A type that the text of some leaf stands for.
+/// A type that can be parsed from the text of a leaf.
 pub(crate) trait Value: Sized {
-    /// `None` when the text stands for no value of the type.
+    /// Parses `text`; `None` if it is not a value of this type.
     fn read(text: &str) -> Option<Self>;
 }
 
 impl Block {
-    /// The value of `leaf`: as typed, or its default.
+    /// The configured value of `leaf`, or its default. Fails if it has neither or is invalid.
     pub(crate) fn get<T: Value>(&self, leaf: &'static Leaf) -> Result<T, Problem> {
         match self.find(leaf)? {
             Some(value) => Ok(value),
@@ -41,17 +40,17 @@ impl Block {
         }
     }
 
-    /// The same; `None` when it was not typed and has no default.
+    /// The configured value of `leaf`, or its default; `None` if it has neither.
     pub(crate) fn find<T: Value>(&self, leaf: &'static Leaf) -> Result<Option<T>, Problem> {
         match (self.words(leaf).next(), leaf.default_value()) {
-            (Some(word), _) => self.typed(leaf, word).map(Some),
+            (Some(word), _) => self.parse_word(leaf, word).map(Some),
             (None, Some(default)) => T::read(default).map(Some).ok_or_else(|| self.missing(leaf)),
             (None, None) => Ok(None),
         }
     }
 
-    /// Where to read the leaves of a container that may have been left out. This block has none of them, so that they have
-    /// their defaults then.
+    /// The child `container`, or `self` if it is absent. `self` has none of the container's leaves, so reading them
+    /// yields their defaults.
     pub(crate) fn within(&self, container: &'static Branch) -> &Self {
         self.block(container).unwrap_or(self)
     }
@@ -59,18 +58,19 @@ impl Block {
     /// Every value of `leaf`.
     pub(crate) fn all<T: Value>(&self, leaf: &'static Leaf) -> Result<Vec<T>, Problem> {
         self.words(leaf)
-            .map(|word| self.typed(leaf, word))
+            .map(|word| self.parse_word(leaf, word))
             .collect()
     }
 
-    /// The value, for rules: nothing when there is none or it is wrong, which is reported elsewhere.
+    /// The value of `leaf` for use in validation rules; `None` if it is missing or invalid, which is reported
+    /// elsewhere.
     pub(crate) fn peek<T: Value>(&self, leaf: &'static Leaf) -> Option<T> {
         self.find(leaf).ok().flatten()
     }
 
-    fn typed<T: Value>(&self, leaf: &'static Leaf, word: &Word) -> Result<T, Problem> {
+    fn parse_word<T: Value>(&self, leaf: &'static Leaf, word: &Word) -> Result<T, Problem> {
         let fault = || {
-            Fault::new(
+            InvalidValue::new(
                 "it has no meaning here",
                 format!("see the help of {}", leaf.name),
             )
@@ -78,13 +78,18 @@ impl Block {
         leaf.kind
             .check(&word.text)
             .and_then(|()| T::read(&word.text).ok_or_else(fault))
-            .map_err(|fault| self.wrong(leaf, word, fault))
+            .map_err(|fault| self.invalid_value(leaf, word, fault))
     }
 
-    /// A value that is wrong in itself.
-    pub(crate) fn wrong(&self, leaf: &'static Leaf, word: &Word, fault: Fault) -> Problem {
+    /// Builds the error for a value that is invalid for its leaf's type.
+    pub(crate) fn invalid_value(
+        &self,
+        leaf: &'static Leaf,
+        word: &Word,
+        fault: InvalidValue,
+    ) -> Problem {
         let fault = if word.text.starts_with(IMPORT_PLACEHOLDER) {
-            Fault::new(
+            InvalidValue::new(
                 "it is a placeholder from 'tandem import'",
                 format!("replace it with a value: {}", leaf.kind.describe()),
             )
@@ -95,13 +100,13 @@ impl Block {
             severity: Severity::Error,
             at: word.at,
             path: format!("{} {}", self.path, leaf.name),
-            value: Some(excerpt(shown(leaf, &word.text)).into_owned()),
+            value: Some(excerpt(mask_if_secret(leaf, &word.text)).into_owned()),
             reason: fault.reason,
             next_step: fault.next_step,
         }
     }
 
-    /// A value that must be there and is not.
+    /// Builds the error for a required leaf that is missing.
     pub(crate) fn missing(&self, leaf: &'static Leaf) -> Problem {
         Problem {
             severity: Severity::Error,
@@ -113,15 +118,15 @@ impl Block {
         }
     }
 
-    /// A problem of the value that `leaf` has, typed or by default.
-    pub(crate) fn blame(
+    /// Builds an error about the configured or default value of `leaf`.
+    pub(crate) fn leaf_problem(
         &self,
         leaf: &'static Leaf,
         reason: impl Into<String>,
         next_step: impl Into<String>,
     ) -> Problem {
         let word = self.words(leaf).next();
-        let typed = word.map(|word| excerpt(shown(leaf, &word.text)).into_owned());
+        let typed = word.map(|word| excerpt(mask_if_secret(leaf, &word.text)).into_owned());
         Problem {
             severity: Severity::Error,
             at: word.map_or(self.at, |word| word.at),
@@ -132,8 +137,8 @@ impl Block {
         }
     }
 
-    /// A problem of the block as a whole.
-    pub(crate) fn complain(
+    /// Builds an error about the block as a whole.
+    pub(crate) fn block_problem(
         &self,
         reason: impl Into<String>,
         next_step: impl Into<String>,
@@ -148,8 +153,8 @@ impl Block {
         }
     }
 
-    /// A reference to something that is not there.
-    pub(crate) fn unknown<'a>(
+    /// Builds the error for a reference to an undefined name, with a suggestion from `known`.
+    pub(crate) fn unknown_reference<'a>(
         &self,
         leaf: &'static Leaf,
         what: &str,
@@ -159,23 +164,23 @@ impl Block {
             .words(leaf)
             .next()
             .map_or("", |word| word.text.as_str());
-        let mut all: Vec<_> = known.take(SEARCHED).collect();
+        let mut all: Vec<_> = known.take(MAX_SUGGESTION_CANDIDATES).collect();
         let next_step = match (text::nearest(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
             (None, 0) => "there is none yet: add it first".to_owned(),
-            (None, 1..=SHOWN) => format!("known: {}", all.join(", ")),
+            (None, 1..=MAX_LISTED_NAMES) => format!("known: {}", all.join(", ")),
             (None, _) => {
-                all.truncate(SHOWN);
+                all.truncate(MAX_LISTED_NAMES);
                 format!("known: {} and others", all.join(", "))
             }
         };
-        self.blame(leaf, format!("there is no {what} of this name"), next_step)
+        self.leaf_problem(leaf, format!("there is no {what} of this name"), next_step)
     }
 }
 
-/// Whether both blocks have the same value, typed or by default, however it was spelt. A value that
-/// is wrong in itself, or missing though required, agrees with any: it has been reported already.
-pub(crate) fn same(a: &Block, b: &Block, leaf: &'static Leaf) -> bool {
+/// Whether `leaf` has the same configured or default value in both blocks, ignoring notation. An invalid or missing
+/// required value counts as equal, because it is reported elsewhere.
+pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool {
     match (values(a, leaf), values(b, leaf)) {
         (Some(a), Some(b)) => a == b,
         (None, _) | (_, None) => true,
@@ -193,14 +198,14 @@ fn values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
     typed.chain(default).map(one_spelling).collect()
 }
 
-/// The keys of an entry, spelt in one way.
+/// The keys of a list entry in canonical notation.
 pub(crate) fn canonical_keys(block: &Block) -> Vec<String> {
     let keys = block.branch.keys.iter().zip(&block.keys);
     keys.map(|(leaf, word)| canonical(leaf, &word.text))
         .collect()
 }
 
-/// One spelling for each value: `2001:DB8::0:1` is `2001:db8::1`, and `010` is `10`.
+/// The canonical notation of a value: `2001:DB8::0:1` becomes `2001:db8::1`, and `010` becomes `10`.
 fn canonical(leaf: &Leaf, text: &str) -> String {
     let parsed = match leaf.kind {
         Kind::Address => text.parse::<IpAddr>().ok().map(|ip| ip.to_string()),
@@ -210,9 +215,9 @@ fn canonical(leaf: &Leaf, text: &str) -> String {
             text.parse::<u64>().ok().map(|number| number.to_string())
         }
         Kind::Percentage => text::percentage(text).map(|it| it.to_string()),
-        Kind::Span => parse_span(text).map(span_words),
+        Kind::Duration => parse_span(text).map(format_span),
         Kind::Metric => Metric::find(text).map(Metric::id),
-        Kind::Member(kind) | Kind::Condition(kind) => kind.spell_negatable(text).ok(),
+        Kind::Member(kind) | Kind::Condition(kind) => kind.normalize_negatable(text).ok(),
         Kind::HostName => Some(text.trim_end_matches('.').to_ascii_lowercase()),
         Kind::Flag
         | Kind::Text
@@ -327,7 +332,7 @@ impl Value for Ports {
     }
 }
 
-/// Types whose own parser says what is meant.
+/// Implements `Value` by `FromStr` for the listed types.
 macro_rules! parsed {
     ($($type:ty)*) => {
         $(impl Value for $type {

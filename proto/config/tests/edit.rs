@@ -2,12 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "helpers of a test may fail it")]
 
-use config::edit::{Edit, EditError, End, MoveTarget, Path, Side, diff, merge};
+use config::edit::{Edit, EditError, MoveTarget, Path, PathEnd, Side, diff, merge};
 use config::{Candidate, parse};
 use proptest::prelude::*;
 
 #[test]
-fn a_difference_is_told_in_the_lines_that_make_it() {
+fn diff_lists_edit_commands_with_their_impact() {
     let old = candidate(&[
         "name a",
         "tenant x",
@@ -24,7 +24,7 @@ fn a_difference_is_told_in_the_lines_that_make_it() {
     ]);
     let lines: Vec<_> = diff(&old, &new)
         .iter()
-        .map(|it| format!("{} ({})", it.edit, it.disturbs))
+        .map(|it| format!("{} ({})", it.edit, it.impact))
         .collect();
     let expected = [
         "config authority name b (none)",
@@ -40,7 +40,7 @@ fn a_difference_is_told_in_the_lines_that_make_it() {
 }
 
 #[test]
-fn an_entry_is_copied_with_all_in_it_and_over_no_other() {
+fn copy_duplicates_a_whole_entry_and_never_overwrites() {
     let mut both = candidate(&["service s transport tcp port-range 80 end-port 90"]);
     both.copy(&path("service s"), vec!["t".into()]).unwrap();
     let expected =
@@ -78,7 +78,7 @@ fn an_entry_moves_within_its_list() {
 }
 
 #[test]
-fn what_is_not_there_is_not_deleted_and_not_made_by_trying() {
+fn edit_of_a_missing_entry_fails_and_changes_nothing() {
     let mut one = candidate(&["tenant a"]);
     assert!(
         one.apply(&Edit::Delete(path("service s transport tcp")))
@@ -95,7 +95,7 @@ fn what_is_not_there_is_not_deleted_and_not_made_by_trying() {
 }
 
 #[test]
-fn changes_of_different_places_go_together() {
+fn changes_to_different_paths_merge_without_conflict() {
     let base = candidate(&["name a", "tenant x"]);
     let merged = merge(
         &base,
@@ -110,7 +110,7 @@ fn changes_of_different_places_go_together() {
 }
 
 #[test]
-fn conflicts_are_shown_three_ways_and_the_winner_keeps_a_whole_block() {
+fn merge_conflict_lists_all_three_versions_and_keeps_the_preferred_block() {
     let base = candidate(&["name a", "service s address 10.0.0.0/8"]);
     let ours = candidate(&[
         "name b",
@@ -133,7 +133,7 @@ fn conflicts_are_shown_three_ways_and_the_winner_keeps_a_whole_block() {
 }
 
 #[test]
-fn two_orders_of_one_list_conflict_and_the_winner_has_all_of_its_own() {
+fn different_reorderings_of_a_list_conflict_and_the_preferred_order_is_kept() {
     let with = |names: &str| {
         candidate(
             &names
@@ -163,7 +163,7 @@ fn two_orders_of_one_list_conflict_and_the_winner_has_all_of_its_own() {
 }
 
 #[test]
-fn a_block_that_comes_back_has_its_values_in_our_order() {
+fn block_restored_by_a_merge_keeps_the_local_value_order() {
     let with = |lines: [&str; 3]| candidate(&lines.map(|line| format!("service s {line}")));
     let base = with(["enabled true", "address 10.1.0.0/16", "address 10.2.0.0/16"]);
     let ours = with([
@@ -177,7 +177,7 @@ fn a_block_that_comes_back_has_its_values_in_our_order() {
 }
 
 #[test]
-fn a_copy_does_not_get_the_mark_of_a_secret() {
+fn copying_an_entry_omits_masked_secrets() {
     let mut users = candidate(&["access-management user ann password-hash (hidden)"]);
     users
         .copy(&path("access-management user ann"), vec!["bob".into()])
@@ -192,7 +192,7 @@ fn a_copy_does_not_get_the_mark_of_a_secret() {
 }
 
 #[test]
-fn a_resource_covers_whole_words_at_and_below_it() {
+fn resource_path_matches_whole_segments_at_or_below_it() {
     let edit = Edit::Delete(path("tenant lan"));
     assert!(edit.is_within("/authority/tenant") && edit.is_within("/authority/tenant/lan"));
     assert!(
@@ -202,7 +202,7 @@ fn a_resource_covers_whole_words_at_and_below_it() {
 
 proptest! {
     #[test]
-    fn the_difference_makes_the_new_candidate_of_the_old_one(old in candidates(), new in candidates()) {
+    fn applying_a_diff_to_the_old_candidate_yields_the_new_one(old in candidates(), new in candidates()) {
         let mut made = old.clone();
         for change in diff(&old, &new) {
             prop_assert_eq!(made.apply(&change.edit), Ok(()));
@@ -211,7 +211,7 @@ proptest! {
     }
 
     #[test]
-    fn a_merge_with_somebody_who_changed_nothing_is_the_other_one(base in candidates(), changed in candidates()) {
+    fn merge_with_an_unchanged_side_yields_the_changed_side(base in candidates(), changed in candidates()) {
         for (ours, theirs) in [(&changed, &base), (&base, &changed)] {
             let merged = merge(&base, ours, theirs, Side::Theirs);
             prop_assert_eq!((&merged.candidate, merged.conflicts), (&changed, Vec::new()));
@@ -219,13 +219,13 @@ proptest! {
     }
 
     #[test]
-    fn both_sides_see_the_same_conflicts(base in candidates(), one in candidates(), other in candidates()) {
+    fn merge_conflicts_are_symmetric(base in candidates(), one in candidates(), other in candidates()) {
         let places = |ours, theirs| merge(&base, ours, theirs, Side::Ours).conflicts.into_iter().map(|it| it.path).collect::<Vec<_>>();
         prop_assert_eq!(places(&one, &other), places(&other, &one));
     }
 }
 
-/// Few names and values, so that two of them have much in common.
+/// Generates candidates from few names and values, so that any two overlap a lot.
 fn candidates() -> impl Strategy<Value = Candidate> {
     let line = (0..5, 0..3, 1..4).prop_map(|(form, name, value)| match form {
         0 => format!("tenant t{name}"),
@@ -240,7 +240,7 @@ fn candidates() -> impl Strategy<Value = Candidate> {
             let words = words(&line);
             let reach = Path::default().follow(&words).unwrap();
             let edit = match (reach.end, words.last()) {
-                (End::Leaf(leaf), Some(value)) => Edit::Set(reach.path, leaf, value.clone()),
+                (PathEnd::Leaf(leaf), Some(value)) => Edit::Set(reach.path, leaf, value.clone()),
                 _ => Edit::Create(reach.path),
             };
             candidate.apply(&edit).unwrap();

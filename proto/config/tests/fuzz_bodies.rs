@@ -15,16 +15,16 @@ mod mutation;
 const COUNT: usize = 3_000;
 
 #[test]
-fn the_grammar_holds_its_claims_on_changed_seeds() {
+fn grammar_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("grammar", COUNT, grammar::run);
 }
 
 #[test]
-fn node_toml_holds_its_claims_on_changed_seeds() {
+fn node_toml_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("bootstrap", COUNT, bootstrap::run);
 }
 
 #[test]
-fn the_parsers_of_fetched_sets_hold_their_claims_on_changed_seeds() {
+fn fetched_set_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("fetched", COUNT, fetched::run);
 }

@@ -1,4 +1,4 @@
-//! The operators' grammar: both forms load, errors point at the word, what is shown can be loaded.
+//! Tests of the configuration grammar: block and one-line forms, error positions, and round trips through `render`.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 
@@ -10,8 +10,8 @@ fn candidate(text: &str) -> Candidate {
     parse(text).unwrap()
 }
 
-/// `line:column value: reason` of every problem.
-fn faults(text: &str) -> Vec<String> {
+/// Parses invalid `text`, and formats each problem as `line:column path [value] reason -> fix`.
+fn parse_errors(text: &str) -> Vec<String> {
     let show = |problem: Problem| {
         let at = problem.at.map_or("?".to_owned(), |at| at.to_string());
         let value = problem.value.unwrap_or_default();
@@ -37,7 +37,7 @@ fn block_form_and_one_line_form_mean_the_same() {
 }
 
 #[test]
-fn an_entry_without_more_may_stand_by_itself_among_lines() {
+fn empty_entry_in_one_line_form_needs_no_exit() {
     let lines = candidate(
         "config authority tenant lan\nconfig authority name example\nconfig authority tenant guest\n",
     );
@@ -48,7 +48,7 @@ fn an_entry_without_more_may_stand_by_itself_among_lines() {
 }
 
 #[test]
-fn a_line_may_go_on_from_an_open_block_and_open_another_deep_down() {
+fn one_line_can_open_a_block_several_levels_down() {
     let short = candidate(
         "config authority router pair node a\n  device-interface lan vrrp\n    vrid 10\n  exit\nexit\n",
     );
@@ -57,7 +57,7 @@ fn a_line_may_go_on_from_an_open_block_and_open_another_deep_down() {
 }
 
 #[test]
-fn the_sample_survives_being_shown_and_loaded_again() {
+fn sample_round_trips_through_render_and_parse() {
     let site = candidate(SITE);
     let shown = render(&site);
     assert_eq!(candidate(&shown), site);
@@ -65,7 +65,7 @@ fn the_sample_survives_being_shown_and_loaded_again() {
 }
 
 #[test]
-fn keys_are_shown_inside_their_block_as_operators_know_it() {
+fn render_repeats_list_keys_inside_their_block() {
     let shown = render(&candidate(
         "config authority router pair redundancy-group g member a lan node a",
     ));
@@ -79,7 +79,7 @@ fn keys_are_shown_inside_their_block_as_operators_know_it() {
 }
 
 #[test]
-fn comments_and_quotes_are_understood() {
+fn comments_and_quoted_values_are_parsed() {
     let plain = candidate("config authority name example");
     assert_eq!(
         candidate("# a site\n\nconfig authority name \"example\" # its name\r\n"),
@@ -91,8 +91,8 @@ fn comments_and_quotes_are_understood() {
 }
 
 #[test]
-fn an_unknown_word_gets_its_place_and_the_nearest_known_one() {
-    let found = faults(
+fn unknown_keyword_is_reported_with_position_and_suggestion() {
+    let found = parse_errors(
         "config\n    authority\n        router pair\n            node a\n                \
          device-interface lan\n                    vrrp\n                        vird 10\n\
          \x20                   exit\n                exit\n            exit\n        exit\n    \
@@ -108,16 +108,16 @@ fn an_unknown_word_gets_its_place_and_the_nearest_known_one() {
 }
 
 #[test]
-fn a_word_in_the_wrong_place_is_told_where_it_belongs() {
+fn misplaced_keyword_error_names_the_right_block() {
     assert_eq!(
-        faults("config authority router pair vrid 10"),
+        parse_errors("config authority router pair vrid 10"),
         [
             "1:30 authority router pair [vrid] unknown keyword -> it belongs in authority \
           router <name> node <name> device-interface <name> vrrp; is an exit missing or too many?"
         ]
     );
     assert_eq!(
-        faults("config authority router pair node a device-interface lan vrrp banana 10"),
+        parse_errors("config authority router pair node a device-interface lan vrrp banana 10"),
         [
             "1:63 authority router pair node a device-interface lan vrrp [banana] unknown keyword -> known here: enabled, vrid, vlan, priority, advertisement-interval, preempt, \
           use-physical-address, max-garp-interval, use-uptime-tiebreaker, accept-mode, unicast-peer"
@@ -126,8 +126,8 @@ fn a_word_in_the_wrong_place_is_told_where_it_belongs() {
 }
 
 #[test]
-fn one_wrong_block_is_one_problem_and_reading_goes_on_behind_it() {
-    let found = faults(
+fn invalid_block_causes_one_error_and_parsing_continues() {
+    let found = parse_errors(
         "config\n  authority\n    tenannt lan\n      security x\n      member y\n        address 1\n\
          \x20     exit\n    exit\n    naem example\n  exit\nexit\n",
     );
@@ -140,11 +140,11 @@ fn one_wrong_block_is_one_problem_and_reading_goes_on_behind_it() {
 }
 
 #[test]
-fn a_file_that_was_cut_off_is_refused() {
+fn truncated_file_is_rejected() {
     let whole = SITE.trim_end();
     let cut = whole.strip_suffix("exit").unwrap();
     assert_eq!(
-        faults(cut),
+        parse_errors(cut),
         [
             "3:1 config [] the file ends before its exit -> add the missing exit; is the file complete?"
         ]
@@ -154,14 +154,14 @@ fn a_file_that_was_cut_off_is_refused() {
 #[test]
 fn values_that_contradict_each_other_are_refused() {
     assert_eq!(
-        faults("config authority name one\nconfig authority name two\n"),
+        parse_errors("config authority name one\nconfig authority name two\n"),
         [
             "2:23 authority name [two] it is already one at 1:23, and takes one value -> keep one of \
           the two lines"
         ]
     );
     assert_eq!(
-        faults("config authority tenant lan name wan"),
+        parse_errors("config authority tenant lan name wan"),
         [
             "1:34 authority tenant lan name [wan] it is not lan, the name of this block -> type lan, \
           or leave the line out"
@@ -171,7 +171,7 @@ fn values_that_contradict_each_other_are_refused() {
 }
 
 #[test]
-fn lines_without_value_with_too_many_or_without_keys_are_refused() {
+fn malformed_lines_are_rejected_with_one_error_each() {
     for (text, expected) in [
         (
             "config authority name",
@@ -211,7 +211,7 @@ fn lines_without_value_with_too_many_or_without_keys_are_refused() {
             "1:23 quoted word [] 'q' cannot follow a backslash",
         ),
     ] {
-        let found = faults(text);
+        let found = parse_errors(text);
         assert!(
             found.len() == 1 && found[0].starts_with(expected),
             "{text}: {found:#?}"
@@ -222,7 +222,7 @@ fn lines_without_value_with_too_many_or_without_keys_are_refused() {
 #[test]
 fn columns_count_characters_not_bytes() {
     assert_eq!(
-        faults("config authority name \"äöü\" x")[0]
+        parse_errors("config authority name \"äöü\" x")[0]
             .split(' ')
             .next(),
         Some("1:29")

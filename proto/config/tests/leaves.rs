@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use config::edit::{Edit, Path};
 use config::schema::{Item, Kind, Leaf, walk};
-use config::secrets::{hide, pretend};
+use config::secrets::{fill_placeholders, hide};
 use config::{Candidate, Valid, parse};
 use types::stat::Metric;
 
@@ -15,9 +15,9 @@ const SITE: &str = include_str!("../examples/site.conf");
 const PEERS: &str = include_str!("../examples/peers.conf");
 const EXAMPLES: [&str; 3] = [SITE, include_str!("../examples/dual-router.conf"), PEERS];
 
-/// The ends of the paths of leaves that cannot be tried so: the first is the shell's to read, and the
-/// others change only together with other lines, as in the tests of their rules.
-const OTHERWISE: &[&str] = &[
+/// Path suffixes of leaves that this test skips. Only the shell reads the first; the others can change only together
+/// with other settings, and the rule tests cover them.
+const EXEMPT_LEAVES: &[&str] = &[
     "password-policy minimum-length",
     "neighborhood <name> topology",
     "vrrp enabled",
@@ -42,11 +42,11 @@ fn every_list_entry_takes_a_description() {
 }
 
 #[test]
-fn every_leaf_changes_what_the_actors_get() {
+fn every_leaf_affects_the_validated_configuration() {
     let more = additions();
     let examples = EXAMPLES.map(str::to_owned).into_iter();
-    // Of those that have one value, all others are refused.
-    let mut idle: BTreeSet<_> = walk()
+    // Skip leaves that accept only one value.
+    let mut unverified: BTreeSet<_> = walk()
         .filter(|it| {
             matches!(it.item, Item::Leaf(leaf) if !matches!(leaf.kind, Kind::Only(_)) && !is_comment(leaf)) && !it.is_key
         })
@@ -54,19 +54,23 @@ fn every_leaf_changes_what_the_actors_get() {
         .collect();
     let of_peers = [PEERS, include_str!("leaves/peers.conf")].concat();
     for text in examples.chain(more).chain([of_peers]) {
-        // The example of peers is not to run with its own secret.
-        let tree = parse(&pretend(&hide(&text))).unwrap();
+        // The peers example has a placeholder secret that validation rejects.
+        let tree = parse(&fill_placeholders(&hide(&text))).unwrap();
         let before = tree.validate().unwrap();
-        try_leaves(&tree, &before, &[Path::default()], "", &mut idle);
+        try_leaves(&tree, &before, &[Path::default()], "", &mut unverified);
     }
-    idle.retain(|path| !OTHERWISE.iter().any(|end| path.ends_with(end)));
-    assert!(idle.is_empty(), "no effect was seen of {idle:#?}");
+    unverified.retain(|path| !EXEMPT_LEAVES.iter().any(|end| path.ends_with(end)));
+    assert!(
+        unverified.is_empty(),
+        "no effect was seen of {unverified:#?}"
+    );
 }
 
 /// `site.conf` with each paragraph of each file in `tests/leaves`.
 fn additions() -> Vec<String> {
-    let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaves")).unwrap();
-    let files: BTreeSet<_> = folder.map(|entry| entry.unwrap().path()).collect();
+    let directory =
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaves")).unwrap();
+    let files: BTreeSet<_> = directory.map(|entry| entry.unwrap().path()).collect();
     let mut texts = Vec::new();
     for file in files.iter().filter(|it| !it.ends_with("peers.conf")) {
         let text = std::fs::read_to_string(file).unwrap();
@@ -75,19 +79,22 @@ fn additions() -> Vec<String> {
     texts
 }
 
-/// Goes through the branch that all `blocks` are of, whose place in the schema is `above`.
+/// Tries each leaf below `blocks`, which are instances of the branch at the schema path `above`, and removes those with
+/// an effect from `unverified`.
 fn try_leaves(
     tree: &Candidate,
     before: &Valid,
     blocks: &[Path],
     above: &str,
-    idle: &mut BTreeSet<String>,
+    unverified: &mut BTreeSet<String>,
 ) {
     for item in blocks.first().map_or(&[][..], |block| block.branch().items) {
         let place = format!("{above}{}", item.name());
         match *item {
-            Item::Leaf(leaf) if idle.contains(&place) && has_effect(tree, before, blocks, leaf) => {
-                idle.remove(&place);
+            Item::Leaf(leaf)
+                if unverified.contains(&place) && has_effect(tree, before, blocks, leaf) =>
+            {
+                unverified.remove(&place);
             }
             Item::Leaf(_) => {}
             Item::Branch(branch) => {
@@ -110,16 +117,17 @@ fn try_leaves(
                     .iter()
                     .flat_map(|key| [" <", key.name, ">"])
                     .collect();
-                try_leaves(tree, before, &inner, &format!("{place}{keys} "), idle);
+                try_leaves(tree, before, &inner, &format!("{place}{keys} "), unverified);
             }
         }
     }
 }
 
-/// Some leaves must be equal on both nodes: they are changed in all blocks, in those of one name, and in each alone.
+/// Whether some value of `leaf` changes the validated configuration. Some leaves must match on both nodes, so it is
+/// changed in each block alone, in matching blocks of both nodes, and in all blocks.
 fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static Leaf) -> bool {
     let without_node = |path: &Path| path.to_string().replace("node b", "node a");
-    let twins = blocks.iter().map(|one| {
+    let punt_interfaces = blocks.iter().map(|one| {
         blocks
             .iter()
             .filter(|it| without_node(it) == without_node(one))
@@ -128,13 +136,13 @@ fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static 
     let groups: Vec<Vec<_>> = blocks
         .iter()
         .map(|one| vec![one])
-        .chain(twins)
+        .chain(punt_interfaces)
         .chain([blocks.iter().collect()])
         .collect();
     let changes = |group: &[&Path], value: Option<&String>| {
         let (mut unchanged, mut changed) = (tree.clone(), tree.clone());
         for block in group {
-            // A container may mean something by being there: that is not the leaf's doing.
+            // A container's presence may have an effect of its own, so create it in both trees.
             unchanged.apply(&Edit::Create((*block).clone())).unwrap();
             changed.apply(&Edit::Create((*block).clone())).unwrap();
             let _or_unset = changed.apply(&match value {
@@ -191,7 +199,7 @@ fn values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String>
         Kind::Password | Kind::Credential => vec!["o".repeat(32), "other".to_owned()],
         Kind::Hash(method) => vec![format!("{method}{}", "o".repeat(64))],
         Kind::Percentage => owned(&["7"]),
-        Kind::Span => owned(&["10s", "10m", "2h", "2d"]),
+        Kind::Duration => owned(&["10s", "10m", "2h", "2d"]),
         Kind::Metric => Metric::all().map(Metric::id).take(1).collect(),
     }
 }

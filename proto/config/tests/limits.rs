@@ -6,17 +6,17 @@ use std::io::Read as _;
 use config::text_file::{ReadError, read_text};
 use config::{Problems, bootstrap, check, examine, parse};
 
-/// Many times what fits into a minute if each line searched all those before it.
-const MANY: usize = 60_000;
+/// An input size at which quadratic parsing would take many minutes.
+const LARGE_LINE_COUNT: usize = 60_000;
 
 #[test]
-fn many_lines_are_read_without_searching_each_other() {
+fn parsing_many_lines_does_not_take_quadratic_time() {
     let mut text = String::from("config authority name many\n");
-    for index in 0..MANY {
+    for index in 0..LARGE_LINE_COUNT {
         writeln!(text, "config authority tenant t{index} name t{index}").unwrap();
     }
     text.push_str("config authority service s name s\n");
-    for index in 0..MANY {
+    for index in 0..LARGE_LINE_COUNT {
         let (high, low) = (index / 256, index % 256);
         writeln!(
             text,
@@ -27,9 +27,9 @@ fn many_lines_are_read_without_searching_each_other() {
     assert!(parse(&text).is_ok());
 }
 
-/// Both halves have the same list, whose entries are compared, and each subnet is compared with the others.
+/// Validation compares the address lists of both nodes, and each subnet with the others.
 #[test]
-fn long_lists_of_both_halves_are_compared_without_searching_them() {
+fn validating_long_address_lists_does_not_take_quadratic_time() {
     let mut text = String::from("config authority name many\n");
     for node in ["a", "b"] {
         let port = format!("config authority router pair node {node} device-interface lan");
@@ -46,31 +46,31 @@ fn long_lists_of_both_halves_are_compared_without_searching_them() {
 }
 
 #[test]
-fn of_many_problems_the_first_thousand_are_listed_and_all_are_counted() {
+fn first_thousand_problems_are_listed_and_all_are_counted() {
     let text = "banana\n".repeat(5_000);
     let (valid, problems) = examine(&text);
     assert!(valid.is_none());
-    assert_eq!(problems.listed().len(), Problems::MOST);
+    assert_eq!(problems.listed().len(), Problems::MAX_LISTED);
     assert_eq!((problems.errors(), problems.unlisted()), (5_000, 4_000));
     let lines = problems.listed().iter().filter_map(|problem| problem.at);
     assert!(lines.map(|at| at.line).eq(1..=1_000));
 }
 
 #[test]
-fn a_word_that_is_too_long_is_one_problem_that_repeats_little_of_it() {
+fn overlong_token_causes_one_short_error() {
     let name = "n".repeat(1 << 20);
     let problems = check(&format!(
         "config authority tenant {name} member lan address 1"
     ))
     .unwrap_err();
     assert_eq!(problems.len(), 1);
-    let said = problems[0].to_string();
-    assert!(said.contains("a word has 255 characters at most"), "{said}");
-    assert!(said.chars().count() < 250, "{said}");
+    let text = problems[0].to_string();
+    assert!(text.contains("a word has 255 characters at most"), "{text}");
+    assert!(text.chars().count() < 250, "{text}");
 }
 
 #[test]
-fn values_are_repeated_up_to_80_characters() {
+fn errors_quote_at_most_80_characters_of_a_value() {
     let long = "1".repeat(255);
     let problems = check(&format!("config authority name {long}x1")).unwrap_err();
     assert!(
@@ -87,7 +87,7 @@ fn values_are_repeated_up_to_80_characters() {
 }
 
 #[test]
-fn a_long_list_of_known_names_is_not_repeated_in_each_problem() {
+fn error_truncates_a_long_list_of_known_names() {
     let mut text =
         String::from("config authority service s access-policy stranger source stranger\n");
     for index in 0..500 {
@@ -110,7 +110,7 @@ fn a_long_list_of_known_names_is_not_repeated_in_each_problem() {
 }
 
 #[test]
-fn a_byte_order_mark_is_no_word() {
+fn leading_byte_order_mark_is_ignored() {
     let site = include_str!("../examples/site.conf");
     assert_eq!(parse(&format!("\u{feff}{site}")), parse(site));
     let node = include_str!("../examples/node.toml");
@@ -123,7 +123,7 @@ fn a_byte_order_mark_is_no_word() {
 }
 
 #[test]
-fn reading_stops_at_the_limit_however_much_would_follow() {
+fn read_text_enforces_the_size_limit_and_checks_the_encoding() {
     let endless = std::io::repeat(b'#');
     assert!(matches!(
         read_text(endless, 1_000),

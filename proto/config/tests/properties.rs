@@ -8,7 +8,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-/// Values that people type, that the schema's leaves like or do not, and that no one should type.
+/// Generates leaf values: plausible ones, both valid and invalid, and arbitrary strings.
 fn value() -> impl Strategy<Value = String> {
     prop_oneof![
         select(vec![
@@ -54,7 +54,7 @@ fn quoted(word: &str) -> String {
     out
 }
 
-/// A line that walks down the schema by `turns` and ends with a leaf.
+/// Builds a configuration line that descends the schema, choosing each child by `turns`, until it reaches a leaf.
 fn line(turns: &[Index], values: &[String]) -> String {
     let mut words = String::from("config");
     let mut values = values.iter().cycle().map(|value| quoted(value));
@@ -78,11 +78,11 @@ fn line(turns: &[Index], values: &[String]) -> String {
             }
         }
     }
-    // No leaf on this way: the block is opened and closed again.
+    // The path reached no leaf, so close the block that it opened.
     format!("{words}\nexit")
 }
 
-/// Lines that load together: one that contradicts those before it is left out.
+/// Generates configuration text that parses, by dropping each line that conflicts with earlier ones.
 fn tree() -> impl Strategy<Value = String> {
     let lines = (vec(any::<Index>(), 1..10), vec(value(), 1..6));
     vec(
@@ -101,7 +101,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_shown_can_be_loaded_and_means_the_same(text in tree()) {
+    fn any_candidate_round_trips_through_render_and_parse(text in tree()) {
         let candidate = parse(&text).unwrap();
         let shown = render(&candidate);
         prop_assert_eq!(parse(&shown).unwrap(), candidate, "{}", shown);
@@ -124,7 +124,7 @@ proptest! {
     }
 
     #[test]
-    fn words_of_the_grammar_in_any_order_are_read_without_a_panic(
+    fn keywords_in_any_order_parse_without_a_panic(
         words in vec(select(vec![
             "config", "configure", "authority", "router", "pair", "node", "a", "exit", "\n", "\n    ", "#",
             "\"", "device-interface", "vrrp", "vrid", "10", "name", "address", "tenant", "next-hop",

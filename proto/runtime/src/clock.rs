@@ -6,20 +6,20 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use types::Instant;
 
-/// The node's clock: monotonic since [`Clock::start`], with the wall time of that moment; what people and certificates
-/// want to know of now is the system's time, which somebody may set right meanwhile.
+/// The node's clock: monotonic since [`Clock::start`], and anchored to the wall time of that moment. The current time
+/// for display and certificates comes from the system clock, which may be stepped later.
 ///
-/// It follows tokio's idea of time, which is the operating system's, unless a simulation has paused it.
+/// Monotonic time is tokio's, so a simulation can pause it.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: tokio::time::Instant,
     origin_unix_ns: u64,
-    /// The system's wall clock is the one that counts.
+    /// Whether the current wall time is read from the system clock, rather than simulated.
     is_real: bool,
 }
 
 impl Clock {
-    /// Starts the clock; done once a process, handed to everybody.
+    /// Starts the clock. Call it once per process and share the result.
     pub fn start() -> Self {
         Self {
             is_real: true,
@@ -27,7 +27,8 @@ impl Clock {
         }
     }
 
-    /// Starts a clock that says `unix_ns` of Unix time now, whatever the system's says.
+    /// Starts a simulated clock whose wall time begins at `unix_ns` nanoseconds of Unix time, regardless of the system
+    /// clock.
     #[expect(
         clippy::disallowed_methods,
         reason = "this is the one place that reads the clock"
@@ -46,13 +47,13 @@ impl Clock {
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Wall time of `at` in nanoseconds of Unix time; steps of the system clock after the start do
-    /// not show, so that two records of one node keep their distance.
+    /// Converts `at` to nanoseconds of Unix time. Later steps of the system clock are ignored, so the intervals between
+    /// a node's records stay exact.
     pub const fn unix_nanos(&self, at: Instant) -> u64 {
         self.origin_unix_ns.saturating_add(at.as_nanos())
     }
 
-    /// Wall time of now in milliseconds of Unix time, steps of the system clock included.
+    /// The current Unix time in milliseconds, including steps of the system clock.
     pub fn unix_millis(&self) -> u64 {
         let nanos = if self.is_real {
             system_unix_nanos()
@@ -62,7 +63,7 @@ impl Clock {
         nanos / 1_000_000
     }
 
-    /// Waits until `deadline`, for ever without one. Cancel safe: it holds nothing.
+    /// Waits until `deadline`, or forever if it is `None`. Cancel safe.
     pub async fn wait_until(&self, deadline: Option<Instant>) {
         match deadline {
             None => std::future::pending().await,

@@ -8,5 +8,5 @@ pub mod subsystem;
 pub mod trace;
 
 pub use clock::Clock;
-pub use mailbox::{Mailbox, Outlet};
+pub use mailbox::{Mailbox, MailboxSender};
 pub use subsystem::{Shutdown, Subsystem, SubsystemEnd};

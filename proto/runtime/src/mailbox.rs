@@ -1,27 +1,27 @@
 //! A bounded actor queue that counts dropped messages.
 //!
-//! Each sender chooses an overflow policy: [`Outlet::offer`] drops and counts the newest message,
-//! [`Outlet::send`] waits.
+//! Each sender chooses an overflow policy: [`MailboxSender::offer`] drops and counts the newest message,
+//! [`MailboxSender::send`] waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::mpsc;
 
-/// The actor's end.
+/// The receiving end of an actor's bounded queue.
 #[derive(Debug)]
 pub struct Mailbox<T> {
     queue: mpsc::Receiver<T>,
 }
 
-/// The others' end; cheap to clone.
+/// The sending end of an actor's bounded queue; cheap to clone.
 #[derive(Debug)]
-pub struct Outlet<T> {
+pub struct MailboxSender<T> {
     queue: mpsc::Sender<T>,
     lost: Arc<AtomicU64>,
 }
 
-impl<T> Clone for Outlet<T> {
+impl<T> Clone for MailboxSender<T> {
     fn clone(&self) -> Self {
         Self {
             queue: self.queue.clone(),
@@ -30,16 +30,16 @@ impl<T> Clone for Outlet<T> {
     }
 }
 
-/// The actor is gone; what was sent is given back.
+/// The error of a send after the receiving actor has ended; contains the unsent message.
 #[derive(Debug, thiserror::Error)]
 #[error("the receiving actor has ended")]
-pub struct Gone<T>(pub T);
+pub struct MailboxClosed<T>(pub T);
 
-/// A queue of at most `bound` messages.
-pub fn mailbox<T>(bound: usize) -> (Outlet<T>, Mailbox<T>) {
+/// Creates a queue with capacity for `bound` messages.
+pub fn mailbox<T>(bound: usize) -> (MailboxSender<T>, Mailbox<T>) {
     let (sender, receiver) = mpsc::channel(bound);
     (
-        Outlet {
+        MailboxSender {
             queue: sender,
             lost: Arc::default(),
         },
@@ -47,9 +47,9 @@ pub fn mailbox<T>(bound: usize) -> (Outlet<T>, Mailbox<T>) {
     )
 }
 
-impl<T> Outlet<T> {
-    /// Hands `message` over or, when the queue is full, gives it back and counts the loss.
-    /// Never waits: for packet workers and timers.
+impl<T> MailboxSender<T> {
+    /// Enqueues `message` without blocking, for packet workers and timers. If the queue is full, counts a drop and
+    /// returns the message.
     pub fn offer(&self, message: T) -> Result<(), T> {
         self.queue.try_send(message).map_err(|refused| {
             self.lost.fetch_add(1, Ordering::Relaxed);
@@ -57,44 +57,44 @@ impl<T> Outlet<T> {
         })
     }
 
-    /// Waits for room: for what must not be lost and is rare.
-    pub async fn send(&self, message: T) -> Result<(), Gone<T>> {
+    /// Enqueues `message`, waiting for capacity. For rare messages that must not be lost.
+    pub async fn send(&self, message: T) -> Result<(), MailboxClosed<T>> {
         self.queue
             .send(message)
             .await
-            .map_err(|refused| Gone(refused.0))
+            .map_err(|refused| MailboxClosed(refused.0))
     }
 
-    /// Waits for room on a thread that is not a tokio worker.
-    pub fn send_blocking(&self, message: T) -> Result<(), Gone<T>> {
+    /// Enqueues `message`, blocking until there is capacity. Must not be called on a tokio worker thread.
+    pub fn send_blocking(&self, message: T) -> Result<(), MailboxClosed<T>> {
         self.queue
             .blocking_send(message)
-            .map_err(|refused| Gone(refused.0))
+            .map_err(|refused| MailboxClosed(refused.0))
     }
 
-    /// Whether the actor is gone.
+    /// Whether the receiving actor has ended.
     pub fn is_closed(&self) -> bool {
         self.queue.is_closed()
     }
 
-    /// How many messages [`Outlet::offer`] gave back.
+    /// How many messages [`MailboxSender::offer`] has rejected.
     pub fn lost(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }
 }
 
 impl<T> Mailbox<T> {
-    /// The next message; `None` when nobody can send any more. Cancel safe.
+    /// Receives the next message; `None` once all senders are dropped. Cancel safe.
     pub async fn next(&mut self) -> Option<T> {
         self.queue.recv().await
     }
 
-    /// The same for a thread of its own.
+    /// Blocks until the next message arrives, for an actor on its own thread; `None` once all senders are dropped.
     pub fn next_blocking(&mut self) -> Option<T> {
         self.queue.blocking_recv()
     }
 
-    /// The next message if one waits already.
+    /// Returns the next message if one is queued, without waiting.
     pub fn try_next(&mut self) -> Option<T> {
         self.queue.try_recv().ok()
     }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_full_mailbox_gives_the_newest_back_and_counts_it() {
+    async fn full_mailbox_rejects_and_counts_the_newest_message() {
         let (outlet, mut mailbox) = mailbox(1);
         assert_eq!(outlet.offer(1), Ok(()));
         assert_eq!(outlet.offer(2), Err(2));

@@ -6,17 +6,17 @@ use nix::libc;
 use nix::sys::mman::{MlockAllFlags, mlockall};
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit, setrlimit};
 
-/// Keeps this process in memory from now on: all of the program, also what only a takeover runs, and whatever else it comes to
-/// use. To be called before it has much else, and no other thread locks memory meanwhile.
+/// Locks the process's current and future memory into RAM, including code that only a takeover runs. Call it early,
+/// while no other thread is locking memory.
 ///
-/// Refused unless it may lock without a limit (`CAP_IPC_LOCK`, or `RLIMIT_MEMLOCK` is infinite): under one, a later allocation
-/// would fail.
-pub fn stay_in_memory() -> io::Result<()> {
+/// Fails unless locking is unlimited (`CAP_IPC_LOCK`, or an infinite `RLIMIT_MEMLOCK`), because a later allocation
+/// would fail under a limit.
+pub fn lock_process_memory() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     if soft == RLIM_INFINITY {
         return lock();
     }
-    // Only the capability gets past a limit of nothing.
+    // With a limit of zero, locking succeeds only with `CAP_IPC_LOCK`.
     setrlimit(Resource::RLIMIT_MEMLOCK, 0, hard)?;
     let locked = lock();
     setrlimit(Resource::RLIMIT_MEMLOCK, soft, hard)?;
@@ -30,14 +30,16 @@ fn lock() -> io::Result<()> {
     Ok(mlockall(MlockAllFlags::MCL_FUTURE | when_used)?)
 }
 
-/// Lets the process open as many files and sockets as it may be let, and says how many that is.
-pub fn most_descriptors() -> usize {
+/// Raises the soft limit on open file descriptors to 16,384, or to the hard limit if that is lower. Returns the
+/// resulting limit.
+pub fn raise_descriptor_limit() -> usize {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
-    /// What nearly every system begins with.
-    const USUAL: u64 = 1_024;
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((USUAL, USUAL));
+    /// The default `RLIMIT_NOFILE` of most systems.
+    const DEFAULT_NOFILE: u64 = 1_024;
+    let (soft, hard) =
+        getrlimit(Resource::RLIMIT_NOFILE).unwrap_or((DEFAULT_NOFILE, DEFAULT_NOFILE));
     // Children inherit it, and FRR's daemons size tables by it.
-    let wanted = hard.min(16 * USUAL).max(soft);
+    let wanted = hard.min(16 * DEFAULT_NOFILE).max(soft);
     let most = setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).map_or(soft, |()| wanted);
     usize::try_from(most).unwrap_or(usize::MAX)
 }

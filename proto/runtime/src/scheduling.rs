@@ -13,15 +13,15 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::libc;
 
-/// The kernel's lower limit for slices.
-const SHORTEST: Duration = Duration::from_micros(100);
+/// The shortest time slice that the kernel allows.
+const MIN_TIME_SLICE: Duration = Duration::from_micros(100);
 
-/// Asks the kernel to run this thread before all ordinary ones.
+/// Switches the calling thread to `SCHED_FIFO` with `priority`, so that it preempts all ordinary threads.
 pub fn run_in_real_time(priority: i32) -> io::Result<()> {
     let parameters = libc::sched_param {
         sched_priority: priority,
     };
-    // Children, if somebody ever makes some, must not inherit it.
+    // Child processes must not inherit the policy.
     let policy = libc::SCHED_FIFO | libc::SCHED_RESET_ON_FORK;
     // SAFETY: 0 is this thread, and the parameters live until the call returns.
     let result = unsafe { libc::sched_setscheduler(0, policy, &raw const parameters) };
@@ -29,8 +29,8 @@ pub fn run_in_real_time(priority: i32) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks for the shortest slices that an ordinary thread may have (Linux 6.12 and later): a thread that sleeps now and then is
-/// run almost as soon as it wakes, beside whatever computes. Its share of the time stays what it was.
+/// Requests the shortest time slice for the calling thread (Linux 6.12 and later). A mostly sleeping thread then runs
+/// almost as soon as it wakes, even beside CPU-bound ones. Its CPU share is unchanged.
 pub fn run_in_short_slices() -> io::Result<()> {
     let attributes = libc::sched_attr {
         size: u32::try_from(size_of::<libc::sched_attr>()).unwrap_or(0),
@@ -38,7 +38,7 @@ pub fn run_in_short_slices() -> io::Result<()> {
         sched_flags: 0,
         sched_nice: niceness()?,
         sched_priority: 0,
-        sched_runtime: u64::try_from(SHORTEST.as_nanos()).unwrap_or(0),
+        sched_runtime: u64::try_from(MIN_TIME_SLICE.as_nanos()).unwrap_or(0),
         sched_deadline: 0,
         sched_period: 0,
     };
@@ -48,13 +48,13 @@ pub fn run_in_short_slices() -> io::Result<()> {
     Ok(())
 }
 
-/// This thread's, which whoever started the program has chosen.
+/// The nice value of the calling thread.
 fn niceness() -> io::Result<i32> {
     Errno::clear();
     // SAFETY: 0 is this thread, and nothing is written.
     let nice = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
     match Errno::last_raw() {
-        // -1 is a niceness, too.
+        // -1 is a valid nice value, so only `errno` indicates failure.
         0 => Ok(nice),
         error => Err(io::Error::from_raw_os_error(error)),
     }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_slices_need_no_rights_and_change_no_niceness() {
+    fn short_time_slices_need_no_privileges_and_keep_the_nice_value() {
         let nicer = std::thread::spawn(|| {
             // SAFETY: 0 is this thread.
             let result = unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, 7) };

@@ -9,38 +9,38 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// Tells tasks and threads that it is time to go.
+/// The shutdown signal that a subsystem gives to its tasks and threads.
 #[derive(Clone, Debug)]
 pub struct Shutdown(watch::Receiver<bool>);
 
 impl Shutdown {
     /// Waits until the subsystem stops. Cancel safe.
     pub async fn requested(&mut self) {
-        // An error means that the subsystem itself is gone, which is the same news.
+        // An error means that the subsystem was dropped, which also counts as shutdown.
         let _stopped_or_gone = self.0.wait_for(|stop| *stop).await;
     }
 
-    /// Whether it stops; for threads, which poll.
+    /// Whether shutdown has been requested; for threads, which poll.
     pub fn is_requested(&self) -> bool {
         *self.0.borrow() || self.0.has_changed().is_err()
     }
 }
 
-/// How a part of a subsystem ended.
+/// How a task or thread of a subsystem ended.
 #[derive(Debug)]
 pub struct SubsystemEnd {
-    /// The part's name.
+    /// The name of the task or thread.
     pub name: &'static str,
-    /// What it said, or how it panicked.
+    /// `Ok` for a normal return; otherwise the panic or error message.
     pub outcome: Result<(), String>,
 }
 
-/// A set of named tasks and threads with one stop.
+/// A set of named tasks and threads that share one shutdown signal.
 #[derive(Debug)]
 pub struct Subsystem {
     stop: watch::Sender<bool>,
     parts: JoinSet<SubsystemEnd>,
-    /// Those that have not ended, as far as anybody has looked.
+    /// The names of the tasks and threads that have not been joined yet.
     names: Vec<&'static str>,
 }
 
@@ -55,7 +55,7 @@ impl Default for Subsystem {
 }
 
 impl Subsystem {
-    /// The signal for parts that are started elsewhere.
+    /// Returns a shutdown signal for a task or thread that is started separately.
     pub fn shutdown(&self) -> Shutdown {
         Shutdown(self.stop.subscribe())
     }
@@ -64,7 +64,7 @@ impl Subsystem {
     pub fn spawn(&mut self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.names.push(name);
         self.parts.spawn(async move {
-            let outcome = AssertNoPanic::run(task).await;
+            let outcome = CatchPanic::run(task).await;
             SubsystemEnd { name, outcome }
         });
     }
@@ -82,8 +82,9 @@ impl Subsystem {
             .spawn(move || {
                 let result =
                     std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| body(shutdown)));
-                // Nobody waits any more when the subsystem was dropped.
-                let _unheard = done.send(result.map_err(|payload| panic_text(payload.as_ref())));
+                // The receiver is gone if the subsystem was dropped.
+                let _receiver_dropped =
+                    done.send(result.map_err(|payload| panic_text(payload.as_ref())));
             })?;
         self.names.push(name);
         self.parts.spawn(async move {
@@ -95,7 +96,7 @@ impl Subsystem {
         Ok(())
     }
 
-    /// Waits for the first part that ends; `None` when there is none left. Cancel safe.
+    /// Waits for the next task or thread to end; `None` if none is left. Cancel safe.
     pub async fn first_end(&mut self) -> Option<SubsystemEnd> {
         let joined = self.parts.join_next().await?;
         let end = joined.unwrap_or_else(|error| SubsystemEnd {
@@ -108,22 +109,22 @@ impl Subsystem {
         Some(end)
     }
 
-    /// Asks all parts to go and waits for them, at most `patience`; tasks that stay are aborted. Gives the names of the parts
-    /// that did.
-    pub async fn stop(mut self, patience: Duration) -> Vec<&'static str> {
+    /// Signals shutdown and waits up to `timeout` for all tasks and threads, then aborts the remaining tasks. Returns
+    /// the names of those that did not end in time.
+    pub async fn stop(mut self, timeout: Duration) -> Vec<&'static str> {
         self.stop.send_replace(true);
         let drained = async { while self.first_end().await.is_some() {} };
-        if tokio::time::timeout(patience, drained).await.is_err() {
+        if tokio::time::timeout(timeout, drained).await.is_err() {
             self.parts.abort_all();
         }
         self.names
     }
 }
 
-/// Turns a panic of a task into a value, so that its name is still known.
-struct AssertNoPanic;
+/// Catches a task's panic and returns it as an error, so that it can be reported with the task's name.
+struct CatchPanic;
 
-impl AssertNoPanic {
+impl CatchPanic {
     async fn run(task: impl Future<Output = ()>) -> Result<(), String> {
         use std::panic::{AssertUnwindSafe, catch_unwind};
         let mut task = Box::pin(task);
@@ -151,7 +152,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_first_part_that_ends_is_named_with_its_panic() {
+    async fn panicking_task_is_reported_with_its_name_and_message() {
         let mut subsystem = Subsystem::default();
         let mut shutdown = subsystem.shutdown();
         subsystem.spawn("stays", async move { shutdown.requested().await });
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn threads_see_the_stop() {
+    async fn threads_receive_the_shutdown_signal() {
         let mut subsystem = Subsystem::default();
         subsystem
             .spawn_thread("polls", |shutdown| {

@@ -2,26 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One kind of right. Whoever is let in at all may look at the router's state.
+/// A permission of an operator. Reading the router's state needs none beyond authentication.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Capability {
     /// Read the configuration, its history and the audit trail.
     ConfigRead,
-    /// Commit.
+    /// Commit configuration changes.
     ConfigWrite,
-    /// Give orders: switch over, drill, acknowledge alarms, change the members.
+    /// Run operational commands: switchover, drills, alarm acknowledgement and membership changes.
     Provisioning,
 }
 
 impl Capability {
-    /// Each with the word that operators type.
+    /// Each capability with its configuration keyword.
     pub const WORDS: &[(&str, Self)] = &[
         (Self::ConfigRead.as_str(), Self::ConfigRead),
         (Self::ConfigWrite.as_str(), Self::ConfigWrite),
         (Self::Provisioning.as_str(), Self::Provisioning),
     ];
 
-    /// That word.
+    /// The capability's configuration keyword.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::ConfigRead => "config-read",
@@ -34,7 +34,7 @@ impl Capability {
 /// The credentials that a client presents in addition to its Unix account.
 #[derive(Clone, Eq, PartialEq)]
 pub enum Credentials {
-    /// Nothing.
+    /// No credentials; only the Unix account identifies the client.
     None,
     /// A user's name and password.
     Password(String, String),
@@ -48,21 +48,21 @@ impl core::fmt::Debug for Credentials {
     }
 }
 
-/// Somebody who was let in.
+/// An authenticated API caller and its permissions.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Caller {
-    /// As the audit trail has it: `uid 0`, `ann (uid 1000)`.
+    /// The caller's name in the audit log, such as `uid 0` or `ann (uid 1000)`.
     pub name: String,
-    /// The node whose socket was used, if that is another one than answers.
+    /// The node that relayed the call, if the caller connected to another node.
     pub via: Option<String>,
-    /// What the caller may do.
+    /// The caller's permissions.
     pub capabilities: Vec<Capability>,
-    /// The only parts of the configuration that the caller may write, if there are such.
+    /// The configuration paths that the caller may write; `None` means no restriction.
     pub resources: Option<Vec<String>>,
 }
 
 impl Caller {
-    /// One who may do everything.
+    /// Creates a caller with all permissions.
     pub fn administrator(name: String) -> Self {
         let capabilities = Capability::WORDS.iter().map(|(_, it)| *it).collect();
         Self {
@@ -73,30 +73,30 @@ impl Caller {
         }
     }
 
-    /// Whether the caller may. Who may write the configuration may read it.
+    /// Whether the caller has `capability`. `ConfigWrite` implies `ConfigRead`.
     pub fn may(&self, capability: Capability) -> bool {
         self.capabilities.contains(&capability)
             || capability == Capability::ConfigRead && self.may(Capability::ConfigWrite)
     }
 
-    /// Whether there is nothing that the caller may not.
+    /// Whether the caller has all capabilities, without a path restriction.
     pub fn is_administrator(&self) -> bool {
         self.resources.is_none() && Capability::WORDS.iter().all(|(_, it)| self.may(*it))
     }
 }
 
-/// Somebody who has shown a secret over the network.
+/// A network client that has authenticated with a secret, such as an API key.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Holder {
-    /// Names that secret on both nodes, and does not give it away.
+pub struct AuthenticatedClient {
+    /// Identifies the secret on both nodes without revealing it.
     pub id: String,
-    /// Who it is.
+    /// The client's name and permissions.
     pub caller: Caller,
-    /// When the secret ends, in seconds of Unix time, if it does.
+    /// When the secret expires, in seconds of Unix time; `None` for never.
     pub until_unix_s: Option<u64>,
 }
 
-/// Who, and from where.
+/// Formats the caller's name, and the relaying node if there is one.
 impl core::fmt::Display for Caller {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.write_str(&self.name)?;

@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 /// Alarm severity, ordered by urgency.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Severity {
-    /// Nobody has to.
+    /// Informational; no action is needed.
     Info,
     /// A warning.
     Minor,
-    /// Now.
+    /// Needs immediate action.
     Major,
     /// Service is affected, or will be by the next failure.
     Critical,
 }
 
 impl Severity {
-    /// Each with the word that operators type and read.
+    /// Each severity with its keyword in the configuration and in output.
     pub const WORDS: &[(&str, Self)] = &[
         (Self::Info.as_str(), Self::Info),
         (Self::Minor.as_str(), Self::Minor),
@@ -26,7 +26,7 @@ impl Severity {
         (Self::Critical.as_str(), Self::Critical),
     ];
 
-    /// That word.
+    /// The severity's keyword.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Info => "info",
@@ -37,20 +37,20 @@ impl Severity {
     }
 }
 
-/// What an alarm is about.
+/// The subsystem or resource that an alarm concerns.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Category {
     /// A machine, or the node as a whole.
     System,
-    /// A program beside the node's own.
+    /// An external process that the node depends on.
     Process,
-    /// A link.
+    /// A network interface.
     Interface,
-    /// A figure that is beyond its threshold.
+    /// A metric that exceeds its threshold.
     PlatformStat,
-    /// Another router of secure vector routing.
+    /// A secure vector routing peer.
     Peer,
-    /// What makes two nodes one router.
+    /// High availability between the two nodes.
     Redundancy,
     /// A BGP session.
     BgpNeighbor,
@@ -61,7 +61,7 @@ pub enum Category {
 }
 
 impl Category {
-    /// Each with the word that operators type and read.
+    /// Each category with its keyword in the configuration and in output.
     pub const WORDS: &[(&str, Self)] = &[
         (Self::System.as_str(), Self::System),
         (Self::Process.as_str(), Self::Process),
@@ -74,7 +74,7 @@ impl Category {
         (Self::Asset.as_str(), Self::Asset),
     ];
 
-    /// That word.
+    /// The category's keyword.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::System => "system",
@@ -90,15 +90,15 @@ impl Category {
     }
 }
 
-/// When a figure in percent is too high, and when it is so no more.
+/// The thresholds at which an alarm on a percentage metric is raised and cleared.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Thresholds {
-    /// At or above this …
+    /// The value at or above which the alarm is raised.
     pub trigger_percent: u8,
-    /// … for so long, the alarm is raised.
+    /// How long the value must stay at or above `trigger_percent` to raise the alarm.
     pub trigger_window: Duration,
-    /// At or below this …
+    /// The value at or below which the alarm is cleared.
     pub clear_percent: u8,
-    /// … for so long, it is cleared.
+    /// How long the value must stay at or below `clear_percent` to clear the alarm.
     pub clear_window: Duration,
 }

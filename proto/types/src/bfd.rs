@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 /// State of a session (RFC 5880 §4.1, §6.2).
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum State {
-    /// Switched off by an operator, which is no failure (RFC 5882 §4.1).
+    /// Administratively disabled, which does not count as a failure (RFC 5882 §4.1).
     AdminDown,
-    /// Nothing, or not enough, is heard of the other system.
+    /// The session is down or has just been created.
     Down,
-    /// The other system is heard and does not say yet that it hears us.
+    /// Packets from the remote system arrive, but it has not yet confirmed receiving the local system's.
     Init,
-    /// Both hear each other.
+    /// The session is established in both directions.
     Up,
 }
 
 impl State {
-    /// The text that operators read.
+    /// The state's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::AdminDown => "admin-down",
@@ -38,33 +38,33 @@ impl fmt::Display for State {
     }
 }
 
-/// Why a session was last left for another state than Up (RFC 5880 §4.1).
+/// The BFD diagnostic code: the reason for the session's last state change (RFC 5880 §4.1).
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum Diagnostic {
-    /// 0: nothing has happened.
+    /// Code 0: no diagnostic.
     None,
-    /// 1.
+    /// Code 1: control detection time expired.
     DetectionTimeExpired,
-    /// 2.
+    /// Code 2: echo function failed.
     EchoFailed,
-    /// 3.
+    /// Code 3: neighbour signalled session down.
     NeighborSignaledDown,
-    /// 4.
+    /// Code 4: forwarding plane reset.
     ForwardingPlaneReset,
-    /// 5.
+    /// Code 5: path down.
     PathDown,
-    /// 6.
+    /// Code 6: concatenated path down.
     ConcatenatedPathDown,
-    /// 7.
+    /// Code 7: administratively down.
     AdministrativelyDown,
-    /// 8.
+    /// Code 8: reverse concatenated path down.
     ReverseConcatenatedPathDown,
-    /// 9 to 31, which mean nothing yet.
+    /// Codes 9 to 31, reserved for future use.
     Reserved(u8),
 }
 
 impl Diagnostic {
-    /// The reason that `code`, of five bits, stands for.
+    /// Decodes the diagnostic from the low five bits of `code`.
     pub const fn from_code(code: u8) -> Self {
         match code & 0x1f {
             0 => Self::None,
@@ -80,7 +80,7 @@ impl Diagnostic {
         }
     }
 
-    /// Its number, at most 31.
+    /// The diagnostic code on the wire, at most 31.
     pub const fn code(self) -> u8 {
         match self {
             Self::None => 0,
@@ -97,27 +97,27 @@ impl Diagnostic {
     }
 }
 
-/// One control packet.
+/// The fields of a BFD control packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Control {
     /// The sender's state.
     pub state: State,
-    /// Why it is not Up, or was not lately.
+    /// The reason for the sender's last state change.
     pub diagnostic: Diagnostic,
-    /// P: the sender asks for an answer with F.
+    /// The Poll (P) bit: the sender requests a packet with the Final bit.
     pub poll: bool,
-    /// F: the answer to P.
+    /// The Final (F) bit: this packet answers a poll.
     pub answers_poll: bool,
-    /// D: the sender wants no periodic packets while both are Up.
+    /// The Demand (D) bit: the sender wants no periodic packets while both ends are Up.
     pub demand: bool,
-    /// So many missing packets in a row are a failure; never 0.
+    /// The number of consecutive missed packets that counts as a failure; never 0.
     pub detect_mult: u8,
-    /// The sender's name for the session.
+    /// The sender's identifier for the session.
     pub my_discriminator: NonZeroU32,
-    /// The receiver's, as far as the sender knows it.
+    /// The receiver's identifier for the session, if the sender has learned it.
     pub your_discriminator: Option<NonZeroU32>,
-    /// The sender wants to send this often, in whole microseconds.
+    /// The sender's desired transmit interval, in whole microseconds.
     pub desired_min_tx: Duration,
-    /// It can take packets this often; zero for none at all.
+    /// The minimum receive interval that the sender supports; zero requests no periodic packets.
     pub required_min_rx: Duration,
 }

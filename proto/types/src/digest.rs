@@ -13,8 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Epoch, SessionId};
 use crate::session::SessionRecord;
 
-/// Into how many shards sessions are cut, in every table alike: at a million sessions, listing one is a
-/// thousand sessions.
+/// The number of digest shards, the same in every session table. With a million sessions, a shard has about a thousand.
 pub const DIGEST_SHARDS: usize = 1024;
 
 impl SessionId {
@@ -27,7 +26,7 @@ impl SessionId {
         usize::try_from(mixed >> 54).unwrap_or_default()
     }
 
-    /// A number for one version of a session; see [`SessionRecord::fingerprint`].
+    /// A 64-bit hash of one version of a session; see [`SessionRecord::fingerprint`].
     pub fn fingerprint(self, (epoch, version): (Epoch, u32)) -> u64 {
         if epoch == Epoch::NONE {
             return 0;
@@ -44,8 +43,8 @@ impl SessionId {
     }
 }
 
-/// `SplitMix64`'s output function: each bit of the input reaches each bit of the output. It has no seed, for numbers
-/// on which two machines must agree.
+/// The `SplitMix64` output function, in which every input bit affects every output bit. It is unseeded, so all nodes
+/// compute the same value.
 #[inline]
 pub const fn mix(word: u64) -> u64 {
     let word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -54,18 +53,17 @@ pub const fn mix(word: u64) -> u64 {
     word ^ (word >> 31)
 }
 
-/// How many sessions there are and the sum of their fingerprints. Sessions that were never offered to
-/// the cluster do not count.
+/// The session count and fingerprint sum of one shard. Sessions that were never proposed for replication are excluded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ShardDigest {
-    /// How many.
+    /// The number of sessions.
     pub sessions: u64,
-    /// Sum of their fingerprints, modulo 2^64.
+    /// The sum of the sessions' fingerprints, modulo 2^64.
     pub sum: u64,
 }
 
 impl ShardDigest {
-    /// A session came; `fingerprint` is [`SessionRecord::fingerprint`].
+    /// Adds a session, given its [`SessionRecord::fingerprint`].
     pub const fn add(&mut self, fingerprint: u64) {
         if fingerprint != 0 {
             self.sessions = self.sessions.wrapping_add(1);
@@ -73,7 +71,7 @@ impl ShardDigest {
         }
     }
 
-    /// A session went.
+    /// Removes a session, given its fingerprint.
     pub const fn remove(&mut self, fingerprint: u64) {
         if fingerprint != 0 {
             self.sessions = self.sessions.wrapping_sub(1);
@@ -81,18 +79,18 @@ impl ShardDigest {
         }
     }
 
-    /// Another part of the same shard.
+    /// Adds the digest of a disjoint part of the same shard.
     pub const fn join(&mut self, other: Self) {
         self.sessions = self.sessions.wrapping_add(other.sessions);
         self.sum = self.sum.wrapping_add(other.sum);
     }
 }
 
-/// The digests of all shards.
+/// The digest of a session table, with one `ShardDigest` per shard.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Digest {
     shards: Vec<ShardDigest>,
-    /// All shards in one.
+    /// The sum of all shard digests.
     total: ShardDigest,
 }
 
@@ -117,7 +115,7 @@ impl Digest {
         Self { shards, total }
     }
 
-    /// A session came.
+    /// Adds a session to the digest.
     pub fn add(&mut self, id: SessionId, fingerprint: u64) {
         if let Some(shard) = self.shards.get_mut(id.shard()) {
             shard.add(fingerprint);
@@ -125,7 +123,7 @@ impl Digest {
         }
     }
 
-    /// A session went.
+    /// Removes a session from the digest.
     pub fn remove(&mut self, id: SessionId, fingerprint: u64) {
         if let Some(shard) = self.shards.get_mut(id.shard()) {
             shard.remove(fingerprint);
@@ -133,7 +131,7 @@ impl Digest {
         }
     }
 
-    /// Another part of the same table, such as another processor's.
+    /// Adds the digest of a disjoint part of the same table, such as another session processor's.
     pub fn join(&mut self, other: &Self) {
         for (shard, part) in self.shards.iter_mut().zip(&other.shards) {
             shard.join(*part);
@@ -146,12 +144,12 @@ impl Digest {
         self.shards.iter().copied()
     }
 
-    /// All shards in one.
+    /// The sum of all shard digests.
     pub const fn total(&self) -> ShardDigest {
         self.total
     }
 
-    /// Numbers of the shards that differ.
+    /// The indices of the shards whose digests differ from those of `other`.
     pub fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = usize> + 'a {
         let pairs = self.shards.iter().zip(&other.shards).enumerate();
         pairs.filter_map(|(number, (here, there))| (here != there).then_some(number))
@@ -169,15 +167,15 @@ impl<R: Borrow<SessionRecord>> FromIterator<R> for Digest {
     }
 }
 
-/// Some of the shards.
+/// A set of digest shard indices.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ShardSet {
-    /// One bit a shard.
+    /// A bitmap with one bit per shard.
     words: Vec<u64>,
 }
 
 impl ShardSet {
-    /// Whether the shard of `id` is among them.
+    /// Whether the set contains the shard of session `id`.
     pub fn has(&self, id: SessionId) -> bool {
         let shard = id.shard();
         let word = self.words.get(shard / 64).copied().unwrap_or_default();
@@ -202,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_in_a_row_spread_over_all_shards() {
+    fn sequential_session_ids_spread_over_all_shards() {
         let mut seen = vec![0_u32; DIGEST_SHARDS];
         for id in 0..64 * DIGEST_SHARDS as u128 {
             seen[SessionId(id).shard()] += 1;
@@ -225,14 +223,14 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_nobody_was_told_of_does_not_count() {
+    fn unreplicated_session_does_not_change_the_digest() {
         let mut digest = Digest::default();
         digest.add(SessionId(1), 0);
         assert_eq!(digest, Digest::default());
     }
 
     #[test]
-    fn a_set_knows_its_shards() {
+    fn shard_set_contains_only_the_given_shards() {
         let set: ShardSet = [SessionId(5).shard()].into_iter().collect();
         assert!(set.has(SessionId(5)));
         let other = (0..10_000)

@@ -22,7 +22,7 @@ macro_rules! drop_reasons {
                 match self { $(Self::$variant => $text,)* }
             }
 
-            /// Whether the packet was a good one, and this node lacked room or time for it.
+            /// Whether a valid packet was dropped because this node ran out of resources or time.
             pub const fn is_shortage(self) -> bool {
                 matches!(
                     self,
@@ -36,7 +36,7 @@ macro_rules! drop_reasons {
                 )
             }
 
-            /// One line for people who wonder what it means.
+            /// A one-line explanation of the reason, for operators.
             pub const fn help(self) -> &'static str {
                 match self { $(Self::$variant => $help,)* }
             }
@@ -123,7 +123,7 @@ impl Default for DropCounters {
 }
 
 impl DropCounters {
-    /// One more packet ended for `reason`.
+    /// Counts one packet dropped for `reason`.
     pub fn count(&self, reason: DropReason) {
         self.add(reason, 1);
     }
@@ -136,7 +136,7 @@ impl DropCounters {
         }
     }
 
-    /// How many packets ended for `reason`.
+    /// How many packets were dropped for `reason`.
     pub fn get(&self, reason: DropReason) -> u64 {
         self.0
             .get(reason as usize)

@@ -12,46 +12,46 @@ const BOUNDS_US: [u64; 23] = [
     600_000_000, 3_600_000_000,
 ];
 
-/// Since it was made.
+/// A cumulative histogram of durations, with fixed buckets.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Durations {
-    /// How many have fallen into each class.
-    pub counts: [u64; Self::CLASSES],
-    /// Of all of them.
+pub struct DurationHistogram {
+    /// The number of samples in each bucket.
+    pub counts: [u64; Self::BUCKETS],
+    /// The sum of all samples.
     pub sum: Duration,
 }
 
-impl Durations {
-    /// Before the first.
-    pub const NONE: Self = Self {
-        counts: [0; Self::CLASSES],
+impl DurationHistogram {
+    /// A histogram without samples.
+    pub const EMPTY: Self = Self {
+        counts: [0; Self::BUCKETS],
         sum: Duration::ZERO,
     };
 
-    /// One more than there are [bounds](Self::bounds).
-    pub const CLASSES: usize = BOUNDS_US.len() + 1;
+    /// The number of buckets: one more than there are [bounds](Self::bounds).
+    pub const BUCKETS: usize = BOUNDS_US.len() + 1;
 
-    /// The upper ends of all classes but the last, rising.
+    /// The inclusive upper bounds of all buckets but the last, in ascending order.
     pub fn bounds() -> impl Iterator<Item = Duration> {
         BOUNDS_US.into_iter().map(Duration::from_micros)
     }
 
-    /// The place in [`Self::counts`] of what has taken so long.
+    /// The index in [`Self::counts`] of the bucket for the duration `took`.
     #[inline]
-    pub fn class(took: Duration) -> usize {
+    pub fn bucket_index(took: Duration) -> usize {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         BOUNDS_US.partition_point(|bound| bound * 1_000 < nanos)
     }
 
-    /// One more.
+    /// Records one sample.
     pub fn add(&mut self, took: Duration) {
-        if let Some(count) = self.counts.get_mut(Self::class(took)) {
+        if let Some(count) = self.counts.get_mut(Self::bucket_index(took)) {
             *count += 1;
         }
         self.sum = self.sum.saturating_add(took);
     }
 
-    /// All of `other` too.
+    /// Adds all samples of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (count, more) in self.counts.iter_mut().zip(other.counts) {
             *count += more;
@@ -59,7 +59,7 @@ impl Durations {
         self.sum = self.sum.saturating_add(other.sum);
     }
 
-    /// How many there are.
+    /// The total number of samples.
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
@@ -70,12 +70,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_is_the_last_of_its_class_and_nothing_is_too_long() {
-        for (class, bound) in Durations::bounds().enumerate() {
+    fn bucket_bounds_are_inclusive_and_the_last_bucket_is_unbounded() {
+        for (class, bound) in DurationHistogram::bounds().enumerate() {
             let both = [bound, bound + Duration::from_nanos(1)];
-            assert_eq!(both.map(Durations::class), [class, class + 1]);
+            assert_eq!(
+                both.map(DurationHistogram::bucket_index),
+                [class, class + 1]
+            );
         }
-        let mut all = Durations::default();
+        let mut all = DurationHistogram::default();
         for took in [Duration::ZERO, Duration::MAX, Duration::MAX] {
             all.add(took);
         }

@@ -121,7 +121,7 @@ impl FlowKey {
         }
     }
 
-    /// The same number for both directions (without translation), so that both reach one processor.
+    /// A hash that is equal for both directions of an untranslated flow, so that both reach the same session processor.
     pub fn symmetric_hash(&self, seed: &ahash::RandomState) -> u64 {
         let (low, high) = if self.src <= self.dst {
             (self.src, self.dst)

@@ -6,31 +6,31 @@
 use core::ops::{Index, IndexMut};
 use std::sync::Arc;
 
-use crate::role::{EpochGate, Part};
+use crate::role::{EpochGate, ForwardingState};
 
-/// Redundancy groups of a router, at most.
+/// The maximum number of redundancy groups of a router.
 pub const MAX_GROUPS: usize = 4;
 
-/// A redundancy group, by its place in the configuration that the node started with.
+/// Identifies a redundancy group by its position in the configuration that the node started with.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 #[repr(u8)]
 pub enum GroupId {
-    /// The one that every router has.
+    /// The first group, which every router has.
     #[default]
     First,
-    /// The second.
+    /// The second group.
     Second,
-    /// The third.
+    /// The third group.
     Third,
-    /// The fourth.
+    /// The fourth group.
     Fourth,
 }
 
 impl GroupId {
-    /// All of them, in order.
+    /// All group IDs, in order.
     pub const ALL: [Self; MAX_GROUPS] = [Self::First, Self::Second, Self::Third, Self::Fourth];
 
-    /// The group that the two lowest of `bits` name.
+    /// The group whose index is in the two lowest bits of `bits`.
     pub const fn from_bits(bits: u128) -> Self {
         match bits & 3 {
             0 => Self::First,
@@ -40,23 +40,23 @@ impl GroupId {
         }
     }
 
-    /// Its place, from 0: two bits.
-    pub const fn place(self) -> u8 {
+    /// The group's zero-based index, which fits in two bits.
+    pub const fn ordinal(self) -> u8 {
         self as u8
     }
 }
 
-/// A value for every group that there may be.
+/// An array with one value for each possible redundancy group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct PerGroup<T>(pub [T; MAX_GROUPS]);
 
 impl<T> PerGroup<T> {
-    /// What `value` says of each.
+    /// Computes each group's value by calling `value`.
     pub fn from_fn(value: impl FnMut(GroupId) -> T) -> Self {
         Self(GroupId::ALL.map(value))
     }
 
-    /// The same for all.
+    /// Gives every group the same value.
     pub fn all(value: T) -> Self
     where
         T: Clone,
@@ -64,9 +64,9 @@ impl<T> PerGroup<T> {
         Self::from_fn(|_| value.clone())
     }
 
-    /// Whether that is so of any.
-    pub fn any(&self, is_so: impl FnMut(&T) -> bool) -> bool {
-        self.0.iter().any(is_so)
+    /// Whether the value of any group satisfies `predicate`.
+    pub fn any(&self, predicate: impl FnMut(&T) -> bool) -> bool {
+        self.0.iter().any(predicate)
     }
 }
 
@@ -74,48 +74,55 @@ impl<T> Index<GroupId> for PerGroup<T> {
     type Output = T;
 
     #[inline]
-    #[expect(clippy::indexing_slicing, reason = "there is a place for each variant")]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "the array has an element for each variant"
+    )]
     fn index(&self, group: GroupId) -> &T {
-        &self.0[usize::from(group.place())]
+        &self.0[usize::from(group.ordinal())]
     }
 }
 
 impl<T> IndexMut<GroupId> for PerGroup<T> {
     #[inline]
-    #[expect(clippy::indexing_slicing, reason = "there is a place for each variant")]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "the array has an element for each variant"
+    )]
     fn index_mut(&mut self, group: GroupId) -> &mut T {
-        &mut self.0[usize::from(group.place())]
+        &mut self.0[usize::from(group.ordinal())]
     }
 }
 
-impl PerGroup<Part> {
+impl PerGroup<ForwardingState> {
     /// Whether this node forwards for any group.
     pub fn forwards(&self) -> bool {
         self.any(|part| part.forwards())
     }
 
-    /// Whether it leaves any to somebody else.
+    /// Whether this node is standby for any group.
     pub fn stands_by(&self) -> bool {
         self.any(|part| !part.forwards())
     }
 
-    /// Whether it has the role of any.
+    /// Whether this node has the active role in any group.
     pub fn has_role(&self) -> bool {
         self.any(|part| part.has_role())
     }
 }
 
-/// The gates of all groups of a node; clones are the same gates.
+/// The epoch fences of all redundancy groups of a node; clones share them.
 ///
-/// A group that the node does not have goes with its first one: sessions outlive the configuration that they began under.
+/// A group that is not configured maps to the first one, because sessions outlive the configuration under which they
+/// started.
 #[derive(Clone, Debug)]
-pub struct Gates {
+pub struct GroupGates {
     first: EpochGate,
     others: Arc<[EpochGate]>,
 }
 
-impl Gates {
-    /// Closed gates for so many groups: one at least, [`MAX_GROUPS`] at most.
+impl GroupGates {
+    /// Creates closed fences for `groups` groups: at least one, and at most [`MAX_GROUPS`].
     pub fn closed(groups: usize) -> Self {
         let others = 1..groups.min(MAX_GROUPS);
         Self {
@@ -124,45 +131,45 @@ impl Gates {
         }
     }
 
-    /// The gate that `group` goes by.
+    /// The epoch fence of `group`, or of the first group if `group` is not configured.
     pub fn of(&self, group: GroupId) -> &EpochGate {
-        let other = usize::from(group.place()).checked_sub(1);
+        let other = usize::from(group.ordinal()).checked_sub(1);
         let other = other.and_then(|place| self.others.get(place));
         other.unwrap_or(&self.first)
     }
 
-    /// The group that `group` goes with: itself, if the node has it.
-    pub fn stands_for(&self, group: GroupId) -> GroupId {
-        if usize::from(group.place()) <= self.others.len() {
+    /// Returns `group` if it is configured, and otherwise the first group.
+    pub fn effective_group(&self, group: GroupId) -> GroupId {
+        if usize::from(group.ordinal()) <= self.others.len() {
             group
         } else {
             GroupId::First
         }
     }
 
-    /// The groups that there are, with their gates.
+    /// Iterates over the configured groups and their epoch fences.
     pub fn iter(&self) -> impl Iterator<Item = (GroupId, &EpochGate)> {
         let gates = core::iter::once(&self.first).chain(&*self.others);
         GroupId::ALL.into_iter().zip(gates)
     }
 
-    /// Whether there is more than one.
-    pub fn are_several(&self) -> bool {
+    /// Whether more than one group is configured.
+    pub fn has_multiple_groups(&self) -> bool {
         !self.others.is_empty()
     }
 
-    /// This node's part in each group now. Each gate is read once.
-    pub fn parts(&self) -> PerGroup<Part> {
-        let mut parts = PerGroup::all(self.first.part());
+    /// This node's current forwarding state in each group. Each fence is read once.
+    pub fn forwarding_states(&self) -> PerGroup<ForwardingState> {
+        let mut parts = PerGroup::all(self.first.forwarding_state());
         for (group, gate) in self.iter().skip(1) {
-            parts[group] = gate.part();
+            parts[group] = gate.forwarding_state();
         }
         parts
     }
 }
 
-/// A node of one group.
-impl From<EpochGate> for Gates {
+/// Wraps the epoch fence of a node that has only one group.
+impl From<EpochGate> for GroupGates {
     fn from(first: EpochGate) -> Self {
         Self {
             first,
@@ -177,21 +184,24 @@ mod tests {
     use crate::id::Epoch;
 
     #[test]
-    fn a_group_that_the_node_does_not_have_goes_with_the_first() {
-        let gates = Gates::closed(2);
+    fn unconfigured_group_uses_the_fence_of_the_first_group() {
+        let gates = GroupGates::closed(2);
         gates.of(GroupId::First).open(Epoch(7));
-        let (active, standby) = (Part::Active(Epoch(7)), Part::Standby);
-        assert_eq!(gates.parts().0, [active, standby, active, active]);
+        let (active, standby) = (ForwardingState::Active(Epoch(7)), ForwardingState::Standby);
         assert_eq!(
-            GroupId::ALL.map(|group| gates.stands_for(group).place()),
+            gates.forwarding_states().0,
+            [active, standby, active, active]
+        );
+        assert_eq!(
+            GroupId::ALL.map(|group| gates.effective_group(group).ordinal()),
             [0, 1, 0, 0]
         );
-        assert!(gates.parts().forwards() && gates.parts().stands_by());
+        assert!(gates.forwarding_states().forwards() && gates.forwarding_states().stands_by());
     }
 
     #[test]
-    fn there_is_one_gate_at_least_and_four_at_most() {
-        let count = |groups| Gates::closed(groups).iter().count();
+    fn number_of_epoch_fences_is_clamped_to_one_to_four() {
+        let count = |groups| GroupGates::closed(groups).iter().count();
         assert_eq!([0, 1, 4, 9].map(count), [1, 1, 4, 4]);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A member of the cluster as `node.toml` numbers it: nodes and witness, 1 to 255.
+/// The ID of a cluster member (node or witness) in `node.toml`, 1 to 255.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct NodeId(pub u8);
 
@@ -64,7 +64,7 @@ impl From<String> for Name {
     }
 }
 
-/// Lets maps keyed by `Name` be asked with a `&str`.
+/// Allows maps keyed by `Name` to be looked up with a `&str`.
 impl core::borrow::Borrow<str> for Name {
     fn borrow(&self) -> &str {
         &self.0
@@ -77,7 +77,7 @@ impl fmt::Display for Name {
     }
 }
 
-/// Global interface id: the same number for both halves of a shared interface.
+/// Global interface ID: the same on both nodes for a shared interface.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Giid(pub u16);
 
@@ -87,43 +87,43 @@ impl fmt::Display for Giid {
     }
 }
 
-/// A session, the same on every node; shown as a UUID. Never used again.
+/// A session's ID: the same on every node, never reused, and displayed as a UUID.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct SessionId(pub u128);
 
 impl SessionId {
-    /// The lower one of the two bits that name its group.
+    /// The position of the lower of the two bits that hold the session's redundancy group.
     pub const GROUP_BIT: u32 = 38;
 
-    /// The lowest one of the four bits below them, which count its [moves](Self::moves).
+    /// The position of the lowest of the four bits that count the session's [moves](Self::moves) between groups.
     pub const MOVES_BIT: u32 = 34;
-    const MOST_MOVES: u128 = 15;
-    /// What changes with a move.
-    const PLACE: u128 = 0x3f << Self::MOVES_BIT;
+    const MAX_MOVES: u128 = 15;
+    /// The bits that change when a session moves to another group: the group and the move count.
+    const MOVE_MASK: u128 = 0x3f << Self::MOVES_BIT;
 
-    /// How often its conversation has gone from one group to another.
+    /// How many times the session has moved between redundancy groups.
     pub const fn moves(self) -> u128 {
-        self.0 >> Self::MOVES_BIT & Self::MOST_MOVES
+        self.0 >> Self::MOVES_BIT & Self::MAX_MOVES
     }
 
-    /// The id under which it would go on in `group`; `None` if it has moved often enough.
+    /// The session's ID after a move to `group`; `None` if it has reached the maximum number of moves.
     pub fn moved_to(self, group: crate::GroupId) -> Option<Self> {
         let place =
-            u128::from(group.place()) << Self::GROUP_BIT | (self.moves() + 1) << Self::MOVES_BIT;
-        (self.moves() < Self::MOST_MOVES).then_some(Self(self.0 & !Self::PLACE | place))
+            u128::from(group.ordinal()) << Self::GROUP_BIT | (self.moves() + 1) << Self::MOVES_BIT;
+        (self.moves() < Self::MAX_MOVES).then_some(Self(self.0 & !Self::MOVE_MASK | place))
     }
 
     /// A 64-bit hash that is the same before and after any moves.
     pub fn flow_id(self) -> u64 {
-        let bytes = (self.0 & !Self::PLACE).to_be_bytes();
+        let bytes = (self.0 & !Self::MOVE_MASK).to_be_bytes();
         bytes.as_chunks().0.iter().fold(0, |hash, half| {
             crate::digest::mix(hash) ^ u64::from_be_bytes(*half)
         })
     }
 
-    /// Whether both are of one conversation, before or after any moves.
-    pub const fn is_akin_to(self, other: Self) -> bool {
-        (self.0 ^ other.0) & !Self::PLACE == 0
+    /// Whether both IDs belong to the same session, ignoring moves between groups.
+    pub const fn is_same_flow(self, other: Self) -> bool {
+        (self.0 ^ other.0) & !Self::MOVE_MASK == 0
     }
 
     /// The redundancy group whose active node owns the session.
@@ -143,7 +143,7 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// A generation of a redundancy group's ownership. The higher one always wins.
+/// Numbers one node's period in the active role of a redundancy group. The higher epoch always wins.
 ///
 /// The low byte is the node that claimed it, so that two nodes never claim the same epoch.
 #[derive(
@@ -152,10 +152,10 @@ impl fmt::Display for SessionId {
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// Before anybody was active.
+    /// The value before any node has been active.
     pub const NONE: Self = Self(0);
 
-    /// Of a session that is offered to a group: nobody ever claims it, and every claim is above it.
+    /// Marks a session that is offered to another group. No node claims this epoch, and every claimed one is higher.
     pub const OFFER: Self = Self(0xff);
 
     /// The `count`th claim, made by `node`.
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn session_ids_read_as_uuids() {
+    fn session_id_is_displayed_as_a_uuid() {
         let id = SessionId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
         assert_eq!(id.to_string(), "01234567-89ab-cdef-0123-456789abcdef");
     }

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-/// Longest configuration text, in bytes: it must fit into one message between members. What checks a
-/// file says so before a cluster has to.
+/// The maximum size of a configuration text, in bytes, so that it fits into one message between members. Offline checks
+/// of a file enforce it too.
 pub const MAX_CONFIGURATION_BYTES: usize = 4 << 20;
 
-/// Most addresses at which a member is reached: those of its HA links, of which there are up to four, and ways
-/// beside them, for a witness that is elsewhere.
+/// The maximum number of addresses of a member: up to four on HA links, plus others for reaching a remote witness.
 pub const MAX_MEMBER_ADDRESSES: usize = 8;
 
-/// Longest that a token is good, by which a machine becomes a member: who finds it later has nothing.
-pub const MAX_TOKEN_LIFE: Duration = Duration::from_hours(7 * 24);
+/// The maximum validity period of a join token, which limits the use of a leaked one.
+pub const MAX_TOKEN_TTL: Duration = Duration::from_hours(7 * 24);

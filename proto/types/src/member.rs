@@ -4,18 +4,18 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a member is for.
+/// Whether a cluster member is a forwarding node or a witness.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum MemberKind {
-    /// Forwards, holds everything, may lead.
+    /// Forwards traffic, stores all replicated state, and may be Raft leader.
     Node,
-    /// Votes. Holds positions of the logs but not their content, never leads.
+    /// Only votes. Stores log positions without their content, and never leads.
     Witness,
 }
 
 impl MemberKind {
-    /// The word that people read and write.
-    pub const fn word(self) -> &'static str {
+    /// The kind's keyword in the configuration and in output.
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::Witness => "witness",
@@ -25,15 +25,15 @@ impl MemberKind {
 
 impl fmt::Display for MemberKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
-/// SHA-256 of something that is too long to say, such as a certificate or a join token's secret.
+/// A SHA-256 digest that identifies a certificate or a join token's secret.
 #[derive(Clone, Copy, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Fingerprint(pub [u8; 32]);
 
-/// All of it, in hexadecimal digits.
+/// Formats the whole digest in hexadecimal.
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))

@@ -10,7 +10,7 @@ use crate::net::MacAddr;
 /// The MAC address of an address on an interface (ARP, RFC 826; ND, RFC 4861).
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct NeighborRecord {
-    /// Where the neighbour lives.
+    /// The interface on which the neighbour is reachable.
     pub interface: Giid,
     /// Its address.
     pub ip: IpAddr,

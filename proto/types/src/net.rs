@@ -21,8 +21,9 @@ impl MacAddr {
     pub const ALL_MULTICAST: Self = Self([1, 0, 0, 0, 0, 0]);
     /// 00:00:00:00:00:00, "unknown" in ARP.
     pub const ZERO: Self = Self([0; 6]);
-    /// Of the devices by which the routing stack knows the network-interfaces; never seen on a wire.
-    pub const TWIN: Self = Self([0x02, 0x74, 0x77, 0x69, 0x6e, 0x00]);
+    /// The MAC address of the punt interfaces, which represent the network-interfaces to the routing stack. It never
+    /// appears on a physical link.
+    pub const PUNT_INTERFACE: Self = Self([0x02, 0x74, 0x77, 0x69, 0x6e, 0x00]);
 
     /// Virtual router MAC of an IPv4 virtual router (RFC 9568 §7.3).
     pub const fn virtual_v4(vrid: Vrid) -> Self {
@@ -115,7 +116,7 @@ impl FromStr for MacAddr {
 /// On a shared interface `ip` is virtual (it moves with the role) and `utility` stays on its node.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct InterfaceAddress {
-    /// The address that clients and neighbours know.
+    /// The address that clients and neighbours use.
     pub ip: IpAddr,
     /// Length of the subnet's prefix, 0–32 or 0–128.
     pub prefix_len: u8,
@@ -141,7 +142,7 @@ pub const fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
 /// An interface's upper bound for the TCP maximum segment size (MSS) option.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum EnforcedMss {
-    /// The option stays as it is.
+    /// The MSS option is not changed.
     #[default]
     Disabled,
     /// The MTU less the IP and TCP headers.

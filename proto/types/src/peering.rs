@@ -8,29 +8,30 @@ use crate::flow_key::{Endpoint, FlowKey, Protocol};
 use crate::id::Name;
 use crate::session::Direction;
 
-/// Ports in a row that a responder needs: a session's port says which of its session processors it is for.
-pub const FEWEST_WAYPORTS: u16 = 512;
+/// The minimum size of a responder's waypoint port range; a session's port selects its session processor.
+pub const MIN_WAYPOINT_PORTS: u16 = 512;
 
-/// The part of a session's record that is about its peer.
+/// The secure vector routing state in a session record.
 ///
-/// One of the record's two keys is the waypoints': the reverse one at the initiator, the forward one at the responder.
+/// One of the record's two keys holds the waypoints: the reverse key at the initiator, and the forward key at the
+/// responder.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct Peering {
-    /// Which of the two routers this is.
-    pub end: End,
-    /// The other one.
+    /// Whether this router is the session's initiator or responder.
+    pub end: SvrRole,
+    /// The peer router's name.
     pub peer: Name,
-    /// The session's name between them.
+    /// The session's ID between the two routers.
     pub uuid: u128,
-    /// The key of the opener's packets as it sends them.
+    /// The original flow key, as sent by the host that opened the session.
     pub context: FlowKey,
-    /// How often it has changed its waypoints; of two words about it the one with more is true.
+    /// How many times the session has changed waypoints; the update with the higher count wins.
     pub moves: u32,
-    /// What the peer needs to find the session again, should it lose it; `None` until it has said.
-    pub far: Option<Far>,
-    /// The path on which its packets go once more, as the initiator has chosen it; `None` without packet duplication.
-    pub second: Option<PathId>,
-    /// Its packets are encrypted between the routers.
+    /// The peer's view of the session, which the peer needs to recover it; `None` until it has been received.
+    pub remote: Option<RemoteEnd>,
+    /// The path that the initiator chose for duplicate packets; `None` without packet duplication.
+    pub duplicate_path: Option<PathId>,
+    /// Whether the session's packets are encrypted between the routers.
     pub encrypted: bool,
 }
 
@@ -49,34 +50,34 @@ impl Peering {
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct PathId(pub NonZeroU32);
 
-/// The two routers of a session.
+/// A router's role in a secure vector routing session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub enum End {
-    /// Beside the opener; it chooses path and waypoints.
+pub enum SvrRole {
+    /// The router next to the host that opened the session; it chooses the path and waypoints.
     Initiator,
-    /// Beside the service.
+    /// The router next to the service.
     Responder,
 }
 
-/// A peer's side of a session.
+/// The peer router's view of a session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub struct Far {
-    /// The waypoints as it sees them, behind whatever translates on the way.
-    pub view: View,
-    /// What it has translated the opener's endpoint to.
+pub struct RemoteEnd {
+    /// The waypoints as the peer sees them, after any NAT on the path.
+    pub view: WaypointPair,
+    /// The endpoint to which the peer has translated the session's source, if any.
     pub translated: Option<Endpoint>,
 }
 
 /// The waypoints of a session as one router sees them.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub struct View {
-    /// Its own.
+pub struct WaypointPair {
+    /// That router's own waypoint.
     pub own: Endpoint,
-    /// Its peer's.
+    /// The waypoint of that router's peer.
     pub peer: Endpoint,
 }
 
-impl End {
+impl SvrRole {
     /// The direction whose packets go to the peer.
     pub const fn to_peer(self) -> Direction {
         match self {
@@ -85,7 +86,7 @@ impl End {
         }
     }
 
-    /// The direction whose packets come from there.
+    /// The direction whose packets come from the peer.
     pub const fn from_peer(self) -> Direction {
         match self {
             Self::Initiator => Direction::Reverse,
@@ -93,7 +94,7 @@ impl End {
         }
     }
 
-    /// The name operators read.
+    /// The role's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Initiator => "initiator",
@@ -102,8 +103,8 @@ impl End {
     }
 }
 
-impl View {
-    /// Of the router at which packets arrive with `key`.
+impl WaypointPair {
+    /// The waypoints as seen by the router that receives packets with `key`.
     pub const fn of(key: &FlowKey) -> Self {
         Self {
             own: key.dst,
@@ -111,7 +112,7 @@ impl View {
         }
     }
 
-    /// As the peer sees them, if nothing on the way translates.
+    /// The same waypoints as seen by the peer, assuming no NAT on the path.
     #[must_use]
     pub const fn mirrored(self) -> Self {
         Self {
@@ -120,7 +121,8 @@ impl View {
         }
     }
 
-    /// The key with which the packets of a session of `protocol` arrive: what has no ports travels in UDP.
+    /// The flow key of packets that arrive from the peer for a session of `protocol`. Everything but TCP is carried in
+    /// UDP.
     pub fn arriving(self, protocol: Protocol) -> FlowKey {
         FlowKey {
             src: self.peer,
@@ -132,11 +134,11 @@ impl View {
         }
     }
 
-    /// The responder's port, which nothing on the way may change.
-    pub const fn wayport(self, end: End) -> u16 {
+    /// The responder's waypoint port, which NAT on the path must not change.
+    pub const fn responder_port(self, end: SvrRole) -> u16 {
         match end {
-            End::Initiator => self.peer.port,
-            End::Responder => self.own.port,
+            SvrRole::Initiator => self.peer.port,
+            SvrRole::Responder => self.own.port,
         }
     }
 }

@@ -4,36 +4,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Epoch, NodeId};
 
-/// The content of a conflict probe: as much of a heartbeat as decides between two Active nodes.
+/// The content of a conflict probe: the heartbeat fields needed to resolve a dual-active conflict.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Probe {
-    /// Under which the sender is Active, as far as [`Probe::told`] can say it. Its owner is the sender.
+    /// The sender's active epoch, truncated by [`Probe::truncate_epoch`]. The epoch's owner is the sender.
     pub epoch: Epoch,
     /// How many of its virtual routers have no link.
     pub links_down: u8,
-    /// It has just had a probe of the other node.
+    /// Whether the sender has recently received a probe from the other node.
     pub hears_us: bool,
 }
 
-/// Counts of epochs go round in a probe after so many.
-const COUNTS: u64 = 1 << 24;
+/// The modulus at which the epoch count in a probe wraps around.
+const COUNT_MODULUS: u64 = 1 << 24;
 
 impl Probe {
-    /// What a probe has room for of `epoch`: the node, and the end of the count.
-    pub const fn told(epoch: Epoch) -> Epoch {
-        Epoch(epoch.0 % (COUNTS << 8))
+    /// Truncates `epoch` to what a probe can carry: the node ID and the low 24 bits of the count.
+    pub const fn truncate_epoch(epoch: Epoch) -> Epoch {
+        Epoch(epoch.0 % (COUNT_MODULUS << 8))
     }
 
-    /// Who has sent it.
+    /// The node that sent the probe.
     pub fn sender(&self) -> Option<NodeId> {
         self.epoch.owner()
     }
 
-    /// By how many takeovers it is ahead of `known`, in serial number arithmetic (RFC 1982); `None` if it is behind. Two that
-    /// are half a round apart count as level.
+    /// How many epochs the probe is ahead of `known`, in serial number arithmetic (RFC 1982); `None` if it is behind.
+    /// Counts that are half the range apart are equal.
     pub fn lead_over(&self, known: Epoch) -> Option<u64> {
-        let lead = self.epoch.count().wrapping_sub(known.count()) % COUNTS;
-        (lead <= COUNTS / 2).then_some(lead % (COUNTS / 2))
+        let lead = self.epoch.count().wrapping_sub(known.count()) % COUNT_MODULUS;
+        (lead <= COUNT_MODULUS / 2).then_some(lead % (COUNT_MODULUS / 2))
     }
 }
 
@@ -42,20 +42,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_that_has_gone_round_is_ahead_and_never_both_are() {
+    fn probe_epoch_comparison_handles_wraparound_and_is_antisymmetric() {
         let lead = |theirs: u64, ours: u64| {
             let probe = Probe {
-                epoch: Probe::told(Epoch(theirs << 8)),
+                epoch: Probe::truncate_epoch(Epoch(theirs << 8)),
                 links_down: 0,
                 hears_us: true,
             };
             probe.lead_over(Epoch(ours << 8))
         };
-        for (low, high) in [(3, 5), (COUNTS - 1, COUNTS + 1)] {
+        for (low, high) in [(3, 5), (COUNT_MODULUS - 1, COUNT_MODULUS + 1)] {
             assert_eq!((lead(high, low), lead(low, high)), (Some(2), None));
         }
         assert_eq!(
-            (lead(0, COUNTS / 2), lead(COUNTS / 2, 0)),
+            (lead(0, COUNT_MODULUS / 2), lead(COUNT_MODULUS / 2, 0)),
             (Some(0), Some(0))
         );
     }

@@ -4,35 +4,35 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Most series that a node keeps of its own. More are refused and counted; none is given up for them.
+/// The maximum number of series that a node stores for itself. Further ones are rejected and counted; none is evicted.
 pub const MAX_SERIES: usize = 20_000;
 
-/// Most points that a tier may have of one series.
+/// The maximum number of points per series in one tier.
 pub const MAX_POINTS: u64 = 100_000;
 
-/// One of three resolutions; each is made from the one before it.
+/// A metric retention tier. Each is aggregated from the next finer one.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum Tier {
-    /// The samples themselves.
+    /// The raw samples.
     Short,
-    /// Minutes.
+    /// Aggregates that cover minutes.
     Intermediate,
-    /// Hours.
+    /// Aggregates that cover hours.
     Long,
 }
 
 impl Tier {
-    /// The finest first.
+    /// All tiers, the finest first.
     pub const ALL: [Self; 3] = [Self::Short, Self::Intermediate, Self::Long];
 
-    /// Each with the word that operators type and read.
+    /// Each tier with its keyword in the configuration and in output.
     pub const WORDS: &[(&str, Self)] = &[
         (Self::Short.as_str(), Self::Short),
         (Self::Intermediate.as_str(), Self::Intermediate),
         (Self::Long.as_str(), Self::Long),
     ];
 
-    /// That word.
+    /// The tier's keyword.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Short => "short",
@@ -42,19 +42,19 @@ impl Tier {
     }
 }
 
-/// A tier that is enabled.
+/// The resolution and retention time of an enabled tier.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Retention {
-    /// Which.
+    /// The tier that these settings apply to.
     pub tier: Tier,
-    /// What one point stands for; whole seconds, at least one.
+    /// The time that one point covers; whole seconds, at least one.
     pub interval: Duration,
-    /// How long it is kept.
+    /// How long points are kept.
     pub duration: Duration,
 }
 
 impl Retention {
-    /// How many points of a series that makes.
+    /// The number of points that the tier keeps per series.
     pub fn points(self) -> u64 {
         self.duration.as_secs() / self.interval.as_secs().max(1)
     }
@@ -62,7 +62,7 @@ impl Retention {
 
 const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
-/// The time that `5s`, `10m`, `24h` or `180d` stands for; never none at all.
+/// Parses a non-zero duration such as `5s`, `10m`, `24h` or `180d`.
 pub fn parse_span(text: &str) -> Option<Duration> {
     let mut units = UNITS.iter();
     let (digits, unit) = units.find_map(|(mark, unit)| Some((text.strip_suffix(*mark)?, unit)))?;
@@ -74,8 +74,8 @@ pub fn parse_span(text: &str) -> Option<Duration> {
     Some(Duration::from_secs(u64::from(count) * unit))
 }
 
-/// Whole seconds, in the largest of those units that leaves no rest.
-pub fn span_words(span: Duration) -> String {
+/// Formats whole seconds in the largest unit (`d`, `h`, `m` or `s`) that divides them exactly.
+pub fn format_span(span: Duration) -> String {
     let seconds = span.as_secs();
     let fits = |(_, unit): &(char, u64)| seconds >= *unit && seconds.is_multiple_of(*unit);
     let (mark, unit) = UNITS.into_iter().find(fits).unwrap_or(('s', 1));
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_is_written_as_it_is_read() {
+    fn duration_text_round_trips_and_invalid_text_is_rejected() {
         for (text, seconds) in [
             ("5s", 5),
             ("90s", 90),
@@ -96,7 +96,7 @@ mod tests {
             ("180d", 15_552_000),
         ] {
             assert_eq!(parse_span(text), Some(Duration::from_secs(seconds)));
-            assert_eq!(span_words(Duration::from_secs(seconds)), text);
+            assert_eq!(format_span(Duration::from_secs(seconds)), text);
         }
         for text in [
             "",

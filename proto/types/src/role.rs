@@ -16,30 +16,30 @@ use serde::{Deserialize, Serialize};
 use crate::id::Epoch;
 use crate::time::Instant;
 
-/// Open under an epoch: active. Closed: standby.
+/// The epoch fence of a redundancy group: open with an epoch while this node forwards, and closed on standby.
 #[derive(Clone, Debug, Default)]
-pub struct EpochGate(Arc<Words>);
+pub struct EpochGate(Arc<GateState>);
 
 #[derive(Debug, Default)]
-struct Words {
+struct GateState {
     epoch: AtomicU64,
-    /// See [`EpochGate::linger`]; 0 for no.
-    lingers: AtomicU64,
-    /// See [`EpochGate::vouch`]; 0 before the first call.
+    /// Non-zero while the node is draining; see [`EpochGate::start_drain`].
+    draining: AtomicU64,
+    /// The lease deadline set by [`EpochGate::renew_lease`], in nanoseconds; 0 before the first call.
     until: AtomicU64,
     copy: OnceLock<GateCopy>,
 }
 
-/// Where somebody reads the gate who cannot read this process's memory and goes on when it stands still: the kernel.
+/// A copy of the epoch fence in memory shared with the kernel's fast path, which keeps running if this process stalls.
 #[derive(Clone, Copy, Debug)]
 pub struct GateCopy {
     /// The epoch; 0 on standby.
     pub epoch: &'static AtomicU64,
-    /// Whether the node has handed the role over and forwards what still comes, if anything; 0 for no.
-    pub lingers: &'static AtomicU64,
-    /// Until when that counts, in nanoseconds of the reader's clock.
+    /// Non-zero while the node is draining after it has handed the role over.
+    pub draining: &'static AtomicU64,
+    /// When the copy's lease expires, in nanoseconds of the kernel's clock.
     pub until: &'static AtomicU64,
-    /// What the reader's clock said when this process's said 0.
+    /// The kernel's clock value at time zero of this process's clock.
     pub origin: u64,
 }
 
@@ -49,64 +49,65 @@ impl EpochGate {
         Self::default()
     }
 
-    /// From now on this node forwards under `epoch`. The release pairs with [`EpochGate::epoch`].
+    /// Enables forwarding under `epoch`. The store pairs with the acquire load in [`EpochGate::epoch`].
     pub fn open(&self, epoch: Epoch) {
-        self.set_lingers(0);
+        self.set_draining(0);
         self.store(epoch.0);
     }
 
-    /// Another node is about to take the role. Until [`EpochGate::close`] this one forwards what still comes to it, and shows
-    /// only its own MAC addresses: no switch may look for the virtual ones here again.
-    pub fn linger(&self) {
-        self.set_lingers(1);
+    /// Starts draining for a switchover. Until [`EpochGate::close`], this node forwards the packets that still arrive,
+    /// but only from its own MAC addresses, so that switches do not relearn the virtual ones here.
+    pub fn start_drain(&self) {
+        self.set_draining(1);
     }
 
-    /// From now on this node neither forwards nor answers.
+    /// Closes the fence: this node stops forwarding and answering.
     pub fn close(&self) {
-        // Whoever has read the epoch just before still reads that it lingers: only `open` ends that.
+        // The drain flag stays set for a reader that has just loaded the epoch; only `open` clears it.
         self.store(0);
     }
 
-    /// The gate's owner is alive and will say so again before `until`. An owner that never says it is believed for
-    /// ever: nobody takes over from a node that is alone.
-    pub fn vouch(&self, until: Instant) {
+    /// Extends the fence's lease to `until`; the owner must renew it before then. A fence that is never renewed does
+    /// not expire, which suits a node without a peer.
+    pub fn renew_lease(&self, until: Instant) {
         self.0
             .until
             .store(until.as_nanos().max(1), Ordering::SeqCst);
         if let Some(copy) = self.0.copy.get() {
-            copy.vouch(until.as_nanos());
+            copy.renew_lease(until.as_nanos());
         }
     }
 
-    /// From now on `copy` always says the same; the first one counts.
+    /// Mirrors the fence to `copy` from now on. Only the first registered copy is used.
     pub fn copy_to(&self, copy: GateCopy) {
         let copy = self.0.copy.get_or_init(|| copy);
         loop {
-            let [epoch, lingers, until] = self.words();
-            copy.vouch(if until == 0 { u64::MAX } else { until });
-            copy.lingers.store(lingers, Ordering::SeqCst);
+            let [epoch, draining, until] = self.load_state();
+            copy.renew_lease(if until == 0 { u64::MAX } else { until });
+            copy.draining.store(draining, Ordering::SeqCst);
             copy.epoch.store(epoch, Ordering::SeqCst);
-            // Somebody may have moved the gate in between, and written the copy first.
-            if [epoch, lingers, until] == self.words() {
+            // Retry if another thread changed the fence meanwhile, since its update of the copy may have been
+            // overwritten.
+            if [epoch, draining, until] == self.load_state() {
                 return;
             }
         }
     }
 
-    fn words(&self) -> [u64; 3] {
-        let Words {
+    fn load_state(&self) -> [u64; 3] {
+        let GateState {
             epoch,
-            lingers,
+            draining,
             until,
             ..
         } = &*self.0;
-        [epoch, lingers, until].map(|word| word.load(Ordering::SeqCst))
+        [epoch, draining, until].map(|word| word.load(Ordering::SeqCst))
     }
 
-    fn set_lingers(&self, lingers: u64) {
-        self.0.lingers.store(lingers, Ordering::SeqCst);
+    fn set_draining(&self, draining: u64) {
+        self.0.draining.store(draining, Ordering::SeqCst);
         if let Some(copy) = self.0.copy.get() {
-            copy.lingers.store(lingers, Ordering::SeqCst);
+            copy.draining.store(draining, Ordering::SeqCst);
         }
     }
 
@@ -125,66 +126,66 @@ impl EpochGate {
         }
     }
 
-    /// Whether it forwards only what still comes, if anything: see [`EpochGate::linger`].
-    pub fn lingers(&self) -> bool {
-        self.0.lingers.load(Ordering::Acquire) != 0
+    /// Whether the node is draining; see [`EpochGate::start_drain`].
+    pub fn draining(&self) -> bool {
+        self.0.draining.load(Ordering::Acquire) != 0
     }
 
-    /// The epoch under which this node has the role; `None` on standby, and from the moment on that it hands the role over.
+    /// The epoch under which this node has the active role; `None` on standby and while draining.
     pub fn role(&self) -> Option<Epoch> {
-        self.epoch().filter(|_| !self.lingers())
+        self.epoch().filter(|_| !self.draining())
     }
 
-    /// All of that in one word.
-    pub fn part(&self) -> Part {
+    /// Whether this node is active, draining or standby, with its epoch.
+    pub fn forwarding_state(&self) -> ForwardingState {
         match self.epoch() {
-            None => Part::Standby,
-            Some(epoch) if self.lingers() => Part::Leaving(epoch),
-            Some(epoch) => Part::Active(epoch),
+            None => ForwardingState::Standby,
+            Some(epoch) if self.draining() => ForwardingState::Draining(epoch),
+            Some(epoch) => ForwardingState::Active(epoch),
         }
     }
 }
 
-/// A node's part in a redundancy group at one moment.
+/// A node's forwarding state in a redundancy group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Part {
-    /// It has the role.
+pub enum ForwardingState {
+    /// The node has the active role.
     Active(Epoch),
-    /// It has given the role away, and still forwards what comes: see [`EpochGate::linger`].
-    Leaving(Epoch),
-    /// Neither.
+    /// The node has handed the role over, and forwards the packets that still arrive; see [`EpochGate::start_drain`].
+    Draining(Epoch),
+    /// The node does not forward.
     #[default]
     Standby,
 }
 
-impl Part {
-    /// The epoch under which it forwards.
+impl ForwardingState {
+    /// The epoch under which the node forwards; `None` on standby.
     pub const fn epoch(self) -> Option<Epoch> {
         match self {
-            Self::Active(epoch) | Self::Leaving(epoch) => Some(epoch),
+            Self::Active(epoch) | Self::Draining(epoch) => Some(epoch),
             Self::Standby => None,
         }
     }
 
-    /// Whether it does.
+    /// Whether the node forwards packets, which it does while active or draining.
     pub const fn forwards(self) -> bool {
         self.epoch().is_some()
     }
 
-    /// Whether the virtual addresses are its own to show.
+    /// Whether the node is active, and so may use and announce the virtual addresses.
     pub const fn has_role(self) -> bool {
         matches!(self, Self::Active(_))
     }
 }
 
 impl GateCopy {
-    fn vouch(&self, until: u64) {
+    fn renew_lease(&self, until: u64) {
         let until = until.saturating_add(self.origin);
         self.until.store(until, Ordering::SeqCst);
     }
 }
 
-/// A node's role as it tells its peer over the HA links.
+/// A node's VRRP state as reported to its peer in heartbeats.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum PeerState {
     /// Starting or stopping.
@@ -193,14 +194,14 @@ pub enum PeerState {
     Backup,
     /// Forwarding.
     Active,
-    /// A link of it is down.
+    /// One of the node's links is down.
     Fault,
-    /// It has handed its role over and does not want it back for a while.
+    /// The node has handed the active role over and will not reclaim it for a hold time.
     Released,
 }
 
 impl PeerState {
-    /// The text that operators read.
+    /// The state's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Initialize => "initialize",
@@ -221,27 +222,27 @@ impl fmt::Display for PeerState {
 /// Why a node releases the active role.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum SwitchoverReason {
-    /// An operator wants it.
+    /// An operator requested the switchover.
     Order,
-    /// Its process ends.
+    /// The node's process is stopping.
     Stop,
-    /// The peer has links, or reaches tracked neighbours, that it does not.
+    /// The peer has links, or reaches tracked neighbours, that this node does not.
     OutOfReach,
-    /// The peer has the higher priority, and it was time.
+    /// The revert policy returns the role to the higher-priority peer.
     Revert,
-    /// Somebody works on this node.
+    /// This node is entering maintenance.
     Maintenance,
-    /// To see that the peer can take it; this node wants it back.
+    /// A failover drill; this node reclaims the role afterwards.
     Drill,
-    /// The peer has the router's first group, and packets cannot cross between the nodes.
+    /// The peer is active for the router's first group, and packets cannot cross between the nodes.
     Apart,
-    /// As for a drill, which has done harm: this node wants it back now.
+    /// A failover drill that disrupted traffic is aborted; this node reclaims the role at once.
     Recall,
 }
 
 impl SwitchoverReason {
-    /// Whether the role is meant for the peer whatever that lacks: whoever gives it for such a reason knows.
-    pub const fn is_for_anybody(self) -> bool {
+    /// Whether the switchover is deliberate, so that the peer takes the role even if it has faults.
+    pub const fn is_unconditional(self) -> bool {
         match self {
             Self::Order | Self::Stop | Self::Maintenance | Self::Drill | Self::Recall => true,
             Self::OutOfReach | Self::Revert | Self::Apart => false,
@@ -251,18 +252,18 @@ impl SwitchoverReason {
 
 /// How complete the local session tables are. Decides how a packet without a session is handled.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub enum Coverage {
-    /// All of it: a packet without a session is a stranger's.
+pub enum SessionSyncState {
+    /// The tables are complete, so a packet without a session belongs to no known flow.
     Complete,
-    /// Records are on their way: its session may come at any moment.
+    /// Records are still being replicated, so a missing session may arrive at any moment.
     #[default]
     CatchingUp,
-    /// Neither the peer nor the group can be asked: its session may stand where nobody can look.
+    /// Neither the peer nor the state group is reachable, so a missing session may exist elsewhere.
     Severed,
 }
 
-impl Coverage {
-    /// The text that operators read.
+impl SessionSyncState {
+    /// The state's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Complete => "complete",
@@ -272,7 +273,7 @@ impl Coverage {
     }
 }
 
-impl fmt::Display for Coverage {
+impl fmt::Display for SessionSyncState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -287,10 +288,10 @@ mod tests {
     }
 
     #[test]
-    fn the_copy_says_what_the_gate_says_for_as_long_as_somebody_vouches_for_it() {
+    fn kernel_copy_mirrors_the_fence_epoch_and_lease() {
         let copy = GateCopy {
             epoch: word(),
-            lingers: word(),
+            draining: word(),
             until: word(),
             origin: 1_000,
         };
@@ -298,41 +299,45 @@ mod tests {
         let gate = EpochGate::closed();
         gate.open(Epoch(7));
         gate.copy_to(copy);
-        assert_eq!(read(), [7, u64::MAX], "nobody else will take over");
-        gate.vouch(Instant::from_nanos(50));
+        assert_eq!(
+            read(),
+            [7, u64::MAX],
+            "a lease that was never renewed does not expire"
+        );
+        gate.renew_lease(Instant::from_nanos(50));
         assert_eq!(read(), [7, 1_050]);
         gate.close();
         assert_eq!(read(), [0, 1_050]);
 
         let gate = EpochGate::closed();
-        gate.vouch(Instant::from_nanos(60));
+        gate.renew_lease(Instant::from_nanos(60));
         gate.copy_to(copy);
         assert_eq!(read(), [0, 1_060]);
     }
 
     #[test]
-    fn a_node_that_hands_over_forwards_without_the_role() {
+    fn draining_node_forwards_without_the_active_role() {
         let copy = GateCopy {
             epoch: word(),
-            lingers: word(),
+            draining: word(),
             until: word(),
             origin: 0,
         };
-        let read = || [copy.epoch, copy.lingers].map(|word| word.load(Ordering::SeqCst));
+        let read = || [copy.epoch, copy.draining].map(|word| word.load(Ordering::SeqCst));
         let gate = EpochGate::closed();
         gate.open(Epoch(7));
         assert_eq!(
             (gate.epoch(), gate.role()),
             (Some(Epoch(7)), Some(Epoch(7)))
         );
-        gate.linger();
+        gate.start_drain();
         gate.copy_to(copy);
         assert_eq!((gate.epoch(), gate.role()), (Some(Epoch(7)), None));
         assert_eq!(read(), [7, 1]);
         gate.close();
         assert_eq!((gate.epoch(), gate.role(), read()), (None, None, [0, 1]));
         gate.open(Epoch(8));
-        gate.linger();
+        gate.start_drain();
         gate.open(Epoch(9));
         assert_eq!((gate.role(), read()), (Some(Epoch(9)), [9, 0]));
     }

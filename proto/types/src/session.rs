@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::flow_key::{Endpoint, FlowKey};
 use crate::id::{Epoch, Giid, Name, NodeId, SessionId};
-use crate::peering::{End, Peering};
+use crate::peering::{Peering, SvrRole};
 
 /// Direction of a packet within its session.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub enum Direction {
     Reverse,
 }
 
-/// Where a direction leaves: interface and, unless the destination is on link, its gateway.
+/// The egress interface and next hop of one direction of a session.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Hop {
     /// Egress network-interface.
@@ -28,7 +28,7 @@ pub struct Hop {
 }
 
 impl Hop {
-    /// By the same interface to nobody: for a session that waits for a route.
+    /// The same interface without a next hop, for a session that waits for a route.
     #[must_use]
     pub const fn closed(self) -> Self {
         let neighbor = match self.neighbor {
@@ -38,19 +38,18 @@ impl Hop {
         Self { neighbor, ..self }
     }
 
-    /// Whether it leads to nobody.
+    /// Whether the hop has no neighbour, because the session waits for a route.
     pub const fn is_closed(self) -> bool {
         self.neighbor.is_unspecified()
     }
 }
 
-/// A TCP connection as a middle box follows it: RFC 9293 §3.3.2's states, merged where both sides
-/// together are what matters.
+/// The state of a TCP connection as a middlebox tracks it: the states of RFC 9293 §3.3.2, merged for both ends.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub enum TcpState {
-    /// A SYN went forward.
+    /// The initiator has sent a SYN.
     SynSent,
-    /// A SYN-ACK came back.
+    /// The responder has sent a SYN-ACK.
     SynReceived,
     /// The handshake is complete.
     Established,
@@ -60,18 +59,17 @@ pub enum TcpState {
     Closing,
     /// Both FINs are acknowledged.
     TimeWait,
-    /// A reset ended it.
+    /// The connection was reset.
     Reset,
 }
 
-/// One session as it is replicated: enough for another node to forward its next packet.
+/// A session as it is replicated: all that another node needs to forward its next packet.
 ///
-/// Source NAT needs no field of its own: `reverse.dst` is what the outside knows, `forward.src` what
-/// the inside sent. Of two records of one session the higher (`epoch`, `version`) is true; applying
-/// one twice changes nothing.
+/// Source NAT needs no field: `forward.src` is the original source, and `reverse.dst` the translated one. Of two
+/// records of a session, the higher (`epoch`, `version`) wins; applying a record twice has no effect.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct SessionRecord {
-    /// The session.
+    /// The session's ID.
     pub id: SessionId,
     /// The node that wrote this record.
     pub owner: NodeId,
@@ -79,9 +77,9 @@ pub struct SessionRecord {
     pub epoch: Epoch,
     /// Counts the writes under one epoch.
     pub version: u32,
-    /// Key of packets from the opener, as they arrive.
+    /// The flow key of packets from the initiator, as they arrive.
     pub forward: FlowKey,
-    /// Key of packets back to the opener, as they arrive.
+    /// The flow key of packets to the initiator, as they arrive.
     pub reverse: FlowKey,
     /// Where forward packets arrive; reverse packets leave there.
     pub ingress: Giid,
@@ -89,9 +87,9 @@ pub struct SessionRecord {
     pub forward_hop: Hop,
     /// Where reverse packets leave.
     pub reverse_hop: Hop,
-    /// The service that was asked for.
+    /// The service that the session matched.
     pub service: Name,
-    /// Who asked; `None` is the global tenant.
+    /// The initiator's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// State of a TCP session; `None` for other protocols.
     pub tcp: Option<TcpState>,
@@ -101,14 +99,14 @@ pub struct SessionRecord {
     pub initial_timeout_ms: u32,
     /// Idle timeout once established, in milliseconds.
     pub timeout_ms: u32,
-    /// When it was opened, in milliseconds of Unix time: for people only.
+    /// When the session was opened, in milliseconds of Unix time; for display only.
     pub opened_unix_ms: u64,
-    /// Of a session that goes by a peer.
+    /// The secure vector routing state, if the session goes through a peer router.
     pub peering: Option<Box<Peering>>,
 }
 
 impl SessionRecord {
-    /// The key of the opener's packets as it sends them, also where they arrive between waypoints.
+    /// The original flow key as sent by the initiating host, even if the packets arrive with waypoint addresses.
     pub fn context(&self) -> FlowKey {
         self.peering.as_ref().map_or(self.forward, |it| it.context)
     }
@@ -118,16 +116,16 @@ impl SessionRecord {
         let leaves_for_peer = self
             .peering
             .as_ref()
-            .is_some_and(|it| it.end == End::Initiator);
+            .is_some_and(|it| it.end == SvrRole::Initiator);
         (!leaves_for_peer && self.reverse.dst != self.context().src).then_some(self.reverse.dst)
     }
 
-    /// How long it may be idle in its present state.
+    /// The session's idle timeout in its current state.
     pub fn idle_timeout(&self) -> Duration {
         self.timeouts().of(self.tcp, self.established)
     }
 
-    /// How long it may be idle in any state.
+    /// The session's idle timeouts before and after it is established.
     pub const fn timeouts(&self) -> IdleTimeouts {
         IdleTimeouts {
             initial_ms: self.initial_timeout_ms,
@@ -135,18 +133,18 @@ impl SessionRecord {
         }
     }
 
-    /// A number for this version of the session: two tables whose fingerprints sum up alike hold the
-    /// same versions. Zero for a session that was never offered to the cluster.
+    /// A hash of this version of the session. Tables with equal sums of fingerprints hold the same versions. Zero if
+    /// the session was never proposed for replication.
     pub fn fingerprint(&self) -> u64 {
         self.id.fingerprint(self.rank())
     }
 
-    /// Whether the owner of another group has written it, for the owner of this one to take or to leave.
+    /// Whether the owner of another redundancy group wrote this record, offering the session to this group's owner.
     pub fn is_offer(&self) -> bool {
         self.epoch == Epoch::OFFER && self.id.moves() > 0
     }
 
-    /// Rank among the words about this session; the higher one is true.
+    /// The (epoch, version) that orders the records of a session; the higher one wins.
     pub const fn rank(&self) -> (Epoch, u32) {
         (self.epoch, self.version)
     }
@@ -160,16 +158,16 @@ impl SessionRecord {
 /// How long a session may be idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IdleTimeouts {
-    /// Until established, in milliseconds.
+    /// The idle timeout until the session is established, in milliseconds.
     pub initial_ms: u32,
-    /// Once established, in milliseconds.
+    /// The idle timeout once the session is established, in milliseconds.
     pub established_ms: u32,
 }
 
 impl IdleTimeouts {
-    /// RFC 5382 REQ-5: a connection that opens, closes or was reset is forgotten after four idle minutes
-    /// at the earliest. After a reset too (RFC 7857 §2.2): nobody has checked its sequence number, so a
-    /// forged one must not tear a hole into a connection that goes on.
+    /// The idle timeout of an opening, closing or reset TCP connection: at least four minutes (RFC 5382 REQ-5). It
+    /// applies after a reset too (RFC 7857 §2.2), because its sequence number is not checked and a forged one must not
+    /// break a live connection.
     pub const TRANSITORY_IDLE: Duration = Duration::from_mins(4);
 
     /// The idle timeout in this state. A half-closed connection counts as established (RFC 7857 §2).
@@ -194,11 +192,11 @@ impl IdleTimeouts {
 /// A change that a session's owner publishes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum SessionChange {
-    /// The session exists in this form.
+    /// Creates or replaces the session.
     Put(SessionRecord),
     /// The session ended under this epoch and version.
     Remove {
-        /// The session.
+        /// The ID of the session that ended.
         id: SessionId,
         /// Epoch of the node that ended it.
         epoch: Epoch,
@@ -216,7 +214,7 @@ impl SessionChange {
         }
     }
 
-    /// Rank of this change among those of the same session; the higher one is true.
+    /// The (epoch, version) that orders the changes of a session; the higher one wins.
     pub const fn rank(&self) -> (Epoch, u32) {
         match self {
             Self::Put(record) => (record.epoch, record.version),
@@ -228,14 +226,14 @@ impl SessionChange {
 /// Traffic counters for one direction of a session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Volume {
-    /// Packets.
+    /// The number of packets.
     pub packets: u64,
-    /// Their bytes, counted from the IP header.
+    /// The number of bytes, counted from the IP header.
     pub bytes: u64,
 }
 
 impl Volume {
-    /// One packet of so many bytes.
+    /// The counters for a single packet of length `bytes`.
     pub const fn packet(bytes: usize) -> Self {
         Self {
             packets: 1,
@@ -243,7 +241,7 @@ impl Volume {
         }
     }
 
-    /// Counts `other` too.
+    /// Adds the counters of `other`.
     pub const fn add(&mut self, other: Self) {
         self.packets += other.packets;
         self.bytes += other.bytes;

@@ -12,75 +12,75 @@ mod forwarding;
 mod redundancy;
 mod system;
 
-/// Figures that one look gives, and that the same labels tell apart.
+/// A group of metrics that are sampled together and have the same labels.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Family {
-    /// `process/thread`.
+    /// Thread metrics: `process/thread`.
     Threads,
-    /// `traffic-eng/internal-application`.
+    /// Metrics under `traffic-eng/internal-application`.
     InternalApplication,
-    /// `aggregate-session/node`.
+    /// Session metrics of the node: `aggregate-session/node`.
     Sessions,
-    /// `aggregate-session/by-service`.
+    /// Session metrics per service: `aggregate-session/by-service`.
     ByService,
-    /// `aggregate-session/by-tenant`.
+    /// Session metrics per tenant: `aggregate-session/by-tenant`.
     ByTenant,
-    /// `aggregate-session/by-service-route`.
+    /// Session metrics per service-route: `aggregate-session/by-service-route`.
     ByServiceRoute,
-    /// `aggregate-session/by-device-interface`.
+    /// Session metrics per device-interface: `aggregate-session/by-device-interface`.
     ByDeviceInterface,
-    /// `aggregate-session/by-network-interface`.
+    /// Session metrics per network-interface: `aggregate-session/by-network-interface`.
     ByNetworkInterface,
-    /// `metadata`.
+    /// SVR metadata metrics: `metadata`.
     Metadata,
-    /// `session-recovery`.
+    /// SVR session recovery metrics: `session-recovery`.
     SessionRecovery,
-    /// `bfd/by-peer-path`.
+    /// Metrics per peer path: `bfd/by-peer-path`.
     PeerPaths,
-    /// `ha/what-if`.
+    /// The predicted impact of a failover: `ha/what-if`.
     WhatIf,
-    /// `ha/node`.
+    /// High availability metrics of the node: `ha/node`.
     Pair,
-    /// `ha/failover`.
+    /// Failover metrics: `ha/failover`.
     Failovers,
-    /// `ha/raft`.
+    /// Raft metrics: `ha/raft`.
     Raft,
-    /// `ha/link`.
+    /// HA link metrics: `ha/link`.
     Links,
-    /// `session-sync`.
+    /// Session replication metrics: `session-sync`.
     SessionSync,
-    /// `vrrp`.
+    /// VRRP metrics: `vrrp`.
     Vrrp,
-    /// `interface`.
+    /// Interface metrics: `interface`.
     Interfaces,
-    /// `packet-processing`.
+    /// Packet drop metrics: `packet-processing`.
     Drops,
-    /// `fib`.
+    /// FIB metrics: `fib`.
     Fib,
-    /// `rib`.
+    /// RIB metrics: `rib`.
     Rib,
-    /// `routing/route-updates`.
+    /// Route update metrics: `routing/route-updates`.
     RouteUpdates,
-    /// `platform/table`.
+    /// Data plane table metrics: `platform/table`.
     Tables,
-    /// `system`.
+    /// Metrics of the host machine: `system`.
     Host,
-    /// `alarm`.
+    /// Alarm metrics: `alarm`.
     Alarms,
-    /// `audit`.
+    /// Audit metrics: `audit`.
     Audit,
-    /// `config`.
+    /// Configuration metrics: `config`.
     Config,
-    /// `metrics-store`.
+    /// Metrics of the metric store itself: `metrics-store`.
     Store,
-    /// `websocket`.
+    /// WebSocket metrics: `websocket`.
     WebSocket,
-    /// `telemetry`.
+    /// Telemetry export metrics: `telemetry`.
     Telemetry,
 }
 
 impl Family {
-    /// All there are.
+    /// All metric families.
     pub const ALL: [Self; 31] = [
         Self::Threads,
         Self::InternalApplication,
@@ -115,8 +115,8 @@ impl Family {
         Self::Telemetry,
     ];
 
-    /// What the registry says of it.
-    pub const fn table(self) -> &'static Table {
+    /// The family's path, title, labels and metrics.
+    pub const fn table(self) -> &'static FamilyInfo {
         match self {
             Self::Threads => &forwarding::THREADS,
             Self::InternalApplication => &forwarding::INTERNAL_APPLICATION,
@@ -159,35 +159,36 @@ impl Family {
     }
 }
 
-/// A family's page in the registry.
+/// The definition of a metric family in the registry.
 #[derive(Debug)]
-pub struct Table {
-    /// What stands between `/stats/` and the names of its metrics.
+pub struct FamilyInfo {
+    /// The part of the metrics' paths between `/stats/` and their names.
     pub path: &'static str,
-    /// What stands above its figures.
+    /// The heading under which the family's metrics are displayed.
     pub title: &'static str,
-    /// What tells the series of one metric apart.
+    /// The names of the labels that distinguish the series of a metric.
     pub labels: &'static [&'static str],
-    rows: &'static [Row],
+    rows: &'static [MetricInfo],
 }
 
-/// A metric's line in it.
+/// The definition of one metric in the registry.
 #[derive(Debug, Eq, PartialEq)]
-pub struct Row {
-    /// The end of its path.
+pub struct MetricInfo {
+    /// The last part of the metric's path, after the family's.
     pub name: &'static str,
-    /// How it behaves.
+    /// Whether the metric is a gauge or a counter.
     pub kind: Kind,
-    /// Of its values.
+    /// The unit of the metric's values.
     pub unit: &'static str,
-    /// One line for people.
+    /// One-line help text.
     pub help: &'static str,
-    /// It has a history only where a profile names it: each service has a series of it, and there may be thousands.
+    /// Whether history is stored only if a profile names the metric. Set for per-service metrics, which may have
+    /// thousands of series.
     pub is_detail: bool,
 }
 
-const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Row {
-    Row {
+const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
+    MetricInfo {
         name,
         kind: Kind::Gauge,
         unit,
@@ -196,15 +197,15 @@ const fn gauge(name: &'static str, unit: &'static str, help: &'static str) -> Ro
     }
 }
 
-const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> Row {
-    Row {
+const fn counter(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
+    MetricInfo {
         kind: Kind::Counter,
         ..gauge(name, unit, help)
     }
 }
 
-const fn detail(name: &'static str, unit: &'static str, help: &'static str) -> Row {
-    Row {
+const fn detail(name: &'static str, unit: &'static str, help: &'static str) -> MetricInfo {
+    MetricInfo {
         is_detail: true,
         ..gauge(name, unit, help)
     }
@@ -213,14 +214,14 @@ const fn detail(name: &'static str, unit: &'static str, help: &'static str) -> R
 /// How a metric behaves over time.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Kind {
-    /// It goes up and down.
+    /// A value that can rise and fall.
     Gauge,
-    /// It only grows, from 0 at each start of the node.
+    /// A value that only increases, from 0 at each start of the node.
     Counter,
 }
 
 impl Kind {
-    /// The word that operators read.
+    /// The kind's name for display.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Gauge => "gauge",
@@ -232,19 +233,19 @@ impl Kind {
 /// One metric of the registry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Metric {
-    /// Whose it is.
+    /// The family that the metric belongs to.
     pub family: Family,
-    /// What is said of it.
-    pub row: &'static Row,
+    /// The metric's name, kind, unit and help text.
+    pub row: &'static MetricInfo,
 }
 
 impl Metric {
-    /// Every one.
+    /// Iterates over all registered metrics.
     pub fn all() -> impl Iterator<Item = Self> {
         Family::ALL.into_iter().flat_map(Family::metrics)
     }
 
-    /// The one with this path, with or without `/stats/` in front.
+    /// Finds a metric by its path, with or without the `/stats/` prefix.
     pub fn find(id: &str) -> Option<Self> {
         let id = id.strip_prefix("/stats/").unwrap_or(id);
         Self::all().find(|metric| {
@@ -253,13 +254,13 @@ impl Metric {
         })
     }
 
-    /// `/stats/process/thread/cpu/usage`.
+    /// The metric's full path, such as `/stats/process/thread/cpu/usage`.
     pub fn id(self) -> String {
         format!("/stats/{}/{}", self.family.table().path, self.row.name)
     }
 
-    /// `cpu usage`: its name in a table of its family.
-    pub fn words(self) -> String {
+    /// The metric's name within its family for display, such as `cpu usage`.
+    pub fn display_name(self) -> String {
         self.row.name.replace('/', " ")
     }
 }
@@ -269,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_metric_has_a_path_of_its_own_a_unit_and_a_sentence() {
+    fn every_metric_has_a_unique_path_a_unit_and_help_text() {
         for metric in Metric::all() {
             let id = metric.id();
             let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'/');
@@ -283,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_known_without_its_beginning_and_not_by_a_part() {
+    fn metric_lookup_accepts_a_missing_prefix_but_not_a_partial_path() {
         assert!(Metric::find("process/thread/queue/depth").is_some());
         assert!(Metric::find("/stats/process/thread/queue").is_none());
         assert!(Metric::find("/stats/process/thread/cpu/depth").is_none());

@@ -52,7 +52,7 @@ impl AddAssign<Duration> for Instant {
     }
 }
 
-/// Zero when the right side is later.
+/// The time between two instants; zero if the right one is later.
 impl Sub for Instant {
     type Output = Duration;
 

@@ -9,7 +9,7 @@ use crate::bytes::{array, be16};
 /// Length of an ARP packet for IPv4 over Ethernet.
 pub const PACKET_LEN: usize = 28;
 
-/// A MAC address and the IPv4 address that it answers for.
+/// The MAC and IPv4 address of an ARP sender or target.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Station {
     /// Its MAC address.
@@ -21,9 +21,9 @@ pub struct Station {
 /// The ARP opcode.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Operation {
-    /// "Who has the target's address?"
+    /// Requests the MAC address of the target.
     Request,
-    /// "The sender has it."
+    /// Reports the MAC address of the sender.
     Reply,
 }
 
@@ -32,9 +32,9 @@ pub enum Operation {
 pub struct Packet {
     /// Request or reply.
     pub operation: Operation,
-    /// Who sends it; its address is unspecified in a probe (RFC 5227 §2.1.1).
+    /// The sender's addresses; the IP address is unspecified in a probe (RFC 5227 §2.1.1).
     pub sender: Station,
-    /// Who is asked or answered; its MAC address means nothing in a request.
+    /// The target's addresses; the MAC address is ignored in a request.
     pub target: Station,
 }
 
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_back_and_padding_is_ignored() {
+    fn arp_packet_round_trips_and_padding_is_ignored() {
         for operation in [Operation::Request, Operation::Reply] {
             let mut bytes = Vec::new();
             packet(operation).write(&mut bytes);

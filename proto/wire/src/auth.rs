@@ -8,19 +8,19 @@ use ring::{digest, hmac};
 /// How many bytes of the HMAC are sent.
 pub const TAG_LEN: usize = 16;
 
-/// Why a datagram is not one of our pair.
+/// Why a heartbeat or fabric message was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum DecodeError {
-    /// Cut off, or longer than it says.
+    /// The datagram is truncated or has trailing bytes.
     #[error("its length is wrong")]
     Length,
-    /// Another version of the format.
+    /// The format version is unknown.
     #[error("its version is {0}, which is unknown here")]
     Version(u8),
-    /// Of another cluster or group.
+    /// The datagram belongs to another cluster or redundancy group.
     #[error("it belongs to another cluster or redundancy group")]
     Cluster,
-    /// Not signed with our key.
+    /// The HMAC does not match the pair's key.
     #[error("its signature is wrong")]
     Signature,
     /// A field has a value that no sender writes.
@@ -34,17 +34,18 @@ pub struct PairKey(Arc<ArcSwap<Keys>>);
 
 #[derive(Debug, Default)]
 struct Keys {
-    /// `None` where nothing is signed.
-    present: Option<hmac::Key>,
-    /// Of the machine that was the other node before. It may be leaving, and is spoken to and heard until its successor speaks.
+    /// The current key; `None` if messages are not signed.
+    current: Option<hmac::Key>,
+    /// The key shared with the replaced peer, which may still be leaving. It stays in use until a message signed with
+    /// the current key arrives.
     former: Option<hmac::Key>,
 }
 
 impl From<Option<[u8; 32]>> for PairKey {
     fn from(key: Option<[u8; 32]>) -> Self {
-        let present = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
+        let current = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         let keys = Keys {
-            present,
+            current,
             former: None,
         };
         Self(Arc::new(ArcSwap::from_pointee(keys)))
@@ -52,27 +53,28 @@ impl From<Option<[u8; 32]>> for PairKey {
 }
 
 impl PairKey {
-    /// A secret for `purpose` that both nodes have, and that tells nothing of the key; empty where nothing is signed.
+    /// Derives a secret for `purpose` that is the same on both nodes and does not reveal the key; empty if there is no
+    /// key.
     pub fn derive(&self, purpose: &str) -> Vec<u8> {
         let keys = self.0.load();
-        // No heartbeat begins like this.
+        // No heartbeat starts with this prefix, so the result is never a valid heartbeat HMAC.
         let signed = keys
-            .present
+            .current
             .as_ref()
             .map(|key| hmac::sign(key, ["derived for ", purpose].concat().as_bytes()));
         signed.map(|tag| tag.as_ref().to_vec()).unwrap_or_default()
     }
 
-    /// `key` counts from now on, and is the only one as soon as something comes that is signed with it.
+    /// Installs `key` as the current key. The previous key stays in use until a message signed with `key` arrives.
     pub fn renew(&self, key: [u8; 32]) {
         self.0.rcu(|keys| Keys {
-            present: Some(hmac::Key::new(hmac::HMAC_SHA256, &key)),
-            former: keys.former.as_ref().or(keys.present.as_ref()).cloned(),
+            current: Some(hmac::Key::new(hmac::HMAC_SHA256, &key)),
+            former: keys.former.as_ref().or(keys.current.as_ref()).cloned(),
         });
     }
 }
 
-/// The pair's name and key.
+/// Signs and verifies messages with the pair's cluster ID and key.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticator {
     cluster: u64,
@@ -80,7 +82,7 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    /// The seal of one redundancy group in one cluster.
+    /// Creates the authenticator of one redundancy group in one cluster.
     pub(crate) fn new(cluster: &str, group: &str, key: PairKey) -> Self {
         let mut context = digest::Context::new(&digest::SHA256);
         context.update(cluster.as_bytes());
@@ -95,34 +97,34 @@ impl Authenticator {
         Self { cluster, key }
     }
 
-    /// The number that stands for cluster and group.
+    /// The 64-bit ID derived from the cluster and group names.
     pub(crate) const fn cluster(&self) -> u64 {
         self.cluster
     }
 
-    /// Signs all that is in `out`, with a key.
-    pub(crate) fn close(&self, out: &mut Vec<u8>) {
+    /// Appends the HMAC of the contents of `out`, if there is a key.
+    pub(crate) fn sign(&self, out: &mut Vec<u8>) {
         let keys = self.key.0.load();
-        if let Some(key) = keys.former.as_ref().or(keys.present.as_ref()) {
+        if let Some(key) = keys.former.as_ref().or(keys.current.as_ref()) {
             let tag = hmac::sign(key, out);
             out.extend(tag.as_ref().iter().take(TAG_LEN));
         }
     }
 
-    /// What was signed.
-    pub(crate) fn open<'a>(&self, bytes: &'a [u8]) -> Result<&'a [u8], DecodeError> {
+    /// Verifies the HMAC at the end of `bytes`, if there is a key, and returns the signed body.
+    pub(crate) fn verify<'a>(&self, bytes: &'a [u8]) -> Result<&'a [u8], DecodeError> {
         let keys = self.key.0.load();
-        let Some(present) = &keys.present else {
+        let Some(current) = &keys.current else {
             return Ok(bytes);
         };
         let (body, tag) = bytes
             .split_last_chunk::<TAG_LEN>()
             .ok_or(DecodeError::Length)?;
-        if is_signed((body, tag), present) {
+        if is_signed((body, tag), current) {
             if keys.former.is_some() {
-                let present = Some(present.clone());
+                let current = Some(current.clone());
                 let alone = Arc::new(Keys {
-                    present,
+                    current,
                     former: None,
                 });
                 // Unless the key was renewed once more meanwhile.
@@ -139,11 +141,11 @@ impl Authenticator {
 fn is_signed((body, tag): (&[u8], &[u8; TAG_LEN]), key: &hmac::Key) -> bool {
     let signed = hmac::sign(key, body);
     let expected = signed.as_ref().first_chunk::<TAG_LEN>();
-    expected.is_some_and(|expected| same(expected, tag))
+    expected.is_some_and(|expected| constant_time_eq(expected, tag))
 }
 
-/// Compares all bytes whatever the first ones are, so that time tells a forger nothing.
-pub(crate) fn same(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
+/// Compares two tags in constant time, to prevent timing attacks.
+pub(crate) fn constant_time_eq(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
     left.iter()
         .zip(right)
         .fold(0, |differences, (a, b)| differences | (a ^ b))
@@ -156,33 +158,33 @@ mod tests {
 
     fn sealed(seal: &Authenticator) -> Vec<u8> {
         let mut bytes = b"a word".to_vec();
-        seal.close(&mut bytes);
+        seal.sign(&mut bytes);
         bytes
     }
 
     #[test]
-    fn the_former_key_is_used_until_the_new_one_is_heard() {
+    fn previous_key_is_used_until_a_message_with_the_new_key_arrives() {
         let seal = |key: &PairKey| Authenticator::new("west", "lan", key.clone());
-        let [here, leaving, newcomer] =
+        let [here, leaving, joining] =
             [[1; 32], [1; 32], [2; 32]].map(|key| PairKey::from(Some(key)));
-        let [here, leaving, newcomer] = [
+        let [here, leaving, joining] = [
             (seal(&here), here),
             (seal(&leaving), leaving),
-            (seal(&newcomer), newcomer),
+            (seal(&joining), joining),
         ];
         for key in [[3; 32], [2; 32]] {
-            // Nobody came with the first one.
+            // No peer ever uses the first of the new keys.
             here.1.renew(key);
         }
-        let hears = |by: &Authenticator, from: &Authenticator| by.open(&sealed(from)).is_ok();
+        let hears = |by: &Authenticator, from: &Authenticator| by.verify(&sealed(from)).is_ok();
         let talk = |with: &Authenticator| [hears(&here.0, with), hears(with, &here.0)];
         assert_eq!(
             talk(&leaving.0),
             [true; 2],
             "it may have to give its role away"
         );
-        assert_eq!(talk(&newcomer.0), [true; 2]);
+        assert_eq!(talk(&joining.0), [true; 2]);
         assert_eq!(talk(&leaving.0), [false; 2], "its place is taken");
-        assert_eq!(talk(&newcomer.0), [true; 2]);
+        assert_eq!(talk(&joining.0), [true; 2]);
     }
 }

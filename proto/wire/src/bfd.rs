@@ -15,23 +15,23 @@ use crate::bytes::{be16, be32};
 use crate::packet::{self, Frame, IpPacket, Payload};
 use crate::udp;
 
-/// Where control packets of one hop go (RFC 5881 §4).
+/// The UDP destination port of single-hop BFD (RFC 5881 §4).
 pub const PORT: u16 = 3784;
-/// Where those go that others pass on (RFC 5883 §5).
+/// The UDP destination port of multihop BFD (RFC 5883 §5).
 pub const MULTIHOP_PORT: u16 = 4784;
 /// The lowest source port (RFC 5881 §4).
 pub const FIRST_SOURCE_PORT: u16 = 49_152;
-/// No router has passed them on (RFC 5881 §5).
+/// The TTL required of single-hop packets, which proves that they were not routed (RFC 5881 §5).
 pub const TTL: u8 = 255;
-/// Length without authentication.
+/// The length of a control packet without authentication.
 pub const LEN: usize = 24;
 
-/// How far the other end of a session is.
+/// Whether a BFD session is single-hop or multihop.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Hops {
-    /// On the same link.
+    /// The remote system is on the same link.
     One,
-    /// Behind other routers.
+    /// The remote system is behind other routers.
     Many,
 }
 
@@ -44,7 +44,7 @@ impl Hops {
         }
     }
 
-    /// Of UDP to this port; `None` of any other.
+    /// The session type that uses the UDP destination `port`, if any.
     const fn of(port: u16) -> Option<Self> {
         match port {
             PORT => Some(Self::One),
@@ -62,62 +62,62 @@ const AUTHENTICATED: u8 = 0x04;
 const DEMAND: u8 = 0x02;
 const MULTIPOINT: u8 = 0x01;
 
-/// Why a frame is no control packet for a session, in the order of RFC 5880 §6.8.6.
+/// Why a frame is not a valid BFD control packet, in the order of the checks in RFC 5880 §6.8.6.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Invalid {
-    /// Not UDP to one of its ports in one piece.
+    /// The frame is not an unfragmented UDP datagram to a BFD port.
     #[error("not a BFD control packet")]
     NotBfd,
-    /// It may have come from anywhere.
+    /// A single-hop packet has a TTL other than 255, so it may have been routed.
     #[error("its TTL is {0}, not {TTL}")]
     Ttl(u8),
     /// Another version of the protocol.
     #[error("its version is {0}, ours is {VERSION}")]
     Version(u8),
-    /// Cut off, or shorter than any.
+    /// The packet is truncated or below the minimum length.
     #[error("its length is wrong")]
     Length,
-    /// A multiplier of 0 would detect everything at once.
+    /// The Detect Mult field is 0.
     #[error("its detection multiplier is 0")]
     DetectMult,
-    /// The bit for many receivers, which this version does not have.
+    /// The Multipoint bit is set, which is not supported.
     #[error("its Multipoint bit is set")]
     Multipoint,
-    /// Nobody sends that.
+    /// The My Discriminator field is 0.
     #[error("its discriminator is 0")]
     Discriminator,
-    /// We have no key.
+    /// The packet uses authentication, which is not supported.
     #[error("it is authenticated, and this session is not")]
     Authenticated,
 }
 
-/// A control packet with its ends.
+/// A received BFD control packet with its addresses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Heard {
-    /// Who sent it.
+pub struct ReceivedControl {
+    /// The source address.
     pub src: IpAddr,
-    /// Whom it is for.
+    /// The destination address.
     pub dst: IpAddr,
-    /// How far away the sender says that it is.
+    /// Single-hop or multihop, according to the destination port.
     pub hops: Hops,
-    /// What it says.
+    /// The fields of the control packet.
     pub control: Control,
 }
 
-/// Reads a frame of a neighbour. Whether a session has its discriminator is for others to say.
-pub fn parse(frame: &[u8]) -> Result<Heard, Invalid> {
+/// Parses a frame as a BFD control packet. The caller matches its discriminator to a session.
+pub fn parse(frame: &[u8]) -> Result<ReceivedControl, Invalid> {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return Err(Invalid::NotBfd);
     };
     let hops = hops(&packet).ok_or(Invalid::NotBfd)?;
-    // From behind other routers it may have any, and come from anywhere (RFC 5883 §6).
+    // Multihop packets may have any TTL (RFC 5883 §6).
     if hops == Hops::One && packet.ttl != TTL {
         return Err(Invalid::Ttl(packet.ttl));
     }
     let datagram = packet.l4(frame);
     let length = be16(datagram, 4).map_or(0, usize::from);
     let message = datagram.get(udp::HEADER_LEN..length.min(datagram.len()));
-    Ok(Heard {
+    Ok(ReceivedControl {
         src: packet.src,
         dst: packet.dst,
         hops,
@@ -125,7 +125,7 @@ pub fn parse(frame: &[u8]) -> Result<Heard, Invalid> {
     })
 }
 
-/// Whether this is UDP to a port of BFD, in one piece.
+/// Whether `packet` is an unfragmented UDP datagram to a BFD port.
 pub fn is_control(packet: &IpPacket) -> bool {
     hops(packet).is_some()
 }
@@ -137,13 +137,13 @@ fn hops(packet: &IpPacket) -> Option<Hops> {
     packet.fragment.is_none().then(|| Hops::of(dst_port))?
 }
 
-/// Reads a datagram's data.
+/// Parses a BFD control packet from a UDP payload.
 pub fn read(message: &[u8]) -> Result<Control, Invalid> {
     let [first, flags, detect_mult, length] = *message.first_chunk::<4>().ok_or(Invalid::Length)?;
     if first >> 5 != VERSION {
         return Err(Invalid::Version(first >> 5));
     }
-    // What follows the packet in its datagram is nobody's business.
+    // Bytes after the control packet are ignored.
     let length = usize::from(length);
     if length < LEN || length > message.len() {
         return Err(Invalid::Length);
@@ -224,14 +224,14 @@ const fn bits(state: State) -> u8 {
 mod tests {
     use super::*;
 
-    /// What FRR's bfdd sends first: Down, nobody known, one second.
+    /// The first packet that FRR's bfdd sends: state Down, no remote discriminator, and a one-second interval.
     const FIRST: [u8; LEN] = [
         0x20, 0x40, 3, 24, 0x4d, 0xa7, 0x10, 0xc1, 0, 0, 0, 0, 0, 0x0f, 0x42, 0x40, 0, 0, 0xc3,
         0x50, 0, 0, 0, 0,
     ];
 
     #[test]
-    fn a_first_packet_is_understood_and_written_the_same() {
+    fn initial_bfd_packet_from_frr_round_trips() {
         let control = read(&FIRST).unwrap();
         assert_eq!(control.state, State::Down);
         assert_eq!(control.your_discriminator, None);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn section_6_8_6_the_checks_come_in_the_rfcs_order() {
+    fn bfd_packet_checks_follow_the_order_of_rfc_5880_section_6_8_6() {
         let with = |changes: &[(usize, u8)]| {
             let mut message = FIRST;
             for (at, value) in changes {

@@ -27,14 +27,14 @@ pub(crate) fn be32(bytes: &[u8], at: usize) -> Option<u32> {
     array(bytes, at).map(u32::from_be_bytes)
 }
 
-/// Puts `value` at `at`, or changes nothing when there is no room.
+/// Writes `value` at offset `at`; changes nothing if it does not fit.
 #[inline]
 pub(crate) fn put<const N: usize>(bytes: &mut [u8], at: usize, value: [u8; N]) -> Option<()> {
     *bytes.get_mut(at..)?.first_chunk_mut()? = value;
     Some(())
 }
 
-/// Puts a 16-bit number at `at`, or changes nothing when there is no room.
+/// Writes a big-endian 16-bit number at offset `at`; changes nothing if it does not fit.
 #[inline]
 pub(crate) fn put16(bytes: &mut [u8], at: usize, value: u16) -> Option<()> {
     put(bytes, at, value.to_be_bytes())

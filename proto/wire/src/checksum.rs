@@ -8,13 +8,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::Protocol;
 
-/// A one's-complement sum that grows.
+/// An accumulator for the one's-complement sum of the Internet checksum.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[must_use]
 pub struct Sum(u64);
 
 impl Sum {
-    /// Nothing added yet.
+    /// Creates an empty sum.
     pub const fn new() -> Self {
         Self(0)
     }
@@ -67,7 +67,7 @@ impl Sum {
         fold(self.0)
     }
 
-    /// What goes into a checksum field that was zero while the sum was taken.
+    /// The value for the checksum field, which must have been zero while the sum was computed.
     #[inline]
     pub fn checksum(self) -> u16 {
         !self.fold()
@@ -80,36 +80,36 @@ impl Sum {
     }
 }
 
-/// What a rewrite does to every checksum that covers it.
+/// An incremental checksum update (RFC 1624), accumulated from the fields that a rewrite changes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[must_use]
 pub struct Change(u64);
 
 impl Change {
-    /// Nothing changed.
+    /// An update that changes nothing.
     pub const fn none() -> Self {
         Self(0)
     }
 
-    /// A 16-bit word at an even offset of the message changed.
+    /// Records the change of a 16-bit word at an even offset of the message.
     #[inline]
     pub fn word(self, old: u16, new: u16) -> Self {
         Self(self.0 + u64::from(!old) + u64::from(new))
     }
 
-    /// A 32-bit word at an even offset of the message changed.
+    /// Records the change of a 32-bit word at an even offset of the message.
     #[inline]
     pub fn long(self, old: u32, new: u32) -> Self {
         Self(self.0 + u64::from(!old) + u64::from(new))
     }
 
-    /// An IPv4 address changed.
+    /// Records the change of an IPv4 address.
     #[inline]
     pub fn v4(self, old: Ipv4Addr, new: Ipv4Addr) -> Self {
         self.long(old.to_bits(), new.to_bits())
     }
 
-    /// An IPv6 address changed.
+    /// Records the change of an IPv6 address.
     #[inline]
     pub fn v6(self, old: Ipv6Addr, new: Ipv6Addr) -> Self {
         let words = |address: Ipv6Addr| {
@@ -161,7 +161,7 @@ pub fn transport(src: IpAddr, dst: IpAddr, protocol: Protocol, message: &[u8]) -
     pseudo(src, dst, protocol, message.len()).map(|sum| sum.bytes(message).checksum())
 }
 
-/// The pseudo-header's sum. `None` when the addresses are of two families or the length is absurd.
+/// The sum of the pseudo-header. `None` if the addresses are of different families or the length exceeds 32 bits.
 pub(crate) fn pseudo(src: IpAddr, dst: IpAddr, protocol: Protocol, length: usize) -> Option<Sum> {
     let length = u32::try_from(length).ok()?;
     match (src, dst) {
@@ -181,14 +181,14 @@ mod tests {
 
     /// RFC 1071 §3's worked example.
     #[test]
-    fn the_sum_of_the_rfcs_example_is_ddf2() {
+    fn checksum_matches_the_rfc_1071_example() {
         let bytes = [0x00, 0x01, 0xf2, 0x03, 0xf4, 0xf5, 0xf6, 0xf7];
         assert_eq!(Sum::new().bytes(&bytes).fold(), 0xddf2);
     }
 
     /// RFC 1624 §4: the case that equation 2 of RFC 1141 gets wrong.
     #[test]
-    fn the_change_of_the_rfcs_example_gives_zero_not_ffff() {
+    fn incremental_update_matches_the_rfc_1624_example() {
         assert_eq!(Change::none().word(0x5555, 0x3285).apply(0xdd2f), 0x0000);
     }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_udp_checksum_of_zero_stays_and_none_becomes_zero() {
+    fn udp_checksum_update_keeps_zero_and_never_produces_it() {
         assert_eq!(Change::none().word(1, 2).apply_udp(0), 0);
         assert_eq!(
             Change::none().word(0x5555, 0x3285).apply_udp(0xdd2f),

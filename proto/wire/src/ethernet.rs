@@ -5,7 +5,7 @@ use types::MacAddr;
 /// Length of the header.
 pub const HEADER_LEN: usize = 14;
 
-/// What a frame carries.
+/// The protocol of an Ethernet frame's payload.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct EtherType(pub u16);
 
@@ -21,11 +21,11 @@ impl EtherType {
 /// The header of a frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
-    /// Who shall take the frame.
+    /// The destination MAC address.
     pub dst: MacAddr,
-    /// Who sent it on this link.
+    /// The source MAC address.
     pub src: MacAddr,
-    /// What it carries.
+    /// The protocol of the payload.
     pub ether_type: EtherType,
 }
 

@@ -8,8 +8,8 @@
 //!  HMAC-SHA256 over all of it, first 16 bytes (only with a key)
 //! ```
 //!
-//! Numbers are big-endian. Malformed and reflected messages are rejected whole. Each incarnation (`life`)
-//! numbers its messages and [`Seen`] rejects duplicates, which with a key prevents replay.
+//! Numbers are big-endian. Malformed and reflected messages are rejected whole. Each incarnation (`incarnation`)
+//! numbers its messages and [`ReplayWindow`] rejects duplicates, which with a key prevents replay.
 
 use core::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,146 +17,147 @@ use types::{Giid, NodeId};
 
 use crate::auth::{Authenticator, PairKey};
 pub use crate::auth::{DecodeError, TAG_LEN};
-pub use replay_window::{Mark, Seen};
+pub use replay_window::{MessageId, ReplayWindow};
 
 mod replay_window;
 
-const FRAME: u8 = 0xf3;
-const TERMS: u8 = 0xf4;
-const CROSSING: u8 = 0xf5;
-/// What the kernel left undone, as the data plane says it.
+const KIND_LINK_FRAME: u8 = 0xf3;
+const KIND_TERMS: u8 = 0xf4;
+const KIND_SESSION_FRAME: u8 = 0xf5;
+/// The length of a relayed frame's offload header, which describes the checksum and segmentation work still to be done.
 pub const OFFLOAD_LEN: usize = 10;
-/// The largest UDP payload, without what stands around the frame.
+/// The maximum length of a relayed frame: the largest UDP payload less the fabric header and HMAC.
 pub const MAX_FRAME: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_LEN - TAG_LEN;
 
 /// Why a frame goes to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RelayReason {
-    /// One of the two uses the other one's link.
+    /// One node sends or receives through the other node's link.
     Link,
-    /// The other one owns its session.
+    /// The receiving node owns the frame's session.
     Session,
 }
 
-/// A message of the other node.
+/// A fabric message from the peer node.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message<'a> {
-    /// A frame that came in by its interface, or is to leave by it.
+    /// A frame that the peer received, or that is to be sent on a local interface.
     Frame {
-        /// What for.
-        errand: RelayReason,
-        /// Which interface, the same number on both nodes.
+        /// Why the frame is relayed.
+        reason: RelayReason,
+        /// The global ID of the frame's ingress or egress interface.
         interface: Giid,
-        /// What the kernel left undone.
+        /// The frame's offload header: the checksum and segmentation work still to be done.
         offload: [u8; OFFLOAD_LEN],
         /// The frame.
         frame: &'a [u8],
     },
-    /// Who needs what, and gets it.
-    Terms {
-        /// That.
-        terms: Terms,
-        /// Whether the sender has heard this node lately on the link that this came by.
-        hears_us: bool,
+    /// Announces which links the sender needs from its peer, and which it offers.
+    LinkSharing {
+        /// The requested and offered interfaces.
+        terms: LinkSharing,
+        /// Whether the sender has recently received a message from this node on the same HA link.
+        receives_peer: bool,
     },
 }
 
 /// The interfaces that a node requests from its peer and serves for it.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct Terms {
-    /// Interfaces that have no link on the sender, which has the role.
-    pub wants: Vec<Giid>,
+pub struct LinkSharing {
+    /// The interfaces whose link is down on the sender, which is active.
+    pub requested: Vec<Giid>,
     /// Interfaces of the sender that the other node may use.
-    pub lends: Vec<Giid>,
+    pub offered: Vec<Giid>,
 }
 
 /// Reads and writes the messages of one pair.
 #[derive(Debug)]
 pub struct Codec {
-    seal: Authenticator,
+    authenticator: Authenticator,
     node: NodeId,
-    life: u32,
-    written: AtomicU64,
+    incarnation: u32,
+    sent_count: AtomicU64,
 }
 
 impl Codec {
-    /// What `node` uses for one redundancy group in one cluster, in this `life`: later ones have greater numbers.
+    /// Creates the codec of `node` for one redundancy group in one cluster. `incarnation` must increase with each
+    /// process run.
     pub fn new(
         cluster: &str,
         group: &str,
         key: impl Into<PairKey>,
-        (node, life): (NodeId, u32),
+        (node, incarnation): (NodeId, u32),
     ) -> Self {
         Self {
-            seal: Authenticator::new(cluster, group, key.into()),
+            authenticator: Authenticator::new(cluster, group, key.into()),
             node,
-            life,
-            written: AtomicU64::new(0),
+            incarnation,
+            sent_count: AtomicU64::new(0),
         }
     }
 
     /// Writes a frame into `out`, which is cleared first. One that is longer than [`MAX_FRAME`] fits no datagram.
     pub fn encode_frame(
         &self,
-        (errand, interface): (RelayReason, Giid),
+        (reason, interface): (RelayReason, Giid),
         offload: [u8; OFFLOAD_LEN],
         frame: &[u8],
         out: &mut Vec<u8>,
     ) {
-        let kind = match errand {
-            RelayReason::Link => FRAME,
-            RelayReason::Session => CROSSING,
+        let kind = match reason {
+            RelayReason::Link => KIND_LINK_FRAME,
+            RelayReason::Session => KIND_SESSION_FRAME,
         };
-        self.begin(kind, out);
+        self.write_header(kind, out);
         out.extend(interface.0.to_be_bytes());
         out.extend(offload);
         out.extend_from_slice(frame);
-        self.seal.close(out);
+        self.authenticator.sign(out);
     }
 
     /// Writes `terms` into `out`, which is cleared first.
-    pub fn encode_terms(&self, terms: &Terms, hears_peer: bool, out: &mut Vec<u8>) {
-        self.begin(TERMS, out);
-        out.push(hears_peer.into());
-        for interfaces in [&terms.wants, &terms.lends] {
+    pub fn encode_terms(&self, terms: &LinkSharing, receives_peer: bool, out: &mut Vec<u8>) {
+        self.write_header(KIND_TERMS, out);
+        out.push(receives_peer.into());
+        for interfaces in [&terms.requested, &terms.offered] {
             let interfaces = interfaces.iter().take(usize::from(u8::MAX));
             out.push(u8::try_from(interfaces.len()).unwrap_or(0));
             out.extend(interfaces.flat_map(|interface| interface.0.to_be_bytes()));
         }
-        self.seal.close(out);
+        self.authenticator.sign(out);
     }
 
-    fn begin(&self, kind: u8, out: &mut Vec<u8>) {
+    fn write_header(&self, kind: u8, out: &mut Vec<u8>) {
         out.clear();
         out.extend([kind, self.node.0]);
-        out.extend(self.seal.cluster().to_be_bytes());
-        out.extend(self.life.to_be_bytes());
-        let number = self.written.fetch_add(1, Ordering::Relaxed) + 1;
+        out.extend(self.authenticator.cluster().to_be_bytes());
+        out.extend(self.incarnation.to_be_bytes());
+        let number = self.sent_count.fetch_add(1, Ordering::Relaxed) + 1;
         out.extend(number.to_be_bytes());
     }
 
-    /// Reads a message and which one it is; the signature is checked before anything is believed.
-    pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<(Mark, Message<'a>), DecodeError> {
-        let ([kind, node], body) = take(self.seal.open(bytes)?)?;
+    /// Verifies the signature, then decodes a message and its sequence number.
+    pub fn decode<'a>(&self, bytes: &'a [u8]) -> Result<(MessageId, Message<'a>), DecodeError> {
+        let ([kind, node], body) = take(self.authenticator.verify(bytes)?)?;
         let (cluster, body) = take(body)?;
-        if u64::from_be_bytes(cluster) != self.seal.cluster() {
+        if u64::from_be_bytes(cluster) != self.authenticator.cluster() {
             return Err(DecodeError::Cluster);
         }
         if node == self.node.0 {
             return Err(DecodeError::Field("node"));
         }
-        let (life, body) = take(body)?;
+        let (incarnation, body) = take(body)?;
         let (number, body) = take(body)?;
-        let mark = Mark {
-            life: u32::from_be_bytes(life),
+        let mark = MessageId {
+            incarnation: u32::from_be_bytes(incarnation),
             number: u64::from_be_bytes(number),
         };
         let message = match kind {
-            FRAME | CROSSING => {
+            KIND_LINK_FRAME | KIND_SESSION_FRAME => {
                 let (interface, body) = take(body)?;
                 let (offload, frame) = take(body)?;
                 Message::Frame {
-                    errand: if kind == FRAME {
+                    reason: if kind == KIND_LINK_FRAME {
                         RelayReason::Link
                     } else {
                         RelayReason::Session
@@ -166,20 +167,20 @@ impl Codec {
                     frame,
                 }
             }
-            TERMS => {
+            KIND_TERMS => {
                 let ([hears], body) = take(body)?;
-                let hears_us = match hears {
+                let receives_peer = match hears {
                     0 => false,
                     1 => true,
                     2.. => return Err(DecodeError::Field("hears")),
                 };
-                let (wants, body) = interfaces(body)?;
-                let (lends, []) = interfaces(body)? else {
+                let (requested, body) = interfaces(body)?;
+                let (offered, []) = interfaces(body)? else {
                     return Err(DecodeError::Length);
                 };
-                Message::Terms {
-                    terms: Terms { wants, lends },
-                    hears_us,
+                Message::LinkSharing {
+                    terms: LinkSharing { requested, offered },
+                    receives_peer,
                 }
             }
             other => return Err(DecodeError::Version(other)),
@@ -212,7 +213,7 @@ mod tests {
 
     const KEY: [u8; 32] = [7; 32];
 
-    /// Both nodes of a pair.
+    /// The codecs of both nodes of a pair.
     fn codecs(key: Option<[u8; 32]>) -> [Codec; 2] {
         [1, 2].map(|node| Codec::new("cluster", "group", key, (NodeId(node), 7)))
     }
@@ -223,49 +224,49 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_as_they_went(
+        fn relayed_frames_round_trip_with_increasing_sequence_numbers(
             interface in any::<u16>(),
             offload in any::<[u8; OFFLOAD_LEN]>(),
             frame in proptest::collection::vec(any::<u8>(), 0..2_000),
             signed in any::<bool>(),
-            errand in prop_oneof![Just(RelayReason::Link), Just(RelayReason::Session)],
+            reason in prop_oneof![Just(RelayReason::Link), Just(RelayReason::Session)],
         ) {
             let [here, there] = codecs(signed.then_some(KEY));
             let interface = Giid(interface);
             let mut bytes = Vec::new();
-            here.encode_frame((errand, interface), offload, &frame, &mut bytes);
-            let expected = Message::Frame { errand, interface, offload, frame: &frame };
-            prop_assert_eq!(there.decode(&bytes), Ok((Mark { life: 7, number: 1 }, expected)));
-            here.encode_frame((errand, interface), offload, &frame, &mut bytes);
+            here.encode_frame((reason, interface), offload, &frame, &mut bytes);
+            let expected = Message::Frame { reason, interface, offload, frame: &frame };
+            prop_assert_eq!(there.decode(&bytes), Ok((MessageId { incarnation: 7, number: 1 }, expected)));
+            here.encode_frame((reason, interface), offload, &frame, &mut bytes);
             let (mark, _) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(mark, Mark { life: 7, number: 2 });
+            prop_assert_eq!(mark, MessageId { incarnation: 7, number: 2 });
         }
 
         #[test]
-        fn terms_come_as_they_went(
-            wants in any_interfaces(),
-            lends in any_interfaces(),
-            hears_us in any::<bool>(),
+        fn link_sharing_messages_round_trip(
+            requested in any_interfaces(),
+            offered in any_interfaces(),
+            receives_peer in any::<bool>(),
         ) {
             let [here, there] = codecs(Some(KEY));
-            let mut terms = Terms { wants, lends };
+            let mut terms = LinkSharing { requested, offered };
             let mut bytes = Vec::new();
-            here.encode_terms(&terms, hears_us, &mut bytes);
-            terms.wants.truncate(255);
-            terms.lends.truncate(255);
+            here.encode_terms(&terms, receives_peer, &mut bytes);
+            terms.requested.truncate(255);
+            terms.offered.truncate(255);
             let (_, message) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(message, Message::Terms { terms, hears_us });
+            prop_assert_eq!(message, Message::LinkSharing { terms, receives_peer });
         }
 
         #[test]
-        fn a_changed_or_cut_message_is_refused(
-            lends in any_interfaces(),
+        fn modified_or_truncated_fabric_message_is_rejected(
+            offered in any_interfaces(),
             place in any::<prop::sample::Index>(),
             change in 1_u8..=255,
         ) {
             let [here, codec] = codecs(Some(KEY));
             let mut bytes = Vec::new();
-            here.encode_terms(&Terms { lends, ..Terms::default() }, true, &mut bytes);
+            here.encode_terms(&LinkSharing { offered, ..LinkSharing::default() }, true, &mut bytes);
             let place = place.index(bytes.len());
             prop_assert!(codec.decode(&bytes[..place]).is_err());
             bytes[place] ^= change;
@@ -287,10 +288,10 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_others_are_refused() {
+    fn foreign_reflected_and_malformed_fabric_messages_are_rejected() {
         let mut bytes = Vec::new();
         let [here, there] = codecs(None);
-        here.encode_terms(&Terms::default(), false, &mut bytes);
+        here.encode_terms(&LinkSharing::default(), false, &mut bytes);
         let other = Codec::new("cluster", "other", None, (NodeId(2), 7));
         assert_eq!(other.decode(&bytes), Err(DecodeError::Cluster));
         let reflected = here.decode(&bytes);

@@ -16,7 +16,7 @@ use ipnet::IpNet;
 pub use read::read;
 pub use write::write;
 
-/// Where zebra looks for the manager.
+/// The TCP port on which zebra connects to the forwarding plane manager.
 pub const PORT: u16 = 2620;
 
 /// The origin of a route: `rtm_protocol` of `rtnetlink.h`.
@@ -24,7 +24,7 @@ pub const PORT: u16 = 2620;
 pub struct Protocol(pub u8);
 
 impl Protocol {
-    /// Connected subnets, and what else the kernel had.
+    /// Connected subnets and other kernel routes.
     pub const KERNEL: Self = Self(2);
     /// BGP, internal or external.
     pub const BGP: Self = Self(186);
@@ -36,74 +36,74 @@ impl Protocol {
     pub const RIP: Self = Self(189);
     /// RIP for IPv6.
     pub const RIPNG: Self = Self(190);
-    /// Typed by hand.
+    /// Static routes.
     pub const STATIC: Self = Self(196);
 }
 
-/// What zebra says about its main table.
+/// An FPM update of zebra's main routing table.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message {
-    /// The route that it has selected for a prefix, instead of any before.
+    /// The route that zebra has selected for a prefix; it replaces any earlier one.
     Route {
         /// The destinations; host bits are zero.
         prefix: IpNet,
-        /// Who has found it.
+        /// The protocol that learned the route.
         protocol: Protocol,
-        /// Where it leads.
+        /// The route's next hops.
         via: Via,
     },
-    /// It has none for this prefix any more.
+    /// Zebra has withdrawn the route for this prefix.
     Withdrawal(IpNet),
-    /// The next-hop object with this number, which may come after those that name it; `None` when it is no more.
-    Object(u32, Option<Object>),
+    /// Defines the next-hop object with this ID, or deletes it if `None`. It may arrive after routes that refer to it.
+    Object(u32, Option<NextHopObject>),
 }
 
-/// Where a route leads.
+/// The next hops of an FPM route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Via {
-    /// To one of these. Those that need a tunnel or a label are left out, so there may be none.
+    /// Explicit next hops. Those that need a tunnel or a label are omitted, so the list may be empty.
     Hops(Vec<Hop>),
-    /// Nowhere: blackhole, unreachable or prohibited.
+    /// Packets are dropped: a blackhole, unreachable or prohibit route.
     Blackhole,
-    /// Where the object with this number does.
+    /// The ID of a next-hop object.
     Object(u32),
 }
 
-/// A next hop as the kernel knows it.
+/// A next hop in a netlink route message.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct Hop {
     /// Index of the network device.
     pub device: u32,
     /// The neighbour; `None` when the destination itself is on link.
     pub gateway: Option<IpAddr>,
-    /// From 1.
+    /// The weight for multipath load sharing; at least 1.
     pub weight: u16,
 }
 
-/// Next hops that many routes share.
+/// A netlink next-hop object, which many routes can share.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Object {
-    /// One of them.
+pub enum NextHopObject {
+    /// A single next hop.
     Hop(Hop),
-    /// Nowhere.
+    /// Packets are dropped.
     Blackhole,
-    /// The objects with these numbers, each with its weight from 1.
+    /// A group of other objects, as pairs of ID and weight (at least 1).
     Group(Vec<(u32, u16)>),
 }
 
-/// Why nothing more of a connection can be understood.
+/// An FPM decoding error, after which the rest of the connection cannot be parsed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Malformed {
-    /// Not this protocol.
+    /// The frame has an unknown FPM version.
     #[error("a frame has version {0} instead of 1")]
     Version(u8),
-    /// Protobuf, or something else.
+    /// The frame is not encoded as netlink; it may be protobuf.
     #[error("a frame has type {0} instead of 1, netlink")]
     Encoding(u8),
-    /// Something is too short for its header, or longer than what it is in.
+    /// The named element is shorter than its header, or longer than its container.
     #[error("{0} has an invalid length")]
     Length(&'static str),
-    /// Something that is needed is missing, or is no such thing.
+    /// The named required field is missing or invalid.
     #[error("{0} is missing or invalid")]
     Field(&'static str),
 }

@@ -21,25 +21,26 @@ pub use crate::auth::{DecodeError, TAG_LEN};
 
 /// The format's version, the first byte.
 pub const VERSION: u8 = 1;
-/// More members than this do not fit the datagram's purpose.
+/// The maximum number of advertisement source addresses in a heartbeat.
 pub const MAX_SOURCES: usize = 64;
 
-/// What a heartbeat says.
+/// The fields of a heartbeat.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Datagram {
     /// The sender.
     pub node: NodeId,
-    /// Its role.
+    /// The sender's VRRP state.
     pub state: PeerState,
-    /// Its election weight as configured, 1 to 255.
+    /// The sender's configured priority, 1 to 255.
     pub priority: u8,
-    /// What it does not reach takes from that: tracked neighbours, and links that are down. Left out while it is 0.
-    pub lost: u16,
-    /// Why it has given the role away, if it has not had it since. Left out while there is no reason.
-    pub parting: Option<SwitchoverReason>,
-    /// Its epoch while Active, else the highest that it has seen.
+    /// The sender's priority penalty for unreachable tracked neighbours and links that are down. Omitted on the wire if
+    /// 0.
+    pub penalty: u16,
+    /// Why the sender released the active role, unless it has regained it since. Omitted on the wire if `None`.
+    pub switchover_reason: Option<SwitchoverReason>,
+    /// The sender's epoch while it is Active; otherwise the highest epoch that it has seen.
     pub epoch: Epoch,
-    /// Time between two of its heartbeats, in whole microseconds.
+    /// The sender's heartbeat interval, in whole microseconds.
     pub interval: Duration,
     /// Which run of the sender's process this is; later runs have greater numbers.
     pub boot: u64,
@@ -49,18 +50,18 @@ pub struct Datagram {
     pub sent_at: u64,
     /// The receiver's own last heartbeat on this link, as the sender got it.
     pub echo: Option<Echo>,
-    /// The addresses that the sender's adverts come from.
+    /// The source addresses of the sender's VRRP advertisements.
     pub sources: Vec<IpAddr>,
 }
 
-/// A heartbeat that comes back, which measures the round trip and proves the other direction.
+/// The echo of a received heartbeat, which measures the round-trip time and confirms two-way connectivity.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Echo {
-    /// The run that sent it.
+    /// The `boot` value of the echoed heartbeat.
     pub boot: u64,
-    /// When it was sent, by that one's clock.
+    /// When the echoed heartbeat was sent, by its sender's clock.
     pub sent_at: u64,
-    /// How long it stayed with the other side, in nanoseconds.
+    /// The time between receiving the heartbeat and echoing it, in nanoseconds.
     pub held: u64,
 }
 
@@ -118,21 +119,21 @@ impl Codec {
                 }
             }
         }
-        if datagram.lost > 0 || datagram.parting.is_some() {
-            out.extend(datagram.lost.to_be_bytes());
+        if datagram.penalty > 0 || datagram.switchover_reason.is_some() {
+            out.extend(datagram.penalty.to_be_bytes());
         }
-        out.extend(datagram.parting.map(number_of));
-        self.0.close(out);
+        out.extend(datagram.switchover_reason.map(encode_reason));
+        self.0.sign(out);
     }
 
-    /// Reads a datagram; the signature is checked before anything but the format is believed.
+    /// Decodes a heartbeat. The signature is verified before any field but the version is used.
     pub fn decode(&self, bytes: &[u8]) -> Result<Datagram, DecodeError> {
         match bytes.first() {
             None => return Err(DecodeError::Length),
             Some(&VERSION) => {}
             Some(&version) => return Err(DecodeError::Version(version)),
         }
-        let body = self.0.open(bytes)?;
+        let body = self.0.verify(bytes)?;
         self.read_body(&mut Reader(body))
     }
 
@@ -149,20 +150,22 @@ impl Codec {
         for _ in 0..count {
             sources.push(reader.address()?);
         }
-        let (lost, parting) = match reader.0 {
+        let (penalty, switchover_reason) = match reader.0 {
             [] => (0, None),
             [high, low] => {
-                let lost = u16::from_be_bytes([*high, *low]);
-                (non_zero(lost, "lost")?, None)
+                let penalty = u16::from_be_bytes([*high, *low]);
+                (non_zero(penalty, "lost")?, None)
             }
-            [high, low, parting] => {
-                let lost = u16::from_be_bytes([*high, *low]);
-                (lost, Some(parting_of(*parting)?))
+            [high, low, switchover_reason] => {
+                let penalty = u16::from_be_bytes([*high, *low]);
+                (penalty, Some(decode_reason(*switchover_reason)?))
             }
-            [high, low, parting, extensions @ ..] => {
+            [high, low, switchover_reason, extensions @ ..] => {
                 Extensions::parse(extensions).ok_or(DecodeError::Length)?;
-                let parting = (*parting != 0).then(|| parting_of(*parting)).transpose()?;
-                (u16::from_be_bytes([*high, *low]), parting)
+                let switchover_reason = (*switchover_reason != 0)
+                    .then(|| decode_reason(*switchover_reason))
+                    .transpose()?;
+                (u16::from_be_bytes([*high, *low]), switchover_reason)
             }
             [_] => return Err(DecodeError::Length),
         };
@@ -177,9 +180,9 @@ impl Codec {
         Ok(Datagram {
             node: NodeId(non_zero(node, "node")?),
             state,
-            priority: configured(priority)?,
-            lost,
-            parting,
+            priority: check_priority(priority)?,
+            penalty,
+            switchover_reason,
             epoch: Epoch(epoch),
             interval: Duration::from_micros(non_zero(interval, "interval")?.into()),
             boot: non_zero(boot, "boot")?,
@@ -199,8 +202,8 @@ impl Codec {
     }
 }
 
-const fn number_of(parting: SwitchoverReason) -> u8 {
-    match parting {
+const fn encode_reason(switchover_reason: SwitchoverReason) -> u8 {
+    match switchover_reason {
         SwitchoverReason::Order => 1,
         SwitchoverReason::Stop => 2,
         SwitchoverReason::OutOfReach => 3,
@@ -212,7 +215,7 @@ const fn number_of(parting: SwitchoverReason) -> u8 {
     }
 }
 
-const fn parting_of(number: u8) -> Result<SwitchoverReason, DecodeError> {
+const fn decode_reason(number: u8) -> Result<SwitchoverReason, DecodeError> {
     Ok(match number {
         1 => SwitchoverReason::Order,
         2 => SwitchoverReason::Stop,
@@ -226,8 +229,9 @@ const fn parting_of(number: u8) -> Result<SwitchoverReason, DecodeError> {
     })
 }
 
-/// RFC 9568 §5.2.4 keeps 0 for who leaves. An owner that has got a peer says 255 until it starts again.
-const fn configured(priority: u8) -> Result<u8, DecodeError> {
+/// Rejects priority 0, which RFC 9568 §5.2.4 reserves for resigning. An address owner that has gained a peer sends 255
+/// until it restarts.
+const fn check_priority(priority: u8) -> Result<u8, DecodeError> {
     match priority {
         0 => Err(DecodeError::Field("priority")),
         1..=255 => Ok(priority),
@@ -242,7 +246,7 @@ fn non_zero<T: PartialEq + Default>(value: T, field: &'static str) -> Result<T, 
     }
 }
 
-/// What is left to read.
+/// A cursor over the unread bytes of a heartbeat.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {

@@ -13,9 +13,9 @@ pub use echo::Echo;
 
 /// Length of the header that echoes and errors share.
 pub const HEADER_LEN: usize = 8;
-/// Where the checksum stands.
+/// The offset of the checksum in an ICMP message.
 pub(crate) const CHECKSUM: usize = 2;
-/// Where an echo's identifier stands.
+/// The offset of the identifier in an ICMP echo message.
 pub(crate) const IDENTIFIER: usize = 4;
 
 pub(crate) mod v4 {
@@ -39,7 +39,7 @@ pub(crate) mod v6 {
     pub(crate) const ECHO_REPLY: u8 = 129;
 }
 
-/// Whether `message` is an echo request of this ICMP, or else a reply.
+/// Whether `message` is an ICMP or ICMPv6 echo request (if `is_request`) or echo reply (otherwise).
 pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
     let kind = match (protocol, is_request) {
         (Protocol::ICMPV6, true) => v6::ECHO_REQUEST,
@@ -50,17 +50,17 @@ pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
     message.len() >= HEADER_LEN && message.starts_with(&[kind, 0])
 }
 
-/// What an ICMP error that arrived says; the codes are those of its family.
+/// The kind of a received ICMP error. Codes are those of its IP version.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum ErrorKind {
     /// The destination was not reached.
     Unreachable {
-        /// Why, as the family numbers it.
+        /// The ICMP or ICMPv6 code.
         code: u8,
     },
-    /// The packet is larger than a link on its way (RFC 1191, RFC 8201).
+    /// The packet exceeds the MTU of a link on its path (RFC 1191, RFC 8201).
     TooBig {
-        /// What that link carries; 0 from routers older than RFC 1191.
+        /// The MTU of that link; 0 from routers that predate RFC 1191.
         mtu: u32,
     },
     /// TTL or reassembly time ran out.
@@ -70,7 +70,7 @@ pub enum ErrorKind {
     },
     /// A header field was not understood.
     ParameterProblem {
-        /// Why, as the family numbers it.
+        /// The ICMP or ICMPv6 code.
         code: u8,
     },
 }
@@ -105,8 +105,8 @@ impl ErrorKind {
     }
 }
 
-/// Whether a message of this type is itself an error, so that nobody answers it with another
-/// (RFC 1812 §4.3.2.7, RFC 4443 §2.4). In IPv6 also those of types that nobody has defined yet.
+/// Whether this ICMP type is an error, which must not be answered with another (RFC 1812 §4.3.2.7, RFC 4443 §2.4). For
+/// IPv6 this includes all undefined types below 128.
 pub(crate) fn is_error(source: IpAddr, kind: u8) -> bool {
     match source {
         IpAddr::V4(_) => matches!(
@@ -134,7 +134,7 @@ pub(crate) fn change_checksum(message: &mut [u8], change: Change) -> Option<()> 
     Some(())
 }
 
-/// Why a router tells a sender that its packet went no further.
+/// The reason for an ICMP error that this router sends.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Cause {
     /// TTL or hop limit ran out here.
@@ -143,7 +143,7 @@ pub enum Cause {
     NoRoute,
     /// The next hop, or the destination on link, does not answer.
     AddressUnreachable,
-    /// Nobody listens on the port.
+    /// No service listens on the port.
     PortUnreachable,
     /// A policy forbids it.
     Prohibited,

@@ -9,7 +9,7 @@ use crate::checksum::Sum;
 
 /// Length of a header without options.
 pub const HEADER_LEN: usize = 20;
-/// Where fields stand that are rewritten in place.
+/// Offsets of the header fields that are rewritten in place.
 pub(crate) mod at {
     pub(crate) const TTL: usize = 8;
     pub(crate) const CHECKSUM: usize = 10;
@@ -17,7 +17,7 @@ pub(crate) mod at {
     pub(crate) const DESTINATION: usize = 16;
 }
 
-/// What the header says.
+/// The parsed fields of an IPv4 header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// Type of service: DSCP and ECN.
@@ -32,11 +32,11 @@ pub struct Header {
     pub dont_fragment: bool,
     /// More fragments follow.
     pub more_fragments: bool,
-    /// Where this fragment's data belongs, in bytes.
+    /// The offset of this fragment's data in the datagram, in bytes.
     pub fragment_offset: u16,
     /// Time to live.
     pub ttl: u8,
-    /// What the packet carries.
+    /// The protocol of the payload.
     pub protocol: Protocol,
     /// Source address.
     pub src: Ipv4Addr,
@@ -91,11 +91,11 @@ impl Header {
     }
 }
 
-/// An option: its kind, and all of its bytes.
-type Kinded<'a> = (u8, &'a [u8]);
+/// An IPv4 option: its type, and all of its bytes.
+type RawOption<'a> = (u8, &'a [u8]);
 
-/// The options of a header, each with its kind; `Err` where they contradict themselves.
-pub(crate) fn options(mut bytes: &[u8]) -> impl Iterator<Item = Result<Kinded<'_>, DropReason>> {
+/// Iterates over IPv4 options; yields `Err` for one with an invalid length.
+pub(crate) fn options(mut bytes: &[u8]) -> impl Iterator<Item = Result<RawOption<'_>, DropReason>> {
     core::iter::from_fn(move || {
         let (kind, _) = bytes.split_first()?;
         let length = match *kind {
@@ -118,8 +118,8 @@ const NO_OPERATION: u8 = 1;
 const LOOSE_SOURCE_ROUTE: u8 = 131;
 const STRICT_SOURCE_ROUTE: u8 = 137;
 
-/// Options may be what they like, but a sender does not choose its way past a policy (RFC 7126 §4.3,
-/// §4.4).
+/// Rejects malformed options, and source routes, which could bypass policy (RFC 7126 §4.3, §4.4). Other options are
+/// accepted.
 #[cold]
 fn check_options(bytes: &[u8]) -> Result<(), DropReason> {
     for option in options(bytes) {
@@ -130,7 +130,7 @@ fn check_options(bytes: &[u8]) -> Result<(), DropReason> {
     Ok(())
 }
 
-/// A header without options to be written: what differs between the packets that we originate.
+/// The variable fields of a locally originated IPv4 header, which has no options.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outgoing {
     pub(crate) tos: u8,
@@ -141,8 +141,7 @@ pub(crate) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Appends a header for `payload_len` bytes. What we originate is never fragmented on its way:
-    /// so "don't fragment" is set and the identification may be zero (RFC 6864 §4.1).
+    /// Appends a header for `payload_len` bytes. The DF bit is set, so the identification may be zero (RFC 6864 §4.1).
     pub(crate) fn write(&self, payload_len: u16, out: &mut Vec<u8>) {
         let [length_high, length_low] = payload_len.saturating_add(20).to_be_bytes();
         let [a, b, c, d] = self.src.octets();

@@ -1,5 +1,5 @@
-//! IPv6's header (RFC 8200 §3) and the extension headers that a router may meet on the way to the
-//! transport header: hop-by-hop and destination options, fragment, and spent routing headers.
+//! The IPv6 header (RFC 8200 §3) and the extension headers that a router skips to reach the transport header:
+//! hop-by-hop and destination options, fragment, and routing headers with no segments left.
 
 use std::net::Ipv6Addr;
 
@@ -9,15 +9,14 @@ use crate::bytes::{array, be16, be32, byte};
 
 /// Length of the fixed header.
 pub const HEADER_LEN: usize = 40;
-/// Where fields stand that are rewritten in place.
+/// Offsets of the header fields that are rewritten in place.
 pub(crate) mod at {
     pub(crate) const HOP_LIMIT: usize = 7;
     pub(crate) const SOURCE: usize = 8;
     pub(crate) const DESTINATION: usize = 24;
 }
 
-/// More extension headers than this are no traffic but an attack on whoever walks them (RFC 9673
-/// lets a router say so).
+/// The maximum number of extension headers. A longer chain is treated as an attack and dropped, as RFC 9673 allows.
 const MAX_EXTENSIONS: usize = 8;
 
 const HOP_BY_HOP: u8 = 0;
@@ -25,7 +24,7 @@ const ROUTING: u8 = 43;
 const FRAGMENT: u8 = 44;
 const DESTINATION_OPTIONS: u8 = 60;
 
-/// What the fixed header says.
+/// The parsed fields of the fixed IPv6 header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// Traffic class: DSCP and ECN.
@@ -43,8 +42,8 @@ pub struct Header {
 }
 
 impl Header {
-    /// Reads the fixed header; `None` when it is cut off or of another version. Whether the payload
-    /// is complete is for the caller: an ICMP error's quotation is not.
+    /// Parses the fixed header; `None` if it is truncated or not version 6. The payload length is not checked, because
+    /// ICMP errors quote truncated packets.
     #[inline]
     pub fn parse(packet: &[u8]) -> Option<Self> {
         let header = packet.first_chunk::<HEADER_LEN>()?;
@@ -69,32 +68,31 @@ impl Header {
 pub struct Fragment {
     /// Identification, shared by the fragments of a datagram.
     pub id: u32,
-    /// Where this fragment's data belongs, in bytes.
+    /// The offset of this fragment's data in the datagram, in bytes.
     pub offset: u16,
     /// More fragments follow.
     pub more: bool,
 }
 
-/// Where the walk over the extension headers ended.
+/// The upper-layer protocol that follows the IPv6 extension headers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Upper {
-    /// The transport, or whatever the walk does not go into.
+pub struct UpperLayer {
+    /// The transport protocol, or the first header that is not skipped.
     pub protocol: Protocol,
-    /// Where it begins, counted from the fixed header's end.
+    /// The offset of the upper-layer header from the end of the fixed header.
     pub offset: usize,
     /// The fragment header, when there was one.
     pub fragment: Option<Fragment>,
 }
 
-/// Walks the extension headers in `payload`, which begins behind the fixed header.
+/// Skips the extension headers in `payload`, which starts after the fixed header.
 ///
-/// Behind a later fragment's header stands the middle of a message: the walk ends there, and
-/// `protocol` is what the fragmented part began with.
+/// In a non-first fragment, parsing stops after the fragment header, and `protocol` is its Next Header value.
 #[inline]
-pub fn upper(next_header: u8, payload: &[u8]) -> Result<Upper, DropReason> {
+pub fn find_upper_layer(next_header: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
     match next_header {
         HOP_BY_HOP | ROUTING | FRAGMENT | DESTINATION_OPTIONS => walk(next_header, payload),
-        _ => Ok(Upper {
+        _ => Ok(UpperLayer {
             protocol: Protocol(next_header),
             offset: 0,
             fragment: None,
@@ -102,14 +100,14 @@ pub fn upper(next_header: u8, payload: &[u8]) -> Result<Upper, DropReason> {
     }
 }
 
-fn walk(first: u8, payload: &[u8]) -> Result<Upper, DropReason> {
+fn walk(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> {
     let mut next = first;
     let mut offset = 0;
     let mut fragment = None;
     for count in 0..=MAX_EXTENSIONS {
         let extension = payload.get(offset..).ok_or(DropReason::Malformed)?;
         match next {
-            // Only the first header may be read by every hop (RFC 8200 §4.1).
+            // Hop-by-hop options must be the first extension header (RFC 8200 §4.1).
             HOP_BY_HOP if count > 0 => return Err(DropReason::Malformed),
             HOP_BY_HOP | DESTINATION_OPTIONS => {}
             ROUTING => check_routing(extension)?,
@@ -119,7 +117,7 @@ fn walk(first: u8, payload: &[u8]) -> Result<Upper, DropReason> {
                 fragment = Some(parsed);
                 if parsed.offset > 0 {
                     let protocol = Protocol(byte(extension, 0).ok_or(DropReason::Malformed)?);
-                    return Ok(Upper {
+                    return Ok(UpperLayer {
                         protocol,
                         offset: offset + 8,
                         fragment,
@@ -128,7 +126,7 @@ fn walk(first: u8, payload: &[u8]) -> Result<Upper, DropReason> {
             }
             upper => {
                 let protocol = Protocol(upper);
-                return Ok(Upper {
+                return Ok(UpperLayer {
                     protocol,
                     offset,
                     fragment,
@@ -151,8 +149,8 @@ fn walk(first: u8, payload: &[u8]) -> Result<Upper, DropReason> {
     Err(DropReason::UnsupportedExtension)
 }
 
-/// Type 0 is forbidden (RFC 5095). Any other that still has segments to visit hides the destination
-/// that the transport checksum covers, so its address cannot be translated.
+/// Rejects routing headers of type 0 (RFC 5095), and any with segments left: those hide the final destination, which
+/// the transport checksum covers, so it cannot be translated.
 fn check_routing(extension: &[u8]) -> Result<(), DropReason> {
     let [_, _, kind, segments_left] = array(extension, 0).ok_or(DropReason::Malformed)?;
     if kind == 0 || segments_left > 0 {
@@ -170,7 +168,7 @@ fn parse_fragment(extension: &[u8]) -> Option<Fragment> {
     })
 }
 
-/// A header to be written: what differs between the packets that we originate.
+/// The variable fields of a locally originated IPv6 header.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outgoing {
     pub(crate) traffic_class: u8,
@@ -197,12 +195,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_walk_ends_at_the_transport_and_remembers_the_fragment() {
+    fn extension_parsing_finds_the_transport_and_the_fragment_header() {
         let mut payload = vec![FRAGMENT, 0, 5, 2, 0, 0, 1, 0];
         payload.extend_from_slice(&[DESTINATION_OPTIONS, 0, 0, 1, 0, 0, 0, 9]);
         payload.extend_from_slice(&[17, 1, 1, 12, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
         payload.extend_from_slice(&[0; 8]);
-        let expected = Upper {
+        let expected = UpperLayer {
             protocol: Protocol::UDP,
             offset: 32,
             fragment: Some(Fragment {
@@ -211,10 +209,10 @@ mod tests {
                 more: true,
             }),
         };
-        assert_eq!(upper(HOP_BY_HOP, &payload), Ok(expected));
+        assert_eq!(find_upper_layer(HOP_BY_HOP, &payload), Ok(expected));
         // The same as a later fragment: nothing behind its fragment header is a header.
         payload[10..12].copy_from_slice(&[0x01, 0x00]);
-        let expected = Upper {
+        let expected = UpperLayer {
             protocol: Protocol(DESTINATION_OPTIONS),
             offset: 16,
             fragment: Some(Fragment {
@@ -223,35 +221,42 @@ mod tests {
                 more: false,
             }),
         };
-        assert_eq!(upper(HOP_BY_HOP, &payload), Ok(expected));
+        assert_eq!(find_upper_layer(HOP_BY_HOP, &payload), Ok(expected));
     }
 
     #[test]
-    fn routing_headers_pass_only_when_spent_and_never_as_type_0() {
-        let routing = |kind, left| upper(ROUTING, &[6, 0, kind, left, 0, 0, 0, 0]).map(|_| ());
+    fn routing_header_of_type_0_or_with_segments_left_is_rejected() {
+        let routing =
+            |kind, left| find_upper_layer(ROUTING, &[6, 0, kind, left, 0, 0, 0, 0]).map(|_| ());
         assert_eq!(routing(0, 0), Err(DropReason::UnsupportedExtension));
         assert_eq!(routing(4, 1), Err(DropReason::UnsupportedExtension));
         assert_eq!(routing(4, 0), Ok(()));
     }
 
     #[test]
-    fn chains_that_are_cut_off_misplaced_or_endless_are_refused() {
+    fn truncated_misordered_or_overlong_extension_chains_are_rejected() {
         let options = [DESTINATION_OPTIONS, 0, 1, 4, 0, 0, 0, 0];
-        assert_eq!(upper(HOP_BY_HOP, &[17, 0, 0]), Err(DropReason::Malformed));
         assert_eq!(
-            upper(HOP_BY_HOP, &[17, 1, 0, 0, 0, 0, 0, 0]),
+            find_upper_layer(HOP_BY_HOP, &[17, 0, 0]),
+            Err(DropReason::Malformed)
+        );
+        assert_eq!(
+            find_upper_layer(HOP_BY_HOP, &[17, 1, 0, 0, 0, 0, 0, 0]),
             Err(DropReason::Malformed)
         );
         let misplaced = [[HOP_BY_HOP, 0, 1, 4, 0, 0, 0, 0], options].concat();
         assert_eq!(
-            upper(DESTINATION_OPTIONS, &misplaced),
+            find_upper_layer(DESTINATION_OPTIONS, &misplaced),
             Err(DropReason::Malformed)
         );
         let twice = [[FRAGMENT, 0, 0, 1, 0, 0, 0, 1]; 2].concat();
-        assert_eq!(upper(FRAGMENT, &twice), Err(DropReason::Malformed));
+        assert_eq!(
+            find_upper_layer(FRAGMENT, &twice),
+            Err(DropReason::Malformed)
+        );
         let endless = options.repeat(MAX_EXTENSIONS + 1);
         assert_eq!(
-            upper(DESTINATION_OPTIONS, &endless),
+            find_upper_layer(DESTINATION_OPTIONS, &endless),
             Err(DropReason::UnsupportedExtension)
         );
     }

@@ -16,9 +16,9 @@ use types::{Giid, MacAddr, NodeId};
 use crate::auth::{Authenticator, PairKey};
 use crate::liveness::{self, Message};
 
-/// The most hosts in one list.
+/// The maximum number of hosts in each list of a link hello.
 pub const MAX_HOSTS: usize = 32;
-/// The Ethernet and liveness headers.
+/// The combined length of the Ethernet and liveness headers.
 const HEADER_LEN: usize = 32;
 const MIN_FRAME_LEN: usize = 60;
 
@@ -30,7 +30,7 @@ pub struct Hello {
     /// The network-interface on which it was sent.
     pub interface: Giid,
     /// Flag 1: the sender receives the other node's hellos on that interface.
-    pub hears_peer: bool,
+    pub receives_peer: bool,
     /// A host that answers the sender, for each interface on which hellos do not pass.
     pub reached: Vec<(Giid, IpAddr)>,
     /// Hosts that do not answer the sender, for the other node to try.
@@ -59,7 +59,7 @@ impl Codec {
 
     /// Returns the frame for `hello`, with the first [`MAX_HOSTS`] hosts of each list.
     pub fn write(&self, dst: MacAddr, src: MacAddr, hello: &Hello) -> Vec<u8> {
-        let mut body = vec![hello.node.0, hello.hears_peer.into()];
+        let mut body = vec![hello.node.0, hello.receives_peer.into()];
         body.extend(hello.interface.0.to_be_bytes());
         write_hosts(&mut body, &hello.reached);
         write_hosts(&mut body, &hello.unanswered);
@@ -68,7 +68,7 @@ impl Codec {
         frame.truncate(HEADER_LEN);
         frame.extend(u16::try_from(body.len()).unwrap_or(0).to_be_bytes());
         frame.extend(body);
-        self.0.close(&mut frame);
+        self.0.sign(&mut frame);
         frame.resize(frame.len().max(MIN_FRAME_LEN), 0);
         frame
     }
@@ -80,12 +80,14 @@ impl Codec {
         let body = rest.get(..u16::from_be_bytes(*length).into())?;
         let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::TAG_LEN;
         // Without a key, the frame may end after the body.
-        self.0.open(frame.get(..signed_len).unwrap_or(frame)).ok()?;
+        self.0
+            .verify(frame.get(..signed_len).unwrap_or(frame))
+            .ok()?;
         let (&[node, flags, high, low], mut lists) = body.split_first_chunk()?;
         let hello = Hello {
             node: NodeId(node),
             interface: Giid(u16::from_be_bytes([high, low])),
-            hears_peer: flags & 1 != 0,
+            receives_peer: flags & 1 != 0,
             reached: read_hosts(&mut lists)?,
             unanswered: read_hosts(&mut lists)?,
         };
@@ -133,10 +135,10 @@ mod tests {
             any::<(u8, u16, bool)>(),
             prop::collection::vec(host, 0..=MAX_HOSTS),
         )
-            .prop_map(|((node, interface, hears_peer), reached)| Hello {
+            .prop_map(|((node, interface, receives_peer), reached)| Hello {
                 node: NodeId(node),
                 interface: Giid(interface),
-                hears_peer,
+                receives_peer,
                 unanswered: reached.iter().rev().step_by(3).copied().collect(),
                 reached,
             })
@@ -146,7 +148,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(0x88b5), ..ProptestConfig::default() })]
 
         #[test]
-        fn only_the_same_group_reads_a_hello(hello in hellos(), key: Option<[u8; 32]>) {
+        fn link_hello_is_accepted_only_by_the_same_redundancy_group(hello in hellos(), key: Option<[u8; 32]>) {
             let codec = Codec::new("site", "pair", key.into());
             let frame = codec.write(MacAddr::BROADCAST, SRC, &hello);
             prop_assert!(liveness::parse(&frame).is_some());

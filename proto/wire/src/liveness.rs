@@ -15,7 +15,7 @@ pub const ETHER_TYPE: EtherType = EtherType(0x88b5);
 const MAGIC: [u8; 8] = *b"tandem\0\x02";
 const MIN_FRAME_LEN: usize = 60;
 
-/// A request or its reply.
+/// A liveness probe request or reply.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Message {
     /// Flag 1. A reply repeats the other fields of its request.
@@ -26,7 +26,7 @@ pub struct Message {
     pub is_ipv6: bool,
     /// The virtual router.
     pub vrid: u8,
-    /// The process that is asked, as its heartbeats identify it.
+    /// The incarnation of the probed process, as in the `boot` field of its heartbeats.
     pub boot: u64,
 }
 
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_message_is_read_back_unless_truncated() {
+    fn liveness_message_round_trips_unless_truncated() {
         let (src, mut frame) = (MacAddr([2, 0, 0, 0, 0, 1]), Vec::new());
         for vrid in 0..=u8::MAX {
             let message = Message {

@@ -1,5 +1,5 @@
-//! Neighbor Discovery (RFC 4861 §4, §7.1): solicitations and advertisements of neighbours, and
-//! router solicitations. Router advertisements and redirects concern hosts, not us.
+//! Neighbor Discovery (RFC 4861 §4, §7.1): neighbour solicitations and advertisements, and router solicitations. Router
+//! advertisements and redirects are for hosts and are not parsed.
 
 use std::net::Ipv6Addr;
 
@@ -18,18 +18,18 @@ pub const NEIGHBOR_SOLICITATION: u8 = 135;
 /// The ICMPv6 type of a Neighbor Advertisement (RFC 4861 §4.4).
 pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 
-/// Kind of the option with the sender's link-layer address.
+/// The type of the Source Link-Layer Address option.
 pub(crate) const SOURCE_LINK_LAYER: u8 = 1;
-/// Kind of the option with the target's link-layer address.
+/// The type of the Target Link-Layer Address option.
 pub(crate) const TARGET_LINK_LAYER: u8 = 2;
-/// Kind of the option with a nonce (RFC 3971 §5.3.2).
+/// The type of the Nonce option (RFC 3971 §5.3.2).
 pub(crate) const NONCE: u8 = 14;
 
 pub(crate) const FLAG_ROUTER: u8 = 0x80;
 pub(crate) const FLAG_SOLICITED: u8 = 0x40;
 pub(crate) const FLAG_OVERRIDE: u8 = 0x20;
 
-/// A MAC address and the IPv6 address that it answers for.
+/// The MAC and IPv6 address of a Neighbor Discovery sender or receiver.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Station {
     /// Its MAC address.
@@ -38,7 +38,7 @@ pub struct Station {
     pub ip: Ipv6Addr,
 }
 
-/// What an advertisement claims about its sender (RFC 4861 §4.4).
+/// The flags of a neighbour advertisement (RFC 4861 §4.4).
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
 pub struct AdvertisementFlags {
     /// R: the sender is a router.
@@ -52,32 +52,32 @@ pub struct AdvertisementFlags {
 /// A message that passed RFC 4861's validity checks.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub enum Message {
-    /// "Who has `target`?"
+    /// A request for the MAC address of `target`.
     NeighborSolicitation {
-        /// The address that is asked for.
+        /// The address to resolve.
         target: Ipv6Addr,
-        /// The asker's MAC address; absent in duplicate address detection.
+        /// The sender's MAC address; absent in duplicate address detection.
         source_mac: Option<MacAddr>,
     },
-    /// "I have `target`."
+    /// An announcement of the MAC address of `target`.
     NeighborAdvertisement {
         /// The address that is advertised.
         target: Ipv6Addr,
-        /// Who answers for it; may be left out in an answer to a unicast solicitation.
+        /// The target's MAC address; may be omitted in the reply to a unicast solicitation.
         target_mac: Option<MacAddr>,
-        /// What the sender claims.
+        /// The Router, Solicited and Override flags.
         flags: AdvertisementFlags,
     },
-    /// "Are there routers?"
+    /// A request for router advertisements.
     RouterSolicitation {
-        /// The asker's MAC address.
+        /// The sender's MAC address.
         source_mac: Option<MacAddr>,
     },
 }
 
-/// The IPv6 header's part in the validity checks.
+/// The IPv6 header fields that the Neighbor Discovery validity checks need.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Carrier {
+pub struct IpHeaderFields {
     /// Source address.
     pub src: Ipv6Addr,
     /// Destination address.
@@ -86,20 +86,20 @@ pub struct Carrier {
     pub hop_limit: u8,
 }
 
-/// Why a Neighbor Discovery message is not one of ours to read.
+/// Why an ICMPv6 message was not parsed as Neighbor Discovery.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum NdpError {
-    /// Of another type; nothing is wrong with it.
+    /// The message has another ICMPv6 type, and may be valid.
     #[error("ICMPv6 type {0} is not of neighbour discovery for routers")]
     OtherType(u8),
-    /// RFC 4861 §7.1: it must be discarded in silence.
+    /// The message fails a check of RFC 4861 §7.1 and must be silently discarded.
     #[error("the message fails a validity check of RFC 4861 section 7.1")]
     Invalid,
 }
 
 impl Message {
     /// Reads a whole ICMPv6 message whose checksum has been verified.
-    pub fn parse(carrier: Carrier, message: &[u8]) -> Result<Self, NdpError> {
+    pub fn parse(carrier: IpHeaderFields, message: &[u8]) -> Result<Self, NdpError> {
         let [kind, code] = array(message, 0).ok_or(NdpError::Invalid)?;
         let parsed = match kind {
             ROUTER_SOLICITATION => router_solicitation(carrier, message),
@@ -112,23 +112,23 @@ impl Message {
     }
 }
 
-fn router_solicitation(carrier: Carrier, message: &[u8]) -> Option<Message> {
+fn router_solicitation(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
     let source_mac = link_layer(message.get(8..)?, SOURCE_LINK_LAYER)?;
     let anonymous = carrier.src.is_unspecified();
     (!anonymous || source_mac.is_none()).then_some(Message::RouterSolicitation { source_mac })
 }
 
-fn neighbor_solicitation(carrier: Carrier, message: &[u8]) -> Option<Message> {
+fn neighbor_solicitation(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
     let target = target(message)?;
     let source_mac = link_layer(message.get(24..)?, SOURCE_LINK_LAYER)?;
-    // Duplicate address detection asks the group of the target, and nobody can answer it directly.
+    // A duplicate address probe must go to the target's solicited-node group, without a source MAC address.
     let probe = carrier.src.is_unspecified();
     let valid =
         !probe || (source_mac.is_none() && carrier.dst == types::net::solicited_node(target));
     valid.then_some(Message::NeighborSolicitation { target, source_mac })
 }
 
-fn neighbor_advertisement(carrier: Carrier, message: &[u8]) -> Option<Message> {
+fn neighbor_advertisement(carrier: IpHeaderFields, message: &[u8]) -> Option<Message> {
     let target = target(message)?;
     let target_mac = link_layer(message.get(24..)?, TARGET_LINK_LAYER)?;
     let bits = byte(message, 4)?;
@@ -145,7 +145,7 @@ fn neighbor_advertisement(carrier: Carrier, message: &[u8]) -> Option<Message> {
     })
 }
 
-/// The target address, which is never a group.
+/// Reads the target address; `None` if it is truncated or multicast.
 fn target(message: &[u8]) -> Option<Ipv6Addr> {
     array(message, 8)
         .map(Ipv6Addr::from_octets)

@@ -1,5 +1,5 @@
 //! Reachability probes and their replies: ARP or Neighbor Discovery on link, ICMP echo for remote hosts, a
-//! TCP handshake for services, and a request for a [`Page`] for web servers.
+//! TCP handshake for services, and a request for a [`HttpProbe`] for web servers.
 
 mod page;
 
@@ -11,33 +11,33 @@ use types::MacAddr;
 use crate::packet::{self, Frame, IpPacket, Payload};
 use crate::{arp, build, ethernet, ndp};
 
-pub use page::Page;
+pub use page::HttpProbe;
 
-/// The identifier of our own pings. Whoever forwards leaves their answers to whoever has asked.
-pub const PING: u16 = 0x7461;
+/// The ICMP identifier of reachability pings. The data plane leaves replies with it to the prober.
+pub const PING_IDENTIFIER: u16 = 0x7461;
 
-/// From where our own connections are opened, one after the other: a host may remember the last one. Whoever forwards leaves
-/// what comes back to whoever has asked; the fast path's program lets it pass to the kernel.
-pub const CALLERS: RangeInclusive<u16> = 0x7440..=0x747f;
+/// The source ports of TCP probes, used in rotation because a host may keep state for the previous connection. The data
+/// plane leaves replies to the prober, and the fast path passes them to the kernel.
+pub const PROBE_SOURCE_PORTS: RangeInclusive<u16> = 0x7440..=0x747f;
 
-/// The two addresses are of two families, so neither can ask the other.
+/// The source and target addresses of a probe are of different families.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{asker} cannot probe {target}: their address families differ")]
-pub struct Mixed {
-    /// Who asks.
+pub struct FamilyMismatch {
+    /// The source address of the probe.
     pub asker: IpAddr,
-    /// Who is asked.
+    /// The address to be probed.
     pub target: IpAddr,
 }
 
-/// Writes into `out` what asks `target` whether it is there. A neighbour whose MAC address is known is asked alone
-/// (RFC 1122 §2.3.2.1, RFC 4861 §7.3.3), else everybody on the link hears it. An unspecified `asker` asks as nobody, which
-/// is answered (RFC 5227 §2.1.1, RFC 4861 §4.3), over IPv6 only if everybody hears it (RFC 4861 §7.1.1).
-pub fn question(
+/// Writes an ARP request or neighbour solicitation for `target` into `out`: unicast if its MAC address is `known` (RFC
+/// 1122 §2.3.2.1, RFC 4861 §7.3.3), and otherwise broadcast or multicast. The source address may be unspecified (RFC
+/// 5227 §2.1.1, RFC 4861 §4.3); an IPv6 request is then always multicast (RFC 4861 §7.1.1).
+pub fn neighbor_request(
     out: &mut Vec<u8>,
     (mac, asker): (MacAddr, IpAddr),
     (known, target): (Option<MacAddr>, IpAddr),
-) -> Result<(), Mixed> {
+) -> Result<(), FamilyMismatch> {
     match (asker, target) {
         (IpAddr::V4(ip), IpAddr::V4(target)) => {
             let asker = arp::Station { mac, ip };
@@ -56,14 +56,14 @@ pub fn question(
             }
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {
-            return Err(Mixed { asker, target });
+            return Err(FamilyMismatch { asker, target });
         }
     }
     Ok(())
 }
 
-/// The MAC address under which `target` says in `frame` that it is there; `None` for every other frame.
-pub fn answer(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
+/// The MAC address of `target`, if `frame` is its ARP reply or neighbour advertisement.
+pub fn neighbor_reply(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
     responder(frame).and_then(|(ip, mac)| (ip == target).then_some(mac))
 }
 
@@ -83,45 +83,45 @@ pub fn responder(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
             else {
                 return None;
             };
-            // It may be left out where the question came to the sender alone.
+            // The reply to a unicast solicitation may omit the link-layer address option.
             let sender = || ethernet::Header::parse(frame).map(|(header, _)| header.src);
             Some((found.into(), target_mac.or_else(sender)?))
         }
     }
 }
 
-/// Writes into `out` what asks `host`, which is behind the neighbour `via`, whether it is there. Each question has another
-/// `number`, of which 16 bits travel.
+/// Writes a ping to `host` via the neighbour `via` into `out`. The low 16 bits of `number`, which differs for each
+/// probe, are its sequence number.
 pub fn ping(
     out: &mut Vec<u8>,
     (mac, asker): (MacAddr, IpAddr),
     (via, host): (MacAddr, IpAddr),
     number: u64,
-) -> Result<(), Mixed> {
+) -> Result<(), FamilyMismatch> {
     let sequence = u16::try_from(number & 0xffff).unwrap_or_default();
-    let written = build::echo_request(out, (mac, asker), (via, host), (PING, sequence));
-    written.ok_or(Mixed {
+    let written = build::echo_request(out, (mac, asker), (via, host), (PING_IDENTIFIER, sequence));
+    written.ok_or(FamilyMismatch {
         asker,
         target: host,
     })
 }
 
-/// Whether `host` answers a [`ping`] of `asker` in `frame`.
-pub fn is_echo(frame: &[u8], asker: IpAddr, host: IpAddr) -> bool {
+/// Whether `frame` is the reply from `host` to a [`ping`] sent by `asker`.
+pub fn is_ping_reply(frame: &[u8], asker: IpAddr, host: IpAddr) -> bool {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return false;
     };
     let is_echo = matches!(packet.payload, Payload::Echo { .. });
-    (packet.src, packet.dst) == (host, asker) && is_echo && is_ours(&packet)
+    (packet.src, packet.dst) == (host, asker) && is_echo && is_probe_reply(&packet)
 }
 
-/// Whether `packet` answers a ping or a [`connect`] of ours, whoever sends it.
-pub fn is_ours(packet: &IpPacket) -> bool {
+/// Whether `packet`, from any source, is a reply to a local ping or [`connect`] probe.
+pub fn is_probe_reply(packet: &IpPacket) -> bool {
     let is_answer = match packet.payload {
-        Payload::Echo { request, id } => !request && id == PING,
+        Payload::Echo { request, id } => !request && id == PING_IDENTIFIER,
         Payload::Tcp {
             dst_port, flags, ..
-        } => CALLERS.contains(&dst_port) && (flags.ack() || flags.rst()),
+        } => PROBE_SOURCE_PORTS.contains(&dst_port) && (flags.ack() || flags.rst()),
         Payload::Udp { .. }
         | Payload::IcmpError(_)
         | Payload::Ndp(_)
@@ -133,38 +133,38 @@ pub fn is_ours(packet: &IpPacket) -> bool {
     is_answer && packet.fragment.is_none()
 }
 
-/// Writes into `out` what asks for a connection to `port` of `host`, which is at the neighbour `via` or behind it. Each
-/// question has another `number`.
+/// Writes a TCP SYN to `port` of `host`, via the neighbour `via`, into `out`. `number` must differ for each probe.
 pub fn connect(
     out: &mut Vec<u8>,
     (mac, asker): (MacAddr, IpAddr),
     (via, host): (MacAddr, IpAddr),
     (port, number): (u16, u64),
-) -> Result<(), Mixed> {
-    let (caller, sequence) = beginning(number);
+) -> Result<(), FamilyMismatch> {
+    let (caller, sequence) = port_and_sequence(number);
     let ports = (caller, port);
-    build::tcp_syn(out, (mac, asker), (via, host), ports, sequence).ok_or(Mixed {
+    build::tcp_syn(out, (mac, asker), (via, host), ports, sequence).ok_or(FamilyMismatch {
         asker,
         target: host,
     })
 }
 
-/// Port and initial sequence number of the connection with this `number`.
-fn beginning(number: u64) -> (u16, u32) {
-    let callers = u64::from(CALLERS.end() - CALLERS.start()) + 1;
-    let caller = CALLERS.start() + u16::try_from(number % callers).unwrap_or_default();
-    // Far from the last one of the same port, as after a restart of the host that asks.
+/// The source port and initial sequence number of the TCP probe with this `number`.
+fn port_and_sequence(number: u64) -> (u16, u32) {
+    let callers = u64::from(PROBE_SOURCE_PORTS.end() - PROBE_SOURCE_PORTS.start()) + 1;
+    let caller = PROBE_SOURCE_PORTS.start() + u16::try_from(number % callers).unwrap_or_default();
+    // Spread the sequence numbers, so that each is far from the previous one of the same port.
     let sequence = u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default();
     (caller, sequence.wrapping_mul(0x0100_0193))
 }
 
-/// Whether `host` accepts a connection of `asker` in `frame`; `reset` is what gives it up then.
+/// Whether `frame` is a SYN-ACK from `host` to `asker`. If so, writes the TCP reset that aborts the connection into
+/// `reset`.
 pub fn is_accepted(frame: &[u8], (asker, host): (IpAddr, IpAddr), reset: &mut Vec<u8>) -> bool {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return false;
     };
     let accepts = matches!(packet.payload, Payload::Tcp { flags, .. } if flags.syn());
-    let is_answer = (packet.src, packet.dst) == (host, asker) && is_ours(&packet);
+    let is_answer = (packet.src, packet.dst) == (host, asker) && is_probe_reply(&packet);
     is_answer && accepts && build::tcp_reset(reset, &packet)
 }
 
@@ -194,22 +194,22 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_another_question_is_none() {
+    fn neighbour_reply_for_another_address_is_ignored() {
         let mut reply = Vec::new();
         build::arp_reply(&mut reply, v4(1), v4(9));
-        assert_eq!(answer(&reply, v4(1).ip.into()), Some(mac(1)));
-        assert_eq!(answer(&reply, v4(2).ip.into()), None);
+        assert_eq!(neighbor_reply(&reply, v4(1).ip.into()), Some(mac(1)));
+        assert_eq!(neighbor_reply(&reply, v4(2).ip.into()), None);
 
         build::neighbor_advertisement(&mut reply, v6(1), v6(9));
-        assert_eq!(answer(&reply, v6(1).ip.into()), Some(mac(1)));
-        assert_eq!(answer(&reply, v6(2).ip.into()), None);
-        // To one that asks as nobody everybody is told.
+        assert_eq!(neighbor_reply(&reply, v6(1).ip.into()), Some(mac(1)));
+        assert_eq!(neighbor_reply(&reply, v6(2).ip.into()), None);
+        // A probe from the unspecified address is answered by an unsolicited advertisement.
         build::unsolicited_na(&mut reply, v6(1));
-        assert_eq!(answer(&reply, v6(1).ip.into()), Some(mac(1)));
+        assert_eq!(neighbor_reply(&reply, v6(1).ip.into()), Some(mac(1)));
     }
 
     #[test]
-    fn a_question_is_no_answer_and_goes_to_one_who_is_known_alone() {
+    fn neighbour_request_is_not_a_reply_and_is_unicast_if_the_mac_is_known() {
         let pairs: [(IpAddr, IpAddr); 2] = [
             (v4(1).ip.into(), v4(9).ip.into()),
             (v6(1).ip.into(), v6(9).ip.into()),
@@ -217,9 +217,9 @@ mod tests {
         let mut frame = Vec::new();
         for (asker, target) in pairs {
             for known in [None, Some(mac(9))] {
-                question(&mut frame, (mac(1), asker), (known, target)).unwrap();
-                assert_eq!(answer(&frame, asker), None);
-                assert_eq!(answer(&frame, target), None);
+                neighbor_request(&mut frame, (mac(1), asker), (known, target)).unwrap();
+                assert_eq!(neighbor_reply(&frame, asker), None);
+                assert_eq!(neighbor_reply(&frame, target), None);
                 let (header, _) = ethernet::Header::parse(&frame).unwrap();
                 assert_eq!(header.dst == mac(9), known.is_some(), "{}", header.dst);
             }
@@ -227,16 +227,16 @@ mod tests {
     }
 
     #[test]
-    fn nobody_asks_everybody() {
+    fn solicitation_from_the_unspecified_address_is_multicast() {
         let mut frame = Vec::new();
         let nobody = (mac(1), Ipv6Addr::UNSPECIFIED.into());
-        question(&mut frame, nobody, (Some(mac(9)), v6(9).ip.into())).unwrap();
+        neighbor_request(&mut frame, nobody, (Some(mac(9)), v6(9).ip.into())).unwrap();
         let (header, _) = ethernet::Header::parse(&frame).unwrap();
         assert!(header.dst.is_group(), "{}", header.dst);
     }
 
     #[test]
-    fn a_ping_is_answered_by_its_host_alone() {
+    fn ping_reply_must_match_both_addresses() {
         let pairs: [(IpAddr, IpAddr); 2] = [
             (v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
             (v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
@@ -244,7 +244,7 @@ mod tests {
         for (asker, host) in pairs {
             let mut frame = Vec::new();
             ping(&mut frame, (mac(1), asker), (mac(9), host), 65_537).unwrap();
-            assert!(!is_echo(&frame, asker, host), "a question");
+            assert!(!is_ping_reply(&frame, asker, host), "a question");
             let Ok(Frame::Ip(packet)) = packet::parse(&frame) else {
                 panic!("{frame:02x?}");
             };
@@ -260,9 +260,9 @@ mod tests {
             assert!(sum.bytes(message).is_intact());
 
             build::echo_reply_in_place(&mut frame, &packet).unwrap();
-            assert!(is_echo(&frame, asker, host));
-            assert!(!is_echo(&frame, host, host), "another's answer");
-            assert!(!is_echo(&frame, asker, asker), "another answers");
+            assert!(is_ping_reply(&frame, asker, host));
+            assert!(!is_ping_reply(&frame, host, host), "another's answer");
+            assert!(!is_ping_reply(&frame, asker, asker), "another answers");
         }
         let mixed = ping(
             &mut Vec::new(),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_accepts_is_told_that_nothing_follows() {
+    fn tcp_probe_answers_a_syn_ack_with_a_reset() {
         let pairs: [(IpAddr, IpAddr); 2] = [
             (v4(1).ip.into(), "198.51.100.7".parse().unwrap()),
             (v6(1).ip.into(), "2001:db8:9::7".parse().unwrap()),
@@ -284,13 +284,13 @@ mod tests {
             let (mut frame, mut reset) = (Vec::new(), Vec::new());
             connect(&mut frame, (mac(1), asker), (mac(9), host), (443, 70)).unwrap();
             assert!(!is_accepted(&frame, ends, &mut reset), "a question");
-            let Ok(Frame::Ip(question)) = packet::parse(&frame) else {
+            let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
                 panic!("{frame:02x?}");
             };
-            let Payload::Tcp { src_port, seq, .. } = question.payload else {
-                panic!("{question:?}");
+            let Payload::Tcp { src_port, seq, .. } = request.payload else {
+                panic!("{request:?}");
             };
-            assert_eq!(src_port, CALLERS.start() + 6);
+            assert_eq!(src_port, PROBE_SOURCE_PORTS.start() + 6);
 
             let answer = |flags| IpPacket {
                 src: host,
@@ -305,26 +305,26 @@ mod tests {
                     ack: seq.wrapping_add(1),
                     payload_len: 0,
                 },
-                ..question
+                ..request
             };
             let refused = answer(TcpFlags::RST.with(TcpFlags::ACK));
-            assert!(is_ours(&refused));
+            assert!(is_probe_reply(&refused));
             let mut refusal = Vec::new();
-            assert!(build::tcp_reset(&mut refusal, &question));
+            assert!(build::tcp_reset(&mut refusal, &request));
             assert!(!is_accepted(&refusal, ends, &mut reset), "it is refused");
             assert!(
-                !is_echo(&refusal, asker, host),
+                !is_ping_reply(&refusal, asker, host),
                 "which is no answer to a ping"
             );
-            assert!(is_ours(&answer(TcpFlags::SYN.with(TcpFlags::ACK))));
-            assert!(is_ours(&answer(TcpFlags::ACK)), "part of a page");
+            assert!(is_probe_reply(&answer(TcpFlags::SYN.with(TcpFlags::ACK))));
+            assert!(is_probe_reply(&answer(TcpFlags::ACK)), "part of a page");
             let from = (mac(9), host);
             build::tcp_syn(&mut frame, from, (mac(1), asker), (443, src_port), 9).unwrap();
             assert!(
                 !is_accepted(&frame, ends, &mut reset),
                 "it asks for one itself"
             );
-            frame[question.layout.l4 + 13] |= TcpFlags::ACK.0;
+            frame[request.layout.l4 + 13] |= TcpFlags::ACK.0;
             assert!(is_accepted(&frame, ends, &mut reset));
             let Ok(Frame::Ip(end)) = packet::parse(&reset) else {
                 panic!("{reset:02x?}");
@@ -334,9 +334,9 @@ mod tests {
     }
 
     #[test]
-    fn one_family_cannot_ask_the_other() {
+    fn probe_with_mixed_address_families_is_rejected() {
         let (asker, target) = (v4(1).ip.into(), v6(9).ip.into());
-        let outcome = question(&mut Vec::new(), (mac(1), asker), (None, target));
-        assert_eq!(outcome, Err(Mixed { asker, target }));
+        let outcome = neighbor_request(&mut Vec::new(), (mac(1), asker), (None, target));
+        assert_eq!(outcome, Err(FamilyMismatch { asker, target }));
     }
 }

@@ -19,18 +19,19 @@ use types::{Epoch, MacAddr, Probe};
 use crate::packet::{self, Frame, Payload};
 use crate::{arp, build, ndp};
 
-/// The marks of who has not heard the other node, and of who has. Either begins a local unicast MAC address.
+/// The first payload byte if the sender has not, or has, received a probe from the other node. Both begin a locally
+/// administered unicast MAC address.
 const MARKS: [u8; 2] = [0x72, 0x76];
-/// How our nonces begin. Those of hosts are random, and must be answered.
-const NONCE: [u8; 8] = *b"tandem\0\x01";
-/// A solicitation before its options, and an option before its content.
-const BEFORE_NONCE: usize = 24 + 2;
+/// The prefix of a conflict probe's nonce. Hosts use random nonces, and their probes must be answered.
+const NONCE_PREFIX: [u8; 8] = *b"tandem\0\x01";
+/// The offset of the nonce: the fixed part of a neighbour solicitation, plus the option's type and length.
+const NONCE_OFFSET: usize = 24 + 2;
 
 /// Writes into `out` the probe of the device `mac` for `address`.
 pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
-    let [unheard, heard] = MARKS;
-    let mark = if probe.hears_us { heard } else { unheard };
-    let [.., high, middle, low, node] = Probe::told(probe.epoch).0.to_be_bytes();
+    let [unheard, received] = MARKS;
+    let mark = if probe.hears_us { received } else { unheard };
+    let [.., high, middle, low, node] = Probe::truncate_epoch(probe.epoch).0.to_be_bytes();
     let ours = [mark, probe.links_down, high, middle, low, node];
     match address {
         IpAddr::V4(ip) => {
@@ -40,11 +41,13 @@ pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: Probe) {
             };
             build::arp_probe(out, mac, target);
         }
-        IpAddr::V6(ip) => build::duplicate_probe(out, mac, ip, &[&NONCE[..], &ours].concat()),
+        IpAddr::V6(ip) => {
+            build::duplicate_probe(out, mac, ip, &[&NONCE_PREFIX[..], &ours].concat())
+        }
     }
 }
 
-/// The address that `frame` probes for, and what it says; `None` for every other frame.
+/// Parses a conflict probe into the probed address and its content; `None` for any other frame.
 pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
     let (address, ours) = match packet::parse(frame).ok()? {
         Frame::Arp(packet) => {
@@ -58,9 +61,9 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, Probe)> {
                 return None;
             };
             let message = frame.get(packet.layout.l4..packet.layout.end)?;
-            let (before, nonce) = message.split_at_checked(BEFORE_NONCE)?;
+            let (before, nonce) = message.split_at_checked(NONCE_OFFSET)?;
             let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::NONCE, 2]);
-            let ours = nonce.strip_prefix(&NONCE).filter(|_| is_probe)?;
+            let ours = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
             (target.into(), ours.try_into().ok()?)
         }
     };
@@ -89,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read_back_and_no_part_of_it_is_a_probe(
+        fn conflict_probe_round_trips_and_truncated_frames_are_rejected(
             address in address(),
             (count, node) in (0_u64..1 << 25, 1_u64..256),
             (links_down, hears_us) in any::<(u8, bool)>(),
@@ -99,20 +102,20 @@ mod tests {
             let mut frame = Vec::new();
             write(&mut frame, MAC, address, probe);
             prop_assert!(frame.starts_with(&MacAddr::BROADCAST.0));
-            let told = Probe { epoch: Probe::told(epoch), ..probe };
-            prop_assert_eq!(parse(&frame), Some((address, told)));
+            let reported = Probe { epoch: Probe::truncate_epoch(epoch), ..probe };
+            prop_assert_eq!(parse(&frame), Some((address, reported)));
             for length in 0..frame.len() {
                 prop_assert_eq!(parse(&frame[..length]), None);
             }
         }
 
         #[test]
-        fn the_probes_of_hosts_are_none_of_ours(address in address(), nonce in any::<[u8; 6]>()) {
+        fn ordinary_address_probes_are_not_parsed_as_conflict_probes(address in address(), nonce in any::<[u8; 6]>()) {
             let mut frame = Vec::new();
             match address {
                 IpAddr::V4(_) => {
                     let nobody = Ipv4Addr::UNSPECIFIED.into();
-                    presence::question(&mut frame, (MAC, nobody), (None, address)).unwrap();
+                    presence::neighbor_request(&mut frame, (MAC, nobody), (None, address)).unwrap();
                 }
                 IpAddr::V6(ip) => build::duplicate_probe(&mut frame, MAC, ip, &nonce),
             }

@@ -17,50 +17,50 @@ use types::Protocol;
 use crate::bytes::{be16, put16};
 use crate::packet::{Frame, parse};
 
-pub use attributes::{Attributes, View};
-pub use header::{Capabilities, Control, Header, HealthCheck, Numbers, Probe, Speaker};
-pub use key::{IV_LEN, Key, Period, TAG_LEN};
+pub use attributes::{Attributes, WaypointPair};
+pub use header::{Capabilities, Control, Header, HealthCheck, Probe, SenderId, TcpNumbers};
+pub use key::{IV_LEN, Key, TAG_LEN, TimeWindow};
 
-/// What all metadata begins with.
+/// The magic bytes at the start of all SVR metadata.
 pub const COOKIE: [u8; 8] = [0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c];
-/// Metadata that says nothing, in front of a payload that begins like metadata.
-pub const MARKER: [u8; BASE_LEN] = [
+/// Empty metadata, which is prepended to escape a payload that starts with the cookie.
+pub const EMPTY_METADATA: [u8; BASE_LEN] = [
     0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c, 0x10, 12, 0, 0,
 ];
-/// The UDP port at which peers speak of paths, and of sessions without their packets.
+/// The UDP port of path monitoring and session control messages between peer routers.
 pub const PORT: u16 = 1280;
 
 const BASE_LEN: usize = 12;
 const VERSION: u16 = 1;
-const AT_HEADER_LEN: usize = 8;
-const AT_PAYLOAD_LEN: usize = 10;
-/// Of the bytes of metadata.
-const LONGEST: usize = 2048;
+const HEADER_LEN_OFFSET: usize = 8;
+const PAYLOAD_LEN_OFFSET: usize = 10;
+/// The maximum length of SVR metadata, in bytes.
+const MAX_METADATA_LEN: usize = 2048;
 
-/// Why bytes are no metadata.
+/// Why SVR metadata cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Invalid {
-    /// They do not begin with [`COOKIE`].
+    /// The bytes do not start with [`COOKIE`].
     #[error("it has no cookie")]
     Cookie,
     /// Another version of the format.
     #[error("its version is {0}, which is unknown here")]
     Version(u16),
-    /// A length leads beyond what holds it, or beyond the limits.
+    /// A length exceeds its container or a limit.
     #[error("its lengths contradict each other")]
     Length,
-    /// A known attribute has a length or a value that no sender writes.
+    /// A known attribute has an invalid length or value.
     #[error("its attribute {0} has an impossible value")]
     Attribute(u16),
-    /// The attributes do not come out whole under this key.
+    /// The attributes cannot be decrypted with this key.
     #[error("its attributes cannot be decrypted")]
     Cipher,
 }
 
-/// Metadata as it was found, with its header read.
+/// Received SVR metadata, split into its parts. Only the header is parsed, and nothing is verified.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Block<'a> {
-    /// What stands in clear.
+    /// The cleartext attributes.
     pub header: Header<'a>,
     /// The attributes as on the wire.
     pub attributes: &'a [u8],
@@ -69,24 +69,27 @@ pub struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// Reads the beginning of a transport's payload.
+    /// Parses the metadata at the start of a TCP or UDP payload.
     pub fn read(payload: &'a [u8]) -> Result<Self, Invalid> {
         if !has_cookie(payload) {
             return Err(Invalid::Cookie);
         }
-        let first = be16(payload, AT_HEADER_LEN).ok_or(Invalid::Length)?;
+        let first = be16(payload, HEADER_LEN_OFFSET).ok_or(Invalid::Length)?;
         if first >> 12 != VERSION {
             return Err(Invalid::Version(first >> 12));
         }
         let header_len = usize::from(first & 0x0fff);
-        let end = header_len + usize::from(be16(payload, AT_PAYLOAD_LEN).ok_or(Invalid::Length)?);
+        let end =
+            header_len + usize::from(be16(payload, PAYLOAD_LEN_OFFSET).ok_or(Invalid::Length)?);
         let parts = || {
             Some((
                 payload.get(BASE_LEN..header_len)?,
                 payload.get(header_len..end)?,
             ))
         };
-        let (header, attributes) = parts().filter(|_| end <= LONGEST).ok_or(Invalid::Length)?;
+        let (header, attributes) = parts()
+            .filter(|_| end <= MAX_METADATA_LEN)
+            .ok_or(Invalid::Length)?;
         Ok(Self {
             header: Header::read(header)?,
             attributes,
@@ -95,7 +98,7 @@ impl<'a> Block<'a> {
     }
 }
 
-/// Whether a peer takes this payload for metadata.
+/// Whether `payload` starts with the metadata cookie, so that a peer would parse it as metadata.
 #[inline]
 pub fn has_cookie(payload: &[u8]) -> bool {
     payload.starts_with(&COOKIE)
@@ -117,10 +120,10 @@ pub fn is_hello(frame: &[u8]) -> bool {
             .is_some_and(has_cookie)
 }
 
-/// Appends metadata; its attributes are encrypted if there is a `cipher`, a key and a vector that nobody can foresee.
+/// Appends metadata to `out`. If `cipher` gives a key and an unpredictable IV, the attributes are encrypted.
 ///
 /// # Errors
-/// `Length` and `Attribute` for what no reader would take; `out` is of no use then.
+/// `Length` or `Attribute` if the result would be invalid; `out` must then be discarded.
 pub fn write(
     out: &mut Vec<u8>,
     header: &Header<'_>,
@@ -128,7 +131,7 @@ pub fn write(
     cipher: Option<(&Key, [u8; IV_LEN])>,
 ) -> Result<(), Invalid> {
     let begin = out.len();
-    out.extend(MARKER);
+    out.extend(EMPTY_METADATA);
     header.write(out)?;
     let middle = out.len();
     attributes.write(out)?;
@@ -137,9 +140,9 @@ pub fn write(
     }
     let length = |bytes: usize| u16::try_from(bytes).ok();
     let lengths = length(middle - begin).zip(length(out.len() - middle));
-    let fits = out.len() - begin <= LONGEST;
+    let fits = out.len() - begin <= MAX_METADATA_LEN;
     let (header_len, payload_len) = lengths.filter(|_| fits).ok_or(Invalid::Length)?;
-    put16(out, begin + AT_HEADER_LEN, VERSION << 12 | header_len)
-        .and_then(|()| put16(out, begin + AT_PAYLOAD_LEN, payload_len))
+    put16(out, begin + HEADER_LEN_OFFSET, VERSION << 12 | header_len)
+        .and_then(|()| put16(out, begin + PAYLOAD_LEN_OFFSET, payload_len))
         .ok_or(Invalid::Length)
 }

@@ -6,7 +6,7 @@ use crate::bytes::{be16, be32, byte};
 
 /// Length of a header without options.
 pub const HEADER_LEN: usize = 20;
-/// Where the checksum stands.
+/// The offset of the checksum in the TCP header.
 pub(crate) const CHECKSUM: usize = 16;
 
 /// The control bits, as the header's fourteenth byte has them.
@@ -22,12 +22,12 @@ impl TcpFlags {
     pub const RST: Self = Self(0x04);
     /// Data shall be pushed to the receiver.
     pub const PSH: Self = Self(0x08);
-    /// The acknowledgment number counts.
+    /// The acknowledgment number is valid.
     pub const ACK: Self = Self(0x10);
-    /// The urgent pointer counts.
+    /// The urgent pointer is valid.
     pub const URG: Self = Self(0x20);
 
-    /// Both sets together.
+    /// The union of both sets of flags.
     #[must_use]
     pub const fn with(self, other: Self) -> Self {
         Self(self.0 | other.0)
@@ -79,9 +79,9 @@ impl fmt::Display for TcpFlags {
             (Self::ACK, "A"),
             (Self::URG, "U"),
         ];
-        for (flag, letter) in letters {
+        for (flag, message) in letters {
             if self.has(flag) {
-                f.write_str(letter)?;
+                f.write_str(message)?;
             }
         }
         Ok(())
@@ -132,9 +132,9 @@ impl Header {
     }
 }
 
-/// Where the value of the maximum segment size option stands, counted from the header's first byte.
+/// The offset of the maximum segment size option's value from the start of the TCP header.
 ///
-/// `None` without the option, or when the options contradict themselves before it comes.
+/// `None` if the option is absent, or an earlier option is malformed.
 pub fn mss_offset(header: &[u8]) -> Option<usize> {
     let mut at = HEADER_LEN;
     loop {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mss_option_is_found_behind_padding_and_broken_options_end_the_search() {
+    fn mss_option_is_found_after_padding_but_not_after_malformed_options() {
         let find = |options: &[u8]| {
             let mut header = vec![0; HEADER_LEN];
             header.extend_from_slice(options);

@@ -4,10 +4,10 @@ use crate::bytes::be16;
 
 /// Length of the header.
 pub const HEADER_LEN: usize = 8;
-/// Where the checksum stands.
+/// The offset of the checksum in the UDP header.
 pub(crate) const CHECKSUM: usize = 6;
 
-/// The header.
+/// The parsed fields of a UDP header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// Source port.
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_length_below_the_headers_is_refused() {
+    fn udp_length_below_the_header_length_is_rejected() {
         let parse = |length| Header::parse(&[0, 1, 0, 2, 0, length, 0, 0]);
         assert_eq!(parse(7), None);
         assert_eq!(parse(8).map(|header| header.length), Some(8));

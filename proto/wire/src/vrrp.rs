@@ -10,9 +10,9 @@ use types::{Protocol, Vrid};
 use crate::bytes::{array, byte};
 use crate::checksum::Sum;
 
-/// Where IPv4 advertisements go.
+/// The multicast group of IPv4 VRRP advertisements.
 pub const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 18);
-/// Where IPv6 advertisements go.
+/// The multicast group of IPv6 VRRP advertisements.
 pub const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0x12);
 /// The TTL or hop limit that proves a sender on this link.
 pub const TTL: u8 = 255;
@@ -24,14 +24,14 @@ pub const MAX_INTERVAL_CS: u16 = 0x0fff;
 const VERSION_3_ADVERTISEMENT: u8 = 0x31;
 pub(crate) const CHECKSUM: usize = 6;
 
-/// An advertisement but for its addresses, whose family differs.
+/// The fixed fields of a VRRP advertisement, which are the same for both address families.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
 pub struct Header {
     /// The virtual router.
     pub vrid: Vrid,
-    /// 255 owner, 1–254 others, 0 "I am leaving".
+    /// The priority: 255 for the address owner, 1–254 for others, and 0 when the sender resigns.
     pub priority: u8,
-    /// In centiseconds, 1 to 4095.
+    /// The advertisement interval in centiseconds, 1 to 4095.
     pub max_advertise_interval: u16,
 }
 
@@ -42,7 +42,7 @@ pub struct Advertisement<A> {
     pub header: Header,
     /// The virtual addresses; in IPv6 the first is link-local.
     pub addresses: Vec<A>,
-    /// How its checksum was taken.
+    /// Whether the checksum covered the pseudo-header.
     pub checksum_form: ChecksumForm,
 }
 
@@ -56,9 +56,9 @@ pub enum ChecksumForm {
     PseudoHeader,
 }
 
-/// The IP header's part in the receive checks.
+/// The IP header fields that the VRRP receive checks need.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Carrier<A> {
+pub struct IpHeaderFields<A> {
     /// The sender, whose address also decides between equal priorities.
     pub src: A,
     /// Where it was sent: the group, or this node in unicast deployments.
@@ -70,33 +70,33 @@ pub struct Carrier<A> {
 /// The first receive check that a packet failed (RFC 9568 §7.1); it must be discarded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum ReceiveError {
-    /// Passed on by a router, or forged from afar.
+    /// The TTL or hop limit is not 255, so the packet was routed or forged.
     #[error("TTL or hop limit {0} instead of 255")]
     Ttl(u8),
-    /// See [`parse_v2`] when it is 2.
+    /// The version is not 3. For version 2, see [`parse_v2`].
     #[error("VRRP version {0} instead of 3")]
     Version(u8),
-    /// Only ADVERTISEMENT, 1, exists.
+    /// The type is not 1 (ADVERTISEMENT).
     #[error("VRRP type {0} is not an advertisement")]
     Type(u8),
     /// Fixed fields or addresses are cut off.
     #[error("{found} bytes instead of {expected}")]
     Incomplete {
-        /// What its count asks for.
+        /// The length in bytes that the address count requires.
         expected: usize,
-        /// What arrived.
+        /// The length in bytes that was received.
         found: usize,
     },
-    /// Damaged on its way.
+    /// The checksum is wrong.
     #[error("the checksum is wrong")]
     Checksum,
-    /// Of a virtual router that is not ours.
+    /// The VRID is not configured on the interface.
     #[error("virtual router {0} is not configured here")]
     Vrid(u8),
-    /// No address (erratum 8299).
+    /// The address count is zero (erratum 8299).
     #[error("the advertisement has no address")]
     NoAddress,
-    /// Interval zero (erratum 8301).
+    /// The advertisement interval is zero (erratum 8301).
     #[error("the advertisement interval is zero")]
     NoInterval,
     /// The first IPv6 address must be link-local (erratum 8300).
@@ -108,7 +108,7 @@ pub enum ReceiveError {
 ///
 /// Both forms of the checksum are accepted, the RFC's first.
 pub fn parse_v4(
-    carrier: Carrier<Ipv4Addr>,
+    carrier: IpHeaderFields<Ipv4Addr>,
     message: &[u8],
     configured: impl Fn(Vrid) -> bool,
 ) -> Result<Advertisement<Ipv4Addr>, ReceiveError> {
@@ -134,7 +134,7 @@ pub fn parse_v4(
 
 /// Reads an IPv6 VRRP message; `configured` says whether a virtual router is ours on the interface.
 pub fn parse_v6(
-    carrier: Carrier<Ipv6Addr>,
+    carrier: IpHeaderFields<Ipv6Addr>,
     message: &[u8],
     configured: impl Fn(Vrid) -> bool,
 ) -> Result<Advertisement<Ipv6Addr>, ReceiveError> {
@@ -196,7 +196,8 @@ fn check_fixed<const N: usize>(ttl: u8, bytes: &[u8]) -> Result<Checked<'_, N>, 
 }
 
 impl<const N: usize> Checked<'_, N> {
-    /// The checks behind the checksum's, but for IPv6's first address.
+    /// Runs the receive checks that follow the checksum, except the one on the first IPv6 address, and returns the
+    /// header.
     fn header(&self, configured: impl Fn(Vrid) -> bool) -> Result<Header, ReceiveError> {
         let [_, vrid, priority, count, high, low] =
             array(self.message, 0).ok_or(ReceiveError::Checksum)?;
@@ -218,7 +219,7 @@ impl<const N: usize> Checked<'_, N> {
     }
 }
 
-/// Appends a message whose checksum is still zero; whoever calls has counted the addresses.
+/// Appends a VRRP message with a zero checksum. `count` must be the number of `addresses`.
 pub(crate) fn write<const N: usize>(
     header: Header,
     count: u8,
@@ -241,7 +242,7 @@ pub(crate) fn write<const N: usize>(
 
 /// A VRRPv2 advertisement. It is reported but does not affect the election.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct VersionTwo {
+pub struct AdvertisementV2 {
     /// The virtual router.
     pub vrid: Vrid,
     /// Its priority.
@@ -251,7 +252,7 @@ pub struct VersionTwo {
 }
 
 /// Reads an intact VRRPv2 advertisement (RFC 3768 §5.1); `None` for anything else.
-pub fn parse_v2(message: &[u8]) -> Option<VersionTwo> {
+pub fn parse_v2(message: &[u8]) -> Option<AdvertisementV2> {
     let [0x21, vrid, priority, count, _, interval_s] = array(message, 0)? else {
         return None;
     };
@@ -260,7 +261,7 @@ pub fn parse_v2(message: &[u8]) -> Option<VersionTwo> {
     if !Sum::new().bytes(message).is_intact() {
         return None;
     }
-    Some(VersionTwo {
+    Some(AdvertisementV2 {
         vrid: Vrid::new(vrid)?,
         priority,
         interval_s,

@@ -7,55 +7,71 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use proptest::prelude::*;
-use wire::fpm::{Hop, Malformed, Message, Object, Protocol, Via, read, write};
+use wire::fpm::{Hop, Malformed, Message, NextHopObject, Protocol, Via, read, write};
 
 const NEXT_HOP: &str = "01010034 30000000 68000105 00000000 00000000 02000b00 00000000 08000100 0b000000 08000600 c0000202 08000500 03000000";
 const GROUP: &str = "01010038 34000000 68000105 00000000 00000000 00000b00 00000000 08000100 0c000000 14000200 0b000000 00000000 0d000000 02000000";
 const BLACKHOLE: &str = "01010030 2c000000 18000105 00000000 00000000 02180000 fec40006 00000000 08000100 cb007100 08000600 14000000";
-const GONE: &str =
+const DELETED_NEXT_HOP: &str =
     "01010024 20000000 69000104 00000000 00000000 00000000 00000000 08000100 0c000000";
 const UPDATE: &str = "01010064 2c000000 19000104 00000000 00000000 02180000 feba0000 00000000 08000100 c6336400 08000600 14000000 34000000 18000105 00000000 00000000 02180000 feba0001 00000000 08000100 c6336400 08000600 14000000 08001e00 0c000000";
-const OLDER: &str = "01010054 50000000 18000104 00000000 00000000 02180000 000b0001 00000000 08000100 c6336400 08000600 00000000 24000900 10000000 03000000 08000500 c0000202 10000004 04000000 08000500 c0000203";
+const LEGACY_MODULE_ROUTE: &str = "01010054 50000000 18000104 00000000 00000000 02180000 000b0001 00000000 08000100 c6336400 08000600 00000000 24000900 10000000 03000000 08000500 c0000202 10000004 04000000 08000500 c0000203";
 
 #[test]
-fn next_hop_objects_come_alone_and_in_groups_and_go() {
+fn next_hop_objects_groups_and_deletions_are_decoded() {
     let object = |id, object| Ok(vec![Message::Object(id, object)]);
-    assert_eq!(all(NEXT_HOP), object(11, Some(Object::Hop(hop(3, 2, 1)))));
-    let group = Object::Group(vec![(11, 1), (13, 3)]);
-    assert_eq!(all(GROUP), object(12, Some(group)));
-    assert_eq!(all(GONE), object(12, None));
+    assert_eq!(
+        decode_hex_frame(NEXT_HOP),
+        object(11, Some(NextHopObject::Hop(hop(3, 2, 1))))
+    );
+    let group = NextHopObject::Group(vec![(11, 1), (13, 3)]);
+    assert_eq!(decode_hex_frame(GROUP), object(12, Some(group)));
+    assert_eq!(decode_hex_frame(DELETED_NEXT_HOP), object(12, None));
 }
 
 #[test]
-fn a_route_that_one_frame_withdraws_and_gives_again_is_never_missing() {
-    assert_eq!(all(UPDATE), route("198.51.100.0/24", 186, Via::Object(12)));
+fn withdrawal_and_add_in_one_fpm_frame_yield_only_the_route() {
+    assert_eq!(
+        decode_hex_frame(UPDATE),
+        route("198.51.100.0/24", 186, Via::Object(12))
+    );
 }
 
 #[test]
 fn a_blackhole_needs_no_next_hop() {
-    assert_eq!(all(BLACKHOLE), route("203.0.113.0/24", 196, Via::Blackhole));
+    assert_eq!(
+        decode_hex_frame(BLACKHOLE),
+        route("203.0.113.0/24", 196, Via::Blackhole)
+    );
 }
 
 #[test]
-fn the_older_module_has_its_next_hops_in_the_route_and_table_zero() {
+fn legacy_fpm_route_with_inline_next_hops_and_table_zero_is_decoded() {
     let hops = Via::Hops(vec![hop(3, 2, 1), hop(4, 3, 5)]);
-    assert_eq!(all(OLDER), route("198.51.100.0/24", 11, hops));
+    assert_eq!(
+        decode_hex_frame(LEGACY_MODULE_ROUTE),
+        route("198.51.100.0/24", 11, hops)
+    );
 }
 
 #[test]
-fn other_tables_families_and_messages_are_passed_over() {
+fn other_tables_families_and_message_types_are_skipped() {
     for (ours, other) in [
         ("fec40006", "0ac40006"),
         ("02180000", "1c140000"),
         ("02180000", "02181000"),
         ("18000105", "1c000105"),
     ] {
-        assert_eq!(all(&BLACKHOLE.replace(ours, other)), Ok(vec![]), "{other}");
+        assert_eq!(
+            decode_hex_frame(&BLACKHOLE.replace(ours, other)),
+            Ok(vec![]),
+            "{other}"
+        );
     }
 }
 
 #[test]
-fn nothing_counts_of_a_frame_that_is_wrong_anywhere() {
+fn malformed_fpm_frame_yields_no_messages() {
     for (right, wrong, why) in [
         ("01010064", "02010064", Malformed::Version(2)),
         ("01010064", "01020064", Malformed::Encoding(2)),
@@ -83,7 +99,7 @@ fn nothing_counts_of_a_frame_that_is_wrong_anywhere() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read_once_all_of_it_is_there(message in message()) {
+    fn fpm_frame_round_trips_only_when_complete(message in message()) {
         let (mut frame, mut messages) = (Vec::new(), Vec::new());
         write(&mut frame, &message);
         for part in (0..frame.len()).filter_map(|length| frame.get(..length)) {
@@ -113,9 +129,9 @@ fn message() -> impl Strategy<Value = Message> {
         prop::collection::vec(hop(256), 0..5).prop_map(Via::Hops),
     ];
     let object = prop_oneof![
-        Just(Object::Blackhole),
-        hop(1).prop_map(Object::Hop),
-        prop::collection::vec((any::<u32>(), 1..=u16::MAX), 0..5).prop_map(Object::Group),
+        Just(NextHopObject::Blackhole),
+        hop(1).prop_map(NextHopObject::Hop),
+        prop::collection::vec((any::<u32>(), 1..=u16::MAX), 0..5).prop_map(NextHopObject::Group),
     ];
     prop_oneof![
         prefix().prop_map(Message::Withdrawal),
@@ -145,7 +161,7 @@ fn route(prefix: &str, protocol: u8, via: Via) -> Result<Vec<Message>, Malformed
     }])
 }
 
-fn all(text: &str) -> Result<Vec<Message>, Malformed> {
+fn decode_hex_frame(text: &str) -> Result<Vec<Message>, Malformed> {
     let (frame, mut messages) = (bytes(text), Vec::new());
     assert_eq!(read(&frame, &mut messages)?, Some(frame.len()));
     Ok(messages)

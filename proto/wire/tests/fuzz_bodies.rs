@@ -48,71 +48,71 @@ mod vrrp;
 const COUNT: usize = 20_000;
 
 #[test]
-fn frames_hold_their_claims_on_changed_seeds() {
+fn packet_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("packet", COUNT, packet::run);
 }
 
 #[test]
-fn icmp_errors_hold_their_claims_on_changed_seeds() {
+fn icmp_error_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("icmp_error", COUNT, icmp_error::run);
 }
 
 #[test]
-fn advertisements_hold_their_claims_on_changed_seeds() {
+fn vrrp_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("vrrp", COUNT, vrrp::run);
 }
 
 #[test]
-fn arp_packets_hold_their_claims_on_changed_seeds() {
+fn arp_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("arp", COUNT, arp::run);
 }
 
 #[test]
-fn bfd_packets_hold_their_claims_on_changed_seeds() {
+fn bfd_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("bfd", COUNT, bfd::run);
 }
 
 #[test]
-fn dhcp_messages_round_trip_on_changed_seeds() {
+fn dhcp_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("dhcp", COUNT, dhcp::run);
 }
 
 #[test]
-fn igmp_and_mld_round_trip_on_changed_seeds() {
+fn igmp_and_mld_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("membership", COUNT, membership::run);
 }
 
 #[test]
-fn neighbor_messages_hold_their_claims_on_changed_seeds() {
+fn ndp_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("ndp", COUNT, ndp::run);
 }
 
 #[test]
-fn heartbeats_hold_their_claims_on_changed_seeds() {
+fn heartbeat_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("heartbeat", COUNT, heartbeat::run);
 }
 
 #[test]
-fn what_crosses_the_fabric_holds_its_claims_on_changed_seeds() {
+fn fabric_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("fabric", COUNT, fabric::run);
 }
 
 #[test]
-fn routes_of_a_routing_stack_hold_their_claims_on_changed_seeds() {
+fn fpm_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("fpm", COUNT, fpm::run);
 }
 
 #[test]
-fn capture_filters_end_on_changed_seeds() {
+fn capture_filter_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("capture", COUNT, capture::run);
 }
 
 #[test]
-fn metadata_of_peers_holds_its_claims_on_changed_seeds() {
+fn svr_metadata_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("svr", COUNT, svr::run);
 }
 
 #[test]
-fn the_extensions_parser_survives_changed_seeds() {
+fn extensions_fuzz_target_passes_on_mutated_seeds() {
     mutation::on_changed_seeds("extensions", 2_000, extensions::run);
 }

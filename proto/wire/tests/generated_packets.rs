@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::naive::{
-    DST_MAC, SRC_MAC, Spec, Transport, assert_intact, error_frame, framed, ip, spec,
+    DST_MAC, PacketSpec, SRC_MAC, Transport, assert_intact, error_frame, framed, ip, spec,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -32,8 +32,8 @@ fn v6(last: u16) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last])
 }
 
-fn udp(src: IpAddr, dst: IpAddr, length: usize) -> Spec {
-    Spec {
+fn udp(src: IpAddr, dst: IpAddr, length: usize) -> PacketSpec {
+    PacketSpec {
         src: Endpoint::new(src, 1_000),
         dst: Endpoint::new(dst, 53),
         ttl: 1,
@@ -45,22 +45,22 @@ fn udp(src: IpAddr, dst: IpAddr, length: usize) -> Spec {
     }
 }
 
-fn tcp(flags: TcpFlags, data: usize) -> Spec {
+fn tcp(flags: TcpFlags, data: usize) -> PacketSpec {
     let transport = Transport::Tcp {
         seq: u32::MAX,
         ack: 77,
         flags: flags.0,
         options: vec![],
     };
-    Spec {
+    PacketSpec {
         transport,
         ..udp(v4(1), v4(2), data)
     }
 }
 
-/// RFC 1812 §4.3.2.3 and RFC 4443 §2.4: as much as fits, but no more.
+/// An ICMP error quotes as much of the packet as fits its size limit (RFC 1812 §4.3.2.3, RFC 4443 §2.4).
 #[test]
-fn an_error_quotes_as_much_as_its_family_allows() {
+fn icmp_error_quotes_the_packet_up_to_the_size_limit() {
     for (spec, router, limit) in [
         (udp(v4(1), v4(2), 10), v4(254), None),
         (udp(v4(1), v4(2), 1_400), v4(254), Some(576)),
@@ -91,7 +91,7 @@ fn an_error_quotes_as_much_as_its_family_allows() {
 }
 
 #[test]
-fn causes_have_the_types_and_codes_of_their_family() {
+fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
     let too_big = Cause::TooBig { mtu: 1_280 };
     for (cause, four, six) in [
         (Cause::TtlExceeded, [11, 0, 0, 0], [3, 0, 0, 0]),
@@ -119,9 +119,9 @@ fn causes_have_the_types_and_codes_of_their_family() {
     }
 }
 
-/// RFC 1812 §4.3.2.7 and RFC 4443 §2.4 (e), rule by rule.
+/// Checks each rule of RFC 1812 §4.3.2.7 and RFC 4443 §2.4 (e) that forbids an ICMP error.
 #[test]
-fn some_packets_are_never_answered_with_an_error() {
+fn no_icmp_error_for_errors_multicast_bad_sources_or_later_fragments() {
     let refusal = |frame: &[u8], router| {
         let mut out = vec![1];
         let packet = parse_ip(frame);
@@ -135,20 +135,20 @@ fn some_packets_are_never_answered_with_an_error() {
 
     let about = udp(v6(1), v6(2), 9);
     let error = error_frame(v4(9), v4(1), &good.packet());
-    assert_eq!(refusal(&error, v4(254)), Err(Refusal::AnswersError));
+    assert_eq!(refusal(&error, v4(254)), Err(Refusal::IsIcmpError));
     assert_eq!(
         refusal(&error_frame(v6(9), v6(1), &about.packet()), v6(254)),
-        Err(Refusal::AnswersError)
+        Err(Refusal::IsIcmpError)
     );
     let icmp = |kind| framed(&ip(v4(1), v4(2), 1, 9, 0, &[kind, 0, 0, 0, 0, 0, 0, 0]));
     for kind in [4, 5] {
-        assert_eq!(refusal(&icmp(kind), v4(254)), Err(Refusal::AnswersError));
+        assert_eq!(refusal(&icmp(kind), v4(254)), Err(Refusal::IsIcmpError));
     }
     for kind in [0, 8, 13] {
         assert_eq!(refusal(&icmp(kind), v4(254)), Ok(()));
     }
     let unknown = framed(&ip(v6(1), v6(2), 58, 9, 0, &[100, 0, 0, 0, 0, 0, 0, 0]));
-    assert_eq!(refusal(&unknown, v6(254)), Err(Refusal::AnswersError));
+    assert_eq!(refusal(&unknown, v6(254)), Err(Refusal::IsIcmpError));
 
     let groups = [IpAddr::from([224, 0, 0, 9]), IpAddr::from([255; 4])];
     for group in groups {
@@ -181,14 +181,14 @@ fn some_packets_are_never_answered_with_an_error() {
         assert_eq!(refusal(&frame, v6(254)), Err(Refusal::NoSender));
     }
 
-    let pieces = cut(&udp(v4(1), v4(2), 1_000).frame(), 576).unwrap();
+    let pieces = fragment_frame(&udp(v4(1), v4(2), 1_000).frame(), 576).unwrap();
     assert_eq!(refusal(&pieces[0], v4(254)), Ok(()));
     assert_eq!(refusal(&pieces[1], v4(254)), Err(Refusal::LaterFragment));
 }
 
-/// RFC 9293 §3.10.7.1.
+/// Checks the sequence and acknowledgment numbers of resets against RFC 9293 §3.10.7.1.
 #[test]
-fn a_reset_takes_its_numbers_from_the_segment() {
+fn tcp_reset_derives_its_sequence_numbers_from_the_segment() {
     let ack = TcpFlags::ACK;
     let with_ack = TcpFlags::RST.with(ack);
     let syn_fin = TcpFlags::SYN.with(TcpFlags::FIN);
@@ -225,24 +225,24 @@ fn a_reset_takes_its_numbers_from_the_segment() {
 }
 
 #[test]
-fn resets_fragments_and_groups_are_not_reset() {
+fn no_tcp_reset_for_resets_fragments_or_multicast() {
     let mut out = vec![1];
     let mut refused =
         |frame: &[u8]| !build::tcp_reset(&mut out, &parse_ip(frame)) && out.is_empty();
     assert!(refused(&tcp(TcpFlags::RST, 0).frame()));
     assert!(refused(&tcp(TcpFlags::RST.with(TcpFlags::ACK), 0).frame()));
     assert!(refused(&udp(v4(1), v4(2), 9).frame()));
-    let to_group = Spec {
+    let to_group = PacketSpec {
         dst: Endpoint::new([224, 0, 0, 9].into(), 1),
         ..tcp(TcpFlags::SYN, 0)
     };
     assert!(refused(&to_group.frame()));
-    for piece in cut(&tcp(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
+    for piece in fragment_frame(&tcp(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
         assert!(refused(&piece));
     }
 }
 
-fn cut(frame: &[u8], mtu: u16) -> Result<Vec<Vec<u8>>, FragmentError> {
+fn fragment_frame(frame: &[u8], mtu: u16) -> Result<Vec<Vec<u8>>, FragmentError> {
     let mut pieces = Vec::new();
     let mut scratch = vec![7];
     let packet = parse_ip(frame);
@@ -252,7 +252,7 @@ fn cut(frame: &[u8], mtu: u16) -> Result<Vec<Vec<u8>>, FragmentError> {
     Ok(pieces)
 }
 
-/// What a receiver puts together, naively: bytes at offsets, complete when the last has come.
+/// A naive reassembly of fragments. Panics on overlaps and gaps.
 fn reassembled(pieces: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = BTreeMap::new();
     let mut end = None;
@@ -273,10 +273,13 @@ fn reassembled(pieces: &[Vec<u8>]) -> Vec<u8> {
 }
 
 #[test]
-fn what_must_not_be_fragmented_is_refused_and_what_fits_is_left_alone() {
+fn fragmentation_honours_df_and_passes_packets_that_fit() {
     let mut frame = udp(v4(1), v4(2), 1_000).frame();
-    assert_eq!(cut(&frame, 1_028), Ok(vec![frame.clone()]));
-    assert_eq!(cut(&frame, 67), Err(FragmentError::MtuTooSmall(67)));
+    assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame.clone()]));
+    assert_eq!(
+        fragment_frame(&frame, 67),
+        Err(FragmentError::MtuTooSmall(67))
+    );
     // "Don't fragment", with the header's checksum changed along.
     frame[20] = 0x40;
     let sum = u16::from_be_bytes([frame[24], frame[25]]);
@@ -285,17 +288,17 @@ fn what_must_not_be_fragmented_is_refused_and_what_fits_is_left_alone() {
         .apply(sum)
         .to_be_bytes();
     frame[24..26].copy_from_slice(&sum);
-    assert_eq!(cut(&frame, 1_027), Err(FragmentError::Forbidden));
-    assert_eq!(cut(&frame, 1_028), Ok(vec![frame]));
+    assert_eq!(fragment_frame(&frame, 1_027), Err(FragmentError::Forbidden));
+    assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame]));
     assert_eq!(
-        cut(&udp(v6(1), v6(2), 1_400).frame(), 1_280),
+        fragment_frame(&udp(v6(1), v6(2), 1_400).frame(), 1_280),
         Err(FragmentError::Forbidden)
     );
 }
 
 /// RFC 791 §3.1: an option with the copied bit stands in every fragment, another in the first.
 #[test]
-fn options_go_where_their_copied_bit_says() {
+fn only_copied_ipv4_options_appear_in_later_fragments() {
     let mut packet = udp(v4(1), v4(2), 200).packet();
     let options = [7, 3, 4, 0x94, 4, 0, 0, 1, 7, 3, 4, 0];
     packet.splice(20..20, options);
@@ -305,7 +308,7 @@ fn options_go_where_their_copied_bit_says() {
     packet[10..12].fill(0);
     let sum = crate::naive::checksum(&packet[..32]).to_be_bytes();
     packet[10..12].copy_from_slice(&sum);
-    let pieces = cut(&framed(&packet), 80).unwrap();
+    let pieces = fragment_frame(&framed(&packet), 80).unwrap();
     assert_eq!(pieces[0][34..46], options);
     for piece in &pieces[1..] {
         assert_eq!(piece[14], 0x46);
@@ -316,29 +319,29 @@ fn options_go_where_their_copied_bit_says() {
 
 proptest! {
     #[test]
-    fn fragments_fit_and_come_together_again(
+    fn fragments_fit_the_mtu_and_reassemble(
         mtu in 68_u16..600, smaller in 68_u16..200, data in vec(any::<u8>(), 600..1_500),
         extra in 0_usize..=10,
     ) {
-        let spec = Spec { extra, data, ..udp(v4(1), v4(2), 0) };
-        let pieces = cut(&spec.frame(), mtu).unwrap();
+        let spec = PacketSpec { extra, data, ..udp(v4(1), v4(2), 0) };
+        let pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu)));
         prop_assert_eq!(reassembled(&pieces), spec.message());
         // And once more on a smaller link.
-        let pieces: Vec<_> = pieces.iter().flat_map(|piece| cut(piece, smaller).unwrap()).collect();
+        let pieces: Vec<_> = pieces.iter().flat_map(|piece| fragment_frame(piece, smaller).unwrap()).collect();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu.min(smaller))));
         prop_assert_eq!(reassembled(&pieces), spec.message());
     }
 
     /// A router translates fragments one by one; together they must be the translated datagram.
     #[test]
-    fn translated_fragments_are_the_translated_datagram(
+    fn translated_fragments_reassemble_to_the_translated_datagram(
         mtu in 68_u16..600, data in vec(any::<u8>(), 600..1_500), port: u16, udp_kind: bool,
     ) {
         let kind = if udp_kind { Transport::Udp { checksum: true } } else { Transport::EchoRequest };
-        let spec = Spec { transport: kind, data, ..udp(v4(1), v4(2), 0) };
+        let spec = PacketSpec { transport: kind, data, ..udp(v4(1), v4(2), 0) };
         let (src, dst) = (Endpoint::new(v4(100), port), Endpoint::new(v4(200), 54));
-        let mut pieces = cut(&spec.frame(), mtu).unwrap();
+        let mut pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         for piece in &mut pieces {
             let packet = parse_ip(piece);
             rewrite::translate(piece, &packet, src, dst).unwrap();
@@ -348,7 +351,7 @@ proptest! {
     }
 
     #[test]
-    fn every_error_we_write_is_intact(spec in spec(), mtu: u16) {
+    fn generated_icmp_errors_have_valid_checksums(spec in spec(), mtu: u16) {
         let frame = spec.frame();
         let router = if spec.src.ip.is_ipv4() { v4(254) } else { v6(254) };
         let packet = parse_ip(&frame);
@@ -358,7 +361,7 @@ proptest! {
             assert_intact(&out);
             let error = parse_ip(&out);
             prop_assert!(matches!(error.payload, Payload::IcmpError(_)));
-            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(Refusal::AnswersError));
+            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(Refusal::IsIcmpError));
         }
     }
 }

@@ -8,7 +8,7 @@
 
 use std::net::IpAddr;
 
-use crate::naive::{framed, ip, sealed};
+use crate::naive::{framed, ip, transport_checksum};
 use types::net::solicited_node;
 use types::{DropReason, MacAddr};
 use wire::ndp::{AdvertisementFlags, Message};
@@ -28,7 +28,7 @@ fn parse_ip(frame: &[u8]) -> Result<IpPacket, DropReason> {
 
 /// Neighbor Discovery from `src` to `dst` with everything else right.
 fn ndp_frame(src: IpAddr, dst: IpAddr, hop_limit: u8, mut message: Vec<u8>) -> Vec<u8> {
-    let sum = sealed(src, dst, 58, &message).to_be_bytes();
+    let sum = transport_checksum(src, dst, 58, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
     framed(&ip(src, dst, 58, hop_limit, 0, &message))
 }
@@ -48,7 +48,7 @@ fn advertisement(flags: u8, options: &[u8]) -> Vec<u8> {
     .concat()
 }
 
-/// RFC 4861 §7.1.1 and §7.1.2, check by check.
+/// Exercises each validity check of RFC 4861 §7.1.1 and §7.1.2.
 #[test]
 fn neighbour_discovery_is_read_only_when_valid() {
     let IpAddr::V6(target) = v6(2) else { panic!() };
@@ -89,7 +89,7 @@ fn neighbour_discovery_is_read_only_when_valid() {
 
     let everybody = IpAddr::from([0xff02, 0, 0, 0, 0, 0, 0, 1_u16]);
     let option = [2, 1, 2, 0, 0, 0, 0, 7];
-    let told = message(ndp_frame(
+    let reported = message(ndp_frame(
         v6(1),
         everybody,
         255,
@@ -106,14 +106,14 @@ fn neighbour_discovery_is_read_only_when_valid() {
         target_mac: Some(mac),
         flags,
     };
-    assert_eq!(told, Ok(Payload::Ndp(expected)));
+    assert_eq!(reported, Ok(Payload::Ndp(expected)));
     let solicited = ndp_frame(v6(1), everybody, 255, advertisement(0x40, &option));
     assert_eq!(message(solicited), malformed);
 }
 
-/// What we ask and announce is what a stack following the RFCs reads.
+/// Generated solicitations and advertisements pass the validity checks of RFC 4861.
 #[test]
-fn our_own_neighbour_messages_are_valid() {
+fn generated_neighbour_discovery_messages_are_valid() {
     let mac = MacAddr([0, 0, 0x5e, 0, 2, 10]);
     let (IpAddr::V6(ours), IpAddr::V6(theirs)) = (v6(1), v6(2)) else {
         panic!()
@@ -150,7 +150,7 @@ fn our_own_neighbour_messages_are_valid() {
     build::neighbor_advertisement(&mut frame, owner, asker);
     assert_eq!(read(&frame), (asker.mac, v6(2), advertised(true)));
 
-    let question = Message::NeighborSolicitation {
+    let request = Message::NeighborSolicitation {
         target: theirs,
         source_mac: Some(mac),
     };
@@ -158,10 +158,10 @@ fn our_own_neighbour_messages_are_valid() {
     let group = solicited_node(theirs);
     assert_eq!(
         read(&frame),
-        (MacAddr::multicast_v6(group), IpAddr::V6(group), question)
+        (MacAddr::multicast_v6(group), IpAddr::V6(group), request)
     );
     build::neighbor_solicitation_to(&mut frame, owner, asker);
-    assert_eq!(read(&frame), (asker.mac, v6(2), question));
+    assert_eq!(read(&frame), (asker.mac, v6(2), request));
 
     let nobody = ndp::Station {
         mac,
@@ -178,7 +178,7 @@ fn our_own_neighbour_messages_are_valid() {
 
 /// RFC 9568 §8.1.2 and §6.4.1 with its errata: every field that a switch or host looks at.
 #[test]
-fn arp_frames_are_as_the_rfcs_lay_them_out() {
+fn generated_arp_frames_match_the_rfc_layout() {
     let mac = MacAddr([0, 0, 0x5e, 0, 1, 10]);
     let owner = arp::Station {
         mac,

@@ -9,7 +9,7 @@
 
 use std::net::IpAddr;
 
-use crate::naive::{error_frame, framed, ip, sealed};
+use crate::naive::{error_frame, framed, ip, transport_checksum};
 use types::DropReason;
 use wire::icmp;
 use wire::packet::{Fragment, Frame, IpPacket, Payload, parse};
@@ -69,7 +69,7 @@ fn ether_types_other_than_ip_and_arp_are_unknown() {
 }
 
 #[test]
-fn a_first_fragment_has_a_key_and_later_ones_their_datagrams_id() {
+fn first_fragment_has_a_flow_key_and_later_ones_only_an_id() {
     let long_udp = [&[0x10, 0, 0, 53, 2, 0, 0, 0][..], &[7; 16]].concat();
     let first = parse_ip(&fragment_v4(17, 0x2000, &long_udp)).unwrap();
     assert_eq!(
@@ -130,16 +130,16 @@ fn a_first_fragment_has_a_key_and_later_ones_their_datagrams_id() {
 
 /// RFC 6946: an atomic fragment is a datagram with a needless header.
 #[test]
-fn an_atomic_fragment_is_no_fragment() {
+fn atomic_ipv6_fragment_is_parsed_as_a_whole_datagram() {
     let packet = parse_ip(&fragment_v6(17, 0, &UDP)).unwrap();
     assert_eq!(packet.fragment, None);
     assert_eq!(packet.flow_key().unwrap().dst.port, 53);
     assert_eq!(packet.layout.l4, 62);
 }
 
-/// RFC 1858, RFC 3128, RFC 7112, and datagrams that would not fit when put together.
+/// Covers the fragment attacks of RFC 1858, RFC 3128 and RFC 7112, and datagrams that would exceed 65,535 bytes.
 #[test]
-fn fragments_that_hide_headers_or_reach_too_far_are_malformed() {
+fn tiny_overlapping_or_oversized_fragments_are_malformed() {
     let cases = [
         (
             "half a TCP header",
@@ -189,7 +189,7 @@ fn a_udp_length_may_be_shorter_than_its_packet_but_not_longer() {
 }
 
 #[test]
-fn protocols_are_those_of_their_family() {
+fn payload_is_classified_by_protocol_and_address_family() {
     let payload = |src, dst, protocol, message: &[u8]| {
         parse_ip(&framed(&ip(src, dst, protocol, 64, 0, message))).map(|packet| packet.payload)
     };
@@ -215,7 +215,7 @@ fn protocols_are_those_of_their_family() {
         payload(v4(1), v4(2), 1, &[8, 0, 0, 0, 0, 9, 0]),
         Err(DropReason::Malformed)
     );
-    // Multicast listener reports, router advertisements and redirects are not ours to read.
+    // Multicast listener reports, router advertisements and redirects are not parsed here.
     for kind in [143, 134, 137] {
         assert_eq!(
             payload(v6(1), v6(2), 58, &[kind, 0, 0, 0, 0, 0, 0, 0]),
@@ -225,7 +225,7 @@ fn protocols_are_those_of_their_family() {
 }
 
 #[test]
-fn errors_are_read_with_what_they_are_about() {
+fn icmp_error_is_parsed_with_its_quoted_packet() {
     let about = |packet: &[u8], kind: u8, code: u8, rest: [u8; 4]| {
         let (src, dst, protocol) = if packet[0] >> 4 == 4 {
             (v4(9), v4(1), 1)
@@ -233,7 +233,7 @@ fn errors_are_read_with_what_they_are_about() {
             (v6(9), v6(1), 58)
         };
         let mut message = [&[kind, code, 0, 0][..], &rest, packet].concat();
-        let sum = sealed(src, dst, protocol, &message).to_be_bytes();
+        let sum = transport_checksum(src, dst, protocol, &message).to_be_bytes();
         message[2..4].copy_from_slice(&sum);
         match parse_ip(&framed(&ip(src, dst, protocol, 60, 0, &message)))
             .unwrap()
@@ -268,7 +268,7 @@ fn errors_are_read_with_what_they_are_about() {
 
 /// RFC 5508 REQ-3: translating a damaged error would hide the damage.
 #[test]
-fn an_error_with_a_wrong_checksum_is_dropped() {
+fn icmp_error_with_a_wrong_checksum_is_dropped() {
     for quoted in [
         ip(v4(1), v4(2), 17, 64, 0, &UDP),
         ip(v6(1), v6(2), 17, 64, 0, &UDP),
@@ -286,7 +286,7 @@ fn an_error_with_a_wrong_checksum_is_dropped() {
 }
 
 #[test]
-fn errors_about_packets_without_a_flow_belong_to_no_session() {
+fn icmp_error_quoting_a_packet_without_a_flow_key_matches_no_session() {
     let mut later = ip(v4(1), v4(2), 17, 64, 0, &UDP);
     later[7] = 3;
     let error = ip(v4(1), v4(2), 1, 64, 0, &[3, 1, 0, 0, 0, 0, 0, 0]);

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use crate::naive::{Spec, Transport, error_frame, framed, spec, spec_and_endpoints};
+use crate::naive::{PacketSpec, Transport, error_frame, framed, spec, spec_and_endpoints};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use types::{DropReason, Endpoint};
@@ -24,7 +24,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn parsing_finds_what_the_model_wrote(spec in spec(), padding in 0_usize..20) {
+    fn parsed_fields_match_the_reference_model(spec in spec(), padding in 0_usize..20) {
         let mut frame = spec.frame();
         let end = frame.len();
         frame.resize(end + padding, 0xee);
@@ -62,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn translating_gives_the_models_bytes_and_back((spec, src, dst) in spec_and_endpoints()) {
+    fn translation_matches_the_reference_model_and_is_reversible((spec, src, dst) in spec_and_endpoints()) {
         let original = spec.frame();
         let mut frame = original.clone();
         rewrite::translate(&mut frame, &parse_ip(&original), src, dst).unwrap();
@@ -74,9 +74,9 @@ proptest! {
         prop_assert_eq!(&frame, &original);
     }
 
-    /// The pipeline's whole sequence, on offsets that were found once.
+    /// Applies the pipeline's whole sequence of rewrites after parsing only once.
     #[test]
-    fn rewrites_may_follow_one_another((spec, src, dst) in spec_and_endpoints()) {
+    fn rewrites_can_be_chained_without_reparsing((spec, src, dst) in spec_and_endpoints()) {
         let mut frame = spec.frame();
         let packet = parse_ip(&frame);
         let half_way = Endpoint::new(dst.ip, src.port);
@@ -87,12 +87,12 @@ proptest! {
         let ttl = if spec.ttl > 1 { spec.ttl - 1 } else { spec.ttl };
         let reached = if spec.ttl > 1 { Ok(()) } else { Err(DropReason::TtlExceeded) };
         prop_assert_eq!(counted, reached);
-        prop_assert_eq!(frame, Spec { ttl, ..spec }.between(src, dst).frame());
+        prop_assert_eq!(frame, PacketSpec { ttl, ..spec }.between(src, dst).frame());
     }
 
-    /// Also with a TCP checksum or header cut off: eight bytes of the transport suffice.
+    /// Includes quotations with a truncated TCP header or checksum; eight bytes of the transport header suffice.
     #[test]
-    fn translated_errors_quote_what_the_model_would_have_sent(
+    fn translated_icmp_error_matches_the_reference_model(
         (spec, src, dst) in spec_and_endpoints(),
         quoted in any::<prop::sample::Index>(),
     ) {
@@ -100,7 +100,7 @@ proptest! {
         let (before, after) = (spec.packet(), spec.between(src, dst).packet());
         let mut length = shortest + quoted.index(before.len() - shortest + 1);
         if matches!(spec.transport, Transport::Tcp { .. }) && length == shortest + 9 {
-            // Half a checksum cannot be changed by its old value, and nobody could verify it.
+            // A partly quoted checksum can be neither updated nor verified.
             length += 1;
         }
         // Any router on the way may report; here it answers for the destination.
@@ -140,9 +140,9 @@ proptest! {
         prop_assert_eq!(frame, expected);
     }
 
-    /// Behind any number of "no operation" options, so at even and odd offsets.
+    /// The option follows any number of NOP options, so both even and odd offsets are tested.
     #[test]
-    fn a_clamped_segment_size_is_the_models(
+    fn mss_clamping_matches_the_reference_model(
         mut spec in spec(), padding in 0_usize..20, announced: u16, limit: u16, flags: u8,
     ) {
         let options = |mss: u16| {
@@ -169,7 +169,7 @@ proptest! {
     }
 
     #[test]
-    fn an_echo_is_answered_as_the_model_answers(mut spec in spec()) {
+    fn echo_reply_matches_the_reference_model(mut spec in spec()) {
         spec.transport = Transport::EchoRequest;
         let mut frame = spec.frame();
         let packet = parse_ip(&frame);
@@ -180,7 +180,7 @@ proptest! {
         }
         // The reply carries the identifier where a flow key has its destination port.
         let (src, dst) = (spec.dst, spec.src);
-        let reply = Spec { src, dst, ttl: 64, transport: Transport::EchoReply, ..spec };
+        let reply = PacketSpec { src, dst, ttl: 64, transport: Transport::EchoReply, ..spec };
         let mut expected = reply.frame();
         expected[..6].copy_from_slice(&crate::naive::SRC_MAC.0);
         expected[6..12].copy_from_slice(&crate::naive::DST_MAC.0);
@@ -188,10 +188,9 @@ proptest! {
         prop_assert_eq!(frame, expected);
     }
 
-    /// Whatever bytes come: a value or a reason, never a panic; nor when a rewrite is given a frame
-    /// that its packet does not fit.
+    /// Parsing arbitrary bytes never panics, nor does a rewrite of a frame that does not match its parsed packet.
     #[test]
-    fn damaged_frames_and_foreign_frames_never_panic(
+    fn corrupt_or_mismatched_frames_never_cause_a_panic(
         (spec, src, dst) in spec_and_endpoints(),
         quote in any::<bool>(),
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
@@ -214,7 +213,7 @@ proptest! {
     }
 }
 
-/// Every rewrite and every answer, results ignored.
+/// Runs every rewrite and reply builder on the packet, and ignores the results.
 fn exercise(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: Endpoint) {
     let mut out = Vec::new();
     let source = packet.dst;
@@ -230,10 +229,10 @@ fn exercise(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: Endpoint) {
     let _done = build::echo_reply_in_place(frame, packet);
 }
 
-/// An IPv4 echo reply may be all zeros but for its checksum, which is then all ones: the one place
-/// where a sum can be "the other zero", since every other message has a field that never is zero.
+/// An IPv4 echo reply can be all zeros, and its checksum must then be 0xffff. No other message can, since each has a
+/// non-zero field.
 #[test]
-fn an_echo_reply_of_nothing_but_zeros_keeps_a_checksum_that_receivers_accept() {
+fn all_zero_echo_reply_keeps_checksum_0xffff() {
     let (client, server) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
     let frame_of = |kind: u8, id: u16, src, dst| {
         let [high, low] = id.to_be_bytes();
@@ -273,7 +272,7 @@ fn every_tcp_and_udp_checksum_value_survives_translation_there_and_back() {
         },
     ] {
         for word in 0..=u16::MAX {
-            let spec = Spec {
+            let spec = PacketSpec {
                 src: end(2, 1, 1_000),
                 dst: end(2, 2, 53),
                 ttl: 64,

@@ -13,12 +13,12 @@ use proptest::prelude::*;
 use types::{MacAddr, Vrid};
 use wire::packet::{Payload, parse};
 use wire::vrrp::{
-    Advertisement, Carrier, ChecksumForm, Header, ReceiveError, parse_v2, parse_v4, parse_v6,
+    Advertisement, ChecksumForm, Header, IpHeaderFields, ReceiveError, parse_v2, parse_v4, parse_v6,
 };
 use wire::{Frame, build};
 
-/// The worked examples of the packet format use these addresses; they go nowhere.
-const CARRIER: Carrier<Ipv4Addr> = Carrier {
+/// The IP header of the worked examples of the packet format. Nothing is sent to these addresses.
+const CARRIER: IpHeaderFields<Ipv4Addr> = IpHeaderFields {
     src: Ipv4Addr::new(10, 0, 0, 2),
     dst: Ipv4Addr::new(224, 0, 0, 18),
     ttl: 255,
@@ -35,12 +35,14 @@ fn header() -> Header {
 }
 
 fn receive(ttl: u8, message: &[u8]) -> Result<Advertisement<Ipv4Addr>, ReceiveError> {
-    parse_v4(Carrier { ttl, ..CARRIER }, message, |vrid| vrid.get() == 10)
+    parse_v4(IpHeaderFields { ttl, ..CARRIER }, message, |vrid| {
+        vrid.get() == 10
+    })
 }
 
 /// The IPv6 example: VRID 10, priority 200, from `fe80::2` for `fe80::1` and `2001:db8::1`.
-fn v6_example() -> (Carrier<Ipv6Addr>, Vec<u8>) {
-    let carrier = Carrier {
+fn v6_example() -> (IpHeaderFields<Ipv6Addr>, Vec<u8>) {
+    let carrier = IpHeaderFields {
         src: "fe80::2".parse().unwrap(),
         dst: "ff02::12".parse().unwrap(),
         ttl: 255,
@@ -53,7 +55,7 @@ fn v6_example() -> (Carrier<Ipv6Addr>, Vec<u8>) {
 }
 
 /// `message` with its checksum in the form of §5.2.8.
-fn resealed(mut message: Vec<u8>) -> Vec<u8> {
+fn with_checksum(mut message: Vec<u8>) -> Vec<u8> {
     message[6..8].fill(0);
     let sum = crate::naive::checksum(&message).to_be_bytes();
     message[6..8].copy_from_slice(&sum);
@@ -75,9 +77,9 @@ fn both_forms_of_the_ipv4_checksum_are_accepted_and_told_apart() {
 
 /// A capture of keepalived: VRID 51, priority 100, half a second, 192.0.2.100 from 192.0.2.1.
 #[test]
-fn keepalived_is_understood() {
+fn keepalived_advertisement_is_parsed() {
     let message = [0x31, 0x33, 100, 1, 0, 50, 0x05, 0xa4, 192, 0, 2, 100];
-    let carrier = Carrier {
+    let carrier = IpHeaderFields {
         src: Ipv4Addr::new(192, 0, 2, 1),
         ..CARRIER
     };
@@ -87,7 +89,7 @@ fn keepalived_is_understood() {
 }
 
 #[test]
-fn the_ipv6_example_is_understood() {
+fn ipv6_example_advertisement_is_parsed() {
     let (carrier, message) = v6_example();
     let advertisement = parse_v6(carrier, &message, |_| true).unwrap();
     assert_eq!(advertisement.header, header());
@@ -96,7 +98,7 @@ fn the_ipv6_example_is_understood() {
 }
 
 #[test]
-fn version_2_is_recognised_but_not_obeyed() {
+fn vrrp_version_2_is_recognised_but_rejected() {
     let message = [
         0x21, 10, 200, 1, 0, 1, 0x0c, 0xf2, 10, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0,
     ];
@@ -113,7 +115,7 @@ fn version_2_is_recognised_but_not_obeyed() {
     assert_eq!(parse_v2(&damaged), None);
 }
 
-/// Each step repairs one fault of a message that has all of them: the next check must then speak.
+/// Starts from a message with every fault and fixes one at a time; each time, the next check must fail.
 #[test]
 fn the_receive_checks_come_in_the_rfcs_order() {
     let mut message = vec![0x52, 0, 200, 0, 0xf0, 0, 0xde, 0xad];
@@ -135,21 +137,21 @@ fn the_receive_checks_come_in_the_rfcs_order() {
     assert_eq!(receive(255, &message), Err(incomplete));
     message[3] = 0;
     assert_eq!(receive(255, &message), Err(ReceiveError::Checksum));
-    let mut message = resealed(message);
+    let mut message = with_checksum(message);
     assert_eq!(receive(255, &message), Err(ReceiveError::Vrid(0)));
     message[1] = 11;
-    let mut message = resealed(message);
+    let mut message = with_checksum(message);
     assert_eq!(receive(255, &message), Err(ReceiveError::Vrid(11)));
     message[1] = 10;
-    let mut message = resealed(message);
+    let mut message = with_checksum(message);
     assert_eq!(receive(255, &message), Err(ReceiveError::NoAddress));
     message[3] = 1;
     message.extend([192, 0, 2, 1]);
-    let mut message = resealed(message);
+    let mut message = with_checksum(message);
     // The four reserved bits above the interval do not count.
     assert_eq!(receive(255, &message), Err(ReceiveError::NoInterval));
     message[5] = 1;
-    let message = resealed(message);
+    let message = with_checksum(message);
     assert_eq!(
         receive(255, &message)
             .unwrap()
@@ -169,9 +171,9 @@ fn an_ipv6_advertisement_begins_with_a_link_local_address() {
     assert_eq!(refused, Err(ReceiveError::NotLinkLocal(global)));
 }
 
-/// §5.1: who sends, to whom, how far.
+/// Checks the source, destination and TTL that RFC 9568 §5.1 requires.
 #[test]
-fn an_advertisement_is_a_whole_frame_from_the_virtual_mac() {
+fn advertisement_frame_has_the_virtual_mac_and_required_ip_fields() {
     let mut frame = Vec::new();
     let addresses = [Ipv4Addr::new(10, 0, 0, 1)];
     let form = ChecksumForm::default();
@@ -214,7 +216,7 @@ fn an_advertisement_is_a_whole_frame_from_the_virtual_mac() {
 }
 
 #[test]
-fn more_addresses_than_the_count_can_say_are_refused() {
+fn advertisement_with_more_than_255_addresses_is_rejected() {
     let mut frame = vec![1];
     let addresses = vec![Ipv4Addr::new(10, 0, 0, 1); 256];
     let form = ChecksumForm::Message;
@@ -225,7 +227,7 @@ fn more_addresses_than_the_count_can_say_are_refused() {
 
 proptest! {
     #[test]
-    fn what_is_sent_is_received(
+    fn ipv4_advertisement_round_trips(
         vrid in 1_u8.., priority: u8, interval in 1_u16..=4095, src: [u8; 4],
         addresses in vec(any::<[u8; 4]>(), 1..=255), pseudo: bool, padding in 0_usize..8,
     ) {
@@ -242,19 +244,19 @@ proptest! {
         };
         prop_assert_eq!(packet.payload, Payload::Vrrp);
         prop_assert_eq!(packet.src_mac, MacAddr::virtual_v4(vrid));
-        let carrier = Carrier { src: src.into(), ttl: packet.ttl, ..CARRIER };
-        let heard = parse_v4(carrier, packet.l4(&frame), |ours| ours == vrid).unwrap();
-        prop_assert_eq!((heard.header, &heard.addresses), (header, &addresses));
+        let carrier = IpHeaderFields { src: src.into(), ttl: packet.ttl, ..CARRIER };
+        let received = parse_v4(carrier, packet.l4(&frame), |ours| ours == vrid).unwrap();
+        prop_assert_eq!((received.header, &received.addresses), (header, &addresses));
         // A pseudo-header that sums up to nothing makes both forms alike.
-        prop_assert!(heard.checksum_form == form || pseudo);
+        prop_assert!(received.checksum_form == form || pseudo);
     }
 
     #[test]
-    fn a_damaged_byte_is_noticed(at in 0_usize..12, flip in 1_u8..) {
+    fn corrupt_byte_fails_the_advertisement_checksum(at in 0_usize..12, flip in 1_u8..) {
         let mut message = RFC_FORM;
         message[at] ^= flip;
-        let heard = receive(255, &message);
-        // What one form's checksum no longer covers, the other's may: then the addresses differ.
-        prop_assert!(heard.is_err() || heard.unwrap().checksum_form != ChecksumForm::Message);
+        let received = receive(255, &message);
+        // A corrupt message may happen to have a valid checksum of the pseudo-header form.
+        prop_assert!(received.is_err() || received.unwrap().checksum_form != ChecksumForm::Message);
     }
 }

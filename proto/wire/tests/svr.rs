@@ -12,7 +12,8 @@ use proptest::option;
 use proptest::prelude::*;
 use types::{Endpoint, FlowKey, Protocol};
 use wire::svr::{
-    Attributes, Block, Control, Header, HealthCheck, Invalid, Key, MARKER, Period, View, write,
+    Attributes, Block, Control, EMPTY_METADATA, Header, HealthCheck, Invalid, Key, TimeWindow,
+    WaypointPair, write,
 };
 
 const NOW_MS: u64 = 1_760_000_000_000;
@@ -22,16 +23,21 @@ const FORWARD: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c
     000f 0008 706565722d736563 0013 0004 77616e30";
 
 #[test]
-fn forward_metadata_in_clear() {
+fn cleartext_forward_metadata_matches_the_example_bytes() {
     let tag = "acade7ed12e659ea4b72fc16a8e8e840";
-    is_example(keyed(), &forward(), None, [FORWARD, QUERY, tag]);
+    assert_matches_example(
+        header_with_key_id(),
+        &forward(),
+        None,
+        [FORWARD, QUERY, tag],
+    );
     let mut without = hex(QUERY);
-    key().sign(&mut without, Some(Period::of(NOW_MS)));
+    key().sign(&mut without, Some(TimeWindow::of(NOW_MS)));
     assert_eq!(without[33..], hex("2012ecc047ff5060a0e0087fa87e6966"));
 }
 
 #[test]
-fn reverse_metadata() {
+fn reverse_metadata_matches_the_example_bytes() {
     let attributes = Attributes {
         reverse: forward().forward.map(|key| key.reversed()),
         uuid: forward().uuid,
@@ -43,8 +49,8 @@ fn reverse_metadata() {
         "4c48dbc6ddf6670c 1014 003a 0010 0004 00000001 0004 000d c6336435 c000020a 0035 9c40 11
         0006 0010 6f1c2d3e4a5b4c7d8e9fa0b1c2d3e4f5 000e 0005 6875622d31 000f 0008 706565722d736563";
     let answer = "beef8180000100010000000003777777076578616d706c6503636f6d0000010001c00c000100010000003c0004c6336407";
-    is_example(
-        keyed(),
+    assert_matches_example(
+        header_with_key_id(),
         &attributes,
         None,
         [metadata, answer, "fc7038b8afbcb75140e828608092f6e5"],
@@ -52,7 +58,7 @@ fn reverse_metadata() {
 }
 
 #[test]
-fn control_messages_and_the_health_check() {
+fn control_messages_and_health_check_match_the_example_bytes() {
     let base = "4c48dbc6ddf6670c 1019 0000 0010 0004 00000001";
     for (control, number, tag) in [
         (
@@ -69,36 +75,36 @@ fn control_messages_and_the_health_check() {
     ] {
         let header = Header {
             control: Some(control),
-            ..keyed()
+            ..header_with_key_id()
         };
         let metadata = format!("{base} 0018 0001 {number}");
-        is_example(header, &Attributes::default(), None, [&metadata, "", tag]);
+        assert_matches_example(header, &Attributes::default(), None, [&metadata, "", tag]);
     }
     let header = Header {
         health_check: Some(HealthCheck::Request),
-        ..keyed()
+        ..header_with_key_id()
     };
     let (metadata, tag) = (
         format!("{base} 002e 0001 01"),
         "315b916089450b8ab519c66d3ed01033",
     );
-    is_example(
+    assert_matches_example(
         header,
         &Attributes::default(),
         None,
         [&metadata, QUERY, tag],
     );
-    assert_eq!(hex("4c48dbc6ddf6670c 100c 0000"), MARKER);
+    assert_eq!(hex("4c48dbc6ddf6670c 100c 0000"), EMPTY_METADATA);
 }
 
 #[test]
-fn forward_metadata_encrypted() {
+fn encrypted_forward_metadata_matches_the_example_bytes() {
     let metadata = "4c48dbc6ddf6670c 1014 0070 0010 0004 00000001 a0a1a2a3a4a5a6a7a8a9aaabacadaeaf
         662e8ed9bb1676b45540a40b25e303ea601bd1df7c22ca9705be1685cef283a095dde481f6924ed25d41c38c32bfad18
         505e50bbe919ac63f0f80d9ed55c05ec2362cb250de3f2f5acecd4c173f9f6a6eaa61fef3717f48c6d2309339b0d761b";
     let tag = "e452f0d97c4abea407702f89b0039103";
-    is_example(
-        keyed(),
+    assert_matches_example(
+        header_with_key_id(),
         &forward(),
         Some(counting(0xa0)),
         [metadata, QUERY, tag],
@@ -106,10 +112,10 @@ fn forward_metadata_encrypted() {
 }
 
 #[test]
-fn a_signature_is_good_for_the_period_before_and_after_and_for_no_changed_bit() {
+fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
     let mut payload = hex(FORWARD);
-    key().sign(&mut payload, Some(Period::of(NOW_MS)));
-    let is_good_at = |ms| key().verify(&payload, Some(Period::of(ms)));
+    key().sign(&mut payload, Some(TimeWindow::of(NOW_MS)));
+    let is_good_at = |ms| key().verify(&payload, Some(TimeWindow::of(ms)));
     let times = [
         NOW_MS - 2_001,
         NOW_MS - 2_000,
@@ -121,7 +127,10 @@ fn a_signature_is_good_for_the_period_before_and_after_and_for_no_changed_bit() 
     for bit in 0..payload.len() * 8 {
         let mut changed = payload.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
-        assert!(!key().verify(&changed, Some(Period::of(NOW_MS))), "{bit}");
+        assert!(
+            !key().verify(&changed, Some(TimeWindow::of(NOW_MS))),
+            "{bit}"
+        );
     }
 }
 
@@ -133,7 +142,7 @@ fn unknown_attributes_are_skipped_and_wrong_ones_refused() {
     };
     let twice = "1021 0000 7777 0001 ff 0010 0004 00000005 0010 0004 00000006";
     assert_eq!(header(twice), Ok(Some(5)));
-    // A tenant is none of the header's.
+    // The tenant attribute is unknown in the header section, so it is skipped.
     assert_eq!(header("1010 0000 0007 0000"), Ok(None));
     assert_eq!(header("200c 0000"), Err(Invalid::Version(2)));
     for cut in [
@@ -165,10 +174,10 @@ fn unknown_attributes_are_skipped_and_wrong_ones_refused() {
 
 proptest! {
     #[test]
-    fn the_decoder_and_a_naive_reader_find_what_the_encoder_was_given(
+    fn metadata_round_trips_and_matches_a_reference_tlv_reader(
         (src, dst) in pair(),
         protocol in prop::sample::select(vec![1, 6, 17, 58]),
-        (is_forward, anew_ms) in any::<(bool, Option<u32>)>(),
+        (is_forward, restarted_ms) in any::<(bool, Option<u32>)>(),
         tenant in option::of("\\PC{1,60}"),
         (uuid, moves, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
         view in option::of(pair()),
@@ -185,11 +194,11 @@ proptest! {
             tenant: tenant.as_deref(),
             uuid,
             moves,
-            second: second.map(types::peering::PathId),
-            my_view: view.map(|(own, peer)| View { own, peer }),
+            duplicate_path: second.map(types::peering::PathId),
+            my_view: view.map(|(own, peer)| WaypointPair { own, peer }),
             ..Attributes::default()
         };
-        let header = Header { sequence, sent_us, anew_ms, ..keyed() };
+        let header = Header { sequence, sent_us, restarted_ms, ..header_with_key_id() };
         let (key, mut bytes, mut buffer) = (key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);
@@ -198,7 +207,7 @@ proptest! {
         let clear = if iv.is_some() { key.decrypt(block.attributes, &mut buffer)? } else { block.attributes };
         prop_assert_eq!((block.header, Attributes::read(clear)?, block.rest), (header, attributes, &data[..]));
 
-        let found = naive(clear);
+        let found = parse_tlvs_naively(clear);
         let value = |kind| found.iter().find(|(it, _)| *it == kind).map(|(_, value)| value.to_vec());
         prop_assert_eq!(value(7), tenant.map(String::into_bytes));
         prop_assert_eq!(value(6), uuid.map(|it| it.to_be_bytes().to_vec()));
@@ -213,14 +222,14 @@ proptest! {
     }
 }
 
-/// Encodes to the bytes of an example, and decodes them to what it was given.
-fn is_example(
+/// Asserts that the metadata encodes to the example's bytes, and that they decode to the same values.
+fn assert_matches_example(
     header: Header<'_>,
     attributes: &Attributes<'_>,
     iv: Option<[u8; 16]>,
     [metadata, data, tag]: [&str; 3],
 ) {
-    let (key, period) = (key(), Some(Period::of(NOW_MS)));
+    let (key, period) = (key(), Some(TimeWindow::of(NOW_MS)));
     let example = [hex(metadata), hex(data), hex(tag)].concat();
     let mut written = Vec::new();
     write(&mut written, &header, attributes, iv.map(|iv| (&key, iv))).unwrap();
@@ -258,7 +267,7 @@ fn forward() -> Attributes<'static> {
     }
 }
 
-fn keyed() -> Header<'static> {
+fn header_with_key_id() -> Header<'static> {
     Header {
         security_id: Some(1),
         ..Header::default()
@@ -284,7 +293,7 @@ fn hex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-fn naive(mut section: &[u8]) -> Vec<(u16, &[u8])> {
+fn parse_tlvs_naively(mut section: &[u8]) -> Vec<(u16, &[u8])> {
     let mut all = Vec::new();
     while let [a, b, c, d, rest @ ..] = section {
         let (value, behind) = rest.split_at(usize::from(u16::from_be_bytes([*c, *d])));

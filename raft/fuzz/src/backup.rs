@@ -2,7 +2,7 @@
 
 use identity::backup::{Files, decode, encode};
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
     let text = String::from_utf8_lossy(data).into_owned();
     if let Ok(files) = decode(&text) {

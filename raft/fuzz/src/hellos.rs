@@ -4,42 +4,42 @@ use std::cell::RefCell;
 
 use prost::Message;
 use proto::raft::HelloRequest;
-use raft::seam::{Failure, PROTOCOL};
+use raft::test_support::{PROTOCOL, RpcFailure};
 
 use super::input::Input;
 use crate::bad::RpcFixture;
 use crate::memory::{A, B, W};
 
-/// Of one input.
-const MOST: usize = 6;
+/// Maximum number of requests made from one fuzz input.
+const MAX_REQUESTS: usize = 6;
 
 thread_local! {
-    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
+    static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
-    STAGE.with_borrow_mut(|slot| {
-        let stage = slot.get_or_insert_with(RpcFixture::new);
+    FIXTURE.with_borrow_mut(|slot| {
+        let fixture = slot.get_or_insert_with(RpcFixture::new);
         let mut input = Input(data);
-        for _ in 0..MOST {
+        for _ in 0..MAX_REQUESTS {
             if input.is_empty() {
                 break;
             }
-            greet(stage, &mut input);
+            send_hello(fixture, &mut input);
         }
     });
 }
 
-fn greet(stage: &RpcFixture, input: &mut Input<'_>) {
-    let how = input.byte();
+fn send_hello(fixture: &RpcFixture, input: &mut Input<'_>) {
+    let flags = input.byte();
     let members = [A, B, W];
-    let to = members[usize::from(how & 3) % 3];
-    let from = members[usize::from(how >> 2 & 3) % 3];
+    let to = members[usize::from(flags & 3) % 3];
+    let from = members[usize::from(flags >> 2 & 3) % 3];
     let mut greeting = HelloRequest {
         cluster_id: "memory".to_owned(),
         node: u32::from(to.0),
-        notice_seen: (how & 0x10 != 0).then(|| input.number()),
+        notice_seen: (flags & 0x10 != 0).then(|| input.number()),
         source: u32::from(from.0),
         protocol: PROTOCOL,
     };
@@ -51,22 +51,22 @@ fn greet(stage: &RpcFixture, input: &mut Input<'_>) {
         _ => {}
     }
     let mut bytes = greeting.encode_to_vec();
-    input.change(&mut bytes);
-    let Ok(question) = HelloRequest::decode(&*bytes) else {
+    input.mutate(&mut bytes);
+    let Ok(request) = HelloRequest::decode(&*bytes) else {
         return;
     };
-    let answer = stage.server(to).hello(&question);
-    let is_member = members.iter().any(|id| u32::from(id.0) == question.source);
-    match answer {
-        Ok(answer) => {
-            assert_eq!(question.cluster_id, "memory", "{question:?}");
-            assert_eq!(question.node, u32::from(to.0), "{question:?}");
-            assert!(is_member && question.protocol >= PROTOCOL, "{question:?}");
-            assert_eq!(answer.node, u32::from(to.0), "{question:?}");
-            assert!(answer.dismissal.is_none(), "{question:?}: {answer:?}");
+    let reply = fixture.server(to).hello(&request);
+    let is_member = members.iter().any(|id| u32::from(id.0) == request.source);
+    match reply {
+        Ok(reply) => {
+            assert_eq!(request.cluster_id, "memory", "{request:?}");
+            assert_eq!(request.node, u32::from(to.0), "{request:?}");
+            assert!(is_member && request.protocol >= PROTOCOL, "{request:?}");
+            assert_eq!(reply.node, u32::from(to.0), "{request:?}");
+            assert!(reply.dismissal.is_none(), "{request:?}: {reply:?}");
         }
-        Err(Failure::Refused(_) | Failure::Untrusted(_)) => {}
-        Err(failure) => panic!("{question:?}: {failure:?}"),
+        Err(RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_)) => {}
+        Err(failure) => panic!("{request:?}: {failure:?}"),
     }
-    assert_eq!(stage.look(to), stage.before[&to], "{question:?}");
+    assert_eq!(fixture.observe(to), fixture.before[&to], "{request:?}");
 }

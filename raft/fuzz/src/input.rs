@@ -1,6 +1,6 @@
 //! Reads values from the front of a fuzz input, padded with zeros.
 
-/// What is left of an input.
+/// The unread remainder of a fuzz input.
 pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
 
 impl Input<'_> {
@@ -16,11 +16,11 @@ impl Input<'_> {
         *first
     }
 
-    fn half_word(&mut self) -> u16 {
+    fn read_u16(&mut self) -> u16 {
         u16::from_be_bytes([self.byte(), self.byte()])
     }
 
-    /// A number as they occur: small, beside an edge, a bit.
+    /// Reads a number, biased towards small values, boundary values and powers of two.
     pub(crate) fn number(&mut self) -> u64 {
         let (how, value) = (self.byte(), u64::from(self.byte()));
         match how % 6 {
@@ -28,13 +28,13 @@ impl Input<'_> {
             1 => u64::MAX - value,
             2 => 1 << (value % 64),
             3 => (1 << (value % 64)) - 1,
-            // As lives of members are numbered.
+            // The layout of a Raft member ID: node ID and incarnation.
             4 => u64::from(self.byte()) << 32 | value,
             _ => value << 8 | u64::from(self.byte()),
         }
     }
 
-    /// Bytes of the input itself.
+    /// Reads a length byte and then up to that many bytes.
     pub(crate) fn bytes(&mut self) -> Vec<u8> {
         let length = usize::from(self.byte()).min(self.0.len());
         let (bytes, rest) = self.0.split_at(length);
@@ -42,10 +42,10 @@ impl Input<'_> {
         bytes.to_vec()
     }
 
-    /// Changes `bytes` in a few places.
-    pub(crate) fn change(&mut self, bytes: &mut Vec<u8>) {
+    /// Applies up to five mutations to `bytes`, chosen by the input.
+    pub(crate) fn mutate(&mut self, bytes: &mut Vec<u8>) {
         for _ in 0..self.byte() % 6 {
-            let (how, at) = (self.byte(), usize::from(self.half_word()));
+            let (how, at) = (self.byte(), usize::from(self.read_u16()));
             let at = at % (bytes.len() + 1);
             match how % 5 {
                 0 => bytes.truncate(at),
@@ -57,7 +57,7 @@ impl Input<'_> {
                     let end = (at + usize::from(self.byte())).min(bytes.len());
                     bytes.drain(at..end);
                 }
-                // A number in postcard's or in protobuf's form in the place of whatever is there.
+                // Replace one byte with a varint, as postcard and protobuf encode numbers.
                 3 => {
                     let mut number = self.number();
                     let mut form = Vec::new();

@@ -8,116 +8,124 @@ use proto::raft::{JoinRequest, RenewRequest};
 use types::NodeId;
 
 use super::input::Input;
-use crate::bad::join_fixture::{JoinFixture, NAME};
+use crate::bad::join_fixture::{JoinFixture, WITNESS_NAME};
 
 thread_local! {
-    /// Made once: who was taken in may ask again.
-    static HALL: RefCell<Option<JoinFixture>> = const { RefCell::new(None) };
+    /// Created once and reused: a member that has joined may repeat its request.
+    static FIXTURE: RefCell<Option<JoinFixture>> = const { RefCell::new(None) };
 }
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
-    HALL.with_borrow_mut(|slot| {
-        let hall = slot.get_or_insert_with(JoinFixture::new);
+    FIXTURE.with_borrow_mut(|slot| {
+        let fixture = slot.get_or_insert_with(JoinFixture::new);
         let mut input = Input(data);
-        let how = input.byte();
-        let changed = if how & 1 == 0 {
-            joins(hall, how, &mut input)
+        let flags = input.byte();
+        let changed = if flags & 1 == 0 {
+            fuzz_join(fixture, flags, &mut input)
         } else {
-            renews(hall, how, &mut input)
+            fuzz_renewal(fixture, flags, &mut input)
         };
         if changed {
-            hall.settle();
+            fixture.settle();
         }
     });
 }
 
-/// Whether somebody was taken in.
-fn joins(hall: &JoinFixture, how: u8, input: &mut Input<'_>) -> bool {
-    let base = if how & 2 == 0 {
-        &hall.honest
+/// Sends a mutated join request and checks the result. Returns whether it was accepted.
+fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
+    let base = if flags & 2 == 0 {
+        &fixture.valid_request
     } else {
-        &hall.earlier
+        &fixture.redeemed_request
     };
-    let mut question = base.clone();
+    let mut request = base.clone();
     let text = |input: &mut Input<'_>| String::from_utf8_lossy(&input.bytes()).into_owned();
     match input.byte() % 16 {
-        0 => question.cluster_id = text(input),
-        1 => question.protocol = u32::from(input.byte()),
-        2 => question.software = text(input),
-        3 => question.secret = input.bytes().into(),
-        4 => question.name = text(input),
-        5 => question.addresses.push(text(input)),
-        6 => question.addresses = vec![text(input)],
-        7 => question.public_key = hall.renewal.public_key.clone(),
-        8 => question.secret = hall.secrets.expired.to_bytes().into(),
-        9 => question.secret = hall.secrets.used.to_bytes().into(),
-        10 => question.name = text(input).repeat(usize::from(input.byte())),
-        11 => question.addresses = vec![text(input); usize::from(input.byte())],
+        0 => request.cluster_id = text(input),
+        1 => request.protocol = u32::from(input.byte()),
+        2 => request.software = text(input),
+        3 => request.secret = input.bytes().into(),
+        4 => request.name = text(input),
+        5 => request.addresses.push(text(input)),
+        6 => request.addresses = vec![text(input)],
+        7 => request.public_key = fixture.renewal.public_key.clone(),
+        8 => request.secret = fixture.secrets.expired.to_bytes().into(),
+        9 => request.secret = fixture.secrets.used.to_bytes().into(),
+        10 => request.name = text(input).repeat(usize::from(input.byte())),
+        11 => request.addresses = vec![text(input); usize::from(input.byte())],
         12 => {
-            let mut key = question.public_key.to_vec();
-            input.change(&mut key);
-            question.public_key = key.into();
+            let mut key = request.public_key.to_vec();
+            input.mutate(&mut key);
+            request.public_key = key.into();
         }
         13 => {
-            let mut signature = question.signature.to_vec();
-            input.change(&mut signature);
-            question.signature = signature.into();
+            let mut signature = request.signature.to_vec();
+            input.mutate(&mut signature);
+            request.signature = signature.into();
         }
         _ => {}
     }
-    let mut bytes = question.encode_to_vec();
-    if how & 4 != 0 {
-        input.change(&mut bytes);
+    let mut bytes = request.encode_to_vec();
+    if flags & 4 != 0 {
+        input.mutate(&mut bytes);
     }
-    let Ok(question) = JoinRequest::decode(&*bytes) else {
+    let Ok(request) = JoinRequest::decode(&*bytes) else {
         return false;
     };
-    match hall.join(question.clone()) {
+    match fixture.join(request.clone()) {
         Err(failure) => {
-            assert_eq!(hall.book(), hall.before, "{failure}: {question:?}");
+            assert_eq!(
+                fixture.protected_state(),
+                fixture.before,
+                "{failure}: {request:?}"
+            );
             assert!(failure.to_string().len() < 400, "{failure}");
             assert!(!failure.to_string().contains(char::is_control), "{failure}");
             false
         }
         Ok(reply) => {
-            let owner = [&hall.honest, &hall.earlier]
+            let owner = [&fixture.valid_request, &fixture.redeemed_request]
                 .into_iter()
-                .find(|owner| owner.secret == question.secret);
-            let owner = owner.expect("nobody gave out this secret");
-            assert_eq!(question.public_key, owner.public_key);
-            assert_eq!(question.name, NAME);
-            assert_eq!(question.cluster_id, "memory");
-            assert!((1..=4).contains(&question.addresses.len()));
+                .find(|owner| owner.secret == request.secret);
+            let owner = owner.expect("an accepted secret must have been issued");
+            assert_eq!(request.public_key, owner.public_key);
+            assert_eq!(request.name, WITNESS_NAME);
+            assert_eq!(request.cluster_id, "memory");
+            assert!((1..=4).contains(&request.addresses.len()));
             assert_eq!(reply.id, 3);
             true
         }
     }
 }
 
-/// Whether a certificate was given.
-fn renews(hall: &JoinFixture, how: u8, input: &mut Input<'_>) -> bool {
-    let mut question = hall.renewal.clone();
+/// Sends a mutated certificate renewal request and checks the result. Returns whether a certificate was issued.
+fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut Input<'_>) -> bool {
+    let mut request = fixture.renewal.clone();
     match input.byte() % 4 {
-        0 => question.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),
-        1 => question.public_key = hall.honest.public_key.clone(),
-        2 => question.signature = hall.honest.signature.clone(),
+        0 => request.cluster_id = String::from_utf8_lossy(&input.bytes()).into_owned(),
+        1 => request.public_key = fixture.valid_request.public_key.clone(),
+        2 => request.signature = fixture.valid_request.signature.clone(),
         _ => {}
     }
-    let mut bytes = question.encode_to_vec();
-    if how & 4 != 0 {
-        input.change(&mut bytes);
+    let mut bytes = request.encode_to_vec();
+    if flags & 4 != 0 {
+        input.mutate(&mut bytes);
     }
-    let Ok(question) = RenewRequest::decode(&*bytes) else {
+    let Ok(request) = RenewRequest::decode(&*bytes) else {
         return false;
     };
-    let id = NodeId(if how & 8 == 0 { 2 } else { input.byte() });
-    if let Err(failure) = hall.renew(id, question.clone()) {
-        assert_eq!(hall.book(), hall.before, "{failure}: {question:?}");
+    let id = NodeId(if flags & 8 == 0 { 2 } else { input.byte() });
+    if let Err(failure) = fixture.renew(id, request.clone()) {
+        assert_eq!(
+            fixture.protected_state(),
+            fixture.before,
+            "{failure}: {request:?}"
+        );
         return false;
     }
     assert_eq!(id, NodeId(2));
-    assert_eq!(question.cluster_id, "memory");
-    assert_eq!(question.public_key, hall.renewal.public_key);
+    assert_eq!(request.cluster_id, "memory");
+    assert_eq!(request.public_key, fixture.renewal.public_key);
     true
 }

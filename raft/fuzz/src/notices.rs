@@ -4,55 +4,58 @@
 use std::time::Duration;
 
 use ha::NodeRole;
-use ha::report::{Agreed, Direction, DriftStats, Report};
-use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, judge};
+use ha::report::{CommittedTable, DirectionStats, DriftStats, StatusReport};
+use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate};
 use raft_state::Versioned;
 use types::{Digest, Epoch, Name, Revision};
 
 use super::input::Input;
-use super::notice::Notice;
+use super::notice::StatusMessage;
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
     let mut input = Input(data);
-    let how = input.byte();
-    let mut bytes = if how & 1 == 0 {
-        Notice(report(how, &mut input)).encode().unwrap()
+    let flags = input.byte();
+    let mut bytes = if flags & 1 == 0 {
+        StatusMessage(report(flags, &mut input)).encode().unwrap()
     } else {
         input.bytes()
     };
-    if how & 2 != 0 {
-        input.change(&mut bytes);
+    if flags & 2 != 0 {
+        input.mutate(&mut bytes);
     }
-    let Ok(notice) = Notice::decode(&bytes) else {
-        assert_ne!(how & 3, 0, "a report that nobody changed is not understood");
+    let Ok(notice) = StatusMessage::decode(&bytes) else {
+        assert_ne!(flags & 3, 0, "an unmodified report must decode");
         return;
     };
     let again = notice.encode().unwrap();
-    assert!(again.len() <= bytes.len(), "more was read than was there");
-    assert_eq!(Notice::decode(&again).unwrap().0, notice.0);
-    let judgement = judge(&PairFacts {
+    assert!(
+        again.len() <= bytes.len(),
+        "the re-encoded message is longer than the input"
+    );
+    assert_eq!(StatusMessage::decode(&again).unwrap().0, notice.0);
+    let judgement = evaluate(&PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
-        lacks_fabric: false,
-        hears_other_router: false,
+        is_fabric_down: false,
+        sees_other_router: false,
         maintenance: Vec::new(),
         here: facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
-            heard: true,
-            garbled: how & 4 != 0,
-            runs_other: None,
-            answers: true,
-            apart: Duration::ZERO,
+            has_heartbeats: true,
+            has_invalid_datagrams: flags & 4 != 0,
+            differing_revision: None,
+            responds_to_raft: true,
+            clock_offset: Duration::ZERO,
             active: notice.0.facts.active,
             report: Some(notice.0.facts),
         }),
         witness: None,
         links: Vec::new(),
-        agrees: Some(how & 4 == 0),
+        state_matches: Some(flags & 4 == 0),
         candidates: Vec::new(),
-        untried: None,
+        overdue_standby: None,
     });
     for failed in judgement.failed {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
@@ -60,36 +63,36 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// A report as nodes make them, with figures of the input's.
-fn report(how: u8, input: &mut Input<'_>) -> Report {
-    let role = if how & 8 == 0 {
+/// Builds a well-formed status report whose numeric values come from the fuzz input.
+fn report(flags: u8, input: &mut Input<'_>) -> StatusReport {
+    let role = if flags & 8 == 0 {
         NodeRole::StandbyReady
     } else {
         NodeRole::Active
     };
     let mut facts = facts("b", role);
     facts.pending = input.number();
-    facts.refused_lately = input.number();
-    facts.untold = input.number();
+    facts.recently_refused = input.number();
+    facts.republish_backlog = input.number();
     facts.lag = Duration::from_millis(input.number());
     facts.verified_ago = Some(Duration::from_millis(input.number()));
     facts.storage.free_percent = Some(input.byte());
-    if how & 16 != 0 {
+    if flags & 16 != 0 {
         facts.interfaces_down = vec![Name::from("lan")];
-        facts.storage.lacks_room = Some(String::from_utf8_lossy(&input.bytes()).into_owned());
+        facts.storage.write_error = Some(String::from_utf8_lossy(&input.bytes()).into_owned());
     }
-    Report {
-        tally: ha::drill::Tally::default(),
+    StatusReport {
+        packet_counts: ha::drill::PacketCounts::default(),
         facts,
-        agreed: Agreed {
+        committed: CommittedTable {
             generation: input.number(),
             applied: input.number(),
-            ..Agreed::default()
+            ..CommittedTable::default()
         },
-        programmed: Digest::default(),
+        installed: Digest::default(),
         drift: DriftStats::default(),
-        outbound: Direction::default(),
-        inbound: Direction::default(),
+        outbound: DirectionStats::default(),
+        inbound: DirectionStats::default(),
     }
 }
 
@@ -104,28 +107,28 @@ fn facts(name: &str, role: NodeRole) -> NodeFacts {
         revision: Revision(1),
         running: Revision(1),
         interfaces_down: Vec::new(),
-        interfaces_deaf: Vec::new(),
-        interfaces_reached: Vec::new(),
+        missing_adverts_on: Vec::new(),
+        filtered_adverts_on: Vec::new(),
         neighbors_lost: Vec::new(),
         conditions_failed: Vec::new(),
-        contested: Vec::new(),
+        address_conflicts: Vec::new(),
         kernel_addresses: Vec::new(),
         out_of_service: Vec::new(),
-        needs_start: None,
-        holds_everything: true,
-        keeps_candidates: false,
+        needs_restart: None,
+        has_all_state: true,
+        has_waiting_candidates: false,
         routing: Vec::new(),
         lag: Duration::ZERO,
         pending: 0,
         capacity: 1_000,
         generation: 1,
-        untold: 0,
-        refused_lately: 0,
+        republish_backlog: 0,
+        recently_refused: 0,
         shards_different: 0,
         verified_ago: None,
         storage: StorageFacts {
             free_percent: Some(50),
-            lacks_room: None,
+            write_error: None,
             damaged: Vec::new(),
         },
     }

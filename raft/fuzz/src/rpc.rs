@@ -7,47 +7,50 @@ use std::time::Duration;
 
 use proto::raft::{Header, Kind, Request};
 use raft::Health;
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use types::NodeId;
 
 use super::input::Input;
 use crate::bad::{Observed, ObservedGroup, RpcFixture};
 use crate::memory::{A, B, W, mirror};
 
-/// Of one input.
-const MOST: usize = 6;
-/// A term may rise so far at once; see `protocol::validate_request`.
-const LEAP: u64 = 1 << 32;
+/// Maximum number of requests made from one fuzz input.
+const MAX_REQUESTS: usize = 6;
+/// Maximum increase of the Raft term by one request; see `protocol::validate_request`.
+const MAX_TERM_INCREASE: u64 = 1 << 32;
 
 thread_local! {
-    /// Made once, and anew when somebody was allowed to change it.
-    static STAGE: RefCell<Option<Play>> = const { RefCell::new(None) };
+    /// Reused across inputs, and recreated after an accepted request has changed its state.
+    static FUZZER: RefCell<Option<RpcFuzzer>> = const { RefCell::new(None) };
 }
 
-struct Play {
-    stage: RpcFixture,
-    letters: Vec<(NodeId, Request)>,
+struct RpcFuzzer {
+    fixture: RpcFixture,
+    recorded_requests: Vec<(NodeId, Request)>,
 }
 
-impl Play {
+impl RpcFuzzer {
     fn new() -> Self {
-        let stage = RpcFixture::new();
-        let letters = stage.letters();
-        Self { stage, letters }
+        let fixture = RpcFixture::new();
+        let recorded_requests = fixture.recorded_requests();
+        Self {
+            fixture,
+            recorded_requests,
+        }
     }
 }
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
-    STAGE.with_borrow_mut(|slot| {
-        let play = slot.get_or_insert_with(Play::new);
+    FUZZER.with_borrow_mut(|slot| {
+        let fuzzer = slot.get_or_insert_with(RpcFuzzer::new);
         let mut input = Input(data);
-        for _ in 0..MOST {
+        for _ in 0..MAX_REQUESTS {
             if input.is_empty() {
                 break;
             }
-            let (to, request, streamed) = play.question(&mut input);
-            if play.ask(to, &request, streamed) {
+            let (to, request, streamed) = fuzzer.next_request(&mut input);
+            if fuzzer.send_and_check(to, &request, streamed) {
                 *slot = None;
                 break;
             }
@@ -55,13 +58,14 @@ pub fn run(data: &[u8]) {
     });
 }
 
-impl Play {
-    fn question(&self, input: &mut Input<'_>) -> (NodeId, Request, bool) {
-        let how = input.byte();
-        let (to, mut request) =
-            self.letters[usize::from(input.byte()) % self.letters.len()].clone();
-        // Mostly to whom it was sent.
-        let to = match how & 7 {
+impl RpcFuzzer {
+    fn next_request(&self, input: &mut Input<'_>) -> (NodeId, Request, bool) {
+        let flags = input.byte();
+        let (to, mut request) = self.recorded_requests
+            [usize::from(input.byte()) % self.recorded_requests.len()]
+        .clone();
+        // Usually keep the original recipient.
+        let to = match flags & 7 {
             5 => A,
             6 => B,
             7 => W,
@@ -78,60 +82,62 @@ impl Play {
             5 => header.protocol = u32::from(input.byte()),
             6 | 7 => kind = i32::from(input.byte() % 9),
             8 => form = u32::from(input.byte() % 3),
-            // From another member, or to the one that is asked.
+            // Use a valid header from an arbitrary member to the recipient.
             9..=12 => {
                 let from = [A, B, W][usize::from(input.byte()) % 3];
                 if from != to {
                     header = self
-                        .stage
+                        .fixture
                         .header_between(from, to, header.group.clamp(1, 2));
                 }
             }
             _ => {}
         }
         let mut payload = request.payload.to_vec();
-        if how & 0x20 != 0 {
+        if flags & 0x20 != 0 {
             payload = [&[1], &*input.bytes()].concat();
         }
-        input.change(&mut payload);
-        if how & 0x40 == 0 {
+        input.mutate(&mut payload);
+        if flags & 0x40 == 0 {
             let kind = Kind::try_from(kind).unwrap_or_default();
-            request = mirror::sealed_in(&header, kind, form, payload);
+            request = mirror::checksummed_request_in_form(&header, kind, form, payload);
         } else {
             request.header = Some(header);
             request.payload = payload.into();
             (request.kind, request.form) = (kind, form);
         }
-        (to, request, how & 0x80 != 0)
+        (to, request, flags & 0x80 != 0)
     }
 
-    /// Asks, and checks what became of it. Whether the stage is another one now.
-    fn ask(&self, to: NodeId, request: &Request, streamed: bool) -> bool {
-        let stage = &self.stage;
+    /// Sends `request` and checks its effects. Returns whether the fixture's state changed.
+    fn send_and_check(&self, to: NodeId, request: &Request, streamed: bool) -> bool {
+        let fixture = &self.fixture;
         let answer = if streamed {
-            stage.ask_on_stream(to, request)
+            fixture.send_on_stream(to, request)
         } else {
-            stage.ask(to, request).map(drop)
+            fixture.send_request(to, request).map(drop)
         };
-        let before = &stage.before[&to];
+        let before = &fixture.before[&to];
         match &answer {
-            Err(Failure::Refused(_) | Failure::Invalid(_) | Failure::Untrusted(_)) => {
-                assert_eq!(stage.look(to), *before, "{request:?}: {answer:?}");
+            Err(
+                RpcFailure::Refused(_) | RpcFailure::Invalid(_) | RpcFailure::Unauthenticated(_),
+            ) => {
+                assert_eq!(fixture.observe(to), *before, "{request:?}: {answer:?}");
                 return false;
             }
             Ok(()) => {
-                // Whoever holds a witness' certificate gets nothing agreed on.
-                let by_witness = request.header.as_ref().is_some_and(is_of_witness);
+                // A proposal from a witness is never accepted.
+                let by_witness = request.header.as_ref().is_some_and(is_from_witness);
                 assert!(
                     !by_witness || request.kind() != Kind::Propose,
                     "{request:?}"
                 );
             }
-            Err(Failure::Unsent(_) | Failure::Late(_) | Failure::Broken(_)) => {
+            Err(RpcFailure::NotSent(_) | RpcFailure::TimedOut(_) | RpcFailure::Broken(_)) => {
                 panic!("{request:?}: {answer:?}")
             }
         }
-        // What these ask for comes a moment later, and may come to others.
+        // These requests take effect after a delay, and may affect other members.
         let (late, everybody) = match request.kind() {
             Kind::TransferLeader | Kind::Propose | Kind::Join => (true, [A, B, W]),
             Kind::Unspecified | Kind::Append | Kind::Vote | Kind::PreVote | Kind::Yield => {
@@ -139,22 +145,22 @@ impl Play {
             }
         };
         if late {
-            stage.rests(Duration::from_millis(400));
+            fixture.run_for(Duration::from_millis(400));
         }
         everybody.into_iter().any(|id| {
-            let after = stage.look(id);
-            may_follow(request, &stage.before[&id], &after);
-            after != stage.before[&id]
+            let after = fixture.observe(id);
+            assert_valid_transition(request, &fixture.before[&id], &after);
+            after != fixture.before[&id]
         })
     }
 }
 
-fn is_of_witness(header: &Header) -> bool {
+fn is_from_witness(header: &Header) -> bool {
     header.source >> 32 == u64::from(W.0)
 }
 
-/// Whether a question that was taken may lead from `before` to `after`.
-fn may_follow(request: &Request, before: &Observed, after: &Observed) {
+/// Asserts that the accepted `request` is allowed to change a member's state from `before` to `after`.
+fn assert_valid_transition(request: &Request, before: &Observed, after: &Observed) {
     let group = request.header.as_ref().unwrap().group;
     let (touched, other) = if group == 1 {
         (
@@ -167,7 +173,7 @@ fn may_follow(request: &Request, before: &Observed, after: &Observed) {
             (&before.control, &after.control),
         )
     };
-    // Of the other group nothing, but that its leader may have been elected anew meanwhile.
+    // The other Raft group must be unchanged, except for a possible new election.
     assert_eq!(other.0.checksum, other.1.checksum, "{request:?}");
     assert_eq!(other.0.members, other.1.members, "{request:?}");
     let (before, after) = touched;
@@ -176,19 +182,19 @@ fn may_follow(request: &Request, before: &Observed, after: &Observed) {
         "{request:?}: {after:?}"
     );
     assert!(
-        (before.term..=before.term.saturating_add(LEAP)).contains(&after.term),
+        (before.term..=before.term.saturating_add(MAX_TERM_INCREASE)).contains(&after.term),
         "{request:?}: {after:?}"
     );
     assert!(after.applied >= before.applied, "{request:?}: {after:?}");
     assert_eq!(after.generation, before.generation, "{request:?}");
     let same = |of: fn(&ObservedGroup) -> String| of(before) == of(after);
-    let agreed = same(|look| format!("{:?} {:?}", look.checksum, look.members));
+    let committed = same(|look| format!("{:?} {:?}", look.checksum, look.members));
     match request.kind() {
-        // A leader's entries, a proposal, a newcomer: these are agreed on, and counted.
+        // These requests may commit entries, which advances the applied index.
         Kind::Append | Kind::Propose | Kind::Join | Kind::TransferLeader => {
-            assert!(agreed || after.applied > before.applied || request.kind() == Kind::Append);
+            assert!(committed || after.applied > before.applied || request.kind() == Kind::Append);
         }
-        Kind::Vote => assert!(agreed, "{request:?}: {after:?}"),
+        Kind::Vote => assert!(committed, "{request:?}: {after:?}"),
         Kind::PreVote | Kind::Yield | Kind::Unspecified => {
             assert_eq!(before, after, "{request:?}");
         }

@@ -5,40 +5,42 @@ use std::cell::RefCell;
 
 use proto::raft::SnapshotChunk;
 use raft::Health;
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use types::NodeId;
 
 use super::input::Input;
 use crate::bad::{FOLLOWER, RpcFixture};
 use crate::memory::W;
-use crate::memory::mirror::{chunk, labelled};
+use crate::memory::mirror::{checksummed_first_chunk, chunk};
 
 thread_local! {
-    /// Made once, and anew when a leader was allowed to change it.
-    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
+    /// Reused across inputs, and recreated after an accepted snapshot has changed its state.
+    static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
-    STAGE.with_borrow_mut(|slot| {
-        let stage = slot.get_or_insert_with(RpcFixture::new);
+    FIXTURE.with_borrow_mut(|slot| {
+        let fixture = slot.get_or_insert_with(RpcFixture::new);
         let mut input = Input(data);
-        let how = input.byte();
-        let victim = if how & 1 == 0 { FOLLOWER } else { W };
-        let group = if how & 2 == 0 { 1 } else { 2 };
-        let (first, chunks) = parcel(stage, (victim, group), how, &mut input);
-        let answer = stage.send_snapshot(victim, &first, &chunks);
-        let (before, after) = (&stage.before[&victim], stage.look(victim));
+        let flags = input.byte();
+        let victim = if flags & 1 == 0 { FOLLOWER } else { W };
+        let group = if flags & 2 == 0 { 1 } else { 2 };
+        let (first, chunks) = mutated_transfer(fixture, (victim, group), flags, &mut input);
+        let answer = fixture.send_snapshot(victim, &first, &chunks);
+        let (before, after) = (&fixture.before[&victim], fixture.observe(victim));
         match &answer {
-            // "Broken" is what a member says to pieces that do not follow each other.
+            // A member replies `Broken` to chunks that are out of sequence.
             Err(
-                Failure::Refused(_)
-                | Failure::Invalid(_)
-                | Failure::Untrusted(_)
-                | Failure::Broken(_),
+                RpcFailure::Refused(_)
+                | RpcFailure::Invalid(_)
+                | RpcFailure::Unauthenticated(_)
+                | RpcFailure::Broken(_),
             ) => assert_eq!(after, *before, "{answer:?}: {first:?}"),
             Ok(()) => {}
-            Err(Failure::Unsent(_) | Failure::Late(_)) => panic!("{answer:?}: {first:?}"),
+            Err(RpcFailure::NotSent(_) | RpcFailure::TimedOut(_)) => {
+                panic!("{answer:?}: {first:?}")
+            }
         }
         let (touched, other) = if group == 1 {
             (
@@ -58,7 +60,7 @@ pub fn run(data: &[u8]) {
             after.term >= before.term && after.applied >= before.applied,
             "{first:?}"
         );
-        // Only what reaches further than everything here may change what is here.
+        // Only a snapshot beyond the applied index may change the state.
         assert!(
             after.checksum == before.checksum || after.applied > before.applied,
             "{first:?}"
@@ -69,16 +71,16 @@ pub fn run(data: &[u8]) {
     });
 }
 
-fn parcel(
-    stage: &RpcFixture,
+fn mutated_transfer(
+    fixture: &RpcFixture,
     (victim, group): (NodeId, u32),
-    how: u8,
+    flags: u8,
     input: &mut Input<'_>,
 ) -> (SnapshotChunk, Vec<SnapshotChunk>) {
-    let (mut first, data) = stage.old_snapshot(victim, group);
+    let (mut first, data) = fixture.old_snapshot(victim, group);
     let mut description = first.description.to_vec();
-    if how & 4 != 0 {
-        input.change(&mut description);
+    if flags & 4 != 0 {
+        input.mutate(&mut description);
         first.description = description.into();
     }
     match input.byte() % 16 {
@@ -95,8 +97,8 @@ fn parcel(
         10 => first.header = None,
         _ => {}
     }
-    if how & 8 == 0 && first.header.is_some() {
-        first = labelled(first);
+    if flags & 8 == 0 && first.header.is_some() {
+        first = checksummed_first_chunk(first);
     }
     let mut chunks: Vec<_> = data
         .chunks(usize::from(input.byte()).max(1))
@@ -118,7 +120,7 @@ fn parcel(
             2 => chunks.swap(place, 0),
             3 => {
                 let mut data = chunks[place].data.to_vec();
-                input.change(&mut data);
+                input.mutate(&mut data);
                 chunks[place] = chunk(chunks[place].position, &data);
             }
             4 => chunks[place].position = input.number(),

@@ -6,9 +6,9 @@
 use std::cell::RefCell;
 
 use proto::raft::Kind;
-use raft::seam::Failure;
-use raft_state::yielding::{Answer, Question};
-use raft_state::{ControlLineage, Standing};
+use raft::test_support::RpcFailure;
+use raft_state::step_down::{StepDownReply, StepDownRequest};
+use raft_state::{ClusterGeneration, GenerationRank};
 use types::Name;
 
 use super::input::Input;
@@ -16,40 +16,40 @@ use crate::bad::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::mirror;
 
 thread_local! {
-    /// Made once, and anew when somebody stood higher.
-    static STAGE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
+    /// Reused across inputs, and recreated after a sender has outranked the leader.
+    static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// One input.
+/// Runs the fuzz target on one input.
 pub fn run(data: &[u8]) {
-    STAGE.with_borrow_mut(|slot| {
-        if ask(slot.get_or_insert_with(RpcFixture::new), &mut Input(data)) {
+    FIXTURE.with_borrow_mut(|slot| {
+        if send_and_check(slot.get_or_insert_with(RpcFixture::new), &mut Input(data)) {
             *slot = None;
         }
     });
 }
 
-/// Asks, and checks what became of it. Whether the one that was asked may give way now.
-fn ask(stage: &RpcFixture, input: &mut Input<'_>) -> bool {
-    let how = input.byte();
-    let mut header = stage.header_between(FOLLOWER, LEADER, 1);
-    let mut question = Question {
-        ask: input.number(),
-        standing: Standing {
-            lineage: ControlLineage::from_wire(header.generation).unwrap(),
+/// Sends a mutated yield request and checks its effects. Returns whether the leader was outranked and may step down.
+fn send_and_check(fixture: &RpcFixture, input: &mut Input<'_>) -> bool {
+    let flags = input.byte();
+    let mut header = fixture.header_between(FOLLOWER, LEADER, 1);
+    let mut yield_request = StepDownRequest {
+        request_id: input.number(),
+        rank: GenerationRank {
+            cluster_generation: ClusterGeneration::from_wire(header.generation).unwrap(),
             committed: input.number(),
             name: Name::from(format!("node-{FOLLOWER}").as_str()),
         },
     };
     match input.byte() % 8 {
-        0 => question.standing.name = Name::from("node-1"),
-        1 => question.standing.name = String::from_utf8_lossy(&input.bytes()).as_ref().into(),
-        // Of another lineage, whether the header says the same or not.
+        0 => yield_request.rank.name = Name::from("node-1"),
+        1 => yield_request.rank.name = String::from_utf8_lossy(&input.bytes()).as_ref().into(),
+        // Use another cluster generation, with or without a matching header.
         2 | 3 => {
             let wire = input.number();
-            if let Some(lineage) = ControlLineage::from_wire(wire) {
-                question.standing.lineage = lineage;
-                header.generation = if how & 1 == 0 {
+            if let Some(cluster_generation) = ClusterGeneration::from_wire(wire) {
+                yield_request.rank.cluster_generation = cluster_generation;
+                header.generation = if flags & 1 == 0 {
                     wire
                 } else {
                     header.generation
@@ -60,26 +60,33 @@ fn ask(stage: &RpcFixture, input: &mut Input<'_>) -> bool {
         5 => header.source = input.number(),
         _ => {}
     }
-    let mut payload = mirror::bytes(&question);
-    if how & 2 != 0 {
-        input.change(&mut payload);
+    let mut payload = mirror::encode_payload(&yield_request);
+    if flags & 2 != 0 {
+        input.mutate(&mut payload);
     }
-    let true_payload = how & 2 == 0;
+    let true_payload = flags & 2 == 0;
     let generation = header.generation;
-    let request = mirror::sealed(&header, Kind::Yield, payload);
-    let own = stage.header_between(FOLLOWER, LEADER, 1).generation;
-    match stage.ask(LEADER, &request) {
-        Ok(reply) if mirror::read::<Answer>(&reply) == Answer::Refused => {
-            assert_ne!(generation, own, "{question:?}");
-            let reach = ControlLineage::from_wire(own).unwrap().generation + ControlLineage::LEAP;
-            let named = ControlLineage::from_wire(generation).unwrap().generation;
-            assert!(named <= reach, "{question:?}");
-            assert!(!true_payload || question.standing.name.as_str() == "node-1");
+    let request = mirror::checksummed_request(&header, Kind::Yield, payload);
+    let own = fixture.header_between(FOLLOWER, LEADER, 1).generation;
+    match fixture.send_request(LEADER, &request) {
+        Ok(reply) if mirror::decode_payload::<StepDownReply>(&reply) == StepDownReply::Refused => {
+            assert_ne!(generation, own, "{yield_request:?}");
+            let reach =
+                ClusterGeneration::from_wire(own).unwrap().generation + ClusterGeneration::MAX_JUMP;
+            let named = ClusterGeneration::from_wire(generation).unwrap().generation;
+            assert!(named <= reach, "{yield_request:?}");
+            assert!(!true_payload || yield_request.rank.name.as_str() == "node-1");
             return true;
         }
-        Ok(_) | Err(Failure::Refused(_) | Failure::Invalid(_) | Failure::Untrusted(_)) => {}
-        Err(other) => panic!("{question:?}: {other:?}"),
+        Ok(_)
+        | Err(RpcFailure::Refused(_) | RpcFailure::Invalid(_) | RpcFailure::Unauthenticated(_)) => {
+        }
+        Err(other) => panic!("{yield_request:?}: {other:?}"),
     }
-    assert_eq!(stage.look(LEADER), stage.before[&LEADER], "{question:?}");
+    assert_eq!(
+        fixture.observe(LEADER),
+        fixture.before[&LEADER],
+        "{yield_request:?}"
+    );
     false
 }

@@ -14,59 +14,59 @@ use rustls::sign::CertifiedKey;
 use types::{Fingerprint, MemberKind};
 
 use crate::certificate::{Certificate, NotACertificate};
-use crate::key::{Request, RequestError};
+use crate::key::{CertificateRequest, RequestError};
 use crate::subject::{Label, Subject};
 use crate::validity::Validity;
 
-/// Certificates are valid from so many seconds before they are made: members' clocks differ.
-const BACKDATED: u64 = 3_600;
-const DAY: u64 = 86_400;
-/// The latest date in any certificate.
+/// Certificates are backdated by this many seconds to allow for clock skew between members.
+const BACKDATE_SECS: u64 = 3_600;
+const SECS_PER_DAY: u64 = 86_400;
+/// The latest expiry date allowed in a certificate, in Unix seconds.
 pub(crate) const YEAR_9000: u64 = 221_845_392_000;
 
-/// Signs members' certificates.
+/// The cluster's certificate authority (CA), which signs member certificates.
 pub struct Authority {
     cluster: Label,
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// Why there is no authority, or no certificate.
+/// An error in creating or loading the CA, or in issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// The library or the system's randomness failed.
+    /// `rcgen` or the system's random number generator failed.
     #[error("cannot create the certificate")]
-    Make(#[from] rcgen::Error),
-    /// What was made or read is none.
+    Generate(#[from] rcgen::Error),
+    /// The generated or loaded data is not a valid certificate.
     #[error("cannot read the CA certificate")]
     Certificate(#[from] NotACertificate),
-    /// The key's text is no key.
+    /// The CA's private key cannot be parsed.
     #[error("cannot read the CA key")]
     Key(#[source] rcgen::Error),
-    /// Key and certificate belong to different authorities.
+    /// The private key does not belong to the CA certificate with this fingerprint.
     #[error("the CA key does not belong to the CA certificate {0}")]
     Mismatch(Fingerprint),
-    /// The request is not in order.
+    /// The certificate request is invalid.
     #[error("invalid certificate request")]
     Request(#[from] RequestError),
-    /// A date beyond what a certificate can carry.
+    /// This Unix time is too late to encode in a certificate.
     #[error("Unix time {0} is out of range for a certificate")]
-    Date(u64),
+    DateOutOfRange(u64),
 }
 
 impl Authority {
-    /// How long the authority itself is valid: longer than any machine.
-    pub const LIFETIME: u64 = 20 * 365 * DAY;
-    /// How long a member's certificate is valid. It is renewed at two thirds, so a member that was
-    /// switched off for four months still comes back with it.
-    pub const MEMBER_LIFETIME: u64 = 365 * DAY;
+    /// Validity period of the CA certificate in seconds: 20 years, to outlast the hardware.
+    pub const LIFETIME: u64 = 20 * 365 * SECS_PER_DAY;
+    /// Validity period of a member certificate in seconds. It is renewed after two thirds, so a member can be off for
+    /// four months and still rejoin.
+    pub const MEMBER_LIFETIME: u64 = 365 * SECS_PER_DAY;
 
-    /// A new authority for `cluster`, at `now` in seconds of Unix time.
-    pub fn found(cluster: Label, now: u64) -> Result<Self, AuthorityError> {
+    /// Generates a new CA for `cluster`. `now` is in Unix seconds.
+    pub fn generate(cluster: Label, now: u64) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = issuer_params(&cluster);
         let until = now.saturating_add(Self::LIFETIME);
-        set_dates(&mut params, now.saturating_sub(BACKDATED), until)?;
+        set_dates(&mut params, now.saturating_sub(BACKDATE_SECS), until)?;
         let certificate = Certificate::from_der(params.self_signed(&key)?.der().clone())?;
         Ok(Self {
             issuer: Issuer::new(issuer_params(&cluster), key),
@@ -75,7 +75,7 @@ impl Authority {
         })
     }
 
-    /// Reads what [`Authority::certificate`] and [`Authority::key_pem`] gave.
+    /// Loads a CA from the values of [`Authority::certificate`] and [`Authority::key_pem`].
     pub fn from_pem(
         cluster: Label,
         certificate: Certificate,
@@ -97,31 +97,32 @@ impl Authority {
         })
     }
 
-    /// The cluster whose members it signs.
+    /// The ID of the cluster that this CA belongs to.
     pub const fn cluster(&self) -> &Label {
         &self.cluster
     }
 
-    /// Its certificate.
+    /// The self-signed CA certificate.
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// The private key: whoever reads this can make members.
+    /// The CA's private key in PEM format. Keep it secret: it can issue member certificates.
     pub fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// A certificate for `member`, if the request was made by the owner of its key for that name.
+    /// Issues a certificate for `member`, after verifying that `request` was signed by its key for that name. `now` is
+    /// in Unix seconds and `lifetime` in seconds.
     pub fn sign(
         &self,
         member: (&Label, MemberKind),
-        request: &Request,
+        request: &CertificateRequest,
         now: u64,
         lifetime: u64,
     ) -> Result<Certificate, AuthorityError> {
         let validity = Validity {
-            from: now.saturating_sub(BACKDATED.min(lifetime)),
+            from: now.saturating_sub(BACKDATE_SECS.min(lifetime)),
             until: now.saturating_add(lifetime),
         };
         self.issue(member, request, validity)
@@ -130,16 +131,16 @@ impl Authority {
     pub(crate) fn issue(
         &self,
         (member, kind): (&Label, MemberKind),
-        request: &Request,
+        request: &CertificateRequest,
         validity: Validity,
     ) -> Result<Certificate, AuthorityError> {
         let subject = Subject {
             cluster: self.cluster.clone(),
             member: member.clone(),
         };
-        let key = request.verified(&subject)?;
-        let mut params = CertificateParams::new(subject.names(kind))?;
-        params.distinguished_name = name(member.as_str(), &self.cluster);
+        let key = request.verify(&subject)?;
+        let mut params = CertificateParams::new(subject.alt_names(kind))?;
+        params.distinguished_name = distinguished_name(member.as_str(), &self.cluster);
         set_dates(&mut params, validity.from, validity.until)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
@@ -152,7 +153,7 @@ impl Authority {
     }
 }
 
-/// Never the key.
+/// Omits the private key.
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Authority")
@@ -162,27 +163,27 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// What of the authority stands in certificates that it signs: made from the cluster's id alone, so
-/// that its own certificate need not be taken apart for it.
+/// The issuer parameters of the CA. They depend only on the cluster ID, so signing does not need to parse the CA
+/// certificate.
 fn issuer_params(cluster: &Label) -> CertificateParams {
     let mut params = CertificateParams::default();
-    params.distinguished_name = name("Tandem cluster authority", cluster);
+    params.distinguished_name = distinguished_name("Tandem cluster authority", cluster);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params
 }
 
-fn name(common: &str, cluster: &Label) -> DistinguishedName {
+fn distinguished_name(common: &str, cluster: &Label) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationalUnitName, cluster.as_str());
     name.push(DnType::CommonName, common);
     name
 }
 
-/// Makes the certificate valid from `from` until `until`. RFC 5280 knows dates to the year 9999.
+/// Sets the validity period, in Unix seconds. RFC 5280 allows dates up to the year 9999.
 fn set_dates(params: &mut CertificateParams, from: u64, until: u64) -> Result<(), AuthorityError> {
     if until > YEAR_9000 {
-        return Err(AuthorityError::Date(until));
+        return Err(AuthorityError::DateOutOfRange(until));
     }
     let start = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = start + Duration::from_secs(from.min(until));
@@ -209,8 +210,8 @@ mod tests {
     }
 
     #[test]
-    fn a_members_certificate_names_it_and_its_cluster_and_nobody_else() {
-        let authority = Authority::found(label("west"), NOW).unwrap();
+    fn member_certificate_is_valid_only_for_its_member_and_cluster() {
+        let authority = Authority::generate(label("west"), NOW).unwrap();
         let request = MemberKey::generate()
             .unwrap()
             .request(&subject("west", "a"))
@@ -218,21 +219,21 @@ mod tests {
         let certificate = authority
             .sign((&label("a"), MemberKind::Node), &request, NOW, 3_000)
             .unwrap();
-        assert!(certificate.is_of(&subject("west", "a")));
-        assert!(!certificate.is_of(&subject("west", "b")));
-        assert!(!certificate.is_of(&subject("east", "a")));
+        assert!(certificate.is_issued_to(&subject("west", "a")));
+        assert!(!certificate.is_issued_to(&subject("west", "b")));
+        assert!(!certificate.is_issued_to(&subject("east", "a")));
         assert_eq!(certificate.validity().from, NOW - 3_000);
         assert_eq!(certificate.validity().until, NOW + 3_000);
         let refused = authority.sign((&label("b"), MemberKind::Node), &request, NOW, 3_000);
         assert!(matches!(
             refused,
-            Err(AuthorityError::Request(RequestError::NotSigned))
+            Err(AuthorityError::Request(RequestError::InvalidSignature))
         ));
     }
 
     #[test]
-    fn an_authority_survives_its_files_and_notices_mixed_ones() {
-        let authority = Authority::found(label("west"), NOW).unwrap();
+    fn ca_round_trips_through_pem_and_rejects_a_mismatched_key() {
+        let authority = Authority::generate(label("west"), NOW).unwrap();
         let pem = authority.certificate().to_pem();
         let certificate = Certificate::all_from_pem(pem.as_bytes()).unwrap().remove(0);
         assert_eq!(&certificate, authority.certificate());
@@ -246,7 +247,7 @@ mod tests {
                 .is_ok()
         );
 
-        let other = Authority::found(label("west"), NOW).unwrap();
+        let other = Authority::generate(label("west"), NOW).unwrap();
         assert!(matches!(
             Authority::from_pem(label("west"), certificate, &other.key_pem()),
             Err(AuthorityError::Mismatch(_))
@@ -254,8 +255,8 @@ mod tests {
     }
 
     #[test]
-    fn two_authorities_of_one_name_are_not_the_same() {
-        let [first, second] = [(), ()].map(|()| Authority::found(label("west"), NOW).unwrap());
+    fn two_cas_with_the_same_cluster_id_have_different_fingerprints() {
+        let [first, second] = [(), ()].map(|()| Authority::generate(label("west"), NOW).unwrap());
         assert_ne!(
             first.certificate().fingerprint(),
             second.certificate().fingerprint()
@@ -263,11 +264,11 @@ mod tests {
     }
 
     #[test]
-    fn dates_that_no_certificate_carries_are_refused() {
+    fn out_of_range_certificate_date_is_refused() {
         let far = u64::MAX;
         assert!(matches!(
-            Authority::found(label("west"), far),
-            Err(AuthorityError::Date(_))
+            Authority::generate(label("west"), far),
+            Err(AuthorityError::DateOutOfRange(_))
         ));
     }
 }

@@ -9,20 +9,20 @@ use crate::digest::fingerprint;
 use crate::subject::Subject;
 use crate::validity::Validity;
 
-/// A certificate that can be read.
+/// A well-formed X.509 certificate in DER encoding, with its validity period.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Certificate {
     der: CertificateDer<'static>,
     validity: Validity,
 }
 
-/// Bytes or text that are no certificate.
+/// The error for input that is not a valid X.509 certificate.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("not a valid certificate")]
 pub struct NotACertificate;
 
 impl Certificate {
-    /// Out of its bytes.
+    /// Parses a DER-encoded certificate.
     pub fn from_der(der: impl Into<CertificateDer<'static>>) -> Result<Self, NotACertificate> {
         let der = der.into();
         let validity = Validity::read(&der).ok_or(NotACertificate)?;
@@ -30,19 +30,19 @@ impl Certificate {
         Ok(Self { der, validity })
     }
 
-    /// Every certificate in a PEM text; what else it holds is passed over.
+    /// Parses every certificate in a PEM text, and skips other sections.
     pub fn all_from_pem(text: &[u8]) -> Result<Vec<Self>, NotACertificate> {
         CertificateDer::pem_slice_iter(text)
             .map(|der| Self::from_der(der.map_err(|_| NotACertificate)?))
             .collect()
     }
 
-    /// Its bytes.
+    /// The certificate's DER encoding.
     pub const fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }
 
-    /// As text.
+    /// Encodes the certificate as PEM.
     pub fn to_pem(&self) -> String {
         let text = data_encoding::BASE64.encode(&self.der);
         let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
@@ -60,18 +60,18 @@ impl Certificate {
         pem
     }
 
-    /// By which members know it.
+    /// The SHA-256 hash of the DER encoding, by which members identify the certificate.
     pub fn fingerprint(&self) -> Fingerprint {
         fingerprint(&self.der)
     }
 
-    /// When it is valid.
+    /// The certificate's validity period.
     pub const fn validity(&self) -> Validity {
         self.validity
     }
 
-    /// Whether it names `subject`. Who signed it is checked in the handshake, not here.
-    pub fn is_of(&self, subject: &Subject) -> bool {
+    /// Whether the certificate is issued to `subject`. The signature is verified in the TLS handshake, not here.
+    pub fn is_issued_to(&self, subject: &Subject) -> bool {
         let Some(name) = subject.server_name() else {
             return false;
         };

@@ -20,10 +20,10 @@ use crate::certificate::Certificate;
 use crate::postdated::AllowPostdated;
 use crate::proof::{self, Chains, Proof};
 
-/// The protocol that gRPC speaks, in the words of TLS.
-const HTTP_2: &[u8] = b"h2";
+/// The ALPN protocol ID of HTTP/2, which gRPC uses.
+const ALPN_HTTP_2: &[u8] = b"h2";
 
-/// A member's certificate with its key, and the authorities whose members it talks to.
+/// A member's certificate and private key, the CAs it trusts, and the TLS configurations built from them.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     certificate: Certificate,
@@ -34,25 +34,25 @@ pub struct Credentials {
     client: Arc<ClientConfig>,
 }
 
-/// Why there are no credentials.
+/// An error in loading a member's TLS credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// No certificate in the text.
+    /// The PEM text contains no readable certificate.
     #[error("no readable certificate for {0}")]
     NoCertificate(&'static str),
-    /// No key in the text.
+    /// The PEM text contains no readable private key.
     #[error("no readable private key")]
     NoKey,
-    /// Key and certificate do not fit, or TLS cannot use them.
+    /// The key does not match the certificate, or rustls cannot use them.
     #[error("the certificate cannot be used with its key")]
     Unusable(#[source] rustls::Error),
-    /// The authority's certificate is of no use.
+    /// The CA certificate cannot be used as a trust anchor.
     #[error("the CA certificate cannot be used: {0}")]
     Authority(String),
 }
 
 impl Credentials {
-    /// Reads three PEM texts. Certificate and key may stand in one text: each is looked for.
+    /// Loads credentials from PEM texts. `certificate` and `key` may be the same text, containing both.
     pub fn from_pem(
         authorities: &[u8],
         certificate: &[u8],
@@ -64,7 +64,7 @@ impl Credentials {
         };
         let authorities = certificates(authorities, "the authority")?;
         let mut chain = certificates(certificate, "this member")?;
-        // Sent along for newcomers, who know the authority by its fingerprint alone.
+        // Include the CA certificates in the chain: a joining node has only the CA's fingerprint.
         for authority in &authorities {
             if !chain.contains(authority) {
                 chain.push(authority.clone());
@@ -81,7 +81,7 @@ impl Credentials {
         Self::new(certificate, Arc::new(certified), authorities, None)
     }
 
-    /// Adds the proof of a node that holds the CA key. Such a node also accepts postdated certificates.
+    /// Adds this node's proof that it holds the CA key. Such a node also accepts postdated certificates.
     pub fn with_proof(self, proof: Option<Proof>) -> Result<Self, CredentialsError> {
         Self::new(self.certificate, self.chain, self.authorities, proof)
     }
@@ -104,10 +104,10 @@ impl Credentials {
             |error: &dyn std::fmt::Display| CredentialsError::Authority(error.to_string());
         let provider = Arc::new(default_provider());
         let shown = Arc::new(Chains::new(Arc::clone(&chain), proof.clone()));
-        let roots = Arc::new(roots(&authorities).map_err(|error| refused(&error))?);
+        let roots = Arc::new(root_store(&authorities).map_err(|error| refused(&error))?);
         let mut clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
-                // A newcomer has no certificate yet; what it may ask without one, the service decides.
+                // A joining node has no certificate yet. The RPC service limits what it may request.
                 .allow_unauthenticated()
                 .add_root_hint_subjects([proof::CA_NAME.to_vec().into()])
                 .build()
@@ -125,13 +125,13 @@ impl Credentials {
             .map_err(unusable)?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::<Chains>::clone(&shown));
-        server.alpn_protocols.push(HTTP_2.to_vec());
+        server.alpn_protocols.push(ALPN_HTTP_2.to_vec());
         let mut client = client_builder(&provider)
             .map_err(unusable)?
             .dangerous()
             .with_custom_certificate_verifier(servers)
             .with_client_cert_resolver(shown);
-        client.alpn_protocols = vec![HTTP_2.to_vec(), proof::ALPN.to_vec()];
+        client.alpn_protocols = vec![ALPN_HTTP_2.to_vec(), proof::ALPN.to_vec()];
         Ok(Self {
             certificate,
             authorities,
@@ -147,17 +147,17 @@ impl Credentials {
         &self.certificate
     }
 
-    /// Whose signatures are believed.
+    /// The trusted CA certificates.
     pub fn authorities(&self) -> &[Certificate] {
         &self.authorities
     }
 
-    /// For connections that others make. A certificate is asked for and checked if it comes.
+    /// The TLS configuration for incoming connections. A client certificate is optional, and verified if presented.
     pub fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }
 
-    /// For connections to others.
+    /// The TLS configuration for outgoing connections to other members.
     pub fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.client)
     }
@@ -169,8 +169,8 @@ pub(crate) fn client_builder(
     ClientConfig::builder_with_provider(Arc::clone(provider)).with_protocol_versions(&[&TLS13])
 }
 
-/// TLS believes these.
-pub(crate) fn roots(authorities: &[Certificate]) -> Result<RootCertStore, rustls::Error> {
+/// Builds a rustls trust store from the CA certificates.
+pub(crate) fn root_store(authorities: &[Certificate]) -> Result<RootCertStore, rustls::Error> {
     let mut roots = RootCertStore::empty();
     for authority in authorities {
         roots.add(authority.der().clone())?;

@@ -14,16 +14,16 @@ pub fn fingerprint(bytes: &[u8]) -> Fingerprint {
     Fingerprint(value)
 }
 
-/// Bytes that nobody can guess; `None` when the system has no randomness to give.
+/// Returns `N` cryptographically secure random bytes, or `None` if the system's generator fails.
 pub fn random<const N: usize>() -> Option<[u8; N]> {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).ok()?;
     Some(bytes)
 }
 
-/// A new key for the heartbeats of a pair, as its file holds it: 64 hexadecimal digits, and the end of a line. `None` when the
-/// system has no randomness to give.
-pub fn pair_key() -> Option<String> {
+/// Generates the key that authenticates a node pair's heartbeats, in its file format: 64 hexadecimal digits and a
+/// newline. Returns `None` if the system's random number generator fails.
+pub fn generate_heartbeat_key() -> Option<String> {
     let key: [u8; 32] = random()?;
     let digits = key.iter().map(|byte| format!("{byte:02x}"));
     Some(digits.chain(["\n".to_owned()]).collect())

@@ -5,99 +5,102 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// Readable and writable for the owner alone.
-const SECRET: u32 = 0o600;
-const SECRET_FOLDER: u32 = 0o700;
-/// Readable for everybody.
-const OPEN: u32 = 0o644;
-/// No key, certificate or list of members is larger.
-const MOST_BYTES: u64 = 1 << 20;
+/// File mode: readable and writable by the owner only.
+const PRIVATE_FILE_MODE: u32 = 0o600;
+const PRIVATE_DIRECTORY_MODE: u32 = 0o700;
+/// File mode: readable by all users.
+const PUBLIC_FILE_MODE: u32 = 0o644;
+/// Maximum size of a file to read. No key, certificate or member list is larger.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// Who may read a file.
+/// The read permission of a new file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Readers {
-    /// Its owner alone.
+    /// Only the owner can read the file (mode 0600).
     Owner,
-    /// Everybody.
+    /// All users can read the file (mode 0644).
     Everybody,
 }
 
-/// What could not be done with which file.
+/// A failed file operation, with its path and cause.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {what} {}", path.display())]
 pub struct FileError {
-    /// The verb.
+    /// The operation that failed, such as "read" or "write".
     pub what: &'static str,
-    /// The file.
+    /// The path of the file or directory.
     pub path: PathBuf,
-    /// What the operating system says.
+    /// The underlying I/O error.
     #[source]
     pub source: io::Error,
 }
 
-/// Makes a folder for secrets, and those above it.
-pub fn make_folder(folder: &Path) -> Result<(), FileError> {
+/// Creates a directory and its missing parents, accessible only to the owner.
+pub fn create_private_directory(directory: &Path) -> Result<(), FileError> {
     std::fs::DirBuilder::new()
         .recursive(true)
-        .mode(SECRET_FOLDER)
-        .create(folder)
-        .map_err(failed("create the directory", folder))
+        .mode(PRIVATE_DIRECTORY_MODE)
+        .create(directory)
+        .map_err(file_error("create the directory", directory))
 }
 
-/// Puts `content` into `path`. A reader sees the whole old file or the whole new one, also after a
-/// power cut; the new one was never readable for others, not even for a moment.
+/// Atomically replaces `path` with `content`. A reader sees the whole old or the whole new file, also after a power
+/// loss. The new file has its final permissions from its creation.
 pub fn replace(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
-    let beside = beside(path);
-    clear(&beside)?;
+    let beside = temp_path(path);
+    remove_if_exists(&beside)?;
     write_new(&beside, content, readers).inspect_err(|_| {
-        // The place may be what is lacking.
+        // Remove the partial file: the disk may be full.
         let _left = std::fs::remove_file(&beside);
     })?;
-    std::fs::rename(&beside, path).map_err(failed("replace", path))?;
-    let folder = match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+    std::fs::rename(&beside, path).map_err(file_error("replace", path))?;
+    let directory = match path.parent() {
+        Some(directory) if !directory.as_os_str().is_empty() => directory,
         Some(_) | None => Path::new("."),
     };
-    File::open(folder)
-        .and_then(|folder| folder.sync_all())
-        .map_err(failed("sync", folder))
+    File::open(directory)
+        .and_then(|directory| directory.sync_all())
+        .map_err(file_error("sync", directory))
 }
 
-/// Tries whether `bytes` could be put into `path`, without touching it: whoever asks others for something that must
-/// be kept can ask afterwards.
-pub fn rehearse(path: &Path, bytes: usize) -> Result<(), FileError> {
-    let rehearsal = beside(path);
-    clear(&rehearsal)?;
-    let written = write_new(&rehearsal, &" ".repeat(bytes), Readers::Owner);
-    let cleared = clear(&rehearsal);
+/// Checks that a file of `bytes` bytes could be written to `path`, without changing `path`. Call this before requesting
+/// data that must be stored.
+pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
+    let test_file = temp_path(path);
+    remove_if_exists(&test_file)?;
+    let written = write_new(&test_file, &" ".repeat(bytes), Readers::Owner);
+    let cleared = remove_if_exists(&test_file);
     written.and(cleared)
 }
 
-/// Removes what an earlier try that was cut short has left.
-fn clear(beside: &Path) -> Result<(), FileError> {
+/// Removes a temporary file, such as one left by an interrupted write. A missing file is not an error.
+fn remove_if_exists(beside: &Path) -> Result<(), FileError> {
     match std::fs::remove_file(beside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(failed("remove", beside)(error))
+            Err(file_error("remove", beside)(error))
         }
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
-/// Puts `content` into `path`, which must not exist.
+/// Writes `content` to a new file at `path`. Fails if the file exists.
 pub fn create(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
     if path.exists() {
-        return Err(failed("create", path)(io::ErrorKind::AlreadyExists.into()));
+        return Err(file_error("create", path)(
+            io::ErrorKind::AlreadyExists.into(),
+        ));
     }
     replace(path, content, readers)
 }
 
-/// All of a text file.
+/// Reads a whole regular file as UTF-8 text.
 pub fn read(path: &Path) -> Result<String, FileError> {
     let text = |bytes| String::from_utf8(bytes).map_err(|_| io::ErrorKind::InvalidData.into());
-    bytes(path).and_then(text).map_err(failed("read", path))
+    bytes(path).and_then(text).map_err(file_error("read", path))
 }
 
-/// All of a file. Whoever waits at a pipe or reads a device does not end: those are refused unopened.
+/// Reads a whole regular file. Pipes and devices are refused without being opened, because reading them may never
+/// finish.
 pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     let found = std::fs::metadata(path)?;
     if found.is_dir() {
@@ -108,7 +111,7 @@ pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
             "it is a pipe or a device, not a regular file",
         ));
     }
-    if found.len() > MOST_BYTES {
+    if found.len() > MAX_FILE_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     std::fs::read(path)
@@ -116,8 +119,8 @@ pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 
 fn write_new(path: &Path, content: &str, readers: Readers) -> Result<(), FileError> {
     let mode = match readers {
-        Readers::Owner => SECRET,
-        Readers::Everybody => OPEN,
+        Readers::Owner => PRIVATE_FILE_MODE,
+        Readers::Everybody => PUBLIC_FILE_MODE,
     };
     OpenOptions::new()
         .write(true)
@@ -128,17 +131,17 @@ fn write_new(path: &Path, content: &str, readers: Readers) -> Result<(), FileErr
             file.write_all(content.as_bytes())?;
             file.sync_all()
         })
-        .map_err(failed("write", path))
+        .map_err(file_error("write", path))
 }
 
-/// The name under which the new content waits.
-fn beside(path: &Path) -> PathBuf {
+/// The temporary path, with the suffix `.new`, that is written and then renamed to `path`.
+fn temp_path(path: &Path) -> PathBuf {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     path.with_file_name(name)
 }
 
-fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
+fn file_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
     let path = path.to_owned();
     move |source| FileError { what, path, source }
 }
@@ -154,16 +157,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_is_refused_unopened() {
-        let folder = tempfile::tempdir().unwrap();
+    fn reading_a_directory_device_or_oversized_file_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
         let why = |path: &Path| bytes(path).unwrap_err();
-        assert_eq!(why(folder.path()).kind(), io::ErrorKind::IsADirectory);
+        assert_eq!(why(directory.path()).kind(), io::ErrorKind::IsADirectory);
         let device = Path::new("/dev/zero");
         assert!(why(device).to_string().contains("not a regular file"));
-        let large = folder.path().join("large");
+        let large = directory.path().join("large");
         File::create(&large)
             .unwrap()
-            .set_len(MOST_BYTES + 1)
+            .set_len(MAX_FILE_BYTES + 1)
             .unwrap();
         assert_eq!(why(&large).kind(), io::ErrorKind::FileTooLarge);
         std::fs::write(&large, [0xff]).unwrap();
@@ -173,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_for_their_owner_alone_whatever_was_there() {
-        let folder = tempfile::tempdir().unwrap();
-        let keys = folder.path().join("identity");
-        make_folder(&keys).unwrap();
+    fn secret_file_is_owner_only_even_when_it_replaces_a_public_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let keys = directory.path().join("identity");
+        create_private_directory(&keys).unwrap();
         assert_eq!(mode(&keys), 0o700);
         let path = keys.join("member.pem");
         std::fs::write(&path, "for all to see").unwrap();
-        // As a crash between writing and renaming leaves it.
+        // Simulate a crash between the write and the rename.
         std::fs::write(keys.join("member.pem.new"), "half").unwrap();
 
         replace(&path, "secret", Readers::Owner).unwrap();
@@ -191,9 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn what_exists_is_not_created_again() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("node.toml");
+    fn create_refuses_to_overwrite_an_existing_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("node.toml");
         create(&path, "one", Readers::Everybody).unwrap();
         let refused = create(&path, "two", Readers::Everybody).unwrap_err();
         assert_eq!(refused.source.kind(), io::ErrorKind::AlreadyExists);
@@ -202,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn error_for_a_missing_file_includes_its_path() {
         let refused = read(Path::new("/nowhere/at/all")).unwrap_err();
         assert_eq!(refused.to_string(), "cannot read /nowhere/at/all");
     }

@@ -13,14 +13,16 @@ use rustls::{
 use types::Fingerprint;
 
 use crate::certificate::Certificate;
-use crate::credentials::{client_builder, roots};
+use crate::credentials::{client_builder, root_store};
 use crate::digest::fingerprint;
-use crate::subject::any_node;
+use crate::subject::shared_node_name;
 use crate::token::Token;
 
-/// How a newcomer talks to the cluster of its token: the configuration, and the name to ask for. It
-/// shows no certificate, and believes only members of the authority that the token names.
-pub fn client_of_token(token: &Token) -> Result<(Arc<ClientConfig>, ServerName<'static>), Error> {
+/// Returns the TLS configuration and server name with which a joining node connects to the token's cluster. The client
+/// presents no certificate, and trusts only the CA whose fingerprint is in the token.
+pub fn join_client_config(
+    token: &Token,
+) -> Result<(Arc<ClientConfig>, ServerName<'static>), Error> {
     let provider = Arc::new(default_provider());
     let verifier = PinnedAuthority {
         fingerprint: token.authority,
@@ -31,27 +33,28 @@ pub fn client_of_token(token: &Token) -> Result<(Arc<ClientConfig>, ServerName<'
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     client.alpn_protocols.push(b"h2".to_vec());
-    let name = ServerName::try_from(any_node(&token.cluster))
+    let name = ServerName::try_from(shared_node_name(&token.cluster))
         .map_err(|error| Error::General(error.to_string()))?;
     Ok((Arc::new(client), name))
 }
 
-/// Believes members of one authority, which they have to show.
+/// A server certificate verifier that trusts only the CA with this fingerprint. The server must include that CA in its
+/// chain.
 #[derive(Debug)]
 struct PinnedAuthority {
     fingerprint: Fingerprint,
     provider: Arc<CryptoProvider>,
 }
 
-/// The other side belongs to another cluster, or is in between.
+/// The server's chain lacks the pinned CA: the server belongs to another cluster, or the connection is intercepted.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the server's certificate is not from the CA in the token: the server belongs to another \
      cluster, or the connection is intercepted"
 )]
-struct AnotherAuthority;
+struct AuthorityMismatch;
 
-/// What went wrong in a handshake, in words for people.
+/// Formats a TLS handshake error for the operator.
 pub fn explain(error: &Error) -> String {
     if let Error::InvalidCertificate(CertificateError::Other(reason)) = error {
         return reason.0.to_string();
@@ -73,11 +76,11 @@ impl ServerCertVerifier for PinnedAuthority {
             .find(|shown| fingerprint(shown) == self.fingerprint)
             .and_then(|shown| Certificate::from_der(shown.clone().into_owned()).ok())
             .ok_or_else(|| {
-                let reason = OtherError(Arc::new(AnotherAuthority));
+                let reason = OtherError(Arc::new(AuthorityMismatch));
                 Error::InvalidCertificate(CertificateError::Other(reason))
             })?;
         WebPkiServerVerifier::builder_with_provider(
-            Arc::new(roots(&[authority])?),
+            Arc::new(root_store(&[authority])?),
             Arc::clone(&self.provider),
         )
         .build()

@@ -10,98 +10,98 @@ use serde::{Deserialize, Serialize};
 
 use crate::subject::Subject;
 
-/// An uncompressed point of P-256.
+/// Length of an uncompressed P-256 public key.
 const PUBLIC_KEY_BYTES: usize = 65;
-/// What is signed begins so, so that a signature for one purpose is none for another.
-const PURPOSE: &[u8] = b"tandem certificate request 1";
+/// Domain separation prefix of the signed message, so that the signature is invalid for any other purpose.
+const SIGNATURE_CONTEXT: &[u8] = b"tandem certificate request 1";
 
-/// The private key of one certificate.
+/// The ECDSA P-256 private key of a member certificate.
 #[derive(Debug)]
 pub struct MemberKey(pub(crate) KeyPair);
 
-/// Why there is no key.
+/// An error in generating, parsing or using a member's private key.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// The system has no randomness.
+    /// Key generation failed, because the system's random number generator did.
     #[error("cannot generate a key")]
     Generate(#[source] rcgen::Error),
-    /// The text is no key, or none of the kind that is used here.
+    /// The text is not an ECDSA P-256 private key in PEM format.
     #[error("not an ECDSA P-256 private key in PEM format")]
     Unreadable(#[source] rcgen::Error),
-    /// It cannot sign.
+    /// Signing with the key failed.
     #[error("the key cannot sign")]
     Sign(#[source] rcgen::Error),
 }
 
 impl MemberKey {
-    /// A new one.
+    /// Generates a random key.
     pub fn generate() -> Result<Self, KeyError> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
             .map(Self)
             .map_err(KeyError::Generate)
     }
 
-    /// Reads what [`MemberKey::to_pem`] wrote.
+    /// Parses a PKCS #8 PEM key, as written by [`MemberKey::to_pem`].
     pub fn from_pem(text: &str) -> Result<Self, KeyError> {
         KeyPair::from_pkcs8_pem_and_sign_algo(text, &PKCS_ECDSA_P256_SHA256)
             .map(Self)
             .map_err(KeyError::Unreadable)
     }
 
-    /// The key itself: whoever reads this is the member.
+    /// The private key in PEM format. Keep it secret: it authenticates the member.
     pub fn to_pem(&self) -> String {
         self.0.serialize_pem()
     }
 
-    /// Asks for a certificate for `subject`.
-    pub fn request(&self, subject: &Subject) -> Result<Request, KeyError> {
+    /// Creates a certificate request for `subject`, signed with this key.
+    pub fn request(&self, subject: &Subject) -> Result<CertificateRequest, KeyError> {
         let public_key = self.0.public_key_raw().to_vec();
         let signature = self
             .0
-            .sign(&statement(subject, &public_key))
+            .sign(&signed_message(subject, &public_key))
             .map_err(KeyError::Sign)?;
-        Ok(Request {
+        Ok(CertificateRequest {
             public_key,
             signature,
         })
     }
 }
 
-/// "Give this key a certificate for that name."
+/// A request for a member certificate: a public key and proof of possession of its private key.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Request {
+pub struct CertificateRequest {
     /// The public key: an uncompressed point of P-256.
     pub public_key: Vec<u8>,
-    /// Made with its private half over the names.
+    /// The signature, by the private key, over the cluster ID, member name and public key.
     pub signature: Vec<u8>,
 }
 
-/// Why a request is refused.
+/// The reason why a certificate request is refused.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum RequestError {
-    /// It is no key.
+    /// The public key has this length in bytes, which is wrong for P-256.
     #[error("the public key ({0} bytes) is not a P-256 point")]
-    NotAKey(usize),
-    /// Made without the private key, or for another name.
+    InvalidKeyLength(usize),
+    /// The signature was made with another key or for another name.
     #[error("the request signature does not match the key, member name and cluster")]
-    NotSigned,
+    InvalidSignature,
 }
 
-impl Request {
-    /// Whether whoever made it holds the key and means `subject`.
-    pub(crate) fn verified(&self, subject: &Subject) -> Result<VerifiedKey, RequestError> {
+impl CertificateRequest {
+    /// Verifies that the request was signed by its key for `subject`, and returns the public key.
+    pub(crate) fn verify(&self, subject: &Subject) -> Result<VerifiedKey, RequestError> {
         let key = &self.public_key;
         if key.len() != PUBLIC_KEY_BYTES {
-            return Err(RequestError::NotAKey(key.len()));
+            return Err(RequestError::InvalidKeyLength(key.len()));
         }
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key)
-            .verify(&statement(subject, key), &self.signature)
-            .map_err(|_| RequestError::NotSigned)?;
+            .verify(&signed_message(subject, key), &self.signature)
+            .map_err(|_| RequestError::InvalidSignature)?;
         Ok(VerifiedKey(key.clone()))
     }
 }
 
-/// A public key whose owner has been heard.
+/// A public key whose proof of possession has been verified.
 pub(crate) struct VerifiedKey(Vec<u8>);
 
 impl PublicKeyData for VerifiedKey {
@@ -114,10 +114,10 @@ impl PublicKeyData for VerifiedKey {
     }
 }
 
-/// The bytes that are signed. A zero ends each text, which cannot contain one.
-fn statement(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
+/// Builds the message that a certificate request signs. NUL bytes separate the fields; names cannot contain one.
+fn signed_message(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
     [
-        PURPOSE,
+        SIGNATURE_CONTEXT,
         &[0],
         subject.cluster.as_str().as_bytes(),
         &[0],
@@ -141,40 +141,40 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_good_for_its_own_name_and_key_alone() {
+    fn certificate_request_verifies_only_for_its_subject_and_key() {
         let key = MemberKey::generate().unwrap();
         let request = key.request(&subject("west", "a")).unwrap();
-        assert!(request.verified(&subject("west", "a")).is_ok());
+        assert!(request.verify(&subject("west", "a")).is_ok());
         for other in [
             subject("west", "b"),
             subject("east", "a"),
             subject("westa", "a"),
         ] {
             assert_eq!(
-                request.verified(&other).err(),
-                Some(RequestError::NotSigned)
+                request.verify(&other).err(),
+                Some(RequestError::InvalidSignature)
             );
         }
-        let stolen = Request {
+        let stolen = CertificateRequest {
             public_key: MemberKey::generate().unwrap().0.public_key_raw().to_vec(),
             ..request.clone()
         };
         assert_eq!(
-            stolen.verified(&subject("west", "a")).err(),
-            Some(RequestError::NotSigned)
+            stolen.verify(&subject("west", "a")).err(),
+            Some(RequestError::InvalidSignature)
         );
-        let short = Request {
+        let short = CertificateRequest {
             public_key: vec![4; 64],
             ..request
         };
         assert_eq!(
-            short.verified(&subject("west", "a")).err(),
-            Some(RequestError::NotAKey(64))
+            short.verify(&subject("west", "a")).err(),
+            Some(RequestError::InvalidKeyLength(64))
         );
     }
 
     #[test]
-    fn a_key_survives_its_file() {
+    fn member_key_round_trips_through_pem() {
         let key = MemberKey::generate().unwrap();
         let again = MemberKey::from_pem(&key.to_pem()).unwrap();
         assert_eq!(again.0.public_key_raw(), key.0.public_key_raw());

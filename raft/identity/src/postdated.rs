@@ -17,7 +17,7 @@ use crate::validity::Validity;
 #[derive(Debug)]
 pub(crate) struct AllowPostdated<V: ?Sized>(pub(crate) Arc<V>);
 
-fn time_for(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
     let from = Validity::read(certificate).map_or(0, |it| it.from);
     UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().max(from)))
 }
@@ -32,7 +32,7 @@ impl ServerCertVerifier for AllowPostdated<dyn ServerCertVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.0
-            .verify_server_cert(leaf, chain, name, ocsp, time_for(leaf, now))
+            .verify_server_cert(leaf, chain, name, ocsp, verification_time(leaf, now))
     }
 
     fn verify_tls12_signature(
@@ -67,7 +67,8 @@ impl ClientCertVerifier for AllowPostdated<dyn ClientCertVerifier> {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.0.verify_client_cert(leaf, chain, time_for(leaf, now))
+        self.0
+            .verify_client_cert(leaf, chain, verification_time(leaf, now))
     }
 
     fn client_auth_mandatory(&self) -> bool {

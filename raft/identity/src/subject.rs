@@ -6,47 +6,48 @@ use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 use types::{MemberKind, Name};
 
-/// Every name in a certificate ends so. The zone is reserved for private use: no public authority
-/// signs such names, and no resolver answers for them.
+/// The DNS suffix of every name in a certificate. It is reserved for private use, so no public CA signs such names and
+/// no public resolver answers for them.
 const ZONE: &str = "tandem.internal";
 
-/// A name that can be one label of a DNS name, in lower case because TLS does not tell cases apart.
+/// A cluster or member name that is valid as one DNS label. It is lower case, because TLS compares names
+/// case-insensitively.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Label(Name);
 
-/// Why a name cannot stand in a certificate.
+/// The reason why a name cannot be used in a certificate.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum LabelError {
-    /// Empty, or longer than 63.
+    /// The name is empty or longer than 63 bytes.
     #[error("the name {name:?} has {length} characters; it may have 1 to 63")]
     Length {
-        /// The name.
+        /// The rejected name.
         name: String,
-        /// Its length in bytes.
+        /// The name's length in bytes.
         length: usize,
     },
-    /// A character that has no place there.
+    /// The name has a character other than a lower-case letter, a digit, `-` or `_`.
     #[error(
         "{character:?} in the name {name:?} is not allowed in a certificate: use lower-case \
          letters, digits, '-' and '_'"
     )]
     Character {
-        /// The name.
+        /// The rejected name.
         name: String,
-        /// The first bad one.
+        /// The first invalid character.
         character: char,
     },
-    /// A hyphen at an end.
+    /// The name starts or ends with a hyphen.
     #[error("the name {name:?} begins or ends with a hyphen")]
     Hyphen {
-        /// The name.
+        /// The rejected name.
         name: String,
     },
 }
 
 impl Label {
-    /// The name, if a certificate can carry it.
+    /// Validates `name` as a lower-case DNS label.
     pub fn new(name: &str) -> Result<Self, LabelError> {
         let good = |c: &char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(*c);
         if name.is_empty() || name.len() > 63 {
@@ -69,12 +70,12 @@ impl Label {
         Ok(Self(Name::from(name)))
     }
 
-    /// The text.
+    /// The label as a string.
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
 
-    /// The same as a name of the vocabulary.
+    /// Converts the label to a `Name`.
     pub fn to_name(&self) -> Name {
         self.0.clone()
     }
@@ -100,37 +101,37 @@ impl fmt::Display for Label {
     }
 }
 
-/// A member of one cluster.
+/// The subject of a member certificate: a cluster ID and a member name.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Subject {
-    /// The cluster's id. Two clusters may have members of one name; their certificates differ here.
+    /// The cluster ID, which distinguishes members of the same name in different clusters.
     pub cluster: Label,
     /// The member's name.
     pub member: Label,
 }
 
 impl Subject {
-    /// The name by which other members know this one.
+    /// The member's DNS name in its certificate: `<member>.<cluster>.tandem.internal`.
     pub fn full_name(&self) -> String {
         format!("{}.{}.{ZONE}", self.member, self.cluster)
     }
 
-    /// The same as rustls compares it.
+    /// The member's DNS name as a rustls `ServerName`.
     pub(crate) fn server_name(&self) -> Option<ServerName<'static>> {
         ServerName::try_from(self.full_name()).ok()
     }
 
-    /// All names that the certificate carries: the member's own, and a node's the one that any node of the cluster
-    /// answers to, for a newcomer who knows none of them yet. Whoever answers to it is told a token's secret, and with
-    /// that a witness could become a node.
-    pub(crate) fn names(&self, kind: MemberKind) -> Vec<String> {
-        let shared = (kind == MemberKind::Node).then(|| any_node(&self.cluster));
+    /// The certificate's subject alternative names: the member's own and, for a node, the cluster-wide name that a
+    /// joining node connects to. A witness does not get the latter: it would receive join secrets and could use them to
+    /// become a node.
+    pub(crate) fn alt_names(&self, kind: MemberKind) -> Vec<String> {
+        let shared = (kind == MemberKind::Node).then(|| shared_node_name(&self.cluster));
         [self.full_name()].into_iter().chain(shared).collect()
     }
 }
 
-/// The name that every node of `cluster` answers to.
-pub(crate) fn any_node(cluster: &Label) -> String {
+/// The DNS name that the certificates of all nodes of `cluster` share.
+pub(crate) fn shared_node_name(cluster: &Label) -> String {
     format!("{cluster}.{ZONE}")
 }
 
@@ -139,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_tls_would_confuse_are_refused_with_the_reason() {
+    fn invalid_dns_labels_are_refused_with_the_reason() {
         assert!(Label::new("node-a_1").is_ok());
         assert!(Label::new(&"a".repeat(63)).is_ok());
         let refused = |name: &str| Label::new(name).unwrap_err().to_string();
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn every_label_makes_a_name_that_tls_takes() {
+    fn valid_labels_form_valid_tls_server_names() {
         for name in ["a", "1", "_", "a_", "0-0", &"z".repeat(63)] {
             let label = Label::new(name).unwrap();
             let subject = Subject {

@@ -14,108 +14,108 @@ use types::{Fingerprint, MemberKind};
 use crate::digest::{fingerprint, random};
 use crate::subject::Label;
 
-/// What every token begins with.
+/// The prefix of every token's text form.
 const PREFIX: &str = "tandem";
-/// The version that is written and read here.
+/// The token format version that this build writes and reads.
 const VERSION: &str = "1";
 const CHECKSUM_BYTES: usize = 4;
-/// No token is longer: eight addresses and two names of 63 characters are about 600 characters.
+/// Maximum length of a token's text. Eight addresses and two 63-character names take about 600 characters.
 const MAX_CHARACTERS: usize = 2_048;
 const MAX_ADDRESSES: usize = 8;
 
-/// What only the holder of the token knows.
+/// The single-use random secret in a join token.
 #[derive(Clone, Copy, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Secret([u8; 20]);
 
 impl Secret {
-    /// A new one; `None` when the system has no randomness.
+    /// Generates a secret. Returns `None` if the system's random number generator fails.
     pub fn random() -> Option<Self> {
         random().map(Self)
     }
 
-    /// As it travels to a member, over a verified connection.
+    /// The raw secret, to be sent to a member over a verified TLS connection.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.0.to_vec()
     }
 
-    /// Of bytes that arrived; `None` if they are no secret.
+    /// Parses a received secret. Returns `None` unless `bytes` has 20 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
-    /// What the cluster keeps of it.
+    /// The SHA-256 hash of the secret, which the cluster stores in its place.
     pub fn hash(&self) -> Fingerprint {
         fingerprint(&self.0)
     }
 }
 
-/// Never the secret itself.
+/// Omits the secret's value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(…)")
     }
 }
 
-/// An invitation for one machine.
+/// A single-use token that lets one machine join the cluster.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Token {
     /// The cluster's id.
     pub cluster: Label,
-    /// Where its members are reached, in order of preference: one to eight.
+    /// One to eight addresses of cluster members, in order of preference.
     pub addresses: Vec<SocketAddr>,
-    /// Fingerprint of the certificate of the cluster's authority.
+    /// The fingerprint of the cluster's CA certificate.
     pub authority: Fingerprint,
-    /// Taken once.
+    /// The secret that authorizes one join.
     pub secret: Secret,
-    /// From then on it is refused, in seconds of Unix time.
+    /// The expiry time, in Unix seconds.
     pub expires_unix_s: u64,
-    /// What the newcomer will be.
+    /// Whether the new member joins as a node or as a witness.
     pub kind: MemberKind,
-    /// The name that the newcomer must have: the one of the member that it replaces.
+    /// The name that the new member must have, if it replaces an existing member.
     pub name: Option<Label>,
 }
 
-/// Why a text is no token.
+/// An error in parsing or encoding a join token.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum TokenError {
-    /// It does not begin like one.
+    /// The text does not start with the token prefix and a version.
     #[error("not a join token: a token begins with {PREFIX}{VERSION}")]
     NotAToken,
-    /// It begins like one of a newer version.
+    /// The token has a format version that this build does not support.
     #[error(
         "the token has version {found}, but this build supports version {VERSION}: install \
          the version that the cluster runs"
     )]
     Version {
-        /// What it says.
+        /// The version found in the token.
         found: String,
     },
-    /// Longer than any.
+    /// The text is longer than any valid token.
     #[error("not a join token: it has {characters} characters")]
     TooLong {
-        /// How many.
+        /// The length of the text in characters.
         characters: usize,
     },
-    /// A character that no token has.
+    /// The text contains a character that is not in the base32 alphabet.
     #[error("character {place} of the token, {character:?}, is invalid: copy it again")]
     Character {
-        /// Counted from 1, white space aside.
+        /// The character's position, counted from 1 and ignoring white space.
         place: usize,
-        /// What stands there.
+        /// The invalid character.
         character: char,
     },
-    /// Cut off, or with characters changed.
+    /// The checksum does not match: the token is truncated or mistyped.
     #[error("the token is not complete or has a typing error: copy it again")]
     Checksum,
-    /// It was made of something else.
+    /// The token's content is invalid, for the given reason.
     #[error("invalid token content: {0}")]
     Content(&'static str),
 }
 
 impl Token {
-    /// The text to hand over. It is a secret until it has been used.
+    /// Encodes the token as text for the operator. The text is secret until the token has been used.
     pub fn to_text(&self) -> Result<String, TokenError> {
-        self.checked()?;
+        self.validated()?;
         let mut bytes =
             postcard::to_allocvec(self).map_err(|_| TokenError::Content("it cannot be encoded"))?;
         let checksum = fingerprint(&bytes);
@@ -163,13 +163,13 @@ impl Token {
             return Err(TokenError::Checksum);
         }
         match postcard::take_from_bytes::<Self>(content) {
-            Ok((token, [])) => token.checked(),
+            Ok((token, [])) => token.validated(),
             Ok((_, [_, ..])) => Err(TokenError::Content("it has trailing data")),
             Err(_) => Err(TokenError::Content("it has an unknown format")),
         }
     }
 
-    fn checked(&self) -> Result<Self, TokenError> {
+    fn validated(&self) -> Result<Self, TokenError> {
         match self.addresses.len() {
             1..=MAX_ADDRESSES => Ok(self.clone()),
             0 => Err(TokenError::Content("it names no address")),
@@ -177,7 +177,7 @@ impl Token {
         }
     }
 
-    /// Whether it is too late for it at `now`, in seconds of Unix time.
+    /// Whether the token has expired at `now`, in Unix seconds.
     pub const fn is_expired(&self, now: u64) -> bool {
         now >= self.expires_unix_s
     }

@@ -9,21 +9,21 @@ use x509_parser::nom::Parser;
 /// The start of 2025. A clock that shows an earlier date has not been set.
 pub const EARLIEST_UNIX_S: u64 = 1_735_689_600;
 
-/// When a certificate is valid, in seconds of Unix time.
+/// A certificate's validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Validity {
-    /// Not before.
+    /// The start of the period (`notBefore`), in Unix seconds.
     pub from: u64,
-    /// Not after.
+    /// The end of the period (`notAfter`), inclusive, in Unix seconds.
     pub until: u64,
 }
 
 impl Validity {
-    /// When to replace the certificate: at two thirds of its life, so that a third of it is left for
-    /// all that may be in the way.
+    /// The Unix time at which to renew the certificate: after two thirds of its lifetime, which leaves a third for
+    /// retries.
     pub const fn renew_at(self) -> u64 {
-        let life = self.until.saturating_sub(self.from);
-        self.from.saturating_add(life / 3 * 2)
+        let lifetime = self.until.saturating_sub(self.from);
+        self.from.saturating_add(lifetime / 3 * 2)
     }
 
     /// Whether the certificate is valid at `now`.
@@ -31,8 +31,8 @@ impl Validity {
         self.from <= now && now <= self.until
     }
 
-    /// What is left of it at `now`; zero when it has ended.
-    pub const fn left(self, now: u64) -> Duration {
+    /// The remaining lifetime at `now`, or zero if the certificate has expired.
+    pub const fn remaining(self, now: u64) -> Duration {
         Duration::from_secs(self.until.saturating_sub(now))
     }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_in_both_forms_are_seconds_of_unix_time() {
+    fn utc_time_and_generalized_time_convert_to_unix_seconds() {
         let key = rcgen::KeyPair::generate().unwrap();
         // Years before 2050 are encoded as UTCTime, later ones as GeneralizedTime.
         for ((year, month, day), seconds, expected) in [
@@ -92,19 +92,19 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_renewed_at_two_thirds_of_its_life() {
+    fn certificate_is_renewed_at_two_thirds_of_its_lifetime() {
         let validity = Validity {
             from: 1_000,
             until: 1_300,
         };
         assert_eq!(validity.renew_at(), 1_200);
-        assert_eq!(validity.left(1_290), Duration::from_secs(10));
-        assert_eq!(validity.left(9_999), Duration::ZERO);
+        assert_eq!(validity.remaining(1_290), Duration::from_secs(10));
+        assert_eq!(validity.remaining(9_999), Duration::ZERO);
     }
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_reader_fall(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn validity_parser_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _any_answer_will_do = Validity::read(&bytes);
         }
     }

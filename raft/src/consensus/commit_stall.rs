@@ -7,8 +7,8 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// Longer than any disk or election takes that an operator need not hear of.
-const TOO_LONG: Duration = Duration::from_secs(5);
+/// Entries pending for this long count as a commit stall. Normal disk syncs and elections take less.
+const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// Measures how long entries have been pending without a commit.
 #[derive(Debug, Default)]
@@ -18,18 +18,23 @@ pub(crate) struct CommitStall {
 }
 
 impl CommitStall {
-    /// Whether it lasts too long, with entries up to `last` and those up to `applied` agreed on. Asked now and
-    /// then.
-    pub(crate) fn lasts(&mut self, last: Option<u64>, applied: Option<u64>, now: Instant) -> bool {
-        let waits = last > applied;
-        let moves = applied != self.applied;
+    /// Whether entries have been pending for `STALL_THRESHOLD` without progress. Call periodically with the last log
+    /// index and the applied index.
+    pub(crate) fn is_stalled(
+        &mut self,
+        last: Option<u64>,
+        applied: Option<u64>,
+        now: Instant,
+    ) -> bool {
+        let has_pending = last > applied;
+        let has_advanced = applied != self.applied;
         self.applied = applied;
-        if !waits || moves {
-            self.since = waits.then_some(now);
+        if !has_pending || has_advanced {
+            self.since = has_pending.then_some(now);
             return false;
         }
         let since = *self.since.get_or_insert(now);
-        now.saturating_since(since) >= TOO_LONG
+        now.saturating_since(since) >= STALL_THRESHOLD
     }
 }
 
@@ -38,17 +43,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_wait_for_too_long_while_nothing_is_agreed_on() {
-        let mut standstill = CommitStall::default();
+    fn stall_is_reported_when_pending_entries_do_not_commit_for_five_seconds() {
+        let mut stall = CommitStall::default();
         let mut lasts = |last, applied, second| {
             let now = Instant::START + Duration::from_secs(second);
-            standstill.lasts(Some(last), Some(applied), now)
+            stall.is_stalled(Some(last), Some(applied), now)
         };
-        assert!(!lasts(7, 7, 0) && !lasts(7, 7, 60), "nothing waits");
+        assert!(
+            !lasts(7, 7, 0) && !lasts(7, 7, 60),
+            "no entries are pending"
+        );
         assert!(!lasts(8, 7, 60) && !lasts(9, 7, 64));
         assert!(lasts(9, 7, 65));
-        assert!(!lasts(9, 8, 66), "it goes on");
+        assert!(!lasts(9, 8, 66), "the applied index advanced");
         assert!(!lasts(9, 8, 70) && lasts(9, 8, 71));
-        assert!(!lasts(9, 9, 72) && !lasts(10, 9, 90), "another one waits");
+        assert!(
+            !lasts(9, 9, 72) && !lasts(10, 9, 90),
+            "a new entry restarts the timer"
+        );
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::group::GroupName;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::GroupTiming;
 
-/// The settings of `group`.
-pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, ConfigError> {
+/// Builds the openraft configuration of `group` from this member's timers and limits.
+pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config, ConfigError> {
     let timing = local.timing.of(group);
-    let log = local.limits.log;
+    let log = local.limits.snapshot_interval;
     let GroupTiming {
         heartbeat,
         election_min,
@@ -26,17 +26,17 @@ pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, Confi
         enable_pre_vote: Some(true),
         // A restarted leader would campaign at once, without a pre-vote.
         enable_leader_restore: Some(false),
-        max_payload_entries: in_message(group),
+        max_payload_entries: max_entries_per_message(group),
         api_batch_capacity: Some(4_096),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(log),
-        // For members that are only a little late.
+        // Lets a follower that lags slightly catch up without a snapshot.
         max_in_snapshot_log_to_keep: log / 4,
         purge_batch_size: (log / 16).max(1),
-        // Above the distance between snapshots, or a snapshot would not help who lags.
+        // Must exceed the snapshot interval, or a snapshot would not help a lagging follower.
         replication_lag_threshold: 2 * log,
         install_snapshot_timeout: 30_000,
-        // A store that was put back and cannot be told from the newest one (see `store::recovery`) lacks entries
-        // that it had acknowledged. They are sent again; else its leader would stop, or leave it out for good.
+        // After an undetected restore from backup (see `store::recovery`), a follower lacks entries that it
+        // acknowledged. Resend them; otherwise the leader would stop, or never replicate to that follower again.
         allow_log_reversion: Some(true),
         backoff: Some("20ms 40ms ...200ms".to_owned()),
         ..Config::default()
@@ -44,8 +44,8 @@ pub(crate) fn config_of(group: GroupName, local: &Local) -> Result<Config, Confi
     .validate()
 }
 
-/// The most entries in one message; fewer where they are long (see `store::log`).
-const fn in_message(group: GroupName) -> u64 {
+/// The maximum number of entries in one `AppendEntries` request. `store::log` also limits the size in bytes.
+const fn max_entries_per_message(group: GroupName) -> u64 {
     match group {
         GroupName::Control => 12,
         GroupName::State => 64,

@@ -1,14 +1,14 @@
 //! The health of a group on this member.
 
-/// Whether a group runs on this member.
+/// The health of a Raft group as seen by this member.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Health {
-    /// Not yet: it is being started, or no generation was begun.
+    /// The group is starting, or has no generation yet.
     Starting,
-    /// A leader is heard, or leads here with a quorum.
+    /// This member is in contact with a leader, or is the leader and has a quorum.
     Ok,
-    /// No leader is heard, or it leads here without a quorum.
+    /// This member has no contact with a leader, or the leader cannot commit.
     NoQuorum,
-    /// It ended, with the reason (and the path, if a disk is to blame).
+    /// The group has stopped on this member. Holds the reason, including the path after a disk failure.
     Stopped(String),
 }

@@ -12,67 +12,71 @@ use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 use types::NodeId;
 
 use super::commit_stall::CommitStall;
-use super::config::config_of;
+use super::config::raft_config;
 use super::log_conflict::LogConflict;
-use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, voters_for_good};
-use crate::network::{Clients, Leadership, Network};
-use crate::peers::local::Local;
-use crate::store::{Consensus, LogStore, Machine};
+use crate::group::{Group, LogId, MemberId, StoredMembership, Vote, stable_voters};
+use crate::network::{ClientFactory, Leadership, Network};
+use crate::peers::local::LocalState;
+use crate::store::{LogStore, RaftHandle, StateMachine};
 
-/// See [`LogConflict`].
-const CONTRADICTED: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
+/// The error logged when the leader's log conflicts with locally committed entries; see [`LogConflict`].
+const LOG_CONFLICT_MESSAGE: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
  a backup. This member rejects the leader, and commits stop until an operator chooses a side. \
  Next: run 'tandem request cluster force-quorum --force' on the node with the correct data. \
  If it is refused, retry after some seconds; stop the witness if it gives that node a quorum. \
  Configurations that only the other node has are kept as candidates";
 
-/// A running instance.
+/// A handle to one running openraft instance and its log.
 #[derive(Clone)]
-pub(crate) struct Running<G: Group> {
-    pub(crate) raft: Consensus<G>,
+pub(crate) struct RaftInstance<G: Group> {
+    pub(crate) raft: RaftHandle<G>,
     pub(crate) log: LogStore<G>,
-    /// Whom the others know it as.
+    /// The Raft node ID of this instance.
     pub(crate) id: MemberId,
-    /// Foundation that it belongs to, as it travels with messages.
+    /// The group's generation, encoded as in the RPC header.
     pub(crate) generation: u64,
-    /// Where proposals enter.
-    pub(crate) gate: Gate,
-    /// It began with a log or a snapshot. What the consensus says of itself comes a moment later, and in
-    /// that moment nobody may take it for an empty one.
-    pub(crate) began_with_content: bool,
+    /// Blocks new proposals while the group is frozen.
+    pub(crate) gate: ProposalGate,
+    /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
+    /// which the instance must not appear empty.
+    pub(crate) started_with_data: bool,
     pub(crate) clock: Clock,
-    /// Whether somebody leads with something else than what was agreed on here.
-    pub(crate) contradiction: Arc<Mutex<LogConflict<Vote<G>>>>,
-    pub(crate) standstill: Arc<Mutex<CommitStall>>,
+    /// Tracks a leader whose log conflicts with locally committed entries.
+    pub(crate) log_conflict: Arc<Mutex<LogConflict<Vote<G>>>>,
+    pub(crate) commit_stall: Arc<Mutex<CommitStall>>,
 }
 
-/// Where proposals enter; whoever closes it waits until those that are under way have their answers.
+/// Admits proposals. Closing the gate blocks new proposals and waits for those in flight to complete.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gate(Arc<RwLock<()>>);
+pub(crate) struct ProposalGate(Arc<RwLock<()>>);
 
-impl Gate {
-    /// Lets a proposal in; it is under way as long as what this returns is held.
+impl ProposalGate {
+    /// Admits a proposal, which is in flight until the guard is dropped. Returns `None` if the gate is closed.
     pub(crate) fn enter(&self) -> Option<RwLockReadGuard<'_, ()>> {
         self.0.try_read().ok()
     }
 
-    /// Closes the gate as long as what this returns is held. Cancel safe.
+    /// Closes the gate until the returned guard is dropped. Cancel safe.
     pub(crate) async fn close(self) -> OwnedRwLockWriteGuard<()> {
         self.0.write_owned().await
     }
 }
 
-impl<G: Group> Running<G> {
-    /// Starts an instance that talks to the others as `clients` says, on what `machine` and `log` hold.
+impl<G: Group> RaftInstance<G> {
+    /// Starts an openraft instance on `machine` and `log`, with `clients` for its outgoing RPCs.
     pub(crate) async fn start(
-        clients: Clients,
-        machine: Machine<G>,
+        clients: ClientFactory,
+        machine: StateMachine<G>,
         log: LogStore<G>,
-        began_with_content: bool,
+        started_with_data: bool,
     ) -> Result<Self, String> {
         let local = Arc::clone(&clients.local);
-        let (id, generation, turn) = (clients.id, clients.generation, clients.turn.clone());
-        let config = config_of(G::NAME, &local).map_err(|error| error.to_string())?;
+        let (id, generation, witness_order) = (
+            clients.id,
+            clients.generation,
+            clients.witness_order.clone(),
+        );
+        let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
         let leadership = Leadership::<G>::default();
         let network = Network {
             clients,
@@ -83,37 +87,37 @@ impl<G: Group> Running<G> {
                 .await
                 .map_err(|error| error.to_string())?;
         leadership.follow(&raft);
-        turn.follow(&raft, id.to_u64());
+        witness_order.follow(&raft, id.to_u64());
         raft.runtime_config().elect(!local.is_witness());
         Ok(Self {
             raft,
             log,
             id,
             generation,
-            gate: Gate::default(),
-            began_with_content,
+            gate: ProposalGate::default(),
+            started_with_data,
             clock: local.clock,
-            contradiction: Arc::default(),
-            standstill: Arc::default(),
+            log_conflict: Arc::default(),
+            commit_stall: Arc::default(),
         })
     }
 
-    /// The members that are agreed on.
+    /// The committed Raft membership.
     pub(crate) fn committed_membership(&self) -> StoredMembership<G> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.committed_membership_config.as_ref().clone()
     }
 
-    /// The members that were proposed last.
+    /// The latest Raft membership in the log, committed or not.
     pub(crate) fn newest_membership(&self) -> StoredMembership<G> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.as_ref().clone()
     }
 
-    /// Every life of `node` among the members that were proposed last.
-    pub(crate) fn lives(&self, node: NodeId) -> Vec<Incarnation> {
+    /// All incarnations of `node` in the latest membership, committed or not.
+    pub(crate) fn incarnations(&self, node: NodeId) -> Vec<Incarnation> {
         let newest = self.newest_membership();
         let ids = newest
             .nodes()
@@ -122,39 +126,39 @@ impl<G: Group> Running<G> {
         lives.collect()
     }
 
-    /// Whose votes count, as is agreed on.
+    /// The voters of the committed membership. During a membership change, only those in both configurations.
     pub(crate) fn voters(&self) -> impl Iterator<Item = MemberId> + use<G> {
-        let voters = voters_for_good::<G>(&self.committed_membership());
+        let voters = stable_voters::<G>(&self.committed_membership());
         voters.into_iter().filter_map(MemberId::from_u64)
     }
 
-    /// The life of `node` of which it is agreed on that its vote counts.
-    pub(crate) fn voting_life(&self, node: NodeId) -> Option<Incarnation> {
+    /// The incarnation of `node` that is a voter in the committed membership.
+    pub(crate) fn voting_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         let voter = self.voters().find(|id| id.node == node);
         voter.map(|id| id.incarnation)
     }
 
-    /// Whether it is agreed on that this instance's vote counts.
+    /// Whether this instance is a voter in the committed membership.
     pub(crate) fn is_voter(&self) -> bool {
         let membership = self.committed_membership();
-        voters_for_good::<G>(&membership).contains(&self.id.to_u64())
+        stable_voters::<G>(&membership).contains(&self.id.to_u64())
     }
 
-    /// Whether it is a voter and has applied everything that made it one.
+    /// Whether this instance is a voter and has applied the log up to the committed membership entry.
     pub(crate) fn has_caught_up(&self) -> bool {
         let since = *self.committed_membership().log_id();
         let applied = self.raft.metrics().borrow_watched().last_applied;
         self.is_voter() && applied >= since
     }
 
-    /// Whether something may have been agreed on with this instance's vote.
+    /// Whether this instance is a voter in the latest membership, so that it may have helped to commit entries.
     pub(crate) fn may_have_voted(&self) -> bool {
         let newest = self.newest_membership();
         let mut voters = newest.membership().voter_ids();
         voters.any(|id| id == self.id.to_u64())
     }
 
-    /// Whether this instance's vote is enough.
+    /// Whether this instance forms a quorum without any other member.
     pub(crate) fn has_quorum_alone(&self) -> bool {
         let newest = self.newest_membership();
         let voters = newest.membership().voter_ids();
@@ -165,58 +169,60 @@ impl<G: Group> Running<G> {
         self.may_have_voted() && self.has_quorum_without(&others.collect())
     }
 
-    /// Whether those who vote could still decide something if nobody of `gone` took part any more.
-    pub(crate) fn has_quorum_without(&self, gone: &BTreeSet<NodeId>) -> bool {
+    /// Whether the voters of the latest membership still form a quorum without the members in `excluded`.
+    pub(crate) fn has_quorum_without(&self, excluded: &BTreeSet<NodeId>) -> bool {
         let newest = self.newest_membership();
         let mut configs = newest.membership().get_joint_config().iter();
-        let is_gone = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| gone.contains(&id.node));
+        let is_excluded =
+            |id: &u64| MemberId::from_u64(*id).is_some_and(|id| excluded.contains(&id.node));
         configs.all(|voters| {
-            let left = voters.iter().filter(|id| !is_gone(id)).count();
+            let left = voters.iter().filter(|id| !is_excluded(id)).count();
             left > voters.len() / 2
         })
     }
 
-    /// Whether anybody is a member at all, agreed on or not.
-    pub(crate) fn is_formed(&self) -> bool {
+    /// Whether the group is initialized: the instance started with data, or has a membership with voters, committed or
+    /// not.
+    pub(crate) fn is_initialized(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        self.began_with_content || metrics.membership_config.voter_ids().next().is_some()
+        self.started_with_data || metrics.membership_config.voter_ids().next().is_some()
     }
 
-    /// Who leads as far as this instance knows, itself included.
+    /// The current leader known to this instance, which may be the instance itself.
     pub(crate) fn leader(&self) -> Option<MemberId> {
         let metrics = self.raft.metrics();
         let leader = metrics.borrow_watched().current_leader;
         leader.and_then(MemberId::from_u64)
     }
 
-    /// Up to where the log is part of the state.
+    /// The index of the last applied log entry.
     pub(crate) fn applied(&self) -> Option<u64> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         applied.as_ref().map(LogId::<G>::index)
     }
 
-    /// Drops the entries that the last snapshot holds, or, when they are gone, begins the next one.
+    /// Purges the entries that the last snapshot covers or, if they are already purged, triggers a new snapshot.
     ///
-    /// Never both: entries that are being sent are dropped later, and a snapshot that comes between makes the consensus
-    /// library plan to drop fewer than it was told to, which it asserts against.
-    pub(crate) async fn shorten_log(&self) {
+    /// One call never does both. openraft defers the purge of entries that are being replicated, and a snapshot in
+    /// between would lower its purge target, which fails an assertion.
+    pub(crate) async fn compact_log(&self) {
         let to_drop = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             metrics.snapshot.filter(|last| metrics.purged < Some(*last))
         };
         let trigger = self.raft.trigger();
-        // Both fail only in an instance that has ended, whose log goes with it.
+        // Both triggers fail only if the instance has stopped, and its log is then discarded.
         let _has_ended = match to_drop {
             Some(last) => trigger.purge_log(last.index()).await,
             None => trigger.snapshot().await,
         };
     }
 
-    /// Tells the log what another node is known to have on its disk as well, while this instance leads. Where there is no
-    /// other node, the next one begins with everything that was agreed on so far.
-    pub(crate) fn note_shared(&self, local: &Local) {
+    /// On the leader, records in the log store the highest index that another node has persisted. Without another node
+    /// it records the applied index, because a node that joins later receives all committed state.
+    pub(crate) fn update_replicated_index(&self, local: &LocalState) {
         let nodes: BTreeSet<_> = local.other_nodes().collect();
         let shared = if nodes.is_empty() {
             self.applied()
@@ -224,63 +230,63 @@ impl<G: Group> Running<G> {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
             let matched = metrics.replication.iter().flatten();
-            let theirs = matched.filter(|(id, _)| {
+            let peer_matched = matched.filter(|(id, _)| {
                 MemberId::from_u64(**id).is_some_and(|member| nodes.contains(&member.node))
             });
-            let shared = theirs.filter_map(|(_, matched)| *matched).max();
+            let shared = peer_matched.filter_map(|(_, matched)| *matched).max();
             shared.as_ref().map(LogId::<G>::index)
         };
         if let Some(index) = shared {
-            self.log.is_shared(index);
+            self.log.mark_replicated(index);
         }
     }
 
-    /// Whether the log of every node, this one's included, ends with what the present leader has put there: then nothing is
-    /// left in it that an earlier leader did, and that the group has gone on without.
-    pub(crate) fn is_followed_by_nodes(&self, local: &Local) -> bool {
+    /// Whether every node's log, including the local one, ends with an entry of the current leader. No node then holds
+    /// an uncommitted entry of an earlier leader.
+    pub(crate) fn all_nodes_follow_leader(&self, local: &LocalState) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let is_its = |at: &LogId<G>| at.leader_id == metrics.vote.leader_id;
+        let is_from_leader = |at: &LogId<G>| at.leader_id == metrics.vote.leader_id;
         if metrics.state != ServerState::Leader {
-            // There are two nodes, and the other one leads.
+            // There are at most two nodes, so the other node is the leader.
             return metrics.current_leader.is_some()
-                && self.log.last().as_ref().is_some_and(is_its);
+                && self.log.last().as_ref().is_some_and(is_from_leader);
         }
         let known = metrics.replication.iter().flatten();
         let following: BTreeSet<_> = known
-            .filter(|(_, matched)| matched.as_ref().is_some_and(is_its))
+            .filter(|(_, matched)| matched.as_ref().is_some_and(is_from_leader))
             .filter_map(|(id, _)| MemberId::from_u64(*id))
             .map(|member| member.node)
             .collect();
         local.other_nodes().all(|node| following.contains(&node))
     }
 
-    /// Up to where this instance has on its disk what is `committed`, while it leads. What it has led to be agreed on may be
-    /// on the others' alone.
-    pub(crate) fn holds(&self, committed: u64) -> Option<u64> {
+    /// On the leader, the highest index up to `committed` that is on the local disk. The leader can commit entries that
+    /// only the followers have synced.
+    pub(crate) fn synced_commit_index(&self, committed: u64) -> Option<u64> {
         let term = self.raft.metrics().borrow_watched().current_term;
-        let (of, index) = self.log.held();
+        let (of, index) = self.log.synced_position();
         (self.raft.is_leader() && of == term).then_some(index.min(committed))
     }
 
-    /// Whether whoever leads with this `vote` leads still, as far as this instance knows.
-    pub(crate) fn is_led_with(&self, vote: &Vote<G>) -> bool {
+    /// Whether the leader with this `vote` is still current, that is, this instance has no higher vote.
+    pub(crate) fn is_current_leader_vote(&self, vote: &Vote<G>) -> bool {
         *vote >= self.raft.metrics().borrow_watched().vote
     }
 
-    /// A leader has something else at `index` than what was agreed on here. It is refused, as any bad message is;
-    /// an operator has to know, too.
-    pub(crate) fn contradicted(&self, vote: Vote<G>, index: u64) {
-        if self.contradiction.lock().note(vote, self.clock.now()) {
-            tracing::error!(group = %G::NAME, index, "{CONTRADICTED}");
+    /// Records that the leader with `vote` sent an entry that conflicts with the committed entry at `index`. Logs an
+    /// error once per leader; the caller rejects the message.
+    pub(crate) fn record_log_conflict(&self, vote: Vote<G>, index: u64) {
+        if self.log_conflict.lock().record(vote, self.clock.now()) {
+            tracing::error!(group = %G::NAME, index, "{LOG_CONFLICT_MESSAGE}");
         }
     }
 
-    /// Waits until it ends, and says why. Cancel safe.
-    pub(crate) async fn ended(&self) -> String {
+    /// Waits until the instance stops, and returns the reason. Cancel safe.
+    pub(crate) async fn wait_until_stopped(&self) -> String {
         let mut metrics = self.raft.metrics();
         loop {
-            if let Some(reason) = self.fatal() {
+            if let Some(reason) = self.fatal_error() {
                 return reason;
             }
             if metrics.changed().await.is_err() {
@@ -289,31 +295,32 @@ impl<G: Group> Running<G> {
         }
     }
 
-    /// Waits until it is agreed on that this instance's vote counts, or it ends. Cancel safe.
-    pub(crate) async fn becomes_voter(&self) {
+    /// Waits until this instance is a voter in the committed membership, or stops. Cancel safe.
+    pub(crate) async fn wait_until_voter(&self) {
         let mut metrics = self.raft.metrics();
-        while !self.is_voter() && self.fatal().is_none() {
+        while !self.is_voter() && self.fatal_error().is_none() {
             if metrics.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Waits until this instance leads, or it ends. Cancel safe.
-    pub(crate) async fn becomes_leader(&self) {
+    /// Waits until this instance is the leader, or stops. Cancel safe.
+    pub(crate) async fn wait_until_leader(&self) {
         let mut metrics = self.raft.metrics();
-        while metrics.borrow_watched().state != ServerState::Leader && self.fatal().is_none() {
+        while metrics.borrow_watched().state != ServerState::Leader && self.fatal_error().is_none()
+        {
             if metrics.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    /// Why it has ended, if it has.
-    pub(crate) fn fatal(&self) -> Option<String> {
+    /// The error that stopped this instance; `None` while it runs.
+    pub(crate) fn fatal_error(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let state = metrics.borrow_watched().running_state.clone();
-        // What the library was about to do, in its own words, says nothing to anybody else.
+        // Prefer the cause: openraft's own message names an internal operation that means nothing to an operator.
         let fatal = state.err()?;
         let cause = std::error::Error::source(&fatal).map(ToString::to_string);
         Some(cause.unwrap_or_else(|| fatal.to_string()))

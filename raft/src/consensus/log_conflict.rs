@@ -8,15 +8,15 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// A leader that repeats it for so long means it.
-const MEANS_IT: Duration = Duration::from_secs(2);
-/// Leaders try again sooner than that.
-const PAUSE: Duration = Duration::from_secs(5);
+/// A conflict that a leader repeats for this long counts as persistent.
+const PERSISTENT_AFTER: Duration = Duration::from_secs(2);
+/// A conflict expires if it is not repeated for this long. Leaders retry more often.
+const CONFLICT_EXPIRY: Duration = Duration::from_secs(5);
 
 /// The last leader whose log conflicted, with its vote and the start time.
 #[derive(Debug)]
 pub(crate) struct LogConflict<V> {
-    said: Option<Conflict<V>>,
+    latest: Option<Conflict<V>>,
 }
 
 #[derive(Debug)]
@@ -28,31 +28,33 @@ struct Conflict<V> {
 
 impl<V> Default for LogConflict<V> {
     fn default() -> Self {
-        Self { said: None }
+        Self { latest: None }
     }
 }
 
 impl<V: PartialEq> LogConflict<V> {
-    /// The leader by `vote` has just contradicted. Returns whether that is news.
-    pub(crate) fn note(&mut self, vote: V, now: Instant) -> bool {
-        let known = self.said.take();
-        let known = known.filter(|said| said.vote == vote);
-        let is_news = known.is_none();
-        let goes_on = known.filter(|said| now.saturating_since(said.last) < PAUSE);
-        self.said = Some(Conflict {
+    /// Records a conflict with the leader identified by `vote`. Returns `true` unless the previous conflict was with
+    /// the same leader.
+    pub(crate) fn record(&mut self, vote: V, now: Instant) -> bool {
+        let known = self.latest.take();
+        let known = known.filter(|conflict| conflict.vote == vote);
+        let is_new_leader = known.is_none();
+        let ongoing =
+            known.filter(|conflict| now.saturating_since(conflict.last) < CONFLICT_EXPIRY);
+        self.latest = Some(Conflict {
             vote,
-            first: goes_on.map_or(now, |said| said.first),
+            first: ongoing.map_or(now, |conflict| conflict.first),
             last: now,
         });
-        is_news
+        is_new_leader
     }
 
-    /// Whether the leader by `vote` means it.
-    pub(crate) fn lasts(&self, vote: &V, now: Instant) -> bool {
-        self.said.as_ref().is_some_and(|said| {
-            said.vote == *vote
-                && said.last.saturating_since(said.first) >= MEANS_IT
-                && now.saturating_since(said.last) < PAUSE
+    /// Whether the conflict with the leader identified by `vote` is persistent and has not expired.
+    pub(crate) fn is_persistent(&self, vote: &V, now: Instant) -> bool {
+        self.latest.as_ref().is_some_and(|conflict| {
+            conflict.vote == *vote
+                && conflict.last.saturating_since(conflict.first) >= PERSISTENT_AFTER
+                && now.saturating_since(conflict.last) < CONFLICT_EXPIRY
         })
     }
 }
@@ -66,27 +68,27 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_repeats_it_means_it_until_it_stops() {
-        let mut contradiction = LogConflict::default();
-        assert!(!contradiction.lasts(&1, at(0)));
+    fn repeated_log_conflict_is_persistent_until_it_expires() {
+        let mut conflict = LogConflict::default();
+        assert!(!conflict.is_persistent(&1, at(0)));
         for millis in (0..=2_000).step_by(200) {
-            assert!(!contradiction.lasts(&1, at(millis)));
-            assert_eq!(contradiction.note(1, at(millis)), millis == 0);
+            assert!(!conflict.is_persistent(&1, at(millis)));
+            assert_eq!(conflict.record(1, at(millis)), millis == 0);
         }
-        assert!(contradiction.lasts(&1, at(2_000)));
-        assert!(!contradiction.lasts(&2, at(2_000)), "another one leads");
-        assert!(contradiction.lasts(&1, at(6_999)));
-        assert!(!contradiction.lasts(&1, at(7_000)));
+        assert!(conflict.is_persistent(&1, at(2_000)));
+        assert!(!conflict.is_persistent(&2, at(2_000)), "a different leader");
+        assert!(conflict.is_persistent(&1, at(6_999)));
+        assert!(!conflict.is_persistent(&1, at(7_000)));
     }
 
     #[test]
-    fn single_bad_messages_mean_nothing() {
-        let mut contradiction = LogConflict::default();
-        assert!(contradiction.note(1, at(0)));
-        assert!(!contradiction.note(1, at(5_000)), "it was said");
-        assert!(!contradiction.lasts(&1, at(5_000)));
-        assert!(contradiction.note(2, at(6_000)));
-        assert!(contradiction.note(1, at(8_000)));
-        assert!(!contradiction.lasts(&1, at(8_000)));
+    fn isolated_log_conflicts_are_not_persistent() {
+        let mut conflict = LogConflict::default();
+        assert!(conflict.record(1, at(0)));
+        assert!(!conflict.record(1, at(5_000)), "already reported");
+        assert!(!conflict.is_persistent(&1, at(5_000)));
+        assert!(conflict.record(2, at(6_000)));
+        assert!(conflict.record(1, at(8_000)));
+        assert!(!conflict.is_persistent(&1, at(8_000)));
     }
 }

@@ -9,13 +9,13 @@ use tokio::task::JoinSet;
 use tracing::{Instrument as _, Span};
 use types::Instant;
 
-use super::instance::Running;
-use super::propose::leader::propose_here;
+use super::instance::RaftInstance;
+use super::propose::leader::propose_locally;
 use super::slot::InstanceSlot;
 use crate::error::ProposeError;
 use crate::group::{Group, MemberId};
-use crate::network::{Clients, ProposeReply, RpcOutcome, WitnessOrder, propose_to};
-use crate::peers::local::Local;
+use crate::network::{ClientFactory, ProposeReply, RpcOutcome, WitnessOrder, forward_proposal};
+use crate::peers::local::LocalState;
 use crate::protocol::transport::Peers;
 
 pub(crate) mod leader;
@@ -23,19 +23,20 @@ mod retries;
 
 use retries::{Conclusion, UnansweredAttempts};
 
-/// Proposals that may wait; beyond, whoever proposes waits, which is what an operator's API wants.
-const QUEUE: usize = 64;
-/// Between two tries: an election takes some hundred milliseconds.
-const RETRY: Duration = Duration::from_millis(10);
-/// For one try. Trying again while the first is under way is harmless: commands say what they are
-/// based on.
-const ATTEMPT: Duration = Duration::from_secs(1);
+/// The limit on queued proposals, and on proposals in flight. When the queue is full, callers wait, which gives the API
+/// backpressure.
+const MAX_PENDING_PROPOSALS: usize = 64;
+/// The delay between proposal attempts. An election takes a few hundred milliseconds.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The timeout of one proposal attempt. Retrying while an earlier attempt is in flight is safe, because each command
+/// names the state that it is based on.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Proposes to one group.
+/// Submits commands to the leader of one Raft group, local or remote.
 pub(crate) struct Proposer<G: Group> {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
-    pub(crate) seat: Arc<InstanceSlot<G>>,
+    pub(crate) slot: Arc<InstanceSlot<G>>,
 }
 
 impl<G: Group> Clone for Proposer<G> {
@@ -43,58 +44,59 @@ impl<G: Group> Clone for Proposer<G> {
         Self {
             local: Arc::clone(&self.local),
             peers: self.peers.clone(),
-            seat: Arc::clone(&self.seat),
+            slot: Arc::clone(&self.slot),
         }
     }
 }
 
-enum Attempt<O> {
+enum AttemptResult<O> {
     Done(O),
-    /// Nothing was proposed.
-    Nothing,
-    /// It was proposed and may be agreed on.
+    /// The command was not appended to the log.
+    NotProposed,
+    /// The command may have been appended, and may still commit.
     Unknown,
-    /// Nothing may be proposed.
+    /// The leader does not accept proposals at present.
     Frozen,
 }
 
 impl<G: Group> Proposer<G> {
-    pub(crate) fn new(local: &Arc<Local>, peers: &Peers) -> Self {
+    pub(crate) fn new(local: &Arc<LocalState>, peers: &Peers) -> Self {
         Self {
             local: Arc::clone(local),
             peers: peers.clone(),
-            seat: Arc::default(),
+            slot: Arc::default(),
         }
     }
 
-    /// Tries until there is an outcome, at most for the plan's time.
+    /// Proposes `command`, and retries until there is an outcome or the proposal timeout expires. Updates the Raft
+    /// statistics.
     pub(crate) async fn propose(&self, command: &G::Command) -> Result<G::Outcome, ProposeError> {
-        let begun = self.local.clock.now();
-        let outcome = self.insist(command, begun).await;
-        let took = self.local.clock.now() - begun;
-        let mut effort = self.local.efforts.of(G::NAME);
+        let started = self.local.clock.now();
+        let outcome = self.propose_with_retries(command, started).await;
+        let took = self.local.clock.now() - started;
+        let mut stats = self.local.stats.of(G::NAME);
         match outcome {
-            Ok(_) => effort.proposed(G::size(command), took),
-            Err(_) => effort.failed_proposals += 1,
+            Ok(_) => stats.record_proposal(G::size(command), took),
+            Err(_) => stats.failed_proposals += 1,
         }
         outcome
     }
 
-    async fn insist(
+    async fn propose_with_retries(
         &self,
         command: &G::Command,
-        begun: Instant,
+        started: Instant,
     ) -> Result<G::Outcome, ProposeError> {
-        let patience = self.local.timing.propose;
-        let mut doubt = UnansweredAttempts::default();
+        let timeout = self.local.timing.propose_timeout;
+        let mut unanswered_attempts = UnansweredAttempts::default();
         loop {
-            let waited = self.local.clock.now() - begun;
+            let waited = self.local.clock.now() - started;
             let unanswered = ProposeError::Unknown {
                 group: G::NAME,
                 waited,
             };
-            if let Some(reason) = self.seat.stopped() {
-                return Err(if doubt.exists() {
+            if let Some(reason) = self.slot.stopped() {
+                return Err(if unanswered_attempts.exists() {
                     unanswered
                 } else {
                     ProposeError::Stopped {
@@ -103,8 +105,8 @@ impl<G: Group> Proposer<G> {
                     }
                 });
             }
-            if waited >= patience {
-                return Err(if doubt.exists() {
+            if waited >= timeout {
+                return Err(if unanswered_attempts.exists() {
                     unanswered
                 } else {
                     ProposeError::NoLeader {
@@ -114,107 +116,117 @@ impl<G: Group> Proposer<G> {
                 });
             }
             let Some((running, leader)) = self.leader() else {
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
                 continue;
             };
-            let left = patience.saturating_sub(waited);
+            let left = timeout.saturating_sub(waited);
             let generation = running.generation;
             match self.attempt((&running, leader), command, left).await {
-                Attempt::Done(outcome) => {
-                    let told = doubt.about::<G>(generation, command, &outcome);
-                    let is_known = self.is_known(told, &running, begun + patience).await;
+                AttemptResult::Done(outcome) => {
+                    let conclusion =
+                        unanswered_attempts.conclude::<G>(generation, command, &outcome);
+                    let is_known = self
+                        .is_outcome_final(conclusion, &running, started + timeout)
+                        .await;
                     return if is_known {
                         Ok(outcome)
                     } else {
                         Err(unanswered)
                     };
                 }
-                Attempt::Nothing => {}
+                AttemptResult::NotProposed => {}
                 #[cfg(feature = "mutants")]
-                Attempt::Unknown if crate::mutants::is(crate::mutants::Mutant::UnknownAsFailed) => {
+                AttemptResult::Unknown
+                    if crate::mutants::is_enabled(crate::mutants::Mutant::UnknownAsFailed) => {}
+                AttemptResult::Unknown => {
+                    unanswered_attempts.0.insert(generation);
                 }
-                Attempt::Unknown => {
-                    doubt.0.insert(generation);
-                }
-                // An earlier attempt may have been heard: then the outcome is unknown all the same.
-                Attempt::Frozen if doubt.exists() => {}
-                Attempt::Frozen => return Err(ProposeError::Frozen { group: G::NAME }),
+                // A leader may have received an earlier attempt, so the outcome is still unknown.
+                AttemptResult::Frozen if unanswered_attempts.exists() => {}
+                AttemptResult::Frozen => return Err(ProposeError::Frozen { group: G::NAME }),
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Whether what was `told` settles what became of all tries, `until` then.
+    /// Whether `conclusion` determines the outcome of all attempts. Waits for that until `deadline` at most.
     ///
-    /// What the group's log says does so once neither node has anything in its own that an earlier leader put there and the
-    /// group went on without: else a node that is cut off once more, and goes on alone, may do so with the first try.
-    async fn is_known(&self, told: Conclusion, running: &Running<G>, until: Instant) -> bool {
-        match told {
-            Conclusion::All => return true,
-            Conclusion::WhatThisLogHas => {}
-            Conclusion::Nothing => return false,
+    /// The group's log is conclusive only once neither node holds uncommitted entries of an earlier leader. Otherwise a
+    /// node that is isolated again and forces quorum could still commit the first attempt.
+    async fn is_outcome_final(
+        &self,
+        conclusion: Conclusion,
+        running: &RaftInstance<G>,
+        deadline: Instant,
+    ) -> bool {
+        match conclusion {
+            Conclusion::Final => return true,
+            Conclusion::FinalInThisLog => {}
+            Conclusion::Inconclusive => return false,
         }
         #[cfg(feature = "mutants")]
-        if crate::mutants::is(crate::mutants::Mutant::TailsForgotten) {
+        if crate::mutants::is_enabled(crate::mutants::Mutant::UncommittedTailIgnored) {
             return true;
         }
         let local = &self.local;
-        while !running.is_followed_by_nodes(local) {
-            // Nobody waits for a node that is off: one that follows is heard several times in an election.
-            let patience = local.timing.control.election_max * 2;
-            let is_heard = |node| local.heard_ago(node).is_some_and(|ago| ago < patience);
-            let may_follow = local.other_nodes().all(is_heard);
-            if !may_follow || local.clock.now() >= until || running.fatal().is_some() {
+        while !running.all_nodes_follow_leader(local) {
+            // Do not wait for a node that is down: a live follower is seen several times per election timeout.
+            let timeout = local.timing.control.election_max * 2;
+            let is_reachable = |node| local.last_seen_ago(node).is_some_and(|ago| ago < timeout);
+            let may_follow = local.other_nodes().all(is_reachable);
+            if !may_follow || local.clock.now() >= deadline || running.fatal_error().is_some() {
                 return false;
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         true
     }
 
-    /// Who decides, as far as this member knows.
-    fn leader(&self) -> Option<(Running<G>, MemberId)> {
-        let running = self.seat.running()?;
+    /// The local instance and its current leader, if both exist.
+    fn leader(&self) -> Option<(RaftInstance<G>, MemberId)> {
+        let running = self.slot.running()?;
         let leader = running.leader()?;
         Some((running, leader))
     }
 
     async fn attempt(
         &self,
-        (running, leader): (&Running<G>, MemberId),
+        (running, leader): (&RaftInstance<G>, MemberId),
         command: &G::Command,
         left: Duration,
-    ) -> Attempt<G::Outcome> {
-        let patience = left.min(ATTEMPT);
+    ) -> AttemptResult<G::Outcome> {
+        let timeout = left.min(ATTEMPT_TIMEOUT);
         let reply = if leader == running.id {
             tokio::time::timeout(
-                patience,
-                propose_here(&self.local, running, command.clone()),
+                timeout,
+                propose_locally(&self.local, running, command.clone()),
             )
             .await
-            .map_or(RpcOutcome::Unknown, RpcOutcome::Answer)
+            .map_or(RpcOutcome::Unknown, RpcOutcome::Replied)
         } else {
-            propose_to::<G>(&self.clients(running), leader, command, patience).await
+            forward_proposal::<G>(&self.clients(running), leader, command, timeout).await
         };
         match reply {
-            RpcOutcome::Answer(ProposeReply::Done(outcome)) => Attempt::Done(outcome),
-            RpcOutcome::Answer(ProposeReply::NotLeader(_)) | RpcOutcome::Refused => {
-                Attempt::Nothing
+            RpcOutcome::Replied(ProposeReply::Done(outcome)) => AttemptResult::Done(outcome),
+            RpcOutcome::Replied(ProposeReply::NotLeader(_)) | RpcOutcome::Refused => {
+                AttemptResult::NotProposed
             }
-            RpcOutcome::Answer(ProposeReply::Unknown) | RpcOutcome::Unknown => Attempt::Unknown,
-            RpcOutcome::Answer(ProposeReply::Frozen) => Attempt::Frozen,
+            RpcOutcome::Replied(ProposeReply::Unknown) | RpcOutcome::Unknown => {
+                AttemptResult::Unknown
+            }
+            RpcOutcome::Replied(ProposeReply::Frozen) => AttemptResult::Frozen,
         }
     }
 
-    /// Connections in the name of `running`.
-    pub(crate) fn clients(&self, running: &Running<G>) -> Clients {
-        Clients {
+    /// A client factory that sends RPCs with the member ID and generation of `running`.
+    pub(crate) fn clients(&self, running: &RaftInstance<G>) -> ClientFactory {
+        ClientFactory {
             local: Arc::clone(&self.local),
             peers: self.peers.clone(),
             id: running.id,
             generation: running.generation,
-            // Whoever proposes, asks or joins sends no entries.
-            turn: WitnessOrder::new(None),
+            // These clients send no log entries, so they need no witness ordering.
+            witness_order: WitnessOrder::new(None),
         }
     }
 }
@@ -237,7 +249,7 @@ impl<G: Group> Clone for ProposalQueue<G> {
 
 impl<G: Group> ProposalQueue<G> {
     pub(crate) fn new() -> (Self, mpsc::Receiver<Proposal<G>>) {
-        let (sender, receiver) = mpsc::channel(QUEUE);
+        let (sender, receiver) = mpsc::channel(MAX_PENDING_PROPOSALS);
         (Self(sender), receiver)
     }
 
@@ -246,12 +258,12 @@ impl<G: Group> ProposalQueue<G> {
             group: G::NAME,
             reason: "this member is shutting down".to_owned(),
         };
-        let (answer, outcome) = oneshot::channel();
+        let (reply, outcome) = oneshot::channel();
         self.0
-            .send((command, Span::current(), answer))
+            .send((command, Span::current(), reply))
             .await
             .map_err(|_| stopped())?;
-        // Taken and not answered: it may have been proposed.
+        // The proposal was queued and got no reply, so it may have been appended.
         outcome.await.unwrap_or(Err(ProposeError::Unknown {
             group: G::NAME,
             waited: Duration::ZERO,
@@ -259,27 +271,27 @@ impl<G: Group> ProposalQueue<G> {
     }
 }
 
-/// Serves a [`ProposalQueue`] until the end.
+/// Proposes the commands of a [`ProposalQueue`] until shutdown.
 pub(crate) async fn serve_proposals<G: Group>(
     proposer: Proposer<G>,
-    mut tickets: mpsc::Receiver<Proposal<G>>,
+    mut proposals: mpsc::Receiver<Proposal<G>>,
     mut shutdown: Shutdown,
 ) {
-    // Aborts what is under way when it is dropped; those who wait learn that this member goes.
+    // Dropping the set aborts the proposals in flight, and their callers get an unknown outcome.
     let mut working = JoinSet::new();
     loop {
-        // Cancel safe: each branch only waits; a ticket is taken when its branch wins.
+        // Cancel safe: a proposal is dequeued only when its branch is selected.
         tokio::select! {
             biased;
             () = shutdown.requested() => return,
             Some(_finished) = working.join_next() => {}
-            ticket = tickets.recv(), if working.len() < QUEUE => {
-                let Some((command, span, answer)) = ticket else { return };
+            proposal = proposals.recv(), if working.len() < MAX_PENDING_PROPOSALS => {
+                let Some((command, span, reply)) = proposal else { return };
                 let proposer = proposer.clone();
                 working.spawn(async move {
                     let outcome = proposer.propose(&command).instrument(span).await;
-                    // Whoever asked may have gone.
-                    let _unheard = answer.send(outcome);
+                    // The caller may have stopped waiting.
+                    let _caller_gone = reply.send(outcome);
                 });
             }
         }

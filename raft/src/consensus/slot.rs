@@ -13,24 +13,24 @@ use types::Instant;
 
 use super::health::Health;
 use crate::group::{Group, LogId};
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-use super::instance::Running;
+use super::instance::RaftInstance;
 
-/// Of a witness, for the nodes; its own log says more.
-const LEFT_BEHIND: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
+/// The fault that a witness reports to the nodes when its log conflicts with the leader's. Its own log has the details.
+const WITNESS_CONFLICT_MESSAGE: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
  both nodes follow that leader, remove it and let it join again";
 
-/// Holds the current instance of one group.
+/// Holds the current Raft instance of one group, and the time of the last contact with its leader.
 pub(crate) struct InstanceSlot<G: Group> {
-    current: watch::Sender<Option<Running<G>>>,
+    current: watch::Sender<Option<RaftInstance<G>>>,
     stopped: watch::Sender<Option<String>>,
-    /// When a leader was last heard, in nanoseconds of the node's clock; 0 for never.
-    leader_heard: AtomicU64,
-    /// Index up to which the leader said that all is agreed on; 0 for none.
-    agreed: AtomicU64,
-    /// One change of the membership at a time.
-    pub(crate) admission: tokio::sync::Mutex<()>,
+    /// The time of the last message from a leader, in nanoseconds of the node's clock; 0 for never.
+    leader_last_seen: AtomicU64,
+    /// The commit index that the leader last sent; 0 for none.
+    leader_commit: AtomicU64,
+    /// Serializes Raft membership changes.
+    pub(crate) membership_lock: tokio::sync::Mutex<()>,
 }
 
 impl<G: Group> Default for InstanceSlot<G> {
@@ -38,106 +38,118 @@ impl<G: Group> Default for InstanceSlot<G> {
         Self {
             current: watch::Sender::new(None),
             stopped: watch::Sender::new(None),
-            leader_heard: AtomicU64::new(0),
-            agreed: AtomicU64::new(0),
-            admission: tokio::sync::Mutex::new(()),
+            leader_last_seen: AtomicU64::new(0),
+            leader_commit: AtomicU64::new(0),
+            membership_lock: tokio::sync::Mutex::new(()),
         }
     }
 }
 
 impl<G: Group> InstanceSlot<G> {
-    /// The instance that runs now.
-    pub(crate) fn running(&self) -> Option<Running<G>> {
+    /// The current instance, if one is running.
+    pub(crate) fn running(&self) -> Option<RaftInstance<G>> {
         self.current.borrow().clone()
     }
 
-    /// From now on `running` is the one; or nobody is.
-    pub(crate) fn set(&self, running: Option<Running<G>>) {
-        self.leader_heard.store(0, Ordering::Relaxed);
-        self.agreed.store(0, Ordering::Relaxed);
+    /// Replaces or clears the current instance, and resets the recorded leader contact and commit index.
+    pub(crate) fn set(&self, running: Option<RaftInstance<G>>) {
+        self.leader_last_seen.store(0, Ordering::Relaxed);
+        self.leader_commit.store(0, Ordering::Relaxed);
         self.current.send_replace(running);
     }
 
-    /// The group has ended here, for a reason that an operator must read.
+    /// Marks the group as permanently stopped on this member, with a `reason` for the operator.
     pub(crate) fn stop(&self, reason: String) {
         self.stopped.send_replace(Some(reason));
         self.set(None);
     }
 
-    /// Why the group has ended here, if it has.
+    /// The reason why the group has stopped on this member, if it has.
     pub(crate) fn stopped(&self) -> Option<String> {
         self.stopped.borrow().clone()
     }
 
-    /// A leader has just been heard.
-    pub(crate) fn heard_leader(&self, now: Instant) {
-        self.leader_heard
+    /// Records a message from the leader at `now`.
+    pub(crate) fn record_leader_contact(&self, now: Instant) {
+        self.leader_last_seen
             .store(now.as_nanos().max(1), Ordering::Relaxed);
     }
 
-    /// Whether one was heard at that time or later.
-    pub(crate) fn has_heard_leader_since(&self, at: Instant) -> bool {
-        self.leader_heard.load(Ordering::Relaxed) >= at.as_nanos()
+    /// Whether a message from a leader arrived at or after `at`.
+    pub(crate) fn has_leader_contact_since(&self, at: Instant) -> bool {
+        self.leader_last_seen.load(Ordering::Relaxed) >= at.as_nanos()
     }
 
-    /// The leader of `running` has `agreed` on so much. If that is more than is on the disk here, it has a quorum without
-    /// this member, whose answers may have to wait for that disk: so it counts as heard before it is answered.
-    pub(crate) fn heard_agreed(&self, running: &Running<G>, agreed: &LogId<G>, now: Instant) {
-        self.agreed.store(agreed.index(), Ordering::Relaxed);
-        if !running.log.is_kept(agreed) {
-            self.heard_leader(now);
+    /// Records the leader's commit index. If that entry is not yet on the local disk, the leader has a quorum without
+    /// this member. The message then counts as leader contact at once, because the reply may have to wait for the disk.
+    pub(crate) fn record_leader_commit(
+        &self,
+        running: &RaftInstance<G>,
+        committed: &LogId<G>,
+        now: Instant,
+    ) {
+        self.leader_commit
+            .store(committed.index(), Ordering::Relaxed);
+        if !running.log.is_synced(committed) {
+            self.record_leader_contact(now);
         }
     }
 
-    /// Why this member does not follow whoever leads, if that lasts and it is a witness.
-    pub(crate) fn left_behind(&self, local: &Local) -> Option<String> {
+    /// On a witness, the fault message if its log persistently conflicts with the leader's.
+    pub(crate) fn witness_conflict_fault(&self, local: &LocalState) -> Option<String> {
         let running = self.running().filter(|_| local.is_witness())?;
         let vote = running.raft.metrics().borrow_watched().vote;
-        let contradiction = running.contradiction.lock();
-        let lasts = contradiction.lasts(&vote, local.clock.now());
-        lasts.then(|| LEFT_BEHIND.to_owned())
+        let conflict = running.log_conflict.lock();
+        let is_persistent = conflict.is_persistent(&vote, local.clock.now());
+        is_persistent.then(|| WITNESS_CONFLICT_MESSAGE.to_owned())
     }
 
-    /// Index of the last entry that is known to exist: here, or by the leader's word. A disk that takes nothing may keep
-    /// a member from hearing of it in any other way.
-    pub(crate) fn last_log(&self, here: Option<u64>) -> u64 {
-        let agreed = self.agreed.load(Ordering::Relaxed);
-        agreed.max(here.unwrap_or_default())
+    /// The highest log index known to exist: the local last index or the leader's commit index. With a blocked disk, a
+    /// member may learn of new entries only from the latter.
+    pub(crate) fn last_known_index(&self, local_last: Option<u64>) -> u64 {
+        let leader_commit = self.leader_commit.load(Ordering::Relaxed);
+        leader_commit.max(local_last.unwrap_or_default())
     }
 
-    /// Whether a leader with a quorum was heard within `patience`, or leads here.
-    pub(crate) fn health(&self, now: Instant, patience: Duration) -> Health {
+    /// The group's health. It is `Ok` if commits advance and, within `timeout`, a leader was seen or a quorum
+    /// acknowledged this member as the leader.
+    pub(crate) fn health(&self, now: Instant, timeout: Duration) -> Health {
         if let Some(reason) = self.stopped() {
             return Health::Stopped(reason);
         }
         let Some(running) = self.running() else {
             return Health::Starting;
         };
-        if let Some(reason) = running.fatal() {
+        if let Some(reason) = running.fatal_error() {
             return Health::Stopped(reason);
         }
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         let (last, applied) = (metrics.last_log_index, metrics.last_applied);
         let applied = applied.as_ref().map(LogId::<G>::index);
-        // A leader may be heard well, and whose votes it needs be gone.
-        let stuck = running.standstill.lock().lasts(last, applied, now);
+        // A reachable leader may still have lost its quorum.
+        let stuck = running.commit_stall.lock().is_stalled(last, applied, now);
         if metrics.state == ServerState::Leader {
             let alone = metrics.membership_config.voter_ids().count() <= 1;
             let acknowledged = metrics
                 .last_quorum_acked
                 .as_ref()
-                .is_some_and(|at| at.elapsed() < patience);
+                .is_some_and(|at| at.elapsed() < timeout);
             return if (alone || acknowledged) && !stuck {
                 Health::Ok
             } else {
                 Health::NoQuorum
             };
         }
-        let heard = self.leader_heard.load(Ordering::Relaxed);
-        if stuck || running.contradiction.lock().lasts(&metrics.vote, now) {
+        let last_seen = self.leader_last_seen.load(Ordering::Relaxed);
+        if stuck
+            || running
+                .log_conflict
+                .lock()
+                .is_persistent(&metrics.vote, now)
+        {
             Health::NoQuorum
-        } else if heard != 0 && now.saturating_since(Instant::from_nanos(heard)) < patience {
+        } else if last_seen != 0 && now.saturating_since(Instant::from_nanos(last_seen)) < timeout {
             Health::Ok
         } else {
             Health::NoQuorum

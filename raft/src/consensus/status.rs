@@ -6,43 +6,43 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use raft_state::{Checksum, ControlLineage, Incarnation, Lineage};
+use raft_state::{Checksum, ClusterGeneration, Incarnation, StateGeneration};
 use types::{Name, NodeId};
 
 use super::health::Health;
 use super::slot::InstanceSlot;
-use crate::group::{Group, GroupName, MemberId, StoredMembership, voters_for_good};
-use crate::peers::local::Local;
+use crate::group::{Group, GroupName, MemberId, StoredMembership, stable_voters};
+use crate::peers::local::LocalState;
 use crate::plan::{Member, MemberKind};
 pub use role::MemberRole;
 
-/// One group as this member sees it.
+/// The status of one Raft group as seen by this member.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct GroupStatus {
-    /// Which group.
+    /// The group that this status describes.
     pub group: GroupName,
-    /// Whether it runs here; else why not.
+    /// Whether the group is running and has a quorum.
     pub health: Health,
-    /// The one who leads has something else in its log than what was agreed on here: one of the disks is an older one.
-    pub contradicted: bool,
-    /// Who leads; `None` when nobody has been heard who does.
+    /// Whether the leader's log conflicts with locally committed entries, because one store was restored from a backup.
+    pub has_log_conflict: bool,
+    /// The current leader; `None` unless the group is healthy.
     pub leader: Option<NodeId>,
-    /// Counts the elections.
+    /// The current Raft term.
     pub term: u64,
-    /// Counts the foundations of the group; 0 while it does not run here.
+    /// The group's generation number; 0 while the group is not running on this member.
     pub generation: u64,
-    /// Who founded the control group's lineage; the state group's founder is part of what the control
-    /// group agreed on.
+    /// The node that started the current cluster generation. `None` for the state group, whose bootstrap node is
+    /// recorded in the control state.
     pub founder: Option<NodeId>,
-    /// Index of the last log entry that is known to exist; the entry itself may not have come here yet.
+    /// The highest log index known to exist. This member may not have received that entry yet.
     pub last_log: u64,
-    /// Index of the last one that is known to be agreed on.
+    /// The highest log index known to be committed.
     pub committed: u64,
-    /// Index of the last log entry that is part of the state.
+    /// The index of the last applied log entry.
     pub applied: u64,
-    /// Everybody in the plan.
+    /// The status of each member in the member list.
     pub members: Vec<MemberStatus>,
-    /// Of the state that is applied: equal on members with equal state.
+    /// The checksum of the applied state. Members with equal state have equal checksums.
     pub checksum: Checksum,
 }
 
@@ -54,18 +54,19 @@ impl GroupStatus {
 }
 
 impl GroupStatus {
-    /// The same of a group that has to be on the disks of most of its voters, where `here` has that `trouble`.
-    pub(crate) fn on_disks(mut self, here: NodeId, trouble: Option<String>) -> Self {
+    /// Adds the `fault` of the member `local_id` to the status of a durable group. The health becomes `NoQuorum` unless
+    /// a majority of the voters is free of faults.
+    pub(crate) fn with_storage_fault(mut self, local_id: NodeId, fault: Option<String>) -> Self {
         let mut members = self.members.iter_mut();
-        if let Some(member) = members.find(|member| member.id == here) {
-            member.trouble = trouble;
+        if let Some(member) = members.find(|member| member.id == local_id) {
+            member.fault = fault;
         }
         let voters = self
             .members
             .iter()
             .filter(|member| member.role == MemberRole::Voter);
         let (all, able) = voters.fold((0, 0), |(all, able), voter| {
-            (all + 1, able + usize::from(voter.trouble.is_none()))
+            (all + 1, able + usize::from(voter.fault.is_none()))
         });
         if self.health == Health::Ok && all > 0 && able * 2 <= all {
             self.health = Health::NoQuorum;
@@ -74,50 +75,51 @@ impl GroupStatus {
     }
 }
 
-/// One member in one group.
+/// The status of one member in one Raft group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberStatus {
-    /// Its number.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: Name,
-    /// Whether it forwards.
+    /// Whether the member is a node or a witness.
     pub kind: MemberKind,
-    /// Where it is reached.
+    /// The member's addresses, one per HA link.
     pub addresses: Vec<SocketAddr>,
-    /// Whether it is agreed on that its vote counts.
+    /// The member's role in the committed Raft membership.
     pub role: MemberRole,
-    /// Which of its lives is a member; `None` when it is none.
+    /// The member's incarnation in the Raft membership; `None` if it is absent.
     pub incarnation: Option<Incarnation>,
-    /// The version of its software; `None` before it was heard.
+    /// The member's software version; `None` until it has sent a hello reply.
     pub software: Option<String>,
-    /// When it was last heard; `None` for this member itself, or when it never was.
-    pub heard_ago: Option<Duration>,
-    /// Since it has last acknowledged something that this member has sent as the leader. `heard_ago` leaves that out.
+    /// The time since the member's last request or hello reply; `None` for the local member, or if there was none.
+    pub last_seen_ago: Option<Duration>,
+    /// The time since the member last acknowledged an append request from this member as the leader. `last_seen_ago`
+    /// does not count these.
     pub acknowledged_ago: Option<Duration>,
-    /// Up to which log index it is known to hold everything; only the leader knows of others.
+    /// The member's Raft match index. Only the leader knows it.
     pub matched: Option<u64>,
-    /// Why it cannot take part now, by its own word.
-    pub trouble: Option<String>,
-    /// How long it usually needs for an answer, if that is too long for its vote to count in an election.
-    pub too_far: Option<Duration>,
-    /// Why it and this member do not talk, if that lasts.
-    pub odds: Option<String>,
-    /// Between its wall clock and this machine's, to a second or two.
-    pub apart: Duration,
+    /// The fault, such as a full disk, that the member reports as keeping it from participating.
+    pub fault: Option<String>,
+    /// The member's typical round-trip time, if that is too long for its vote to arrive within an election.
+    pub excessive_rtt: Option<Duration>,
+    /// The reason why this member and the local one persistently reject each other's RPCs.
+    pub rejection_reason: Option<String>,
+    /// The difference between the member's wall clock and the local one, accurate to about two seconds.
+    pub clock_skew: Duration,
 }
 
-/// Looks at one group.
-pub(crate) fn of<G: Group>(
-    seat: &InstanceSlot<G>,
-    local: &Local,
-    patience: Duration,
+/// Collects the status of the group in `slot`. A leader that was silent for `timeout` counts as lost.
+pub(crate) fn collect<G: Group>(
+    slot: &InstanceSlot<G>,
+    local: &LocalState,
+    timeout: Duration,
     checksum: Checksum,
 ) -> GroupStatus {
     let mut status = GroupStatus {
         group: G::NAME,
-        health: seat.health(local.clock.now(), patience),
-        contradicted: false,
+        health: slot.health(local.clock.now(), timeout),
+        has_log_conflict: false,
         leader: None,
         term: 0,
         generation: 0,
@@ -128,17 +130,17 @@ pub(crate) fn of<G: Group>(
         members: Vec::new(),
         checksum,
     };
-    let mut known = Known::<G>::default();
-    if let Some(running) = seat.running() {
+    let mut known = MembershipView::<G>::default();
+    if let Some(running) = slot.running() {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
-        (status.generation, status.founder) = foundation(G::NAME, running.generation);
-        status.contradicted = running
-            .contradiction
+        (status.generation, status.founder) = decode_generation(G::NAME, running.generation);
+        status.has_log_conflict = running
+            .log_conflict
             .lock()
-            .lasts(&metrics.vote, local.clock.now());
+            .is_persistent(&metrics.vote, local.clock.now());
         status.term = metrics.current_term;
-        status.last_log = seat.last_log(metrics.last_log_index);
+        status.last_log = slot.last_known_index(metrics.last_log_index);
         status.applied = metrics.last_applied.map_or(0, |id| id.index());
         status.committed = metrics
             .cluster_committed
@@ -151,9 +153,9 @@ pub(crate) fn of<G: Group>(
             .map(|leader| leader.node);
         if status.leader.is_some() {
             local
-                .efforts
+                .stats
                 .of(G::NAME)
-                .is_led_in(running.generation, status.term);
+                .record_leader_term(running.generation, status.term);
         }
         for (id, log_id) in metrics.replication.iter().flatten() {
             known
@@ -161,66 +163,76 @@ pub(crate) fn of<G: Group>(
                 .extend(log_id.map(|log_id| (*id, log_id.index())));
         }
         known.membership = metrics.committed_membership_config.as_ref().clone();
-        known.here = Some(running.id);
+        known.local_id = Some(running.id);
     }
     status.members = local
         .roster
-        .now()
+        .current()
         .members()
         .iter()
-        .map(|member| member_of(member, local, &known))
+        .map(|member| member_status(member, local, &known))
         .collect();
     status
 }
 
-/// Generation and founder of the number that travels with messages.
-fn foundation(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
+/// Decodes the generation field of the RPC header into the generation number and, for the control group, the bootstrap
+/// node.
+fn decode_generation(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
     match group {
-        GroupName::State => (Lineage::generation_of(number), None),
-        GroupName::Control => ControlLineage::from_wire(number).map_or((0, None), |lineage| {
-            (lineage.generation, Some(lineage.founder))
-        }),
+        GroupName::State => (StateGeneration::generation_of(number), None),
+        GroupName::Control => {
+            ClusterGeneration::from_wire(number).map_or((0, None), |cluster_generation| {
+                (
+                    cluster_generation.generation,
+                    Some(cluster_generation.bootstrap_node),
+                )
+            })
+        }
     }
 }
 
-/// What this member knows of the members of one group.
-struct Known<G: Group> {
-    /// The one that runs here.
-    here: Option<MemberId>,
+/// The local view of one group's Raft membership and replication progress.
+struct MembershipView<G: Group> {
+    /// The ID of the local instance, if one is running.
+    local_id: Option<MemberId>,
     membership: StoredMembership<G>,
-    /// Up to where each is known to hold everything.
+    /// Pairs of Raft node ID and match index.
     matched: Vec<(u64, u64)>,
 }
 
-impl<G: Group> Default for Known<G> {
+impl<G: Group> Default for MembershipView<G> {
     fn default() -> Self {
         Self {
-            here: None,
+            local_id: None,
             membership: StoredMembership::<G>::default(),
             matched: Vec::new(),
         }
     }
 }
 
-impl<G: Group> Known<G> {
-    /// Whether a later life of that member takes part by now: then nobody casts this one's vote.
-    fn is_outlived(&self, id: u64, local: &Local) -> bool {
+impl<G: Group> MembershipView<G> {
+    /// Whether a later incarnation of the member `id` is running, so that the vote of `id` can no longer be cast.
+    fn is_superseded(&self, id: u64, local: &LocalState) -> bool {
         MemberId::from_u64(id).is_some_and(|id| {
-            let here = self.here.filter(|here| here.node == id.node);
-            here.map_or_else(
-                || local.is_outlived(id.node, G::NAME, id.incarnation),
-                |here| here.incarnation > id.incarnation,
+            let local_id = self.local_id.filter(|local_id| local_id.node == id.node);
+            local_id.map_or_else(
+                || local.is_superseded(id.node, G::NAME, id.incarnation),
+                |local_id| local_id.incarnation > id.incarnation,
             )
         })
     }
 }
 
-fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> MemberStatus {
+fn member_status<G: Group>(
+    member: &Member,
+    local: &LocalState,
+    known: &MembershipView<G>,
+) -> MemberStatus {
     let of_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| id.node == member.id);
-    let voters = voters_for_good::<G>(&known.membership);
+    let voters = stable_voters::<G>(&known.membership);
     let mut of_member = voters.into_iter().filter(of_node);
-    // While a returned member is taken in, its earlier life may still be in the list.
-    let voter = of_member.find(|id| !known.is_outlived(*id, local));
+    // While a restarted member rejoins, its previous incarnation may still be a voter.
+    let voter = of_member.find(|id| !known.is_superseded(*id, local));
     let learner = known
         .membership
         .membership()
@@ -233,14 +245,14 @@ fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> Memb
         kind: member.kind,
         addresses: member.addresses.clone(),
         role: match (voter, learner) {
-            (Some(_), _) if local.is_idle(member.id, G::NAME) => MemberRole::Stopped,
+            (Some(_), _) if local.has_group_stopped(member.id, G::NAME) => MemberRole::Stopped,
             (Some(_), _) => MemberRole::Voter,
             (None, Some(_)) => MemberRole::Learner,
             (None, None) => MemberRole::Absent,
         },
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
         software: local.software_of(member.id),
-        heard_ago: local.heard_ago(member.id),
+        last_seen_ago: local.last_seen_ago(member.id),
         acknowledged_ago: id
             .and_then(|id| local.acknowledged.ago((G::NAME, id), local.clock.now())),
         matched: known
@@ -248,10 +260,10 @@ fn member_of<G: Group>(member: &Member, local: &Local, known: &Known<G>) -> Memb
             .iter()
             .find(|(of, _)| Some(*of) == id)
             .map(|(_, index)| *index),
-        trouble: local.trouble_of(member.id),
-        too_far: local.too_far(member.id),
-        odds: local.rejection_of(member.id),
-        apart: local.apart_from(member.id),
+        fault: local.fault_of(member.id),
+        excessive_rtt: local.excessive_rtt(member.id),
+        rejection_reason: local.rejection_of(member.id),
+        clock_skew: local.clock_skew_of(member.id),
     }
 }
 
@@ -268,33 +280,33 @@ mod tests {
 
     const WITNESS: NodeId = NodeId(3);
 
-    fn id(node: NodeId, life: u32) -> MemberId {
+    fn id(node: NodeId, incarnation: u32) -> MemberId {
         MemberId {
             node,
-            incarnation: Incarnation(life),
+            incarnation: Incarnation(incarnation),
         }
     }
 
-    /// What node 1 says of the witness, in whose place life 2 votes.
-    fn role(here: MemberId, local: &Local) -> MemberRole {
+    /// The witness's role as seen by the member `local_id`, when incarnation 2 of the witness is the committed voter.
+    fn witness_role(local_id: MemberId, local: &LocalState) -> MemberRole {
         let voters = [id(NodeId(1), 2), id(NodeId(2), 2), id(WITNESS, 2)];
         let voters = BTreeSet::from(voters.map(MemberId::to_u64));
-        let known = Known::<ControlGroup> {
-            here: Some(here),
+        let known = MembershipView::<ControlGroup> {
+            local_id: Some(local_id),
             membership: StoredMembership::<ControlGroup>::new(
                 None,
                 Membership::new_with_defaults(vec![voters], []),
             ),
             matched: Vec::new(),
         };
-        let view = local.roster.now();
+        let view = local.roster.current();
         let mut members = view.members().iter();
         let witness = members.find(|member| member.id == WITNESS).unwrap();
-        member_of(witness, local, &known).role
+        member_status(witness, local, &known).role
     }
 
     #[test]
-    fn a_pair_agrees_on_nothing_while_one_of_its_disks_takes_nothing() {
+    fn group_has_no_quorum_unless_a_majority_of_voters_has_a_working_disk() {
         let member = |id| MemberStatus {
             id: NodeId(id),
             name: Name::from("a member"),
@@ -303,24 +315,24 @@ mod tests {
             role: MemberRole::Voter,
             incarnation: None,
             software: None,
-            heard_ago: None,
+            last_seen_ago: None,
             acknowledged_ago: None,
             matched: None,
-            trouble: None,
-            too_far: None,
-            odds: None,
-            apart: Duration::ZERO,
+            fault: None,
+            excessive_rtt: None,
+            rejection_reason: None,
+            clock_skew: Duration::ZERO,
         };
-        let health = |voters: &[u8], troubled: &[u8]| {
-            let trouble = |id: u8| troubled.contains(&id).then(|| "full".to_owned());
+        let health = |voters: &[u8], faulty: &[u8]| {
+            let fault = |id: u8| faulty.contains(&id).then(|| "full".to_owned());
             let members = voters.iter().map(|id| MemberStatus {
-                trouble: trouble(*id),
+                fault: fault(*id),
                 ..member(*id)
             });
             let status = GroupStatus {
                 group: GroupName::Control,
                 health: Health::Ok,
-                contradicted: false,
+                has_log_conflict: false,
                 leader: None,
                 term: 1,
                 generation: 1,
@@ -331,59 +343,67 @@ mod tests {
                 members: members.collect(),
                 checksum: Checksum::default(),
             };
-            status.on_disks(NodeId(1), trouble(1)).health
+            status.with_storage_fault(NodeId(1), fault(1)).health
         };
         assert_eq!(health(&[1, 2], &[]), Health::Ok);
         assert_eq!(health(&[1, 2], &[1]), Health::NoQuorum);
         assert_eq!(health(&[1, 2], &[2]), Health::NoQuorum);
         assert_eq!(health(&[1, 2, 3], &[2]), Health::Ok);
         assert_eq!(health(&[1, 2, 3], &[1, 3]), Health::NoQuorum);
-        assert_eq!(health(&[], &[]), Health::Ok, "it has not begun");
+        assert_eq!(health(&[], &[]), Health::Ok, "the group is not initialized");
     }
 
-    /// It may be there and answer, with a disk that failed under its store.
+    /// A member can be reachable and reply although a disk failure has stopped its group.
     #[tokio::test(start_paused = true)]
-    async fn a_member_whose_group_has_ended_does_not_vote() {
+    async fn voter_whose_group_has_stopped_is_shown_as_stopped() {
         let local = pair_with_witness(NodeId(1));
         let node = id(NodeId(1), 2);
-        let tell = |life| {
-            let answer = HelloReply {
-                control_member: life,
+        let report = |incarnation| {
+            let reply = HelloReply {
+                control_member: incarnation,
                 ..HelloReply::default()
             };
-            local.told(WITNESS, &answer);
+            local.record_peer_status(WITNESS, &reply);
         };
         let pause = std::time::Duration::from_millis(1_500);
-        tell(2);
-        tell(0);
+        report(2);
+        report(0);
         tokio::time::advance(pause).await;
-        tell(0);
-        assert_eq!(role(node, &local), MemberRole::Voter, "a pause");
+        report(0);
+        assert_eq!(witness_role(node, &local), MemberRole::Voter, "a pause");
         tokio::time::advance(pause).await;
-        assert_eq!(role(node, &local), MemberRole::Stopped);
-        tell(2);
-        assert_eq!(role(node, &local), MemberRole::Voter, "it is back");
+        assert_eq!(witness_role(node, &local), MemberRole::Stopped);
+        report(2);
+        assert_eq!(witness_role(node, &local), MemberRole::Voter, "it is back");
     }
 
     #[test]
-    fn the_vote_of_a_member_that_came_back_as_a_new_one_does_not_count() {
+    fn voter_superseded_by_a_new_incarnation_is_shown_as_absent() {
         let local = pair_with_witness(NodeId(1));
         let node = id(NodeId(1), 2);
-        assert_eq!(role(node, &local), MemberRole::Voter, "nothing heard yet");
-        for (life, expected) in [
+        assert_eq!(
+            witness_role(node, &local),
+            MemberRole::Voter,
+            "no hello reply yet"
+        );
+        for (incarnation, expected) in [
             (0, MemberRole::Voter),
             (2, MemberRole::Voter),
             (3, MemberRole::Absent),
         ] {
-            let answer = HelloReply {
-                control_member: life,
+            let reply = HelloReply {
+                control_member: incarnation,
                 ..HelloReply::default()
             };
-            local.told(WITNESS, &answer);
-            assert_eq!(role(node, &local), expected, "it runs as life {life}");
+            local.record_peer_status(WITNESS, &reply);
+            assert_eq!(
+                witness_role(node, &local),
+                expected,
+                "it runs as incarnation {incarnation}"
+            );
         }
         let local = pair_with_witness(WITNESS);
-        assert_eq!(role(id(WITNESS, 2), &local), MemberRole::Voter);
-        assert_eq!(role(id(WITNESS, 3), &local), MemberRole::Absent);
+        assert_eq!(witness_role(id(WITNESS, 2), &local), MemberRole::Voter);
+        assert_eq!(witness_role(id(WITNESS, 3), &local), MemberRole::Absent);
     }
 }

@@ -12,90 +12,92 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 use raft_state::Incarnation;
 
-use super::instance::Running;
+use super::instance::RaftInstance;
 use super::propose::Proposer;
 use super::slot::InstanceSlot;
-use crate::group::{Group, LogId, MemberId, voters_for_good};
-use crate::network::{JoinReply, join};
-use crate::peers::local::Local;
+use crate::group::{Group, LogId, MemberId, stable_voters};
+use crate::network::{GroupJoinReply, request_group_join};
+use crate::peers::local::LocalState;
 
-/// For a learner to catch up before the newcomer is told to ask again.
-const CATCH_UP: Duration = Duration::from_secs(2);
-/// For the leader to take a newcomer in: twice the above, and some time for the way.
-pub(crate) const ADMISSION: Duration = Duration::from_secs(6);
-/// For a question that takes no work.
+/// The time for a learner to catch up, and again for its promotion. After a timeout the joining member must retry.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of a group join request: twice `CATCH_UP_TIMEOUT`, plus network delay.
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
+/// The timeout of an RPC that the receiver can serve immediately, such as a hello request.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Takes `newcomer` in, if this member leads.
+/// On the leader, adds `joiner` as a learner and promotes it to voter once it has caught up.
 pub(crate) async fn admit<G: Group>(
-    local: &Local,
-    seat: &InstanceSlot<G>,
-    running: &Running<G>,
-    newcomer: MemberId,
-) -> JoinReply {
+    local: &LocalState,
+    slot: &InstanceSlot<G>,
+    running: &RaftInstance<G>,
+    joiner: MemberId,
+) -> GroupJoinReply {
     let raft = &running.raft;
     if !raft.is_leader() {
-        return JoinReply::NotLeader;
+        return GroupJoinReply::NotLeader;
     }
-    if !local.roster.now().welcomes(newcomer.node) {
-        tracing::debug!(group = %G::NAME, node = %newcomer.node, "group join refused: not a member");
-        return JoinReply::NotYet;
+    if !local.roster.current().may_join(joiner.node) {
+        tracing::debug!(group = %G::NAME, node = %joiner.node, "group join refused: not a member");
+        return GroupJoinReply::NotYet;
     }
-    let (Ok(_turn), Some(_entered)) = (seat.admission.try_lock(), running.gate.enter()) else {
-        return JoinReply::NotYet;
+    let (Ok(_membership_guard), Some(_entered)) =
+        (slot.membership_lock.try_lock(), running.gate.enter())
+    else {
+        return GroupJoinReply::NotYet;
     };
-    if let Some(later) = running.lives(newcomer.node).into_iter().max()
-        && later > newcomer.incarnation
+    if let Some(later) = running.incarnations(joiner.node).into_iter().max()
+        && later > joiner.incarnation
     {
-        local.note_rejection(newcomer.node, &later_life(later, newcomer));
-        return JoinReply::LaterLife;
+        local.record_rejection(joiner.node, &stale_incarnation_message(later, joiner));
+        return GroupJoinReply::StaleIncarnation;
     }
-    let id = newcomer.to_u64();
-    if voters_for_good::<G>(&running.committed_membership()).contains(&id) {
-        return JoinReply::Member;
+    let id = joiner.to_u64();
+    if stable_voters::<G>(&running.committed_membership()).contains(&id) {
+        return GroupJoinReply::Member;
     }
-    // The newest members, agreed on or not: with older ones this change would undo another. Of two
-    // sets the last, if an earlier change stopped half way: then this one completes it.
+    // Use the latest membership, committed or not; an older one would undo another change. If an interrupted change
+    // left a joint configuration, use its second voter set, which completes that change.
     let membership = running.newest_membership();
     let configs = membership.membership().get_joint_config();
     let voters = configs.last().cloned().unwrap_or_default();
     if !voters.contains(&running.id.to_u64()) {
-        // A leader that is being removed takes nobody in.
-        return JoinReply::NotYet;
+        // A leader that is being removed admits no members.
+        return GroupJoinReply::NotYet;
     }
-    let learned = tokio::time::timeout(CATCH_UP, catch_up(running, newcomer)).await;
+    let learned = tokio::time::timeout(CATCH_UP_TIMEOUT, catch_up(running, joiner)).await;
     if !matches!(learned, Ok(true)) {
-        return JoinReply::NotYet;
+        return GroupJoinReply::NotYet;
     }
-    let voters = with_promoted(voters.into_iter(), newcomer);
-    match tokio::time::timeout(CATCH_UP, raft.change_membership(voters, false)).await {
+    let voters = with_promoted(voters.into_iter(), joiner);
+    match tokio::time::timeout(CATCH_UP_TIMEOUT, raft.change_membership(voters, false)).await {
         Ok(Ok(_)) => {
-            tracing::info!(group = %G::NAME, node = %newcomer.node, "member promoted to voter");
-            JoinReply::Member
+            tracing::info!(group = %G::NAME, node = %joiner.node, "member promoted to voter");
+            GroupJoinReply::Member
         }
-        Ok(Err(_)) | Err(_) => JoinReply::NotYet,
+        Ok(Err(_)) | Err(_) => GroupJoinReply::NotYet,
     }
 }
 
-/// Makes `newcomer` a learner, and returns when it has acknowledged all that was applied here when it asked;
-/// false if that cannot be.
+/// Adds `joiner` as a learner, and waits until it has acknowledged all entries applied at the time of its request.
+/// Returns `false` on failure or loss of leadership.
 ///
-/// The consensus library could wait as well, but takes a learner for ready that is only a few thousand entries
-/// behind, even one that was never reached.
-async fn catch_up<G: Group>(running: &Running<G>, newcomer: MemberId) -> bool {
-    let Some(due) = make_learner(running, newcomer).await else {
+/// openraft's own wait is not used, because it accepts a learner that is a few thousand entries behind, even one that
+/// was never reached.
+async fn catch_up<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> bool {
+    let Some(due) = add_learner(running, joiner).await else {
         return false;
     };
-    if newcomer == running.id {
+    if joiner == running.id {
         return true;
     }
     let mut metrics = running.raft.metrics();
     loop {
         match &metrics.borrow_watched().replication {
-            // It leads no more.
+            // This member is no longer the leader.
             None => return false,
             Some(replication) => {
-                let acknowledged = replication.get(&newcomer.to_u64());
+                let acknowledged = replication.get(&joiner.to_u64());
                 let acknowledged = acknowledged.and_then(Option::as_ref);
                 if acknowledged.is_some_and(|entry| entry.index() >= due) {
                     return true;
@@ -108,16 +110,16 @@ async fn catch_up<G: Group>(running: &Running<G>, newcomer: MemberId) -> bool {
     }
 }
 
-/// Returns up to which index a learner has to know the log. Those that its node's earlier lives have left
-/// behind are dropped.
-async fn make_learner<G: Group>(running: &Running<G>, newcomer: MemberId) -> Option<u64> {
-    let id = newcomer.to_u64();
+/// Adds `joiner` as a learner, and removes learners that are other incarnations of its node. Returns the log index that
+/// it must reach.
+async fn add_learner<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> Option<u64> {
+    let id = joiner.to_u64();
     let newest = running.newest_membership();
     let members = newest.membership();
-    let of_its_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|it| it.node == newcomer.node);
+    let of_its_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|it| it.node == joiner.node);
     let others = members.non_write_voter_ids().filter(|other| *other != id);
-    let left_behind: BTreeSet<u64> = others.filter(of_its_node).collect();
-    if members.get_node(&id).is_some() && left_behind.is_empty() {
+    let stale_learners: BTreeSet<u64> = others.filter(of_its_node).collect();
+    if members.get_node(&id).is_some() && stale_learners.is_empty() {
         let metrics = running.raft.metrics();
         let applied = metrics
             .borrow_watched()
@@ -127,42 +129,43 @@ async fn make_learner<G: Group>(running: &Running<G>, newcomer: MemberId) -> Opt
         return applied;
     }
     let change = ChangeMembers::Batch(vec![
-        ChangeMembers::RemoveNodes(left_behind),
+        ChangeMembers::RemoveNodes(stale_learners),
         ChangeMembers::AddNodes([(id, ())].into_iter().collect()),
     ]);
     let changed = running.raft.change_membership(change, true).await.ok()?;
     Some(changed.log_id.index())
 }
 
-/// Of a machine that lost its disk, whose clock is behind, and whom nobody told when it started.
-fn later_life(later: Incarnation, newcomer: MemberId) -> String {
+/// The rejection reason for a member whose incarnation is older than a known one. This happens if it lost its disk, its
+/// clock is behind, and it reached no member at startup.
+fn stale_incarnation_message(later: Incarnation, joiner: MemberId) -> String {
     format!(
         "it started as incarnation {}, but incarnation {later} is already known: restart it \
          while it can reach this member, so that it gets a new incarnation number",
-        newcomer.incarnation
+        joiner.incarnation
     )
 }
 
-/// Asks for `running`'s member to be taken in, or does it here: one that leads without being a voter for
-/// good was voted in by a leader that is gone and could not end what it had begun.
-pub(crate) async fn ask_in<G: Group>(proposer: &Proposer<G>, running: &Running<G>) {
+/// Requests that the local member becomes a voter. If it is the leader, it admits itself: that completes a membership
+/// change which the previous leader left unfinished.
+pub(crate) async fn request_admission<G: Group>(proposer: &Proposer<G>, running: &RaftInstance<G>) {
     if running.raft.is_leader() {
-        admit(&proposer.local, &proposer.seat, running, running.id).await;
+        admit(&proposer.local, &proposer.slot, running, running.id).await;
     } else {
-        join::<G>(&proposer.clients(running), running.id, ADMISSION).await;
+        request_group_join::<G>(&proposer.clients(running), running.id, JOIN_TIMEOUT).await;
     }
 }
 
-/// The voters with `newcomer` in the place of its node's earlier life.
-fn with_promoted(voters: impl Iterator<Item = u64>, newcomer: MemberId) -> BTreeSet<u64> {
+/// Returns `voters` with `joiner` in place of its node's earlier incarnation.
+fn with_promoted(voters: impl Iterator<Item = u64>, joiner: MemberId) -> BTreeSet<u64> {
     voters
-        .filter(|voter| MemberId::from_u64(*voter).is_some_and(|id| id.node != newcomer.node))
-        .chain([newcomer.to_u64()])
+        .filter(|voter| MemberId::from_u64(*voter).is_some_and(|id| id.node != joiner.node))
+        .chain([joiner.to_u64()])
         .collect()
 }
 
-/// Begins a group with this member alone.
-pub(crate) async fn found<G: Group>(running: &Running<G>) -> bool {
+/// Initializes the group with this member as the only voter. Returns whether that succeeded.
+pub(crate) async fn bootstrap_group<G: Group>(running: &RaftInstance<G>) -> bool {
     let alone = BTreeSet::from([running.id.to_u64()]);
     running.raft.initialize(alone).await.is_ok()
 }
@@ -173,7 +176,7 @@ mod tests {
     use types::NodeId;
 
     #[test]
-    fn a_newcomer_takes_the_place_of_its_earlier_life() {
+    fn promoted_member_replaces_its_previous_incarnation() {
         let id = |node, incarnation| MemberId {
             node: NodeId(node),
             incarnation: Incarnation(incarnation),

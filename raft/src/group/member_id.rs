@@ -3,7 +3,7 @@
 use raft_state::Incarnation;
 use types::NodeId;
 
-/// A life of a member: what the consensus knows it by. A member that lost its log is another one.
+/// A Raft node ID: one incarnation of a member. A member that has lost its log rejoins under a new ID.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct MemberId {
     pub(crate) node: NodeId,
@@ -15,7 +15,7 @@ impl MemberId {
         (u64::from(self.node.0) << 32) | u64::from(self.incarnation.0)
     }
 
-    /// `None` for a number that no node can have made.
+    /// Decodes an openraft node ID; `None` if its node part exceeds 8 bits.
     pub(crate) fn from_u64(id: u64) -> Option<Self> {
         let node = u8::try_from(id >> 32).ok()?;
         let incarnation = u32::try_from(id & u64::from(u32::MAX)).ok()?;
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_ids_carry_node_and_life() {
+    fn member_id_round_trips_through_u64() {
         let id = MemberId {
             node: NodeId(3),
             incarnation: Incarnation(u32::MAX),

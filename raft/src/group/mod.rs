@@ -19,12 +19,12 @@ use raft_state::{
 };
 
 pub(crate) use self::member_id::MemberId;
-use self::probe::View;
+use self::probe::StateView;
 
 /// The revision that a commit creates, and its time in milliseconds of Unix time.
 pub(crate) type CommitKey = (types::Revision, u64);
 
-/// Which of the two groups.
+/// Identifies one of the two Raft groups.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum GroupName {
     /// Durable: configuration, roles, port blocks.
@@ -43,7 +43,7 @@ impl fmt::Display for GroupName {
 }
 
 impl GroupName {
-    /// The number in the transport's header.
+    /// The group's number in the RPC header.
     pub(crate) const fn wire(self) -> u32 {
         match self {
             Self::Control => 1,
@@ -51,7 +51,7 @@ impl GroupName {
         }
     }
 
-    /// The group of a number in the transport's header.
+    /// Decodes the group number of an RPC header.
     pub(crate) const fn from_wire(number: u32) -> Option<Self> {
         match number {
             1 => Some(Self::Control),
@@ -61,7 +61,7 @@ impl GroupName {
     }
 }
 
-/// What makes a group: its commands, its state, and how the one changes the other.
+/// Defines a Raft group: its command, outcome and state types, and how commands are applied.
 pub(crate) trait Group:
     Copy + fmt::Debug + Default + Eq + Ord + Send + Sync + 'static
 {
@@ -72,39 +72,41 @@ pub(crate) trait Group:
 
     fn apply(state: &mut Self::State, command: &Self::Command) -> Self::Outcome;
     fn checksum(state: &Self::State) -> Checksum;
-    /// The state for whoever looks on.
-    fn view(state: &Self::State) -> View<'_>;
-    /// Bytes of text that `command` commits, if that must not be lost even with its lineage.
-    fn commits(command: &Self::Command) -> Option<usize>;
+    /// Borrows `state` for inspection by a `Probe`.
+    fn view(state: &Self::State) -> StateView<'_>;
+    /// The size in bytes of the configuration text that `command` commits, if any. Such commands must be retained even
+    /// if their cluster generation is superseded.
+    fn config_size(command: &Self::Command) -> Option<usize>;
     /// Identifies `command` for tracing, if it commits a configuration.
     fn commit_key(_command: &Self::Command) -> Option<CommitKey> {
         None
     }
-    /// About how many bytes `command` takes on its way to others.
+    /// The approximate encoded size of `command` in bytes.
     fn size(command: &Self::Command) -> usize;
-    /// What a command that commits is told where `count` others wait for another node and leave no room.
-    fn full(count: u64) -> Self::Outcome;
-    /// Whether a command ends the state group's generation, which is to be done only when that cannot go on.
-    fn ends_state(command: &Self::Command) -> bool;
-    /// Leaves of a command what a witness may have: nothing of the operators' or their clients'.
+    /// The outcome that rejects a configuration commit because `count` earlier ones have not reached another node and
+    /// fill the limit.
+    fn history_full_outcome(count: u64) -> Self::Outcome;
+    /// Whether `command` replaces the state group's generation, which is allowed only while that group is unhealthy.
+    fn ends_state_generation(command: &Self::Command) -> bool;
+    /// Removes the operator and client data from `command`, before it is sent to a witness.
     fn strip(command: &mut Self::Command);
-    /// A command of which nothing is left.
+    /// The placeholder for a command whose whole content was stripped for a witness.
     fn stripped() -> Self::Command;
-    /// Whether a command is what [`Group::strip`] leaves.
+    /// Whether `command` is the placeholder that [`Group::strip`] produces.
     fn is_stripped(command: &Self::Command) -> bool;
-    /// The life of a member that alone may propose `command`, if it says so.
-    fn speaker(command: &Self::Command) -> Option<MemberId>;
-    /// Leaves of a state what a witness may have.
+    /// The only member incarnation that may propose `command`; `None` if any member may.
+    fn required_proposer(command: &Self::Command) -> Option<MemberId>;
+    /// Removes the data that a witness must not receive from `state`.
     fn strip_state(state: &mut Self::State);
     /// The outcome of an entry that carries no command.
-    fn nothing() -> Self::Outcome;
-    /// Whether `outcome` tells what became of a command that may have been applied once before.
+    fn empty_outcome() -> Self::Outcome;
+    /// Whether `outcome` is valid even if an earlier attempt of the same command was already applied.
     fn is_conclusive(outcome: &Self::Outcome) -> bool;
-    /// The same, if whatever may still come of the command comes of it in the same log.
-    fn is_conclusive_there(command: &Self::Command, outcome: &Self::Outcome) -> bool;
+    /// Like `is_conclusive`, for the case that all earlier attempts of `command` went to the same log.
+    fn is_conclusive_in_same_log(command: &Self::Command, outcome: &Self::Outcome) -> bool;
 }
 
-/// The durable group.
+/// The `Group` type of the durable control group.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct ControlGroup;
 
@@ -124,11 +126,11 @@ impl Group for ControlGroup {
         state.checksum()
     }
 
-    fn view(state: &ControlState) -> View<'_> {
-        View::Control(state)
+    fn view(state: &ControlState) -> StateView<'_> {
+        StateView::Control(state)
     }
 
-    fn commits(command: &ControlCommand) -> Option<usize> {
+    fn config_size(command: &ControlCommand) -> Option<usize> {
         if let ControlCommand::SetConfig { text, .. }
         | ControlCommand::SetConfigAlone { text, .. } = command
         {
@@ -156,11 +158,11 @@ impl Group for ControlGroup {
         command.text_len()
     }
 
-    fn full(count: u64) -> ControlOutcome {
+    fn history_full_outcome(count: u64) -> ControlOutcome {
         ControlOutcome::HistoryFull { count }
     }
 
-    fn ends_state(command: &ControlCommand) -> bool {
+    fn ends_state_generation(command: &ControlCommand) -> bool {
         matches!(command, ControlCommand::FormState { .. })
     }
 
@@ -176,8 +178,8 @@ impl Group for ControlGroup {
         matches!(command, ControlCommand::Stripped)
     }
 
-    /// Any member may pass on what an operator wants.
-    fn speaker(_: &ControlCommand) -> Option<MemberId> {
+    /// Any member may forward an operator's command.
+    fn required_proposer(_: &ControlCommand) -> Option<MemberId> {
         None
     }
 
@@ -185,13 +187,13 @@ impl Group for ControlGroup {
         *state = state.stripped();
     }
 
-    fn nothing() -> ControlOutcome {
+    fn empty_outcome() -> ControlOutcome {
         ControlOutcome::Nothing
     }
 
-    fn is_conclusive_there(command: &ControlCommand, outcome: &ControlOutcome) -> bool {
+    fn is_conclusive_in_same_log(command: &ControlCommand, outcome: &ControlOutcome) -> bool {
         match (command, outcome) {
-            // The history still has the commit that took its place, and no later one can be based on `base` any more.
+            // The history still holds the commit that followed `base`, and no later commit can be based on `base`.
             (
                 ControlCommand::SetConfig { base, .. },
                 ControlOutcome::ConfigStale { current, oldest },
@@ -202,7 +204,7 @@ impl Group for ControlGroup {
 
     fn is_conclusive(outcome: &ControlOutcome) -> bool {
         match outcome {
-            // Perhaps it was the first time that made the base old or the history full, forgot the candidate, used
+            // An earlier attempt may itself have made the base stale, filled the history, dropped the candidate, used
             // the token or removed the member.
             ControlOutcome::ConfigStale { .. }
             | ControlOutcome::HistoryFull { .. }
@@ -219,14 +221,14 @@ impl Group for ControlGroup {
             | ControlOutcome::StateFormed
             | ControlOutcome::StateFormRefused { .. }
             | ControlOutcome::CandidateKept { .. }
-            | ControlOutcome::CandidateKnown { .. }
+            | ControlOutcome::CandidateInHistory { .. }
             | ControlOutcome::CandidatesFull { .. }
             | ControlOutcome::CandidateDropped
-            | ControlOutcome::SurvivalRecorded
-            | ControlOutcome::Remarked
-            | ControlOutcome::Trial(_)
+            | ControlOutcome::ForcedQuorumRecorded
+            | ControlOutcome::CommitAnnotated
+            | ControlOutcome::Confirmation(_)
             | ControlOutcome::RoleChangeRecorded
-            | ControlOutcome::MaintenanceKnown
+            | ControlOutcome::MaintenanceRecorded
             | ControlOutcome::DrillRecorded
             | ControlOutcome::Members(
                 MembersOutcome::TokenAdded
@@ -234,7 +236,7 @@ impl Group for ControlGroup {
                 | MembersOutcome::Redeemed { .. }
                 | MembersOutcome::MemberSet
                 | MembersOutcome::NameTaken { .. }
-                | MembersOutcome::Retiring
+                | MembersOutcome::Leaving
                 | MembersOutcome::Removed
                 | MembersOutcome::LastNode,
             )
@@ -243,14 +245,14 @@ impl Group for ControlGroup {
     }
 }
 
-/// The command as a mistaken state would read it.
+/// Rewrites `command` so that it bypasses the check that the selected mutant disables.
 #[cfg(feature = "mutants")]
 fn mutated(state: &ControlState, command: &ControlCommand) -> ControlCommand {
-    use crate::mutants::{Mutant, is};
+    use crate::mutants::{Mutant, is_enabled};
     let mut command = command.clone();
     if let ControlCommand::SetConfig { base, .. } | ControlCommand::SetConfigAlone { base, .. } =
         &mut command
-        && is(Mutant::BaseUnchecked)
+        && is_enabled(Mutant::BaseUnchecked)
     {
         *base = state.revision();
     }
@@ -260,21 +262,21 @@ fn mutated(state: &ControlState, command: &ControlCommand) -> ControlCommand {
         held,
         ..
     } = &mut command
-        && is(Mutant::ClaimIgnoresHeld)
+        && is_enabled(Mutant::ClaimIgnoresHeld)
     {
         *held = u16::try_from(state.granted(*node, *address).len()).unwrap_or(u16::MAX);
     }
     if let ControlCommand::TakeRole { group, node, epoch } = &mut command
         && let Some(current) = state.role(group)
         && current.epoch > *epoch
-        && is(Mutant::EpochUnchecked)
+        && is_enabled(Mutant::EpochUnchecked)
     {
         *epoch = current.epoch.next_for(*node);
     }
     command
 }
 
-/// The group in memory.
+/// The `Group` type of the in-memory state group.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct MemoryGroup;
 
@@ -292,11 +294,11 @@ impl Group for MemoryGroup {
         state.checksum()
     }
 
-    fn view(state: &ClusterState) -> View<'_> {
-        View::State(state)
+    fn view(state: &ClusterState) -> StateView<'_> {
+        StateView::State(state)
     }
 
-    fn commits(_: &StateCommand) -> Option<usize> {
+    fn config_size(_: &StateCommand) -> Option<usize> {
         None
     }
 
@@ -304,11 +306,11 @@ impl Group for MemoryGroup {
         command.written_len()
     }
 
-    fn full(_: u64) -> StateOutcome {
+    fn history_full_outcome(_: u64) -> StateOutcome {
         StateOutcome::Nothing
     }
 
-    fn ends_state(_: &StateCommand) -> bool {
+    fn ends_state_generation(_: &StateCommand) -> bool {
         false
     }
 
@@ -324,8 +326,8 @@ impl Group for MemoryGroup {
         matches!(command, StateCommand::Stripped)
     }
 
-    /// In another's name, a batch with a high number would silence that one for good.
-    fn speaker(command: &StateCommand) -> Option<MemberId> {
+    /// A forged batch with a high sequence number would suppress all later batches of the named member.
+    fn required_proposer(command: &StateCommand) -> Option<MemberId> {
         match command {
             StateCommand::Batch(batch) => Some(MemberId {
                 node: batch.proposer,
@@ -339,7 +341,7 @@ impl Group for MemoryGroup {
         *state = ClusterState::default();
     }
 
-    fn nothing() -> StateOutcome {
+    fn empty_outcome() -> StateOutcome {
         StateOutcome::Nothing
     }
 
@@ -347,12 +349,12 @@ impl Group for MemoryGroup {
         true
     }
 
-    fn is_conclusive_there(_: &StateCommand, _: &StateOutcome) -> bool {
+    fn is_conclusive_in_same_log(_: &StateCommand, _: &StateOutcome) -> bool {
         true
     }
 }
 
-/// The consensus library's view of `G`.
+/// The openraft type configuration of group `G`.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct Types<G>(PhantomData<G>);
 
@@ -360,7 +362,7 @@ impl<G: Group> RaftTypeConfig for Types<G> {
     type D = G::Command;
     type R = G::Outcome;
     type NodeId = u64;
-    // Addresses are the plan's business: they must not need a quorum to change.
+    // Addresses are kept outside the Raft membership, so that changing them needs no quorum.
     type Node = ();
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
@@ -391,17 +393,17 @@ pub(crate) type Entry<G> = openraft::alias::EntryOf<Types<G>>;
 pub(crate) type SnapshotMeta<G> = SnapshotMetaOf<Types<G>>;
 pub(crate) type StoredMembership<G> = StoredMembershipOf<Types<G>>;
 
-/// Term and index of an entry. Of two entries of one log the later has the higher position, and one that
-/// was overwritten never a higher one than what took its place: a term may have had two leaders.
-pub(crate) type Position = (u64, u64);
+/// The term and index of a log entry. Positions increase along a log, and an overwritten entry never has a higher
+/// position than its replacement. They can be equal, because one term may have had two leaders.
+pub(crate) type LogPosition = (u64, u64);
 
-/// Where `id` is.
-pub(crate) fn position<G: Group>(id: &LogId<G>) -> Position {
+/// The term and index of `id`.
+pub(crate) fn position<G: Group>(id: &LogId<G>) -> LogPosition {
     (id.committed_leader_id().term, id.index())
 }
 
-/// Those whose votes count before and after the change of members that may be under way.
-pub(crate) fn voters_for_good<G: Group>(membership: &StoredMembership<G>) -> BTreeSet<u64> {
+/// The voters that are in every configuration of `membership`, that is, before and after any ongoing membership change.
+pub(crate) fn stable_voters<G: Group>(membership: &StoredMembership<G>) -> BTreeSet<u64> {
     membership
         .membership()
         .get_joint_config()
@@ -411,5 +413,5 @@ pub(crate) fn voters_for_good<G: Group>(membership: &StoredMembership<G>) -> BTr
         .unwrap_or_default()
 }
 
-/// Bytes of the largest message that members send and take.
-pub(crate) const MAX_MESSAGE: usize = 64 << 20;
+/// The size limit of a message between members.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -8,48 +8,48 @@ use raft_state::{ClusterState, ControlState, Versioned};
 
 use super::{Group, GroupName, LogId};
 
-/// A place in the log of one group.
+/// The location of an entry in the log of one group and generation.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Place {
-    /// Which group.
+pub struct LogLocation {
+    /// The Raft group.
     pub group: GroupName,
-    /// Which foundation of it.
+    /// The group's generation, encoded as in the RPC header.
     pub generation: u64,
-    /// Counts the entries.
+    /// The log index.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
 }
 
-/// What was at a place.
+/// The log entry or snapshot that a member applied, as reported to a `Probe`.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Content {
-    /// An entry of the consensus itself.
+pub enum AppliedContent {
+    /// An entry internal to Raft: a blank entry or a membership change.
     Consensus,
-    /// A command, encoded.
+    /// An encoded command.
     Command(Vec<u8>),
-    /// Everything up to that place, as a snapshot.
+    /// A snapshot of all entries up to the reported location.
     Snapshot,
 }
 
-/// What a group's state is after something was applied.
+/// A reference to a group's state after an entry or snapshot was applied.
 #[derive(Clone, Copy, Debug)]
-pub enum View<'a> {
-    /// Of the durable group.
+pub enum StateView<'a> {
+    /// The state of the control group.
     Control(&'a ControlState),
-    /// Of the group in memory.
+    /// The state of the in-memory state group.
     State(&'a ClusterState),
 }
 
-/// Sees everything that one member applies, in order, on the consensus's own thread.
+/// Observes every entry and snapshot that one member applies, in order, on the Raft thread.
 pub trait Probe: fmt::Debug + Send + Sync + 'static {
-    /// `content` was applied and made that state.
-    fn applied(&self, place: Place, content: Content, state: View<'_>);
+    /// Called after `content` at `location` was applied, with the resulting `state`.
+    fn applied(&self, location: LogLocation, content: AppliedContent, state: StateView<'_>);
 }
 
 type Payload<G> = EntryPayload<<G as Group>::Command, super::Membership>;
 
-/// A probe at one instance of a group.
+/// A `Probe` bound to one group and generation.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupProbe {
     pub(crate) probe: Arc<dyn Probe>,
@@ -58,30 +58,37 @@ pub(crate) struct GroupProbe {
 }
 
 impl GroupProbe {
-    /// What an entry will be shown as; taken before it is applied.
+    /// Converts `payload` for the probe. Called before the entry is applied, which consumes the payload.
     #[expect(
         clippy::unused_self,
-        reason = "without a probe nobody has a reason to encode anything"
+        reason = "payloads are encoded only if there is a probe"
     )]
-    pub(crate) fn show<G: Group>(&self, payload: &Payload<G>) -> Content {
+    pub(crate) fn content_of<G: Group>(&self, payload: &Payload<G>) -> AppliedContent {
         match payload {
-            EntryPayload::Blank | EntryPayload::Membership(_) => Content::Consensus,
-            // What could be appended can be encoded.
-            EntryPayload::Normal(command) => Content::Command(command.encode().unwrap_or_default()),
+            EntryPayload::Blank | EntryPayload::Membership(_) => AppliedContent::Consensus,
+            // Encoding cannot fail for a command that was appended.
+            EntryPayload::Normal(command) => {
+                AppliedContent::Command(command.encode().unwrap_or_default())
+            }
         }
     }
 
-    pub(crate) fn applied<G: Group>(&self, at: &LogId<G>, content: Content, state: &G::State) {
-        let place = self.place::<G>(at);
-        self.probe.applied(place, content, G::view(state));
+    pub(crate) fn applied<G: Group>(
+        &self,
+        at: &LogId<G>,
+        content: AppliedContent,
+        state: &G::State,
+    ) {
+        let location = self.location::<G>(at);
+        self.probe.applied(location, content, G::view(state));
     }
 
     pub(crate) fn replaced<G: Group>(&self, at: &LogId<G>, state: &G::State) {
-        self.applied::<G>(at, Content::Snapshot, state);
+        self.applied::<G>(at, AppliedContent::Snapshot, state);
     }
 
-    fn place<G: Group>(&self, at: &LogId<G>) -> Place {
-        Place {
+    fn location<G: Group>(&self, at: &LogId<G>) -> LogLocation {
+        LogLocation {
             group: self.group,
             generation: self.generation,
             index: at.index(),

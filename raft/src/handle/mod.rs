@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_state::{
-    ClusterState, ControlCommand, ControlLineage, ControlOutcome, ControlState, Incarnation,
-    SurvivalReason, Versioned,
+    ClusterGeneration, ClusterState, ControlCommand, ControlOutcome, ControlState,
+    ForcedQuorumReason, Incarnation, Versioned,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use types::{
-    Edition, Epoch, Instant, NeighborRecord, NodeId, SessionChange, SessionId, ShardDigest,
+    Epoch, Instant, MembershipVersion, NeighborRecord, NodeId, SessionChange, SessionId,
+    ShardDigest,
 };
 
 use crate::consensus::propose::{ProposalQueue, Proposer};
@@ -24,37 +25,39 @@ use crate::consensus::status;
 use crate::consensus::status::GroupStatus;
 use crate::error::{ProposeError, PublishRefused};
 use crate::group::{ControlGroup, GroupName, MemoryGroup};
-use crate::peers::local::Local;
-use crate::peers::removal::Dismissed;
-use crate::peers::roster::View;
+use crate::peers::local::LocalState;
+use crate::peers::removal::RemovalNotice;
+use crate::peers::roster::RosterView;
 use crate::peers::stats::RaftStats;
 use crate::plan::Member;
 use crate::protocol::transport::Peers;
-use crate::recovery::lineage::{ForceQuorum, ForceQuorumError, LineageView};
-use crate::replication::changes::{Changes, Hub};
-use crate::replication::pending::Pending;
+use crate::recovery::cluster_generation::{
+    ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest,
+};
+use crate::replication::changes::{ChangeHub, ChangeStream};
+use crate::replication::pending::PendingChanges;
 use crate::store::StorageHealth;
 
-/// The durable group: configuration, roles, port blocks.
+/// A handle to the control group, the durable Raft group for configuration, roles and port blocks.
 #[derive(Clone)]
 pub struct Control {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
-    pub(crate) seat: Arc<InstanceSlot<ControlGroup>>,
-    pub(crate) agreed: watch::Receiver<Arc<ControlState>>,
-    pub(crate) counter: ProposalQueue<ControlGroup>,
-    pub(crate) orders: mpsc::Sender<ForceQuorum>,
-    pub(crate) lineage: watch::Receiver<LineageView>,
+    pub(crate) slot: Arc<InstanceSlot<ControlGroup>>,
+    pub(crate) committed: watch::Receiver<Arc<ControlState>>,
+    pub(crate) proposals: ProposalQueue<ControlGroup>,
+    pub(crate) force_quorum_requests: mpsc::Sender<ForceQuorumRequest>,
+    pub(crate) cluster_generation: watch::Receiver<ClusterGenerationStatus>,
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
 impl Control {
-    /// Gets `command` agreed on, whoever leads. It is tried for some seconds; when the outcome is
-    /// unknown, proposing the same command again is safe.
+    /// Commits `command` through the current leader, and retries for a few seconds. If the outcome is unknown,
+    /// proposing the same command again is safe.
     ///
-    /// Cancelling leaves the outcome unknown, too.
+    /// Cancelling also leaves the outcome unknown.
     pub async fn propose(&self, command: ControlCommand) -> Result<ControlOutcome, ProposeError> {
-        self.counter.propose(command).await
+        self.proposals.propose(command).await
     }
 
     /// The trace context of the commit that created `record`, if it is recent and was traced.
@@ -65,148 +68,152 @@ impl Control {
         self.local.traces.get((record.revision, record.at_unix_ms))
     }
 
-    /// Goes on alone: the next generation begins with everything that this node holds, agreed on or not,
-    /// and with this node as its only member. Whether the other node is really gone is the caller's to
-    /// judge. Refused while there is a quorum, and while there is no room on this node's disk.
+    /// Forces quorum: starts a new cluster generation with this node as the only voter, from all its entries, committed
+    /// or not. The caller must ensure that the other node is down. Fails while there is a quorum, or while the local
+    /// disk is full.
     ///
-    /// Cancelling leaves open whether it is done.
-    pub async fn survive(
+    /// If the call is cancelled, quorum may still be forced.
+    pub async fn force_quorum(
         &self,
-        reason: SurvivalReason,
+        reason: ForcedQuorumReason,
         by: String,
-    ) -> Result<ControlLineage, ForceQuorumError> {
-        // To go on alone is a write, of all that is held here. It would be made as soon as there is room, perhaps long
-        // after the other node is back.
+    ) -> Result<ClusterGeneration, ForceQuorumError> {
+        // Forcing quorum rewrites all local data. On a full disk that write would wait for space, and could complete
+        // long after the other node has returned.
         let mut bytes = self.state().encode().map_or(0, |state| state.len());
-        let running = self.seat.running();
+        let running = self.slot.running();
         if !running.is_some_and(|running| running.may_have_voted()) {
-            bytes += self.lineage().aside_bytes;
+            bytes += self.cluster_generation().quarantine_bytes;
         }
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let storage = self.storage();
-        if let Some(reason) = storage.trouble_with(bytes, self.local.clock.now()) {
+        if let Some(reason) = storage.fault_for_write(bytes, self.local.clock.now()) {
             return Err(ForceQuorumError::Stopped(reason));
         }
         let stopped = || ForceQuorumError::Stopped("this member is shutting down".to_owned());
-        let (done, answer) = oneshot::channel();
-        let order = ForceQuorum { reason, by, done };
-        self.orders.send(order).await.map_err(|_| stopped())?;
-        let lineage = answer.await.unwrap_or_else(|_| Err(stopped()))?;
-        // Whoever gave the order may propose as soon as it is told. The election is one write.
-        if let Some(running) = self.seat.running() {
-            let patience = self.local.timing.propose;
-            let _or_soon = tokio::time::timeout(patience, running.becomes_leader()).await;
+        let (done, reply) = oneshot::channel();
+        let request = ForceQuorumRequest { reason, by, done };
+        self.force_quorum_requests
+            .send(request)
+            .await
+            .map_err(|_| stopped())?;
+        let cluster_generation = reply.await.unwrap_or_else(|_| Err(stopped()))?;
+        // The caller may propose immediately, so wait for the election, which takes one write.
+        if let Some(running) = self.slot.running() {
+            let timeout = self.local.timing.propose_timeout;
+            let _timed_out = tokio::time::timeout(timeout, running.wait_until_leader()).await;
         }
-        Ok(lineage)
+        Ok(cluster_generation)
     }
 
-    /// Whether the other node has been in a later generation, alone, and lost what it agreed on there: it joins this one only
-    /// when this node goes on by an order, which gives that up.
-    pub fn is_outdone(&self) -> bool {
-        let lineage = self.lineage.borrow().lineage;
-        lineage.is_some_and(|lineage| self.local.is_too_early(lineage))
+    /// Whether the other node has lost its store after committing alone in a later cluster generation. It joins this
+    /// node only after an operator forces quorum here, which abandons those commits.
+    pub fn peer_lost_later_generation(&self) -> bool {
+        let cluster_generation = self.cluster_generation.borrow().cluster_generation;
+        cluster_generation
+            .is_some_and(|cluster_generation| self.local.peer_lost_data_beyond(cluster_generation))
     }
 
-    /// What the group has taken of this member.
-    pub fn effort(&self) -> RaftStats {
-        *self.local.efforts.of(GroupName::Control)
+    /// This member's Raft statistics for the control group.
+    pub fn stats(&self) -> RaftStats {
+        *self.local.stats.of(GroupName::Control)
     }
 
-    /// How the store of this member is.
+    /// The health of this member's durable store.
     pub fn storage(&self) -> StorageHealth {
         self.storage.borrow().clone()
     }
 
-    /// Where this member is among the lineages.
-    pub fn lineage(&self) -> LineageView {
-        self.lineage.borrow().clone()
+    /// This member's cluster generation and step-down state.
+    pub fn cluster_generation(&self) -> ClusterGenerationStatus {
+        self.cluster_generation.borrow().clone()
     }
 
-    /// Who is a member, and of which list that is; empty while no list is agreed on. While this member
-    /// learns the past, what it knows to be agreed on may hold older lists.
-    pub fn roster(&self) -> (Vec<Member>, Edition) {
-        let view = self.local.roster.now();
-        if !view.edition().is_agreed() {
-            return (Vec::new(), Edition::default());
+    /// The member list and its membership version; empty until a list is committed. While this member replays the log,
+    /// the committed state may hold an older list than this one.
+    pub fn roster(&self) -> (Vec<Member>, MembershipVersion) {
+        let view = self.local.roster.current();
+        if !view.version().is_committed() {
+            return (Vec::new(), MembershipVersion::default());
         }
-        (view.members().to_vec(), view.edition())
+        (view.members().to_vec(), view.version())
     }
 
-    /// Who is a member, from now on: what `node.toml` says until a list is agreed on, then that list. It is
-    /// in force before anybody hears of it by [`Control::watch`].
-    pub fn members(&self) -> watch::Receiver<Arc<View>> {
+    /// Subscribes to the member list: that of `node.toml` until one is committed. It is updated before the same change
+    /// appears in [`Control::watch`].
+    pub fn members(&self) -> watch::Receiver<Arc<RosterView>> {
         self.local.roster.watch()
     }
 
-    /// Nothing passes to these addresses of other members now, by the word of somebody who sends more often: connections
-    /// to them are given up at once for those members that other ways lead to.
-    pub fn ways_are_dead(&self, addresses: BTreeSet<IpAddr>) {
-        self.local.dead_ways.send_if_modified(|known| {
-            let is_news = *known != addresses;
+    /// Sets the member addresses that the HA heartbeats report as unreachable. Connections to them are closed at once
+    /// if the member has another working address.
+    pub fn set_unreachable_addresses(&self, addresses: BTreeSet<IpAddr>) {
+        self.local.unreachable_addresses.send_if_modified(|known| {
+            let has_changed = *known != addresses;
             *known = addresses;
-            is_news
+            has_changed
         });
     }
 
-    /// What this member waits for before it takes part, and what an operator can do about it; `None` once it does.
-    pub fn awaits(&self) -> Option<String> {
-        self.local.awaits.lock().clone()
+    /// A message that says why this member has not joined the control group yet, and what an operator can do; `None`
+    /// once it has joined.
+    pub fn wait_reason(&self) -> Option<String> {
+        self.local.wait_reason.lock().clone()
     }
 
-    /// A member that knows of later entries than this one, and so gave it no vote just now: what others had agreed on
-    /// with it is missing here.
-    pub fn knows_more(&self) -> Option<NodeId> {
-        let (node, at) = self.local.knows_more()?;
-        // Whoever leads tells the others what they lack.
-        (!self.seat.has_heard_leader_since(at)).then_some(node)
+    /// The member that recently refused its vote because its log is more up to date. This member may then lack
+    /// committed entries.
+    pub fn member_with_newer_log(&self) -> Option<NodeId> {
+        let (node, at) = self.local.recent_vote_refusal()?;
+        // A leader seen since then will replicate the missing entries.
+        (!self.slot.has_leader_contact_since(at)).then_some(node)
     }
 
-    /// How this machine ceased to be a member, as soon as it did.
-    pub fn dismissed(&self) -> watch::Receiver<Option<Dismissed>> {
-        self.local.dismissed.subscribe()
+    /// Subscribes to this member's removal from the cluster. The value is `None` while it is a member.
+    pub fn watch_removal(&self) -> watch::Receiver<Option<RemovalNotice>> {
+        self.local.removal.subscribe()
     }
 
-    /// What this member knows to be agreed on; the newest only.
+    /// Subscribes to the latest committed control state on this member.
     pub fn watch(&self) -> watch::Receiver<Arc<ControlState>> {
-        self.agreed.clone()
+        self.committed.clone()
     }
 
-    /// What this member knows to be agreed on.
+    /// The latest committed control state on this member.
     pub fn state(&self) -> Arc<ControlState> {
-        Arc::clone(&self.agreed.borrow())
+        Arc::clone(&self.committed.borrow())
     }
 
-    /// Whether [`Control::state`] is what the members of its lineage agree on, and not what this one goes on with
-    /// until it is taken in. To be asked before the state is.
+    /// Whether [`Control::state`] is the committed state of the current cluster generation, rather than older state
+    /// that this member uses until it has rejoined. Call this before reading the state.
     pub fn has_caught_up(&self) -> bool {
-        let running = self.seat.running();
+        let running = self.slot.running();
         running.is_some_and(|running| running.has_caught_up())
     }
 
-    /// How the group is.
+    /// The status of the control group.
     pub fn status(&self) -> GroupStatus {
-        let patience = patience(self.local.timing.control.election_max);
-        let checksum = self.agreed.borrow().checksum();
-        let status = status::of(&self.seat, &self.local, patience, checksum);
-        let trouble = self.storage.borrow().trouble(self.local.clock.now());
-        status.on_disks(self.local.me.id, trouble)
+        let timeout = leader_timeout(self.local.timing.control.election_max);
+        let checksum = self.committed.borrow().checksum();
+        let status = status::collect(&self.slot, &self.local, timeout, checksum);
+        let fault = self.storage.borrow().fault(self.local.clock.now());
+        status.with_storage_fault(self.local.member.id, fault)
     }
 }
 
-/// The group in memory: sessions, neighbours, learnt routes.
+/// A handle to the state group, the in-memory Raft group for sessions, neighbours and learned routes.
 #[derive(Clone)]
 pub struct StateGroup {
-    pub(crate) local: Arc<Local>,
-    pub(crate) seat: Arc<InstanceSlot<MemoryGroup>>,
+    pub(crate) local: Arc<LocalState>,
+    pub(crate) slot: Arc<InstanceSlot<MemoryGroup>>,
     pub(crate) proposer: Proposer<MemoryGroup>,
-    pub(crate) hub: Arc<Hub>,
-    pub(crate) pending: Arc<Pending>,
+    pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) pending: Arc<PendingChanges>,
 }
 
 impl StateGroup {
-    /// Tells the cluster what this node did. Never waits: changes gather into batches, merge by
-    /// session while nobody leads, and are refused beyond the plan's bound. A node hands over the
-    /// refused ones again with their next change.
+    /// Queues local changes for replication, without blocking. Changes are batched, coalesced per session while they
+    /// wait, and rejected when the queue is full. A rejected session is published again with its next change.
     pub fn publish(
         &self,
         sessions: Vec<SessionChange>,
@@ -215,34 +222,36 @@ impl StateGroup {
         self.pending.add(sessions, neighbors)
     }
 
-    /// How many changes wait to be agreed on.
+    /// The number of queued changes that wait to be proposed.
     pub fn pending(&self) -> usize {
         self.pending.len()
     }
 
-    /// How many changes were refused since the start.
+    /// The number of changes rejected since startup because the queue was full.
     pub fn refused(&self) -> u64 {
         self.pending.refused()
     }
 
-    /// How many generations of the group had to be told by this node what an earlier one knew, since the start.
-    pub fn retold(&self) -> u64 {
-        self.pending.retold()
+    /// The number of state generations, since startup, to which this node republished the state of an earlier one.
+    pub fn republish_count(&self) -> u64 {
+        self.pending.republish_count()
     }
 
-    /// How many changes of an earlier generation of the group wait to be told to this one.
+    /// The number of changes from an earlier state generation that wait to be republished.
     pub fn backlog(&self) -> usize {
         self.pending.backlog()
     }
 
-    /// How many changes may wait to be agreed on.
+    /// The maximum number of queued changes.
     pub fn capacity(&self) -> usize {
         self.local.limits.pending
     }
 
-    /// What the agreed sessions sum up to; kept up to date with every change, so asking is cheap.
-    pub fn total(&self) -> ShardDigest {
-        self.hub.agreed().ask(ClusterState::total)
+    /// The digest of all committed sessions. It is maintained incrementally, so the call is cheap.
+    pub fn total_digest(&self) -> ShardDigest {
+        self.hub
+            .applied_state()
+            .with_state(ClusterState::total_digest)
     }
 
     /// The [checksum](ClusterState::checksum) as it was after the batch at `index` of this generation's log; `None` unless that
@@ -251,66 +260,66 @@ impl StateGroup {
         self.hub.checksum_at(index)
     }
 
-    /// Identity and rank of the agreed sessions of some shards ([`types::SessionId::shard`]), a few
-    /// shards at a time, so that applying goes on in between: no picture of one moment.
+    /// The ID and rank (epoch, version) of each committed session in `shards` ([`types::SessionId::shard`]). The state
+    /// is locked for a few shards at a time, so the result is not an atomic snapshot.
     pub fn ranks_in(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
-        /// Some ten thousand sessions at a million of them: less than a millisecond.
-        const AT_A_TIME: usize = 16;
+        /// Shards read per lock. With a million sessions that is tens of thousands, in under a millisecond.
+        const SHARDS_PER_LOCK: usize = 16;
         let mut ranks = Vec::new();
-        for some in shards.chunks(AT_A_TIME) {
+        for some in shards.chunks(SHARDS_PER_LOCK) {
             self.hub
-                .agreed()
-                .ask(|state| ranks.extend(state.ranks_in(some.iter().copied())));
+                .applied_state()
+                .with_state(|state| ranks.extend(state.ranks_in(some.iter().copied())));
         }
         ranks
     }
 
-    /// Tells the other node something about this one, beside agreement: the newest only, some tenths of
-    /// a second later. At most some ten kilobytes, once a second.
-    pub fn post(&self, notice: Vec<u8>) {
-        self.local.notices.post(notice.into());
+    /// Sets the status message for the other node, which is sent outside Raft. Only the latest one is delivered, within
+    /// a few tenths of a second. Keep it to tens of kilobytes, once a second.
+    pub fn post_status_message(&self, notice: Vec<u8>) {
+        self.local.status_messages.post(notice.into());
     }
 
-    /// What `node` posted last, and when it came.
-    pub fn notice(&self, node: NodeId) -> Option<(Bytes, Instant)> {
-        let (notice, at) = self.local.notices.of(node)?;
+    /// The last status message from `node`, and its arrival time.
+    pub fn status_message(&self, node: NodeId) -> Option<(Bytes, Instant)> {
+        let (notice, at) = self.local.status_messages.last_from(node)?;
         Some((notice.content, at))
     }
 
-    /// Everything that is agreed on, in order, beginning with all there is.
-    pub fn changes(&self) -> Changes {
+    /// Subscribes to committed changes, in order. The first item is a snapshot of the whole state.
+    pub fn changes(&self) -> ChangeStream {
         self.hub.subscribe()
     }
 
-    /// What this member knows to be agreed on; a frozen clone, cheap.
+    /// A cheap copy-on-write clone of the committed state on this member.
     pub fn state(&self) -> ClusterState {
-        self.hub.agreed().state()
+        self.hub.applied_state().state()
     }
 
-    /// What the group has taken of this member.
-    pub fn effort(&self) -> RaftStats {
-        *self.local.efforts.of(GroupName::State)
+    /// This member's Raft statistics for the state group.
+    pub fn stats(&self) -> RaftStats {
+        *self.local.stats.of(GroupName::State)
     }
 
-    /// How many bytes have arrived of a whole state that is on its way here, and of how many.
-    pub fn arriving(&self) -> Option<(u64, u64)> {
-        self.local.partials.arriving(GroupName::State)
+    /// The received and total bytes of a state group snapshot that is being transferred to this member.
+    pub fn snapshot_progress(&self) -> Option<(u64, u64)> {
+        self.local.snapshot_buffers.progress(GroupName::State)
     }
 
-    /// Which life of this node this is.
+    /// The incarnation number of this process.
     pub fn incarnation(&self) -> Incarnation {
         self.local.incarnation
     }
 
-    /// How the group is.
+    /// The status of the state group.
     pub fn status(&self) -> GroupStatus {
-        let patience = patience(self.local.timing.state.election_max);
-        let checksum = self.hub.agreed().checksum();
-        status::of(&self.seat, &self.local, patience, checksum)
+        let timeout = leader_timeout(self.local.timing.state.election_max);
+        let checksum = self.hub.applied_state().checksum();
+        status::collect(&self.slot, &self.local, timeout, checksum)
     }
 }
 
-/// A leader that was not heard for two of the longest election times is none.
-pub(crate) fn patience(election_max: Duration) -> Duration {
+/// The time without a message after which a leader counts as lost: twice the longest election timeout.
+pub(crate) fn leader_timeout(election_max: Duration) -> Duration {
     election_max * 2
 }

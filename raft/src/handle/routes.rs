@@ -4,29 +4,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fib::Fib;
-use raft_state::{AgreedRoutes, StateCommand};
+use raft_state::{CommittedRoutes, StateCommand};
 use tokio::sync::watch;
 
 use super::StateGroup;
 
-/// Routes in one entry: some hundred kilobytes, and two milliseconds in which no session is applied.
-const ROUTES_AN_ENTRY: usize = 8_192;
-/// Between two comparisons while the table does not change: the agreed one may, as when a generation begins.
+/// The maximum number of routes in one log entry: a few hundred kilobytes, which delay session changes by two
+/// milliseconds.
+const MAX_ROUTES_PER_ENTRY: usize = 8_192;
+/// The interval at which an unchanged local table is compared with the committed one, which a new state generation can
+/// reset.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(200);
-/// Between two looks at whether what was answered is applied here, and how many there are.
+/// The interval of the polls that check whether a committed route change is applied locally.
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const APPLY_POLLS: usize = 100;
 
 impl StateGroup {
-    /// What this member knows to be agreed on; a frozen clone, cheap.
-    pub fn routes(&self) -> AgreedRoutes {
-        self.hub.agreed().ask(|state| state.routes().clone())
+    /// A cheap copy-on-write clone of the committed routes on this member.
+    pub fn routes(&self) -> CommittedRoutes {
+        self.hub
+            .applied_state()
+            .with_state(|state| state.routes().clone())
     }
 
-    /// Makes the agreed routes what is `wanted`, the newest only, whenever that is anything. Ends with its sender, and may be
-    /// dropped at any time. What changes and changes back between two entries is never told.
-    pub async fn share_routes(self, mut wanted: watch::Receiver<Option<Fib>>) {
-        let mut turn = 0_u8;
+    /// Keeps the committed routes equal to the latest table in `wanted`, while there is one. Returns when the sender is
+    /// dropped, and is cancel safe. A change that is reverted between two log entries is never replicated.
+    pub async fn replicate_routes(self, mut wanted: watch::Receiver<Option<Fib>>) {
+        let mut rotation = 0_u8;
         loop {
             let table = wanted.borrow_and_update().clone();
             let Some(table) = table else {
@@ -35,9 +39,9 @@ impl StateGroup {
                     Err(_gone) => return,
                 }
             };
-            // Prime to 256: every place comes first some time.
-            turn = turn.wrapping_add(101);
-            if !self.step_to(table, turn).await
+            // 101 is coprime to 256, so every starting point is eventually used.
+            rotation = rotation.wrapping_add(101);
+            if !self.replicate_route_changes(table, rotation).await
                 && let Ok(Err(_gone)) =
                     tokio::time::timeout(COMPARE_INTERVAL, wanted.changed()).await
             {
@@ -46,15 +50,15 @@ impl StateGroup {
         }
     }
 
-    /// Whether the group has taken a step.
-    async fn step_to(&self, wanted: Fib, turn: u8) -> bool {
-        let mark = |routes: &AgreedRoutes| (routes.fib.checksum(), routes.was_whole);
-        // Neither table is held while the group is asked: whoever changes it meanwhile would have to copy.
+    /// Proposes one entry of route changes towards `wanted`. Returns whether an entry was committed.
+    async fn replicate_route_changes(&self, wanted: Fib, rotation: u8) -> bool {
+        let mark = |routes: &CommittedRoutes| (routes.fib.checksum(), routes.was_complete);
+        // Drop both tables before proposing; otherwise a concurrent update would have to copy them.
         let (before, changes) = {
-            let agreed = self.routes();
+            let committed = self.routes();
             (
-                mark(&agreed),
-                agreed.step_to(&wanted, ROUTES_AN_ENTRY, turn),
+                mark(&committed),
+                committed.next_update(&wanted, MAX_ROUTES_PER_ENTRY, rotation),
             )
         };
         drop(wanted);
@@ -67,9 +71,14 @@ impl StateGroup {
             tokio::time::sleep(COMPARE_INTERVAL).await;
             return false;
         }
-        // Or the same step would be taken again.
+        // Wait for the local apply, or the same changes would be proposed again.
         for _ in 0..APPLY_POLLS {
-            if self.hub.agreed().ask(|state| mark(state.routes())) != before {
+            if self
+                .hub
+                .applied_state()
+                .with_state(|state| mark(state.routes()))
+                != before
+            {
                 break;
             }
             tokio::time::sleep(APPLY_POLL_INTERVAL).await;

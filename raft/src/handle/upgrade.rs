@@ -34,14 +34,14 @@ impl Build {
         }
     }
 
-    fn of(answer: &HelloReply) -> Self {
-        let oldest = match answer.oldest_protocol {
-            0 => answer.protocol,
+    fn of(reply: &HelloReply) -> Self {
+        let oldest = match reply.oldest_protocol {
+            0 => reply.protocol,
             oldest => oldest,
         };
         Self {
-            software: answer.software.clone(),
-            versions: ClusterVersion(oldest)..=ClusterVersion(answer.protocol),
+            software: reply.software.clone(),
+            versions: ClusterVersion(oldest)..=ClusterVersion(reply.protocol),
         }
     }
 }
@@ -49,11 +49,11 @@ impl Build {
 /// One member in an [`UpgradeStatus`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct MemberBuild {
-    /// Its name.
+    /// The member's name.
     pub name: Name,
-    /// Node or witness.
+    /// Whether the member is a node or a witness.
     pub kind: MemberKind,
-    /// `None` if it did not answer.
+    /// The member's build; `None` if the member did not reply.
     pub build: Option<Build>,
 }
 
@@ -78,7 +78,7 @@ impl UpgradeStatus {
             .fold(self.version, Ord::max)
     }
 
-    /// What an operator must do to each member that is not known to support the target.
+    /// The operator action for each member that is not known to support the target version.
     fn blockers(&self) -> Vec<String> {
         let target = self.target();
         let blocker = |MemberBuild { name, build, .. }: &MemberBuild| match build {
@@ -96,7 +96,7 @@ impl UpgradeStatus {
         self.target() > self.version && self.blockers().is_empty()
     }
 
-    /// What the operator does next; `None` if no upgrade is in progress.
+    /// The next action for the operator; `None` if no upgrade is in progress.
     pub fn next_step(&self) -> Option<String> {
         let mut steps = self.blockers();
         steps.push("run 'tandem cluster upgrade finalize'".to_owned());
@@ -116,18 +116,19 @@ pub enum FinalizeError {
 }
 
 impl Control {
-    /// Asks every member for its build. Earlier answers do not count: the member may have been rolled back since.
+    /// Queries every member for its build. Earlier replies are not reused, because a member may have been rolled back
+    /// since.
     pub async fn upgrade_status(&self) -> UpgradeStatus {
         let local = &self.local;
-        let answers = hello(local, &self.peers, QUERY_TIMEOUT + local.timing.rtt).await;
-        let view = local.roster.now();
+        let replies = hello(local, &self.peers, QUERY_TIMEOUT + local.timing.rtt).await;
+        let view = local.roster.current();
         let members = view.members().iter().map(|member| {
-            let answer = answers.iter().find(|it| it.node == u32::from(member.id.0));
-            let own = (member.id == local.me.id).then(Build::local);
+            let reply = replies.iter().find(|it| it.node == u32::from(member.id.0));
+            let own = (member.id == local.member.id).then(Build::local);
             MemberBuild {
                 name: member.name.clone(),
                 kind: member.kind,
-                build: own.or_else(|| answer.map(Build::of)),
+                build: own.or_else(|| reply.map(Build::of)),
             }
         });
         UpgradeStatus {
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_or_silent_member_blocks_finalization_and_is_named() {
+    fn outdated_or_unreachable_member_blocks_upgrade_finalization_and_is_named() {
         for (b, step) in [
             (Some(13), "upgrade member b"),
             (None, "start or remove member b"),

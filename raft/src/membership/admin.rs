@@ -4,21 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::{Certificate, Label, Secret, Token, Validity};
-use raft_state::{MemberRecord, MemberStanding, MembersCommand, MembersOutcome};
+use raft_state::{MemberRecord, MembersCommand, MembersOutcome, MembershipState};
 use tokio::sync::{mpsc, oneshot};
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
 use super::join::issuer::Issuer;
-use super::maintenance::{RenewError, Renewal};
+use super::maintenance::{RenewError, RenewalRequest};
 use super::update::propose;
 use crate::handle::Control;
 use crate::network::grpc::Tls;
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// For a member to be let go by both groups.
-const REMOVAL: Duration = Duration::from_secs(15);
-/// A token names so many addresses at most.
-const ADDRESSES: usize = 8;
+/// The time to wait for a member's removal from both Raft groups.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The maximum number of node addresses in a join token.
+const MAX_TOKEN_ADDRESSES: usize = 8;
 
 /// The handle for membership requests from operators.
 #[derive(Clone)]
@@ -26,44 +26,44 @@ pub struct Membership {
     pub(crate) control: Control,
     pub(crate) tls: Tls,
     pub(crate) issuer: Option<Arc<Issuer>>,
-    pub(crate) renewals: mpsc::Sender<Renewal>,
+    pub(crate) renewals: mpsc::Sender<RenewalRequest>,
 }
 
-/// Why something about members was not done.
+/// The reason why a membership request from an operator failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembersError {
-    /// Only nodes of clusters that were made by `init` can.
+    /// This member has no CA key. Only the nodes of a cluster created by `init` have one.
     #[error("this member cannot add members: its node.toml names no authority-key")]
     CannotSign,
-    /// The system has no randomness.
+    /// The system random number generator failed.
     #[error("cannot create a token: the system random number generator failed")]
     NoRandomness,
-    /// Nobody of this name.
+    /// No member has the given name.
     #[error("there is no member {name}: the members are {known}")]
     NoSuchMember {
         /// The name that was given.
         name: String,
-        /// Those that there are.
+        /// The names of all members, separated by commas.
         known: String,
     },
-    /// No open token has this id.
+    /// No unused, unexpired token has the given ID.
     #[error(
         "there is no open token {id}: it was used, has expired, or was revoked ('tandem cluster status' lists those that are open)"
     )]
     NoSuchToken {
-        /// What was given.
+        /// The token ID that was given.
         id: String,
     },
-    /// A member does not remove itself.
+    /// A member cannot remove or replace itself.
     #[error("{0} is the local node; run this command on another node")]
-    Itself(Name),
-    /// The cluster says no.
+    LocalMember(Name),
+    /// The cluster rejected the request, for the given reason.
     #[error("{0}")]
     Refused(String),
-    /// It was proposed, and may be agreed on now or later.
+    /// The outcome is unknown: the change was proposed and may still commit.
     #[error("{0}")]
     Unknown(String),
-    /// It is being removed, but the groups cannot agree on it.
+    /// The removal has started, but the Raft groups did not complete it in time.
     #[error(
         "{name} is still leaving after {} s, because the other members have no quorum without \
          it. Start the members that are down ('tandem cluster status') and the removal \
@@ -72,10 +72,10 @@ pub enum MembersError {
          remaining node",
         waited.as_secs()
     )]
-    StillThere {
-        /// Who.
+    RemovalTimedOut {
+        /// The member that is being removed.
         name: Name,
-        /// For how long it was waited.
+        /// The time spent waiting.
         waited: Duration,
     },
     /// The certificate was not renewed.
@@ -83,91 +83,91 @@ pub enum MembersError {
     Renew(#[from] RenewError),
 }
 
-impl From<Failure> for MembersError {
-    fn from(failure: Failure) -> Self {
+impl From<RpcFailure> for MembersError {
+    fn from(failure: RpcFailure) -> Self {
         match failure {
-            Failure::Unsent(reason)
-            | Failure::Refused(reason)
-            | Failure::Invalid(reason)
-            | Failure::Untrusted(reason)
-            | Failure::Late(reason)
-            | Failure::Broken(reason) => Self::Refused(reason),
+            RpcFailure::NotSent(reason)
+            | RpcFailure::Refused(reason)
+            | RpcFailure::Invalid(reason)
+            | RpcFailure::Unauthenticated(reason)
+            | RpcFailure::TimedOut(reason)
+            | RpcFailure::Broken(reason) => Self::Refused(reason),
         }
     }
 }
 
-/// What was proposed and not refused may be done after all.
-fn unheard(failure: Failure) -> MembersError {
+/// Converts a failed proposal. A timeout or broken connection becomes `Unknown`, because the change may still commit.
+fn from_proposal_failure(failure: RpcFailure) -> MembersError {
     match failure {
-        Failure::Late(reason) | Failure::Broken(reason) => MembersError::Unknown(reason),
-        refused @ (Failure::Unsent(_)
-        | Failure::Refused(_)
-        | Failure::Invalid(_)
-        | Failure::Untrusted(_)) => refused.into(),
+        RpcFailure::TimedOut(reason) | RpcFailure::Broken(reason) => MembersError::Unknown(reason),
+        refused @ (RpcFailure::NotSent(_)
+        | RpcFailure::Refused(_)
+        | RpcFailure::Invalid(_)
+        | RpcFailure::Unauthenticated(_)) => refused.into(),
     }
 }
 
-/// A token, and what it is good for.
+/// A newly created join token and its terms.
 #[derive(Clone, Debug)]
 pub struct Invitation {
-    /// By which it is revoked.
+    /// The token's ID, used to revoke it.
     pub id: String,
-    /// The text to hand over, once; nobody can show it again.
+    /// The token text for the joining machine. It cannot be retrieved again.
     pub token: String,
-    /// What its holder will be.
+    /// Whether the token admits a node or a witness.
     pub kind: MemberKind,
-    /// The name that its holder must have.
+    /// The name that the joining machine must use, if the token replaces a member.
     pub name: Option<Name>,
-    /// Until when, in seconds of Unix time.
+    /// The expiry time, in seconds of Unix time.
     pub expires_unix_s: u64,
 }
 
-/// A token that can still be used.
+/// A join token that is neither used nor expired.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct OpenToken {
-    /// By which it is revoked; says nothing about the secret.
+    /// The token's ID, used to revoke it. It does not reveal the secret.
     pub id: String,
-    /// What its holder will be.
+    /// Whether the token admits a node or a witness.
     pub kind: MemberKind,
-    /// The member whose place its holder takes.
+    /// The member that the joining machine replaces, if any.
     pub replaces: Option<NodeId>,
-    /// Until when, in seconds of Unix time.
+    /// The expiry time, in seconds of Unix time.
     pub expires_unix_s: u64,
 }
 
-/// Digits of a token's hash that tell it from others.
-const TOKEN_ID: usize = 12;
+/// The number of leading digits of a token's hash that form its ID.
+const TOKEN_ID_DIGITS: usize = 12;
 
-fn id_of(hash: &Fingerprint) -> String {
+fn token_id(hash: &Fingerprint) -> String {
     let digits = hash.to_string();
-    digits.get(..TOKEN_ID).unwrap_or(&digits).to_owned()
+    digits.get(..TOKEN_ID_DIGITS).unwrap_or(&digits).to_owned()
 }
 
 impl Membership {
-    /// A token for one machine that will be a `kind`.
+    /// Creates a join token for one member of the given `kind`, valid for `ttl`.
     pub async fn invite(
         &self,
         kind: MemberKind,
-        life: Duration,
+        ttl: Duration,
     ) -> Result<Invitation, MembersError> {
-        self.token(kind, None, life).await
+        self.token(kind, None, ttl).await
     }
 
-    /// A token for the machine that takes the place of the member `name`, with its number. The old
-    /// machine is not heard any more as soon as the token is used.
-    pub async fn replace(&self, name: &str, life: Duration) -> Result<Invitation, MembersError> {
-        let record = self.named(name)?;
-        if record.id == self.control.local.me.id {
-            return Err(MembersError::Itself(record.name));
+    /// Creates a join token for a machine that replaces the member `name` and inherits its node ID. The old machine is
+    /// rejected as soon as the token is used.
+    pub async fn replace(&self, name: &str, ttl: Duration) -> Result<Invitation, MembersError> {
+        let record = self.member_by_name(name)?;
+        if record.id == self.control.local.member.id {
+            return Err(MembersError::LocalMember(record.name));
         }
-        self.token(record.kind, Some(record.name), life).await
+        self.token(record.kind, Some(record.name), ttl).await
     }
 
-    /// Returns when this member has put another key of the heartbeats into its file, which it does for each node that joins it
-    /// while it is the only one. Cancel safe, for one who waits.
-    pub async fn heartbeats_rekeyed(&self) {
+    /// Waits until this node has written a new heartbeat key, which it does when a node joins while it is the only one.
+    /// Cancel safe; supports one waiter.
+    pub async fn heartbeat_key_rotated(&self) {
         match &self.issuer {
-            Some(issuer) => issuer.rekeyed().await,
+            Some(issuer) => issuer.heartbeat_key_rotated().await,
             None => std::future::pending().await,
         }
     }
@@ -176,17 +176,17 @@ impl Membership {
         &self,
         kind: MemberKind,
         replaces: Option<Name>,
-        life: Duration,
+        ttl: Duration,
     ) -> Result<Invitation, MembersError> {
         let issuer = self.issuer.as_ref().ok_or(MembersError::CannotSign)?;
-        issuer.listed().await?;
+        issuer.wait_until_listed().await?;
         let local = &self.control.local;
         local.check_clocks().map_err(MembersError::Refused)?;
         let label =
             |text: &str| Label::new(text).map_err(|error| MembersError::Refused(error.to_string()));
         let secret = Secret::random().ok_or(MembersError::NoRandomness)?;
         let now_unix_s = local.clock.unix_millis() / 1_000;
-        let expires_unix_s = now_unix_s.saturating_add(life.as_secs());
+        let expires_unix_s = now_unix_s.saturating_add(ttl.as_secs());
         let token = Token {
             cluster: label(&local.cluster_id)?,
             addresses: self.addresses(replaces.as_ref()),
@@ -209,9 +209,12 @@ impl Membership {
             replaces: replaces.clone(),
             now_unix_s,
         };
-        match propose(&self.control, command).await.map_err(unheard)? {
+        match propose(&self.control, command)
+            .await
+            .map_err(from_proposal_failure)?
+        {
             MembersOutcome::TokenAdded => Ok(Invitation {
-                id: id_of(&secret.hash()),
+                id: token_id(&secret.hash()),
                 token: text,
                 kind,
                 name: replaces,
@@ -222,58 +225,60 @@ impl Membership {
             | MembersOutcome::Redeemed { .. }
             | MembersOutcome::MemberSet
             | MembersOutcome::NameTaken { .. }
-            | MembersOutcome::Retiring
+            | MembersOutcome::Leaving
             | MembersOutcome::Removed
             | MembersOutcome::NotAMember
             | MembersOutcome::LastNode) => Err(MembersError::Refused(other.to_string())),
         }
     }
 
-    /// Where a newcomer asks: this node first, then the other one, if that is not who goes.
+    /// The addresses to put in a join token: this node's first, then the other node's unless it is `except`.
     fn addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
-        let view = local.roster.now();
+        let view = local.roster.current();
         let others = view.members().iter().filter(|member| {
             member.kind == MemberKind::Node
-                && member.id != local.me.id
+                && member.id != local.member.id
                 && Some(&member.name) != except
         });
-        let mine = local.me.addresses.iter();
-        let all = mine.chain(others.flat_map(|member| &member.addresses));
-        all.take(ADDRESSES).copied().collect()
+        let local_addresses = local.member.addresses.iter();
+        let all = local_addresses.chain(others.flat_map(|member| &member.addresses));
+        all.take(MAX_TOKEN_ADDRESSES).copied().collect()
     }
 
-    /// Lets the member `name` go: out of both groups first, then its certificate is known no more.
-    /// The machine learns who wanted it: `by`.
+    /// Removes the member `name` from both Raft groups, and then from the member list, which invalidates its
+    /// certificate. `by` names the operator, and is reported to the removed machine.
     pub async fn remove(&self, name: &str, by: &str) -> Result<NodeId, MembersError> {
-        let record = self.named(name)?;
-        if record.id == self.control.local.me.id {
-            return Err(MembersError::Itself(record.name));
+        let record = self.member_by_name(name)?;
+        if record.id == self.control.local.member.id {
+            return Err(MembersError::LocalMember(record.name));
         }
         let local = &self.control.local;
-        let command = MembersCommand::Dismiss {
+        let command = MembersCommand::StartRemoval {
             id: record.id,
-            by: format!("{by} on {}", local.me.name),
+            by: format!("{by} on {}", local.member.name),
             now_unix_s: local.clock.unix_millis() / 1_000,
         };
-        let outcome = propose(&self.control, command).await.map_err(unheard)?;
+        let outcome = propose(&self.control, command)
+            .await
+            .map_err(from_proposal_failure)?;
         if outcome == MembersOutcome::LastNode {
             return Err(MembersError::Refused(outcome.to_string()));
         }
-        let mut agreed = self.control.watch();
-        let gone = agreed.wait_for(|state| state.members().get(record.id).is_none());
-        match tokio::time::timeout(REMOVAL, gone).await {
+        let mut committed = self.control.watch();
+        let gone = committed.wait_for(|state| state.members().get(record.id).is_none());
+        match tokio::time::timeout(REMOVAL_TIMEOUT, gone).await {
             Ok(Ok(_)) => Ok(record.id),
-            Ok(Err(_)) | Err(_) => Err(MembersError::StillThere {
+            Ok(Err(_)) | Err(_) => Err(MembersError::RemovalTimedOut {
                 name: record.name,
-                waited: REMOVAL,
+                waited: REMOVAL_TIMEOUT,
             }),
         }
     }
 
-    fn named(&self, name: &str) -> Result<MemberRecord, MembersError> {
+    fn member_by_name(&self, name: &str) -> Result<MemberRecord, MembersError> {
         let state = self.control.state();
-        let record = state.members().named(name).cloned();
+        let record = state.members().by_name(name).cloned();
         record.ok_or_else(|| {
             let known = state.members().iter();
             let known: Vec<_> = known.map(|record| record.name.as_str()).collect();
@@ -284,27 +289,27 @@ impl Membership {
         })
     }
 
-    /// Renews this member's certificate now; connections that are there go on.
+    /// Renews this member's certificate now. Existing connections stay open.
     pub async fn renew(&self) -> Result<Validity, MembersError> {
-        let (answer, renewed) = oneshot::channel();
-        if self.renewals.send(answer).await.is_err() {
+        let (reply, renewed) = oneshot::channel();
+        if self.renewals.send(reply).await.is_err() {
             return Err(RenewError::Stopped.into());
         }
         let renewed = renewed.await.unwrap_or(Err(RenewError::Stopped))?;
         Ok(renewed.validity())
     }
 
-    /// The certificate that this member shows.
+    /// The TLS certificate that this member presents.
     pub fn certificate(&self) -> Certificate {
         self.tls.current().certificate().clone()
     }
 
-    /// Everybody who is written down.
+    /// The records of the committed member list.
     pub fn records(&self) -> Vec<MemberRecord> {
         self.control.state().members().iter().cloned().collect()
     }
 
-    /// Tokens that can still be used, those first that expire first.
+    /// The unused, unexpired join tokens, ordered by expiry time.
     pub fn open_tokens(&self) -> Vec<OpenToken> {
         let mut open: Vec<_> = self.open().into_iter().map(|(_, token)| token).collect();
         open.sort_by_key(|token| token.expires_unix_s);
@@ -318,7 +323,7 @@ impl Membership {
         let open = tokens.filter(|(_, token)| token.used.is_none() && token.expires_unix_s > now);
         open.map(|(hash, token)| {
             let open = OpenToken {
-                id: id_of(hash),
+                id: token_id(hash),
                 kind: token.kind,
                 replaces: token.replaces,
                 expires_unix_s: token.expires_unix_s,
@@ -328,30 +333,32 @@ impl Membership {
         .collect()
     }
 
-    /// Makes the open tokens with these `ids` worthless, or all of them; returns which those were.
+    /// Revokes the open tokens with these `ids`, or all of them if `ids` is empty. Returns the revoked tokens.
     pub async fn revoke(&self, ids: &[String]) -> Result<Vec<OpenToken>, MembersError> {
         let open = self.open();
         let unknown = |id: &&String| !open.iter().any(|(_, token)| token.id == **id);
         if let Some(id) = ids.iter().find(unknown) {
             return Err(MembersError::NoSuchToken { id: id.clone() });
         }
-        let is_meant =
+        let is_selected =
             |(_, token): &&(Fingerprint, OpenToken)| ids.is_empty() || ids.contains(&token.id);
         let hashes: Vec<_> = open
             .iter()
-            .filter(is_meant)
+            .filter(is_selected)
             .map(|(hash, _)| *hash)
             .collect();
         if hashes.is_empty() {
             return Ok(Vec::new());
         }
         let command = MembersCommand::RevokeTokens { hashes };
-        let outcome = propose(&self.control, command).await.map_err(unheard)?;
+        let outcome = propose(&self.control, command)
+            .await
+            .map_err(from_proposal_failure)?;
         let MembersOutcome::TokensRevoked { hashes } = outcome else {
             return Err(MembersError::Refused(outcome.to_string()));
         };
-        // Somebody may have been quicker, and is a member now.
-        let is_left = |id: &&String| !hashes.iter().any(|hash| id_of(hash) == **id);
+        // A token may have been redeemed before the revocation committed.
+        let is_left = |id: &&String| !hashes.iter().any(|hash| token_id(hash) == **id);
         if let Some(id) = ids.iter().find(is_left) {
             return Err(MembersError::NoSuchToken { id: id.clone() });
         }
@@ -359,11 +366,11 @@ impl Membership {
         Ok(revoked.map(|(_, token)| token).collect())
     }
 
-    /// Whether a member of that standing stays.
-    pub const fn stays(record: &MemberRecord) -> bool {
-        match record.standing {
-            MemberStanding::Member => true,
-            MemberStanding::Leaving => false,
+    /// Whether `record` is a regular member, rather than one that is being removed.
+    pub const fn is_staying(record: &MemberRecord) -> bool {
+        match record.membership_state {
+            MembershipState::Member => true,
+            MembershipState::Leaving => false,
         }
     }
 }

@@ -8,39 +8,41 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::ChangeMembers;
-use raft_state::{ControlCommand, MemberStanding, Members, MembersCommand};
+use raft_state::{ControlCommand, Members, MembersCommand, MembershipState};
 use types::{MemberKind, NodeId};
 
 use super::update::propose;
 use crate::consensus::health::Health;
-use crate::consensus::instance::Running;
+use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::InstanceSlot;
 use crate::group::{Group, MemberId, MemoryGroup, StoredMembership};
 use crate::handle::{Control, StateGroup};
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// For one change of a group's members.
-const CHANGE: Duration = Duration::from_secs(2);
+/// The timeout of one Raft membership change.
+const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Lets those go who are leaving, as far as the groups are led here.
+/// Removes leaving members from each group that this member leads, and from the member list once they are out of both.
 pub async fn remove_leaving(control: &Control, state: &StateGroup) {
     let local = &control.local;
-    let agreed = control.state();
-    let control_group = control.seat.running();
-    if control_group.is_some_and(|running| is_up_to_date(local, &control.seat, &running)) {
-        for node in strangers(&state.seat, agreed.members()) {
-            take_out(local, &state.seat, node).await;
+    let committed = control.state();
+    let control_group = control.slot.running();
+    if control_group.is_some_and(|running| is_up_to_date(local, &control.slot, &running)) {
+        for node in unlisted_nodes(&state.slot, committed.members()) {
+            remove_from_group(local, &state.slot, node).await;
         }
     }
-    let leaving = agreed.members().iter();
-    let leaving = leaving.filter(|record| record.standing == MemberStanding::Leaving);
+    let leaving = committed.members().iter();
+    let leaving = leaving.filter(|record| record.membership_state == MembershipState::Leaving);
     for record in leaving {
-        let out_of_state = take_out(local, &state.seat, record.id).await;
-        let is_me = record.id == control.local.me.id;
-        // In this order: whoever leads the state group lets itself go there, and hears in the control group that it has to.
-        let has_heard = out_of_state || is_me && !leads(&state.seat);
-        let out_of_control = has_heard && take_out(local, &control.seat, record.id).await;
-        if !(out_of_control && out_of_state && leads(&control.seat)) || is_me {
+        let out_of_state = remove_from_group(local, &state.slot, record.id).await;
+        let is_local = record.id == control.local.member.id;
+        // State group first: a leaving state group leader must remove itself, and learns of its removal only through
+        // the control group.
+        let may_leave_control = out_of_state || is_local && !is_leader(&state.slot);
+        let out_of_control =
+            may_leave_control && remove_from_group(local, &control.slot, record.id).await;
+        if !(out_of_control && out_of_state && is_leader(&control.slot)) || is_local {
             continue;
         }
         let command = MembersCommand::RemoveMember { id: record.id };
@@ -53,10 +55,10 @@ pub async fn remove_leaving(control: &Control, state: &StateGroup) {
     }
 }
 
-/// Gives back the port blocks of whoever was removed, if the group is led here: else each removal would leave less to
-/// translate with.
-pub async fn free_blocks(control: &Control) {
-    if !leads(&control.seat) {
+/// On the control group's leader, releases the NAT port blocks of removed nodes. Otherwise each removal would shrink
+/// the port pool.
+pub async fn release_removed_port_blocks(control: &Control) {
+    if !is_leader(&control.slot) {
         return;
     }
     for node in control.state().removed_with_port_blocks() {
@@ -68,15 +70,16 @@ pub async fn free_blocks(control: &Control) {
     }
 }
 
-/// Whether a group is led here.
-fn leads<G: Group>(seat: &InstanceSlot<G>) -> bool {
-    let running = seat.running();
+/// Whether this member is the leader of the group in `slot`.
+fn is_leader<G: Group>(slot: &InstanceSlot<G>) -> bool {
+    let running = slot.running();
     running.is_some_and(|running| running.raft.is_leader())
 }
 
-/// Members of the state group that are on no list: whoever struck them off did not know better.
-fn strangers(seat: &InstanceSlot<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
-    let running = seat.running().filter(|_| !members.is_empty());
+/// The nodes in the state group's Raft membership that are not in the member list, because they were delisted on
+/// outdated information.
+fn unlisted_nodes(slot: &InstanceSlot<MemoryGroup>, members: &Members) -> BTreeSet<NodeId> {
+    let running = slot.running().filter(|_| !members.is_empty());
     let newest = running.map(|running| running.newest_membership());
     let ids = newest
         .iter()
@@ -86,33 +89,43 @@ fn strangers(seat: &InstanceSlot<MemoryGroup>, members: &Members) -> BTreeSet<No
     nodes.filter(|node| members.get(*node).is_none()).collect()
 }
 
-/// Whether what is agreed on in a group is known here as it is now.
-fn is_up_to_date<G: Group>(local: &Local, seat: &InstanceSlot<G>, running: &Running<G>) -> bool {
+/// Whether this member has the group's current committed state: it is the leader, or a caught-up voter in contact with
+/// the leader.
+fn is_up_to_date<G: Group>(
+    local: &LocalState,
+    slot: &InstanceSlot<G>,
+    running: &RaftInstance<G>,
+) -> bool {
     if running.raft.is_leader() {
         return true;
     }
-    // A newcomer knows of nobody, and who has lost touch knows of those who were there before.
-    let patience = local.timing.of(G::NAME).election_max * 2;
-    let hears = seat.health(local.clock.now(), patience) == Health::Ok;
-    hears && running.has_caught_up() && running.applied() >= Some(seat.last_log(None))
+    // A joining member has no membership yet, and an isolated member has an outdated one.
+    let timeout = local.timing.of(G::NAME).election_max * 2;
+    let has_leader = slot.health(local.clock.now(), timeout) == Health::Ok;
+    has_leader && running.has_caught_up() && running.applied() >= Some(slot.last_known_index(None))
 }
 
-/// Whether that life of a member takes part now.
-fn is_there<G: Group>(local: &Local, id: u64) -> bool {
+/// Whether the Raft node `id` is the local member, or is reachable and not superseded by a later incarnation.
+fn is_active_incarnation<G: Group>(local: &LocalState, id: u64) -> bool {
     MemberId::from_u64(id).is_some_and(|id| {
-        id.node == local.me.id
-            || !local.is_outlived(id.node, G::NAME, id.incarnation) && local.is_there(id.node)
+        id.node == local.member.id
+            || !local.is_superseded(id.node, G::NAME, id.incarnation) && local.is_reachable(id.node)
     })
 }
 
-/// Whether that member has what was agreed on, and not only its places.
-fn could_lead(local: &Local, id: u64) -> bool {
+/// Whether the member `id` can be a leader: a node, which stores entry payloads, rather than a witness.
+fn could_lead(local: &LocalState, id: u64) -> bool {
     MemberId::from_u64(id).is_some_and(|id| local.kind_of(id.node) == MemberKind::Node)
 }
 
-/// Takes every life of `node` out of a group, if it is led here. Whether none is left in it.
-async fn take_out<G: Group>(local: &Local, seat: &InstanceSlot<G>, node: NodeId) -> bool {
-    let Some(running) = seat.running() else {
+/// On the leader, removes every incarnation of `node` from a group. Returns `true` once none is left in the committed
+/// membership.
+async fn remove_from_group<G: Group>(
+    local: &LocalState,
+    slot: &InstanceSlot<G>,
+    node: NodeId,
+) -> bool {
+    let Some(running) = slot.running() else {
         return false;
     };
     let is_of_node = |id: &u64| MemberId::from_u64(*id).is_some_and(|id| id.node == node);
@@ -124,14 +137,16 @@ async fn take_out<G: Group>(local: &Local, seat: &InstanceSlot<G>, node: NodeId)
         .filter(is_of_node)
         .collect();
     if !has_vote && learners.is_empty() {
-        let agreed = running.committed_membership();
-        let is_out = !agreed.membership().voter_ids().any(|id| is_of_node(&id));
-        return is_out && is_up_to_date(local, seat, &running);
+        let committed = running.committed_membership();
+        let is_out = !committed.membership().voter_ids().any(|id| is_of_node(&id));
+        return is_out && is_up_to_date(local, slot, &running);
     }
     if !running.raft.is_leader() {
         return false;
     }
-    let (Ok(_turn), Some(_entered)) = (seat.admission.try_lock(), running.gate.enter()) else {
+    let (Ok(_membership_guard), Some(_entered)) =
+        (slot.membership_lock.try_lock(), running.gate.enter())
+    else {
         return false;
     };
     let change = if has_vote {
@@ -141,27 +156,28 @@ async fn take_out<G: Group>(local: &Local, seat: &InstanceSlot<G>, node: NodeId)
             .flatten()
             .filter(|id| !is_of_node(id))
             .collect();
-        let there: Vec<_> = others
+        let reachable: Vec<_> = others
             .iter()
-            .filter(|id| is_there::<G>(local, **id))
+            .filter(|id| is_active_incarnation::<G>(local, **id))
             .collect();
-        if there.len() * 2 <= others.len() {
-            // Half way out, the vote would be missing, and nobody could be taken in for it.
+        if reachable.len() * 2 <= others.len() {
+            // The joint configuration could not commit, and would block the admission of a replacement.
             tracing::debug!(group = %G::NAME, %node, "removal deferred: the other members have no quorum without it");
             return false;
         }
-        if !there.iter().any(|id| could_lead(local, **id)) {
-            // Such as the one that joined a moment ago and does not vote yet: a witness would be left alone, for good.
+        if !reachable.iter().any(|id| could_lead(local, **id)) {
+            // For example, the other node has just joined and is still a learner. The witness would remain the only
+            // voter permanently.
             tracing::debug!(group = %G::NAME, %node, "removal deferred: no other node is a voter");
             return false;
         }
         ChangeMembers::ReplaceAllVoters(others)
     } else {
-        // It was being taken in, and a change of voters leaves those where they are.
+        // The member is only a learner, and replacing the voters would not remove it.
         ChangeMembers::RemoveNodes(learners)
     };
     let change = running.raft.change_membership(change, false);
-    match tokio::time::timeout(CHANGE, change).await {
+    match tokio::time::timeout(MEMBERSHIP_CHANGE_TIMEOUT, change).await {
         Ok(Ok(_)) => tracing::info!(group = %G::NAME, %node, "member removed from the Raft group"),
         Ok(Err(error)) => tracing::debug!(group = %G::NAME, %node, %error, "removal deferred"),
         Err(_) => tracing::debug!(group = %G::NAME, %node, "removal deferred: no quorum"),

@@ -10,54 +10,54 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use identity::{Certificate, CredentialsError, Label, MemberKey, Subject, files};
-use raft_state::{ControlState, MemberRecord, MemberStanding, MembersCommand};
+use raft_state::{ControlState, MemberRecord, MembersCommand, MembershipState};
 use runtime::Shutdown;
 use tokio::sync::{mpsc, oneshot};
 use types::MemberKind;
 
 use super::join::issuer::Issuer;
-use super::leaving::{free_blocks, remove_leaving};
+use super::leaving::{release_removed_port_blocks, remove_leaving};
 use super::renewal_schedule::RenewalSchedule;
 use super::update::propose;
 use crate::handle::{Control, StateGroup};
 use crate::network::grpc::tls::record_of;
-use crate::network::grpc::{Grpc, Tls};
+use crate::network::grpc::{GrpcTransport, Tls};
 use crate::plan::{Member, TlsFiles};
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// Between two looks at what there is to do.
-const TICK: Duration = Duration::from_millis(200);
-/// More than a certificate and its key take up.
-const FILE_BYTES: usize = 16 << 10;
+/// The interval of the membership task's periodic work.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// An upper bound on the size of a file with a certificate and its key.
+const MAX_CERTIFICATE_FILE_BYTES: usize = 16 << 10;
 
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
 pub enum RenewError {
-    /// Nobody signed it.
+    /// No node signed the certificate request.
     #[error("no node signed the new certificate: {0}")]
     Unsigned(String),
-    /// The certificates were made by hand.
+    /// The current certificate was issued externally, not by the cluster CA.
     #[error("this member's certificate was not issued by the cluster: renew it with its issuer")]
-    ByHand,
-    /// Certificate and key could not be replaced as one.
+    ExternallyIssued,
+    /// The certificate and key are in separate files, so they cannot be replaced atomically.
     #[error("the certificate and key are in separate files and cannot be replaced atomically")]
-    TwoFiles,
-    /// No key.
+    SeparateFiles,
+    /// The new key could not be generated.
     #[error("cannot generate a key")]
     Key(#[from] identity::KeyError),
-    /// The file could not be written; the old one goes on.
+    /// The file could not be written; the old certificate stays in use.
     #[error("cannot save the new certificate; the old one stays in use: {0}: {source}", source = .0.source)]
     File(#[from] files::FileError),
-    /// What was signed cannot be used.
+    /// The new certificate does not form valid TLS credentials.
     #[error("the new certificate cannot be used")]
     Unusable(#[from] CredentialsError),
-    /// The member is going down.
+    /// The member is shutting down.
     #[error("this member is shutting down")]
     Stopped,
 }
 
-/// Asks for a renewal, and says what became of it.
-pub(crate) type Renewal = oneshot::Sender<Result<Certificate, RenewError>>;
+/// A certificate renewal request: the channel that receives its result.
+pub(crate) type RenewalRequest = oneshot::Sender<Result<Certificate, RenewError>>;
 
 /// Maintains the member list and renews this member's certificate.
 pub(crate) struct MembershipTask {
@@ -66,38 +66,38 @@ pub(crate) struct MembershipTask {
     pub(crate) tls: Tls,
     pub(crate) files: TlsFiles,
     pub(crate) issuer: Option<Arc<Issuer>>,
-    pub(crate) peers: Grpc,
-    pub(crate) renewals: mpsc::Receiver<Renewal>,
-    /// A certificate that was signed and could not be kept.
-    pub(crate) unkept: Option<Signed>,
+    pub(crate) peers: GrpcTransport,
+    pub(crate) renewals: mpsc::Receiver<RenewalRequest>,
+    /// A certificate that was signed but could not be saved yet.
+    pub(crate) unsaved: Option<SignedCertificate>,
 }
 
-/// A new certificate, and the file that it is to be in with its key.
-pub(crate) struct Signed {
+/// A newly signed certificate, and the PEM file content with the certificate and its key.
+pub(crate) struct SignedCertificate {
     certificate: Certificate,
     file: String,
 }
 
 impl MembershipTask {
-    /// Runs until the end.
+    /// Runs the membership task until shutdown.
     pub(crate) async fn run(mut self, mut shutdown: Shutdown) {
         let clock = self.control.local.clock;
         let mut schedule = RenewalSchedule::default();
         loop {
-            // Cancel safe: each branch only waits; a request is taken when its branch wins.
+            // Cancel safe: a request is dequeued only when its branch is selected.
             tokio::select! {
                 biased;
                 () = shutdown.requested() => return,
-                Some(answer) = self.renewals.recv() => {
-                    // Whoever asked may have gone.
-                    let _unheard = answer.send(self.renew().await);
+                Some(reply) = self.renewals.recv() => {
+                    // The caller may have stopped waiting.
+                    let _caller_gone = reply.send(self.renew().await);
                 }
-                () = tokio::time::sleep(TICK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
             let state = self.control.state();
-            self.begin_list(&state).await;
+            self.initialize_member_list(&state).await;
             remove_leaving(&self.control, &self.state).await;
-            free_blocks(&self.control).await;
+            release_removed_port_blocks(&self.control).await;
             let validity = self.tls.current().certificate().validity();
             if schedule.is_due(validity, clock.unix_millis() / 1_000, clock.now())
                 && self.subject().is_some()
@@ -110,34 +110,37 @@ impl MembershipTask {
         }
     }
 
-    /// Whom this member's certificate is for, if the cluster made it.
+    /// The subject of this member's certificate; `None` if the cluster CA did not issue it.
     fn subject(&self) -> Option<Subject> {
         let local = &self.control.local;
         let subject = Subject {
             cluster: Label::new(&local.cluster_id).ok()?,
-            member: Label::new(local.me.name.as_str()).ok()?,
+            member: Label::new(local.member.name.as_str()).ok()?,
         };
         let certificate = self.tls.current();
-        certificate.certificate().is_of(&subject).then_some(subject)
+        certificate
+            .certificate()
+            .is_issued_to(&subject)
+            .then_some(subject)
     }
 
-    /// A new key and a certificate for it. The old one goes on being known, so that nothing that runs
-    /// is interrupted, and a crash at any point leaves one or the other in the file.
+    /// Generates a new key and obtains a certificate for it. The old certificate stays valid, so no connection is
+    /// interrupted, and a crash leaves one of the two in the file.
     ///
-    /// Each certificate that is signed takes the place of an earlier one in the list, so none is asked for that
-    /// could not be kept, and one that was not kept is not asked for again: else a full disk would push the one
-    /// that is in use out of the list, and everybody would turn this member away.
+    /// Each signed certificate evicts an earlier one from the member list. So the file is tested for writability first,
+    /// and an unsaved certificate is reused. Otherwise a full disk would evict the certificate in use, and all members
+    /// would reject this one.
     async fn renew(&mut self) -> Result<Certificate, RenewError> {
-        let subject = self.subject().ok_or(RenewError::ByHand)?;
+        let subject = self.subject().ok_or(RenewError::ExternallyIssued)?;
         if self.files.cert != self.files.key {
-            return Err(RenewError::TwoFiles);
+            return Err(RenewError::SeparateFiles);
         }
-        files::rehearse(&self.files.cert, FILE_BYTES)?;
-        let signed = match self.unkept.take() {
+        files::check_writable(&self.files.cert, MAX_CERTIFICATE_FILE_BYTES)?;
+        let signed = match self.unsaved.take() {
             Some(signed) => signed,
             None => self.sign(&subject).await?,
         };
-        let Signed { certificate, file } = self.unkept.insert(signed);
+        let SignedCertificate { certificate, file } = self.unsaved.insert(signed);
         let credentials = self.tls.current().renewed(file)?;
         files::replace(&self.files.cert, file, files::Readers::Owner)?;
         self.tls.renew(credentials);
@@ -146,37 +149,37 @@ impl MembershipTask {
             "this member's certificate was renewed"
         );
         let certificate = certificate.clone();
-        self.unkept = None;
+        self.unsaved = None;
         Ok(certificate)
     }
 
-    async fn sign(&self, subject: &Subject) -> Result<Signed, RenewError> {
+    async fn sign(&self, subject: &Subject) -> Result<SignedCertificate, RenewError> {
         let key = MemberKey::generate()?;
         let request = key.request(subject)?;
-        let me = self.control.local.me.id;
+        let local_id = self.control.local.member.id;
         let in_use = record_of(self.tls.current().certificate());
         let signed = match &self.issuer {
-            Some(issuer) => issuer.certify((me, Some(in_use)), &request).await,
-            None => self.ask_for_certificate(&request).await,
+            Some(issuer) => issuer.certify((local_id, Some(in_use)), &request).await,
+            None => self.request_certificate(&request).await,
         };
         let certificate = signed.map_err(|failure| RenewError::Unsigned(failure.to_string()))?;
-        Ok(Signed {
+        Ok(SignedCertificate {
             file: certificate.to_pem() + &key.to_pem(),
             certificate,
         })
     }
 
-    /// Asks one node after the other to sign.
-    async fn ask_for_certificate(
+    /// Sends the certificate request to each node in turn until one signs it.
+    async fn request_certificate(
         &self,
-        request: &identity::Request,
-    ) -> Result<Certificate, Failure> {
-        let view = self.control.local.roster.now();
+        request: &identity::CertificateRequest,
+    ) -> Result<Certificate, RpcFailure> {
+        let view = self.control.local.roster.current();
         let nodes = view
             .members()
             .iter()
             .filter(|member| member.kind == MemberKind::Node);
-        let mut last = Failure::Unsent("no node is available".to_owned());
+        let mut last = RpcFailure::NotSent("no node is available".to_owned());
         for node in nodes {
             match self.peers.renew(node.id, request).await {
                 Ok(certificate) => return Ok(certificate),
@@ -186,19 +189,19 @@ impl MembershipTask {
         Err(last)
     }
 
-    /// Writes down whom the plan names, when there is no list yet: this member with its certificate,
-    /// others, if there are any, by name. One node does it, so that no two lists meet.
-    async fn begin_list(&self, state: &ControlState) {
+    /// Commits the initial member list from the plan, if there is none yet: this member with its certificate, and any
+    /// others without one. Only the bootstrap node does this, so that there are no competing lists.
+    async fn initialize_member_list(&self, state: &ControlState) {
         let local = &self.control.local;
-        let view = local.roster.now();
-        let is_mine = view.founder() == Some(local.me.id);
-        let agreed = self
+        let view = local.roster.current();
+        let is_bootstrap_node = view.bootstrap_node() == Some(local.member.id);
+        let committed = self
             .control
-            .seat
+            .slot
             .running()
             .is_some_and(|running| running.is_voter());
-        let is_begun = view.edition().is_agreed() || !state.members().is_empty();
-        if self.issuer.is_none() || is_begun || !is_mine || !agreed {
+        let is_initialized = view.version().is_committed() || !state.members().is_empty();
+        if self.issuer.is_none() || is_initialized || !is_bootstrap_node || !committed {
             return;
         }
         let record = |member: &Member| MemberRecord {
@@ -206,17 +209,19 @@ impl MembershipTask {
             name: member.name.clone(),
             kind: member.kind,
             addresses: member.addresses.clone(),
-            certificates: if member.id == local.me.id {
+            certificates: if member.id == local.member.id {
                 vec![record_of(self.tls.current().certificate())]
             } else {
                 Vec::new()
             },
             software: local.software_of(member.id).unwrap_or_default(),
             since_unix_s: local.clock.unix_millis() / 1_000,
-            standing: MemberStanding::Member,
+            membership_state: MembershipState::Member,
         };
         let records = view.members().iter().map(record).collect();
-        if let Err(failure) = propose(&self.control, MembersCommand::BeginList { records }).await {
+        if let Err(failure) =
+            propose(&self.control, MembersCommand::InitializeList { records }).await
+        {
             tracing::debug!(%failure, "cannot initialize the member list yet");
             return;
         }

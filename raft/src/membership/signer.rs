@@ -6,31 +6,31 @@ use identity::{Authority, Certificate, Label};
 use types::Name;
 
 use crate::error::StartError;
-use crate::plan::{HasPlace, Issuing, Pace, TlsFiles};
+use crate::plan::{ApplicantCheck, IssuerConfig, TimerSettings, TlsFiles};
 
-/// What a node signs with.
+/// The CA with which a node signs member certificates, and the settings that it gives to joining members.
 #[derive(Debug)]
 pub(crate) struct Signer {
     pub(crate) authority: Authority,
     pub(crate) router: Name,
     pub(crate) heartbeat_key: Option<PathBuf>,
-    /// Asked before anything is agreed on.
-    pub(crate) has_place: HasPlace,
-    pub(crate) pace: Pace,
+    /// Checks that the configuration allows a joining member, before anything is committed.
+    pub(crate) check_applicant: ApplicantCheck,
+    pub(crate) timers: TimerSettings,
 }
 
 impl Signer {
-    /// Reads the authority's key, if this member has it.
+    /// Loads the CA key; `None` if this member is not configured with one.
     pub(crate) fn load(files: &TlsFiles, cluster: &str) -> Result<Option<Self>, StartError> {
         let Some(issuing) = &files.issuing else {
             return Ok(None);
         };
-        let Issuing {
+        let IssuerConfig {
             authority_key,
             router,
             heartbeat_key,
-            has_place,
-            pace,
+            check_applicant,
+            timers,
         } = issuing.clone();
         let read = |path: &PathBuf| {
             identity::files::read(path).map_err(|error| StartError::TlsFile {
@@ -54,8 +54,8 @@ impl Signer {
             authority,
             router,
             heartbeat_key,
-            has_place,
-            pace,
+            check_applicant,
+            timers,
         }))
     }
 }

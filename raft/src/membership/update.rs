@@ -1,24 +1,24 @@
 //! Proposes changes to the member list.
 
 use raft_state::{
-    Certificates, ControlCommand, ControlOutcome, MemberRecord, MembersCommand, MembersOutcome,
+    CertificateUpdate, ControlCommand, ControlOutcome, MemberRecord, MembersCommand, MembersOutcome,
 };
 
 use crate::error::ProposeError;
 use crate::handle::Control;
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// What to do about members that do not answer.
-const NO_QUORUM: &str = "Find the unreachable member with 'tandem show cluster' and start it, or remove it first if \
+/// The remedy appended to errors of membership changes that lack a quorum.
+const NO_QUORUM_ADVICE: &str = "Find the unreachable member with 'tandem show cluster' and start it, or remove it first if \
  it is permanently lost. If that leaves no quorum, run 'tandem request cluster force-quorum' \
  on the remaining node and retry";
 
-/// Writes a member down.
+/// Commits `record` to the member list.
 pub(crate) async fn set_member(
     control: &Control,
     record: MemberRecord,
-    certificates: Certificates,
-) -> Result<(), Failure> {
+    certificates: CertificateUpdate,
+) -> Result<(), RpcFailure> {
     let command = MembersCommand::SetMember {
         record,
         certificates,
@@ -31,29 +31,29 @@ pub(crate) async fn set_member(
         | MembersOutcome::Redeemed { .. }
         | MembersOutcome::TokenRefused(_)
         | MembersOutcome::NameTaken { .. }
-        | MembersOutcome::Retiring
+        | MembersOutcome::Leaving
         | MembersOutcome::Removed
         | MembersOutcome::NotAMember
-        | MembersOutcome::LastNode) => Err(Failure::Refused(other.to_string())),
+        | MembersOutcome::LastNode) => Err(RpcFailure::Refused(other.to_string())),
     }
 }
 
-/// Gets a change of the members agreed on.
+/// Commits a change of the member list through the control group.
 pub(crate) async fn propose(
     control: &Control,
     command: MembersCommand,
-) -> Result<MembersOutcome, Failure> {
+) -> Result<MembersOutcome, RpcFailure> {
     match control.propose(ControlCommand::Members(command)).await {
         Ok(ControlOutcome::Members(outcome)) => Ok(outcome),
-        Ok(other) => Err(Failure::Broken(other.to_string())),
+        Ok(other) => Err(RpcFailure::Broken(other.to_string())),
         Err(error @ ProposeError::NoLeader { .. }) => {
-            Err(Failure::Refused(format!("{error}. {NO_QUORUM}")))
+            Err(RpcFailure::Refused(format!("{error}. {NO_QUORUM_ADVICE}")))
         }
         Err(error @ (ProposeError::Frozen { .. } | ProposeError::Stopped { .. })) => {
-            Err(Failure::Refused(error.to_string()))
+            Err(RpcFailure::Refused(error.to_string()))
         }
-        Err(error @ ProposeError::Unknown { .. }) => Err(Failure::Late(format!(
-            "{error}; the change may still commit when quorum returns. {NO_QUORUM}"
+        Err(error @ ProposeError::Unknown { .. }) => Err(RpcFailure::TimedOut(format!(
+            "{error}; the change may still commit when quorum returns. {NO_QUORUM_ADVICE}"
         ))),
     }
 }

@@ -10,29 +10,30 @@ use types::NodeId;
 
 use super::witness_order::WitnessOrder;
 use crate::group::{Group, GroupName, MemberId};
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::peers::traces::{self, ClientSpan};
 use crate::plan::{GroupTiming, MemberKind};
-use crate::protocol::transport::{Failure, Lane, Peers};
+use crate::protocol::transport::{Peers, RpcFailure, TrafficClass};
 use crate::protocol::{checksum, entry_run, version};
 use crate::store::{decode, encode};
 
-/// Makes the clients of one running instance.
-pub(crate) struct Clients {
-    pub(crate) local: Arc<Local>,
+/// Creates the RPC clients of one Raft instance.
+pub(crate) struct ClientFactory {
+    pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
     pub(crate) id: MemberId,
     pub(crate) generation: u64,
-    /// Who hears of an entry when.
-    pub(crate) turn: WitnessOrder,
+    /// Delays entries to the witness until a node has them.
+    pub(crate) witness_order: WitnessOrder,
 }
 
-impl Clients {
-    pub(super) fn client<G: Group>(&self, target: u64, lane: Lane) -> Client {
+impl ClientFactory {
+    pub(super) fn client<G: Group>(&self, target: u64, class: TrafficClass) -> Client {
         let to = MemberId::from_u64(target).map(|member| member.node);
-        let strip = to.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
+        let strips_payload = to.is_none_or(|node| self.local.kind_of(node) == MemberKind::Witness);
         #[cfg(feature = "mutants")]
-        let strip = strip && !crate::mutants::is(crate::mutants::Mutant::ToldWitness);
+        let strips_payload = strips_payload
+            && !crate::mutants::is_enabled(crate::mutants::Mutant::WitnessGetsPayload);
         Client {
             local: Arc::clone(&self.local),
             group: G::NAME,
@@ -46,9 +47,9 @@ impl Clients {
             },
             peers: Arc::clone(&self.peers),
             to,
-            strip,
-            turn: self.turn.clone(),
-            lane,
+            strips_payload,
+            witness_order: self.witness_order.clone(),
+            class,
         }
     }
 }
@@ -56,30 +57,30 @@ impl Clients {
 /// Sends requests of one group to one member.
 #[derive(Clone)]
 pub(super) struct Client {
-    pub(super) local: Arc<Local>,
+    pub(super) local: Arc<LocalState>,
     pub(super) group: GroupName,
     pub(super) header: Header,
     pub(super) peers: Peers,
     pub(super) to: Option<NodeId>,
-    /// The target is a witness: it gets positions, not content.
-    pub(super) strip: bool,
-    pub(super) turn: WitnessOrder,
-    pub(super) lane: Lane,
+    /// Whether the target is a witness, which receives entries without their payload.
+    pub(super) strips_payload: bool,
+    pub(super) witness_order: WitnessOrder,
+    pub(super) class: TrafficClass,
 }
 
 impl Client {
-    pub(super) fn to(&self) -> Result<NodeId, Failure> {
+    pub(super) fn to(&self) -> Result<NodeId, RpcFailure> {
         self.to
-            .ok_or_else(|| Failure::Unsent("unknown member ID".to_owned()))
+            .ok_or_else(|| RpcFailure::NotSent("unknown member ID".to_owned()))
     }
 
-    /// Whether the member has been heard just now.
-    pub(super) fn is_there(&self) -> bool {
-        self.to.is_some_and(|node| self.local.is_there(node))
+    /// Whether the target member has been seen recently.
+    pub(super) fn is_reachable(&self) -> bool {
+        self.to.is_some_and(|node| self.local.is_reachable(node))
     }
 
-    /// Group and number of the member that is meant.
-    pub(super) const fn line(&self) -> (GroupName, u64) {
+    /// The group and the Raft node ID of the target.
+    pub(super) const fn target_key(&self) -> (GroupName, u64) {
         (self.group, self.header.target)
     }
 
@@ -88,22 +89,22 @@ impl Client {
     }
 
     /// Records that the member acknowledged an append request.
-    pub(super) fn acknowledged(&self) {
+    pub(super) fn record_acknowledgement(&self) {
         let now = self.local.clock.now();
-        self.local.acknowledged.record(self.line(), now);
+        self.local.acknowledged.record(self.target_key(), now);
     }
 
     pub(super) fn request(&self, kind: Kind, payload: Vec<u8>) -> Request {
-        self.request_in(kind, entry_run::WHOLE, payload)
+        self.request_with_form(kind, entry_run::FORM_PLAIN, payload)
     }
 
-    pub(super) fn request_in(&self, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
+    pub(super) fn request_with_form(&self, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
         let kind = kind.into();
         Request {
             header: Some(self.header.clone()),
             kind,
             form,
-            digest: Some(checksum::of_question(&self.header, (kind, form), &payload)),
+            digest: Some(checksum::of_request(&self.header, (kind, form), &payload)),
             payload: payload.into(),
             trace: None,
         }
@@ -118,15 +119,15 @@ impl Client {
         traces::rpc_span(kind, "client", &self.group.to_string(), &peer)
     }
 
-    /// One question, one answer, within `patience`.
+    /// Sends one request and decodes its reply, within `timeout`.
     pub(super) async fn call<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         kind: Kind,
-        lane: Lane,
-        question: &Q,
-        patience: Duration,
-    ) -> Result<A, Failure> {
-        let payload = encode(question).map_err(|error| Failure::Unsent(error.to_string()))?;
+        class: TrafficClass,
+        message: &Q,
+        timeout: Duration,
+    ) -> Result<A, RpcFailure> {
+        let payload = encode(message).map_err(|error| RpcFailure::NotSent(error.to_string()))?;
         let is_traced = matches!(kind, Kind::Vote | Kind::TransferLeader)
             || (kind == Kind::Propose && traces::current().is_some());
         let span = ClientSpan(is_traced.then(|| self.span(kind)));
@@ -134,8 +135,9 @@ impl Client {
             trace: span.context(),
             ..self.request(kind, payload)
         };
-        let reply = self.peers.call(self.to()?, lane, request, patience).await?;
+        let reply = self.peers.call(self.to()?, class, request, timeout).await?;
         span.answered();
-        decode(checksum::open(&reply)?).map_err(|error| Failure::Broken(error.to_string()))
+        decode(checksum::verify_reply(&reply)?)
+            .map_err(|error| RpcFailure::Broken(error.to_string()))
     }
 }

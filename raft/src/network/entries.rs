@@ -8,65 +8,71 @@ use proto::raft::{Kind, Request};
 use super::client::Client;
 use crate::group::{Group, LogId, Types, position};
 use crate::peers::traces::{ClientSpan, last_commit};
-use crate::protocol::transport::Failure;
-use crate::protocol::validate_response::Sent;
+use crate::protocol::transport::RpcFailure;
+use crate::protocol::validate_response::SentAppend;
 use crate::protocol::{checksum, entry_run};
 use crate::store::{decode, encode};
 
-/// Heartbeats for which the witness waits for the other node.
-const LATE: u32 = 3;
+/// The number of heartbeat intervals for which entries to the witness wait for the other node's acknowledgement.
+const WITNESS_DELAY_HEARTBEATS: u32 = 3;
 
 type Requests<G> = futures::stream::BoxStream<'static, AppendEntriesRequest<Types<G>>>;
 
 /// Holds back each request to a witness until the other node has its entries; see `witness_order`.
-pub(super) fn witness_last<G: Group>(
+pub(super) fn delay_for_witness<G: Group>(
     client: Client,
     input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
 ) -> Requests<G> {
     futures::stream::unfold((input, client), |(mut input, mut client)| async move {
         let request = input.next().await?;
-        client.turn(&request).await;
+        client.wait_for_witness_order(&request).await;
         Some((request, (input, client)))
     })
     .boxed()
 }
 
 impl Client {
-    /// Waits until a witness may hear of everything in `rpc`.
-    pub(super) async fn turn<G: Group>(&mut self, rpc: &AppendEntriesRequest<Types<G>>) {
+    /// If the target is a witness, waits until all entries of `rpc` may be sent to it.
+    pub(super) async fn wait_for_witness_order<G: Group>(
+        &mut self,
+        rpc: &AppendEntriesRequest<Types<G>>,
+    ) {
         #[cfg(feature = "mutants")]
-        if crate::mutants::is(crate::mutants::Mutant::WitnessToldFirst) {
+        if crate::mutants::is_enabled(crate::mutants::Mutant::WitnessReceivesFirst) {
             return;
         }
-        if let (true, Some(last)) = (self.strip, rpc.entries.last()) {
-            // How far a witness is does not make the other node late.
+        if let (true, Some(last)) = (self.strips_payload, rpc.entries.last()) {
+            // The heartbeat interval includes the round trip to the farthest member. Count that only once.
             let timing = self.timing();
             let rtt = self.local.timing.rtt;
-            let patience = timing.heartbeat.saturating_sub(rtt) * LATE + rtt;
-            self.turn
-                .of_witness(position::<G>(&last.log_id), patience)
+            let timeout = timing.heartbeat.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
+            self.witness_order
+                .wait_until_sendable(position::<G>(&last.log_id), timeout)
                 .await;
         }
     }
 
-    /// A node holds everything up to `last`.
-    pub(super) fn holds<G: Group>(&self, last: Option<LogId<G>>) {
-        if let (false, Some(last)) = (self.strip, last) {
-            self.turn.holds(self.header.target, position::<G>(&last));
+    /// Records that the target, if it is a node, has acknowledged all entries up to `last`.
+    pub(super) fn record_matched<G: Group>(&self, last: Option<LogId<G>>) {
+        if let (false, Some(last)) = (self.strips_payload, last) {
+            self.witness_order
+                .record_peer_matched(self.header.target, position::<G>(&last));
         }
     }
 
-    /// Something could not be sent: whoever is not even connected is not waited for. One that is only late
-    /// may have it.
-    pub(super) fn missed(&self, failure: &Failure) {
+    /// Records a failed request. If the target is a node without a connection, the witness stops waiting for it. After
+    /// a timeout the node may still have the entries.
+    pub(super) fn record_failure(&self, failure: &RpcFailure) {
         match failure {
-            Failure::Unsent(_) if !self.strip => self.turn.away(),
-            Failure::Unsent(_)
-            | Failure::Refused(_)
-            | Failure::Invalid(_)
-            | Failure::Untrusted(_)
-            | Failure::Late(_)
-            | Failure::Broken(_) => {}
+            RpcFailure::NotSent(_) if !self.strips_payload => {
+                self.witness_order.record_peer_unreachable()
+            }
+            RpcFailure::NotSent(_)
+            | RpcFailure::Refused(_)
+            | RpcFailure::Invalid(_)
+            | RpcFailure::Unauthenticated(_)
+            | RpcFailure::TimedOut(_)
+            | RpcFailure::Broken(_) => {}
         }
     }
 
@@ -76,45 +82,47 @@ impl Client {
         ClientSpan(context.map(|it| it.child(|| self.span(Kind::Append))))
     }
 
-    /// A message with entries, and what its answer has to fit.
-    pub(super) fn entries<G: Group>(
+    /// Encodes an append request for the target. Also returns the summary against which its reply is validated.
+    pub(super) fn encode_append<G: Group>(
         &self,
         mut rpc: AppendEntriesRequest<Types<G>>,
-    ) -> (Sent<G>, Request) {
-        if self.strip {
+    ) -> (SentAppend<G>, Request) {
+        if self.strips_payload {
             strip::<G>(&mut rpc);
         }
-        let sent = Sent::<G>::of(&rpc);
-        let run = if self.strip {
+        let sent = SentAppend::<G>::of(&rpc);
+        let run = if self.strips_payload {
             entry_run::pack::<G>(&rpc)
         } else {
             None
         };
         let request = match run {
-            Some(run) => self.request_in(Kind::Append, entry_run::RUN, run),
-            // What cannot be encoded is sent as nothing, and refused by the peer.
+            Some(run) => self.request_with_form(Kind::Append, entry_run::FORM_RUN_LENGTH, run),
+            // A request that cannot be encoded is sent with an empty payload, which the peer rejects.
             None => self.request(Kind::Append, encode(&rpc).unwrap_or_default()),
         };
         (sent, request)
     }
 
-    /// The answer to what was `sent`, if it can be believed.
-    pub(super) fn answer<G: Group>(
+    /// Decodes the reply to the append request `sent`, validates it and records the acknowledgement.
+    pub(super) fn append_result<G: Group>(
         &self,
-        sent: &Sent<G>,
+        sent: &SentAppend<G>,
         reply: &proto::raft::Reply,
-    ) -> Result<AppendResult<Types<G>>, Failure> {
-        let answer = decode(checksum::open(reply)?);
-        let answer = sent.streamed(answer.map_err(|error| Failure::Broken(error.to_string()))?)?;
+    ) -> Result<AppendResult<Types<G>>, RpcFailure> {
+        let answer = decode(checksum::verify_reply(reply)?);
+        let answer = sent.validate_stream_reply(
+            answer.map_err(|error| RpcFailure::Broken(error.to_string()))?,
+        )?;
         if let Ok(matching) = &answer {
-            self.acknowledged();
-            self.holds::<G>(*matching);
+            self.record_acknowledgement();
+            self.record_matched::<G>(*matching);
         }
         Ok(answer.map_err(Into::into))
     }
 }
 
-/// Takes the content out of what goes to a witness.
+/// Removes the command payloads from a request to a witness.
 pub(super) fn strip<G: Group>(request: &mut AppendEntriesRequest<Types<G>>) {
     for entry in &mut request.entries {
         if let EntryPayload::Normal(command) = &mut entry.payload {

@@ -8,27 +8,28 @@ use tokio::sync::mpsc;
 
 use super::client::Client;
 use super::revocable::revocable;
-use crate::protocol::transport::{Failure, Replies};
+use crate::protocol::transport::{Replies, RpcFailure};
 
-/// An open stream with no outstanding request.
+/// An open gRPC stream for Raft heartbeats, with no outstanding request.
 pub(super) struct HeartbeatStream {
-    questions: mpsc::Sender<Request>,
-    answers: Replies,
+    requests: mpsc::Sender<Request>,
+    responses: Replies,
 }
 
-/// Opens a stream with `client`'s member. `requests` is dropped when the call fails or is cancelled, or with the replies.
+/// Opens a replication stream to the target of `client`. `requests` is dropped when the call fails or is cancelled, or
+/// when the returned stream is dropped.
 pub(super) async fn open(
     client: &Client,
     requests: stream::BoxStream<'static, Request>,
-    patience: Duration,
-) -> Result<Replies, Failure> {
+    timeout: Duration,
+) -> Result<Replies, RpcFailure> {
     let streaming = client
         .peers
         .streaming()
-        .ok_or_else(|| Failure::Unsent("this transport has no streams".to_owned()))?;
+        .ok_or_else(|| RpcFailure::NotSent("this transport has no streams".to_owned()))?;
     let (requests, guard) = revocable(requests);
     let replies = streaming
-        .append(client.to()?, client.lane, requests, patience)
+        .append(client.to()?, client.class, requests, timeout)
         .await?;
     let replies = replies.map(move |reply| {
         let _held_by_the_replies = &guard;
@@ -38,31 +39,38 @@ pub(super) async fn open(
 }
 
 impl HeartbeatStream {
-    /// Asks `question` on `line`, or on a new one. The line comes back with the answer: whoever stops
-    /// waiting leaves it, so that no answer is taken for that to a later question.
-    pub(super) async fn ask(
-        line: Option<Self>,
+    /// Sends `request` on the stream `existing`, or on a new one, and returns the stream with the reply. Cancelling
+    /// drops the stream, so that a late reply cannot be mistaken for that of a later request.
+    pub(super) async fn send(
+        existing: Option<Self>,
         client: &Client,
-        question: Request,
-        patience: Duration,
-    ) -> Result<(Self, Reply), Failure> {
-        if let Some(mut line) = line
-            && line.questions.send(question.clone()).await.is_ok()
-            && let Some(Ok(reply)) = line.answers.next().await
+        request: Request,
+        timeout: Duration,
+    ) -> Result<(Self, Reply), RpcFailure> {
+        if let Some(mut existing) = existing
+            && existing.requests.send(request.clone()).await.is_ok()
+            && let Some(Ok(reply)) = existing.responses.next().await
         {
-            return Ok((line, reply));
+            return Ok((existing, reply));
         }
-        // There was none, or it had broken.
-        let (questions, asked) = mpsc::channel(1);
-        let ended = |_| Failure::Broken("the stream ended".to_owned());
-        questions.send(question).await.map_err(ended)?;
-        let asked = stream::unfold(asked, |mut asked| async move {
-            let question = asked.recv().await?;
-            Some((question, asked))
+        // There was no stream, or it was broken.
+        let (requests, outgoing) = mpsc::channel(1);
+        let ended = |_| RpcFailure::Broken("the stream ended".to_owned());
+        requests.send(request).await.map_err(ended)?;
+        let outgoing = stream::unfold(outgoing, |mut outgoing| async move {
+            let request = outgoing.recv().await?;
+            Some((request, outgoing))
         });
-        let mut answers = open(client, asked.boxed(), patience).await?;
-        let reply = answers.next().await;
-        let reply = reply.unwrap_or_else(|| Err(Failure::Broken("no answer came".to_owned())))?;
-        Ok((Self { questions, answers }, reply))
+        let mut responses = open(client, outgoing.boxed(), timeout).await?;
+        let reply = responses.next().await;
+        let reply =
+            reply.unwrap_or_else(|| Err(RpcFailure::Broken("no answer came".to_owned())))?;
+        Ok((
+            Self {
+                requests,
+                responses,
+            },
+            reply,
+        ))
     }
 }

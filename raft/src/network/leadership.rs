@@ -12,7 +12,7 @@ use openraft::metrics::RaftServerMetrics;
 use tokio::sync::SetOnce;
 
 use crate::group::{Group, Types};
-use crate::store::Consensus;
+use crate::store::RaftHandle;
 
 type Metrics<G> = WatchReceiverOf<Types<G>, RaftServerMetrics<Types<G>>>;
 
@@ -22,7 +22,7 @@ pub(crate) struct Leadership<G: Group>(Arc<SetOnce<Metrics<G>>>);
 
 impl<G: Group> Leadership<G> {
     /// Starts to observe `raft`, which is created after its network.
-    pub(crate) fn follow(&self, raft: &Consensus<G>) {
+    pub(crate) fn follow(&self, raft: &RaftHandle<G>) {
         let _once = self.0.set(raft.server_metrics());
     }
 

@@ -9,24 +9,25 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{Stream, StreamExt};
 use openraft::raft::AppendEntriesRequest;
 
-use super::raft_network::{Results, unreachable};
+use super::raft_network::{AppendResults, unreachable};
 use crate::group::{Group, LogId, Types};
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// Whether a stream of requests has come to such a place.
+/// A shared flag that is set when a replication stream has reached purged entries.
 #[derive(Clone, Default)]
-pub(super) struct Gap(Arc<AtomicBool>);
+pub(super) struct LogGap(Arc<AtomicBool>);
 
-/// `input` as long as there are entries to send, or none that lack.
-pub(super) fn watched<G: Group>(
+/// Passes `input` through until two consecutive requests lack entries after the same log ID. Also returns the flag that
+/// reports this gap.
+pub(super) fn detect_gap<G: Group>(
     input: impl Stream<Item = AppendEntriesRequest<Types<G>>>,
-) -> (impl Stream<Item = AppendEntriesRequest<Types<G>>>, Gap) {
-    let gap = Gap::default();
+) -> (impl Stream<Item = AppendEntriesRequest<Types<G>>>, LogGap) {
+    let gap = LogGap::default();
     let found = gap.clone();
     let mut last: Option<LogId<G>> = None;
     let watched = input.take_while(move |request| {
-        let at = lacks::<G>(request);
-        // One such request only says what is agreed on, and its stream ends with it.
+        let at = missing_entries_after::<G>(request);
+        // A single such request only announces the commit index, and ends its stream.
         let again = at.is_some() && at == last;
         last = at;
         found.0.fetch_or(again, Ordering::Relaxed);
@@ -35,23 +36,26 @@ pub(super) fn watched<G: Group>(
     (watched, gap)
 }
 
-/// The place behind which `request` should have entries and has none.
-fn lacks<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<LogId<G>> {
+/// The previous log ID of `request`, if the request has no entries although the commit index is higher.
+fn missing_entries_after<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<LogId<G>> {
     let is_behind = request.leader_commit > request.prev_log_id;
     request
         .prev_log_id
         .filter(|_| request.entries.is_empty() && is_behind)
 }
 
-impl Gap {
-    /// The answers to those requests; at a gap the consensus hears that there is no way on from there.
-    pub(super) fn ends<G: Group>(self, answers: Results<'_, G>) -> Results<'_, G> {
+impl LogGap {
+    /// Passes `replies` through, and appends an error if a gap was detected, so that openraft ends the stream.
+    pub(super) fn append_error<G: Group>(
+        self,
+        replies: AppendResults<'_, G>,
+    ) -> AppendResults<'_, G> {
         let end = futures::stream::once(async move {
-            let gone = Failure::Broken("the log entries were purged".to_owned());
+            let gone = RpcFailure::Broken("the log entries were purged".to_owned());
             let found = self.0.load(Ordering::Relaxed);
             found.then(|| Err(unreachable::<G>(&gone).into()))
         });
-        answers
+        replies
             .chain(end.filter_map(futures::future::ready))
             .boxed()
     }
@@ -76,8 +80,8 @@ mod tests {
         LogId::<MemoryGroup>::new(leader_id, index)
     }
 
-    /// So many entries after the index `after`, where everything up to `agreed` is agreed on.
-    fn request(after: u64, entries: u64, agreed: u64) -> Request {
+    /// An append request with `entries` blank entries after the index `after`, and the commit index `committed`.
+    fn request(after: u64, entries: u64, committed: u64) -> Request {
         let entry = |index| Entry::<MemoryGroup> {
             log_id: at(index),
             payload: EntryPayload::Blank,
@@ -92,35 +96,40 @@ mod tests {
             },
             prev_log_id: Some(at(after)),
             entries: (after + 1..=after + entries).map(entry).collect(),
-            leader_commit: Some(at(agreed)),
+            leader_commit: Some(at(committed)),
         }
     }
 
-    /// How many of `requests` are sent, and how many answers there are to five.
+    /// Returns how many of `requests` are sent, and how many results openraft gets for five replies.
     fn sent(requests: &[Request]) -> (usize, usize) {
-        let (watched, gap) = watched::<MemoryGroup>(futures::stream::iter(requests.to_vec()));
+        let (watched, gap) = detect_gap::<MemoryGroup>(futures::stream::iter(requests.to_vec()));
         let sent = watched.count().now_or_never().unwrap();
-        let answers = futures::stream::iter((0..5).map(|index| Ok(Ok(Some(at(index))))));
-        let answers = gap.ends::<MemoryGroup>(answers.boxed());
-        (sent, answers.count().now_or_never().unwrap())
+        let replies = futures::stream::iter((0..5).map(|index| Ok(Ok(Some(at(index))))));
+        let replies = gap.append_error::<MemoryGroup>(replies.boxed());
+        (sent, replies.count().now_or_never().unwrap())
     }
 
     #[test]
-    fn a_stream_without_a_way_on_ends_with_an_error() {
-        let lacks = request(4, 0, 9);
+    fn replication_stream_that_reaches_purged_entries_ends_with_an_error() {
+        let empty = request(4, 0, 9);
         assert_eq!(
-            sent(&[request(2, 2, 9), lacks.clone(), lacks.clone(), lacks]),
+            sent(&[request(2, 2, 9), empty.clone(), empty.clone(), empty]),
             (2, 6)
         );
     }
 
     #[test]
-    fn heartbeats_and_news_of_what_is_agreed_on_end_none() {
+    fn heartbeats_and_commit_index_updates_do_not_end_a_replication_stream() {
         let idle = request(9, 0, 9);
-        let news = request(4, 0, 9);
+        let commit_update = request(4, 0, 9);
         assert_eq!(sent(&[idle.clone(), idle.clone(), idle]), (3, 5));
         assert_eq!(
-            sent(&[news.clone(), request(4, 1, 9), news, request(5, 0, 9)]),
+            sent(&[
+                commit_update.clone(),
+                request(4, 1, 9),
+                commit_update,
+                request(5, 0, 9)
+            ]),
             (4, 5)
         );
     }

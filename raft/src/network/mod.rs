@@ -18,11 +18,11 @@ mod snapshot;
 pub(crate) mod tls_files;
 mod witness_order;
 
-pub(crate) use client::Clients;
+pub(crate) use client::ClientFactory;
 pub(crate) use leadership::Leadership;
 pub(crate) use raft_network::Network;
 pub(crate) use requests::{
-    JoinReply, ProposeReply, RpcOutcome, hello, join, known_lives, may_yield, propose_to,
-    speaks_of_control,
+    GroupJoinReply, ProposeReply, RpcOutcome, forward_proposal, has_control_status, hello,
+    query_incarnations, request_group_join, send_yield_request,
 };
 pub(crate) use witness_order::WitnessOrder;

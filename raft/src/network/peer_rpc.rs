@@ -10,33 +10,33 @@ use runtime::Mailbox;
 use runtime::mailbox::mailbox;
 use types::NodeId;
 
-use super::grpc::Grpc;
-use crate::protocol::transport::Failure;
+use super::grpc::GrpcTransport;
+use crate::protocol::transport::RpcFailure;
 
 use crate::peers::rpc_handler::PeerRequest;
 
-/// Questions that wait to be taken; one more is refused, and who asked hears so.
-const BOUND: usize = 32;
+/// The maximum number of incoming peer RPCs that wait for the handler. Further ones are rejected with an error.
+const MAX_QUEUED_REQUESTS: usize = 32;
 
 /// Sends and receives node-to-node RPCs. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct PeerRpc(pub(crate) Grpc);
+pub struct PeerRpc(pub(crate) GrpcTransport);
 
 impl PeerRpc {
-    /// Asks `node`. Cancelling leaves open whether it is heard.
-    pub async fn ask(
+    /// Sends `request` to `node` and returns its reply. A cancelled request may still be delivered.
+    pub async fn call(
         &self,
         node: NodeId,
-        question: Bytes,
-        patience: Duration,
-    ) -> Result<Bytes, Failure> {
-        Box::pin(self.0.consult(node, question, patience)).await
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, RpcFailure> {
+        Box::pin(self.0.call_peer(node, request, timeout)).await
     }
 
-    /// The other node's questions from now on, for the first who calls; until then they are refused.
+    /// Returns the mailbox of incoming peer RPCs. Only the first caller receives them; until then they are rejected.
     pub fn listen(&self) -> Mailbox<PeerRequest> {
-        let (outlet, questions) = mailbox(BOUND);
+        let (outlet, requests) = mailbox(MAX_QUEUED_REQUESTS);
         let _first = self.0.local().rpc_handler.0.set(outlet);
-        questions
+        requests
     }
 }

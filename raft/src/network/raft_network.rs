@@ -20,26 +20,26 @@ use proto::raft::Kind;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::client::{Client, Clients};
-use super::entries::{strip, witness_last};
+use super::client::{Client, ClientFactory};
+use super::entries::{delay_for_witness, strip};
 use super::heartbeat_stream::{HeartbeatStream, open};
 use super::leadership::Leadership;
-use super::log_gap::watched;
+use super::log_gap::detect_gap;
 use super::snapshot::{SnapshotTransfer, deliver};
 use crate::group::{Group, GroupName, Membership, Types, Vote};
 use crate::protocol::messages;
-use crate::protocol::transport::{Failure, Lane};
-use crate::protocol::validate_response::{Sent, validate_response};
+use crate::protocol::transport::{RpcFailure, TrafficClass};
+use crate::protocol::validate_response::{SentAppend, validate_response};
 
-/// After a stream that did not open. The consensus library rests between requests, and where none could
-/// be sent it would try again at once, for as long as the other host says that nobody is there.
-const REST: Duration = Duration::from_millis(20);
+/// The delay after a replication stream fails to open. openraft backs off only between requests, so it would otherwise
+/// reconnect in a busy loop while the peer refuses connections.
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 
-/// Creates the clients of one instance for openraft.
+/// The openraft network factory of one Raft instance.
 pub(crate) struct Network<G: Group> {
-    pub(crate) clients: Clients,
+    pub(crate) clients: ClientFactory,
     pub(crate) leadership: Leadership<G>,
 }
 
@@ -47,28 +47,28 @@ impl<G: Group> RaftNetworkFactory<Types<G>> for Network<G> {
     type Network = GroupClient<G>;
 
     async fn new_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
-        GroupClient::new(self, target, Lane::Bulk)
+        GroupClient::new(self, target, TrafficClass::Bulk)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
-        GroupClient::new(self, target, Lane::Urgent)
+        GroupClient::new(self, target, TrafficClass::Urgent)
     }
 }
 
 /// Sends the requests of group `G` to one member.
 pub(crate) struct GroupClient<G: Group> {
     client: Client,
-    /// The stream of earlier heartbeats; locked by nobody, since the library wants to share what it does
-    /// not use at a time.
-    line: Mutex<Option<HeartbeatStream>>,
+    /// The stream kept from the previous heartbeat. The mutex is never locked; it only makes the client `Sync`, as
+    /// openraft requires.
+    heartbeat_stream: Mutex<Option<HeartbeatStream>>,
     leadership: Leadership<G>,
 }
 
 impl<G: Group> GroupClient<G> {
-    fn new(network: &Network<G>, target: u64, lane: Lane) -> Self {
+    fn new(network: &Network<G>, target: u64, class: TrafficClass) -> Self {
         Self {
-            client: network.clients.client::<G>(target, lane),
-            line: Mutex::new(None),
+            client: network.clients.client::<G>(target, class),
+            heartbeat_stream: Mutex::new(None),
             leadership: network.leadership.clone(),
         }
     }
@@ -76,128 +76,134 @@ impl<G: Group> GroupClient<G> {
     async fn rpc<Q: Serialize + Sync, A: DeserializeOwned>(
         &self,
         kind: Kind,
-        question: &Q,
+        request: &Q,
         option: RPCOption,
     ) -> Result<A, RPCError<Types<G>>> {
-        // Votes and leadership are small and in a hurry, whichever client they are asked through.
-        let lane = match kind {
-            Kind::Append => self.client.lane,
+        // Votes and leadership transfers are small and urgent, whichever client sends them.
+        let class = match kind {
+            Kind::Append => self.client.class,
             Kind::Unspecified
             | Kind::Vote
             | Kind::PreVote
             | Kind::TransferLeader
             | Kind::Propose
             | Kind::Join
-            | Kind::Yield => Lane::Urgent,
+            | Kind::Yield => TrafficClass::Urgent,
         };
-        let call = self.client.call(kind, lane, question, option.soft_ttl());
-        within(option.hard_ttl(), call).await.map_err(|failure| {
-            self.client.missed(&failure);
-            unreachable::<G>(&failure).into()
-        })
+        let call = self.client.call(kind, class, request, option.soft_ttl());
+        with_timeout(option.hard_ttl(), call)
+            .await
+            .map_err(|failure| {
+                self.client.record_failure(&failure);
+                unreachable::<G>(&failure).into()
+            })
     }
 }
 
 impl<G: Group> GroupClient<G> {
-    async fn candidacy(
+    async fn request_vote(
         &self,
         kind: Kind,
-        question: VoteRequest<Types<G>>,
+        request: VoteRequest<Types<G>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
-        let question = messages::VoteRequest::of(&question);
-        let mut answer: VoteResponse<Types<G>> = self.rpc(kind, &question, option).await?;
-        validate_response::<G>(&mut answer.vote, &question.vote)
+        let request = messages::VoteRequest::of(&request);
+        let mut response: VoteResponse<Types<G>> = self.rpc(kind, &request, option).await?;
+        validate_response::<G>(&mut response.vote, &request.vote)
             .map_err(|failure| unreachable::<G>(&failure))?;
-        let is_behind = !answer.vote_granted && answer.last_log_id > question.last_log_id;
+        let is_behind = !response.vote_granted && response.last_log_id > request.last_log_id;
         if G::NAME == GroupName::Control
             && is_behind
             && let Some(node) = self.client.to
         {
-            self.client.local.is_behind(node);
+            self.client.local.record_vote_refusal(node);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
 /// Limits a whole call, including its connection set-up. openraft cancels no request itself.
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
-    call: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let late = |_| Err(Failure::Late(format!("no answer within {limit:?}")));
+    call: impl Future<Output = Result<T, RpcFailure>>,
+) -> Result<T, RpcFailure> {
+    let late = |_| Err(RpcFailure::TimedOut(format!("no answer within {limit:?}")));
     tokio::time::timeout(limit, call).await.unwrap_or_else(late)
 }
 
-pub(super) fn unreachable<G: Group>(failure: &Failure) -> Unreachable<Types<G>> {
+pub(super) fn unreachable<G: Group>(failure: &RpcFailure) -> Unreachable<Types<G>> {
     Unreachable::from_string(failure)
 }
 
-fn not_appended<G: Group>(client: &Client, failure: &Failure) -> RPCError<Types<G>> {
-    client.local.efforts.of(G::NAME).append_failures += 1;
+fn record_append_failure<G: Group>(client: &Client, failure: &RpcFailure) -> RPCError<Types<G>> {
+    client.local.stats.of(G::NAME).append_failures += 1;
     unreachable::<G>(failure).into()
 }
 
-/// What came back for requests with entries.
-pub(super) type Results<'s, G> = BoxStream<'s, Result<AppendResult<Types<G>>, RPCError<Types<G>>>>;
+/// The stream of results for a stream of append requests.
+pub(super) type AppendResults<'s, G> =
+    BoxStream<'s, Result<AppendResult<Types<G>>, RPCError<Types<G>>>>;
 
 impl<G: Group> GroupClient<G> {
-    /// One heartbeat, on the stream of the ones before.
-    async fn heartbeat<'s>(
+    /// Sends one Raft heartbeat, and reuses the stream of the previous one.
+    async fn send_heartbeat<'s>(
         &mut self,
         mut input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + Unpin,
         option: RPCOption,
-    ) -> Result<Results<'s, G>, RPCError<Types<G>>> {
+    ) -> Result<AppendResults<'s, G>, RPCError<Types<G>>> {
         let Some(rpc) = input.next().await else {
             return Ok(futures::stream::empty().boxed());
         };
-        let line = self.line.get_mut().take();
+        let heartbeat_stream = self.heartbeat_stream.get_mut().take();
         let client = &self.client;
-        let (sent, request) = client.entries::<G>(rpc);
-        let asked = HeartbeatStream::ask(line, client, request, option.soft_ttl());
-        let asked = within(option.hard_ttl(), asked).await;
-        let answered = asked.and_then(|(line, reply)| Ok((line, client.answer(&sent, &reply)?)));
-        let (line, result) = answered.map_err(|failure| not_appended::<G>(client, &failure))?;
-        *self.line.get_mut() = Some(line);
+        let (sent, request) = client.encode_append::<G>(rpc);
+        let exchange = HeartbeatStream::send(heartbeat_stream, client, request, option.soft_ttl());
+        let exchange = with_timeout(option.hard_ttl(), exchange).await;
+        let answered = exchange.and_then(|(heartbeat_stream, reply)| {
+            Ok((heartbeat_stream, client.append_result(&sent, &reply)?))
+        });
+        let (heartbeat_stream, result) =
+            answered.map_err(|failure| record_append_failure::<G>(client, &failure))?;
+        *self.heartbeat_stream.get_mut() = Some(heartbeat_stream);
         Ok(futures::stream::iter([Ok(result)]).boxed())
     }
 
-    /// Entries, as they come.
-    async fn entries<'s>(
+    /// Streams append requests to the member, without waiting for each reply.
+    async fn stream_entries<'s>(
         &mut self,
         input: impl Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
-        patience: Duration,
-    ) -> Result<Results<'s, G>, RPCError<Types<G>>> {
+        timeout: Duration,
+    ) -> Result<AppendResults<'s, G>, RPCError<Types<G>>> {
         let (sender, receiver) = (self.client.clone(), self.client.clone());
-        // Answers come in the order of their questions.
+        // Replies arrive in request order.
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
-        let asked = Arc::clone(&unanswered);
-        let requests = witness_last::<G>(self.client.clone(), input).map(move |rpc| {
+        let in_flight = Arc::clone(&unanswered);
+        let requests = delay_for_witness::<G>(self.client.clone(), input).map(move |rpc| {
             let span = sender.append_span::<G>(&rpc);
-            let (sent, mut request) = sender.entries::<G>(rpc);
+            let (sent, mut request) = sender.encode_append::<G>(rpc);
             request.trace = span.context();
-            asked.lock().push_back((sent, span));
+            in_flight.lock().push_back((sent, span));
             request
         });
-        let replies = match open(&self.client, requests.boxed(), patience).await {
+        let replies = match open(&self.client, requests.boxed(), timeout).await {
             Ok(replies) => replies,
             Err(failure) => {
-                self.client.missed(&failure);
-                tokio::time::sleep(REST).await;
-                return Err(not_appended::<G>(&self.client, &failure));
+                self.client.record_failure(&failure);
+                tokio::time::sleep(RECONNECT_DELAY).await;
+                return Err(record_append_failure::<G>(&self.client, &failure));
             }
         };
         let results = replies.map(move |reply| {
             let read = |reply: proto::raft::Reply| {
                 let sent = unanswered.lock().pop_front();
-                let unasked = || Failure::Broken("unsolicited response".to_owned());
-                let (sent, span) = sent.ok_or_else(unasked)?;
+                let unsolicited = || RpcFailure::Broken("unsolicited response".to_owned());
+                let (sent, span) = sent.ok_or_else(unsolicited)?;
                 span.answered();
-                receiver.answer(&sent, &reply)
+                receiver.append_result(&sent, &reply)
             };
             reply
                 .and_then(read)
-                .map_err(|failure| not_appended::<G>(&receiver, &failure))
+                .map_err(|failure| record_append_failure::<G>(&receiver, &failure))
         });
         Ok(results.boxed())
     }
@@ -211,51 +217,61 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         mut rpc: AppendEntriesRequest<Types<G>>,
         option: RPCOption,
     ) -> Result<AppendResult<Types<G>>, RPCError<Types<G>>> {
-        if self.client.strip {
-            self.client.turn(&rpc).await;
+        if self.client.strips_payload {
+            self.client.wait_for_witness_order(&rpc).await;
             strip::<G>(&mut rpc);
         }
-        let sent = Sent::<G>::of(&rpc);
+        let sent = SentAppend::<G>::of(&rpc);
         let last = sent.last;
-        let answer = self.rpc(Kind::Append, &rpc, option).await?;
-        let answer = sent
-            .answered(answer)
+        let response = self.rpc(Kind::Append, &rpc, option).await?;
+        let response = sent
+            .validate_unary_reply(response)
             .map_err(|failure| unreachable::<G>(&failure))?;
-        if answer.is_ok() {
-            self.client.acknowledged();
-            self.client.holds::<G>(last);
+        if response.is_ok() {
+            self.client.record_acknowledgement();
+            self.client.record_matched::<G>(last);
         }
-        Ok(answer.map_err(Into::into))
+        Ok(response.map_err(Into::into))
     }
 
-    /// Entries flow without waiting for answers, where the transport can do that.
+    /// Pipelines append requests if the transport supports streams, and otherwise sends them one at a time.
     fn stream_append<S>(
         &mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'_, Result<Results<'_, G>, RPCError<Types<G>>>>
+    ) -> BoxFuture<'_, Result<AppendResults<'_, G>, RPCError<Types<G>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types<G>>> + OptionalSend + Unpin + 'static,
     {
-        let heartbeat = match self.client.lane {
-            Lane::Urgent => true,
-            Lane::Bulk => false,
+        let heartbeat = match self.client.class {
+            TrafficClass::Urgent => true,
+            TrafficClass::Bulk => false,
         };
         let streams = self.client.peers.streaming().is_some();
         let ended = self.leadership.clone().ended(self.client.header.target);
         match (streams, heartbeat) {
-            (true, true) => Box::pin(self.heartbeat(input, option)),
+            (true, true) => Box::pin(self.send_heartbeat(input, option)),
             (true, false) => {
-                let (input, gap) = watched::<G>(input);
-                let entries = self.entries(input, option.soft_ttl());
-                Box::pin(async { Ok(gap.ends::<G>(entries.await?).take_until(ended).boxed()) })
+                let (input, gap) = detect_gap::<G>(input);
+                let entries = self.stream_entries(input, option.soft_ttl());
+                Box::pin(async {
+                    Ok(gap
+                        .append_error::<G>(entries.await?)
+                        .take_until(ended)
+                        .boxed())
+                })
             }
             (false, true) => openraft::network::stream_append_sequential(self, input, option),
             (false, false) => {
-                let (input, gap) = watched::<G>(input);
-                let input = witness_last::<G>(self.client.clone(), input);
+                let (input, gap) = detect_gap::<G>(input);
+                let input = delay_for_witness::<G>(self.client.clone(), input);
                 let entries = openraft::network::stream_append_sequential(self, input, option);
-                Box::pin(async { Ok(gap.ends::<G>(entries.await?).take_until(ended).boxed()) })
+                Box::pin(async {
+                    Ok(gap
+                        .append_error::<G>(entries.await?)
+                        .take_until(ended)
+                        .boxed())
+                })
             }
         }
     }
@@ -265,7 +281,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         rpc: VoteRequest<Types<G>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
-        self.candidacy(Kind::Vote, rpc, option).await
+        self.request_vote(Kind::Vote, rpc, option).await
     }
 
     async fn pre_vote(
@@ -273,7 +289,7 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         rpc: VoteRequest<Types<G>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<G>>, RPCError<Types<G>>> {
-        self.candidacy(Kind::PreVote, rpc, option).await
+        self.request_vote(Kind::PreVote, rpc, option).await
     }
 
     async fn full_snapshot(
@@ -283,24 +299,25 @@ impl<G: Group> RaftNetworkV2<Types<G>> for GroupClient<G> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types<G>>, StreamingError<Types<G>>> {
-        if self.client.strip {
+        if self.client.strips_payload {
             G::strip_state(&mut snapshot.snapshot);
-        } else if !self.client.is_there() {
-            // The consensus asks again and again for as long as a node is away, and packing takes a processor from
-            // the only one that forwards.
-            let away = Failure::Unsent("the node is unreachable".to_owned());
+        } else if !self.client.is_reachable() {
+            // openraft retries for as long as a node is down, and encoding the snapshot each time would take CPU from
+            // the only forwarding node.
+            let away = RpcFailure::NotSent("the node is unreachable".to_owned());
             return Err(unreachable::<G>(&away).into());
         }
         let client = self.client.clone();
         let send = async move {
             let header = client.header.clone();
-            let parcel = SnapshotTransfer::pack::<G>(header, vote, snapshot, client.strip).await?;
-            let mut answer: SnapshotResponse<Types<G>> =
-                deliver(&client, &parcel, option.soft_ttl()).await?;
-            if !client.strip {
-                client.local.efforts.of(G::NAME).snapshot_bytes = parcel.bytes();
+            let transfer =
+                SnapshotTransfer::pack::<G>(header, vote, snapshot, client.strips_payload).await?;
+            let mut response: SnapshotResponse<Types<G>> =
+                deliver(&client, &transfer, option.soft_ttl()).await?;
+            if !client.strips_payload {
+                client.local.stats.of(G::NAME).snapshot_bytes = transfer.bytes();
             }
-            validate_response::<G>(&mut answer.vote, &vote).map(|()| answer)
+            validate_response::<G>(&mut response.vote, &vote).map(|()| response)
         };
         tokio::select! {
             biased;

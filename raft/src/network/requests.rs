@@ -5,263 +5,279 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use proto::raft::{HelloReply, HelloRequest, Kind};
-use raft_state::yielding::{Answer, Question};
-use raft_state::{ControlLineage, Incarnation, Versioned};
+use raft_state::step_down::{StepDownReply, StepDownRequest};
+use raft_state::{ClusterGeneration, Incarnation, Versioned};
 use serde::{Deserialize, Serialize};
 use types::NodeId;
 
-use super::client::Clients;
+use super::client::ClientFactory;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::peers::local::{Local, Outdated};
+use crate::peers::local::{LocalState, Outdated};
 use crate::peers::status_message::StatusMessage;
 use crate::plan::MemberKind;
-use crate::protocol::transport::{Failure, Lane, Peers};
+use crate::protocol::transport::{Peers, RpcFailure, TrafficClass};
 use crate::protocol::version;
 
-/// Between two signs of life, and for an answer to one.
+/// The interval between hello requests, and the timeout of each.
 pub(crate) const HELLO_INTERVAL: Duration = Duration::from_millis(300);
 
-/// What the leader says to a proposal that another member passed on.
+/// The leader's reply to a forwarded proposal.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum ProposeReply<O> {
-    /// It is part of the state.
+    /// The command was committed and applied, with this outcome.
     Done(O),
-    /// Another one leads, perhaps this one; nothing was proposed.
+    /// The receiver is not the leader; holds the leader's ID if known. The command was not appended.
     NotLeader(Option<u64>),
-    /// It was proposed and may or may not be agreed on.
+    /// The command was appended, and may or may not commit.
     Unknown,
-    /// Nothing may be proposed at the moment; nothing was.
+    /// The leader accepts no proposals at present. The command was not appended.
     Frozen,
 }
 
-/// What a member says to somebody who wants to take part.
+/// The reply to a request to become a voter of a Raft group.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) enum JoinReply {
-    /// It is a voter now.
+pub(crate) enum GroupJoinReply {
+    /// The requester is a voter.
     Member,
-    /// Somebody else leads.
+    /// The receiver is not the leader.
     NotLeader,
-    /// It is under way; ask again.
+    /// The requester is not a voter yet, and should retry.
     NotYet,
-    /// A later life of the number was here before; asking again is in vain.
-    LaterLife,
+    /// A later incarnation of the requester's node is already a member, so a retry cannot succeed.
+    StaleIncarnation,
 }
 
 /// The outcome of a request to another member.
 #[derive(Debug)]
 pub(crate) enum RpcOutcome<T> {
-    /// It answered.
-    Answer(T),
-    /// It certainly did nothing.
+    /// The member replied.
+    Replied(T),
+    /// The request certainly had no effect.
     Refused,
-    /// It may have done it or not.
+    /// The request may or may not have taken effect.
     Unknown,
 }
 
 impl<T> RpcOutcome<T> {
-    fn from_result(result: Result<T, Failure>) -> Self {
+    fn from_result(result: Result<T, RpcFailure>) -> Self {
         match result {
-            Ok(answer) => Self::Answer(answer),
-            // Not connected, or not the member that was meant.
-            Err(Failure::Unsent(_) | Failure::Refused(_)) => Self::Refused,
+            Ok(reply) => Self::Replied(reply),
+            // There was no connection, or the receiver was not the addressed member.
+            Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_)) => Self::Refused,
             Err(
-                Failure::Invalid(_) | Failure::Untrusted(_) | Failure::Late(_) | Failure::Broken(_),
+                RpcFailure::Invalid(_)
+                | RpcFailure::Unauthenticated(_)
+                | RpcFailure::TimedOut(_)
+                | RpcFailure::Broken(_),
             ) => Self::Unknown,
         }
     }
 }
 
-/// Asks the leader to propose `command`.
-pub(crate) async fn propose_to<G: Group>(
-    clients: &Clients,
+/// Forwards `command` to the leader.
+pub(crate) async fn forward_proposal<G: Group>(
+    clients: &ClientFactory,
     leader: MemberId,
     command: &G::Command,
-    patience: Duration,
+    timeout: Duration,
 ) -> RpcOutcome<ProposeReply<G::Outcome>> {
-    let client = clients.client::<G>(leader.to_u64(), Lane::Bulk);
+    let client = clients.client::<G>(leader.to_u64(), TrafficClass::Bulk);
     let Ok(command) = command.encode() else {
         return RpcOutcome::Refused;
     };
     RpcOutcome::from_result(
         client
-            .call(Kind::Propose, Lane::Bulk, &command, patience)
+            .call(Kind::Propose, TrafficClass::Bulk, &command, timeout)
             .await,
     )
 }
 
-/// Asks every other node to take `member` in; the one that leads does it. A witness never does, and nobody asks it.
-pub(crate) async fn join<G: Group>(
-    clients: &Clients,
+/// Requests from every other node that `member` becomes a voter; only the leader acts. A witness never leads and is
+/// skipped. Returns whether `member` is a voter.
+pub(crate) async fn request_group_join<G: Group>(
+    clients: &ClientFactory,
     member: MemberId,
-    patience: Duration,
+    timeout: Duration,
 ) -> bool {
-    let mut questions = FuturesUnordered::new();
+    let mut requests = FuturesUnordered::new();
     for node in clients.local.other_nodes() {
-        // The peer's member id is not known yet: zero in its place asks whoever it is now.
-        let mut client = clients.client::<G>(0, Lane::Urgent);
+        // The peer's Raft node ID is not known yet; 0 addresses its current incarnation.
+        let mut client = clients.client::<G>(0, TrafficClass::Urgent);
         client.to = Some(node);
-        questions.push(async move {
-            let reply: Result<JoinReply, Failure> = client
+        requests.push(async move {
+            let reply: Result<GroupJoinReply, RpcFailure> = client
                 .call(
                     Kind::Join,
-                    Lane::Urgent,
+                    TrafficClass::Urgent,
                     &(member.to_u64(), node.0),
-                    patience,
+                    timeout,
                 )
                 .await;
             reply
         });
     }
-    // Who leads has decided, whoever else is silent.
-    while let Some(reply) = questions.next().await {
+    // The leader's reply is decisive, so do not wait for the others.
+    while let Some(reply) = requests.next().await {
         match reply {
-            Ok(JoinReply::Member) => return true,
-            Ok(JoinReply::NotYet) => return false,
-            Ok(JoinReply::LaterLife) => {
-                // The control group's member may be an earlier life's, the state group's never is.
-                let of_now = member.incarnation == clients.local.incarnation;
-                let past = if of_now {
-                    Outdated::Life
+            Ok(GroupJoinReply::Member) => return true,
+            Ok(GroupJoinReply::NotYet) => return false,
+            Ok(GroupJoinReply::StaleIncarnation) => {
+                // The control group's ID may come from an earlier incarnation's store; the state group's never does.
+                let is_current = member.incarnation == clients.local.incarnation;
+                let outdated = if is_current {
+                    Outdated::Incarnation
                 } else {
                     Outdated::Store
                 };
-                clients.local.outlived(past);
+                clients.local.mark_outdated(outdated);
             }
-            Ok(JoinReply::NotLeader) | Err(_) => {}
+            Ok(GroupJoinReply::NotLeader) | Err(_) => {}
         }
     }
     false
 }
 
-/// Whether the control group runs where the answer comes from, and has members: else it says nothing of it.
-pub(crate) const fn speaks_of_control(answer: &HelloReply) -> bool {
-    answer.control_formed && answer.control_member != 0
+/// Whether the sender of `reply` runs an initialized control group. Otherwise the reply's control group fields carry no
+/// information.
+pub(crate) const fn has_control_status(reply: &HelloReply) -> bool {
+    reply.control_formed && reply.control_member != 0
 }
 
-/// Asks every other member how it is; those that do not answer within `patience` are not in the list.
-pub(crate) async fn hello(local: &Local, peers: &Peers, patience: Duration) -> Vec<HelloReply> {
-    hello_to(local.others(), local, peers, patience).await
+/// Sends a hello request to every other member, and returns the replies that arrive within `timeout`.
+pub(crate) async fn hello(local: &LocalState, peers: &Peers, timeout: Duration) -> Vec<HelloReply> {
+    send_hellos(local.others(), local, peers, timeout).await
 }
 
-/// This member's incarnations as other members know them.
+/// This member's earlier incarnations, as reported by other members.
 pub(crate) struct KnownIncarnations {
-    /// The newest.
+    /// The newest incarnation that any member knows.
     pub(crate) newest: Option<Incarnation>,
-    /// The newest in force, by those who hold what this member would have forgotten.
-    pub(crate) in_force: Option<Incarnation>,
-    /// None of those has answered.
-    pub(crate) silence: bool,
+    /// The newest incarnation that voted or published sessions, according to the other nodes.
+    pub(crate) last_active: Option<Incarnation>,
+    /// Whether no node with a running control group replied.
+    pub(crate) isolated: bool,
 }
 
-/// What the others know of the lives of this member's number, as far as they answer within `patience`.
-/// Asked before this one's begins, so that none of them can be it.
-pub(crate) async fn known_lives(
-    local: &Local,
+/// Queries the other members for this member's earlier incarnations, waiting up to `timeout`. Called before the new
+/// incarnation joins, so that it is not among the results.
+pub(crate) async fn query_incarnations(
+    local: &LocalState,
     peers: &Peers,
-    patience: Duration,
+    timeout: Duration,
 ) -> KnownIncarnations {
-    let answers = hello(local, peers, patience).await;
-    let is_node = |answer: &&HelloReply| {
-        let node = u8::try_from(answer.node).map(NodeId);
+    let replies = hello(local, peers, timeout).await;
+    let is_node = |reply: &&HelloReply| {
+        let node = u8::try_from(reply.node).map(NodeId);
         node.is_ok_and(|node| local.kind_of(node) == MemberKind::Node)
     };
-    let newest = |lives: Option<u32>| lives.filter(|life| *life > 0).map(Incarnation);
-    let by_nodes = answers.iter().filter(is_node);
-    // Who has nothing of the group cannot tell what was agreed on in it.
-    let mut knowing = by_nodes.clone().filter(|answer| speaks_of_control(answer));
+    let newest =
+        |incarnations: Option<u32>| incarnations.filter(|number| *number > 0).map(Incarnation);
+    let by_nodes = replies.iter().filter(is_node);
+    // A node without control group data cannot know which incarnations were voters.
+    let mut knowing = by_nodes.clone().filter(|reply| has_control_status(reply));
     KnownIncarnations {
-        silence: knowing.next().is_none(),
-        in_force: newest(by_nodes.map(|answer| answer.life_in_force).max()),
-        newest: newest(answers.iter().map(|answer| answer.life).max()),
+        isolated: knowing.next().is_none(),
+        last_active: newest(by_nodes.map(|reply| reply.life_in_force).max()),
+        newest: newest(replies.iter().map(|reply| reply.life).max()),
     }
 }
 
-const REMOVED_SAYS_WITNESS: &str = "the witness reports that this machine was removed or replaced; it stays out of the cluster \
+const WITNESS_REPORTS_REMOVAL_MESSAGE: &str = "the witness reports that this machine was removed or replaced; it stays out of the cluster \
  until it reaches a node that can confirm this";
 
-const OUT_OF_REACH: &str =
+const IMPLAUSIBLE_GENERATION_MESSAGE: &str =
     "it reports a cluster generation too far ahead of any known here; ignoring it";
 
-pub(crate) async fn hello_to(
+pub(crate) async fn send_hellos(
     members: impl Iterator<Item = NodeId>,
-    local: &Local,
+    local: &LocalState,
     peers: &Peers,
-    patience: Duration,
+    timeout: Duration,
 ) -> Vec<HelloReply> {
-    let questions = members.map(|node| async move {
-        let question = HelloRequest {
+    let requests = members.map(|node| async move {
+        let request = HelloRequest {
             cluster_id: local.cluster_id.clone(),
             node: u32::from(node.0),
-            notice_seen: between_nodes(local, node).then(|| local.notices.seen(node)),
-            source: u32::from(local.me.id.0),
+            notice_seen: are_both_nodes(local, node).then(|| local.status_messages.seen(node)),
+            source: u32::from(local.member.id.0),
             protocol: version::PROTOCOL,
         };
-        let asked = local.clock.now();
-        let answer = match peers.hello(node, question, patience).await {
-            // Nobody speaks for another, nor for another cluster.
-            Ok(answer)
-                if answer.node != u32::from(node.0) || answer.cluster_id != local.cluster_id =>
+        let sent_at = local.clock.now();
+        let reply = match peers.hello(node, request, timeout).await {
+            // Ignore a reply in the name of another member or cluster.
+            Ok(reply)
+                if reply.node != u32::from(node.0) || reply.cluster_id != local.cluster_id =>
             {
                 return None;
             }
-            Ok(answer) => answer,
-            // Certificate, cluster or version: an operator has to do something about it.
-            Err(Failure::Untrusted(reason) | Failure::Refused(reason)) => {
-                local.note_rejection(node, &reason);
+            Ok(reply) => reply,
+            // A certificate, cluster or version mismatch, which needs an operator.
+            Err(RpcFailure::Unauthenticated(reason) | RpcFailure::Refused(reason)) => {
+                local.record_rejection(node, &reason);
                 return None;
             }
             Err(
-                Failure::Unsent(_) | Failure::Invalid(_) | Failure::Late(_) | Failure::Broken(_),
+                RpcFailure::NotSent(_)
+                | RpcFailure::Invalid(_)
+                | RpcFailure::TimedOut(_)
+                | RpcFailure::Broken(_),
             ) => return None,
         };
-        if let Err(old) = local.check_protocol(answer.protocol) {
-            local.note_rejection(node, &old.to_string());
+        if let Err(old) = local.check_protocol(reply.protocol) {
+            local.record_rejection(node, &old.to_string());
             return None;
         }
-        let lineage = ControlLineage::from_wire(answer.control_lineage);
-        if lineage.is_some_and(|lineage| local.is_out_of_reach(lineage.generation, node)) {
-            local.note_rejection(node, OUT_OF_REACH);
+        let cluster_generation = ClusterGeneration::from_wire(reply.control_lineage);
+        if cluster_generation.is_some_and(|cluster_generation| {
+            local.is_implausible_generation(cluster_generation.generation, node)
+        }) {
+            local.record_rejection(node, IMPLAUSIBLE_GENERATION_MESSAGE);
             return None;
         }
-        if let Some(how) = answer.dismissal {
+        if let Some(how) = reply.dismissal {
             match local.kind_of(node) {
-                MemberKind::Node => local.dismiss(how.into()),
-                // It ends this machine for good, which is not for whoever holds a witness' certificate to decide.
-                MemberKind::Witness => local.note_rejection(node, REMOVED_SAYS_WITNESS),
+                MemberKind::Node => local.record_removal(how.into()),
+                // Removal is permanent, so a witness certificate is not enough authority to report it.
+                MemberKind::Witness => {
+                    local.record_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE)
+                }
             }
             return None;
         }
-        local.heard(node);
-        if answer.notice_number != 0 {
-            let notice = StatusMessage {
-                number: answer.notice_number,
-                content: answer.notice.clone(),
+        local.mark_seen(node);
+        if reply.notice_number != 0 {
+            let message = StatusMessage {
+                number: reply.notice_number,
+                content: reply.notice.clone(),
             };
-            local.notices.heard(node, notice, local.clock.now());
+            local
+                .status_messages
+                .record_received(node, message, local.clock.now());
         }
-        local.answered_after(node, local.clock.now() - asked);
-        local.told(node, &answer);
-        Some(answer)
+        local.record_rtt(node, local.clock.now() - sent_at);
+        local.record_peer_status(node, &reply);
+        Some(reply)
     });
-    let answers = futures::future::join_all(questions).await;
-    answers.into_iter().flatten().collect()
+    let replies = futures::future::join_all(requests).await;
+    replies.into_iter().flatten().collect()
 }
 
-/// Whether this member and `other` both forward: only they have something to tell each other.
-pub(crate) fn between_nodes(local: &Local, other: NodeId) -> bool {
-    [local.me.kind, local.kind_of(other)] == [MemberKind::Node; 2]
+/// Whether this member and `other` are both nodes. Only nodes exchange status messages.
+pub(crate) fn are_both_nodes(local: &LocalState, other: NodeId) -> bool {
+    [local.member.kind, local.kind_of(other)] == [MemberKind::Node; 2]
 }
 
-/// Asks `rival` whether this member may give way to it.
-pub(crate) async fn may_yield(
-    clients: &Clients,
+/// Sends a yield request, by which this member offers to step down in favour of `rival`. Returns `None` if there is no
+/// reply.
+pub(crate) async fn send_yield_request(
+    clients: &ClientFactory,
     rival: NodeId,
-    question: &Question,
-) -> Option<Answer> {
-    let mut client = clients.client::<ControlGroup>(0, Lane::Urgent);
+    request: &StepDownRequest,
+) -> Option<StepDownReply> {
+    let mut client = clients.client::<ControlGroup>(0, TrafficClass::Urgent);
     client.to = Some(rival);
     client
-        .call(Kind::Yield, Lane::Urgent, question, HELLO_INTERVAL)
+        .call(Kind::Yield, TrafficClass::Urgent, request, HELLO_INTERVAL)
         .await
         .ok()
 }

@@ -17,7 +17,7 @@ struct Shared<T> {
     reader: AtomicWaker,
 }
 
-/// Dropping the guard drops the input at once, and ends the stream that reads from it.
+/// Owns the input of a revocable stream. Dropping the guard drops the input at once, and ends the stream.
 pub(super) struct Guard<T>(Arc<Shared<T>>);
 
 /// Returns a stream that yields the items of `input` while the guard exists.

@@ -22,21 +22,21 @@ use proto::raft::{Header, Reply, SnapshotChunk};
 use raft_state::Versioned;
 
 use super::client::Client;
-use crate::group::async_runtime::aside;
+use crate::group::async_runtime::run_blocking;
 use crate::group::{Group, Membership, Types, Vote};
 use crate::protocol::checksum;
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 use crate::store::{decode, encode};
 
-/// Largest piece that a broken stream costs.
-const CHUNK: usize = 256 << 10;
+/// The size of a snapshot chunk, which is the most that a broken stream loses.
+const CHUNK_BYTES: usize = 256 << 10;
 
-/// Streams that may break one after the other without getting anything further. Then the consensus
-/// decides, with a newer snapshot.
-const VAIN: u32 = 3;
-/// Between two of them.
-const PAUSE: Duration = Duration::from_millis(100);
-/// For the answer to how much has arrived.
+/// The number of consecutive streams that may break without progress. After that the attempt fails, and openraft
+/// retries with a newer snapshot.
+const MAX_FAILED_STREAMS: u32 = 3;
+/// The delay before a broken snapshot stream is reopened.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of the query for the receiver's snapshot offset.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
@@ -45,23 +45,23 @@ type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::Stat
 /// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotTransfer {
-    /// The first message, but for where it begins and what it wants.
-    label: SnapshotChunk,
+    /// The template of each stream's first message, without the offset and the query flag.
+    metadata: SnapshotChunk,
     data: Bytes,
 }
 
 impl SnapshotTransfer {
-    /// Packs `snapshot`. Encoding a million sessions takes a while, so it has a thread for it.
+    /// Encodes `snapshot` for transfer, on a blocking thread, because a million sessions take a while.
     pub(super) async fn pack<G: Group>(
         header: Header,
         vote: Vote<G>,
         snapshot: SnapshotOf<G>,
         stripped: bool,
-    ) -> Result<Self, Failure> {
-        let internal = |error: &dyn std::fmt::Display| Failure::Unsent(error.to_string());
+    ) -> Result<Self, RpcFailure> {
+        let internal = |error: &dyn std::fmt::Display| RpcFailure::NotSent(error.to_string());
         let description = encode(&(vote, snapshot.meta)).map_err(|error| internal(&error))?;
         let state = snapshot.snapshot;
-        let encoded = aside(move || {
+        let encoded = run_blocking(move || {
             let data = state.encode()?;
             Ok::<_, raft_state::SnapshotError>((checksum::of_bytes(&data), data))
         });
@@ -70,7 +70,7 @@ impl SnapshotTransfer {
             .map_err(|error| internal(&error))?
             .map_err(|error| internal(&error))?;
         let data = Bytes::from(data);
-        let label = SnapshotChunk {
+        let metadata = SnapshotChunk {
             header: Some(header),
             description: description.into(),
             total_bytes: Some(u64::try_from(data.len()).unwrap_or(u64::MAX)),
@@ -78,33 +78,33 @@ impl SnapshotTransfer {
             stripped,
             ..SnapshotChunk::default()
         };
-        Ok(Self { label, data })
+        Ok(Self { metadata, data })
     }
 
-    fn first(&self, position: u64, asks: bool) -> SnapshotChunk {
+    fn first(&self, position: u64, is_query: bool) -> SnapshotChunk {
         let mut first = SnapshotChunk {
             position,
-            asks,
-            ..self.label.clone()
+            asks: is_query,
+            ..self.metadata.clone()
         };
-        first.digest = Some(checksum::of_label(&first));
+        first.digest = Some(checksum::of_snapshot_metadata(&first));
         first
     }
 
-    /// "How much of this do you have?"
-    fn question(&self) -> BoxStream<'static, SnapshotChunk> {
-        let question = self.first(0, true);
-        stream::once(async { question }).boxed()
+    /// A one-message stream that queries how many bytes of this snapshot the receiver has.
+    fn offset_query(&self) -> BoxStream<'static, SnapshotChunk> {
+        let request = self.first(0, true);
+        stream::once(async { request }).boxed()
     }
 
-    /// Everything from `position` on.
-    fn from(&self, position: u64) -> BoxStream<'static, SnapshotChunk> {
+    /// A stream with the metadata, and then the chunks from byte `position` on.
+    fn chunks_from(&self, position: u64) -> BoxStream<'static, SnapshotChunk> {
         let first = self.first(position, false);
-        let begin = usize::try_from(position).unwrap_or(usize::MAX);
-        let data = self.data.slice(begin.min(self.data.len())..);
-        let chunks = (0..data.len().div_ceil(CHUNK)).map(move |number| {
-            let from = number * CHUNK;
-            let data = data.slice(from..data.len().min(from + CHUNK));
+        let start = usize::try_from(position).unwrap_or(usize::MAX);
+        let data = self.data.slice(start.min(self.data.len())..);
+        let chunks = (0..data.len().div_ceil(CHUNK_BYTES)).map(move |number| {
+            let from = number * CHUNK_BYTES;
+            let data = data.slice(from..data.len().min(from + CHUNK_BYTES));
             let position = position + u64::try_from(from).unwrap_or(u64::MAX);
             SnapshotChunk {
                 position,
@@ -120,20 +120,20 @@ impl SnapshotTransfer {
         self.data.len() as u64
     }
 
-    /// One stream costs no more than asking first.
+    /// Whether the snapshot fits in one chunk, so that sending it costs no more than querying the offset.
     fn is_small(&self) -> bool {
-        self.data.len() <= CHUNK
+        self.data.len() <= CHUNK_BYTES
     }
 
-    /// What the member says to have of it already.
-    async fn arrived(&self, client: &Client) -> Result<u64, Failure> {
-        let asked = client
+    /// Queries the number of bytes of this snapshot that the receiver already has.
+    async fn query_offset(&self, client: &Client) -> Result<u64, RpcFailure> {
+        let query = client
             .peers
-            .snapshot(client.to()?, self.question(), QUERY_TIMEOUT);
-        let position: u64 = match asked.await {
-            Ok(reply) => read(&reply)?,
-            // An older member, which takes the question for a snapshot that is not complete.
-            Err(Failure::Invalid(_)) => 0,
+            .snapshot(client.to()?, self.offset_query(), QUERY_TIMEOUT);
+        let position: u64 = match query.await {
+            Ok(reply) => decode_reply(&reply)?,
+            // An older build treats the query as an incomplete snapshot.
+            Err(RpcFailure::Invalid(_)) => 0,
             Err(failure) => return Err(failure),
         };
         let total = u64::try_from(self.data.len()).unwrap_or(u64::MAX);
@@ -141,48 +141,51 @@ impl SnapshotTransfer {
     }
 }
 
-fn read<A: serde::de::DeserializeOwned>(reply: &Reply) -> Result<A, Failure> {
-    decode(checksum::open(reply)?).map_err(|error| Failure::Broken(error.to_string()))
+fn decode_reply<A: serde::de::DeserializeOwned>(reply: &Reply) -> Result<A, RpcFailure> {
+    decode(checksum::verify_reply(reply)?).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
-/// Brings `parcel` to a member, on as many streams as it takes. Each may take `patience`. Cancelling
-/// leaves what has arrived with the member, for a while.
+/// Sends `transfer` to a member, and resumes on a new stream if one breaks. `timeout` applies to each stream. After a
+/// cancellation the member keeps the received part for a while.
 pub(super) async fn deliver<A: serde::de::DeserializeOwned>(
     client: &Client,
-    parcel: &SnapshotTransfer,
-    patience: Duration,
-) -> Result<A, Failure> {
-    let (mut reached, mut vain) = (0, 0);
+    transfer: &SnapshotTransfer,
+    timeout: Duration,
+) -> Result<A, RpcFailure> {
+    let (mut reached, mut failed_streams) = (0, 0);
     loop {
         let sent = async {
-            let position = if parcel.is_small() && vain == 0 {
+            let position = if transfer.is_small() && failed_streams == 0 {
                 0
             } else {
-                parcel.arrived(client).await?
+                transfer.query_offset(client).await?
             };
-            let chunks = parcel.from(position);
-            let sent = client.peers.snapshot(client.to()?, chunks, patience).await;
-            Ok::<_, Failure>((position, sent))
+            let chunks = transfer.chunks_from(position);
+            let sent = client.peers.snapshot(client.to()?, chunks, timeout).await;
+            Ok::<_, RpcFailure>((position, sent))
         };
         let failure = match sent.await {
-            Ok((_, Ok(reply))) => return read(&reply),
+            Ok((_, Ok(reply))) => return decode_reply(&reply),
             Ok((position, Err(failure))) => {
                 if position > reached {
-                    (reached, vain) = (position, 0);
+                    (reached, failed_streams) = (position, 0);
                 }
                 failure
             }
             Err(failure) => failure,
         };
         match failure {
-            Failure::Refused(_) | Failure::Untrusted(_) => return Err(failure),
-            Failure::Unsent(_) | Failure::Invalid(_) | Failure::Late(_) | Failure::Broken(_) => {
-                vain += 1;
+            RpcFailure::Refused(_) | RpcFailure::Unauthenticated(_) => return Err(failure),
+            RpcFailure::NotSent(_)
+            | RpcFailure::Invalid(_)
+            | RpcFailure::TimedOut(_)
+            | RpcFailure::Broken(_) => {
+                failed_streams += 1;
             }
         }
-        if vain > VAIN {
+        if failed_streams > MAX_FAILED_STREAMS {
             return Err(failure);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -20,12 +20,13 @@ use types::Name;
 use crate::error::StartError;
 use crate::plan::TlsFiles;
 
-/// Refuses files that cannot be read, or that do not belong together.
-pub(crate) fn check(files: &TlsFiles, me: &Name) -> Result<(), StartError> {
+/// Checks that the TLS files are readable, that the key matches the certificate, and that the CA signed the
+/// certificate.
+pub(crate) fn check(files: &TlsFiles, member_name: &Name) -> Result<(), StartError> {
     let authority = || "copy it from another member: it is the same on each of them".to_owned();
     let own = || {
         format!(
-            "restore it from a copy; without one, run 'tandem cluster replace {me}' on \
+            "restore it from a copy; without one, run 'tandem cluster replace {member_name}' on \
              another member and join again with the token (an externally issued file must be \
              reissued)"
         )
@@ -40,7 +41,7 @@ pub(crate) fn check(files: &TlsFiles, me: &Name) -> Result<(), StartError> {
         .map_err(|error| damaged(&files.key, &format!("its key is unusable: {error}"), own()))?;
     let roots =
         roots(&authorities).map_err(|error| damaged(&files.ca, &error.to_string(), authority()))?;
-    if signed(&chain, roots) {
+    if is_signed_by(&chain, roots) {
         return Ok(());
     }
     let reason = format!(
@@ -79,30 +80,31 @@ fn roots(authorities: &[Certificate]) -> Result<Arc<RootCertStore>, rustls::Erro
     Ok(Arc::new(roots))
 }
 
-/// Whether others who believe in `roots` believe this certificate, whatever day it is.
-fn signed(chain: &[Certificate], roots: Arc<RootCertStore>) -> bool {
-    let Some((own, between)) = chain.split_first() else {
+/// Whether `chain` verifies against `roots`, regardless of the current date.
+fn is_signed_by(chain: &[Certificate], roots: Arc<RootCertStore>) -> bool {
+    let Some((own, intermediates)) = chain.split_first() else {
         return false;
     };
     let provider = Arc::new(default_provider());
     let Ok(verifier) = WebPkiClientVerifier::builder_with_provider(roots, provider).build() else {
         return false;
     };
-    let between: Vec<CertificateDer<'_>> = between.iter().map(|one| one.der().clone()).collect();
+    let intermediates: Vec<CertificateDer<'_>> =
+        intermediates.iter().map(|one| one.der().clone()).collect();
     let valid = UnixTime::since_unix_epoch(Duration::from_secs(own.validity().until));
-    match verifier.verify_client_cert(own.der(), &between, valid) {
+    match verifier.verify_client_cert(own.der(), &intermediates, valid) {
         Ok(_) => true,
-        // On its last day the certificate itself is valid, but perhaps not one that stands between.
+        // At its own expiry time the leaf certificate is valid, but an intermediate may not be.
         Err(rustls::Error::InvalidCertificate(error)) => {
-            !between.is_empty() && about_dates(&error).is_some()
+            !intermediates.is_empty() && validity_error_message(&error).is_some()
         }
         Err(_) => false,
     }
 }
 
-/// What is wrong if a certificate was refused for the time alone. The words are the same each time, which those of
-/// the library are not: they count the seconds.
-pub(crate) fn about_dates(error: &CertificateError) -> Option<&'static str> {
+/// A message for `error` if it concerns only the validity period. Unlike that of rustls, the text has no timestamps and
+/// is the same each time.
+pub(crate) fn validity_error_message(error: &CertificateError) -> Option<&'static str> {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     if matches!(error, Expired | ExpiredContext { .. }) {
         Some("its certificate has expired")
@@ -123,11 +125,11 @@ mod tests {
     use super::*;
     use crate::network::grpc::Tls;
 
-    /// Files as `cluster init` makes them: certificate and key of a member in one.
-    fn files(folder: &Path) -> TlsFiles {
+    /// Writes TLS files as `cluster init` does, with the member's certificate and key in one file.
+    fn files(directory: &Path) -> TlsFiles {
         const NOW: u64 = 1_700_000_000;
         let (cluster, member) = (Label::new("lab").unwrap(), Label::new("a").unwrap());
-        let authority = Authority::found(cluster.clone(), NOW).unwrap();
+        let authority = Authority::generate(cluster.clone(), NOW).unwrap();
         let key = MemberKey::generate().unwrap();
         let subject = Subject {
             cluster,
@@ -138,7 +140,7 @@ mod tests {
             .sign((&member, MemberKind::Node), &request, NOW, 1_000)
             .unwrap();
         let write = |name: &str, text: String| {
-            let path = folder.join(name);
+            let path = directory.join(name);
             std::fs::write(&path, text).unwrap();
             path
         };
@@ -151,14 +153,14 @@ mod tests {
         }
     }
 
-    fn verdict(files: &TlsFiles) -> Result<(), String> {
+    fn check_files(files: &TlsFiles) -> Result<(), String> {
         check(files, &Name::from("a")).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn a_certificate_of_another_cluster_or_member_is_refused_before_anybody_is_asked() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = files(folder.path());
+    fn certificate_of_another_cluster_or_member_is_rejected_on_load() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files(directory.path());
         let load = |cluster, name: &str| Tls::load(&files, cluster, &Name::from(name));
         load("lab", "a").unwrap();
         for (cluster, name) in [("west", "a"), ("lab", "b")] {
@@ -169,10 +171,10 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_cut_empty_gone_or_no_files_are_named_with_the_next_step() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = files(folder.path());
-        assert_eq!(verdict(&files), Ok(()), "even after its last day");
+    fn truncated_empty_or_missing_tls_file_is_reported_with_its_path_and_a_remedy() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files(directory.path());
+        assert_eq!(check_files(&files), Ok(()), "an expired certificate passes");
         let both = [
             (&files.ca, "copy it from another member"),
             (&files.cert, "'tandem cluster replace a'"),
@@ -180,7 +182,7 @@ mod tests {
         for (path, next) in both {
             let whole = std::fs::read(path).unwrap();
             let refused = |how: &str| {
-                let error = verdict(&files).unwrap_err();
+                let error = check_files(&files).unwrap_err();
                 let names = error.contains(&path.display().to_string()) && error.contains(next);
                 assert!(names, "{how}: {error}");
             };
@@ -195,13 +197,13 @@ mod tests {
             std::fs::remove_dir(path).unwrap();
             std::fs::write(path, whole).unwrap();
         }
-        assert_eq!(verdict(&files), Ok(()));
+        assert_eq!(check_files(&files), Ok(()));
     }
 
     #[test]
-    fn a_byte_that_was_flipped_is_found_wherever_it_counts() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = files(folder.path());
+    fn bit_flip_that_changes_the_certificate_or_key_is_detected() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files(directory.path());
         let content = |path: &PathBuf| {
             let text = std::fs::read(path).unwrap_or_default();
             let certificates = Certificate::all_from_pem(&text).ok();
@@ -216,7 +218,7 @@ mod tests {
             let mut bytes = whole.clone();
             bytes[place] ^= 0x02;
             std::fs::write(&files.cert, bytes).unwrap();
-            match verdict(&files) {
+            match check_files(&files) {
                 Ok(()) => assert_eq!(content(&files.cert), sound, "byte {place} counts"),
                 Err(error) => {
                     found += 1;
@@ -228,13 +230,13 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_another_authority_is_named_with_both_files() {
+    fn certificate_from_another_ca_is_reported_with_both_file_paths() {
         let (one, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let mixed = TlsFiles {
             ca: files(other.path()).ca,
             ..files(one.path())
         };
-        let error = verdict(&mixed).unwrap_err();
+        let error = check_files(&mixed).unwrap_err();
         let names = [&mixed.ca, &mixed.cert].map(|path| path.display().to_string());
         assert!(names.iter().all(|name| error.contains(name)), "{error}");
     }

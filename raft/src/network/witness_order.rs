@@ -17,51 +17,51 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
-use crate::group::{Group, Position, position, voters_for_good};
-use crate::store::{Consensus, SyncPosition};
+use crate::group::{Group, LogPosition, position, stable_voters};
+use crate::store::{RaftHandle, SyncPosition};
 
 /// Decides when an entry may go to the witness; one per running instance.
 #[derive(Clone, Debug)]
 pub(crate) struct WitnessOrder {
-    reach: Arc<watch::Sender<Reach>>,
-    voters: Arc<OnceLock<Voters>>,
-    /// How far this instance's own log is on the disk, if it is on one.
-    kept: Option<SyncPosition>,
+    progress: Arc<watch::Sender<ReplicationProgress>>,
+    voters: Arc<OnceLock<VoterQueries>>,
+    /// The synced position of the local log; `None` if the log is in memory only.
+    synced: Option<SyncPosition>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-struct Reach {
-    /// The last entry that the other node holds; `None` while it is away or too slow.
-    held: Option<Position>,
-    /// The last entry that the witness was told of.
-    told: Position,
+struct ReplicationProgress {
+    /// The last entry that the other node has acknowledged; `None` while that node is unreachable or too slow.
+    peer_matched: Option<LogPosition>,
+    /// The last entry that was released to the witness.
+    sent_to_witness: LogPosition,
 }
 
-/// What the newest members say, agreed on or not.
-struct Voters {
-    /// With which entry the member of this number became a voter, if it is one.
-    since: Box<dyn Fn(u64) -> Option<Position> + Send + Sync>,
-    /// Whether this member is a voter, and stays one.
+/// Queries on the latest Raft membership, committed or not.
+struct VoterQueries {
+    /// Returns the position of the latest membership entry, if the given Raft node ID is a voter in it.
+    since: Box<dyn Fn(u64) -> Option<LogPosition> + Send + Sync>,
+    /// Returns whether the local member is a voter and is not being removed.
     stays: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl fmt::Debug for Voters {
+impl fmt::Debug for VoterQueries {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Voters")
     }
 }
 
 impl WitnessOrder {
-    pub(crate) fn new(kept: Option<SyncPosition>) -> Self {
+    pub(crate) fn new(synced: Option<SyncPosition>) -> Self {
         Self {
-            reach: Arc::new(watch::Sender::new(Reach::default())),
+            progress: Arc::new(watch::Sender::new(ReplicationProgress::default())),
             voters: Arc::default(),
-            kept,
+            synced,
         }
     }
 
-    /// Learns from the instance itself, which is the member `me`, who its voters are.
-    pub(crate) fn follow<G: Group>(&self, raft: &Consensus<G>, me: u64) {
+    /// Takes the voters from the metrics of `raft`, whose Raft node ID is `local_id`.
+    pub(crate) fn follow<G: Group>(&self, raft: &RaftHandle<G>, local_id: u64) {
         let (metrics, own) = (raft.metrics(), raft.metrics());
         let since = move |id| {
             let metrics = metrics.borrow_watched();
@@ -71,79 +71,85 @@ impl WitnessOrder {
         };
         let stays = move || {
             let metrics = own.borrow_watched();
-            voters_for_good::<G>(&metrics.membership_config).contains(&me)
+            stable_voters::<G>(&metrics.membership_config).contains(&local_id)
         };
         self.follow_voters(since, stays);
     }
 
     fn follow_voters(
         &self,
-        since: impl Fn(u64) -> Option<Position> + Send + Sync + 'static,
+        since: impl Fn(u64) -> Option<LogPosition> + Send + Sync + 'static,
         stays: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        let _once = self.voters.set(Voters {
+        let _once = self.voters.set(VoterQueries {
             since: Box::new(since),
             stays: Box::new(stays),
         });
     }
 
-    /// Whether who holds everything up to `at` could lead with it.
-    fn could_lead(&self, id: u64, at: Position) -> bool {
+    /// Whether the member `id` could be elected with a log up to `at`: it is a voter, and that log includes the
+    /// membership entry.
+    fn could_lead(&self, id: u64, at: LogPosition) -> bool {
         let voters = self.voters.get();
         let since = voters.and_then(|voters| (voters.since)(id));
         since.is_some_and(|since| at >= since)
     }
 
-    /// The other node, the member `id`, holds everything up to `at`. One that was away is waited for
-    /// again when it has caught up with the witness.
-    pub(super) fn holds(&self, id: u64, at: Position) {
+    /// Records that the other node, `id`, has acknowledged all entries up to `at`. After an absence, the witness waits
+    /// for that node again only once it has caught up with the witness.
+    pub(super) fn record_peer_matched(&self, id: u64, at: LogPosition) {
         if !self.could_lead(id, at) {
             return;
         }
-        self.reach.send_if_modified(|reach| {
-            let follows = reach.held.is_some() || at >= reach.told;
-            let news = follows && reach.held < Some(at);
-            if news {
-                reach.held = Some(at);
+        self.progress.send_if_modified(|progress| {
+            let follows = progress.peer_matched.is_some() || at >= progress.sent_to_witness;
+            let has_advanced = follows && progress.peer_matched < Some(at);
+            if has_advanced {
+                progress.peer_matched = Some(at);
             }
-            news
+            has_advanced
         });
     }
 
-    /// The other node is not there.
-    pub(super) fn away(&self) {
-        self.reach
-            .send_if_modified(|reach| reach.held.take().is_some());
+    /// Records that the other node is unreachable, so that the witness stops waiting for it.
+    pub(super) fn record_peer_unreachable(&self) {
+        self.progress
+            .send_if_modified(|progress| progress.peer_matched.take().is_some());
     }
 
-    /// Waits until the witness may hear of `at`: for the other node up to `patience`, for this member's
-    /// disk as long as it takes. Cancel safe.
-    pub(super) async fn of_witness(&mut self, at: Position, patience: Duration) {
-        let (mut there, mut gone) = (self.reach.subscribe(), self.reach.subscribe());
-        let kept = &mut self.kept;
+    /// Waits until the entry `at` may be sent to the witness: up to `timeout` for the other node's acknowledgement, and
+    /// failing that, without limit for the local sync. Cancel safe.
+    pub(super) async fn wait_until_sendable(&mut self, at: LogPosition, timeout: Duration) {
+        let (mut there, mut gone) = (self.progress.subscribe(), self.progress.subscribe());
+        let synced = &mut self.synced;
         let voters = Arc::clone(&self.voters);
         let stays = || voters.get().is_none_or(|voters| (voters.stays)());
         let alone = async {
-            let away = gone.wait_for(|reach| reach.held.is_none());
-            // Whether it has gone or is only late: the disk decides.
-            let _gone = tokio::time::timeout(patience, away).await.is_ok();
-            if let Some(kept) = kept {
-                kept.until(at).await;
+            let away = gone.wait_for(|progress| progress.peer_matched.is_none());
+            // The other node is unreachable or slow, so wait for the local disk instead.
+            let _gone = tokio::time::timeout(timeout, away).await.is_ok();
+            if let Some(synced) = synced {
+                synced.wait_until_synced(at).await;
             }
             while !stays() {
-                tokio::time::sleep(patience).await;
+                tokio::time::sleep(timeout).await;
             }
         };
-        let held = async { there.wait_for(|reach| reach.held >= Some(at)).await.is_ok() };
+        let held = async {
+            there
+                .wait_for(|progress| progress.peer_matched >= Some(at))
+                .await
+                .is_ok()
+        };
         let in_time = tokio::select! {
             biased;
             held = held => held,
             () = alone => false,
         };
-        self.reach.send_modify(|reach| {
-            reach.told = reach.told.max(at);
+        self.progress.send_modify(|progress| {
+            progress.sent_to_witness = progress.sent_to_witness.max(at);
             if !in_time {
-                reach.held = None;
+                progress.peer_matched = None;
             }
         });
     }
@@ -158,96 +164,101 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_millis(300);
 
-    /// The other node, a voter since the entry (1, 2).
+    /// The Raft node ID of the other node, a voter since term 1, index 2.
     const NODE: u64 = 2;
 
-    fn turn(kept: Option<SyncPosition>) -> WitnessOrder {
-        let turn = WitnessOrder::new(kept);
+    fn order(synced: Option<SyncPosition>) -> WitnessOrder {
+        let turn = WitnessOrder::new(synced);
         turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || true);
         turn
     }
 
-    async fn took(turn: &mut WitnessOrder, at: Position) -> Duration {
+    async fn witness_delay(turn: &mut WitnessOrder, at: LogPosition) -> Duration {
         let clock = runtime::Clock::start_at(0);
-        turn.of_witness(at, TIMEOUT).await;
+        turn.wait_until_sendable(at, TIMEOUT).await;
         clock.now() - types::Instant::START
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_witness_waits_for_a_node_that_keeps_up() {
-        let mut turn = turn(None);
-        turn.holds(NODE, (1, 4));
+    async fn entry_is_sent_to_the_witness_only_after_the_other_node_has_it() {
+        let mut turn = order(None);
+        turn.record_peer_matched(NODE, (1, 4));
         let mut witness = turn.clone();
-        let mut waiting = Box::pin(witness.of_witness((1, 5), TIMEOUT));
+        let mut waiting = Box::pin(witness.wait_until_sendable((1, 5), TIMEOUT));
         assert!(waiting.as_mut().now_or_never().is_none());
-        turn.holds(NODE, (1, 5));
+        turn.record_peer_matched(NODE, (1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
-        assert_eq!(took(&mut turn, (1, 3)).await, Duration::ZERO);
+        assert_eq!(witness_delay(&mut turn, (1, 3)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_falls_silent_is_waited_for_once_and_again_when_it_has_caught_up() {
-        let mut turn = turn(None);
+    async fn unresponsive_node_delays_the_witness_once_and_again_only_after_catching_up() {
+        let mut turn = order(None);
         assert_eq!(
-            took(&mut turn, (1, 4)).await,
+            witness_delay(&mut turn, (1, 4)).await,
             Duration::ZERO,
-            "nobody is there"
+            "no other node is reachable"
         );
-        turn.holds(NODE, (1, 4));
-        assert_eq!(took(&mut turn, (1, 5)).await, TIMEOUT);
-        assert_eq!(took(&mut turn, (1, 9)).await, Duration::ZERO);
-        turn.holds(NODE, (1, 8));
+        turn.record_peer_matched(NODE, (1, 4));
+        assert_eq!(witness_delay(&mut turn, (1, 5)).await, TIMEOUT);
+        assert_eq!(witness_delay(&mut turn, (1, 9)).await, Duration::ZERO);
+        turn.record_peer_matched(NODE, (1, 8));
         assert_eq!(
-            took(&mut turn, (1, 10)).await,
+            witness_delay(&mut turn, (1, 10)).await,
             Duration::ZERO,
             "it is still behind"
         );
-        turn.holds(NODE, (1, 10));
-        assert_eq!(took(&mut turn, (1, 11)).await, TIMEOUT);
-        turn.holds(NODE, (1, 11));
-        turn.away();
-        assert_eq!(took(&mut turn, (1, 12)).await, Duration::ZERO);
+        turn.record_peer_matched(NODE, (1, 10));
+        assert_eq!(witness_delay(&mut turn, (1, 11)).await, TIMEOUT);
+        turn.record_peer_matched(NODE, (1, 11));
+        turn.record_peer_unreachable();
+        assert_eq!(witness_delay(&mut turn, (1, 12)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_is_being_removed_does_not_go_on_with_the_witness() {
+    async fn leader_being_removed_never_sends_entries_to_the_witness_first() {
         let mut turn = WitnessOrder::new(None);
         turn.follow_voters(|id| (id == NODE).then_some((1, 2)), || false);
-        let told = turn.of_witness((1, 5), TIMEOUT);
-        assert!(tokio::time::timeout(10 * TIMEOUT, told).await.is_err());
-        turn.holds(NODE, (1, 5));
-        assert_eq!(took(&mut turn, (1, 5)).await, Duration::ZERO);
+        let sendable = turn.wait_until_sendable((1, 5), TIMEOUT);
+        assert!(tokio::time::timeout(10 * TIMEOUT, sendable).await.is_err());
+        turn.record_peer_matched(NODE, (1, 5));
+        assert_eq!(witness_delay(&mut turn, (1, 5)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_could_not_lead_with_an_entry_does_not_count_as_having_it() {
-        let keeping = SyncReporter::from((1, 0));
-        let mut turn = turn(Some(keeping.watch()));
+    async fn acknowledgement_of_a_learner_does_not_release_an_entry_to_the_witness() {
+        let reporter = SyncReporter::from((1, 0));
+        let mut turn = order(Some(reporter.watch()));
         let waits = async |turn: &mut WitnessOrder, at| {
-            let told = tokio::time::timeout(10 * TIMEOUT, turn.of_witness(at, TIMEOUT));
-            told.await.is_err()
+            let sendable =
+                tokio::time::timeout(10 * TIMEOUT, turn.wait_until_sendable(at, TIMEOUT));
+            sendable.await.is_err()
         };
-        turn.holds(NODE, (1, 1));
+        turn.record_peer_matched(NODE, (1, 1));
         assert!(waits(&mut turn, (1, 1)).await, "a learner at that entry");
-        turn.holds(NODE + 1, (1, 5));
+        turn.record_peer_matched(NODE + 1, (1, 5));
         assert!(waits(&mut turn, (1, 5)).await, "no voter at all");
-        turn.holds(NODE, (1, 5));
+        turn.record_peer_matched(NODE, (1, 5));
         assert!(!waits(&mut turn, (1, 5)).await);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn either_the_other_node_has_it_or_the_leaders_disk() {
-        let keeping = SyncReporter::from((1, 4));
-        let mut turn = turn(Some(keeping.watch()));
-        let mut waiting = Box::pin(turn.of_witness((1, 5), TIMEOUT));
+    async fn entry_is_released_to_the_witness_by_peer_acknowledgement_or_local_sync() {
+        let reporter = SyncReporter::from((1, 4));
+        let mut turn = order(Some(reporter.watch()));
+        let mut waiting = Box::pin(turn.wait_until_sendable((1, 5), TIMEOUT));
         assert!(
             waiting.as_mut().now_or_never().is_none(),
-            "nobody would have it"
+            "no node has the entry yet"
         );
-        keeping.reached((1, 5));
+        reporter.advance_to((1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
         drop(waiting);
-        turn.holds(NODE, (1, 9));
-        assert_eq!(took(&mut turn, (1, 9)).await, Duration::ZERO, "a full disk");
+        turn.record_peer_matched(NODE, (1, 9));
+        assert_eq!(
+            witness_delay(&mut turn, (1, 9)).await,
+            Duration::ZERO,
+            "a full disk"
+        );
     }
 }

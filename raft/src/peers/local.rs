@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use proto::raft::HelloReply;
-use raft_state::{ControlLineage, Incarnation};
+use raft_state::{ClusterGeneration, Incarnation};
 use runtime::Clock;
 use tokio::sync::watch;
 use types::{ClusterVersion, Instant, NodeId};
@@ -16,7 +16,7 @@ use types::{ClusterVersion, Instant, NodeId};
 use super::acknowledged::Acknowledged;
 use super::peer_status::{Participation, PeerStatus};
 use super::rejection::Rejections;
-use super::removal::Dismissed;
+use super::removal::RemovalNotice;
 use super::roster::Roster;
 use super::rpc_handler::RpcHandler;
 use super::stats::StatsByGroup;
@@ -33,20 +33,20 @@ use crate::store::SuspectedRollback;
 mod generations;
 mod rollback;
 
-pub(crate) use generations::ReachedLineage;
+pub(crate) use generations::ReachedGeneration;
 pub(crate) use rollback::Outdated;
 
-/// A member that was not heard for longer is not there.
-const SILENT: Duration = Duration::from_secs(2);
+/// A member is considered unreachable after this long without a message.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// For a candidate that was refused to ask again, however slow the elections are.
-const RECENTLY: Duration = Duration::from_secs(10);
+/// How long a refused vote is remembered. A candidate retries within this time, even with slow election timers.
+const VOTE_REFUSAL_TTL: Duration = Duration::from_secs(10);
 
-/// This process among the members.
+/// This member's identity and settings, and its knowledge of the other members. All Raft tasks share it.
 #[derive(Debug)]
-pub(crate) struct Local {
+pub(crate) struct LocalState {
     pub(crate) cluster_id: String,
-    pub(crate) me: Member,
+    pub(crate) member: Member,
     pub(crate) incarnation: Incarnation,
     pub(crate) roster: Roster,
     /// The committed cluster version.
@@ -54,70 +54,74 @@ pub(crate) struct Local {
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     pub(crate) clock: Clock,
-    /// Nobody could be heard before that.
-    begun: Instant,
-    /// Who looks at what is applied here; only simulations do.
+    /// The time at which this member started.
+    started_at: Instant,
+    /// The observer of applied entries; set only in simulations.
     pub(crate) observed_by: Option<Arc<dyn Probe>>,
-    /// When each member was last heard, by number, in nanoseconds of the node's clock; 0 for never.
-    heard: Box<[AtomicU64; 256]>,
-    /// How long each member needs for an answer, in nanoseconds: what it usually is, not what it was once.
-    takes: Box<[AtomicU64; 256]>,
-    /// What each member told of itself.
-    told: Mutex<BTreeMap<NodeId, PeerStatus>>,
-    /// The life of each member that asked this machine last to be taken into the control group.
-    asked_by: Mutex<BTreeMap<NodeId, Incarnation>>,
-    /// The newest life of each other member that was in force while this process ran.
-    in_force: Mutex<BTreeMap<NodeId, Incarnation>>,
+    /// The time of the last message from each member, indexed by node ID, in nanoseconds of the node's clock; 0 for
+    /// never.
+    last_seen: Box<[AtomicU64; 256]>,
+    /// The smoothed round-trip time of hello requests to each member, indexed by node ID, in nanoseconds.
+    smoothed_rtt: Box<[AtomicU64; 256]>,
+    /// The status from each member's last hello reply.
+    peer_status: Mutex<BTreeMap<NodeId, PeerStatus>>,
+    /// For each member, the incarnation that last sent this member a request to join the control group.
+    join_requests: Mutex<BTreeMap<NodeId, Incarnation>>,
+    /// For each other member, the newest incarnation that has voted or published sessions while this process ran.
+    last_active: Mutex<BTreeMap<NodeId, Incarnation>>,
     rejections: Mutex<Rejections>,
-    pub(crate) notices: StatusMessages,
-    /// Who answers the other node's questions beside agreement.
+    pub(crate) status_messages: StatusMessages,
+    /// Passes incoming peer RPCs to the node.
     pub(crate) rpc_handler: RpcHandler,
-    /// The life that used this disk's store last; `None` of a new store.
-    pub(crate) follows: Option<Incarnation>,
-    /// Earlier starts met the same silence as this one, or this one is the first.
-    pub(crate) doubt: Option<SuspectedRollback>,
-    /// Another node may have gone on with what that life and later ones agreed on.
-    pub(crate) trails: bool,
-    /// No other node could say at the start whether this disk is the newest.
-    pub(crate) silence: bool,
-    /// The latest lineage of which this disk has held something, also if its store is lost, as the note beside the store has it.
-    pub(crate) latest_lineage: Mutex<Option<ControlLineage>>,
-    /// The generation of the control group that this member is in now.
+    /// The incarnation that last used the local store; `None` for a new store.
+    pub(crate) store_incarnation: Option<Incarnation>,
+    /// Set if the store may have been restored from a backup, and no node could be reached to verify it at this start
+    /// or earlier ones.
+    pub(crate) suspected_rollback: Option<SuspectedRollback>,
+    /// Whether the store is known to be older than this member's last incarnation or member list, so that another node
+    /// may have newer commits.
+    pub(crate) store_is_behind: bool,
+    /// Whether no other node could confirm at startup that the store is current.
+    pub(crate) started_isolated: bool,
+    /// The latest cluster generation for which this member has held data. It comes from a marker file that outlives the
+    /// store.
+    pub(crate) latest_cluster_generation: Mutex<Option<ClusterGeneration>>,
+    /// The number of this member's current cluster generation.
     generation: AtomicU64,
-    /// Lineages in which this life was a member, and of which it holds nothing any more.
-    left: Mutex<BTreeSet<ControlLineage>>,
-    /// Who gave this member no vote last, because it knows of later entries of the control group, and when.
-    refused_by: Mutex<Option<(NodeId, Instant)>>,
-    /// This member has held something that was agreed on. If its store is empty now, or is emptied later, it does not
-    /// begin without that.
-    pub(crate) had_content: bool,
-    past: watch::Sender<Option<Outdated>>,
-    /// The other node was asked whether it knows a life that this disk has not seen.
-    heard_of_lives: watch::Sender<bool>,
-    /// How this machine ceased to be a member.
-    pub(crate) dismissed: watch::Sender<Option<Dismissed>>,
-    /// Addresses of other members to which nothing passes now, by the word of heartbeats.
-    pub(crate) dead_ways: watch::Sender<BTreeSet<IpAddr>>,
-    /// What this member waits for before it takes part, for operators.
-    pub(crate) awaits: Mutex<Option<String>>,
-    /// The state group has a quorum and this member votes in it: there is no need for another generation.
-    pub(crate) state_is_well: AtomicBool,
-    /// Who has acknowledged what this member says as a leader.
+    /// The cluster generations that this incarnation was a member of and has left, discarding its log.
+    left_generations: Mutex<BTreeSet<ClusterGeneration>>,
+    /// The member that last refused a control group vote because its log is newer, and the time of the refusal.
+    vote_refused_by: Mutex<Option<(NodeId, Instant)>>,
+    /// Whether this member has ever held committed data. If so, it never bootstraps a cluster, even with an empty
+    /// store.
+    pub(crate) had_data: bool,
+    outdated: watch::Sender<Option<Outdated>>,
+    /// Whether the check of the store against the incarnations known to the other node is complete.
+    rollback_checked: watch::Sender<bool>,
+    /// Set once this member has been removed from the cluster.
+    pub(crate) removal: watch::Sender<Option<RemovalNotice>>,
+    /// The addresses of other members that the HA heartbeats report as unreachable.
+    pub(crate) unreachable_addresses: watch::Sender<BTreeSet<IpAddr>>,
+    /// A message for operators that says why this member has not joined the control group yet.
+    pub(crate) wait_reason: Mutex<Option<String>>,
+    /// Whether the state group has a quorum and this member is a voter, so that no new state generation is needed.
+    pub(crate) state_group_healthy: AtomicBool,
+    /// The time at which each follower last acknowledged this member as the leader.
     pub(crate) acknowledged: Acknowledged,
-    /// What has arrived of snapshots.
-    pub(crate) partials: SnapshotBuffers,
-    pub(crate) efforts: StatsByGroup,
+    /// Partly received snapshots.
+    pub(crate) snapshot_buffers: SnapshotBuffers,
+    pub(crate) stats: StatsByGroup,
     pub(crate) traces: CommitTraces,
 }
 
-impl Local {
+impl LocalState {
     pub(crate) fn new(
         plan: &ClusterPlan,
         incarnation: Incarnation,
         clock: Clock,
     ) -> Result<Self, StartError> {
         #[cfg(feature = "mutants")]
-        let incarnation = if crate::mutants::is(crate::mutants::Mutant::OldMemberId) {
+        let incarnation = if crate::mutants::is_enabled(crate::mutants::Mutant::OldMemberId) {
             Incarnation(1)
         } else {
             incarnation
@@ -133,51 +137,51 @@ impl Local {
         }
         let me = members
             .iter()
-            .find(|member| member.id == plan.me)
+            .find(|member| member.id == plan.local_id)
             .cloned()
-            .ok_or(StartError::NotAMember(plan.me))?;
+            .ok_or(StartError::NotAMember(plan.local_id))?;
         Ok(Self {
             cluster_id: plan.cluster_id.clone(),
-            me,
+            member: me,
             incarnation,
-            heard: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
-            takes: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
-            told: Mutex::default(),
-            asked_by: Mutex::default(),
-            in_force: Mutex::default(),
+            last_seen: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
+            smoothed_rtt: Box::new(std::array::from_fn(|_| AtomicU64::new(0))),
+            peer_status: Mutex::default(),
+            join_requests: Mutex::default(),
+            last_active: Mutex::default(),
             rejections: Mutex::default(),
-            notices: StatusMessages::default(),
+            status_messages: StatusMessages::default(),
             rpc_handler: RpcHandler::default(),
-            state_is_well: AtomicBool::new(false),
-            follows: None,
-            doubt: None,
-            trails: false,
-            silence: false,
-            latest_lineage: Mutex::default(),
+            state_group_healthy: AtomicBool::new(false),
+            store_incarnation: None,
+            suspected_rollback: None,
+            store_is_behind: false,
+            started_isolated: false,
+            latest_cluster_generation: Mutex::default(),
             generation: AtomicU64::new(0),
-            left: Mutex::default(),
-            refused_by: Mutex::default(),
-            had_content: false,
-            past: watch::Sender::new(None),
-            heard_of_lives: watch::Sender::new(false),
-            dismissed: watch::Sender::new(None),
-            dead_ways: watch::Sender::default(),
-            awaits: Mutex::default(),
+            left_generations: Mutex::default(),
+            vote_refused_by: Mutex::default(),
+            had_data: false,
+            outdated: watch::Sender::new(None),
+            rollback_checked: watch::Sender::new(false),
+            removal: watch::Sender::new(None),
+            unreachable_addresses: watch::Sender::default(),
+            wait_reason: Mutex::default(),
             acknowledged: Acknowledged::default(),
-            partials: SnapshotBuffers::default(),
-            efforts: StatsByGroup::default(),
+            snapshot_buffers: SnapshotBuffers::default(),
+            stats: StatsByGroup::default(),
             traces: CommitTraces::default(),
-            roster: Roster::new(members, plan.edition),
+            roster: Roster::new(members, plan.membership_version),
             cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
             timing: plan.timing,
             limits: plan.limits,
             clock,
-            begun: clock.now(),
+            started_at: clock.now(),
             observed_by: None,
         })
     }
 
-    /// Who looks at what `group` applies in `generation`.
+    /// The probe for the entries that `group` applies in `generation`; `None` outside simulations.
     pub(crate) fn probe(&self, group: GroupName, generation: u64) -> Option<GroupProbe> {
         let probe = Arc::clone(self.observed_by.as_ref()?);
         Some(GroupProbe {
@@ -194,77 +198,80 @@ impl Local {
     }
 
     /// Refuses a member whose build does not support the cluster version.
-    pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), version::TooOld> {
+    pub(crate) fn check_protocol(&self, protocol: u32) -> Result<(), version::ProtocolTooOld> {
         let required = self.cluster_version.load(Ordering::Relaxed);
         version::check(protocol, ClusterVersion(required))
     }
 
-    /// Whether this process votes and no more.
+    /// Whether this member is a witness, which votes but holds no data.
     pub(crate) fn is_witness(&self) -> bool {
-        self.me.kind == MemberKind::Witness
+        self.member.kind == MemberKind::Witness
     }
 
-    /// Everybody but this process, in the order of their numbers.
+    /// The IDs of all other members, in ascending order.
     pub(crate) fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let view = self.roster.now();
+        let view = self.roster.current();
         let ids = view.members().iter().map(|member| member.id);
-        let others: Vec<_> = ids.filter(|id| *id != self.me.id).collect();
+        let others: Vec<_> = ids.filter(|id| *id != self.member.id).collect();
         others.into_iter()
     }
 
-    /// Those of them that forward.
+    /// The IDs of the other members that are nodes, not witnesses.
     pub(crate) fn other_nodes(&self) -> impl Iterator<Item = NodeId> {
         let others = self.others();
         others.filter(|other| self.kind_of(*other) == MemberKind::Node)
     }
 
-    /// What `node` is for; a witness if nobody knows it, since that one gets least.
+    /// The kind of the member `node`. An unknown ID counts as a witness, which has the fewest rights.
     pub(crate) fn kind_of(&self, node: NodeId) -> MemberKind {
-        self.roster.now().kind_of(node)
+        self.roster.current().kind_of(node)
     }
 
-    /// What operators call `node`.
+    /// The name of the member `node`, for messages to operators.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
-        let view = self.roster.now();
+        let view = self.roster.current();
         let known = view.get(node).map(|member| member.name.to_string());
         known.unwrap_or_else(|| format!("member {node}"))
     }
 
-    /// The member that founds the control group: the lowest of those that forward.
-    pub(crate) fn founder(&self) -> Option<NodeId> {
-        self.roster.now().founder()
+    /// The member that may bootstrap the control group: the node with the lowest ID.
+    pub(crate) fn bootstrap_node(&self) -> Option<NodeId> {
+        self.roster.current().bootstrap_node()
     }
 
-    /// `node` has just been heard.
-    pub(crate) fn heard(&self, node: NodeId) {
-        if let Some(at) = self.heard.get(usize::from(node.0)) {
+    /// Records that a message from `node` has just arrived.
+    pub(crate) fn mark_seen(&self, node: NodeId) {
+        if let Some(at) = self.last_seen.get(usize::from(node.0)) {
             at.store(self.clock.now().as_nanos().max(1), Ordering::Relaxed);
         }
     }
 
-    /// How long ago `node` was heard.
-    pub(crate) fn heard_ago(&self, node: NodeId) -> Option<Duration> {
-        let at = self.heard.get(usize::from(node.0))?;
+    /// The time since the last message from `node`; `None` if there was none.
+    pub(crate) fn last_seen_ago(&self, node: NodeId) -> Option<Duration> {
+        let at = self.last_seen.get(usize::from(node.0))?;
         match at.load(Ordering::Relaxed) {
             0 => None,
             at => Some(self.clock.now() - Instant::from_nanos(at)),
         }
     }
 
-    /// Whether `node`, which is another one, has been heard just now.
-    pub(crate) fn is_there(&self, node: NodeId) -> bool {
-        self.heard_ago(node).is_some_and(|ago| ago < SILENT)
+    /// Whether a message from the other member `node` arrived within `UNREACHABLE_AFTER`.
+    pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        self.last_seen_ago(node)
+            .is_some_and(|ago| ago < UNREACHABLE_AFTER)
     }
 
-    /// Whether no other node is there: then nothing that the state group agrees on reaches anybody.
-    pub(crate) fn is_left_alone(&self) -> bool {
-        self.clock.now() - self.begun >= SILENT
-            && !self.other_nodes().any(|node| self.is_there(node))
+    /// Whether no other node is reachable, so that the state group's commits reach no standby. Always `false` just
+    /// after startup.
+    pub(crate) fn is_only_reachable_node(&self) -> bool {
+        self.clock.now() - self.started_at >= UNREACHABLE_AFTER
+            && !self.other_nodes().any(|node| self.is_reachable(node))
     }
 
-    /// `node` has needed so long for an answer. Quicker ones count at once, slower ones when they last.
-    pub(crate) fn answered_after(&self, node: NodeId, time: Duration) {
-        if let Some(usual) = self.takes.get(usize::from(node.0)) {
+    /// Adds a round-trip time sample for `node`. A lower sample replaces the estimate; a higher one raises it
+    /// gradually.
+    pub(crate) fn record_rtt(&self, node: NodeId, time: Duration) {
+        if let Some(usual) = self.smoothed_rtt.get(usize::from(node.0)) {
             let time = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
             let before = usual.load(Ordering::Relaxed);
             let now = match before {
@@ -276,10 +283,10 @@ impl Local {
         }
     }
 
-    /// How long `node` usually needs for an answer, if that is longer than heartbeats wait for theirs: then its vote
-    /// comes too late for an election.
-    pub(crate) fn too_far(&self, node: NodeId) -> Option<Duration> {
-        let usual = self.takes.get(usize::from(node.0))?;
+    /// The smoothed round-trip time to `node`, if it exceeds the Raft heartbeat interval. Its votes then arrive too
+    /// late for an election.
+    pub(crate) fn excessive_rtt(&self, node: NodeId) -> Option<Duration> {
+        let usual = self.smoothed_rtt.get(usize::from(node.0))?;
         let usual = Duration::from_nanos(usual.load(Ordering::Relaxed));
         let waits = self
             .timing
@@ -289,118 +296,131 @@ impl Local {
         (usual > waits).then_some(usual)
     }
 
-    /// `node` gives this member no vote, since it knows of more.
-    pub(crate) fn is_behind(&self, node: NodeId) {
-        *self.refused_by.lock() = Some((node, self.clock.now()));
+    /// Records that `node` refused its vote because its log is newer than this member's.
+    pub(crate) fn record_vote_refusal(&self, node: NodeId) {
+        *self.vote_refused_by.lock() = Some((node, self.clock.now()));
     }
 
-    /// Who has just said so, and when. Candidates ask again within an election timeout.
-    pub(crate) fn knows_more(&self) -> Option<(NodeId, Instant)> {
-        let said = *self.refused_by.lock();
-        said.filter(|(_, at)| self.clock.now() - *at < RECENTLY)
+    /// The member that refused its vote because of a newer log within `VOTE_REFUSAL_TTL`, and the time of the refusal.
+    pub(crate) fn recent_vote_refusal(&self) -> Option<(NodeId, Instant)> {
+        let refusal = *self.vote_refused_by.lock();
+        refusal.filter(|(_, at)| self.clock.now() - *at < VOTE_REFUSAL_TTL)
     }
 
-    /// `node` and this member do not talk, and why.
-    pub(crate) fn note_rejection(&self, node: NodeId, reason: &str) {
-        if self.rejections.lock().note(node, reason, self.clock.now()) {
+    /// Records that `node` and this member reject each other for `reason`, and logs it once if it persists.
+    pub(crate) fn record_rejection(&self, node: NodeId, reason: &str) {
+        if self
+            .rejections
+            .lock()
+            .record(node, reason, self.clock.now())
+        {
             tracing::error!(%node, reason, "communication with a member is rejected");
         }
     }
 
-    /// Why `node` and this member do not talk now.
+    /// The reason why `node` and this member currently reject each other, if they do.
     pub(crate) fn rejection_of(&self, node: NodeId) -> Option<String> {
         let rejections = self.rejections.lock();
-        rejections.with(node, self.clock.now()).map(str::to_owned)
+        rejections
+            .current_reason(node, self.clock.now())
+            .map(str::to_owned)
     }
 
-    /// This machine is a member no more, which is for ever: the first word about it counts.
-    pub(crate) fn dismiss(&self, how: Dismissed) {
-        self.dismissed.send_if_modified(|known| {
-            let is_news = known.is_none();
+    /// Records that this member was removed from the cluster. Removal is permanent, so only the first report is kept.
+    pub(crate) fn record_removal(&self, how: RemovalNotice) {
+        self.removal.send_if_modified(|known| {
+            let is_first = known.is_none();
             known.get_or_insert(how);
-            is_news
+            is_first
         });
     }
 
-    /// The `life` of `node` asks to be taken into the control group.
-    pub(crate) fn asked(&self, node: NodeId, life: Incarnation) {
-        self.asked_by.lock().insert(node, life);
+    /// Records that `incarnation` of `node` has requested to join the control group.
+    pub(crate) fn record_join_request(&self, node: NodeId, incarnation: Incarnation) {
+        self.join_requests.lock().insert(node, incarnation);
     }
 
-    /// Whether that `life` of `node` was the last one to ask here.
-    pub(crate) fn was_asked_by(&self, node: NodeId, life: Incarnation) -> bool {
-        self.asked_by.lock().get(&node) == Some(&life)
+    /// Whether the last control group join request from `node` came from `incarnation`.
+    pub(crate) fn last_join_request_was_from(
+        &self,
+        node: NodeId,
+        incarnation: Incarnation,
+    ) -> bool {
+        self.join_requests.lock().get(&node) == Some(&incarnation)
     }
 
-    /// `node` has said who and what it is.
-    pub(crate) fn told(&self, node: NodeId, answer: &HelloReply) {
-        let mut known = self.told.lock();
+    /// Stores the status that `node` reported in a hello reply.
+    pub(crate) fn record_peer_status(&self, node: NodeId, reply: &HelloReply) {
+        let mut known = self.peer_status.lock();
         let now = (self.clock.now(), self.clock.unix_millis() / 1_000);
-        let told = PeerStatus::new(answer, known.get(&node), now);
-        known.insert(node, told);
+        let reported = PeerStatus::new(reply, known.get(&node), now);
+        known.insert(node, reported);
     }
 
-    /// Whether a later life of `node` than `voter` takes part in `group` by now: then that vote is nobody's, until
-    /// the later one is taken in.
-    pub(crate) fn is_outlived(&self, node: NodeId, group: GroupName, voter: Incarnation) -> bool {
-        matches!(self.part(node, group), Some(Participation::Runs(life)) if life > voter)
+    /// Whether `node` runs a later incarnation than `voter` in `group`. That vote then cannot be cast until the later
+    /// incarnation is promoted.
+    pub(crate) fn is_superseded(&self, node: NodeId, group: GroupName, voter: Incarnation) -> bool {
+        matches!(self.participation(node, group), Some(Participation::Running(incarnation)) if incarnation > voter)
     }
 
-    /// Whether `node` is there and `group` has ended on it, by its own word.
-    pub(crate) fn is_idle(&self, node: NodeId, group: GroupName) -> bool {
-        let part = self.part(node, group);
-        part.is_some_and(|part| part.has_ended(self.clock.now()))
+    /// Whether `node` reports that `group` has stopped on it.
+    pub(crate) fn has_group_stopped(&self, node: NodeId, group: GroupName) -> bool {
+        let part = self.participation(node, group);
+        part.is_some_and(|part| part.has_stopped(self.clock.now()))
     }
 
-    /// How far the wall clock of `node` was from this machine's when it was heard last, to a second or two.
-    pub(crate) fn apart_from(&self, node: NodeId) -> Duration {
-        let told = self.told.lock();
-        told.get(&node).map_or(Duration::ZERO, |told| told.apart)
+    /// The difference between the wall clock of `node` and the local one at its last hello reply, accurate to about two
+    /// seconds.
+    pub(crate) fn clock_skew_of(&self, node: NodeId) -> Duration {
+        let status = self.peer_status.lock();
+        status
+            .get(&node)
+            .map_or(Duration::ZERO, |status| status.clock_skew)
     }
 
-    /// Fails where a member's wall clock is more than an hour from this machine's: one of the two is wrong, and what is signed
-    /// by a wrong clock, or ends by it, is good for nothing when that is set right.
+    /// Fails if a reachable member's wall clock differs from the local one by more than an hour. A certificate or token
+    /// dated by a wrong clock becomes invalid when the clock is corrected.
     pub(crate) fn check_clocks(&self) -> Result<(), String> {
-        let told = self.told.lock();
-        let mut others = told.iter().filter(|(node, _)| self.is_there(**node));
-        let Some((other, _)) = others.find(|(_, told)| told.has_other_time()) else {
+        let status = self.peer_status.lock();
+        let mut others = status.iter().filter(|(node, _)| self.is_reachable(**node));
+        let Some((other, _)) = others.find(|(_, status)| status.has_excessive_clock_skew()) else {
             return Ok(());
         };
         Err(format!(
             "the clocks of {} and {} are more than an hour apart, which would make the \
              certificate invalid: correct the clock and retry",
-            self.me.name,
+            self.member.name,
             self.name_of(*other)
         ))
     }
 
-    /// Why `node` cannot take part now, by its own word, which is worth nothing once it is silent.
-    pub(crate) fn trouble_of(&self, node: NodeId) -> Option<String> {
-        if !self.is_there(node) {
+    /// The fault that `node` last reported; `None` while it is unreachable, because the report may be stale.
+    pub(crate) fn fault_of(&self, node: NodeId) -> Option<String> {
+        if !self.is_reachable(node) {
             return None;
         }
-        let told = self.told.lock();
-        told.get(&node).and_then(|told| told.trouble.clone())
+        let status = self.peer_status.lock();
+        status.get(&node).and_then(|status| status.fault.clone())
     }
 
     /// How long `node` has been in `generation` of the state group without a vote and without receiving a snapshot.
     pub(crate) fn join_stalled_for(&self, node: NodeId, generation: u64) -> Option<Duration> {
-        let joining = self.told.lock().get(&node)?.joining?;
+        let joining = self.peer_status.lock().get(&node)?.joining?;
         joining.stalled_for(generation, self.clock.now())
     }
 
-    fn part(&self, node: NodeId, group: GroupName) -> Option<Participation> {
-        let told = self.told.lock();
-        told.get(&node).map(|told| told.part(group))
+    fn participation(&self, node: NodeId, group: GroupName) -> Option<Participation> {
+        let status = self.peer_status.lock();
+        status.get(&node).map(|status| status.participation(group))
     }
 
-    /// The software that `node` said it runs, or this process's own.
+    /// The software version that `node` reported, or that of this build if `node` is the local member.
     pub(crate) fn software_of(&self, node: NodeId) -> Option<String> {
-        if node == self.me.id {
+        if node == self.member.id {
             return Some(version::SOFTWARE.to_owned());
         }
-        let told = self.told.lock();
-        told.get(&node).map(|told| told.software.clone())
+        let status = self.peer_status.lock();
+        status.get(&node).map(|status| status.software.clone())
     }
 }
 

@@ -3,27 +3,28 @@
 use std::time::Duration;
 
 use proto::raft::HelloReply;
-use raft_state::{ControlLineage, Incarnation};
+use raft_state::{ClusterGeneration, Incarnation};
 use types::Instant;
 
 use super::join_stall::Joining;
-use super::local::ReachedLineage;
+use super::local::ReachedGeneration;
 use crate::group::GroupName;
 
-/// A member whose group does not run for longer has no part in it; between two generations it pauses for less.
-const PAUSE: Duration = Duration::from_secs(2);
+/// A group that is idle on a member for longer than this counts as stopped. The pause between two generations is
+/// shorter.
+const STOPPED_AFTER: Duration = Duration::from_secs(2);
 
 /// The status that a member last reported.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct PeerStatus {
     pub(crate) software: String,
-    /// Why it cannot take part.
-    pub(crate) trouble: Option<String>,
-    /// Where it was, if it has lost what it held.
-    pub(crate) lost: ReachedLineage,
-    /// Between its wall clock and this machine's.
-    pub(crate) apart: Duration,
-    /// Present while it waits for a vote in the state group.
+    /// The fault, such as a full disk, that keeps the member from participating.
+    pub(crate) fault: Option<String>,
+    /// The latest cluster generation of the member, if it has lost its data.
+    pub(crate) lost: ReachedGeneration,
+    /// The difference between the member's wall clock and the local one.
+    pub(crate) clock_skew: Duration,
+    /// The member's join progress, while it waits to become a voter of the state group.
     pub(crate) joining: Option<Joining>,
     control: Participation,
     state: Participation,
@@ -32,65 +33,67 @@ pub(crate) struct PeerStatus {
 /// A member's reported state in one group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Participation {
-    /// That life takes part.
-    Runs(Incarnation),
-    /// The group has not run there since.
+    /// This incarnation of the member runs the group.
+    Running(Incarnation),
+    /// The group has not been running on the member since this time.
     Idle(Instant),
 }
 
 impl Participation {
-    /// What `life`, which is 0 for none, means after what was told `earlier`.
-    fn told(life: u32, earlier: Option<Self>, now: Instant) -> Self {
-        match (life, earlier) {
+    /// The state after a member reports the running `incarnation`, or 0 for none. An idle member keeps its `earlier`
+    /// start time.
+    fn update(incarnation: u32, earlier: Option<Self>, now: Instant) -> Self {
+        match (incarnation, earlier) {
             (0, Some(idle @ Self::Idle(_))) => idle,
-            (0, Some(Self::Runs(_)) | None) => Self::Idle(now),
-            (life, _) => Self::Runs(Incarnation(life)),
+            (0, Some(Self::Running(_)) | None) => Self::Idle(now),
+            (incarnation, _) => Self::Running(Incarnation(incarnation)),
         }
     }
 }
 
 impl Participation {
-    /// Whether the group has ended there, and is not just between two generations.
-    pub(crate) fn has_ended(self, now: Instant) -> bool {
-        matches!(self, Self::Idle(since) if now - since > PAUSE)
+    /// Whether the group has stopped on the member, rather than paused between two generations.
+    pub(crate) fn has_stopped(self, now: Instant) -> bool {
+        matches!(self, Self::Idle(since) if now - since > STOPPED_AFTER)
     }
 }
 
 impl PeerStatus {
-    /// `earlier` is what it said before; now is told by both clocks of this machine.
+    /// Builds the status from a hello reply and the member's `earlier` status. `now` and `unix_s` are the local
+    /// monotonic and wall clock times.
     pub(crate) fn new(
-        answer: &HelloReply,
+        reply: &HelloReply,
         earlier: Option<&Self>,
         (now, unix_s): (Instant, u64),
     ) -> Self {
-        let trouble = Some(&answer.trouble).filter(|text| !text.is_empty());
+        let fault = Some(&reply.trouble).filter(|text| !text.is_empty());
         let (control, state) = (
-            earlier.map(|told| told.control),
-            earlier.map(|told| told.state),
+            earlier.map(|status| status.control),
+            earlier.map(|status| status.state),
         );
         Self {
-            apart: Duration::from_secs(answer.unix_s.abs_diff(unix_s)),
-            software: answer.software.clone(),
-            trouble: trouble.cloned(),
-            lost: ReachedLineage {
-                generation: answer.lost_generation,
-                held: ControlLineage::from_wire(answer.lost_lineage),
+            clock_skew: Duration::from_secs(reply.unix_s.abs_diff(unix_s)),
+            software: reply.software.clone(),
+            fault: fault.cloned(),
+            lost: ReachedGeneration {
+                generation: reply.lost_generation,
+                held: ClusterGeneration::from_wire(reply.lost_lineage),
             },
-            joining: Joining::update(earlier.and_then(|told| told.joining), answer, now),
-            control: Participation::told(answer.control_member, control, now),
-            state: Participation::told(answer.state_member, state, now),
+            joining: Joining::update(earlier.and_then(|status| status.joining), reply, now),
+            control: Participation::update(reply.control_member, control, now),
+            state: Participation::update(reply.state_member, state, now),
         }
     }
 
-    pub(crate) const fn part(&self, group: GroupName) -> Participation {
+    pub(crate) const fn participation(&self, group: GroupName) -> Participation {
         match group {
             GroupName::Control => self.control,
             GroupName::State => self.state,
         }
     }
 
-    /// Whether one of the two wall clocks is certainly wrong.
-    pub(crate) fn has_other_time(&self) -> bool {
-        self.apart > Duration::from_hours(1)
+    /// Whether the member's wall clock differs from the local one by more than an hour.
+    pub(crate) fn has_excessive_clock_skew(&self) -> bool {
+        self.clock_skew > Duration::from_hours(1)
     }
 }

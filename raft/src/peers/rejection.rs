@@ -7,14 +7,14 @@ use core::time::Duration;
 
 use types::{Instant, NodeId};
 
-/// A reason that is still given so long after it was first given lasts.
-const LASTS: Duration = Duration::from_secs(2);
-/// One that was not given for so long is not what keeps the two from talking now.
-const PRESENT: Duration = Duration::from_secs(5);
-/// One that was not given for so long has passed; when it comes back it is news.
-const PAUSE: Duration = Duration::from_mins(1);
-/// Reasons that are known at once. Others say them, so their number is nobody's word.
-const KNOWN: usize = 32;
+/// A rejection that recurs this long after its first occurrence counts as persistent.
+const PERSISTENT_AFTER: Duration = Duration::from_secs(2);
+/// A rejection that has not recurred for this long is no longer reported as current.
+const STALE_AFTER: Duration = Duration::from_secs(5);
+/// A rejection that has not recurred for this long is forgotten, and is logged again if it returns.
+const FORGET_AFTER: Duration = Duration::from_mins(1);
+/// The maximum number of stored reasons. Other members supply the texts, so the number must be bounded.
+const MAX_REASONS: usize = 32;
 
 /// Recent rejection reasons, oldest first.
 #[derive(Debug, Default)]
@@ -26,18 +26,18 @@ struct Reason {
     text: String,
     first: Instant,
     last: Instant,
-    is_said: bool,
+    is_logged: bool,
 }
 
 impl Rejections {
-    /// `node` and this member have just not talked because of `text`, which is the same for the same reason.
-    /// Returns whether to say it now.
-    pub(crate) fn note(&mut self, node: NodeId, text: &str, now: Instant) -> bool {
+    /// Records a rejection between `node` and this member. `text` must be identical for the same cause. Returns whether
+    /// to log it now.
+    pub(crate) fn record(&mut self, node: NodeId, text: &str, now: Instant) -> bool {
         self.0
-            .retain(|known| now.saturating_since(known.last) < PAUSE);
+            .retain(|known| now.saturating_since(known.last) < FORGET_AFTER);
         let mut known = self.0.iter_mut();
         let Some(known) = known.find(|known| known.node == node && known.text == text) else {
-            if self.0.len() == KNOWN {
+            if self.0.len() == MAX_REASONS {
                 self.0.remove(0);
             }
             self.0.push(Reason {
@@ -45,24 +45,24 @@ impl Rejections {
                 text: text.to_owned(),
                 first: now,
                 last: now,
-                is_said: false,
+                is_logged: false,
             });
             return false;
         };
         known.last = now;
-        let is_news = !known.is_said && now.saturating_since(known.first) >= LASTS;
-        known.is_said |= is_news;
-        is_news
+        let should_log = !known.is_logged && now.saturating_since(known.first) >= PERSISTENT_AFTER;
+        known.is_logged |= should_log;
+        should_log
     }
 }
 
 impl Rejections {
-    /// Why `node` and this member do not talk now, if that lasts.
-    pub(crate) fn with(&self, node: NodeId, now: Instant) -> Option<&str> {
+    /// The latest persistent reason why `node` and this member currently reject each other.
+    pub(crate) fn current_reason(&self, node: NodeId, now: Instant) -> Option<&str> {
         let reasons = self.0.iter().filter(|known| {
             known.node == node
-                && known.last.saturating_since(known.first) >= LASTS
-                && now.saturating_since(known.last) < PRESENT
+                && known.last.saturating_since(known.first) >= PERSISTENT_AFTER
+                && now.saturating_since(known.last) < STALE_AFTER
         });
         let latest = reasons.max_by_key(|known| known.last);
         latest.map(|known| known.text.as_str())
@@ -80,67 +80,76 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_said_once_when_it_lasts() {
+    fn persistent_rejection_is_logged_once() {
         let mut rejections = Rejections::default();
-        let said: Vec<_> = (0..100)
+        let logged: Vec<_> = (0..100)
             .map(|tenth| tenth * 100)
-            .filter(|&millis| rejections.note(A, "too old", at(millis)))
+            .filter(|&millis| rejections.record(A, "too old", at(millis)))
             .collect();
-        assert_eq!(said, [2_000]);
+        assert_eq!(logged, [2_000]);
     }
 
     #[test]
-    fn each_member_and_each_reason_counts_for_itself() {
+    fn rejections_are_tracked_per_member_and_reason() {
         let mut rejections = Rejections::default();
         for millis in (0..2_000).step_by(500) {
-            assert!(!rejections.note(A, "no member", at(millis)));
-            assert!(!rejections.note(A, "too old", at(millis + 100)));
+            assert!(!rejections.record(A, "no member", at(millis)));
+            assert!(!rejections.record(A, "too old", at(millis + 100)));
         }
         assert!(
-            !rejections.note(NodeId(2), "too old", at(2_000)),
+            !rejections.record(NodeId(2), "too old", at(2_000)),
             "another member"
         );
-        assert!(rejections.note(A, "no member", at(2_000)));
-        assert!(rejections.note(A, "too old", at(2_100)));
+        assert!(rejections.record(A, "no member", at(2_000)));
+        assert!(rejections.record(A, "too old", at(2_100)));
     }
 
     #[test]
-    fn what_has_passed_is_news_when_it_comes_back() {
+    fn expired_rejection_is_logged_again_when_it_recurs() {
         let mut rejections = Rejections::default();
-        assert!(!rejections.note(A, "no member", at(0)));
+        assert!(!rejections.record(A, "no member", at(0)));
         assert!(
-            !rejections.note(A, "no member", at(60_000)),
+            !rejections.record(A, "no member", at(60_000)),
             "it had passed"
         );
-        assert!(rejections.note(A, "no member", at(62_000)));
-        assert!(!rejections.note(A, "no member", at(64_000)), "it was said");
+        assert!(rejections.record(A, "no member", at(62_000)));
         assert!(
-            !rejections.note(A, "no member", at(124_000)),
+            !rejections.record(A, "no member", at(64_000)),
+            "already logged"
+        );
+        assert!(
+            !rejections.record(A, "no member", at(124_000)),
             "it had passed"
         );
-        assert!(rejections.note(A, "no member", at(126_000)));
+        assert!(rejections.record(A, "no member", at(126_000)));
     }
 
     #[test]
-    fn a_reason_that_lasts_is_known_until_it_is_given_no_more() {
+    fn persistent_rejection_is_reported_until_it_stops_recurring() {
         let mut rejections = Rejections::default();
         let with = |rejections: &Rejections, node, millis| {
-            rejections.with(node, at(millis)).map(str::to_owned)
+            rejections
+                .current_reason(node, at(millis))
+                .map(str::to_owned)
         };
-        assert!(!rejections.note(A, "too old", at(0)));
+        assert!(!rejections.record(A, "too old", at(0)));
         assert_eq!(with(&rejections, A, 0), None, "it may pass");
-        assert!(rejections.note(A, "too old", at(2_000)));
+        assert!(rejections.record(A, "too old", at(2_000)));
         assert_eq!(with(&rejections, A, 2_100).as_deref(), Some("too old"));
         assert_eq!(with(&rejections, NodeId(2), 2_100), None);
-        assert_eq!(with(&rejections, A, 7_000), None, "they talk by now");
+        assert_eq!(
+            with(&rejections, A, 7_000),
+            None,
+            "the rejection has stopped"
+        );
     }
 
     #[test]
-    fn a_flood_of_reasons_is_forgotten() {
+    fn number_of_stored_rejection_reasons_is_bounded() {
         let mut rejections = Rejections::default();
         for number in 0..1_000 {
-            assert!(!rejections.note(A, &number.to_string(), at(number)));
+            assert!(!rejections.record(A, &number.to_string(), at(number)));
         }
-        assert_eq!(rejections.0.len(), KNOWN);
+        assert_eq!(rejections.0.len(), MAX_REASONS);
     }
 }

@@ -5,52 +5,53 @@
 
 use std::sync::Arc;
 
-use raft_state::{CertificateRecord, CertificateStatus, MemberRecord, MemberStanding, Members};
+use raft_state::{CertificateRecord, CertificateStatus, MemberRecord, Members, MembershipState};
 use tokio::sync::watch;
-use types::{Edition, Fingerprint, NodeId};
+use types::{Fingerprint, MembershipVersion, NodeId};
 
-use super::removal::Dismissed;
+use super::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
 
-/// The members, and by which certificates they are known.
+/// The current member list, with the certificates that each member may present.
 #[derive(Debug)]
 pub(crate) struct Roster {
-    /// What `node.toml` says: enough to find the others, who know better.
+    /// The members listed in `node.toml`, used until a committed list is known.
     seeds: Vec<Member>,
-    /// Of which list those are.
-    seeded: Edition,
-    view: watch::Sender<Arc<View>>,
+    /// The membership version of `seeds`.
+    seed_version: MembershipVersion,
+    view: watch::Sender<Arc<RosterView>>,
 }
 
-/// The members at one moment.
+/// An immutable snapshot of the member list.
 #[derive(Debug)]
-pub struct View {
+pub struct RosterView {
     members: Vec<Member>,
     list: Members,
-    /// Of which list the members are.
-    edition: Edition,
+    /// The membership version of `members`.
+    version: MembershipVersion,
 }
 
 impl Roster {
-    /// Begins with `seeds`, which are in the order of their numbers and were agreed on in that `edition`.
-    pub(crate) fn new(seeds: Vec<Member>, edition: Edition) -> Self {
+    /// Creates a roster from `seeds`, which are sorted by ID and were committed at the membership `version`.
+    pub(crate) fn new(seeds: Vec<Member>, version: MembershipVersion) -> Self {
         Self {
-            view: watch::Sender::new(Arc::new(View {
+            view: watch::Sender::new(Arc::new(RosterView {
                 members: seeds.clone(),
                 list: Members::default(),
-                edition,
+                version,
             })),
             seeds,
-            seeded: edition,
+            seed_version: version,
         }
     }
 
-    /// The control group has agreed on `list`, now or long ago. Also the same one is news in a later generation.
-    pub(crate) fn follow(&self, list: &Members, edition: Edition) {
+    /// Adopts the `list` committed at `version`, unless that is older than the current one. An unchanged list counts as
+    /// an update only in a later cluster generation.
+    pub(crate) fn update(&self, list: &Members, version: MembershipVersion) {
         self.view.send_if_modified(|now| {
-            let is_later = !list.is_empty() && edition.generation > now.edition.generation;
+            let is_later = !list.is_empty() && version.generation > now.version.generation;
             let is_known = *list == now.list && !is_later;
-            if is_known || edition < now.edition {
+            if is_known || version < now.version {
                 return false;
             }
             let members = if list.is_empty() {
@@ -58,60 +59,60 @@ impl Roster {
             } else {
                 list.iter().map(member).collect()
             };
-            *now = Arc::new(View {
+            *now = Arc::new(RosterView {
                 members,
                 list: list.clone(),
-                edition,
+                version,
             });
             true
         });
     }
 
-    /// From now on another lineage of the group counts: whatever is agreed on there is news, also where its log
-    /// is shorter than that of the lineage that was left.
-    pub(crate) fn enter(&self, generation: u64) {
-        let beginning = Edition {
+    /// Lowers the membership version to the start of `generation`, so that every list committed there is adopted, even
+    /// if its log is shorter than the previous generation's.
+    pub(crate) fn reset_version(&self, generation: u64) {
+        let start = MembershipVersion {
             generation,
             index: 0,
         };
         self.view.send_if_modified(|now| {
-            let is_ahead = now.edition > beginning;
+            let is_ahead = now.version > start;
             if is_ahead {
-                *now = Arc::new(View {
+                *now = Arc::new(RosterView {
                     members: now.members.clone(),
                     list: now.list.clone(),
-                    edition: beginning,
+                    version: start,
                 });
             }
             is_ahead
         });
     }
 
-    /// The place of the list in `node.toml`, while no other has been agreed on.
-    pub(crate) fn told_by_seeds(&self) -> Option<Edition> {
-        Some(self.seeded).filter(|seeded| *seeded == self.view.borrow().edition)
+    /// The membership version from `node.toml`, while the current list still has that version.
+    pub(crate) fn seed_version_if_current(&self) -> Option<MembershipVersion> {
+        Some(self.seed_version).filter(|seed_version| *seed_version == self.view.borrow().version)
     }
 
-    /// How it is now.
-    pub(crate) fn now(&self) -> Arc<View> {
+    /// The current member list.
+    pub(crate) fn current(&self) -> Arc<RosterView> {
         Arc::clone(&self.view.borrow())
     }
 
-    /// How it is from now on; the newest only.
-    pub(crate) fn watch(&self) -> watch::Receiver<Arc<View>> {
+    /// Subscribes to the latest member list.
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<RosterView>> {
         self.view.subscribe()
     }
 }
 
-impl View {
-    /// Everybody, this process included, in the order of their numbers.
+impl RosterView {
+    /// All members, including the local one, sorted by ID.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// Of which list they are.
-    pub(crate) const fn edition(&self) -> Edition {
-        self.edition
+    /// The membership version of this list.
+    pub(crate) const fn version(&self) -> MembershipVersion {
+        self.version
     }
 
     /// The committed list; empty while only `node.toml` names the members.
@@ -119,51 +120,65 @@ impl View {
         &self.list
     }
 
-    /// One of them.
+    /// The member with the ID `node`.
     pub fn get(&self, node: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id == node)
     }
 
-    /// What `node` is for; a witness if nobody knows it, since that one gets least.
+    /// The kind of the member `node`. An unknown ID counts as a witness, which has the fewest rights.
     pub(crate) fn kind_of(&self, node: NodeId) -> MemberKind {
         self.get(node)
             .map_or(MemberKind::Witness, |member| member.kind)
     }
 
-    /// The member that founds the control group: the lowest of those that forward.
-    pub(crate) fn founder(&self) -> Option<NodeId> {
+    /// The member that may bootstrap the control group: the node with the lowest ID.
+    pub(crate) fn bootstrap_node(&self) -> Option<NodeId> {
         let mut nodes = self.members.iter();
         let lowest = nodes.find(|member| member.kind == MemberKind::Node)?;
         Some(lowest.id)
     }
 
-    /// Whether `node` may be taken in: not when it is being removed, or was.
-    pub(crate) fn welcomes(&self, node: NodeId) -> bool {
+    /// Whether `node` may join the Raft groups: it is listed and is not being removed.
+    pub(crate) fn may_join(&self, node: NodeId) -> bool {
         if self.list.is_empty() {
             return self.get(node).is_some();
         }
         let record = self.list.get(node);
-        record.is_some_and(|record| record.standing == MemberStanding::Member)
+        record.is_some_and(|record| record.membership_state == MembershipState::Member)
     }
 
-    /// Whether anybody may show that certificate.
-    pub(crate) fn knows(&self, certificate: CertificateRecord) -> bool {
-        let may_show = |record: &MemberRecord| match self.judge(record.id, certificate) {
-            CertificateStatus::NoList | CertificateStatus::Known => true,
-            CertificateStatus::NotAMember | CertificateStatus::OtherCertificate => false,
-        };
-        self.list.is_empty() || self.list.iter().any(may_show)
+    /// Whether `certificate` is accepted for any member. Always `true` until a member list is committed.
+    pub(crate) fn accepts_certificate(&self, certificate: CertificateRecord) -> bool {
+        let may_present =
+            |record: &MemberRecord| match self.certificate_status(record.id, certificate) {
+                CertificateStatus::NoList | CertificateStatus::Known => true,
+                CertificateStatus::NotAMember | CertificateStatus::OtherCertificate => false,
+            };
+        self.list.is_empty() || self.list.iter().any(may_present)
     }
 
-    /// How `node` ceased to be a member, if who shows that certificate did.
-    pub(crate) fn dismissed(&self, node: NodeId, certificate: Fingerprint) -> Option<Dismissed> {
-        self.list.dismissal(node, certificate).map(Dismissed::from)
+    /// The removal of `node`, if the holder of `certificate` was removed or replaced.
+    pub(crate) fn removal_of(
+        &self,
+        node: NodeId,
+        certificate: Fingerprint,
+    ) -> Option<RemovalNotice> {
+        self.list
+            .removal_for_certificate(node, certificate)
+            .map(RemovalNotice::from)
     }
 
-    /// What the agreed list says to `node` with that certificate.
-    pub(crate) fn judge(&self, node: NodeId, certificate: CertificateRecord) -> CertificateStatus {
-        match self.list.judge(node, certificate.fingerprint) {
-            CertificateStatus::OtherCertificate if self.list.may_be_news(node, certificate) => {
+    /// Looks up the `certificate` of `node` in the committed list. A possible renewal that is not applied locally yet
+    /// counts as known.
+    pub(crate) fn certificate_status(
+        &self,
+        node: NodeId,
+        certificate: CertificateRecord,
+    ) -> CertificateStatus {
+        match self.list.certificate_status(node, certificate.fingerprint) {
+            CertificateStatus::OtherCertificate
+                if self.list.may_be_unlisted_renewal(node, certificate) =>
+            {
                 CertificateStatus::Known
             }
             judgement @ (CertificateStatus::NoList
@@ -185,7 +200,7 @@ fn member(record: &MemberRecord) -> Member {
 
 #[cfg(test)]
 mod tests {
-    use raft_state::{Certificates, ControlCommand, ControlState, MembersCommand};
+    use raft_state::{CertificateUpdate, ControlCommand, ControlState, MembersCommand};
 
     use super::*;
     use crate::plan::MemberKind;
@@ -199,7 +214,7 @@ mod tests {
             certificates: Vec::new(),
             software: String::new(),
             since_unix_s: 0,
-            standing: MemberStanding::Member,
+            membership_state: MembershipState::Member,
         }
     }
 
@@ -208,83 +223,83 @@ mod tests {
         for id in ids {
             state.apply(&ControlCommand::Members(MembersCommand::SetMember {
                 record: record(*id),
-                certificates: Certificates::Add,
+                certificates: CertificateUpdate::Add,
                 now_unix_s: 0,
             }));
         }
         state.members().clone()
     }
 
-    const fn edition(generation: u64, index: u64) -> Edition {
-        Edition { generation, index }
+    const fn version(generation: u64, index: u64) -> MembershipVersion {
+        MembershipVersion { generation, index }
     }
 
     #[test]
-    fn a_list_of_the_past_does_not_count() {
+    fn member_list_with_an_older_version_is_ignored() {
         let seeds = [record(1), record(2)].iter().map(member).collect();
-        let roster = Roster::new(seeds, edition(1, 40));
+        let roster = Roster::new(seeds, version(1, 40));
         let known = || {
-            let view = roster.now();
+            let view = roster.current();
             let ids = view.members().iter().map(|member| member.id.0);
-            (ids.collect::<Vec<_>>(), view.edition())
+            (ids.collect::<Vec<_>>(), view.version())
         };
-        roster.follow(&list(&[1]), edition(1, 39));
-        assert_eq!(known(), (vec![1, 2], edition(1, 40)));
+        roster.update(&list(&[1]), version(1, 39));
+        assert_eq!(known(), (vec![1, 2], version(1, 40)));
 
-        roster.follow(&list(&[1, 2]), edition(1, 40));
-        roster.follow(&list(&[1, 2, 3]), edition(1, 50));
-        assert_eq!(known(), (vec![1, 2, 3], edition(1, 50)));
+        roster.update(&list(&[1, 2]), version(1, 40));
+        roster.update(&list(&[1, 2, 3]), version(1, 50));
+        assert_eq!(known(), (vec![1, 2, 3], version(1, 50)));
 
-        // Whoever went on alone counts on from where it stood, perhaps from before that.
-        roster.follow(&list(&[1]), edition(2, 45));
-        assert_eq!(known(), (vec![1], edition(2, 45)));
+        // A node that forced quorum continues from its own log index, which may be lower.
+        roster.update(&list(&[1]), version(2, 45));
+        assert_eq!(known(), (vec![1], version(2, 45)));
     }
 
     #[test]
-    fn in_another_lineage_of_the_same_generation_every_list_is_news() {
+    fn member_list_with_a_lower_index_is_adopted_after_switching_cluster_generation() {
         let seeds = [record(1)].iter().map(member).collect();
-        let roster = Roster::new(seeds, edition(2, 40));
-        roster.enter(2);
-        roster.follow(&list(&[1, 2]), edition(2, 9));
-        assert_eq!(roster.now().edition(), edition(2, 9));
-        assert_eq!(roster.now().members().len(), 2);
-        roster.follow(&list(&[1]), edition(2, 8));
-        assert_eq!(roster.now().members().len(), 2, "it is old there");
-        roster.enter(3);
-        assert_eq!(roster.now().edition(), edition(2, 9), "it is behind");
+        let roster = Roster::new(seeds, version(2, 40));
+        roster.reset_version(2);
+        roster.update(&list(&[1, 2]), version(2, 9));
+        assert_eq!(roster.current().version(), version(2, 9));
+        assert_eq!(roster.current().members().len(), 2);
+        roster.update(&list(&[1]), version(2, 8));
+        assert_eq!(roster.current().members().len(), 2, "it is old there");
+        roster.reset_version(3);
+        assert_eq!(roster.current().version(), version(2, 9), "it is behind");
     }
 
     #[test]
-    fn without_a_list_none_is_agreed_on_in_any_generation() {
-        let roster = Roster::new(vec![member(&record(1))], Edition::default());
-        roster.follow(&Members::default(), edition(2, 45));
-        assert!(!roster.now().edition().is_agreed());
+    fn empty_member_list_never_counts_as_committed() {
+        let roster = Roster::new(vec![member(&record(1))], MembershipVersion::default());
+        roster.update(&Members::default(), version(2, 45));
+        assert!(!roster.current().version().is_committed());
     }
 
     #[test]
-    fn whoever_watches_hears_of_another_list_and_of_no_old_one() {
+    fn watchers_are_notified_of_new_member_lists_but_not_of_older_ones() {
         let seeds = [record(1)].iter().map(member).collect();
-        let roster = Roster::new(seeds, edition(1, 40));
+        let roster = Roster::new(seeds, version(1, 40));
         let mut watched = roster.watch();
-        let mut news = || {
-            let is_news = watched.has_changed().unwrap();
+        let mut update = || {
+            let has_changed = watched.has_changed().unwrap();
             let ids = watched.borrow_and_update();
             let ids = ids.members().iter().map(|member| member.id.0);
-            is_news.then(|| ids.collect::<Vec<_>>())
+            has_changed.then(|| ids.collect::<Vec<_>>())
         };
-        assert_eq!(news(), None);
-        roster.follow(&list(&[1, 2]), edition(1, 41));
-        assert_eq!(news(), Some(vec![1, 2]));
-        roster.follow(&list(&[1, 2]), edition(1, 42));
-        roster.follow(&list(&[1]), edition(1, 39));
-        assert_eq!(news(), None);
-        // Whoever has gone on alone must know it, whatever becomes of its store.
-        roster.follow(&list(&[1, 2]), edition(2, 42));
-        assert_eq!(news(), Some(vec![1, 2]));
-        assert_eq!(roster.now().edition(), edition(2, 42));
-        // A member that comes back under its old name has another number.
-        roster.follow(&list(&[1]), edition(2, 43));
-        roster.follow(&list(&[1, 3]), edition(2, 44));
-        assert_eq!(news(), Some(vec![1, 3]));
+        assert_eq!(update(), None);
+        roster.update(&list(&[1, 2]), version(1, 41));
+        assert_eq!(update(), Some(vec![1, 2]));
+        roster.update(&list(&[1, 2]), version(1, 42));
+        roster.update(&list(&[1]), version(1, 39));
+        assert_eq!(update(), None);
+        // The same list in a later generation is an update, so that a forced quorum is recorded outside the store.
+        roster.update(&list(&[1, 2]), version(2, 42));
+        assert_eq!(update(), Some(vec![1, 2]));
+        assert_eq!(roster.current().version(), version(2, 42));
+        // A member that rejoins under its old name gets a new node ID.
+        roster.update(&list(&[1]), version(2, 43));
+        roster.update(&list(&[1, 3]), version(2, 44));
+        assert_eq!(update(), Some(vec![1, 3]));
     }
 }

@@ -3,58 +3,58 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use runtime::Outlet;
+use runtime::MailboxSender;
 use runtime::trace::TraceContext;
 use tokio::sync::oneshot;
 
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// What every version has said of a question that it has read and left.
-const IGNORED: &str = "it gave no answer";
+/// The error text for a peer RPC that was received but not handled. Every released version sends this exact text.
+const IGNORED_MESSAGE: &str = "it gave no answer";
 
-impl Failure {
-    /// Whether the other node has got the question and says that it has no answer, as it does to one of a later version. Of what
-    /// has failed on the way this is never so.
+impl RpcFailure {
+    /// Whether the other node received the request and dropped it, as it does with a request from a later version.
+    /// Never `true` for a transport failure.
     pub fn is_ignored(&self) -> bool {
-        matches!(self, Self::Broken(why) if why.ends_with(IGNORED))
+        matches!(self, Self::Broken(why) if why.ends_with(IGNORED_MESSAGE))
     }
 }
 
 /// An RPC from the other node.
 #[derive(Debug)]
 pub struct PeerRequest {
-    /// What it asks.
-    pub question: Bytes,
-    /// The caller's span.
+    /// The opaque request payload.
+    pub payload: Bytes,
+    /// The trace context of the caller's span.
     pub trace: TraceContext,
-    /// Dropped, it tells the other node that there is no answer.
-    pub answer: oneshot::Sender<Bytes>,
+    /// The channel for the reply. Dropping it reports to the other node that the request was ignored.
+    pub reply: oneshot::Sender<Bytes>,
 }
 
 /// Forwards peer RPCs to the node once it listens.
 #[derive(Debug, Default)]
-pub(crate) struct RpcHandler(pub(crate) OnceLock<Outlet<PeerRequest>>);
+pub(crate) struct RpcHandler(pub(crate) OnceLock<MailboxSender<PeerRequest>>);
 
 impl RpcHandler {
-    pub(crate) async fn answer(
+    pub(crate) async fn respond(
         &self,
-        question: Bytes,
+        payload: Bytes,
         trace: TraceContext,
-    ) -> Result<Bytes, Failure> {
-        let refused = |why: &str| Failure::Refused(why.to_owned());
+    ) -> Result<Bytes, RpcFailure> {
+        let refused = |why: &str| RpcFailure::Refused(why.to_owned());
         let outlet = self
             .0
             .get()
             .ok_or_else(|| refused("it does not run a configuration yet"))?;
-        let (answer, answered) = oneshot::channel();
+        let (reply, answered) = oneshot::channel();
         let offered = outlet.offer(PeerRequest {
-            question,
+            payload,
             trace,
-            answer,
+            reply,
         });
         offered.map_err(|_| refused("it has too many pending requests, or is stopping"))?;
         answered
             .await
-            .map_err(|_| Failure::Broken(IGNORED.to_owned()))
+            .map_err(|_| RpcFailure::Broken(IGNORED_MESSAGE.to_owned()))
     }
 }

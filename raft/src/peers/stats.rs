@@ -3,52 +3,54 @@
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use types::Durations;
+use types::DurationHistogram;
 
 use crate::group::GroupName;
 
-/// How many proposals the latency is about the mean of.
-const SMOOTHED: u32 = 8;
+/// The smoothing factor of the proposal latency: each sample has a weight of one over this number.
+const LATENCY_SMOOTHING_FACTOR: u32 = 8;
 
 /// The Raft counters of one group since process start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RaftStats {
-    /// Proposals of this member that have had their outcome.
+    /// The number of this member's proposals that returned an outcome.
     pub proposals: u64,
-    /// Those that it has given up.
+    /// The number of this member's proposals that failed or timed out.
     pub failed_proposals: u64,
-    /// About how many bytes the former had.
+    /// The approximate total size of the proposals that returned an outcome.
     pub proposed_bytes: u64,
-    /// How long the last few took, all tries included.
+    /// The moving average of the proposal latency, including retries.
     pub proposal_latency: Duration,
-    /// The same of each.
-    pub proposal_times: Durations,
-    /// Entries and heartbeats of this member as the leader that found no way to a member, or got no proper answer.
+    /// The distribution of proposal latencies, including retries.
+    pub proposal_times: DurationHistogram,
+    /// The number of append requests and heartbeats, sent as the leader, that could not be delivered or got no valid
+    /// reply.
     pub append_failures: u64,
-    /// Of the last snapshot that went to another node or came from one; 0 before the first.
+    /// The size of the last snapshot sent to or received from another node; 0 before the first.
     pub snapshot_bytes: u64,
-    /// How often the group's status has had another leader than before, or the same in another term.
+    /// The number of observed leader changes, including re-elections of the same leader in a new term.
     pub leader_changes: u64,
-    /// Generation and term of the last one.
-    reign: Option<(u64, u64)>,
+    /// The generation and term of the last observed leader.
+    last_leader_term: Option<(u64, u64)>,
 }
 
 impl RaftStats {
-    pub(crate) fn proposed(&mut self, bytes: usize, took: Duration) {
+    pub(crate) fn record_proposal(&mut self, bytes: usize, took: Duration) {
         let before = if self.proposals == 0 {
             took
         } else {
             self.proposal_latency
         };
-        self.proposal_latency = (before * (SMOOTHED - 1) + took) / SMOOTHED;
+        self.proposal_latency =
+            (before * (LATENCY_SMOOTHING_FACTOR - 1) + took) / LATENCY_SMOOTHING_FACTOR;
         self.proposal_times.add(took);
         self.proposals += 1;
         self.proposed_bytes += bytes as u64;
     }
 
-    pub(crate) fn is_led_in(&mut self, generation: u64, term: u64) {
-        let before = self.reign.replace((generation, term));
-        self.leader_changes += u64::from(before.is_some() && before != self.reign);
+    pub(crate) fn record_leader_term(&mut self, generation: u64, term: u64) {
+        let before = self.last_leader_term.replace((generation, term));
+        self.leader_changes += u64::from(before.is_some() && before != self.last_leader_term);
     }
 }
 
@@ -73,15 +75,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_leader_is_no_change_and_the_first_proposal_is_the_mean() {
-        let mut effort = RaftStats::default();
+    fn first_leader_is_not_counted_as_a_change_and_first_latency_seeds_the_average() {
+        let mut stats = RaftStats::default();
         for (generation, term) in [(1, 1), (1, 1), (1, 4), (2, 4)] {
-            effort.is_led_in(generation, term);
+            stats.record_leader_term(generation, term);
         }
-        effort.proposed(10, Duration::from_millis(8));
-        effort.proposed(10, Duration::from_millis(16));
+        stats.record_proposal(10, Duration::from_millis(8));
+        stats.record_proposal(10, Duration::from_millis(16));
         assert_eq!(
-            (effort.leader_changes, effort.proposal_latency),
+            (stats.leader_changes, stats.proposal_latency),
             (2, Duration::from_millis(9))
         );
     }

@@ -13,7 +13,7 @@ use types::{Instant, NodeId};
 #[derive(Debug, Default)]
 pub(crate) struct StatusMessages {
     own: Mutex<StatusMessage>,
-    /// At most one a number of a node, and there are 256 of those.
+    /// The last message from each other node. Node IDs limit the map to 256 entries.
     others: Mutex<BTreeMap<NodeId, Received>>,
 }
 
@@ -26,40 +26,41 @@ pub(crate) struct StatusMessage {
 
 #[derive(Debug)]
 struct Received {
-    notice: StatusMessage,
+    message: StatusMessage,
     at: Instant,
 }
 
 impl StatusMessages {
-    /// Replaces this member's notice.
+    /// Replaces this member's status message, and increments its sequence number.
     pub(crate) fn post(&self, content: Bytes) {
         let mut own = self.own.lock();
         own.number += 1;
         own.content = content;
     }
 
-    /// This member's notice, unless it is the one that the asker has `seen`. One of an earlier life has
-    /// another number soon enough.
+    /// This member's status message, unless its sequence number is the one that the requester has `seen`. A match with
+    /// the number of an earlier incarnation only delays delivery until the next message.
     pub(crate) fn unseen(&self, seen: u64) -> Option<StatusMessage> {
         let own = self.own.lock();
         (own.number != 0 && own.number != seen).then(|| own.clone())
     }
 
-    /// Another member's notice has come.
-    pub(crate) fn heard(&self, member: NodeId, notice: StatusMessage, at: Instant) {
-        self.others.lock().insert(member, Received { notice, at });
+    /// Stores the status message received from `member`.
+    pub(crate) fn record_received(&self, member: NodeId, message: StatusMessage, at: Instant) {
+        self.others.lock().insert(member, Received { message, at });
     }
 
-    /// Number of the last notice of `member`; 0 for none.
+    /// The sequence number of the last status message from `member`; 0 for none.
     pub(crate) fn seen(&self, member: NodeId) -> u64 {
-        self.of(member).map_or(0, |(notice, _)| notice.number)
+        self.last_from(member)
+            .map_or(0, |(message, _)| message.number)
     }
 
-    /// The last notice of `member`, and when it came.
-    pub(crate) fn of(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
+    /// The last status message from `member`, and its arrival time.
+    pub(crate) fn last_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
         let others = self.others.lock();
-        let heard = others.get(&member)?;
-        Some((heard.notice.clone(), heard.at))
+        let received = others.get(&member)?;
+        Some((received.message.clone(), received.at))
     }
 }
 
@@ -68,29 +69,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_notice_is_told_until_it_has_been_seen() {
-        let notices = StatusMessages::default();
-        assert!(notices.unseen(0).is_none(), "nothing is posted yet");
-        notices.post(Bytes::from_static(b"first"));
-        let first = notices.unseen(0).unwrap();
-        assert!(notices.unseen(first.number).is_none());
-        notices.post(Bytes::from_static(b"second"));
+    fn status_message_is_sent_until_the_peer_has_seen_it() {
+        let messages = StatusMessages::default();
+        assert!(messages.unseen(0).is_none(), "nothing is posted yet");
+        messages.post(Bytes::from_static(b"first"));
+        let first = messages.unseen(0).unwrap();
+        assert!(messages.unseen(first.number).is_none());
+        messages.post(Bytes::from_static(b"second"));
         assert_eq!(
-            notices.unseen(first.number).unwrap().content,
+            messages.unseen(first.number).unwrap().content,
             Bytes::from_static(b"second")
         );
     }
 
     #[test]
-    fn what_was_heard_is_kept_with_its_moment() {
-        let notices = StatusMessages::default();
-        let notice = StatusMessage {
+    fn received_status_message_is_stored_with_its_arrival_time() {
+        let messages = StatusMessages::default();
+        let message = StatusMessage {
             number: 7,
             content: Bytes::from_static(b"word"),
         };
-        notices.heard(NodeId(2), notice, Instant::from_nanos(5));
-        assert_eq!((notices.seen(NodeId(2)), notices.seen(NodeId(9))), (7, 0));
-        let (_, at) = notices.of(NodeId(2)).unwrap();
+        messages.record_received(NodeId(2), message, Instant::from_nanos(5));
+        assert_eq!((messages.seen(NodeId(2)), messages.seen(NodeId(9))), (7, 0));
+        let (_, at) = messages.last_from(NodeId(2)).unwrap();
         assert_eq!(at, Instant::from_nanos(5));
     }
 }

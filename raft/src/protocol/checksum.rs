@@ -8,11 +8,11 @@ use bytes::Bytes;
 use proto::raft::{Header, Reply, Request, SnapshotChunk};
 use raft_state::Checksum;
 
-use super::transport::Failure;
+use super::transport::RpcFailure;
 
-/// The digest of a question.
-pub(crate) fn of_question(header: &Header, (kind, form): (i32, u32), payload: &[u8]) -> u64 {
-    let place = (
+/// The checksum of a request: its header, kind, encoding and payload.
+pub(crate) fn of_request(header: &Header, (kind, form): (i32, u32), payload: &[u8]) -> u64 {
+    let fields = (
         &header.cluster_id,
         header.group,
         header.target,
@@ -22,24 +22,24 @@ pub(crate) fn of_question(header: &Header, (kind, form): (i32, u32), payload: &[
         kind,
         form,
     );
-    Checksum::of_bytes(Checksum::of(&place).0.into(), payload).0
+    Checksum::of_bytes(Checksum::of(&fields).0.into(), payload).0
 }
 
-/// The digest of bytes that say themselves what they are.
+/// The checksum of a payload that has no header, such as a reply or a whole snapshot.
 pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
     Checksum::of_bytes(0, bytes).0
 }
 
-/// Whether `question` came as it was sent.
-pub(crate) fn check_question(question: &Request) -> Result<(), Failure> {
-    let Some(header) = &question.header else {
-        return Err(Failure::Invalid("no header".to_owned()));
+/// Verifies the checksum of `request`.
+pub(crate) fn verify_request(request: &Request) -> Result<(), RpcFailure> {
+    let Some(header) = &request.header else {
+        return Err(RpcFailure::Invalid("no header".to_owned()));
     };
-    let digest = of_question(header, (question.kind, question.form), &question.payload);
-    compare(question.digest, digest)
+    let digest = of_request(header, (request.kind, request.form), &request.payload);
+    compare(request.digest, digest)
 }
 
-/// An answer with its digest.
+/// Builds a reply with `payload` and its checksum.
 pub(crate) fn reply(payload: Bytes) -> Reply {
     Reply {
         digest: Some(of_bytes(&payload)),
@@ -47,30 +47,30 @@ pub(crate) fn reply(payload: Bytes) -> Reply {
     }
 }
 
-/// The content of an answer, if it came as it was sent.
-pub(crate) fn open(reply: &Reply) -> Result<&[u8], Failure> {
+/// Verifies the checksum of `reply`, and returns its payload.
+pub(crate) fn verify_reply(reply: &Reply) -> Result<&[u8], RpcFailure> {
     if reply.digest == Some(of_bytes(&reply.payload)) {
         return Ok(&reply.payload);
     }
-    Err(Failure::Broken("the answer was damaged".to_owned()))
+    Err(RpcFailure::Broken("the answer was damaged".to_owned()))
 }
 
-fn compare(found: Option<u64>, made: u64) -> Result<(), Failure> {
-    if found == Some(made) {
+fn compare(found: Option<u64>, computed: u64) -> Result<(), RpcFailure> {
+    if found == Some(computed) {
         return Ok(());
     }
-    Err(Failure::Invalid("the message was damaged".to_owned()))
+    Err(RpcFailure::Invalid("the message was damaged".to_owned()))
 }
 
-/// The digest of a chunk of a snapshot.
+/// The checksum of a snapshot chunk and its offset.
 pub(crate) fn of_chunk(position: u64, data: &[u8]) -> u64 {
     Checksum::of_bytes(position.into(), data).0
 }
 
-/// The digest of the first message of a stream with a snapshot.
-pub(crate) fn of_label(first: &SnapshotChunk) -> u64 {
+/// The checksum of the metadata message that starts a snapshot stream.
+pub(crate) fn of_snapshot_metadata(first: &SnapshotChunk) -> u64 {
     let header = first.header.clone().unwrap_or_default();
-    let place = (
+    let fields = (
         (
             &header.cluster_id,
             header.group,
@@ -85,10 +85,10 @@ pub(crate) fn of_label(first: &SnapshotChunk) -> u64 {
         first.stripped,
         first.asks,
     );
-    Checksum::of_bytes(Checksum::of(&place).0.into(), &first.description).0
+    Checksum::of_bytes(Checksum::of(&fields).0.into(), &first.description).0
 }
 
-/// Whether the first message of a stream came as it was sent.
-pub(crate) fn check_label(first: &SnapshotChunk) -> Result<(), Failure> {
-    compare(first.digest, of_label(first))
+/// Verifies the checksum of the metadata message that starts a snapshot stream.
+pub(crate) fn verify_snapshot_metadata(first: &SnapshotChunk) -> Result<(), RpcFailure> {
+    compare(first.digest, of_snapshot_metadata(first))
 }

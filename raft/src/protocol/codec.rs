@@ -4,41 +4,43 @@ use openraft::raft::AppendEntriesRequest;
 use proto::raft::{Reply, Request as Message};
 use serde::Serialize;
 
-use super::transport::Failure;
+use super::transport::RpcFailure;
 use super::{checksum, entry_run};
 use crate::group::{Group, Types};
 use crate::store::{decode, encode};
 
-pub(crate) fn bad(reason: impl Into<String>) -> Failure {
-    Failure::Invalid(reason.into())
+pub(crate) fn invalid(reason: impl Into<String>) -> RpcFailure {
+    RpcFailure::Invalid(reason.into())
 }
 
-pub(crate) fn wrong(reason: impl Into<String>) -> Failure {
-    Failure::Refused(reason.into())
+pub(crate) fn refused(reason: impl Into<String>) -> RpcFailure {
+    RpcFailure::Refused(reason.into())
 }
 
-pub(crate) fn ended<E: std::fmt::Display>(error: E) -> Failure {
-    Failure::Broken(error.to_string())
+pub(crate) fn broken<E: std::fmt::Display>(error: E) -> RpcFailure {
+    RpcFailure::Broken(error.to_string())
 }
 
-pub(crate) fn reply<T: Serialize>(value: &T) -> Result<Reply, Failure> {
-    let payload = encode(value).map_err(|error| Failure::Broken(error.to_string()))?;
+pub(crate) fn reply<T: Serialize>(value: &T) -> Result<Reply, RpcFailure> {
+    let payload = encode(value).map_err(|error| RpcFailure::Broken(error.to_string()))?;
     Ok(checksum::reply(payload.into()))
 }
 
-pub(crate) fn question<T: serde::de::DeserializeOwned>(payload: &[u8]) -> Result<T, Failure> {
-    decode(payload).map_err(|error| bad(error.to_string()))
+pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
+    payload: &[u8],
+) -> Result<T, RpcFailure> {
+    decode(payload).map_err(|error| invalid(error.to_string()))
 }
 
-/// The entries that a message carries, in whatever form.
-pub(crate) fn entries<G: Group>(
+/// Decodes the append request in `message`, in plain or run-length encoding.
+pub(crate) fn decode_append<G: Group>(
     message: &Message,
-) -> Result<AppendEntriesRequest<Types<G>>, Failure> {
+) -> Result<AppendEntriesRequest<Types<G>>, RpcFailure> {
     match message.form {
-        entry_run::WHOLE => question(&message.payload),
-        entry_run::RUN => {
-            entry_run::unpack::<G>(&message.payload).map_err(|error| bad(error.to_string()))
+        entry_run::FORM_PLAIN => decode_request(&message.payload),
+        entry_run::FORM_RUN_LENGTH => {
+            entry_run::unpack::<G>(&message.payload).map_err(|error| invalid(error.to_string()))
         }
-        _ => Err(bad("unknown entry encoding")),
+        _ => Err(invalid("unknown entry encoding")),
     }
 }

@@ -4,36 +4,43 @@ use openraft::raft::StreamAppendResult;
 use proto::raft::{Kind, Reply, Request};
 
 use super::checksum;
-use super::codec::{entries, question};
-use super::transport::Failure;
+use super::codec::{decode_append, decode_request};
+use super::transport::RpcFailure;
 use crate::group::{ControlGroup, Group, GroupName, MemoryGroup, Types};
 
-/// The entries that `message` carries and where they belong, if it is about entries.
+/// Formats the entry count, previous log ID and commit index of `message`; `None` if it is not an append request.
 pub fn describe_entries(message: &Request) -> Option<String> {
     let group = message.header.as_ref()?.group;
     if message.kind() != Kind::Append {
         return None;
     }
-    let said = match GroupName::from_wire(group)? {
-        GroupName::Control => request::<ControlGroup>(message),
-        GroupName::State => request::<MemoryGroup>(message),
+    let decoded = match GroupName::from_wire(group)? {
+        GroupName::Control => describe_append::<ControlGroup>(message),
+        GroupName::State => describe_append::<MemoryGroup>(message),
     };
-    Some(said.unwrap_or_else(|failure| failure.to_string()))
+    Some(decoded.unwrap_or_else(|failure| failure.to_string()))
 }
 
-fn request<G: Group>(message: &Request) -> Result<String, Failure> {
-    let request = entries::<G>(message)?;
-    let place = |at: Option<_>| at.map_or_else(|| "the beginning".to_owned(), |at| format!("{at}"));
+fn describe_append<G: Group>(message: &Request) -> Result<String, RpcFailure> {
+    let request = decode_append::<G>(message)?;
+    let format_id =
+        |at: Option<_>| at.map_or_else(|| "the beginning".to_owned(), |at| format!("{at}"));
     let count = request.entries.len();
-    let (after, agreed) = (place(request.prev_log_id), place(request.leader_commit));
-    Ok(format!("{count} after {after}, committed up to {agreed}"))
+    let (after, committed) = (
+        format_id(request.prev_log_id),
+        format_id(request.leader_commit),
+    );
+    Ok(format!(
+        "{count} after {after}, committed up to {committed}"
+    ))
 }
 
-/// What `reply` says of the entries of one question on a stream.
+/// Formats the reply to one append request on a stream: the matched log ID, or the error.
 pub fn describe_progress(reply: &Reply) -> String {
-    // Places in a log look the same in both groups.
-    let said = checksum::open(reply).and_then(question::<StreamAppendResult<Types<ControlGroup>>>);
-    match said {
+    // Log IDs have the same encoding in both groups.
+    let decoded = checksum::verify_reply(reply)
+        .and_then(decode_request::<StreamAppendResult<Types<ControlGroup>>>);
+    match decoded {
         Ok(Ok(Some(at))) => format!("has {at}"),
         Ok(Ok(None)) => "has nothing".to_owned(),
         Ok(Err(refused)) => refused.to_string(),

@@ -9,17 +9,17 @@ use openraft::raft::AppendEntriesRequest;
 use crate::group::{Entry, Group, LogId, Types, Vote};
 use crate::store::{decode, encode};
 
-/// How the entries of a request are written.
-pub(crate) const WHOLE: u32 = 0;
-/// As the last one and how many there are.
-pub(crate) const RUN: u32 = 1;
-/// Entries of one run; a leader sends far fewer in one message.
-const MOST: u32 = 1_024;
+/// The `form` of a request in which every entry is encoded in full.
+pub(crate) const FORM_PLAIN: u32 = 0;
+/// The `form` of a request that encodes only the last log ID and the number of entries.
+pub(crate) const FORM_RUN_LENGTH: u32 = 1;
+/// The maximum number of entries in one run. A leader sends far fewer per message.
+const MAX_RUN_LENGTH: u32 = 1_024;
 
-/// Vote, what comes before, the last entry, how many entries, what is agreed on.
+/// A run-length encoded append request: vote, previous log ID, last log ID, number of entries and leader commit.
 type Run<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogId<G>>);
 
-/// `request` as a run, if its entries are one.
+/// Run-length encodes `request`; `None` unless all its entries are stripped commands from one leader.
 pub(crate) fn pack<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option<Vec<u8>> {
     let last = request.entries.last()?.log_id();
     let alike = |entry: &Entry<G>| {
@@ -40,14 +40,14 @@ pub(crate) fn pack<G: Group>(request: &AppendEntriesRequest<Types<G>>) -> Option
         count,
         request.leader_commit,
     );
-    encode(&run).ok().filter(|_| count <= MOST)
+    encode(&run).ok().filter(|_| count <= MAX_RUN_LENGTH)
 }
 
-/// The request that a run was made of.
+/// Decodes a run-length encoded append request.
 pub(crate) fn unpack<G: Group>(bytes: &[u8]) -> io::Result<AppendEntriesRequest<Types<G>>> {
     let wrong = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let (vote, prev_log_id, last, count, leader_commit): Run<G> = decode(bytes)?;
-    if count > MOST {
+    if count > MAX_RUN_LENGTH {
         return Err(wrong("a run of too many entries"));
     }
     let next = last.index.checked_add(1);
@@ -94,7 +94,7 @@ mod tests {
         }
     }
 
-    fn comes_back<G: Group>(indexes: std::ops::Range<u64>) {
+    fn assert_round_trip<G: Group>(indexes: std::ops::Range<u64>) {
         let request = request::<G>(indexes);
         let bytes = pack::<G>(&request).unwrap();
         let whole = encode(&request).unwrap();
@@ -108,15 +108,15 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_the_request_that_it_was_made_of() {
+    fn run_length_encoding_round_trips() {
         for indexes in [0..1, 0..64, 1_000_000..1_000_064] {
-            comes_back::<MemoryGroup>(indexes.clone());
-            comes_back::<ControlGroup>(indexes);
+            assert_round_trip::<MemoryGroup>(indexes.clone());
+            assert_round_trip::<ControlGroup>(indexes);
         }
     }
 
     #[test]
-    fn what_is_no_run_is_sent_whole() {
+    fn mixed_or_empty_entries_are_not_run_length_encoded() {
         let mut request = request::<MemoryGroup>(4..9);
         request.entries[2].payload = EntryPayload::Blank;
         assert!(pack::<MemoryGroup>(&request).is_none());
@@ -125,18 +125,18 @@ mod tests {
     }
 
     #[test]
-    fn absurd_runs_are_refused_before_any_entry_is_made() {
-        let honest = request::<MemoryGroup>(4..9);
-        let last = honest.entries[4].log_id;
+    fn run_with_an_invalid_length_or_index_is_rejected() {
+        let valid = request::<MemoryGroup>(4..9);
+        let last = valid.entries[4].log_id;
         let run = |last: LogId<MemoryGroup>, count: u32| {
-            let run: Run<MemoryGroup> = (honest.vote, None, last, count, None);
+            let run: Run<MemoryGroup> = (valid.vote, None, last, count, None);
             unpack::<MemoryGroup>(&encode(&run).unwrap())
         };
         let at = |index| LogId::<MemoryGroup>::new(last.leader_id, index);
         assert!(run(at(8), 5).is_ok());
         assert!(run(at(8), u32::MAX).is_err());
-        assert!(run(at(1 << 20), MOST).is_ok());
-        assert!(run(at(1 << 20), MOST + 1).is_err());
+        assert!(run(at(1 << 20), MAX_RUN_LENGTH).is_ok());
+        assert!(run(at(1 << 20), MAX_RUN_LENGTH + 1).is_err());
         assert!(run(at(8), 10).is_err());
         assert!(run(at(u64::MAX), 1).is_err());
     }

@@ -10,27 +10,27 @@ use proto::raft::SnapshotChunk;
 use types::{Instant, MemberKind};
 
 use super::checksum;
-use super::transport::Failure;
+use super::transport::RpcFailure;
 use crate::group::{Group, GroupName, LogId, SnapshotMeta, Vote};
 use crate::store::decode;
 
-/// A million sessions are about a tenth of it.
+/// The size limit of a state group snapshot. A million sessions take about a tenth of it.
 const MAX_STATE_BYTES: u64 = 2 << 30;
 
-/// The history of configurations, each of some megabytes.
+/// The size limit of a control group snapshot, whose history holds configurations of up to several megabytes each.
 const MAX_CONTROL_BYTES: u64 = 512 << 20;
 
-/// Of either group, for a member that gets no content: who takes part, with certificates.
+/// The size limit of a snapshot for a witness, which holds only the members and their certificates.
 const MAX_WITNESS_BYTES: u64 = 1 << 20;
 
-/// What nobody goes on with is dropped after that.
-const KEPT: Duration = Duration::from_mins(1);
+/// A partial snapshot is discarded after this long without progress.
+const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_mins(1);
 
-/// What the first message of a stream says.
-pub(crate) struct Announced<G: Group> {
+/// The decoded metadata message that starts a snapshot stream.
+pub(crate) struct SnapshotHeader<G: Group> {
     pub(crate) vote: Vote<G>,
     pub(crate) meta: SnapshotMeta<G>,
-    pub(crate) parcel: SnapshotKey,
+    pub(crate) key: SnapshotKey,
     pub(crate) position: u64,
 }
 
@@ -39,47 +39,47 @@ pub(crate) struct Announced<G: Group> {
 pub(crate) struct SnapshotKey {
     generation: u64,
     source: u64,
-    /// The last entry that is part of it: term, leader, index.
+    /// The last entry that the snapshot covers: term, leader and index.
     last: Option<(u64, u64, u64)>,
     total: u64,
-    /// Digest of all of it; older members do not say it.
+    /// The checksum of the whole snapshot. Older builds do not send it.
     content: Option<u64>,
     stripped: bool,
 }
 
-fn bad(reason: &str) -> Failure {
-    Failure::Invalid(reason.to_owned())
+fn invalid(reason: &str) -> RpcFailure {
+    RpcFailure::Invalid(reason.to_owned())
 }
 
-impl<G: Group> Announced<G> {
-    /// Reads the first message of a stream to a `listener`.
-    pub(crate) fn read(first: &SnapshotChunk, listener: MemberKind) -> Result<Self, Failure> {
-        let header = first.header.as_ref().ok_or_else(|| bad("no header"))?;
-        checksum::check_label(first)?;
+impl<G: Group> SnapshotHeader<G> {
+    /// Decodes and validates the first message of a snapshot stream. `receiver` is the kind of the local member.
+    pub(crate) fn read(first: &SnapshotChunk, receiver: MemberKind) -> Result<Self, RpcFailure> {
+        let header = first.header.as_ref().ok_or_else(|| invalid("no header"))?;
+        checksum::verify_snapshot_metadata(first)?;
         let (vote, meta): (Vote<G>, SnapshotMeta<G>) =
-            decode(&first.description).map_err(|error| Failure::Invalid(error.to_string()))?;
+            decode(&first.description).map_err(|error| RpcFailure::Invalid(error.to_string()))?;
         let total = first
             .total_bytes
-            .ok_or_else(|| bad("the snapshot has no announced size"))?;
-        let most = largest(G::NAME, listener);
-        if total > most {
-            return Err(Failure::Invalid(format!(
-                "a snapshot of {total} bytes exceeds the limit of {most}"
+            .ok_or_else(|| invalid("the snapshot has no announced size"))?;
+        let max_bytes = max_snapshot_bytes(G::NAME, receiver);
+        if total > max_bytes {
+            return Err(RpcFailure::Invalid(format!(
+                "a snapshot of {total} bytes exceeds the limit of {max_bytes}"
             )));
         }
-        let is_witness = match listener {
+        let is_witness = match receiver {
             MemberKind::Node => false,
             MemberKind::Witness => true,
         };
         if first.content.is_some() && first.stripped != is_witness {
-            return Err(bad("a snapshot for a member of another kind"));
+            return Err(invalid("a snapshot for a member of another kind"));
         }
-        let place = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
+        let flatten = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
         Ok(Self {
-            parcel: SnapshotKey {
+            key: SnapshotKey {
                 generation: header.generation,
                 source: header.source,
-                last: meta.last_log_id.as_ref().map(place),
+                last: meta.last_log_id.as_ref().map(flatten),
                 total,
                 content: first.content,
                 stripped: first.stripped,
@@ -91,8 +91,8 @@ impl<G: Group> Announced<G> {
     }
 }
 
-const fn largest(group: GroupName, listener: MemberKind) -> u64 {
-    match (listener, group) {
+const fn max_snapshot_bytes(group: GroupName, receiver: MemberKind) -> u64 {
+    match (receiver, group) {
         (MemberKind::Witness, _) => MAX_WITNESS_BYTES,
         (MemberKind::Node, GroupName::Control) => MAX_CONTROL_BYTES,
         (MemberKind::Node, GroupName::State) => MAX_STATE_BYTES,
@@ -102,135 +102,136 @@ const fn largest(group: GroupName, listener: MemberKind) -> u64 {
 /// The partly received snapshot of each group.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotBuffers {
-    control: Mutex<Option<Partial>>,
-    state: Mutex<Option<Partial>>,
+    control: Mutex<Option<PartialSnapshot>>,
+    state: Mutex<Option<PartialSnapshot>>,
 }
 
-/// What has arrived of one snapshot.
+/// The bytes received so far of one snapshot.
 #[derive(Debug)]
-pub(crate) struct Partial {
-    of: SnapshotKey,
+pub(crate) struct PartialSnapshot {
+    key: SnapshotKey,
     data: Vec<u8>,
     touched: Instant,
 }
 
 impl SnapshotBuffers {
-    fn slot(&self, group: GroupName) -> &Mutex<Option<Partial>> {
+    fn slot(&self, group: GroupName) -> &Mutex<Option<PartialSnapshot>> {
         match group {
             GroupName::Control => &self.control,
             GroupName::State => &self.state,
         }
     }
 
-    /// Drops what nobody goes on with.
+    /// Discards partial snapshots that have made no progress for `PARTIAL_SNAPSHOT_TTL`.
     pub(crate) fn sweep(&self, now: Instant) {
         for slot in [&self.control, &self.state] {
             let mut slot = slot.lock();
             if slot
                 .as_ref()
-                .is_some_and(|partial| now.saturating_since(partial.touched) > KEPT)
+                .is_some_and(|partial| now.saturating_since(partial.touched) > PARTIAL_SNAPSHOT_TTL)
             {
                 *slot = None;
             }
         }
     }
 
-    /// How many bytes there are of whichever is on its way, and of how many.
-    pub(crate) fn arriving(&self, group: GroupName) -> Option<(u64, u64)> {
+    /// The received and total bytes of the snapshot that is being transferred for `group`.
+    pub(crate) fn progress(&self, group: GroupName) -> Option<(u64, u64)> {
         let slot = self.slot(group).lock();
-        slot.as_ref().map(|it| (it.position(), it.of.total))
+        slot.as_ref().map(|it| (it.position(), it.key.total))
     }
 
-    /// How much there is of `parcel`.
-    pub(crate) fn position(&self, group: GroupName, parcel: &SnapshotKey) -> u64 {
+    /// The number of bytes received of the snapshot `key`; 0 if none is buffered.
+    pub(crate) fn position(&self, group: GroupName, key: &SnapshotKey) -> u64 {
         let slot = self.slot(group).lock();
-        let partial = slot.as_ref().filter(|partial| partial.of == *parcel);
-        partial.map_or(0, Partial::position)
+        let partial = slot.as_ref().filter(|partial| partial.key == *key);
+        partial.map_or(0, PartialSnapshot::position)
     }
 
-    /// A stream of `parcel` begins at `position`.
+    /// Starts a stream of the snapshot `key` at byte `position`. Position 0 resets the buffer; any other must equal the
+    /// bytes received.
     pub(crate) fn begin(
         &self,
         group: GroupName,
-        parcel: &SnapshotKey,
+        key: &SnapshotKey,
         position: u64,
         now: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcFailure> {
         let mut slot = self.slot(group).lock();
         if position == 0 {
-            *slot = Some(Partial {
-                of: parcel.clone(),
+            *slot = Some(PartialSnapshot {
+                key: key.clone(),
                 data: Vec::new(),
                 touched: now,
             });
             return Ok(());
         }
-        Partial::of(&mut slot, parcel, position).map(|partial| partial.touched = now)
+        PartialSnapshot::matching(&mut slot, key, position).map(|partial| partial.touched = now)
     }
 
-    /// The next chunk of `parcel`.
-    pub(crate) fn take(
+    /// Verifies `chunk` and appends it to the snapshot `key`.
+    pub(crate) fn append_chunk(
         &self,
         group: GroupName,
-        parcel: &SnapshotKey,
+        key: &SnapshotKey,
         chunk: &SnapshotChunk,
         now: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcFailure> {
         let mut slot = self.slot(group).lock();
-        // Chunks of older members say neither where they belong nor what they add up to.
-        let position = match (chunk.digest, parcel.content) {
-            (None, None) => slot.as_ref().map_or(0, Partial::position),
+        // Chunks from older builds have neither an offset nor a checksum.
+        let position = match (chunk.digest, key.content) {
+            (None, None) => slot.as_ref().map_or(0, PartialSnapshot::position),
             (Some(digest), _) if digest == checksum::of_chunk(chunk.position, &chunk.data) => {
                 chunk.position
             }
-            (Some(_), _) | (None, Some(_)) => return Err(bad("a chunk was damaged")),
+            (Some(_), _) | (None, Some(_)) => return Err(invalid("a chunk was damaged")),
         };
-        let partial = Partial::of(&mut slot, parcel, position)?;
+        let partial = PartialSnapshot::matching(&mut slot, key, position)?;
         let more = u64::try_from(chunk.data.len()).unwrap_or(u64::MAX);
-        if position.saturating_add(more) > parcel.total {
-            return Err(bad("the snapshot exceeds its announced size"));
+        if position.saturating_add(more) > key.total {
+            return Err(invalid("the snapshot exceeds its announced size"));
         }
         partial.data.extend_from_slice(&chunk.data);
         partial.touched = now;
         Ok(())
     }
 
-    /// All of `parcel`, which is not kept any longer.
+    /// Removes the complete snapshot `key` from the buffer, verifies its checksum and returns its bytes.
     pub(crate) fn finish(
         &self,
         group: GroupName,
-        parcel: &SnapshotKey,
-    ) -> Result<Vec<u8>, Failure> {
+        key: &SnapshotKey,
+    ) -> Result<Vec<u8>, RpcFailure> {
         let mut slot = self.slot(group).lock();
-        Partial::of(&mut slot, parcel, parcel.total)
-            .map_err(|_| bad("the snapshot is not complete"))?;
+        PartialSnapshot::matching(&mut slot, key, key.total)
+            .map_err(|_| invalid("the snapshot is not complete"))?;
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
-        if parcel
+        if key
             .content
             .is_some_and(|content| content != checksum::of_bytes(&data))
         {
-            return Err(bad("the snapshot was damaged"));
+            return Err(invalid("the snapshot was damaged"));
         }
         Ok(data)
     }
 }
 
-impl Partial {
+impl PartialSnapshot {
     fn position(&self) -> u64 {
         u64::try_from(self.data.len()).unwrap_or(u64::MAX)
     }
 
-    /// What there is, if it is of `parcel` and ends at `position`. Another stream may have taken its
-    /// place meanwhile: then the older one ends here.
-    fn of<'a>(
+    /// The buffered snapshot, if it matches `key` and ends at `position`. The error ends a stream that a newer one has
+    /// superseded.
+    fn matching<'a>(
         slot: &'a mut Option<Self>,
-        parcel: &SnapshotKey,
+        key: &SnapshotKey,
         position: u64,
-    ) -> Result<&'a mut Self, Failure> {
+    ) -> Result<&'a mut Self, RpcFailure> {
         slot.as_mut()
-            .filter(|partial| partial.of == *parcel && partial.position() == position)
+            .filter(|partial| partial.key == *key && partial.position() == position)
             .ok_or_else(|| {
-                Failure::Broken(
+                RpcFailure::Broken(
                     "earlier snapshot chunks are missing: query the offset again".to_owned(),
                 )
             })
@@ -244,7 +245,7 @@ mod tests {
     const GROUP: GroupName = GroupName::State;
     const DATA: &[u8] = b"everything that was agreed on";
 
-    fn parcel(content: &[u8]) -> SnapshotKey {
+    fn key(content: &[u8]) -> SnapshotKey {
         SnapshotKey {
             generation: 1,
             source: 1 << 32 | 1,
@@ -270,74 +271,74 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_stream_is_gone_on_with_where_it_broke() {
+    fn snapshot_transfer_resumes_at_the_offset_where_the_stream_broke() {
         for cut in 0..=DATA.len() {
-            let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
-            partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
-            partials
-                .take(GROUP, &parcel, &chunk(0, &DATA[..cut]), at(0))
+            let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
+            buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+            buffers
+                .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..cut]), at(0))
                 .unwrap();
-            let position = partials.position(GROUP, &parcel);
+            let position = buffers.position(GROUP, &parcel);
             assert_eq!(position, u64::try_from(cut).unwrap());
-            partials.begin(GROUP, &parcel, position, at(1)).unwrap();
-            partials
-                .take(GROUP, &parcel, &chunk(cut, &DATA[cut..]), at(1))
+            buffers.begin(GROUP, &parcel, position, at(1)).unwrap();
+            buffers
+                .append_chunk(GROUP, &parcel, &chunk(cut, &DATA[cut..]), at(1))
                 .unwrap();
-            assert_eq!(partials.finish(GROUP, &parcel).unwrap(), DATA);
-            assert_eq!(partials.position(GROUP, &parcel), 0);
+            assert_eq!(buffers.finish(GROUP, &parcel).unwrap(), DATA);
+            assert_eq!(buffers.position(GROUP, &parcel), 0);
         }
     }
 
     #[test]
-    fn of_two_streams_of_one_snapshot_each_byte_counts_once() {
-        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
-        partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
-        partials
-            .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
+    fn late_chunk_from_a_superseded_stream_is_rejected() {
+        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
+        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        buffers
+            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
             .unwrap();
-        partials.begin(GROUP, &parcel, 5, at(1)).unwrap();
-        partials
-            .take(GROUP, &parcel, &chunk(5, &DATA[5..]), at(1))
+        buffers.begin(GROUP, &parcel, 5, at(1)).unwrap();
+        buffers
+            .append_chunk(GROUP, &parcel, &chunk(5, &DATA[5..]), at(1))
             .unwrap();
-        // The first stream wakes up.
+        // A delayed chunk of the first stream arrives.
         assert!(
-            partials
-                .take(GROUP, &parcel, &chunk(5, &DATA[5..9]), at(1))
+            buffers
+                .append_chunk(GROUP, &parcel, &chunk(5, &DATA[5..9]), at(1))
                 .is_err()
         );
-        assert_eq!(partials.finish(GROUP, &parcel).unwrap(), DATA);
+        assert_eq!(buffers.finish(GROUP, &parcel).unwrap(), DATA);
     }
 
     #[test]
-    fn another_snapshot_takes_the_place_of_what_there_was() {
-        let (partials, old, new) = (SnapshotBuffers::default(), parcel(DATA), parcel(b"other"));
-        partials.begin(GROUP, &old, 0, at(0)).unwrap();
-        partials
-            .take(GROUP, &old, &chunk(0, &DATA[..5]), at(0))
+    fn new_snapshot_replaces_the_partly_received_one() {
+        let (buffers, old, new) = (SnapshotBuffers::default(), key(DATA), key(b"other"));
+        buffers.begin(GROUP, &old, 0, at(0)).unwrap();
+        buffers
+            .append_chunk(GROUP, &old, &chunk(0, &DATA[..5]), at(0))
             .unwrap();
-        assert_eq!(partials.position(GROUP, &new), 0);
-        assert!(partials.begin(GROUP, &new, 5, at(0)).is_err());
-        partials.begin(GROUP, &new, 0, at(0)).unwrap();
-        assert_eq!(partials.position(GROUP, &old), 0);
+        assert_eq!(buffers.position(GROUP, &new), 0);
+        assert!(buffers.begin(GROUP, &new, 5, at(0)).is_err());
+        buffers.begin(GROUP, &new, 0, at(0)).unwrap();
+        assert_eq!(buffers.position(GROUP, &old), 0);
         assert!(
-            partials
-                .take(GROUP, &old, &chunk(5, &DATA[5..]), at(0))
+            buffers
+                .append_chunk(GROUP, &old, &chunk(5, &DATA[5..]), at(0))
                 .is_err()
         );
-        // The other group's place is another one.
-        partials.begin(GroupName::Control, &old, 0, at(0)).unwrap();
-        partials
-            .take(GROUP, &new, &chunk(0, b"other"), at(0))
+        // Each group has its own buffer.
+        buffers.begin(GroupName::Control, &old, 0, at(0)).unwrap();
+        buffers
+            .append_chunk(GROUP, &new, &chunk(0, b"other"), at(0))
             .unwrap();
-        assert_eq!(partials.finish(GROUP, &new).unwrap(), b"other");
+        assert_eq!(buffers.finish(GROUP, &new).unwrap(), b"other");
     }
 
     #[test]
-    fn what_is_wrong_is_refused_and_what_came_before_is_kept() {
-        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
-        partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
-        partials
-            .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
+    fn invalid_chunk_is_rejected_and_earlier_chunks_are_kept() {
+        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
+        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        buffers
+            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(0))
             .unwrap();
         let mut flipped = chunk(5, &DATA[5..]);
         flipped.data = b"another text of equal length ..."[..DATA.len() - 5].into();
@@ -353,41 +354,37 @@ mod tests {
             chunk(6, &DATA[6..]),
         ] {
             assert!(
-                partials.take(GROUP, &parcel, &wrong, at(0)).is_err(),
+                buffers.append_chunk(GROUP, &parcel, &wrong, at(0)).is_err(),
                 "{wrong:?}"
             );
-            assert_eq!(partials.position(GROUP, &parcel), 5);
+            assert_eq!(buffers.position(GROUP, &parcel), 5);
         }
         assert!(
-            partials
-                .take(GROUP, &parcel, &chunk(5, DATA), at(0))
+            buffers
+                .append_chunk(GROUP, &parcel, &chunk(5, DATA), at(0))
                 .is_err(),
             "too much"
         );
-        assert!(partials.finish(GROUP, &parcel).is_err(), "too little");
-        // Whole chunks that do not add up to what was announced.
+        assert!(buffers.finish(GROUP, &parcel).is_err(), "too little");
+        // The chunks are valid, but the whole does not match the announced checksum.
         let twisted = b"wrong from here to the very end";
-        partials
-            .take(GROUP, &parcel, &chunk(5, &twisted[..DATA.len() - 5]), at(0))
+        buffers
+            .append_chunk(GROUP, &parcel, &chunk(5, &twisted[..DATA.len() - 5]), at(0))
             .unwrap();
-        assert!(partials.finish(GROUP, &parcel).is_err());
-        assert_eq!(
-            partials.position(GROUP, &parcel),
-            0,
-            "nothing of it is kept"
-        );
+        assert!(buffers.finish(GROUP, &parcel).is_err());
+        assert_eq!(buffers.position(GROUP, &parcel), 0, "nothing of it is kept");
     }
 
     #[test]
-    fn what_nobody_goes_on_with_is_dropped() {
-        let (partials, parcel) = (SnapshotBuffers::default(), parcel(DATA));
-        partials.begin(GROUP, &parcel, 0, at(0)).unwrap();
-        partials
-            .take(GROUP, &parcel, &chunk(0, &DATA[..5]), at(30))
+    fn abandoned_partial_snapshot_expires() {
+        let (buffers, parcel) = (SnapshotBuffers::default(), key(DATA));
+        buffers.begin(GROUP, &parcel, 0, at(0)).unwrap();
+        buffers
+            .append_chunk(GROUP, &parcel, &chunk(0, &DATA[..5]), at(30))
             .unwrap();
-        partials.sweep(at(90));
-        assert_eq!(partials.position(GROUP, &parcel), 5);
-        partials.sweep(at(91));
-        assert_eq!(partials.position(GROUP, &parcel), 0);
+        buffers.sweep(at(90));
+        assert_eq!(buffers.position(GROUP, &parcel), 5);
+        buffers.sweep(at(91));
+        assert_eq!(buffers.position(GROUP, &parcel), 0);
     }
 }

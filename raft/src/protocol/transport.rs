@@ -14,84 +14,83 @@ use types::NodeId;
 
 /// The traffic class of a connection.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Lane {
-    /// Votes, heartbeats, questions: small and in a hurry.
+pub enum TrafficClass {
+    /// Small, latency-sensitive messages: votes, heartbeats and hello requests.
     Urgent,
-    /// Entries, snapshots, forwarded proposals.
+    /// Log entries, snapshots and forwarded proposals.
     Bulk,
 }
 
-/// Why a question has no answer.
+/// The reason why an RPC to another member failed.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
-pub enum Failure {
-    /// It never left this member: there is no connection.
+pub enum RpcFailure {
+    /// The request was never sent, because there is no connection.
     #[error("not sent: {0}")]
-    Unsent(String),
-    /// The other side says that it is not meant, or not allowed to, and has done nothing.
+    NotSent(String),
+    /// The receiver rejected the request as misaddressed or not allowed. It had no effect.
     #[error("refused: {0}")]
     Refused(String),
-    /// The other side could not read it, and has done nothing.
+    /// The receiver could not decode or validate the request. It had no effect.
     #[error("not understood: {0}")]
     Invalid(String),
-    /// The sender could not show that it is the member that it says it is.
+    /// The sender could not be authenticated as the member that it claims to be.
     #[error("not trusted: {0}")]
-    Untrusted(String),
-    /// Nobody answered in time; it may have been heard.
+    Unauthenticated(String),
+    /// No reply arrived in time. The request may have been processed.
     #[error("no answer: {0}")]
-    Late(String),
-    /// Something else went wrong; it may have been heard.
+    TimedOut(String),
+    /// Any other failure, such as a broken connection. The request may have been processed.
     #[error("broken: {0}")]
     Broken(String),
 }
 
-/// Carries questions to other members and their answers back. Cancelling a question leaves open whether
-/// it is heard.
+/// Sends requests to other members and returns their replies. A cancelled request may still be delivered.
 pub trait Transport: Debug + Send + Sync + 'static {
-    /// One question about a group, one answer.
+    /// Sends one request for a Raft group, and returns the reply.
     fn call(
         &self,
         to: NodeId,
-        lane: Lane,
-        question: Request,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>>;
+        class: TrafficClass,
+        request: Request,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>>;
 
-    /// A snapshot in chunks; the first one carries the header.
+    /// Sends a snapshot in chunks. The first chunk carries the header.
     fn snapshot(
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>>;
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>>;
 
-    /// How are you?
+    /// Sends a hello request, which returns the member's status.
     fn hello(
         &self,
         to: NodeId,
-        question: HelloRequest,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>>;
+        request: HelloRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>>;
 
-    /// The same transport as one on which entries flow without waiting for answers, if it is one.
+    /// This transport's interface for pipelined replication, if it supports streams.
     fn streaming(&self) -> Option<&dyn Streaming> {
         None
     }
 }
 
-/// What came back on a stream of questions, in their order.
-pub type Replies = BoxStream<'static, Result<Reply, Failure>>;
+/// The replies to a stream of requests, in request order.
+pub type Replies = BoxStream<'static, Result<Reply, RpcFailure>>;
 
-/// A transport on which entries need not wait for the answers to earlier ones.
+/// A transport that can send append requests without waiting for earlier replies.
 pub trait Streaming: Send + Sync {
-    /// Opens a stream of questions; each has one answer.
+    /// Opens a stream of append requests. Each request gets one reply.
     fn append(
         &self,
         to: NodeId,
-        lane: Lane,
-        questions: BoxStream<'static, Request>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Replies, Failure>>;
+        class: TrafficClass,
+        requests: BoxStream<'static, Request>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Replies, RpcFailure>>;
 }
 
-/// The way to all other members; cheap to clone.
+/// A shared handle to the transport to all other members.
 pub(crate) type Peers = Arc<dyn Transport>;

@@ -11,38 +11,38 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, RaftState};
 
 use super::messages::VoteRequest;
-use super::transport::Failure;
+use super::transport::RpcFailure;
 use crate::group::{Group, LogId, MemberId, Membership, SnapshotMeta, Types, Vote};
 use crate::plan::MemberKind;
 
-/// Terms that a member may be ahead of this one: twenty years of elections, one every 150 ms.
-const LEAP: u64 = 1 << 32;
-/// Beyond every log: a million entries a second for eight years.
-const FAR: u64 = 1 << 48;
-/// Voters and learners of one membership, earlier lives included.
-const MEMBERS: usize = 64;
+/// The maximum number of terms that a sender may be ahead: twenty years of elections, one every 150 ms.
+const MAX_TERM_STEP: u64 = 1 << 32;
+/// The highest plausible log index: a million entries a second for eight years.
+const MAX_LOG_INDEX: u64 = 1 << 48;
+/// The maximum number of voters and learners in one membership, including earlier incarnations.
+const MAX_MEMBERS: usize = 64;
 
 /// The reason why an RPC is not passed to openraft.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum InvalidRpc {
     #[error("the vote is not the sender's")]
-    AnothersVote,
+    ForeignVote,
     #[error("a witness cannot be a leader or candidate")]
-    WitnessLeads,
+    WitnessAsLeader,
     #[error("the leader's vote is not committed")]
     NotElected,
     #[error("the candidate's vote is already committed")]
-    ElectedAlready,
+    AlreadyElected,
     #[error("term {found} is too far ahead of term {known}")]
-    TermLeaps { found: u64, known: u64 },
+    TermTooHigh { found: u64, known: u64 },
     #[error("log index {0} is out of range")]
-    IndexLeaps(u64),
+    IndexTooHigh(u64),
     #[error("a log ID is from a later leader than the sender")]
-    FromTheFuture,
+    LogIdFromLaterLeader,
     #[error("entries are not consecutive")]
     OutOfOrder,
     #[error("conflict with the committed entry at index {0}")]
-    Contradicts(u64),
+    ConflictsWithCommitted(u64),
     #[error("membership entry has no valid quorum")]
     NoQuorum,
     #[error("membership entry contains an invalid member ID")]
@@ -52,12 +52,12 @@ pub(crate) enum InvalidRpc {
     #[error("a witness cannot propose")]
     WitnessProposes,
     #[error("a member may send this request only for itself")]
-    AnothersWords,
+    SenderMismatch,
 }
 
-impl From<InvalidRpc> for Failure {
-    fn from(absurd: InvalidRpc) -> Self {
-        Self::Invalid(absurd.to_string())
+impl From<InvalidRpc> for RpcFailure {
+    fn from(invalid: InvalidRpc) -> Self {
+        Self::Invalid(invalid.to_string())
     }
 }
 
@@ -65,76 +65,82 @@ impl From<InvalidRpc> for Failure {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RpcValidator {
     pub(crate) sender: MemberId,
-    pub(crate) sender_is: MemberKind,
-    pub(crate) listener_is: MemberKind,
+    pub(crate) sender_kind: MemberKind,
+    pub(crate) receiver_kind: MemberKind,
 }
 
 impl RpcValidator {
-    /// The vote of a leader or of a candidate.
-    fn vote<G: Group>(&self, vote: &Vote<G>, known: &Vote<G>, won: bool) -> Result<(), InvalidRpc> {
+    /// Validates the sender's `vote` against the local vote `known`. It must be committed if `is_leader`, and
+    /// uncommitted for a candidate.
+    fn vote<G: Group>(
+        &self,
+        vote: &Vote<G>,
+        known: &Vote<G>,
+        is_leader: bool,
+    ) -> Result<(), InvalidRpc> {
         if vote.leader_id.node_id != self.sender.to_u64() {
-            return Err(InvalidRpc::AnothersVote);
+            return Err(InvalidRpc::ForeignVote);
         }
-        match self.sender_is {
-            MemberKind::Witness => return Err(InvalidRpc::WitnessLeads),
+        match self.sender_kind {
+            MemberKind::Witness => return Err(InvalidRpc::WitnessAsLeader),
             MemberKind::Node => {}
         }
-        match (vote.committed, won) {
+        match (vote.committed, is_leader) {
             (false, true) => return Err(InvalidRpc::NotElected),
-            (true, false) => return Err(InvalidRpc::ElectedAlready),
+            (true, false) => return Err(InvalidRpc::AlreadyElected),
             (true, true) | (false, false) => {}
         }
-        within_reach(vote.leader_id.term, known.leader_id.term)
+        check_term_step(vote.leader_id.term, known.leader_id.term)
     }
 
-    /// A leader's entries. What it says to be agreed on is cut to what this very message reaches: the
-    /// rest is said again with the entries.
-    pub(crate) fn entries<G: Group>(
+    /// Validates an append request. Also lowers its commit index to the last entry that the request covers; later
+    /// requests carry the rest.
+    pub(crate) fn validate_append<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
-        question: &mut AppendEntriesRequest<Types<G>>,
+        request: &mut AppendEntriesRequest<Types<G>>,
     ) -> Result<(), InvalidRpc> {
-        self.vote::<G>(&question.vote, state.vote_ref(), true)?;
-        let log = Log::<G> {
+        self.vote::<G>(&request.vote, state.vote_ref(), true)?;
+        let log = LogIdChecker::<G> {
             state,
-            // A leader of the past is told so; what it sends may well contradict.
-            current: question.vote >= *state.vote_ref(),
-            leader: &question.vote,
+            // A deposed leader's entries may legitimately conflict; openraft replies with the higher vote.
+            current: request.vote >= *state.vote_ref(),
+            leader: &request.vote,
         };
-        let mut before = question.prev_log_id;
+        let mut before = request.prev_log_id;
         if let Some(previous) = &before {
             log.check(previous)?;
         }
-        for entry in &question.entries {
+        for entry in &request.entries {
             let at = entry.log_id();
             log.check(&at)?;
             let next = before.map_or(0, |before| before.index + 1);
             if at.index != next || before.is_some_and(|before| at.leader_id < before.leader_id) {
                 return Err(InvalidRpc::OutOfOrder);
             }
-            self.content::<G>(&entry.payload)?;
+            self.validate_payload::<G>(&entry.payload)?;
             before = Some(at);
         }
-        if let Some(agreed) = &question.leader_commit {
-            log.check(agreed)?;
-            let there = question.entries.iter().map(RaftEntry::log_id);
-            let mut there = there.chain(question.prev_log_id);
-            if there.any(|at| at.index == agreed.index && at != *agreed) {
-                return Err(InvalidRpc::Contradicts(agreed.index));
+        if let Some(committed) = &request.leader_commit {
+            log.check(committed)?;
+            let log_ids = request.entries.iter().map(RaftEntry::log_id);
+            let mut log_ids = log_ids.chain(request.prev_log_id);
+            if log_ids.any(|at| at.index == committed.index && at != *committed) {
+                return Err(InvalidRpc::ConflictsWithCommitted(committed.index));
             }
         }
         let reached = before.map(|last| last.index);
-        if question.leader_commit.map(|agreed| agreed.index) > reached {
-            question.leader_commit = before;
+        if request.leader_commit.map(|committed| committed.index) > reached {
+            request.leader_commit = before;
         }
         Ok(())
     }
 
-    fn content<G: Group>(
+    fn validate_payload<G: Group>(
         &self,
         payload: &EntryPayload<G::Command, Membership>,
     ) -> Result<(), InvalidRpc> {
-        match (payload, self.listener_is) {
+        match (payload, self.receiver_kind) {
             (EntryPayload::Blank, _) | (EntryPayload::Normal(_), MemberKind::Witness) => Ok(()),
             (EntryPayload::Normal(command), MemberKind::Node) => {
                 if G::is_stripped(command) {
@@ -142,28 +148,28 @@ impl RpcValidator {
                 }
                 Ok(())
             }
-            (EntryPayload::Membership(membership), _) => whole(membership),
+            (EntryPayload::Membership(membership), _) => validate_membership(membership),
         }
     }
 
-    /// A candidate's request, for a vote or for what the vote would be.
-    pub(crate) fn candidacy<G: Group>(
+    /// Validates a vote or pre-vote request.
+    pub(crate) fn validate_vote_request<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
-        question: &VoteRequest,
+        request: &VoteRequest,
     ) -> Result<(), InvalidRpc> {
-        self.vote::<G>(&question.vote, state.vote_ref(), false)?;
-        match question.last_log_id {
-            Some(last) if last.leader_id >= question.vote.leader_id => {
-                Err(InvalidRpc::FromTheFuture)
+        self.vote::<G>(&request.vote, state.vote_ref(), false)?;
+        match request.last_log_id {
+            Some(last) if last.leader_id >= request.vote.leader_id => {
+                Err(InvalidRpc::LogIdFromLaterLeader)
             }
-            Some(last) => in_reach(last.index),
+            Some(last) => check_index_range(last.index),
             None => Ok(()),
         }
     }
 
-    /// What a leader says of the snapshot that it sends.
-    pub(crate) fn snapshot<G: Group>(
+    /// Validates the vote and metadata of a snapshot from a leader.
+    pub(crate) fn validate_snapshot<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
         vote: &Vote<G>,
@@ -173,119 +179,125 @@ impl RpcValidator {
         let Some(last) = &meta.last_log_id else {
             return Err(InvalidRpc::OutOfOrder);
         };
-        let log = Log::<G> {
+        let log = LogIdChecker::<G> {
             state,
             current: *vote >= *state.vote_ref(),
             leader: vote,
         };
         log.check(last)?;
-        if let (Some(agreed), true) = (state.local_committed(), log.current)
-            && last > agreed
-            && last.index <= agreed.index
+        if let (Some(committed), true) = (state.local_committed(), log.current)
+            && last > committed
+            && last.index <= committed.index
         {
-            return Err(InvalidRpc::Contradicts(last.index));
+            return Err(InvalidRpc::ConflictsWithCommitted(last.index));
         }
         if meta.last_membership.log_id().as_ref() > Some(last) {
             return Err(InvalidRpc::OutOfOrder);
         }
-        whole(meta.last_membership.membership())
+        validate_membership(meta.last_membership.membership())
     }
 
-    /// A leader's wish to hand over.
-    pub(crate) fn transfer<G: Group>(
+    /// Validates a leadership transfer request.
+    pub(crate) fn validate_leader_transfer<G: Group>(
         &self,
         state: &RaftState<Types<G>>,
-        question: &TransferLeaderRequest<Types<G>>,
+        request: &TransferLeaderRequest<Types<G>>,
     ) -> Result<(), InvalidRpc> {
-        let vote = question.from_leader();
+        let vote = request.from_leader();
         self.vote::<G>(vote, state.vote_ref(), true)?;
-        if MemberId::from_u64(*question.to_node_id()).is_none() {
+        if MemberId::from_u64(*request.to_node_id()).is_none() {
             return Err(InvalidRpc::InvalidMemberId);
         }
-        match question.last_log_id() {
-            Some(last) if last.leader_id > vote.leader_id => Err(InvalidRpc::FromTheFuture),
-            Some(last) => in_reach(last.index),
+        match request.last_log_id() {
+            Some(last) if last.leader_id > vote.leader_id => Err(InvalidRpc::LogIdFromLaterLeader),
+            Some(last) => check_index_range(last.index),
             None => Ok(()),
         }
     }
 
-    /// What a member wants to be agreed on.
-    pub(crate) fn proposal<G: Group>(&self, command: &G::Command) -> Result<(), InvalidRpc> {
-        // It holds no content, and may stand where its certificate is easier to steal than a node's: with a token of its own
-        // making it would become one.
-        match self.sender_is {
+    /// Validates a command that the sender has forwarded for proposal.
+    pub(crate) fn validate_proposal<G: Group>(
+        &self,
+        command: &G::Command,
+    ) -> Result<(), InvalidRpc> {
+        // A witness holds no data, and its certificate may be easier to steal than a node's. If it could propose, it
+        // could create a join token and become a node.
+        match self.sender_kind {
             MemberKind::Witness => return Err(InvalidRpc::WitnessProposes),
             MemberKind::Node => {}
         }
         if G::is_stripped(command) {
             return Err(InvalidRpc::Stripped);
         }
-        match G::speaker(command) {
-            Some(speaker) if speaker != self.sender => Err(InvalidRpc::AnothersWords),
+        match G::required_proposer(command) {
+            Some(proposer) if proposer != self.sender => Err(InvalidRpc::SenderMismatch),
             Some(_) | None => Ok(()),
         }
     }
 }
 
-/// The log here, beside what a leader says of its own.
-struct Log<'a, G: Group> {
+/// Checks the log IDs in a leader's message against the local log.
+struct LogIdChecker<'a, G: Group> {
     state: &'a RaftState<Types<G>>,
     leader: &'a Vote<G>,
-    /// The leader is the one that this member follows, or a later one.
+    /// Whether the leader's vote is at least as high as the local vote.
     current: bool,
 }
 
-impl<G: Group> Log<'_, G> {
-    /// Whether `at` can be in that leader's log.
+impl<G: Group> LogIdChecker<'_, G> {
+    /// Checks that `at` can be in the leader's log: it is in range, not from a later leader, and consistent with the
+    /// committed entries.
     fn check(&self, at: &LogId<G>) -> Result<(), InvalidRpc> {
-        in_reach(at.index)?;
+        check_index_range(at.index)?;
         if at.leader_id > self.leader.leader_id {
-            return Err(InvalidRpc::FromTheFuture);
+            return Err(InvalidRpc::LogIdFromLaterLeader);
         }
-        let agreed = self.state.local_committed();
-        let Some(agreed) = agreed.filter(|agreed| self.current && at.index <= agreed.index) else {
+        let committed = self.state.local_committed();
+        let Some(committed) =
+            committed.filter(|committed| self.current && at.index <= committed.index)
+        else {
             return Ok(());
         };
         let same = match self.state.log_ids.get(at.index) {
-            Some(here) => here == *at,
-            // Part of a snapshot here: nobody knows any more who proposed it.
-            None => at.leader_id <= agreed.leader_id,
+            Some(local) => local == *at,
+            // The entry was purged into a snapshot, so its exact leader is unknown.
+            None => at.leader_id <= committed.leader_id,
         };
         if same {
             return Ok(());
         }
-        Err(InvalidRpc::Contradicts(at.index))
+        Err(InvalidRpc::ConflictsWithCommitted(at.index))
     }
 }
 
-/// Whether a vote that came as an answer to one of term `asked` may be believed.
-pub(crate) fn within_reach(term: u64, known: u64) -> Result<(), InvalidRpc> {
-    if term > known.saturating_add(LEAP) {
-        return Err(InvalidRpc::TermLeaps { found: term, known });
-    }
-    Ok(())
-}
-
-const fn in_reach(index: u64) -> Result<(), InvalidRpc> {
-    if index > FAR {
-        return Err(InvalidRpc::IndexLeaps(index));
+/// Checks that `term` is at most `MAX_TERM_STEP` ahead of the `known` term.
+pub(crate) fn check_term_step(term: u64, known: u64) -> Result<(), InvalidRpc> {
+    if term > known.saturating_add(MAX_TERM_STEP) {
+        return Err(InvalidRpc::TermTooHigh { found: term, known });
     }
     Ok(())
 }
 
-/// Whether there is a quorum, of lives that members can have.
-fn whole(membership: &Membership) -> Result<(), InvalidRpc> {
+const fn check_index_range(index: u64) -> Result<(), InvalidRpc> {
+    if index > MAX_LOG_INDEX {
+        return Err(InvalidRpc::IndexTooHigh(index));
+    }
+    Ok(())
+}
+
+/// Checks that `membership` has one or two non-empty voter sets, and a bounded number of valid member IDs.
+fn validate_membership(membership: &Membership) -> Result<(), InvalidRpc> {
     let configs = membership.get_joint_config();
     let known = |voter: &u64| membership.get_node(voter).is_some();
-    // Two while one set of voters takes the place of another.
+    // A joint configuration has two voter sets.
     if !(1..=2).contains(&configs.len())
         || configs.iter().any(BTreeSet::is_empty)
         || !configs.iter().flatten().all(known)
     {
         return Err(InvalidRpc::NoQuorum);
     }
-    let life = |(id, ()): (&u64, &())| MemberId::from_u64(*id).is_some();
-    if membership.nodes().count() > MEMBERS || !membership.nodes().all(life) {
+    let is_valid_id = |(id, ()): (&u64, &())| MemberId::from_u64(*id).is_some();
+    if membership.nodes().count() > MAX_MEMBERS || !membership.nodes().all(is_valid_id) {
         return Err(InvalidRpc::InvalidMemberId);
     }
     Ok(())

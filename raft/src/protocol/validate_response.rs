@@ -4,18 +4,18 @@ use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 
 use super::messages::AppendReply;
-use super::transport::Failure;
-use super::validate_request::within_reach;
+use super::transport::RpcFailure;
+use super::validate_request::check_term_step;
 use crate::group::{Group, LogId, Types, Vote};
 
-/// What one request with entries says, as far as its answer has to fit.
-pub(crate) struct Sent<G: Group> {
+/// The fields of a sent append request against which its reply is validated.
+pub(crate) struct SentAppend<G: Group> {
     vote: Vote<G>,
     previous: Option<LogId<G>>,
     pub(crate) last: Option<LogId<G>>,
 }
 
-impl<G: Group> Sent<G> {
+impl<G: Group> SentAppend<G> {
     pub(crate) fn of(request: &AppendEntriesRequest<Types<G>>) -> Self {
         let last = request.entries.last().map(RaftEntry::log_id);
         Self {
@@ -25,12 +25,12 @@ impl<G: Group> Sent<G> {
         }
     }
 
-    /// An answer to it on a stream.
-    pub(crate) fn streamed(
+    /// Validates a reply received on a stream: its log ID or higher vote must be consistent with this request.
+    pub(crate) fn validate_stream_reply(
         &self,
-        mut answer: StreamAppendResult<Types<G>>,
-    ) -> Result<StreamAppendResult<Types<G>>, Failure> {
-        let fits = match &mut answer {
+        mut reply: StreamAppendResult<Types<G>>,
+    ) -> Result<StreamAppendResult<Types<G>>, RpcFailure> {
+        let fits = match &mut reply {
             Ok(matching) => *matching == self.last,
             Err(StreamAppendError::Conflict(at)) => Some(*at) == self.previous,
             Err(StreamAppendError::HigherVote(higher)) => {
@@ -38,38 +38,38 @@ impl<G: Group> Sent<G> {
                 true
             }
         };
-        fits.then_some(answer).ok_or_else(misfit)
+        fits.then_some(reply).ok_or_else(mismatch_error)
     }
 
-    /// An answer to it alone.
-    pub(crate) fn answered(
+    /// Converts and validates the reply to a unary append request.
+    pub(crate) fn validate_unary_reply(
         &self,
-        answer: AppendReply,
-    ) -> Result<StreamAppendResult<Types<G>>, Failure> {
-        self.streamed(match answer {
+        reply: AppendReply,
+    ) -> Result<StreamAppendResult<Types<G>>, RpcFailure> {
+        self.validate_stream_reply(match reply {
             AppendReply::Success => Ok(self.last),
             AppendReply::Conflict => Err(StreamAppendError::Conflict(
-                self.previous.ok_or_else(misfit)?,
+                self.previous.ok_or_else(mismatch_error)?,
             )),
-            AppendReply::PartialSuccess(_) => return Err(misfit()),
+            AppendReply::PartialSuccess(_) => return Err(mismatch_error()),
             AppendReply::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
         })
     }
 }
 
-/// Whether `higher` may be the answer to a question that was asked by the vote `mine`.
+/// Validates the vote `higher` in the reply to a request sent with the vote `sent`.
 ///
-/// A later vote of the asking member's own is one that it has forgotten, with an older disk. The consensus library
-/// takes what has this member's name for its own doing, and would go on in the earlier term beside it, heard by nobody.
-/// So it is told of one directly below, which is nobody's: it stands back, promises nothing to anybody lower, and stands
-/// for election in a term after that one. Where nothing was forgotten and the answer is only late, that vote is below the
-/// member's own, and is ignored.
+/// A later vote for the sender itself is one that it lost in a restore from backup. openraft would treat that vote as
+/// its own and continue in the earlier term, rejected by everyone. So the vote is replaced by the next lower one, which
+/// belongs to no member. The sender then steps down, grants no lower vote and campaigns in a later term. If the reply
+/// is merely late, the replacement is below the sender's current vote and is ignored.
 pub(crate) fn validate_response<G: Group>(
     higher: &mut Vote<G>,
-    mine: &Vote<G>,
-) -> Result<(), Failure> {
-    let (found, known) = (&mut higher.leader_id, &mine.leader_id);
-    within_reach(found.term, known.term).map_err(|absurd| Failure::Broken(absurd.to_string()))?;
+    sent: &Vote<G>,
+) -> Result<(), RpcFailure> {
+    let (found, known) = (&mut higher.leader_id, &sent.leader_id);
+    check_term_step(found.term, known.term)
+        .map_err(|invalid| RpcFailure::Broken(invalid.to_string()))?;
     if found.term > known.term && found.node_id == known.node_id {
         found.node_id = found.node_id.saturating_sub(1);
         higher.committed = false;
@@ -77,8 +77,8 @@ pub(crate) fn validate_response<G: Group>(
     Ok(())
 }
 
-fn misfit() -> Failure {
-    Failure::Broken("the response does not match the request".to_owned())
+fn mismatch_error() -> RpcFailure {
+    RpcFailure::Broken("the response does not match the request".to_owned())
 }
 
 #[cfg(test)]
@@ -99,10 +99,10 @@ mod tests {
     }
 
     fn vote(term: u64) -> Vote<LeaderId<u64, u64>> {
-        of(9, term, false)
+        vote_for(9, term, false)
     }
 
-    fn of(node_id: u64, term: u64, committed: bool) -> Vote<LeaderId<u64, u64>> {
+    fn vote_for(node_id: u64, term: u64, committed: bool) -> Vote<LeaderId<u64, u64>> {
         Vote {
             leader_id: LeaderId { term, node_id },
             committed,
@@ -110,57 +110,60 @@ mod tests {
     }
 
     #[test]
-    fn a_later_vote_of_ones_own_that_was_forgotten_is_nobodys() {
-        let heard = |mut higher| {
-            validate_response::<MemoryGroup>(&mut higher, &of(7, 3, true)).unwrap();
+    fn own_vote_from_a_later_term_is_replaced_by_the_next_lower_vote() {
+        let validated = |mut higher| {
+            validate_response::<MemoryGroup>(&mut higher, &vote_for(7, 3, true)).unwrap();
             higher
         };
         for committed in [false, true] {
-            let forgotten = heard(of(7, 5, committed));
-            assert_eq!(forgotten, of(6, 5, false));
-            assert!(forgotten > of(7, 3, true), "it stands back");
-            assert!(forgotten < of(7, 5, committed), "it is the same one still");
+            let forgotten = validated(vote_for(7, 5, committed));
+            assert_eq!(forgotten, vote_for(6, 5, false));
+            assert!(forgotten > vote_for(7, 3, true), "the sender steps down");
+            assert!(
+                forgotten < vote_for(7, 5, committed),
+                "the replacement is below the original vote"
+            );
         }
         for known in [
-            of(7, 3, true),
-            of(7, 3, false),
-            of(9, 5, true),
-            of(9, 5, false),
+            vote_for(7, 3, true),
+            vote_for(7, 3, false),
+            vote_for(9, 5, true),
+            vote_for(9, 5, false),
         ] {
-            assert_eq!(heard(known), known);
+            assert_eq!(validated(known), known);
         }
     }
 
     #[test]
-    fn an_answer_has_to_fit_what_was_sent() {
-        let sent = |previous| Sent::<MemoryGroup> {
-            vote: of(7, 3, true),
+    fn append_reply_that_does_not_match_its_request_is_rejected() {
+        let sent = |previous| SentAppend::<MemoryGroup> {
+            vote: vote_for(7, 3, true),
             previous,
             last: Some(at(8)),
         };
-        let asked = sent(Some(at(5)));
-        for honest in [
+        let request = sent(Some(at(5)));
+        for valid in [
             Ok(Some(at(8))),
             Err(StreamAppendError::Conflict(at(5))),
             Err(StreamAppendError::HigherVote(vote(4))),
         ] {
-            assert_eq!(asked.streamed(honest.clone()), Ok(honest));
+            assert_eq!(request.validate_stream_reply(valid.clone()), Ok(valid));
         }
-        for absurd in [
+        for invalid in [
             Ok(Some(at(9))),
             Ok(None),
             Err(StreamAppendError::Conflict(at(4))),
             Err(StreamAppendError::HigherVote(vote(u64::MAX))),
         ] {
-            assert!(asked.streamed(absurd).is_err());
+            assert!(request.validate_stream_reply(invalid).is_err());
         }
-        // The library would look for the place of a conflict before the first entry, and find none.
+        // Without a previous log ID, openraft would search for the conflict before the first entry, and fail.
         let conflict = AppendReply::Conflict;
-        assert!(asked.answered(conflict).is_ok());
-        assert!(sent(None).answered(conflict).is_err());
+        assert!(request.validate_unary_reply(conflict).is_ok());
+        assert!(sent(None).validate_unary_reply(conflict).is_err());
         assert!(
-            asked
-                .answered(AppendReply::PartialSuccess(Some(at(99))))
+            request
+                .validate_unary_reply(AppendReply::PartialSuccess(Some(at(99))))
                 .is_err()
         );
     }

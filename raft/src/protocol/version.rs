@@ -13,15 +13,15 @@ pub const PROTOCOL: u32 = ClusterVersion::NEWEST.0;
 #[error(
     "a member that speaks protocol {found} cannot take part at cluster version {required}: upgrade that member first"
 )]
-pub(crate) struct TooOld {
+pub(crate) struct ProtocolTooOld {
     found: u32,
     required: ClusterVersion,
 }
 
 /// Checks that a member whose newest version is `protocol` supports `required`.
-pub(crate) const fn check(protocol: u32, required: ClusterVersion) -> Result<(), TooOld> {
+pub(crate) const fn check(protocol: u32, required: ClusterVersion) -> Result<(), ProtocolTooOld> {
     if protocol < required.0 {
-        return Err(TooOld {
+        return Err(ProtocolTooOld {
             found: protocol,
             required,
         });
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_member_is_refused_with_what_to_do() {
+    fn member_with_an_old_protocol_is_rejected_with_upgrade_advice() {
         for found in [13, 14, 21] {
             assert_eq!(check(found, ClusterVersion::V13), Ok(()));
         }

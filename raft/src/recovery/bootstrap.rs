@@ -4,81 +4,86 @@
 use std::time::Duration;
 
 use proto::raft::HelloReply;
-use raft_state::{ControlCommand, ControlLineage};
-use types::{ClusterVersion, Edition};
+use raft_state::{ClusterGeneration, ControlCommand};
+use types::{ClusterVersion, MembershipVersion};
 
 use super::data_loss::DataLossReporter;
-use crate::consensus::instance::Running;
+use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
-use crate::consensus::voters::{QUERY_TIMEOUT, ask_in, found};
+use crate::consensus::voters::{QUERY_TIMEOUT, bootstrap_group, request_admission};
 use crate::group::ControlGroup;
 use crate::network::hello;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// Between two tries to take part.
-pub(crate) const RETRY: Duration = Duration::from_millis(50);
+/// The delay between attempts to join or bootstrap the control group.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Returns when this member's vote counts in the control group. `founding`: it is the one to begin it. `keeps`: it has kept
-/// something of an earlier lineage.
-pub(crate) async fn take_part(
+/// Joins or bootstraps the control group, and returns once this member is a voter or its instance has stopped.
+/// `is_bootstrap_node`: it may initialize the group. `has_quarantine`: it retains data of an earlier cluster
+/// generation.
+pub(crate) async fn join_or_bootstrap(
     control: &Proposer<ControlGroup>,
-    running: Running<ControlGroup>,
-    (founding, keeps): (bool, bool),
+    running: RaftInstance<ControlGroup>,
+    (is_bootstrap_node, has_quarantine): (bool, bool),
 ) {
     let local = &control.local;
-    let mut said = false;
-    let mut reporter = DataLossReporter::new(local, keeps);
-    while !running.is_voter() && running.fatal().is_none() {
-        let answers = hello(local, &control.peers, QUERY_TIMEOUT).await;
-        let lacks = (!running.is_formed())
-            .then(|| reporter.hear(local, &answers))
+    let mut is_logged = false;
+    let mut reporter = DataLossReporter::new(local, has_quarantine);
+    while !running.is_voter() && running.fatal_error().is_none() {
+        let replies = hello(local, &control.peers, QUERY_TIMEOUT).await;
+        let data_loss = (!running.is_initialized())
+            .then(|| reporter.check(local, &replies))
             .flatten();
-        *local.awaits.lock() = Some(lacks.unwrap_or_else(|| awaited(local, &answers)));
-        if answers.iter().any(|answer| answer.control_formed) {
-            // Cancel safe: a question that nobody waits for any more may be answered all the same.
+        *local.wait_reason.lock() = Some(data_loss.unwrap_or_else(|| wait_reason(local, &replies)));
+        if replies.iter().any(|reply| reply.control_formed) {
+            // Cancel safe: an abandoned join request may still take effect, which is harmless.
             tokio::select! {
                 biased;
-                () = running.becomes_voter() => {}
-                () = ask_in(control, &running) => {}
+                () = running.wait_until_voter() => {}
+                () = request_admission(control, &running) => {}
             }
-        } else if founding && !running.is_formed() && may_found(local, answers.len()) {
-            let founded = found(&running).await;
+        } else if is_bootstrap_node
+            && !running.is_initialized()
+            && may_bootstrap(local, replies.len())
+        {
+            let founded = bootstrap_group(&running).await;
             tracing::info!(founded, "bootstrapping the control group");
             if founded {
-                set_initial_version(control, &answers).await;
+                set_initial_version(control, &replies).await;
             }
-        } else if !running.is_formed() && !said {
-            said = true;
-            tracing::info!("{}", awaited(local, &answers));
+        } else if !running.is_initialized() && !is_logged {
+            is_logged = true;
+            tracing::info!("{}", wait_reason(local, &replies));
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
-    *local.awaits.lock() = None;
+    *local.wait_reason.lock() = None;
 }
 
-/// Only one member founds, and only when most of the members have said that there is nothing to join:
-/// a node with an empty disk must not found a second cluster beside the one that it has forgotten. Where node.toml
-/// has a list that was agreed on, there was one, and whoever is silent may have it still: then all must say so. And who
-/// has held something itself never founds: what was agreed on is not given up without a person's word.
-pub(crate) fn may_found(local: &Local, answers: usize) -> bool {
-    let view = local.roster.now();
+/// Whether this member may bootstrap the cluster, after `replies` other members reported that none exists.
+///
+/// Only the bootstrap node may, and it needs a majority, so that a node with an empty disk does not create a second
+/// cluster. If `node.toml` has a committed member list, an unreachable member may still hold that cluster, so all
+/// members must reply. A member that has held data never bootstraps: only an operator may discard committed data.
+pub(crate) fn may_bootstrap(local: &LocalState, replies: usize) -> bool {
+    let view = local.roster.current();
     let members = view.members().len();
-    let needed = if view.edition() == Edition::default() {
+    let needed = if view.version() == MembershipVersion::default() {
         members / 2 + 1
     } else {
         members
     };
-    view.founder() == Some(local.me.id) && !local.had_content && answers + 1 >= needed
+    view.bootstrap_node() == Some(local.member.id) && !local.had_data && replies + 1 >= needed
 }
 
-/// What is missing before this member takes part, in an operator's words.
-pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
-    let inside = answers.iter().filter(|answer| answer.control_formed);
-    let has_left = |answer: &HelloReply| {
-        let lineage = ControlLineage::from_wire(answer.control_lineage);
-        lineage.is_some_and(|lineage| local.has_left(lineage))
+/// A message for operators that says why this member has not joined the control group yet.
+pub(crate) fn wait_reason(local: &LocalState, replies: &[HelloReply]) -> String {
+    let inside = replies.iter().filter(|reply| reply.control_formed);
+    let has_left = |reply: &HelloReply| {
+        let cluster_generation = ClusterGeneration::from_wire(reply.control_lineage);
+        cluster_generation.is_some_and(|cluster_generation| local.has_left(cluster_generation))
     };
-    let (left, inside): (Vec<_>, Vec<_>) = inside.partition(|answer| has_left(answer));
+    let (left, inside): (Vec<_>, Vec<_>) = inside.partition(|reply| has_left(reply));
     if let ([there, ..], []) = (left.as_slice(), inside.as_slice()) {
         return format!(
             "this member left the cluster generation of {} for a node that forced quorum and \
@@ -87,7 +92,7 @@ pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
             there.name
         );
     }
-    let inside: Vec<_> = inside.iter().map(|answer| answer.name.as_str()).collect();
+    let inside: Vec<_> = inside.iter().map(|reply| reply.name.as_str()).collect();
     if !inside.is_empty() {
         return format!(
             "waiting to be added by {}: this takes seconds if there is a quorum without this \
@@ -95,15 +100,15 @@ pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
             inside.join(" and ")
         );
     }
-    match local.founder().filter(|_| !local.had_content) {
-        Some(founder) if founder == local.me.id => {
+    match local.bootstrap_node().filter(|_| !local.had_data) {
+        Some(bootstrap_node) if bootstrap_node == local.member.id => {
             "there is no cluster yet: this member bootstraps it once a majority of members \
              answers"
                 .to_owned()
         }
-        Some(founder) => format!(
+        Some(bootstrap_node) => format!(
             "there is no cluster yet: waiting for {}, the only member that can bootstrap it",
-            local.name_of(founder)
+            local.name_of(bootstrap_node)
         ),
         None => {
             "no reachable member is in a cluster or may bootstrap one: waiting for a member of \
@@ -113,9 +118,9 @@ pub(crate) fn awaited(local: &Local, answers: &[HelloReply]) -> String {
     }
 }
 
-/// Starts a new cluster at the newest version that this member and those who sent `answers` support.
-async fn set_initial_version(control: &Proposer<ControlGroup>, answers: &[HelloReply]) {
-    let newest = answers.iter().map(|answer| ClusterVersion(answer.protocol));
+/// Starts a new cluster at the newest version that this member and the senders of `replies` support.
+async fn set_initial_version(control: &Proposer<ControlGroup>, replies: &[HelloReply]) {
+    let newest = replies.iter().map(|reply| ClusterVersion(reply.protocol));
     let version = newest.fold(ClusterVersion::NEWEST, Ord::min);
     if version > ClusterVersion::default()
         && let Err(error) = control
@@ -134,34 +139,35 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
 
     #[test]
-    fn who_has_left_a_lineage_waits_for_the_other_one() {
+    fn wait_reason_names_a_cluster_generation_that_the_member_has_left() {
         let a = pair_with_witness(NodeId(1));
-        let lineage = ControlLineage::first(NodeId(2));
+        let cluster_generation = ClusterGeneration::first(NodeId(2));
         let there = HelloReply {
             name: "b".to_owned(),
             control_formed: true,
-            control_lineage: lineage.wire(),
+            control_lineage: cluster_generation.to_wire(),
             ..HelloReply::default()
         };
-        assert!(awaited(&a, std::slice::from_ref(&there)).contains("to be added by b"));
-        a.leaves(lineage);
-        assert!(awaited(&a, &[there]).contains("left the cluster generation of b"));
+        assert!(wait_reason(&a, std::slice::from_ref(&there)).contains("to be added by b"));
+        a.record_left(cluster_generation);
+        assert!(wait_reason(&a, &[there]).contains("left the cluster generation of b"));
     }
 
     #[test]
-    fn who_waits_for_a_cluster_says_for_whom() {
+    fn wait_reason_names_the_member_that_must_bootstrap_or_admit_this_one() {
         let [mut a, b] = [NodeId(1), NodeId(2)].map(pair_with_witness);
-        let founder = a.name_of(a.me.id);
-        let for_founder = format!("waiting for {founder}, the only member that can bootstrap it");
-        assert!(awaited(&b, &[]).contains(&for_founder));
-        assert!(awaited(&a, &[]).contains("this member bootstraps it"));
-        a.had_content = true;
-        assert!(awaited(&a, &[]).contains("or may bootstrap one"));
+        let bootstrap_node = a.name_of(a.member.id);
+        let for_founder =
+            format!("waiting for {bootstrap_node}, the only member that can bootstrap it");
+        assert!(wait_reason(&b, &[]).contains(&for_founder));
+        assert!(wait_reason(&a, &[]).contains("this member bootstraps it"));
+        a.had_data = true;
+        assert!(wait_reason(&a, &[]).contains("or may bootstrap one"));
         let inside = HelloReply {
             control_formed: true,
             name: "b".to_owned(),
             ..HelloReply::default()
         };
-        assert!(awaited(&a, &[inside]).contains("added by b:"));
+        assert!(wait_reason(&a, &[inside]).contains("added by b:"));
     }
 }

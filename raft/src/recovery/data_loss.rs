@@ -4,52 +4,52 @@
 use std::time::Duration;
 
 use proto::raft::HelloReply;
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 use types::{Instant, NodeId};
 
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// Between two times that operators are told.
-const OUTCRY: Duration = Duration::from_mins(1);
+/// The interval between data loss errors in the log, and the grace period for members that are still starting.
+const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The members that could restore this member's empty store.
 #[derive(Debug, Eq, PartialEq)]
 enum RestoreSource {
-    /// Somebody who takes part, or nothing was ever agreed on.
-    Given,
-    /// Perhaps these nodes, which do not answer.
-    Silent(Vec<NodeId>),
-    /// Nobody: every other node holds nothing either. A witness only remembers that there was something.
+    /// No data is missing: a node with a leader can restore the store, or nothing was ever committed.
+    Available,
+    /// These nodes may have the data, but do not reply.
+    Unreachable(Vec<NodeId>),
+    /// No node has the data. A witness knows only that a cluster existed.
     None,
-    /// The same, and this node has kept something of a lineage that lost.
-    Kept,
-    /// The others, who hold what was agreed on before this node went on without them.
-    Earlier(ControlLineage),
-    /// The others, if one of them led: perhaps they lack what was agreed on without them, and a witness that knows of it gives
-    /// them no vote.
+    /// No other node has the latest data, but this node has quarantined data of a superseded cluster generation.
+    LocalQuarantine,
+    /// The other nodes hold only this cluster generation, which lacks commits that this node made after forcing quorum.
+    EarlierGeneration(ClusterGeneration),
+    /// Other nodes have data but no leader. They may lack later commits, in which case the witness refuses to vote for
+    /// them.
     Leaderless,
 }
 
-fn hope(local: &Local, answers: &[HelloReply]) -> RestoreSource {
+fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     let of = |node: NodeId| {
-        let mut answers = answers.iter();
-        answers.find(|answer| answer.node == u32::from(node.0))
+        let mut replies = replies.iter();
+        replies.find(|answer| answer.node == u32::from(node.0))
     };
-    let was_something = local.had_content || answers.iter().any(|answer| answer.control_formed);
+    let cluster_existed = local.had_data || replies.iter().any(|answer| answer.control_formed);
     let holds = |node| of(node).filter(|answer| answer.control_formed);
-    if !was_something {
-        return RestoreSource::Given;
+    if !cluster_existed {
+        return RestoreSource::Available;
     }
     let held: Vec<_> = local.other_nodes().filter_map(holds).collect();
     if !held.is_empty() {
         let lineages = held.iter().map(|answer| answer.control_lineage);
-        let newest = lineages.filter_map(ControlLineage::from_wire).max();
-        if let Some(earlier) = newest.filter(|newest| local.has_been_beyond(*newest)) {
-            return RestoreSource::Earlier(earlier);
+        let newest = lineages.filter_map(ClusterGeneration::from_wire).max();
+        if let Some(earlier) = newest.filter(|newest| local.had_data_beyond(*newest)) {
+            return RestoreSource::EarlierGeneration(earlier);
         }
         let leads = |answer: &&HelloReply| answer.control_committed.is_some();
         return if held.iter().any(leads) {
-            RestoreSource::Given
+            RestoreSource::Available
         } else {
             RestoreSource::Leaderless
         };
@@ -61,57 +61,63 @@ fn hope(local: &Local, answers: &[HelloReply]) -> RestoreSource {
     if silent.is_empty() {
         RestoreSource::None
     } else {
-        RestoreSource::Silent(silent)
+        RestoreSource::Unreachable(silent)
     }
 }
 
 /// Logs once a minute which node an empty member waits for, or that the data is lost.
 pub(crate) struct DataLossReporter {
-    /// This node has kept aside what it held before.
-    keeps: bool,
-    not_before: Instant,
-    /// Nobody is missing who may still be starting.
-    missing_from: Instant,
+    /// Whether this node has quarantined data.
+    has_quarantine: bool,
+    next_log_at: Instant,
+    /// The end of the startup grace period. Until then, an unreachable or leaderless node is not logged as an error.
+    grace_until: Instant,
 }
 
 impl DataLossReporter {
-    pub(crate) fn new(local: &Local, keeps: bool) -> Self {
+    pub(crate) fn new(local: &LocalState, has_quarantine: bool) -> Self {
         let now = local.clock.now();
         Self {
-            keeps,
-            not_before: now,
-            missing_from: now + OUTCRY,
+            has_quarantine,
+            next_log_at: now,
+            grace_until: now + REPORT_INTERVAL,
         }
     }
 
-    /// These are the latest `answers` to a member that holds nothing. Returns what it lacks, if that is more than time.
-    pub(crate) fn hear(&mut self, local: &Local, answers: &[HelloReply]) -> Option<String> {
+    /// Evaluates the latest hello `replies` for a member with an empty store. Returns a message for operators if
+    /// waiting alone may not restore the data, and logs it periodically.
+    pub(crate) fn check(&mut self, local: &LocalState, replies: &[HelloReply]) -> Option<String> {
         let now = local.clock.now();
-        let mut hope = hope(local, answers);
-        if self.keeps && matches!(hope, RestoreSource::None | RestoreSource::Earlier(_)) {
-            hope = RestoreSource::Kept;
+        let mut hope = restore_source(local, replies);
+        if self.has_quarantine
+            && matches!(
+                hope,
+                RestoreSource::None | RestoreSource::EarlierGeneration(_)
+            )
+        {
+            hope = RestoreSource::LocalQuarantine;
         }
-        let is_young = now < self.missing_from;
-        // It may be about to be elected.
-        if hope == RestoreSource::Leaderless && is_young {
+        let in_grace_period = now < self.grace_until;
+        // A leader may be about to be elected.
+        if hope == RestoreSource::Leaderless && in_grace_period {
             return None;
         }
-        let lacks = hope.lacks(|node| local.name_of(node))?;
-        let may_be_starting = matches!(hope, RestoreSource::Silent(_)) && is_young;
-        if now >= self.not_before && !may_be_starting {
+        let lacks = hope.operator_message(|node| local.name_of(node))?;
+        let may_be_starting = matches!(hope, RestoreSource::Unreachable(_)) && in_grace_period;
+        if now >= self.next_log_at && !may_be_starting {
             tracing::error!("{lacks}");
-            self.not_before = now + OUTCRY;
+            self.next_log_at = now + REPORT_INTERVAL;
         }
         Some(lacks)
     }
 }
 
 impl RestoreSource {
-    /// What is lacking, and what an operator can do about it.
-    fn lacks(&self, name_of: impl Fn(NodeId) -> String) -> Option<String> {
+    /// A message that says which data is missing and what an operator can do; `None` if none is missing.
+    fn operator_message(&self, name_of: impl Fn(NodeId) -> String) -> Option<String> {
         match self {
-            Self::Given => None,
-            Self::Silent(silent) => {
+            Self::Available => None,
+            Self::Unreachable(silent) => {
                 let names: Vec<_> = silent.iter().map(|node| name_of(*node)).collect();
                 Some(format!(
                     "this member has no cluster data and is waiting for a node that may have \
@@ -119,8 +125,8 @@ impl RestoreSource {
                     names.join(" or ")
                 ))
             }
-            Self::Earlier(lineage) => Some(format!(
-                "this node's store is lost, and the other node's data ({lineage}) lacks \
+            Self::EarlierGeneration(cluster_generation) => Some(format!(
+                "this node's store is lost, and the other node's data ({cluster_generation}) lacks \
                  commits made here: restore a backup or 'control.damaged', or discard those \
                  commits (see docs/operate/recovery.md)"
             )),
@@ -131,7 +137,7 @@ impl RestoreSource {
                  cluster force-quorum --force' on one of them (see docs/operate/recovery.md)"
                     .to_owned(),
             ),
-            Self::Kept => Some(
+            Self::LocalQuarantine => Some(
                 "the latest commits exist only in this node's quarantine: run 'tandem request \
                  cluster force-quorum --force' here to continue with them"
                     .to_owned(),
@@ -149,7 +155,7 @@ impl RestoreSource {
 
 #[cfg(test)]
 mod tests {
-    use types::Edition;
+    use types::MembershipVersion;
 
     use super::*;
     use crate::peers::local::tests::pair_with_witness;
@@ -159,7 +165,7 @@ mod tests {
     const B: NodeId = NodeId(2);
     const W: NodeId = NodeId(3);
 
-    fn answer((node, control_formed): (NodeId, bool)) -> HelloReply {
+    fn reply((node, control_formed): (NodeId, bool)) -> HelloReply {
         HelloReply {
             node: node.0.into(),
             control_formed,
@@ -168,82 +174,89 @@ mod tests {
         }
     }
 
-    fn hope_of(had_content: bool, answers: &[(NodeId, bool)]) -> RestoreSource {
+    fn restore_source_for(had_data: bool, replies: &[(NodeId, bool)]) -> RestoreSource {
         let mut local = pair_with_witness(A);
-        local.had_content = had_content;
-        let answers: Vec<_> = answers.iter().copied().map(answer).collect();
-        hope(&local, &answers)
+        local.had_data = had_data;
+        let replies: Vec<_> = replies.iter().copied().map(reply).collect();
+        restore_source(&local, &replies)
     }
 
     #[test]
-    fn a_first_start_waits_for_nobody_who_could_restore_it() {
-        assert_eq!(hope_of(false, &[]), RestoreSource::Given);
+    fn first_start_reports_no_data_loss() {
+        assert_eq!(restore_source_for(false, &[]), RestoreSource::Available);
         assert_eq!(
-            hope_of(false, &[(B, false), (W, false)]),
-            RestoreSource::Given
+            restore_source_for(false, &[(B, false), (W, false)]),
+            RestoreSource::Available
         );
     }
 
     #[test]
-    fn another_node_gives_everything_and_a_witness_nothing() {
-        assert_eq!(hope_of(true, &[(B, true), (W, true)]), RestoreSource::Given);
+    fn empty_store_can_be_restored_from_a_node_but_not_from_a_witness() {
         assert_eq!(
-            hope_of(false, &[(B, false), (W, true)]),
+            restore_source_for(true, &[(B, true), (W, true)]),
+            RestoreSource::Available
+        );
+        assert_eq!(
+            restore_source_for(false, &[(B, false), (W, true)]),
             RestoreSource::None
         );
-        assert_eq!(hope_of(true, &[(B, false)]), RestoreSource::None);
+        assert_eq!(restore_source_for(true, &[(B, false)]), RestoreSource::None);
     }
 
     #[test]
-    fn whoever_holds_something_gives_nothing_while_nobody_leads() {
+    fn leaderless_peer_is_reported_as_no_restore_source_after_the_grace_period() {
         let local = pair_with_witness(A);
-        let answers = [HelloReply {
+        let replies = [HelloReply {
             control_committed: None,
-            ..answer((B, true))
+            ..reply((B, true))
         }];
-        assert_eq!(hope(&local, &answers), RestoreSource::Leaderless);
+        assert_eq!(restore_source(&local, &replies), RestoreSource::Leaderless);
         let mut reporter = DataLossReporter::new(&local, false);
         assert_eq!(
-            reporter.hear(&local, &answers),
+            reporter.check(&local, &replies),
             None,
             "it may be elected yet"
         );
-        reporter.missing_from = Instant::START;
-        let lacks = reporter.hear(&local, &answers).unwrap();
+        reporter.grace_until = Instant::START;
+        let lacks = reporter.check(&local, &replies).unwrap();
         assert!(lacks.contains("no node with data is the leader"), "{lacks}");
     }
 
     #[test]
-    fn what_is_older_than_the_list_of_members_is_no_help() {
+    fn peer_in_a_generation_older_than_the_member_list_is_no_restore_source() {
         let mut local = pair_with_witness(A);
-        local.had_content = true;
-        let members = local.roster.now().members().to_vec();
-        let lineage = ControlLineage::first(B);
+        local.had_data = true;
+        let members = local.roster.current().members().to_vec();
+        let cluster_generation = ClusterGeneration::first(B);
         let others = [HelloReply {
-            control_lineage: lineage.wire(),
-            ..answer((B, true))
+            control_lineage: cluster_generation.to_wire(),
+            ..reply((B, true))
         }];
         for (generation, expected) in [
-            (1, RestoreSource::Given),
-            (2, RestoreSource::Earlier(lineage)),
+            (1, RestoreSource::Available),
+            (2, RestoreSource::EarlierGeneration(cluster_generation)),
         ] {
-            let edition = Edition {
+            let membership_version = MembershipVersion {
                 generation,
                 index: 7,
             };
-            local.roster = Roster::new(members.clone(), edition);
-            assert_eq!(hope(&local, &others), expected, "{edition}");
+            local.roster = Roster::new(members.clone(), membership_version);
+            assert_eq!(
+                restore_source(&local, &others),
+                expected,
+                "{membership_version}"
+            );
         }
     }
 
     #[test]
-    fn what_was_kept_aside_is_named_before_a_new_cluster_is() {
+    fn data_loss_message_recommends_quarantined_data_before_a_new_cluster() {
         let mut local = pair_with_witness(A);
-        local.had_content = true;
-        let others = [answer((B, false)), answer((W, false))];
-        let lacks = |keeps| {
-            DataLossReporter::new(&local, keeps)
-                .hear(&local, &others)
+        local.had_data = true;
+        let others = [reply((B, false)), reply((W, false))];
+        let lacks = |has_quarantine| {
+            DataLossReporter::new(&local, has_quarantine)
+                .check(&local, &others)
                 .unwrap()
         };
         assert!(lacks(true).contains("force-quorum --force' here"));
@@ -251,8 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_answer_may_have_it() {
-        assert_eq!(hope_of(true, &[(W, true)]), RestoreSource::Silent(vec![B]));
-        assert_eq!(hope_of(false, &[(W, true)]), RestoreSource::Silent(vec![B]));
+    fn unreachable_node_is_a_possible_restore_source() {
+        assert_eq!(
+            restore_source_for(true, &[(W, true)]),
+            RestoreSource::Unreachable(vec![B])
+        );
+        assert_eq!(
+            restore_source_for(false, &[(W, true)]),
+            RestoreSource::Unreachable(vec![B])
+        );
     }
 }

@@ -8,39 +8,38 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use raft_state::{Batch, Checksum, ClusterState, Names, StateCommand, StateOutcome};
+use raft_state::{Batch, Checksum, ClusterState, NameInterner, StateCommand, StateOutcome};
 use runtime::Clock;
 use tokio::sync::{Notify, mpsc};
 use types::{Instant, NeighborRecord, NodeId, SessionChange};
 
 use super::checksums::ChecksumHistory;
 use crate::group::MemoryGroup;
-use crate::store::{Applied, Observer};
+use crate::store::{AppliedState, Observer};
 
-/// What the state group agreed on.
+/// One committed update of the state group: a full snapshot, or a batch of changes.
 #[derive(Clone, Debug)]
-pub enum Committed {
-    /// Everything, as it is now: the first thing that a consumer gets, and what it gets instead of
-    /// changes that it was too slow for. What the consumer holds beyond it may be newer: nothing is to
-    /// be deleted because it is missing here, but by an audit ([`Changes::checkpoint`]).
+pub enum CommittedUpdate {
+    /// The whole current state. A consumer gets it first, and again whenever it falls behind. The consumer may hold
+    /// newer sessions, so only an audit ([`ChangeStream::checkpoint`]) may delete those that are missing here.
     Snapshot(Arc<ClusterState>),
-    /// What one node did.
+    /// A batch of changes proposed by one node.
     Batch {
-        /// Which node.
+        /// The node that proposed the batch.
         proposer: NodeId,
         /// Whether this node proposed it, so that its tables hold it already.
         own: bool,
-        /// Changes of sessions; those that came too late are not among them.
+        /// The session changes, without those that were stale when applied.
         sessions: Vec<SessionChange>,
-        /// Neighbours that were resolved.
+        /// The neighbour entries that the proposer has resolved.
         neighbors: Vec<NeighborRecord>,
-        /// When it became part of this member's state.
-        agreed_at: Instant,
+        /// The time at which this member applied the batch.
+        applied_at: Instant,
     },
 }
 
-impl Committed {
-    /// How many changes those are; of a snapshot, how many sessions and neighbours.
+impl CommittedUpdate {
+    /// The number of changes in a batch, or of sessions and neighbours in a snapshot.
     pub fn len(&self) -> usize {
         match self {
             Self::Snapshot(state) => state.session_count() + state.neighbors().count(),
@@ -52,72 +51,72 @@ impl Committed {
         }
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the update has no sessions and no neighbours.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// One consumer's view of what is committed, in order.
+/// One consumer's ordered stream of committed state group updates.
 #[derive(Debug)]
-pub struct Changes {
-    me: NodeId,
-    queue: mpsc::Receiver<Merged>,
-    names: Names,
-    lag: Arc<Lag>,
-    applied: Arc<Applied<MemoryGroup>>,
+pub struct ChangeStream {
+    local_id: NodeId,
+    queue: mpsc::Receiver<AppliedBatch>,
+    names: NameInterner,
+    lag: Arc<ConsumerLag>,
+    applied: Arc<AppliedState<MemoryGroup>>,
 }
 
-/// A batch that became part of the state. Unpacked by the consumer, so that the consensus need not.
+/// A batch that was applied to the state. The consumer unpacks it, to keep that work off the Raft thread.
 #[derive(Debug)]
-struct Merged {
+struct AppliedBatch {
     batch: Arc<Batch>,
-    /// Places of the changes that came too late; nearly always empty.
+    /// The indexes of the changes that were stale when applied; almost always empty.
     stale: Vec<u32>,
-    agreed_at: Instant,
+    applied_at: Instant,
 }
 
-impl Merged {
-    fn unpack(self, me: NodeId, names: &mut Names) -> Committed {
+impl AppliedBatch {
+    fn unpack(self, local_id: NodeId, names: &mut NameInterner) -> CommittedUpdate {
         let Self {
             batch,
             stale,
-            agreed_at,
+            applied_at,
         } = self;
-        let is_stale = |place: u32| stale.binary_search(&place).is_ok();
+        let is_stale = |index: u32| stale.binary_search(&index).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
-        Committed::Batch {
+        CommittedUpdate::Batch {
             proposer: batch.proposer,
-            own: batch.proposer == me,
+            own: batch.proposer == local_id,
             sessions: changes
-                .filter(|(place, _)| !is_stale(*place))
+                .filter(|(index, _)| !is_stale(*index))
                 .filter_map(|(_, change)| change.unpack(names))
                 .collect(),
             neighbors: batch.neighbors.clone(),
-            agreed_at,
+            applied_at,
         }
     }
 }
 
 #[derive(Debug)]
-struct Lag {
+struct ConsumerLag {
     behind: AtomicBool,
-    news: Notify,
+    notify: Notify,
 }
 
-impl Changes {
-    /// What waits to be consumed, and the answer of the state that it leads to, both of one moment: so
-    /// whoever has consumed it can compare. The question gets the state and the index of the last entry in it. `None` while the consumer is behind, and its next change is
-    /// everything.
+impl ChangeStream {
+    /// Atomically drains the queued updates and runs `query` on the state that they lead to, so that the consumer can
+    /// compare its tables with that state. `query` also gets the last applied index. Returns `None` while the consumer
+    /// is behind and its next update is a snapshot.
     ///
-    /// Nothing is applied meanwhile: ask what is quickly answered. A clone would be quick, too, but each
-    /// shard that changes while it lives is copied.
+    /// Applying is blocked meanwhile, so `query` must be fast. Cloning the state is fast too, but every shard that
+    /// changes while the clone lives is copied.
     pub fn checkpoint<T>(
         &mut self,
-        question: impl FnOnce(&ClusterState, u64) -> T,
-    ) -> Option<(Vec<Committed>, T)> {
-        // Changes are queued while the state is held, so nothing comes between the two.
-        let (waiting, answer) = self.applied.ask_at(|state, index| {
+        query: impl FnOnce(&ClusterState, u64) -> T,
+    ) -> Option<(Vec<CommittedUpdate>, T)> {
+        // Updates are queued under the state lock, so none can arrive between draining and querying.
+        let (waiting, result) = self.applied.with_state_and_index(|state, index| {
             if self.lag.behind.load(Ordering::Acquire) {
                 return None;
             }
@@ -125,100 +124,99 @@ impl Changes {
             while let Ok(merged) = self.queue.try_recv() {
                 waiting.push(merged);
             }
-            Some((waiting, question(state, index)))
+            Some((waiting, query(state, index)))
         })?;
-        let unpack = |merged: Merged| merged.unpack(self.me, &mut self.names);
-        Some((waiting.into_iter().map(unpack).collect(), answer))
+        let unpack = |merged: AppliedBatch| merged.unpack(self.local_id, &mut self.names);
+        Some((waiting.into_iter().map(unpack).collect(), result))
     }
 
-    /// The next change; `None` when the group has ended for good. Cancel safe: nothing is taken from
-    /// the queue before it is returned.
-    pub async fn next(&mut self) -> Option<Committed> {
+    /// The next update; `None` once the group has stopped permanently. Cancel safe.
+    pub async fn next(&mut self) -> Option<CommittedUpdate> {
         loop {
-            // The publisher sets the mark after the state has changed, so a clone taken after the
-            // mark was cleared holds everything that was dropped until then.
+            // The hub sets the flag after the state has changed, so a clone taken after clearing it includes all
+            // dropped updates.
             if self.lag.behind.swap(false, Ordering::AcqRel) {
                 while self.queue.try_recv().is_ok() {}
-                return Some(Committed::Snapshot(Arc::new(self.applied.state())));
+                return Some(CommittedUpdate::Snapshot(Arc::new(self.applied.state())));
             }
             // Both branches only wait.
             tokio::select! {
                 biased;
-                () = self.lag.news.notified() => {}
+                () = self.lag.notify.notified() => {}
                 next = self.queue.recv() => {
-                    return Some(next?.unpack(self.me, &mut self.names));
+                    return Some(next?.unpack(self.local_id, &mut self.names));
                 }
             }
         }
     }
 }
 
-/// Hands committed changes to all consumers.
+/// Distributes committed state group updates to all local consumers.
 #[derive(Debug)]
-pub(crate) struct Hub {
-    me: NodeId,
-    unread: usize,
+pub(crate) struct ChangeHub {
+    local_id: NodeId,
+    queue_capacity: usize,
     clock: Clock,
-    // Taken by the applier for microseconds and by whoever subscribes, once.
+    // Locked for microseconds per applied entry, and once per subscription.
     consumers: Mutex<Vec<Consumer>>,
-    trail: Mutex<ChecksumHistory>,
-    applied: Arc<Applied<MemoryGroup>>,
+    checksums: Mutex<ChecksumHistory>,
+    applied: Arc<AppliedState<MemoryGroup>>,
 }
 
 #[derive(Debug)]
 struct Consumer {
-    queue: mpsc::Sender<Merged>,
-    lag: Arc<Lag>,
+    queue: mpsc::Sender<AppliedBatch>,
+    lag: Arc<ConsumerLag>,
 }
 
 impl Consumer {
     fn fall_behind(&self) {
         self.lag.behind.store(true, Ordering::Release);
-        self.lag.news.notify_one();
+        self.lag.notify.notify_one();
     }
 }
 
-impl Hub {
-    pub(crate) fn new(me: NodeId, unread: usize, clock: Clock) -> Self {
+impl ChangeHub {
+    pub(crate) fn new(local_id: NodeId, queue_capacity: usize, clock: Clock) -> Self {
         Self {
-            me,
-            unread,
+            local_id,
+            queue_capacity,
             clock,
             consumers: Mutex::default(),
-            trail: Mutex::default(),
+            checksums: Mutex::default(),
             applied: Arc::default(),
         }
     }
 
-    pub(crate) const fn agreed(&self) -> &Arc<Applied<MemoryGroup>> {
+    pub(crate) const fn applied_state(&self) -> &Arc<AppliedState<MemoryGroup>> {
         &self.applied
     }
 
     pub(crate) fn checksum_at(&self, index: u64) -> Option<Checksum> {
-        self.trail.lock().at(index)
+        self.checksums.lock().at(index)
     }
 
-    pub(crate) fn subscribe(&self) -> Changes {
-        let (queue, receiver) = mpsc::channel(self.unread);
-        let lag = Arc::new(Lag {
+    pub(crate) fn subscribe(&self) -> ChangeStream {
+        let (queue, receiver) = mpsc::channel(self.queue_capacity);
+        let lag = Arc::new(ConsumerLag {
             behind: AtomicBool::new(true),
-            news: Notify::new(),
+            notify: Notify::new(),
         });
         self.consumers.lock().push(Consumer {
             queue,
             lag: Arc::clone(&lag),
         });
-        Changes {
-            me: self.me,
+        ChangeStream {
+            local_id: self.local_id,
             queue: receiver,
-            names: Names::default(),
+            names: NameInterner::default(),
             lag,
             applied: Arc::clone(&self.applied),
         }
     }
 }
 
-impl Observer<MemoryGroup> for Hub {
+impl Observer<MemoryGroup> for ChangeHub {
     fn applied(
         &self,
         index: u64,
@@ -226,7 +224,7 @@ impl Observer<MemoryGroup> for Hub {
         command: &StateCommand,
         outcome: &StateOutcome,
     ) {
-        self.trail.lock().push(index, state.checksum());
+        self.checksums.lock().push(index, state.checksum());
         let (StateCommand::Batch(batch), StateOutcome::Applied { stale }) = (command, outcome)
         else {
             return;
@@ -234,28 +232,28 @@ impl Observer<MemoryGroup> for Hub {
         let mut consumers = self.consumers.lock();
         consumers.retain(|consumer| !consumer.queue.is_closed());
         for consumer in consumers.iter() {
-            let Ok(place) = consumer.queue.try_reserve() else {
+            let Ok(permit) = consumer.queue.try_reserve() else {
                 consumer.fall_behind();
                 continue;
             };
-            place.send(Merged {
+            permit.send(AppliedBatch {
                 batch: Arc::clone(batch),
                 stale: stale.clone(),
-                agreed_at: self.clock.now(),
+                applied_at: self.clock.now(),
             });
         }
     }
 
     fn replaced(&self, _index: u64, _state: &ClusterState) {
-        // It may be another generation's, whose log counts anew.
-        *self.trail.lock() = ChecksumHistory::default();
+        // The new state may belong to another generation, whose log indexes restart.
+        *self.checksums.lock() = ChecksumHistory::default();
         self.consumers.lock().iter().for_each(Consumer::fall_behind);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use raft_state::{Incarnation, Packed};
+    use raft_state::{Incarnation, PackedChanges};
 
     use super::*;
 
@@ -264,44 +262,52 @@ mod tests {
             proposer: NodeId(2),
             incarnation: Incarnation(1),
             sequence,
-            sessions: Packed::default(),
+            sessions: PackedChanges::default(),
             neighbors: Vec::new(),
         })
     }
 
-    fn apply(hub: &Hub, sequence: u64) {
+    fn apply(hub: &ChangeHub, sequence: u64) {
         let outcome = StateOutcome::Applied { stale: Vec::new() };
-        hub.applied(1, &hub.agreed().state(), &batch(sequence), &outcome);
+        hub.applied(1, &hub.applied_state().state(), &batch(sequence), &outcome);
     }
 
     #[tokio::test]
-    async fn a_consumer_begins_with_everything_and_goes_on_with_changes() {
-        let hub = Hub::new(NodeId(1), 4, Clock::start());
+    async fn consumer_receives_a_snapshot_first_and_then_batches() {
+        let hub = ChangeHub::new(NodeId(1), 4, Clock::start());
         let mut changes = hub.subscribe();
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
         apply(&hub, 1);
         assert!(matches!(
             changes.next().await,
-            Some(Committed::Batch { own: false, .. })
+            Some(CommittedUpdate::Batch { own: false, .. })
         ));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_batch_that_has_waited_for_its_consumer_says_since_when() {
+    async fn queued_batch_carries_the_time_at_which_it_was_applied() {
         let clock = Clock::start();
-        let hub = Hub::new(NodeId(1), 4, clock);
+        let hub = ChangeHub::new(NodeId(1), 4, clock);
         let mut changes = hub.subscribe();
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
         let then = clock.now();
         apply(&hub, 1);
         tokio::time::advance(std::time::Duration::from_millis(300)).await;
         let late = changes.next().await;
-        assert!(matches!(late, Some(Committed::Batch { agreed_at, .. }) if agreed_at == then));
+        assert!(
+            matches!(late, Some(CommittedUpdate::Batch { applied_at, .. }) if applied_at == then)
+        );
     }
 
     #[test]
-    fn checksums_of_a_state_that_was_replaced_are_forgotten() {
-        let hub = Hub::new(NodeId(1), 4, Clock::start());
+    fn checksum_history_is_cleared_when_the_state_is_replaced() {
+        let hub = ChangeHub::new(NodeId(1), 4, Clock::start());
         apply(&hub, 1);
         assert!(hub.checksum_at(1).is_some());
         hub.replaced(0, &ClusterState::default());
@@ -309,15 +315,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_checkpoint_is_what_waits_and_the_state_that_it_leads_to() {
-        let hub = Hub::new(NodeId(1), 2, Clock::start());
+    async fn checkpoint_drains_queued_batches_and_fails_while_the_consumer_is_behind() {
+        let hub = ChangeHub::new(NodeId(1), 2, Clock::start());
         let mut changes = hub.subscribe();
         let sessions = |state: &ClusterState, _| state.session_count();
         assert!(
             changes.checkpoint(sessions).is_none(),
-            "it begins with everything"
+            "the initial snapshot is pending"
         );
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
         apply(&hub, 1);
         apply(&hub, 2);
         let (waiting, held) = changes.checkpoint(sessions).unwrap();
@@ -328,22 +337,31 @@ mod tests {
             apply(&hub, sequence);
         }
         assert!(changes.checkpoint(sessions).is_none(), "it fell behind");
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
     }
 
     #[tokio::test]
-    async fn a_consumer_that_is_too_slow_gets_everything_instead() {
-        let hub = Hub::new(NodeId(2), 2, Clock::start());
+    async fn slow_consumer_receives_a_snapshot_instead_of_the_missed_batches() {
+        let hub = ChangeHub::new(NodeId(2), 2, Clock::start());
         let mut changes = hub.subscribe();
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
         for sequence in 1..=3 {
             apply(&hub, sequence);
         }
-        assert!(matches!(changes.next().await, Some(Committed::Snapshot(_))));
+        assert!(matches!(
+            changes.next().await,
+            Some(CommittedUpdate::Snapshot(_))
+        ));
         apply(&hub, 4);
         assert!(matches!(
             changes.next().await,
-            Some(Committed::Batch { own: true, .. })
+            Some(CommittedUpdate::Batch { own: true, .. })
         ));
         drop(hub);
         assert!(changes.next().await.is_none());

@@ -15,56 +15,57 @@ use types::{Epoch, Giid, NeighborRecord, SessionChange, SessionId};
 
 use crate::error::PublishRefused;
 
-/// Part of each batch that is for the backlog, however much news there is: until it is told, the standby lacks it.
-const BACKLOG_SHARE: usize = 8;
+/// One over this number is the share of each batch reserved for the backlog, so that new changes cannot starve it.
+const BACKLOG_SHARE_DIVISOR: usize = 8;
 
-/// Shared between those who publish and the proposer.
+/// The queue of local session and neighbour changes, shared between their producers and the task that proposes them.
 #[derive(Debug)]
-pub(crate) struct Pending {
-    // Held for the time of a few map operations, never across a wait.
+pub(crate) struct PendingChanges {
+    // Held for a few map operations, never across an await.
     queue: Mutex<Queue>,
     limit: usize,
-    news: Notify,
+    notify: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Changes in the order in which their sessions first came.
+    /// The latest change of each queued session, in the order in which the sessions were first queued.
     sessions: VecDeque<SessionChange>,
-    /// Where each session stands, counted from the first change that ever came; ids are made by nodes
-    /// and not by clients, and random in part. Its own order decides nothing.
-    places: HashMap<SessionId, u64, RandomState>,
-    /// How many changes were taken.
+    /// The position of each queued session, counted from the first change ever queued. Nodes, not clients, generate the
+    /// partly random IDs, and the map's iteration order is never used.
+    positions: HashMap<SessionId, u64, RandomState>,
+    /// The number of changes dequeued so far, which is the position of the queue's head.
     taken: u64,
-    // In an order that is the same in every repetition.
+    // An ordered map, so that simulations are deterministic.
     neighbors: BTreeMap<(Giid, IpAddr), NeighborRecord>,
-    /// What an earlier generation of the group knew; most of each batch is news, if there is any. Its bound is the table
-    /// that it comes from.
+    /// Changes from an earlier state generation that must be republished. New changes have priority in each batch. The
+    /// session table bounds its size.
     backlog: VecDeque<SessionChange>,
-    /// How much of it there may be, before it is known.
-    owed: usize,
-    /// How much of it is in the batch that was taken last, while nobody has answered for that one.
-    on_its_way: usize,
-    /// Sessions whose end was told since there is a backlog, or in the last batch, which may be lost and put back: an older
-    /// word about them would make them live again.
-    ended: HashMap<SessionId, (Epoch, u32), RandomState>,
+    /// An estimate of the backlog, used until the real one has been computed.
+    expected_backlog: usize,
+    /// The number of backlog changes in the batch that is in flight.
+    backlog_in_flight: usize,
+    /// The rank of each session removal sent since the backlog began, or in the last batch. It keeps an older backlog
+    /// record from reviving the session.
+    tombstones: HashMap<SessionId, (Epoch, u32), RandomState>,
     refused: u64,
-    /// Generations that were told what an earlier one knew.
-    retold: u64,
+    /// The number of state generations to which earlier state was republished.
+    republish_count: u64,
 }
 
 impl Queue {
-    /// Takes a change over; `false` if it is of a session that finds no room.
+    /// Queues `change`, or merges it with its session's queued change. Returns `false` if the session is not queued and
+    /// the queue is `full`.
     fn add(&mut self, change: SessionChange, full: bool) -> bool {
         let next = self.taken + self.sessions.len() as u64;
-        match self.places.entry(change.id()) {
+        match self.positions.entry(change.id()) {
             Entry::Vacant(_) if full => return false,
-            Entry::Vacant(place) => {
-                place.insert(next);
+            Entry::Vacant(entry) => {
+                entry.insert(next);
                 self.sessions.push_back(change);
             }
-            Entry::Occupied(place) => {
-                let ahead = usize::try_from(place.get() - self.taken).ok();
+            Entry::Occupied(entry) => {
+                let ahead = usize::try_from(entry.get() - self.taken).ok();
                 let known = ahead.and_then(|ahead| self.sessions.get_mut(ahead));
                 if let Some(known) = known
                     && change.rank() > known.rank()
@@ -76,9 +77,9 @@ impl Queue {
         true
     }
 
-    fn note_end(&mut self, change: &SessionChange) {
+    fn record_removal(&mut self, change: &SessionChange) {
         if matches!(change, SessionChange::Remove { .. }) {
-            self.ended.insert(change.id(), change.rank());
+            self.tombstones.insert(change.id(), change.rank());
         }
     }
 
@@ -87,16 +88,16 @@ impl Queue {
     }
 }
 
-impl Pending {
+impl PendingChanges {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
             queue: Mutex::default(),
             limit,
-            news: Notify::new(),
+            notify: Notify::new(),
         }
     }
 
-    /// Takes changes over, as many as fit.
+    /// Queues as many changes as fit. The error counts the rejected ones.
     pub(crate) fn add(
         &self,
         sessions: Vec<SessionChange>,
@@ -119,7 +120,7 @@ impl Pending {
         let pending = queue.len();
         queue.refused += u64::try_from(refused).unwrap_or(u64::MAX);
         drop(queue);
-        self.news.notify_one();
+        self.notify.notify_one();
         if refused == 0 {
             Ok(())
         } else {
@@ -127,9 +128,9 @@ impl Pending {
         }
     }
 
-    /// Takes over what was told once and has to be told again: it was lost, or another generation of the group begins.
-    /// What waits is newer, and stays as it is.
-    pub(crate) fn put_back(&self, sessions: Vec<SessionChange>, neighbors: Vec<NeighborRecord>) {
+    /// Queues changes for republishing, after a batch was lost or a new state generation has started. Changes that are
+    /// already queued are newer, and are kept.
+    pub(crate) fn requeue(&self, sessions: Vec<SessionChange>, neighbors: Vec<NeighborRecord>) {
         let mut queue = self.queue.lock();
         queue.backlog.extend(sessions);
         for neighbor in neighbors {
@@ -137,85 +138,85 @@ impl Pending {
             queue.neighbors.entry(key).or_insert(neighbor);
         }
         drop(queue);
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
-    /// Waits until there is something to take. Cancel safe.
-    pub(crate) async fn something(&self) {
+    /// Waits until the queue or the backlog has a change. Cancel safe.
+    pub(crate) async fn wait_until_non_empty(&self) {
         while self.is_empty() {
-            self.news.notified().await;
+            self.notify.notified().await;
         }
     }
 
-    /// Whether there is nothing to take.
+    /// Whether both the queue and the backlog are empty.
     pub(crate) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
         queue.len() == 0 && queue.backlog.is_empty()
     }
 
-    /// The oldest changes, at most `limit` of them.
+    /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours.
     pub(crate) fn take(&self, limit: usize) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
         let mut queue = self.queue.lock();
-        if queue.backlog.is_empty() && queue.owed == 0 {
-            queue.ended.clear();
-            queue.ended.shrink_to(limit);
+        if queue.backlog.is_empty() && queue.expected_backlog == 0 {
+            queue.tombstones.clear();
+            queue.tombstones.shrink_to(limit);
         }
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
-        let kept_free = (limit / BACKLOG_SHARE).min(queue.backlog.len());
+        let kept_free = (limit / BACKLOG_SHARE_DIVISOR).min(queue.backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
         let mut sessions: Vec<_> = queue.sessions.drain(..count).collect();
         for change in &sessions {
-            queue.places.remove(&change.id());
-            queue.note_end(change);
+            queue.positions.remove(&change.id());
+            queue.record_removal(change);
         }
         queue.taken += count as u64;
-        let news = sessions.len();
+        let new_changes = sessions.len();
         while sessions.len() < limit
             && let Some(change) = queue.backlog.pop_front()
         {
-            let ended = queue.ended.get(&change.id());
-            // The end itself may have been told to an earlier generation alone.
-            if ended.is_none_or(|ended| change.rank() >= *ended) {
-                queue.note_end(&change);
+            let tombstone = queue.tombstones.get(&change.id());
+            // The removal itself must pass, because only an earlier generation may have received it.
+            if tombstone.is_none_or(|tombstone| change.rank() >= *tombstone) {
+                queue.record_removal(&change);
                 sessions.push(change);
             }
         }
-        queue.on_its_way = sessions.len() - news;
+        queue.backlog_in_flight = sessions.len() - new_changes;
         (sessions, neighbors)
     }
 
-    /// How many changes wait.
+    /// The number of queued changes, without the backlog.
     pub(crate) fn len(&self) -> usize {
         self.queue.lock().len()
     }
 
-    /// The batch that was taken last is answered for.
-    pub(crate) fn is_told(&self) {
-        self.queue.lock().on_its_way = 0;
+    /// Records that the batch in flight has been committed.
+    pub(crate) fn mark_batch_committed(&self) {
+        self.queue.lock().backlog_in_flight = 0;
     }
 
-    /// How many changes of an earlier generation wait, are on their way, or may be found to wait.
+    /// The number of changes from an earlier state generation that are queued, in flight or expected.
     pub(crate) fn backlog(&self) -> usize {
         let queue = self.queue.lock();
-        queue.backlog.len() + queue.owed + queue.on_its_way
+        queue.backlog.len() + queue.expected_backlog + queue.backlog_in_flight
     }
 
-    /// Another generation begins, and may lack so much of what an earlier one knew.
-    pub(crate) fn owe(&self, count: usize) {
-        self.queue.lock().owed = count;
+    /// Sets the estimated backlog of a new state generation, until the real one is queued.
+    pub(crate) fn set_expected_backlog(&self, count: usize) {
+        self.queue.lock().expected_backlog = count;
     }
 
-    /// Another generation lacks what an earlier one knew, and is told so.
-    pub(crate) fn note_retold(&self) {
-        self.queue.lock().retold += 1;
+    /// Counts one state generation to which earlier state is republished.
+    pub(crate) fn record_republish(&self) {
+        self.queue.lock().republish_count += 1;
     }
 
-    /// How often that was, since the start.
-    pub(crate) fn retold(&self) -> u64 {
-        self.queue.lock().retold
+    /// The number of state generations, since startup, to which earlier state was republished.
+    pub(crate) fn republish_count(&self) -> u64 {
+        self.queue.lock().republish_count
     }
 
-    /// How many changes were refused since the start.
+    /// The number of changes rejected since startup.
     pub(crate) fn refused(&self) -> u64 {
         self.queue.lock().refused
     }
@@ -225,7 +226,7 @@ impl Pending {
 mod tests {
     use super::*;
 
-    fn end(id: u128, version: u32) -> SessionChange {
+    fn removal(id: u128, version: u32) -> SessionChange {
         SessionChange::Remove {
             id: SessionId(id),
             epoch: Epoch(1),
@@ -234,19 +235,25 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_one_session_merge_into_the_newest_and_keep_their_place() {
-        let pending = Pending::new(10);
+    fn changes_of_one_session_coalesce_to_the_newest_and_keep_their_queue_position() {
+        let pending = PendingChanges::new(10);
         pending
-            .add(vec![end(1, 1), end(2, 1), end(1, 3), end(1, 2)], vec![])
+            .add(
+                vec![removal(1, 1), removal(2, 1), removal(1, 3), removal(1, 2)],
+                vec![],
+            )
             .unwrap();
-        assert_eq!(pending.take(10).0, [end(1, 3), end(2, 1)]);
+        assert_eq!(pending.take(10).0, [removal(1, 3), removal(2, 1)]);
         assert_eq!(pending.len(), 0);
     }
 
     #[test]
-    fn beyond_the_bound_new_sessions_are_refused_and_known_ones_still_change() {
-        let pending = Pending::new(2);
-        let refused = pending.add(vec![end(1, 1), end(2, 1), end(3, 1), end(2, 2)], vec![]);
+    fn full_queue_rejects_new_sessions_but_updates_queued_ones() {
+        let pending = PendingChanges::new(2);
+        let refused = pending.add(
+            vec![removal(1, 1), removal(2, 1), removal(3, 1), removal(2, 2)],
+            vec![],
+        );
         assert_eq!(
             refused,
             Err(PublishRefused {
@@ -255,78 +262,80 @@ mod tests {
             })
         );
         assert_eq!(pending.refused(), 1);
-        assert_eq!(pending.take(1).0, [end(1, 1)]);
-        assert_eq!(pending.take(1).0, [end(2, 2)]);
+        assert_eq!(pending.take(1).0, [removal(1, 1)]);
+        assert_eq!(pending.take(1).0, [removal(2, 2)]);
     }
 
     #[test]
-    fn what_is_put_back_does_not_take_the_place_of_news() {
+    fn requeued_changes_do_not_overwrite_newer_ones() {
         let neighbor = |last| NeighborRecord {
             interface: Giid(1),
             ip: IpAddr::V4([192, 0, 2, 9].into()),
             mac: types::MacAddr([2, 0, 0, 0, 0, last]),
         };
-        let pending = Pending::new(4);
-        pending.add(vec![end(1, 2)], vec![neighbor(2)]).unwrap();
-        pending.put_back(vec![end(1, 1), end(3, 1)], vec![neighbor(1)]);
+        let pending = PendingChanges::new(4);
+        pending.add(vec![removal(1, 2)], vec![neighbor(2)]).unwrap();
+        pending.requeue(vec![removal(1, 1), removal(3, 1)], vec![neighbor(1)]);
         let (sessions, neighbors) = pending.take(4);
-        assert_eq!(sessions, [end(1, 2), end(3, 1)]);
+        assert_eq!(sessions, [removal(1, 2), removal(3, 1)]);
         assert_eq!(neighbors, [neighbor(2)]);
         assert!(pending.is_empty());
     }
 
     #[test]
-    fn what_an_earlier_generation_knew_comes_after_the_news() {
-        let pending = Pending::new(2);
-        pending.put_back(vec![end(7, 1), end(8, 1)], vec![]);
-        pending.add(vec![end(1, 1)], vec![]).unwrap();
-        assert_eq!(pending.take(2).0, [end(1, 1), end(7, 1)]);
-        assert_eq!(pending.take(2).0, [end(8, 1)]);
+    fn backlog_is_sent_after_new_changes() {
+        let pending = PendingChanges::new(2);
+        pending.requeue(vec![removal(7, 1), removal(8, 1)], vec![]);
+        pending.add(vec![removal(1, 1)], vec![]).unwrap();
+        assert_eq!(pending.take(2).0, [removal(1, 1), removal(7, 1)]);
+        assert_eq!(pending.take(2).0, [removal(8, 1)]);
     }
 
     #[test]
-    fn a_session_that_has_ended_is_not_told_again() {
-        let pending = Pending::new(100);
-        pending.put_back((1..20).map(|id| end(id, 1)).collect(), vec![]);
-        pending.add(vec![end(15, 2), end(16, 0)], vec![]).unwrap();
-        let mut told = Vec::new();
+    fn backlog_change_older_than_a_sent_removal_is_dropped() {
+        let pending = PendingChanges::new(100);
+        pending.requeue((1..20).map(|id| removal(id, 1)).collect(), vec![]);
+        pending
+            .add(vec![removal(15, 2), removal(16, 0)], vec![])
+            .unwrap();
+        let mut sent = Vec::new();
         while !pending.is_empty() {
-            told.extend(pending.take(8).0);
+            sent.extend(pending.take(8).0);
         }
-        assert!(told.contains(&end(15, 2)) && !told.contains(&end(15, 1)));
-        assert!(told.contains(&end(16, 1)), "it is newer");
-        assert_eq!(told.len(), 20);
+        assert!(sent.contains(&removal(15, 2)) && !sent.contains(&removal(15, 1)));
+        assert!(sent.contains(&removal(16, 1)), "it is newer");
+        assert_eq!(sent.len(), 20);
     }
 
-    /// It was in the last batch of the generation that is over, and that is not known to be agreed on.
+    /// The removal was in the last batch of the previous generation, which may not have been committed.
     #[test]
-    fn an_end_that_was_told_last_counts_for_what_comes_back() {
-        let pending = Pending::new(100);
-        pending.add(vec![end(15, 2)], vec![]).unwrap();
-        assert_eq!(pending.take(8).0, [end(15, 2)]);
-        pending.owe(2);
-        pending.put_back(vec![end(15, 1), end(16, 1)], vec![]);
-        pending.owe(0);
-        assert_eq!(pending.take(8).0, [end(16, 1)]);
+    fn removal_in_the_last_batch_suppresses_older_requeued_changes() {
+        let pending = PendingChanges::new(100);
+        pending.add(vec![removal(15, 2)], vec![]).unwrap();
+        assert_eq!(pending.take(8).0, [removal(15, 2)]);
+        pending.set_expected_backlog(2);
+        pending.requeue(vec![removal(15, 1), removal(16, 1)], vec![]);
+        pending.set_expected_backlog(0);
+        assert_eq!(pending.take(8).0, [removal(16, 1)]);
         assert_eq!((pending.backlog(), pending.len()), (1, 0));
-        pending.is_told();
+        pending.mark_batch_committed();
         assert_eq!(pending.backlog(), 0);
-        // Whoever hears it was not there when it was told first.
-        pending.put_back(vec![end(15, 2)], vec![]);
-        assert_eq!(pending.take(8).0, [end(15, 2)]);
+        // The removal itself is sent again, because the new generation never received it.
+        pending.requeue(vec![removal(15, 2)], vec![]);
+        assert_eq!(pending.take(8).0, [removal(15, 2)]);
     }
 
     #[test]
-    fn news_that_never_end_do_not_hold_up_what_an_earlier_generation_knew() {
-        let pending = Pending::new(100);
-        let many = |ids: core::ops::Range<u128>| ids.map(|id| end(id, 1)).collect::<Vec<_>>();
-        pending.put_back(many(1_000..1_004), vec![]);
+    fn continuous_new_changes_do_not_starve_the_backlog() {
+        let pending = PendingChanges::new(100);
+        let many = |ids: core::ops::Range<u128>| ids.map(|id| removal(id, 1)).collect::<Vec<_>>();
+        pending.requeue(many(1_000..1_004), vec![]);
         pending.add(many(0..40), vec![]).unwrap();
         let mut batches = 0;
         while pending.backlog() > 0 {
             let (sessions, _) = pending.take(16);
             assert_eq!(sessions.len(), 16);
-            pending.is_told();
+            pending.mark_batch_committed();
             batches += 1;
         }
         assert_eq!((batches, pending.len()), (2, 12));

@@ -3,89 +3,90 @@
 //!
 //! A reply means committed, not applied locally. A leader that commits with only the witness may
 //! fail before it replicates the batch back, and the next generation then lacks it. So a batch
-//! stays [`Unapplied`] until it is applied here, and is proposed again in the next generation.
+//! stays [`UnappliedBatches`] until it is applied here, and is proposed again in the next generation.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_state::{Batch, Incarnation, Names, StateCommand};
+use raft_state::{Batch, Incarnation, NameInterner, StateCommand};
 use types::{NeighborRecord, SessionChange};
 
-use super::changes::Hub;
-use super::pending::Pending;
+use super::changes::ChangeHub;
+use super::pending::PendingChanges;
 use crate::consensus::propose::Proposer;
 use crate::group::MemoryGroup;
 
-/// While the group does not run here at all.
-const REST: Duration = Duration::from_millis(100);
-/// Between two looks at whether what was answered was also applied here. A member applies what it
-/// helped to agree on half a round trip after the leader.
-const LOOK: Duration = Duration::from_millis(20);
-/// Batches that may be answered and not applied here; with more, the next one waits.
-const UNHEARD: usize = 16;
+/// The delay between proposal attempts while the state group is stopped on this member.
+const STOPPED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which committed batches are checked for being applied locally. A follower applies a batch half a
+/// round trip after the leader.
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The maximum number of committed batches that are not yet applied locally. At this limit the next batch waits.
+const MAX_UNAPPLIED_BATCHES: usize = 16;
 /// Batch size factor while the peer is down: each batch then takes a round trip to the witness, which may be distant.
-const ALONE: usize = 8;
-/// A step towards a shorter log is taken when it has grown by as many changes as so many usual batches hold.
-const LOGGED_ALONE: usize = 12;
+const SOLO_BATCH_FACTOR: usize = 8;
+/// While the peer is down, the log is compacted each time it has grown by this many normal batches' worth of changes.
+const SOLO_COMPACTION_BATCHES: usize = 12;
 
-/// Proposes what `pending` holds.
-pub(crate) struct Publisher {
+/// The task that proposes the queued local changes to the state group, in batches.
+pub(crate) struct BatchPublisher {
     pub(crate) proposer: Proposer<MemoryGroup>,
-    pub(crate) pending: Arc<Pending>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) pending: Arc<PendingChanges>,
+    pub(crate) hub: Arc<ChangeHub>,
 }
 
-impl Publisher {
+impl BatchPublisher {
     /// Runs until it is dropped.
     ///
-    /// A batch keeps its number however often it is proposed, so that it is applied once; the next one
-    /// waits, so that numbers come in order. Meanwhile further changes merge in [`Pending`].
+    /// A batch keeps its sequence number across retries, so that it is applied only once. The next batch waits for it,
+    /// so that the numbers stay in order. Meanwhile further changes coalesce in [`PendingChanges`].
     pub(crate) async fn run(self) {
         let local = Arc::clone(&self.proposer.local);
-        let mut unheard = Unapplied::default();
+        let mut unapplied = UnappliedBatches::default();
         let mut sequence = 0;
         let mut logged_alone = 0;
         loop {
-            self.something_to_send(&mut unheard).await;
+            self.wait_for_changes(&mut unapplied).await;
             if self.pending.len() < local.limits.batch {
-                tokio::time::sleep(local.timing.linger).await;
+                tokio::time::sleep(local.timing.batch_delay).await;
             }
-            let is_alone = local.is_left_alone();
-            let most = local.limits.batch * if is_alone { ALONE } else { 1 };
-            let (sessions, neighbors) = self.pending.take(most);
+            let is_alone = local.is_only_reachable_node();
+            let max_changes = local.limits.batch * if is_alone { SOLO_BATCH_FACTOR } else { 1 };
+            let (sessions, neighbors) = self.pending.take(max_changes);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
             sequence += 1;
             let batch = Arc::new(Batch {
-                proposer: local.me.id,
+                proposer: local.member.id,
                 incarnation: local.incarnation,
                 sequence,
                 sessions: sessions.iter().collect(),
                 neighbors,
             });
-            // Noted before it is proposed: whatever comes later has not necessarily heard of it.
+            // Read the generation before proposing: a later generation may not have the batch.
             let generation = self.generation();
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
-            self.pending.is_told();
+            self.pending.mark_batch_committed();
             logged_alone += if is_alone { sessions.len() } else { 0 };
-            if logged_alone >= local.limits.batch * LOGGED_ALONE {
+            if logged_alone >= local.limits.batch * SOLO_COMPACTION_BATCHES {
                 logged_alone = 0;
-                self.shorten_log().await;
+                self.compact_log().await;
             }
             #[cfg(feature = "mutants")]
-            if crate::mutants::is(crate::mutants::Mutant::AnsweredForgotten) {
+            if crate::mutants::is_enabled(crate::mutants::Mutant::UnappliedBatchDropped) {
                 continue;
             }
-            unheard.answered(generation, batch);
+            unapplied.push(generation, batch);
         }
     }
 
-    /// A log is bounded by the number of its entries, which is no bound for such large ones. Whoever returns gets a snapshot.
-    async fn shorten_log(&self) {
-        if let Some(running) = self.proposer.seat.running() {
-            running.shorten_log().await;
+    /// Compacts the log, whose limit on the number of entries does not bound the memory of large batches. A returning
+    /// peer gets a snapshot.
+    async fn compact_log(&self) {
+        if let Some(running) = self.proposer.slot.running() {
+            running.compact_log().await;
         }
     }
 
@@ -93,61 +94,64 @@ impl Publisher {
         while let Err(error) = self.proposer.propose(command).await {
             tracing::debug!(%error, "retrying a batch");
             if !error.is_retryable() {
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(STOPPED_RETRY_INTERVAL).await;
             }
         }
     }
 
-    /// Waits until there is something to take and room among what is unheard; meanwhile hears of what
-    /// was applied, and puts back what a generation took with it.
-    async fn something_to_send(&self, unheard: &mut Unapplied) {
+    /// Waits until there are changes to send and `unapplied` is below its limit. Meanwhile it drops applied batches,
+    /// and requeues those lost with an earlier generation.
+    async fn wait_for_changes(&self, unapplied: &mut UnappliedBatches) {
         loop {
-            self.hear(unheard);
-            if unheard.len() < UNHEARD && !self.pending.is_empty() {
+            self.update_unapplied(unapplied);
+            if unapplied.len() < MAX_UNAPPLIED_BATCHES && !self.pending.is_empty() {
                 return;
             }
-            let full = unheard.len() >= UNHEARD;
+            let full = unapplied.len() >= MAX_UNAPPLIED_BATCHES;
             // Cancel safe: both only wait.
             tokio::select! {
                 biased;
-                () = self.pending.something(), if !full => {}
-                () = tokio::time::sleep(LOOK), if unheard.len() > 0 => {}
+                () = self.pending.wait_until_non_empty(), if !full => {}
+                () = tokio::time::sleep(APPLY_POLL_INTERVAL), if unapplied.len() > 0 => {}
             }
         }
     }
 
-    fn hear(&self, unheard: &mut Unapplied) {
-        if unheard.len() == 0 {
+    fn update_unapplied(&self, unapplied: &mut UnappliedBatches) {
+        if unapplied.len() == 0 {
             return;
         }
         let Some(generation) = self.generation() else {
             return;
         };
-        for batch in unheard.lost_to(generation) {
+        for batch in unapplied.take_lost(generation) {
             tracing::info!(
                 sequence = batch.sequence,
                 generation,
                 "republishing unapplied batches to the new generation"
             );
-            let (sessions, neighbors) = content(&batch);
-            self.pending.put_back(sessions, neighbors);
+            let (sessions, neighbors) = unpack_batch(&batch);
+            self.pending.requeue(sessions, neighbors);
         }
-        // What is left is of this generation, and so is the state: numbers mean the same in both. In the
-        // state of a later one a higher number would say nothing about a lower one.
-        let me = self.proposer.local.me.id;
-        let applied = self.hub.agreed().ask(|state| state.last_batch(me));
-        unheard.applied(applied);
+        // The remaining batches belong to the current generation, as does the state. Across generations, a higher
+        // sequence number would not prove that a lower one was applied.
+        let local_id = self.proposer.local.member.id;
+        let applied = self
+            .hub
+            .applied_state()
+            .with_state(|state| state.last_batch(local_id));
+        unapplied.drop_applied(applied);
     }
 
-    /// The generation that runs here now.
+    /// The generation of the local state group instance, if one is running.
     fn generation(&self) -> Option<u64> {
-        let running = self.proposer.seat.running()?;
+        let running = self.proposer.slot.running()?;
         Some(running.generation)
     }
 }
 
-fn content(batch: &Batch) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
-    let mut names = Names::default();
+fn unpack_batch(batch: &Batch) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
+    let mut names = NameInterner::default();
     let sessions = batch.sessions.iter();
     (
         sessions
@@ -160,19 +164,19 @@ fn content(batch: &Batch) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
 /// Committed batches not yet applied here, in order, each with the generation of its first
 /// proposal.
 #[derive(Debug, Default)]
-struct Unapplied(VecDeque<(Option<u64>, Arc<Batch>)>);
+struct UnappliedBatches(VecDeque<(Option<u64>, Arc<Batch>)>);
 
-impl Unapplied {
+impl UnappliedBatches {
     fn len(&self) -> usize {
         self.0.len()
     }
 
-    fn answered(&mut self, generation: Option<u64>, batch: Arc<Batch>) {
+    fn push(&mut self, generation: Option<u64>, batch: Arc<Batch>) {
         self.0.push_back((generation, batch));
     }
 
-    /// The member's own state, of the generation that answered, holds everything up to `last`.
-    fn applied(&mut self, last: Option<(Incarnation, u64)>) {
+    /// Drops the batches up to `last`, the incarnation and sequence number of the last one applied locally.
+    fn drop_applied(&mut self, last: Option<(Incarnation, u64)>) {
         while let (Some(last), Some((_, batch))) = (last, self.0.front()) {
             if last < (batch.incarnation, batch.sequence) {
                 return;
@@ -181,8 +185,8 @@ impl Unapplied {
         }
     }
 
-    /// Takes out what was answered for by another generation than `generation`, oldest first.
-    fn lost_to(&mut self, generation: u64) -> Vec<Arc<Batch>> {
+    /// Removes and returns the batches that were not proposed in `generation`, oldest first.
+    fn take_lost(&mut self, generation: u64) -> Vec<Arc<Batch>> {
         let (lost, kept) = std::mem::take(&mut self.0)
             .into_iter()
             .partition::<VecDeque<_>, _>(|(of, _)| *of != Some(generation));
@@ -193,7 +197,7 @@ impl Unapplied {
 
 #[cfg(test)]
 mod tests {
-    use raft_state::Packed;
+    use raft_state::PackedChanges;
     use types::NodeId;
 
     use super::*;
@@ -203,7 +207,7 @@ mod tests {
             proposer: NodeId(1),
             incarnation: Incarnation(3),
             sequence,
-            sessions: Packed::default(),
+            sessions: PackedChanges::default(),
             neighbors: Vec::new(),
         })
     }
@@ -213,26 +217,30 @@ mod tests {
     }
 
     #[test]
-    fn what_was_applied_here_is_heard() {
-        let mut unheard = Unapplied::default();
-        unheard.answered(Some(1), batch(1));
-        unheard.answered(Some(1), batch(2));
-        unheard.applied(None);
-        assert_eq!(unheard.len(), 2);
-        unheard.applied(Some((Incarnation(2), 9)));
-        assert_eq!(unheard.len(), 2, "an earlier life's numbers are others");
-        unheard.applied(Some((Incarnation(3), 1)));
-        assert_eq!(unheard.len(), 1);
+    fn batch_is_dropped_once_it_is_applied_locally() {
+        let mut unapplied = UnappliedBatches::default();
+        unapplied.push(Some(1), batch(1));
+        unapplied.push(Some(1), batch(2));
+        unapplied.drop_applied(None);
+        assert_eq!(unapplied.len(), 2);
+        unapplied.drop_applied(Some((Incarnation(2), 9)));
+        assert_eq!(
+            unapplied.len(),
+            2,
+            "sequence numbers of an earlier incarnation do not count"
+        );
+        unapplied.drop_applied(Some((Incarnation(3), 1)));
+        assert_eq!(unapplied.len(), 1);
     }
 
     #[test]
-    fn what_another_generation_answered_for_is_told_again_in_order() {
-        let mut unheard = Unapplied::default();
-        unheard.answered(Some(1), batch(1));
-        unheard.answered(None, batch(2));
-        unheard.answered(Some(2), batch(3));
-        assert_eq!(numbers(&unheard.lost_to(2)), [1, 2]);
-        assert!(unheard.lost_to(2).is_empty());
-        assert_eq!(unheard.len(), 1);
+    fn batches_from_another_generation_are_returned_in_order_for_republishing() {
+        let mut unapplied = UnappliedBatches::default();
+        unapplied.push(Some(1), batch(1));
+        unapplied.push(None, batch(2));
+        unapplied.push(Some(2), batch(3));
+        assert_eq!(numbers(&unapplied.take_lost(2)), [1, 2]);
+        assert!(unapplied.take_lost(2).is_empty());
+        assert_eq!(unapplied.len(), 1);
     }
 }

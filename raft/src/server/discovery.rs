@@ -4,39 +4,51 @@
 //! So each node also sends the committed list in its hello replies.
 
 use proto::raft::HelloReply;
-use raft_state::{ControlLineage, MemberRecord, Members};
-use types::{Edition, MemberKind};
+use raft_state::{ClusterGeneration, MemberRecord, Members};
+use types::{MemberKind, MembershipVersion};
 
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::Member;
 use crate::store::{decode, encode};
 
 /// The `members` field of a hello reply to `asker`.
-pub(super) fn members_for(local: &Local, asker: &Member) -> Vec<u8> {
-    let view = local.roster.now();
+pub(super) fn members_for(local: &LocalState, asker: &Member) -> Vec<u8> {
+    let view = local.roster.current();
     if asker.kind != MemberKind::Witness || view.list().is_empty() {
         return Vec::new();
     }
-    let Edition { generation, index } = view.edition();
+    let MembershipVersion { generation, index } = view.version();
     encode(&(generation, index, view.list().stripped())).unwrap_or_default()
 }
 
 /// On a witness in `lineage`, adopts the list in `answer` if it is newer and has an unknown node or address.
-pub(super) fn learn_members(local: &Local, lineage: Option<ControlLineage>, answer: &HelloReply) {
+pub(super) fn learn_members(
+    local: &LocalState,
+    cluster_generation: Option<ClusterGeneration>,
+    answer: &HelloReply,
+) {
     // Log positions of different lineages cannot be compared.
-    if !local.is_witness() || lineage.is_some_and(|own| own.wire() != answer.control_lineage) {
+    if !local.is_witness()
+        || cluster_generation.is_some_and(|own| own.to_wire() != answer.control_lineage)
+    {
         return;
     }
     let Ok((generation, index, list)) = decode::<(u64, u64, Members)>(&answer.members) else {
         return;
     };
-    let (edition, view) = (Edition { generation, index }, local.roster.now());
+    let (membership_version, view) = (
+        MembershipVersion { generation, index },
+        local.roster.current(),
+    );
     let is_unknown = |record: &MemberRecord| {
         view.get(record.id)
             .is_none_or(|known| known.addresses != record.addresses)
     };
-    if edition > view.edition() && list.get(local.me.id).is_some() && list.iter().any(is_unknown) {
-        tracing::info!(from = answer.name, %edition, "learned a newer member list");
-        local.roster.follow(&list, edition);
+    if membership_version > view.version()
+        && list.get(local.member.id).is_some()
+        && list.iter().any(is_unknown)
+    {
+        tracing::info!(from = answer.name, %membership_version, "learned a newer member list");
+        local.roster.update(&list, membership_version);
     }
 }

@@ -27,14 +27,15 @@ use openraft::raft::{AppendEntriesRequest, AppendError, SnapshotResponse, Stream
 use openraft::storage::Snapshot;
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::consensus::instance::Running;
+use crate::consensus::instance::RaftInstance;
 use crate::group::{Group, GroupName, LogId, Membership, Types, Vote};
-use crate::protocol::codec::ended;
-use crate::protocol::transport::Failure;
+use crate::protocol::codec::broken;
+use crate::protocol::transport::RpcFailure;
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
-/// An answer that is on its way.
-pub(super) type Answering<G> = BoxFuture<'static, Result<StreamAppendResult<Types<G>>, Failure>>;
+/// The future of openraft's reply to a dispatched append request.
+pub(super) type PendingAppendReply<G> =
+    BoxFuture<'static, Result<StreamAppendResult<Types<G>>, RpcFailure>>;
 
 type CommittedLeader<G> = openraft::alias::CommittedLeaderIdOf<Types<G>>;
 type SnapshotOf<G> = Snapshot<CommittedLeader<G>, Membership, <G as Group>::State>;
@@ -47,160 +48,167 @@ pub(crate) struct DispatchLocks {
 }
 
 impl DispatchLocks {
-    async fn next(&self, group: GroupName) -> MutexGuard<'_, ()> {
+    async fn lock(&self, group: GroupName) -> MutexGuard<'_, ()> {
         match group {
             GroupName::Control => self.control.lock().await,
             GroupName::State => self.state.lock().await,
         }
     }
 
-    /// Hands `question` over as it is when its turn has come. The answer is waited for without the turn.
-    pub(super) async fn entries<G: Group>(
+    /// Validates `request` and passes it to openraft under the group's lock. The returned future waits for the reply
+    /// without the lock.
+    pub(super) async fn dispatch_append<G: Group>(
         &self,
-        running: &Running<G>,
-        ears: RpcValidator,
-        question: AppendEntriesRequest<Types<G>>,
-    ) -> Result<Answering<G>, Failure> {
-        let _turn = self.next(G::NAME).await;
-        let vote = question.vote;
-        let check =
-            move |state: &RaftState<Types<G>>, question: &mut _| ears.entries::<G>(state, question);
-        let (mut question, news) = checked(running, vote, question, check).await?;
-        let mut introduced = None;
-        if let Some(agreed) = news {
-            introduced = Some(introduce(running, vote, agreed).await);
-            question = validated(running, Some(vote), question, check).await?;
+        running: &RaftInstance<G>,
+        validator: RpcValidator,
+        request: AppendEntriesRequest<Types<G>>,
+    ) -> Result<PendingAppendReply<G>, RpcFailure> {
+        let _guard = self.lock(G::NAME).await;
+        let vote = request.vote;
+        let check = move |state: &RaftState<Types<G>>, request: &mut _| {
+            validator.validate_append::<G>(state, request)
+        };
+        let (mut request, committed_if_new_vote) =
+            validate_and_detect_new_vote(running, vote, request, check).await?;
+        let mut vote_delivery = None;
+        if let Some(committed) = committed_if_new_vote {
+            vote_delivery = Some(deliver_vote(running, vote, committed).await);
+            request = validate(running, Some(vote), request, check).await?;
         }
         let raft = running.raft.clone();
-        let answering = begun(async move { raft.append_entries(question).await }).await;
+        let pending_reply = poll_once(async move { raft.append_entries(request).await }).await;
         Ok(async move {
-            if let Some(introduced) = introduced {
-                introduced.await;
+            if let Some(vote_delivery) = vote_delivery {
+                vote_delivery.await;
             }
             // The wire format has no field for a conflict hint.
-            Ok(answering.await.map_err(ended)?.map_err(Into::into))
+            Ok(pending_reply.await.map_err(broken)?.map_err(Into::into))
         }
         .boxed())
     }
 
-    /// The same for a snapshot that has arrived, perhaps long after its description was checked.
+    /// Validates a complete snapshot and installs it under the group's lock. Its metadata may have been checked long
+    /// before.
     pub(super) async fn snapshot<G: Group>(
         &self,
-        running: &Running<G>,
-        (ears, vote): (RpcValidator, Vote<G>),
+        running: &RaftInstance<G>,
+        (validator, vote): (RpcValidator, Vote<G>),
         snapshot: SnapshotOf<G>,
-    ) -> Result<SnapshotResponse<Types<G>>, Failure> {
-        let turn = self.next(G::NAME).await;
+    ) -> Result<SnapshotResponse<Types<G>>, RpcFailure> {
+        let guard = self.lock(G::NAME).await;
         let check = move |state: &RaftState<Types<G>>, snapshot: &mut SnapshotOf<G>| {
-            ears.snapshot::<G>(state, &vote, &snapshot.meta)
+            validator.validate_snapshot::<G>(state, &vote, &snapshot.meta)
         };
-        let (mut snapshot, news) = checked(running, vote, snapshot, check).await?;
-        if let Some(agreed) = news {
-            drop(introduce(running, vote, agreed).await);
-            snapshot = validated(running, Some(vote), snapshot, check).await?;
+        let (mut snapshot, committed_if_new_vote) =
+            validate_and_detect_new_vote(running, vote, snapshot, check).await?;
+        if let Some(committed) = committed_if_new_vote {
+            drop(deliver_vote(running, vote, committed).await);
+            snapshot = validate(running, Some(vote), snapshot, check).await?;
         }
         let last = snapshot.meta.last_log_id;
         let raft = running.raft.clone();
-        let is_here = running.raft.with_raft_state(move |state| {
+        let is_in_log = running.raft.with_raft_state(move |state| {
             last.is_some_and(|last| state.log_ids.get(last.index) == Some(last))
         });
-        if is_here.await.map_err(ended)? {
-            // It was behind when the snapshot was sent, and has the entries by now: they only have to count. The consensus expects
-            // no snapshot there, and would lose sight of the entries after it.
-            let agreed = AppendEntriesRequest::<Types<G>> {
+        if is_in_log.await.map_err(broken)? {
+            // The log has caught up since the snapshot was sent, so only commit the entries. openraft expects no
+            // snapshot here, and would lose track of the later entries.
+            let committed = AppendEntriesRequest::<Types<G>> {
                 vote,
                 prev_log_id: last,
                 entries: Vec::new(),
                 leader_commit: last,
             };
-            let answering = begun(async move { raft.append_entries(agreed).await }).await;
-            drop(turn);
-            let answer = answering.await.map_err(ended)?;
-            return Ok(SnapshotResponse::new(match answer {
+            let pending_reply =
+                poll_once(async move { raft.append_entries(committed).await }).await;
+            drop(guard);
+            let reply = pending_reply.await.map_err(broken)?;
+            return Ok(SnapshotResponse::new(match reply {
                 Ok(_) => vote,
                 Err(AppendError::HigherVote(higher)) => higher,
-                Err(AppendError::Conflict { .. }) => return Err(ended("an entry that was there")),
+                Err(AppendError::Conflict { .. }) => return Err(broken("an entry that was there")),
             }));
         }
         let mut installing =
-            begun(async move { raft.install_full_snapshot(vote, snapshot).await }).await;
-        // Snapshots have a way of their own into the consensus. The turn ends when it has been taken in;
-        // that it is installed is not waited for, or nobody would be heard meanwhile.
+            poll_once(async move { raft.install_full_snapshot(vote, snapshot).await }).await;
+        // Snapshots reach openraft by a separate path. Release the lock once it has accepted the snapshot; waiting for
+        // the installation would block all leader messages.
         while futures::poll!(&mut installing).is_pending() {
             let taken = running.raft.with_raft_state(move |state| {
                 state.local_committed() >= last.as_ref() || *state.vote_ref() > vote
             });
-            if taken.await.map_err(ended)? {
-                drop(turn);
-                return installing.await.map_err(ended);
+            if taken.await.map_err(broken)? {
+                drop(guard);
+                return installing.await.map_err(broken);
             }
         }
-        installing.await.map_err(ended)
+        installing.await.map_err(broken)
     }
 }
 
-/// `question`, if the consensus may hear it as it stands now. A leader asks by its `vote`.
-pub(super) async fn validated<G: Group, Q: Send + 'static>(
-    running: &Running<G>,
+/// Runs `check` on `request` against the current Raft state, and returns the request if it is valid. A log conflict is
+/// recorded under the leader's `vote`.
+pub(super) async fn validate<G: Group, Q: Send + 'static>(
+    running: &RaftInstance<G>,
     vote: Option<Vote<G>>,
-    mut question: Q,
+    mut request: Q,
     check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
-) -> Result<Q, Failure> {
+) -> Result<Q, RpcFailure> {
     let checked = running
         .raft
-        .with_raft_state(move |state| check(state, &mut question).map(|()| question));
-    let checked = checked.await.map_err(ended)?;
-    if let (Err(InvalidRpc::Contradicts(index)), Some(vote)) = (&checked, vote) {
-        running.contradicted(vote, *index);
+        .with_raft_state(move |state| check(state, &mut request).map(|()| request));
+    let checked = checked.await.map_err(broken)?;
+    if let (Err(InvalidRpc::ConflictsWithCommitted(index)), Some(vote)) = (&checked, vote) {
+        running.record_log_conflict(vote, *index);
     }
     Ok(checked?)
 }
 
-/// The same; if `vote` is higher than the one here, also what is agreed on here.
-async fn checked<G: Group, Q: Send + 'static>(
-    running: &Running<G>,
+/// Like `validate`. If `vote` is higher than the local vote, also returns the locally committed log ID.
+async fn validate_and_detect_new_vote<G: Group, Q: Send + 'static>(
+    running: &RaftInstance<G>,
     vote: Vote<G>,
-    question: Q,
+    request: Q,
     check: impl FnOnce(&RaftState<Types<G>>, &mut Q) -> Result<(), InvalidRpc> + Send + 'static,
-) -> Result<(Q, Option<Option<LogId<G>>>), Failure> {
-    validated(
+) -> Result<(Q, Option<Option<LogId<G>>>), RpcFailure> {
+    validate(
         running,
         Some(vote),
-        (question, None),
-        move |state, (question, news)| {
+        (request, None),
+        move |state, (request, committed_if_new_vote)| {
             if vote > *state.vote_ref() {
-                *news = Some(state.local_committed().copied());
+                *committed_if_new_vote = Some(state.local_committed().copied());
             }
-            check(state, question)
+            check(state, request)
         },
     )
     .await
 }
 
-/// Lets the consensus hear of a leader's `vote`, and nothing else of it.
-async fn introduce<G: Group>(
-    running: &Running<G>,
+/// Passes only a leader's `vote` to openraft, in an empty append request.
+async fn deliver_vote<G: Group>(
+    running: &RaftInstance<G>,
     vote: Vote<G>,
-    agreed: Option<LogId<G>>,
+    committed: Option<LogId<G>>,
 ) -> BoxFuture<'static, ()> {
-    let nothing = AppendEntriesRequest::<Types<G>> {
+    let empty = AppendEntriesRequest::<Types<G>> {
         vote,
-        // Every later leader has what is agreed on.
-        prev_log_id: agreed,
+        // Every later leader has the committed entries, so this log ID matches.
+        prev_log_id: committed,
         entries: Vec::new(),
         leader_commit: None,
     };
     let raft = running.raft.clone();
-    begun(async move {
-        // Whether it was taken shows in the answer to what follows.
-        let _answer = raft.append_entries(nothing).await;
+    poll_once(async move {
+        // The reply to the following message shows whether the vote was accepted.
+        let _reply = raft.append_entries(empty).await;
     })
     .await
 }
 
-/// `work` with its first step done: its place among the messages to the consensus is settled, since the
-/// queue is fair even to those who wait for room in it.
-async fn begun<T: Send + 'static>(
+/// Polls `work` once and returns the rest. That fixes its position in openraft's message queue, which is FIFO even for
+/// senders that wait for capacity.
+async fn poll_once<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> BoxFuture<'static, T> {
     let mut work = work.boxed();

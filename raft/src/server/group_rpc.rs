@@ -13,27 +13,30 @@ use raft_state::Versioned;
 use tracing::{Instrument as _, Span};
 
 use super::Server;
-use super::dispatch::{Answering, validated};
-use crate::consensus::instance::Running;
-use crate::consensus::propose::leader::propose_here;
+use super::dispatch::{PendingAppendReply, validate};
+use crate::consensus::instance::RaftInstance;
+use crate::consensus::propose::leader::propose_locally;
 use crate::consensus::slot::InstanceSlot;
 use crate::consensus::voters;
 use crate::consensus::voters::QUERY_TIMEOUT;
-use crate::group::async_runtime::aside;
+use crate::group::async_runtime::run_blocking;
 use crate::group::{Group, GroupName, MemberId, Types};
 use crate::peers::traces;
 use crate::protocol::checksum;
-use crate::protocol::codec::{bad, ended, entries, question, reply, wrong};
+use crate::protocol::codec::{broken, decode_append, decode_request, invalid, refused, reply};
 use crate::protocol::messages::{AppendReply, VoteRequest};
-use crate::protocol::snapshot_buffer::Announced;
-use crate::protocol::transport::{Failure, Replies};
+use crate::protocol::snapshot_buffer::SnapshotHeader;
+use crate::protocol::transport::{Replies, RpcFailure};
 use crate::protocol::validate_request::{InvalidRpc, RpcValidator};
 
-/// Requests on one stream that are handed over before the first of them is answered.
-const UNANSWERED: usize = 64;
+/// The maximum number of append requests from one stream that are dispatched but not yet answered.
+const MAX_PIPELINED_APPENDS: usize = 64;
 
-/// `items` up to and with the first one that is `last`.
-fn until_one<T>(items: impl Stream<Item = T>, last: impl Fn(&T) -> bool) -> impl Stream<Item = T> {
+/// Yields `items` up to and including the first one for which `last` returns `true`.
+fn take_until_inclusive<T>(
+    items: impl Stream<Item = T>,
+    last: impl Fn(&T) -> bool,
+) -> impl Stream<Item = T> {
     items.scan(false, move |over, item| {
         let ended = std::mem::replace(over, last(&item));
         futures::future::ready((!ended).then_some(item))
@@ -43,12 +46,12 @@ fn until_one<T>(items: impl Stream<Item = T>, last: impl Fn(&T) -> bool) -> impl
 impl Server {
     pub(super) async fn call_group<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
+        slot: &InstanceSlot<G>,
         message: &Message,
         source: MemberId,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, RpcFailure> {
         let span = self.span::<G>(message, source);
-        self.answer_call(seat, message, source)
+        self.handle_call(slot, message, source)
             .instrument(span)
             .await
     }
@@ -62,235 +65,248 @@ impl Server {
         })
     }
 
-    async fn answer_call<G: Group>(
+    async fn handle_call<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
+        slot: &InstanceSlot<G>,
         message: &Message,
         source: MemberId,
-    ) -> Result<Reply, Failure> {
-        let header = message.header.as_ref().ok_or_else(|| bad("no header"))?;
+    ) -> Result<Reply, RpcFailure> {
+        let header = message
+            .header
+            .as_ref()
+            .ok_or_else(|| invalid("no header"))?;
         let payload = &message.payload;
         if message.kind() == Kind::Join {
-            let newcomer = question(payload)?;
-            return self.join(seat, header, (source, newcomer)).await;
+            let joiner = decode_request(payload)?;
+            return self.join(slot, header, (source, joiner)).await;
         }
-        let running = Self::target(seat, header)?;
-        let (raft, ears) = (&running.raft, self.ears(source));
+        let running = Self::target(slot, header)?;
+        let (raft, validator) = (&running.raft, self.validator_for(source));
         match message.kind() {
             Kind::Append => {
-                let entries = entries::<G>(message)?;
-                let answering = self.hand_over(seat, &running, ears, entries).await?;
-                let answer = AppendReply::of::<G>(&answering.await?);
-                // A deposed leader is no sign of the current one.
-                if !matches!(answer, AppendReply::HigherVote(_)) {
-                    seat.heard_leader(self.local.clock.now());
+                let entries = decode_append::<G>(message)?;
+                let pending_reply = self
+                    .dispatch_append(slot, &running, validator, entries)
+                    .await?;
+                let response = AppendReply::of::<G>(&pending_reply.await?);
+                // A message from a deposed leader does not count as leader contact.
+                if !matches!(response, AppendReply::HigherVote(_)) {
+                    slot.record_leader_contact(self.local.clock.now());
                 }
-                reply(&answer)
+                reply(&response)
             }
-            Kind::Vote | Kind::PreVote => self.vote(&running, ears, message).await,
+            Kind::Vote | Kind::PreVote => self.vote(&running, validator, message).await,
             Kind::TransferLeader if self.local.is_witness() => {
-                Err(wrong("a witness cannot be the leader"))
+                Err(refused("a witness cannot be the leader"))
             }
             Kind::TransferLeader => {
-                let validated = validated(
+                let validated = validate(
                     &running,
                     None,
-                    question(payload)?,
-                    move |state, question| ears.transfer::<G>(state, question),
+                    decode_request(payload)?,
+                    move |state, request| validator.validate_leader_transfer::<G>(state, request),
                 );
-                let answer = raft.handle_transfer_leader(validated.await?).await;
-                reply(&answer.map_err(ended)?)
+                let response = raft.handle_transfer_leader(validated.await?).await;
+                reply(&response.map_err(broken)?)
             }
             Kind::Propose => {
-                let command: Vec<u8> = question(payload)?;
+                let command: Vec<u8> = decode_request(payload)?;
                 let command =
-                    G::Command::decode(&command).map_err(|error| bad(error.to_string()))?;
-                ears.proposal::<G>(&command)?;
-                reply(&propose_here(&self.local, &running, command).await)
+                    G::Command::decode(&command).map_err(|error| invalid(error.to_string()))?;
+                validator.validate_proposal::<G>(&command)?;
+                reply(&propose_locally(&self.local, &running, command).await)
             }
-            Kind::Join | Kind::Yield | Kind::Unspecified => Err(bad("unknown request type")),
+            Kind::Join | Kind::Yield | Kind::Unspecified => Err(invalid("unknown request type")),
         }
     }
 
-    /// A vote that this disk may have forgotten could be given twice, and to somebody who lacks what this member has
-    /// acknowledged since: so it gives none before it is known that the disk is the newest.
+    /// Handles a vote or pre-vote request. The control group grants none until the store is confirmed as current: a
+    /// restored store could vote twice, or for a candidate that lacks acknowledged entries.
     async fn vote<G: Group>(
         &self,
-        running: &Running<G>,
-        ears: RpcValidator,
+        running: &RaftInstance<G>,
+        validator: RpcValidator,
         message: &Message,
-    ) -> Result<Reply, Failure> {
-        if G::NAME == GroupName::Control && !self.local.settles(QUERY_TIMEOUT).await {
-            return Err(wrong(
+    ) -> Result<Reply, RpcFailure> {
+        if G::NAME == GroupName::Control && !self.local.is_confirmed_current(QUERY_TIMEOUT).await {
+            return Err(refused(
                 "this member has not yet verified that its store is current",
             ));
         }
-        let request: VoteRequest = question(&message.payload)?;
+        let request: VoteRequest = decode_request(&message.payload)?;
         let validated = running.raft.with_raft_state(move |state| {
-            ears.candidacy::<G>(state, &request)
+            validator
+                .validate_vote_request::<G>(state, &request)
                 .map(|()| request.received::<G>(*state.vote_ref()))
         });
-        let question = validated.await.map_err(ended)??;
-        let answer = if message.kind() == Kind::Vote {
+        let question = validated.await.map_err(broken)??;
+        let response = if message.kind() == Kind::Vote {
             running.raft.vote(question).await
         } else {
             running.raft.pre_vote(question).await
         };
-        reply(&answer.map_err(ended)?)
+        reply(&response.map_err(broken)?)
     }
 
     async fn join<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
+        slot: &InstanceSlot<G>,
         header: &Header,
-        (source, newcomer): (MemberId, (u64, u8)),
-    ) -> Result<Reply, Failure> {
-        if newcomer != (source.to_u64(), self.local.me.id.0) {
-            return Err(InvalidRpc::AnothersWords.into());
+        (source, joiner): (MemberId, (u64, u8)),
+    ) -> Result<Reply, RpcFailure> {
+        if joiner != (source.to_u64(), self.local.member.id.0) {
+            return Err(InvalidRpc::SenderMismatch.into());
         }
-        let Some(running) = seat
+        let Some(running) = slot
             .running()
             .filter(|running| running.generation == header.generation)
         else {
-            return Err(wrong("another generation runs here"));
+            return Err(refused("another generation runs here"));
         };
         if G::NAME == GroupName::Control {
-            self.local.asked(source.node, source.incarnation);
+            self.local
+                .record_join_request(source.node, source.incarnation);
         }
-        reply(&voters::admit(&self.local, seat, &running, source).await)
+        reply(&voters::admit(&self.local, slot, &running, source).await)
     }
 
-    /// Feeds a stream of entries to the group's instance: each is answered in its turn, and what follows
-    /// does not wait for that.
+    /// Passes a stream of append requests to the group's instance. They are pipelined, and answered in order.
     pub(super) fn append_group<G: Group>(
         &self,
-        seat: &Arc<InstanceSlot<G>>,
+        slot: &Arc<InstanceSlot<G>>,
         first: Message,
-        rest: BoxStream<'static, Result<Message, Failure>>,
+        rest: BoxStream<'static, Result<Message, RpcFailure>>,
     ) -> Replies {
-        let (server, seat_of_input) = (self.clone(), Arc::clone(seat));
-        let handed_over = futures::stream::iter([Ok(first)])
+        let (server, input_slot) = (self.clone(), Arc::clone(slot));
+        let dispatched = futures::stream::iter([Ok(first)])
             .chain(rest)
             .then(move |message| {
-                let (server, seat) = (server.clone(), Arc::clone(&seat_of_input));
-                async move { server.entries_of(&seat, &message?).await }
+                let (server, slot) = (server.clone(), Arc::clone(&input_slot));
+                async move { server.handle_streamed_append(&slot, &message?).await }
             });
-        let (clock, seat) = (self.local.clock, Arc::clone(seat));
-        // A request that is not understood ends the stream, behind the answers to what came before.
-        let results = until_one(handed_over, Result::is_err)
-            .map(|handed_over| async { handed_over?.await })
-            .buffered(UNANSWERED);
-        // And so does one that does not fit: its sender begins anew.
-        until_one(results, |result| !matches!(result, Ok(Ok(_))))
+        let (clock, slot) = (self.local.clock, Arc::clone(slot));
+        // An invalid request ends the stream, after the replies to the earlier ones.
+        let results = take_until_inclusive(dispatched, Result::is_err)
+            .map(|dispatched| async { dispatched?.await })
+            .buffered(MAX_PIPELINED_APPENDS);
+        // A rejected append also ends the stream; the leader then opens a new one.
+        take_until_inclusive(results, |result| !matches!(result, Ok(Ok(_))))
             .map(move |result| {
                 let result = result?;
                 if result.is_ok() {
-                    seat.heard_leader(clock.now());
+                    slot.record_leader_contact(clock.now());
                 }
                 reply(&result)
             })
             .boxed()
     }
 
-    /// Hands the entries of one message over, when everything before them has been.
-    async fn entries_of<G: Group>(
+    /// Checks and dispatches one append request of a stream, after all earlier ones.
+    async fn handle_streamed_append<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
+        slot: &InstanceSlot<G>,
         message: &Message,
-    ) -> Result<Answering<G>, Failure> {
+    ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (_group, source) = self.group(message.header.as_ref())?;
-        let header = message.header.as_ref().ok_or_else(|| bad("no header"))?;
-        checksum::check_question(message)?;
-        let running = Self::target(seat, header)?;
-        self.local.heard(source.node);
-        let entries = entries::<G>(message)?;
+        let header = message
+            .header
+            .as_ref()
+            .ok_or_else(|| invalid("no header"))?;
+        checksum::verify_request(message)?;
+        let running = Self::target(slot, header)?;
+        self.local.mark_seen(source.node);
+        let entries = decode_append::<G>(message)?;
         if let Some(context) = traces::received(message.trace.as_ref())
             && let Some(key) = traces::last_commit::<G>(&entries)
         {
             self.local.traces.insert(key, context);
         }
         let span = self.span::<G>(message, source);
-        let answering = self
-            .hand_over(seat, &running, self.ears(source), entries)
+        let pending_reply = self
+            .dispatch_append(slot, &running, self.validator_for(source), entries)
             .await?;
         Ok(if span.is_disabled() {
-            answering
+            pending_reply
         } else {
-            answering.instrument(span).boxed()
+            pending_reply.instrument(span).boxed()
         })
     }
 
-    /// A leader counts as heard when its entries are answered, and before that if it needs no answer from here.
-    async fn hand_over<G: Group>(
+    /// Dispatches an append request, and records the leader's commit index. That counts as leader contact before the
+    /// reply if the leader has a quorum without this member.
+    async fn dispatch_append<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
-        running: &Running<G>,
-        ears: RpcValidator,
+        slot: &InstanceSlot<G>,
+        running: &RaftInstance<G>,
+        validator: RpcValidator,
         entries: AppendEntriesRequest<Types<G>>,
-    ) -> Result<Answering<G>, Failure> {
-        let (vote, agreed) = (entries.vote, entries.leader_commit);
-        let answering = self.turns.entries(running, ears, entries).await?;
-        if let Some(agreed) = agreed.filter(|_| running.is_led_with(&vote)) {
-            seat.heard_agreed(running, &agreed, self.local.clock.now());
+    ) -> Result<PendingAppendReply<G>, RpcFailure> {
+        let (vote, committed) = (entries.vote, entries.leader_commit);
+        let pending_reply = self
+            .dispatch_locks
+            .dispatch_append(running, validator, entries)
+            .await?;
+        if let Some(committed) = committed.filter(|_| running.is_current_leader_vote(&vote)) {
+            slot.record_leader_commit(running, &committed, self.local.clock.now());
         }
-        Ok(answering)
+        Ok(pending_reply)
     }
 
-    /// Takes in a stream with a snapshot, or a question about one.
-    pub(super) async fn install<G: Group>(
+    /// Receives and installs a snapshot stream, or replies to a query for the received offset.
+    pub(super) async fn receive_snapshot<G: Group>(
         &self,
-        seat: &InstanceSlot<G>,
+        slot: &InstanceSlot<G>,
         (first, source): (SnapshotChunk, MemberId),
-        mut rest: BoxStream<'_, Result<SnapshotChunk, Failure>>,
-    ) -> Result<Reply, Failure> {
-        let header = first.header.as_ref().ok_or_else(|| bad("no header"))?;
-        let running = Self::target(seat, header)?;
-        let Announced {
+        mut rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
+    ) -> Result<Reply, RpcFailure> {
+        let header = first.header.as_ref().ok_or_else(|| invalid("no header"))?;
+        let running = Self::target(slot, header)?;
+        let SnapshotHeader {
             vote,
             meta,
-            parcel,
+            key,
             position,
-        } = Announced::<G>::read(&first, self.local.me.kind)?;
-        let ears = self.ears(source);
-        let validated = validated(
+        } = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
+        let validator = self.validator_for(source);
+        let validated = validate(
             &running,
             Some(vote),
             (meta, None),
             move |state, (meta, higher)| {
-                let mine = *state.vote_ref();
-                let lower = vote.partial_cmp(&mine).is_none_or(Ordering::is_lt);
-                *higher = lower.then_some(mine);
-                ears.snapshot::<G>(state, &vote, meta)
+                let local_vote = *state.vote_ref();
+                let lower = vote.partial_cmp(&local_vote).is_none_or(Ordering::is_lt);
+                *higher = lower.then_some(local_vote);
+                validator.validate_snapshot::<G>(state, &vote, meta)
             },
         );
         let (meta, higher) = validated.await?;
         let now = || self.local.clock.now();
-        let partials = &self.local.partials;
+        let buffers = &self.local.snapshot_buffers;
         if first.asks {
-            return reply(&partials.position(G::NAME, &parcel));
+            return reply(&buffers.position(G::NAME, &key));
         }
         if let Some(vote) = higher {
-            // Somebody else leads: nothing of this one's is kept.
+            // The sender is no longer the leader, so none of its snapshot is stored.
             return reply(&SnapshotResponse::<Types<G>> { vote });
         }
-        partials.begin(G::NAME, &parcel, position, now())?;
+        buffers.begin(G::NAME, &key, position, now())?;
         while let Some(chunk) = rest.next().await {
-            partials.take(G::NAME, &parcel, &chunk?, now())?;
+            buffers.append_chunk(G::NAME, &key, &chunk?, now())?;
         }
-        let data = partials.finish(G::NAME, &parcel)?;
-        self.local.efforts.of(G::NAME).snapshot_bytes = data.len() as u64;
-        let state = aside(move || G::State::decode(&data))
+        let data = buffers.finish(G::NAME, &key)?;
+        self.local.stats.of(G::NAME).snapshot_bytes = data.len() as u64;
+        let state = run_blocking(move || G::State::decode(&data))
             .await
-            .map_err(ended)?;
+            .map_err(broken)?;
         let snapshot = Snapshot {
             meta,
-            snapshot: state.map_err(|error| bad(error.to_string()))?,
+            snapshot: state.map_err(|error| invalid(error.to_string()))?,
         };
-        let answer = self
-            .turns
-            .snapshot(&running, (ears, vote), snapshot)
+        let response = self
+            .dispatch_locks
+            .snapshot(&running, (validator, vote), snapshot)
             .await?;
-        seat.heard_leader(now());
-        reply(&answer)
+        slot.record_leader_contact(now());
+        reply(&response)
     }
 }

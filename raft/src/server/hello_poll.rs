@@ -8,40 +8,40 @@ use tokio::sync::watch;
 use types::{Instant, NodeId};
 
 use super::{Server, discovery};
-use crate::network::requests::{HELLO_INTERVAL, between_nodes, hello_to, speaks_of_control};
-use crate::peers::local::Local;
+use crate::network::requests::{HELLO_INTERVAL, are_both_nodes, has_control_status, send_hellos};
+use crate::peers::local::LocalState;
 use crate::protocol::transport::Peers;
 
-/// The same, where a witness is one of the two and has nothing new to say. An operator who waits to see
-/// it silent waits for three seconds.
+/// The hello interval to or from a witness while its reply is unchanged. An operator sees an unreachable witness within
+/// three seconds.
 const WITNESS_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 
-/// Keeps hearing of the others, also of those who have nothing to say to this member: so a connection
-/// is there when a vote is needed, and an operator sees who is silent. What they say is for whoever keeps
-/// the lineage. On the way, what nobody goes on with is thrown away. Runs until it is dropped.
+/// Polls all other members with hello requests, and publishes the latest replies for the control group's supervisor.
+/// This keeps connections open for elections, and shows operators which members are unreachable. It also expires
+/// partial snapshots. Runs until it is dropped.
 pub(crate) async fn poll_members(
     server: Server,
     peers: Peers,
-    answers: watch::Sender<Vec<HelloReply>>,
+    latest_replies: watch::Sender<Vec<HelloReply>>,
 ) {
     let local = &server.local;
-    let mut known = BTreeMap::<NodeId, Known>::new();
+    let mut known = BTreeMap::<NodeId, PolledMember>::new();
     loop {
         let now = local.clock.now();
-        server.local.partials.sweep(now);
+        server.local.snapshot_buffers.sweep(now);
         let due = |node: &NodeId| known.get(node).is_none_or(|known| known.is_due(now));
         let due: BTreeSet<_> = local.others().filter(due).collect();
-        let heard = hello_to(due.iter().copied(), local, &peers, HELLO_INTERVAL).await;
-        let lineage = server.lineage.borrow().lineage;
-        for answer in &heard {
-            discovery::learn_members(local, lineage, answer);
+        let replies = send_hellos(due.iter().copied(), local, &peers, HELLO_INTERVAL).await;
+        let cluster_generation = server.generation_status.borrow().cluster_generation;
+        for reply in &replies {
+            discovery::learn_members(local, cluster_generation, reply);
         }
         let before = std::mem::take(&mut known);
         for node in local.others() {
-            let answer = heard.iter().find(|answer| answer.node == u32::from(node.0));
-            match (before.get(&node), answer) {
-                (earlier, Some(answer)) => {
-                    let next = Known::new(local, node, answer, earlier);
+            let reply = replies.iter().find(|reply| reply.node == u32::from(node.0));
+            match (before.get(&node), reply) {
+                (earlier, Some(reply)) => {
+                    let next = PolledMember::new(local, node, reply, earlier);
                     known.insert(node, next);
                 }
                 (Some(earlier), None) if !due.contains(&node) => {
@@ -50,39 +50,40 @@ pub(crate) async fn poll_members(
                 (Some(_) | None, None) => {}
             }
         }
-        answers.send_replace(known.values().map(|known| known.answer.clone()).collect());
+        latest_replies.send_replace(known.values().map(|known| known.reply.clone()).collect());
         tokio::time::sleep(HELLO_INTERVAL).await;
     }
 }
 
-/// What a member said last.
+/// A member's last hello reply, and the time of its next poll.
 #[derive(Clone)]
-struct Known {
-    answer: HelloReply,
-    /// When it has to be asked again.
+struct PolledMember {
+    reply: HelloReply,
+    /// The time at which the next hello request is due.
     due: Instant,
 }
 
-impl Known {
-    fn new(local: &Local, node: NodeId, answer: &HelloReply, earlier: Option<&Self>) -> Self {
-        let without_figures = |answer: &HelloReply| HelloReply {
+impl PolledMember {
+    fn new(local: &LocalState, node: NodeId, reply: &HelloReply, earlier: Option<&Self>) -> Self {
+        let without_volatile_fields = |reply: &HelloReply| HelloReply {
             control_committed: None,
             control_held: None,
             unix_s: 0,
-            ..answer.clone()
+            ..reply.clone()
         };
-        let same = earlier
-            .is_some_and(|earlier| without_figures(&earlier.answer) == without_figures(answer));
-        let settled = same && speaks_of_control(answer) && answer.generation != 0;
+        let same = earlier.is_some_and(|earlier| {
+            without_volatile_fields(&earlier.reply) == without_volatile_fields(reply)
+        });
+        let settled = same && has_control_status(reply) && reply.generation != 0;
         let now = local.clock.now();
-        let rest = if settled && !between_nodes(local, node) {
+        let delay = if settled && !are_both_nodes(local, node) {
             WITNESS_HELLO_INTERVAL
         } else {
             Duration::ZERO
         };
         Self {
-            answer: answer.clone(),
-            due: now + rest,
+            reply: reply.clone(),
+            due: now + delay,
         }
     }
 

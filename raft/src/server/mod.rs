@@ -20,134 +20,138 @@ use futures::stream::BoxStream;
 use proto::raft::{
     Header, HelloReply, HelloRequest, Kind, Reply, Request as Message, SnapshotChunk,
 };
-use raft_state::yielding::{Answer, Question};
-use raft_state::{ControlLineage, Incarnation, Lineage};
+use raft_state::step_down::{StepDownReply, StepDownRequest};
+use raft_state::{ClusterGeneration, Incarnation, StateGeneration};
 use tokio::sync::{mpsc, oneshot, watch};
 use types::NodeId;
 
 use self::dispatch::DispatchLocks;
 pub(crate) use self::hello_poll::poll_members;
 use crate::consensus::health::Health;
-use crate::consensus::instance::Running;
+use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::InstanceSlot;
 use crate::group::{ControlGroup, Group, GroupName, LogId, MemberId, MemoryGroup};
 use crate::network::requests::HELLO_INTERVAL;
-use crate::peers::local::Local;
-use crate::peers::removal::Dismissed;
+use crate::peers::local::LocalState;
+use crate::peers::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
-use crate::protocol::codec::{bad, wrong};
-use crate::protocol::transport::{Failure, Replies};
+use crate::protocol::codec::{invalid, refused};
+use crate::protocol::transport::{Replies, RpcFailure};
 use crate::protocol::validate_request::RpcValidator;
 use crate::protocol::{checksum, codec, version};
-use crate::recovery::lineage::{LineageView, YieldRequest};
-use crate::replication::changes::Hub;
+use crate::recovery::cluster_generation::{ClusterGenerationStatus, YieldRequest};
+use crate::replication::changes::ChangeHub;
 use crate::store::StorageHealth;
 
-/// Answers other members, whatever carries their questions. Cheap to clone.
+/// Handles RPCs from other members, independently of the transport. Cheap to clone.
 #[derive(Clone)]
 pub struct Server {
-    pub(crate) local: Arc<Local>,
+    pub(crate) local: Arc<LocalState>,
     pub(crate) control: Arc<InstanceSlot<ControlGroup>>,
     pub(crate) state: Arc<InstanceSlot<MemoryGroup>>,
-    /// How this member stands.
-    pub(crate) lineage: watch::Receiver<LineageView>,
-    /// To the keeper of the lineage.
-    pub(crate) questions: mpsc::Sender<YieldRequest>,
-    /// Who is heard next.
-    pub(crate) turns: Arc<DispatchLocks>,
-    /// What the state group has agreed on.
-    pub(crate) hub: Arc<Hub>,
-    /// How the control group's store is.
+    /// This member's cluster generation and step-down state.
+    pub(crate) generation_status: watch::Receiver<ClusterGenerationStatus>,
+    /// Passes yield requests to the control group's supervisor.
+    pub(crate) yield_requests: mpsc::Sender<YieldRequest>,
+    /// Serializes the messages from leaders, per group.
+    pub(crate) dispatch_locks: Arc<DispatchLocks>,
+    /// Gives access to the applied state of the state group.
+    pub(crate) hub: Arc<ChangeHub>,
+    /// The health of the control group's store.
     pub(crate) storage: watch::Receiver<StorageHealth>,
 }
 
 impl std::fmt::Debug for Server {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Server of node {}", self.local.me.id)
+        write!(f, "Server of node {}", self.local.member.id)
     }
 }
 
 impl Server {
-    /// Who says that it has sent a message with this header; that it has is the transport's to check.
-    pub fn sender(&self, header: Option<&Header>) -> Result<Member, Failure> {
+    /// The member that `header` names as the sender. The transport must authenticate that claim.
+    pub fn sender(&self, header: Option<&Header>) -> Result<Member, RpcFailure> {
         let (_group, source) = self.group(header)?;
         self.member(source.node)
     }
 
-    fn member(&self, node: NodeId) -> Result<Member, Failure> {
-        let known = self.local.roster.now().get(node).cloned();
+    fn member(&self, node: NodeId) -> Result<Member, RpcFailure> {
+        let known = self.local.roster.current().get(node).cloned();
         known.ok_or_else(|| {
-            Failure::Untrusted(format!("node {node} is not a member of this cluster"))
+            RpcFailure::Unauthenticated(format!("node {node} is not a member of this cluster"))
         })
     }
 
-    /// How what `sender` says is listened to.
-    fn ears(&self, sender: MemberId) -> RpcValidator {
+    /// The validator for the RPCs from `sender`.
+    fn validator_for(&self, sender: MemberId) -> RpcValidator {
         RpcValidator {
             sender,
-            sender_is: self.local.kind_of(sender.node),
-            listener_is: self.local.me.kind,
+            sender_kind: self.local.kind_of(sender.node),
+            receiver_kind: self.local.member.kind,
         }
     }
 
-    /// Answers one question.
-    pub async fn call(&self, message: Message) -> Result<Reply, Failure> {
+    /// Handles one request for a Raft group, and returns the reply.
+    pub async fn call(&self, message: Message) -> Result<Reply, RpcFailure> {
         let (group, source) = self.group(message.header.as_ref())?;
-        checksum::check_question(&message)?;
-        self.local.heard(source.node);
+        checksum::verify_request(&message)?;
+        self.local.mark_seen(source.node);
         match group {
             GroupName::Control if message.kind() == Kind::Yield => {
-                self.settle(&message, source).await
+                self.handle_yield(&message, source).await
             }
             GroupName::Control => self.call_group(&*self.control, &message, source).await,
             GroupName::State => self.call_group(&*self.state, &message, source).await,
         }
     }
 
-    /// Passes on that another survivor would give way; the lineages' keeper alone may answer.
-    async fn settle(&self, message: &Message, source: MemberId) -> Result<Reply, Failure> {
-        let question: Question = codec::question(&message.payload)?;
-        let view = self.local.roster.now();
+    /// Validates a yield request from another node that forced quorum, and passes it to the supervisor, which decides
+    /// the reply.
+    async fn handle_yield(&self, message: &Message, source: MemberId) -> Result<Reply, RpcFailure> {
+        let request: StepDownRequest = codec::decode_request(&message.payload)?;
+        let view = self.local.roster.current();
         let sender = view.get(source.node);
-        // Who follows others has nothing to give way with, and may stand where its certificate is easy to steal.
+        // A witness has no generation of its own to give up, and its certificate may be easy to steal.
         if self.local.kind_of(source.node) == MemberKind::Witness {
-            return Err(bad("a witness cannot send a yield request"));
+            return Err(invalid("a witness cannot send a yield request"));
         }
         if self
             .local
-            .is_out_of_reach(question.standing.lineage.generation, source.node)
+            .is_implausible_generation(request.rank.cluster_generation.generation, source.node)
         {
-            return Err(bad("the cluster generation is implausibly high"));
+            return Err(invalid("the cluster generation is implausibly high"));
         }
         let generation = message.header.as_ref().map(|header| header.generation);
-        if sender.is_none_or(|sender| sender.name != question.standing.name)
-            || generation != Some(question.standing.lineage.wire())
+        if sender.is_none_or(|sender| sender.name != request.rank.name)
+            || generation != Some(request.rank.cluster_generation.to_wire())
         {
-            return Err(bad("a member may send this request only for itself"));
+            return Err(invalid("a member may send this request only for itself"));
         }
-        let (answer, answered) = oneshot::channel();
-        let asked = YieldRequest { question, answer };
-        let busy = |_| wrong("another yield request is in progress");
-        self.questions.try_send(asked).map_err(busy)?;
-        codec::reply(&settled(answered).await?)
+        let (reply_sender, reply_receiver) = oneshot::channel();
+        let yield_request = YieldRequest {
+            request,
+            reply: reply_sender,
+        };
+        let busy = |_| refused("another yield request is in progress");
+        self.yield_requests.try_send(yield_request).map_err(busy)?;
+        codec::reply(&await_yield_reply(reply_receiver).await?)
     }
 
-    /// Takes a stream of entries; each has its answer on the stream that goes back.
+    /// Handles a stream of append requests, and returns a stream with one reply for each.
     pub fn append(
         &self,
         first: Message,
-        rest: BoxStream<'static, Result<Message, Failure>>,
-    ) -> Result<Replies, Failure> {
+        rest: BoxStream<'static, Result<Message, RpcFailure>>,
+    ) -> Result<Replies, RpcFailure> {
         let (group, _source) = self.group(first.header.as_ref())?;
-        let header = first.header.clone().ok_or_else(|| bad("no header"))?;
-        // Who the first message is from was checked; that says nothing about another sender's.
-        let of_first = header.clone();
+        let header = first.header.clone().ok_or_else(|| invalid("no header"))?;
+        // Only the first message's sender was authenticated, so all later ones must have the same header.
+        let first_header = header.clone();
         let rest = rest.map(move |message| {
             let message = message?;
-            if message.header.as_ref() == Some(&of_first) {
+            if message.header.as_ref() == Some(&first_header) {
                 return Ok(message);
             }
-            Err(bad("the sender or group changed within a stream"))
+            Err(invalid("the sender or group changed within a stream"))
         });
         let rest = rest.boxed();
         Ok(match group {
@@ -162,191 +166,211 @@ impl Server {
         })
     }
 
-    /// Takes a snapshot over; `first` carries its description.
+    /// Receives a snapshot stream; `first` carries its metadata.
     pub async fn snapshot(
         &self,
         first: SnapshotChunk,
-        rest: BoxStream<'_, Result<SnapshotChunk, Failure>>,
-    ) -> Result<Reply, Failure> {
+        rest: BoxStream<'_, Result<SnapshotChunk, RpcFailure>>,
+    ) -> Result<Reply, RpcFailure> {
         let (group, source) = self.group(first.header.as_ref())?;
-        self.local.heard(source.node);
+        self.local.mark_seen(source.node);
         match group {
-            GroupName::Control => self.install(&*self.control, (first, source), rest).await,
-            GroupName::State => self.install(&*self.state, (first, source), rest).await,
+            GroupName::Control => {
+                self.receive_snapshot(&*self.control, (first, source), rest)
+                    .await
+            }
+            GroupName::State => {
+                self.receive_snapshot(&*self.state, (first, source), rest)
+                    .await
+            }
         }
     }
 
-    /// How this member is.
-    pub fn hello(&self, question: &HelloRequest) -> Result<HelloReply, Failure> {
-        if question.cluster_id != self.local.cluster_id {
-            return Err(wrong("the request is for another cluster"));
+    /// Handles a hello request, and returns this member's status.
+    pub fn hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
+        if request.cluster_id != self.local.cluster_id {
+            return Err(refused("the request is for another cluster"));
         }
-        if question.node != u32::from(self.local.me.id.0) {
-            return Err(wrong(format!("this is node {}", self.local.me.id)));
+        if request.node != u32::from(self.local.member.id.0) {
+            return Err(refused(format!("this is node {}", self.local.member.id)));
         }
         self.local
-            .check_protocol(question.protocol)
-            .map_err(|old| wrong(old.to_string()))?;
-        let asker = self.member(NodeId(u8::try_from(question.source).unwrap_or_default()))?;
-        let patience = self.local.timing.state.election_max * 2;
+            .check_protocol(request.protocol)
+            .map_err(|old| refused(old.to_string()))?;
+        let requester = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
+        let timeout = self.local.timing.state.election_max * 2;
         let (control, state) = (self.control.running(), self.state.running());
-        let seen = question.notice_seen;
-        let notice = seen.and_then(|seen| self.local.notices.unseen(seen));
-        let notice = notice.unwrap_or_default();
-        let lineage = self.lineage.borrow();
-        let standing = lineage.standing.as_ref();
-        let state_voter = state.as_ref().is_some_and(Running::is_voter);
-        let health = self.state.health(self.local.clock.now(), patience);
-        let leader = state.as_ref().and_then(Running::leader);
-        let membership = control.as_ref().map(Running::committed_membership);
+        let seen = request.notice_seen;
+        let status_message = seen.and_then(|seen| self.local.status_messages.unseen(seen));
+        let status_message = status_message.unwrap_or_default();
+        let generation_status = self.generation_status.borrow();
+        let rank = generation_status.rank.as_ref();
+        let state_voter = state.as_ref().is_some_and(RaftInstance::is_voter);
+        let health = self.state.health(self.local.clock.now(), timeout);
+        let leader = state.as_ref().and_then(RaftInstance::leader);
+        let membership = control.as_ref().map(RaftInstance::committed_membership);
         let membership = membership
             .as_ref()
             .and_then(|membership| membership.log_id().as_ref());
         let runs = |id: Option<MemberId>| newest(id.map(|id| id.incarnation).into_iter());
-        let is_formed = control
+        let is_initialized = control
             .as_ref()
-            .map_or(!lineage.is_blank, Running::is_formed);
+            .map_or(!generation_status.is_blank, RaftInstance::is_initialized);
         Ok(HelloReply {
             control_member: runs(control.as_ref().map(|running| running.id)),
             state_member: runs(state.as_ref().map(|running| running.id)),
             control_membership: membership.map(LogId::<ControlGroup>::index),
             cluster_id: self.local.cluster_id.clone(),
-            node: u32::from(self.local.me.id.0),
-            // Between two lineages and at the end nothing runs here, and there is something all the same.
-            control_formed: is_formed,
-            generation: state.map_or(0, |running| Lineage::generation_of(running.generation)),
-            // Who has no vote hears a leader even when that one lacks a quorum, perhaps because the
-            // vote that is missing is that of this node's earlier life.
+            node: u32::from(self.local.member.id.0),
+            // No instance runs between two cluster generations or after a stop, but the store still has data.
+            control_formed: is_initialized,
+            generation: state.map_or(0, |running| {
+                StateGeneration::generation_of(running.generation)
+            }),
+            // A non-voter sees a leader even if that leader has no quorum, for example because it needs the vote of
+            // this node's previous incarnation.
             state_healthy: state_voter && health == Health::Ok,
             state_leader: leader.map_or(0, |leader| leader.node.0.into()),
             state_voter,
-            notice_number: notice.number,
-            notice: notice.content,
-            control_lineage: lineage.lineage.map_or(0, ControlLineage::wire),
-            control_committed: standing.map(|standing| standing.committed),
-            control_held: standing.and_then(|known| control.as_ref()?.holds(known.committed)),
-            control_frozen: lineage.frozen,
-            name: self.local.me.name.to_string(),
+            notice_number: status_message.number,
+            notice: status_message.content,
+            control_lineage: generation_status
+                .cluster_generation
+                .map_or(0, ClusterGeneration::to_wire),
+            control_committed: rank.map(|rank| rank.committed),
+            control_held: rank
+                .and_then(|known| control.as_ref()?.synced_commit_index(known.committed)),
+            control_frozen: generation_status.frozen,
+            name: self.local.member.name.to_string(),
             protocol: version::PROTOCOL,
             software: version::SOFTWARE.to_owned(),
-            life: newest(self.lives(asker.id)),
-            life_in_force: newest(self.life_in_force(asker.id).into_iter()),
+            life: newest(self.incarnations(requester.id)),
+            life_in_force: newest(self.last_active_incarnation(requester.id).into_iter()),
             control_life: newest(
                 control
-                    .and_then(|group| group.voting_life(asker.id))
+                    .and_then(|group| group.voting_incarnation(requester.id))
                     .into_iter(),
             ),
             dismissal: None,
-            trouble: self.trouble(),
+            trouble: self.fault(),
             unix_s: self.local.clock.unix_millis() / 1_000,
-            ..self.progress_and_members(&asker, is_formed)
+            ..self.progress_and_members(&requester, is_initialized)
         })
     }
 
     /// The fields of a hello reply that help a member to join.
-    fn progress_and_members(&self, asker: &Member, is_formed: bool) -> HelloReply {
-        let snapshot = self.local.partials.arriving(GroupName::State);
+    fn progress_and_members(&self, requester: &Member, is_initialized: bool) -> HelloReply {
+        let snapshot = self.local.snapshot_buffers.progress(GroupName::State);
         HelloReply {
             oldest_protocol: types::ClusterVersion::OLDEST.0,
             state_snapshot_bytes: snapshot.map_or(0, |(received, _)| received),
-            members: discovery::members_for(&self.local, asker).into(),
-            ..self.local.lost_here(is_formed)
+            members: discovery::members_for(&self.local, requester).into(),
+            ..self.local.lost_data_report(is_initialized)
         }
     }
 
-    /// Why this member cannot take part now, if it cannot.
-    fn trouble(&self) -> String {
-        let of_disk = self.storage.borrow().trouble(self.local.clock.now());
-        let or_else = || self.control.left_behind(&self.local);
+    /// The fault that keeps this member from participating; empty if there is none.
+    fn fault(&self) -> String {
+        let of_disk = self.storage.borrow().fault(self.local.clock.now());
+        let or_else = || self.control.witness_conflict_fault(&self.local);
         of_disk.or_else(or_else).unwrap_or_default()
     }
 
-    /// The lives of `node` that are known here: members of both groups, voting or not, and those in force.
-    fn lives(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
-        let control = self.control.running().map(|group| group.lives(node));
-        let state = self.state.running().map(|group| group.lives(node));
+    /// All incarnations of `node` known here: the voters and learners of both groups, and the last active one.
+    fn incarnations(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
+        let control = self.control.running().map(|group| group.incarnations(node));
+        let state = self.state.running().map(|group| group.incarnations(node));
         let members = control.into_iter().chain(state).flatten();
-        members.chain(self.life_in_force(node))
+        members.chain(self.last_active_incarnation(node))
     }
 
-    /// The newest life of `node` that has voted here, or that told of sessions last: it is there when its member has gone,
-    /// and when the state group has begun anew without it.
-    fn life_in_force(&self, node: NodeId) -> Option<Incarnation> {
+    /// The newest incarnation of `node` that has voted or published sessions. It is remembered after that incarnation
+    /// has left the groups, and across state generations.
+    fn last_active_incarnation(&self, node: NodeId) -> Option<Incarnation> {
         let control = self
             .control
             .running()
-            .and_then(|group| group.voting_life(node));
+            .and_then(|group| group.voting_incarnation(node));
         let state = self
             .state
             .running()
-            .and_then(|group| group.voting_life(node));
-        let spoken = self.hub.agreed().ask(|state| state.last_batch(node));
-        let spoken = spoken.map(|(life, _)| life);
-        let newest = [control, state, spoken].into_iter().flatten().max();
-        self.local.was_in_force(node, newest)
+            .and_then(|group| group.voting_incarnation(node));
+        let published = self
+            .hub
+            .applied_state()
+            .with_state(|state| state.last_batch(node));
+        let published = published.map(|(incarnation, _)| incarnation);
+        let newest = [control, state, published].into_iter().flatten().max();
+        self.local.record_active_incarnation(node, newest)
     }
 
-    /// What is said to a machine that is a member no more, and nothing else.
-    pub(crate) fn farewell(&self, how: Dismissed) -> HelloReply {
+    /// The hello reply to a removed member. It reports the removal and no other status.
+    pub(crate) fn removal_reply(&self, removal: RemovalNotice) -> HelloReply {
         HelloReply {
             cluster_id: self.local.cluster_id.clone(),
-            node: u32::from(self.local.me.id.0),
-            name: self.local.me.name.to_string(),
+            node: u32::from(self.local.member.id.0),
+            name: self.local.member.name.to_string(),
             protocol: version::PROTOCOL,
             software: version::SOFTWARE.to_owned(),
-            dismissal: Some(how.into()),
+            dismissal: Some(removal.into()),
             ..HelloReply::default()
         }
     }
 
-    /// The group that is meant, if the cluster is right and the sender somebody else in it.
-    fn group(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), Failure> {
-        let header = header.ok_or_else(|| bad("no header"))?;
+    /// Checks the cluster ID, protocol version and sender in `header`, and returns the addressed group and the sender's
+    /// ID.
+    fn group(&self, header: Option<&Header>) -> Result<(GroupName, MemberId), RpcFailure> {
+        let header = header.ok_or_else(|| invalid("no header"))?;
         if header.cluster_id != self.local.cluster_id {
-            return Err(wrong("the request is for another cluster"));
+            return Err(refused("the request is for another cluster"));
         }
         self.local
             .check_protocol(header.protocol)
-            .map_err(|old| wrong(old.to_string()))?;
-        let group = GroupName::from_wire(header.group).ok_or_else(|| bad("no such group"))?;
-        let source = MemberId::from_u64(header.source).ok_or_else(|| bad("no such member"))?;
-        if source.node == self.local.me.id {
+            .map_err(|old| refused(old.to_string()))?;
+        let group = GroupName::from_wire(header.group).ok_or_else(|| invalid("no such group"))?;
+        let source = MemberId::from_u64(header.source).ok_or_else(|| invalid("no such member"))?;
+        if source.node == self.local.member.id {
             let reason = "the sender says that it is this member";
-            return Err(Failure::Untrusted(reason.to_owned()));
+            return Err(RpcFailure::Unauthenticated(reason.to_owned()));
         }
         self.member(source.node)?;
         Ok((group, source))
     }
 
-    /// The instance that is meant, if it runs.
-    fn target<G: Group>(seat: &InstanceSlot<G>, header: &Header) -> Result<Running<G>, Failure> {
-        let running = seat
+    /// The running instance that `header` addresses. Fails if the generation or the member ID differs.
+    fn target<G: Group>(
+        slot: &InstanceSlot<G>,
+        header: &Header,
+    ) -> Result<RaftInstance<G>, RpcFailure> {
+        let running = slot
             .running()
-            .ok_or_else(|| wrong(format!("the {} group does not run here", G::NAME)))?;
+            .ok_or_else(|| refused(format!("the {} group does not run here", G::NAME)))?;
         if header.generation != running.generation {
-            return Err(wrong(format!(
+            return Err(refused(format!(
                 "generation {} runs here",
                 running.generation
             )));
         }
         if header.target != running.id.to_u64() {
-            return Err(wrong("the request is for another member or incarnation"));
+            return Err(refused("the request is for another member or incarnation"));
         }
         Ok(running)
     }
 }
 
 fn newest(lives: impl Iterator<Item = Incarnation>) -> u32 {
-    lives.max().map_or(0, |life| life.0)
+    lives.max().map_or(0, |incarnation| incarnation.0)
 }
 
-/// What the keeper says, while whoever asked waits for it: between two lineages the keeper waits for its disk,
-/// and a disk may hang.
-async fn settled(answered: oneshot::Receiver<Answer>) -> Result<Answer, Failure> {
-    match tokio::time::timeout(HELLO_INTERVAL, answered).await {
+/// Waits for the supervisor's reply to a yield request, but no longer than the requester does. Between two cluster
+/// generations the supervisor waits for the disk, which may hang.
+async fn await_yield_reply(
+    reply_receiver: oneshot::Receiver<StepDownReply>,
+) -> Result<StepDownReply, RpcFailure> {
+    match tokio::time::timeout(HELLO_INTERVAL, reply_receiver).await {
         Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(_dropped)) => Err(wrong("this member cannot decide the yield request")),
-        Err(_late) => Err(wrong("this member is changing cluster generation")),
+        Ok(Err(_dropped)) => Err(refused("this member cannot decide the yield request")),
+        Err(_late) => Err(refused("this member is changing cluster generation")),
     }
 }
 
@@ -355,15 +379,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_keeper_that_sits_on_a_question_is_not_waited_for() {
-        let (kept, answered) = oneshot::channel::<Answer>();
-        let refused = settled(answered).await.unwrap_err();
-        assert!(matches!(refused, Failure::Refused(_)), "{refused}");
+    async fn yield_request_is_refused_if_the_supervisor_does_not_reply() {
+        let (kept, reply_receiver) = oneshot::channel::<StepDownReply>();
+        let refused = await_yield_reply(reply_receiver).await.unwrap_err();
+        assert!(matches!(refused, RpcFailure::Refused(_)), "{refused}");
         assert!(kept.is_closed());
 
-        let (dropped, answered) = oneshot::channel::<Answer>();
+        let (dropped, reply_receiver) = oneshot::channel::<StepDownReply>();
         drop(dropped);
-        let refused = settled(answered).await.unwrap_err();
-        assert!(matches!(refused, Failure::Refused(_)), "{refused}");
+        let refused = await_yield_reply(reply_receiver).await.unwrap_err();
+        assert!(matches!(refused, RpcFailure::Refused(_)), "{refused}");
     }
 }

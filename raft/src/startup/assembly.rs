@@ -20,25 +20,27 @@ use crate::error::StartError;
 use crate::group::probe::Probe;
 use crate::group::{ControlGroup, MemoryGroup};
 use crate::handle::{Control, StateGroup};
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, MemberKind};
 use crate::protocol::transport::{Peers, Transport};
-use crate::recovery::generation::Generations;
-use crate::recovery::lineage::{Channels, LineageView, Publisher, Supervisor};
-use crate::replication::changes::Hub;
-use crate::replication::pending::Pending;
+use crate::recovery::cluster_generation::{
+    ClusterGenerationStatus, ControlStatePublisher, ControlSupervisor, SupervisorInputs,
+};
+use crate::recovery::state_generation::StateGroupSupervisor;
+use crate::replication::changes::ChangeHub;
+use crate::replication::pending::PendingChanges;
 use crate::replication::publisher;
 use crate::server::{Server, poll_members};
-use crate::store::{Journal, KvStore, Recovered, StorageHealth};
+use crate::store::{Journal, KvStore, StorageHealth, StoreContent};
 
 /// Delivers the store's content once a disk that was unwritable at startup has recorded this incarnation.
-pub(crate) type DeferredStart = oneshot::Receiver<Recovered<ControlGroup>>;
+pub(crate) type DeferredStart = oneshot::Receiver<StoreContent<ControlGroup>>;
 
-/// What both groups are put together from.
-pub(crate) struct Parts {
-    pub(crate) local: Arc<Local>,
+/// The transport, store and shared state from which both groups are assembled.
+pub(crate) struct GroupParts {
+    pub(crate) local: Arc<LocalState>,
     pub(crate) peers: Peers,
-    pub(crate) recovered: Recovered<ControlGroup>,
+    pub(crate) recovered: StoreContent<ControlGroup>,
     /// If set, `recovered` is only published, and both groups wait for this.
     pub(crate) deferred: Option<DeferredStart>,
     pub(crate) journal: Journal,
@@ -48,61 +50,66 @@ pub(crate) struct Parts {
 /// The simulated environment of a member.
 #[derive(Debug)]
 pub struct Environment<S> {
-    /// Who takes part. Where it listens and keeps its files is of no account.
+    /// The cluster plan. Its listeners and file paths are not used.
     pub plan: ClusterPlan,
-    /// Which life of the node begins.
+    /// The incarnation that is starting.
     pub incarnation: Incarnation,
-    /// The life that used the disk last; `None` of an empty one.
-    pub follows: Option<Incarnation>,
-    /// Another node may have gone on with what that life and later ones agreed on.
-    pub trails: bool,
-    /// No other node could say at the start whether the disk is the newest.
-    pub silence: bool,
-    /// Something beside the disk says that there was a store with content: one that was moved away, a list of members.
-    pub had_content: bool,
-    /// Its clock.
+    /// The incarnation that last used the store; `None` for an empty store.
+    pub store_incarnation: Option<Incarnation>,
+    /// Whether the store is older than the member's last incarnation, so that another node may have newer commits.
+    pub store_is_behind: bool,
+    /// Whether no other node could confirm at startup that the store is current.
+    pub started_isolated: bool,
+    /// Whether evidence outside the store, such as a quarantined store or a committed member list, shows that the
+    /// member once had data.
+    pub had_data: bool,
+    /// The member's clock.
     pub clock: Clock,
-    /// Its disk.
+    /// The member's durable store.
     pub store: S,
-    /// Its way to the others.
+    /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
-    /// Who looks at what it applies.
+    /// An observer of the entries that the member applies.
     pub probe: Option<Arc<dyn Probe>>,
 }
 
 /// Starts both groups on the current runtime. Dropping `subsystem` and the runtime is a crash.
 pub async fn start_in<S: KvStore>(
-    surroundings: Environment<S>,
+    environment: Environment<S>,
     subsystem: &mut Subsystem,
 ) -> Result<(Cluster, Server), StartError> {
     let Environment {
         plan,
         incarnation,
-        follows,
-        trails,
-        silence,
-        had_content,
+        store_incarnation,
+        store_is_behind,
+        started_isolated,
+        had_data,
         clock,
         mut store,
         transport,
         probe,
-    } = surroundings;
-    let mut local = Local::new(&plan, incarnation, clock)?;
+    } = environment;
+    let mut local = LocalState::new(&plan, incarnation, clock)?;
     local.observed_by = probe;
-    local.follows = follows;
-    local.trails = trails;
-    local.silence = silence;
+    local.store_incarnation = store_incarnation;
+    local.store_is_behind = store_is_behind;
+    local.started_isolated = started_isolated;
     #[cfg(feature = "mutants")]
-    if crate::mutants::is(crate::mutants::Mutant::OlderDiskBelieved) {
-        (local.follows, local.trails, local.silence) = (None, false, false);
+    if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
+        (
+            local.store_incarnation,
+            local.store_is_behind,
+            local.started_isolated,
+        ) = (None, false, false);
     }
-    let mut recovered = Recovered::claim(&mut store, incarnation)?;
-    *local.latest_lineage.get_mut() = store.latest_lineage();
-    local.had_content = had_content || recovered.had_content();
+    let mut recovered = StoreContent::claim(&mut store, incarnation)?;
+    *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
+    local.had_data = had_data || recovered.had_data();
     local.prepare_vote(&mut recovered, &mut store)?;
-    local.trails |= is_restorable(&plan) && lacks_members(&plan, &recovered);
+    local.store_is_behind |= is_restorable(&plan) && store_lags_member_list(&plan, &recovered);
     let (journal, storage) = Journal::on_task(store, clock, subsystem);
-    let parts = Parts {
+    let parts = GroupParts {
         local: Arc::new(local),
         peers: transport,
         recovered,
@@ -113,77 +120,82 @@ pub async fn start_in<S: KvStore>(
     Ok(assemble(parts, subsystem))
 }
 
-/// Orders to go on alone that may wait; whoever gives one waits for its answer.
-const ORDERS: usize = 4;
-/// Questions of another survivor that may wait; it asks again.
-const QUESTIONS: usize = 4;
+/// The capacity of the queue of force-quorum requests. Each caller waits for its reply.
+const MAX_QUEUED_FORCE_QUORUM_REQUESTS: usize = 4;
+/// The capacity of the queue of yield requests. The other node retries a rejected one.
+const MAX_QUEUED_YIELD_REQUESTS: usize = 4;
 
-/// Starts both groups on the current runtime; members' questions are for the [`Server`].
-pub(crate) fn assemble(parts: Parts, inner: &mut Subsystem) -> (Cluster, Server) {
+/// Starts both groups on the current runtime. The caller must pass incoming RPCs to the returned [`Server`].
+pub(crate) fn assemble(parts: GroupParts, inner: &mut Subsystem) -> (Cluster, Server) {
     let (local, peers) = (&parts.local, &parts.peers);
     let control = Proposer::<ControlGroup>::new(local, peers);
     let state = Proposer::<MemoryGroup>::new(local, peers);
-    let hub = Arc::new(Hub::new(local.me.id, local.limits.unread, local.clock));
-    let (view, lineage) = watch::channel(LineageView::default());
-    let (questions, asked) = mpsc::channel(QUESTIONS);
+    let hub = Arc::new(ChangeHub::new(
+        local.member.id,
+        local.limits.unread_batches,
+        local.clock,
+    ));
+    let (view, generation_status) = watch::channel(ClusterGenerationStatus::default());
+    let (yield_requests, yield_receiver) = mpsc::channel(MAX_QUEUED_YIELD_REQUESTS);
     let server = Server {
         local: Arc::clone(local),
-        control: Arc::clone(&control.seat),
-        state: Arc::clone(&state.seat),
-        lineage: lineage.clone(),
-        questions,
-        turns: Arc::default(),
+        control: Arc::clone(&control.slot),
+        state: Arc::clone(&state.slot),
+        generation_status: generation_status.clone(),
+        yield_requests,
+        dispatch_locks: Arc::default(),
         hub: Arc::clone(&hub),
         storage: parts.storage.clone(),
     };
-    let (tell, answers) = watch::channel(Vec::new());
-    let in_touch = poll_members(server.clone(), Arc::clone(peers), tell);
-    inner.spawn("in touch", until(inner.shutdown(), in_touch));
+    let (hello_sender, hello_replies) = watch::channel(Vec::new());
+    let polling = poll_members(server.clone(), Arc::clone(peers), hello_sender);
+    inner.spawn("in touch", until_shutdown(inner.shutdown(), polling));
     let publisher = publisher_of(&parts);
-    let agreed = publisher.states.subscribe();
-    let keeper = Supervisor {
+    let committed = publisher.states.subscribe();
+    let supervisor = ControlSupervisor {
         control: control.clone(),
         journal: parts.journal,
         publisher,
         view,
         storage: parts.storage.clone(),
     };
-    let (orders, ordered) = mpsc::channel(ORDERS);
-    let channels = Channels {
-        orders: ordered,
-        questions: asked,
-        answers,
+    let (force_quorum_requests, force_quorum_receiver) =
+        mpsc::channel(MAX_QUEUED_FORCE_QUORUM_REQUESTS);
+    let channels = SupervisorInputs {
+        force_quorum_requests: force_quorum_receiver,
+        yield_requests: yield_receiver,
+        hello_replies,
     };
-    let recorded = start_control(keeper, channels, parts.recovered, parts.deferred, inner);
-    let (counter, tickets) = ProposalQueue::new();
-    let attending = serve_proposals(control.clone(), tickets, inner.shutdown());
-    inner.spawn("proposals", attending);
+    let recorded = start_control(supervisor, channels, parts.recovered, parts.deferred, inner);
+    let (proposals, proposal_receiver) = ProposalQueue::new();
+    let proposing = serve_proposals(control.clone(), proposal_receiver, inner.shutdown());
+    inner.spawn("proposals", proposing);
     let groups = (control.clone(), state, hub);
-    let state = start_state(groups, agreed.clone(), recorded, inner);
+    let state = start_state(groups, committed.clone(), recorded, inner);
     let control = Control {
         local: control.local,
         peers: control.peers,
-        seat: control.seat,
-        agreed,
-        counter,
-        orders,
-        lineage,
+        slot: control.slot,
+        committed,
+        proposals,
+        force_quorum_requests,
+        cluster_generation: generation_status,
         storage: parts.storage,
     };
     let cluster = Cluster {
         control,
         state,
         membership: None,
-        counsel: None,
+        peer_rpc: None,
     };
     (cluster, server)
 }
 
 /// Starts the control group's supervisor. The receiver completes when this incarnation is on the disk.
 fn start_control(
-    supervisor: Supervisor,
-    channels: Channels,
-    recovered: Recovered<ControlGroup>,
+    supervisor: ControlSupervisor,
+    channels: SupervisorInputs,
+    recovered: StoreContent<ControlGroup>,
     deferred: Option<DeferredStart>,
     inner: &mut Subsystem,
 ) -> oneshot::Receiver<()> {
@@ -198,26 +210,32 @@ fn start_control(
             supervisor.run(recovered, channels).await;
         }
     };
-    inner.spawn("lineages", until(inner.shutdown(), task));
+    inner.spawn("lineages", until_shutdown(inner.shutdown(), task));
     recorded
 }
 
-/// Shows what the store knows to be agreed on, and then what comes.
-fn publisher_of(parts: &Parts) -> Publisher {
-    let (known, edition) = (parts.recovered.agreed(), parts.recovered.edition());
+/// Creates the control state publisher, starting from the committed state in the store.
+fn publisher_of(parts: &GroupParts) -> ControlStatePublisher {
+    let (known, membership_version) = (
+        parts.recovered.committed_state(),
+        parts.recovered.membership_version(),
+    );
     parts.local.set_cluster_version(known.cluster_version());
-    parts.local.roster.follow(known.members(), edition);
-    Publisher {
+    parts
+        .local
+        .roster
+        .update(known.members(), membership_version);
+    ControlStatePublisher {
         states: Arc::new(watch::Sender::new(Arc::new(known))),
         local: Arc::clone(&parts.local),
         generation: 0,
     }
 }
 
-/// Runs `task` until the end is asked for. All that is spawned here may be cut off at any point where it
-/// waits: what it was about to tell others is told anew by whoever comes after.
-pub(crate) async fn until(mut shutdown: Shutdown, task: impl Future<Output = ()>) {
-    // Cancel safe, for that reason.
+/// Runs `task` until shutdown. Every task spawned here can be cancelled at any await point, because the next process
+/// resends whatever was not delivered.
+pub(crate) async fn until_shutdown(mut shutdown: Shutdown, task: impl Future<Output = ()>) {
+    // Cancel safe, as described above.
     tokio::select! {
         biased;
         () = shutdown.requested() => {}
@@ -225,19 +243,23 @@ pub(crate) async fn until(mut shutdown: Shutdown, task: impl Future<Output = ()>
     }
 }
 
-/// Starts what keeps this member in the state group and tells the group what the node does.
+/// Starts the state group's supervisor, and the task that publishes this node's changes.
 fn start_state(
-    (control, state, hub): (Proposer<ControlGroup>, Proposer<MemoryGroup>, Arc<Hub>),
-    agreed: watch::Receiver<Arc<ControlState>>,
+    (control, state, hub): (
+        Proposer<ControlGroup>,
+        Proposer<MemoryGroup>,
+        Arc<ChangeHub>,
+    ),
+    committed: watch::Receiver<Arc<ControlState>>,
     recorded: oneshot::Receiver<()>,
     inner: &mut Subsystem,
 ) -> StateGroup {
     let local = Arc::clone(&state.local);
-    let pending = Arc::new(Pending::new(local.limits.pending));
-    let generations = Generations {
+    let pending = Arc::new(PendingChanges::new(local.limits.pending));
+    let generations = StateGroupSupervisor {
         control,
         state: state.clone(),
-        agreed,
+        committed,
         stall_recoveries: 0,
         hub: Arc::clone(&hub),
         pending: Arc::clone(&pending),
@@ -248,36 +270,42 @@ fn start_state(
             generations.run().await;
         }
     };
-    inner.spawn("generations", until(inner.shutdown(), supervising));
-    let publisher = publisher::Publisher {
+    inner.spawn("generations", until_shutdown(inner.shutdown(), supervising));
+    let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
         pending: Arc::clone(&pending),
         hub: Arc::clone(&hub),
     };
-    inner.spawn("publisher", until(inner.shutdown(), publisher.run()));
+    inner.spawn(
+        "publisher",
+        until_shutdown(inner.shutdown(), publisher.run()),
+    );
     StateGroup {
         local,
-        seat: Arc::clone(&state.seat),
+        slot: Arc::clone(&state.slot),
         proposer: state,
         hub,
         pending,
     }
 }
 
-/// Whether somebody else holds what this member's store should hold: a witness does not.
+/// Whether the plan has another node, from which this member's store can be restored. A witness cannot restore it.
 pub(crate) fn is_restorable(plan: &ClusterPlan) -> bool {
     let mut members = plan.members.iter();
-    members.any(|member| member.id != plan.me && member.kind == MemberKind::Node)
+    members.any(|member| member.id != plan.local_id && member.kind == MemberKind::Node)
 }
 
-/// Whether node.toml has a list of members of a later place in the log than the store knows.
-pub(crate) fn lacks_members(plan: &ClusterPlan, recovered: &Recovered<ControlGroup>) -> bool {
-    let Some(lineage) = recovered.lineage else {
+/// Whether the membership version in `node.toml` is beyond the end of the store's log.
+pub(crate) fn store_lags_member_list(
+    plan: &ClusterPlan,
+    recovered: &StoreContent<ControlGroup>,
+) -> bool {
+    let Some(cluster_generation) = recovered.cluster_generation else {
         return false;
     };
-    let here = types::Edition {
-        generation: lineage.generation,
+    let stored = types::MembershipVersion {
+        generation: cluster_generation.generation,
         index: recovered.last_index().unwrap_or_default(),
     };
-    plan.edition > here
+    plan.membership_version > stored
 }

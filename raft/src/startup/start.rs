@@ -17,7 +17,7 @@ use runtime::{Clock, Shutdown, Subsystem};
 use tokio::sync::{mpsc, oneshot};
 use types::Name;
 
-use super::assembly::{DeferredStart, Parts, assemble, is_restorable, lacks_members};
+use super::assembly::{DeferredStart, GroupParts, assemble, is_restorable, store_lags_member_list};
 use crate::cluster::Cluster;
 use crate::consensus::slot::InstanceSlot;
 use crate::error::StartError;
@@ -26,71 +26,82 @@ use crate::membership::admin::Membership;
 use crate::membership::join::issuer::Issuer;
 use crate::membership::maintenance::MembershipTask;
 use crate::membership::signer::Signer;
-use crate::network::grpc::{Grpc, Tls};
+use crate::network::grpc::{GrpcTransport, Tls};
 use crate::network::peer_rpc::PeerRpc;
 use crate::network::tls_files;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, Listen, TlsFiles};
 use crate::protocol::transport::Peers;
-use crate::server::grpc::{Service, adopt, bind, serve};
+use crate::server::grpc::{GrpcService, adopt, bind, serve};
 use crate::store::{
-    Journal, Recovered, ReopeningStore, check_marker, damaged_beside, is_beside,
-    is_marked_outdated, occupy, put_away_if_older, restrict_stores,
+    Journal, ReopeningStore, StoreContent, check_marker, has_quarantined_store, is_marked_outdated,
+    lock_data_dir, quarantine_if_outdated, quarantined_damaged_stores, restrict_stores,
 };
 
 mod incarnations;
 mod storage;
 
-use incarnations::{doubt, lives, settle};
+use incarnations::{clear_rollback_marker, determine_incarnations, suspected_rollback};
 use storage::Storage;
 
-/// Worker threads of the groups' runtime: one for the consensus, one for what others send meanwhile.
-const WORKERS: usize = 2;
-/// The control group's store in the data directory.
-const CONTROL: &str = "control";
-/// Renewals that may wait to be asked for; an operator asks for one at a time.
-const RENEWALS: usize = 4;
-/// For what runs to end, when it is asked to.
-const TIMEOUT: Duration = Duration::from_millis(500);
+/// The number of worker threads of the Raft runtime: one for openraft, and one for incoming messages.
+const WORKER_THREADS: usize = 2;
+/// The name of the control group's store in the data directory.
+const CONTROL_STORE_NAME: &str = "control";
+/// The capacity of the queue of certificate renewal requests. An operator sends one at a time.
+const MAX_QUEUED_RENEWALS: usize = 4;
+/// The time that each Raft instance, and then the remaining tasks, get to stop at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Starts both groups. They run on a thread and a runtime of their own, which `subsystem` watches and
-/// stops; when it returns, peers are served, but nothing need be agreed on yet.
+/// Starts both Raft groups on their own thread and runtime, which `subsystem` supervises and stops. On return this
+/// member serves other members, but the groups may not have a leader yet.
 pub async fn start(
     mut plan: ClusterPlan,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Result<Cluster, StartError> {
-    // Who asks the others which lives there were; nobody hears its own number.
-    let unborn = Arc::new(Local::new(&plan, Incarnation::default(), clock)?);
+    // A provisional state, used only to query the other members for earlier incarnations. Its placeholder incarnation
+    // is never sent.
+    let provisional = Arc::new(LocalState::new(&plan, Incarnation::default(), clock)?);
     let files = plan.tls.clone();
-    let secured = files.map(|files| secure(files, &unborn.cluster_id, &unborn.me.name));
+    let secured =
+        files.map(|files| load_tls(files, &provisional.cluster_id, &provisional.member.name));
     let secured = secured.transpose()?;
-    let occupied = occupy(&plan.data_dir)?;
+    let data_dir_lock = lock_data_dir(&plan.data_dir)?;
     restrict_stores(&control_store(&plan));
     check_marker(&control_store(&plan))?;
-    let lives = lives(&plan, &unborn, secured.as_ref()).await?;
-    // Before any life is noted: a member whose port is in use is restarted repeatedly.
+    let incarnations = determine_incarnations(&plan, &provisional, secured.as_ref()).await?;
+    // Bind before the incarnation is recorded: a member whose port is in use is restarted repeatedly.
     let listeners = bind(std::mem::replace(
         &mut plan.listen,
         Listen::Bound(Vec::new()),
     ))
     .await?;
-    let mut local = Local::new(&plan, lives.begins, clock)?;
-    // Two that agree need each other's votes, so that none can be given twice: what one of them lacks, the
-    // other one has. Whether the store is of two shows when it is open.
-    let believed = plan.members.len() <= 2 || !is_restorable(&plan);
+    let mut local = LocalState::new(&plan, incarnations.current, clock)?;
+    // Two voters need each other's votes, so neither can vote twice, and each has what the other lacks. Whether the
+    // store really has two voters is known only once it is open.
+    let trust_store = plan.members.len() <= 2 || !is_restorable(&plan);
     let path = control_store(&plan);
-    local.follows = put_away_if_older(&path, lives.last, lives.in_force, believed)?;
-    local.trails = is_restorable(&plan) && local.follows.is_some() && local.follows < lives.last;
-    local.silence = lives.silence;
-    local.doubt = doubt(&plan, &local).map_err(|source| unusable(&plan, source))?;
+    local.store_incarnation = quarantine_if_outdated(
+        &path,
+        incarnations.last,
+        incarnations.last_active,
+        trust_store,
+    )?;
+    local.store_is_behind = is_restorable(&plan)
+        && local.store_incarnation.is_some()
+        && local.store_incarnation < incarnations.last;
+    local.started_isolated = incarnations.isolated;
+    local.suspected_rollback =
+        suspected_rollback(&plan, &local).map_err(|source| data_dir_error(&plan, source))?;
     let storage = Storage::of(&plan);
     let (opened, recovered) = storage.load(&local)?;
-    let is_marked = is_marked_outdated(&path, recovered.founded);
-    let is_marked = is_marked.map_err(|source| unusable(&plan, source))?;
-    local.trails |= is_restorable(&plan) && (is_marked || lacks_members(&plan, &recovered));
-    local.had_content = had_content(&plan, &recovered);
-    if local.had_content && recovered.is_blank() && lives.last.is_some() {
+    let is_marked = is_marked_outdated(&path, recovered.owner);
+    let is_marked = is_marked.map_err(|source| data_dir_error(&plan, source))?;
+    local.store_is_behind |=
+        is_restorable(&plan) && (is_marked || store_lags_member_list(&plan, &recovered));
+    local.had_data = had_data(&plan, &recovered);
+    if local.had_data && recovered.is_blank() && incarnations.last.is_some() {
         tracing::warn!(
             store = %control_store(&plan).display(),
             "the store has lost its data; restoring it from the other members"
@@ -98,7 +109,7 @@ pub async fn start(
     }
     let local = Arc::new(local);
     let (store, deferred) = storage.into_store(opened, Arc::clone(&local));
-    let prepared = Prepared {
+    let prepared = PreparedStart {
         local,
         secured,
         listeners,
@@ -107,14 +118,14 @@ pub async fn start(
         recovered,
         deferred,
     };
-    let runtime = threads(prepared.local.is_witness()).map_err(StartError::Threads)?;
+    let runtime = build_runtime(prepared.local.is_witness()).map_err(StartError::Threads)?;
     let (ready, started) = oneshot::channel();
     subsystem
         .spawn_thread("raft", move |shutdown| {
             runtime.block_on(run(prepared, ready, shutdown));
-            // Tasks of the consensus library that still wait for a peer must not hold up the process.
+            // openraft tasks that still wait for a peer must not delay the exit.
             runtime.shutdown_background();
-            drop(occupied);
+            drop(data_dir_lock);
         })
         .map_err(StartError::Threads)?;
     started.await.unwrap_or_else(|_| {
@@ -125,98 +136,104 @@ pub async fn start(
     })
 }
 
-fn unusable(plan: &ClusterPlan, source: std::io::Error) -> StartError {
+fn data_dir_error(plan: &ClusterPlan, source: std::io::Error) -> StartError {
     StartError::DataDir {
         path: plan.data_dir.clone(),
         source,
     }
 }
 
-/// A witness has little to do and should be small: each thread that allocates has a heap of its own.
-fn threads(is_witness: bool) -> std::io::Result<tokio::runtime::Runtime> {
+/// Builds the Raft runtime. A witness gets a single thread to save memory, because each allocating thread has its own
+/// heap arena.
+fn build_runtime(is_witness: bool) -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = if is_witness {
         tokio::runtime::Builder::new_current_thread()
     } else {
         tokio::runtime::Builder::new_multi_thread()
     };
     builder
-        .worker_threads(WORKERS)
+        .worker_threads(WORKER_THREADS)
         .thread_name("raft-worker")
         .enable_all()
         .build()
 }
 
-/// What a member with certificates has.
-struct Secured {
+/// The TLS files, loaded credentials and certificate signer of a member.
+struct TlsSetup {
     files: TlsFiles,
     tls: Tls,
-    /// A member that cannot sign is one all the same.
+    /// The CA signer, if configured. A load error does not prevent the member from running.
     signer: Result<Option<Signer>, StartError>,
 }
 
-fn secure(files: TlsFiles, cluster: &str, me: &Name) -> Result<Secured, StartError> {
-    tls_files::check(&files, me)?;
-    Ok(Secured {
-        tls: Tls::load(&files, cluster, me)?,
+fn load_tls(files: TlsFiles, cluster: &str, member_name: &Name) -> Result<TlsSetup, StartError> {
+    tls_files::check(&files, member_name)?;
+    Ok(TlsSetup {
+        tls: Tls::load(&files, cluster, member_name)?,
         signer: Signer::load(&files, cluster),
         files,
     })
 }
 
-/// Whether a member can start with the certificates and keys that `plan` names. An error says which file it is.
+/// Checks that the certificates and keys named in `plan` are usable. An error names the faulty file.
 pub fn check_identity(plan: &ClusterPlan) -> Result<(), StartError> {
-    let me = plan.members.iter().find(|member| member.id == plan.me);
+    let me = plan
+        .members
+        .iter()
+        .find(|member| member.id == plan.local_id);
     if let Some((files, me)) = plan.tls.clone().zip(me) {
-        secure(files, &plan.cluster_id, &me.name)?.signer?;
+        load_tls(files, &plan.cluster_id, &me.name)?.signer?;
     }
     Ok(())
 }
 
 fn control_store(plan: &ClusterPlan) -> PathBuf {
-    plan.data_dir.join(CONTROL)
+    plan.data_dir.join(CONTROL_STORE_NAME)
 }
 
-/// Stores of the member in `data_dir` that were damaged and moved aside, the latest one last, until somebody deletes them.
+/// The damaged stores that were quarantined in `data_dir` and not yet deleted, oldest first.
 pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
-    damaged_beside(&data_dir.join(CONTROL))
+    quarantined_damaged_stores(&data_dir.join(CONTROL_STORE_NAME))
 }
 
-/// Whether this member has ever held something that was agreed on: it does now, has kept it aside, or its store was moved
-/// away; or node.toml has a list of members.
-fn had_content(plan: &ClusterPlan, recovered: &Recovered<ControlGroup>) -> bool {
-    recovered.had_content() || plan.edition.is_agreed() || is_beside(&control_store(plan))
+/// Whether this member has ever held committed data: in its store, in quarantine or in a store that was moved away. A
+/// committed member list in `node.toml` also counts.
+fn had_data(plan: &ClusterPlan, recovered: &StoreContent<ControlGroup>) -> bool {
+    recovered.had_data()
+        || plan.membership_version.is_committed()
+        || has_quarantined_store(&control_store(plan))
 }
 
-/// What was done before the runtime was there.
-struct Prepared {
-    local: Arc<Local>,
-    secured: Option<Secured>,
+/// The results of the startup steps that run before the Raft runtime exists.
+struct PreparedStart {
+    local: Arc<LocalState>,
+    secured: Option<TlsSetup>,
     listeners: Vec<TcpListener>,
-    /// Where the store is.
+    /// The path of the control group's store.
     path: PathBuf,
     store: ReopeningStore,
-    recovered: Recovered<ControlGroup>,
+    recovered: StoreContent<ControlGroup>,
     deferred: Option<DeferredStart>,
 }
 
 async fn run(
-    prepared: Prepared,
+    prepared: PreparedStart,
     ready: oneshot::Sender<Result<Cluster, StartError>>,
     mut shutdown: Shutdown,
 ) {
     let mut inner = Subsystem::default();
-    let seats = match begin(prepared, &mut inner) {
+    let slots = match start_tasks(prepared, &mut inner) {
         Ok(cluster) => {
-            let seats = (
-                Arc::clone(&cluster.control.seat),
-                Arc::clone(&cluster.state.seat),
+            let slots = (
+                Arc::clone(&cluster.control.slot),
+                Arc::clone(&cluster.state.slot),
             );
-            // The caller may have given up waiting; then it also drops the subsystem.
-            let _unheard = ready.send(Ok(cluster));
-            seats
+            // The caller may have stopped waiting; it then also drops the subsystem.
+            let _caller_gone = ready.send(Ok(cluster));
+            slots
         }
         Err(error) => {
-            let _unheard = ready.send(Err(error));
+            let _caller_gone = ready.send(Err(error));
             return;
         }
     };
@@ -236,17 +253,17 @@ async fn run(
             },
         }
     }
-    // First the consensus, so that the storage thread has no more to wait for, then the rest.
-    close(&seats.1).await;
-    close(&seats.0).await;
-    inner.stop(TIMEOUT).await;
+    // Stop the Raft instances first, so that the storage thread gets no more writes, and then the other tasks.
+    shut_down_group(&slots.1).await;
+    shut_down_group(&slots.0).await;
+    inner.stop(SHUTDOWN_TIMEOUT).await;
 }
 
-async fn close<G: Group>(seat: &InstanceSlot<G>) {
-    let running = seat.running();
-    seat.stop("this member is shutting down".to_owned());
+async fn shut_down_group<G: Group>(slot: &InstanceSlot<G>) {
+    let running = slot.running();
+    slot.stop("this member is shutting down".to_owned());
     if let Some(running) = running
-        && tokio::time::timeout(TIMEOUT, running.raft.shutdown())
+        && tokio::time::timeout(SHUTDOWN_TIMEOUT, running.raft.shutdown())
             .await
             .is_err()
     {
@@ -254,18 +271,21 @@ async fn close<G: Group>(seat: &InstanceSlot<G>) {
     }
 }
 
-/// Assembles the groups on gRPC and on the disk's own thread.
-fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartError> {
+/// Assembles both groups on the gRPC transport and the storage thread, and starts serving.
+fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster, StartError> {
     let (local, secured) = (prepared.local, prepared.secured);
-    if local.doubt.is_some() {
-        inner.spawn("doubt", settle(Arc::clone(&local), prepared.path));
+    if local.suspected_rollback.is_some() {
+        inner.spawn(
+            "doubt",
+            clear_rollback_marker(Arc::clone(&local), prepared.path),
+        );
     }
-    let grpc = Grpc::new(&local, secured.as_ref().map(|secured| &secured.tls));
+    let grpc = GrpcTransport::new(&local, secured.as_ref().map(|secured| &secured.tls));
     let peers: Peers = Arc::new(grpc.clone());
     let listeners = adopt(prepared.listeners)?;
     let journal = Journal::on_thread(prepared.store, local.clock, inner);
     let (journal, storage) = journal.map_err(StartError::Threads)?;
-    let parts = Parts {
+    let parts = GroupParts {
         local,
         peers,
         recovered: prepared.recovered,
@@ -275,12 +295,12 @@ fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartErro
     };
     let (mut cluster, server) = assemble(parts, inner);
     let tls = secured.as_ref().map(|secured| secured.tls.clone());
-    // Another transport, and so other connections.
-    cluster.counsel = Some(PeerRpc(Grpc::new(&server.local, tls.as_ref())));
-    let membership = secured.map(|secured| keep(secured, grpc, &cluster, inner));
+    // A separate transport, so that peer RPCs have their own connections.
+    cluster.peer_rpc = Some(PeerRpc(GrpcTransport::new(&server.local, tls.as_ref())));
+    let membership = secured.map(|secured| start_membership_task(secured, grpc, &cluster, inner));
     let issuer = membership.as_ref().and_then(|kept| kept.issuer.clone());
     cluster.membership = membership;
-    let service = Service {
+    let service = GrpcService {
         server,
         tls: tls.clone(),
         issuer,
@@ -290,10 +310,15 @@ fn begin(prepared: Prepared, inner: &mut Subsystem) -> Result<Cluster, StartErro
     Ok(cluster)
 }
 
-/// Starts what keeps this member a member.
-fn keep(secured: Secured, peers: Grpc, cluster: &Cluster, inner: &mut Subsystem) -> Membership {
+/// Starts the membership task, and returns the handle for membership requests.
+fn start_membership_task(
+    secured: TlsSetup,
+    peers: GrpcTransport,
+    cluster: &Cluster,
+    inner: &mut Subsystem,
+) -> Membership {
     let control = cluster.control.clone();
-    // Nobody loses a router for want of a key that only newcomers need.
+    // Only joins and renewals need the CA key, so a missing one must not stop the router.
     let signer = secured.signer.unwrap_or_else(|error| {
         let error: &(dyn std::error::Error + 'static) = &error;
         tracing::error!(
@@ -304,8 +329,8 @@ fn keep(secured: Secured, peers: Grpc, cluster: &Cluster, inner: &mut Subsystem)
         None
     });
     let issuer = signer.map(|signer| Arc::new(Issuer::new(control.clone(), signer)));
-    let (renewals, requests) = mpsc::channel(RENEWALS);
-    let keeper = MembershipTask {
+    let (renewals, requests) = mpsc::channel(MAX_QUEUED_RENEWALS);
+    let task = MembershipTask {
         control: control.clone(),
         state: cluster.state.clone(),
         tls: secured.tls.clone(),
@@ -313,11 +338,11 @@ fn keep(secured: Secured, peers: Grpc, cluster: &Cluster, inner: &mut Subsystem)
         issuer: issuer.clone(),
         peers,
         renewals: requests,
-        unkept: None,
+        unsaved: None,
     };
     let shutdown = inner.shutdown();
-    let keeping = keeper.run(shutdown);
-    inner.spawn("membership", keeping);
+    let running = task.run(shutdown);
+    inner.spawn("membership", running);
     Membership {
         control,
         tls: secured.tls,

@@ -10,9 +10,9 @@ use nix::errno::Errno;
 use super::engine::EngineError;
 use crate::error::StoreError;
 
-/// Engines meet some kinds of damage, and of a disk's failures, with a panic. Nothing of an engine is
-/// used after one.
-pub(super) fn guarded<T>(
+/// Runs an engine `call`, and converts its error or panic into a `StoreError`. Engines panic on some kinds of
+/// corruption and disk failure, and are never used after a panic.
+pub(super) fn call_engine<T>(
     path: &Path,
     call: impl FnOnce() -> Result<T, EngineError>,
 ) -> Result<T, StoreError> {
@@ -25,12 +25,15 @@ pub(super) fn guarded<T>(
         Ok(Err(EngineError::Io(source))) => Err(io_error(path, source)),
         Err(panic) => Err(damaged(
             path,
-            format!("its files are inconsistent: {}", words(panic.as_ref())),
+            format!(
+                "its files are inconsistent: {}",
+                panic_message(panic.as_ref())
+            ),
         )),
     }
 }
 
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<String>()
         .map(String::as_str)
@@ -38,8 +41,8 @@ fn words(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("no reason was given")
 }
 
-/// What is said of an engine that was closed.
-pub(super) fn gone() -> EngineError {
+/// The error for an operation on an engine that was closed for a rebuild.
+pub(super) fn engine_closed() -> EngineError {
     EngineError::Io(io::Error::other("it was closed for a rebuild"))
 }
 

@@ -2,45 +2,46 @@
 
 use std::time::Duration;
 
-use types::{Durations, Instant};
+use types::{DurationHistogram, Instant};
 
 use super::keyspace::Headroom;
 
-/// How the store is, as the storage loop saw it last: some seconds ago, or one while it is full.
+/// The health of the control group's store. The storage loop updates it every few seconds, or every second while the
+/// disk is full.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct StorageHealth {
-    /// How much room there is; `None` when that cannot be told.
-    pub room: Option<Headroom>,
-    /// What the store waits for, while its disk is full or unwritable.
-    pub full: Option<NoRoom>,
-    /// Since when a write is under way.
-    pub writing: Option<Instant>,
-    /// How long each flush has taken.
-    pub syncs: Durations,
+    /// The free and required disk space; `None` if it cannot be determined.
+    pub headroom: Option<Headroom>,
+    /// The write that is blocked by a full or unwritable disk, if any.
+    pub blocked: Option<BlockedWrite>,
+    /// The start time of the write in progress, if any.
+    pub writing_since: Option<Instant>,
+    /// The distribution of disk sync durations.
+    pub syncs: DurationHistogram,
 }
 
-/// A disk that needs longer for a write does not answer.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// A write that takes longer than this counts as a hung disk.
+const HUNG_WRITE_AFTER: Duration = Duration::from_secs(3);
 
 impl StorageHealth {
-    /// Why a write would have to wait now, if it would.
-    pub fn trouble(&self, now: Instant) -> Option<String> {
-        self.trouble_with(0, now)
+    /// The reason why a write would block now: a full, unwritable or hung disk. `None` if it would not.
+    pub fn fault(&self, now: Instant) -> Option<String> {
+        self.fault_for_write(0, now)
     }
 
-    /// The same for a write of so many `bytes`.
-    pub(crate) fn trouble_with(&self, bytes: u64, now: Instant) -> Option<String> {
-        if let Some(full) = &self.full {
+    /// The reason why a write of `bytes` bytes would block now; `None` if it would not.
+    pub(crate) fn fault_for_write(&self, bytes: u64, now: Instant) -> Option<String> {
+        if let Some(full) = &self.blocked {
             return Some(full.error.clone());
         }
         if self
-            .writing
-            .is_some_and(|since| now.saturating_since(since) > TIMEOUT)
+            .writing_since
+            .is_some_and(|since| now.saturating_since(since) > HUNG_WRITE_AFTER)
         {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
-        let room = self.room?;
-        let (free, needed) = (room.free, room.needed_for(bytes));
+        let headroom = self.headroom?;
+        let (free, needed) = (headroom.free, headroom.needed_for(bytes));
         if free >= needed {
             return None;
         }
@@ -52,12 +53,12 @@ impl StorageHealth {
 
 /// A write that waits for a full or unwritable disk.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct NoRoom {
-    /// Since when.
+pub struct BlockedWrite {
+    /// The time at which the write first failed.
     pub since: Instant,
-    /// Bytes that must be free for it.
+    /// The free disk space that the write needs; 0 if the disk is unwritable rather than full.
     pub needed_bytes: u64,
-    /// Why it could not be made, with the path.
+    /// The error message, including the store's path.
     pub error: String,
 }
 
@@ -66,14 +67,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_does_not_answer_is_trouble_after_a_while() {
+    fn write_that_exceeds_the_timeout_is_reported_as_a_disk_fault() {
         let health = StorageHealth {
-            writing: Some(Instant::START),
+            writing_since: Some(Instant::START),
             ..StorageHealth::default()
         };
-        assert_eq!(health.trouble(Instant::START + TIMEOUT), None);
-        let later = Instant::START + TIMEOUT * 2;
-        assert!(health.trouble(later).unwrap().contains("does not answer"));
-        assert_eq!(StorageHealth::default().trouble(later), None);
+        assert_eq!(health.fault(Instant::START + HUNG_WRITE_AFTER), None);
+        let later = Instant::START + HUNG_WRITE_AFTER * 2;
+        assert!(health.fault(later).unwrap().contains("does not answer"));
+        assert_eq!(StorageHealth::default().fault(later), None);
     }
 }

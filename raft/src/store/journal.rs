@@ -11,29 +11,30 @@ use super::health::StorageHealth;
 use super::keyspace::{Change, KvStore};
 use writer::{Writer, tick};
 
-/// Jobs that may wait; beyond, the consensus waits, which is what a slow disk should do to it.
-const QUEUE: usize = 1024;
+/// The capacity of the write queue. When it is full, openraft blocks, which is the intended backpressure from a slow
+/// disk.
+const MAX_QUEUED_JOBS: usize = 1024;
 
-/// Called when a job is on the disk, or is known not to be.
-pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+/// The callback that runs when a write job has been synced or has failed.
+pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-struct Job {
+struct WriteJob {
     changes: Vec<Change>,
-    /// Absent: nobody waits, and no flush is needed.
-    done: Option<Done>,
+    /// The completion callback; `None` if no caller waits, so that no immediate sync is needed.
+    done: Option<WriteCallback>,
 }
 
-/// Where the log store's writes go.
+/// The destination of the log's and the state machine's durable writes.
 #[derive(Clone, Debug)]
 pub(crate) enum Journal {
-    /// Nowhere: the log is in memory only.
+    /// Writes are discarded, because the group is in memory only.
     None,
-    /// To the storage loop.
+    /// Writes are queued for the storage loop.
     Queue(mpsc::Sender<Box<JobBox>>),
 }
 
-/// Keeps the queue's element small and its content private.
-pub(crate) struct JobBox(Job);
+/// A boxed write job, which keeps queue elements small and the job's type private.
+pub(crate) struct JobBox(WriteJob);
 
 impl std::fmt::Debug for JobBox {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -41,8 +42,8 @@ impl std::fmt::Debug for JobBox {
     }
 }
 
-/// A journal and how its store is.
-pub(crate) type Opened = (Journal, watch::Receiver<StorageHealth>);
+/// A journal, and the receiver of its store's health.
+pub(crate) type JournalWithHealth = (Journal, watch::Receiver<StorageHealth>);
 
 impl Journal {
     /// Starts the thread that owns `store`. It ends when the last [`Journal`] is gone.
@@ -50,7 +51,7 @@ impl Journal {
         store: impl KvStore,
         clock: Clock,
         subsystem: &mut Subsystem,
-    ) -> Result<Opened, io::Error> {
+    ) -> Result<JournalWithHealth, io::Error> {
         let (writer, opened) = prepare(store, clock, subsystem);
         subsystem.spawn_thread("raft-store", move |_shutdown| {
             futures::executor::block_on(writer.run());
@@ -58,24 +59,28 @@ impl Journal {
         Ok(opened)
     }
 
-    /// The same as a task, for a store whose calls take no time.
-    pub(crate) fn on_task(store: impl KvStore, clock: Clock, subsystem: &mut Subsystem) -> Opened {
+    /// Runs the storage loop as an async task, for a store whose calls never block.
+    pub(crate) fn on_task(
+        store: impl KvStore,
+        clock: Clock,
+        subsystem: &mut Subsystem,
+    ) -> JournalWithHealth {
         let (writer, opened) = prepare(store, clock, subsystem);
         subsystem.spawn("raft-store", writer.run());
         opened
     }
 
-    /// Whether nothing is kept, and encoding would be in vain.
+    /// Whether writes are discarded, so that callers can skip encoding them.
     pub(crate) const fn is_none(&self) -> bool {
         matches!(self, Self::None)
     }
 
-    /// Hands `changes` over; `done` is called when they are on the disk.
-    pub(crate) async fn submit(&self, changes: Vec<Change>, done: Done) {
+    /// Queues `changes`, and calls `done` once they are synced or have failed.
+    pub(crate) async fn submit(&self, changes: Vec<Change>, done: WriteCallback) {
         match self {
             Self::None => done(Ok(())),
             Self::Queue(jobs) => {
-                let job = Job {
+                let job = WriteJob {
                     changes,
                     done: Some(done),
                 };
@@ -88,26 +93,27 @@ impl Journal {
         }
     }
 
-    /// Waits until `changes` are on the disk.
+    /// Writes `changes`, and waits until they are synced.
     pub(crate) async fn write(&self, changes: Vec<Change>) -> io::Result<()> {
         let (done, written) = oneshot::channel();
         self.submit(
             changes,
             Box::new(move |result| {
-                // Nobody waits any more when the consensus was stopped.
-                let _unheard = done.send(result);
+                // The receiver is gone if the Raft instance was stopped.
+                let _caller_gone = done.send(result);
             }),
         )
         .await;
         written.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Writes `changes` soon, and onto the disk when nothing else waits for it: for what is only a hint.
-    pub(crate) async fn note(&self, changes: Vec<Change>) -> io::Result<()> {
+    /// Queues `changes` without waiting for a sync, which follows once the queue is idle. Use it only for data that a
+    /// crash may lose.
+    pub(crate) async fn write_unsynced(&self, changes: Vec<Change>) -> io::Result<()> {
         match self {
             Self::None => Ok(()),
             Self::Queue(jobs) => jobs
-                .send(Box::new(JobBox(Job {
+                .send(Box::new(JobBox(WriteJob {
                     changes,
                     done: None,
                 })))
@@ -121,9 +127,13 @@ fn stopped() -> io::Error {
     io::Error::other("the storage loop has ended")
 }
 
-fn prepare<S: KvStore>(store: S, clock: Clock, subsystem: &mut Subsystem) -> (Writer<S>, Opened) {
-    let (jobs, queue) = mpsc::channel(QUEUE);
-    // One tick: who has not taken the last one needs no other.
+fn prepare<S: KvStore>(
+    store: S,
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> (Writer<S>, JournalWithHealth) {
+    let (jobs, queue) = mpsc::channel(MAX_QUEUED_JOBS);
+    // A capacity of one: missed ticks need not accumulate.
     let (ticker, ticks) = mpsc::channel(1);
     let (health, seen) = watch::channel(StorageHealth::default());
     subsystem.spawn("raft-store ticks", tick(ticker, subsystem.shutdown()));
@@ -141,11 +151,11 @@ mod tests {
     use crate::error::StoreError;
     use crate::store::keyspace::Key;
 
-    /// Counts what was written since the last sync.
+    /// A fake store that counts the changes written since the last sync.
     #[derive(Clone, Default)]
-    struct Counting(Arc<AtomicUsize>);
+    struct CountingStore(Arc<AtomicUsize>);
 
-    impl KvStore for Counting {
+    impl KvStore for CountingStore {
         fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
             self.0.fetch_add(changes.len(), Ordering::Relaxed);
             Ok(())
@@ -172,17 +182,17 @@ mod tests {
         }
     }
 
-    /// A node that is alone after a power cut runs what it knows to be agreed on: that must not wait for the next
-    /// entry to reach the disk.
+    /// After a power loss, an isolated node applies only entries that it knows to be committed. So the commit index
+    /// must reach the disk without waiting for the next entry.
     #[tokio::test(start_paused = true)]
-    async fn what_nobody_waits_for_is_on_the_disk_soon_after() {
-        let store = Counting::default();
+    async fn unsynced_writes_are_synced_once_the_queue_is_idle() {
+        let store = CountingStore::default();
         let mut subsystem = Subsystem::default();
         let clock = Clock::start_at(0);
         let (journal, _health) = Journal::on_task(store.clone(), clock, &mut subsystem);
         let hint = || vec![Change::Put(Key::Committed, vec![1])];
-        journal.note(hint()).await.unwrap();
-        journal.note(hint()).await.unwrap();
+        journal.write_unsynced(hint()).await.unwrap();
+        journal.write_unsynced(hint()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(store.0.load(Ordering::Relaxed), 0);
     }

@@ -3,41 +3,41 @@
 //! A group uses one tree, with the record type in the first key byte, so any batch is one atomic
 //! write.
 
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 
 use super::codec::decode;
 use crate::error::StoreError;
 
-/// Place of a value. Numbers are big-endian, so that the order of keys is the order of entries.
+/// The key of a record in the Raft store. Indexes are encoded big-endian, so that key order is log order.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Key {
-    /// A log entry by its index.
+    /// The log entry with this index.
     Entry(u64),
-    /// The vote.
+    /// The persisted Raft vote.
     Vote,
-    /// The last log id that was committed, as far as noted.
+    /// The last committed log ID. It is synced lazily, and may lag.
     Committed,
-    /// The last log id that was removed from the front.
+    /// The last log ID that was purged from the start of the log.
     Purged,
-    /// The snapshot with its description.
+    /// The snapshot and its metadata.
     Snapshot,
-    /// The incarnation under which this store began: the member that it belongs to.
-    Founded,
-    /// The lineage of the group that the store takes part in; absent in a store of before there were any.
-    Lineage,
-    /// What lineages that lost have left here and has not been handed over yet.
-    Aside,
+    /// The incarnation that initialized this store, which is part of the member's Raft node ID.
+    Owner,
+    /// The cluster generation that the store belongs to; absent in stores from releases that recorded none.
+    ClusterGeneration,
+    /// The quarantined data of superseded cluster generations that has not been handed over yet.
+    Quarantine,
 }
 
 impl Key {
-    /// First byte of all entries' keys.
-    pub(crate) const ENTRIES: u8 = b'l';
+    /// The first byte of every log entry's key.
+    pub(crate) const ENTRY_PREFIX: u8 = b'l';
 
-    /// The key as bytes.
+    /// The key's encoding in the store.
     pub fn to_bytes(self) -> Vec<u8> {
         match self {
             Self::Entry(index) => {
-                let mut key = vec![Self::ENTRIES];
+                let mut key = vec![Self::ENTRY_PREFIX];
                 key.extend_from_slice(&index.to_be_bytes());
                 key
             }
@@ -45,33 +45,33 @@ impl Key {
             Self::Committed => b"committed".to_vec(),
             Self::Purged => b"purged".to_vec(),
             Self::Snapshot => b"snapshot".to_vec(),
-            Self::Founded => b"founded".to_vec(),
-            // Not "lineage": that would be among the entries, whose keys begin alike.
-            Self::Lineage => b"generation".to_vec(),
-            Self::Aside => b"aside".to_vec(),
+            Self::Owner => b"founded".to_vec(),
+            // The key must not start with `l`, the prefix of log entries.
+            Self::ClusterGeneration => b"generation".to_vec(),
+            Self::Quarantine => b"aside".to_vec(),
         }
     }
 
-    /// The index in an entry's key.
+    /// The log index in an encoded `key`; `None` if it is not a log entry's key.
     pub fn entry_index(key: &[u8]) -> Option<u64> {
-        let (&Self::ENTRIES, index) = key.split_first()? else {
+        let (&Self::ENTRY_PREFIX, index) = key.split_first()? else {
             return None;
         };
         Some(u64::from_be_bytes(index.try_into().ok()?))
     }
 }
 
-/// One change of the store.
+/// One write or deletion in the store.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Change {
-    /// A value takes the place of what was there.
+    /// Stores the value under the key, replacing any previous one.
     Put(Key, Vec<u8>),
-    /// Nothing is there any more.
+    /// Deletes the key.
     Delete(Key),
 }
 
 impl Change {
-    /// Roughly what it needs on the disk.
+    /// The approximate disk space that the change needs.
     pub(crate) const fn bytes(&self) -> usize {
         match self {
             Self::Put(_, value) => value.len() + 16,
@@ -79,39 +79,39 @@ impl Change {
         }
     }
 
-    /// Whether it is something of what a group agrees on.
-    pub(super) const fn is_content(&self) -> bool {
+    /// Whether the change stores replicated data: a log entry or a snapshot.
+    pub(super) const fn stores_replicated_data(&self) -> bool {
         matches!(self, Self::Put(Key::Entry(_) | Key::Snapshot, _))
     }
 
-    /// The lineage that the store is in from now on, if this says so.
-    pub(super) fn lineage(&self) -> Option<ControlLineage> {
-        let Self::Put(Key::Lineage, value) = self else {
+    /// The cluster generation that this change records, if it sets that key.
+    pub(super) fn cluster_generation(&self) -> Option<ClusterGeneration> {
+        let Self::Put(Key::ClusterGeneration, value) = self else {
             return None;
         };
         decode(value).ok()
     }
 }
 
-/// What a store finds on its disk, and what it wants to find there.
+/// The free, total and required space of the store's file system.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Headroom {
-    /// Bytes that may still be written.
+    /// The free space in bytes.
     pub free: u64,
-    /// Bytes that the disk has in all.
+    /// The size of the file system in bytes.
     pub total: u64,
-    /// Bytes below which even the smallest write is refused.
+    /// The free space in bytes below which even the smallest write is refused.
     pub needed: u64,
 }
 
 impl Headroom {
-    /// Bytes that must be free for a write of so many `bytes`: keys, checksums and pages that are written anew come on
-    /// top.
+    /// The free space needed for a write of `bytes` bytes, including the overhead of keys, checksums and rewritten
+    /// pages.
     pub(crate) const fn needed_for(&self, bytes: u64) -> u64 {
         self.needed.saturating_add(bytes.saturating_mul(4))
     }
 
-    /// How much of the disk is free, in whole percent.
+    /// The free share of the file system, in whole percent.
     pub fn free_percent(&self) -> u8 {
         let percent = u128::from(self.free) * 100 / u128::from(self.total.max(1));
         u8::try_from(percent.min(100)).unwrap_or(100)
@@ -120,36 +120,36 @@ impl Headroom {
 
 /// A key-value store that one thread owns.
 pub trait KvStore: Send + 'static {
-    /// Makes all `changes` or none. They need not be on the disk yet. After [`StoreError::NoSpace`]
-    /// or [`StoreError::Unwritable`] nothing has changed, and the call may be repeated. Any other error is permanent.
+    /// Applies all `changes` atomically, without syncing. After [`StoreError::NoSpace`] or [`StoreError::Unwritable`]
+    /// nothing has changed, and the call may be repeated. Any other error is permanent.
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError>;
-    /// The same for the little that a start cannot do without: it may use the room that was put by for that.
+    /// Like `write`, for the few records that startup requires. It may use the disk space reserved for them.
     fn write_at_start(&mut self, changes: &[Change]) -> Result<(), StoreError> {
         self.write(changes)
     }
-    /// How long a disk takes before everything is on it. A real one makes [`KvStore::sync`] wait, so
-    /// that only a simulated one has something to say here.
+    /// Lets a simulated disk add its sync latency. A real disk blocks in [`KvStore::sync`] instead, and keeps this
+    /// default.
     fn before_sync(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
-    /// Returns when everything written before is on the disk.
+    /// Syncs all earlier writes to disk.
     fn sync(&mut self) -> Result<(), StoreError>;
     /// Detects a disk that has stopped accepting writes, and reopens the store once it accepts them again.
     fn check_writable(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
-    /// The latest lineage of which a store in this place has held something, also if that store is lost: what a node
-    /// agreed on alone was nowhere else. `None` where nothing remembers it.
-    fn latest_lineage(&self) -> Option<ControlLineage> {
+    /// The latest cluster generation for which a store at this location has held data, even if that store is lost.
+    /// Commits made as the sole voter existed nowhere else. `None` if there is no record.
+    fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
         None
     }
-    /// One value.
+    /// The value stored under `key`.
     fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError>;
-    /// All entries with their index, ascending.
+    /// All log entries with their indexes, in ascending order.
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
-    /// An error that blames the content.
+    /// Builds the error that reports this store's content as damaged.
     fn damaged(&self, reason: String) -> StoreError;
-    /// How much room there is. A store without a disk has enough.
+    /// The free and required disk space. The default, for a store without a disk, is unlimited.
     fn headroom(&self) -> Result<Headroom, StoreError> {
         Ok(Headroom {
             free: u64::MAX,
@@ -157,9 +157,8 @@ pub trait KvStore: Send + 'static {
             needed: 0,
         })
     }
-    /// Gives back what deleted values still take up, if it has become too much. Returns whether it did.
-    /// Everything waits meanwhile, and everything written before is on the disk afterwards. After an
-    /// error a store goes on as before, unless it says at the next write that it failed.
+    /// Compacts the store if deleted values take too much space, and returns whether it did. This blocks all writes,
+    /// and syncs the earlier ones. After an error the store stays usable, unless the next write fails.
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -170,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_room_is_told_in_whole_percent_even_of_no_disk_at_all() {
+    fn free_percent_rounds_down_and_handles_a_zero_size_disk() {
         let percent = |free, total| {
             let needed = 0;
             Headroom {
@@ -186,18 +185,18 @@ mod tests {
     }
 
     #[test]
-    fn no_other_key_is_among_those_of_the_entries() {
+    fn only_log_entry_keys_start_with_the_entry_prefix() {
         let others = [
             Key::Vote,
             Key::Committed,
             Key::Purged,
             Key::Snapshot,
-            Key::Founded,
-            Key::Lineage,
-            Key::Aside,
+            Key::Owner,
+            Key::ClusterGeneration,
+            Key::Quarantine,
         ];
         for key in others {
-            assert_ne!(key.to_bytes().first(), Some(&Key::ENTRIES), "{key:?}");
+            assert_ne!(key.to_bytes().first(), Some(&Key::ENTRY_PREFIX), "{key:?}");
         }
     }
 }

@@ -8,22 +8,22 @@ use std::collections::BTreeMap;
 
 use raft_state::Checksum;
 
-use super::engine::{Raw, Record};
+use super::engine::{RawChange, Record};
 use super::keyspace::{Change, Key};
-use crate::error::Unsupported;
+use crate::error::UnsupportedFormat;
 
-/// Key of the head; no other key begins like it.
-const HEAD: &[u8] = b"#head";
-/// Version of what records look like.
-const FORMAT: u8 = 2;
+/// The key of the head record. No other key starts with `#`.
+const HEAD_KEY: &[u8] = b"#head";
+/// The version of the ledger's record format.
+const FORMAT_VERSION: u8 = 2;
 const SUM_BYTES: usize = 8;
 
-/// One line about everything that is stored.
+/// The head record, which summarizes the store's whole content.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Head {
-    /// Writes since the store was made.
+    /// The number of writes since the store was created.
     pub(super) writes: u64,
-    /// Sum over all records.
+    /// The sum of all records' checksums.
     pub(super) sum: Checksum,
 }
 
@@ -47,7 +47,7 @@ impl Head {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Held {
+struct RecordInfo {
     sum: Checksum,
     bytes: u64,
 }
@@ -55,25 +55,26 @@ struct Held {
 /// Every record's checksum and size, in memory.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct Ledger {
-    records: BTreeMap<Vec<u8>, Held>,
+    records: BTreeMap<Vec<u8>, RecordInfo>,
     head: Head,
     bytes: u64,
 }
 
 impl Ledger {
-    /// What a new store begins with.
-    pub(super) fn first(&self) -> Vec<Raw> {
+    /// The initial content of a new store: only the head record.
+    pub(super) fn initial_records(&self) -> Vec<RawChange> {
         vec![self.head_record()]
     }
 
-    /// Reads everything that the store holds, or says what is wrong with it.
+    /// Verifies all `records` against their checksums and the head record, and builds the ledger. The error describes
+    /// the damage.
     pub(super) fn read(records: &[Record]) -> Result<Self, String> {
         let mut ledger = Self::default();
         let mut head = None;
-        for (key, sealed) in records {
-            let (value, sum) = open(key, sealed)
+        for (key, checksummed) in records {
+            let (value, sum) = verify_record(key, checksummed)
                 .ok_or_else(|| format!("{} does not match its checksum", name(key)))?;
-            if key == HEAD {
+            if key == HEAD_KEY {
                 head = Some(read_head(value)?);
             } else {
                 ledger.insert(key.clone(), sum, value.len());
@@ -87,9 +88,9 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Takes note of `changes` and returns what has to be written for them.
-    pub(super) fn write(&mut self, changes: &[Change]) -> Vec<Raw> {
-        let mut raw: Vec<Raw> = changes.iter().map(|change| self.change(change)).collect();
+    /// Updates the ledger with `changes`, and returns the checksummed records to write, including the new head.
+    pub(super) fn write(&mut self, changes: &[Change]) -> Vec<RawChange> {
+        let mut raw: Vec<RawChange> = changes.iter().map(|change| self.change(change)).collect();
         self.head.writes += 1;
         raw.push(self.head_record());
         raw
@@ -99,26 +100,26 @@ impl Ledger {
         self.head
     }
 
-    /// Bytes of all keys and values.
+    /// The total size of all keys and values in bytes.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    fn change(&mut self, change: &Change) -> Raw {
+    fn change(&mut self, change: &Change) -> RawChange {
         match change {
             Change::Put(key, value) => {
                 let key = key.to_bytes();
-                let (sealed, sum) = seal(&key, value);
+                let (checksummed, sum) = append_checksum(&key, value);
                 self.insert(key.clone(), sum, value.len());
-                Raw {
+                RawChange {
                     key,
-                    value: Some(sealed),
+                    value: Some(checksummed),
                 }
             }
             Change::Delete(key) => {
                 let key = key.to_bytes();
                 self.remove(&key);
-                Raw { key, value: None }
+                RawChange { key, value: None }
             }
         }
     }
@@ -128,65 +129,65 @@ impl Ledger {
         let bytes = u64::try_from(key.len() + length).unwrap_or(u64::MAX);
         self.head.sum += sum;
         self.bytes = self.bytes.saturating_add(bytes);
-        self.records.insert(key, Held { sum, bytes });
+        self.records.insert(key, RecordInfo { sum, bytes });
     }
 
     fn remove(&mut self, key: &[u8]) {
-        if let Some(held) = self.records.remove(key) {
-            self.head.sum -= held.sum;
-            self.bytes = self.bytes.saturating_sub(held.bytes);
+        if let Some(record) = self.records.remove(key) {
+            self.head.sum -= record.sum;
+            self.bytes = self.bytes.saturating_sub(record.bytes);
         }
     }
 
-    fn head_record(&self) -> Raw {
-        let mut value = vec![FORMAT];
+    fn head_record(&self) -> RawChange {
+        let mut value = vec![FORMAT_VERSION];
         value.extend_from_slice(&self.head.to_bytes());
-        Raw {
-            key: HEAD.to_vec(),
-            value: Some(seal(HEAD, &value).0),
+        RawChange {
+            key: HEAD_KEY.to_vec(),
+            value: Some(append_checksum(HEAD_KEY, &value).0),
         }
     }
 }
 
 /// The ledger's format, if its head record is intact and has an unknown one.
-pub(super) fn unsupported(records: &[Record]) -> Option<Unsupported> {
-    let (_, sealed) = records.iter().find(|(key, _)| key == HEAD)?;
-    let found = *open(HEAD, sealed)?.0.first()?;
-    (found != FORMAT).then_some(Unsupported {
+pub(super) fn unsupported(records: &[Record]) -> Option<UnsupportedFormat> {
+    let (_, checksummed) = records.iter().find(|(key, _)| key == HEAD_KEY)?;
+    let found = *verify_record(HEAD_KEY, checksummed)?.0.first()?;
+    (found != FORMAT_VERSION).then_some(UnsupportedFormat {
         format: "ledger",
         found: found.into(),
-        supported: FORMAT.into(),
+        supported: FORMAT_VERSION.into(),
     })
 }
 
-/// The value in what was stored under `key`; `None` if it is not what was written.
-pub(super) fn open<'a>(key: &[u8], sealed: &'a [u8]) -> Option<(&'a [u8], Checksum)> {
-    let (value, stored) = sealed.split_last_chunk::<SUM_BYTES>()?;
+/// Verifies the record stored under `key`, and returns its value and checksum; `None` on a mismatch.
+pub(super) fn verify_record<'a>(key: &[u8], checksummed: &'a [u8]) -> Option<(&'a [u8], Checksum)> {
+    let (value, stored) = checksummed.split_last_chunk::<SUM_BYTES>()?;
     let sum = Checksum::of(&(key, value));
     (sum.0.to_be_bytes() == *stored).then_some((value, sum))
 }
 
-fn seal(key: &[u8], value: &[u8]) -> (Vec<u8>, Checksum) {
+fn append_checksum(key: &[u8], value: &[u8]) -> (Vec<u8>, Checksum) {
     let sum = Checksum::of(&(key, value));
-    let mut sealed = value.to_vec();
-    sealed.extend_from_slice(&sum.0.to_be_bytes());
-    (sealed, sum)
+    let mut checksummed = value.to_vec();
+    checksummed.extend_from_slice(&sum.0.to_be_bytes());
+    (checksummed, sum)
 }
 
 fn read_head(value: &[u8]) -> Result<Head, String> {
     match value.split_first() {
-        Some((&FORMAT, head)) => head
+        Some((&FORMAT_VERSION, head)) => head
             .try_into()
             .map(Head::from_bytes)
             .map_err(|_| "its head record has the wrong length".to_owned()),
         Some((format, _)) => Err(format!(
-            "it has format {format}, this version knows format {FORMAT}"
+            "it has format {format}, this version knows format {FORMAT_VERSION}"
         )),
         None => Err("its head record is empty".to_owned()),
     }
 }
 
-/// What an operator may call the record.
+/// A readable name for the record with `key`, for error messages.
 pub(super) fn name(key: &[u8]) -> String {
     Key::entry_index(key).map_or_else(
         || format!("the record {}", key.escape_ascii()),
@@ -198,19 +199,19 @@ pub(super) fn name(key: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// What an engine holds after these writes.
+    /// The ledger, and the records that an engine would hold, after writing `batches`.
     fn stored(batches: &[&[Change]]) -> (Ledger, Vec<Record>) {
         let mut ledger = Ledger::default();
         let mut held: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
-        let mut apply = |batch: Vec<Raw>| {
-            for Raw { key, value } in batch {
+        let mut apply = |batch: Vec<RawChange>| {
+            for RawChange { key, value } in batch {
                 match value {
                     Some(value) => drop(held.insert(key, value)),
                     None => drop(held.remove(&key)),
                 }
             }
         };
-        apply(ledger.first());
+        apply(ledger.initial_records());
         for batch in batches {
             apply(ledger.write(batch));
         }
@@ -222,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_what_is_read() {
+    fn ledger_read_from_the_records_equals_the_one_that_wrote_them() {
         let (ledger, records) = stored(&[
             &[put(1, 1), put(2, 2), put(1, 3)],
             &[Change::Delete(Key::Entry(2)), Change::Delete(Key::Vote)],
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_was_changed_is_named() {
+    fn corrupted_record_is_named_in_the_error() {
         let (_, mut records) = stored(&[&[put(1, 1), Change::Put(Key::Vote, vec![2])]]);
         for (at, name) in [(1, "entry 1"), (2, "the record vote")] {
             let sound = records.clone();
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_lost_or_of_another_time_or_elsewhere_shows() {
+    fn missing_stale_extra_or_misplaced_record_is_detected() {
         let (_, before) = stored(&[&[put(1, 1), put(2, 2)]]);
         let (_, sound) = stored(&[&[put(1, 1), put(2, 2)], &[put(2, 3)]]);
         let lost: Vec<Record> = sound.iter().take(2).cloned().collect();
@@ -253,7 +254,7 @@ mod tests {
         let mut more = sound.clone();
         more.push((
             Key::Entry(3).to_bytes(),
-            seal(&Key::Entry(3).to_bytes(), b"x").0,
+            append_checksum(&Key::Entry(3).to_bytes(), b"x").0,
         ));
         for wrong in [&lost, &old, &more] {
             let reason = Ledger::read(wrong).unwrap_err();
@@ -270,7 +271,7 @@ mod tests {
     #[test]
     fn a_store_without_a_head_or_of_another_format_is_refused() {
         let (_, mut records) = stored(&[&[put(1, 1)]]);
-        records[0].1 = seal(HEAD, &[9; 17]).0;
+        records[0].1 = append_checksum(HEAD_KEY, &[9; 17]).0;
         let reason = Ledger::read(&records).unwrap_err();
         assert_eq!(reason, "it has format 9, this version knows format 2");
         assert_eq!(unsupported(&records).unwrap().format, "ledger");

@@ -22,7 +22,7 @@ use super::keyspace::{Change, Key};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
 use super::sync_position::{SyncPosition, SyncReporter};
 use crate::group::{
-    Entry, Group, LogId, MAX_MESSAGE, Position, SnapshotMeta, Types, Vote, position,
+    Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, Types, Vote, position,
 };
 
 mod recovered;
@@ -30,24 +30,25 @@ mod transition;
 mod unshared;
 
 pub(crate) use super::layout::encode_snapshot;
-pub(crate) use recovered::Recovered;
+pub(crate) use recovered::StoreContent;
 use recovered::read;
-pub use transition::kept_aside;
-pub(crate) use transition::{Held, Quarantined, note_aside};
-use unshared::Unshared;
+pub use transition::quarantined_configurations;
+pub(crate) use transition::{Quarantined, StoppedInstanceData, quarantine_change};
+use unshared::UnreplicatedCommits;
 
-/// Bytes of entries in one message: a quarter of what the transport takes, which others use meanwhile.
-const MESSAGE: usize = MAX_MESSAGE / 4;
-/// What an entry takes beside its command, generously.
-const FRAME: usize = 128;
+/// The size limit of the entries in one append request: a quarter of the transport's message limit, leaving capacity
+/// for other traffic.
+const MAX_APPEND_BYTES: usize = MAX_MESSAGE_BYTES / 4;
+/// A generous estimate of an entry's encoded size without its command.
+const ENTRY_OVERHEAD_BYTES: usize = 128;
 
 /// The log of one group; clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore<G: Group> {
-    // One writer (the consensus), many readers (one for each peer), each for microseconds.
+    // One writer (openraft) and one reader per peer, each holding the lock for microseconds.
     log: Arc<RwLock<Log<G>>>,
     journal: Journal,
-    keeping: SyncReporter,
+    sync_reporter: SyncReporter,
 }
 
 #[derive(Clone, Debug)]
@@ -56,7 +57,7 @@ struct Log<G: Group> {
     purged: Option<LogId<G>>,
     committed: Option<LogId<G>>,
     vote: Option<Vote<G>>,
-    unshared: Unshared<G>,
+    unreplicated: UnreplicatedCommits<G>,
 }
 
 impl<G: Group> Default for Log<G> {
@@ -66,26 +67,26 @@ impl<G: Group> Default for Log<G> {
             purged: None,
             committed: None,
             vote: None,
-            unshared: Unshared::default(),
+            unreplicated: UnreplicatedCommits::default(),
         }
     }
 }
 
 impl<G: Group> Log<G> {
-    /// The last entry, or the last one that there was.
+    /// The ID of the last entry, or of the last purged one if the log is empty.
     fn last(&self) -> Option<LogId<G>> {
         let newest = self.entries.values().next_back();
         newest.map(RaftEntry::log_id).or(self.purged)
     }
 }
 
-/// A snapshot with its description.
+/// A snapshot's metadata and state.
 pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
-/// The last guard before something that was agreed on is lost.
+/// The error for an attempt to truncate committed entries, the last safeguard against losing them.
 #[derive(Debug, thiserror::Error)]
 #[error("refusing to truncate the log from index {from}: entries up to {agreed} are committed")]
-struct Agreed {
+struct TruncatesCommitted {
     from: u64,
     agreed: u64,
 }
@@ -96,11 +97,11 @@ impl<G: Group> LogStore<G> {
         Self {
             log: Arc::default(),
             journal: Journal::None,
-            keeping: SyncReporter::from((0, 0)),
+            sync_reporter: SyncReporter::from((0, 0)),
         }
     }
 
-    /// Where the last entry is, on the disk or not yet.
+    /// The ID of the last entry, synced or not.
     pub(crate) fn last(&self) -> Option<LogId<G>> {
         self.log.read().last()
     }
@@ -110,29 +111,29 @@ impl<G: Group> LogStore<G> {
         self.log.read().commands().cloned().collect()
     }
 
-    /// The log that was on the disk, going on there.
-    pub(crate) fn durable(recovered: Recovered<G>, journal: Journal) -> Self {
+    /// A durable log that starts with the `recovered` content and writes through `journal`.
+    pub(crate) fn durable(recovered: StoreContent<G>, journal: Journal) -> Self {
         let log = recovered.log;
         Self {
-            keeping: SyncReporter::from(log.last().as_ref().map_or((0, 0), position::<G>)),
+            sync_reporter: SyncReporter::from(log.last().as_ref().map_or((0, 0), position::<G>)),
             log: Arc::new(RwLock::new(log)),
             journal,
         }
     }
 
-    /// How far the log is on the disk; `None` of one that is on none.
-    pub(crate) fn kept(&self) -> Option<SyncPosition> {
-        (!self.journal.is_none()).then(|| self.keeping.watch())
+    /// Subscribes to the synced position of the log; `None` for an in-memory log.
+    pub(crate) fn watch_synced(&self) -> Option<SyncPosition> {
+        (!self.journal.is_none()).then(|| self.sync_reporter.watch())
     }
 
-    /// Term and index of the last entry that is on the disk with all before it.
-    pub(crate) fn held(&self) -> Position {
-        self.keeping.position()
+    /// The term and index up to which the log is synced to disk.
+    pub(crate) fn synced_position(&self) -> LogPosition {
+        self.sync_reporter.position()
     }
 
-    /// Whether an entry is as safe here as this log can make it: on the disk, if it has one.
-    pub(crate) fn is_kept(&self, id: &LogId<G>) -> bool {
-        self.journal.is_none() || self.held() >= position::<G>(id)
+    /// Whether the entry `id` is synced to disk. Always `true` for an in-memory log.
+    pub(crate) fn is_synced(&self, id: &LogId<G>) -> bool {
+        self.journal.is_none() || self.synced_position() >= position::<G>(id)
     }
 }
 
@@ -155,19 +156,19 @@ impl<G: Group> RaftLogReader<Types<G>> for LogStore<G> {
             .collect())
     }
 
-    /// As many of them as one message takes, and one at least. How many entries that are follows from what is in them.
+    /// Returns the entries from `start` that fit in `MAX_APPEND_BYTES`, and at least one.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry<G>>, io::Error> {
-        let mut room = MESSAGE;
+        let mut remaining = MAX_APPEND_BYTES;
         let log = self.log.read();
         let entries = log.entries.range(start..end).map(|(_, entry)| entry);
         let fitting = entries.take_while(|entry| {
-            let is_first = room == MESSAGE;
-            let left = room.checked_sub(size::<G>(entry));
-            room = left.unwrap_or_default();
+            let is_first = remaining == MAX_APPEND_BYTES;
+            let left = remaining.checked_sub(size::<G>(entry));
+            remaining = left.unwrap_or_default();
             is_first || left.is_some()
         });
         Ok(fitting.cloned().collect())
@@ -200,8 +201,8 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
         }
         let change = Change::Put(Key::Vote, encode_vote(vote)?);
         #[cfg(feature = "mutants")]
-        if crate::mutants::is(crate::mutants::Mutant::VoteBeforeSync) {
-            return self.journal.note(vec![change]).await;
+        if crate::mutants::is_enabled(crate::mutants::Mutant::VoteBeforeSync) {
+            return self.journal.write_unsynced(vec![change]).await;
         }
         self.journal.write(vec![change]).await
     }
@@ -215,7 +216,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             Some(committed) => Change::Put(Key::Committed, encode_log_id(committed)?),
             None => Change::Delete(Key::Committed),
         };
-        self.journal.note(vec![change]).await
+        self.journal.write_unsynced(vec![change]).await
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId<G>>, io::Error> {
@@ -245,16 +246,16 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
                 log.entries.insert(index, entry);
             }
         }
-        let keeping = self.keeping.clone();
+        let sync_reporter = self.sync_reporter.clone();
         #[cfg(feature = "mutants")]
-        if crate::mutants::is(crate::mutants::Mutant::AppendBeforeSync) {
-            keeping.reached(last);
+        if crate::mutants::is_enabled(crate::mutants::Mutant::AppendBeforeSync) {
+            sync_reporter.advance_to(last);
             callback.io_completed(Ok(()));
-            return self.journal.note(changes).await;
+            return self.journal.write_unsynced(changes).await;
         }
         let done = Box::new(move |result: io::Result<()>| {
             if result.is_ok() {
-                keeping.reached(last);
+                sync_reporter.advance_to(last);
             }
             callback.io_completed(result);
         });
@@ -269,11 +270,11 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
             if let Some(agreed) = log.committed.map(|committed| committed.index())
                 && agreed >= from
             {
-                return Err(io::Error::other(Agreed { from, agreed }));
+                return Err(io::Error::other(TruncatesCommitted { from, agreed }));
             }
             log.entries.split_off(&from)
         };
-        // From the end: a crash in the middle leaves no hole.
+        // Delete from the end, so that a crash midway leaves no gap.
         let changes = removed.into_keys().rev().map(delete).collect();
         self.journal.write(changes).await
     }
@@ -282,7 +283,7 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
         let gone = {
             let mut log = self.log.write();
             log.purged = Some(upto);
-            log.forget(upto.index())
+            log.purge_up_to(upto.index())
         };
         if self.journal.is_none() {
             return Ok(());
@@ -290,8 +291,9 @@ impl<G: Group> RaftLogStorage<Types<G>> for LogStore<G> {
         let mut changes = vec![Change::Put(Key::Purged, encode_log_id(upto)?)];
         changes.extend(gone);
         self.journal.write(changes).await?;
-        // A snapshot that is on the disk has it; one that came from elsewhere has what never was an entry here.
-        self.keeping.reached(position::<G>(&upto));
+        // A synced snapshot covers this position. One installed from the leader may include entries that were never in
+        // this log.
+        self.sync_reporter.advance_to(position::<G>(&upto));
         Ok(())
     }
 }
@@ -300,9 +302,9 @@ const fn delete(index: u64) -> Change {
     Change::Delete(Key::Entry(index))
 }
 
-/// About how many bytes an entry takes on its way to others.
+/// The approximate encoded size of `entry` in bytes.
 fn size<G: Group>(entry: &Entry<G>) -> usize {
-    FRAME
+    ENTRY_OVERHEAD_BYTES
         + match &entry.payload {
             EntryPayload::Normal(command) => G::size(command),
             EntryPayload::Blank | EntryPayload::Membership(_) => 0,

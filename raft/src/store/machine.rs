@@ -17,80 +17,80 @@ use super::log::{StoredSnapshot, encode_snapshot};
 use crate::group::probe::GroupProbe;
 use crate::group::{Group, LogId, Membership, SnapshotMeta, StoredMembership, Types};
 
-/// Hears of every change, in order, on the consensus's own thread: it must not wait.
+/// Receives every state change, in order, on the Raft thread. Implementations must not block.
 pub(crate) trait Observer<G: Group>: Send + Sync + 'static {
-    /// `command`, which stands at `index` of the log, was applied and made `state`.
+    /// Called after `command`, at log index `index`, was applied, with the resulting `state`.
     fn applied(&self, index: u64, state: &G::State, command: &G::Command, outcome: &G::Outcome);
-    /// A snapshot that reaches up to `index` took the place of everything.
+    /// Called after a snapshot up to `index` has replaced the whole state.
     fn replaced(&self, index: u64, state: &G::State);
 }
 
-/// What has been applied so far; shared with those who look at it.
+/// A group's applied state, shared between the state machine and its readers.
 #[derive(Debug)]
-pub(crate) struct Applied<G: Group> {
-    now: Mutex<Now<G::State>>,
+pub(crate) struct AppliedState<G: Group> {
+    current: Mutex<IndexedState<G::State>>,
 }
 
-/// A state with its place in the log.
+/// A state and the log index up to which it is applied.
 #[derive(Debug, Default)]
-struct Now<S> {
+struct IndexedState<S> {
     state: S,
-    /// Index of the last entry in it; 0 before the first one.
+    /// The index of the last applied entry; 0 before the first one.
     index: u64,
 }
 
-impl<G: Group> Default for Applied<G> {
+impl<G: Group> Default for AppliedState<G> {
     fn default() -> Self {
         Self {
-            now: Mutex::default(),
+            current: Mutex::default(),
         }
     }
 }
 
-impl<G: Group> Applied<G> {
-    /// The state now; a clone, which is cheap for both groups.
+impl<G: Group> AppliedState<G> {
+    /// A clone of the current state, which is cheap for both groups.
     pub(crate) fn state(&self) -> G::State {
-        self.now.lock().state.clone()
+        self.current.lock().state.clone()
     }
 
-    /// The checksum of the state now.
+    /// The checksum of the current state.
     pub(crate) fn checksum(&self) -> raft_state::Checksum {
-        G::checksum(&self.now.lock().state)
+        G::checksum(&self.current.lock().state)
     }
 
-    /// Asks something of the state without cloning it.
-    pub(crate) fn ask<T>(&self, question: impl FnOnce(&G::State) -> T) -> T {
-        question(&self.now.lock().state)
+    /// Runs `query` on the state under the lock, without cloning it.
+    pub(crate) fn with_state<T>(&self, query: impl FnOnce(&G::State) -> T) -> T {
+        query(&self.current.lock().state)
     }
 
-    /// The same, with the index of the last entry that is in the state.
-    pub(crate) fn ask_at<T>(&self, question: impl FnOnce(&G::State, u64) -> T) -> T {
-        let now = self.now.lock();
-        question(&now.state, now.index)
+    /// Runs `query` on the state and the last applied index, under the lock.
+    pub(crate) fn with_state_and_index<T>(&self, query: impl FnOnce(&G::State, u64) -> T) -> T {
+        let current = self.current.lock();
+        query(&current.state, current.index)
     }
 }
 
-/// The consensus library's state machine for `G`.
-pub(crate) struct Machine<G: Group> {
+/// The openraft state machine of group `G`.
+pub(crate) struct StateMachine<G: Group> {
     probe: Option<GroupProbe>,
-    applied: Arc<Applied<G>>,
+    applied: Arc<AppliedState<G>>,
     observer: Arc<dyn Observer<G>>,
     journal: Journal,
     last: Option<LogId<G>>,
     membership: StoredMembership<G>,
     snapshot: Arc<CurrentSnapshot<G>>,
-    /// Lets go of whoever waits for this machine's end.
+    /// Dropped with the state machine, which closes the sender returned by `drop_signal`.
     end: Option<watch::Receiver<()>>,
 }
 
-/// The current snapshot, for whoever looks at it when the machine is gone.
+/// The current snapshot, shared so that it can be read after the state machine is dropped.
 pub(crate) type SharedSnapshot<G> = Arc<Mutex<Option<StoredSnapshot<G>>>>;
 
-impl<G: Group> Machine<G> {
-    /// Begins with `snapshot`, or with nothing.
+impl<G: Group> StateMachine<G> {
+    /// Creates a state machine from `snapshot`, or with the default state.
     pub(crate) fn new(
         snapshot: Option<StoredSnapshot<G>>,
-        applied: Arc<Applied<G>>,
+        applied: Arc<AppliedState<G>>,
         observer: Arc<dyn Observer<G>>,
         journal: Journal,
     ) -> Self {
@@ -103,7 +103,7 @@ impl<G: Group> Machine<G> {
             .as_ref()
             .map_or_else(G::State::default, |(_, state)| state.clone());
         let index = index_of::<G>(last);
-        *applied.now.lock() = Now {
+        *applied.current.lock() = IndexedState {
             state: state.clone(),
             index,
         };
@@ -123,41 +123,41 @@ impl<G: Group> Machine<G> {
         }
     }
 
-    /// The current snapshot, as it will be when the machine has ended.
+    /// A handle to the current snapshot that stays valid after the state machine is dropped.
     pub(crate) fn shared_snapshot(&self) -> SharedSnapshot<G> {
         Arc::clone(&self.snapshot.stored)
     }
 
-    /// Waiting until the sender is closed is waiting for the machine's end: then nothing is written any
-    /// more.
-    pub(crate) fn tell_end(&mut self) -> watch::Sender<()> {
+    /// Returns a sender that closes once the state machine and its snapshot builders are dropped. They write nothing
+    /// after that.
+    pub(crate) fn drop_signal(&mut self) -> watch::Sender<()> {
         let (sender, receiver) = watch::channel(());
         self.end = Some(receiver);
         sender
     }
 
-    /// Shows `probe` everything, beginning with what there is.
-    pub(crate) fn probed_by(mut self, probe: Option<GroupProbe>) -> Self {
+    /// Attaches `probe`, and reports the current state to it as a snapshot.
+    pub(crate) fn with_probe(mut self, probe: Option<GroupProbe>) -> Self {
         self.probe = probe;
-        self.show_all();
+        self.report_snapshot_to_probe();
         self
     }
 
-    fn show_all(&self) {
+    fn report_snapshot_to_probe(&self) {
         if let (Some(probe), Some(last)) = (&self.probe, &self.last) {
-            probe.replaced::<G>(last, &self.applied.now.lock().state);
+            probe.replaced::<G>(last, &self.applied.current.lock().state);
         }
     }
 
     fn apply_one(&mut self, entry: crate::group::Entry<G>) -> G::Outcome {
         let log_id = entry.log_id();
-        let shown = self
+        let content = self
             .probe
             .as_ref()
-            .map(|probe| probe.show::<G>(&entry.payload));
+            .map(|probe| probe.content_of::<G>(&entry.payload));
         let outcome = self.apply_payload(log_id, entry.payload);
-        if let (Some(probe), Some(shown)) = (&self.probe, shown) {
-            probe.applied::<G>(&log_id, shown, &self.applied.now.lock().state);
+        if let (Some(probe), Some(content)) = (&self.probe, content) {
+            probe.applied::<G>(&log_id, content, &self.applied.current.lock().state);
         }
         outcome
     }
@@ -169,26 +169,27 @@ impl<G: Group> Machine<G> {
     ) -> G::Outcome {
         self.last = Some(log_id);
         let index = log_id.index();
-        let mut now = self.applied.now.lock();
-        now.index = index;
+        let mut current = self.applied.current.lock();
+        current.index = index;
         match payload {
-            EntryPayload::Blank => G::nothing(),
+            EntryPayload::Blank => G::empty_outcome(),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::<G>::new(Some(log_id), membership);
-                G::nothing()
+                G::empty_outcome()
             }
             EntryPayload::Normal(command) => {
-                let outcome = G::apply(&mut now.state, &command);
-                self.observer.applied(index, &now.state, &command, &outcome);
+                let outcome = G::apply(&mut current.state, &command);
+                self.observer
+                    .applied(index, &current.state, &command, &outcome);
                 outcome
             }
         }
     }
 }
 
-impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
+impl<G: Group> RaftStateMachine<Types<G>> for StateMachine<G> {
     type SnapshotData = G::State;
-    type SnapshotBuilder = Builder<G>;
+    type SnapshotBuilder = SnapshotBuilder<G>;
 
     async fn applied_state(
         &mut self,
@@ -210,8 +211,8 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder<G> {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<G> {
+        SnapshotBuilder {
             meta: SnapshotMeta::<G> {
                 last_log_id: self.last,
                 last_membership: self.membership.clone(),
@@ -232,14 +233,14 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
         self.last = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         {
-            let mut now = self.applied.now.lock();
-            *now = Now {
+            let mut current = self.applied.current.lock();
+            *current = IndexedState {
                 state,
                 index: index_of::<G>(self.last),
             };
-            self.observer.replaced(now.index, &now.state);
+            self.observer.replaced(current.index, &current.state);
         }
-        self.show_all();
+        self.report_snapshot_to_probe();
         Ok(())
     }
 
@@ -247,8 +248,8 @@ impl<G: Group> RaftStateMachine<Types<G>> for Machine<G> {
         &mut self,
     ) -> Result<Option<Snapshot<CommittedLeader<G>, Membership, G::State>>, io::Error> {
         if self.journal.is_none() {
-            // What is in memory only is at hand anyway, newer than any snapshot that was kept; and a
-            // kept one would be a second copy of all that changes after it.
+            // For an in-memory group the live state is newer than any stored snapshot, and a stored one would duplicate
+            // everything that changes later.
             return Ok(self.last.map(|last| Snapshot {
                 meta: SnapshotMeta::<G> {
                     last_log_id: Some(last),
@@ -271,18 +272,18 @@ fn index_of<G: Group>(last: Option<LogId<G>>) -> u64 {
     last.map_or(0, |last| last.index())
 }
 
-/// A frozen state on its way to becoming the current snapshot.
-pub(crate) struct Builder<G: Group> {
+/// Stores a clone of the state as the current snapshot.
+pub(crate) struct SnapshotBuilder<G: Group> {
     meta: SnapshotMeta<G>,
     state: G::State,
     journal: Journal,
     snapshot: Arc<CurrentSnapshot<G>>,
-    /// As long as it builds, the machine has not ended.
+    /// Keeps the state machine's drop signal from firing while a snapshot is being built.
     #[expect(dead_code, reason = "held, not read")]
     end: Option<watch::Receiver<()>>,
 }
 
-impl<G: Group> RaftSnapshotBuilder<Types<G>> for Builder<G> {
+impl<G: Group> RaftSnapshotBuilder<Types<G>> for SnapshotBuilder<G> {
     type SnapshotData = G::State;
 
     async fn build_snapshot(
@@ -334,5 +335,5 @@ impl<G: Group> CurrentSnapshot<G> {
     }
 }
 
-/// A running group.
-pub(crate) type Consensus<G> = openraft::Raft<Types<G>, Machine<G>>;
+/// The openraft handle of group `G`.
+pub(crate) type RaftHandle<G> = openraft::Raft<Types<G>, StateMachine<G>>;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::keyspace::{Change, Key, KvStore};
 use crate::error::StoreError;
 
-/// A map. Clones share it, so that a test can open it again.
+/// A key-value store in a shared map. Clones see the same content, so that a test can reopen it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryStore(Arc<Mutex<BTreeMap<Key, Vec<u8>>>>);
 

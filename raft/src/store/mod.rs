@@ -11,21 +11,21 @@
 
 mod classify_error;
 mod codec;
+mod directory;
 mod engine;
 mod files;
-mod folder;
 mod health;
 mod incarnation;
 mod journal;
 mod keyspace;
-mod latest_lineage;
+mod latest_cluster_generation;
 mod layout;
 mod ledger;
 mod log;
 mod machine;
 #[cfg(test)]
 mod memory;
-mod number;
+mod number_file;
 mod on_disk;
 mod read_only;
 mod recovery;
@@ -40,23 +40,25 @@ mod watermark;
 
 pub(crate) use classify_error::{is_disk_fault, unwritable};
 pub(crate) use codec::{decode, encode};
-pub(crate) use folder::{occupy, probe, restrict_stores};
-pub use health::{NoRoom, StorageHealth};
+pub(crate) use directory::{lock_data_dir, probe, restrict_stores};
+pub use health::{BlockedWrite, StorageHealth};
 pub(crate) use incarnation::{
-    is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, note_incarnation,
+    is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, record_incarnation,
 };
 pub(crate) use journal::Journal;
 pub use keyspace::{Change, Headroom, Key, KvStore};
-pub use log::kept_aside;
-pub(crate) use log::{Held, LogStore, Quarantined, Recovered, note_aside};
-pub(crate) use machine::{Applied, Consensus, Machine, Observer, SharedSnapshot};
+pub use log::quarantined_configurations;
+pub(crate) use log::{LogStore, Quarantined, StoppedInstanceData, StoreContent, quarantine_change};
+pub(crate) use machine::{AppliedState, Observer, RaftHandle, SharedSnapshot, StateMachine};
 #[cfg(test)]
 pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
 pub(crate) use read_only::read_copy;
-pub(crate) use recovery::{damaged_beside, is_beside, open_or_replace, put_away_if_older};
+pub(crate) use recovery::{
+    has_quarantined_store, open_or_replace, quarantine_if_outdated, quarantined_damaged_stores,
+};
 pub(crate) use reopening::ReopeningStore;
-pub(crate) use reserve::{make_room, reserve_space};
+pub(crate) use reserve::{ensure_startup_space, reserve_space};
 pub(crate) use suspected_rollback::SuspectedRollback;
 pub(crate) use sync_position::SyncPosition;
 #[cfg(test)]

@@ -9,80 +9,81 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 use types::ClusterVersion;
 
-use super::classify_error::{damaged, gone, guarded, io_error, is_disk_fault};
-use super::engine::{Engine, EngineError, Raw};
-use super::folder::Lock;
-use super::incarnation::{last_incarnation, note_incarnation};
+use super::classify_error::{call_engine, damaged, engine_closed, io_error, is_disk_fault};
+use super::directory::Lock;
+use super::engine::{Engine, EngineError, RawChange};
+use super::incarnation::{last_incarnation, record_incarnation};
 use super::keyspace::{Change, Headroom, Key, KvStore};
-use super::latest_lineage::Reached;
+use super::latest_cluster_generation::GenerationMarker;
 use super::ledger::{Head, Ledger};
 use super::reserve::{START_BYTES, START_WRITE_BYTES};
 use super::watermark::Watermark;
-use super::{files, folder, ledger, version};
+use super::{directory, files, ledger, version};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
-/// Free space that must be left beside a write: the engines need room to move what they hold.
+/// Free disk space that must remain after a write. The storage engines need it to relocate data.
 pub(super) const RESERVE_BYTES: u64 = 16 << 20;
-/// Below this size nobody minds what the store takes up.
-const SMALL_BYTES: u64 = 16 << 20;
-/// How many times its live data a store may take up, before it is built anew.
-const WASTE_FACTOR: u64 = 8;
+/// A store up to this size on disk is never rebuilt to reclaim space.
+const MIN_REBUILD_BYTES: u64 = 16 << 20;
+/// The store is rebuilt when its size on disk exceeds its live data by this factor.
+const MAX_SPACE_AMPLIFICATION: u64 = 8;
 
-/// A folder with an engine's files and the watermark.
+/// The durable store: a directory with the storage engine's files and the watermark of acknowledged writes.
 #[derive(Debug)]
 pub(crate) struct DiskStore {
     path: PathBuf,
     kind: StoreKind,
-    /// Absent after a replacement that failed half-way.
+    /// The storage engine. `None` after a rebuild failed while it replaced the directory.
     engine: Option<Box<dyn Engine>>,
     ledger: Ledger,
     watermark: Watermark,
-    reached: Reached,
+    reached: GenerationMarker,
     /// The cluster version in the marker file.
     version: ClusterVersion,
     /// A vote was written since the last [`KvStore::sync`].
     has_voted: bool,
-    /// Set by the first failure and never cleared: after it nobody knows what the disk holds.
+    /// The first error, never cleared. After it the disk's content is unknown, so writes are refused.
     failed: Option<String>,
-    /// Free space that must be left beside a write.
+    /// Free disk space that must remain after a write.
     pub(super) reserve_bytes: u64,
-    /// Size from which on the store is built anew if most of it is waste.
-    pub(super) small_bytes: u64,
+    /// Size on disk above which the store is rebuilt if most of its space is unused.
+    pub(super) min_rebuild_bytes: u64,
     _lock: Lock,
 }
 
-/// What is found in a folder, when it is sound.
-struct Opened {
+/// The parts of a store directory that was opened and verified.
+struct VerifiedStore {
     engine: Box<dyn Engine>,
     ledger: Ledger,
     watermark: Watermark,
-    /// The lineage that it is in, and whether it holds something of it.
-    lineage: (Option<ControlLineage>, bool),
+    /// The stored cluster generation, and whether the store has log entries or a snapshot of it.
+    cluster_generation: (Option<ClusterGeneration>, bool),
 }
 
 impl DiskStore {
-    /// Opens the store in `path`, or makes it. One that another library wrote is refused as it is, and
-    /// one that takes up too much of the disk is built anew.
+    /// Opens or creates the store in `path`. A store written by another engine is refused and left unchanged. An
+    /// oversized store is rebuilt.
     pub(crate) fn open(path: &Path, kind: StoreKind) -> Result<Self, StoreError> {
-        let lock = folder::lock(path)
+        let lock = directory::lock(path)
             .map_err(|source| io_error(path, source))?
             .ok_or_else(|| StoreError::InUse {
                 path: path.to_owned(),
             })?;
-        // The folder itself may be yet to be made; the lock is beside it.
-        let (free, _) = files::room(lock.path()).map_err(|source| io_error(path, source))?;
-        enough(path, free, START_BYTES)?;
-        if !folder::settle(path).map_err(|source| io_error(path, source))? {
+        // The store directory may not exist yet, so measure free space at the lock file next to it.
+        let (free, _) =
+            files::free_and_total_bytes(lock.path()).map_err(|source| io_error(path, source))?;
+        check_free_space(path, free, START_BYTES)?;
+        if !directory::recover_replacement(path).map_err(|source| io_error(path, source))? {
             let ledger = Ledger::default();
-            build(path, kind, &ledger.first(), &ledger)?;
-            folder::move_in(path).map_err(|source| io_error(path, source))?;
+            build(path, kind, &ledger.initial_records(), &ledger)?;
+            directory::install_staged(path).map_err(|source| io_error(path, source))?;
         }
         let version = version::check_marker(path)?;
-        let found = guarded(path, || StoreKind::found_in(path))?;
+        let found = call_engine(path, || StoreKind::detect(path))?;
         if found != kind {
             return Err(StoreError::OtherKind {
                 path: path.to_owned(),
@@ -90,9 +91,9 @@ impl DiskStore {
                 wanted: kind,
             });
         }
-        let opened = open_folder(path, kind)?;
-        let (lineage, holds) = opened.lineage;
-        let reached = Reached::open(path, lineage, holds);
+        let opened = open_and_verify(path, kind)?;
+        let (cluster_generation, has_data) = opened.cluster_generation;
+        let reached = GenerationMarker::open(path, cluster_generation, has_data);
         let mut store = Self {
             path: path.to_owned(),
             kind,
@@ -104,15 +105,15 @@ impl DiskStore {
             has_voted: false,
             failed: None,
             reserve_bytes: RESERVE_BYTES,
-            small_bytes: SMALL_BYTES,
+            min_rebuild_bytes: MIN_REBUILD_BYTES,
             _lock: lock,
         };
-        // What a process that was killed left in the kernel's memory can be read, and so must stay.
+        // A killed process may have left writes in the page cache. They are readable, so make them durable.
         store.sync()?;
-        let settled = store.watermark.settle();
-        settled.map_err(|source| store.fails(io_error(path, source)))?;
+        let settled = store.watermark.sync_and_switch_slot();
+        settled.map_err(|source| store.record_failure(io_error(path, source)))?;
         match store.rebuild_if_wasteful() {
-            // It is as good as before, only large.
+            // The store is still usable, only oversized.
             Err(error) if store.engine.is_some() => {
                 tracing::warn!(%error, "cannot rebuild the store");
                 Ok(store)
@@ -126,160 +127,162 @@ impl DiskStore {
         self.ledger.head()
     }
 
-    /// Builds the store anew beside itself, and puts it in its own place.
+    /// Copies the live records into a new sibling directory, which then replaces the store's directory.
     pub(super) fn rebuild(&mut self) -> Result<(), StoreError> {
-        // It may use the reserve, because it gives back more than it takes.
+        // A rebuild may use the reserved space, because it frees more than it takes.
         self.check_space(self.ledger.bytes(), START_BYTES)?;
         self.sync()?;
-        let records = self.on_engine(|engine| engine.scan())?;
-        let content: Vec<Raw> = records
+        let records = self.with_engine(|engine| engine.scan())?;
+        let content: Vec<RawChange> = records
             .into_iter()
-            .map(|(key, value)| Raw {
+            .map(|(key, value)| RawChange {
                 key,
                 value: Some(value),
             })
             .collect();
         if let Err(error) = build(&self.path, self.kind, &content, &self.ledger) {
-            // Whatever is left of it goes when the store is opened again, at the latest.
-            let _left = files::remove_folder(&folder::building_site(&self.path));
+            // If this fails, the next open removes the partial directory.
+            let _left = files::remove_directory(&directory::staging_path(&self.path));
             return Err(error);
         }
         self.copy_markers()?;
-        // An engine keeps the name of its folder in mind: so it is closed before the folder moves.
+        // An engine caches its directory path, so close it before the directory is renamed.
         self.engine = None;
-        let moved = folder::move_in(&self.path)
+        let moved = directory::install_staged(&self.path)
             .map_err(|source| io_error(&self.path, source))
-            .and_then(|()| open_folder(&self.path, self.kind));
+            .and_then(|()| open_and_verify(&self.path, self.kind));
         match moved {
             Ok(opened) => {
                 self.engine = Some(opened.engine);
                 self.watermark = opened.watermark;
                 Ok(())
             }
-            Err(error) => Err(self.fails(error)),
+            Err(error) => Err(self.record_failure(error)),
         }
     }
 
     /// Copies the last incarnation and the cluster version to the new store's folder.
     fn copy_markers(&self) -> Result<(), StoreError> {
-        let site = folder::building_site(&self.path);
+        let site = directory::staging_path(&self.path);
         last_incarnation(&self.path)
-            .and_then(|last| last.map_or(Ok(()), |last| note_incarnation(&site, last)))
+            .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&site, last)))
             .and_then(|()| version::write_marker(&site, self.version))
             .map_err(|source| io_error(&self.path, source))
     }
 
-    /// Refuses `bytes` of content that would leave less than `reserve` on the disk.
+    /// Fails with `NoSpace` if writing `bytes` would leave less than `reserve` bytes free on the disk.
     fn check_space(&self, bytes: u64, reserve: u64) -> Result<(), StoreError> {
         let room = Headroom {
             needed: reserve,
             ..self.headroom()?
         };
-        enough(&self.path, room.free, room.needed_for(bytes))
+        check_free_space(&self.path, room.free, room.needed_for(bytes))
     }
 
-    /// Writes `changes` if `reserve` bytes are left then.
-    fn write_beside(&mut self, changes: &[Change], reserve: u64) -> Result<(), StoreError> {
-        self.usable()?;
+    /// Writes `changes`, unless less than `reserve` bytes would remain free on the disk.
+    fn write_with_reserve(&mut self, changes: &[Change], reserve: u64) -> Result<(), StoreError> {
+        self.check_usable()?;
         let bytes: usize = changes.iter().map(Change::bytes).sum();
-        // Refused before anything is written: the engines do not take a full disk well.
+        // Check before writing: the engines do not handle a full disk well.
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         self.check_space(bytes, reserve)?;
-        let followed = self.reached.follow(changes);
-        followed.map_err(|source| self.fails(io_error(&self.path, source)))?;
+        let followed = self.reached.record_changes(changes);
+        followed.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
         if self.version < ClusterVersion::NEWEST
             && let Some(raised) = changes.iter().filter_map(version::of_change).max()
             && raised > self.version
         {
             let marked = version::write_marker(&self.path, raised);
-            marked.map_err(|source| self.fails(io_error(&self.path, source)))?;
+            marked.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
             self.version = raised;
         }
         let raw = self.ledger.write(changes);
         let mut changes = changes.iter();
         self.has_voted |= changes.any(|change| matches!(change, Change::Put(Key::Vote, _)));
-        self.change_engine(|engine| engine.apply(&raw))
+        self.with_engine_mut(|engine| engine.apply(&raw))
     }
 
-    fn usable(&self) -> Result<(), StoreError> {
+    fn check_usable(&self) -> Result<(), StoreError> {
         self.failed.as_ref().map_or(Ok(()), |reason| {
             let source = io::Error::other(format!("it failed before: {reason}"));
             Err(io_error(&self.path, source))
         })
     }
 
-    /// Remembers that `error` ended the use of this store.
-    fn fails(&mut self, error: StoreError) -> StoreError {
+    /// Records `error` as fatal, so that later writes are refused, and returns it.
+    fn record_failure(&mut self, error: StoreError) -> StoreError {
         self.failed.get_or_insert_with(|| error.to_string());
         error
     }
 
-    fn on_engine<T>(
+    fn with_engine<T>(
         &self,
         call: impl FnOnce(&dyn Engine) -> Result<T, EngineError>,
     ) -> Result<T, StoreError> {
         let engine = self.engine.as_deref();
-        guarded(&self.path, || call(engine.ok_or_else(gone)?))
+        call_engine(&self.path, || call(engine.ok_or_else(engine_closed)?))
     }
 
-    fn change_engine(
+    fn with_engine_mut(
         &mut self,
         call: impl FnOnce(&mut dyn Engine) -> Result<(), EngineError>,
     ) -> Result<(), StoreError> {
         let engine = self.engine.as_deref_mut();
-        guarded(&self.path, || call(engine.ok_or_else(gone)?)).map_err(|error| self.fails(error))
+        call_engine(&self.path, || call(engine.ok_or_else(engine_closed)?))
+            .map_err(|error| self.record_failure(error))
     }
 }
 
 impl KvStore for DiskStore {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        self.write_beside(changes, self.reserve_bytes)
+        self.write_with_reserve(changes, self.reserve_bytes)
     }
 
     fn write_at_start(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        self.write_beside(changes, START_WRITE_BYTES)
+        self.write_with_reserve(changes, START_WRITE_BYTES)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.usable()?;
-        self.change_engine(|engine| engine.sync())?;
+        self.check_usable()?;
+        self.with_engine_mut(|engine| engine.sync())?;
         let mut confirmed = self.watermark.confirm(self.ledger.head());
-        // Elections are rare, and a vote that is forgotten may be given twice.
+        // Sync the watermark too: a lost vote could be granted twice, and elections are rare.
         if std::mem::take(&mut self.has_voted) && confirmed.is_ok() {
-            confirmed = self.watermark.settle();
+            confirmed = self.watermark.sync_and_switch_slot();
         }
-        confirmed.map_err(|source| self.fails(io_error(&self.path, source)))
+        confirmed.map_err(|source| self.record_failure(io_error(&self.path, source)))
     }
 
     fn check_writable(&mut self) -> Result<(), StoreError> {
-        self.usable()?;
+        self.check_usable()?;
         match self.watermark.check_writable() {
             Err(source) if is_disk_fault(&source) => Err(io_error(&self.path, source)),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    fn latest_lineage(&self) -> Option<ControlLineage> {
+    fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
         self.reached.latest()
     }
 
     fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
         let key = key.to_bytes();
-        let Some(sealed) = self.on_engine(|engine| engine.get(&key))? else {
+        let Some(sealed) = self.with_engine(|engine| engine.get(&key))? else {
             return Ok(None);
         };
         let changed = || format!("{} does not match its checksum", ledger::name(&key));
-        let (value, _) = ledger::open(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
+        let (value, _) =
+            ledger::verify_record(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
         Ok(Some(value.to_vec()))
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut entries = Vec::new();
-        for (key, sealed) in self.on_engine(|engine| engine.scan())? {
+        for (key, sealed) in self.with_engine(|engine| engine.scan())? {
             if let Some(index) = Key::entry_index(&key) {
                 let changed = || format!("entry {index} does not match its checksum");
                 let (value, _) =
-                    ledger::open(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
+                    ledger::verify_record(&key, &sealed).ok_or_else(|| self.damaged(changed()))?;
                 entries.push((index, value.to_vec()));
             }
         }
@@ -291,8 +294,8 @@ impl KvStore for DiskStore {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let (free, total) =
-            files::room(&self.path).map_err(|source| io_error(&self.path, source))?;
+        let (free, total) = files::free_and_total_bytes(&self.path)
+            .map_err(|source| io_error(&self.path, source))?;
         Ok(Headroom {
             free,
             total,
@@ -301,13 +304,13 @@ impl KvStore for DiskStore {
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
-        let bytes = files::bytes_in(&self.path).map_err(|source| io_error(&self.path, source))?;
-        let wasteful =
-            bytes > self.small_bytes && bytes > self.ledger.bytes().saturating_mul(WASTE_FACTOR);
+        let bytes = files::disk_usage(&self.path).map_err(|source| io_error(&self.path, source))?;
+        let wasteful = bytes > self.min_rebuild_bytes
+            && bytes > self.ledger.bytes().saturating_mul(MAX_SPACE_AMPLIFICATION);
         if wasteful {
             self.rebuild()?;
             let left =
-                files::bytes_in(&self.path).map_err(|source| io_error(&self.path, source))?;
+                files::disk_usage(&self.path).map_err(|source| io_error(&self.path, source))?;
             tracing::info!(
                 store = %self.path.display(),
                 bytes_before = bytes,
@@ -320,8 +323,8 @@ impl KvStore for DiskStore {
     }
 }
 
-/// Refuses on behalf of the store `path` if fewer than `needed_bytes` are free.
-fn enough(path: &Path, free_bytes: u64, needed_bytes: u64) -> Result<(), StoreError> {
+/// Returns `NoSpace` for the store at `path` if fewer than `needed_bytes` are free.
+fn check_free_space(path: &Path, free_bytes: u64, needed_bytes: u64) -> Result<(), StoreError> {
     if free_bytes < needed_bytes {
         return Err(StoreError::NoSpace {
             path: path.to_owned(),
@@ -332,11 +335,11 @@ fn enough(path: &Path, free_bytes: u64, needed_bytes: u64) -> Result<(), StoreEr
     Ok(())
 }
 
-/// Opens a folder that is in its place, and compares all that it holds with what it should hold.
-fn open_folder(path: &Path, kind: StoreKind) -> Result<Opened, StoreError> {
-    let blame = |reason| damaged(path, reason);
-    let watermark = guarded(path, || Watermark::open(path))?;
-    let (engine, records) = guarded(path, || {
+/// Opens an existing store directory and verifies its records against their checksums and the watermark.
+fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreError> {
+    let to_damaged = |reason| damaged(path, reason);
+    let watermark = call_engine(path, || Watermark::open(path))?;
+    let (engine, records) = call_engine(path, || {
         let engine = kind.open(path)?;
         let records = engine.scan()?;
         Ok((engine, records))
@@ -344,34 +347,41 @@ fn open_folder(path: &Path, kind: StoreKind) -> Result<Opened, StoreError> {
     if let Some(unsupported) = ledger::unsupported(&records) {
         return Err(StoreError::Unsupported(unsupported));
     }
-    let ledger = Ledger::read(&records).map_err(blame)?;
-    watermark.check(ledger.head()).map_err(blame)?;
+    let ledger = Ledger::read(&records).map_err(to_damaged)?;
+    watermark.check(ledger.head()).map_err(to_damaged)?;
     let value = |key: Key| {
         let key = key.to_bytes();
         let sealed = records.iter().find(|(found, _)| **found == *key);
-        sealed.and_then(|(_, sealed)| ledger::open(&key, sealed))
+        sealed.and_then(|(_, sealed)| ledger::verify_record(&key, sealed))
     };
-    let lineage = value(Key::Lineage).map(|(value, _)| Change::Put(Key::Lineage, value.to_vec()));
-    let lineage = lineage.and_then(|lineage| lineage.lineage());
+    let cluster_generation = value(Key::ClusterGeneration)
+        .map(|(value, _)| Change::Put(Key::ClusterGeneration, value.to_vec()));
+    let cluster_generation =
+        cluster_generation.and_then(|cluster_generation| cluster_generation.cluster_generation());
     let has_entries = records
         .iter()
         .any(|(key, _)| Key::entry_index(key).is_some());
-    let holds = has_entries || value(Key::Snapshot).is_some();
-    Ok(Opened {
-        lineage: (lineage, holds),
+    let has_data = has_entries || value(Key::Snapshot).is_some();
+    Ok(VerifiedStore {
+        cluster_generation: (cluster_generation, has_data),
         engine,
         ledger,
         watermark,
     })
 }
 
-/// Builds a complete store at the building site of `path`, and reads it once.
-fn build(path: &Path, kind: StoreKind, content: &[Raw], ledger: &Ledger) -> Result<(), StoreError> {
-    let site = folder::building_site(path);
+/// Builds a complete store in the staging directory of `path`, and reads it back to verify it.
+fn build(
+    path: &Path,
+    kind: StoreKind,
+    content: &[RawChange],
+    ledger: &Ledger,
+) -> Result<(), StoreError> {
+    let site = directory::staging_path(path);
     let io = |source| io_error(&site, source);
-    files::remove_folder(&site).map_err(io)?;
-    files::create_private_folder(&site).map_err(io)?;
-    let records = guarded(&site, || {
+    files::remove_directory(&site).map_err(io)?;
+    files::create_private_directory(&site).map_err(io)?;
+    let records = call_engine(&site, || {
         let mut engine = kind.open(&site)?;
         engine.apply(content)?;
         engine.sync()?;
@@ -384,5 +394,5 @@ fn build(path: &Path, kind: StoreKind, content: &[Raw], ledger: &Ledger) -> Resu
         ));
     }
     Watermark::create(&site, ledger.head()).map_err(io)?;
-    files::sync_folder(&site).map_err(io)
+    files::sync_directory(&site).map_err(io)
 }

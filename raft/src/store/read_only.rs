@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::classify_error::io_error;
-use super::log::Recovered;
+use super::log::StoreContent;
 use super::on_disk::DiskStore;
 use crate::error::StoreError;
 use crate::group::ControlGroup;
@@ -19,7 +19,7 @@ use crate::plan::StoreKind;
 pub(crate) fn read_copy(
     path: &Path,
     kind: StoreKind,
-) -> Result<Recovered<ControlGroup>, StoreError> {
+) -> Result<StoreContent<ControlGroup>, StoreError> {
     let mut read = read_in(Path::new("/dev/shm"), path, kind);
     for scratch in [PathBuf::from("/run"), std::env::temp_dir()] {
         if let Err(StoreError::Io { .. } | StoreError::NoSpace { .. }) = read {
@@ -33,7 +33,7 @@ fn read_in(
     scratch: &Path,
     path: &Path,
     kind: StoreKind,
-) -> Result<Recovered<ControlGroup>, StoreError> {
+) -> Result<StoreContent<ControlGroup>, StoreError> {
     // The store holds secrets.
     let private = tempfile::Builder::new()
         .prefix("tandem-")
@@ -43,7 +43,7 @@ fn read_in(
     let copied = private.path().join("control");
     copy(path, &copied).map_err(|source| io_error(path, source))?;
     let store = DiskStore::open(&copied, kind)?;
-    Recovered::read(&store)
+    StoreContent::read(&store)
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

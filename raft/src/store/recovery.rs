@@ -8,27 +8,27 @@ use raft_state::Incarnation;
 use super::classify_error::io_error;
 use super::files;
 use super::incarnation::last_incarnation;
-use super::log::Recovered;
+use super::log::StoreContent;
 use super::on_disk::DiskStore;
 use super::suspected_rollback::SuspectedRollback;
 use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::plan::StoreKind;
 
-/// Why a store was moved aside, and the end of its name.
-const DAMAGED: &str = "damaged";
-const OLDER: &str = "older";
+/// File name extension of a quarantined store that is damaged.
+const DAMAGED_EXTENSION: &str = "damaged";
+const RESTORED_EXTENSION: &str = "older";
 
-/// Opens the store in `path`, or makes one of this `kind`; a new one belongs to the life `incarnation`.
+/// Opens the store in `path`, or creates one of this `kind` for `incarnation`.
 ///
-/// A damaged store is moved aside, and this node joins the others as a new member. If it is `alone`, except for
-/// witnesses, there is nobody who could restore the content: then nothing is touched, and the operator decides.
+/// A damaged store is quarantined, and this node rejoins as a new member. If this is the only node (`alone`; witnesses
+/// do not count), no peer can restore the content: the store is then left unchanged and the start fails.
 pub(crate) fn open_or_replace(
     path: &Path,
     kind: StoreKind,
     incarnation: Incarnation,
     alone: bool,
-) -> Result<(DiskStore, Recovered<ControlGroup>), StartError> {
+) -> Result<(DiskStore, StoreContent<ControlGroup>), StartError> {
     match open(path, kind, incarnation) {
         Ok(opened) => Ok(opened),
         Err(source @ StoreError::Damaged { .. }) if alone => Err(StartError::OnlyStoreDamaged {
@@ -36,7 +36,7 @@ pub(crate) fn open_or_replace(
             source,
         }),
         Err(error @ StoreError::Damaged { .. }) => {
-            let kept = move_aside(path, DAMAGED)?;
+            let kept = quarantine_store(path, DAMAGED_EXTENSION)?;
             tracing::error!(
                 %error,
                 kept = %kept.display(),
@@ -59,35 +59,36 @@ fn open(
     path: &Path,
     kind: StoreKind,
     incarnation: Incarnation,
-) -> Result<(DiskStore, Recovered<ControlGroup>), StoreError> {
+) -> Result<(DiskStore, StoreContent<ControlGroup>), StoreError> {
     let mut store = DiskStore::open(path, kind)?;
-    let recovered = Recovered::claim(&mut store, incarnation)?;
+    let recovered = StoreContent::claim(&mut store, incarnation)?;
     Ok((store, recovered))
 }
 
-/// Moves the store in `path` aside if this node has gone on without it: somebody brought it back from a backup,
-/// an old disk, or with the whole machine. It has forgotten votes that were given and entries that count.
-/// `last` is the newest life of this node that is known to have begun before this start, `in_force` the newest that
-/// others have heard. Returns the life that used the store last, if one stays.
+/// Quarantines the store in `path` if this node has run since the store was last used, as after a restore from a
+/// backup, an old disk or a machine snapshot. Such a store lacks granted votes and acknowledged entries.
 ///
-/// It is `believed` where nobody could be contradicted by what was forgotten.
-pub(crate) fn put_away_if_older(
+/// `last` is this node's newest incarnation known to precede this start, and `last_seen_by_peers` the newest that other
+/// members have seen. `accept_older` keeps an older store, for cases where the lost data cannot conflict with another
+/// member. Returns the incarnation that last used the store, if the store is kept.
+pub(crate) fn quarantine_if_outdated(
     path: &Path,
     last: Option<Incarnation>,
-    in_force: Option<Incarnation>,
-    believed: bool,
+    last_seen_by_peers: Option<Incarnation>,
+    accept_older: bool,
 ) -> Result<Option<Incarnation>, StoreError> {
-    let used = used_last(path, in_force).map_err(|source| io_error(path, source))?;
-    let (Some(life), Some(last)) = (used, last) else {
+    let used = last_incarnation_on_disk(path, last_seen_by_peers)
+        .map_err(|source| io_error(path, source))?;
+    let (Some(incarnation), Some(last)) = (used, last) else {
         return Ok(used);
     };
-    if life >= last {
+    if incarnation >= last {
         return Ok(used);
     }
-    if believed {
+    if accept_older {
         tracing::warn!(
             store = %path.display(),
-            last_used_by_life = life.0,
+            last_used_by_life = incarnation.0,
             last_life = last.0,
             "an older store was restored: later commits come from the other node, or are lost \
              if there is none; a witness that knows of them does not vote until 'tandem \
@@ -95,10 +96,10 @@ pub(crate) fn put_away_if_older(
         );
         return Ok(used);
     }
-    let kept = move_aside(path, OLDER)?;
+    let kept = quarantine_store(path, RESTORED_EXTENSION)?;
     tracing::error!(
         store = %path.display(),
-        last_used_by_life = life.0,
+        last_used_by_life = incarnation.0,
         last_life = last.0,
         kept = %kept.display(),
         "an older store was restored and is quarantined; this node joins the cluster again as \
@@ -107,24 +108,30 @@ pub(crate) fn put_away_if_older(
     Ok(None)
 }
 
-/// The life that used the store last; the one before `in_force`, if that was on another disk.
-fn used_last(path: &Path, in_force: Option<Incarnation>) -> io::Result<Option<Incarnation>> {
-    let doubt = SuspectedRollback::of(path)?;
-    let doubt = doubt.filter(|doubt| in_force.is_some_and(|life| doubt.hides(life)));
+/// Returns the incarnation that last used the store. If `last_seen_by_peers` ran on another disk, returns the last one
+/// that used this disk before it.
+fn last_incarnation_on_disk(
+    path: &Path,
+    last_seen_by_peers: Option<Incarnation>,
+) -> io::Result<Option<Incarnation>> {
+    let suspicion = SuspectedRollback::load(path)?;
+    let suspicion = suspicion.filter(|suspicion| {
+        last_seen_by_peers.is_some_and(|incarnation| suspicion.contains(incarnation))
+    });
     let used = last_incarnation(path)?;
-    Ok(used.map(|used| doubt.map_or(used, |doubt| doubt.before)))
+    Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.before)))
 }
 
-/// Whether a store was moved aside from `path`, at this start or an earlier one.
-pub(crate) fn is_beside(path: &Path) -> bool {
-    [DAMAGED, OLDER]
+/// Whether a quarantined store exists next to `path`, from this start or an earlier one.
+pub(crate) fn has_quarantined_store(path: &Path) -> bool {
+    [DAMAGED_EXTENSION, RESTORED_EXTENSION]
         .iter()
         .any(|why| path.with_extension(why).exists())
 }
 
-/// The stores that were damaged and moved aside from `path`, the latest one last.
-pub(crate) fn damaged_beside(path: &Path) -> Vec<PathBuf> {
-    let first = path.with_extension(DAMAGED);
+/// The quarantined damaged stores next to `path`, oldest first.
+pub(crate) fn quarantined_damaged_stores(path: &Path) -> Vec<PathBuf> {
+    let first = path.with_extension(DAMAGED_EXTENSION);
     let is_one = |found: &PathBuf| {
         let names = found.file_name().zip(first.file_name());
         names.is_some_and(|(name, first)| {
@@ -132,25 +139,27 @@ pub(crate) fn damaged_beside(path: &Path) -> Vec<PathBuf> {
                 .starts_with(first.as_encoded_bytes())
         })
     };
-    let folder = path.parent().and_then(|folder| folder.read_dir().ok());
-    let found = folder.into_iter().flatten().flatten();
+    let directory = path
+        .parent()
+        .and_then(|directory| directory.read_dir().ok());
+    let found = directory.into_iter().flatten().flatten();
     let mut all: Vec<_> = found.map(|entry| entry.path()).filter(is_one).collect();
     // "-10" is later than "-9".
     all.sort_by_key(|path| (path.as_os_str().len(), path.clone()));
     all
 }
 
-/// Gives what is in `path` another name, and returns it when the disk knows.
-fn move_aside(path: &Path, why: &str) -> Result<PathBuf, StoreError> {
-    let kept = free_name(path, why);
+/// Renames `path` to an unused name with the extension `why`, syncs the rename, and returns the new path.
+fn quarantine_store(path: &Path, why: &str) -> Result<PathBuf, StoreError> {
+    let kept = unused_path(path, why);
     std::fs::rename(path, &kept)
-        .and_then(|()| files::sync_name(path))
+        .and_then(|()| files::sync_parent(path))
         .map_err(|source| io_error(path, source))?;
     Ok(kept)
 }
 
-/// A name beside `path` that nothing has yet.
-fn free_name(path: &Path, why: &str) -> PathBuf {
+/// Returns an unused path next to `path`, with the extension `why` and a number if necessary.
+fn unused_path(path: &Path, why: &str) -> PathBuf {
     let mut name = path.with_extension(why);
     let mut number = 1;
     while name.exists() {
@@ -163,79 +172,86 @@ fn free_name(path: &Path, why: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::note_incarnation;
+    use crate::store::record_incarnation;
 
-    /// Whether a store that the life `used` used last stays in its place.
-    fn stays(used: Option<u32>, last: Option<u32>, believed: bool) -> bool {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("control");
+    /// Whether a store last used by incarnation `used` is kept rather than quarantined.
+    fn is_store_kept(used: Option<u32>, last: Option<u32>, accept_older: bool) -> bool {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("control");
         std::fs::create_dir(&path).unwrap();
         if let Some(used) = used {
-            note_incarnation(&path, Incarnation(used)).unwrap();
+            record_incarnation(&path, Incarnation(used)).unwrap();
         }
         let last = last.map(Incarnation);
-        let follows = put_away_if_older(&path, last, None, believed).unwrap();
-        assert_ne!(path.exists(), folder.path().join("control.older").exists());
+        let follows = quarantine_if_outdated(&path, last, None, accept_older).unwrap();
+        assert_ne!(
+            path.exists(),
+            directory.path().join("control.older").exists()
+        );
         assert_eq!(follows, used.map(Incarnation).filter(|_| path.exists()));
         path.exists()
     }
 
     #[test]
-    fn only_a_store_that_the_node_has_gone_on_without_is_put_away() {
-        assert!(stays(Some(7), Some(7), false));
+    fn only_a_store_older_than_the_last_incarnation_is_quarantined() {
+        assert!(is_store_kept(Some(7), Some(7), false));
         assert!(
-            stays(Some(8), Some(7), false),
-            "a start broke off before it noted more"
+            is_store_kept(Some(8), Some(7), false),
+            "a start was interrupted after it marked the store"
         );
-        assert!(stays(Some(7), None, false));
+        assert!(is_store_kept(Some(7), None, false));
         assert!(
-            stays(None, Some(7), false),
-            "it was used by a version that notes nothing"
+            is_store_kept(None, Some(7), false),
+            "it was used by a version that records no incarnation"
         );
-        assert!(!stays(Some(6), Some(7), false));
-        assert!(stays(Some(6), Some(7), true), "it contradicts nobody");
+        assert!(!is_store_kept(Some(6), Some(7), false));
+        assert!(
+            is_store_kept(Some(6), Some(7), true),
+            "an older store is accepted"
+        );
     }
 
     #[test]
-    fn what_was_put_away_before_is_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("control");
+    fn quarantine_does_not_overwrite_earlier_quarantined_stores() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("control");
         for _ in 0..3 {
             std::fs::create_dir(&path).unwrap();
-            note_incarnation(&path, Incarnation(1)).unwrap();
-            put_away_if_older(&path, Some(Incarnation(2)), None, false).unwrap();
+            record_incarnation(&path, Incarnation(1)).unwrap();
+            quarantine_if_outdated(&path, Some(Incarnation(2)), None, false).unwrap();
         }
-        assert!(damaged_beside(&path).is_empty());
+        assert!(quarantined_damaged_stores(&path).is_empty());
         for number in ["", "-10", "-9"] {
             std::fs::create_dir(path.with_extension(format!("damaged{number}"))).unwrap();
         }
-        let latest = damaged_beside(&path).pop();
+        let latest = quarantined_damaged_stores(&path).pop();
         assert_eq!(latest, Some(path.with_extension("damaged-10")));
         for kept in ["control.older", "control.older-2", "control.older-3"] {
-            assert!(folder.path().join(kept).exists());
+            assert!(directory.path().join(kept).exists());
         }
-        put_away_if_older(&path, Some(Incarnation(2)), None, false).unwrap();
+        quarantine_if_outdated(&path, Some(Incarnation(2)), None, false).unwrap();
     }
 
     #[test]
-    fn a_life_that_nobody_answered_proves_nothing_about_those_before_it() {
-        for (in_force, stays) in [
+    fn start_without_reachable_peers_does_not_hide_a_restored_store() {
+        for (last_seen_by_peers, stays) in [
             (None, true),
             (Some(9), false),
             (Some(5), true),
             (Some(12), true),
         ] {
-            let folder = tempfile::tempdir().unwrap();
-            let path = folder.path().join("control");
-            note_incarnation(&path, Incarnation(12)).unwrap();
-            let doubt = SuspectedRollback {
+            let directory = tempfile::tempdir().unwrap();
+            let path = directory.path().join("control");
+            record_incarnation(&path, Incarnation(12)).unwrap();
+            let suspicion = SuspectedRollback {
                 before: Incarnation(5),
                 since: Incarnation(12),
             };
-            doubt.note(&path).unwrap();
-            let (last, in_force) = (Some(Incarnation(12)), in_force.map(Incarnation));
-            put_away_if_older(&path, last, in_force, false).unwrap();
-            assert_eq!(path.exists(), stays, "{in_force:?}");
+            suspicion.save(&path).unwrap();
+            let (last, last_seen_by_peers) =
+                (Some(Incarnation(12)), last_seen_by_peers.map(Incarnation));
+            quarantine_if_outdated(&path, last, last_seen_by_peers, false).unwrap();
+            assert_eq!(path.exists(), stays, "{last_seen_by_peers:?}");
         }
     }
 }

@@ -13,13 +13,13 @@
 use std::io;
 use std::path::PathBuf;
 
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 
 use super::classify_error::{damaged, io_error, unwritable};
 use super::keyspace::{Change, Headroom, Key, KvStore};
 use super::ledger::Head;
 use super::on_disk::{DiskStore, RESERVE_BYTES};
-use super::{files, folder};
+use super::{directory, files};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 
@@ -39,9 +39,9 @@ pub(crate) struct ReopeningStore {
     path: PathBuf,
     kind: StoreKind,
     state: State,
-    /// The head at the last successful sync.
+    /// The write count and checksum at the last successful sync.
     synced: Head,
-    /// The batches accepted since then. Each counts as one write in the head.
+    /// The batches accepted since the last successful sync. Each counts as one write in the head.
     unsynced: Vec<Vec<Change>>,
 }
 
@@ -100,13 +100,13 @@ impl ReopeningStore {
 
     fn reopen(&self) -> Result<DiskStore, StoreError> {
         // The disk may be unmounted for repair. Opening would then create an empty store.
-        if !folder::exists(&self.path) {
+        if !directory::exists(&self.path) {
             return Err(io_error(
                 &self.path,
                 io::Error::other("its directory is missing"),
             ));
         }
-        folder::probe(&self.path)?;
+        directory::probe(&self.path)?;
         let mut store = DiskStore::open(&self.path, self.kind)?;
         let head = store.head();
         let kept = head.writes.checked_sub(self.synced.writes);
@@ -128,7 +128,7 @@ impl ReopeningStore {
         }
         // An engine also reports damage if the disk fails again while it opens.
         if let StoreError::Damaged { reason, .. } = &error
-            && folder::probe(&self.path).is_ok()
+            && directory::probe(&self.path).is_ok()
         {
             tracing::error!(%error, "cannot reopen the store; restart this member");
             self.state = State::Lost(reason.clone());
@@ -187,8 +187,8 @@ impl KvStore for ReopeningStore {
             .map_err(|error| self.close(&error))
     }
 
-    fn latest_lineage(&self) -> Option<ControlLineage> {
-        self.readable().ok()?.latest_lineage()
+    fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
+        self.readable().ok()?.latest_cluster_generation()
     }
 
     fn get(&self, key: Key) -> Result<Option<Vec<u8>>, StoreError> {
@@ -204,8 +204,8 @@ impl KvStore for ReopeningStore {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let (free, total) =
-            files::room(&self.path).map_err(|source| io_error(&self.path, source))?;
+        let (free, total) = files::free_and_total_bytes(&self.path)
+            .map_err(|source| io_error(&self.path, source))?;
         Ok(Headroom {
             free,
             total,

@@ -15,25 +15,26 @@ use super::files;
 use crate::error::StoreError;
 
 const FILE: &str = "reserve";
-/// Free space without which a store is not even opened: a full disk would look like damage.
+/// Minimum free space to open a store. On a fuller disk, engine errors would look like damage.
 pub(super) const START_BYTES: u64 = 4 << 20;
-/// What must still be left of it when the store has been opened and the life that begins is written down.
+/// Free space that must remain after the store is opened and the new incarnation is written.
 pub(super) const START_WRITE_BYTES: u64 = 1 << 20;
-/// What is put by: the same again for what one start uses up and for what others take meanwhile.
+/// Size of the reserve file: twice the startup minimum, to cover what a start uses and what other programs take
+/// meanwhile.
 const RESERVE_BYTES: u64 = 2 * START_BYTES;
 
-/// Makes sure that a member of `data_dir` can be started, with what was put by if there is no other room.
-pub(crate) fn make_room(data_dir: &Path) -> Result<(), StoreError> {
-    make_room_for(data_dir, START_BYTES)
+/// Ensures that `data_dir` has enough free space for a start, and deletes the reserve file if necessary.
+pub(crate) fn ensure_startup_space(data_dir: &Path) -> Result<(), StoreError> {
+    ensure_free_space(data_dir, START_BYTES)
 }
 
-fn make_room_for(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
+fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
     let unusable = |source| StoreError::Io {
         path: data_dir.to_owned(),
         source,
     };
-    let free = || files::room(data_dir).map(|(free, _)| free);
-    files::create_folder(data_dir).map_err(unusable)?;
+    let free = || files::free_and_total_bytes(data_dir).map(|(free, _)| free);
+    files::create_directory(data_dir).map_err(unusable)?;
     let found = free().map_err(unusable)?;
     if found >= needed_bytes {
         return Ok(());
@@ -62,10 +63,11 @@ fn make_room_for(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Puts by what the disk allows. A member does without if it must: after a start on a full disk it then joins no group.
+/// Creates the reserve file, as large as the disk allows. A failure is only logged: after a start on a full disk, the
+/// member then joins no Raft group.
 pub(crate) fn reserve_space(data_dir: &Path) {
     let path = data_dir.join(FILE);
-    if let Err(error) = fill_up(data_dir, &path) {
+    if let Err(error) = allocate_reserve_file(data_dir, &path) {
         tracing::warn!(
             path = %path.display(),
             %error,
@@ -74,20 +76,20 @@ pub(crate) fn reserve_space(data_dir: &Path) {
     }
 }
 
-fn fill_up(data_dir: &Path, path: &Path) -> io::Result<()> {
+fn allocate_reserve_file(data_dir: &Path, path: &Path) -> io::Result<()> {
     let file = File::options()
         .create(true)
         .truncate(false)
         .write(true)
         .open(path)?;
-    let (free, _) = files::room(data_dir)?;
+    let (free, _) = files::free_and_total_bytes(data_dir)?;
     let held = file.metadata()?.len();
     let wanted = RESERVE_BYTES.min(held.saturating_add(free));
     if wanted > held {
         let length = wanted.try_into().map_err(io::Error::other)?;
         nix::fcntl::posix_fallocate(&file, 0, length)?;
         files::sync_file(&file, path)?;
-        files::sync_folder(data_dir)?;
+        files::sync_directory(data_dir)?;
     }
     Ok(())
 }
@@ -99,39 +101,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_by_takes_real_room_and_is_given_up_when_there_is_no_other() {
-        let folder = tempfile::tempdir().unwrap();
-        let reserve = folder.path().join(FILE);
+    fn reserve_file_allocates_blocks_and_is_deleted_only_on_a_full_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let reserve = directory.path().join(FILE);
         for _ in 0..2 {
-            reserve_space(folder.path());
+            reserve_space(directory.path());
             assert!(reserve.metadata().unwrap().blocks() * 512 >= RESERVE_BYTES);
         }
-        make_room(folder.path()).unwrap();
-        assert!(reserve.exists(), "there is other room");
+        ensure_startup_space(directory.path()).unwrap();
+        assert!(reserve.exists(), "the disk has enough free space");
 
-        let missing = make_room_for(folder.path(), u64::MAX).unwrap_err();
-        assert!(matches!(missing, StoreError::NoSpace { path, .. } if path == folder.path()));
+        let missing = ensure_free_space(directory.path(), u64::MAX).unwrap_err();
+        assert!(matches!(missing, StoreError::NoSpace { path, .. } if path == directory.path()));
         assert!(!reserve.exists());
-        // Nothing is left to give up, and that is no other error.
-        let missing = make_room_for(folder.path(), u64::MAX).unwrap_err();
+        // Without a reserve file, the error is still `NoSpace`.
+        let missing = ensure_free_space(directory.path(), u64::MAX).unwrap_err();
         assert!(matches!(missing, StoreError::NoSpace { .. }));
-        reserve_space(folder.path());
+        reserve_space(directory.path());
         assert!(reserve.exists());
     }
 
     #[test]
-    fn a_folder_that_is_not_there_yet_is_made() {
-        let folder = tempfile::tempdir().unwrap();
-        make_room(&folder.path().join("data")).unwrap();
+    fn missing_data_directory_is_created() {
+        let directory = tempfile::tempdir().unwrap();
+        ensure_startup_space(&directory.path().join("data")).unwrap();
     }
 
     #[test]
-    fn something_else_in_the_place_of_the_reserve_is_named_only_when_the_room_is_needed() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join(FILE)).unwrap();
-        reserve_space(folder.path());
-        make_room(folder.path()).unwrap();
-        let error = make_room_for(folder.path(), u64::MAX).unwrap_err();
+    fn directory_at_the_reserve_path_is_an_error_only_on_a_full_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join(FILE)).unwrap();
+        reserve_space(directory.path());
+        ensure_startup_space(directory.path()).unwrap();
+        let error = ensure_free_space(directory.path(), u64::MAX).unwrap_err();
         assert!(matches!(error, StoreError::Io { .. }), "{error}");
     }
 }

@@ -10,51 +10,51 @@ use std::path::{Path, PathBuf};
 
 use raft_state::Incarnation;
 
-use super::number::Number;
-use super::{files, number};
+use super::number_file::StoredNumber;
+use super::{files, number_file};
 
-/// A range in which other incarnations may have run on another disk.
+/// A range of this node's incarnations that may have run on another disk.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct SuspectedRollback {
-    /// The last one that is known to have used this disk before.
+    /// The last incarnation known to have used this disk before the range.
     pub(crate) before: Incarnation,
-    /// The first one that nobody answered.
+    /// The first incarnation that started without a reply from any peer.
     pub(crate) since: Incarnation,
 }
 
 impl SuspectedRollback {
-    /// What is noted beside `store`. What cannot be read counts as nothing: the others may still say more.
-    pub(crate) fn of(store: &Path) -> io::Result<Option<Self>> {
-        let Number::Is(both) = number::read(&file(store))? else {
+    /// Reads the range stored next to `store`. A corrupt file counts as absent: peers may still detect the rollback.
+    pub(crate) fn load(store: &Path) -> io::Result<Option<Self>> {
+        let StoredNumber::Value(both) = number_file::read(&marker_path(store))? else {
             return Ok(None);
         };
         let [before, since] = [both >> u32::BITS, both & u64::from(u32::MAX)]
-            .map(|life| Incarnation(u32::try_from(life).unwrap_or(u32::MAX)));
+            .map(|incarnation| Incarnation(u32::try_from(incarnation).unwrap_or(u32::MAX)));
         Ok(Some(Self { before, since }))
     }
 
-    /// Notes it beside `store`, and returns when that is on the disk.
-    pub(crate) fn note(self, store: &Path) -> io::Result<()> {
+    /// Writes the range to a file next to `store` and syncs it.
+    pub(crate) fn save(self, store: &Path) -> io::Result<()> {
         let both = u64::from(self.before.0) << u32::BITS | u64::from(self.since.0);
-        number::keep(&file(store), both)
+        number_file::write(&marker_path(store), both)
     }
 
-    /// It is settled. A disk that forgets that only asks once more.
-    pub(crate) fn forget(store: &Path) -> io::Result<()> {
-        match std::fs::remove_file(file(store)) {
+    /// Deletes the file once the suspicion is resolved. No sync is needed: a lost deletion only repeats the check.
+    pub(crate) fn clear(store: &Path) -> io::Result<()> {
+        match std::fs::remove_file(marker_path(store)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// Whether `life` can only have been on another disk.
-    pub(crate) fn hides(self, life: Incarnation) -> bool {
-        self.before < life && life < self.since
+    /// Whether `incarnation` lies inside the range, and so can only have run on another disk.
+    pub(crate) fn contains(self, incarnation: Incarnation) -> bool {
+        self.before < incarnation && incarnation < self.since
     }
 }
 
-fn file(store: &Path) -> PathBuf {
-    files::beside(store, "doubt")
+fn marker_path(store: &Path) -> PathBuf {
+    files::with_suffix(store, "doubt")
 }
 
 #[cfg(test)]
@@ -62,21 +62,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lives_between_the_two_were_on_another_disk() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = folder.path().join("control");
-        assert_eq!(SuspectedRollback::of(&store).unwrap(), None);
-        let doubt = SuspectedRollback {
+    fn suspected_rollback_round_trips_and_excludes_its_bounds() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = directory.path().join("control");
+        assert_eq!(SuspectedRollback::load(&store).unwrap(), None);
+        let suspicion = SuspectedRollback {
             before: Incarnation(5),
             since: Incarnation(u32::MAX),
         };
-        doubt.note(&store).unwrap();
-        assert_eq!(SuspectedRollback::of(&store).unwrap(), Some(doubt));
-        let hidden = [4, 5, 6, u32::MAX - 1, u32::MAX].map(|life| doubt.hides(Incarnation(life)));
+        suspicion.save(&store).unwrap();
+        assert_eq!(SuspectedRollback::load(&store).unwrap(), Some(suspicion));
+        let hidden = [4, 5, 6, u32::MAX - 1, u32::MAX]
+            .map(|incarnation| suspicion.contains(Incarnation(incarnation)));
         assert_eq!(hidden, [false, false, true, true, false]);
         for _ in 0..2 {
-            SuspectedRollback::forget(&store).unwrap();
-            assert_eq!(SuspectedRollback::of(&store).unwrap(), None);
+            SuspectedRollback::clear(&store).unwrap();
+            assert_eq!(SuspectedRollback::load(&store).unwrap(), None);
         }
     }
 }

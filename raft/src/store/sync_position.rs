@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::group::Position;
+use crate::group::LogPosition;
 
 /// Publishes how far the log is synced. Clones refer to the same log.
 #[derive(Clone, Debug)]
-pub(crate) struct SyncReporter(Arc<watch::Sender<Position>>);
+pub(crate) struct SyncReporter(Arc<watch::Sender<LogPosition>>);
 
 impl SyncReporter {
-    pub(crate) fn from(position: Position) -> Self {
+    pub(crate) fn from(position: LogPosition) -> Self {
         Self(Arc::new(watch::Sender::new(position)))
     }
 
-    pub(crate) fn reached(&self, position: Position) {
+    pub(crate) fn advance_to(&self, position: LogPosition) {
         self.0.send_if_modified(|known| {
             let news = position > *known;
             *known = position.max(*known);
@@ -23,8 +23,8 @@ impl SyncReporter {
         });
     }
 
-    /// Where the last entry is that is on the disk with all before it.
-    pub(crate) fn position(&self) -> Position {
+    /// The log position up to which all entries are synced to disk.
+    pub(crate) fn position(&self) -> LogPosition {
         *self.0.borrow()
     }
 
@@ -35,12 +35,11 @@ impl SyncReporter {
 
 /// Watches how far the log is synced.
 #[derive(Clone, Debug)]
-pub(crate) struct SyncPosition(watch::Receiver<Position>);
+pub(crate) struct SyncPosition(watch::Receiver<LogPosition>);
 
 impl SyncPosition {
-    /// Waits until the entry at `position`, and all before it, are on the disk. Cancel safe.
-    /// For ever, if the store has ended: then there is nothing to be told either.
-    pub(crate) async fn until(&mut self, position: Position) {
+    /// Waits until the log is synced up to `position`. Cancel safe. Never completes if the store has stopped.
+    pub(crate) async fn wait_until_synced(&mut self, position: LogPosition) {
         if self.0.wait_for(|kept| *kept >= position).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -54,20 +53,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_of_a_later_term_is_not_kept_because_a_longer_log_was() {
-        let keeping = SyncReporter::from((1, 9));
-        let is_kept = |term, index| {
-            keeping
+    fn sync_position_compares_term_before_index_and_never_decreases() {
+        let reporter = SyncReporter::from((1, 9));
+        let is_synced = |term, index| {
+            reporter
                 .watch()
-                .until((term, index))
+                .wait_until_synced((term, index))
                 .now_or_never()
                 .is_some()
         };
-        assert!(is_kept(1, 9) && is_kept(1, 4));
-        assert!(!is_kept(2, 6));
-        keeping.reached((2, 6));
-        assert!(is_kept(2, 6) && !is_kept(2, 7));
-        keeping.reached((2, 5));
-        assert!(is_kept(2, 6), "what was kept stays kept");
+        assert!(is_synced(1, 9) && is_synced(1, 4));
+        assert!(!is_synced(2, 6));
+        reporter.advance_to((2, 6));
+        assert!(is_synced(2, 6) && !is_synced(2, 7));
+        reporter.advance_to((2, 5));
+        assert!(is_synced(2, 6), "the position never decreases");
     }
 }

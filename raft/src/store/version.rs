@@ -12,14 +12,14 @@ use types::ClusterVersion;
 
 use super::classify_error::io_error;
 use super::keyspace::{Change, Key};
-use super::number::Number;
-use super::{layout, number};
-use crate::error::{StoreError, Unsupported};
+use super::number_file::StoredNumber;
+use super::{layout, number_file};
+use crate::error::{StoreError, UnsupportedFormat};
 use crate::group::ControlGroup;
 
 const MARKER: &str = "cluster-version";
 
-impl Unsupported {
+impl UnsupportedFormat {
     /// The version that caused a decoding error, if a version did.
     pub(super) fn behind(error: &io::Error) -> Option<Self> {
         let cause = error.get_ref()?;
@@ -38,7 +38,7 @@ fn supported(found: u64) -> Result<ClusterVersion, StoreError> {
     let version = u32::try_from(found).ok().map(ClusterVersion);
     version
         .filter(|it| *it <= ClusterVersion::NEWEST)
-        .ok_or(StoreError::Unsupported(Unsupported {
+        .ok_or(StoreError::Unsupported(UnsupportedFormat {
             format: "cluster",
             found,
             supported: ClusterVersion::NEWEST.0.into(),
@@ -47,10 +47,10 @@ fn supported(found: u64) -> Result<ClusterVersion, StoreError> {
 
 /// Reads the marker of `store` and refuses an unknown version. Writes nothing.
 pub(crate) fn check_marker(store: &Path) -> Result<ClusterVersion, StoreError> {
-    match number::read(&store.join(MARKER)).map_err(|source| io_error(store, source))? {
-        Number::Is(found) => supported(found),
+    match number_file::read(&store.join(MARKER)).map_err(|source| io_error(store, source))? {
+        StoredNumber::Value(found) => supported(found),
         // The records name the version too.
-        Number::Never | Number::Damaged => Ok(ClusterVersion::default()),
+        StoredNumber::Missing | StoredNumber::Damaged => Ok(ClusterVersion::default()),
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) fn write_marker(store: &Path, version: ClusterVersion) -> io::Result<
     if version == ClusterVersion::default() {
         return Ok(());
     }
-    number::keep(&store.join(MARKER), version.0.into())
+    number_file::write(&store.join(MARKER), version.0.into())
 }
 
 /// Refuses a record that sets an unknown cluster version.
@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
     use crate::plan::StoreKind;
-    use crate::store::{DiskStore, KvStore as _, is_beside, open_or_replace};
+    use crate::store::{DiskStore, KvStore as _, has_quarantined_store, open_or_replace};
 
     /// Entry 0, which raises the cluster version to 99.
     const RAISE: &[u8] = &[1, 1, 1, 0, 1, 19, 99];
@@ -113,8 +113,8 @@ mod tests {
         ];
         for kind in [StoreKind::Sled, StoreKind::Redb] {
             for (key, value, message) in cases {
-                let folder = tempfile::tempdir().unwrap();
-                let path = folder.path().join("control");
+                let directory = tempfile::tempdir().unwrap();
+                let path = directory.path().join("control");
                 let mut store = DiskStore::open(&path, kind).unwrap();
                 store.write(&[Change::Put(key, value.to_vec())]).unwrap();
                 store.sync().unwrap();
@@ -129,7 +129,7 @@ mod tests {
                     .unwrap_or(&error)
                     .to_string();
                 assert!(cause.contains(message), "{cause}");
-                assert!(!is_beside(&path));
+                assert!(!has_quarantined_store(&path));
                 let store = DiskStore::open(&path, kind).unwrap();
                 assert_eq!(store.get(key).unwrap().as_deref(), Some(value));
             }

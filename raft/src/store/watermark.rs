@@ -39,36 +39,35 @@ use super::files;
 use super::ledger::Head;
 
 const FILE: &str = "watermark";
-/// Above the block size of any disk that we know of.
-const BLOCK: u64 = 4096;
-const CHECK_BYTES: usize = 8;
-const PLACE_BYTES: usize = Head::BYTES + CHECK_BYTES;
+/// Distance between the two slots, so that they lie in different disk blocks.
+const BLOCK_BYTES: u64 = 4096;
+const CHECKSUM_BYTES: usize = 8;
+const SLOT_BYTES: usize = Head::BYTES + CHECKSUM_BYTES;
 
-/// The open file.
+/// The open watermark file, which records how many writes were acknowledged as durable.
 #[derive(Debug)]
 pub(super) struct Watermark {
     file: File,
     path: PathBuf,
     confirmed: Head,
-    /// Where the next confirmation goes: 0 or 1.
-    next: u64,
+    /// The slot that the next update is written to: 0 or 1.
+    next_slot: u64,
 }
 
 impl Watermark {
-    /// Makes the file in a folder that is being built.
-    pub(super) fn create(folder: &Path, head: Head) -> io::Result<()> {
-        let path = folder.join(FILE);
+    /// Creates the watermark file, with `head` in both slots, in a store directory that is being built.
+    pub(super) fn create(directory: &Path, head: Head) -> io::Result<()> {
+        let path = directory.join(FILE);
         let file = File::create(&path)?;
-        for place in [0, 1] {
-            file.write_all_at(&encode(head), place * BLOCK)?;
+        for slot in [0, 1] {
+            file.write_all_at(&encode(head), slot * BLOCK_BYTES)?;
         }
         files::sync_file(&file, &path)
     }
 
-    /// Opens the file. The content is to blame if it is missing, is no file, or says nothing that can be
-    /// believed.
-    pub(super) fn open(folder: &Path) -> Result<Self, EngineError> {
-        let path = folder.join(FILE);
+    /// Opens the watermark file. Returns `EngineError::Damaged` if it is missing, is a directory, or has no valid slot.
+    pub(super) fn open(directory: &Path) -> Result<Self, EngineError> {
+        let path = directory.join(FILE);
         let wrong =
             |what: &str| EngineError::Damaged(format!("its watermark {} {what}", path.display()));
         let file = match File::options().read(true).write(true).open(&path) {
@@ -81,17 +80,17 @@ impl Watermark {
             }
             Err(error) => return Err(error.into()),
         };
-        let places = (read(&file, 0)?, read(&file, 1)?);
-        let (confirmed, next) = match places {
+        let slots = (read_slot(&file, 0)?, read_slot(&file, 1)?);
+        let (confirmed, next_slot) = match slots {
             (None, None) => return Err(wrong("cannot be read: both slots are damaged")),
             (Some(first), None) => (first, 1),
             (Some(first), Some(second)) if first.writes > second.writes => (first, 1),
             (Some(_) | None, Some(second)) => (second, 0),
         };
-        if places.0.is_none() || places.1.is_none() {
+        if slots.0.is_none() || slots.1.is_none() {
             tracing::warn!(
                 path = %path.display(),
-                place = next,
+                place = next_slot,
                 confirmed = confirmed.writes,
                 "one of the watermark's two slots is damaged, possibly by a power loss; using \
                  the other slot and rewriting the damaged one"
@@ -101,7 +100,7 @@ impl Watermark {
             file,
             path,
             confirmed,
-            next,
+            next_slot,
         })
     }
 
@@ -110,25 +109,26 @@ impl Watermark {
         File::options().write(true).open(&self.path).map(drop)
     }
 
-    /// Notes that everything up to `head` is on the disk.
+    /// Records that all writes up to `head` are durable. The file itself is not synced.
     pub(super) fn confirm(&mut self, head: Head) -> io::Result<()> {
         if head != self.confirmed {
-            self.file.write_all_at(&encode(head), self.next * BLOCK)?;
+            self.file
+                .write_all_at(&encode(head), self.next_slot * BLOCK_BYTES)?;
             self.confirmed = head;
         }
         Ok(())
     }
 
-    /// Returns when the last confirmation is on the disk, in a place that is not written again.
-    pub(super) fn settle(&mut self) -> io::Result<()> {
+    /// Syncs the current value to disk, and switches slots so that later updates do not overwrite it.
+    pub(super) fn sync_and_switch_slot(&mut self) -> io::Result<()> {
         self.file
-            .write_all_at(&encode(self.confirmed), self.next * BLOCK)?;
+            .write_all_at(&encode(self.confirmed), self.next_slot * BLOCK_BYTES)?;
         files::sync_data(&self.file, &self.path)?;
-        self.next = 1 - self.next;
+        self.next_slot = 1 - self.next_slot;
         Ok(())
     }
 
-    /// Whether a store with this head has kept every promise; if not, what it has forgotten.
+    /// Checks that a store with this `head` contains every acknowledged write. The error describes the mismatch.
     pub(super) fn check(&self, head: Head) -> Result<(), String> {
         if head.writes < self.confirmed.writes {
             return Err(format!(
@@ -145,17 +145,17 @@ impl Watermark {
 
 fn encode(head: Head) -> Vec<u8> {
     let mut bytes = head.to_bytes().to_vec();
-    bytes.extend_from_slice(&check(&head.to_bytes()).to_be_bytes());
+    bytes.extend_from_slice(&slot_checksum(&head.to_bytes()).to_be_bytes());
     bytes
 }
 
-fn check(head: &[u8]) -> u64 {
+fn slot_checksum(head: &[u8]) -> u64 {
     Checksum::of(&(FILE, head)).0
 }
 
-fn read(file: &File, place: u64) -> io::Result<Option<Head>> {
-    let mut bytes = [0; PLACE_BYTES];
-    match file.read_exact_at(&mut bytes, place * BLOCK) {
+fn read_slot(file: &File, slot: u64) -> io::Result<Option<Head>> {
+    let mut bytes = [0; SLOT_BYTES];
+    match file.read_exact_at(&mut bytes, slot * BLOCK_BYTES) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error),
@@ -163,5 +163,5 @@ fn read(file: &File, place: u64) -> io::Result<Option<Head>> {
     let Some((head, stored)) = bytes.split_first_chunk::<{ Head::BYTES }>() else {
         return Ok(None);
     };
-    Ok((check(head).to_be_bytes() == *stored).then(|| Head::from_bytes(*head)))
+    Ok((slot_checksum(head).to_be_bytes() == *stored).then(|| Head::from_bytes(*head)))
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct Checksum(pub u64);
 
-/// Shown in sixteen digits, for two people on the telephone.
+/// Formats the checksum as 16 hexadecimal digits, so that operators can compare it.
 impl fmt::Display for Checksum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
@@ -32,33 +32,33 @@ impl SubAssign for Checksum {
 }
 
 impl Checksum {
-    /// The hash of one record, the same on every machine and in every version that encodes it alike.
+    /// Hashes one record. The result is the same on every machine, and in every version that encodes the record alike.
     ///
-    /// It takes the record's encoding, because `core::hash` promises no stability between compilers.
+    /// The postcard encoding is hashed, because `core::hash` is not stable across compiler versions.
     pub fn of<T: Serialize>(record: &T) -> Self {
         postcard::serialize_with_flavor(record, Hasher::default()).unwrap_or_default()
     }
 
-    /// The hash of a record that is bytes already, under its key.
+    /// Hashes an already encoded record together with its key.
     pub fn of_bytes(key: u128, bytes: &[u8]) -> Self {
         let mut hasher = Hasher::default();
         let (words, rest) = bytes.as_chunks();
         let [high, low] = [key >> 64, key & u128::from(u64::MAX)]
             .map(|half| u64::try_from(half).unwrap_or_default());
-        hasher.word(high);
-        hasher.word(low);
+        hasher.write_u64(high);
+        hasher.write_u64(low);
         for word in words {
-            hasher.word(u64::from_le_bytes(*word));
+            hasher.write_u64(u64::from_le_bytes(*word));
         }
         for byte in rest {
-            hasher.byte(*byte);
+            hasher.write_u8(*byte);
         }
-        hasher.sum()
+        hasher.finish()
     }
 }
 
-/// Eight bytes at a time: multiply, rotate; at the end Murmur3's finaliser, so that sums of similar
-/// records do not cancel out. Every constant is odd and arbitrary.
+/// A non-cryptographic hasher that multiplies and rotates eight bytes at a time. It ends with the Murmur3 finaliser, so
+/// that hashes of similar records do not cancel out in a sum. The constants are arbitrary odd numbers.
 #[derive(Default)]
 struct Hasher {
     state: u64,
@@ -69,14 +69,14 @@ struct Hasher {
 impl Hasher {
     const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
-    /// Eight bytes at once; only where a multiple of eight came before.
-    const fn word(&mut self, word: u64) {
+    /// Hashes eight bytes. The length hashed so far must be a multiple of eight.
+    const fn write_u64(&mut self, word: u64) {
         self.pending = word;
         self.len += 8;
         self.mix();
     }
 
-    fn byte(&mut self, byte: u8) {
+    fn write_u8(&mut self, byte: u8) {
         self.pending |= u64::from(byte) << (8 * (self.len % 8));
         self.len += 1;
         if self.len.is_multiple_of(8) {
@@ -84,7 +84,7 @@ impl Hasher {
         }
     }
 
-    fn sum(mut self) -> Checksum {
+    fn finish(mut self) -> Checksum {
         self.mix();
         let mut hash = self.state ^ self.len;
         hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -104,12 +104,12 @@ impl postcard::ser_flavors::Flavor for Hasher {
     type Output = Checksum;
 
     fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.byte(byte);
+        self.write_u8(byte);
         Ok(())
     }
 
     fn finalize(self) -> postcard::Result<Checksum> {
-        Ok(self.sum())
+        Ok(self.finish())
     }
 }
 
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hashes_stay_what_they_are() {
-        // A change here means that nodes of two versions never agree: it needs a new snapshot version.
+    fn checksum_values_are_stable_across_versions() {
+        // If these values change, nodes of different versions never match. That requires a new snapshot version.
         assert_eq!(Checksum::of(&(1_u8, "a")), Checksum::of(&(1_u8, "a")));
         assert_eq!(Checksum::of(&()).0, 0);
         assert_eq!(Checksum::of(&7_u8).to_string(), "3025cc2a243252cc");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn key_and_every_byte_count() {
+    fn checksum_depends_on_the_key_and_every_byte() {
         let bytes: Vec<u8> = (0..37).collect();
         let sum = Checksum::of_bytes(1 << 70 | 5, &bytes);
         assert_ne!(Checksum::of_bytes(5, &bytes), sum);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn order_does_not_matter_and_removing_undoes_adding() {
+    fn checksum_is_order_independent_and_subtraction_undoes_addition() {
         let mut sum = Checksum::default();
         sum += Checksum::of(&1_u8);
         sum += Checksum::of(&2_u8);

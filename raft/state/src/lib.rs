@@ -12,17 +12,18 @@ pub mod snapshot;
 
 pub use checksum::Checksum;
 pub use cluster::{
-    AgreedRoutes, Batch, ClusterState, Incarnation, Names, Packed, PackedChange, RouteChanges,
-    StateCommand, StateOutcome,
+    Batch, ClusterState, CommittedRoutes, Incarnation, NameInterner, PackedChange, PackedChanges,
+    RouteChanges, StateCommand, StateOutcome,
 };
 pub use control::{
-    Candidate, Candidates, CertificateRecord, CertificateStatus, Certificates, ConfigRecord,
-    ControlCommand, ControlLineage, ControlOutcome, ControlState, Convergence, Convergences,
-    Dismissal, DismissalCause, DrillOutcome, DrillReport, DrillReports, FailoverImpact,
-    FailoverImpacts, History, JoiningMember, Lineage, LostSessions, Maintenance, Maintenances,
-    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, PortBlocks, Remark,
-    Remarks, Role, RoleChange, RoleChanges, Standing, Survival, SurvivalReason, Survivals,
-    TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, Trial, candidates_of, forgotten,
-    port_claims_of, survivals_of, yielding,
+    Candidate, Candidates, CertificateRecord, CertificateStatus, CertificateUpdate,
+    ClusterGeneration, CommitAnnotation, CommitAnnotations, ConfigRecord, ConfirmationState,
+    ControlCommand, ControlOutcome, ControlState, Convergence, Convergences, DrillOutcome,
+    DrillReport, DrillReports, FailoverImpact, FailoverImpacts, ForcedQuorum, ForcedQuorumReason,
+    ForcedQuorums, GenerationRank, History, JoiningMember, LostSessions, Maintenance,
+    MaintenanceWindows, MemberRecord, MemberRemoval, Members, MembersCommand, MembersOutcome,
+    MembershipState, PortBlocks, RemovalCause, Role, RoleChange, RoleChanges, StateGeneration,
+    TakeoverPhases, TokenRecord, TokenRefusal, TokenUse, candidate_commands, evicted_configs,
+    forced_quorum_commands, port_claims_of, step_down,
 };
 pub use snapshot::{SnapshotError, Versioned};

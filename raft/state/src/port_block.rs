@@ -7,35 +7,35 @@
 
 use types::NodeId;
 
-/// The first port of block 0; the ports below belong to services.
+/// The first port of block 0. The well-known ports below it are not used for NAT.
 pub const FIRST_PORT: u16 = 1024;
-/// Ports in a block.
-pub const PORTS: u16 = 512;
-/// Blocks of an address.
-pub const COUNT: u16 = 126;
-/// Blocks that need no grant: even ones are the lower node's of a pair, odd ones the higher's.
+/// Number of ports in a NAT port block.
+pub const PORTS_PER_BLOCK: u16 = 512;
+/// Number of NAT port blocks per external address.
+pub const BLOCKS_PER_ADDRESS: u16 = 126;
+/// Number of blocks that need no grant. The node with the lower ID owns the even ones, and its peer the odd ones.
 pub const PREASSIGNED: u16 = 16;
 
 /// The block that `port` is in; `None` below [`FIRST_PORT`].
 pub const fn of_port(port: u16) -> Option<u16> {
     match port.checked_sub(FIRST_PORT) {
-        Some(offset) => Some(offset / PORTS),
+        Some(offset) => Some(offset / PORTS_PER_BLOCK),
         None => None,
     }
 }
 
 /// First and last port of `block`; `None` for a block that does not exist.
 pub const fn ports(block: u16) -> Option<(u16, u16)> {
-    if block >= COUNT {
+    if block >= BLOCKS_PER_ADDRESS {
         return None;
     }
-    let first = FIRST_PORT + block * PORTS;
-    Some((first, first + (PORTS - 1)))
+    let first = FIRST_PORT + block * PORTS_PER_BLOCK;
+    Some((first, first + (PORTS_PER_BLOCK - 1)))
 }
 
-/// The blocks that `node` owns without a grant, given all nodes that forward.
+/// The blocks that `node` owns without a grant, given all forwarding `nodes`.
 ///
-/// A node alone owns all sixteen; of more than two nodes, those after the second own none.
+/// A single node owns all sixteen. With more than two nodes, those after the second own none.
 pub fn preassigned(node: NodeId, nodes: &[NodeId]) -> Vec<u16> {
     let mut sorted = nodes.to_vec();
     sorted.sort_unstable();
@@ -51,25 +51,26 @@ pub fn preassigned(node: NodeId, nodes: &[NodeId]) -> Vec<u16> {
 
 /// The blocks that need a grant and are not among those `granted` to a node.
 pub fn not_granted(granted: &[u16]) -> Vec<u16> {
-    (PREASSIGNED..COUNT)
+    (PREASSIGNED..BLOCKS_PER_ADDRESS)
         .filter(|block| !granted.contains(block))
         .collect()
 }
 
-/// The blocks that can be granted, in the order in which `node` gets them: those of its own parity
-/// first. Nodes that went on apart, each granting blocks to itself, meet only when a half is used up.
-pub(crate) fn in_order_for(node: NodeId) -> impl Iterator<Item = u16> {
+/// The grantable blocks in the order in which `node` receives them: those of its own parity first. Partitioned nodes
+/// that each grant blocks to themselves collide only after one has used up its half.
+pub(crate) fn grant_order(node: NodeId) -> impl Iterator<Item = u16> {
     let own = u16::from(node.0 % 2);
-    let half = move |parity| (PREASSIGNED..COUNT).filter(move |block| block % 2 == parity);
+    let half =
+        move |parity| (PREASSIGNED..BLOCKS_PER_ADDRESS).filter(move |block| block % 2 == parity);
     half(own).chain(half(1 - own))
 }
 
-/// The same, in the order in which `node` takes them when it cannot ask: first those that the `other` one would get last. So
-/// the two meet only when half of them are used up, whatever each of them can ask or not.
-pub fn ahead(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
-    let mut order: Vec<u16> = in_order_for(other).collect();
+/// The order in which `node` takes blocks while it cannot reach the control group: first those that `other` would be
+/// granted last. The two collide only after half of the blocks are used, whichever of them can reach the group.
+pub fn fallback_order(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
+    let mut order: Vec<u16> = grant_order(other).collect();
     order.reverse();
-    // Both of one parity get the same half last: the higher one begins with the other half, from its end.
+    // Two IDs of equal parity would start with the same half, so the higher one starts at the end of the other half.
     if node > other && node.0 % 2 == other.0 % 2 {
         let half = order.len() / 2;
         order.rotate_left(half);
@@ -82,61 +83,61 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_needs_no_grant_is_not_lacking() {
-        assert_eq!(not_granted(&[]).len(), usize::from(COUNT - PREASSIGNED));
-        let granted: Vec<_> = (PREASSIGNED + 1..COUNT).collect();
+    fn not_granted_excludes_preassigned_blocks() {
+        assert_eq!(
+            not_granted(&[]).len(),
+            usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED)
+        );
+        let granted: Vec<_> = (PREASSIGNED + 1..BLOCKS_PER_ADDRESS).collect();
         assert_eq!(not_granted(&granted), [PREASSIGNED]);
     }
 
     #[test]
     fn blocks_cover_the_ports_from_1024_to_the_last_without_a_gap() {
         assert_eq!(ports(0), Some((1024, 1535)));
-        assert_eq!(ports(COUNT - 1), Some((65024, 65535)));
-        assert_eq!(ports(COUNT), None);
+        assert_eq!(ports(BLOCKS_PER_ADDRESS - 1), Some((65024, 65535)));
+        assert_eq!(ports(BLOCKS_PER_ADDRESS), None);
         assert_eq!(of_port(1023), None);
         assert_eq!(of_port(1535), Some(0));
         assert_eq!(of_port(1536), Some(1));
-        assert_eq!(of_port(u16::MAX), Some(COUNT - 1));
+        assert_eq!(of_port(u16::MAX), Some(BLOCKS_PER_ADDRESS - 1));
     }
 
     #[test]
-    fn a_node_gets_its_own_half_first_and_every_block_once() {
-        let blocks: Vec<u16> = in_order_for(NodeId(1)).collect();
+    fn grant_order_starts_with_own_parity_and_has_every_block_once() {
+        let blocks: Vec<u16> = grant_order(NodeId(1)).collect();
         assert_eq!(blocks[..3], [17, 19, 21]);
         assert_eq!(blocks[55..58], [16, 18, 20]);
-        assert_eq!(
-            in_order_for(NodeId(2)).take(2).collect::<Vec<_>>(),
-            [16, 18]
-        );
+        assert_eq!(grant_order(NodeId(2)).take(2).collect::<Vec<_>>(), [16, 18]);
         let mut all = blocks;
         all.sort_unstable();
-        assert!(all.into_iter().eq(PREASSIGNED..COUNT));
+        assert!(all.into_iter().eq(PREASSIGNED..BLOCKS_PER_ADDRESS));
     }
 
     #[test]
-    fn whoever_cannot_ask_takes_what_the_other_one_gets_last() {
-        let half = usize::from(COUNT - PREASSIGNED) / 2;
+    fn node_without_quorum_takes_the_blocks_that_its_peer_is_granted_last() {
+        let half = usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED) / 2;
         for (node, other) in [(1, 2), (1, 3), (2, 4), (2, 5)].map(|(a, b)| (NodeId(a), NodeId(b))) {
-            let taken = |node, other| ahead(node, other).take(half).collect::<Vec<_>>();
+            let taken = |node, other| fallback_order(node, other).take(half).collect::<Vec<_>>();
             let (here, there) = (taken(node, other), taken(other, node));
             assert!(
                 here.iter().all(|block| !there.contains(block)),
                 "{node}, {other}"
             );
-            let granted: Vec<u16> = in_order_for(other).take(half / 2).collect();
+            let granted: Vec<u16> = grant_order(other).take(half / 2).collect();
             assert!(
                 here[..half / 2]
                     .iter()
                     .all(|block| !granted.contains(block))
             );
-            let mut all: Vec<_> = ahead(node, other).collect();
+            let mut all: Vec<_> = fallback_order(node, other).collect();
             all.sort_unstable();
-            assert!(all.into_iter().eq(PREASSIGNED..COUNT));
+            assert!(all.into_iter().eq(PREASSIGNED..BLOCKS_PER_ADDRESS));
         }
     }
 
     #[test]
-    fn a_pair_shares_the_first_blocks_by_parity() {
+    fn preassigned_port_blocks_are_split_between_the_pair_by_parity() {
         let pair = [NodeId(7), NodeId(2)];
         assert_eq!(preassigned(NodeId(2), &pair), [0, 2, 4, 6, 8, 10, 12, 14]);
         assert_eq!(preassigned(NodeId(7), &pair), [1, 3, 5, 7, 9, 11, 13, 15]);

@@ -7,41 +7,40 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use types::extensions::Extensions;
 
-/// Why bytes are not a snapshot or a command that this version understands.
+/// An error in encoding or decoding a versioned snapshot, command or peer message.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum SnapshotError {
-    /// There is not even a version.
+    /// The input is empty, without even a version byte.
     #[error("the input is empty")]
     Empty,
-    /// Written by another version of the software.
+    /// The input has a format version that this build does not support.
     #[error("version {found} is not supported; this build supports version {known}")]
     Version {
-        /// What the bytes say.
+        /// The format version in the input.
         found: u8,
-        /// What this process writes.
+        /// The newest format version of this build.
         known: u8,
     },
-    /// The bytes are damaged.
+    /// The postcard content is corrupt, or could not be encoded.
     #[error("the content cannot be decoded")]
     Damaged(#[source] postcard::Error),
-    /// The bytes decode to something that never was a state.
+    /// The input decodes, but violates an invariant of the type.
     #[error("the content is inconsistent: {0}")]
     Inconsistent(&'static str),
 }
 
-/// A value with a version in front of its encoding.
+/// A value whose postcard encoding is prefixed with a format version byte.
 pub trait Versioned: Serialize + DeserializeOwned {
-    /// The newest version.
+    /// The newest format version.
     const VERSION: u8;
 
-    /// Checks and completes a decoded value: what is derived is not stored.
-    fn completed(self) -> Result<Self, SnapshotError> {
+    /// Validates a decoded value and recomputes its derived fields, which are not stored.
+    fn finish_decoding(self) -> Result<Self, SnapshotError> {
         Ok(self)
     }
 
-    /// Reads the `content` of an older version and makes a value of this one of it; `None` for a
-    /// version that nobody remembers.
-    fn convert(_version: u8, _content: &[u8]) -> Option<Result<Self, SnapshotError>> {
+    /// Decodes the `content` of an older format version. Returns `None` if that version is not supported.
+    fn decode_older(_version: u8, _content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         None
     }
 
@@ -58,7 +57,7 @@ pub trait Versioned: Serialize + DeserializeOwned {
         Ok(())
     }
 
-    /// The version, the value, then its extensions.
+    /// Encodes the version byte, the value and then its extensions.
     fn encode(&self) -> Result<Vec<u8>, SnapshotError> {
         let mut bytes = postcard::to_extend(self, vec![self.format_version()])
             .map_err(SnapshotError::Damaged)?;
@@ -66,14 +65,14 @@ pub trait Versioned: Serialize + DeserializeOwned {
         Ok(bytes)
     }
 
-    /// Reads what [`Versioned::encode`] wrote, now or in an older version.
+    /// Decodes the output of [`Versioned::encode`], in the current or a supported older format version.
     fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let Some((version, content)) = bytes.split_first() else {
             return Err(SnapshotError::Empty);
         };
         if *version != Self::VERSION {
-            if let Some(converted) = Self::convert(*version, content) {
-                return converted?.completed();
+            if let Some(converted) = Self::decode_older(*version, content) {
+                return converted?.finish_decoding();
             }
             return Err(SnapshotError::Version {
                 found: *version,
@@ -85,6 +84,6 @@ pub trait Versioned: Serialize + DeserializeOwned {
         let extensions =
             Extensions::parse(rest).ok_or(SnapshotError::Inconsistent("malformed extensions"))?;
         value.read_extensions(extensions)?;
-        value.completed()
+        value.finish_decoding()
     }
 }

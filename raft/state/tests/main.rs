@@ -3,4 +3,4 @@
 mod cluster_version;
 mod packed;
 mod properties;
-mod yielding;
+mod step_down;

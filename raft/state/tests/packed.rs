@@ -5,47 +5,47 @@ use std::net::IpAddr;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use raft_state::{Names, Packed};
+use raft_state::{NameInterner, PackedChanges};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
-use types::peering::{End, Far, Peering, View};
+use types::peering::{Peering, RemoteEnd, SvrRole, WaypointPair};
 use types::{
     Direction, Epoch, Giid, Hop, Name, NodeId, SessionChange, SessionId, SessionRecord, TcpState,
 };
 
 proptest! {
     #[test]
-    fn every_change_comes_back(changes in vec(change(), 0..20)) {
-        let packed: Packed = changes.iter().collect();
+    fn packed_session_changes_round_trip(changes in vec(change(), 0..20)) {
+        let packed: PackedChanges = changes.iter().collect();
         prop_assert_eq!(packed.len(), changes.len());
         prop_assert_eq!(unpacked(&packed), Some(changes.clone()));
         for (packed, change) in packed.iter().zip(&changes) {
             prop_assert_eq!((packed.id(), packed.rank()), (change.id(), change.rank()));
         }
         let bytes = postcard::to_stdvec(&packed).unwrap();
-        let read: Packed = postcard::from_bytes(&bytes).unwrap();
+        let read: PackedChanges = postcard::from_bytes(&bytes).unwrap();
         prop_assert_eq!(unpacked(&read), Some(changes));
     }
 
-    /// Bytes from a peer are changes from the first to the last, or refused as a whole.
+    /// Corrupt bytes from a peer either decode completely or are refused as a whole.
     #[test]
-    fn damaged_changes_are_refused_or_changes(
+    fn corrupt_packed_changes_are_refused_or_decode_completely(
         changes in vec(change(), 1..6),
         place in any::<prop::sample::Index>(),
         value: u8,
     ) {
-        let packed: Packed = changes.iter().collect();
+        let packed: PackedChanges = changes.iter().collect();
         let mut bytes = postcard::to_stdvec(&packed).unwrap();
         let place = place.index(bytes.len());
         bytes[place] = value;
-        if let Ok(read) = postcard::from_bytes::<Packed>(&bytes) {
+        if let Ok(read) = postcard::from_bytes::<PackedChanges>(&bytes) {
             prop_assert_eq!(unpacked(&read).map(|changes| changes.len()), Some(read.len()));
         }
     }
 }
 
-/// What memory and wires are reckoned with.
+/// Memory and bandwidth estimates rely on this size.
 #[test]
-fn an_ipv4_session_takes_some_seventy_bytes() {
+fn packed_ipv4_session_takes_at_most_80_bytes() {
     let inside = Endpoint::new([192, 0, 2, 9].into(), 40_000);
     let outside = Endpoint::new([198, 51, 100, 9].into(), 443);
     let record = SessionRecord {
@@ -81,13 +81,13 @@ fn an_ipv4_session_takes_some_seventy_bytes() {
         opened_unix_ms: 1_700_000_000_000,
         peering: None,
     };
-    let packed: Packed = [SessionChange::Put(record)].into_iter().collect();
+    let packed: PackedChanges = [SessionChange::Put(record)].into_iter().collect();
     let bytes = postcard::to_stdvec(&packed).unwrap();
     assert!(bytes.len() <= 80, "{} bytes", bytes.len());
 }
 
-fn unpacked(packed: &Packed) -> Option<Vec<SessionChange>> {
-    let mut names = Names::default();
+fn unpacked(packed: &PackedChanges) -> Option<Vec<SessionChange>> {
+    let mut names = NameInterner::default();
     let changes = packed.iter().map(|change| change.unpack(&mut names));
     changes.collect()
 }
@@ -108,29 +108,31 @@ fn change() -> impl Strategy<Value = SessionChange> {
 }
 
 fn peering() -> impl Strategy<Value = Peering> {
-    let far = (endpoint(), endpoint(), option::of(endpoint()));
-    let far = far.prop_map(|(own, peer, translated)| Far {
-        view: View { own, peer },
+    let remote = (endpoint(), endpoint(), option::of(endpoint()));
+    let remote = remote.prop_map(|(own, peer, translated)| RemoteEnd {
+        view: WaypointPair { own, peer },
         translated,
     });
-    let end = prop_oneof![Just(End::Initiator), Just(End::Responder)];
+    let end = prop_oneof![Just(SvrRole::Initiator), Just(SvrRole::Responder)];
     let parts = (
         end,
         "[a-z]{0,63}",
         any::<(u128, u32, Option<core::num::NonZeroU32>)>(),
         key(),
-        option::of(far),
+        option::of(remote),
     );
-    parts.prop_map(|(end, peer, (uuid, moves, second), context, far)| Peering {
-        end,
-        peer: peer.into(),
-        uuid,
-        context,
-        moves,
-        far,
-        second: second.map(types::peering::PathId),
-        encrypted: uuid % 2 == 1,
-    })
+    parts.prop_map(
+        |(end, peer, (uuid, moves, second), context, remote)| Peering {
+            end,
+            peer: peer.into(),
+            uuid,
+            context,
+            moves,
+            remote,
+            duplicate_path: second.map(types::peering::PathId),
+            encrypted: uuid % 2 == 1,
+        },
+    )
 }
 
 fn record() -> impl Strategy<Value = SessionRecord> {
@@ -145,7 +147,7 @@ fn record() -> impl Strategy<Value = SessionRecord> {
         let (forward, mut reverse, follows) = flows;
         let (ingress, mut forward_hop, mut reverse_hop) = hops;
         let (tcp, established, timeouts, opened_unix_ms) = rest;
-        let [same_src, same_dst, same_hop, same_way] = follows;
+        let [same_src, same_dst, same_hop, same_interface] = follows;
         if same_src {
             reverse.src = forward.dst;
             reverse.protocol = forward.protocol;
@@ -157,7 +159,7 @@ fn record() -> impl Strategy<Value = SessionRecord> {
             forward_hop.neighbor = forward.dst.ip;
             reverse_hop.neighbor = forward.src.ip;
         }
-        if same_way {
+        if same_interface {
             reverse_hop.interface = Giid(ingress);
         }
         SessionRecord {

@@ -13,21 +13,21 @@ use types::{
 };
 
 proptest! {
-    /// The newest rank of each session wins, whatever the order.
+    /// For each session, the change with the highest (epoch, version) wins, in any order.
     #[test]
-    fn the_table_is_what_a_naive_merge_makes(batches in vec(batch(), 0..40)) {
+    fn session_table_matches_a_naive_merge(batches in vec(batch(), 0..40)) {
         let state = replay(&batches);
-        prop_assert_eq!(living(&state), naive(&batches));
+        prop_assert_eq!(live_ranks(&state), naive_merge(&batches));
         prop_assert_eq!(state.session_count(), state.sessions().count());
     }
 
-    /// Proposing again what was not acknowledged is harmless, at any time.
+    /// Retrying an unacknowledged batch is harmless at any time.
     #[test]
-    fn batches_that_come_twice_change_nothing(
+    fn duplicate_batches_have_no_effect(
         batches in vec(batch(), 1..30),
         again in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..30),
     ) {
-        let numbered = numbered(&batches);
+        let numbered = numbered_commands(&batches);
         let mut with_repeats: Vec<StateCommand> = Vec::new();
         for (place, command) in numbered.iter().enumerate() {
             with_repeats.push(command.clone());
@@ -48,10 +48,10 @@ proptest! {
         prop_assert_eq!(state.encode(), replay(&batches).encode());
     }
 
-    /// The same log gives the same bytes, also when a replica began from a snapshot in the middle.
+    /// The same log gives the same bytes, even if a replica started from an intermediate snapshot.
     #[test]
     fn replicas_are_equal_byte_for_byte(batches in vec(batch(), 0..40), cut in 0_usize..40) {
-        let commands = numbered(&batches);
+        let commands = numbered_commands(&batches);
         let cut = cut.min(commands.len());
         let mut whole = ClusterState::default();
         for command in &commands {
@@ -66,46 +66,45 @@ proptest! {
             joined.apply(command);
         }
         prop_assert_eq!(joined.checksum(), whole.checksum());
-        prop_assert!(joined.adds_up() && whole.adds_up());
+        prop_assert!(joined.checksums_match() && whole.checksums_match());
         prop_assert_eq!(joined.encode(), whole.encode());
         prop_assert_eq!(joined, whole);
     }
 
-    /// The checksum follows the content, not the way to it.
+    /// The checksum depends only on the content, not on the order of the changes.
     #[test]
     fn equal_content_has_equal_checksums_in_any_order(batches in vec(batch(), 0..20)) {
         let mut reversed = batches.clone();
         reversed.reverse();
         let (forth, back) = (replay(&batches), replay(&reversed));
-        // Neighbours have no rank: the last one said wins, so only sessions are compared.
-        prop_assert_eq!(living(&forth), living(&back));
+        // Neighbour entries have no version and the last write wins, so only sessions are compared.
+        prop_assert_eq!(live_ranks(&forth), live_ranks(&back));
         if forth.neighbors().eq(back.neighbors()) {
             prop_assert_eq!(forth.checksum(), back.checksum());
         }
     }
 
-    /// The digests that follow every change are those of the sessions as they are, also in a replica
-    /// that began from a snapshot.
+    /// The incrementally updated digests equal recomputed ones, also in a replica restored from a snapshot.
     #[test]
-    fn the_digest_is_what_the_sessions_sum_up_to(batches in vec(batch(), 0..40)) {
+    fn incremental_digest_matches_the_recomputed_digest(batches in vec(batch(), 0..40)) {
         let state = replay(&batches);
         let from_scratch: Digest = state.sessions().collect();
         let copied = ClusterState::decode(&state.encode().unwrap()).unwrap();
         for state in [&state, &copied] {
             prop_assert_eq!(state.digest(), from_scratch.clone());
-            prop_assert_eq!(state.total(), from_scratch.total());
+            prop_assert_eq!(state.total_digest(), from_scratch.total());
         }
         for id in state.sessions().map(|record| record.id) {
-            let living = state.living_rank(id).map(|rank| (id, rank));
+            let living = state.live_rank(id).map(|rank| (id, rank));
             let listed = state.ranks_in([id.shard()]).find(|(found, _)| *found == id);
             prop_assert!(living.is_some() && listed == living);
         }
     }
 
-    /// A frozen clone stays as it was while the original goes on.
+    /// A clone of the state is unaffected by later changes to the original.
     #[test]
-    fn a_snapshot_is_frozen(before in vec(batch(), 0..10), after in vec(batch(), 0..10)) {
-        let commands = numbered(&[before, after.clone()].concat());
+    fn state_clone_is_unaffected_by_later_batches(before in vec(batch(), 0..10), after in vec(batch(), 0..10)) {
+        let commands = numbered_commands(&[before, after.clone()].concat());
         let mut state = ClusterState::default();
         let split = commands.len() - after.len();
         for command in &commands[..split] {
@@ -119,14 +118,14 @@ proptest! {
         prop_assert_eq!(frozen.encode(), bytes);
     }
 
-    /// What one state lacks of another, once told, makes it know at least as much.
+    /// After a state applies the changes that it lacks compared with another, it lacks none.
     #[test]
-    fn telling_what_is_missing_makes_up_for_it(ours in vec(batch(), 0..20), theirs in vec(batch(), 0..20)) {
+    fn republishing_missing_changes_brings_a_replica_up_to_date(ours in vec(batch(), 0..20), theirs in vec(batch(), 0..20)) {
         let ours = replay(&ours);
         let mut theirs = replay(&theirs);
-        let missing: Vec<_> = ours.missing_in(&theirs).collect();
+        let missing: Vec<_> = ours.sessions_missing_in(&theirs).collect();
         let mut absorbing = theirs.clone();
-        absorbing.absorb(&ours);
+        absorbing.merge_from(&ours);
         theirs.apply(&StateCommand::from(Batch {
             proposer: NodeId(9),
             incarnation: Incarnation(1),
@@ -134,13 +133,13 @@ proptest! {
             sessions: missing.into_iter().collect(),
             neighbors: Vec::new(),
         }));
-        prop_assert_eq!(ours.missing_in(&theirs).count(), 0);
-        prop_assert_eq!(living(&absorbing), living(&theirs));
+        prop_assert_eq!(ours.sessions_missing_in(&theirs).count(), 0);
+        prop_assert_eq!(live_ranks(&absorbing), live_ranks(&theirs));
     }
 
-    /// Bytes from a disk or a peer never make a panic.
+    /// Corrupt bytes from a disk or a peer never cause a panic.
     #[test]
-    fn damaged_snapshots_are_refused_or_complete(
+    fn corrupt_snapshot_is_refused_or_decodes_consistently(
         batches in vec(batch(), 0..5),
         place in any::<prop::sample::Index>(),
         value: u8,
@@ -156,9 +155,9 @@ proptest! {
 }
 
 #[test]
-fn a_late_record_does_not_bring_an_ended_session_back() {
+fn late_record_does_not_restore_a_deleted_session() {
     let mut state = ClusterState::default();
-    let commands = numbered(&[
+    let commands = numbered_commands(&[
         (1, vec![put(5, 1, 1)], vec![]),
         (2, vec![remove(5, 2, 1)], vec![]),
         (1, vec![put(5, 1, 9)], vec![]),
@@ -174,19 +173,20 @@ fn a_late_record_does_not_bring_an_ended_session_back() {
     assert_eq!(state.session_count(), 0);
 }
 
-/// Two nodes tell a new generation what they knew of the old one, while a session ends that one of them still thinks alive.
+/// Two nodes republish their tombstones to a new state generation, while a session ends that one of them still holds as
+/// live.
 #[test]
-fn old_ends_that_are_told_again_make_nobody_forget_a_new_one() {
+fn republished_old_tombstones_do_not_evict_a_new_one() {
     let mut same_shard = (1..).filter(|id| SessionId(*id).shard() == 0);
     let ends_now = same_shard.next().unwrap();
-    let tellers = [0, 1].map(|_| {
+    let publishers = [0, 1].map(|_| {
         let ended = same_shard.by_ref().take(64).map(|id| remove(id, 1, 2));
         replay(&[(1, ended.collect(), Vec::new())])
     });
 
     let mut state = ClusterState::default();
     let mut sequence = 0;
-    let mut tell = |state: &mut ClusterState, sessions: Vec<SessionChange>| {
+    let mut publish = |state: &mut ClusterState, sessions: Vec<SessionChange>| {
         sequence += 1;
         state.apply(&StateCommand::from(Batch {
             proposer: NodeId(9),
@@ -196,18 +196,18 @@ fn old_ends_that_are_told_again_make_nobody_forget_a_new_one() {
             neighbors: Vec::new(),
         }));
     };
-    tell(&mut state, vec![remove(ends_now, 1, 2)]);
-    for teller in &tellers {
-        let missing: Vec<_> = teller.missing_in(&state).collect();
-        assert!(!missing.is_empty(), "the latest ends are told");
-        tell(&mut state, missing);
+    publish(&mut state, vec![remove(ends_now, 1, 2)]);
+    for publisher in &publishers {
+        let missing: Vec<_> = publisher.sessions_missing_in(&state).collect();
+        assert!(!missing.is_empty(), "recent tombstones are republished");
+        publish(&mut state, missing);
     }
-    tell(&mut state, vec![put(ends_now, 1, 1)]);
+    publish(&mut state, vec![put(ends_now, 1, 1)]);
     assert_eq!(state.session_count(), 0);
 }
 
 #[test]
-fn batches_of_an_earlier_life_are_duplicates() {
+fn batches_of_an_earlier_incarnation_are_duplicates() {
     let mut state = ClusterState::default();
     let mut of = |incarnation, sequence, session| {
         state.apply(&StateCommand::from(Batch {
@@ -225,12 +225,12 @@ fn batches_of_an_earlier_life_are_duplicates() {
     assert_eq!(of(2, 1, 4), StateOutcome::Duplicate);
 }
 
-type Sample = (u8, Vec<SessionChange>, Vec<NeighborRecord>);
+type BatchSample = (u8, Vec<SessionChange>, Vec<NeighborRecord>);
 
-fn batch() -> impl Strategy<Value = Sample> {
+fn batch() -> impl Strategy<Value = BatchSample> {
     let change =
         (0_u128..12, 1_u64..4, 0_u32..4, any::<bool>()).prop_map(|(id, epoch, version, ends)| {
-            // A rank names one write: so whether it ends the session must follow from it.
+            // A rank identifies one write, so the rank must determine whether the change is a deletion.
             if ends && version == 3 {
                 remove(id, epoch, version)
             } else {
@@ -289,7 +289,7 @@ fn remove(id: u128, epoch: u64, version: u32) -> SessionChange {
     }
 }
 
-fn numbered(batches: &[Sample]) -> Vec<StateCommand> {
+fn numbered_commands(batches: &[BatchSample]) -> Vec<StateCommand> {
     let mut sequences = BTreeMap::<u8, u64>::new();
     batches
         .iter()
@@ -307,22 +307,22 @@ fn numbered(batches: &[Sample]) -> Vec<StateCommand> {
         .collect()
 }
 
-fn replay(batches: &[Sample]) -> ClusterState {
+fn replay(batches: &[BatchSample]) -> ClusterState {
     let mut state = ClusterState::default();
-    for command in numbered(batches) {
+    for command in numbered_commands(batches) {
         state.apply(&command);
     }
     state
 }
 
-fn living(state: &ClusterState) -> BTreeMap<SessionId, (Epoch, u32)> {
+fn live_ranks(state: &ClusterState) -> BTreeMap<SessionId, (Epoch, u32)> {
     state
         .sessions()
         .map(|record| (record.id, (record.epoch, record.version)))
         .collect()
 }
 
-fn naive(batches: &[Sample]) -> BTreeMap<SessionId, (Epoch, u32)> {
+fn naive_merge(batches: &[BatchSample]) -> BTreeMap<SessionId, (Epoch, u32)> {
     let mut newest = BTreeMap::<SessionId, SessionChange>::new();
     for change in batches.iter().flat_map(|(_, changes, _)| changes) {
         let known = newest.entry(change.id()).or_insert_with(|| change.clone());

@@ -2,8 +2,8 @@
 
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-/// The same cases each time.
-pub(crate) fn cases(count: u32) -> TestRunner {
+/// Creates a deterministic property test runner with `count` cases.
+pub(crate) fn deterministic_runner(count: u32) -> TestRunner {
     let config = Config {
         cases: count,
         failure_persistence: None,

@@ -11,102 +11,110 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proto::raft::{Kind, Request};
-use raft_state::{Batch, ControlCommand, Incarnation, Packed, StateCommand, Versioned};
+use raft_state::{Batch, ControlCommand, Incarnation, PackedChanges, StateCommand, Versioned};
 use serde::{Serialize, Serializer};
 use types::NodeId;
 
 use super::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::W;
 use crate::memory::mirror::{
-    Append, Candidacy, Entry, LeaderId, LogId, Membership, Payload, Transfer, Vote, bytes, sealed,
+    Append, Entry, LeaderId, LogId, Membership, Payload, Transfer, Vote, VoteRequest,
+    checksummed_request, encode_payload,
 };
 
-/// Beyond these, nothing is believed.
-const LEAP: u64 = 1 << 32;
-const FAR: u64 = 1 << 48;
+/// The largest term increase that RPC validation accepts.
+const MAX_TERM_INCREASE: u64 = 1 << 32;
+const MAX_LOG_INDEX: u64 = 1 << 48;
 
 /// The protocol violation in a message.
 #[derive(Clone, Debug)]
 pub(crate) enum RpcDefect {
-    /// Nothing: so the others fail for their own reason alone.
+    /// No defect. The control case, which shows that each other message fails only for its defect.
     None,
-    TermLeaps(Speaker, u64),
-    AnothersVote(Speaker, u64),
-    WitnessLeads(Speaker),
-    NotElected(Speaker),
-    IndexLeaps(Place, u64),
-    FromTheFuture(Place, u64),
-    Hole(u64),
-    BackInTime,
-    Contradicts(Place),
+    TermTooHigh(RpcKind, u64),
+    VoteOfOtherMember(RpcKind, u64),
+    WitnessLeads(RpcKind),
+    WrongCommittedFlag(RpcKind),
+    IndexTooHigh(LogIdField, u64),
+    LogIdFromLaterTerm(LogIdField, u64),
+    IndexGap(u64),
+    DecreasingTerm,
+    ConflictsWithCommitted(LogIdField),
     NoQuorum(u8),
     InvalidMemberId(u64),
     Stripped,
-    TransferToNobody(u64),
-    ProposesNothing,
+    TransferToInvalidId(u64),
+    ProposesStrippedCommand,
     WitnessProposes,
-    AnothersWords(u8, u32),
-    JoinsForAnother(u64),
+    BatchOfOtherProposer(u8, u32),
+    JoinForOtherMember(u64),
 }
 
-/// The sender and the role that it claims.
+/// The kind of Raft RPC that carries the defect.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Speaker {
-    Leads,
-    HandsOver,
-    Stands,
-    WouldStand,
+pub(crate) enum RpcKind {
+    Append,
+    TransferLeader,
+    Vote,
+    PreVote,
 }
 
-/// Where a log id is.
+/// A field of a Raft RPC that holds a log ID.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Place {
+pub(crate) enum LogIdField {
     Previous,
     Entry,
-    Agreed,
-    CandidatesLast,
-    TransfersLast,
+    LeaderCommit,
+    CandidateLastLog,
+    TransferLastLog,
 }
 
-/// Any of them.
-pub(crate) fn absurdity() -> impl Strategy<Value = RpcDefect> {
-    let speech = || {
+/// A strategy that generates any protocol violation.
+pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
+    let rpc_kind = || {
         prop::sample::select(vec![
-            Speaker::Leads,
-            Speaker::HandsOver,
-            Speaker::Stands,
-            Speaker::WouldStand,
+            RpcKind::Append,
+            RpcKind::TransferLeader,
+            RpcKind::Vote,
+            RpcKind::PreVote,
         ])
     };
-    let place = || {
+    let field = || {
         prop::sample::select(vec![
-            Place::Previous,
-            Place::Entry,
-            Place::Agreed,
-            Place::CandidatesLast,
-            Place::TransfersLast,
+            LogIdField::Previous,
+            LogIdField::Entry,
+            LogIdField::LeaderCommit,
+            LogIdField::CandidateLastLog,
+            LogIdField::TransferLastLog,
         ])
     };
-    let in_log = prop::sample::select(vec![Place::Previous, Place::Entry, Place::Agreed]);
+    let in_log = prop::sample::select(vec![
+        LogIdField::Previous,
+        LogIdField::Entry,
+        LogIdField::LeaderCommit,
+    ]);
     let beyond = |least: u64| prop_oneof![Just(u64::MAX), Just(least), least..=u64::MAX];
     prop_oneof![
-        (speech(), beyond(LEAP + 1_000)).prop_map(|(s, term)| RpcDefect::TermLeaps(s, term)),
-        (speech(), any::<u64>()).prop_map(|(s, node)| RpcDefect::AnothersVote(s, node)),
-        speech().prop_map(RpcDefect::WitnessLeads),
-        speech().prop_map(RpcDefect::NotElected),
-        (place(), beyond(FAR + 1)).prop_map(|(p, index)| RpcDefect::IndexLeaps(p, index)),
-        (place(), 1..1_000_u64).prop_map(|(p, more)| RpcDefect::FromTheFuture(p, more)),
-        (1..10_000_u64).prop_map(RpcDefect::Hole),
-        Just(RpcDefect::BackInTime),
-        in_log.prop_map(RpcDefect::Contradicts),
+        (rpc_kind(), beyond(MAX_TERM_INCREASE + 1_000))
+            .prop_map(|(s, term)| RpcDefect::TermTooHigh(s, term)),
+        (rpc_kind(), any::<u64>()).prop_map(|(s, node)| RpcDefect::VoteOfOtherMember(s, node)),
+        rpc_kind().prop_map(RpcDefect::WitnessLeads),
+        rpc_kind().prop_map(RpcDefect::WrongCommittedFlag),
+        (field(), beyond(MAX_LOG_INDEX + 1))
+            .prop_map(|(p, index)| RpcDefect::IndexTooHigh(p, index)),
+        (field(), 1..1_000_u64).prop_map(|(p, more)| RpcDefect::LogIdFromLaterTerm(p, more)),
+        (1..10_000_u64).prop_map(RpcDefect::IndexGap),
+        Just(RpcDefect::DecreasingTerm),
+        in_log.prop_map(RpcDefect::ConflictsWithCommitted),
         (0..4_u8).prop_map(RpcDefect::NoQuorum),
         beyond(1 << 41).prop_map(RpcDefect::InvalidMemberId),
         Just(RpcDefect::Stripped),
-        beyond(1 << 41).prop_map(RpcDefect::TransferToNobody),
-        Just(RpcDefect::ProposesNothing),
+        beyond(1 << 41).prop_map(RpcDefect::TransferToInvalidId),
+        Just(RpcDefect::ProposesStrippedCommand),
         Just(RpcDefect::WitnessProposes),
-        (any::<u8>(), any::<u32>()).prop_map(|(n, life)| RpcDefect::AnothersWords(n, life)),
-        any::<u64>().prop_map(RpcDefect::JoinsForAnother),
+        (any::<u8>(), any::<u32>())
+            .prop_map(|(n, incarnation)| RpcDefect::BatchOfOtherProposer(n, incarnation)),
+        any::<u64>().prop_map(RpcDefect::JoinForOtherMember),
     ]
 }
 
@@ -142,27 +150,27 @@ impl Command {
     }
 }
 
-/// What a true leader would say now, and what a true candidate: each absurdity changes one thing.
-struct Honest {
+/// The valid RPCs that a leader or candidate would send now. Each defect changes one thing in them.
+struct ValidRpcs {
     append: Append<Command>,
-    candidacy: Candidacy,
+    vote_request: VoteRequest,
     transfer: Transfer,
 }
 
-impl Honest {
-    fn vote(&mut self, speech: Speaker) -> &mut Vote {
-        match speech {
-            Speaker::Leads => &mut self.append.vote,
-            Speaker::HandsOver => &mut self.transfer.from,
-            Speaker::Stands | Speaker::WouldStand => &mut self.candidacy.vote,
+impl ValidRpcs {
+    fn vote(&mut self, rpc_kind: RpcKind) -> &mut Vote {
+        match rpc_kind {
+            RpcKind::Append => &mut self.append.vote,
+            RpcKind::TransferLeader => &mut self.transfer.from,
+            RpcKind::Vote | RpcKind::PreVote => &mut self.vote_request.vote,
         }
     }
 
-    fn log_id(&mut self, place: Place) -> &mut LogId {
-        match place {
-            Place::Previous => self.append.previous.as_mut().unwrap(),
-            Place::Agreed => self.append.agreed.as_mut().unwrap(),
-            Place::Entry => {
+    fn log_id(&mut self, field: LogIdField) -> &mut LogId {
+        match field {
+            LogIdField::Previous => self.append.previous.as_mut().unwrap(),
+            LogIdField::LeaderCommit => self.append.leader_commit.as_mut().unwrap(),
+            LogIdField::Entry => {
                 let mut at = self.append.previous.unwrap();
                 at.index += 1;
                 at.leader = self.append.vote.leader;
@@ -170,81 +178,82 @@ impl Honest {
                 self.append.entries.push(Entry { at, payload });
                 &mut self.append.entries[0].at
             }
-            Place::CandidatesLast => self.candidacy.last.as_mut().unwrap(),
-            Place::TransfersLast => self.transfer.last.as_mut().unwrap(),
+            LogIdField::CandidateLastLog => self.vote_request.last.as_mut().unwrap(),
+            LogIdField::TransferLastLog => self.transfer.last.as_mut().unwrap(),
         }
     }
 
-    fn said(&self, speech: Speaker) -> (Kind, Vec<u8>) {
-        match speech {
-            Speaker::Leads => (Kind::Append, bytes(&self.append)),
-            Speaker::HandsOver => (Kind::TransferLeader, bytes(&self.transfer)),
-            Speaker::Stands => (Kind::Vote, bytes(&self.candidacy)),
-            Speaker::WouldStand => (Kind::PreVote, bytes(&self.candidacy)),
+    fn encode(&self, rpc_kind: RpcKind) -> (Kind, Vec<u8>) {
+        match rpc_kind {
+            RpcKind::Append => (Kind::Append, encode_payload(&self.append)),
+            RpcKind::TransferLeader => (Kind::TransferLeader, encode_payload(&self.transfer)),
+            RpcKind::Vote => (Kind::Vote, encode_payload(&self.vote_request)),
+            RpcKind::PreVote => (Kind::PreVote, encode_payload(&self.vote_request)),
         }
     }
 }
 
-const fn speech_of(place: Place) -> Speaker {
-    match place {
-        Place::Previous | Place::Entry | Place::Agreed => Speaker::Leads,
-        Place::CandidatesLast => Speaker::Stands,
-        Place::TransfersLast => Speaker::HandsOver,
+const fn rpc_kind_of(field: LogIdField) -> RpcKind {
+    match field {
+        LogIdField::Previous | LogIdField::Entry | LogIdField::LeaderCommit => RpcKind::Append,
+        LogIdField::CandidateLastLog => RpcKind::Vote,
+        LogIdField::TransferLastLog => RpcKind::TransferLeader,
     }
 }
 
 impl RpcFixture {
-    fn honest(&self, victim: NodeId, group: u32, sender: u64) -> Honest {
-        let look = &self.before[&victim];
-        let look = if group == 1 {
-            &look.control
+    fn valid_rpcs(&self, target: NodeId, group: u32, sender: u64) -> ValidRpcs {
+        let observed = &self.before[&target];
+        let observed = if group == 1 {
+            &observed.control
         } else {
-            &look.state
+            &observed.state
         };
-        let mut vote = look.vote;
+        let mut vote = observed.vote;
         vote.leader.node = sender;
-        let mut standing = vote;
-        standing.leader.term += 1;
-        standing.committed = false;
-        Honest {
+        let mut candidate_vote = vote;
+        candidate_vote.leader.term += 1;
+        candidate_vote.committed = false;
+        ValidRpcs {
             append: Append {
                 vote,
-                previous: look.last,
+                previous: observed.last,
                 entries: Vec::new(),
-                agreed: look.last,
+                leader_commit: observed.last,
             },
-            candidacy: Candidacy {
-                vote: standing,
-                last: look.last,
+            vote_request: VoteRequest {
+                vote: candidate_vote,
+                last: observed.last,
                 transfer: false,
             },
             transfer: Transfer {
                 from: vote,
-                to: self.life(FOLLOWER, group),
-                last: look.last,
+                to: self.raft_member_id(FOLLOWER, group),
+                last: observed.last,
             },
         }
     }
 
-    /// A message to `victim`, and what must be said to it; `None` where it makes no sense.
-    pub(crate) fn made_up(
+    /// Builds a request to `target` with the given defect, and the expected error text. Returns `None` if the defect
+    /// does not apply to that member or group.
+    pub(crate) fn defective_request(
         &self,
-        victim: NodeId,
+        target: NodeId,
         group: u32,
-        absurdity: &RpcDefect,
+        defect: &RpcDefect,
     ) -> Option<(Request, &'static str)> {
-        let from = match absurdity {
-            RpcDefect::WitnessLeads(_) | RpcDefect::WitnessProposes if victim == W => return None,
+        let from = match defect {
+            RpcDefect::WitnessLeads(_) | RpcDefect::WitnessProposes if target == W => return None,
             RpcDefect::WitnessLeads(_) | RpcDefect::WitnessProposes => W,
             _ => LEADER,
         };
-        let header = self.header_between(from, victim, group);
-        let mut honest = self.honest(victim, group, header.source);
-        let (speech, reason) = match absurdity {
-            RpcDefect::ProposesNothing => {
-                let payload = bytes(&Command::stripped(group).encode());
+        let header = self.header_between(from, target, group);
+        let mut honest = self.valid_rpcs(target, group, header.source);
+        let (rpc_kind, reason) = match defect {
+            RpcDefect::ProposesStrippedCommand => {
+                let payload = encode_payload(&Command::stripped(group).encode());
                 return Some((
-                    sealed(&header, Kind::Propose, payload),
+                    checksummed_request(&header, Kind::Propose, payload),
                     "stripped for a witness",
                 ));
             }
@@ -252,90 +261,93 @@ impl RpcFixture {
                 let drop = ControlCommand::DropCandidate {
                     name: "a-r1".into(),
                 };
-                let payload = bytes(&Command::Control(drop).encode());
-                let request = sealed(&header, Kind::Propose, payload);
+                let payload = encode_payload(&Command::Control(drop).encode());
+                let request = checksummed_request(&header, Kind::Propose, payload);
                 return (group == 1).then_some((request, "cannot propose"));
             }
-            RpcDefect::AnothersWords(node, life) => {
+            RpcDefect::BatchOfOtherProposer(node, incarnation) => {
                 let batch = Batch {
                     proposer: NodeId(*node),
-                    incarnation: Incarnation(*life),
+                    incarnation: Incarnation(*incarnation),
                     sequence: u64::MAX,
-                    sessions: Packed::default(),
+                    sessions: PackedChanges::default(),
                     neighbors: Vec::new(),
                 };
-                let payload = bytes(&Command::State(batch.into()).encode());
-                let request = sealed(&header, Kind::Propose, payload);
+                let payload = encode_payload(&Command::State(batch.into()).encode());
+                let request = checksummed_request(&header, Kind::Propose, payload);
                 return (group == 2).then_some((request, "only for itself"));
             }
-            RpcDefect::JoinsForAnother(life) => {
-                let payload = bytes(&(*life, victim.0));
-                return Some((sealed(&header, Kind::Join, payload), "only for itself"));
+            RpcDefect::JoinForOtherMember(incarnation) => {
+                let payload = encode_payload(&(*incarnation, target.0));
+                return Some((
+                    checksummed_request(&header, Kind::Join, payload),
+                    "only for itself",
+                ));
             }
-            other => honest.spoil(other, group),
+            other => honest.inject_defect(other, group),
         };
-        // A witness has its own words for whoever wants it to lead.
-        if victim == W && matches!(speech, Speaker::HandsOver | Speaker::Leads if reason == WITNESS)
+        // A witness refuses a leadership transfer with its own error text.
+        if target == W
+            && matches!(rpc_kind, RpcKind::TransferLeader | RpcKind::Append if reason == WITNESS_CANNOT_LEAD)
         {
             return None;
         }
-        let (kind, payload) = honest.said(speech);
-        if victim == W && (kind == Kind::TransferLeader || matches!(absurdity, RpcDefect::Stripped))
-        {
+        let (kind, payload) = honest.encode(rpc_kind);
+        if target == W && (kind == Kind::TransferLeader || matches!(defect, RpcDefect::Stripped)) {
             return None;
         }
-        Some((sealed(&header, kind, payload), reason))
+        Some((checksummed_request(&header, kind, payload), reason))
     }
 }
 
-const WITNESS: &str = "a witness cannot be a leader or candidate";
+const WITNESS_CANNOT_LEAD: &str = "a witness cannot be a leader or candidate";
 
-impl Honest {
-    /// Changes one thing. Returns in what, and what is said to it.
-    fn spoil(&mut self, absurdity: &RpcDefect, group: u32) -> (Speaker, &'static str) {
-        match *absurdity {
-            RpcDefect::TermLeaps(speech, term) => {
-                self.vote(speech).leader.term = term;
-                (speech, "too far ahead")
+impl ValidRpcs {
+    /// Injects the defect. Returns the kind of RPC that has it, and the expected error text.
+    fn inject_defect(&mut self, defect: &RpcDefect, group: u32) -> (RpcKind, &'static str) {
+        match *defect {
+            RpcDefect::TermTooHigh(rpc_kind, term) => {
+                self.vote(rpc_kind).leader.term = term;
+                (rpc_kind, "too far ahead")
             }
-            RpcDefect::AnothersVote(speech, node) => {
-                self.vote(speech).leader.node = node;
-                (speech, "not the sender's")
+            RpcDefect::VoteOfOtherMember(rpc_kind, node) => {
+                self.vote(rpc_kind).leader.node = node;
+                (rpc_kind, "not the sender's")
             }
-            RpcDefect::WitnessLeads(speech) => (speech, WITNESS),
-            RpcDefect::NotElected(speech) => {
-                let vote = self.vote(speech);
+            RpcDefect::WitnessLeads(rpc_kind) => (rpc_kind, WITNESS_CANNOT_LEAD),
+            RpcDefect::WrongCommittedFlag(rpc_kind) => {
+                let vote = self.vote(rpc_kind);
                 vote.committed = !vote.committed;
-                let said = if vote.committed {
+                let text = if vote.committed {
                     "vote is already committed"
                 } else {
                     "vote is not committed"
                 };
-                (speech, said)
+                (rpc_kind, text)
             }
-            RpcDefect::IndexLeaps(place, index) => {
-                self.log_id(place).index = index;
-                (speech_of(place), "is out of range")
+            RpcDefect::IndexTooHigh(field, index) => {
+                self.log_id(field).index = index;
+                (rpc_kind_of(field), "is out of range")
             }
-            RpcDefect::FromTheFuture(place, more) => {
+            RpcDefect::LogIdFromLaterTerm(field, more) => {
                 let term = self.append.vote.leader.term + more;
-                self.log_id(place).leader.term = term + 1;
-                (speech_of(place), "from a later leader")
+                self.log_id(field).leader.term = term + 1;
+                (rpc_kind_of(field), "from a later leader")
             }
-            RpcDefect::Hole(gap) => {
-                self.log_id(Place::Entry).index += gap;
-                (Speaker::Leads, "not consecutive")
+            RpcDefect::IndexGap(gap) => {
+                self.log_id(LogIdField::Entry).index += gap;
+                (RpcKind::Append, "not consecutive")
             }
-            RpcDefect::BackInTime => {
-                self.log_id(Place::Entry).leader = LeaderId { term: 0, node: 0 };
-                (Speaker::Leads, "not consecutive")
+            RpcDefect::DecreasingTerm => {
+                self.log_id(LogIdField::Entry).leader = LeaderId { term: 0, node: 0 };
+                (RpcKind::Append, "not consecutive")
             }
-            RpcDefect::Contradicts(place) => {
-                let agreed = self.append.previous.unwrap().index;
-                let at = self.log_id(place);
-                at.index = agreed;
+            RpcDefect::ConflictsWithCommitted(field) => {
+                let committed = self.append.previous.unwrap().index;
+                let at = self.log_id(field);
+                at.index = committed;
                 at.leader = LeaderId { term: 0, node: 0 };
-                (Speaker::Leads, "conflict with the committed entry")
+                (RpcKind::Append, "conflict with the committed entry")
             }
             RpcDefect::NoQuorum(which) => {
                 let (voters, nobody) = (BTreeSet::from([1 << 32 | 1]), BTreeSet::new());
@@ -344,37 +356,37 @@ impl Honest {
                     1 => vec![nobody],
                     // openraft does not decode a voter that is missing from the members.
                     2 => {
-                        self.propose(vec![voters], &[]);
-                        return (Speaker::Leads, "Deserialization");
+                        self.append_membership(vec![voters], &[]);
+                        return (RpcKind::Append, "Deserialization");
                     }
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };
-                self.propose(configs, &[1 << 32 | 1]);
-                (Speaker::Leads, "no valid quorum")
+                self.append_membership(configs, &[1 << 32 | 1]);
+                (RpcKind::Append, "no valid quorum")
             }
-            RpcDefect::InvalidMemberId(life) => {
-                self.propose(vec![BTreeSet::from([life])], &[life]);
-                (Speaker::Leads, "invalid member ID")
+            RpcDefect::InvalidMemberId(incarnation) => {
+                self.append_membership(vec![BTreeSet::from([incarnation])], &[incarnation]);
+                (RpcKind::Append, "invalid member ID")
             }
             RpcDefect::Stripped => {
-                self.log_id(Place::Entry);
+                self.log_id(LogIdField::Entry);
                 self.append.entries[0].payload = Payload::Normal(Command::stripped(group));
-                (Speaker::Leads, "stripped for a witness")
+                (RpcKind::Append, "stripped for a witness")
             }
-            RpcDefect::TransferToNobody(to) => {
+            RpcDefect::TransferToInvalidId(to) => {
                 self.transfer.to = to;
-                (Speaker::HandsOver, "invalid member ID")
+                (RpcKind::TransferLeader, "invalid member ID")
             }
             RpcDefect::None
-            | RpcDefect::ProposesNothing
-            | RpcDefect::AnothersWords(..)
+            | RpcDefect::ProposesStrippedCommand
+            | RpcDefect::BatchOfOtherProposer(..)
             | RpcDefect::WitnessProposes
-            | RpcDefect::JoinsForAnother(_) => (Speaker::Leads, ""),
+            | RpcDefect::JoinForOtherMember(_) => (RpcKind::Append, ""),
         }
     }
 
-    fn propose(&mut self, configs: Vec<BTreeSet<u64>>, nodes: &[u64]) {
-        self.log_id(Place::Entry);
+    fn append_membership(&mut self, configs: Vec<BTreeSet<u64>>, nodes: &[u64]) {
+        self.log_id(LogIdField::Entry);
         let nodes: BTreeMap<_, _> = nodes.iter().map(|id| (*id, ())).collect();
         let membership = Membership { configs, nodes };
         self.append.entries[0].payload = Payload::Membership(membership);

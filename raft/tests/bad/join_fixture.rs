@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use identity::{Authority, Label, MemberKey, Request, Secret, Subject};
+use identity::{Authority, CertificateRequest, Label, MemberKey, Secret, Subject};
 use proto::raft::{JoinReply, JoinRequest, RenewReply, RenewRequest};
 use raft::MemberKind;
-use raft::seam::{Failure, Issuer};
+use raft::test_support::{Issuer, RpcFailure};
 use raft_state::{
-    Certificates, Checksum, ControlCommand, ControlOutcome, MemberRecord, MemberStanding,
-    MembersCommand, MembersOutcome,
+    CertificateUpdate, Checksum, ControlCommand, ControlOutcome, MemberRecord, MembersCommand,
+    MembersOutcome, MembershipState,
 };
 use tokio::runtime::Runtime;
 use types::{Name, NodeId};
 
-use crate::memory::{A, B, Trio, W, eventually, virtual_time};
+use crate::memory::{A, B, MemoryCluster, W, eventually, virtual_time_runtime};
 
-/// The witness: whoever joins here takes its place.
-pub(crate) const NAME: &str = "node-3";
+/// The witness's name. Every join in these tests replaces the witness.
+pub(crate) const WITNESS_NAME: &str = "node-3";
 const NOW: u64 = 1_700_000_000;
-const LIFE: u64 = 10_000_000;
+const TOKEN_TTL_SECS: u64 = 10_000_000;
 
 /// The control state that a rejected request must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -31,7 +31,7 @@ pub(crate) struct ProtectedState {
     unused: usize,
 }
 
-/// The secrets of tokens.
+/// The secrets of an unused, a redeemed and an expired join token.
 pub(crate) struct Secrets {
     pub(crate) open: Secret,
     pub(crate) used: Secret,
@@ -40,42 +40,43 @@ pub(crate) struct Secrets {
 
 pub(crate) struct JoinFixture {
     runtime: Runtime,
-    trio: Trio,
+    trio: MemoryCluster,
     issuer: Issuer,
     pub(crate) secrets: Secrets,
-    /// What has the right to be taken in, made once: making a key takes a while.
-    pub(crate) honest: JoinRequest,
-    /// Who was taken in before, with the token that is used.
-    pub(crate) earlier: JoinRequest,
-    /// Of member 2, for its own certificate.
+    /// A valid join request. It is built once, because key generation is slow.
+    pub(crate) valid_request: JoinRequest,
+    /// The request of an earlier join, whose token is already redeemed.
+    pub(crate) redeemed_request: JoinRequest,
+    /// A valid certificate renewal request of member 2.
     pub(crate) renewal: RenewRequest,
-    /// How it was when the doors opened.
+    /// The control state at the last `settle`, for comparison after each request.
     pub(crate) before: ProtectedState,
 }
 
 impl JoinFixture {
     pub(crate) fn new() -> Self {
-        let runtime = virtual_time();
-        let trio = runtime.block_on(Trio::new().formed());
-        let authority = Authority::found(Label::new("memory").unwrap(), NOW).unwrap();
-        let issuer = Issuer::with(&trio.cluster(A).control, authority, Name::from("router"));
+        let runtime = virtual_time_runtime();
+        let trio = runtime.block_on(MemoryCluster::new().formed());
+        let authority = Authority::generate(Label::new("memory").unwrap(), NOW).unwrap();
+        let issuer =
+            Issuer::for_simulation(&trio.cluster(A).control, authority, Name::from("router"));
         let secret = || Secret::random().unwrap();
         let secrets = Secrets {
             open: secret(),
             used: secret(),
             expired: secret(),
         };
-        let renewal = signed("node-2");
-        let mut hall = Self {
-            honest: asks(secrets.open, 1),
-            earlier: asks(secrets.used, 2),
+        let renewal = certificate_request("node-2");
+        let mut fixture = Self {
+            valid_request: join_request(secrets.open, 1),
+            redeemed_request: join_request(secrets.used, 2),
             renewal: RenewRequest {
                 cluster_id: "memory".to_owned(),
                 source: 2,
                 public_key: renewal.public_key.into(),
                 signature: renewal.signature.into(),
             },
-            before: book(&trio),
+            before: protected_state_of(&trio),
             runtime,
             trio,
             issuer,
@@ -86,48 +87,48 @@ impl JoinFixture {
             (B, MemberKind::Node),
             (W, MemberKind::Witness),
         ] {
-            let outcome = hall.agree(MembersCommand::SetMember {
+            let outcome = fixture.commit_members_command(MembersCommand::SetMember {
                 record: record(id, kind),
-                certificates: Certificates::Add,
+                certificates: CertificateUpdate::Add,
                 now_unix_s: NOW,
             });
             assert_eq!(outcome, MembersOutcome::MemberSet);
         }
-        // What was made before a member is replaced serves nobody afterwards.
-        hall.invite(hall.secrets.used, NOW + LIFE);
-        hall.join(hall.earlier.clone()).unwrap();
-        hall.invite(hall.secrets.open, NOW + LIFE);
-        hall.invite(hall.secrets.expired, NOW + 1);
-        // Time itself, a virtual one: the last of these tokens runs out.
-        hall.runtime.block_on(async {
+        // A replacement invalidates the member's older tokens, so create the other tokens afterwards.
+        fixture.add_token(fixture.secrets.used, NOW + TOKEN_TTL_SECS);
+        fixture.join(fixture.redeemed_request.clone()).unwrap();
+        fixture.add_token(fixture.secrets.open, NOW + TOKEN_TTL_SECS);
+        fixture.add_token(fixture.secrets.expired, NOW + 1);
+        // Advance virtual time until the last of these tokens has expired.
+        fixture.runtime.block_on(async {
             tokio::time::sleep(Duration::from_secs(2)).await;
         });
-        hall.settle();
-        hall
+        fixture.settle();
+        fixture
     }
 
-    fn invite(&self, secret: Secret, expires_unix_s: u64) {
-        let outcome = self.agree(MembersCommand::AddToken {
+    fn add_token(&self, secret: Secret, expires_unix_s: u64) {
+        let outcome = self.commit_members_command(MembersCommand::AddToken {
             hash: secret.hash(),
             kind: MemberKind::Witness,
             expires_unix_s,
-            replaces: Some(Name::from(NAME)),
+            replaces: Some(Name::from(WITNESS_NAME)),
             now_unix_s: NOW,
         });
         assert_eq!(outcome, MembersOutcome::TokenAdded);
     }
 
-    fn agree(&self, command: MembersCommand) -> MembersOutcome {
+    fn commit_members_command(&self, command: MembersCommand) -> MembersOutcome {
         let control = &self.trio.cluster(A).control;
-        let agreed = control.propose(ControlCommand::Members(command));
-        let outcome = self.runtime.block_on(agreed).unwrap();
+        let committed = control.propose(ControlCommand::Members(command));
+        let outcome = self.runtime.block_on(committed).unwrap();
         let ControlOutcome::Members(outcome) = outcome else {
             panic!("{outcome}");
         };
         outcome
     }
 
-    /// From now on it must stay as it is.
+    /// Waits until both nodes have the same state, and records it as the baseline.
     pub(crate) fn settle(&mut self) {
         self.runtime.block_on(async {
             let state = |id| self.trio.cluster(id).control.state();
@@ -136,62 +137,74 @@ impl JoinFixture {
             })
             .await;
         });
-        self.before = self.book();
+        self.before = self.protected_state();
     }
 
-    pub(crate) fn book(&self) -> ProtectedState {
+    pub(crate) fn protected_state(&self) -> ProtectedState {
         let _inside = self.runtime.enter();
-        book(&self.trio)
+        protected_state_of(&self.trio)
     }
 
-    pub(crate) fn join(&self, question: JoinRequest) -> Result<JoinReply, Failure> {
-        self.runtime.block_on(self.issuer.join(question))
+    pub(crate) fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
+        self.runtime.block_on(self.issuer.join(request))
     }
 
-    pub(crate) fn renew(&self, id: NodeId, question: RenewRequest) -> Result<RenewReply, Failure> {
+    pub(crate) fn renew(
+        &self,
+        id: NodeId,
+        request: RenewRequest,
+    ) -> Result<RenewReply, RpcFailure> {
         self.runtime
-            .block_on(self.issuer.renew((id, None), question))
+            .block_on(self.issuer.renew((id, None), request))
     }
 
-    /// `question` is refused in a few words, and nothing changes.
-    pub(crate) fn refuses(&self, question: &JoinRequest) -> Failure {
-        let refusal = self.join(question.clone()).err();
-        self.refused(refusal, question)
+    /// Asserts that `request` is refused with a short message, and that the state is unchanged.
+    pub(crate) fn assert_join_refused(&self, request: &JoinRequest) -> RpcFailure {
+        let refusal = self.join(request.clone()).err();
+        self.check_refusal(refusal, request)
     }
 
-    /// The same for a renewal.
-    pub(crate) fn refuses_renewal(&self, id: NodeId, question: &RenewRequest) -> Failure {
-        let refusal = self.renew(id, question.clone()).err();
-        self.refused(refusal, question)
+    /// Asserts that a certificate renewal is refused with a short message, and that the state is unchanged.
+    pub(crate) fn assert_renewal_refused(&self, id: NodeId, request: &RenewRequest) -> RpcFailure {
+        let refusal = self.renew(id, request.clone()).err();
+        self.check_refusal(refusal, request)
     }
 
-    fn refused(&self, refusal: Option<Failure>, question: &impl std::fmt::Debug) -> Failure {
-        let refusal = refusal.unwrap_or_else(|| panic!("it was taken: {question:?}"));
-        assert_eq!(self.book(), self.before, "{refusal}: {question:?}");
-        let said = refusal.to_string();
-        assert!(said.len() < 400, "{said}");
-        assert!(!said.contains(char::is_control), "{said:?}");
+    fn check_refusal(
+        &self,
+        refusal: Option<RpcFailure>,
+        request: &impl std::fmt::Debug,
+    ) -> RpcFailure {
+        let refusal = refusal.unwrap_or_else(|| panic!("the request was accepted: {request:?}"));
+        assert_eq!(
+            self.protected_state(),
+            self.before,
+            "{refusal}: {request:?}"
+        );
+        let message = refusal.to_string();
+        assert!(message.len() < 400, "{message}");
+        assert!(!message.contains(char::is_control), "{message:?}");
         refusal
     }
 
-    /// The token is still good, once.
-    pub(crate) fn goes_on(&mut self) {
-        let reply = self.join(self.honest.clone()).unwrap();
+    /// Asserts that the valid token can still be redeemed, by one machine only, and that renewal still works.
+    pub(crate) fn assert_still_works(&mut self) {
+        let reply = self.join(self.valid_request.clone()).unwrap();
         assert_eq!(reply.id, u32::from(W.0));
         self.settle();
-        let mut thief = self.honest.clone();
-        let other = signed(NAME);
+        let mut thief = self.valid_request.clone();
+        let other = certificate_request(WITNESS_NAME);
         thief.public_key = other.public_key.into();
         thief.signature = other.signature.into();
-        let refusal = self.refuses(&thief).to_string();
+        let refusal = self.assert_join_refused(&thief).to_string();
         assert!(refusal.contains("used already"), "{refusal}");
-        // Who has not heard the answer asks again.
-        assert_eq!(self.join(self.honest.clone()).unwrap().id, reply.id);
+        // A retry after a lost reply succeeds.
+        assert_eq!(self.join(self.valid_request.clone()).unwrap().id, reply.id);
         self.renew(B, self.renewal.clone()).unwrap();
     }
 }
 
-fn book(trio: &Trio) -> ProtectedState {
+fn protected_state_of(trio: &MemoryCluster) -> ProtectedState {
     let control = &trio.cluster(A).control;
     let (status, state) = (control.status(), control.state());
     let tokens = state.members().tokens();
@@ -210,21 +223,21 @@ fn record(id: NodeId, kind: MemberKind) -> MemberRecord {
         id,
         name: Name::from(format!("node-{id}")),
         kind,
-        addresses: vec![place(u16::from(id.0)).parse().unwrap()],
+        addresses: vec![test_address(u16::from(id.0)).parse().unwrap()],
         certificates: Vec::new(),
         software: "1".to_owned(),
         since_unix_s: NOW,
-        standing: MemberStanding::Member,
+        membership_state: MembershipState::Member,
     }
 }
 
-/// Where member `number` is reached, or some newcomer.
-pub(crate) fn place(number: u16) -> String {
+/// The test address of member or joining machine `number`.
+pub(crate) fn test_address(number: u16) -> String {
     format!("192.0.2.{number}:4000")
 }
 
-/// A new key and what it signs for `name`.
-pub(crate) fn signed(name: &str) -> Request {
+/// A certificate request for `name`, signed with a new key.
+pub(crate) fn certificate_request(name: &str) -> CertificateRequest {
     let subject = Subject {
         cluster: Label::new("memory").unwrap(),
         member: Label::new(name).unwrap(),
@@ -232,15 +245,15 @@ pub(crate) fn signed(name: &str) -> Request {
     MemberKey::generate().unwrap().request(&subject).unwrap()
 }
 
-fn asks(secret: Secret, number: u16) -> JoinRequest {
-    let request = signed(NAME);
+fn join_request(secret: Secret, number: u16) -> JoinRequest {
+    let request = certificate_request(WITNESS_NAME);
     JoinRequest {
         cluster_id: "memory".to_owned(),
-        protocol: raft::seam::PROTOCOL,
+        protocol: raft::test_support::PROTOCOL,
         software: "1.2.3".to_owned(),
         secret: secret.to_bytes().into(),
-        name: NAME.to_owned(),
-        addresses: vec![place(100 + number)],
+        name: WITNESS_NAME.to_owned(),
+        addresses: vec![test_address(100 + number)],
         public_key: request.public_key.into(),
         signature: request.signature.into(),
     }

@@ -17,24 +17,24 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use futures::StreamExt;
 use proto::raft::{Header, Kind, Request};
-use raft::seam::{Failure, Server};
+use raft::test_support::{RpcFailure, Server};
 use raft::{Cluster, GroupStatus, Health, MemberRole};
 use raft_state::{Checksum, ControlCommand, ControlOutcome, Incarnation};
 use tokio::runtime::Runtime;
 use types::{NeighborRecord, NodeId, Revision};
 
-pub(crate) use cases::cases;
+pub(crate) use cases::deterministic_runner;
 pub(crate) use damage::{Damage, damage};
-pub(crate) use invalid_rpc::{RpcDefect, absurdity};
+pub(crate) use invalid_rpc::{RpcDefect, any_rpc_defect};
 
-use crate::memory::mirror::{self, Ballot, Candidacy, LeaderId, LogId, Vote};
-use crate::memory::{A, B, Carried, Trio, W, eventually, virtual_time};
+use crate::memory::mirror::{self, LeaderId, LogId, Vote, VoteReply, VoteRequest};
+use crate::memory::{A, B, MemoryCluster, RecordedMessage, W, eventually, virtual_time_runtime};
 
-/// Who leads both groups of a stage, and the other node.
+/// The leader of both Raft groups in an `RpcFixture`. The other node is `FOLLOWER`.
 pub(crate) const LEADER: NodeId = B;
 pub(crate) const FOLLOWER: NodeId = A;
 
-/// All of one group on one member that nobody may change by bad input.
+/// The state of one Raft group on one member that invalid input must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ObservedGroup {
     pub(crate) health: Health,
@@ -56,22 +56,22 @@ pub(crate) struct Observed {
 
 pub(crate) struct RpcFixture {
     runtime: Runtime,
-    trio: Trio,
-    /// How everybody was when the curtain rose.
+    trio: MemoryCluster,
+    /// Each member's state after setup, for comparison after each request.
     pub(crate) before: BTreeMap<NodeId, Observed>,
 }
 
 impl RpcFixture {
-    /// A cluster with a history: elections, entries, snapshots, a member that was away.
+    /// Creates a cluster that has been through elections, log entries, snapshots and a member's restart.
     pub(crate) fn new() -> Self {
-        let runtime = virtual_time();
+        let runtime = virtual_time_runtime();
         let trio = runtime.block_on(async {
-            let mut trio = Trio::new();
-            trio.limits.log = 8;
+            let mut trio = MemoryCluster::new();
+            trio.limits.snapshot_interval = 8;
             let mut trio = trio.formed().await;
-            trio.wires.record();
-            commits(trio.cluster(A), 0..20).await;
-            publish(trio.cluster(A), 1..60).await;
+            trio.network.record();
+            commit_configs(trio.cluster(A), 0..20).await;
+            publish_neighbors(trio.cluster(A), 1..60).await;
             trio.kill(A).await;
             eventually("the other node leads", || {
                 let cluster = trio.cluster(B);
@@ -80,35 +80,35 @@ impl RpcFixture {
                     .all(|status| status.leader == Some(B) && status.health == Health::Ok)
             })
             .await;
-            commits(trio.cluster(B), 20..40).await;
+            commit_configs(trio.cluster(B), 20..40).await;
             trio.start(A).await;
-            trio.all_vote().await;
-            publish(trio.cluster(A), 60..90).await;
+            trio.wait_until_all_vote().await;
+            publish_neighbors(trio.cluster(A), 60..90).await;
             trio
         });
-        let mut stage = Self {
+        let mut fixture = Self {
             runtime,
             trio,
             before: BTreeMap::new(),
         };
         for id in [A, B, W] {
-            let look = stage.look(id);
+            let look = fixture.observe(id);
             assert_eq!(look.control.vote.leader.node >> 32, u64::from(LEADER.0));
             assert_eq!(look.state.vote.leader.node >> 32, u64::from(LEADER.0));
-            stage.before.insert(id, look);
+            fixture.before.insert(id, look);
         }
-        stage
+        fixture
     }
 
     pub(crate) fn server(&self, id: NodeId) -> Server {
         self.trio.server(id)
     }
 
-    /// Messages that members sent each other, the newest of each kind on each way.
-    pub(crate) fn letters(&self) -> Vec<(NodeId, Request)> {
+    /// Recorded requests between members, with their recipients: the newest of each kind for each direction and group.
+    pub(crate) fn recorded_requests(&self) -> Vec<(NodeId, Request)> {
         let mut letters = BTreeMap::new();
-        for (from, to, carried) in self.trio.wires.recorded() {
-            if let Carried::Call(request) | Carried::Append(request) = carried {
+        for (from, to, carried) in self.trio.network.recorded() {
+            if let RecordedMessage::Call(request) | RecordedMessage::Append(request) = carried {
                 let group = request.header.as_ref().unwrap().group;
                 let has_entries = request.payload.len() > 60;
                 letters.insert((from, to, group, request.kind, has_entries), (to, request));
@@ -125,8 +125,8 @@ impl RpcFixture {
         }
     }
 
-    /// The number by which the group knows `id`.
-    pub(crate) fn life(&self, id: NodeId, group: u32) -> u64 {
+    /// The Raft member ID of `id` in `group`: its node ID and incarnation.
+    pub(crate) fn raft_member_id(&self, id: NodeId, group: u32) -> u64 {
         let status = self.status(LEADER, group);
         let incarnation = status.member(id).unwrap().incarnation.unwrap();
         u64::from(id.0) << 32 | u64::from(incarnation.0)
@@ -137,55 +137,73 @@ impl RpcFixture {
         Header {
             cluster_id: "memory".to_owned(),
             group,
-            target: self.life(to, group),
-            source: self.life(from, group),
+            target: self.raft_member_id(to, group),
+            source: self.raft_member_id(from, group),
             generation: match group {
-                1 => cluster.control.lineage().lineage.unwrap().wire(),
-                _ => cluster.control.state().lineage().unwrap().wire(),
+                1 => cluster
+                    .control
+                    .cluster_generation()
+                    .cluster_generation
+                    .unwrap()
+                    .to_wire(),
+                _ => cluster
+                    .control
+                    .state()
+                    .state_generation()
+                    .unwrap()
+                    .to_wire(),
             },
-            protocol: raft::seam::PROTOCOL,
+            protocol: raft::test_support::PROTOCOL,
         }
     }
 
-    /// A right header to `victim`.
-    pub(crate) fn header(&self, victim: NodeId, seed: usize) -> Header {
-        let from = if victim == LEADER { FOLLOWER } else { LEADER };
-        self.header_between(from, victim, if seed.is_multiple_of(2) { 1 } else { 2 })
+    /// A valid request header addressed to `target`.
+    pub(crate) fn header(&self, target: NodeId, seed: usize) -> Header {
+        let from = if target == LEADER { FOLLOWER } else { LEADER };
+        self.header_between(from, target, if seed.is_multiple_of(2) { 1 } else { 2 })
     }
 
-    pub(crate) fn ask(&self, victim: NodeId, request: &Request) -> Result<Vec<u8>, Failure> {
-        let server = self.server(victim);
+    pub(crate) fn send_request(
+        &self,
+        target: NodeId,
+        request: &Request,
+    ) -> Result<Vec<u8>, RpcFailure> {
+        let server = self.server(target);
         let reply = self.runtime.block_on(server.call(request.clone()))?;
         Ok(reply.payload.to_vec())
     }
 
-    /// Asks both at once.
-    pub(crate) fn ask_both(
+    /// Sends two requests concurrently.
+    pub(crate) fn send_concurrently(
         &self,
-        victim: NodeId,
+        target: NodeId,
         first: &Request,
         second: &Request,
-    ) -> [Result<(), Failure>; 2] {
-        let server = self.server(victim);
+    ) -> [Result<(), RpcFailure>; 2] {
+        let server = self.server(target);
         let asked =
             async { futures::join!(server.call(first.clone()), server.call(second.clone())) };
         let (first, second) = self.runtime.block_on(asked);
         [first.map(drop), second.map(drop)]
     }
 
-    /// The same on a stream, on which nothing follows.
-    pub(crate) fn ask_on_stream(&self, victim: NodeId, request: &Request) -> Result<(), Failure> {
-        let replies = self.ask_in_turn(victim, std::slice::from_ref(request));
+    /// Sends `request` as the only message of an append stream.
+    pub(crate) fn send_on_stream(
+        &self,
+        target: NodeId,
+        request: &Request,
+    ) -> Result<(), RpcFailure> {
+        let replies = self.send_all_on_stream(target, std::slice::from_ref(request));
         replies.into_iter().next().unwrap()
     }
 
-    /// All of them on one stream; what is said until it ends.
-    pub(crate) fn ask_in_turn(
+    /// Sends `requests` on one append stream, and returns all replies until it ends.
+    pub(crate) fn send_all_on_stream(
         &self,
-        victim: NodeId,
+        target: NodeId,
         requests: &[Request],
-    ) -> Vec<Result<(), Failure>> {
-        let server = self.server(victim);
+    ) -> Vec<Result<(), RpcFailure>> {
+        let server = self.server(target);
         let (first, rest) = requests.split_first().unwrap();
         let rest: Vec<_> = rest.iter().cloned().map(Ok).collect();
         self.runtime.block_on(async {
@@ -196,16 +214,16 @@ impl RpcFixture {
         })
     }
 
-    /// Lets everybody do what is to be done within `time`.
-    pub(crate) fn rests(&self, time: std::time::Duration) {
+    /// Runs the cluster for `time` of virtual time.
+    pub(crate) fn run_for(&self, time: std::time::Duration) {
         self.runtime
             .block_on(async { tokio::time::sleep(time).await });
     }
 
-    /// What a member says to somebody who might stand for election.
-    fn ballot(&self, id: NodeId, group: u32) -> Ballot {
+    /// The member's reply to a pre-vote request, which reveals its vote and last log ID.
+    fn pre_vote_reply(&self, id: NodeId, group: u32) -> VoteReply {
         let header = self.header(id, usize::from(group != 1));
-        let question = Candidacy {
+        let pre_vote = VoteRequest {
             vote: Vote {
                 leader: LeaderId {
                     term: 1,
@@ -216,21 +234,22 @@ impl RpcFixture {
             last: None,
             transfer: false,
         };
-        let question = mirror::sealed(&header, Kind::PreVote, mirror::bytes(&question));
-        mirror::read(&self.ask(id, &question).unwrap())
+        let pre_vote =
+            mirror::checksummed_request(&header, Kind::PreVote, mirror::encode_payload(&pre_vote));
+        mirror::decode_payload(&self.send_request(id, &pre_vote).unwrap())
     }
 
     pub(crate) fn vote(&self, id: NodeId, group: u32) -> Vote {
-        self.ballot(id, group).vote
+        self.pre_vote_reply(id, group).vote
     }
 
-    pub(crate) fn last(&self, id: NodeId, group: u32) -> Option<LogId> {
-        self.ballot(id, group).last
+    pub(crate) fn last_log_id(&self, id: NodeId, group: u32) -> Option<LogId> {
+        self.pre_vote_reply(id, group).last
     }
 
-    pub(crate) fn look(&self, id: NodeId) -> Observed {
+    pub(crate) fn observe(&self, id: NodeId) -> Observed {
         let group = |group| {
-            let (status, ballot) = (self.status(id, group), self.ballot(id, group));
+            let (status, ballot) = (self.status(id, group), self.pre_vote_reply(id, group));
             let members = status.members.iter();
             ObservedGroup {
                 health: status.health,
@@ -250,28 +269,28 @@ impl RpcFixture {
         }
     }
 
-    /// Whatever is said to `request`: nothing changes.
-    pub(crate) fn leaves_alone(&self, victim: NodeId, request: &Request) {
-        let _any_answer = self.ask(victim, request);
-        self.unchanged(victim, request);
+    /// Sends `request` and asserts that the state is unchanged, whatever the reply.
+    pub(crate) fn assert_has_no_effect(&self, target: NodeId, request: &Request) {
+        let _any_answer = self.send_request(target, request);
+        self.assert_unchanged(target, request);
     }
 
-    /// `request` is refused, alone and on a stream, and nothing changes.
-    pub(crate) fn refuses(&self, victim: NodeId, request: &Request) -> Failure {
-        let refusal = self.ask(victim, request).err();
-        let refusal = refusal.unwrap_or_else(|| panic!("{victim} took {request:?}"));
-        let streamed = self.ask_on_stream(victim, request);
-        assert!(streamed.is_err(), "{victim} took on a stream {request:?}");
-        self.unchanged(victim, request);
+    /// Asserts that `request` is refused, both as a unary call and on a stream, and that the state is unchanged.
+    pub(crate) fn assert_refused(&self, target: NodeId, request: &Request) -> RpcFailure {
+        let refusal = self.send_request(target, request).err();
+        let refusal = refusal.unwrap_or_else(|| panic!("{target} took {request:?}"));
+        let streamed = self.send_on_stream(target, request);
+        assert!(streamed.is_err(), "{target} took on a stream {request:?}");
+        self.assert_unchanged(target, request);
         refusal
     }
 
-    fn unchanged(&self, victim: NodeId, request: &Request) {
-        assert_eq!(self.look(victim), self.before[&victim], "{request:?}");
+    fn assert_unchanged(&self, target: NodeId, request: &Request) {
+        assert_eq!(self.observe(target), self.before[&target], "{request:?}");
     }
 
-    /// Everybody still agrees, and on more than before.
-    pub(crate) fn goes_on(&self) {
+    /// Asserts that the cluster still commits and replicates new entries, and that all members vote.
+    pub(crate) fn assert_still_works(&self) {
         self.runtime.block_on(async {
             for node in [FOLLOWER, LEADER] {
                 let base = self.trio.cluster(LEADER).control.state().revision().0;
@@ -279,20 +298,20 @@ impl RpcFixture {
                     self.trio.cluster(FOLLOWER).control.state().revision().0 == base
                 })
                 .await;
-                commits(self.trio.cluster(node), base..base + 1).await;
+                commit_configs(self.trio.cluster(node), base..base + 1).await;
             }
-            publish(self.trio.cluster(FOLLOWER), 200..210).await;
+            publish_neighbors(self.trio.cluster(FOLLOWER), 200..210).await;
             eventually("both nodes have everything", || {
                 let sums = [A, B].map(|id| self.trio.cluster(id).state.status().checksum);
                 sums[0] == sums[1]
             })
             .await;
-            self.trio.all_vote().await;
+            self.trio.wait_until_all_vote().await;
         });
     }
 }
 
-async fn commits(cluster: &Cluster, revisions: std::ops::Range<u64>) {
+async fn commit_configs(cluster: &Cluster, revisions: std::ops::Range<u64>) {
     for base in revisions {
         let command = ControlCommand::SetConfig {
             base: Revision(base),
@@ -305,7 +324,7 @@ async fn commits(cluster: &Cluster, revisions: std::ops::Range<u64>) {
     }
 }
 
-async fn publish(cluster: &Cluster, numbers: std::ops::Range<u8>) {
+async fn publish_neighbors(cluster: &Cluster, numbers: std::ops::Range<u8>) {
     for number in numbers {
         let neighbor = NeighborRecord {
             interface: types::Giid(1),
@@ -314,7 +333,7 @@ async fn publish(cluster: &Cluster, numbers: std::ops::Range<u8>) {
         };
         cluster.state.publish(Vec::new(), vec![neighbor]).unwrap();
         eventually("it is agreed on", || cluster.state.pending() == 0).await;
-        // Virtual time: what follows is an entry of its own.
+        // Advance virtual time, so that the next change gets its own log entry.
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }

@@ -10,40 +10,43 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
 use proto::raft::{Request, SnapshotChunk};
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use raft_state::{Checksum, ClusterState, ControlState, Versioned};
 use types::NodeId;
 
 use super::{LEADER, RpcFixture};
 use crate::memory::W;
-use crate::memory::mirror::{Description, LeaderId, Membership, bytes, labelled};
+use crate::memory::mirror::{
+    LeaderId, Membership, SnapshotMetadata, checksummed_first_chunk, encode_payload,
+};
 
 impl RpcFixture {
-    /// Sends `first` and then `chunks`.
+    /// Sends `first_chunk` and then `chunks`.
     pub(crate) fn send_snapshot(
         &self,
-        victim: NodeId,
+        target: NodeId,
         first: &SnapshotChunk,
         chunks: &[SnapshotChunk],
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RpcFailure> {
         let rest = futures::stream::iter(chunks.to_vec()).map(Ok).boxed();
-        let server = self.server(victim);
+        let server = self.server(target);
         let sent = self.runtime.block_on(server.snapshot(first.clone(), rest));
         sent.map(drop)
     }
 
-    /// Sends `first`, then asks `question`, and then sends `chunks`. What became of both.
+    /// Sends `first_chunk`, then the unary `request`, and then `chunks`. Returns the results of the snapshot and of the
+    /// request.
     pub(crate) fn interrupted_snapshot(
         &self,
-        victim: NodeId,
+        target: NodeId,
         (first, chunks): (&SnapshotChunk, &[SnapshotChunk]),
-        question: &Request,
-    ) -> [Result<(), Failure>; 2] {
-        let server = self.server(victim);
+        request: &Request,
+    ) -> [Result<(), RpcFailure>; 2] {
+        let server = self.server(target);
         let (mut sender, receiver) = futures::channel::mpsc::channel(chunks.len());
         let sending = server.snapshot(first.clone(), receiver.map(Ok).boxed());
         let meanwhile = async {
-            let answer = server.call(question.clone()).await;
+            let answer = server.call(request.clone()).await;
             for chunk in chunks {
                 sender.try_send(chunk.clone()).unwrap();
             }
@@ -56,77 +59,77 @@ impl RpcFixture {
         [sent.map(drop), asked.map(drop)]
     }
 
-    /// A snapshot that `spoil` has changed the description of.
-    pub(crate) fn spoilt_snapshot(
+    /// A snapshot whose metadata `modify` has changed: its first message and its content.
+    pub(crate) fn modified_snapshot(
         &self,
-        victim: NodeId,
+        target: NodeId,
         group: u32,
-        spoil: impl FnOnce(&mut Description),
+        modify: impl FnOnce(&mut SnapshotMetadata),
     ) -> (SnapshotChunk, Vec<u8>) {
-        let (mut description, data) = self.described(victim, group);
-        spoil(&mut description);
-        (self.first(victim, group, &description, &data), data)
+        let (mut description, data) = self.snapshot_parts(target, group);
+        modify(&mut description);
+        (self.first_chunk(target, group, &description, &data), data)
     }
 
-    /// A snapshot that reaches as far as the victim's own log, and its content.
-    pub(crate) fn old_snapshot(&self, victim: NodeId, group: u32) -> (SnapshotChunk, Vec<u8>) {
-        let (description, data) = self.described(victim, group);
-        (self.first(victim, group, &description, &data), data)
+    /// A valid snapshot that ends at the target's last log entry: its first message and its content.
+    pub(crate) fn old_snapshot(&self, target: NodeId, group: u32) -> (SnapshotChunk, Vec<u8>) {
+        let (description, data) = self.snapshot_parts(target, group);
+        (self.first_chunk(target, group, &description, &data), data)
     }
 
-    fn described(&self, victim: NodeId, group: u32) -> (Description, Vec<u8>) {
-        let look = &self.before[&victim];
-        let (look, data) = match group {
-            1 => (&look.control, ControlState::default().encode().unwrap()),
-            _ => (&look.state, ClusterState::default().encode().unwrap()),
+    fn snapshot_parts(&self, target: NodeId, group: u32) -> (SnapshotMetadata, Vec<u8>) {
+        let observed = &self.before[&target];
+        let (observed, data) = match group {
+            1 => (&observed.control, ControlState::default().encode().unwrap()),
+            _ => (&observed.state, ClusterState::default().encode().unwrap()),
         };
-        let life = self.life(LEADER, group);
-        let description = Description {
-            vote: look.vote,
-            last: look.last,
-            membership_at: look.last,
+        let leader_id = self.raft_member_id(LEADER, group);
+        let description = SnapshotMetadata {
+            vote: observed.vote,
+            last: observed.last,
+            membership_at: observed.last,
             membership: Membership {
-                configs: vec![BTreeSet::from([life])],
-                nodes: BTreeMap::from([(life, ())]),
+                configs: vec![BTreeSet::from([leader_id])],
+                nodes: BTreeMap::from([(leader_id, ())]),
             },
             reserved: String::new(),
         };
         (description, data)
     }
 
-    fn first(
+    fn first_chunk(
         &self,
-        victim: NodeId,
+        target: NodeId,
         group: u32,
-        description: &Description,
+        description: &SnapshotMetadata,
         data: &[u8],
     ) -> SnapshotChunk {
-        labelled(SnapshotChunk {
-            header: Some(self.header_between(LEADER, victim, group)),
-            description: bytes(description).into(),
+        checksummed_first_chunk(SnapshotChunk {
+            header: Some(self.header_between(LEADER, target, group)),
+            description: encode_payload(description).into(),
             total_bytes: Some(u64::try_from(data.len()).unwrap()),
             content: Some(Checksum::of_bytes(0, data).0),
-            stripped: victim == W,
+            stripped: target == W,
             ..SnapshotChunk::default()
         })
     }
 
-    /// First messages with one thing wrong in each, and what is said to it.
-    pub(crate) fn absurd_snapshots(
+    /// First snapshot messages with one defect each, and the expected error text.
+    pub(crate) fn invalid_snapshots(
         &self,
-        victim: NodeId,
+        target: NodeId,
         group: u32,
     ) -> Vec<(SnapshotChunk, &'static str)> {
-        let (honest, data) = self.described(victim, group);
-        let wrong = |change: &dyn Fn(&mut Description)| {
+        let (honest, data) = self.snapshot_parts(target, group);
+        let wrong = |change: &dyn Fn(&mut SnapshotMetadata)| {
             let mut description = honest.clone();
             change(&mut description);
-            self.first(victim, group, &description, &data)
+            self.first_chunk(target, group, &description, &data)
         };
         let label = |change: &dyn Fn(&mut SnapshotChunk)| {
-            let mut first = self.first(victim, group, &honest, &data);
+            let mut first = self.first_chunk(target, group, &honest, &data);
             change(&mut first);
-            labelled(first)
+            checksummed_first_chunk(first)
         };
         let elsewhere = LeaderId { term: 0, node: 0 };
         let mut damaged = label(&|_| {});

@@ -21,12 +21,12 @@ use raft::{
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
-/// The third one is the witness.
+/// The plan of a three-member cluster, in which member 3 is the witness.
 pub(crate) fn plan(
-    me: NodeId,
+    local_id: NodeId,
     addresses: [SocketAddr; 3],
     listener: TcpListener,
-    folder: &Path,
+    directory: &Path,
 ) -> ClusterPlan {
     let member = |(id, address): (u8, SocketAddr)| Member {
         id: NodeId(id),
@@ -39,11 +39,11 @@ pub(crate) fn plan(
     };
     ClusterPlan {
         cluster_id: "three".to_owned(),
-        me,
+        local_id,
         members: (1..).zip(addresses).map(member).collect(),
-        edition: types::Edition::default(),
+        membership_version: types::MembershipVersion::default(),
         listen: Listen::Bound(vec![listener]),
-        data_dir: folder.join(me.to_string()),
+        data_dir: directory.join(local_id.to_string()),
         store: StoreKind::default(),
         tls: None,
         timing: Timing::default(),
@@ -51,16 +51,16 @@ pub(crate) fn plan(
     }
 }
 
-/// What the child does: it is the member that its words describe, as the product runs it.
-pub(crate) fn run(words: &[String]) {
+/// The child's entry point: runs the member that the command-line `args` describe, with the production code.
+pub(crate) fn run(args: &[String]) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
-    let me = NodeId(words[0].parse().unwrap());
-    let addresses = [1, 2, 3].map(|place| words[place].parse::<SocketAddr>().unwrap());
-    let listener = TcpListener::bind(addresses[usize::from(me.0) - 1]).unwrap();
-    let plan = plan(me, addresses, listener, &PathBuf::from(&words[4]));
+    let local_id = NodeId(args[0].parse().unwrap());
+    let addresses = [1, 2, 3].map(|place| args[place].parse::<SocketAddr>().unwrap());
+    let listener = TcpListener::bind(addresses[usize::from(local_id.0) - 1]).unwrap();
+    let plan = plan(local_id, addresses, listener, &PathBuf::from(&args[4]));
     runtime.block_on(async {
         let mut subsystem = Subsystem::default();
         let _cluster = raft::start(plan, Clock::start(), &mut subsystem)
@@ -70,7 +70,7 @@ pub(crate) fn run(words: &[String]) {
     });
 }
 
-/// Ends with the test.
+/// A child process that is killed when dropped.
 pub(crate) struct Process(Child);
 
 impl Drop for Process {
@@ -81,33 +81,33 @@ impl Drop for Process {
 }
 
 impl Process {
-    /// Starts this program once more, as the member `me`. It listens where `addresses` say, and reaches
-    /// the others there.
-    pub(crate) fn start(me: NodeId, addresses: [SocketAddr; 3], folder: &Path) -> Self {
+    /// Starts this test executable again as member `local_id`. `addresses` has the listening addresses of all three
+    /// members.
+    pub(crate) fn start(local_id: NodeId, addresses: [SocketAddr; 3], directory: &Path) -> Self {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["member".to_owned(), me.to_string()])
+            .args(["member".to_owned(), local_id.to_string()])
             .args(addresses.map(|address| address.to_string()))
-            .arg(folder)
+            .arg(directory)
             .spawn();
         Self(child.unwrap())
     }
 
-    /// Kilobytes of the process under one of the kernel's keys.
-    pub(crate) fn kib(&self, key: &str) -> u64 {
+    /// The value of `key` in the child's `/proc/<pid>/status`, in KiB.
+    pub(crate) fn status_kib(&self, key: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
         let line = status.lines().find(|line| line.starts_with(key)).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 }
 
-/// Runs the test, or the child, or tells a test runner what there is.
-pub(crate) fn program<F: Future<Output = ()>>(test: &str, run_test: impl FnOnce() -> F) {
-    let words: Vec<_> = std::env::args().skip(1).collect();
-    if words.first().is_some_and(|word| word == "member") {
-        return run(&words[1..]);
+/// The test executable's `main`: runs the child member, lists the test, or runs it, depending on the arguments.
+pub(crate) fn test_main<F: Future<Output = ()>>(test: &str, run_test: impl FnOnce() -> F) {
+    let args: Vec<_> = std::env::args().skip(1).collect();
+    if args.first().is_some_and(|word| word == "member") {
+        return run(&args[1..]);
     }
-    // What the test runner asks of every program with tests.
-    if words.iter().any(|word| word == "--list") {
+    // Test runners call every test executable with `--list`.
+    if args.iter().any(|word| word == "--list") {
         println!("{test}: test");
         return;
     }
@@ -119,8 +119,8 @@ pub(crate) fn program<F: Future<Output = ()>>(test: &str, run_test: impl FnOnce(
     runtime.block_on(run_test());
 }
 
-/// Whether everybody votes in both groups, and is well, as `cluster` sees it.
-pub(crate) fn is_complete(cluster: &Cluster) -> bool {
+/// Whether `cluster` reports both Raft groups as healthy, with every member a voter.
+pub(crate) fn is_healthy_with_all_voters(cluster: &Cluster) -> bool {
     let complete = |status: &GroupStatus| {
         let votes = |member: &raft::MemberStatus| member.role == MemberRole::Voter;
         status.health == Health::Ok && status.members.iter().all(votes)

@@ -10,8 +10,9 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
-use raft::seam::{
-    Change, Environment, Failure, Headroom, Key, KvStore, Lane, Server, Transport, seed, start_in,
+use raft::test_support::{
+    Change, Environment, Headroom, Key, KvStore, RpcFailure, Server, TrafficClass, Transport, seed,
+    start_in,
 };
 use raft::{
     Cluster, ClusterPlan, Health, Limits, Listen, Member, MemberKind, MemberRole, StoreError,
@@ -21,10 +22,10 @@ use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId, Revision};
 
-/// Free on a disk that is not full: far more than anybody needs here.
-const PLENTY: u64 = 1 << 30;
+/// Free bytes on a simulated disk that is not full; far more than any test writes.
+const DEFAULT_FREE_BYTES: u64 = 1 << 30;
 
-/// A disk that is a map, and takes nothing while it is full. Clones are the same disk.
+/// A simulated disk, backed by a map, that refuses writes while it is full. Clones share the same content.
 #[derive(Clone, Debug)]
 struct Disk(Arc<Mutex<DiskContent>>);
 
@@ -38,15 +39,15 @@ impl Disk {
     fn blank() -> Self {
         Self(Arc::new(Mutex::new(DiskContent {
             content: BTreeMap::new(),
-            free: PLENTY,
+            free: DEFAULT_FREE_BYTES,
         })))
     }
 }
 
 impl KvStore for Disk {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        let mut platter = self.0.lock();
-        if platter.free == 0 {
+        let mut disk = self.0.lock();
+        if disk.free == 0 {
             return Err(StoreError::NoSpace {
                 path: "(test)".into(),
                 free_bytes: 0,
@@ -55,8 +56,8 @@ impl KvStore for Disk {
         }
         for change in changes {
             match change {
-                Change::Put(key, value) => drop(platter.content.insert(*key, value.clone())),
-                Change::Delete(key) => drop(platter.content.remove(key)),
+                Change::Put(key, value) => drop(disk.content.insert(*key, value.clone())),
+                Change::Delete(key) => drop(disk.content.remove(key)),
             }
         }
         Ok(())
@@ -71,8 +72,8 @@ impl KvStore for Disk {
     }
 
     fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        let platter = self.0.lock();
-        let entries = platter.content.iter();
+        let disk = self.0.lock();
+        let entries = disk.content.iter();
         let entry = |(key, value): (&Key, &Vec<u8>)| {
             let index = Key::entry_index(&key.to_bytes())?;
             Some((index, value.clone()))
@@ -90,37 +91,38 @@ impl KvStore for Disk {
     fn headroom(&self) -> Result<Headroom, StoreError> {
         Ok(Headroom {
             free: self.0.lock().free,
-            total: PLENTY * 2,
+            total: DEFAULT_FREE_BYTES * 2,
             needed: 1,
         })
     }
 }
 
-/// Who can be reached.
-type Directory = Arc<Mutex<BTreeMap<NodeId, Server>>>;
-/// Who is reached, and reaches nobody.
-type Mute = Arc<Mutex<BTreeSet<NodeId>>>;
+/// The RPC servers of the reachable members, by node ID.
+type ServerRegistry = Arc<Mutex<BTreeMap<NodeId, Server>>>;
+/// The members whose outgoing requests are dropped, while they still receive requests.
+type BlockedSenders = Arc<Mutex<BTreeSet<NodeId>>>;
 
-/// A call of a function. Who is not in the directory any more reaches nobody and hears nothing, as if its
-/// power were gone.
-struct Wire {
-    me: NodeId,
-    directory: Directory,
-    mute: Mute,
+/// A transport that calls the peer's server directly. A member that is not in the registry can neither send nor
+/// receive, as after a power loss.
+struct DirectTransport {
+    local_id: NodeId,
+    servers: ServerRegistry,
+    blocked_senders: BlockedSenders,
 }
 
-impl fmt::Debug for Wire {
+impl fmt::Debug for DirectTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Wire")
+        f.write_str("DirectTransport")
     }
 }
 
-impl Wire {
-    async fn reach(&self, to: NodeId) -> Server {
+impl DirectTransport {
+    async fn connect(&self, to: NodeId) -> Server {
         let server = {
-            let directory = self.directory.lock();
-            let lives = directory.contains_key(&self.me) && !self.mute.lock().contains(&self.me);
-            directory.get(&to).filter(|_| lives).cloned()
+            let servers = self.servers.lock();
+            let can_send = servers.contains_key(&self.local_id)
+                && !self.blocked_senders.lock().contains(&self.local_id);
+            servers.get(&to).filter(|_| can_send).cloned()
         };
         match server {
             Some(server) => server,
@@ -129,25 +131,29 @@ impl Wire {
     }
 }
 
-async fn within<T>(
-    patience: Duration,
-    answer: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let answered = tokio::time::timeout(patience, answer).await;
-    answered.unwrap_or_else(|_| Err(Failure::Late(format!("no answer within {patience:?}"))))
+async fn with_timeout<T>(
+    timeout: Duration,
+    reply: impl Future<Output = Result<T, RpcFailure>>,
+) -> Result<T, RpcFailure> {
+    let answered = tokio::time::timeout(timeout, reply).await;
+    answered.unwrap_or_else(|_| {
+        Err(RpcFailure::TimedOut(format!(
+            "no answer within {timeout:?}"
+        )))
+    })
 }
 
-impl Transport for Wire {
+impl Transport for DirectTransport {
     fn call(
         &self,
         to: NodeId,
-        _lane: Lane,
-        question: Request,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        _lane: TrafficClass,
+        request: Request,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let answer = async { self.reach(to).await.call(question).await };
-            within(patience, answer).await
+            let reply = async { self.connect(to).await.call(request).await };
+            with_timeout(timeout, reply).await
         })
     }
 
@@ -155,25 +161,25 @@ impl Transport for Wire {
         &self,
         to: NodeId,
         mut chunks: BoxStream<'static, SnapshotChunk>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let first = chunks.next().await.unwrap();
             let rest = chunks.map(Ok).boxed();
-            let answer = async { self.reach(to).await.snapshot(first, rest).await };
-            within(patience, answer).await
+            let reply = async { self.connect(to).await.snapshot(first, rest).await };
+            with_timeout(timeout, reply).await
         })
     }
 
     fn hello(
         &self,
         to: NodeId,
-        question: HelloRequest,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
+        request: HelloRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
-            let answer = async { self.reach(to).await.hello(&question) };
-            within(patience, answer).await
+            let reply = async { self.connect(to).await.hello(&request) };
+            with_timeout(timeout, reply).await
         })
     }
 }
@@ -204,56 +210,60 @@ impl Topology {
 struct Process {
     cluster: Cluster,
     disk: Disk,
-    /// Dropped, everything of this life ends.
+    /// Dropping this stops all tasks of the incarnation.
     _subsystem: Subsystem,
 }
 
 /// All members, with their disks and network.
 pub(crate) struct DiskFixture {
-    cast: Topology,
+    topology: Topology,
     limits: Limits,
-    directory: Directory,
-    mute: Mute,
-    lives: BTreeMap<NodeId, Process>,
-    /// Members without power, and those that hear nobody.
+    servers: ServerRegistry,
+    blocked_senders: BlockedSenders,
+    processes: BTreeMap<NodeId, Process>,
+    /// The disks of crashed members.
     disks: BTreeMap<NodeId, Disk>,
-    cut_off: BTreeMap<NodeId, Server>,
+    isolated: BTreeMap<NodeId, Server>,
 }
 
 impl DiskFixture {
     pub(crate) const WITNESS: NodeId = NodeId(3);
 
-    /// Starts everybody and waits until all vote. The same number gives the same elections.
-    pub(crate) async fn of(cast: Topology, number: u64) -> Self {
-        Self::with(cast, Limits::default(), number).await
+    /// Starts all members and waits until all are voters. The same `number` seeds the same elections.
+    pub(crate) async fn start_all(topology: Topology, number: u64) -> Self {
+        Self::start_all_with_limits(topology, Limits::default(), number).await
     }
 
-    pub(crate) async fn with(cast: Topology, limits: Limits, number: u64) -> Self {
+    pub(crate) async fn start_all_with_limits(
+        topology: Topology,
+        limits: Limits,
+        number: u64,
+    ) -> Self {
         seed(Some(number));
-        let mut room = Self {
-            cast,
+        let mut fixture = Self {
+            topology,
             limits,
-            directory: Directory::default(),
-            mute: Mute::default(),
-            lives: BTreeMap::new(),
+            servers: ServerRegistry::default(),
+            blocked_senders: BlockedSenders::default(),
+            processes: BTreeMap::new(),
             disks: BTreeMap::new(),
-            cut_off: BTreeMap::new(),
+            isolated: BTreeMap::new(),
         };
-        for member in cast.members() {
-            room.start(member.id, Disk::blank(), None).await;
+        for member in topology.members() {
+            fixture.start(member.id, Disk::blank(), None).await;
         }
-        room.all_vote().await;
-        room
+        fixture.wait_until_all_vote().await;
+        fixture
     }
 
-    /// Begins the life of a member after `follows`.
-    async fn start(&mut self, id: NodeId, disk: Disk, follows: Option<Incarnation>) {
-        let surroundings = Environment {
+    /// Starts member `id` on `disk`, in the incarnation after `follows`.
+    async fn start(&mut self, id: NodeId, disk: Disk, store_incarnation: Option<Incarnation>) {
+        let environment = Environment {
             plan: ClusterPlan {
                 cluster_id: "room".to_owned(),
-                me: id,
-                members: self.cast.members(),
-                edition: types::Edition::default(),
+                local_id: id,
+                members: self.topology.members(),
+                membership_version: types::MembershipVersion::default(),
                 listen: Listen::Addresses(Vec::new()),
                 data_dir: "(test)".into(),
                 store: raft::StoreKind::default(),
@@ -261,35 +271,35 @@ impl DiskFixture {
                 timing: Timing::default(),
                 limits: self.limits,
             },
-            incarnation: Incarnation(follows.map_or(1, |life| life.0 + 1)),
-            follows,
-            trails: false,
-            silence: false,
-            had_content: false,
+            incarnation: Incarnation(store_incarnation.map_or(1, |process| process.0 + 1)),
+            store_incarnation,
+            store_is_behind: false,
+            started_isolated: false,
+            had_data: false,
             clock: Clock::start(),
             store: disk.clone(),
-            transport: Arc::new(Wire {
-                me: id,
-                directory: Arc::clone(&self.directory),
-                mute: Arc::clone(&self.mute),
+            transport: Arc::new(DirectTransport {
+                local_id: id,
+                servers: Arc::clone(&self.servers),
+                blocked_senders: Arc::clone(&self.blocked_senders),
             }),
             probe: None,
         };
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = start_in(surroundings, &mut subsystem).await.unwrap();
-        self.directory.lock().insert(id, server);
-        let life = Process {
+        let (cluster, server) = start_in(environment, &mut subsystem).await.unwrap();
+        self.servers.lock().insert(id, server);
+        let process = Process {
             cluster,
             disk,
             _subsystem: subsystem,
         };
-        self.lives.insert(id, life);
+        self.processes.insert(id, process);
     }
 
-    async fn all_vote(&self) {
+    async fn wait_until_all_vote(&self) {
         let everybody = || {
-            self.lives.values().all(|life| {
-                let status = life.cluster.control.status();
+            self.processes.values().all(|process| {
+                let status = process.cluster.control.status();
                 let votes = |member: &raft::MemberStatus| member.role == MemberRole::Voter;
                 status.health == Health::Ok && status.members.iter().all(votes)
             })
@@ -298,16 +308,16 @@ impl DiskFixture {
     }
 
     pub(crate) fn cluster(&self, node: NodeId) -> &Cluster {
-        &self.lives[&node].cluster
+        &self.processes[&node].cluster
     }
 
     pub(crate) fn revision(&self, node: NodeId) -> Revision {
         self.cluster(node).control.state().revision()
     }
 
-    /// The highest revision that anybody knows.
+    /// The highest configuration revision on any running member.
     pub(crate) fn newest_revision(&self) -> Revision {
-        let nodes = self.lives.keys();
+        let nodes = self.processes.keys();
         let revisions = nodes.map(|node| self.revision(*node));
         revisions.max().unwrap()
     }
@@ -326,62 +336,62 @@ impl DiskFixture {
         }
     }
 
-    pub(crate) fn fill(&self, node: NodeId) {
-        self.leave(node, 0);
+    pub(crate) fn fill_disk(&self, node: NodeId) {
+        self.set_free_bytes(node, 0);
     }
 
-    pub(crate) fn empty(&self, node: NodeId) {
-        self.leave(node, PLENTY);
+    pub(crate) fn free_disk(&self, node: NodeId) {
+        self.set_free_bytes(node, DEFAULT_FREE_BYTES);
     }
 
-    /// So many bytes are free on a member's disk from now on.
-    pub(crate) fn leave(&self, node: NodeId, free: u64) {
-        self.lives[&node].disk.0.lock().free = free;
+    /// Sets the free space on a member's disk, in bytes.
+    pub(crate) fn set_free_bytes(&self, node: NodeId, free: u64) {
+        self.processes[&node].disk.0.lock().free = free;
     }
 
     pub(crate) fn on_disk(&self, node: NodeId, key: Key) -> Option<Vec<u8>> {
-        self.lives[&node].disk.get(key).unwrap()
+        self.processes[&node].disk.get(key).unwrap()
     }
 
     /// Index of the last entry on a member's disk.
     pub(crate) fn last_on_disk(&self, node: NodeId) -> u64 {
-        let entries = self.lives[&node].disk.entries().unwrap();
+        let entries = self.processes[&node].disk.entries().unwrap();
         entries.last().map_or(0, |(index, _)| *index)
     }
 
-    /// Takes the power from a member.
+    /// Simulates a power loss of a member; its disk is kept.
     pub(crate) fn crash(&mut self, node: NodeId) {
-        self.directory.lock().remove(&node);
-        let life = self.lives.remove(&node).unwrap();
-        self.disks.insert(node, life.disk);
+        self.servers.lock().remove(&node);
+        let incarnation = self.processes.remove(&node).unwrap();
+        self.disks.insert(node, incarnation.disk);
     }
 
-    /// Gives it back, with the disk as it was but for the room on it, for its second life.
+    /// Restarts a crashed member in its second incarnation, on its old disk with free space restored.
     pub(crate) async fn restart(&mut self, node: NodeId) {
         let disk = self.disks.remove(&node).unwrap();
-        disk.0.lock().free = PLENTY;
+        disk.0.lock().free = DEFAULT_FREE_BYTES;
         self.start(node, disk, Some(Incarnation(1))).await;
     }
 
-    /// Nobody hears `node` any more, nor it anybody.
-    pub(crate) fn cut(&mut self, node: NodeId) {
-        let server = self.directory.lock().remove(&node).unwrap();
-        self.cut_off.insert(node, server);
+    /// Partitions `node` from the other members in both directions.
+    pub(crate) fn isolate(&mut self, node: NodeId) {
+        let server = self.servers.lock().remove(&node).unwrap();
+        self.isolated.insert(node, server);
     }
 
-    /// `node` is heard no more, and hears everybody.
-    pub(crate) fn mute(&self, node: NodeId) {
-        self.mute.lock().insert(node);
+    /// Drops the requests that `node` sends; it still receives requests.
+    pub(crate) fn block_sending(&self, node: NodeId) {
+        self.blocked_senders.lock().insert(node);
     }
 
-    /// Everything between `node` and the others is as it was.
-    pub(crate) fn mend(&mut self, node: NodeId) {
-        self.mute.lock().remove(&node);
-        let server = self.cut_off.remove(&node).unwrap();
-        self.directory.lock().insert(node, server);
+    /// Restores full connectivity between the isolated `node` and the other members.
+    pub(crate) fn reconnect(&mut self, node: NodeId) {
+        self.blocked_senders.lock().remove(&node);
+        let server = self.isolated.remove(&node).unwrap();
+        self.servers.lock().insert(node, server);
     }
 
-    /// Waits for a condition, in the test's own time.
+    /// Waits up to a minute of virtual time for a condition, and panics otherwise.
     pub(crate) async fn eventually(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let waiting = async {
             while !holds() {
@@ -389,11 +399,11 @@ impl DiskFixture {
             }
         };
         let held = tokio::time::timeout(Duration::from_mins(1), waiting).await;
-        let status = |life: &Process| life.cluster.control.status();
+        let status = |incarnation: &Process| incarnation.cluster.control.status();
         assert!(
             held.is_ok(),
-            "waited in vain until {what}: {:#?}",
-            self.lives.values().map(status).collect::<Vec<_>>()
+            "timed out waiting until {what}: {:#?}",
+            self.processes.values().map(status).collect::<Vec<_>>()
         );
     }
 }

@@ -16,27 +16,27 @@ use std::time::Duration;
 
 use identity::{Authority, Label, MemberKey, Subject, Token, files};
 use raft::{
-    Applicant, Cluster, ClusterPlan, Dismissed, Health, Issuing, JoinError, Joined, Limits, Listen,
-    Member, MemberKind, MemberRole, Membership, Pace, Timing, TlsFiles,
+    Applicant, Cluster, ClusterPlan, Health, IssuerConfig, JoinError, Joined, Limits, Listen,
+    Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings, Timing, TlsFiles,
 };
 use raft_state::ControlCommand;
 use runtime::{Clock, Subsystem};
-use types::{Edition, Name, NodeId};
+use types::{MembershipVersion, Name, NodeId};
 
 use crate::support::eventually;
 pub(crate) use crate::support::{A, B, W};
 
-/// For a member to end.
+/// Time limit for a member to stop.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One machine.
+/// A test machine with its own directory, keys and loopback address, which can run a cluster member.
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
     cluster_id: String,
-    folder: tempfile::TempDir,
-    /// What its node.toml says.
+    directory: tempfile::TempDir,
+    /// The member list in the machine's `node.toml`.
     members: Vec<Member>,
-    edition: Edition,
+    membership_version: MembershipVersion,
     pub(crate) address: SocketAddr,
     listener: Option<TcpListener>,
     can_sign: bool,
@@ -44,22 +44,22 @@ pub(crate) struct Machine {
     running: Option<(Subsystem, Cluster)>,
 }
 
-/// What every node has in its heartbeat.key; nobody beats here.
+/// The content of the first node's `heartbeat.key`. These tests send no heartbeats.
 pub(crate) const HEARTBEAT_KEY: &str = "the key";
 
-/// What `tandem cluster init` does.
-pub(crate) fn found(cluster: &str, name: &str) -> Machine {
-    found_before(cluster, name, Duration::ZERO)
+/// Bootstraps a cluster with one node, like `tandem cluster init`.
+pub(crate) fn init_cluster(cluster: &str, name: &str) -> Machine {
+    init_cluster_in_the_past(cluster, name, Duration::ZERO)
 }
 
-/// The same, so long ago.
-pub(crate) fn found_before(cluster: &str, name: &str, ago: Duration) -> Machine {
+/// Bootstraps a cluster with one node, as if that had happened `ago` in the past.
+pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration) -> Machine {
     let now = Clock::start().unix_millis() / 1_000 - ago.as_secs();
     let subject = Subject {
         cluster: Label::new(cluster).unwrap(),
         member: Label::new(name).unwrap(),
     };
-    let authority = Authority::found(subject.cluster.clone(), now).unwrap();
+    let authority = Authority::generate(subject.cluster.clone(), now).unwrap();
     let key = MemberKey::generate().unwrap();
     let request = key.request(&subject).unwrap();
     let certificate = authority
@@ -75,14 +75,14 @@ pub(crate) fn found_before(cluster: &str, name: &str, ago: Duration) -> Machine 
     let machine = Machine {
         id: NodeId(1),
         cluster_id: cluster.to_owned(),
-        folder: tempfile::tempdir().unwrap(),
+        directory: tempfile::tempdir().unwrap(),
         members: vec![Member {
             id: NodeId(1),
             name: Name::from(name),
             kind: MemberKind::Node,
             addresses: vec![address],
         }],
-        edition: types::Edition::default(),
+        membership_version: types::MembershipVersion::default(),
         address,
         listener: Some(listener),
         can_sign: true,
@@ -96,18 +96,18 @@ pub(crate) fn found_before(cluster: &str, name: &str, ago: Duration) -> Machine 
     machine
 }
 
-/// What `tandem cluster join` does.
+/// Joins a new machine with `token`, like `tandem cluster join`.
 pub(crate) async fn join(token: &str, name: &str) -> Result<Machine, JoinError> {
     let listener = crate::support::listen();
     let address = listener.local_addr().unwrap();
     let joined = join_with(&Token::parse(token).unwrap(), name, address).await?;
-    assert_eq!(joined.pace, PACE);
+    assert_eq!(joined.timers, CLUSTER_TIMING);
     let machine = Machine {
         id: joined.id,
         cluster_id: joined.cluster,
-        folder: tempfile::tempdir().unwrap(),
+        directory: tempfile::tempdir().unwrap(),
         members: joined.members,
-        edition: joined.edition,
+        membership_version: joined.membership_version,
         address,
         listener: Some(listener),
         can_sign: joined.authority_key.is_some(),
@@ -125,21 +125,21 @@ pub(crate) async fn join(token: &str, name: &str) -> Result<Machine, JoinError> 
     Ok(machine)
 }
 
-/// What the first machine's node.toml says.
-const PACE: Pace = Pace {
+/// The Raft timing in the first machine's `node.toml`, which joining members receive.
+const CLUSTER_TIMING: TimerSettings = TimerSettings {
     rtt_ms: 7,
     election_timeout_ms: 0,
 };
 
-/// As if a configuration had a place for everybody but `nobody`.
-fn has_place(applicant: &Applicant<'_>) -> Result<(), String> {
+/// Accepts every joining member except one named `nobody`, as if only that name were not configured.
+fn check_configured(applicant: &Applicant<'_>) -> Result<(), String> {
     match applicant.name {
         "nobody" => Err("there is no node nobody".to_owned()),
         _ => Ok(()),
     }
 }
 
-/// Only the question.
+/// Sends only the join request, without creating a machine.
 pub(crate) async fn join_with(
     token: &Token,
     name: &str,
@@ -155,7 +155,7 @@ impl Machine {
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
-        self.folder.path().join(file)
+        self.directory.path().join(file)
     }
 
     pub(crate) async fn start(&mut self) {
@@ -165,9 +165,9 @@ impl Machine {
         };
         let plan = ClusterPlan {
             cluster_id: self.cluster_id.clone(),
-            me: self.id,
+            local_id: self.id,
             members: self.members.clone(),
-            edition: self.edition,
+            membership_version: self.membership_version,
             listen: Listen::Bound(vec![listener]),
             data_dir: self.path("data"),
             store: raft::StoreKind::default(),
@@ -175,16 +175,16 @@ impl Machine {
                 ca: self.path("ca.pem"),
                 cert: self.path("member.pem"),
                 key: self.path("member.pem"),
-                issuing: self.can_sign.then(|| Issuing {
+                issuing: self.can_sign.then(|| IssuerConfig {
                     authority_key: self.path("ca-key.pem"),
                     router: Name::from("router"),
                     heartbeat_key: Some(self.path("heartbeat.key")),
-                    pace: PACE,
-                    has_place,
+                    timers: CLUSTER_TIMING,
+                    check_applicant: check_configured,
                 }),
             }),
             timing: Timing {
-                propose: Duration::from_secs(3),
+                propose_timeout: Duration::from_secs(3),
                 ..Timing::default()
             },
             limits: self.limits,
@@ -204,9 +204,9 @@ impl Machine {
         subsystem.stop(TIMEOUT).await;
     }
 
-    /// Keeps the list of members as a node's node.toml does.
-    pub(crate) fn keep_list(&mut self) {
-        (self.members, self.edition) = self.cluster().control.roster();
+    /// Saves the current member list for the next start, as a node does in its `node.toml`.
+    pub(crate) fn save_member_list(&mut self) {
+        (self.members, self.membership_version) = self.cluster().control.roster();
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {
@@ -217,14 +217,14 @@ impl Machine {
         self.cluster().membership.as_ref().unwrap()
     }
 
-    /// Waits until this machine knows that it is a member no more.
-    pub(crate) async fn dismissal(&self) -> Dismissed {
-        let dismissed = self.cluster().control.dismissed();
-        eventually("its dismissal", || dismissed.borrow().is_some()).await;
-        dismissed.borrow().clone().unwrap()
+    /// Waits until this machine is notified of its removal from the cluster.
+    pub(crate) async fn wait_for_removal(&self) -> RemovalNotice {
+        let removed = self.cluster().control.watch_removal();
+        eventually("its removal", || removed.borrow().is_some()).await;
+        removed.borrow().clone().unwrap()
     }
 
-    /// A token for one more machine.
+    /// Creates a join token for one more machine.
     pub(crate) async fn invite(&self, kind: MemberKind) -> String {
         let invitation = self
             .membership()
@@ -233,16 +233,16 @@ impl Machine {
         invitation.unwrap().token
     }
 
-    /// Waits until the list of members is there.
-    pub(crate) async fn listed(&self) {
+    /// Waits until the member list is initialized.
+    pub(crate) async fn wait_for_member_list(&self) {
         eventually("the list of members", || {
             !self.membership().records().is_empty()
         })
         .await;
     }
 
-    /// Waits until this machine knows `ids`, and nobody else, as the voters of both groups.
-    pub(crate) async fn voters_are(&self, ids: &[NodeId]) {
+    /// Waits until this machine reports exactly `ids` as the voters of both Raft groups.
+    pub(crate) async fn wait_for_voters(&self, ids: &[NodeId]) {
         eventually("the voters of both groups", || {
             let cluster = self.cluster();
             [cluster.control.status(), cluster.state.status()]
@@ -258,41 +258,42 @@ impl Machine {
     }
 }
 
-/// A cluster of two nodes and a witness, made as an operator makes it.
+/// Builds a cluster of two nodes and a witness by init and join, as an operator would.
 pub(crate) async fn pair_with_witness() -> [Machine; 3] {
-    let mut a = found("west", "a");
+    let mut a = init_cluster("west", "a");
     a.start().await;
-    a.listed().await;
-    grow(&a).await;
+    a.wait_for_member_list().await;
+    pad_log(&a).await;
     let mut b = join(&a.invite(MemberKind::Node).await, "b").await.unwrap();
     b.start().await;
-    a.voters_are(&[A, B]).await;
-    // The second node can make members, too.
+    a.wait_for_voters(&[A, B]).await;
+    // The second node can also issue join tokens and certificates.
     let mut w = join(&b.invite(MemberKind::Witness).await, "w")
         .await
         .unwrap();
     w.start().await;
     for machine in [&a, &b, &w] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
     }
     [a, b, w]
 }
 
-/// Has `wanted` lead the control group of two nodes and a witness: the other node goes until it does.
-pub(crate) async fn led_by([a, b, w]: &mut [Machine; 3], wanted: NodeId) {
+/// Makes `wanted` the control group's leader, by stopping the other node until it is elected.
+pub(crate) async fn make_leader([a, b, w]: &mut [Machine; 3], wanted: NodeId) {
     let leader = |machine: &Machine| machine.cluster().control.status().leader;
     let rival = if wanted == A { &mut *b } else { &mut *a };
     rival.stop().await;
     eventually("its election", || leader(w) == Some(wanted)).await;
     rival.start().await;
     for machine in [a, b, w] {
-        machine.voters_are(&[A, B, W]).await;
+        machine.wait_for_voters(&[A, B, W]).await;
         assert_eq!(leader(machine), Some(wanted));
     }
 }
 
-/// Fills the log with more than one message carries, so that nobody learns the lists of members in one go.
-async fn grow(machine: &Machine) {
+/// Appends more log entries than one message carries, so that a joining member receives the member lists in several
+/// steps.
+async fn pad_log(machine: &Machine) {
     for _ in 0..30 {
         let name = "nobody's".into();
         let command = ControlCommand::DropCandidate { name };

@@ -11,7 +11,7 @@ use proto::raft::{Header, Kind, Request, SnapshotChunk};
 use raft_state::Checksum;
 use serde::{Deserialize, Serialize};
 
-/// Version byte of everything here.
+/// The format version byte of all payloads in this module.
 const VERSION: u8 = 1;
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
@@ -56,18 +56,18 @@ pub(crate) struct Append<D> {
     pub(crate) vote: Vote,
     pub(crate) previous: Option<LogId>,
     pub(crate) entries: Vec<Entry<D>>,
-    pub(crate) agreed: Option<LogId>,
+    pub(crate) leader_commit: Option<LogId>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct Candidacy {
+pub(crate) struct VoteRequest {
     pub(crate) vote: Vote,
     pub(crate) last: Option<LogId>,
     pub(crate) transfer: bool,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-pub(crate) struct Ballot {
+pub(crate) struct VoteReply {
     pub(crate) vote: Vote,
     pub(crate) granted: bool,
     pub(crate) last: Option<LogId>,
@@ -81,7 +81,7 @@ pub(crate) struct Transfer {
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Description {
+pub(crate) struct SnapshotMetadata {
     pub(crate) vote: Vote,
     pub(crate) last: Option<LogId>,
     pub(crate) membership_at: Option<LogId>,
@@ -89,23 +89,28 @@ pub(crate) struct Description {
     pub(crate) reserved: String,
 }
 
-/// The version, then the value.
-pub(crate) fn bytes(value: &impl Serialize) -> Vec<u8> {
+/// Encodes the version byte followed by `value` in postcard.
+pub(crate) fn encode_payload(value: &impl Serialize) -> Vec<u8> {
     postcard::to_extend(value, vec![VERSION]).unwrap()
 }
 
-/// Reads what [`bytes`] wrote.
-pub(crate) fn read<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
+/// Decodes a payload in the format of [`encode_payload`].
+pub(crate) fn decode_payload<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> T {
     postcard::from_bytes(bytes.strip_prefix(&[VERSION]).unwrap()).unwrap()
 }
 
-/// A question with its digest, as a true member seals it.
-pub(crate) fn sealed(header: &Header, kind: Kind, payload: Vec<u8>) -> Request {
-    sealed_in(header, kind, 0, payload)
+/// Builds a request with a valid checksum, as a real member does.
+pub(crate) fn checksummed_request(header: &Header, kind: Kind, payload: Vec<u8>) -> Request {
+    checksummed_request_in_form(header, kind, 0, payload)
 }
 
-/// The same, for entries in another form.
-pub(crate) fn sealed_in(header: &Header, kind: Kind, form: u32, payload: Vec<u8>) -> Request {
+/// Builds a request with a valid checksum, whose entries are in the encoding `form`.
+pub(crate) fn checksummed_request_in_form(
+    header: &Header,
+    kind: Kind,
+    form: u32,
+    payload: Vec<u8>,
+) -> Request {
     let mut request = Request {
         header: Some(header.clone()),
         kind: kind.into(),
@@ -118,10 +123,10 @@ pub(crate) fn sealed_in(header: &Header, kind: Kind, form: u32, payload: Vec<u8>
     request
 }
 
-/// What a true member says of a question's place and content.
+/// The checksum over a request's header and payload, as a real member computes it.
 fn digest(request: &Request) -> u64 {
     let header = request.header.as_ref().unwrap();
-    let place = (
+    let context = (
         &header.cluster_id,
         header.group,
         header.target,
@@ -131,14 +136,14 @@ fn digest(request: &Request) -> u64 {
         request.kind,
         request.form,
     );
-    let place = Checksum::of(&place).0;
-    Checksum::of_bytes(place.into(), &request.payload).0
+    let context = Checksum::of(&context).0;
+    Checksum::of_bytes(context.into(), &request.payload).0
 }
 
-/// The first message of a stream with a snapshot, with its digest.
-pub(crate) fn labelled(mut first: SnapshotChunk) -> SnapshotChunk {
+/// Sets the checksum of the first message of a snapshot stream.
+pub(crate) fn checksummed_first_chunk(mut first: SnapshotChunk) -> SnapshotChunk {
     let header = first.header.clone().unwrap();
-    let place = (
+    let context = (
         (
             &header.cluster_id,
             header.group,
@@ -153,12 +158,12 @@ pub(crate) fn labelled(mut first: SnapshotChunk) -> SnapshotChunk {
         first.stripped,
         first.asks,
     );
-    let place = Checksum::of(&place).0;
-    first.digest = Some(Checksum::of_bytes(place.into(), &first.description).0);
+    let context = Checksum::of(&context).0;
+    first.digest = Some(Checksum::of_bytes(context.into(), &first.description).0);
     first
 }
 
-/// A chunk with its digest.
+/// Builds a snapshot chunk with a valid checksum.
 pub(crate) fn chunk(position: u64, data: &[u8]) -> SnapshotChunk {
     SnapshotChunk {
         position,

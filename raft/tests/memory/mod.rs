@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::seam::{Environment, Server, start_in};
+use raft::test_support::{Environment, Server, start_in};
 use raft::{
     Cluster, ClusterPlan, GroupStatus, Health, Limits, Listen, Member, MemberKind, MemberRole,
     StoreKind, Timing,
@@ -28,13 +28,13 @@ use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
 pub(crate) use store::SharedStore;
-pub(crate) use transport::{Carried, Cut, Wires};
+pub(crate) use transport::{MemoryNetwork, RecordedMessage, StreamBreak};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
 pub(crate) const W: NodeId = NodeId(3);
 
-/// In virtual time.
+/// Time limit of `eventually`, in virtual time.
 const DEADLINE: Duration = Duration::from_mins(1);
 
 /// Waits for a condition, in virtual time.
@@ -46,12 +46,12 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     };
     assert!(
         tokio::time::timeout(DEADLINE, waiting).await.is_ok(),
-        "waited in vain for: {what}"
+        "timed out waiting for: {what}"
     );
 }
 
-/// A runtime whose time stands still as long as anybody has something to do.
-pub(crate) fn virtual_time() -> tokio::runtime::Runtime {
+/// A single-threaded runtime with a paused clock, which advances only when all tasks are idle.
+pub(crate) fn virtual_time_runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .start_paused(true)
@@ -59,45 +59,45 @@ pub(crate) fn virtual_time() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// Two nodes and a witness that can be stopped and started.
-pub(crate) struct Trio {
-    pub(crate) wires: Arc<Wires>,
+/// An in-memory cluster of two nodes and a witness that can be stopped and started.
+pub(crate) struct MemoryCluster {
+    pub(crate) network: Arc<MemoryNetwork>,
     pub(crate) timing: Timing,
     pub(crate) limits: Limits,
     clock: Clock,
-    lives: BTreeMap<NodeId, u32>,
-    shelves: BTreeMap<NodeId, SharedStore>,
-    /// The lives that used shelves last which were put back.
-    older: BTreeMap<NodeId, Incarnation>,
+    incarnations: BTreeMap<NodeId, u32>,
+    stores: BTreeMap<NodeId, SharedStore>,
+    /// For each store restored from a backup, the incarnation that last used it.
+    restored: BTreeMap<NodeId, Incarnation>,
     running: BTreeMap<NodeId, (Subsystem, Cluster)>,
 }
 
-impl Trio {
+impl MemoryCluster {
     pub(crate) fn new() -> Self {
         Self {
-            wires: Arc::default(),
+            network: Arc::default(),
             timing: Timing::default(),
             limits: Limits::default(),
             clock: Clock::start_at(1_700_000_000 * 1_000_000_000),
-            lives: BTreeMap::new(),
-            shelves: BTreeMap::new(),
-            older: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
+            stores: BTreeMap::new(),
+            restored: BTreeMap::new(),
             running: BTreeMap::new(),
         }
     }
 
-    /// Everybody started, and everybody votes.
+    /// Starts all members and waits until all are voters.
     pub(crate) async fn formed(mut self) -> Self {
         for id in [A, B, W] {
             self.start(id).await;
         }
-        self.all_vote().await;
+        self.wait_until_all_vote().await;
         self
     }
 
-    pub(crate) async fn start(&mut self, me: NodeId) {
-        let life = self.lives.entry(me).or_default();
-        *life += 1;
+    pub(crate) async fn start(&mut self, member_id: NodeId) {
+        let incarnation = self.incarnations.entry(member_id).or_default();
+        *incarnation += 1;
         let member = |(id, kind): (NodeId, MemberKind)| Member {
             id,
             name: Name::from(format!("node-{id}")),
@@ -109,12 +109,12 @@ impl Trio {
             (B, MemberKind::Node),
             (W, MemberKind::Witness),
         ];
-        let surroundings = Environment {
+        let environment = Environment {
             plan: ClusterPlan {
                 cluster_id: "memory".to_owned(),
-                me,
+                local_id: member_id,
                 members: members.map(member).to_vec(),
-                edition: types::Edition::default(),
+                membership_version: types::MembershipVersion::default(),
                 listen: Listen::Addresses(Vec::new()),
                 data_dir: "(in memory)".into(),
                 store: StoreKind::default(),
@@ -122,40 +122,40 @@ impl Trio {
                 timing: self.timing,
                 limits: self.limits,
             },
-            incarnation: Incarnation(*life),
-            follows: self.older.get(&me).copied(),
-            trails: false,
-            silence: self.older.contains_key(&me),
-            had_content: false,
+            incarnation: Incarnation(*incarnation),
+            store_incarnation: self.restored.get(&member_id).copied(),
+            store_is_behind: false,
+            started_isolated: self.restored.contains_key(&member_id),
+            had_data: false,
             clock: self.clock,
-            store: self.shelves.entry(me).or_default().clone(),
-            transport: self.wires.post_of(me),
+            store: self.stores.entry(member_id).or_default().clone(),
+            transport: self.network.transport_for(member_id),
             probe: None,
         };
         let mut subsystem = Subsystem::default();
-        let (cluster, server) = start_in(surroundings, &mut subsystem).await.unwrap();
-        self.wires.connect(me, server);
-        self.running.insert(me, (subsystem, cluster));
+        let (cluster, server) = start_in(environment, &mut subsystem).await.unwrap();
+        self.network.connect(member_id, server);
+        self.running.insert(member_id, (subsystem, cluster));
     }
 
-    /// Ends a member without a word: nothing of it is heard any more.
+    /// Stops a member abruptly; it sends no further messages.
     pub(crate) async fn kill(&mut self, id: NodeId) {
-        self.wires.disconnect(id);
+        self.network.disconnect(id);
         let (subsystem, cluster) = self.running.remove(&id).unwrap();
         drop(cluster);
         subsystem.stop(Duration::ZERO).await;
     }
 
-    /// What is on a member's shelf now, for [`Self::put_back`].
+    /// Copies a member's store, with its incarnation, for [`Self::restore`].
     pub(crate) fn backup(&self, id: NodeId) -> (SharedStore, u32) {
-        let copy = self.shelves.get(&id).unwrap().copied();
-        (copy, *self.lives.get(&id).unwrap())
+        let copy = self.stores.get(&id).unwrap().deep_copy();
+        (copy, *self.incarnations.get(&id).unwrap())
     }
 
-    /// A member that was killed will start with an older shelf, hearing nobody.
-    pub(crate) fn put_back(&mut self, id: NodeId, (copy, life): (SharedStore, u32)) {
-        self.shelves.insert(id, copy);
-        self.older.insert(id, Incarnation(life));
+    /// Restores a backup of a killed member's store. The member will start as if no peer had replied.
+    pub(crate) fn restore(&mut self, id: NodeId, (copy, incarnation): (SharedStore, u32)) {
+        self.stores.insert(id, copy);
+        self.restored.insert(id, Incarnation(incarnation));
     }
 
     pub(crate) fn cluster(&self, id: NodeId) -> &Cluster {
@@ -163,10 +163,10 @@ impl Trio {
     }
 
     pub(crate) fn server(&self, id: NodeId) -> Server {
-        self.wires.server(id).unwrap()
+        self.network.server(id).unwrap()
     }
 
-    pub(crate) async fn all_vote(&self) {
+    pub(crate) async fn wait_until_all_vote(&self) {
         let complete = |status: &GroupStatus| {
             let votes = |member: &raft::MemberStatus| member.role == MemberRole::Voter;
             status.health == Health::Ok

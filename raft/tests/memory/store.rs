@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::StoreError;
-use raft::seam::{Change, Key, KvStore};
+use raft::test_support::{Change, Key, KvStore};
 
 /// Clones share their content, so the store outlives a member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SharedStore(Arc<Mutex<BTreeMap<Vec<u8>, Vec<u8>>>>);
 
 impl SharedStore {
-    /// Another shelf with the same on it.
-    pub(crate) fn copied(&self) -> Self {
+    /// An independent store with the same content.
+    pub(crate) fn deep_copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.0.lock().clone())))
     }
 }

@@ -10,61 +10,61 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
-use raft::seam::{Failure, Lane, Replies, Server, Streaming, Transport};
+use raft::test_support::{Replies, RpcFailure, Server, Streaming, TrafficClass, Transport};
 use runtime::Clock;
 use tokio::sync::mpsc;
 use types::NodeId;
 
-/// Messages under way on one stream.
-const UNDER_WAY: usize = 1_024;
+/// Maximum number of messages in flight on one delayed stream.
+const MAX_IN_FLIGHT: usize = 1_024;
 
-/// A message that was sent.
+/// A Raft message that the in-memory network recorded.
 #[derive(Clone, Debug)]
-pub(crate) enum Carried {
+pub(crate) enum RecordedMessage {
     Call(Request),
     Append(Request),
     Chunk(SnapshotChunk),
     Hello(HelloRequest),
 }
 
-/// How a stream with a snapshot ends early.
+/// The point at which a snapshot stream is broken by fault injection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Cut {
-    /// After so many chunks.
+pub(crate) enum StreamBreak {
+    /// The stream breaks after this many chunks.
     After(usize),
-    /// In the middle of the chunk after so many.
+    /// The stream breaks in the middle of the chunk that follows this many chunks.
     Within(usize),
 }
 
-/// All ways between all members.
+/// The simulated network between all members, with delays, partitions and message recording.
 #[derive(Default)]
-pub(crate) struct Wires {
+pub(crate) struct MemoryNetwork {
     servers: Mutex<BTreeMap<NodeId, Server>>,
-    /// Counts the lives of members that ended: what an ended one still sends is not carried.
-    ends: Mutex<BTreeMap<NodeId, u64>>,
+    /// How often each member has been stopped. Messages from a stopped incarnation are dropped.
+    stop_count: Mutex<BTreeMap<NodeId, u64>>,
     delays: Mutex<BTreeMap<NodeId, Duration>>,
-    /// Those who do not hear each other.
-    parted: Mutex<Vec<[NodeId; 2]>>,
-    carried: Mutex<Vec<(NodeId, NodeId, Carried)>>,
+    /// The pairs of members that cannot reach each other.
+    partitioned: Mutex<Vec<[NodeId; 2]>>,
+    messages: Mutex<Vec<(NodeId, NodeId, RecordedMessage)>>,
     recording: Mutex<bool>,
-    /// What becomes of the next streams with snapshots.
-    cuts: Mutex<VecDeque<Cut>>,
-    /// As long as it is set, nobody can be sent a snapshot, or be asked about one.
+    /// The breaks to inject into the next snapshot streams, in order.
+    stream_breaks: Mutex<VecDeque<StreamBreak>>,
+    /// While set, all snapshot RPCs fail without being sent.
     no_snapshots: Mutex<bool>,
-    snapshots_begun: Mutex<usize>,
+    snapshots_started: Mutex<usize>,
 }
 
-impl Wires {
-    pub(crate) fn post_of(self: &Arc<Self>, me: NodeId) -> Arc<dyn Transport> {
+impl MemoryNetwork {
+    pub(crate) fn transport_for(self: &Arc<Self>, local_id: NodeId) -> Arc<dyn Transport> {
         Arc::new(MemoryTransport {
-            me,
-            ends: self.ends_of(me),
-            wires: Arc::clone(self),
+            local_id,
+            stop_count: self.stop_count_of(local_id),
+            network: Arc::clone(self),
         })
     }
 
-    fn ends_of(&self, id: NodeId) -> u64 {
-        self.ends.lock().get(&id).copied().unwrap_or_default()
+    fn stop_count_of(&self, id: NodeId) -> u64 {
+        self.stop_count.lock().get(&id).copied().unwrap_or_default()
     }
 
     pub(super) fn connect(&self, id: NodeId, server: Server) {
@@ -73,62 +73,66 @@ impl Wires {
 
     pub(super) fn disconnect(&self, id: NodeId) {
         self.servers.lock().remove(&id);
-        *self.ends.lock().entry(id).or_default() += 1;
+        *self.stop_count.lock().entry(id).or_default() += 1;
     }
 
-    pub(crate) fn server(&self, id: NodeId) -> Result<Server, Failure> {
+    pub(crate) fn server(&self, id: NodeId) -> Result<Server, RpcFailure> {
         let server = self.servers.lock().get(&id).cloned();
-        server.ok_or_else(|| Failure::Unsent("nobody is there".to_owned()))
+        server.ok_or_else(|| RpcFailure::NotSent("the member is not running".to_owned()))
     }
 
-    /// From now on everything to and from `far` takes `one_way`.
-    pub(crate) fn put_away(&self, far: NodeId, one_way: Duration) {
-        self.delays.lock().insert(far, one_way);
+    /// Delays all further messages to and from `member` by `one_way`.
+    pub(crate) fn set_latency(&self, member: NodeId, one_way: Duration) {
+        self.delays.lock().insert(member, one_way);
     }
 
-    /// From now on these do not hear each other, and all others do. What is on its way is lost.
-    pub(crate) fn part(&self, pairs: &[[NodeId; 2]]) {
-        *self.parted.lock() = pairs.to_vec();
+    /// Partitions exactly these pairs of members, and reconnects all others. Messages in flight between a pair are
+    /// lost.
+    pub(crate) fn partition(&self, pairs: &[[NodeId; 2]]) {
+        *self.partitioned.lock() = pairs.to_vec();
     }
 
-    fn are_parted(&self, one: NodeId, other: NodeId) -> bool {
-        let parted = self.parted.lock();
-        let mut parted = parted.iter();
-        parted.any(|pair| pair.contains(&one) && pair.contains(&other))
+    fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
+        let partitioned = self.partitioned.lock();
+        let mut partitioned = partitioned.iter();
+        partitioned.any(|pair| pair.contains(&one) && pair.contains(&other))
     }
 
-    /// The next streams with snapshots break, one after the other.
-    pub(crate) fn cut(&self, cuts: impl IntoIterator<Item = Cut>) {
-        self.cuts.lock().extend(cuts);
+    /// Queues breaks for the next snapshot streams, one per stream.
+    pub(crate) fn break_snapshot_streams(
+        &self,
+        stream_breaks: impl IntoIterator<Item = StreamBreak>,
+    ) {
+        self.stream_breaks.lock().extend(stream_breaks);
     }
 
-    /// How many cuts are still to come.
-    pub(crate) fn cuts_left(&self) -> usize {
-        self.cuts.lock().len()
+    /// The number of queued stream breaks that have not been injected yet.
+    pub(crate) fn pending_stream_breaks(&self) -> usize {
+        self.stream_breaks.lock().len()
     }
 
     pub(crate) fn forbid_snapshots(&self, forbidden: bool) {
         *self.no_snapshots.lock() = forbidden;
     }
 
-    /// From now on what is sent is written down.
+    /// Starts recording the messages that members send.
     pub(crate) fn record(&self) {
         *self.recording.lock() = true;
     }
 
-    /// Begins a new page.
-    pub(crate) fn forget(&self) {
-        self.carried.lock().clear();
+    /// Discards the messages recorded so far.
+    pub(crate) fn clear_recording(&self) {
+        self.messages.lock().clear();
     }
 
-    /// What was written down.
-    pub(crate) fn recorded(&self) -> Vec<(NodeId, NodeId, Carried)> {
-        self.carried.lock().clone()
+    /// The recorded messages, each with its sender and recipient.
+    pub(crate) fn recorded(&self) -> Vec<(NodeId, NodeId, RecordedMessage)> {
+        self.messages.lock().clone()
     }
 
-    /// How often somebody has set out to send a snapshot, whether or not anybody was there.
-    pub(crate) fn snapshots_begun(&self) -> usize {
-        *self.snapshots_begun.lock()
+    /// The number of snapshot transfers attempted, whether or not the recipient was running.
+    pub(crate) fn snapshots_started(&self) -> usize {
+        *self.snapshots_started.lock()
     }
 
     fn delay(&self, from: NodeId, to: NodeId) -> Duration {
@@ -138,91 +142,96 @@ impl Wires {
     }
 }
 
-/// One member's transport.
+/// One member's `Transport` on the simulated network.
 #[derive(Clone)]
 struct MemoryTransport {
-    me: NodeId,
-    ends: u64,
-    wires: Arc<Wires>,
+    local_id: NodeId,
+    stop_count: u64,
+    network: Arc<MemoryNetwork>,
 }
 
 impl fmt::Debug for MemoryTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Transport of node {}", self.me)
+        write!(f, "Transport of node {}", self.local_id)
     }
 }
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "what was sent arrives, whether or not the sender still waits"
+    reason = "a sent message is delivered even if the sender stops waiting"
 )]
-fn send(task: impl Future<Output = ()> + Send + 'static) {
+fn spawn_delivery(task: impl Future<Output = ()> + Send + 'static) {
     drop(tokio::spawn(task));
 }
 
 impl MemoryTransport {
-    /// Tasks of the consensus library outlive a member that was killed: what they say is not sent.
-    fn note(&self, to: NodeId, message: impl FnOnce() -> Carried) {
-        let wires = &self.wires;
-        if *wires.recording.lock() && wires.ends_of(self.me) == self.ends {
-            wires.carried.lock().push((self.me, to, message()));
+    /// Records `message`, unless its sender was stopped: openraft's tasks can outlive a killed member.
+    fn record_message(&self, to: NodeId, message: impl FnOnce() -> RecordedMessage) {
+        let network = &self.network;
+        if *network.recording.lock() && network.stop_count_of(self.local_id) == self.stop_count {
+            network.messages.lock().push((self.local_id, to, message()));
         }
     }
 
-    /// Whether this life and the one that `to` has now still last, whenever it is asked.
-    fn both_live(&self, to: NodeId) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
-        let (wires, me, mine) = (Arc::clone(&self.wires), self.me, self.ends);
-        let theirs = self.wires.ends_of(to);
+    /// Returns a check that the current incarnations of this member and of `to` still run and are not partitioned.
+    fn connection_check(&self, to: NodeId) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
+        let (network, local_id, local_stops) =
+            (Arc::clone(&self.network), self.local_id, self.stop_count);
+        let peer_stops = self.network.stop_count_of(to);
         move || {
-            wires.ends_of(me) == mine && wires.ends_of(to) == theirs && !wires.are_parted(me, to)
+            network.stop_count_of(local_id) == local_stops
+                && network.stop_count_of(to) == peer_stops
+                && !network.are_partitioned(local_id, to)
         }
     }
 
-    /// Asks once; who gives up waiting has asked all the same.
-    async fn ask<A: Send + 'static, F>(
+    /// Makes one RPC. The request is delivered even if the caller times out.
+    async fn round_trip<A: Send + 'static, F>(
         &self,
         to: NodeId,
-        patience: Duration,
-        question: impl FnOnce(Server) -> F + Send + 'static,
-    ) -> Result<A, Failure>
+        timeout: Duration,
+        request: impl FnOnce(Server) -> F + Send + 'static,
+    ) -> Result<A, RpcFailure>
     where
-        F: Future<Output = Result<A, Failure>> + Send,
+        F: Future<Output = Result<A, RpcFailure>> + Send,
     {
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let (wires, me) = (Arc::clone(&self.wires), self.me);
-        let live = self.both_live(to);
-        send(async move {
-            tokio::time::sleep(wires.delay(me, to)).await;
+        let (network, local_id) = (Arc::clone(&self.network), self.local_id);
+        let live = self.connection_check(to);
+        spawn_delivery(async move {
+            tokio::time::sleep(network.delay(local_id, to)).await;
             if !live() {
                 return;
             }
-            let reply = match wires.server(to) {
-                Ok(server) => question(server).await,
+            let reply = match network.server(to) {
+                Ok(server) => request(server).await,
                 Err(failure) => Err(failure),
             };
-            tokio::time::sleep(wires.delay(me, to)).await;
+            tokio::time::sleep(network.delay(local_id, to)).await;
             if live() {
                 let _given_up = answer.send(reply);
             }
         });
-        match tokio::time::timeout(patience, answered).await {
+        match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) | Err(_) => Err(Failure::Late(format!("no answer within {patience:?}"))),
+            Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(format!(
+                "no answer within {timeout:?}"
+            ))),
         }
     }
 }
 
-/// Whatever goes in comes out `delay` later, in its order.
-fn later<T: Send + 'static>(
+/// Delays each item of `stream` by `delay`, preserving order.
+fn delayed<T: Send + 'static>(
     mut stream: BoxStream<'static, T>,
     delay: Duration,
 ) -> BoxStream<'static, T> {
     if delay.is_zero() {
         return stream;
     }
-    let (sender, receiver) = mpsc::channel(UNDER_WAY);
+    let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
     let clock = Clock::start();
-    send(async move {
+    spawn_delivery(async move {
         while let Some(item) = stream.next().await {
             if sender.send((clock.now() + delay, item)).await.is_err() {
                 break;
@@ -241,13 +250,13 @@ impl Transport for MemoryTransport {
     fn call(
         &self,
         to: NodeId,
-        _lane: Lane,
-        question: Request,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
-        self.note(to, || Carried::Call(question.clone()));
-        Box::pin(self.ask(to, patience, move |server| async move {
-            server.call(question).await
+        _lane: TrafficClass,
+        request: Request,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
+        self.record_message(to, || RecordedMessage::Call(request.clone()));
+        Box::pin(self.round_trip(to, timeout, move |server| async move {
+            server.call(request).await
         }))
     }
 
@@ -255,31 +264,31 @@ impl Transport for MemoryTransport {
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
-        let (wires, post) = (Arc::clone(&self.wires), self.clone());
-        *wires.snapshots_begun.lock() += 1;
-        if *wires.no_snapshots.lock() {
-            let unsent = Failure::Unsent("no snapshots now".to_owned());
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
+        let (network, transport) = (Arc::clone(&self.network), self.clone());
+        *network.snapshots_started.lock() += 1;
+        if *network.no_snapshots.lock() {
+            let unsent = RpcFailure::NotSent("no snapshots now".to_owned());
             return Box::pin(std::future::ready(Err(unsent)));
         }
-        Box::pin(self.ask(to, patience, move |server| async move {
+        Box::pin(self.round_trip(to, timeout, move |server| async move {
             let mut chunks = chunks;
             let first = chunks.next().await.unwrap();
-            post.note(to, || Carried::Chunk(first.clone()));
+            transport.record_message(to, || RecordedMessage::Chunk(first.clone()));
             let cut = if first.asks {
                 None
             } else {
-                wires.cuts.lock().pop_front()
+                network.stream_breaks.lock().pop_front()
             };
-            let broken = || Err(Failure::Broken("the stream broke".to_owned()));
+            let broken = || Err(RpcFailure::Broken("the stream broke".to_owned()));
             let rest = match cut {
                 None => chunks.map(Ok).boxed(),
-                Some(Cut::After(whole)) => {
+                Some(StreamBreak::After(whole)) => {
                     let end = futures::stream::once(async move { broken() });
                     chunks.take(whole).map(Ok).chain(end).boxed()
                 }
-                Some(Cut::Within(whole)) => {
+                Some(StreamBreak::Within(whole)) => {
                     let numbered = chunks.take(whole + 1).enumerate();
                     let torn = numbered.map(move |(number, mut chunk)| {
                         if number == whole {
@@ -293,7 +302,7 @@ impl Transport for MemoryTransport {
             };
             let rest = rest.inspect(move |chunk| {
                 if let Ok(chunk) = chunk {
-                    post.note(to, || Carried::Chunk(chunk.clone()));
+                    transport.record_message(to, || RecordedMessage::Chunk(chunk.clone()));
                 }
             });
             server.snapshot(first, rest.boxed()).await
@@ -303,13 +312,15 @@ impl Transport for MemoryTransport {
     fn hello(
         &self,
         to: NodeId,
-        question: HelloRequest,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
-        self.note(to, || Carried::Hello(question.clone()));
-        Box::pin(self.ask(to, patience, move |server| async move {
-            server.hello(&question)
-        }))
+        request: HelloRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
+        self.record_message(to, || RecordedMessage::Hello(request.clone()));
+        Box::pin(self.round_trip(
+            to,
+            timeout,
+            move |server| async move { server.hello(&request) },
+        ))
     }
 
     fn streaming(&self) -> Option<&dyn Streaming> {
@@ -321,36 +332,36 @@ impl Streaming for MemoryTransport {
     fn append(
         &self,
         to: NodeId,
-        _lane: Lane,
-        questions: BoxStream<'static, Request>,
-        _patience: Duration,
-    ) -> BoxFuture<'_, Result<Replies, Failure>> {
+        _lane: TrafficClass,
+        requests: BoxStream<'static, Request>,
+        _timeout: Duration,
+    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
         Box::pin(async move {
-            let delay = self.wires.delay(self.me, to);
-            let live = self.both_live(to);
-            let post = self.clone();
-            let questions = questions.map(move |question| {
-                post.note(to, || Carried::Append(question.clone()));
-                question
+            let delay = self.network.delay(self.local_id, to);
+            let live = self.connection_check(to);
+            let transport = self.clone();
+            let requests = requests.map(move |request| {
+                transport.record_message(to, || RecordedMessage::Append(request.clone()));
+                request
             });
-            let questions = later(questions.boxed(), delay);
+            let requests = delayed(requests.boxed(), delay);
             let up = live.clone();
-            let questions = questions.take_while(move |_| futures::future::ready(up()));
-            let mut questions = questions.boxed();
-            let wires = Arc::clone(&self.wires);
+            let requests = requests.take_while(move |_| futures::future::ready(up()));
+            let mut requests = requests.boxed();
+            let network = Arc::clone(&self.network);
             let replies = async move {
-                let Some(first) = questions.next().await else {
+                let Some(first) = requests.next().await else {
                     return futures::stream::empty().boxed();
                 };
-                // A member that is gone says nothing on a stream.
-                let opened = wires.server(to);
-                match opened.and_then(|server| server.append(first, questions.map(Ok).boxed())) {
+                // A stopped member sends no replies on the stream.
+                let opened = network.server(to);
+                match opened.and_then(|server| server.append(first, requests.map(Ok).boxed())) {
                     Ok(replies) => replies,
                     Err(failure) => futures::stream::iter([Err(failure)]).boxed(),
                 }
             };
             let replies = futures::stream::once(replies).flatten();
-            let replies = later(replies.boxed(), delay);
+            let replies = delayed(replies.boxed(), delay);
             let replies = replies.take_while(move |_| futures::future::ready(live()));
             Ok(replies.boxed())
         })

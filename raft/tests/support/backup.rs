@@ -3,94 +3,94 @@
 use std::path::{Path, PathBuf};
 
 use raft::{Cluster, Health};
-use raft_state::{ControlLineage, SurvivalReason};
+use raft_state::{ClusterGeneration, ForcedQuorumReason};
 use runtime::Subsystem;
 use types::NodeId;
 
-use super::{DEADLINE, Lab, eventually};
+use super::{DEADLINE, LoopbackCluster, eventually};
 
-/// A copy of a folder, and where it was taken.
+/// A temporary copy of a directory, with its original path.
 pub(crate) struct Backup {
     copy: tempfile::TempDir,
-    place: PathBuf,
+    path: PathBuf,
 }
 
 impl Backup {
-    /// Copies the folder of a member that does not run, or a part of it.
-    pub(crate) fn of(place: PathBuf) -> Self {
+    /// Copies `path`: the data directory of a stopped member, or a part of it.
+    pub(crate) fn take(path: PathBuf) -> Self {
         let copy = tempfile::tempdir().unwrap();
-        copy_all(&place, copy.path());
-        Self { copy, place }
+        copy_all(&path, copy.path());
+        Self { copy, path }
     }
 
-    /// Puts the copy in the place of what is there now.
-    pub(crate) fn put_back(&self) {
-        std::fs::remove_dir_all(&self.place).unwrap();
-        self.copy_to(&self.place);
+    /// Replaces the original directory with the copy.
+    pub(crate) fn restore(&self) {
+        std::fs::remove_dir_all(&self.path).unwrap();
+        self.copy_to(&self.path);
     }
 
-    /// Overwrites the files of the copy, except the `kept` ones. Newer files stay.
-    pub(crate) fn put_back_except(&self, kept: &[&str]) {
+    /// Restores the copy over the original, except for the `kept` files. Files created since the backup remain.
+    pub(crate) fn restore_except(&self, kept: &[&str]) {
         for name in kept {
             std::fs::remove_file(self.copy.path().join(name)).unwrap();
         }
-        self.copy_to(&self.place);
+        self.copy_to(&self.path);
     }
 
-    /// Puts the copy somewhere else.
-    pub(crate) fn copy_to(&self, place: &Path) {
-        copy_all(self.copy.path(), place);
+    /// Copies the backup to another directory.
+    pub(crate) fn copy_to(&self, path: &Path) {
+        copy_all(self.copy.path(), path);
     }
 }
 
-impl Lab {
-    /// Makes the next life of a member that does not run later than its clock says.
-    pub(crate) fn count_on(&self, id: NodeId, lives: u32) {
-        for folder in ["", "control"] {
-            let noted = self.data_dir(id).join(folder).join("incarnation");
-            let life: u32 = std::fs::read_to_string(&noted)
+impl LoopbackCluster {
+    /// Adds `count` to the stored incarnation of a stopped member, so that its next one is ahead of its clock.
+    pub(crate) fn advance_incarnation(&self, id: NodeId, count: u32) {
+        for directory in ["", "control"] {
+            let noted = self.data_dir(id).join(directory).join("incarnation");
+            let incarnation: u32 = std::fs::read_to_string(&noted)
                 .unwrap()
                 .trim()
                 .parse()
                 .unwrap();
-            std::fs::write(&noted, format!("{}\n", life + lives)).unwrap();
+            std::fs::write(&noted, format!("{}\n", incarnation + count)).unwrap();
         }
     }
 
-    /// Waits until `node` knows that its leader has something else than what was agreed on.
-    pub(crate) async fn contradicted(&self, node: NodeId) {
+    /// Waits until `node` detects that its leader's log conflicts with committed entries.
+    pub(crate) async fn wait_for_log_conflict(&self, node: NodeId) {
         let control = &self.cluster(node).control;
-        eventually("a contradiction", || control.status().contradicted).await;
+        eventually("a contradiction", || control.status().has_log_conflict).await;
     }
 
-    /// An operator has `node` go on without the others, when it has noticed that they are missing.
-    pub(crate) async fn go_on_alone(&self, node: NodeId) -> ControlLineage {
+    /// Waits until `node` has no quorum, and then forces quorum as an operator.
+    pub(crate) async fn force_quorum(&self, node: NodeId) -> ClusterGeneration {
         let control = self.cluster(node).control.clone();
         eventually("there is no quorum", || {
             control.status().health == Health::NoQuorum
         })
         .await;
-        let alone = control.survive(SurvivalReason::Operator, "uid 0".to_owned());
+        let alone = control.force_quorum(ForcedQuorumReason::Operator, "uid 0".to_owned());
         alone.await.unwrap()
     }
 
-    /// Starts a copy of a member beside it, which the others cannot reach.
-    pub(crate) async fn start_double(&self, id: NodeId, copy: &Backup) -> Double {
-        let data_dir = self.folder.path().join(format!("double of {id}"));
+    /// Starts a clone of member `id` from a backup, at an address that the other members do not have.
+    pub(crate) async fn start_clone(&self, id: NodeId, copy: &Backup) -> ClonedMember {
+        let data_dir = self.directory.path().join(format!("double of {id}"));
         copy.copy_to(&data_dir);
         let listener = super::listen();
         let (subsystem, cluster) = self.start_in(id, data_dir, listener).await.unwrap();
-        Double { subsystem, cluster }
+        ClonedMember { subsystem, cluster }
     }
 }
 
-/// A member that runs beside the one whose number it has.
-pub(crate) struct Double {
+/// A clone of a member that runs at the same time as the original, with the same ID.
+pub(crate) struct ClonedMember {
     subsystem: Subsystem,
     cluster: Cluster,
 }
 
-impl Double {
+impl ClonedMember {
     pub(crate) const fn cluster(&self) -> &Cluster {
         &self.cluster
     }

@@ -16,8 +16,8 @@ pub(crate) fn set_config(base: u64, text: &str) -> ControlCommand {
     }
 }
 
-/// A session in its `version`.
-pub(crate) fn put(id: u128, version: u32) -> SessionChange {
+/// A session change that creates or updates session `id` with this `version`.
+pub(crate) fn put_session(id: u128, version: u32) -> SessionChange {
     let inside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9)), 4000);
     let outside = Endpoint::new(IpAddr::V4(Ipv4Addr::new(198, 51, 100, 9)), 53);
     let forward = FlowKey {

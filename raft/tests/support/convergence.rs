@@ -3,13 +3,12 @@
 use raft::{GroupStatus, Health, MemberRole};
 use types::NodeId;
 
-use super::{Lab, eventually, set_config};
+use super::{LoopbackCluster, eventually, set_config};
 
-impl Lab {
-    /// Waits until `members` agree among themselves, and checks that `stranger` is none of them: it has
-    /// tried as long as they took, and is turned away at its first message.
-    pub(crate) async fn refused(&self, stranger: NodeId, members: &[NodeId]) {
-        self.voters_among(members, members).await;
+impl LoopbackCluster {
+    /// Asserts that `members` form a cluster and commit without `rejected`, which stays absent and has no leader.
+    pub(crate) async fn assert_member_rejected(&self, rejected: NodeId, members: &[NodeId]) {
+        self.wait_for_voters_on(members, members).await;
         let proposer = &self.cluster(members[0]).control;
         for number in 0..5 {
             proposer
@@ -19,19 +18,19 @@ impl Lab {
         }
         for member in members {
             let status = self.cluster(*member).control.status();
-            assert_eq!(status.member(stranger).unwrap().role, MemberRole::Absent);
+            assert_eq!(status.member(rejected).unwrap().role, MemberRole::Absent);
         }
-        let status = self.cluster(stranger).control.status();
+        let status = self.cluster(rejected).control.status();
         assert_eq!(status.leader, None);
     }
 
-    /// Waits until everybody who runs knows `ids` as the voters of both groups, led by somebody.
-    pub(crate) async fn all_voters(&self, ids: &[NodeId]) {
+    /// Waits until every running member reports a leader, and `ids` as voters, in both Raft groups.
+    pub(crate) async fn wait_for_voters(&self, ids: &[NodeId]) {
         let running: Vec<_> = self.running.keys().copied().collect();
-        self.voters_among(&running, ids).await;
+        self.wait_for_voters_on(&running, ids).await;
     }
 
-    async fn voters_among(&self, asked: &[NodeId], ids: &[NodeId]) {
+    async fn wait_for_voters_on(&self, observers: &[NodeId], ids: &[NodeId]) {
         let complete = |status: &GroupStatus| {
             status.health == Health::Ok
                 && status.leader.is_some()
@@ -41,8 +40,8 @@ impl Lab {
                         .is_some_and(|member| member.role == MemberRole::Voter)
                 })
         };
-        // An earlier life of a node's number may still be the one that votes.
-        let of_now = |state: &GroupStatus| {
+        // The voter may still be an earlier incarnation of the node.
+        let incarnations_are_current = |state: &GroupStatus| {
             ids.iter().all(|id| {
                 let running = self.running.get(id);
                 let voting = state.member(*id).and_then(|member| member.incarnation);
@@ -50,9 +49,11 @@ impl Lab {
             })
         };
         eventually("everybody votes in both groups", || {
-            asked.iter().map(|id| self.cluster(*id)).all(|cluster| {
+            observers.iter().map(|id| self.cluster(*id)).all(|cluster| {
                 let state = cluster.state.status();
-                complete(&cluster.control.status()) && complete(&state) && of_now(&state)
+                complete(&cluster.control.status())
+                    && complete(&state)
+                    && incarnations_are_current(&state)
             })
         })
         .await;

@@ -11,9 +11,9 @@
 )]
 
 pub(crate) mod backup;
-mod cable;
 mod commands;
 mod convergence;
+mod proxy;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -29,19 +29,19 @@ use runtime::{Clock, Subsystem};
 use types::{Name, NodeId, Revision, SessionChange};
 
 #[allow(unused_imports, reason = "as with dead code above")]
-pub(crate) use commands::{put, set_config};
+pub(crate) use commands::{put_session, set_config};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
 pub(crate) const W: NodeId = NodeId(3);
 
-/// What depends on the disk is tried with each library.
+/// Both storage engines; tests that depend on the store run with each.
 pub(crate) const STORES: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
 
-/// Longer than anything that is waited for; only a failing test takes so long.
+/// Time limit for every wait; only a failing test reaches it.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Waits for a condition.
+/// Polls until `holds` returns true, and panics after `DEADLINE`.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
@@ -50,36 +50,36 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     };
     assert!(
         tokio::time::timeout(DEADLINE, waiting).await.is_ok(),
-        "waited in vain for: {what}"
+        "timed out waiting for: {what}"
     );
 }
 
-/// Waits for the next second, so that a life begins that has a number of its own.
+/// Waits for the next wall-clock second, so that the next incarnation gets a new number.
 pub(crate) async fn next_second() {
     let second = || Clock::start().unix_millis() / 1_000;
     let now = second();
     eventually("the next second", || second() > now).await;
 }
 
-/// Members with their folders; some of them run.
-pub(crate) struct Lab {
+/// A test cluster on loopback, with the data directories of its running and stopped members.
+pub(crate) struct LoopbackCluster {
     cluster_id: String,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     members: Vec<Member>,
     /// Sockets of members that have not run yet.
     listeners: BTreeMap<NodeId, TcpListener>,
     running: BTreeMap<NodeId, (Subsystem, Cluster)>,
     limits: Limits,
     tls: BTreeMap<NodeId, TlsFiles>,
-    /// What members say that they are called, where the others know better.
+    /// Names that members use for themselves, different from those in the other members' plans.
     aliases: BTreeMap<NodeId, Name>,
-    /// What members that start from now on keep their data with.
+    /// The storage engine for members started from now on.
     store: StoreKind,
-    /// Ways to members that can be cut, if this lab has any.
-    cables: BTreeMap<NodeId, cable::Cable>,
+    /// The proxies through which members are reached, if the test simulates partitions.
+    proxies: BTreeMap<NodeId, proxy::TcpProxy>,
 }
 
-impl Lab {
+impl LoopbackCluster {
     pub(crate) fn pair_with_witness() -> Self {
         Self::with(&[
             (1, MemberKind::Node),
@@ -92,7 +92,8 @@ impl Lab {
     pub(crate) async fn formed() -> Self {
         let mut lab = Self::pair_with_witness();
         lab.start_all().await;
-        lab.all_voters(&[NodeId(1), NodeId(2), NodeId(3)]).await;
+        lab.wait_for_voters(&[NodeId(1), NodeId(2), NodeId(3)])
+            .await;
         lab
     }
 
@@ -104,7 +105,7 @@ impl Lab {
         Self::with(&[(1, MemberKind::Node), (3, MemberKind::Witness)])
     }
 
-    pub(crate) fn alone() -> Self {
+    pub(crate) fn single_node() -> Self {
         Self::with(&[(1, MemberKind::Node)])
     }
 
@@ -123,7 +124,7 @@ impl Lab {
         }
         Self {
             cluster_id: "lab".to_owned(),
-            folder: tempfile::tempdir().unwrap(),
+            directory: tempfile::tempdir().unwrap(),
             members,
             listeners,
             running: BTreeMap::new(),
@@ -131,11 +132,11 @@ impl Lab {
             tls: BTreeMap::new(),
             aliases: BTreeMap::new(),
             store: StoreKind::default(),
-            cables: BTreeMap::new(),
+            proxies: BTreeMap::new(),
         }
     }
 
-    /// Commits a configuration on `node`, which is not stale.
+    /// Commits a configuration on `base` through `node`, and asserts that it succeeds.
     pub(crate) async fn commit(&self, node: NodeId, base: u64, text: &str) {
         let outcome = self.cluster(node).control.propose(set_config(base, text));
         let revision = Revision(base + 1);
@@ -143,51 +144,51 @@ impl Lab {
         assert_eq!(outcome.await, Ok(committed));
     }
 
-    /// Tells the cluster of sessions on `node`.
+    /// Publishes session changes from `node` to the state group.
     pub(crate) fn publish(&self, node: NodeId, sessions: Vec<SessionChange>) {
         let state = &self.cluster(node).state;
         state.publish(sessions, vec![]).unwrap();
     }
 
-    /// The members reach each other by cables that can be cut.
-    pub(crate) async fn on_cables(mut self) -> Self {
+    /// Routes all traffic between members through proxies that can be disconnected.
+    pub(crate) async fn with_proxies(mut self) -> Self {
         for member in &self.members {
-            let cable = cable::Cable::to(member.addresses[0]).await;
-            self.cables.insert(member.id, cable);
+            let cable = proxy::TcpProxy::start(member.addresses[0]).await;
+            self.proxies.insert(member.id, cable);
         }
         self
     }
 
-    pub(crate) fn cut(&self) {
-        self.cables.values().for_each(cable::Cable::cut);
+    pub(crate) fn partition(&self) {
+        self.proxies.values().for_each(proxy::TcpProxy::disconnect);
     }
 
-    pub(crate) fn mend(&self) {
-        self.cables.values().for_each(cable::Cable::mend);
+    pub(crate) fn heal_partition(&self) {
+        self.proxies.values().for_each(proxy::TcpProxy::reconnect);
     }
 
-    /// The members as everybody sees them: through the cables where there are some.
-    fn seen(&self) -> Vec<Member> {
+    /// The member list for the members' plans, with proxy addresses if there are proxies.
+    fn advertised_members(&self) -> Vec<Member> {
         let mut members = self.members.clone();
         for member in &mut members {
-            if let Some(cable) = self.cables.get(&member.id) {
+            if let Some(cable) = self.proxies.get(&member.id) {
                 member.addresses = vec![cable.address];
             }
         }
         members
     }
 
-    /// Another cluster whose plan names the sockets of this one's first member.
-    pub(crate) fn stranger_to(other: &Self) -> Self {
-        let mut stranger = Self::pair_with_witness();
-        "another".clone_into(&mut stranger.cluster_id);
+    /// A cluster with another ID, whose plan has the addresses of the first and third member of `other`.
+    pub(crate) fn foreign_cluster_for(other: &Self) -> Self {
+        let mut foreign = Self::pair_with_witness();
+        "another".clone_into(&mut foreign.cluster_id);
         for place in [0, 2] {
-            stranger.members[place] = other.members[place].clone();
+            foreign.members[place] = other.members[place].clone();
         }
-        stranger
+        foreign
     }
 
-    pub(crate) fn keep_in(&mut self, store: StoreKind) {
+    pub(crate) fn set_store_kind(&mut self, store: StoreKind) {
         self.store = store;
     }
 
@@ -196,18 +197,18 @@ impl Lab {
     }
 
     pub(crate) fn limit_unshared(&mut self, bytes: usize) {
-        self.limits.unshared = bytes;
+        self.limits.unreplicated_config_bytes = bytes;
     }
 
     pub(crate) fn snapshot_often(&mut self) {
-        self.limits.log = 8;
+        self.limits.snapshot_interval = 8;
     }
 
-    /// Puts so many addresses that nobody answers at before the one of every member.
+    /// Prepends `count` unreachable addresses to every member's address list.
     pub(crate) fn with_dead_links(mut self, count: usize) -> Self {
         for member in &mut self.members {
             for _ in 0..count {
-                // Bound and closed again: connections are refused there.
+                // The listener is dropped immediately, so connections to it are refused.
                 let dead = listen();
                 member.addresses.insert(0, dead.local_addr().unwrap());
             }
@@ -215,25 +216,25 @@ impl Lab {
         self
     }
 
-    pub(crate) fn secure(&mut self, node: NodeId, files: TlsFiles) {
+    pub(crate) fn set_tls_files(&mut self, node: NodeId, files: TlsFiles) {
         self.tls.insert(node, files);
     }
 
-    /// In the eyes of `node` alone its name is `name`.
-    pub(crate) fn calls_itself(&mut self, node: NodeId, name: &str) {
+    /// Makes `node` use `name` for itself; the other members keep its real name.
+    pub(crate) fn set_alias(&mut self, node: NodeId, name: &str) {
         self.aliases.insert(node, Name::from(name));
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        self.folder.path()
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
-    pub(crate) fn everybody(&self) -> Vec<NodeId> {
+    pub(crate) fn member_ids(&self) -> Vec<NodeId> {
         self.members.iter().map(|member| member.id).collect()
     }
 
     pub(crate) async fn start_all(&mut self) {
-        for id in self.everybody() {
+        for id in self.member_ids() {
             self.start(id).await;
         }
     }
@@ -258,27 +259,27 @@ impl Lab {
         data_dir: PathBuf,
         listener: TcpListener,
     ) -> Result<(Subsystem, Cluster), StartError> {
-        let mut members = self.seen();
+        let mut members = self.advertised_members();
         if let Some(alias) = self.aliases.get(&id) {
             let mine = members.iter_mut().filter(|member| member.id == id);
             mine.for_each(|member| member.name = alias.clone());
         }
         let plan = ClusterPlan {
             cluster_id: self.cluster_id.clone(),
-            me: id,
+            local_id: id,
             members,
-            edition: types::Edition::default(),
+            membership_version: types::MembershipVersion::default(),
             listen: Listen::Bound(vec![listener]),
             data_dir,
             store: self.store,
             tls: self.tls.get(&id).cloned(),
             timing: Timing {
-                propose: Duration::from_secs(3),
+                propose_timeout: Duration::from_secs(3),
                 ..Timing::default()
             },
             limits: self.limits,
         };
-        // For whoever looks into a failure with RUST_LOG; a second call finds it done.
+        // Enable logging by `RUST_LOG`. Later calls fail harmlessly.
         let _done_before = tracing_subscriber::fmt()
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
             .with_test_writer()
@@ -311,16 +312,16 @@ impl Lab {
     }
 
     pub(crate) fn data_dir(&self, id: NodeId) -> PathBuf {
-        self.folder.path().join(id.to_string())
+        self.directory.path().join(id.to_string())
     }
 
-    /// Replaces the disk, which takes until the next second at least: lives are told apart by it.
+    /// Deletes a member's data directory, and waits for the next second so that its next incarnation differs.
     pub(crate) async fn wipe(&self, id: NodeId) {
         std::fs::remove_dir_all(self.data_dir(id)).unwrap();
         next_second().await;
     }
 
-    /// Overwrites the middle of the store, as a bad disk or a careless hand does.
+    /// Overwrites a member's database file with garbage.
     pub(crate) fn damage(&self, id: NodeId) {
         let name = match self.store {
             StoreKind::Sled => "db",
@@ -332,10 +333,10 @@ impl Lab {
         std::fs::write(&file, bytes).unwrap();
     }
 
-    /// Everything in a member's folder.
+    /// The concatenated content of all files in a member's data directory.
     pub(crate) fn bytes_on_disk(&self, id: NodeId) -> Vec<u8> {
-        fn collect(folder: &Path, into: &mut Vec<u8>) {
-            for entry in std::fs::read_dir(folder).unwrap() {
+        fn collect(directory: &Path, into: &mut Vec<u8>) {
+            for entry in std::fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
                 if path.is_dir() {
                     collect(&path, into);
@@ -350,7 +351,7 @@ impl Lab {
     }
 }
 
-/// At a loopback address of its own. The port of a member that is gone or stopped is free, and the kernel may deal it out again.
+/// Binds a listener on a unique loopback address, because the kernel may reuse the port of a stopped member.
 pub(crate) fn listen() -> TcpListener {
     use std::sync::atomic::{AtomicU16, Ordering};
     static NEXT: AtomicU16 = AtomicU16::new(1);

@@ -17,7 +17,7 @@ pub enum Family {
 }
 
 impl Family {
-    /// The text that operators read.
+    /// The family's name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::V4 => "ipv4",
@@ -32,22 +32,22 @@ impl fmt::Display for Family {
     }
 }
 
-/// Election weight of a VRRP router (RFC 9568 §5.2.4); the higher one wins.
+/// The priority of a VRRP router (RFC 9568 §5.2.4); the higher one wins the election.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct Priority(u8);
 
 impl Priority {
     /// Sent by an Active router that gives up its role; never configured.
     pub const RELEASE: Self = Self(0);
-    /// The least that an Active router may say. One that lacks a link says it.
+    /// The lowest priority that an Active router may advertise. A router with a link down advertises it.
     pub const LOWEST: Self = Self(1);
-    /// What a router with all its links says at least: one that somebody works on, or that reaches none of its neighbours,
-    /// keeps the role from one that lacks a link.
-    pub const LEAST_WHOLE: Self = Self(2);
-    /// The router whose own interface has the virtual address.
+    /// The minimum priority of a router with all links up. Even in maintenance, or with all tracked neighbours lost, it
+    /// outranks a router with a link down.
+    pub const MIN_WITH_ALL_LINKS: Self = Self(2);
+    /// The priority of the address owner: the router whose own interface has the virtual address.
     pub const OWNER: Self = Self(255);
 
-    /// A weight that an operator may choose.
+    /// Validates a configured priority; 0 is reserved.
     pub const fn configured(value: u8) -> Result<Self, ReservedPriority> {
         match value {
             0 => Err(ReservedPriority(value)),
@@ -55,15 +55,15 @@ impl Priority {
         }
     }
 
-    /// A weight as it came in; every byte means something.
+    /// A priority received in an advertisement, where every value is valid.
     pub const fn received(value: u8) -> Self {
         Self(value)
     }
 
-    /// What is left of a configured weight when neighbours worth `lost` are out of reach: at least 1, since a node that
-    /// reaches little is still better than none.
+    /// The priority after subtracting the penalty `lost`. The result is at least 1, because a node with poor
+    /// reachability is still better than none.
     #[must_use]
-    pub const fn less(self, lost: u16) -> Self {
+    pub const fn with_penalty(self, lost: u16) -> Self {
         let [high, low] = lost.to_be_bytes();
         match self.0.saturating_sub(low) {
             0 => Self(1),
@@ -92,7 +92,7 @@ pub struct ReservedPriority(pub u8);
 /// A received ADVERTISEMENT that passed every check of RFC 9568 §7.1.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Advert {
-    /// The sender's weight.
+    /// The sender's priority.
     pub priority: Priority,
     /// The sender's Max Advertise Interval.
     pub interval: AdvertInterval,

@@ -11,12 +11,12 @@ use types::{Epoch, NodeId};
 
 use crate::advert::Priority;
 
-/// The verdict of one comparison, seen from here.
+/// The result of an election between two Active routers, from the local router's point of view.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Verdict {
-    /// We stay Active.
+    /// The local router stays Active.
     Stay,
-    /// The other router is Active.
+    /// The local router steps down in favour of the other one.
     Yield,
 }
 
@@ -33,12 +33,14 @@ pub fn by_vrrp(ours: (Priority, IpAddr), theirs: (Priority, IpAddr)) -> Verdict 
     verdict(ours.cmp(&theirs))
 }
 
-/// The epoch that was claimed later is right, whatever the priorities are. Who has more links claims another one.
+/// Elects by epoch: the later claim wins, whatever the priorities are. A node with more links wins by claiming a new
+/// epoch.
 pub fn by_epoch(ours: Epoch, theirs: Epoch) -> Verdict {
     verdict(ours.cmp(&theirs))
 }
 
-/// The pair that hears nothing but adverts: the higher priority, then the greater node number.
+/// Elects between two nodes of a pair that receive only advertisements: the higher priority wins, then the greater node
+/// ID.
 pub fn by_node(ours: (Priority, NodeId), theirs: (Priority, NodeId)) -> Verdict {
     verdict(ours.cmp(&theirs))
 }

@@ -7,15 +7,15 @@
 //!                                    a link down that the peer has
 //! ```
 //!
-//! A Backup with a link down is in Fault: it takes over only after nodes with more links, and serves its
-//! remaining links. A group differs from independent virtual routers in three ways:
+//! A Backup with a link down is in Fault: it takes over only after nodes with more links, and serves its remaining
+//! links. A group differs from independent virtual routers in three ways:
 //!
-//! - Members with a link become Active together. One member that still hears an Active router keeps the
-//!   group Backup, so a partition of the LAN alone does not create two gateways.
-//! - Each takeover has an [`Epoch`]. Within the pair the node with more links wins, then the higher epoch.
-//!   Priority and address decide only against routers without an epoch.
-//! - Heartbeats on the HA links speed up failure detection, and block a takeover while the peer reports
-//!   Active. Their absence alone does not trigger one.
+//! - Members with a link become Active together. One member that still receives advertisements keeps the group Backup,
+//!   so a partition of the LAN alone does not create two gateways.
+//! - Each takeover has an [`Epoch`]. Within the pair the node with more links wins, then the higher epoch. Priority and
+//!   address decide only against routers without an epoch.
+//! - Heartbeats on the HA links speed up failure detection, and block a takeover while the peer reports Active. Their
+//!   absence alone does not trigger one.
 
 mod action;
 mod active;
@@ -34,42 +34,42 @@ mod simulated_failure;
 use types::{Epoch, Instant, NodeId, PeerState};
 
 pub use self::action::{Action, Cause, DetectionSource, DualActive, Report, StateName, Transition};
-pub use self::effective_priority::{LINK, links_down};
+pub use self::effective_priority::{LINK_DOWN_PENALTY, links_down};
 pub use self::event::{Event, GroupPlan, InvalidGroup, MemberId, MemberPlan, PeerClaim};
-pub use self::probing::PROBE_HOLDS;
+pub use self::probing::PROBE_HOLD_TIME;
 pub use self::reconfigure::{MemberOrigin, SETTLE_TIME};
-pub use self::simulated_failure::REHEARSAL;
+pub use self::simulated_failure::SIMULATED_FAILURE_INTERVALS;
 
 use self::backup::Backup;
 use self::dual_active::Conflict;
-use self::effective_priority::Weight;
+use self::effective_priority::PriorityState;
 use self::member::Member;
 use self::peer::Peer;
 use self::probing::Probing;
-use self::simulated_failure::Silence;
+use self::simulated_failure::SimulatedFailure;
 use crate::advert::Advert;
 use crate::router::{RouterEvent, VirtualRouter};
 
-/// A group's state as others see it.
+/// The externally visible state of a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum GroupState {
     /// Not started or stopped.
     Initialize,
-    /// Standby, ready.
+    /// On standby with all links up, ready to take over.
     Backup,
     /// Forwarding under this epoch.
     Active {
-        /// The epoch.
+        /// The epoch that this node claimed for its active role.
         epoch: Epoch,
     },
-    /// Standby with a link down: takes over only when nobody has more links.
+    /// On standby with a link down; takes over only if no other node has more links.
     Fault {
         /// The members whose link is down.
         down: Vec<MemberId>,
     },
 }
 
-/// The state with what belongs to it; members that are down are the members' own knowledge.
+/// The group's internal state with its per-state data. Link states are kept in the members.
 #[derive(Clone, Copy, Debug)]
 enum Role {
     Initialize,
@@ -86,22 +86,22 @@ pub struct Group {
     peer: Peer,
     conflict: Conflict,
     probing: Probing,
-    weight: Weight,
-    /// Others are to take this node for dead.
-    silence: Option<Silence>,
-    /// See [`Event::InjectedFault`].
-    is_feint: bool,
-    /// The highest epoch that anybody has claimed, as far as this node knows.
-    highest: Epoch,
-    /// The same of the router's other groups.
-    elsewhere: Epoch,
+    priority_state: PriorityState,
+    /// Set while this node simulates its own failure for a drill.
+    simulated_failure: Option<SimulatedFailure>,
+    /// Whether link failures are injected for a drill; see [`Event::InjectedFault`].
+    is_fault_injected: bool,
+    /// The highest epoch known to have been claimed for this group by any node.
+    highest_epoch: Epoch,
+    /// The highest epoch known in the router's other redundancy groups.
+    other_groups_epoch: Epoch,
     /// The epoch that this node claimed last.
-    claimed: Epoch,
+    last_claimed_epoch: Epoch,
     /// The end of the start hold.
     ready_at: Instant,
-    /// When an Active router other than us was last heard, by advert or heartbeat.
-    active_heard_at: Option<Instant>,
-    /// Until then the nodes may run different settings.
+    /// When the last advertisement or heartbeat of another Active router was received.
+    active_last_seen_at: Option<Instant>,
+    /// The end of the period after a configuration change in which the nodes may run different settings.
     settles_at: Option<Instant>,
 }
 
@@ -119,25 +119,25 @@ impl Group {
             peer: Peer::new(plan.peer_sources.clone()),
             conflict: Conflict::default(),
             probing: Probing::default(),
-            weight: Weight::of(plan.priority),
-            silence: None,
-            is_feint: false,
-            highest: plan.initial_epoch,
-            elsewhere: Epoch::NONE,
-            claimed: Epoch::NONE,
+            priority_state: PriorityState::of(plan.priority),
+            simulated_failure: None,
+            is_fault_injected: false,
+            highest_epoch: plan.initial_epoch,
+            other_groups_epoch: Epoch::NONE,
+            last_claimed_epoch: Epoch::NONE,
             ready_at: Instant::FAR_FUTURE,
-            active_heard_at: None,
+            active_last_seen_at: None,
             settles_at: None,
             plan,
         })
     }
 
-    /// Which node this is.
+    /// The local node's ID.
     pub const fn node(&self) -> NodeId {
         self.plan.node
     }
 
-    /// The state it is in.
+    /// The group's current state.
     pub fn state(&self) -> GroupState {
         match self.role {
             Role::Initialize => GroupState::Initialize,
@@ -149,7 +149,7 @@ impl Group {
         }
     }
 
-    /// The state's name.
+    /// The group's current state, without its epoch or list of failed links.
     pub fn state_name(&self) -> StateName {
         match self.role {
             Role::Initialize => StateName::Initialize,
@@ -159,9 +159,9 @@ impl Group {
         }
     }
 
-    /// The highest epoch that anybody has claimed, as far as this node knows.
+    /// The highest epoch known to have been claimed for this group by any node.
     pub const fn highest_epoch(&self) -> Epoch {
-        self.highest
+        self.highest_epoch
     }
 
     /// The members' virtual routers, in the order of the plan.
@@ -176,14 +176,14 @@ impl Group {
         self.ready_at
     }
 
-    /// What our heartbeats say; `hears_us` is the link's own knowledge of the other direction.
-    pub fn claim(&self, hears_us: bool, now: Instant) -> PeerClaim {
+    /// The group state to send in a heartbeat. `receives_peer` is whether the peer's heartbeats arrive on that HA link.
+    pub fn claim(&self, receives_peer: bool, now: Instant) -> PeerClaim {
         let (state, epoch, parting) = match self.role {
-            Role::Initialize => (PeerState::Initialize, self.highest, None),
+            Role::Initialize => (PeerState::Initialize, self.highest_epoch, None),
             Role::Backup(backup) => {
                 let has_all_links = self.links_down() == 0;
-                let state = backup.told_to_peer(has_all_links, now);
-                (state, self.highest, backup.parting)
+                let state = backup.heartbeat_state(has_all_links, now);
+                (state, self.highest_epoch, backup.switchover_reason)
             }
             Role::Active { epoch } => (PeerState::Active, epoch, None),
         };
@@ -192,39 +192,39 @@ impl Group {
             state,
             epoch,
             priority: self.plan.priority,
-            lost: self.lost(),
+            lost: self.total_penalty(),
             parting,
-            hears_us,
+            hears_us: receives_peer,
             boot: self.plan.boot,
         }
     }
 
-    /// When the next [`Event::Tick`] is due; `None` while only others can change anything.
+    /// When the next [`Event::Tick`] is due; `None` while no timer is running.
     pub fn next_deadline(&self) -> Option<Instant> {
         match self.role {
             Role::Initialize => None,
             Role::Backup(backup) => {
                 let takeover = self.takeover_due_at(&backup);
-                takeover.into_iter().chain(backup.lingers_until()).min()
+                takeover.into_iter().chain(backup.drain_deadline()).min()
             }
             Role::Active { .. } => self
                 .members
                 .iter()
                 .filter_map(|member| member.router.next_deadline())
-                .chain(self.silence.map(|silence| silence.ends_at))
-                .chain(self.conflict.reminder)
+                .chain(self.simulated_failure.map(|silence| silence.ends_at))
+                .chain(self.conflict.reassert_at)
                 .chain(self.probe_due_at())
                 .min(),
         }
     }
 
-    /// One step. The actions' order is part of their meaning.
+    /// Processes `event`. The returned actions must be executed in order.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         self.settle_if_due(now);
         let mut actions = self.step(event, now);
-        self.weigh(now);
+        self.update_effective_priority(now);
         self.probe_if_due(&mut actions, now);
-        self.hush(actions)
+        self.suppress_if_simulating_failure(actions)
     }
 
     fn step(&mut self, event: Event, now: Instant) -> Vec<Action> {
@@ -232,42 +232,48 @@ impl Group {
             Event::Startup => self.startup(now),
             Event::Shutdown => self.shutdown(now),
             Event::Tick => self.tick(now),
-            Event::Heard { member, advert } => self.heard(member, advert, now),
+            Event::Heard { member, advert } => self.on_advert(member, advert, now),
             Event::LinkUp(member) => self.link_up(member, now),
             Event::LinkDown(member) => self.link_down(member, now),
 
             Event::PeerSources(sources) => {
-                self.peer.learn(sources);
+                self.peer.add_sources(sources);
                 Vec::new()
             }
-            Event::PeerHeartbeat(claim) => self.heartbeat(claim, now),
-            Event::PeerSilent => self.peer_silent(now),
+            Event::PeerHeartbeat(claim) => self.on_heartbeat(claim, now),
+            Event::PeerSilent => self.on_heartbeat_timeout(now),
             Event::Paired(is_paired) => {
                 self.probing.is_paired = is_paired;
                 Vec::new()
             }
-            Event::Probed { member, probe } => self.probed(member, probe, now),
-            Event::RouterSilent(member, silence) => self.router_silent(member, silence, now),
-            Event::SeenEpoch(epoch) => self.seen_epoch(epoch, false, now),
-            Event::PastEpoch(epoch) => self.seen_epoch(epoch, true, now),
+            Event::Probed { member, probe } => self.on_probe(member, probe, now),
+            Event::RouterSilent(member, silence) => self.on_liveness_timeout(member, silence, now),
+            Event::SeenEpoch(epoch) => self.on_cluster_epoch(epoch, false, now),
+            Event::PastEpoch(epoch) => self.on_cluster_epoch(epoch, true, now),
             Event::OtherGroupsEpoch(epoch) => {
-                self.elsewhere = self.elsewhere.max(epoch);
+                self.other_groups_epoch = self.other_groups_epoch.max(epoch);
                 Vec::new()
             }
-            Event::PlayDead => self.play_dead(now),
+            Event::PlayDead => self.start_simulated_failure(now),
             Event::InjectedFault(begins) => {
-                self.is_feint = begins;
+                self.is_fault_injected = begins;
                 Vec::new()
             }
-            Event::Recall => self.recall(),
-            Event::Release(parting) => {
+            Event::Recall => self.request_role_back(),
+            Event::Release(reason) => {
                 let down = self.plan.interval.active_down_interval(self.plan.priority);
-                // Who is not heard may be dead.
-                let downs = if self.peer.audible().is_some() { 3 } else { 1 };
-                self.hand_over(Cause::Release(parting), now + down * downs, now)
+                // A peer without heartbeats may be dead, so wait less before taking the role back.
+                let downs = if self.peer.current_claim().is_some() {
+                    3
+                } else {
+                    1
+                };
+                self.hand_over(Cause::Release(reason), now + down * downs, now)
             }
-            Event::Tracked(handicap) => self.reaches(|weight| weight.handicap = handicap),
-            Event::Maintenance(begins) => self.reaches(|weight| weight.in_maintenance = begins),
+            Event::Tracked(penalty) => self.update_penalties(|weight| weight.penalty = penalty),
+            Event::Maintenance(begins) => {
+                self.update_penalties(|weight| weight.in_maintenance = begins)
+            }
             Event::Late(lateness) => {
                 if let Role::Backup(backup) = &mut self.role {
                     backup.allow_for_lateness(lateness, self.plan.interval.duration(), now);
@@ -287,11 +293,12 @@ impl Group {
         }
     }
 
-    /// One whole down interval of listening comes first, but for an owner.
+    /// Enters Backup, and waits a full `Active_Down_Interval` before taking over, unless this router is the address
+    /// owner.
     fn start_listening(&mut self, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         for member in self.members.iter_mut().filter(|member| member.link_up) {
-            member.last = None;
+            member.last_advert = None;
             member.drive(RouterEvent::Listen, now);
         }
         self.role = Role::Backup(Backup::holding_until(self.ready_at));
@@ -312,42 +319,44 @@ impl Group {
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {
-                let mut actions = self.leave_if_due(now);
+                let mut actions = self.finish_drain_if_due(now);
                 actions.extend(self.take_over_if_due(now));
                 actions
             }
             Role::Active { .. } => {
-                let is_over = self.silence.is_some_and(|silence| silence.ends_at <= now);
+                let is_over = self
+                    .simulated_failure
+                    .is_some_and(|silence| silence.ends_at <= now);
                 let mut actions = if is_over {
-                    self.speak_again()
+                    self.end_simulated_failure()
                 } else {
                     Vec::new()
                 };
                 actions.extend(self.drive_all(RouterEvent::Tick, now));
-                actions.extend(self.remind_rival(now));
+                actions.extend(self.reassert_if_due(now));
                 actions
             }
         }
     }
 
-    fn heard(&mut self, member: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
-        if !self.is_linked(member) {
+    fn on_advert(&mut self, member: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
+        if !self.is_link_up(member) {
             return Vec::new();
         }
-        self.hear_more_than_probes();
+        self.record_advert_or_heartbeat();
         match self.role {
             Role::Initialize => Vec::new(),
-            Role::Backup(_) => self.heard_as_backup(member, advert, now),
-            Role::Active { .. } => self.heard_as_active(member, advert, now),
+            Role::Backup(_) => self.on_advert_as_backup(member, advert, now),
+            Role::Active { .. } => self.on_advert_as_active(member, advert, now),
         }
     }
 
-    /// All virtual routers to Initialize; those that were Active say so.
+    /// Moves all virtual routers to Initialize; those that were Active send priority 0.
     fn stop_members(&mut self, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let forwards = match self.role {
             Role::Initialize => false,
-            Role::Backup(backup) => backup.lingers(),
+            Role::Backup(backup) => backup.is_draining(),
             Role::Active { .. } => true,
         };
         let mut actions: Vec<_> = forwards.then_some(Action::CloseGate).into_iter().collect();
@@ -359,7 +368,7 @@ impl Group {
         actions
     }
 
-    /// Those whose link is down stay in Initialize.
+    /// Passes `event` to every member whose link is up. The others stay in Initialize.
     fn drive_all(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         self.members
             .iter_mut()
@@ -384,11 +393,13 @@ impl Group {
             from,
             to: self.state_name(),
             epoch: match from {
-                StateName::Active => self.claimed,
-                StateName::Initialize | StateName::Backup | StateName::Fault => self.highest,
+                StateName::Active => self.last_claimed_epoch,
+                StateName::Initialize | StateName::Backup | StateName::Fault => self.highest_epoch,
             },
             cause,
-            last_heard_at: self.active_heard_at.filter(|_| cause != Cause::NobodyElse),
+            last_heard_at: self
+                .active_last_seen_at
+                .filter(|_| cause != Cause::NobodyElse),
             detected_at,
             decided_at,
         }))

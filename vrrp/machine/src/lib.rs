@@ -1,11 +1,11 @@
 //! VRRP state machines without sockets, threads or clocks.
 //!
-//! [`VirtualRouter`] implements RFC 9568 §6.4 for one VRID and address family. [`Group`] makes a gateway's
-//! virtual routers fail over together, and adds HA link heartbeats and epochs for dual-active resolution.
-//! Time comes in as [`types::Instant`]; effects go out as enums.
+//! [`VirtualRouter`] implements RFC 9568 §6.4 for one VRID and address family. [`Group`] makes a gateway's virtual
+//! routers fail over together, and adds HA link heartbeats and epochs for dual-active resolution. Time comes in as
+//! [`types::Instant`]; effects go out as enums.
 //!
 //! ```text
-//!   neighbours' answers ──► Tracker ─ handicap ─┐
+//!   neighbours' replies ──► Tracker ─ penalty ──┐
 //!   adverts, probes, heartbeats, links, ticks ► Group ──► gate, adverts, announcements, probes, heartbeats
 //!                                                │ owns
 //!                                  VirtualRouter × members (LAN v4, LAN v6, WAN v4, WAN v6 …)
@@ -22,9 +22,9 @@ pub mod tracking;
 pub use advert::{Advert, Family, Priority, ReservedPriority};
 pub use group::{
     Action, Cause, DetectionSource, DualActive, Event, Group, GroupPlan, GroupState, InvalidGroup,
-    MemberId, MemberOrigin, MemberPlan, PROBE_HOLDS, PeerClaim, REHEARSAL, Report, SETTLE_TIME,
-    StateName, Transition,
+    MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME, PeerClaim, Report, SETTLE_TIME,
+    SIMULATED_FAILURE_INTERVALS, StateName, Transition,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};
-pub use tracking::{PriorityPenalty, Standing, Tracked, Tracker};
+pub use tracking::{NeighborPenaltyInput, NeighborReachability, PriorityPenalty, Tracker};

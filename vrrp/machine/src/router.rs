@@ -23,28 +23,29 @@ use crate::timers::AdvertInterval;
 /// The configuration of a virtual router.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RouterPlan {
-    /// Which virtual router.
+    /// The virtual router ID.
     pub vrid: Vrid,
-    /// Of which family.
+    /// The virtual router's address family.
     pub family: Family,
-    /// Our weight; [`Priority::OWNER`] makes us Active from the start.
+    /// The local priority; with [`Priority::OWNER`] the router is Active from the start.
     pub priority: Priority,
-    /// `Advertisement_Interval`.
+    /// The `Advertisement_Interval` of RFC 9568.
     pub interval: AdvertInterval,
-    /// `Preempt_Mode`; off, unlike the RFC's default: a working gateway is left alone.
+    /// The `Preempt_Mode` of RFC 9568. Unlike in the RFC, it is off by default, so that a working gateway is not
+    /// replaced.
     pub preempt_mode: bool,
-    /// The address that our adverts come from.
+    /// The source address of this router's advertisements.
     pub source: IpAddr,
 }
 
-/// The state with the one timer that runs in it.
+/// The state of a virtual router, with the deadline of that state's timer.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RouterState {
     /// Not started.
     Initialize,
     /// Listening to the Active router.
     Backup {
-        /// `Active_Down_Timer`: when the Active router counts as gone.
+        /// `Active_Down_Timer`: when the Active router is considered down.
         active_down_at: Instant,
     },
     /// Answering for the virtual addresses.
@@ -59,21 +60,21 @@ pub enum RouterState {
 pub enum RouterEvent {
     /// The interface is ready.
     Startup,
-    /// The interface or the process goes away.
+    /// The interface went down, or the process is stopping.
     Shutdown,
     /// Time has passed; due timers fire.
     Tick,
-    /// A valid advert of another router.
-    Heard(Advert),
-    /// The interface is ready, and the group decides when the role is taken. An owner is due at once.
+    /// A valid advertisement was received from another router.
+    AdvertReceived(Advert),
+    /// Start as Backup, and leave the takeover to the redundancy group. An address owner's down timer expires at once.
     Listen,
-    /// The group takes the role now.
+    /// Become Active now, because the redundancy group takes over.
     Promote,
-    /// The group gives the role up and nobody has it yet.
+    /// Become Backup and send priority 0, because the group releases the role before another router has it.
     Withdraw,
-    /// The group gives the role up to a router that has it already.
+    /// Become Backup without sending anything, because another router is already Active.
     Yield,
-    /// Something quicker than its adverts says that the Active router is gone.
+    /// Expire the down timer now, because a faster liveness check has found the Active router down.
     Expire,
 }
 
@@ -86,11 +87,11 @@ pub enum RouterAction {
     Announce,
 }
 
-/// RFC 9568's virtual router; see the module for its diagram.
+/// The state machine of one VRRP virtual router (RFC 9568 §6.4); the module documentation has its diagram.
 #[derive(Clone, Debug)]
 pub struct VirtualRouter {
     plan: RouterPlan,
-    /// `Active_Adver_Interval`: the Active router's, not ours.
+    /// `Active_Adver_Interval`: the advertisement interval of the Active router, which may differ from the local one.
     active_adver_interval: AdvertInterval,
     state: RouterState,
 }
@@ -105,12 +106,12 @@ impl VirtualRouter {
         }
     }
 
-    /// What it was made from.
+    /// The virtual router's configuration.
     pub const fn plan(&self) -> &RouterPlan {
         &self.plan
     }
 
-    /// Our weight from now on. Timers that run are left alone.
+    /// Changes the local priority. Running timers are not affected.
     pub const fn set_priority(&mut self, priority: Priority) {
         self.plan.priority = priority;
     }
@@ -130,22 +131,22 @@ impl VirtualRouter {
         self.plan.interval = interval;
     }
 
-    /// Our adverts come from `source` from now on.
+    /// Changes the source address of the advertisements.
     pub const fn set_source(&mut self, source: IpAddr) {
         self.plan.source = source;
     }
 
-    /// The state it is in.
+    /// The current state.
     pub const fn state(&self) -> RouterState {
         self.state
     }
 
-    /// The interval that a Backup counts with.
+    /// The Active router's advertisement interval, from which a Backup computes its timers.
     pub const fn active_adver_interval(&self) -> AdvertInterval {
         self.active_adver_interval
     }
 
-    /// When the next `Tick` is due; `None` while nothing is awaited.
+    /// When the next `Tick` is due; `None` in Initialize.
     pub const fn next_deadline(&self) -> Option<Instant> {
         match self.state {
             RouterState::Initialize => None,
@@ -154,7 +155,8 @@ impl VirtualRouter {
         }
     }
 
-    /// One step: the rows of RFC 9568 §6.4, then the pairs that mean nothing.
+    /// Processes `event` as specified in RFC 9568 §6.4, and returns the resulting actions. Events that do not apply to
+    /// the current state are ignored.
     #[expect(clippy::match_same_arms, reason = "one arm for each row of the table")]
     pub fn handle(&mut self, event: RouterEvent, now: Instant) -> Vec<RouterAction> {
         use RouterEvent as E;
@@ -170,7 +172,7 @@ impl VirtualRouter {
             (S::Backup { active_down_at }, E::Tick) if now >= active_down_at => {
                 self.become_active(now)
             }
-            (S::Backup { .. }, E::Heard(advert)) => self.heard_as_backup(advert, now),
+            (S::Backup { .. }, E::AdvertReceived(advert)) => self.on_advert_as_backup(advert, now),
             // §6.4.3 Active.
             (S::Active { .. }, E::Shutdown) => {
                 self.stop();
@@ -182,8 +184,8 @@ impl VirtualRouter {
                 };
                 vec![RouterAction::Advertise(self.plan.priority)]
             }
-            (S::Active { .. }, E::Heard(advert)) => self.heard_as_active(advert, now),
-            // The group's orders.
+            (S::Active { .. }, E::AdvertReceived(advert)) => self.on_advert_as_active(advert, now),
+            // Extensions for the redundancy group.
             (S::Initialize, E::Listen) if self.plan.priority == Priority::OWNER => {
                 self.state = S::Backup {
                     active_down_at: now,
@@ -203,17 +205,20 @@ impl VirtualRouter {
                 Vec::new()
             }
             // Nothing to do.
-            (S::Initialize, E::Shutdown | E::Tick | E::Heard(_) | E::Withdraw | E::Yield)
+            (
+                S::Initialize,
+                E::Shutdown | E::Tick | E::AdvertReceived(_) | E::Withdraw | E::Yield,
+            )
             | (S::Initialize | S::Active { .. }, E::Expire)
             | (S::Backup { .. }, E::Startup | E::Listen | E::Tick | E::Withdraw | E::Yield)
             | (S::Active { .. }, E::Startup | E::Listen | E::Tick | E::Promote) => Vec::new(),
         }
     }
 
-    /// RFC 9568 §6.4.2, on an ADVERTISEMENT.
-    fn heard_as_backup(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
+    /// Handles an ADVERTISEMENT in the Backup state (RFC 9568 §6.4.2).
+    fn on_advert_as_backup(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
         if advert.priority == Priority::RELEASE {
-            // The skew alone: the better a Backup is, the sooner it moves.
+            // Wait only the skew time, so that the Backup with the highest priority takes over first.
             let skew = self.active_adver_interval.skew_time(self.plan.priority);
             self.state = RouterState::Backup {
                 active_down_at: now + skew,
@@ -222,18 +227,19 @@ impl VirtualRouter {
         } else if !self.plan.preempt_mode || advert.priority >= self.plan.priority {
             self.become_backup(advert.interval, now)
         } else {
-            // Discarded: the timer runs on, so that we take over when it fires.
+            // Discard the advertisement; the down timer keeps running, and this router preempts when it fires.
             Vec::new()
         }
     }
 
-    /// RFC 9568 §6.4.3, on an ADVERTISEMENT.
-    fn heard_as_active(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
+    /// Handles an ADVERTISEMENT in the Active state (RFC 9568 §6.4.3).
+    fn on_advert_as_active(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
         let ours = (self.plan.priority, self.plan.source);
         let theirs = (advert.priority, advert.source);
         if advert.priority == Priority::RELEASE || election::by_vrrp(ours, theirs) == Verdict::Stay
         {
-            // At once, so that a resigning or losing router and all switches know who is left.
+            // Advertise at once, so that the resigning or losing router and all switches learn which router stays
+            // Active.
             self.state = RouterState::Active {
                 adver_at: now + self.plan.interval.duration(),
             };
@@ -267,7 +273,7 @@ impl VirtualRouter {
     }
 }
 
-/// The beat is kept: a late advert does not move the ones after it, unless a whole one was missed.
+/// The time of the next advertisement. A late one does not shift the schedule, unless a whole interval was missed.
 fn next_advert(due: Instant, interval: AdvertInterval, now: Instant) -> Instant {
     let next = due + interval.duration();
     if next > now {

@@ -16,7 +16,7 @@ impl AdvertInterval {
     /// The RFC's default, one second.
     pub const DEFAULT: Self = Self(100);
 
-    /// An interval as the wire carries it; `None` for 0 and for more than twelve bits.
+    /// Converts the wire value; `None` for 0 and for values of more than twelve bits.
     pub const fn from_centiseconds(value: u16) -> Option<Self> {
         match value {
             1..=4095 => Some(Self(value)),
@@ -24,7 +24,7 @@ impl AdvertInterval {
         }
     }
 
-    /// An interval as an operator writes it.
+    /// Converts a configured duration, which must be a multiple of 10 ms between 10 ms and 40.95 s.
     pub fn from_duration(value: Duration) -> Result<Self, InvalidInterval> {
         let invalid = InvalidInterval(value);
         if !value.as_nanos().is_multiple_of(10_000_000) {
@@ -36,22 +36,22 @@ impl AdvertInterval {
             .ok_or(invalid)
     }
 
-    /// The number on the wire.
+    /// The interval in centiseconds, as sent on the wire.
     pub const fn centiseconds(self) -> u16 {
         self.0
     }
 
-    /// The interval as time.
+    /// The interval as a `Duration`.
     pub const fn duration(self) -> Duration {
         Duration::from_millis(self.0 as u64 * 10)
     }
 
-    /// `Skew_Time`: the better a Backup, the shorter (RFC 9568 §6.1).
+    /// `Skew_Time` (RFC 9568 §6.1), which is shorter for a Backup with a higher priority.
     pub fn skew_time(self, priority: Priority) -> Duration {
         self.duration() * (256 - u32::from(priority.get())) / 256
     }
 
-    /// `Active_Down_Interval`: after this silence the Active router is considered gone.
+    /// `Active_Down_Interval`: the time without advertisements after which the Active router is considered down.
     pub fn active_down_interval(self, priority: Priority) -> Duration {
         self.duration() * 3 + self.skew_time(priority)
     }
@@ -63,7 +63,7 @@ impl fmt::Display for AdvertInterval {
     }
 }
 
-/// Not an interval that an ADVERTISEMENT can carry.
+/// A duration that cannot be encoded as an advertisement interval.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("advertisement interval {0:?} is not a multiple of 10 ms between 10 ms and 40.95 s")]
 pub struct InvalidInterval(pub Duration);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_wire_can_carry_is_an_interval() {
+    fn intervals_that_an_advertisement_cannot_encode_are_rejected() {
         for bad_ms in [0, 5, 15, 40_960, 1_000_000_000] {
             let bad = Duration::from_millis(bad_ms);
             assert_eq!(

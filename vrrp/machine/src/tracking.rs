@@ -23,35 +23,36 @@ use types::Instant;
 
 use crate::timers::AdvertInterval;
 
-/// Questions in a row without an answer, after which a neighbour is lost.
-const MISSES: u32 = 3;
-/// Answers in a row, after which one that was lost is relied on again: at first, and at most.
-const ANSWERS: u32 = 10;
-const MOST_ANSWERS: u32 = 320;
-/// Who was relied on for fewer questions than this has soon been lost again.
-const SOON: u32 = 600;
-/// Neighbours are not asked more often, however fast the adverts are: each question is work for them, and switches count
-/// what comes in at a port.
-pub const SHORTEST: Duration = Duration::from_millis(100);
+/// A neighbour is lost after this many consecutive unanswered probes.
+const MISSES_UNTIL_LOST: u32 = 3;
+/// The consecutive replies that a lost neighbour initially needs to count as reached again. Flapping doubles this, up
+/// to `MAX_RECOVERY_REPLIES`.
+const MIN_RECOVERY_REPLIES: u32 = 10;
+const MAX_RECOVERY_REPLIES: u32 = 320;
+/// A neighbour that is lost again within this many probes of its recovery is flapping.
+const FLAP_WINDOW_PROBES: u32 = 600;
+/// The minimum time between two probes of a neighbour, however short the advertisement interval is. Probes load the
+/// neighbour, and count towards the rate limits of switch ports.
+pub const MIN_TRACKING_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between two questions to a neighbour.
-pub fn question_interval(adverts: AdvertInterval) -> Duration {
-    adverts.duration().max(SHORTEST)
+/// The time between two probes of a tracked neighbour, for the advertisement interval `adverts`.
+pub fn tracking_interval(adverts: AdvertInterval) -> Duration {
+    adverts.duration().max(MIN_TRACKING_INTERVAL)
 }
 
 /// The reachability of a tracked neighbour.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub enum Standing {
-    /// It answers, or nobody knows better yet.
+pub enum NeighborReachability {
+    /// The neighbour replies, or has not yet missed enough probes to be lost.
     Reached,
-    /// It does not answer.
+    /// The neighbour does not reply.
     Lost,
-    /// It answers again, but not yet for long.
+    /// The neighbour replies again, but not yet for long enough to count as reached.
     Returning,
 }
 
-impl Standing {
-    /// The text that operators read.
+impl NeighborReachability {
+    /// The reachability's name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Reached => "reached",
@@ -61,7 +62,7 @@ impl Standing {
     }
 }
 
-impl fmt::Display for Standing {
+impl fmt::Display for NeighborReachability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
@@ -71,148 +72,151 @@ impl fmt::Display for Standing {
 #[derive(Clone, Debug)]
 pub struct Tracker {
     interval: Duration,
-    ask_at: Instant,
-    standing: Standing,
-    /// The last question has not been answered.
-    waits: bool,
-    /// Questions in a row without an answer.
+    next_probe_at: Instant,
+    reachability: NeighborReachability,
+    /// Whether the last probe is still unanswered.
+    awaiting_reply: bool,
+    /// The number of consecutive unanswered probes.
     misses: u32,
-    /// Answers in a row.
-    answers: u32,
-    /// So many are needed to be relied on again.
-    needed: u32,
-    /// When it comes back, one node may notice so much later than the other.
-    apart: Duration,
-    /// Questions since it has been relied on.
-    relied: u32,
+    /// The number of consecutive replies.
+    replies: u32,
+    /// The consecutive replies that a lost neighbour needs to count as reached again.
+    required_replies: u32,
+    /// How much later one node may detect the neighbour's recovery than the other.
+    detection_skew: Duration,
+    /// The number of probes since the neighbour last recovered.
+    probes_since_recovery: u32,
 }
 
 impl Tracker {
-    /// A neighbour that is asked from `now` on. When it comes back, one node may notice so much later than the other:
-    /// `apart`, beside the time between two questions.
-    pub fn new(interval: Duration, apart: Duration, now: Instant) -> Self {
+    /// Starts tracking a neighbour, with the first probe due at `now`. `detection_skew` is how much later one node may
+    /// detect a recovery than the other, in addition to the probe interval.
+    pub fn new(interval: Duration, detection_skew: Duration, now: Instant) -> Self {
         Self {
-            apart,
+            detection_skew,
             interval,
-            ask_at: now,
-            standing: Standing::Reached,
-            waits: false,
+            next_probe_at: now,
+            reachability: NeighborReachability::Reached,
+            awaiting_reply: false,
             misses: 0,
-            answers: 0,
-            needed: ANSWERS,
-            relied: SOON,
+            replies: 0,
+            required_replies: MIN_RECOVERY_REPLIES,
+            probes_since_recovery: FLAP_WINDOW_PROBES,
         }
     }
 
-    /// Asks at another pace from the next question on.
+    /// Changes the probe interval, starting with the next probe.
     pub const fn set_interval(&mut self, interval: Duration) {
         self.interval = interval;
     }
 
-    /// Time between two questions.
+    /// The time between two probes.
     pub const fn interval(&self) -> Duration {
         self.interval
     }
 
-    /// When the next question is due. What has arrived by then must have been handed over.
-    pub const fn ask_at(&self) -> Instant {
-        self.ask_at
+    /// When the next probe is due. Replies that arrive earlier must be delivered first.
+    pub const fn next_probe_at(&self) -> Instant {
+        self.next_probe_at
     }
 
-    /// What is known of it.
-    pub const fn standing(&self) -> Standing {
-        self.standing
+    /// The neighbour's current reachability.
+    pub const fn reachability(&self) -> NeighborReachability {
+        self.reachability
     }
 
-    /// Whether a question is open that should have been answered, or was a moment ago.
+    /// Whether a probe has gone unanswered, or replies resumed too recently for the peer node to have seen them.
     pub fn is_doubtful(&self) -> bool {
-        self.misses > 0 || self.answers < self.settled()
+        self.misses > 0 || self.replies < self.replies_until_certain()
     }
 
-    /// After so many answers the other node has heard of it as well.
-    fn settled(&self) -> u32 {
-        let questions = self.apart.as_nanos() / self.interval.as_nanos().max(1);
-        let questions = u32::try_from(questions).unwrap_or(u32::MAX);
-        questions.saturating_add(MISSES)
+    /// The number of consecutive replies after which the peer node has also seen the recovery.
+    fn replies_until_certain(&self) -> u32 {
+        let probes = self.detection_skew.as_nanos() / self.interval.as_nanos().max(1);
+        let probes = u32::try_from(probes).unwrap_or(u32::MAX);
+        probes.saturating_add(MISSES_UNTIL_LOST)
     }
 
-    /// A question goes out, and the one before it has had its time. However late this is, that was one question; but who has
-    /// slept for longer than a question's time knows nothing until the next answer.
-    pub fn ask(&mut self, now: Instant) {
-        let has_slept = now.saturating_since(self.ask_at) >= self.interval;
-        if self.waits {
-            self.answers = 0;
+    /// Records that a probe is sent, and counts a miss if the previous one is unanswered. However late the call is, it
+    /// counts at most one miss; but after a delay of a whole interval, the neighbour is doubtful until it replies
+    /// again.
+    pub fn on_probe_sent(&mut self, now: Instant) {
+        let has_slept = now.saturating_since(self.next_probe_at) >= self.interval;
+        if self.awaiting_reply {
+            self.replies = 0;
             self.misses += 1;
-            if self.misses >= MISSES {
-                self.lose();
+            if self.misses >= MISSES_UNTIL_LOST {
+                self.mark_lost();
             }
         } else if has_slept {
-            self.answers = 0;
+            self.replies = 0;
             self.misses = self.misses.max(1);
         }
-        self.waits = true;
-        self.relied = self.relied.saturating_add(1);
-        self.ask_at = now + self.interval;
+        self.awaiting_reply = true;
+        self.probes_since_recovery = self.probes_since_recovery.saturating_add(1);
+        self.next_probe_at = now + self.interval;
     }
 
-    /// It is gone: by three questions, or by something that is quicker than they are.
-    pub fn lose(&mut self) {
-        if self.standing == Standing::Reached {
-            self.needed = if self.relied < SOON {
-                (self.needed * 2).min(MOST_ANSWERS)
+    /// Marks the neighbour as lost, after three missed probes or when a faster detection method reports it down.
+    pub fn mark_lost(&mut self) {
+        if self.reachability == NeighborReachability::Reached {
+            self.required_replies = if self.probes_since_recovery < FLAP_WINDOW_PROBES {
+                (self.required_replies * 2).min(MAX_RECOVERY_REPLIES)
             } else {
-                ANSWERS
+                MIN_RECOVERY_REPLIES
             };
         }
-        self.answers = 0;
-        self.misses = self.misses.max(MISSES);
-        self.standing = Standing::Lost;
+        self.replies = 0;
+        self.misses = self.misses.max(MISSES_UNTIL_LOST);
+        self.reachability = NeighborReachability::Lost;
     }
 
-    /// It has answered; what comes twice counts once.
-    pub fn answered(&mut self) {
-        if !core::mem::take(&mut self.waits) {
+    /// Records a reply to the last probe. Duplicate replies are ignored.
+    pub fn on_reply(&mut self) {
+        if !core::mem::take(&mut self.awaiting_reply) {
             return;
         }
         self.misses = 0;
-        self.answers = self.answers.saturating_add(1);
-        match self.standing {
-            Standing::Lost => self.standing = Standing::Returning,
-            Standing::Returning if self.answers >= self.needed.max(self.settled()) => {
-                self.standing = Standing::Reached;
-                self.relied = 0;
+        self.replies = self.replies.saturating_add(1);
+        match self.reachability {
+            NeighborReachability::Lost => self.reachability = NeighborReachability::Returning,
+            NeighborReachability::Returning
+                if self.replies >= self.required_replies.max(self.replies_until_certain()) =>
+            {
+                self.reachability = NeighborReachability::Reached;
+                self.probes_since_recovery = 0;
             }
-            Standing::Reached | Standing::Returning => {}
+            NeighborReachability::Reached | NeighborReachability::Returning => {}
         }
     }
 }
 
-/// One neighbour, as it counts.
+/// A tracked neighbour's state and weight, from which the priority penalty is computed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Tracked {
-    /// What is known of it.
-    pub standing: Standing,
-    /// Something speaks against it.
+pub struct NeighborPenaltyInput {
+    /// The neighbour's current reachability.
+    pub reachability: NeighborReachability,
+    /// Whether the neighbour has recently missed a probe.
     pub is_doubtful: bool,
-    /// What its loss takes from the priority.
+    /// The amount that the neighbour's loss subtracts from the priority.
     pub weight: u8,
 }
 
 /// The priority penalty: the summed weights of unreachable neighbours.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PriorityPenalty {
-    /// Of those that are lost.
+    /// The total weight of lost neighbours.
     pub lost: u16,
-    /// Of those that may be.
+    /// The total weight of neighbours that have recently missed a probe, but are not lost.
     pub doubtful: u16,
-    /// Of those that answer again, but not yet for long.
+    /// The total weight of neighbours that reply again, but do not count as reached yet.
     pub returning: u16,
 }
 
 impl PriorityPenalty {
-    /// Both together.
+    /// The saturating sum of two penalties.
     #[must_use]
-    pub const fn and(self, other: Self) -> Self {
+    pub const fn saturating_add(self, other: Self) -> Self {
         Self {
             lost: self.lost.saturating_add(other.lost),
             doubtful: self.doubtful.saturating_add(other.doubtful),
@@ -220,19 +224,21 @@ impl PriorityPenalty {
         }
     }
 
-    /// The handicap by these neighbours.
-    pub fn of(neighbours: impl IntoIterator<Item = Tracked>) -> Self {
-        let mut handicap = Self::default();
+    /// Sums the weights of `neighbours` by their reachability.
+    pub fn of(neighbours: impl IntoIterator<Item = NeighborPenaltyInput>) -> Self {
+        let mut penalty = Self::default();
         for neighbour in neighbours {
-            let sum = match (neighbour.standing, neighbour.is_doubtful) {
-                (Standing::Lost, _) => &mut handicap.lost,
-                (Standing::Reached | Standing::Returning, true) => &mut handicap.doubtful,
-                (Standing::Returning, false) => &mut handicap.returning,
-                (Standing::Reached, false) => continue,
+            let sum = match (neighbour.reachability, neighbour.is_doubtful) {
+                (NeighborReachability::Lost, _) => &mut penalty.lost,
+                (NeighborReachability::Reached | NeighborReachability::Returning, true) => {
+                    &mut penalty.doubtful
+                }
+                (NeighborReachability::Returning, false) => &mut penalty.returning,
+                (NeighborReachability::Reached, false) => continue,
             };
             *sum = sum.saturating_add(neighbour.weight.into());
         }
-        handicap
+        penalty
     }
 }
 
@@ -244,79 +250,91 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_millis(100);
 
-    /// Asks once for each letter: `a` is answered, `-` is not.
-    fn after(answers: &str) -> Standing {
+    /// Sends one probe per character, where `a` is answered and `-` is not, and returns the resulting reachability.
+    fn reachability_after(answers: &str) -> NeighborReachability {
         let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
         for answer in answers.chars() {
-            tracker.ask(tracker.ask_at());
+            tracker.on_probe_sent(tracker.next_probe_at());
             if answer == 'a' {
-                tracker.answered();
-                tracker.answered();
+                tracker.on_reply();
+                tracker.on_reply();
             }
         }
-        // The last question has its time as well.
-        tracker.ask(tracker.ask_at());
-        tracker.standing()
+        // Let the last probe time out as well.
+        tracker.on_probe_sent(tracker.next_probe_at());
+        tracker.reachability()
     }
 
     #[test]
-    fn three_in_a_row_are_a_loss_and_ten_in_a_row_a_return() {
-        for (answers, standing) in [
-            ("", Standing::Reached),
-            ("--", Standing::Reached),
-            ("--a--a--", Standing::Reached),
-            ("---", Standing::Lost),
-            ("---a", Standing::Returning),
-            ("---aaaaaaaaa", Standing::Returning),
-            ("---aaaaaaaaaa", Standing::Reached),
-            ("---aaaaaaaaa-aaaaaaaaa", Standing::Returning),
-            ("---aaaa---", Standing::Lost),
+    fn neighbor_is_lost_after_three_misses_and_recovers_after_ten_replies() {
+        for (answers, reachability) in [
+            ("", NeighborReachability::Reached),
+            ("--", NeighborReachability::Reached),
+            ("--a--a--", NeighborReachability::Reached),
+            ("---", NeighborReachability::Lost),
+            ("---a", NeighborReachability::Returning),
+            ("---aaaaaaaaa", NeighborReachability::Returning),
+            ("---aaaaaaaaaa", NeighborReachability::Reached),
+            ("---aaaaaaaaa-aaaaaaaaa", NeighborReachability::Returning),
+            ("---aaaa---", NeighborReachability::Lost),
         ] {
-            assert_eq!(after(answers), standing, "{answers:?}");
+            assert_eq!(reachability_after(answers), reachability, "{answers:?}");
         }
     }
 
     #[test]
-    fn who_comes_and_goes_is_relied_on_ever_later_until_it_has_stayed() {
+    fn flapping_doubles_the_replies_needed_until_the_neighbor_is_stable() {
         let again = |answers: usize| "---".to_owned() + &"a".repeat(answers);
         let twice = again(10) + &again(19);
-        assert_eq!(after(&twice), Standing::Returning);
-        assert_eq!(after(&(again(10) + &again(20))), Standing::Reached);
+        assert_eq!(reachability_after(&twice), NeighborReachability::Returning);
+        assert_eq!(
+            reachability_after(&(again(10) + &again(20))),
+            NeighborReachability::Reached
+        );
         let often = again(10) + &again(20) + &again(40) + &again(80) + &again(160) + &again(320);
-        assert_eq!(after(&(often.clone() + &again(319))), Standing::Returning);
-        assert_eq!(after(&(often + &again(320))), Standing::Reached);
-        assert_eq!(after(&(again(10 + 600) + &again(10))), Standing::Reached);
+        assert_eq!(
+            reachability_after(&(often.clone() + &again(319))),
+            NeighborReachability::Returning
+        );
+        assert_eq!(
+            reachability_after(&(often + &again(320))),
+            NeighborReachability::Reached
+        );
+        assert_eq!(
+            reachability_after(&(again(10 + 600) + &again(10))),
+            NeighborReachability::Reached
+        );
     }
 
     #[test]
-    fn a_thread_that_slept_has_missed_one_question_and_not_all_that_it_did_not_ask() {
+    fn stalled_thread_counts_only_one_missed_probe() {
         let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
-        tracker.ask(Instant::START);
+        tracker.on_probe_sent(Instant::START);
         let late = Instant::START + Duration::from_mins(1);
-        tracker.ask(late);
-        assert_eq!(tracker.standing(), Standing::Reached);
-        assert_eq!(tracker.ask_at(), late + INTERVAL);
+        tracker.on_probe_sent(late);
+        assert_eq!(tracker.reachability(), NeighborReachability::Reached);
+        assert_eq!(tracker.next_probe_at(), late + INTERVAL);
     }
 
     #[test]
-    fn who_has_slept_knows_nothing_until_the_next_answer() {
+    fn neighbor_is_doubtful_after_a_thread_stall_until_it_replies() {
         let mut tracker = Tracker::new(INTERVAL, Duration::ZERO, Instant::START);
-        tracker.ask(Instant::START);
-        tracker.answered();
-        let late = tracker.ask_at() + INTERVAL;
-        for _ in 0..MISSES {
-            tracker.ask(late.max(tracker.ask_at()));
+        tracker.on_probe_sent(Instant::START);
+        tracker.on_reply();
+        let late = tracker.next_probe_at() + INTERVAL;
+        for _ in 0..MISSES_UNTIL_LOST {
+            tracker.on_probe_sent(late.max(tracker.next_probe_at()));
             assert!(tracker.is_doubtful());
-            tracker.answered();
+            tracker.on_reply();
         }
         assert!(!tracker.is_doubtful());
     }
 
     proptest! {
-        /// A neighbour dies for both nodes and comes back, at any moment between their questions, and the one that stands by
-        /// may have slept.
+        /// A neighbour fails and recovers for both nodes, at any time relative to their probes, and the standby's
+        /// thread may stall.
         #[test]
-        fn while_one_node_is_sure_of_a_loss_that_both_have_the_other_one_doubts(
+        fn standby_doubts_a_neighbor_whenever_the_active_node_has_lost_it(
             phase_us in 0_u64..100_000,
             dies_us in 0_u64..1_000_000,
             dead_us in 0_u64..2_000_000,
@@ -332,17 +350,17 @@ mod tests {
             let dead = at(1_000_000 + dies_us)..at(1_000_000 + dies_us + dead_us);
             let mut now = Instant::START;
             while now < at(6_000_000) {
-                let (next, other) = (active.ask_at(), wakes_at(standby.ask_at()));
-                // Who wakes looks before it speaks.
+                let (next, other) = (active.next_probe_at(), wakes_at(standby.next_probe_at()));
+                // A thread that wakes updates its tracker before it sends a heartbeat.
                 let tracker = if next < other { &mut active } else { &mut standby };
                 now = next.min(other);
-                tracker.ask(now);
+                tracker.on_probe_sent(now);
                 if !dead.contains(&now) {
-                    tracker.answered();
+                    tracker.on_reply();
                 }
-                let is_asleep = wakes_at(standby.ask_at()) != standby.ask_at() && now >= standby.ask_at();
-                if active.standing() == Standing::Lost && !is_asleep {
-                    let doubts = standby.is_doubtful() || standby.standing() == Standing::Lost;
+                let is_asleep = wakes_at(standby.next_probe_at()) != standby.next_probe_at() && now >= standby.next_probe_at();
+                if active.reachability() == NeighborReachability::Lost && !is_asleep {
+                    let doubts = standby.is_doubtful() || standby.reachability() == NeighborReachability::Lost;
                     prop_assert!(doubts, "at {now}");
                 }
             }
@@ -350,20 +368,21 @@ mod tests {
     }
 
     #[test]
-    fn weights_add_up_beyond_a_byte() {
-        let of =
-            |neighbours: &[(Standing, bool, u8)]| {
-                PriorityPenalty::of(neighbours.iter().map(|(standing, is_doubtful, weight)| {
-                    Tracked {
-                        standing: *standing,
+    fn penalty_sums_neighbor_weights_beyond_255() {
+        let of = |neighbours: &[(NeighborReachability, bool, u8)]| {
+            PriorityPenalty::of(
+                neighbours
+                    .iter()
+                    .map(|(reachability, is_doubtful, weight)| NeighborPenaltyInput {
+                        reachability: *reachability,
                         is_doubtful: *is_doubtful,
                         weight: *weight,
-                    }
-                }))
-            };
-        let (lost, returning) = (Standing::Lost, Standing::Returning);
+                    }),
+            )
+        };
+        let (lost, returning) = (NeighborReachability::Lost, NeighborReachability::Returning);
         assert_eq!(
-            of(&[(Standing::Reached, false, 200)]),
+            of(&[(NeighborReachability::Reached, false, 200)]),
             PriorityPenalty::default()
         );
         assert_eq!(
@@ -371,7 +390,7 @@ mod tests {
                 (lost, true, 250),
                 (returning, false, 70),
                 (lost, true, 30),
-                (Standing::Reached, true, 4),
+                (NeighborReachability::Reached, true, 4),
                 (returning, true, 3),
             ]),
             PriorityPenalty {
@@ -383,10 +402,10 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_asked_ten_times_a_second_at_most() {
+    fn neighbors_are_probed_at_most_ten_times_a_second() {
         for (centiseconds, millis) in [(1, 100), (10, 100), (100, 1_000)] {
             let adverts = AdvertInterval::from_centiseconds(centiseconds).unwrap();
-            assert_eq!(question_interval(adverts), Duration::from_millis(millis));
+            assert_eq!(tracking_interval(adverts), Duration::from_millis(millis));
         }
     }
 }

@@ -12,23 +12,23 @@ use vrrp_machine::{
     MemberPlan, PeerClaim, Priority, PriorityPenalty, RouterState,
 };
 
-const ME: NodeId = NodeId(1);
-const MEMBERS: u8 = 3;
+const LOCAL_NODE: NodeId = NodeId(1);
+const MEMBER_COUNT: u8 = 3;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn the_group_is_one_value_and_its_effects_come_in_order(
+    fn members_share_one_state_and_actions_are_correctly_ordered(
         preempt in any::<bool>(),
         events in proptest::collection::vec((0_u64..40_000, event()), 1..200),
     ) {
         let mut group = group(preempt);
         let mut now = Instant::START;
         let mut gate = None;
-        let mut lingers = false;
+        let mut is_draining = false;
         let mut highest = Epoch::NONE;
-        let mut links = [true; MEMBERS as usize];
+        let mut links = [true; MEMBER_COUNT as usize];
         for (wait_us, event) in events {
             now += Duration::from_micros(wait_us);
             match event {
@@ -36,73 +36,73 @@ proptest! {
                 Event::LinkDown(member) => links[usize::from(member.0)] = false,
                 _ => {}
             }
-            let told = match &event {
+            let received_epoch = match &event {
                 Event::PeerHeartbeat(claim) => claim.epoch,
                 Event::SeenEpoch(epoch) | Event::PastEpoch(epoch) => *epoch,
                 _ => Epoch::NONE,
             };
             let probed = if let Event::Probed { probe, .. } = &event { Some(probe.epoch) } else { None };
             let actions = group.handle(event, now);
-            // A probe is not always believed.
-            let told = probed.filter(|epoch| *epoch == group.highest_epoch()).unwrap_or(told);
-            check_order(&actions, (gate, lingers))?;
+            // A probe's epoch is not always accepted.
+            let received_epoch = probed.filter(|epoch| *epoch == group.highest_epoch()).unwrap_or(received_epoch);
+            check_order(&actions, (gate, is_draining))?;
             for action in &actions {
                 match action {
                     Action::OpenGate(epoch) => {
                         prop_assert!(*epoch > highest, "an epoch is never claimed twice");
-                        prop_assert!(*epoch > told);
-                        prop_assert_eq!(epoch.owner(), Some(ME));
+                        prop_assert!(*epoch > received_epoch);
+                        prop_assert_eq!(epoch.owner(), Some(LOCAL_NODE));
                         gate = Some(*epoch);
-                        lingers = false;
+                        is_draining = false;
                     }
-                    Action::Linger => {
+                    Action::Drain => {
                         gate = None;
-                        lingers = true;
+                        is_draining = true;
                     }
                     Action::CloseGate => {
                         gate = None;
-                        lingers = false;
+                        is_draining = false;
                     }
                     _ => {}
                 }
             }
-            highest = highest.max(told).max(gate.unwrap_or(Epoch::NONE));
+            highest = highest.max(received_epoch).max(gate.unwrap_or(Epoch::NONE));
             prop_assert_eq!(group.highest_epoch(), highest);
             check_state(&group, gate, links)?;
             let stands_by = matches!(group.state(), GroupState::Backup | GroupState::Fault { .. });
-            prop_assert!(!lingers || stands_by);
-            prop_assert!((gate.is_none() && !lingers) || links.contains(&true));
+            prop_assert!(!is_draining || stands_by);
+            prop_assert!((gate.is_none() && !is_draining) || links.contains(&true));
         }
     }
 
-    /// Whatever has happened: with nothing but time, a gate does not stay open for what still comes.
+    /// After any sequence of events, timer ticks alone end the draining.
     #[test]
-    fn a_farewell_ends(
+    fn draining_after_a_switchover_always_ends(
         preempt in any::<bool>(),
         events in proptest::collection::vec((0_u64..40_000, event()), 1..100),
     ) {
         let mut group = group(preempt);
         let mut now = Instant::START;
-        let mut lingers = false;
+        let mut is_draining = false;
         for (wait_us, event) in events {
             now += Duration::from_micros(wait_us);
-            lingers = stays(lingers, &group.handle(event, now));
+            is_draining = is_draining_after(is_draining, &group.handle(event, now));
         }
-        lingers = stays(lingers, &group.handle(Event::Release(SwitchoverReason::Stop), now));
-        let mut turns = 0;
-        while lingers {
-            turns += 1;
-            prop_assert!(turns < 100, "it still lingers after {now}");
+        is_draining = is_draining_after(is_draining, &group.handle(Event::Release(SwitchoverReason::Stop), now));
+        let mut ticks = 0;
+        while is_draining {
+            ticks += 1;
+            prop_assert!(ticks < 100, "still draining after {now}");
             let due = group.next_deadline();
             prop_assert!(due.is_some(), "it waits for nothing");
             now = now.max(due.unwrap_or(now));
-            lingers = stays(lingers, &group.handle(Event::Tick, now));
+            is_draining = is_draining_after(is_draining, &group.handle(Event::Tick, now));
         }
     }
 
-    /// A deadline lies in the past only until it has been served: the shell must not spin.
+    /// Handling a deadline always moves it into the future, so that the driver does not spin.
     #[test]
-    fn serving_a_deadline_moves_it(
+    fn tick_at_the_deadline_moves_the_deadline_into_the_future(
         events in proptest::collection::vec((0_u64..40_000, event()), 1..100),
     ) {
         let mut group = group(false);
@@ -119,30 +119,30 @@ proptest! {
     }
 
     #[test]
-    fn events_survive_a_recording(event in event()) {
+    fn events_round_trip_through_json(event in event()) {
         let text = serde_json::to_string(&event).unwrap();
         prop_assert_eq!(serde_json::from_str::<Event>(&text).unwrap(), event);
     }
 }
 
-/// Whether a gate is open for what still comes behind these effects.
-fn stays(lingers: bool, actions: &[Action]) -> bool {
+/// Whether the group is draining after `actions`, given whether it was before.
+fn is_draining_after(is_draining: bool, actions: &[Action]) -> bool {
     actions
         .iter()
-        .fold(lingers, |lingers, action| match action {
-            Action::Linger => true,
+        .fold(is_draining, |is_draining, action| match action {
+            Action::Drain => true,
             Action::OpenGate(_) | Action::CloseGate => false,
-            _ => lingers,
+            _ => is_draining,
         })
 }
 
 fn check_state(
     group: &Group,
     gate: Option<Epoch>,
-    links: [bool; MEMBERS as usize],
+    links: [bool; MEMBER_COUNT as usize],
 ) -> Result<(), TestCaseError> {
     let states: Vec<_> = group.routers().map(|(_, router)| router.state()).collect();
-    // Those without a link have no part in it.
+    // Members whose link is down stay in Initialize.
     for (state, up) in states.iter().zip(links) {
         prop_assert!(up || *state == RouterState::Initialize);
     }
@@ -180,22 +180,23 @@ fn check_state(
     Ok(())
 }
 
-/// Closed before a resignation, or open only for what still comes; open before an advert or an announcement.
+/// Checks that the epoch fence is closed or draining before priority 0 is sent, and open before any other advertisement
+/// or announcement.
 fn check_order(
     actions: &[Action],
-    (gate, mut lingers): (Option<Epoch>, bool),
+    (gate, mut is_draining): (Option<Epoch>, bool),
 ) -> Result<(), TestCaseError> {
     let mut open = gate.is_some();
     for action in actions {
         match action {
-            Action::OpenGate(_) => (open, lingers) = (true, false),
-            Action::Linger => {
-                prop_assert!(open, "only who has the role hands it over");
-                (open, lingers) = (false, true);
+            Action::OpenGate(_) => (open, is_draining) = (true, false),
+            Action::Drain => {
+                prop_assert!(open, "only an Active node starts draining");
+                (open, is_draining) = (false, true);
             }
             Action::CloseGate => {
-                prop_assert!(open || lingers, "closed once only");
-                (open, lingers) = (false, false);
+                prop_assert!(open || is_draining, "closed once only");
+                (open, is_draining) = (false, false);
             }
             Action::Advertise { priority, .. } => {
                 prop_assert_eq!(open, *priority != Priority::RELEASE);
@@ -216,17 +217,17 @@ fn group(preempt_mode: bool) -> Group {
     let mut group = Group::new(GroupPlan {
         uptime_tiebreaker: false,
         boot: 1,
-        node: ME,
+        node: LOCAL_NODE,
         priority: Priority::configured(100).unwrap(),
         preempt_mode,
         interval: AdvertInterval::from_centiseconds(1).unwrap(),
-        members: (0..MEMBERS).map(member).collect(),
+        members: (0..MEMBER_COUNT).map(member).collect(),
         peer_sources: vec![IpAddr::from([192, 0, 2, 20])],
         initial_epoch: Epoch::NONE,
         start_hold: Duration::from_millis(5),
     })
     .unwrap();
-    for id in 0..MEMBERS {
+    for id in 0..MEMBER_COUNT {
         group.handle(Event::LinkUp(MemberId(id)), Instant::START);
     }
     group.handle(Event::Paired(true), Instant::START);
@@ -235,7 +236,7 @@ fn group(preempt_mode: bool) -> Group {
 }
 
 fn event() -> impl Strategy<Value = Event> {
-    let member = || (0..MEMBERS).prop_map(MemberId);
+    let member = || (0..MEMBER_COUNT).prop_map(MemberId);
     prop_oneof![
         1 => Just(Event::Startup),
         1 => Just(Event::Shutdown),

@@ -1,4 +1,4 @@
-//! RFC 9568 §6.4 row by row: the virtual router alone, without group and cluster.
+//! Tests of a single virtual router against each rule of RFC 9568 §6.4, without a redundancy group or cluster.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
@@ -13,7 +13,7 @@ use vrrp_machine::{
 };
 
 const SECOND: Duration = Duration::from_secs(1);
-const OURS: u8 = 100;
+const LOCAL_PRIORITY: u8 = 100;
 
 /// §6.4.1: the address owner does not wait.
 #[test]
@@ -24,18 +24,18 @@ fn an_owner_that_starts_advertises_and_announces_and_is_active() {
     assert_eq!(router.state(), active_until(at(1_000)));
 }
 
-/// §6.4.1: everybody else listens for one down interval of its own.
+/// §6.4.1: a router other than the owner first waits for its own down interval.
 #[test]
 fn a_router_that_starts_listens_for_its_down_interval() {
-    let mut router = router(OURS, false);
+    let mut router = router(LOCAL_PRIORITY, false);
     assert_eq!(router.handle(RouterEvent::Startup, at(0)), []);
-    assert_eq!(router.state(), backup_until(at(0) + down(SECOND)));
+    assert_eq!(router.state(), backup_until(at(0) + down_interval(SECOND)));
 }
 
 /// §6.4.2: Shutdown of a Backup is silent.
 #[test]
 fn a_backup_shuts_down_silently() {
-    let mut router = backup(OURS, false);
+    let mut router = backup(LOCAL_PRIORITY, false);
     assert_eq!(router.handle(RouterEvent::Shutdown, at(5)), []);
     assert_eq!(router.state(), RouterState::Initialize);
     assert_eq!(router.next_deadline(), None);
@@ -44,13 +44,13 @@ fn a_backup_shuts_down_silently() {
 /// §6.4.2: `Active_Down_Timer` fires.
 #[test]
 fn a_backup_becomes_active_when_the_down_timer_fires_and_not_before() {
-    let mut router = backup(OURS, false);
-    let due = at(0) + down(SECOND);
+    let mut router = backup(LOCAL_PRIORITY, false);
+    let due = at(0) + down_interval(SECOND);
     let just_before = Instant::from_nanos(due.as_nanos() - 1);
     assert_eq!(router.handle(RouterEvent::Tick, just_before), []);
     assert_eq!(
         router.handle(RouterEvent::Tick, due),
-        [Advertise(Priority::received(OURS)), Announce]
+        [Advertise(Priority::received(LOCAL_PRIORITY)), Announce]
     );
     assert_eq!(router.state(), active_until(due + SECOND));
 }
@@ -58,9 +58,9 @@ fn a_backup_becomes_active_when_the_down_timer_fires_and_not_before() {
 /// §6.4.2: when the Active router resigns, a Backup waits its skew time and no more.
 #[test]
 fn a_backup_takes_over_one_skew_time_after_the_active_router_resigns() {
-    let mut router = backup(OURS, false);
-    hear(&mut router, 200, HIGH, at(0));
-    assert_eq!(hear(&mut router, 0, HIGH, at(500)), []);
+    let mut router = backup(LOCAL_PRIORITY, false);
+    receive_advert(&mut router, 200, HIGHER_ADDRESS, at(0));
+    assert_eq!(receive_advert(&mut router, 0, HIGHER_ADDRESS, at(500)), []);
     let takeover = at(500) + SECOND * (256 - 100) / 256;
     assert_eq!(router.next_deadline(), Some(takeover));
     assert_eq!(router.handle(RouterEvent::Tick, takeover).len(), 2);
@@ -68,40 +68,49 @@ fn a_backup_takes_over_one_skew_time_after_the_active_router_resigns() {
 
 /// §6.4.2: the Active router's interval is adopted, and both timers are computed from it.
 #[test]
-fn a_backup_counts_with_the_interval_that_the_active_router_announces() {
-    let mut router = backup(OURS, false);
-    router.handle(RouterEvent::Heard(advert(200, HIGH, 10)), at(100));
+fn backup_computes_its_timers_from_the_active_routers_interval() {
+    let mut router = backup(LOCAL_PRIORITY, false);
+    router.handle(
+        RouterEvent::AdvertReceived(advert(200, HIGHER_ADDRESS, 10)),
+        at(100),
+    );
     let fast = Duration::from_millis(100);
-    assert_eq!(router.state(), backup_until(at(100) + down(fast)));
-    hear_with(&mut router, 0, HIGH, 10, at(200));
+    assert_eq!(router.state(), backup_until(at(100) + down_interval(fast)));
+    receive_advert_with_interval(&mut router, 0, HIGHER_ADDRESS, 10, at(200));
     assert_eq!(
         router.state(),
         backup_until(at(200) + fast * (256 - 100) / 256)
     );
 }
 
-/// §6.4.2: with `Preempt_Mode` false every living router keeps us Backup.
+/// §6.4.2: with `Preempt_Mode` false, any Active router keeps this one Backup.
 #[test]
-fn a_backup_that_does_not_preempt_listens_to_a_worse_router() {
-    let mut router = backup(OURS, false);
-    hear(&mut router, 1, LOW, at(700));
-    assert_eq!(router.state(), backup_until(at(700) + down(SECOND)));
+fn backup_without_preemption_accepts_lower_priority_adverts() {
+    let mut router = backup(LOCAL_PRIORITY, false);
+    receive_advert(&mut router, 1, LOWER_ADDRESS, at(700));
+    assert_eq!(
+        router.state(),
+        backup_until(at(700) + down_interval(SECOND))
+    );
 }
 
-/// §6.4.2: with `Preempt_Mode` true a worse router is not heard, an equal one is.
+/// §6.4.2: with `Preempt_Mode` true, a lower priority is discarded and an equal one is accepted.
 #[test]
-fn a_backup_that_preempts_ignores_a_worse_router_only() {
-    let mut router = backup(OURS, true);
-    hear(&mut router, OURS - 1, HIGH, at(700));
-    assert_eq!(router.state(), backup_until(at(0) + down(SECOND)));
-    hear(&mut router, OURS, LOW, at(800));
-    assert_eq!(router.state(), backup_until(at(800) + down(SECOND)));
+fn preempting_backup_discards_only_lower_priority_adverts() {
+    let mut router = backup(LOCAL_PRIORITY, true);
+    receive_advert(&mut router, LOCAL_PRIORITY - 1, HIGHER_ADDRESS, at(700));
+    assert_eq!(router.state(), backup_until(at(0) + down_interval(SECOND)));
+    receive_advert(&mut router, LOCAL_PRIORITY, LOWER_ADDRESS, at(800));
+    assert_eq!(
+        router.state(),
+        backup_until(at(800) + down_interval(SECOND))
+    );
 }
 
-/// §6.4.3: Shutdown tells the Backups.
+/// §6.4.3: Shutdown notifies the Backups with priority 0.
 #[test]
 fn an_active_router_that_shuts_down_sends_priority_zero() {
-    let mut router = active(OURS);
+    let mut router = active(LOCAL_PRIORITY);
     assert_eq!(
         router.handle(RouterEvent::Shutdown, at(9_000)),
         [Advertise(Priority::RELEASE)]
@@ -109,20 +118,20 @@ fn an_active_router_that_shuts_down_sends_priority_zero() {
     assert_eq!(router.state(), RouterState::Initialize);
 }
 
-/// §6.4.3: `Adver_Timer` fires; the beat does not drift when the timer is served late.
+/// §6.4.3: `Adver_Timer` fires; the schedule does not drift when the timer is handled late.
 #[test]
-fn an_active_router_advertises_on_its_beat() {
-    let mut router = active(OURS);
+fn active_router_advertises_on_schedule_without_drift() {
+    let mut router = active(LOCAL_PRIORITY);
     let RouterState::Active { adver_at } = router.state() else {
         panic!("not Active");
     };
     let served = adver_at + Duration::from_millis(3);
     assert_eq!(
         router.handle(RouterEvent::Tick, served),
-        [Advertise(Priority::received(OURS))]
+        [Advertise(Priority::received(LOCAL_PRIORITY))]
     );
     assert_eq!(router.next_deadline(), Some(adver_at + SECOND));
-    // After a long sleep the beat starts anew: no burst makes up for what was missed.
+    // After a long stall the schedule restarts, without a burst for the missed advertisements.
     let awake = adver_at + SECOND * 10;
     assert_eq!(router.handle(RouterEvent::Tick, awake).len(), 1);
     assert_eq!(router.next_deadline(), Some(awake + SECOND));
@@ -130,90 +139,102 @@ fn an_active_router_advertises_on_its_beat() {
 
 /// §6.4.3: another router resigns.
 #[test]
-fn an_active_router_answers_a_resignation_at_once() {
-    let mut router = active(OURS);
+fn active_router_advertises_at_once_after_receiving_priority_zero() {
+    let mut router = active(LOCAL_PRIORITY);
     assert_eq!(
-        hear(&mut router, 0, HIGH, at(9_000)),
-        [Advertise(Priority::received(OURS))]
+        receive_advert(&mut router, 0, HIGHER_ADDRESS, at(9_000)),
+        [Advertise(Priority::received(LOCAL_PRIORITY))]
     );
     assert_eq!(router.state(), active_until(at(10_000)));
 }
 
 /// §6.4.3: the greater priority wins, and between equals the greater address.
 #[test]
-fn an_active_router_yields_to_a_better_one() {
-    for (priority, source) in [(OURS + 1, LOW), (OURS, HIGH)] {
-        let mut router = active(OURS);
-        assert_eq!(hear_with(&mut router, priority, source, 20, at(9_000)), []);
+fn active_router_yields_to_a_higher_priority_or_address() {
+    for (priority, source) in [
+        (LOCAL_PRIORITY + 1, LOWER_ADDRESS),
+        (LOCAL_PRIORITY, HIGHER_ADDRESS),
+    ] {
+        let mut router = active(LOCAL_PRIORITY);
+        assert_eq!(
+            receive_advert_with_interval(&mut router, priority, source, 20, at(9_000)),
+            []
+        );
         let adopted = Duration::from_millis(200);
-        assert_eq!(router.state(), backup_until(at(9_000) + down(adopted)));
+        assert_eq!(
+            router.state(),
+            backup_until(at(9_000) + down_interval(adopted))
+        );
     }
 }
 
-/// §6.4.3, new in RFC 9568: the loser is told at once.
+/// §6.4.3, new in RFC 9568: the winner advertises at once to notify the loser.
 #[test]
-fn an_active_router_answers_a_worse_one_at_once() {
-    for (priority, source) in [(OURS - 1, HIGH), (OURS, LOW)] {
-        let mut router = active(OURS);
+fn active_router_advertises_at_once_after_a_losing_advert() {
+    for (priority, source) in [
+        (LOCAL_PRIORITY - 1, HIGHER_ADDRESS),
+        (LOCAL_PRIORITY, LOWER_ADDRESS),
+    ] {
+        let mut router = active(LOCAL_PRIORITY);
         assert_eq!(
-            hear(&mut router, priority, source, at(9_000)),
-            [Advertise(Priority::received(OURS))]
+            receive_advert(&mut router, priority, source, at(9_000)),
+            [Advertise(Priority::received(LOCAL_PRIORITY))]
         );
         assert_eq!(router.state(), active_until(at(10_000)));
     }
 }
 
-/// What the table does not list changes nothing.
+/// Events that RFC 9568 §6.4 does not list for a state are ignored.
 #[test]
-fn events_that_mean_nothing_in_a_state_change_nothing() {
-    let heard = RouterEvent::Heard(advert(200, HIGH, 100));
+fn events_that_do_not_apply_to_a_state_are_ignored() {
+    let received = RouterEvent::AdvertReceived(advert(200, HIGHER_ADDRESS, 100));
     for event in [
         RouterEvent::Shutdown,
         RouterEvent::Tick,
-        heard,
+        received,
         RouterEvent::Withdraw,
         RouterEvent::Yield,
     ] {
-        let mut fresh = router(OURS, false);
+        let mut fresh = router(LOCAL_PRIORITY, false);
         assert_eq!(fresh.handle(event, at(1)), []);
         assert_eq!(fresh.state(), RouterState::Initialize);
     }
     for event in [RouterEvent::Startup, RouterEvent::Promote] {
-        let mut router = active(OURS);
+        let mut router = active(LOCAL_PRIORITY);
         let before = router.state();
         assert_eq!(router.handle(event, at(9_000)), []);
         assert_eq!(router.state(), before);
     }
 }
 
-/// The group's orders, which the RFC does not know.
+/// The redundancy group's extension events, which are not in the RFC.
 #[test]
-fn the_group_promotes_withdraws_and_makes_yield() {
-    let mut router = backup(OURS, false);
+fn promote_withdraw_and_yield_events_change_the_router_state() {
+    let mut router = backup(LOCAL_PRIORITY, false);
     assert_eq!(
         router.handle(RouterEvent::Promote, at(5)),
-        [Advertise(Priority::received(OURS)), Announce]
+        [Advertise(Priority::received(LOCAL_PRIORITY)), Announce]
     );
     assert_eq!(
         router.handle(RouterEvent::Withdraw, at(6)),
         [Advertise(Priority::RELEASE)]
     );
-    assert_eq!(router.state(), backup_until(at(6) + down(SECOND)));
+    assert_eq!(router.state(), backup_until(at(6) + down_interval(SECOND)));
     router.handle(RouterEvent::Promote, at(7));
     assert_eq!(router.handle(RouterEvent::Yield, at(8)), []);
-    assert_eq!(router.state(), backup_until(at(8) + down(SECOND)));
+    assert_eq!(router.state(), backup_until(at(8) + down_interval(SECOND)));
 }
 
-const LOW: &str = "192.0.2.1";
-const US: &str = "192.0.2.2";
-const HIGH: &str = "192.0.2.3";
+const LOWER_ADDRESS: &str = "192.0.2.1";
+const LOCAL_ADDRESS: &str = "192.0.2.2";
+const HIGHER_ADDRESS: &str = "192.0.2.3";
 
 fn at(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
-/// Three intervals and the skew of priority 100, written out.
-fn down(interval: Duration) -> Duration {
+/// The `Active_Down_Interval` at priority 100, computed independently: three intervals plus the skew time.
+fn down_interval(interval: Duration) -> Duration {
     interval * 3 + interval * 156 / 256
 }
 
@@ -232,7 +253,7 @@ fn router(priority: u8, preempt_mode: bool) -> VirtualRouter {
         priority: Priority::received(priority),
         interval: AdvertInterval::DEFAULT,
         preempt_mode,
-        source: address(US),
+        source: address(LOCAL_ADDRESS),
     })
 }
 
@@ -260,11 +281,16 @@ fn advert(priority: u8, source: &str, centiseconds: u16) -> Advert {
     }
 }
 
-fn hear(router: &mut VirtualRouter, priority: u8, source: &str, now: Instant) -> Vec<RouterAction> {
-    hear_with(router, priority, source, 100, now)
+fn receive_advert(
+    router: &mut VirtualRouter,
+    priority: u8,
+    source: &str,
+    now: Instant,
+) -> Vec<RouterAction> {
+    receive_advert_with_interval(router, priority, source, 100, now)
 }
 
-fn hear_with(
+fn receive_advert_with_interval(
     router: &mut VirtualRouter,
     priority: u8,
     source: &str,
@@ -272,7 +298,7 @@ fn hear_with(
     now: Instant,
 ) -> Vec<RouterAction> {
     router.handle(
-        RouterEvent::Heard(advert(priority, source, centiseconds)),
+        RouterEvent::AdvertReceived(advert(priority, source, centiseconds)),
         now,
     )
 }

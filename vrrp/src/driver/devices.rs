@@ -13,9 +13,9 @@ impl Driver {
         if now < self.link_checks.next_at {
             return;
         }
-        let is_active = self.speaks();
+        let is_active = self.is_advertising();
         self.link_checks
-            .configure(self.orders.link_checks.load_full());
+            .configure(self.requests.link_checks.load_full());
         self.link_checks
             .tick(&self.members, is_active, &mut self.buffer, now);
         if self
@@ -28,17 +28,17 @@ impl Driver {
         self.next_status_at = now;
     }
 
-    /// Compares every device with what the machine knows. All flags change before the first event,
-    /// so that nothing is sent to a device that is down as well.
+    /// Compares each device's link state with the state machine's, and dispatches the changes. All flags are updated
+    /// before the first event, so that nothing is sent on another device that is also down.
     pub(super) fn check_devices(&mut self, now: Instant) {
         let mut changed = Vec::new();
         for member in &mut self.members {
-            if self.orders.is_leaving(&member.plan) {
+            if self.requests.is_leaving(&member.plan) {
                 continue;
             }
             member.has_carrier = member.port().is_some_and(FramePort::has_device)
                 && !self
-                    .orders
+                    .requests
                     .without_carrier
                     .load()
                     .contains(&member.plan.device)
@@ -48,7 +48,7 @@ impl Driver {
                 && self
                     .injected_fault
                     .is_none_or(|fault| !member.plan.interfaces.contains(&fault.interface));
-            if member.look(up) {
+            if member.set_link_up(up) {
                 changed.push((member.id, member.device().to_owned(), member.link_up));
             }
         }
@@ -58,11 +58,11 @@ impl Driver {
             } else {
                 MachineEvent::LinkDown(*id)
             };
-            self.give(event, now);
+            self.dispatch(event, now);
         }
         changed.dedup_by(|(_, a, _), (_, b, _)| a == b);
         for (_, device, up) in changed {
-            self.tell(Event::LinkState { device, up });
+            self.emit_event(Event::LinkState { device, up });
         }
     }
 }

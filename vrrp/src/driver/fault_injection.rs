@@ -1,7 +1,7 @@
 //! Injects a link failure for a drill. The state machine receives the same event as for a real one.
 
 use types::{Giid, Instant, PeerState};
-use vrrp_machine::{Event as MachineEvent, REHEARSAL};
+use vrrp_machine::{Event as MachineEvent, SIMULATED_FAILURE_INTERVALS};
 
 use super::Driver;
 
@@ -14,15 +14,15 @@ pub(super) struct InjectedFault {
 
 impl Driver {
     pub(super) fn inject_fault(&mut self, interface: Giid, now: Instant) {
-        if self.speaks() && self.injected_fault.is_none() {
-            let ends_at = now + self.plan.settings.interval * REHEARSAL;
+        if self.is_advertising() && self.injected_fault.is_none() {
+            let ends_at = now + self.plan.settings.interval * SIMULATED_FAILURE_INTERVALS;
             self.injected_fault = Some(InjectedFault { interface, ends_at });
-            self.give(MachineEvent::InjectedFault(true), now);
+            self.dispatch(MachineEvent::InjectedFault(true), now);
             self.check_devices(now);
         }
     }
 
-    /// The other node has the role, or will not take it.
+    /// Ends the injected fault once the peer has taken the role or is gone, or the deadline has passed.
     pub(super) fn clear_expired_fault(&mut self, now: Instant) {
         let is_taken = self.peer.is_none_or(|peer| peer.state == PeerState::Active);
         if self
@@ -30,7 +30,7 @@ impl Driver {
             .take_if(|injected_fault| is_taken || now >= injected_fault.ends_at)
             .is_some()
         {
-            self.give(MachineEvent::InjectedFault(false), now);
+            self.dispatch(MachineEvent::InjectedFault(false), now);
             self.check_devices(now);
         }
     }

@@ -27,7 +27,9 @@ pub(super) struct PeerWatch {
 
 impl Driver {
     pub(super) fn drain_liveness(&mut self, now: Instant) {
-        let own = self.speaks().then(|| self.group.claim(false, now).boot);
+        let own = self
+            .is_advertising()
+            .then(|| self.group.claim(false, now).boot);
         let mut has_replied = false;
         for member in &mut self.members {
             let mut hellos = Vec::new();
@@ -106,7 +108,7 @@ impl Driver {
             .filter(|it| it.liveness.path.state() != PathState::Unknown);
         for member in verified.map(|it| it.id).collect::<Vec<_>>() {
             // An advertisement in the second half of this time, while the probes were sent, overrules them.
-            self.give(MachineEvent::RouterSilent(member, (now - since) * 2), now);
+            self.dispatch(MachineEvent::RouterSilent(member, (now - since) * 2), now);
         }
         self.watch_peer(None, now);
     }

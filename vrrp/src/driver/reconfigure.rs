@@ -9,18 +9,18 @@ use super::Driver;
 use crate::bound_member::{BoundMember, BoundSettings};
 use crate::member::Member;
 use crate::plan::StartError;
-use crate::socket::close_elsewhere;
+use crate::socket::close_in_background;
 
 impl Driver {
     pub(super) fn follow_settings(&mut self, now: Instant) {
-        let wanted = self.orders.settings();
-        if Arc::ptr_eq(&wanted, &self.followed) {
+        let wanted = self.requests.settings();
+        if Arc::ptr_eq(&wanted, &self.last_settings) {
             return;
         }
         if let Err(error) = self.reconfigure(&wanted, now) {
             tracing::error!(group = %self.plan.group, ?error, "cannot apply the VRRP settings; the old ones stay in use");
         }
-        close_elsewhere(std::mem::replace(&mut self.followed, wanted));
+        close_in_background(std::mem::replace(&mut self.last_settings, wanted));
     }
 
     fn reconfigure(&mut self, wanted: &BoundSettings, now: Instant) -> Result<(), StartError> {
@@ -45,7 +45,7 @@ impl Driver {
             member.id = id;
             if let MemberOrigin::Added { link_up } = origin {
                 member.link_up = link_up;
-            } else if member.follow(bound) && member.link_up && self.speaks() {
+            } else if member.reconfigure(bound) && member.link_up && self.is_advertising() {
                 member.announcer.start(now);
             }
             self.members.push(member);
@@ -54,8 +54,8 @@ impl Driver {
         self.resignations.clear();
         self.plan.settings.clone_from(&wanted.settings);
         self.links.set_timers(&self.plan);
-        self.neighbors.set_interval(self.group.question_interval());
-        self.neighbors.follow(&self.tracked, now);
+        self.neighbors.set_interval(self.group.tracking_interval());
+        self.neighbors.reconfigure(&self.tracked, now);
         self.perform(actions, now);
         self.check_devices(now);
         self.next_status_at = now;
@@ -66,7 +66,7 @@ impl Driver {
         match self
             .members
             .iter()
-            .find(|it| wanted.plan.continues(&it.plan))
+            .find(|it| wanted.plan.is_same_router(&it.plan))
         {
             Some(member) => MemberOrigin::Kept(member.id),
             None => MemberOrigin::Added {

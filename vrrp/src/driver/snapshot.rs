@@ -10,13 +10,13 @@ use super::Driver;
 use crate::plan::GroupPlan;
 use crate::status::{GroupStatus, PeerStatus, Scheduling};
 
-/// The snapshot's age at most.
-const STATUS_EVERY: Duration = Duration::from_millis(100);
-/// Between the moments at which two nodes find the same of themselves, or run the commit that asks for it.
-const CONDITIONS_APART: Duration = Duration::from_millis(1_500);
+/// The maximum time between two status snapshots.
+const STATUS_INTERVAL: Duration = Duration::from_millis(100);
+/// How much later than its peer a node may evaluate the same tracked condition, or apply the commit that configures it.
+const CONDITION_DETECTION_SKEW: Duration = Duration::from_millis(1_500);
 
-/// Before the thread runs.
-pub(super) fn first(
+/// Builds the status snapshot that is visible before the heartbeat thread runs.
+pub(super) fn initial_status(
     plan: &GroupPlan,
     group: &Group,
     scheduling: Scheduling,
@@ -26,14 +26,14 @@ pub(super) fn first(
         group: plan.group.clone(),
         node: plan.node,
         state: group.state(),
-        is_silent: false,
+        is_simulating_failure: false,
         is_settling: false,
-        ready_at: now + STATUS_EVERY,
+        ready_at: now + STATUS_INTERVAL,
         epoch: group.highest_epoch(),
         priority: plan.settings.priority,
         effective_priority: group.effective_priority().get(),
-        lost: 0,
-        doubt: Duration::ZERO,
+        penalty: 0,
+        detection_skew: Duration::ZERO,
         preempt: plan.settings.preempt,
         interval: plan.settings.interval,
         heartbeat: plan.heartbeat_interval(),
@@ -50,7 +50,7 @@ pub(super) fn first(
         links: Vec::new(),
         link_checks: Arc::default(),
         scheduling,
-        late: 0,
+        late_wakeups: 0,
         worst_lateness: Duration::ZERO,
         at: now,
     }
@@ -58,22 +58,27 @@ pub(super) fn first(
 
 impl Driver {
     pub(super) fn publish(&mut self, now: Instant) {
-        self.next_status_at = now + STATUS_EVERY;
+        self.next_status_at = now + STATUS_INTERVAL;
         let routers = self.group.routers().map(|(_, router)| router);
         self.status.store(Arc::new(GroupStatus {
             group: self.plan.group.clone(),
             node: self.plan.node,
             state: self.group.state(),
-            is_silent: self.group.is_silent(),
+            is_simulating_failure: self.group.is_simulating_failure(),
             is_settling: self.group.is_settling(),
-            ready_at: self.group.start_hold_ends() + self.plan.heartbeat_interval() + STATUS_EVERY,
+            ready_at: self.group.start_hold_ends()
+                + self.plan.heartbeat_interval()
+                + STATUS_INTERVAL,
             epoch: self.group.highest_epoch(),
             priority: self.plan.settings.priority,
             effective_priority: self.group.effective_priority().get(),
-            lost: self.group.lost(),
-            doubt: match self.orders.handicap().lost {
-                0 => self.neighbors.doubt(),
-                _ => self.neighbors.doubt().max(CONDITIONS_APART),
+            penalty: self.group.total_penalty(),
+            detection_skew: match self.requests.penalty().lost {
+                0 => self.neighbors.detection_skew(),
+                _ => self
+                    .neighbors
+                    .detection_skew()
+                    .max(CONDITION_DETECTION_SKEW),
             },
             preempt: self.plan.settings.preempt,
             interval: self.plan.settings.interval,
@@ -90,8 +95,8 @@ impl Driver {
                 state: claim.state,
                 epoch: claim.epoch,
                 priority: claim.priority.get(),
-                lost: claim.lost,
-                parting: claim.parting,
+                penalty: claim.lost,
+                switchover_reason: claim.parting,
             }),
             members: self
                 .members
@@ -103,7 +108,7 @@ impl Driver {
             links: self.links.status(),
             link_checks: Arc::clone(&self.link_checks.status),
             scheduling: self.scheduling.clone(),
-            late: self.lateness.count,
+            late_wakeups: self.lateness.count,
             worst_lateness: self.lateness.worst,
             at: now,
         }));

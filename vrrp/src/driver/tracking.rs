@@ -7,55 +7,57 @@ use super::Driver;
 use crate::event::Event;
 
 impl Driver {
-    /// The configuration may name others than before.
-    pub(super) fn follow_neighbors(&mut self, now: Instant) {
-        let wanted = self.orders.neighbors();
+    /// Applies any change to the configured list of tracked neighbours.
+    pub(super) fn apply_neighbor_config(&mut self, now: Instant) {
+        let wanted = self.requests.neighbors();
         if !std::sync::Arc::ptr_eq(&wanted, &self.tracked) {
-            self.neighbors.follow(&wanted, now);
+            self.neighbors.reconfigure(&wanted, now);
             self.plan.neighbors = wanted.to_vec();
             self.links.set_timers(&self.plan);
             self.tracked = wanted;
         }
-        self.weigh_neighbors(now);
+        self.update_tracking_penalty(now);
     }
 
-    /// Whatever has arrived is heard before anybody is missed.
-    pub(super) fn look_at_neighbors(&mut self, now: Instant) {
-        self.neighbors.play_dead(self.group.is_silent());
-        let changes = self.neighbors.turn(&mut self.buffer, now);
-        self.weigh_neighbors(now);
+    /// Polls the tracked neighbours and reports their changes. Received replies are processed before any timeout.
+    pub(super) fn poll_neighbors(&mut self, now: Instant) {
+        self.neighbors
+            .set_simulating_failure(self.group.is_simulating_failure());
+        let changes = self.neighbors.poll(&mut self.buffer, now);
+        self.update_tracking_penalty(now);
         for change in changes {
-            if let Some((device, silence)) = change.deserted {
+            if let Some((device, silence)) = change.router_timeout {
                 let there = self.members.iter().filter(|it| it.device() == device);
                 for member in there.map(|member| member.id).collect::<Vec<_>>() {
-                    self.give(MachineEvent::RouterSilent(member, silence), now);
+                    self.dispatch(MachineEvent::RouterSilent(member, silence), now);
                 }
             }
-            self.tell(Event::Neighbor {
+            self.emit_event(Event::Neighbor {
                 address: change.address,
-                standing: change.standing,
+                reachability: change.reachability,
             });
         }
     }
 
-    /// The peer hears of a doubt as soon as there is one.
-    fn weigh_neighbors(&mut self, now: Instant) {
+    /// Recomputes the tracking penalty and passes any change to the state machine, so that the peer learns of a
+    /// doubtful neighbour at once.
+    fn update_tracking_penalty(&mut self, now: Instant) {
         let members = &self.members;
         let has_link = |device: &str| {
             let mut without = members.iter().filter(|member| !member.link_up);
             !without.any(|member| member.device() == device)
         };
-        let handicap = self
+        let penalty = self
             .neighbors
-            .handicap(has_link)
-            .and(self.orders.handicap())
-            .and(PriorityPenalty {
+            .penalty(has_link)
+            .saturating_add(self.requests.penalty())
+            .saturating_add(PriorityPenalty {
                 lost: self.link_checks.penalty,
                 ..PriorityPenalty::default()
             });
-        if handicap != self.handicap {
-            self.handicap = handicap;
-            self.give(MachineEvent::Tracked(handicap), now);
+        if penalty != self.penalty {
+            self.penalty = penalty;
+            self.dispatch(MachineEvent::Tracked(penalty), now);
             self.next_status_at = now;
         }
     }

@@ -31,7 +31,7 @@ fn sent_by(framer: &Framer) -> Vec<u8> {
 }
 
 #[test]
-fn what_one_node_sends_the_other_one_hears() {
+fn advert_built_by_one_node_is_parsed_by_the_other() {
     for checksum in [ChecksumForm::Message, ChecksumForm::PseudoHeader] {
         let frame = sent_by(&v4("192.0.2.11", &["192.0.2.1", "192.0.2.2"], checksum));
         let peer = v4(
@@ -59,19 +59,19 @@ fn what_one_node_sends_the_other_one_hears() {
 }
 
 #[test]
-fn other_addresses_are_heard_and_noted() {
+fn advert_with_a_different_address_list_is_accepted_and_flagged() {
     let frame = sent_by(&v4("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message));
     let peer = v4("192.0.2.12", &["192.0.2.9"], ChecksumForm::Message);
     assert!(!peer.parse(&frame).unwrap().same_addresses);
 }
 
 #[test]
-fn an_older_router_with_our_number_is_no_advert_and_is_noticed() {
+fn vrrpv2_advert_with_the_same_vrid_is_rejected_but_detected() {
     let three = ["192.0.2.1", "192.0.2.2", "192.0.2.3"];
     let framer = v4("192.0.2.11", &three, ChecksumForm::Message);
     let mut frame = sent_by(&framer);
-    assert_eq!(framer.version_two(&frame), None);
-    // As long as ours: one address, and the eight bytes of an authentication that nobody uses.
+    assert_eq!(framer.parse_version_two(&frame), None);
+    // A version 2 message of the same length: one address, and eight bytes of unused authentication data.
     let message = [
         [0x21, 51, 100, 1],
         [0, 1, 0xb8, 0xc8],
@@ -81,7 +81,7 @@ fn an_older_router_with_our_number_is_no_advert_and_is_noticed() {
     ];
     frame[34..54].copy_from_slice(message.as_flattened());
     assert_eq!(framer.parse(&frame), Err(Invalid::Version));
-    let (address, older) = framer.version_two(&frame).unwrap();
+    let (address, older) = framer.parse_version_two(&frame).unwrap();
     assert_eq!(
         (address, older.priority),
         (Ipv4Addr::new(192, 0, 2, 11), 100)
@@ -89,7 +89,7 @@ fn an_older_router_with_our_number_is_no_advert_and_is_noticed() {
 }
 
 #[test]
-fn our_own_frames_and_damaged_ones_are_not_heard() {
+fn own_truncated_and_corrupted_adverts_are_rejected() {
     let framer = v4("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message);
     let frame = sent_by(&framer);
     assert_eq!(framer.parse(&frame), Err(Invalid::Own));
@@ -131,7 +131,7 @@ fn an_ipv4_announcement_is_a_broadcast_gratuitous_arp() {
 }
 
 #[test]
-fn everything_comes_from_the_address_that_is_answered_with() {
+fn adverts_and_announcements_are_sent_from_the_virtual_mac() {
     let mut frame = Vec::new();
     for framer in [
         v4("192.0.2.11", &["192.0.2.1"], ChecksumForm::Message),
@@ -149,7 +149,7 @@ fn everything_comes_from_the_address_that_is_answered_with() {
 }
 
 #[test]
-fn an_advert_for_one_router_is_heard_by_that_one_alone() {
+fn unicast_advert_is_accepted_only_by_its_addressee() {
     for form in [ChecksumForm::Message, ChecksumForm::PseudoHeader] {
         let four = |source| v4(source, &["192.0.2.1"], form);
         let six = |source| v6(source, &["2001:db8::1"]);
@@ -160,7 +160,7 @@ fn an_advert_for_one_router_is_heard_by_that_one_alone() {
             let (to, for_all, mut frame) = (to.parse().unwrap(), sent_by(&sender), Vec::new());
             build::vrrp_unicast(&mut frame, &for_all, (MAC, to), form).unwrap();
             assert_eq!(receiver.parse(&frame), Err(Invalid::NotGroup));
-            let meant = receiver.hearing_at(vec![to]);
+            let meant = receiver.with_unicast_addresses(vec![to]);
             assert_eq!(meant.parse(&frame).unwrap(), meant.parse(&for_all).unwrap());
         }
     }

@@ -1,4 +1,4 @@
-//! One HA link: its sockets, what is known of the other end, and its counters.
+//! One HA link: its sockets, the state of the peer's end, and its counters.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -8,51 +8,51 @@ use types::{Instant, Name};
 use wire::icmp::Echo;
 
 use super::failure_detection::LinkSample;
-use super::loss::{Arrivals, RecentLoss};
+use super::loss::{HeartbeatCounts, RecentLoss};
 use crate::link::LinkTracker;
 use crate::peer_socket::{EchoPort, HeartbeatPort};
 use crate::plan::{LinkPlan, StartError};
 use crate::status::LinkStatus;
 
-/// ICMP packets that are read at a time.
-const BATCH: usize = 16;
+/// The maximum number of ICMP packets read at a time.
+const MAX_ICMP_READS: usize = 16;
 
-/// One link.
+/// The sockets, state and counters of one HA link.
 #[derive(Debug)]
 pub(super) struct Link {
     plan: LinkPlan,
     port: HeartbeatPort,
     pub(super) tracker: LinkTracker,
-    /// `None` where the kernel grants no raw socket: then a silent process is a dead one.
-    kernel: Option<Kernel>,
+    /// Pings the peer's kernel. `None` if no raw socket is available; a stalled peer process then counts as dead.
+    pinger: Option<KernelPinger>,
     sent: u64,
     send_errors: u64,
-    /// The last heartbeat did not leave, and that has been said.
-    is_mute: bool,
-    /// Heartbeats that nobody with our key, or not the peer, has sent.
+    /// Whether the last heartbeat could not be sent, which has been logged.
+    send_failed: bool,
+    /// The number of datagrams that failed authentication or came from a node other than the peer.
     pub(super) undecoded: u64,
-    /// A refusal to be believed once everything that came before it has been read.
-    refusal_noted: bool,
-    /// What others have been told.
-    told_up: bool,
+    /// Whether a port unreachable error is pending. It takes effect once all earlier heartbeats have been read.
+    refusal_pending: bool,
+    /// The link state that was last reported.
+    reported_up: bool,
     up_transitions: u64,
-    lately: RecentLoss,
+    recent_loss: RecentLoss,
 }
 
-/// The way to the peer's kernel: an echo over a silent link.
+/// Pings the peer's kernel over a link whose heartbeats are overdue.
 ///
-/// A process that waits for its turn on a busy machine looks like a dead one for a few tens of
-/// milliseconds. Its kernel does not wait: it answers an echo at once, and would answer a heartbeat
-/// with "port unreachable" if the process were gone. An answered echo without that refusal therefore
-/// vouches for the process, a little while; a dead machine answers nothing.
+/// A process that waits for the CPU on a busy machine looks dead for a few tens of milliseconds. Its kernel still
+/// answers an echo request at once, and would answer a heartbeat with "port unreachable" if the process were gone. An
+/// echo reply without that error therefore shows that the process exists, and briefly extends the timeout; a dead
+/// machine sends no reply.
 #[derive(Debug)]
-struct Kernel {
+struct KernelPinger {
     port: EchoPort,
     echo: Echo,
     sequence: u16,
 }
 
-/// A link's change, for the report.
+/// A change of an HA link's state, to be reported as an event.
 #[derive(Debug)]
 pub(crate) struct LinkChange {
     pub(crate) name: Name,
@@ -60,18 +60,18 @@ pub(crate) struct LinkChange {
     pub(crate) rtt: Option<Duration>,
 }
 
-/// What was read of a link.
+/// The result of reading an HA link's heartbeat socket.
 pub(super) enum Arrival {
-    /// So many bytes.
+    /// A datagram of this many bytes was read.
     Datagram(usize),
-    /// The peer's kernel said something; there may be more behind it.
+    /// The peer's kernel returned port unreachable. More datagrams may be pending.
     Refusal,
-    /// Nothing waits.
+    /// No datagram is pending.
     Nothing,
 }
 
 impl Link {
-    /// Opens its sockets; `boot` is the number of this run of the process.
+    /// Opens the link's sockets. `boot` identifies this incarnation of the process.
     pub(super) fn open(plan: &LinkPlan, boot: u64) -> Result<Self, StartError> {
         let port = HeartbeatPort::open(plan.local, plan.remote, plan.device.as_deref());
         Ok(Self {
@@ -80,38 +80,37 @@ impl Link {
                 local: plan.local,
                 cause,
             })?,
-            kernel: Kernel::open(plan, boot),
+            pinger: KernelPinger::open(plan, boot),
             plan: plan.clone(),
             tracker: LinkTracker::new(boot),
             sent: 0,
             send_errors: 0,
-            is_mute: false,
+            send_failed: false,
             undecoded: 0,
-            refusal_noted: false,
-            told_up: false,
+            refusal_pending: false,
+            reported_up: false,
             up_transitions: 0,
-            lately: RecentLoss::default(),
+            recent_loss: RecentLoss::default(),
         })
     }
 
-    /// A refusal that the kernel had noted for an earlier heartbeat comes back in place of sending
-    /// this one, so that it is sent again once.
+    /// Sends a heartbeat. A port unreachable error for an earlier heartbeat makes the send fail, so it is retried once.
     pub(super) fn send(&mut self, datagram: &[u8]) {
         let mut sent = self.port.send(datagram);
         if let Err(error) = &sent
             && error.kind() == io::ErrorKind::ConnectionRefused
         {
-            self.tracker.refused();
+            self.tracker.on_refused();
             sent = self.port.send(datagram);
         }
         match sent {
             Ok(()) => {
                 self.sent += 1;
-                self.is_mute = false;
+                self.send_failed = false;
             }
             Err(error) => {
                 self.send_errors += 1;
-                if !std::mem::replace(&mut self.is_mute, true) {
+                if !std::mem::replace(&mut self.send_failed, true) {
                     let (link, local) = (&self.plan.name, self.plan.local);
                     tracing::warn!(%link, %local, %error, "cannot send heartbeats on this HA link");
                 }
@@ -119,34 +118,35 @@ impl Link {
         }
     }
 
-    /// The next heartbeat, after all that the peer's kernel has sent.
+    /// Reads pending echo replies, and then the next heartbeat.
     pub(super) fn receive(&mut self, buffer: &mut [u8]) -> Arrival {
-        self.hear_kernel(buffer);
+        self.read_echo_replies(buffer);
         match self.port.receive(buffer) {
             Ok(length) => Arrival::Datagram(length),
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                self.refusal_noted = true;
+                self.refusal_pending = true;
                 Arrival::Refusal
             }
             Err(_) => {
-                // The kernel hands a refusal over before the heartbeats that came first.
-                if std::mem::take(&mut self.refusal_noted) {
-                    self.tracker.refused();
+                // The kernel reports the error ahead of heartbeats that arrived earlier.
+                if std::mem::take(&mut self.refusal_pending) {
+                    self.tracker.on_refused();
                 }
                 Arrival::Nothing
             }
         }
     }
 
-    /// Looks at its silence: whether the peer is heard, and whether that is news.
+    /// Checks the link's timeout. Returns whether the link is up, and the change if its state differs from the last
+    /// report.
     pub(super) fn check(&mut self, now: Instant) -> (bool, Option<LinkChange>) {
-        self.ask_kernel_if_due(now);
-        self.lately.note(self.arrivals(), now);
+        self.ping_if_due(now);
+        self.recent_loss.update(self.arrivals(), now);
         let up = self.tracker.check(now);
-        let news = up != self.told_up;
-        self.told_up = up;
-        self.up_transitions += u64::from(news && up);
-        let change = news.then(|| LinkChange {
+        let has_changed = up != self.reported_up;
+        self.reported_up = up;
+        self.up_transitions += u64::from(has_changed && up);
+        let change = has_changed.then(|| LinkChange {
             name: self.plan.name.clone(),
             up,
             rtt: self.tracker.rtt(),
@@ -154,16 +154,16 @@ impl Link {
         (up, change)
     }
 
-    /// What it is compared with the others by, in the peer's run `boot`.
-    pub(super) fn runner(&self, boot: u64) -> LinkSample {
+    /// The link's progress in the peer's incarnation `boot`, for comparison with the other links.
+    pub(super) fn sample(&self, boot: u64) -> LinkSample {
         LinkSample {
-            end: self.plan.remote.ip(),
+            peer_address: self.plan.remote.ip(),
             progress: self.tracker.progress(boot),
         }
     }
 
-    const fn arrivals(&self) -> Arrivals {
-        Arrivals {
+    const fn arrivals(&self) -> HeartbeatCounts {
+        HeartbeatCounts {
             received: self.tracker.received(),
             lost: self.tracker.lost(),
             scattered: self.tracker.scattered(),
@@ -172,54 +172,57 @@ impl Link {
 
     /// When the peer's kernel must be pinged, or the link times out.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let ping = self.tracker.ask_at().filter(|_| self.kernel.is_some());
-        ping.into_iter().chain(self.tracker.silent_at()).min()
+        let ping = self
+            .tracker
+            .next_ping_at()
+            .filter(|_| self.pinger.is_some());
+        ping.into_iter().chain(self.tracker.timeout_at()).min()
     }
 
-    fn ask_kernel_if_due(&mut self, now: Instant) {
-        if let Some(kernel) = &mut self.kernel
-            && self.tracker.ask_at().is_some_and(|at| now >= at)
+    fn ping_if_due(&mut self, now: Instant) {
+        if let Some(kernel) = &mut self.pinger
+            && self.tracker.next_ping_at().is_some_and(|at| now >= at)
         {
-            self.tracker.asked(now);
+            self.tracker.on_ping_sent(now);
             kernel.sequence = kernel.sequence.wrapping_add(1);
-            // A request that cannot be sent gets no answer, which is what it tells.
+            // A failed send counts as an unanswered ping.
             let _unsent = kernel.port.send(&kernel.echo.request(kernel.sequence));
         }
     }
 
-    /// Reads what the peer's kernel has sent; replies to older requests vouch for nothing.
-    fn hear_kernel(&mut self, buffer: &mut [u8]) {
-        let Some(kernel) = &self.kernel else {
+    /// Reads echo replies from the peer's kernel. Replies to older requests are ignored.
+    fn read_echo_replies(&mut self, buffer: &mut [u8]) {
+        let Some(kernel) = &self.pinger else {
             return;
         };
-        for _ in 0..BATCH {
+        for _ in 0..MAX_ICMP_READS {
             let Ok(length) = kernel.port.receive(buffer) else {
                 return;
             };
             let packet = buffer.get(..length).unwrap_or(&[]);
             if kernel.echo.is_reply(packet, kernel.sequence) {
-                self.tracker.vouch();
+                self.tracker.on_ping_reply();
             }
         }
     }
 
-    /// What to poll.
+    /// The descriptors to poll for input.
     pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let kernel = self.kernel.as_ref();
+        let kernel = self.pinger.as_ref();
         let echoes = kernel.and_then(|kernel| kernel.port.readable());
         self.port.readable().into_iter().chain(echoes)
     }
 
     pub(super) fn status(&self) -> LinkStatus {
         let arrivals = self.arrivals();
-        let Arrivals { received, lost, .. } = arrivals;
+        let HeartbeatCounts { received, lost, .. } = arrivals;
         LinkStatus {
             name: self.plan.name.clone(),
             local: self.plan.local,
             remote: self.plan.remote,
             up: self.tracker.is_up(),
             up_transitions: self.up_transitions,
-            peer_hears_us: self.tracker.peer_hears_us(),
+            is_bidirectional: self.tracker.is_bidirectional(),
             rtt: self.tracker.rtt(),
             round_trips: self.tracker.round_trips(),
             clock_ahead_us: self.tracker.clock_ahead_us(),
@@ -227,19 +230,19 @@ impl Link {
             send_errors: self.send_errors,
             received,
             lost,
-            // Only the next heartbeat tells how many are missing.
+            // While the link is down, the gap's size is unknown until the next heartbeat arrives.
             loss: if self.tracker.is_up() {
-                self.lately.loss(arrivals)
+                self.recent_loss.loss(arrivals)
             } else {
                 1.0
             },
-            scattered_percent: self.lately.scattered_percent(arrivals),
+            scattered_percent: self.recent_loss.scattered_percent(arrivals),
             refused: self.undecoded + self.tracker.replayed(),
         }
     }
 }
 
-impl Kernel {
+impl KernelPinger {
     fn open(link: &LinkPlan, boot: u64) -> Option<Self> {
         match EchoPort::open(link.local, link.remote, link.device.as_deref()) {
             Ok(port) => Some(Self {

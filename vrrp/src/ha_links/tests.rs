@@ -9,18 +9,18 @@ use wire::vrrp::ChecksumForm;
 use super::*;
 use crate::plan::LinkPlan;
 
-const HEARTBEAT: Duration = Duration::from_millis(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The end of one HA link in this test's hands, and ours.
+/// Opens one HA link on loopback. Returns the socket of the simulated peer, and the local end.
 fn link() -> (UdpSocket, HaLinks) {
-    let far = UdpSocket::bind("127.0.0.1:0").unwrap();
-    far.set_nonblocking(true).unwrap();
+    let remote = UdpSocket::bind("127.0.0.1:0").unwrap();
+    remote.set_nonblocking(true).unwrap();
     let plan = GroupPlan {
-        place: types::GroupId::First,
+        group_id: types::GroupId::First,
         node: NodeId(1),
         group: "lan".into(),
         settings: crate::GroupSettings {
-            interval: HEARTBEAT,
+            interval: HEARTBEAT_INTERVAL,
             ..Default::default()
         },
         neighbors: Vec::new(),
@@ -29,10 +29,10 @@ fn link() -> (UdpSocket, HaLinks) {
         links: vec![LinkPlan {
             name: "ha0".into(),
             local: SocketAddr::from(([127, 0, 0, 1], 0)),
-            remote: far.local_addr().unwrap(),
+            remote: remote.local_addr().unwrap(),
             device: None,
         }],
-        heartbeat_interval: Some(HEARTBEAT),
+        heartbeat_interval: Some(HEARTBEAT_INTERVAL),
         heartbeat_key: PairKey::default(),
         cluster: "west".to_owned(),
         initial_epoch: Epoch::default(),
@@ -40,7 +40,7 @@ fn link() -> (UdpSocket, HaLinks) {
         checksum: ChecksumForm::PseudoHeader,
     };
     let links = HaLinks::open(&plan, 1).unwrap();
-    (far, links)
+    (remote, links)
 }
 
 fn claim(node: u8) -> PeerClaim {
@@ -56,23 +56,28 @@ fn claim(node: u8) -> PeerClaim {
     }
 }
 
-/// Whether a heartbeat has come, and from where.
-fn heard(far: &UdpSocket) -> Option<SocketAddr> {
+/// The source address of a pending heartbeat, if one has arrived.
+fn received_from(remote: &UdpSocket) -> Option<SocketAddr> {
     let mut buffer = [0; 256];
-    far.recv_from(&mut buffer).ok().map(|(_, from)| from)
+    remote.recv_from(&mut buffer).ok().map(|(_, from)| from)
 }
 
-/// Heartbeats of a run of `node`, and whether the newest of them was for the machine.
-fn says(far: &UdpSocket, links: &mut HaLinks, (node, boot): (u8, u64), to: SocketAddr) -> bool {
+/// Sends a heartbeat of `node` in incarnation `boot`, and returns whether it is passed to the state machine.
+fn accepts_heartbeat(
+    remote: &UdpSocket,
+    links: &mut HaLinks,
+    (node, boot): (u8, u64),
+    to: SocketAddr,
+) -> bool {
     let claim = claim(node);
     let datagram = Datagram {
         node: claim.node,
         state: claim.state,
         priority: claim.priority.get(),
-        lost: claim.lost,
-        parting: claim.parting,
+        penalty: claim.lost,
+        switchover_reason: claim.parting,
         epoch: claim.epoch,
-        interval: HEARTBEAT,
+        interval: HEARTBEAT_INTERVAL,
         boot,
         sequence: 1,
         sent_at: 1,
@@ -81,45 +86,45 @@ fn says(far: &UdpSocket, links: &mut HaLinks, (node, boot): (u8, u64), to: Socke
     };
     let mut bytes = Vec::new();
     links.codec.encode(&datagram, &mut bytes);
-    far.send_to(&bytes, to).unwrap();
+    remote.send_to(&bytes, to).unwrap();
     let next = links.next(0, &mut [0; 1024], Instant::from_nanos(1));
-    matches!(next, Next::Fresh(fresh) if fresh.claim.node == claim.node)
+    matches!(next, LinkRead::Heartbeat(fresh) if fresh.claim.node == claim.node)
 }
 
 #[test]
-fn heartbeats_go_to_the_other_node_while_there_is_one() {
-    let (far, mut links) = link();
+fn heartbeats_are_sent_only_while_a_peer_is_expected() {
+    let (remote, mut links) = link();
     let send = |links: &mut HaLinks| links.send(claim(1), Vec::new(), Instant::from_nanos(1));
     send(&mut links);
-    assert_eq!(heard(&far), None);
+    assert_eq!(received_from(&remote), None);
     assert!(!links.send_due(Instant::from_nanos(1)));
     assert_eq!(links.next_deadline(), None);
 
     links.expect_peer(Some(NodeId(2)));
     assert!(links.send_due(Instant::from_nanos(1)));
     send(&mut links);
-    assert!(heard(&far).is_some());
+    assert!(received_from(&remote).is_some());
 
     links.expect_peer(None);
     send(&mut links);
-    assert_eq!(heard(&far), None);
+    assert_eq!(received_from(&remote), None);
 }
 
 #[test]
-fn the_newcomer_s_word_counts_and_no_more_that_of_who_was_there_before() {
-    let (far, mut links) = link();
+fn heartbeats_of_a_replacement_peer_are_accepted_and_the_former_peers_rejected() {
+    let (remote, mut links) = link();
     links.expect_peer(Some(NodeId(2)));
     links.send(claim(1), Vec::new(), Instant::from_nanos(1));
-    let us = heard(&far).unwrap();
-    assert!(says(&far, &mut links, (2, 100), us));
-    assert!(!says(&far, &mut links, (3, 101), us));
-    // It was removed and has not heard that yet: whoever forwards is heard.
+    let us = received_from(&remote).unwrap();
+    assert!(accepts_heartbeat(&remote, &mut links, (2, 100), us));
+    assert!(!accepts_heartbeat(&remote, &mut links, (3, 101), us));
+    // A removed node may still be forwarding, so its heartbeats are accepted while no peer is expected.
     links.expect_peer(None);
-    assert!(says(&far, &mut links, (2, 102), us));
+    assert!(accepts_heartbeat(&remote, &mut links, (2, 102), us));
 
-    // Its clock is behind.
+    // The new peer's clock is behind the former one's.
     links.expect_peer(Some(NodeId(3)));
-    assert!(says(&far, &mut links, (3, 50), us));
-    assert!(!says(&far, &mut links, (2, 103), us));
+    assert!(accepts_heartbeat(&remote, &mut links, (3, 50), us));
+    assert!(!accepts_heartbeat(&remote, &mut links, (2, 103), us));
     assert_eq!(links.status().first().map(|link| link.refused), Some(2));
 }

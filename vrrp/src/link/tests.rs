@@ -4,7 +4,7 @@ use types::{Epoch, NodeId, PeerState};
 
 use super::*;
 
-const OWN: u64 = 5;
+const OWN_BOOT: u64 = 5;
 const INTERVAL: Duration = Duration::from_millis(5);
 
 fn at(millis: u64) -> Instant {
@@ -16,8 +16,8 @@ fn heartbeat(boot: u64, sequence: u64, echo: Option<Echo>) -> Datagram {
         node: NodeId(2),
         state: PeerState::Active,
         priority: 100,
-        lost: 0,
-        parting: None,
+        penalty: 0,
+        switchover_reason: None,
         epoch: Epoch::NONE,
         interval: INTERVAL,
         boot,
@@ -29,23 +29,23 @@ fn heartbeat(boot: u64, sequence: u64, echo: Option<Echo>) -> Datagram {
 }
 
 #[test]
-fn a_link_is_silent_after_three_missing_heartbeats_and_not_before() {
-    let mut link = LinkTracker::new(OWN);
+fn link_times_out_after_exactly_three_missed_heartbeats() {
+    let mut link = LinkTracker::new(OWN_BOOT);
     assert!(!link.check(at(0)));
-    link.take(&heartbeat(9, 1, None), at(100)).unwrap();
+    link.accept(&heartbeat(9, 1, None), at(100)).unwrap();
     assert!(link.check(at(114)));
-    assert_eq!(link.silent_at(), Some(at(115)));
+    assert_eq!(link.timeout_at(), Some(at(115)));
     assert!(!link.check(at(115)));
-    assert_eq!(link.silent_at(), None);
-    link.take(&heartbeat(9, 9, None), at(140)).unwrap();
+    assert_eq!(link.timeout_at(), None);
+    link.accept(&heartbeat(9, 9, None), at(140)).unwrap();
     assert!(link.is_up());
     assert_eq!(link.lost(), 7);
 }
 
 #[test]
-fn a_late_thread_grants_one_heartbeat_and_only_once() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 1, None), at(100)).unwrap();
+fn late_thread_extends_the_link_timeout_by_one_interval_only_once() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 1, None), at(100)).unwrap();
     link.allow_for_lateness(at(200));
     assert!(link.check(at(204)));
     link.allow_for_lateness(at(204));
@@ -53,24 +53,24 @@ fn a_late_thread_grants_one_heartbeat_and_only_once() {
 }
 
 #[test]
-fn an_old_heartbeat_again_is_no_sign_of_life() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 5, None), at(100)).unwrap();
+fn replayed_heartbeat_does_not_keep_the_link_up() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 5, None), at(100)).unwrap();
     for (boot, sequence) in [(9, 5), (9, 4), (8, 6)] {
         let old = heartbeat(boot, sequence, None);
-        assert_eq!(link.take(&old, at(110)), Err(Replayed));
+        assert_eq!(link.accept(&old, at(110)), Err(Replayed));
     }
     assert!(!link.check(at(115)));
     assert_eq!(link.replayed(), 3);
-    // A newer run begins to count anew.
-    link.take(&heartbeat(10, 1, None), at(120)).unwrap();
+    // A new incarnation restarts the sequence numbers.
+    link.accept(&heartbeat(10, 1, None), at(120)).unwrap();
     assert_eq!(link.lost(), 0);
 }
 
 #[test]
-fn a_peer_whose_clock_was_set_back_is_heard_once_it_echoes_us() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 5, None), at(100)).unwrap();
+fn peer_with_a_clock_set_back_is_accepted_only_with_a_fresh_echo() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 5, None), at(100)).unwrap();
     let echo = |boot, sent_at: Instant| {
         Some(Echo {
             boot,
@@ -78,43 +78,43 @@ fn a_peer_whose_clock_was_set_back_is_heard_once_it_echoes_us() {
             held: 0,
         })
     };
-    let stale = heartbeat(3, 1, echo(OWN, at(100)));
-    assert_eq!(link.take(&stale, at(9_000)), Err(Replayed));
-    let not_ours = heartbeat(3, 1, echo(OWN - 1, at(8_999)));
-    assert_eq!(link.take(&not_ours, at(9_000)), Err(Replayed));
-    let future = heartbeat(3, 1, echo(OWN, at(9_001)));
-    assert_eq!(link.take(&future, at(9_000)), Err(Replayed));
-    link.take(&heartbeat(3, 1, echo(OWN, at(8_999))), at(9_000))
+    let stale = heartbeat(3, 1, echo(OWN_BOOT, at(100)));
+    assert_eq!(link.accept(&stale, at(9_000)), Err(Replayed));
+    let not_ours = heartbeat(3, 1, echo(OWN_BOOT - 1, at(8_999)));
+    assert_eq!(link.accept(&not_ours, at(9_000)), Err(Replayed));
+    let future = heartbeat(3, 1, echo(OWN_BOOT, at(9_001)));
+    assert_eq!(link.accept(&future, at(9_000)), Err(Replayed));
+    link.accept(&heartbeat(3, 1, echo(OWN_BOOT, at(8_999))), at(9_000))
         .unwrap();
-    assert!(link.peer_hears_us());
+    assert!(link.is_bidirectional());
 }
 
 #[test]
-fn a_peer_far_away_is_heard_both_ways_and_its_distance_known() {
-    let mut link = LinkTracker::new(OWN);
+fn high_latency_link_is_bidirectional_and_its_rtt_is_measured() {
+    let mut link = LinkTracker::new(OWN_BOOT);
     for sequence in 1..=100 {
         let now = at(100 + 5 * sequence);
         let echo = Echo {
-            boot: OWN,
+            boot: OWN_BOOT,
             sent_at: now.as_nanos() - 84_000_000,
             held: 4_000_000,
         };
-        let far = heartbeat(9, sequence, Some(echo));
-        assert_eq!(link.take(&far, now), Ok(Taken::Proven));
+        let delayed = heartbeat(9, sequence, Some(echo));
+        assert_eq!(link.accept(&delayed, now), Ok(Freshness::Proven));
     }
-    assert!(link.peer_hears_us());
+    assert!(link.is_bidirectional());
     assert_eq!(link.rtt(), Some(Duration::from_millis(80)));
 }
 
 #[test]
 fn a_round_trip_excludes_the_time_that_the_peer_kept_the_echo() {
-    let mut link = LinkTracker::new(OWN);
+    let mut link = LinkTracker::new(OWN_BOOT);
     let echo = Echo {
-        boot: OWN,
+        boot: OWN_BOOT,
         sent_at: at(100).as_nanos(),
         held: 4_000_000,
     };
-    link.take(&heartbeat(9, 1, Some(echo)), at(105)).unwrap();
+    link.accept(&heartbeat(9, 1, Some(echo)), at(105)).unwrap();
     assert_eq!(link.rtt(), Some(Duration::from_millis(1)));
     let given_back = link.echo(at(107)).unwrap();
     assert_eq!((given_back.boot, given_back.sent_at), (9, 1_000));
@@ -122,74 +122,74 @@ fn a_round_trip_excludes_the_time_that_the_peer_kept_the_echo() {
 }
 
 #[test]
-fn a_process_that_its_kernel_vouches_for_is_late_and_not_dead() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 1, None), at(100)).unwrap();
-    assert_eq!(link.ask_at(), Some(at(110)));
-    link.asked(at(110));
-    assert_eq!(link.ask_at(), Some(at(115)));
-    link.vouch();
-    assert_eq!(link.ask_at(), None);
+fn ping_reply_from_the_peers_kernel_extends_the_link_timeout() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 1, None), at(100)).unwrap();
+    assert_eq!(link.next_ping_at(), Some(at(110)));
+    link.on_ping_sent(at(110));
+    assert_eq!(link.next_ping_at(), Some(at(115)));
+    link.on_ping_reply();
+    assert_eq!(link.next_ping_at(), None);
     assert!(link.check(at(129)));
     assert!(!link.check(at(130)));
-    // It must vouch for each silence anew, and a refusal is stronger.
-    link.take(&heartbeat(9, 2, None), at(141)).unwrap();
-    assert_eq!(link.silent_at(), Some(at(156)));
-    link.vouch();
-    link.refused();
+    // Each gap in the heartbeats needs a new ping reply, and a port unreachable error overrides it.
+    link.accept(&heartbeat(9, 2, None), at(141)).unwrap();
+    assert_eq!(link.timeout_at(), Some(at(156)));
+    link.on_ping_reply();
+    link.on_refused();
     assert!(!link.check(at(142)));
 }
 
 #[test]
-fn a_kernel_that_was_asked_late_gets_the_time_to_answer() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 1, None), at(100)).unwrap();
-    link.asked(at(114));
+fn late_first_ping_extends_the_timeout_by_one_interval() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 1, None), at(100)).unwrap();
+    link.on_ping_sent(at(114));
     assert!(link.check(at(118)));
-    link.asked(at(119));
+    link.on_ping_sent(at(119));
     assert!(!link.check(at(119)), "asking again buys no more time");
 }
 
 #[test]
-fn a_refusal_silences_the_link_at_once() {
-    let mut link = LinkTracker::new(OWN);
-    link.take(&heartbeat(9, 1, None), at(100)).unwrap();
-    link.refused();
+fn port_unreachable_takes_the_link_down_at_once() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    link.accept(&heartbeat(9, 1, None), at(100)).unwrap();
+    link.on_refused();
     assert!(!link.check(at(100)));
     assert_eq!(link.echo(at(100)), None);
 }
 
 #[test]
-fn the_peers_clock_is_known_from_a_heartbeat_that_echoes_ours() {
-    let mut link = LinkTracker::new(OWN);
-    // Its process began a minute after ours by the clocks, and 20 ms after it in truth; each way takes a millisecond.
-    let boot = OWN + 60_000_000_000;
+fn peer_clock_offset_is_measured_from_a_heartbeat_with_an_echo() {
+    let mut link = LinkTracker::new(OWN_BOOT);
+    // The peer started one minute later by the wall clocks, but only 20 ms later in reality. The one-way delay is 1 ms.
+    let boot = OWN_BOOT + 60_000_000_000;
     let echo = Echo {
-        boot: OWN,
+        boot: OWN_BOOT,
         sent_at: at(98).as_nanos(),
         held: 0,
     };
-    let told = |sequence, echo| Datagram {
+    let datagram = |sequence, echo| Datagram {
         sent_at: at(79).as_nanos(),
         ..heartbeat(boot, sequence, echo)
     };
-    link.take(&told(1, None), at(100)).unwrap();
+    link.accept(&datagram(1, None), at(100)).unwrap();
     assert_eq!(link.clock_ahead_us(), None);
-    link.take(&told(2, Some(echo)), at(100)).unwrap();
+    link.accept(&datagram(2, Some(echo)), at(100)).unwrap();
     assert_eq!(link.clock_ahead_us(), Some(59_980_000));
 }
 
 #[test]
 fn a_stalled_peer_is_tolerated_only_while_its_kernel_answers() {
     for (answers_until, silent_at) in [(0, 15), (100, 115), (9_000, 3_000)] {
-        let mut link = LinkTracker::new(OWN);
+        let mut link = LinkTracker::new(OWN_BOOT);
         link.tolerate_stalls(Duration::from_millis(500));
-        link.take(&heartbeat(9, 1, None), at(0)).unwrap();
+        link.accept(&heartbeat(9, 1, None), at(0)).unwrap();
         let found = (0..9_000).find(|&ms| {
-            if link.ask_at().is_some_and(|due| due <= at(ms)) {
-                link.asked(at(ms));
+            if link.next_ping_at().is_some_and(|due| due <= at(ms)) {
+                link.on_ping_sent(at(ms));
                 if ms < answers_until {
-                    link.vouch();
+                    link.on_ping_reply();
                 }
             }
             !link.check(at(ms))

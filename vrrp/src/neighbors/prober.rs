@@ -7,48 +7,48 @@ use std::ops::Range;
 use std::os::fd::BorrowedFd;
 
 use types::MacAddr;
-use wire::presence::{self, Page};
+use wire::presence::{self, HttpProbe};
 
 use crate::filter::Filter;
 use crate::plan::NeighborPlan;
 use crate::socket::{Device, FramePort};
 
-/// What a web server that is well says: a success, or where else to ask (RFC 9110 §15).
-const WELL: Range<u16> = 200..400;
+/// The HTTP status codes of a healthy server: success or redirection (RFC 9110 §15).
+const HEALTHY_HTTP_STATUS: Range<u16> = 200..400;
 
-/// The device towards a neighbour, with a socket for each kind of reply.
+/// Probes one tracked neighbour through its device, with a socket for each kind of reply.
 #[derive(Debug)]
 pub(super) struct Prober {
     pub(super) device: Device,
-    /// Who asks.
+    /// The source address of the probes.
     pub(super) source: IpAddr,
-    /// Of the neighbour on the link.
+    /// The socket for ARP replies or neighbour advertisements from the on-link neighbour.
     presence: FramePort,
-    /// Of whoever is tracked, if more than that is asked.
+    /// The socket for echo or TCP replies, if a remote host or a service is tracked.
     replies: Option<FramePort>,
-    page: Option<Page>,
-    /// Where the numbers of questions begin, so that nobody answers who has not heard them.
-    first: u64,
-    /// Of the last page that came.
+    page: Option<HttpProbe>,
+    /// The random start of the probes' sequence numbers, so that replies cannot be forged off-path.
+    sequence_base: u64,
+    /// The status code of the last HTTP response.
     pub(super) http_status: Option<u16>,
 }
 
-/// What has come in.
+/// The result of reading a prober's sockets.
 #[derive(Debug, Default)]
-pub(super) struct Heard {
-    /// Where the neighbour on the link is.
+pub(super) struct ProbeReplies {
+    /// The on-link neighbour's MAC address, if it replied.
     pub(super) mac: Option<MacAddr>,
-    /// Whoever is tracked has answered.
+    /// Whether the tracked neighbour, host or service replied.
     pub(super) is_answered: bool,
 }
 
 impl Prober {
     pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
-        let device = plan.found?;
-        let presence = FramePort::open(device, &Filter::answers(plan.on_link())).ok()?;
-        // A neighbour that is asked alone answers only somebody (RFC 4861 §7.1.1).
+        let device = plan.resolved_device?;
+        let presence = FramePort::open(device, &Filter::neighbor_replies(plan.on_link())).ok()?;
+        // A unicast solicitation needs a source address to be answered (RFC 4861 §7.1.1).
         let source = match plan.source {
-            IpAddr::V6(nobody) if nobody.is_unspecified() => device.mac.link_local().into(),
+            IpAddr::V6(address) if address.is_unspecified() => device.mac.link_local().into(),
             source @ (IpAddr::V4(_) | IpAddr::V6(_)) => source,
         };
         let replies = match (plan.tcp_port, plan.gateway) {
@@ -59,9 +59,10 @@ impl Prober {
         let replies = replies.map(|filter| FramePort::open(device, &filter));
         let page = plan.tcp_port.zip(plan.http_path.as_ref());
         Some(Self {
-            page: page.map(|(port, path)| Page::new(source, (plan.address, port).into(), path)),
+            page: page
+                .map(|(port, path)| HttpProbe::new(source, (plan.address, port).into(), path)),
             http_status: None,
-            first: RandomState::new().hash_one(plan.address),
+            sequence_base: RandomState::new().hash_one(plan.address),
             device,
             source,
             presence,
@@ -69,48 +70,56 @@ impl Prober {
         })
     }
 
-    /// Takes in what has come, and gives up connections that were accepted.
-    pub(super) fn hear(
+    /// Reads the pending replies, and resets TCP connections that the service has accepted.
+    pub(super) fn read_replies(
         &mut self,
         plan: &NeighborPlan,
         buffer: &mut [u8],
         reply: &mut Vec<u8>,
-    ) -> Heard {
-        let mut heard = Heard::default();
-        self.presence.each(buffer, |frame| {
-            if let Some(mac) = presence::answer(frame, plan.on_link()) {
-                heard.mac = Some(mac);
-                heard.is_answered |= self.replies.is_none();
+    ) -> ProbeReplies {
+        let mut received = ProbeReplies::default();
+        self.presence.for_each_frame(buffer, |frame| {
+            if let Some(mac) = presence::neighbor_reply(frame, plan.on_link()) {
+                received.mac = Some(mac);
+                received.is_answered |= self.replies.is_none();
             }
         });
         if let Some(replies) = &self.replies {
             let ends = (self.source, plan.address);
-            replies.each(buffer, |frame| {
+            replies.for_each_frame(buffer, |frame| {
                 if let Some(page) = &mut self.page {
-                    let status = page.hear(frame, reply);
-                    heard.is_answered |= status.is_some_and(|status| WELL.contains(&status));
+                    let status = page.receive(frame, reply);
+                    received.is_answered |=
+                        status.is_some_and(|status| HEALTHY_HTTP_STATUS.contains(&status));
                     self.http_status = status.or(self.http_status);
                     send(replies, reply);
                 } else if presence::is_accepted(frame, ends, reply) {
-                    heard.is_answered = true;
+                    received.is_answered = true;
                     send(replies, reply);
                 }
-                heard.is_answered |= presence::is_echo(frame, ends.0, ends.1);
+                received.is_answered |= presence::is_ping_reply(frame, ends.0, ends.1);
             });
         }
-        heard
+        received
     }
 
-    /// Asks the neighbour on the link, alone if it is `known` where that is.
-    pub(super) fn ask(&self, plan: &NeighborPlan, known: Option<MacAddr>, frame: &mut Vec<u8>) {
-        let asker = (self.device.mac, self.source);
-        if presence::question(frame, asker, (known, plan.on_link())).is_ok() {
+    /// Sends an ARP request or neighbour solicitation to the on-link neighbour, by unicast if its MAC address is
+    /// `known`.
+    pub(super) fn probe_link_layer(
+        &self,
+        plan: &NeighborPlan,
+        known: Option<MacAddr>,
+        frame: &mut Vec<u8>,
+    ) {
+        let sender = (self.device.mac, self.source);
+        if presence::neighbor_request(frame, sender, (known, plan.on_link())).is_ok() {
             send(&self.presence, frame);
         }
     }
 
-    /// Asks whoever is tracked, which is at the neighbour `mac` or behind it, for more than that is on the link.
-    pub(super) fn call(
+    /// Sends an echo request or TCP SYN to the tracked host through the neighbour `mac`. Does nothing if only the
+    /// on-link neighbour is tracked.
+    pub(super) fn probe_host(
         &mut self,
         plan: &NeighborPlan,
         mac: MacAddr,
@@ -120,30 +129,30 @@ impl Prober {
         let Some(replies) = &self.replies else {
             return;
         };
-        let number = self.first.wrapping_add(number);
+        let number = self.sequence_base.wrapping_add(number);
         if let Some(page) = &mut self.page {
-            page.give_up(frame);
-            page.awaits(number);
+            page.abort(frame);
+            page.expect_connection(number);
             send(replies, frame);
         }
-        let (asker, host) = ((self.device.mac, self.source), (mac, plan.address));
+        let (sender, host) = ((self.device.mac, self.source), (mac, plan.address));
         let written = match plan.tcp_port {
-            None => presence::ping(frame, asker, host, number),
-            Some(port) => presence::connect(frame, asker, host, (port, number)),
+            None => presence::ping(frame, sender, host, number),
+            Some(port) => presence::connect(frame, sender, host, (port, number)),
         };
         if written.is_ok() {
             send(replies, frame);
         }
     }
 
-    /// What to poll.
+    /// The descriptors to poll for input.
     pub(super) fn readable(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
         let ports = std::iter::once(&self.presence).chain(&self.replies);
         ports.map(FramePort::readable)
     }
 }
 
-/// What cannot be sent is a question without an answer, or a connection that the host forgets by itself.
+/// Sends `frame` unless it is empty. Errors are ignored: the probe goes unanswered, or the host's connection times out.
 fn send(port: &FramePort, frame: &[u8]) {
     if !frame.is_empty() {
         let _unsent = port.send(frame);

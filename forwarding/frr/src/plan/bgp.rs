@@ -3,28 +3,29 @@
 use config::valid::{Bgp, BgpNeighbor, RestartMode};
 
 use super::route_map::{OWN, RouteMap};
-use super::{Setting, Stanza, source_name};
+use super::{PlanInputs, Stanza, source_name};
 
 const RESTART: &str = "bgp graceful-restart";
 
-pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
+pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let own = format!("bgp as-path access-list {OWN} seq 5 permit ^$");
-    let (mut text, mut router) = (vec![Stanza::line(own)], general(setting, bgp));
+    let (mut text, mut router) = (vec![Stanza::line(own)], global_settings(inputs, bgp));
     let mut families = [family(bgp, false, &mut text), family(bgp, true, &mut text)];
-    for neighbor in setting.neighbors() {
-        router.extend(session(bgp, neighbor));
+    for neighbor in inputs.neighbors() {
+        router.extend(neighbor_settings(bgp, neighbor));
         let (address, [v4, v6]) = (neighbor.address, &mut families);
         let family = if address.is_ipv4() { v4 } else { v6 };
         let line = |words: String| Stanza::line(format!("neighbor {address} {words}"));
         for (way, map) in [
             ("in", RouteMap::inbound(bgp, neighbor)),
-            ("out", RouteMap::outbound(setting, bgp, neighbor)),
+            ("out", RouteMap::outbound(inputs, bgp, neighbor)),
         ] {
             let name = map.define(way, &mut text);
             family.push(line(format!("route-map {name} {way}")).replaceable());
         }
         family.extend(
-            prefix_limit(neighbor).map(|limit| line("maximum-prefix".to_owned()).valued(&limit)),
+            prefix_limit(neighbor)
+                .map(|limit| line("maximum-prefix".to_owned()).with_value(&limit)),
         );
         family.extend(
             neighbor
@@ -46,9 +47,9 @@ pub(super) fn text(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
     text
 }
 
-/// A profile for each neighbour that BFD is spoken with; `None` if there is no such neighbour.
-pub(super) fn bfd(setting: Setting<'_>) -> Option<Vec<Stanza>> {
-    let profiles = setting.neighbors().filter_map(|neighbor| {
+/// The bfdd configuration, with a profile for each BGP neighbour that uses BFD; `None` if none does.
+pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
+    let profiles = inputs.neighbors().filter_map(|neighbor| {
         let (interval, multiplier) = neighbor.bfd?;
         let inner = [
             format!("transmit-interval {}", interval.as_millis()),
@@ -65,15 +66,15 @@ pub(super) fn bfd(setting: Setting<'_>) -> Option<Vec<Stanza>> {
     (!profiles.is_empty()).then(|| vec![Stanza::block("bfd", profiles)])
 }
 
-fn general(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
-    let (hold, stale) = (bgp.hold_time_s, setting.protocols.hold_fib_time.as_secs());
-    // Half of the time is left for the routes to reach us, after a neighbour that does not come back.
+fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
+    let (hold, stale) = (bgp.hold_time_s, inputs.protocols.hold_fib_time.as_secs());
+    // Defer selection for half the time, so that routes can still be installed if a neighbour does not return.
     let defer = stale.min(bgp.restart_time_s.into()) / 2;
     let lines = [
-        format!("bgp router-id {}", setting.protocols.router_id),
+        format!("bgp router-id {}", inputs.protocols.router_id),
         "bgp log-neighbor-changes".to_owned(),
         "no bgp default ipv4-unicast".to_owned(),
-        // Or End-of-RIB might be sent before zebra has said that there is a route.
+        // Otherwise End-of-RIB might be sent before zebra has confirmed the route.
         "no bgp network import-check".to_owned(),
         format!("timers bgp {} {hold}", hold / 3),
         format!("{RESTART} stalepath-time {}", bgp.stale_routes_time_s),
@@ -81,24 +82,30 @@ fn general(setting: Setting<'_>, bgp: &Bgp) -> Vec<Stanza> {
     ];
     let lines = lines.into_iter().map(Stanza::line);
     // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
-    let first_as =
-        (setting.version.major >= 10).then(|| Stanza::line("no bgp enforce-first-as").initial());
-    lines.chain(first_as).chain(offer(bgp)).collect()
+    let first_as = (inputs.version.major >= 10)
+        .then(|| Stanza::line("no bgp enforce-first-as").startup_only());
+    lines
+        .chain(first_as)
+        .chain(graceful_restart_settings(bgp))
+        .collect()
 }
 
-/// What neighbours are told of graceful restart, which is only when a session begins.
-fn offer(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
+/// The graceful restart settings. The capability is negotiated only when a session starts, so a change restarts the
+/// daemon.
+fn graceful_restart_settings(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
     let mut lines = match bgp.restart {
         RestartMode::Disabled => vec![format!("{RESTART}-disable")],
         RestartMode::Helper => Vec::new(),
-        // The FIB is always preserved: the data plane holds it, whatever becomes of FRR.
+        // The FIB is always preserved, because the data plane keeps it independently of FRR.
         RestartMode::Enabled => vec![RESTART.to_owned(), format!("{RESTART} preserve-fw-state")],
     };
     lines.push(format!("{RESTART} restart-time {}", bgp.restart_time_s));
-    lines.into_iter().map(|line| Stanza::line(line).initial())
+    lines
+        .into_iter()
+        .map(|line| Stanza::line(line).startup_only())
 }
 
-fn session(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
+fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
     let (address, is_external) = (neighbor.address, neighbor.remote_as != bgp.local_as);
     let hops = neighbor.multihop_ttl.filter(|_| is_external);
     let has_timers =
@@ -143,9 +150,9 @@ fn family(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<Stanza> {
         .filter(|it| it.addr().is_ipv6() == is_v6);
     let sources = bgp.redistribute.iter().map(|it| {
         let source = source_name(it.source, is_v6);
-        // Even without a policy, because bgpd keeps the old route-map when a command names none.
+        // Always name a route-map, even without a policy, because bgpd keeps the old one when a command names none.
         let map = RouteMap::filter(it.policy.as_deref(), is_v6, bgp.local_as).define(source, maps);
-        Stanza::line(format!("redistribute {source}")).valued(&format!("route-map {map}"))
+        Stanza::line(format!("redistribute {source}")).with_value(&format!("route-map {map}"))
     });
     let own = networks
         .map(|it| Stanza::line(format!("network {it}")))

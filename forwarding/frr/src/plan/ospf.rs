@@ -7,7 +7,7 @@ use config::valid::{
 };
 
 use super::route_map::RouteMap;
-use super::{Setting, Stanza, device, source_name};
+use super::{PlanInputs, Stanza, device, source_name};
 
 /// A link on which a graceful restart is announced.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,21 +18,21 @@ pub(crate) struct RestartLink {
     pub(crate) period_s: u16,
 }
 
-pub(super) fn text(setting: Setting<'_>, ospf: &Ospf) -> Vec<Stanza> {
+pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
     let (name, on_interface) = match ospf.version {
         OspfVersion::V2 => ("ospf", "ip ospf"),
         OspfVersion::V3 => ("ospf6", "ipv6 ospf6"),
     };
-    let id = Stanza::line(format!("{name} router-id {}", setting.protocols.router_id));
+    let id = Stanza::line(format!("{name} router-id {}", inputs.protocols.router_id));
     let mut router = Vec::new();
     if ospf.version == OspfVersion::V2 {
-        // Grace-LSAs are opaque ones (RFC 3623 §A).
+        // Grace-LSAs are opaque LSAs (RFC 3623 §A).
         router.push("capability opaque".to_owned());
     }
     if ospf.restart != RestartMode::Disabled {
         router.push("graceful-restart helper enable".to_owned());
     }
-    if restarts_gracefully(setting, ospf) {
+    if restarts_gracefully(inputs, ospf) {
         router.push(format!(
             "graceful-restart grace-period {}",
             ospf.restart_time_s
@@ -47,25 +47,25 @@ pub(super) fn text(setting: Setting<'_>, ospf: &Ospf) -> Vec<Stanza> {
             return line;
         };
         let map = RouteMap::filter(Some(policy), is_v6, 0).define(source, &mut text);
-        line.valued(&format!("route-map {map}"))
+        line.with_value(&format!("route-map {map}"))
     });
     if ospf.advertises_default {
         router.push("default-information originate always".to_owned());
     }
-    // Every twin has its block: one that is in use cannot be taken back.
-    let interfaces = setting.twins.iter().map(|twin| {
-        let entries = ospf.interfaces.iter().filter(|it| it.giid == twin.giid);
+    // Every punt interface always has a block, because FRR cannot remove one that is in use.
+    let interfaces = inputs.interfaces.iter().map(|punt| {
+        let entries = ospf.interfaces.iter().filter(|it| it.giid == punt.giid);
         let secrets = entries
             .clone()
             .flat_map(|it| authentication(&it.authentication));
-        let words = entries.flat_map(interface);
+        let words = entries.flat_map(interface_settings);
         let inner = words.map(|words| Stanza::line(format!("{on_interface} {words}")));
         Stanza::block(
-            format!("interface {}", device(twin.giid)),
+            format!("interface {}", device(punt.giid)),
             secrets.chain(inner),
         )
     });
-    let router = [id.initial()]
+    let router = [id.startup_only()]
         .into_iter()
         .chain(router.into_iter().map(Stanza::line))
         .chain(sources);
@@ -84,18 +84,19 @@ pub(super) fn inbound_filter(ospf: &Ospf) -> Vec<Stanza> {
         } else {
             "ip protocol ospf"
         };
-        text.push(Stanza::line(line).valued(&format!("route-map {map}")));
+        text.push(Stanza::line(line).with_value(&format!("route-map {map}")));
     }
     text
 }
 
-/// After a graceful restart, the ospf6d of FRR 8 lets its external LSAs expire.
-fn restarts_gracefully(setting: Setting<'_>, ospf: &Ospf) -> bool {
+/// Whether graceful restart is used. It is not for OSPFv3 on FRR 8, whose ospf6d lets its external LSAs expire
+/// afterwards.
+fn restarts_gracefully(inputs: PlanInputs<'_>, ospf: &Ospf) -> bool {
     ospf.restart == RestartMode::Enabled
-        && (ospf.version == OspfVersion::V2 || setting.version.major >= 9)
+        && (ospf.version == OspfVersion::V2 || inputs.version.major >= 9)
 }
 
-pub(super) fn restart_links(setting: Setting<'_>, ospf: &Ospf) -> Vec<RestartLink> {
+pub(super) fn restart_links(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<RestartLink> {
     let is_source = |address: &IpAddr| match address {
         IpAddr::V4(_) => ospf.version == OspfVersion::V2,
         IpAddr::V6(ip) => ospf.version == OspfVersion::V3 && ip.is_unicast_link_local(),
@@ -104,15 +105,18 @@ pub(super) fn restart_links(setting: Setting<'_>, ospf: &Ospf) -> Vec<RestartLin
     for interface in ospf
         .interfaces
         .iter()
-        .filter(|it| !it.is_passive && restarts_gracefully(setting, ospf))
+        .filter(|it| !it.is_passive && restarts_gracefully(inputs, ospf))
     {
-        let twins = setting.twins.iter().filter(|it| it.giid == interface.giid);
-        let sources = twins
+        let punt_interfaces = inputs
+            .interfaces
+            .iter()
+            .filter(|it| it.giid == interface.giid);
+        let sources = punt_interfaces
             .flat_map(|it| &it.addresses)
             .map(ipnet::IpNet::addr)
             .filter(is_source);
         links.extend(sources.map(|source| RestartLink {
-            router_id: setting.protocols.router_id,
+            router_id: inputs.protocols.router_id,
             interface: interface.clone(),
             source,
             period_s: ospf.restart_time_s,
@@ -121,27 +125,28 @@ pub(super) fn restart_links(setting: Setting<'_>, ospf: &Ospf) -> Vec<RestartLin
     links
 }
 
-/// A secret is never removed before its successor is set, because ospfd does not authenticate while it has none.
+/// The authentication commands of an interface. An old secret is removed only after the new one is set, because ospfd
+/// does not authenticate while it has none.
 fn authentication(authentication: &OspfAuthentication) -> Vec<Stanza> {
-    let line = |words: &str| Stanza::line(format!("ip ospf {words}")).lingering();
+    let line = |words: &str| Stanza::line(format!("ip ospf {words}")).removed_last();
     match authentication {
         OspfAuthentication::None => Vec::new(),
         OspfAuthentication::Simple(password) => vec![
-            line("authentication-key").valued(password),
+            line("authentication-key").with_value(password),
             line("authentication"),
         ],
         OspfAuthentication::Md5(keys) => {
-            // ospfd signs with the key that it was given last.
+            // ospfd signs with the key that was configured last.
             let keys = keys.iter().map(|(id, key)| {
-                line(&format!("message-digest-key {id}")).valued(&format!("md5 {key}"))
+                line(&format!("message-digest-key {id}")).with_value(&format!("md5 {key}"))
             });
-            keys.chain([line("authentication").valued(&"message-digest")])
+            keys.chain([line("authentication").with_value(&"message-digest")])
                 .collect()
         }
     }
 }
 
-fn interface(interface: &OspfInterface) -> Vec<String> {
+fn interface_settings(interface: &OspfInterface) -> Vec<String> {
     let mut words = vec![
         format!("cost {}", interface.cost),
         format!("hello-interval {}", interface.hello_interval_s),
@@ -154,7 +159,7 @@ fn interface(interface: &OspfInterface) -> Vec<String> {
     if interface.is_passive {
         words.push("passive".to_owned());
     }
-    // Last: with it the first hello leaves.
+    // The area comes last, because setting it triggers the first hello.
     words.push(format!("area {}", interface.area));
     words
 }

@@ -2,9 +2,9 @@
 
 use config::valid::{Pim, PimInterface};
 
-use super::{Setting, Stanza, device};
+use super::{PlanInputs, Stanza, device};
 
-pub(super) fn text(setting: Setting<'_>, pim: &Pim) -> Vec<Stanza> {
+pub(super) fn text(setting: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
     // Changed ranges restart pimd, which then classifies every group again. Its routes are held meanwhile.
     let ranges = ["232.0.0.0/8".to_owned()]
         .into_iter()
@@ -16,19 +16,22 @@ pub(super) fn text(setting: Setting<'_>, pim: &Pim) -> Vec<Stanza> {
                 "ip prefix-list ssm seq {} permit {range} le 32",
                 index + 1
             ))
-            .initial()
+            .startup_only()
         })
         .collect();
-    text.push(Stanza::line("ip pim ssm prefix-list ssm").initial());
+    text.push(Stanza::line("ip pim ssm prefix-list ssm").startup_only());
     text.extend(
         pim.rendezvous_points
             .iter()
             .map(|(range, address)| Stanza::line(format!("ip pim rp {address} {range}"))),
     );
-    text.extend(setting.twins.iter().map(|twin| {
-        let entries = pim.interfaces.iter().filter(|it| it.giid == twin.giid);
+    text.extend(setting.interfaces.iter().map(|punt_interface| {
+        let entries = pim
+            .interfaces
+            .iter()
+            .filter(|it| it.giid == punt_interface.giid);
         Stanza::block(
-            format!("interface {}", device(twin.giid)),
+            format!("interface {}", device(punt_interface.giid)),
             entries.flat_map(interface),
         )
     }));
@@ -40,8 +43,8 @@ fn interface(interface: &PimInterface) -> [Stanza; 4] {
     let hello_s = u16::from(interface.hello_interval_s);
     [
         Stanza::line("ip pim"),
-        Stanza::line("ip pim hello").valued(&format!("{hello_s} {}", hello_s * 7 / 2)),
-        Stanza::line("ip pim drpriority").valued(&interface.dr_priority),
+        Stanza::line("ip pim hello").with_value(&format!("{hello_s} {}", hello_s * 7 / 2)),
+        Stanza::line("ip pim drpriority").with_value(&interface.dr_priority),
         // Only the node's own reports reach pimd.
         Stanza::line("ip igmp"),
     ]

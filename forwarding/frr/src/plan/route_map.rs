@@ -5,21 +5,21 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::valid::{Attributes, Bgp, BgpNeighbor, Permission, Statement};
 
-use super::{Setting, Stanza, ip};
+use super::{PlanInputs, Stanza, ip_keyword};
 
-/// The list of AS paths that have passed no other autonomous system.
+/// The name of the AS path list that matches locally originated routes.
 pub(super) const OWN: &str = "own";
 
 /// A policy applied to one neighbour or route source.
 pub(super) struct RouteMap<'a> {
-    /// Unspecified for a route source, where only its family matters.
+    /// The neighbour's address. For a route source it is unspecified, and gives only the family.
     neighbor: IpAddr,
     local_as: u32,
     policy: Option<&'a [Statement]>,
-    /// The condition where there is no policy.
-    otherwise: Option<String>,
-    /// Goes before what the policy sets.
-    by_role: Attributes,
+    /// The match clause that applies if there is no policy.
+    default_match: Option<String>,
+    /// Attributes that depend on the node's role. They override or add to those that the policy sets.
+    role_attributes: Attributes,
     next_hop: Option<IpAddr>,
 }
 
@@ -34,16 +34,16 @@ impl<'a> RouteMap<'a> {
             },
             local_as,
             policy,
-            otherwise: None,
-            by_role: Attributes::default(),
+            default_match: None,
+            role_attributes: Attributes::default(),
             next_hop: None,
         }
     }
 
-    /// Appends its definition to `text`, and returns its name.
+    /// Appends the route-map's definition to `text`, and returns its name.
     pub(super) fn define(&self, purpose: &str, text: &mut Vec<Stanza>) -> String {
         let name = self.name(purpose);
-        text.extend(self.text(&name).into_iter().map(Stanza::lingering));
+        text.extend(self.text(&name).into_iter().map(Stanza::removed_last));
         name
     }
 
@@ -52,20 +52,20 @@ impl<'a> RouteMap<'a> {
             neighbor: neighbor.address,
             local_as: bgp.local_as,
             policy: neighbor.inbound.as_deref(),
-            otherwise: None,
-            by_role: Attributes::default(),
+            default_match: None,
+            role_attributes: Attributes::default(),
             next_hop: None,
         }
     }
 
-    pub(super) fn outbound(setting: Setting<'_>, bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
-        let twin = setting.twin_towards(neighbor.address).into_iter();
-        let mut next_hops = twin.flat_map(|twin| &twin.next_hops);
+    pub(super) fn outbound(inputs: PlanInputs<'_>, bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
+        let punt_interface = inputs.interface_towards(neighbor.address).into_iter();
+        let mut next_hops = punt_interface.flat_map(|punt_interface| &punt_interface.next_hops);
         let next_hop = next_hops.find(|it| it.contains(&neighbor.address));
         Self {
             policy: neighbor.outbound.as_deref(),
-            otherwise: Some(format!("match as-path {OWN}")),
-            by_role: if setting.stands_by {
+            default_match: Some(format!("match as-path {OWN}")),
+            role_attributes: if inputs.is_standby {
                 bgp.standby
             } else {
                 Attributes::default()
@@ -75,8 +75,8 @@ impl<'a> RouteMap<'a> {
         }
     }
 
-    /// Another one for every other content. So no route-map is ever changed: a neighbour is given its successor when that is
-    /// whole, and no route passes one that is half made.
+    /// The route-map's name, which includes a hash of its content. A route-map is therefore never edited: a neighbour
+    /// switches to a complete new one, and no route passes a partial one.
     fn name(&self, way: &str) -> String {
         let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(self.text(""));
         format!("{way}-{}-{:08x}", self.neighbor, content >> 32)
@@ -86,7 +86,7 @@ impl<'a> RouteMap<'a> {
         let Some(policy) = self.policy else {
             let all = self.entry(
                 &format!("{name} permit 1"),
-                self.otherwise.clone(),
+                self.default_match.clone(),
                 Attributes::default(),
             );
             return vec![all];
@@ -95,13 +95,16 @@ impl<'a> RouteMap<'a> {
             .iter()
             .flat_map(|it| self.statement(name, it))
             .collect();
-        // There is a route-map then even if no statement is about this family.
+        // The final deny entry makes the route-map exist even if no statement applies to this family.
         text.push(Stanza::block(format!("route-map {name} deny 65535"), []));
         text
     }
 
     fn statement(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
-        let (ip, list) = (ip(self.neighbor), format!("{name}-{}", statement.sequence));
+        let (ip, list) = (
+            ip_keyword(self.neighbor),
+            format!("{name}-{}", statement.sequence),
+        );
         let prefixes = statement.prefixes.iter();
         let prefixes =
             prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
@@ -155,12 +158,15 @@ impl<'a> RouteMap<'a> {
         clauses: impl IntoIterator<Item = String>,
         set: Attributes,
     ) -> Stanza {
-        let preference = self.by_role.local_preference.or(set.local_preference);
-        let prepended =
-            format!(" {}", self.local_as).repeat((set.prepend + self.by_role.prepend).into());
+        let preference = self
+            .role_attributes
+            .local_preference
+            .or(set.local_preference);
+        let prepended = format!(" {}", self.local_as)
+            .repeat((set.prepend + self.role_attributes.prepend).into());
         let inner = [
             preference.map(|value| format!("set local-preference {value}")),
-            self.by_role
+            self.role_attributes
                 .med
                 .or(set.med)
                 .map(|value| format!("set metric {value}")),

@@ -1,29 +1,29 @@
-//! FRR's command language: lines, some of which lead into a block.
+//! FRR's configuration language: commands, some of which open a block.
 
 use std::collections::{BTreeMap, HashSet};
 
-/// A line, with what stands in its block if it has one.
+/// One configuration command, with its nested commands if it opens a block.
 #[derive(Clone, Debug, Eq, Hash, PartialEq)]
 pub(crate) struct Stanza {
-    /// It is known by this, and taken back by it.
+    /// The command without its value. It identifies the stanza, and its `no` form removes it.
     line: String,
-    /// The end of the line, of which a new one replaces the old one.
+    /// The command's trailing argument. A new value replaces the old one without a removal.
     value: Option<String>,
     inner: Option<Vec<Self>>,
-    leaving: Leaving,
+    removal: Removal,
 }
 
-/// When a line that is wanted no more is taken back.
+/// When a command that is no longer wanted is removed from a running daemon.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-enum Leaving {
-    /// Before anything new is said, which it might be in the way of.
+enum Removal {
+    /// Before new commands are sent, because it might conflict with them.
     First,
-    /// After that: it serves until its successor is there.
+    /// After new commands are sent, so that it applies until its replacement exists.
     Last,
-    /// Its successor replaces it, or it goes with what it is about.
+    /// Never explicitly: a new command overwrites it, or it is removed with its parent.
     Never,
-    /// With the daemon: one that runs would not heed a change, or start over at the mere repetition.
-    WithDaemon,
+    /// Only by restarting the daemon, which would ignore a change or reset itself if the command were repeated.
+    OnRestart,
 }
 
 impl Stanza {
@@ -32,7 +32,7 @@ impl Stanza {
             line: line.into(),
             value: None,
             inner: None,
-            leaving: Leaving::First,
+            removal: Removal::First,
         }
     }
 
@@ -43,42 +43,43 @@ impl Stanza {
         }
     }
 
-    /// It ends with `value`, which FRR overlooks when it is to take the line back.
-    pub(super) fn valued(mut self, value: &impl ToString) -> Self {
+    /// Appends a trailing `value`, which is left out of the command's `no` form.
+    pub(super) fn with_value(mut self, value: &impl ToString) -> Self {
         self.value = Some(value.to_string());
         self
     }
 
-    /// It is said only to a daemon that starts.
-    pub(super) const fn initial(mut self) -> Self {
-        self.leaving = Leaving::WithDaemon;
+    /// Marks the command as one that is applied only when the daemon starts.
+    pub(super) const fn startup_only(mut self) -> Self {
+        self.removal = Removal::OnRestart;
         self
     }
 
-    /// It is taken back only when its successor is there.
-    pub(super) const fn lingering(mut self) -> Self {
-        self.leaving = Leaving::Last;
+    /// Marks the command to be removed only after its replacement is configured.
+    pub(super) const fn removed_last(mut self) -> Self {
+        self.removal = Removal::Last;
         self
     }
 
-    /// It is never taken back.
+    /// Marks the command as never explicitly removed.
     pub(super) const fn replaceable(mut self) -> Self {
-        self.leaving = Leaving::Never;
+        self.removal = Removal::Never;
         self
     }
 }
 
-/// The commands that make `text`.
+/// Renders `text` as a list of commands.
 pub(crate) fn lines(text: &[Stanza]) -> Vec<String> {
-    said(text, |_| true)
+    render(text, |_| true)
 }
 
-/// The commands that make `new` of `old`; `None` if only another start does. Everything is said: to say it again changes
-/// nothing, and brings back what went with something that was taken back.
+/// The commands that turn `old` into `new`; `None` if that requires a daemon restart. All of `new` is sent again, which
+/// is idempotent and restores settings lost as a side effect of a removal.
 pub(crate) fn changes(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
-    let [first, last] = [Leaving::First, Leaving::Last].map(|when| taken_back(old, new, when));
-    let again = said(new, |it| it.leaving != Leaving::WithDaemon);
-    (initial(old) == initial(new)).then(|| [first, again, last].concat())
+    let [first, last] =
+        [Removal::First, Removal::Last].map(|when| removal_commands(old, new, when));
+    let again = render(new, |it| it.removal != Removal::OnRestart);
+    (startup_only_stanzas(old) == startup_only_stanzas(new)).then(|| [first, again, last].concat())
 }
 
 /// Like [`changes`], but omits the top-level stanzas that both have.
@@ -93,50 +94,53 @@ pub(crate) fn difference(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> 
     changes(&only(old, new), &only(new, old))
 }
 
-fn said(text: &[Stanza], is_said: fn(&Stanza) -> bool) -> Vec<String> {
+fn render(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {
     let mut all = Vec::new();
-    for stanza in text.iter().filter(|it| is_said(it)) {
+    for stanza in text.iter().filter(|it| is_included(it)) {
         all.push(match &stanza.value {
             Some(value) => format!("{} {value}", stanza.line),
             None => stanza.line.clone(),
         });
         if let Some(inner) = &stanza.inner {
-            all.extend(said(inner, is_said));
+            all.extend(render(inner, is_included));
             all.push("exit".to_owned());
         }
     }
     all
 }
 
-fn initial(text: &[Stanza]) -> Vec<&Stanza> {
+fn startup_only_stanzas(text: &[Stanza]) -> Vec<&Stanza> {
     let of = |stanza| match stanza {
         &Stanza {
-            leaving: Leaving::WithDaemon,
+            removal: Removal::OnRestart,
             ..
         } => vec![stanza],
-        Stanza { inner, .. } => inner.as_deref().map(initial).unwrap_or_default(),
+        Stanza { inner, .. } => inner
+            .as_deref()
+            .map(startup_only_stanzas)
+            .unwrap_or_default(),
     };
     text.iter().flat_map(of).collect()
 }
 
-/// In the opposite order of how they were said.
-fn taken_back(old: &[Stanza], new: &[Stanza], when: Leaving) -> Vec<String> {
+/// The commands that remove the stanzas of `old` that `new` lacks and whose removal time is `when`, in reverse order.
+fn removal_commands(old: &[Stanza], new: &[Stanza], when: Removal) -> Vec<String> {
     let new: BTreeMap<_, _> = new.iter().map(|it| (&it.line, &it.inner)).collect();
     let mut all = Vec::new();
     for Stanza {
         line,
         inner,
-        leaving,
+        removal,
         ..
     } in old.iter().rev()
     {
         match (inner, new.get(line)) {
-            (_, None) if *leaving == when => all.push(match line.strip_prefix("no ") {
+            (_, None) if *removal == when => all.push(match line.strip_prefix("no ") {
                 Some(opposite) => opposite.to_owned(),
                 None => format!("no {line}"),
             }),
             (Some(old), Some(Some(new))) => {
-                let inside = taken_back(old, new, when);
+                let inside = removal_commands(old, new, when);
                 if !inside.is_empty() {
                     all.push(line.clone());
                     all.extend(inside);

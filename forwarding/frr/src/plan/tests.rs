@@ -18,15 +18,15 @@ B neighbor 203.0.113.10 neighbor-as 64510
 ";
 
 #[test]
-fn without_a_policy_only_our_own_routes_are_given_and_they_lead_to_the_virtual_address() {
-    let text = short(&lines(&bgp("", false))).join("\n");
+fn default_export_has_only_local_routes_with_the_virtual_address_as_next_hop() {
+    let text = shorten_names(&lines(&bgp("", false))).join("\n");
     let out = "route-map out permit 1\nmatch as-path own\nset ip next-hop 203.0.113.1\nexit";
     assert!(text.contains(out), "{text}");
 }
 
 #[test]
-fn a_policy_is_asked_in_order_and_a_statement_about_the_other_family_lets_nothing_pass() {
-    let mut text = short(&lines(&bgp(
+fn policy_statements_keep_their_order_and_skip_the_other_address_family() {
+    let mut text = shorten_names(&lines(&bgp(
         "B neighbor 203.0.113.10 outbound-policy some",
         true,
     )));
@@ -47,10 +47,10 @@ fn a_policy_is_asked_in_order_and_a_statement_about_the_other_family_lets_nothin
 }
 
 #[test]
-fn who_becomes_active_gets_a_whole_new_route_map_before_the_old_one_goes() {
+fn takeover_installs_the_new_route_map_before_removing_the_old_one() {
     let (standby, active) = (bgp("", true), bgp("", false));
-    let told = changes(&standby, &active).unwrap();
-    let (last, rest) = told.split_last().unwrap();
+    let sent = changes(&standby, &active).unwrap();
+    let (last, rest) = sent.split_last().unwrap();
     assert_eq!(rest, changes(&active, &active).unwrap());
     let old = last.strip_prefix("no ").unwrap().to_owned();
     assert!(
@@ -60,10 +60,10 @@ fn who_becomes_active_gets_a_whole_new_route_map_before_the_old_one_goes() {
 }
 
 #[test]
-fn a_neighbour_goes_before_its_route_maps_so_that_nothing_passes_unfiltered() {
+fn neighbour_is_removed_before_its_route_maps() {
     let old = bgp("B neighbor 203.0.113.11 neighbor-as 64511", false);
-    let mut told = short(&changes(&old, &bgp("", false)).unwrap());
-    told.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
+    let mut sent = shorten_names(&changes(&old, &bgp("", false)).unwrap());
+    sent.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
     let expected = [
         "no neighbor 203.0.113.11 activate",
         "no neighbor 203.0.113.11 timers connect 2",
@@ -71,11 +71,11 @@ fn a_neighbour_goes_before_its_route_maps_so_that_nothing_passes_unfiltered() {
         "no route-map out permit 1",
         "no route-map in permit 1",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(sent, expected);
 }
 
 #[test]
-fn what_a_session_offers_is_not_repeated_and_changes_only_with_a_start() {
+fn graceful_restart_mode_is_not_resent_and_changing_it_needs_a_restart() {
     let (helper, enabled) = (
         bgp("", false),
         bgp("B graceful-restart mode enabled", false),
@@ -87,7 +87,7 @@ fn what_a_session_offers_is_not_repeated_and_changes_only_with_a_start() {
 }
 
 #[test]
-fn a_static_route_has_its_lowest_distance_and_is_not_taken_back_for_another_one() {
+fn static_route_uses_its_lowest_distance_and_is_updated_without_removal() {
     let routes = |distances: &[u8]| {
         let route = |&distance| StaticRoute {
             prefix: "198.18.7.0/24".parse().unwrap(),
@@ -96,23 +96,23 @@ fn a_static_route_has_its_lowest_distance_and_is_not_taken_back_for_another_one(
         };
         static_routes(&distances.iter().map(route).collect::<Vec<_>>())
     };
-    let told = |old, new| changes(&routes(old), &routes(new)).unwrap();
-    assert_eq!(told(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
-    assert_eq!(told(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
+    let sent = |old, new| changes(&routes(old), &routes(new)).unwrap();
+    assert_eq!(sent(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
+    assert_eq!(sent(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
 }
 
 #[test]
-fn each_leaf_makes_a_line_that_is_not_there_without_it() {
+fn each_configuration_leaf_generates_its_frr_command() {
     const BASE: &str =
         "N outbound-policy some\nB graceful-restart mode enabled\nO hello-interval 10\n";
-    let told = |more: &str| {
+    let sent = |more: &str| {
         let plan = plan(&format!("{BASE}{more}"), false);
-        plan.texts
+        plan.configs
             .values()
             .flat_map(|text| lines(text))
             .collect::<Vec<_>>()
     };
-    let without = told("");
+    let without = sent("");
     for line in ["bgp router-id 203.0.113.1", "ospf router-id 203.0.113.1"] {
         assert!(without.contains(&line.to_owned()), "{line}");
     }
@@ -155,15 +155,15 @@ fn each_leaf_makes_a_line_that_is_not_there_without_it() {
     ] {
         let has = |lines: &[String]| lines.iter().any(|it| it == line);
         assert!(
-            has(&told(typed)) && !has(&without),
+            has(&sent(typed)) && !has(&without),
             "{typed}: {:#?}",
-            told(typed)
+            sent(typed)
         );
     }
 }
 
 #[test]
-fn a_neighbour_overrides_the_defaults_of_the_protocol() {
+fn neighbour_settings_override_the_bgp_defaults() {
     for (typed, words) in [
         ("N timers hold-time 9", "timers 3 9"),
         (
@@ -200,7 +200,7 @@ fn ospf_is_never_without_a_key_while_keys_change() {
             &format!("O authentication-type md5\nO message-digest-key {key}"),
             false,
         )
-        .texts[&Daemon::Ospf]
+        .configs[&Daemon::Ospf]
             .clone()
     };
     let commands = |new: &str| {
@@ -222,19 +222,19 @@ fn ospf_is_never_without_a_key_while_keys_change() {
 }
 
 #[test]
-fn what_is_set_by_role_is_set_on_standby_alone() {
+fn standby_route_attributes_are_set_only_on_the_standby() {
     let by_role = ["set local-preference 7", "set metric 50"];
-    for stands_by in [false, true] {
-        let text = lines(&bgp("B standby local-preference 7", stands_by));
+    for is_standby in [false, true] {
+        let text = lines(&bgp("B standby local-preference 7", is_standby));
         assert_eq!(
             by_role.map(|line| text.contains(&line.to_owned())),
-            [stands_by; 2]
+            [is_standby; 2]
         );
     }
 }
 
 #[test]
-fn each_version_gets_commands_at_the_daemon_that_accepts_them() {
+fn commands_go_to_the_daemon_that_owns_them_in_each_frr_version() {
     use Daemon::{Bgp, Mgmt, Static, Zebra};
     for (major, expected) in [
         (8, [Some(Static), Some(Zebra), None]),
@@ -244,7 +244,7 @@ fn each_version_gets_commands_at_the_daemon_that_accepts_them() {
         let plan = plan_for(Version { major, minor: 4 }, "", false);
         let owner = |command| {
             plan.daemons()
-                .find(|it| lines(&plan.texts[it]).concat().contains(command))
+                .find(|it| lines(&plan.configs[it]).concat().contains(command))
         };
         assert_eq!(
             ["ip route", "ip nht", "enforce-first-as"].map(owner),
@@ -254,8 +254,8 @@ fn each_version_gets_commands_at_the_daemon_that_accepts_them() {
     }
 }
 
-/// Route-maps and their lists are called by their direction alone.
-fn short(lines: &[String]) -> Vec<String> {
+/// Shortens the names of route-maps and their lists to the direction (`in` or `out`).
+fn shorten_names(lines: &[String]) -> Vec<String> {
     let line = |line: &String| {
         let words = line.split(' ');
         let words = words.map(|word| word.split("-203.").next().unwrap_or(word));
@@ -264,15 +264,15 @@ fn short(lines: &[String]) -> Vec<String> {
     lines.iter().map(line).collect()
 }
 
-fn bgp(more: &str, stands_by: bool) -> Vec<Stanza> {
-    plan(more, stands_by).texts[&Daemon::Bgp].clone()
+fn bgp(more: &str, is_standby: bool) -> Vec<Stanza> {
+    plan(more, is_standby).configs[&Daemon::Bgp].clone()
 }
 
-fn plan(more: &str, stands_by: bool) -> Plan {
-    plan_for(Version::OLDEST, more, stands_by)
+fn plan(more: &str, is_standby: bool) -> Plan {
+    plan_for(Version::OLDEST, more, is_standby)
 }
 
-fn plan_for(version: Version, more: &str, stands_by: bool) -> Plan {
+fn plan_for(version: Version, more: &str, is_standby: bool) -> Plan {
     let text = format!("{SITE}{more}\n")
         .replace("\nN ", "\nB neighbor 203.0.113.10 ")
         .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
@@ -281,15 +281,15 @@ fn plan_for(version: Version, more: &str, stands_by: bool) -> Plan {
         .replace("\nR ", "\nA router edge ")
         .replace("\nA ", "\nconfig authority ");
     let valid = config::check(&text).unwrap();
-    let twin = Twin {
+    let interface = PuntInterface {
         giid: Giid(2),
         mtu: 1500,
         addresses: vec!["203.0.113.2/24".parse().unwrap()],
         next_hops: vec!["203.0.113.1/24".parse().unwrap()],
     };
-    Plan::new(Setting {
+    Plan::new(PlanInputs {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),
-        twins: &[twin],
+        interfaces: &[interface],
         names: &[(Giid(2), "wan".into())].into(),
         statics: &[StaticRoute {
             prefix: "198.18.7.0/24".parse().unwrap(),
@@ -297,6 +297,6 @@ fn plan_for(version: Version, more: &str, stands_by: bool) -> Plan {
             target: StaticTarget::Blackhole,
         }],
         version,
-        stands_by,
+        is_standby,
     })
 }

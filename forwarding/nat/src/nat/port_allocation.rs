@@ -7,7 +7,7 @@ use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, FlowKey, Instant};
 
-use super::{Address, Nat, find};
+use super::{ExternalAddress, Nat, find};
 use crate::port_space::{Reserved, SpaceKind};
 use crate::random::Random;
 
@@ -72,7 +72,12 @@ impl Nat {
                 .then_some(())
                 .ok_or(DropReason::NatConflict);
         };
-        address.reclaim(kind, now, self.settings.linger, super::RECLAIM_IN_NEED);
+        address.reclaim(
+            kind,
+            now,
+            self.settings.linger,
+            super::RECLAIM_LIMIT_WHEN_EXHAUSTED,
+        );
         let space = address.space(kind);
         let has_port = space.free() > 0
             || space.has_sessions_of(key.src)
@@ -95,7 +100,7 @@ impl Nat {
     /// Records the mapping of a session that is known to be unique, such as a replicated one.
     pub fn reserve_flow(&mut self, key: &FlowKey, outside: Endpoint, now: Instant) -> Reserved {
         let Some(address) = find(&mut self.addresses, outside.ip) else {
-            return Reserved::Foreign;
+            return Reserved::Unmanaged;
         };
         if let Some(holder) = address.rival(key, outside.port) {
             return Reserved::Conflict { holder };
@@ -135,7 +140,7 @@ impl Nat {
     }
 }
 
-impl Address {
+impl ExternalAddress {
     const fn reply(&self, key: &FlowKey, port: u16) -> FlowKey {
         FlowKey {
             src: key.dst,

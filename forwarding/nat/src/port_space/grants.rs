@@ -1,14 +1,14 @@
-//! The blocks that this node allocates from, and which of them have room.
+//! The port blocks granted to this node, and which of them have free ports.
 
 use crate::bitmap::{Bitmap, Parity};
 use crate::port_block::Block;
 use crate::random::Random;
 
-/// Sets of blocks, one bit each.
+/// Bit sets of the granted port blocks, and of those with free ports.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     granted: u128,
-    /// Of those, blocks with a free even port and with a free odd port.
+    /// The granted blocks that have a free even port. `open_odd` is the same for odd ports.
     open_even: u128,
     open_odd: u128,
 }
@@ -26,7 +26,7 @@ impl Grants {
         self.granted &= !block.bit();
     }
 
-    /// Brings the sets of blocks with room up to date with a block's free ports.
+    /// Updates `open_even` and `open_odd` from a block's bitmap of free ports.
     pub(super) fn refresh(&mut self, block: Block, free: &Bitmap) {
         let granted = self.has(block);
         let even = granted && free.has_free(Parity::Even);
@@ -40,14 +40,14 @@ impl Grants {
         }
     }
 
-    /// A granted block, each with the same probability.
+    /// A uniformly random granted block.
     pub(super) fn any(&self, random: &mut Random) -> Option<Block> {
         let skipped = random.below(self.granted.count_ones().max(1));
         let rest = (0..skipped).fold(self.granted, |rest, _| rest & (rest - 1));
         Block::new(u16::try_from(rest.trailing_zeros()).ok()?)
     }
 
-    /// A block with a free port of that parity; where the search begins is random.
+    /// A granted block with a free port of `parity`. The search starts at a random block.
     pub(super) fn choose(&self, parity: Parity, random: &mut Random) -> Option<Block> {
         let open = match parity {
             Parity::Even => self.open_even,

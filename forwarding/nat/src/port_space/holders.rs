@@ -5,31 +5,31 @@ use types::{Endpoint, Instant};
 use crate::bitmap::Bitmap;
 use crate::port_block::Block;
 
-/// The inside endpoint that has a port, and for how many sessions.
+/// The inside endpoint that holds a port, and its number of sessions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Holder {
     pub(super) inside: Endpoint,
     pub(super) sessions: u32,
     /// A Bloom filter of the destinations of its sessions.
     pub(super) destinations: u64,
-    /// When the last session ended; the port falls free some time later.
+    /// When the last session ended. The port is freed after the linger time.
     pub(super) idle_since: Instant,
-    /// Whether it stands in the queue of lingering ports.
+    /// Whether the port is in the queue of lingering ports.
     pub(super) queued: bool,
 }
 
-/// All ports by block; a block is made when one of its ports is first used.
+/// The holders of all ports, by block. A block's storage is allocated when one of its ports is first used.
 #[derive(Debug)]
-pub(super) struct Holders(Vec<Option<Box<Ports>>>);
+pub(super) struct Holders(Vec<Option<Box<BlockPorts>>>);
 
 #[derive(Debug)]
-struct Ports {
+struct BlockPorts {
     free: Bitmap,
     holders: Vec<Option<Holder>>,
 }
 
 impl Holders {
-    pub(super) fn none() -> Self {
+    pub(super) fn new() -> Self {
         Self((0..Block::COUNT).map(|_| None).collect())
     }
 
@@ -41,8 +41,8 @@ impl Holders {
 
     pub(super) fn get_mut(&mut self, port: u16) -> Option<&mut Holder> {
         let (block, offset) = Block::of(port)?;
-        let place = self.0.get_mut(usize::from(block.index()))?;
-        let ports = place.as_deref_mut()?;
+        let entry = self.0.get_mut(usize::from(block.index()))?;
+        let ports = entry.as_deref_mut()?;
         ports.holders.get_mut(usize::from(offset))?.as_mut()
     }
 
@@ -58,28 +58,28 @@ impl Holders {
             .map_or(&Bitmap::ALL_FREE, |ports| &ports.free)
     }
 
-    /// Puts the port into somebody's hands; the block in which that changed something.
+    /// Assigns `port` to `holder`, and returns the port's block.
     pub(super) fn put(&mut self, port: u16, holder: Holder) -> Option<Block> {
         let (block, offset) = Block::of(port)?;
-        let place = self.0.get_mut(usize::from(block.index()))?;
-        let ports = place.get_or_insert_with(|| Box::new(Ports::unused()));
+        let entry = self.0.get_mut(usize::from(block.index()))?;
+        let ports = entry.get_or_insert_with(|| Box::new(BlockPorts::unused()));
         *ports.holders.get_mut(usize::from(offset))? = Some(holder);
         ports.free.set_taken(offset);
         Some(block)
     }
 
-    /// Takes the port from its holder.
+    /// Frees `port`, and returns its block and previous holder.
     pub(super) fn take(&mut self, port: u16) -> Option<(Block, Holder)> {
         let (block, offset) = Block::of(port)?;
-        let place = self.0.get_mut(usize::from(block.index()))?;
-        let ports = place.as_deref_mut()?;
+        let entry = self.0.get_mut(usize::from(block.index()))?;
+        let ports = entry.as_deref_mut()?;
         let holder = ports.holders.get_mut(usize::from(offset))?.take()?;
         ports.free.set_free(offset);
         Some((block, holder))
     }
 }
 
-impl Ports {
+impl BlockPorts {
     fn unused() -> Self {
         Self {
             free: Bitmap::ALL_FREE,

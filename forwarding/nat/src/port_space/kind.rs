@@ -2,7 +2,7 @@
 
 use types::Protocol;
 
-/// One of them.
+/// A protocol that has its own port space.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum SpaceKind {
     Tcp,

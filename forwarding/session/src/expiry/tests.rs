@@ -1,4 +1,4 @@
-//! The wheel against a list that is searched each time.
+//! Property tests of the timing wheel against a map of deadlines.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,18 @@ use proptest::prelude::*;
 
 use super::*;
 
-const MS: u64 = 1_000_000;
+const NANOS_PER_MS: u64 = 1_000_000;
 
-/// Lazy use, as the table does it: what fires early is armed again. Returns what is really due.
-fn fire(wheel: &mut Wheel, deadlines: &mut BTreeMap<u32, Instant>, now: Instant) -> Vec<u32> {
+/// Fires due timers and rearms early ones, as the table does. Returns the slots whose deadline has passed.
+fn fire(wheel: &mut TimerWheel, deadlines: &mut BTreeMap<u32, Instant>, now: Instant) -> Vec<u32> {
     let mut due = Vec::new();
-    while let Some(place) = wheel.next_due(now) {
-        let deadline = deadlines[&place];
+    while let Some(slot) = wheel.next_due(now) {
+        let deadline = deadlines[&slot];
         if deadline <= now {
-            deadlines.remove(&place);
-            due.push(place);
+            deadlines.remove(&slot);
+            due.push(slot);
         } else {
-            wheel.arm(place, deadline, now);
+            wheel.arm(slot, deadline, now);
         }
     }
     due.sort_unstable();
@@ -28,46 +28,46 @@ fn fire(wheel: &mut Wheel, deadlines: &mut BTreeMap<u32, Instant>, now: Instant)
 enum Step {
     Arm(u32, u64),
     Disarm(u32),
-    Pass(u64),
+    AdvanceTime(u64),
     Standby(u64),
 }
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        (0..40_u32, 0..2_000_000_u64).prop_map(|(place, ms)| Step::Arm(place, ms)),
-        (0..40_u32, 0..2_000_u64).prop_map(|(place, ms)| Step::Arm(place, ms)),
+        (0..40_u32, 0..2_000_000_u64).prop_map(|(slot, ms)| Step::Arm(slot, ms)),
+        (0..40_u32, 0..2_000_u64).prop_map(|(slot, ms)| Step::Arm(slot, ms)),
         (0..40_u32).prop_map(Step::Disarm),
-        (0..5_000_u64).prop_map(Step::Pass),
-        (0..900_000_u64).prop_map(Step::Pass),
+        (0..5_000_u64).prop_map(Step::AdvanceTime),
+        (0..900_000_u64).prop_map(Step::AdvanceTime),
         (0..900_000_u64).prop_map(Step::Standby),
     ]
 }
 
 proptest! {
     #[test]
-    fn nothing_fires_before_its_deadline_or_two_ticks_after_it(
+    fn timers_expire_within_two_ticks_after_their_deadline(
         steps in prop::collection::vec(step(), 1..60),
     ) {
-        let mut now = Instant::from_nanos(12_345 * MS);
-        let mut wheel = Wheel::new();
+        let mut now = Instant::from_nanos(12_345 * NANOS_PER_MS);
+        let mut wheel = TimerWheel::new();
         wheel.resume(now);
         let mut deadlines = BTreeMap::new();
         for step in steps {
             match step {
-                Step::Arm(place, ms) => {
+                Step::Arm(slot, ms) => {
                     let deadline = now + Duration::from_millis(ms);
-                    wheel.arm(place, deadline, now);
-                    deadlines.insert(place, deadline);
+                    wheel.arm(slot, deadline, now);
+                    deadlines.insert(slot, deadline);
                 }
-                Step::Disarm(place) => {
-                    wheel.disarm(place);
-                    deadlines.remove(&place);
+                Step::Disarm(slot) => {
+                    wheel.disarm(slot);
+                    deadlines.remove(&slot);
                 }
-                Step::Pass(ms) => {
+                Step::AdvanceTime(ms) => {
                     now += Duration::from_millis(ms);
                     let due = fire(&mut wheel, &mut deadlines, now);
                     let _ = due;
-                    // What is left may be late by the tick that is not over yet.
+                    // A remaining timer may be late by the current, incomplete tick.
                     let late = deadlines.iter().find(|(_, deadline)| **deadline + TICK * 2 < now);
                     prop_assert_eq!(late, None);
                 }
@@ -90,11 +90,11 @@ proptest! {
 }
 
 #[test]
-fn what_was_armed_on_standby_is_spread_over_the_time_until_it_is_due() {
+fn timers_armed_on_standby_are_spread_over_their_timeout() {
     let now = Instant::START;
-    let mut wheel = Wheel::new();
-    for place in 0..10_000 {
-        wheel.arm(place, now + Duration::from_secs(100), now);
+    let mut wheel = TimerWheel::new();
+    for slot in 0..10_000 {
+        wheel.arm(slot, now + Duration::from_secs(100), now);
     }
     wheel.resume(now);
     let first_second = now + Duration::from_secs(1);

@@ -10,16 +10,16 @@ use super::ranges::RangeSet;
 use super::rule::Rule;
 use super::tenants::{covers, depth};
 
-/// A service's access rules, the most specific first, and what holds when none of them fits.
+/// A service's access rules, most specific first, and the default for senders that match none.
 #[derive(Clone, Debug)]
 pub struct Access {
     rules: Vec<AccessRule>,
-    otherwise: bool,
+    default_allows: bool,
 }
 
 impl Access {
-    /// Sorts the rules: longer prefix first, then the deeper tenant, then refusal before permission, so
-    /// that the first rule that fits decides.
+    /// Sorts the rules so that the first match decides: longer prefix first, then deeper tenant, then deny before
+    /// allow.
     pub fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
@@ -28,18 +28,18 @@ impl Access {
         });
         Self {
             rules,
-            otherwise: match scope {
+            default_allows: match scope {
                 Scope::Public => true,
                 Scope::Private => false,
             },
         }
     }
 
-    /// The position in [`Access::named`] of the rule that decides.
+    /// The position in [`Access::named`] of the first rule that matches a sender.
     pub(super) fn position(&self, tenant: Option<&Name>, source: IpAddr) -> usize {
         self.rules
             .iter()
-            .position(|rule| fits(rule, tenant, source))
+            .position(|rule| rule_matches(rule, tenant, source))
             .unwrap_or(self.rules.len())
     }
 
@@ -47,7 +47,7 @@ impl Access {
     pub(super) fn named(&self, service: &Name) -> Vec<Rule> {
         let rules = self.rules.iter().map(|it| Rule::of_access(service, it));
         rules
-            .chain([Rule::of_scope(service, self.otherwise)])
+            .chain([Rule::of_scope(service, self.default_allows)])
             .collect()
     }
 
@@ -56,14 +56,14 @@ impl Access {
         &self.rules
     }
 
-    /// Whether the rule at `position` allows. The default follows the last rule.
+    /// Whether the rule at `position` allows access. The position after the last rule is the default.
     pub fn allows(&self, position: usize) -> bool {
         self.rules
             .get(position)
-            .map_or(self.otherwise, |it| it.allow)
+            .map_or(self.default_allows, |it| it.allow)
     }
 
-    /// For each position, the sources of `tenant` that its rule decides.
+    /// For each rule position, the source addresses of `tenant` for which that rule is the first match.
     pub fn partition(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
         let mut rest = RangeSet::all();
         let mut parts = Vec::with_capacity(self.rules.len() + 1);
@@ -85,21 +85,21 @@ impl Access {
 }
 
 impl AccessRule {
-    /// The source addresses of `tenant` that it matches.
+    /// The source addresses of `tenant` that this rule matches.
     pub fn sources(&self, tenant: Option<&Name>) -> RangeSet {
         match self.prefix {
-            _ if !self.fits_tenant(tenant) => RangeSet::default(),
+            _ if !self.matches_tenant(tenant) => RangeSet::default(),
             Some(prefix) => RangeSet::of_prefixes([prefix]),
             None => RangeSet::all(),
         }
     }
 
-    fn fits_tenant(&self, tenant: Option<&Name>) -> bool {
+    fn matches_tenant(&self, tenant: Option<&Name>) -> bool {
         let wanted = self.tenant.as_ref();
         wanted.is_none_or(|wanted| tenant.is_some_and(|it| covers(wanted, it)))
     }
 }
 
-fn fits(rule: &AccessRule, tenant: Option<&Name>, source: IpAddr) -> bool {
-    rule.fits_tenant(tenant) && rule.prefix.is_none_or(|net| net.contains(&source))
+fn rule_matches(rule: &AccessRule, tenant: Option<&Name>, source: IpAddr) -> bool {
+    rule.matches_tenant(tenant) && rule.prefix.is_none_or(|net| net.contains(&source))
 }

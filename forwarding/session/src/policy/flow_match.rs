@@ -10,12 +10,12 @@ use super::tenants::covers;
 /// The interface key of a flow without an egress interface.
 const NO_INTERFACE: u128 = u128::MAX;
 
-/// A flow as rules see it.
+/// The fields of a flow that firewall rules match.
 #[derive(Clone, Copy, Debug)]
 pub struct Flow<'a> {
-    /// Where it arrives.
+    /// The ingress interface.
     pub ingress: Giid,
-    /// Where it leaves; `None` if it is for the router or a peer, or has no route.
+    /// The egress interface; `None` if the flow is for the router or a peer, or has no route.
     pub egress: Option<Giid>,
     /// The sender's tenant; `None` is the global one.
     pub tenant: Option<&'a Name>,
@@ -26,40 +26,40 @@ pub struct Flow<'a> {
 /// A condition on one field. Sets are shared, so that a large one is stored once.
 #[derive(Clone, Debug, Default)]
 pub struct Condition {
-    /// The value must be in one of these, unless there are none.
+    /// The value must be in one of these sets, unless the list is empty.
     pub include: Vec<Arc<RangeSet>>,
-    /// The value must be in none of these.
+    /// The value must be in none of these sets.
     pub exclude: Vec<Arc<RangeSet>>,
 }
 
-/// Selects flows. The default selects all.
+/// The conditions that select flows. The default matches every flow.
 #[derive(Clone, Debug, Default)]
 pub struct FlowMatch {
-    /// The tenant must be one of these or a child, unless there are none.
+    /// The tenant must be one of these or a descendant, unless the list is empty.
     pub tenants: Vec<Name>,
-    /// The tenant must not be one of these or a child.
-    pub other_tenants: Vec<Name>,
-    /// By [`interface_key`].
+    /// The tenant must not be one of these or a descendant.
+    pub excluded_tenants: Vec<Name>,
+    /// The condition on the ingress interface, keyed by [`interface_key`].
     pub ingress: Condition,
-    /// By [`interface_key`].
+    /// The condition on the egress interface, keyed by [`interface_key`].
     pub egress: Condition,
-    /// By [`address_key`].
+    /// The condition on the source address, keyed by [`address_key`].
     pub source: Condition,
-    /// By [`address_key`].
+    /// The condition on the destination address, keyed by [`address_key`].
     pub destination: Condition,
-    /// By [`transport_key`].
+    /// The condition on protocol and destination port, keyed by [`transport_key`].
     pub transport: Condition,
-    /// By port number. With this, `transport` must be limited to TCP and UDP.
+    /// The condition on the source port. If it is set, `transport` must be limited to TCP and UDP.
     pub source_port: Condition,
 }
 
-/// The number of an interface in a [`RangeSet`].
+/// The key of an interface in a [`RangeSet`].
 pub fn interface_key(interface: Option<Giid>) -> u128 {
     interface.map_or(NO_INTERFACE, |it| it.0.into())
 }
 
 impl Condition {
-    /// The condition that `set` has the value.
+    /// A condition that matches the values in `set`.
     pub fn within(set: RangeSet) -> Self {
         Self {
             include: vec![Arc::new(set)],
@@ -67,18 +67,18 @@ impl Condition {
         }
     }
 
-    /// Whether it names no set.
+    /// Whether the condition is empty, and so matches every value.
     pub const fn is_any(&self) -> bool {
         self.include.is_empty() && self.exclude.is_empty()
     }
 
-    /// Whether `key` meets it.
+    /// Whether `key` meets the condition.
     pub fn matches(&self, key: u128) -> bool {
         let is_in = |sets: &[Arc<RangeSet>]| sets.iter().any(|it| it.contains(key));
         (self.include.is_empty() || is_in(&self.include)) && !is_in(&self.exclude)
     }
 
-    /// All values that meet it.
+    /// All values that meet the condition.
     pub fn to_set(&self) -> RangeSet {
         let union = |sets: &[Arc<RangeSet>]| -> RangeSet {
             sets.iter().flat_map(|it| it.ranges()).copied().collect()
@@ -101,7 +101,7 @@ impl FlowMatch {
             && self.matches_hosts(flow)
     }
 
-    /// The same without the conditions on protocol and ports.
+    /// Whether `flow` meets every condition except those on protocol and ports.
     pub(super) fn matches_hosts(&self, flow: &Flow<'_>) -> bool {
         self.matches_sender(flow.ingress, flow.tenant)
             && self.egress.matches(interface_key(flow.egress))
@@ -114,6 +114,6 @@ impl FlowMatch {
         let is_in = |names: &[Name]| tenant.is_some_and(|it| names.iter().any(|n| covers(n, it)));
         self.ingress.matches(interface_key(Some(ingress)))
             && (self.tenants.is_empty() || is_in(&self.tenants))
-            && !is_in(&self.other_tenants)
+            && !is_in(&self.excluded_tenants)
     }
 }

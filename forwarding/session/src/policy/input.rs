@@ -1,4 +1,4 @@
-//! What a policy is compiled from: plain values, resolved for this node.
+//! The inputs from which a policy is compiled: plain values, resolved for this node.
 
 use std::ops::RangeInclusive;
 
@@ -8,46 +8,46 @@ use types::{Giid, Name, Protocol};
 use super::ranges::{RangeSet, protocol_keys, transport_key};
 use super::routes::RouteSet;
 
-/// Everything that decides about first packets.
+/// The configuration from which a `Policy` is compiled.
 #[derive(Clone, Debug, Default)]
 pub struct PolicyInput {
-    /// Destinations on offer.
+    /// The configured services.
     pub services: Vec<ServiceInput>,
-    /// Populations of users that are known by their addresses.
+    /// The tenants, with their member prefixes.
     pub tenants: Vec<TenantInput>,
-    /// Idle timeouts that differ from the protocol's.
+    /// Idle timeouts that override the protocol's defaults.
     pub session_types: Vec<SessionTypeInput>,
-    /// Idle timeouts of what no session-type covers.
+    /// The idle timeouts of traffic that no session-type covers.
     pub default_timeouts: DefaultTimeouts,
 }
 
-/// One service of the configuration, with the way this router delivers it.
+/// One configured service, with its route on this router.
 #[derive(Clone, Debug)]
 pub struct ServiceInput {
     /// The service's name.
     pub name: Name,
-    /// Who may use it when no access rule speaks of them.
+    /// The default access for senders that match no access rule.
     pub scope: Scope,
     /// Destination prefixes.
     pub prefixes: Vec<IpNet>,
     /// Protocols and ports; empty means all.
     pub transports: Vec<Transport>,
-    /// Who is let in or kept out; the most specific source decides.
+    /// The access rules; the most specific match decides.
     pub access: Vec<AccessRule>,
-    /// Whether its sessions may be translated at an egress interface that asks for it.
+    /// Whether the service's sessions may be source-translated at an egress interface with NAT.
     pub source_nat: bool,
-    /// How its sessions leave.
+    /// How the service's sessions are routed.
     pub route: Route,
-    /// What happens to TCP in mid-flow that belongs to no session.
+    /// How a mid-flow TCP packet without a session is handled.
     pub enforcement: TransportEnforcement,
 }
 
-/// Who may use a service when no access rule speaks of them.
+/// A service's default access, for senders that match no access rule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Scope {
-    /// Nobody.
+    /// Deny by default.
     Private,
-    /// Everybody.
+    /// Allow by default.
     Public,
 }
 
@@ -69,7 +69,7 @@ impl Transport {
         }
     }
 
-    /// Whether a packet to `port` belongs here.
+    /// Whether this transport matches `protocol` and the destination `port`.
     pub fn covers(&self, protocol: Protocol, port: u16) -> bool {
         match protocol {
             Protocol::ICMP | Protocol::ICMPV6 => {
@@ -79,7 +79,7 @@ impl Transport {
         }
     }
 
-    /// Its transport keys.
+    /// The set of transport keys that this transport matches.
     pub fn keys(&self) -> RangeSet {
         let key = |port: &u16| transport_key(self.protocol, *port);
         match self.protocol {
@@ -94,100 +94,97 @@ impl Transport {
         }
     }
 
-    /// How many ports it covers beyond the first: the smaller, the more specific.
+    /// The size of the port range minus one. Smaller is more specific.
     pub(crate) fn width(&self) -> u16 {
         self.ports.end().saturating_sub(*self.ports.start())
     }
 }
 
-/// One line of a service's access list. Tenant and prefix together must both fit; with neither it
-/// speaks of everybody.
+/// One entry of a service's access list. Both tenant and prefix must match; an entry with neither matches every sender.
 #[derive(Clone, Debug)]
 pub struct AccessRule {
-    /// The tenant with its children; `None` means any, also the global tenant.
+    /// The tenant, including its descendants; `None` matches any, also the global tenant.
     pub tenant: Option<Name>,
-    /// Where the sender is; `None` means anywhere.
+    /// The source prefix; `None` matches any address.
     pub prefix: Option<IpNet>,
-    /// Let in or kept out.
+    /// Whether matching senders are allowed rather than denied.
     pub allow: bool,
 }
 
-/// How a service's sessions leave.
+/// How a service's sessions are routed.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Route {
-    /// By next hops, or to a NAT target.
+    /// By service-routes, which name next hops or a NAT target.
     Hops(RouteSet),
-    /// Where the FIB says.
+    /// By the FIB.
     Learned,
-    /// By a peer, between waypoints.
-    Peers(svr::Preference),
+    /// To an SVR peer, between waypoints.
+    Peers(svr::PathPreference),
 }
 
-/// What happens to TCP in mid-flow whose session nobody knows (`transport-state-enforcement`).
+/// How a mid-flow TCP packet without a session is handled (`transport-state-enforcement`).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum TransportEnforcement {
-    /// It is answered with RST, so that the sender starts again.
+    /// Reply with a RST, so that the sender reconnects.
     #[default]
     Reset,
-    /// It is dropped.
+    /// Drop the packet.
     Block,
-    /// A session is built from it.
+    /// Open a session for the packet.
     Allow,
 }
 
-/// A population of users.
+/// A configured tenant: a named group of senders.
 #[derive(Clone, Debug)]
 pub struct TenantInput {
-    /// The tenant's name. Dots separate the levels and the parent stands last: `staff.corp` is a child
-    /// of `corp`.
+    /// The tenant's name. Dots separate the levels, with the parent last: `staff.corp` is a child of `corp`.
     pub name: Name,
-    /// Senders that belong to it, where the interface names no tenant.
+    /// The source prefixes that belong to the tenant, on interfaces without a configured tenant.
     pub members: Vec<MemberInput>,
 }
 
-/// Addresses of a tenant.
+/// A source prefix that belongs to a tenant.
 #[derive(Clone, Debug)]
 pub struct MemberInput {
-    /// The interface they arrive on; `None` means any.
+    /// The ingress interface to which it applies; `None` means any.
     pub interface: Option<Giid>,
-    /// The senders.
+    /// The source prefix.
     pub prefix: IpNet,
 }
 
-/// Idle timeouts for some transports.
+/// A session-type: idle timeouts for some transports.
 #[derive(Clone, Debug)]
 pub struct SessionTypeInput {
     /// The session-type's name.
     pub name: Name,
-    /// What it is about.
+    /// The transports to which the timeouts apply.
     pub transports: Vec<Transport>,
-    /// Its timeouts.
+    /// The idle timeouts.
     pub timeouts: Timeouts,
 }
 
-/// How long a session lives without a packet.
+/// The idle timeouts of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timeouts {
-    /// Until it is established, in milliseconds.
+    /// The timeout until the session is established, in milliseconds.
     pub initial_ms: u32,
-    /// Once it is established, in milliseconds.
+    /// The timeout once the session is established, in milliseconds.
     pub established_ms: u32,
 }
 
 /// Idle timeouts by protocol.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct DefaultTimeouts {
-    /// TCP.
+    /// The timeouts of TCP sessions.
     pub tcp: Timeouts,
-    /// UDP.
+    /// The timeouts of UDP sessions.
     pub udp: Timeouts,
-    /// ICMP and ICMPv6.
+    /// The timeouts of ICMP sessions, in IPv4 and IPv6.
     pub icmp: Timeouts,
 }
 
-/// Ten seconds until established; then 1900 s for TCP, 180 s for UDP, 10 s for ICMP. For TCP that is
-/// shorter than RFC 5382 REQ-5 asks for (2 h 4 min): it is what operators of session-smart routers
-/// know, and a session-type raises it where connections idle longer.
+/// Ten seconds until established; then 1900 s for TCP, 180 s for UDP and 10 s for ICMP. The TCP value is below the 2 h
+/// 4 min of RFC 5382 REQ-5, but familiar to operators of session-smart routers; a session-type can raise it.
 impl Default for DefaultTimeouts {
     fn default() -> Self {
         let established = |established_ms| Timeouts {

@@ -10,18 +10,18 @@ use types::{Giid, Name};
 
 use super::tenants::specificity;
 
-/// Source addresses by tenant.
+/// A pool of source NAT addresses, selected by tenant.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct NatPool(pub Vec<PoolEntry>);
 
-/// One prefix of a pool.
+/// One prefix of a source NAT pool.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct PoolEntry {
-    /// Its addresses.
+    /// The NAT addresses.
     pub prefix: IpNet,
-    /// Ports come from port blocks; otherwise a session keeps its source port where it can.
+    /// Whether ports come from port blocks. Otherwise a session keeps its source port where it can.
     pub is_dynamic: bool,
-    /// The tenants that use it; empty for those that no entry names.
+    /// The tenants that use this entry. If empty, it serves the tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
 
@@ -30,30 +30,31 @@ pub struct PoolEntry {
 pub struct StaticMapping {
     /// The interface behind which the hosts are.
     pub inner: Giid,
-    /// The only egress on which their source is translated; `None` for all.
+    /// The only egress interface on which the hosts' source is translated; `None` for all.
     pub outer: Option<Giid>,
     /// The hosts' own addresses.
     pub local: IpNet,
-    /// Their public addresses.
+    /// The hosts' public addresses.
     pub remote: IpNet,
 }
 
-/// The rules of one interface.
+/// The NAT rules of one interface.
 #[derive(Clone, Debug, Default)]
 pub struct InterfaceRules {
-    /// The pool of sessions whose next hop names none.
+    /// The pool for sessions whose next hop has no pool of its own.
     pub default_pool: Option<Arc<NatPool>>,
-    /// Every pool that is used here.
+    /// Every pool that is used on this interface.
     pub pools: Vec<Arc<NatPool>>,
     /// NAT addresses for which the interface answers ARP and neighbour solicitations.
     pub proxied: Vec<IpNet>,
-    /// The first one of its family gets replies for which the FIB has no route through this interface.
+    /// Fallback gateways for replies that the FIB does not route through this interface. The first of the packet's
+    /// family is used.
     pub gateways: Vec<IpAddr>,
     /// The interface is one of several uplinks, so untranslated sessions use `gateways` too.
     pub is_multi_wan: bool,
 }
 
-/// The rules of all interfaces, indexed.
+/// The NAT rules of all interfaces, indexed for lookup.
 #[derive(Clone, Debug, Default)]
 pub struct NatRules {
     interfaces: BTreeMap<Giid, InterfaceRules>,
@@ -64,7 +65,7 @@ pub struct NatRules {
 }
 
 impl NatPool {
-    /// The address of `source`. A host always gets the same one (RFC 4787 REQ-2).
+    /// The pool address for `source`. A host always gets the same one (RFC 4787 REQ-2).
     pub fn address_for(&self, tenant: Option<&Name>, source: IpAddr) -> Option<IpAddr> {
         let of_family = self
             .0

@@ -12,28 +12,28 @@ use super::tenants::specificity;
 /// The service-routes of a service that name next hops or a NAT target.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct RouteSet {
-    /// In configuration order. Empty if this router does not deliver the service.
+    /// The routes in configuration order; empty if this router does not deliver the service.
     pub routes: Vec<ServiceRoute>,
-    /// Load sharing ignores the source port, so that one host uses one path.
+    /// Whether load sharing ignores the source port, so that one host uses one path.
     pub source_affinity: bool,
 }
 
 /// One service-route.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ServiceRoute {
-    /// Its name.
+    /// The route's name.
     pub name: Name,
-    /// The lowest value wins.
+    /// The route's priority; the lowest value wins.
     pub priority: u32,
-    /// Its share of new sessions among routes of equal priority.
+    /// The route's share of new sessions among routes of equal priority.
     pub weight: u16,
-    /// The tenants that use it; empty for those that no route names.
+    /// The tenants that use this route. If empty, it serves the tenants that no other route names.
     pub tenants: Vec<Name>,
     /// The translated destination address.
     pub target: Option<IpAddr>,
     /// The translated destination port.
     pub target_port: Option<u16>,
-    /// In order of preference; `None` leaves the next hop to the FIB.
+    /// The next hops in order of preference; `None` leaves the choice to the FIB.
     pub next_hops: Option<Vec<NextHop>>,
 }
 
@@ -46,7 +46,7 @@ pub struct NextHop {
     pub gateway_v4: Option<Ipv4Addr>,
     /// The IPv6 gateway; `None` if destinations are on link.
     pub gateway_v6: Option<Ipv6Addr>,
-    /// Replaces the interface's source NAT.
+    /// A source NAT pool that overrides the interface's source NAT.
     pub pool: Option<Arc<NatPool>>,
 }
 
@@ -54,7 +54,7 @@ pub struct NextHop {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct PathId(pub u64);
 
-/// A path that a flow could take.
+/// A candidate egress path of a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Egress<'a> {
     /// The service-route; `None` if the service follows the FIB.
@@ -65,7 +65,7 @@ pub struct Egress<'a> {
     pub destination: Endpoint,
     /// The next hop's source NAT pool.
     pub pool: Option<&'a NatPool>,
-    /// No failure of the path is known.
+    /// Whether the path has no known failure.
     pub is_live: bool,
 }
 
@@ -93,14 +93,15 @@ impl ServiceRoute {
         }
     }
 
-    /// Where it delivers packets for `original`; `None` if its target is of the other address family.
+    /// The destination to which this route translates `original`; `None` if its target is of the other address family.
     pub fn destination(&self, original: Endpoint) -> Option<Endpoint> {
         let ip = self.target.unwrap_or(original.ip);
         (ip.is_ipv4() == original.ip.is_ipv4())
             .then(|| Endpoint::new(ip, self.target_port.unwrap_or(original.port)))
     }
 
-    /// The ID of its path by `hop`. It is part of the peer status message, so the formula must not change.
+    /// The ID of this route's path through `hop`. It is part of the peer status message, so the formula must not
+    /// change.
     pub fn path_id(&self, hop: Hop) -> PathId {
         let seed = mix(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
         PathId(
@@ -162,7 +163,8 @@ impl RouteSet {
         best.map(|(_, egress)| egress)
     }
 
-    /// The destination is left out, so that a socket has one public address for all its peers (RFC 4787 REQ-1).
+    /// The load sharing hash of a flow. It omits the destination, so that a socket has one public address for all its
+    /// peers (RFC 4787 REQ-1).
     fn hash(&self, key: &FlowKey) -> u64 {
         let port = if self.source_affinity {
             0

@@ -18,28 +18,28 @@ use super::rule::Rule;
 /// A compiled service.
 #[derive(Clone, Debug)]
 pub struct Service {
-    /// Its name.
+    /// The service's name.
     pub name: Name,
-    /// Its access policy.
+    /// The service's access policy.
     pub access: Access,
     /// The entries of `access` in order of precedence, with the default last.
     pub rules: Vec<Rule>,
-    /// Whether its sessions may be translated.
+    /// Whether the service's sessions may be source-translated.
     pub source_nat: bool,
-    /// How its sessions leave.
+    /// How the service's sessions are routed.
     pub route: Route,
-    /// What happens to TCP in mid-flow that belongs to no session.
+    /// How a mid-flow TCP packet without a session is handled.
     pub enforcement: TransportEnforcement,
 }
 
 /// A service, with the prefix and transport by which it matches a destination.
 #[derive(Clone, Copy, Debug)]
 pub struct ServiceMatch<'a> {
-    /// The service.
+    /// The matching service.
     pub service: &'a Service,
-    /// The length of the prefix.
+    /// The length of the matching prefix.
     pub prefix_len: u8,
-    /// `None` if the service takes all transports.
+    /// The matching transport; `None` if the service covers all transports.
     pub transport: Option<&'a Transport>,
 }
 
@@ -75,18 +75,18 @@ impl FromIterator<Candidate> for Candidates {
 }
 
 impl Service {
-    /// The entry of the access policy that decides about a sender.
+    /// The first entry of the access policy that matches a sender.
     pub fn rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&Rule> {
         self.rules.get(self.access.position(tenant, source))
     }
 
-    /// Whether it translates the destination.
-    pub fn is_forward(&self) -> bool {
+    /// Whether the service is a port forward, which translates the destination.
+    pub fn is_port_forward(&self) -> bool {
         matches!(&self.route, Route::Hops(routes) if routes.has_target())
     }
 }
 
-/// A service offered for one transport; `None` is all of them.
+/// One prefix and transport by which a service can match. A `transport` of `None` matches all.
 #[derive(Clone, Debug)]
 struct Candidate {
     transport: Option<Transport>,
@@ -96,7 +96,7 @@ struct Candidate {
 
 impl Services {
     pub(crate) fn new(mut inputs: Vec<ServiceInput>) -> Self {
-        // Name order makes the answer independent of the configuration's order among equals.
+        // Sorting by name breaks ties independently of the configuration order.
         inputs.sort_by(|a, b| a.name.cmp(&b.name));
         let own = own_candidates(&inputs);
         let mut prefixes = JointPrefixMap::new();
@@ -108,7 +108,7 @@ impl Services {
         }
         let services: Vec<_> = inputs.into_iter().map(compile).collect();
         Self {
-            has_forwards: services.iter().any(Service::is_forward),
+            has_forwards: services.iter().any(Service::is_port_forward),
             entries: services,
             prefixes,
         }
@@ -164,7 +164,7 @@ impl Services {
         let width = found.transport.as_ref().map_or(u16::MAX, Transport::width);
         self.entries
             .get(found.service)?
-            .is_forward()
+            .is_port_forward()
             .then_some(width)
     }
 

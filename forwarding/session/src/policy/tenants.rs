@@ -41,8 +41,8 @@ impl Tenants {
         self.members.iter().map(|(prefix, _)| prefix)
     }
 
-    /// The tenant whose members hold `source` most specifically, as seen on `interface`. A member that
-    /// names the interface stands before one of the same prefix that does not.
+    /// The tenant with the most specific member prefix that contains `source`. For the same prefix, a member bound to
+    /// `interface` takes precedence over an unbound one.
     pub(crate) fn find(&self, interface: Giid, source: IpAddr) -> Option<&Name> {
         self.members
             .cover(&IpNet::from(source))
@@ -55,8 +55,8 @@ impl Tenants {
     }
 }
 
-/// How many levels of `tenant` the name `ancestor` covers: `None` when it is no ancestor (or the tenant
-/// itself). `corp` covers `staff.corp` and `lab.staff.corp`, but not `xcorp`.
+/// Whether `ancestor` is `tenant` itself or one of its ancestors. `corp` covers `staff.corp` and `lab.staff.corp`, but
+/// not `xcorp`.
 pub(crate) fn covers(ancestor: &Name, tenant: &Name) -> bool {
     let (ancestor, tenant) = (ancestor.as_str(), tenant.as_str());
     match tenant.strip_suffix(ancestor) {
@@ -66,12 +66,13 @@ pub(crate) fn covers(ancestor: &Name, tenant: &Name) -> bool {
     }
 }
 
-/// Number of levels in a tenant's name; more of them are more specific.
+/// The number of levels in a tenant's name. Deeper is more specific.
 pub(crate) fn depth(tenant: &Name) -> usize {
     tenant.as_str().split('.').count()
 }
 
-/// How closely a rule for the tenants `named` fits `tenant`: higher is closer, and a rule that names none fits all at 0.
+/// How specifically a rule for the tenants `named` matches `tenant`; higher is closer. An empty list matches every
+/// tenant at 0, and `None` means no match.
 pub(crate) fn specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
     if named.is_empty() {
         return Some(0);

@@ -7,7 +7,7 @@ use super::*;
 const LAN: Giid = Giid(1);
 
 #[test]
-fn the_most_specific_prefix_wins() {
+fn service_with_the_longest_prefix_is_selected() {
     let policy = policy(vec![
         service("internet", &["0.0.0.0/0", "::/0"]),
         service("site", &["198.51.100.0/24"]),
@@ -22,7 +22,7 @@ fn the_most_specific_prefix_wins() {
         ("2001:db8:8::1", "internet"),
     ] {
         assert_eq!(
-            name(&policy, destination, Protocol::TCP, 443),
+            service_name(&policy, destination, Protocol::TCP, 443),
             Ok(expected),
             "{destination}"
         );
@@ -30,7 +30,7 @@ fn the_most_specific_prefix_wins() {
 }
 
 #[test]
-fn a_prefix_without_a_fitting_transport_leaves_the_packet_to_a_wider_one() {
+fn transport_mismatch_falls_back_to_a_service_with_a_shorter_prefix() {
     let policy = policy(vec![
         service("internet", &["0.0.0.0/0"]),
         with_transports(
@@ -48,7 +48,7 @@ fn a_prefix_without_a_fitting_transport_leaves_the_packet_to_a_wider_one() {
         ("198.51.100.1", Protocol::ICMP, 0, "internet"),
     ] {
         assert_eq!(
-            name(&policy, destination, protocol, port),
+            service_name(&policy, destination, protocol, port),
             Ok(expected),
             "{destination} {port}"
         );
@@ -56,7 +56,7 @@ fn a_prefix_without_a_fitting_transport_leaves_the_packet_to_a_wider_one() {
 }
 
 #[test]
-fn on_one_prefix_the_narrower_transport_wins_and_then_the_first_name() {
+fn equal_prefixes_are_ordered_by_port_range_then_by_service_name() {
     let net: &[&str] = &["198.51.100.0/24"];
     let policy = policy(vec![
         service("z-everything", net),
@@ -67,46 +67,49 @@ fn on_one_prefix_the_narrower_transport_wins_and_then_the_first_name() {
     ]);
     for (port, expected) in [(8080, "proxy"), (8081, "high-ports"), (22, "tcp")] {
         assert_eq!(
-            name(&policy, "198.51.100.1", Protocol::TCP, port),
+            service_name(&policy, "198.51.100.1", Protocol::TCP, port),
             Ok(expected)
         );
     }
     assert_eq!(
-        name(&policy, "198.51.100.1", Protocol::UDP, 8080),
+        service_name(&policy, "198.51.100.1", Protocol::UDP, 8080),
         Ok("everything")
     );
 }
 
 #[test]
-fn icmp_covers_both_versions_and_looks_at_no_identifier() {
+fn icmp_transport_matches_icmpv6_too_and_ignores_the_identifier() {
     let nets: &[&str] = &["0.0.0.0/0", "::/0"];
     let policy = policy(vec![with_transports(
         "ping",
         nets,
         &[(Protocol::ICMP, 0..=0)],
     )]);
-    assert_eq!(name(&policy, "203.0.113.1", Protocol::ICMP, 7), Ok("ping"));
     assert_eq!(
-        name(&policy, "2001:db8::1", Protocol::ICMPV6, 7),
+        service_name(&policy, "203.0.113.1", Protocol::ICMP, 7),
         Ok("ping")
     );
     assert_eq!(
-        name(&policy, "203.0.113.1", Protocol::UDP, 0),
+        service_name(&policy, "2001:db8::1", Protocol::ICMPV6, 7),
+        Ok("ping")
+    );
+    assert_eq!(
+        service_name(&policy, "203.0.113.1", Protocol::UDP, 0),
         Err(DropReason::NoService)
     );
 }
 
 #[test]
-fn nothing_is_reachable_that_is_not_a_service() {
+fn destination_without_a_service_is_refused() {
     let none = Policy::default();
     assert_eq!(
-        name(&none, "203.0.113.1", Protocol::TCP, 80),
+        service_name(&none, "203.0.113.1", Protocol::TCP, 80),
         Err(DropReason::NoService)
     );
 }
 
 #[test]
-fn scope_decides_about_those_of_whom_no_rule_speaks() {
+fn service_scope_applies_when_no_access_rule_matches() {
     for (scope, expected) in [
         (Scope::Public, Ok("s")),
         (Scope::Private, Err(DropReason::AccessDenied)),
@@ -115,12 +118,15 @@ fn scope_decides_about_those_of_whom_no_rule_speaks() {
             scope,
             ..service("s", &["0.0.0.0/0"])
         }]);
-        assert_eq!(name(&policy, "203.0.113.1", Protocol::TCP, 80), expected);
+        assert_eq!(
+            service_name(&policy, "203.0.113.1", Protocol::TCP, 80),
+            expected
+        );
     }
 }
 
 #[test]
-fn the_most_specific_source_decides() {
+fn most_specific_access_rule_decides() {
     let rules = vec![
         rule(None, Some("192.0.2.0/24"), false),
         rule(None, Some("192.0.2.7/32"), true),
@@ -148,7 +154,7 @@ fn the_most_specific_source_decides() {
 }
 
 #[test]
-fn between_equal_sources_refusal_wins_and_a_rule_for_everybody_is_the_last_one() {
+fn deny_wins_between_equal_rules_and_a_wildcard_rule_comes_last() {
     let both = vec![
         rule(Some("corp"), None, true),
         rule(Some("corp"), None, false),
@@ -161,7 +167,7 @@ fn between_equal_sources_refusal_wins_and_a_rule_for_everybody_is_the_last_one()
     assert!(access.admits(Some(&corp), source) && !access.admits(None, source));
 }
 
-/// Otherwise a refusal could be walked around through a wider service.
+/// Otherwise a denial could be bypassed through a wider service.
 #[test]
 fn a_refusal_does_not_fall_back_to_a_wider_service() {
     let policy = policy(vec![
@@ -172,13 +178,13 @@ fn a_refusal_does_not_fall_back_to_a_wider_service() {
         },
     ]);
     assert_eq!(
-        name(&policy, "198.51.100.7", Protocol::TCP, 1),
+        service_name(&policy, "198.51.100.7", Protocol::TCP, 1),
         Err(DropReason::AccessDenied)
     );
 }
 
 #[test]
-fn the_interface_names_the_tenant_else_the_narrowest_member_prefix_does() {
+fn tenant_comes_from_the_interface_or_else_the_longest_member_prefix() {
     let member = |interface, prefix: &str| MemberInput {
         interface,
         prefix: prefix.parse().unwrap(),
@@ -261,7 +267,7 @@ fn timeouts_come_from_the_narrowest_session_type_else_from_the_protocol() {
 }
 
 #[test]
-fn a_verdict_carries_what_its_service_says() {
+fn verdict_has_the_nat_route_and_enforcement_of_its_service() {
     let gateway = "198.51.100.1".parse().unwrap();
     let hop = NextHop {
         interface: Giid(2),
@@ -343,7 +349,7 @@ fn rule(tenant: Option<&str>, prefix: Option<&str>, allow: bool) -> AccessRule {
     }
 }
 
-fn name<'a>(
+fn service_name<'a>(
     policy: &'a Policy,
     destination: &str,
     protocol: Protocol,

@@ -1,50 +1,51 @@
-//! Keeps running session counts per [`Share`], so that queries need no table scan.
+//! Keeps running session counts per [`SessionBreakdown`], so that queries need no table scan.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 
-use types::{Direction, End, Giid, Name, Protocol};
+use types::{Direction, Giid, Name, Protocol, SvrRole};
 
-use super::Table;
+use super::SessionTable;
 use super::session::Session;
 use super::traffic_scan::Traffic;
 
-/// The sessions that have all of these in common.
+/// The session and traffic counts for one combination of service, tenant, protocol and interfaces.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Share {
-    /// What they asked for.
+pub struct SessionBreakdown {
+    /// The sessions' service.
     pub service: Name,
-    /// Who; `None` is the global tenant.
+    /// The initiators' tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// By which protocol.
+    /// The IP protocol.
     pub protocol: Protocol,
-    /// Where their openers' packets come in.
+    /// The ingress interface of the forward direction.
     pub ingress: Giid,
-    /// Where those leave.
+    /// The egress interface of the forward direction.
     pub egress: Giid,
-    /// In the table now, copies of the other node's included.
+    /// The number of sessions in the table, including replicated ones.
     pub sessions: u64,
-    /// Opened by packets here since the shares were last taken.
+    /// Sessions opened by packets on this node since the counts were last taken.
     pub opened: u64,
-    /// Ended by this node since then.
+    /// Sessions ended by this node since the counts were last taken.
     pub ended: u64,
-    /// What the last whole round of [`Table::survey`] found, and of how long a time that is.
-    pub carried: (Traffic, Duration),
+    /// The traffic measured by the last complete round of [`SessionTable::survey`], and the duration that it covers.
+    pub traffic: (Traffic, Duration),
 }
 
-/// A share, and what the round that is under way has found of it so far.
+/// One breakdown entry, with the traffic that the current scan round has measured so far.
 #[derive(Debug)]
 pub(super) struct Account {
-    pub(super) share: Share,
-    found: Traffic,
+    pub(super) breakdown: SessionBreakdown,
+    round_traffic: Traffic,
 }
 
 #[derive(Debug)]
 pub(super) struct Accounting {
-    /// By the hash of what tells them apart, which spares each session two clones. Its seeds are secret, and it has 64 bits.
+    /// The entries, keyed by the hash of their distinguishing fields, which saves two clones per session. The hash has
+    /// 64 bits and secret seeds.
     accounts: HashMap<u64, Account, ahash::RandomState>,
-    /// Sessions that this router is the initiator of, by its own waypoint's address and the peer's.
+    /// The number of SVR sessions that this router initiated, by local and remote waypoint address.
     initiated: BTreeMap<(IpAddr, IpAddr), usize>,
 }
 
@@ -56,18 +57,18 @@ impl Accounting {
         }
     }
 
-    /// The one that `session` is counted in.
-    pub(super) fn of(&mut self, session: &Session) -> &mut Account {
+    /// The entry in which `session` is counted, created if necessary.
+    pub(super) fn account_for(&mut self, session: &Session) -> &mut Account {
         let (service, tenant) = (session.service(), session.tenant());
         let protocol = session.context().protocol;
         let [ingress, egress] =
-            [Direction::Forward, Direction::Reverse].map(|it| session.arrives_at(it));
+            [Direction::Forward, Direction::Reverse].map(|it| session.ingress_interface(it));
         let hash = self
             .accounts
             .hasher()
             .hash_one((service, tenant, protocol, ingress, egress));
         self.accounts.entry(hash).or_insert_with(|| Account {
-            share: Share {
+            breakdown: SessionBreakdown {
                 service: service.clone(),
                 tenant: tenant.cloned(),
                 protocol,
@@ -76,45 +77,49 @@ impl Accounting {
                 sessions: 0,
                 opened: 0,
                 ended: 0,
-                carried: Default::default(),
+                traffic: Default::default(),
             },
-            found: Traffic::default(),
+            round_traffic: Traffic::default(),
         })
     }
 
     pub(super) fn add(&mut self, session: &Session) {
-        self.of(session).share.sessions += 1;
+        self.account_for(session).breakdown.sessions += 1;
         if let Some(path) = initiated_on(session) {
             *self.initiated.entry(path).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
-        let share = &mut self.of(session).share;
+        let share = &mut self.account_for(session).breakdown;
         share.sessions = share.sessions.saturating_sub(1);
         if let Some(count) = initiated_on(session).and_then(|it| self.initiated.get_mut(&it)) {
             *count = count.saturating_sub(1);
         }
     }
 
-    /// `session` has carried so much more.
+    /// Adds `traffic` to the entry of `session`.
     pub(super) fn count(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
-            self.of(session).found.add(traffic);
+            self.account_for(session).round_traffic.add(traffic);
         }
     }
 
-    /// Makes a change to `session` after which it may be counted elsewhere.
-    pub(super) fn follow(&mut self, session: &mut Session, change: impl FnOnce(&mut Session)) {
+    /// Applies `change` to `session`, and moves it to another entry if necessary.
+    pub(super) fn update_session(
+        &mut self,
+        session: &mut Session,
+        change: impl FnOnce(&mut Session),
+    ) {
         self.remove(session);
         change(session);
         self.add(session);
     }
 
-    /// What has been found stands for the last `span`.
+    /// Ends a scan round: the measured traffic becomes the result for the last `span`.
     pub(super) fn end_round(&mut self, span: Duration) {
         for account in self.accounts.values_mut() {
-            account.share.carried = (core::mem::take(&mut account.found), span);
+            account.breakdown.traffic = (core::mem::take(&mut account.round_traffic), span);
         }
     }
 }
@@ -122,30 +127,41 @@ impl Accounting {
 fn initiated_on(session: &Session) -> Option<(IpAddr, IpAddr)> {
     session
         .peered()
-        .filter(|it| it.peering.end == End::Initiator)?;
-    let view = session.view(End::Initiator);
+        .filter(|it| it.peering.end == SvrRole::Initiator)?;
+    let view = session.view(SvrRole::Initiator);
     Some((view.own.ip, view.peer.ip))
 }
 
-impl Table {
-    /// How many of its sessions this router has opened from its `own` waypoint to that of a `peer`.
-    pub fn initiated(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
-        self.tally.initiated.get(&(own, peer)).map_or(0, |it| *it)
+impl SessionTable {
+    /// The number of SVR sessions that this router has initiated from the waypoint address `own` to `peer`.
+    pub fn initiated_count(&self, (own, peer): (IpAddr, IpAddr)) -> usize {
+        self.accounting
+            .initiated
+            .get(&(own, peer))
+            .map_or(0, |it| *it)
     }
 
-    /// All shares that have sessions, or have had some lately; in no order.
-    pub fn take_shares(&mut self) -> Vec<Share> {
+    /// Returns every entry that has sessions or recent activity, in arbitrary order, and resets the opened and ended
+    /// counts.
+    pub fn take_breakdown(&mut self) -> Vec<SessionBreakdown> {
         let shares = self
-            .tally
+            .accounting
             .accounts
             .values()
-            .map(|it| it.share.clone())
+            .map(|it| it.breakdown.clone())
             .collect();
-        self.tally.accounts.retain(|_, Account { share, found }| {
-            (share.opened, share.ended) = (0, 0);
-            share.sessions > 0 || [*found, share.carried.0] != [Traffic::default(); 2]
-        });
-        self.tally.initiated.retain(|_, count| *count > 0);
+        self.accounting.accounts.retain(
+            |_,
+             Account {
+                 breakdown,
+                 round_traffic,
+             }| {
+                (breakdown.opened, breakdown.ended) = (0, 0);
+                breakdown.sessions > 0
+                    || [*round_traffic, breakdown.traffic.0] != [Traffic::default(); 2]
+            },
+        );
+        self.accounting.initiated.retain(|_, count| *count > 0);
         shares
     }
 }

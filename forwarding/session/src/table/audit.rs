@@ -1,128 +1,127 @@
 //! Compares the table with the committed state and repairs differences.
 //!
-//! Digests identify the shards that differ. The caller lists their sessions ([`Table::held`]) and
-//! submits lasting differences for repair. A session that has changed in the meantime is left
-//! alone.
+//! Digests identify the shards that differ. The caller lists their sessions ([`SessionTable::list_for_audit`]) and
+//! submits persistent differences for repair. A session that has changed in the meantime is left alone.
 //!
-//! On the standby the log is authoritative. The active node republishes the sessions that it opened
-//! or ended, and installs those that it should have inherited.
+//! On the standby the log is authoritative. The active node republishes the sessions that it opened or ended, and
+//! installs those that it should have inherited.
 
 use types::{Epoch, Instant, SessionId, SessionRecord, ShardSet};
 
-use super::install::Installed;
+use super::install::InstallOutcome;
 use super::session::Session;
-use super::{Slot, Table};
+use super::{SessionTable, Slot};
 
-/// What the table holds of a session.
+/// The ID and version of a session in the table, as listed for an audit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Held {
-    /// The session.
+pub struct AuditEntry {
+    /// The session's ID.
     pub id: SessionId,
-    /// Epoch and version of the last word about it.
+    /// The epoch and version of the session's latest record.
     pub rank: (Epoch, u32),
 }
 
 /// A difference between the table and the committed state.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Repair {
-    /// The session.
+    /// The session's ID.
     pub id: SessionId,
-    /// What this table held when it was compared; `None` for nothing.
-    pub held: Option<(Epoch, u32)>,
-    /// What the cluster agreed on; `None` for nothing.
-    pub agreed: Option<SessionRecord>,
+    /// The epoch and version in this table at the time of the comparison; `None` if the session was absent.
+    pub local_rank: Option<(Epoch, u32)>,
+    /// The committed record; `None` if the cluster has none.
+    pub committed: Option<SessionRecord>,
 }
 
-/// What became of a [`Repair`].
+/// The outcome of a [`Repair`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Repaired {
-    /// The table has changed since it was compared, or the difference is none: nothing was done.
+pub enum RepairOutcome {
+    /// Nothing was done, because the table has changed since the comparison or there is no difference.
     Outdated,
-    /// The agreed record is in the table now; a new one, whose mapping is to be reserved.
+    /// The committed record was added as a new session, whose NAT mapping the caller must reserve.
     Added(Slot),
-    /// The agreed record took the place of another one of the same session.
+    /// The committed record replaced another version of the same session.
     Replaced(Slot),
-    /// The session is gone: the cluster does not know it.
+    /// The session was removed, because the cluster has no record of it.
     Removed,
-    /// The cluster will be told again what this table holds.
-    ToldAgain,
-    /// The cluster will be told again that the session has ended.
-    EndedAgain,
+    /// The local session will be published again.
+    Republished,
+    /// The session's removal will be published again.
+    RemovalRepublished,
     /// The table has reached its limit.
     Full,
 }
 
-impl Table {
-    /// Appends what is held of some shards' sessions to `out`, looking at `limit` places from `from` on.
-    /// Returns where to go on, or `None` at the end. What waits to be told anyway is left out.
-    pub fn held(
+impl SessionTable {
+    /// Appends the sessions of the digest `shards` to `out`, scanning `limit` slots starting at `from`. Returns the
+    /// next slot, or `None` at the end. Sessions with unpublished changes are omitted.
+    pub fn list_for_audit(
         &self,
         shards: &ShardSet,
         from: u32,
         limit: u32,
-        out: &mut Vec<Held>,
+        out: &mut Vec<AuditEntry>,
     ) -> Option<u32> {
-        let places = self.sessions.places();
-        let until = from.saturating_add(limit).min(places);
-        for place in from..until {
-            let Some(session) = self.sessions.get(place) else {
+        let slot_count = self.sessions.slot_count();
+        let until = from.saturating_add(limit).min(slot_count);
+        for index in from..until {
+            let Some(session) = self.sessions.get(index) else {
                 continue;
             };
             let (id, rank) = (session.id(), session.rank());
-            let told = rank.0 != Epoch::NONE && !self.changes.is_marked(place);
-            if told && shards.has(id) {
-                out.push(Held { id, rank });
+            let is_published = rank.0 != Epoch::NONE && !self.changes.is_marked(index);
+            if is_published && shards.has(id) {
+                out.push(AuditEntry { id, rank });
             }
         }
-        (until < places).then_some(until)
+        (until < slot_count).then_some(until)
     }
 
-    /// Mends one difference; records that leave the table on the way are appended to `gone`.
+    /// Repairs one difference. Records that it removes from the table are appended to `gone`.
     pub fn repair(
         &mut self,
         repair: &Repair,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Repaired {
-        let place = self.find(repair.id);
-        let session = place.and_then(|slot| self.get(slot));
+    ) -> RepairOutcome {
+        let index = self.find(repair.id);
+        let session = index.and_then(|slot| self.get(slot));
         let held = session.map(Session::rank);
-        let waits = place.is_some_and(|Slot(place)| self.changes.is_marked(place));
-        let agreed = repair.agreed.as_ref();
-        if held != repair.held || waits || held == agreed.map(SessionRecord::rank) {
-            return Repaired::Outdated;
+        let waits = index.is_some_and(|Slot(index)| self.changes.is_marked(index));
+        let committed = repair.committed.as_ref();
+        if held != repair.local_rank || waits || held == committed.map(SessionRecord::rank) {
+            return RepairOutcome::Outdated;
         }
         if self.owns(repair.id) {
-            self.repair_active(place, agreed, now, gone)
+            self.repair_active(index, committed, now, gone)
         } else {
-            self.repair_standby(place, agreed, now, gone)
+            self.repair_standby(index, committed, now, gone)
         }
     }
 
     fn repair_standby(
         &mut self,
-        place: Option<Slot>,
-        agreed: Option<&SessionRecord>,
+        index: Option<Slot>,
+        committed: Option<&SessionRecord>,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Repaired {
-        // An older record may be the agreed one: this node's own last words were never agreed on.
-        let removed = place.and_then(|Slot(place)| self.take_out(place));
+    ) -> RepairOutcome {
+        // The committed record may be older, if this node's last changes were never committed.
+        let removed = index.and_then(|Slot(index)| self.remove_unpublished(index));
         let was_held = removed.is_some();
         gone.extend(removed);
-        let Some(record) = agreed else {
-            return Repaired::Removed;
+        let Some(record) = committed else {
+            return RepairOutcome::Removed;
         };
-        // As a session that comes new even if it was known: its mapping was given back above.
+        // Install it as new even if it existed, because its NAT mapping is released with the record above.
         match self.install_new(record, now, gone) {
-            Installed::Added(slot) => Repaired::Added(slot),
-            Installed::Full => Repaired::Full,
-            // Its keys belong to a session of a higher epoch: the active node will end one of the two.
-            Installed::Stale | Installed::Updated(_) | Installed::Removed => {
+            InstallOutcome::Added(slot) => RepairOutcome::Added(slot),
+            InstallOutcome::Full => RepairOutcome::Full,
+            // The keys belong to a session of a higher epoch. The active node will end one of the two.
+            InstallOutcome::Stale | InstallOutcome::Updated(_) | InstallOutcome::Removed => {
                 if was_held {
-                    Repaired::Removed
+                    RepairOutcome::Removed
                 } else {
-                    Repaired::Outdated
+                    RepairOutcome::Outdated
                 }
             }
         }
@@ -130,41 +129,41 @@ impl Table {
 
     fn repair_active(
         &mut self,
-        place: Option<Slot>,
-        agreed: Option<&SessionRecord>,
+        index: Option<Slot>,
+        committed: Option<&SessionRecord>,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Repaired {
-        match (place, agreed) {
-            (None, None) => Repaired::Outdated,
+    ) -> RepairOutcome {
+        match (index, committed) {
+            (None, None) => RepairOutcome::Outdated,
             (Some(slot), Some(record))
                 if self
                     .get(slot)
                     .is_some_and(|session| session.rank() < record.rank()) =>
             {
-                taken(self.install_known(slot, record, now, gone))
+                repair_outcome(self.install_known(slot, record, now, gone))
             }
-            (Some(Slot(place)), Some(_) | None) => {
-                self.changes.mark(place);
-                Repaired::ToldAgain
+            (Some(Slot(index)), Some(_) | None) => {
+                self.changes.mark(index);
+                RepairOutcome::Republished
             }
-            // Written under this node's present epoch, so it was here, and has ended.
+            // The record has this node's current epoch, so the session was here and has ended.
             (None, Some(record)) if self.ownership(record.id).epoch == Some(record.epoch) => {
-                self.changes.removed(record);
-                Repaired::EndedAgain
+                self.changes.queue_removal(record);
+                RepairOutcome::RemovalRepublished
             }
-            (None, Some(record)) => taken(self.install_new(record, now, gone)),
+            (None, Some(record)) => repair_outcome(self.install_new(record, now, gone)),
         }
     }
 }
 
-const fn taken(installed: Installed) -> Repaired {
+const fn repair_outcome(installed: InstallOutcome) -> RepairOutcome {
     match installed {
-        Installed::Added(slot) => Repaired::Added(slot),
-        Installed::Updated(slot) => Repaired::Replaced(slot),
-        Installed::Full => Repaired::Full,
-        // It ended here a moment ago, or its keys belong to another session: the cluster will be told.
-        Installed::Removed | Installed::Stale => Repaired::EndedAgain,
+        InstallOutcome::Added(slot) => RepairOutcome::Added(slot),
+        InstallOutcome::Updated(slot) => RepairOutcome::Replaced(slot),
+        InstallOutcome::Full => RepairOutcome::Full,
+        // The session has just ended here, or its keys belong to another session. Its removal will be published.
+        InstallOutcome::Removed | InstallOutcome::Stale => RepairOutcome::RemovalRepublished,
     }
 }
 

@@ -5,23 +5,24 @@ use std::collections::VecDeque;
 
 use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 
-use super::{Stamp, Table};
-use crate::slab::Chunked;
+use super::{SessionTable, Stamp};
+use crate::slab::ChunkedVec;
 
-/// Offers that wait. One that finds no room is made again.
-const OFFERS: usize = 64;
+/// The maximum number of queued group transfer offers. A dropped offer is made again later.
+const MAX_OFFERS: usize = 64;
 
-/// Places with changes, and removals. Bounded by the table's limit, both of them.
+/// The unpublished changes of a table: changed slots, removals and transfer offers. The first two are bounded by the
+/// table's limit.
 #[derive(Debug)]
-pub(super) struct Changes {
+pub(super) struct ChangeQueue {
     queue: VecDeque<u32>,
-    /// Per place: queued and how. Belongs to the place and not to the session, so that a place that
-    /// is used again is not queued twice.
-    marks: Chunked<Mark>,
+    /// Whether each slot is queued and changed. The mark belongs to the slot rather than the session, so that a reused
+    /// slot is not queued twice.
+    marks: ChunkedVec<Mark>,
     removals: VecDeque<Removal>,
     offers: Vec<SessionRecord>,
     limit: usize,
-    /// Removals that nobody took in time.
+    /// The number of removals discarded because they were not published in time.
     lost: u64,
     pending: usize,
 }
@@ -39,11 +40,11 @@ struct Removal {
     version: u32,
 }
 
-impl Changes {
+impl ChangeQueue {
     pub(super) const fn new(limit: usize) -> Self {
         Self {
             queue: VecDeque::new(),
-            marks: Chunked::new(),
+            marks: ChunkedVec::new(),
             removals: VecDeque::new(),
             offers: Vec::new(),
             limit,
@@ -56,38 +57,38 @@ impl Changes {
         self.limit = self.limit.max(limit);
     }
 
-    /// The session at this place has something to tell.
+    /// Marks the session in the slot as changed.
     #[inline]
-    pub(super) fn mark(&mut self, place: u32) {
-        while self.marks.len() <= place {
+    pub(super) fn mark(&mut self, index: u32) {
+        while self.marks.len() <= index {
             self.marks.push(Mark::default());
         }
-        let Some(mark) = self.marks.get_mut(place) else {
+        let Some(mark) = self.marks.get_mut(index) else {
             return;
         };
         self.pending += usize::from(!mark.changed);
         mark.changed = true;
         if !mark.queued {
             mark.queued = true;
-            self.queue.push_back(place);
+            self.queue.push_back(index);
         }
     }
 
-    /// Whatever the session at this place had to tell is void.
-    pub(super) fn forget(&mut self, place: u32) {
-        if let Some(mark) = self.marks.get_mut(place) {
+    /// Discards the unpublished change of the session in the slot.
+    pub(super) fn forget(&mut self, index: u32) {
+        if let Some(mark) = self.marks.get_mut(index) {
             self.pending -= usize::from(mark.changed);
             mark.changed = false;
         }
     }
 
-    /// A session ended that the cluster may know.
-    pub(super) fn removed(&mut self, record: &SessionRecord) {
+    /// Queues the removal of a session, unless it was never published.
+    pub(super) fn queue_removal(&mut self, record: &SessionRecord) {
         if record.epoch == Epoch::NONE {
             return;
         }
-        // Nobody takes changes while replication is down for long. Forwarding goes on: the oldest
-        // removals are given up, and their sessions age out on the other node after a takeover.
+        // The queue fills if replication is down for long. Forwarding continues: the oldest removals are discarded, and
+        // their sessions expire on the other node after a takeover.
         if self.removals.len() >= self.limit && self.removals.pop_front().is_some() {
             self.lost += 1;
         }
@@ -98,45 +99,45 @@ impl Changes {
         });
     }
 
-    /// A session is to go on in another group.
+    /// Queues an offer to transfer a session to another redundancy group.
     pub(super) fn offer(&mut self, record: SessionRecord) {
-        if self.offers.len() < OFFERS && self.offers.iter().all(|it| it.id != record.id) {
+        if self.offers.len() < MAX_OFFERS && self.offers.iter().all(|it| it.id != record.id) {
             self.offers.push(record);
         }
     }
 
-    /// Takes over what `former` has to tell of sessions that are no more.
+    /// Takes over the unpublished removals of `former`.
     pub(super) fn inherit(&mut self, former: &mut Self) {
         self.removals = core::mem::take(&mut former.removals);
         self.lost = former.lost;
     }
 
-    /// Whether the session at this place has something to tell.
-    pub(super) fn is_marked(&self, place: u32) -> bool {
-        self.marks.get(place).is_some_and(|mark| mark.changed)
+    /// Whether the session in the slot has an unpublished change.
+    pub(super) fn is_marked(&self, index: u32) -> bool {
+        self.marks.get(index).is_some_and(|mark| mark.changed)
     }
 
-    /// The next changed place.
+    /// Dequeues the next changed slot.
     fn next(&mut self) -> Option<u32> {
-        while let Some(place) = self.queue.pop_front() {
-            let Some(mark) = self.marks.get_mut(place) else {
+        while let Some(index) = self.queue.pop_front() {
+            let Some(mark) = self.marks.get_mut(index) else {
                 continue;
             };
             let Mark { changed, .. } = core::mem::take(mark);
             if changed {
                 self.pending -= 1;
-                return Some(place);
+                return Some(index);
             }
         }
         None
     }
 }
 
-impl Table {
-    /// Appends up to `max` changes since the last call, each with the stamp of its group; returns how many.
-    /// An epoch is that of this node's open gate, or of the last one when it has just closed.
+impl SessionTable {
+    /// Appends up to `max` unpublished changes, each with the stamp of its group, and returns their number. A stamp has
+    /// the epoch of this node's open fence, or the last one if the fence has just closed.
     ///
-    /// Removals come first: a new session may have the keys and the port of one that has just ended.
+    /// Removals come first, because a new session may have the keys and port of one that has just ended.
     pub fn take_changes(
         &mut self,
         stamps: &PerGroup<Stamp>,
@@ -146,23 +147,23 @@ impl Table {
         let before = out.len();
         for group in GroupId::ALL {
             let ownership = &mut self.ownerships[group];
-            ownership.epoch = ownership.is_running.then_some(stamps[group].epoch);
+            ownership.epoch = ownership.is_active.then_some(stamps[group].epoch);
         }
         while out.len() - before < max {
             let Some(removal) = self.changes.removals.pop_front() else {
                 break;
             };
-            // The other node was active in between and kept the session alive.
+            // Skip the removal if the session exists again: the other node was active in between and kept it alive.
             if self.find(removal.id).is_none() {
                 let stamp = stamps[removal.id.group()];
                 out.extend(removal.change(stamp));
             }
         }
         while out.len() - before < max {
-            let Some(place) = self.changes.next() else {
+            let Some(index) = self.changes.next() else {
                 break;
             };
-            if let Some(session) = self.sessions.get_mut(place) {
+            if let Some(session) = self.sessions.get_mut(index) {
                 let old = session.fingerprint();
                 if session.stamp(stamps[session.id().group()]) {
                     self.digest.remove(session.id(), old);
@@ -180,19 +181,19 @@ impl Table {
         out.len() - before
     }
 
-    /// How many changes wait to be taken.
+    /// The number of unpublished changes.
     pub fn pending_changes(&self) -> usize {
         self.changes.pending + self.changes.removals.len() + self.changes.offers.len()
     }
 
-    /// How many removals were given up because nobody took them.
+    /// The number of removals discarded because they were not published in time.
     pub const fn lost_removals(&self) -> u64 {
         self.changes.lost
     }
 }
 
 impl Removal {
-    /// `None` when a higher epoch owns the session: it is not ours to end.
+    /// The change that publishes this removal; `None` if the session belongs to a higher epoch.
     fn change(self, stamp: Stamp) -> Option<SessionChange> {
         let version = match self.epoch.cmp(&stamp.epoch) {
             core::cmp::Ordering::Greater => return None,

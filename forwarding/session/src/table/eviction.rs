@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use types::{Direction, FlowKey, Instant};
 
-use super::{Session, Slot, Table};
+use super::{Session, SessionTable, Slot};
 
 /// A host with this many sessions in one table is heavy; in a small table, with an eighth of it.
 const HEAVY: usize = 2_048;
@@ -60,7 +60,7 @@ struct Scan {
     paused_until: Instant,
 }
 
-impl Table {
+impl SessionTable {
     /// Whether `host` has so many sessions that others go first under pressure.
     #[must_use]
     pub fn is_heavy(&self, host: IpAddr) -> bool {
@@ -126,9 +126,9 @@ impl Table {
         if now < scan.paused_until {
             return None;
         }
-        let (mut left, mut found) = (SCAN.min(self.places()), None);
+        let (mut left, mut found) = (SCAN.min(self.slot_count()), None);
         while left > 0 {
-            let slot = Slot(scan.next % self.places());
+            let slot = Slot(scan.next % self.slot_count());
             (scan.next, left) = (slot.0 + 1, left - 1);
             let Some(session) = self.get(slot) else {
                 continue;
@@ -142,7 +142,7 @@ impl Table {
                 };
             if is_accepted && self.owns(session.id()) && relieves(session, key, shortage) {
                 found = Some(slot);
-                if is_closed || !matches!(session.progress(), (Some(_), true)) {
+                if is_closed || !matches!(session.connection_state(), (Some(_), true)) {
                     break;
                 }
                 left = left.min(LOOKAHEAD);

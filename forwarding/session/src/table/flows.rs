@@ -1,48 +1,48 @@
 //! Compact storage for the addresses and ports of a session.
 //!
-//! A million sessions are kept beside each other, and nearly all of them are IPv4: their addresses and
-//! ports take 32 bytes here, and 124 as values. The others pay for an allocation when they are opened.
+//! A table holds a million sessions, nearly all IPv4. Their addresses and ports take 32 bytes here, instead of 124 in
+//! general form. Other sessions need an allocation when they are opened.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use types::{Direction, Endpoint, FlowKey, Protocol};
 
-/// Both keys, as packets arrive, and the neighbours that they leave to.
+/// The ingress flow keys and next-hop addresses of both directions of a session.
 #[derive(Debug)]
 pub(super) enum Flows {
-    /// Everything is IPv4 and one protocol.
+    /// The inline form, if all addresses are IPv4 and both directions have the same protocol.
     V4(V4),
-    /// Anything else.
-    Wide(Box<Wide>),
+    /// The boxed general form, for all other sessions.
+    General(Box<GeneralFlows>),
 }
 
 #[derive(Debug)]
 pub(super) struct V4 {
-    forward: Pair,
-    reverse: Pair,
+    forward: PackedKey,
+    reverse: PackedKey,
     forward_neighbor: u32,
     reverse_neighbor: u32,
     protocol: Protocol,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Pair {
+struct PackedKey {
     src: u32,
     dst: u32,
     src_port: u16,
     dst_port: u16,
 }
 
-/// The same as values.
+/// A session's flow keys and next-hop addresses in general form.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wide {
+pub(super) struct GeneralFlows {
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
     pub(super) forward_neighbor: IpAddr,
     pub(super) reverse_neighbor: IpAddr,
 }
 
-impl Pair {
+impl PackedKey {
     const fn of(key: &FlowKey) -> Option<Self> {
         let (IpAddr::V4(src), IpAddr::V4(dst)) = (key.src.ip, key.dst.ip) else {
             return None;
@@ -68,17 +68,17 @@ const fn address(bits: u32) -> IpAddr {
     IpAddr::V4(Ipv4Addr::from_bits(bits))
 }
 
-impl From<Wide> for Flows {
-    fn from(wide: Wide) -> Self {
+impl From<GeneralFlows> for Flows {
+    fn from(wide: GeneralFlows) -> Self {
         match V4::of(&wide) {
             Some(v4) => Self::V4(v4),
-            None => Self::Wide(Box::new(wide)),
+            None => Self::General(Box::new(wide)),
         }
     }
 }
 
 impl V4 {
-    fn of(wide: &Wide) -> Option<Self> {
+    fn of(wide: &GeneralFlows) -> Option<Self> {
         let (IpAddr::V4(forward_neighbor), IpAddr::V4(reverse_neighbor)) =
             (wide.forward_neighbor, wide.reverse_neighbor)
         else {
@@ -89,15 +89,15 @@ impl V4 {
             return None;
         }
         Some(Self {
-            forward: Pair::of(&wide.forward)?,
-            reverse: Pair::of(&wide.reverse)?,
+            forward: PackedKey::of(&wide.forward)?,
+            reverse: PackedKey::of(&wide.reverse)?,
             forward_neighbor: forward_neighbor.to_bits(),
             reverse_neighbor: reverse_neighbor.to_bits(),
             protocol,
         })
     }
 
-    const fn pair(&self, direction: Direction) -> Pair {
+    const fn pair(&self, direction: Direction) -> PackedKey {
         match direction {
             Direction::Forward => self.forward,
             Direction::Reverse => self.reverse,
@@ -105,7 +105,7 @@ impl V4 {
     }
 }
 
-impl Wide {
+impl GeneralFlows {
     const fn key(&self, direction: Direction) -> &FlowKey {
         match direction {
             Direction::Forward => &self.forward,
@@ -120,35 +120,35 @@ impl Flows {
     pub(super) fn key(&self, direction: Direction) -> FlowKey {
         match self {
             Self::V4(flows) => flows.pair(direction).key(flows.protocol),
-            Self::Wide(flows) => *flows.key(direction),
+            Self::General(flows) => *flows.key(direction),
         }
     }
 
-    /// Whether packets with `key` are of this direction.
+    /// Whether `key` is the ingress key of `direction`.
     #[inline]
     pub(super) fn matches(&self, direction: Direction, key: &FlowKey) -> bool {
         match self {
             Self::V4(flows) => {
-                flows.protocol == key.protocol && Pair::of(key) == Some(flows.pair(direction))
+                flows.protocol == key.protocol && PackedKey::of(key) == Some(flows.pair(direction))
             }
-            Self::Wide(flows) => flows.key(direction) == key,
+            Self::General(flows) => flows.key(direction) == key,
         }
     }
 
-    /// Who gets packets of a direction.
+    /// The next-hop address of a direction.
     #[inline]
     pub(super) const fn neighbor(&self, direction: Direction) -> IpAddr {
         match (self, direction) {
             (Self::V4(flows), Direction::Forward) => address(flows.forward_neighbor),
             (Self::V4(flows), Direction::Reverse) => address(flows.reverse_neighbor),
-            (Self::Wide(flows), Direction::Forward) => flows.forward_neighbor,
-            (Self::Wide(flows), Direction::Reverse) => flows.reverse_neighbor,
+            (Self::General(flows), Direction::Forward) => flows.forward_neighbor,
+            (Self::General(flows), Direction::Reverse) => flows.reverse_neighbor,
         }
     }
 
-    /// Other neighbours.
+    /// A copy with other next-hop addresses.
     pub(super) fn with_neighbors(&self, forward: IpAddr, reverse: IpAddr) -> Self {
-        Self::from(Wide {
+        Self::from(GeneralFlows {
             forward: self.key(Direction::Forward),
             reverse: self.key(Direction::Reverse),
             forward_neighbor: forward,
@@ -165,13 +165,19 @@ mod tests {
         Endpoint::new(ip.parse().unwrap(), port)
     }
 
-    fn wide(inside: &str, outside: &str, peer: &str, neighbor: &str, back: Protocol) -> Wide {
+    fn wide(
+        inside: &str,
+        outside: &str,
+        peer: &str,
+        neighbor: &str,
+        back: Protocol,
+    ) -> GeneralFlows {
         let forward = FlowKey {
             src: endpoint(inside, 4000),
             dst: endpoint(peer, 443),
             protocol: Protocol::UDP,
         };
-        Wide {
+        GeneralFlows {
             forward,
             reverse: FlowKey {
                 src: forward.dst,
@@ -184,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_goes_in_comes_out() {
+    fn keys_and_neighbors_round_trip_through_compact_storage() {
         let (v4, v6) = ("192.0.2.1", "2001:db8::1");
         for (inside, peer, neighbor, back) in [
             (v4, "198.51.100.1", "203.0.113.1", Protocol::UDP),
@@ -211,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv4_needs_no_allocation_and_forty_bytes() {
+    fn ipv4_flows_are_stored_inline_in_at_most_40_bytes() {
         let flows = Flows::from(wide(
             "192.0.2.1",
             "203.0.113.1",

@@ -9,36 +9,38 @@
 
 use types::{Direction, Epoch, Giid, GroupId, SessionId, SessionRecord, TcpState, Volume};
 
-use super::{Hit, Table};
+use super::{SessionMatch, SessionTable};
 
-/// Packets that cross between two looks at a session: short ones are not worth a move.
-const BETWEEN_LOOKS: u64 = 1024;
-/// What a packet costs that crosses, beside its bytes and in such.
-const PACKET: u64 = 256;
-/// How much dearer one direction has to be than the other: a conversation among equals stays where it is.
-const DEARER: u64 = 2;
+/// A session is considered for transfer once per this many packets that cross the fabric. Short sessions are not worth
+/// moving.
+const CHECK_INTERVAL_PACKETS: u64 = 1024;
+/// The fixed cost of a packet on the fabric, in bytes, added to its length.
+const PACKET_COST_BYTES: u64 = 256;
+/// The factor by which the relayed direction must cost more than the other, so that a symmetric session is not moved.
+const MIN_COST_RATIO: u64 = 2;
 
-impl Table {
-    /// A packet has crossed from the node that has `group`, and is counted. Offers the session to that group if it pays.
-    /// `has_way` says whether that node can send by an interface, `repeated` what the fast path has forwarded of the other direction.
-    pub fn offer_if_it_pays(
+impl SessionTable {
+    /// Offers the session to `group` if that would reduce fabric traffic. Call this after counting a packet relayed by
+    /// that group's node. `peer_can_send` is whether that node can use an interface, and `offloaded` gives the fast
+    /// path's traffic in a direction.
+    pub fn offer_transfer_if_cheaper(
         &mut self,
-        hit: Hit,
+        hit: SessionMatch,
         group: GroupId,
-        has_way: impl FnOnce(Giid) -> bool,
-        repeated: impl FnOnce(&super::Session, Direction) -> Volume,
+        peer_can_send: impl FnOnce(Giid) -> bool,
+        offloaded: impl FnOnce(&super::Session, Direction) -> Volume,
     ) {
         let Some(session) = self.get(hit.slot) else {
             return;
         };
         let crossed = session.volume(hit.direction);
-        let is_known = session.rank().0 != Epoch::NONE && session.is_settled();
-        if !(crossed.packets.is_multiple_of(BETWEEN_LOOKS) && is_known) {
+        let is_known = session.rank().0 != Epoch::NONE && session.is_offloadable();
+        if !(crossed.packets.is_multiple_of(CHECK_INTERVAL_PACKETS) && is_known) {
             return;
         }
-        // The way back leads to where it has worked before.
+        // A session that moves back returns to a node that has forwarded it before.
         let goes_back = !session.id().moves().is_multiple_of(2);
-        if !(goes_back || has_way(session.hop(hit.direction).interface)) {
+        if !(goes_back || peer_can_send(session.hop(hit.direction).interface)) {
             return;
         }
         let other = match hit.direction {
@@ -46,24 +48,31 @@ impl Table {
             Direction::Reverse => Direction::Forward,
         };
         let mut direct = session.volume(other);
-        direct.add(repeated(session, other));
-        let heir = session.id().moved_to(group);
-        if let Some(id) = heir.filter(|_| cost(crossed) / DEARER > cost(direct)) {
+        direct.add(offloaded(session, other));
+        let successor = session.id().moved_to(group);
+        if let Some(id) = successor.filter(|_| cost(crossed) / MIN_COST_RATIO > cost(direct)) {
             self.changes.offer(offer(id, session.record()));
         }
     }
 }
 
-/// The offer that `former` needs, a session of ours that goes on as `heir`, if its connection has begun to close since the last
-/// one: the heir's owner has not seen that.
-pub(super) fn correction(former: &SessionRecord, heir: &SessionRecord) -> Option<SessionRecord> {
+/// A new offer for the session `former`, which continues as `successor`, if its connection has started to close since
+/// the last offer. The successor's owner has not seen the close.
+pub(super) fn close_state_offer(
+    former: &SessionRecord,
+    successor: &SessionRecord,
+) -> Option<SessionRecord> {
     let closes = matches!(
         former.tcp,
         Some(TcpState::FinWait(_) | TcpState::Closing | TcpState::TimeWait | TcpState::Reset)
     );
-    let is_news =
-        closes && heir.tcp == Some(TcpState::Established) && former.id.is_akin_to(heir.id);
-    let id = heir.id.moved_to(heir.id.group()).filter(|_| is_news)?;
+    let is_missed = closes
+        && successor.tcp == Some(TcpState::Established)
+        && former.id.is_same_flow(successor.id);
+    let id = successor
+        .id
+        .moved_to(successor.id.group())
+        .filter(|_| is_missed)?;
     Some(offer(id, former.clone()))
 }
 
@@ -79,6 +88,6 @@ fn offer(id: SessionId, record: SessionRecord) -> SessionRecord {
 const fn cost(volume: Volume) -> u64 {
     volume
         .packets
-        .saturating_mul(PACKET)
+        .saturating_mul(PACKET_COST_BYTES)
         .saturating_add(volume.bytes)
 }

@@ -5,59 +5,59 @@ use core::cmp::Ordering;
 use types::{Direction, Epoch, FlowKey, Instant, SessionChange, SessionId, SessionRecord};
 
 use super::session::{Hops, Session};
-use super::{Slot, Table, group_transfer, offload};
+use super::{SessionTable, Slot, group_transfer, offload};
 
-/// What a replicated change did.
+/// The outcome of installing a replicated change.
 ///
-/// Sessions that left the table on the way are in `gone`: release their NAT mappings before you
-/// reserve the one of `Added`.
+/// Sessions that it removed from the table are in `gone`. Release their NAT mappings before reserving that of `Added`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Installed {
-    /// A new session, or a known one whose keys changed: reserve its mapping.
+pub enum InstallOutcome {
+    /// A new session, or an existing one with new keys. The caller must reserve its NAT mapping.
     Added(Slot),
-    /// A known session with the keys it had.
+    /// An existing session was updated, and keeps its keys.
     Updated(Slot),
-    /// The session ended.
+    /// The session was removed.
     Removed,
-    /// Not newer than what is known: nothing changed.
+    /// The change is not newer than the local state, and was ignored.
     Stale,
     /// The table has reached its limit: this session will not survive a takeover.
     Full,
 }
 
-impl Table {
-    /// Applies a replicated change; records that leave the table on the way are appended to `gone`.
+impl SessionTable {
+    /// Applies a replicated change. Records that it removes from the table are appended to `gone`.
     ///
-    /// Both roles call this: late words of the node that was active before count on the active one too.
-    /// What this table has told itself comes back from the cluster and changes nothing.
+    /// Both roles call this, because late changes from the previously active node also apply to the new one. This
+    /// table's own changes return from the cluster and are ignored.
     pub fn install(
         &mut self,
         change: &SessionChange,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Installed {
-        if self.is_echo(change) {
-            return Installed::Stale;
+    ) -> InstallOutcome {
+        if self.is_own_change(change) {
+            return InstallOutcome::Stale;
         }
         let known = self.find(change.id());
         let known_rank = known.and_then(|slot| self.get(slot)).map(Session::rank);
         if known_rank.is_some_and(|rank| rank >= change.rank()) {
-            return Installed::Stale;
+            return InstallOutcome::Stale;
         }
         match (change, known) {
             (SessionChange::Put(record), None) => self.install_new(record, now, gone),
             (SessionChange::Put(record), Some(slot)) => self.install_known(slot, record, now, gone),
             (SessionChange::Remove { .. }, Some(slot)) => {
-                gone.extend(self.take_out(slot.0));
-                Installed::Removed
+                gone.extend(self.remove_unpublished(slot.0));
+                InstallOutcome::Removed
             }
-            (SessionChange::Remove { .. }, None) => Installed::Stale,
+            (SessionChange::Remove { .. }, None) => InstallOutcome::Stale,
         }
     }
 
-    /// Whether this table has said so itself, of a session that is known in this form or a newer one, or that has ended here and must
-    /// not rise again. (On standby the log alone decides, also about this node's own old words.)
-    pub(super) fn is_echo(&self, change: &SessionChange) -> bool {
+    /// Whether this node published `change` itself in its current epoch. The table then has that state or a newer one,
+    /// or the session has ended and must not reappear. On standby the log is authoritative, even for this node's
+    /// earlier changes.
+    pub(super) fn is_own_change(&self, change: &SessionChange) -> bool {
         let (epoch, _) = change.rank();
         self.ownership(change.id()).epoch == Some(epoch)
     }
@@ -67,74 +67,77 @@ impl Table {
         record: &SessionRecord,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Installed {
+    ) -> InstallOutcome {
         let holders = [self.lookup(&record.forward), self.lookup(&record.reverse)];
-        // Two sessions claim the same keys: both nodes were active, or this node opened one before the
-        // word of the older one arrived. The higher epoch is true; within one, the later word is.
+        // Two sessions claim the same keys: both nodes were active, or this node opened one before the older one was
+        // replicated. The higher epoch wins, and within an epoch the later change.
         let outranked = holders
             .iter()
             .flatten()
             .filter_map(|hit| self.get(hit.slot))
             .any(|holder| self.outranks(holder, record));
         let owns = self.owns(record.id);
-        // An offer is for its group's owner alone, and void once the session has ended.
+        // An offer applies only to the owner of its group, and only while the session exists.
         let mut held = holders
             .iter()
             .flatten()
             .filter_map(|hit| self.get(hit.slot));
-        let is_void = record.is_offer() && !(owns && held.any(|it| it.id().is_akin_to(record.id)));
-        if outranked || is_void || owns && self.tombstones.outlived(record) {
+        let is_void =
+            record.is_offer() && !(owns && held.any(|it| it.id().is_same_flow(record.id)));
+        if outranked || is_void || owns && self.tombstones.is_obsolete(record) {
             if owns {
-                // Nobody else would ever tell the cluster that this session is void.
-                self.changes.removed(record);
+                // No other node would publish the removal of this session.
+                self.changes.queue_removal(record);
             }
-            return Installed::Stale;
+            return InstallOutcome::Stale;
         }
         for hit in holders.into_iter().flatten() {
-            let ended = self.take_out(hit.slot.0);
-            // The owner of the new one cannot end what is of another group, and who offers it ends nothing.
-            let is_ours_to_end = |ended: &&SessionRecord| {
+            let ended = self.remove_unpublished(hit.slot.0);
+            // The new session's owner cannot remove a session of another group, and an offer removes nothing, so this
+            // node does.
+            let must_publish_removal = |ended: &&SessionRecord| {
                 let is_apart = ended.id.group() != record.id.group();
-                (is_apart || ended.id.is_akin_to(record.id)) && self.owns(ended.id)
+                (is_apart || ended.id.is_same_flow(record.id)) && self.owns(ended.id)
             };
-            if let Some(ended) = ended.as_ref().filter(is_ours_to_end) {
-                self.changes.removed(ended);
-                if let Some(offer) = group_transfer::correction(ended, record) {
+            if let Some(ended) = ended.as_ref().filter(must_publish_removal) {
+                self.changes.queue_removal(ended);
+                if let Some(offer) = group_transfer::close_state_offer(ended, record) {
                     self.changes.offer(offer);
                 }
             }
-            // The same conversation only gets another number.
+            // It is no collision if the same flow only gets a new ID.
             let is_another = |ended: &SessionRecord| ended.context() != record.context();
             self.collisions += u64::from(ended.as_ref().is_some_and(is_another));
             self.moves_in += u64::from(ended.is_some() && record.is_offer());
             gone.extend(ended);
         }
         if self.sessions.len() >= self.limits.max_sessions {
-            return Installed::Full;
+            return InstallOutcome::Full;
         }
-        let slot = self.insert(Session::replicated(record.clone(), now), now);
+        let slot = self.insert(Session::from_record(record.clone(), now), now);
         if owns {
-            // A late word, which the other node may have given up meanwhile for one of ours: as the
-            // active one this node vouches for what it takes.
+            // The other node may have dropped this late record in favour of a local one, so the active node republishes
+            // what it installs.
             self.changes.mark(slot.0);
         }
-        Installed::Added(slot)
+        InstallOutcome::Added(slot)
     }
 
-    /// Sessions that ended here because both nodes had translated different ones to the same ports, while they were apart.
+    /// The number of sessions ended because both nodes allocated the same NAT port while they were partitioned.
     pub const fn collisions(&self) -> u64 {
         self.collisions
     }
 
-    /// Sessions that were offered to a group of this node, and taken.
-    pub const fn moves_in(&self) -> u64 {
+    /// The number of sessions transferred to one of this node's groups.
+    pub const fn transfers_in(&self) -> u64 {
         self.moves_in
     }
 
-    /// Whether `holder` keeps keys that `record` claims as well. Two groups have no epochs in common, and their owners may open
-    /// the same conversation from both ends at once: then the first group is right, on both nodes and in any order.
+    /// Whether `holder` keeps the keys that `record` also claims. Epochs of different groups are not comparable, and
+    /// both owners may open the same flow from opposite ends at once. The first group then wins, on both nodes and in
+    /// any order.
     fn outranks(&self, holder: &Session, record: &SessionRecord) -> bool {
-        if holder.id().is_akin_to(record.id) {
+        if holder.id().is_same_flow(record.id) {
             // Both nodes may have made an offer at once.
             let age = |id: SessionId| (id.moves(), id.group());
             return age(holder.id()) > age(record.id);
@@ -146,14 +149,14 @@ impl Table {
         }
     }
 
-    /// The epoch whose word a session is. One that has not been told yet is this node's, if it is active:
-    /// under the epoch of its gate, which is the highest there is until changes have been stamped with it.
+    /// The epoch of a session's record. An unpublished session on the active node has the current epoch, which counts
+    /// as the highest possible until the first change is stamped.
     fn epoch_of(&self, session: &Session) -> Epoch {
         let (epoch, _) = session.rank();
         let ownership = self.ownership(session.id());
         match epoch {
-            Epoch::NONE if ownership.is_running => ownership.epoch.unwrap_or(Epoch(u64::MAX)),
-            told => told,
+            Epoch::NONE if ownership.is_active => ownership.epoch.unwrap_or(Epoch(u64::MAX)),
+            published => published,
         }
     }
 
@@ -163,12 +166,12 @@ impl Table {
         record: &SessionRecord,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
-    ) -> Installed {
+    ) -> InstallOutcome {
         let Some(session) = self.sessions.get_mut(slot.0) else {
-            return Installed::Stale;
+            return InstallOutcome::Stale;
         };
         if keys(session) != (record.forward, record.reverse) {
-            gone.extend(self.take_out(slot.0));
+            gone.extend(self.remove_unpublished(slot.0));
             return self.install_new(record, now, gone);
         }
         let old = session.fingerprint();
@@ -177,25 +180,25 @@ impl Table {
             reverse: record.reverse_hop,
         };
         if session.hops() != hops {
-            // The fast path knows its packets by where they arrived until now.
+            // The offloaded flows have the old next hops and ingress interfaces.
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
-        self.tally
-            .follow(session, |it| it.update(record.clone(), now));
-        if !session.is_settled() {
+        self.accounting
+            .update_session(session, |it| it.update(record.clone(), now));
+        if !session.is_offloadable() {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());
-        let deadline = now + session.idle_timeout_under(&self.limits);
+        let deadline = now + session.effective_idle_timeout(&self.limits);
         self.wheel.arm(slot.0, deadline, now);
         if self.owns(record.id) {
             self.changes.mark(slot.0);
         } else {
-            // Whatever this node wanted to tell about the session is outdated by the newer word.
+            // The newer record supersedes any unpublished local change.
             self.changes.forget(slot.0);
         }
-        Installed::Updated(slot)
+        InstallOutcome::Updated(slot)
     }
 }
 

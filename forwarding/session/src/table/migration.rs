@@ -7,29 +7,29 @@
 use types::{Direction, Epoch, FlowKey, GroupId, Instant, PerGroup, SessionRecord};
 
 use super::session::Session;
-use super::traffic_scan::Mark;
-use super::{Slot, Table};
+use super::traffic_scan::CounterSnapshot;
+use super::{SessionTable, Slot};
 
-/// A session between two tables.
+/// A session in transit between two tables of a node.
 #[derive(Debug)]
-pub struct Moving {
+pub struct MigratingSession {
     session: Session,
-    /// The cluster has something to hear of it.
+    /// Whether the session has an unpublished change.
     is_changed: bool,
-    mark: Mark,
+    mark: CounterSnapshot,
 }
 
-impl Moving {
-    /// The key that selects its session processor.
+impl MigratingSession {
+    /// The flow key that selects the session's shard.
     pub fn key(&self) -> FlowKey {
         self.session.translation().inside
     }
 }
 
-impl Table {
-    /// Begins anew, for up to `max_sessions`, and returns the table that there was, whose sessions are to go elsewhere.
-    /// The role and the ends of sessions that the cluster has not been told stay here. `epochs` are those of this node's open
-    /// gates: other processors may have spoken under them of sessions that are this one's now.
+impl SessionTable {
+    /// Replaces this table with an empty one for `max_sessions`, and returns the old one to be drained. The role and
+    /// the unpublished removals stay here. `epochs` are those of this node's open fences, in which other workers may
+    /// have published sessions that now move here.
     #[must_use]
     pub fn replace_with_empty(
         &mut self,
@@ -51,63 +51,66 @@ impl Table {
         core::mem::replace(self, next)
     }
 
-    /// Takes out the session that `key` belongs to, to go elsewhere.
-    pub fn give(&mut self, key: &FlowKey) -> Option<Moving> {
-        let Slot(place) = self.lookup(key)?.slot;
-        self.give_place(place)
+    /// Removes the session of `key` for migration.
+    pub fn extract(&mut self, key: &FlowKey) -> Option<MigratingSession> {
+        let Slot(index) = self.lookup(key)?.slot;
+        self.extract_at(index)
     }
 
-    /// Takes out the session at `place`, if there is one.
-    pub fn give_place(&mut self, place: u32) -> Option<Moving> {
-        let is_changed = self.changes.is_marked(place);
-        let session = self.detach(place)?;
-        Some(Moving {
+    /// Removes the session in the slot with `index` for migration, if there is one.
+    pub fn extract_at(&mut self, index: u32) -> Option<MigratingSession> {
+        let is_changed = self.changes.is_marked(index);
+        let session = self.detach(index)?;
+        Some(MigratingSession {
             session,
             is_changed,
-            mark: self.survey.take(place),
+            mark: self.traffic_scan.take(index),
         })
     }
 
-    /// How many places there are to look at for [`Table::give_place`].
-    pub fn places(&self) -> u32 {
-        self.sessions.places()
+    /// The number of slots, used and free: the upper bound for [`SessionTable::extract_at`].
+    pub fn slot_count(&self) -> u32 {
+        self.sessions.slot_count()
     }
 
-    /// Takes a session over; returns its place. Records that leave the table for it are appended to `gone`: its own too, if
-    /// there is no room, and then the cluster is told that it has ended.
-    pub fn take_over(
+    /// Inserts a migrating session, and returns its slot index. Displaced records are appended to `gone`. If the table
+    /// is full, the session's own record goes there, and its removal is published.
+    pub fn insert_migrated(
         &mut self,
-        moving: Moving,
+        moving: MigratingSession,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) -> Option<u32> {
-        let Moving {
+        let MigratingSession {
             mut session,
             is_changed,
             mark,
         } = moving;
-        // Flows never spread evenly, and what is known shall stay: the index has room for more than the limit.
+        // Flows never spread evenly, and existing sessions should survive, so allow an eighth over the limit; the index
+        // has capacity for that.
         if self.sessions.len() >= self.limits.max_sessions + self.limits.max_sessions / 8 {
             super::offload::evict_offloaded(&mut session, &mut self.evicted_flows);
             let record = session.record();
-            self.bury(&record);
+            self.publish_removal(&record);
             gone.push(record);
             return None;
         }
         for direction in [Direction::Forward, Direction::Reverse] {
-            // Nobody opens a session whose keys are another's: whoever did all the same has the younger one.
+            // A session that already has these keys was opened by mistake during the migration. It is the younger one,
+            // and is removed.
             if let Some(hit) = self.lookup(&session.key(direction)) {
-                let record = self.take_out(hit.slot.0);
+                let record = self.remove_unpublished(hit.slot.0);
                 if let Some(record) = &record {
-                    self.bury(record);
+                    self.publish_removal(record);
                 }
                 gone.extend(record);
             }
         }
         let since = self.ownership(session.id()).since;
-        let deadline = session.last_seen().max(since) + session.idle_timeout_under(&self.limits);
+        let deadline =
+            session.last_seen().max(since) + session.effective_idle_timeout(&self.limits);
         let slot = self.insert(session, now);
-        self.survey.put(slot.0, mark);
+        self.traffic_scan.put(slot.0, mark);
         self.wheel.arm(slot.0, deadline, now);
         if is_changed {
             self.changes.mark(slot.0);
@@ -115,11 +118,11 @@ impl Table {
         Some(slot.0)
     }
 
-    /// Tells the cluster that a session has ended, unless it is for another node to say.
-    fn bury(&mut self, record: &SessionRecord) {
+    /// Publishes a session's removal and records its tombstone, if this node owns the session.
+    fn publish_removal(&mut self, record: &SessionRecord) {
         if self.owns(record.id) {
-            self.changes.removed(record);
-            self.tombstones.bury(record);
+            self.changes.queue_removal(record);
+            self.tombstones.insert(record);
         }
     }
 }

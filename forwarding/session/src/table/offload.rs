@@ -8,12 +8,12 @@ use core::num::NonZeroU8;
 
 use types::{Direction, FlowKey, Giid, Instant, SessionId, Volume};
 
-use super::{Hit, Session, Slot, Table};
+use super::{Session, SessionMatch, SessionTable, Slot};
 
-/// Packets of a direction before it is offloaded.
-const FIRST: u64 = 2;
-/// The most packets in user space between two checks of an offloaded flow.
-const AGAIN: u64 = 1_024;
+/// A direction is offloaded once it has had this many packets.
+const MIN_PACKETS_TO_OFFLOAD: u64 = 2;
+/// An offloaded flow is checked again after at most this many packets in user space.
+const RECHECK_INTERVAL_PACKETS: u64 = 1_024;
 
 /// The configuration generation in which each direction was offloaded, as one of 255 marks, or `None`.
 ///
@@ -32,7 +32,7 @@ fn mark(generation: u16) -> Option<Mark> {
 }
 
 impl OffloadMarks {
-    /// Whether the fast path may know anything of the session.
+    /// Whether either direction may be in the fast path.
     pub(super) const fn is_any(self) -> bool {
         self.forward.is_some() || self.reverse.is_some()
     }
@@ -55,9 +55,9 @@ impl OffloadMarks {
 /// A flow that must be removed from the fast path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct EvictedFlow {
-    /// Where it arrives.
+    /// The flow's ingress interface.
     pub ingress: Giid,
-    /// With which key.
+    /// The flow's ingress key.
     pub key: FlowKey,
     session: SessionId,
     direction: Direction,
@@ -66,20 +66,21 @@ pub struct EvictedFlow {
 /// The traffic that the fast path has forwarded for a flow since it was offloaded.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct OffloadUsage {
-    /// How much.
+    /// The packets and bytes forwarded.
     pub volume: Volume,
-    /// When a packet came last; `None` before the first.
-    pub last: Option<Instant>,
+    /// When the last packet was forwarded; `None` before the first.
+    pub last_packet_at: Option<Instant>,
 }
 
-impl Table {
-    /// Whether to offload this direction now, after one of its packets has been counted. The caller evicts the former entry first.
+impl SessionTable {
+    /// Whether to offload this direction now, after one of its packets has been counted. The caller evicts the previous
+    /// entry first.
     ///
-    /// While packets of an offloaded flow still arrive, `is_installed` is asked now and then whether its entry is present and
-    /// correct. Replacing a correct entry would send more packets here, which would cause the next replacement.
+    /// While packets of an offloaded flow still arrive, `is_installed` occasionally checks whether its entry is present
+    /// and correct. Replacing a correct entry would send more packets here, which would cause the next replacement.
     pub fn offload_flow(
         &mut self,
-        hit: Hit,
+        hit: SessionMatch,
         generation: u16,
         is_installed: impl FnOnce(&Session) -> bool,
     ) -> bool {
@@ -88,18 +89,20 @@ impl Table {
         };
         let packets = session.volume(hit.direction).packets;
         let known = session.offloaded.of(hit.direction) == mark(generation);
-        let again = packets.is_power_of_two() || packets.is_multiple_of(AGAIN);
-        let due = packets >= FIRST && (!known || again);
-        // Most half-closed connections end at once. One that goes on returns to the fast path.
+        let again = packets.is_power_of_two() || packets.is_multiple_of(RECHECK_INTERVAL_PACKETS);
+        let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);
+        // Most half-closed connections end at once. One that continues returns to the fast path.
         let is_half_closed = matches!(
-            session.progress(),
+            session.connection_state(),
             (Some(types::TcpState::FinWait(_)), true)
         );
-        let goes_on = is_half_closed && packets.is_multiple_of(AGAIN) && session.is_plain();
+        let continues = is_half_closed
+            && packets.is_multiple_of(RECHECK_INTERVAL_PACKETS)
+            && session.needs_only_rewrite();
         let offloads =
-            due && (session.is_settled() || goes_on) && !(known && is_installed(session));
+            due && (session.is_offloadable() || continues) && !(known && is_installed(session));
         if offloads {
-            renew(session, hit.direction, generation, &mut self.evicted_flows);
+            mark_offloaded(session, hit.direction, generation, &mut self.evicted_flows);
         }
         offloads
     }
@@ -114,40 +117,43 @@ impl Table {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return false;
         };
-        let (_, established) = session.progress();
+        let (_, established) = session.connection_state();
         let answers = established || matches!(direction, Direction::Forward);
-        let offloads =
-            answers && session.is_settled() && session.offloaded.of(direction) != mark(generation);
+        let offloads = answers
+            && session.is_offloadable()
+            && session.offloaded.of(direction) != mark(generation);
         if offloads {
-            renew(session, direction, generation, &mut self.evicted_flows);
+            mark_offloaded(session, direction, generation, &mut self.evicted_flows);
         }
         offloads
     }
 
-    /// A flow that needs this table again, as long as there are any. If its session [goes on](Table::goes_on), it wants to
-    /// know what the fast path has repeated of it.
+    /// Dequeues a flow that must be removed from the fast path. If its session still exists (see `session_of_evicted`),
+    /// the caller credits it with the flow's traffic.
     pub fn next_evicted_flow(&mut self) -> Option<EvictedFlow> {
         self.evicted_flows.pop()
     }
 
-    /// The session that a flow was of, if it is still there, be it between other waypoints.
-    pub fn goes_on(&self, flow: &EvictedFlow) -> Option<Hit> {
-        Some(Hit {
+    /// The session of an evicted flow, if it still exists, even with other waypoints.
+    pub fn session_of_evicted(&self, flow: &EvictedFlow) -> Option<SessionMatch> {
+        Some(SessionMatch {
             slot: self.find(flow.session)?,
             direction: flow.direction,
         })
     }
 
-    /// Counts what the fast path has repeated, once that is taken back.
-    pub fn credit(&mut self, hit: Hit, repeated: OffloadUsage) {
-        if let (Some(session), Some(last)) = (self.sessions.get_mut(hit.slot.0), repeated.last) {
-            session.count(hit.direction, repeated.volume, last);
+    /// Adds an evicted flow's fast path traffic to its session.
+    pub fn credit(&mut self, hit: SessionMatch, usage: OffloadUsage) {
+        if let (Some(session), Some(last)) =
+            (self.sessions.get_mut(hit.slot.0), usage.last_packet_at)
+        {
+            session.count(hit.direction, usage.volume, last);
         }
     }
 }
 
 /// Marks a direction as offloaded, and queues its former entry for eviction.
-fn renew(
+fn mark_offloaded(
     session: &mut Session,
     direction: Direction,
     generation: u16,
@@ -161,14 +167,14 @@ fn renew(
 
 fn flow(session: &Session, direction: Direction) -> EvictedFlow {
     EvictedFlow {
-        ingress: session.arrives_at(direction),
+        ingress: session.ingress_interface(direction),
         key: session.key(direction),
         session: session.id(),
         direction,
     }
 }
 
-/// Notes the session's flows for [`Table::next_evicted_flow`].
+/// Queues the session's offloaded flows for [`SessionTable::next_evicted_flow`].
 pub(super) fn evict_offloaded(session: &mut Session, evicted_flows: &mut Vec<EvictedFlow>) {
     for direction in [Direction::Forward, Direction::Reverse] {
         if session.is_offloaded(direction) {

@@ -2,53 +2,53 @@
 
 use types::{Epoch, GroupId, Instant, SessionId};
 
-use super::Table;
+use super::SessionTable;
 
-/// The period in which this node is active for a group.
+/// Whether, since when and in which epoch this node is active for a group.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ownership {
-    pub(super) is_running: bool,
-    /// When it began: until then no session of the group was idle in this node's eyes.
+    pub(super) is_active: bool,
+    /// When this node became active. No session of the group counts as idle before this time.
     pub(super) since: Instant,
-    /// The epoch that changes have been stamped with since.
+    /// The epoch with which changes have been stamped since then; `None` until the first.
     pub(super) epoch: Option<Epoch>,
 }
 
-impl Table {
-    /// This node became active for `group`: from now on its sessions' timers run, and none counts as idle before `now`.
-    /// Touches no session, however many there are.
-    pub fn adopt(&mut self, group: GroupId, now: Instant) {
+impl SessionTable {
+    /// Makes this node the owner of the sessions of `group`: their timers run, and none counts as idle before `now`.
+    /// Takes constant time.
+    pub fn activate(&mut self, group: GroupId, now: Instant) {
         if !self.owns_any() {
             self.wheel.resume(now);
         }
         self.ownerships[group] = Ownership {
-            is_running: true,
+            is_active: true,
             since: now,
             epoch: None,
         };
     }
 
-    /// This node became standby for `group`: the other one says from now on which sessions it has. What is still to be told
-    /// may be taken under the old epoch.
-    pub fn pause(&mut self, group: GroupId) {
-        self.ownerships[group].is_running = false;
+    /// Makes this node the standby for `group`, whose sessions the other node now controls. Unpublished changes can
+    /// still be taken under the old epoch.
+    pub fn deactivate(&mut self, group: GroupId) {
+        self.ownerships[group].is_active = false;
         self.ownerships[group].epoch = None;
         if !self.owns_any() {
             self.wheel.pause();
         }
     }
 
-    /// Of the group that a session belongs to.
+    /// This node's ownership of the group of the session `id`.
     pub(super) fn ownership(&self, id: SessionId) -> Ownership {
         self.ownerships[id.group()]
     }
 
-    /// Whether it is for this node to say what becomes of a session.
+    /// Whether this node is active for the session's group, and so may change or end it.
     pub(super) fn owns(&self, id: SessionId) -> bool {
-        self.ownership(id).is_running
+        self.ownership(id).is_active
     }
 
     pub(super) fn owns_any(&self) -> bool {
-        self.ownerships.any(|ownership| ownership.is_running)
+        self.ownerships.any(|ownership| ownership.is_active)
     }
 }

@@ -3,30 +3,30 @@
 //! The table treats them as sessions with both endpoints translated. They are offloaded while no
 //! metadata is being exchanged.
 
-use svr::dialogue::{Event, State, Step};
-use svr::{Cipher, Dialogue, Sequence};
-use types::peering::View;
-use types::{Direction, End, FlowKey, Instant, Peering};
+use svr::session_handshake::{Event, HandshakeOutput, State};
+use svr::{Cipher, DuplicationSequence, MetadataHandshake};
+use types::peering::WaypointPair;
+use types::{Direction, FlowKey, Instant, Peering, SvrRole};
 
-use super::{Hops, Session, Slot, Table, offload, pack};
+use super::{Hops, Session, SessionTable, Slot, offload, pack};
 
-/// The additional state of a session that is routed through a peer.
+/// The additional state of a session that is routed through an SVR peer.
 #[derive(Debug)]
-pub struct Peered {
-    /// What the other node is told.
+pub struct SvrSession {
+    /// The SVR state that is replicated to the other node.
     pub peering: Peering,
-    /// What it is not.
-    pub dialogue: Dialogue,
-    /// From the first packet on that goes two ways.
-    sequence: Option<Box<Sequence>>,
-    /// From the first encrypted packet on.
+    /// The metadata handshake, which is local to this node.
+    pub dialogue: MetadataHandshake,
+    /// The sequence numbers for packet duplication, allocated on first use.
+    sequence: Option<Box<DuplicationSequence>>,
+    /// The payload encryption state, allocated on first use.
     pub(super) cipher: Option<Box<Cipher>>,
 }
 
-impl Peered {
+impl SvrSession {
     pub(super) const fn new(peering: Peering, now: Instant) -> Self {
         Self {
-            dialogue: Dialogue::new(peering.end, peering.far.is_some(), now),
+            dialogue: MetadataHandshake::new(peering.end, peering.remote.is_some(), now),
             peering,
             sequence: None,
             cipher: None,
@@ -35,86 +35,97 @@ impl Peered {
 }
 
 impl Session {
-    /// Its peer's part, if it has one.
+    /// The session's SVR state, if it is routed through a peer.
     #[inline]
-    pub fn peered(&self) -> Option<&Peered> {
+    pub fn peered(&self) -> Option<&SvrSession> {
         self.peered.as_deref()
     }
 
-    /// The key of the opener's packets as it sends them.
+    /// The flow key as the initiator sends it, before any translation.
     pub fn context(&self) -> FlowKey {
         let peered = self.peered();
         peered.map_or_else(|| self.key(Direction::Forward), |it| it.peering.context)
     }
 
-    /// Whether packets of this direction leave between waypoints.
+    /// Whether packets of this direction are sent to the SVR peer.
     pub fn goes_to_peer(&self, direction: Direction) -> bool {
         let peered = self.peered();
         peered.is_some_and(|it| it.peering.end.to_peer() == direction)
     }
 
-    /// Its waypoints as they are seen from `end`, which is its own.
-    pub fn view(&self, end: End) -> View {
-        View::of(&self.key(end.from_peer()))
+    /// The session's waypoints as this router sees them; `end` is this router's end.
+    pub fn view(&self, end: SvrRole) -> WaypointPair {
+        WaypointPair::of(&self.key(end.from_peer()))
     }
 
-    /// Whether its context is that of a session which both routers have known, rather than part of the handshake.
-    pub fn vouches(&self) -> bool {
-        let is_beyond = |it: &Peered| it.dialogue.state() != State::Answering;
+    /// Whether both routers have established the session, so that a context sent now is not part of the initial
+    /// handshake.
+    pub fn is_confirmed_by_peer(&self) -> bool {
+        let is_beyond = |it: &SvrSession| it.dialogue.state() != State::Answering;
         self.peered()
-            .is_some_and(|it| it.peering.far.is_some() && is_beyond(it))
+            .is_some_and(|it| it.peering.remote.is_some() && is_beyond(it))
     }
 
-    /// Whether its packets are encrypted between the routers.
+    /// Whether the session's packets are encrypted between the routers.
     pub fn is_encrypted(&self) -> bool {
         self.peered().is_some_and(|it| it.peering.encrypted)
     }
 
-    /// Whether its packets keep their length.
-    pub(super) fn is_plain(&self) -> bool {
+    /// Whether the session's packets need only header rewriting: no metadata, encryption, duplication or echo
+    /// encapsulation.
+    pub(super) fn needs_only_rewrite(&self) -> bool {
         let peered = self.peered();
         peered.is_none_or(|it| {
-            it.dialogue.is_quiet()
+            it.dialogue.is_active()
                 && !it.peering.encrypted
-                && it.peering.second.is_none()
+                && it.peering.duplicate_path.is_none()
                 && !it.peering.context.protocol.is_icmp()
         })
     }
 }
 
-impl Table {
-    /// One step of a session's dialogue; the fast path lets go of it if that is not quiet afterwards.
-    pub fn converse(&mut self, slot: Slot, event: Event, now: Instant) -> Step {
-        let dialogue = self.dialogue(slot);
-        let step = dialogue.map(|dialogue| dialogue.handle(event, now));
-        if let Some(session) = self.sessions.get_mut(slot.0).filter(|it| !it.is_plain()) {
+impl SessionTable {
+    /// Feeds `event` to a session's metadata handshake. Evicts its flows from the fast path if they now need more than
+    /// header rewriting.
+    pub fn step_handshake(&mut self, slot: Slot, event: Event, now: Instant) -> HandshakeOutput {
+        let handshake = self.dialogue(slot);
+        let step = handshake.map(|handshake| handshake.handle(event, now));
+        if let Some(session) = self
+            .sessions
+            .get_mut(slot.0)
+            .filter(|it| !it.needs_only_rewrite())
+        {
             offload::evict_offloaded(session, &mut self.evicted_flows);
         }
         step.unwrap_or_default()
     }
 
-    /// The peer has seen both sides of a session speak: it lives as long as an established one.
+    /// Marks a session as established because the peer has seen both directions, so that the established timeout
+    /// applies.
     pub fn presume_established(&mut self, slot: Slot, now: Instant) {
         if let Some(session) = self.sessions.get_mut(slot.0) {
             session.established = true;
-            self.wheel
-                .arm(slot.0, now + session.idle_timeout_under(&self.limits), now);
+            self.wheel.arm(
+                slot.0,
+                now + session.effective_idle_timeout(&self.limits),
+                now,
+            );
         }
     }
 
-    /// A session's dialogue, for what changes no state.
-    pub fn dialogue(&mut self, slot: Slot) -> Option<&mut Dialogue> {
+    /// A session's handshake, for operations that do not change its state.
+    pub fn dialogue(&mut self, slot: Slot) -> Option<&mut MetadataHandshake> {
         let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
         Some(&mut peered.dialogue)
     }
 
-    /// The numbers of its packets that go two ways.
-    pub fn sequence(&mut self, slot: Slot) -> Option<&mut Sequence> {
+    /// A session's sequence numbers for packet duplication, created on first use.
+    pub fn sequence(&mut self, slot: Slot) -> Option<&mut DuplicationSequence> {
         let peered = self.sessions.get_mut(slot.0)?.peered.as_mut()?;
         Some(peered.sequence.get_or_insert_default())
     }
 
-    /// The keys of a session, if it is encrypted.
+    /// A session's encryption state, created on first use; `None` if it is not encrypted.
     pub fn cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
         let peered = self
             .sessions
@@ -130,8 +141,8 @@ impl Table {
         )
     }
 
-    /// Changes what is replicated of a session's peering.
-    pub fn amend(&mut self, slot: Slot, change: impl FnOnce(&mut Peering)) {
+    /// Applies `change` to a session's replicated SVR state, and publishes any difference.
+    pub fn update_peering(&mut self, slot: Slot, change: impl FnOnce(&mut Peering)) {
         let session = self.sessions.get_mut(slot.0);
         if let Some(peered) = session.and_then(|session| session.peered.as_mut()) {
             let before = peered.peering.clone();
@@ -142,8 +153,14 @@ impl Table {
         }
     }
 
-    /// Gives a session other waypoints, and the hops that go with them; `false` if those are another session's.
-    pub fn rewire(&mut self, slot: Slot, view: View, hops: Hops, now: Instant) -> bool {
+    /// Moves a session to other waypoints and next hops. Returns `false` if another session has those waypoints.
+    pub fn set_waypoints(
+        &mut self,
+        slot: Slot,
+        view: WaypointPair,
+        hops: Hops,
+        now: Instant,
+    ) -> bool {
         let found = self
             .get(slot)
             .and_then(|it| Some((it, &it.peered()?.peering)));
@@ -168,7 +185,7 @@ impl Table {
             .insert(self.hash_key(&new), pack(slot.0, direction));
         if let Some(session) = self.sessions.get_mut(slot.0) {
             offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.tally.follow(session, |it| {
+            self.accounting.update_session(session, |it| {
                 it.set_keys(forward, reverse, hops);
                 it.set_hops(hops, now);
             });

@@ -5,55 +5,59 @@
 
 use types::{FlowKey, SessionChange};
 
-use super::{MOST_SESSIONS, Table};
+use super::{MAX_SESSIONS, SessionTable};
 use crate::index::Index;
 
-/// About as many reads of memory as a processor has under way.
-const AT_ONCE: usize = 32;
+/// The number of prefetches per batch: about as many memory reads as a CPU keeps in flight.
+const PREFETCH_BATCH: usize = 32;
 
-impl Table {
-    /// These keys are about to be [looked up](Table::lookup). Changes nothing but how long that takes.
+impl SessionTable {
+    /// Prefetches the index entries of keys that are about to be [looked up](Table::lookup). It affects only timing.
     pub fn prefetch_keys(&self, keys: impl Iterator<Item = FlowKey>) {
         prefetch(&self.keys, keys.map(|key| self.hash_key(&key)));
     }
 
-    /// These changes are about to be [installed](Table::install). Changes nothing but how long that takes.
+    /// Prefetches the index entries of changes that are about to be [installed](Table::install). It affects only
+    /// timing.
     pub fn prefetch_changes(&self, changes: &[SessionChange]) {
-        let news = changes.iter().filter(|change| !self.is_echo(change));
+        let remote_changes = changes.iter().filter(|change| !self.is_own_change(change));
         prefetch(
             &self.ids,
-            news.clone().map(|change| self.hash_id(change.id())),
+            remote_changes
+                .clone()
+                .map(|change| self.hash_id(change.id())),
         );
-        let keys = news.filter_map(|change| match change {
+        let keys = remote_changes.filter_map(|change| match change {
             SessionChange::Put(record) => Some([record.forward, record.reverse]),
             SessionChange::Remove { .. } => None,
         });
         self.prefetch_keys(keys.flatten());
     }
 
-    /// Takes the memory for finding sessions before there are packets; 48 MiB for a million of them, some milliseconds.
+    /// Prefaults the index memory before packets arrive. For a million sessions that is 48 MiB and takes a few
+    /// milliseconds.
     #[must_use]
-    pub fn warmed_up(mut self) -> Self {
-        self.keys.warm_up();
-        self.ids.warm_up();
+    pub fn prefaulted(mut self) -> Self {
+        self.keys.prefault();
+        self.ids.prefault();
         self
     }
 
-    /// Bytes of memory that it takes to find `max_sessions`, however many there are.
+    /// The memory size of the indexes for `max_sessions`, which is independent of the number of sessions present.
     pub fn index_bytes(max_sessions: usize) -> usize {
-        let limit = max_sessions.min(MOST_SESSIONS);
+        let limit = max_sessions.min(MAX_SESSIONS);
         Index::bytes(limit * 2) + Index::bytes(limit)
     }
 }
 
-/// Hashes first and reads then: with work between them the processor would not see the next read while it waits for one.
+/// Computes a batch of hashes before reading any entry. With hashing in between, the CPU could not overlap the reads.
 fn prefetch(index: &Index, mut hashes: impl Iterator<Item = u64>) {
-    let mut some = [0; AT_ONCE];
-    let mut count = AT_ONCE;
-    while count == AT_ONCE {
+    let mut some = [0; PREFETCH_BATCH];
+    let mut count = PREFETCH_BATCH;
+    while count == PREFETCH_BATCH {
         count = 0;
-        for (place, hash) in some.iter_mut().zip(&mut hashes) {
-            *place = hash;
+        for (batch_entry, hash) in some.iter_mut().zip(&mut hashes) {
+            *batch_entry = hash;
             count += 1;
         }
         for hash in some.iter().take(count) {

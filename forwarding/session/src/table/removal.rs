@@ -2,23 +2,26 @@
 
 use types::{Direction, Instant, SessionRecord};
 
-use super::{Session, Slot, Table, offload, pack};
+use super::{Session, SessionTable, Slot, offload, pack};
 
-impl Table {
-    /// Ends a session at once and tells the cluster. Its record is for NAT's release.
+impl SessionTable {
+    /// Ends a session at once, and publishes its removal. Returns its record, so that the caller can release its NAT
+    /// mapping.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
-        self.tally.of(self.sessions.get(slot.0)?).share.ended += 1;
-        let record = self.take_out(slot.0)?;
-        self.changes.removed(&record);
-        self.tombstones.bury(&record);
+        self.accounting
+            .account_for(self.sessions.get(slot.0)?)
+            .breakdown
+            .ended += 1;
+        let record = self.remove_unpublished(slot.0)?;
+        self.changes.queue_removal(&record);
+        self.tombstones.insert(&record);
         Some(record)
     }
 
-    /// Ends sessions that have been idle too long and appends their records to `gone`, for NAT's
-    /// release. Looks at `limit` timers at most; returns whether more are due, so that the caller goes
-    /// on after its next batch of packets. Sessions of groups that this node stands by for stay.
+    /// Ends idle sessions, and appends their records to `gone` for the release of their NAT mappings. Checks at most
+    /// `limit` timers, and returns whether more are due. Sessions of standby groups never expire.
     ///
-    /// Of a session that the fast path knows, `seen` says when that one saw a packet last.
+    /// For an offloaded session, `seen` returns the time of its last packet in the fast path.
     pub fn expire(
         &mut self,
         now: Instant,
@@ -29,7 +32,7 @@ impl Table {
         self.expire_with(now, limit, gone, seen, |_| ())
     }
 
-    /// [`Table::expire`], which passes each session to `ending` before it is removed.
+    /// [`SessionTable::expire`], which passes each session to `ending` before it is removed.
     pub fn expire_with(
         &mut self,
         now: Instant,
@@ -39,30 +42,30 @@ impl Table {
         mut ending: impl FnMut(&Session),
     ) -> bool {
         for _ in 0..limit {
-            let Some(place) = self.wheel.next_due(now) else {
+            let Some(index) = self.wheel.next_due(now) else {
                 return false;
             };
-            let Some(session) = self.sessions.get(place) else {
+            let Some(session) = self.sessions.get(index) else {
                 continue;
             };
             let ownership = self.ownership(session.id());
-            let since = if ownership.is_running {
+            let since = if ownership.is_active {
                 ownership.since
             } else {
                 now
             };
             let last = session.last_seen().max(since);
-            let timeout = session.idle_timeout_under(&self.limits);
+            let timeout = session.effective_idle_timeout(&self.limits);
             let deadline = if last + timeout <= now && session.offloaded.is_any() {
                 seen(session).unwrap_or_default().max(last) + timeout
             } else {
                 last + timeout
             };
-            if deadline > now || !ownership.is_running {
-                self.wheel.arm(place, deadline, now);
+            if deadline > now || !ownership.is_active {
+                self.wheel.arm(index, deadline, now);
             } else {
                 ending(session);
-                gone.extend(self.remove(Slot(place)));
+                gone.extend(self.remove(Slot(index)));
             }
         }
         true
@@ -76,32 +79,32 @@ impl Table {
             .max(ownership.since)
             .max(offloaded.unwrap_or_default());
         ownership
-            .is_running
-            .then(|| last + session.idle_timeout_under(&self.limits))
+            .is_active
+            .then(|| last + session.effective_idle_timeout(&self.limits))
     }
 
-    /// Takes a session out of everything, without telling the cluster.
-    pub(super) fn take_out(&mut self, place: u32) -> Option<SessionRecord> {
-        let mut session = self.detach(place)?;
-        let rest = self.survey.take(place).rest(&session);
-        self.tally.count(&session, rest);
+    /// Removes a session and evicts its offloaded flows, without publishing the removal.
+    pub(super) fn remove_unpublished(&mut self, index: u32) -> Option<SessionRecord> {
+        let mut session = self.detach(index)?;
+        let rest = self.traffic_scan.take(index).final_traffic(&session);
+        self.accounting.count(&session, rest);
         offload::evict_offloaded(&mut session, &mut self.evicted_flows);
         Some(session.record())
     }
 
-    /// The same for one that lives on elsewhere.
-    pub(super) fn detach(&mut self, place: u32) -> Option<Session> {
-        let session = self.sessions.remove(place)?;
+    /// Removes a session from the slab, indexes and timers, but leaves its flows offloaded so that it can migrate.
+    pub(super) fn detach(&mut self, index: u32) -> Option<Session> {
+        let session = self.sessions.remove(index)?;
         self.digest.remove(session.id(), session.fingerprint());
-        self.tally.remove(&session);
+        self.accounting.remove(&session);
         self.hosts.add(session.context().src.ip, -1);
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
-            self.keys.remove(key, pack(place, direction));
+            self.keys.remove(key, pack(index, direction));
         }
-        self.ids.remove(self.hash_id(session.id()), place);
-        self.wheel.disarm(place);
-        self.changes.forget(place);
+        self.ids.remove(self.hash_id(session.id()), index);
+        self.wheel.disarm(index);
+        self.changes.forget(index);
         Some(session)
     }
 }

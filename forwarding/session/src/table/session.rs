@@ -1,4 +1,4 @@
-//! One session: its record and what only this node knows about it.
+//! A session table entry: the replicated record and the node-local state.
 
 use core::time::Duration;
 
@@ -8,55 +8,56 @@ use types::{
 };
 
 use super::Stamp;
-use super::flows::{Flows, Wide};
+use super::flows::{Flows, GeneralFlows};
 use super::offload::OffloadMarks;
-use super::peered::Peered;
+use super::peered::SvrSession;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, Segment};
 
-/// A session to be opened.
+/// The parameters for opening a session.
 #[derive(Clone, Debug)]
 pub struct NewSession {
-    /// From [`crate::SessionIds`].
+    /// The session ID, allocated by [`crate::SessionIdGenerator`].
     pub id: SessionId,
-    /// Key of packets from the opener, as they arrive.
+    /// Flow key of packets from the initiator, before translation.
     pub forward: FlowKey,
-    /// Key of packets back to the opener, as they arrive; its `dst` is the translated source.
+    /// Flow key of reply packets, before translation; its `dst` is the initiator's translated source.
     pub reverse: FlowKey,
-    /// Where forward packets arrive.
+    /// The ingress interface of forward packets.
     pub ingress: Giid,
-    /// Where forward packets leave.
+    /// The egress interface and next hop of forward packets.
     pub forward_hop: Hop,
-    /// Where reverse packets leave.
+    /// The egress interface and next hop of reverse packets.
     pub reverse_hop: Hop,
-    /// The service that was asked for.
+    /// The service that the first packet matched.
     pub service: Name,
-    /// Who asked; `None` is the global tenant.
+    /// The initiator's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The first segment of a TCP session; `None` for other protocols.
     pub segment: Option<Segment>,
-    /// How long it lives without a packet.
+    /// The initial and established idle timeouts.
     pub timeouts: Timeouts,
-    /// When it is opened, in milliseconds of Unix time: for people only.
+    /// The creation time in Unix milliseconds, for display only.
     pub opened_unix_ms: u64,
-    /// Of a session that goes by a peer.
+    /// The SVR state, if the session runs through an SVR peer.
     pub peering: Option<Box<Peering>>,
 }
 
-/// Where both directions leave.
+/// The egress interface and next hop of each direction of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Hops {
-    /// Packets from the opener.
+    /// The next hop of packets from the initiator.
     pub forward: Hop,
-    /// Packets back to the opener.
+    /// The next hop of packets to the initiator.
     pub reverse: Hop,
 }
 
-/// One session in a table: its record, taken apart to save memory, and what only this node knows.
+/// A session table entry: the fields of the replicated record in a compact layout, and node-local state such as
+/// counters.
 #[derive(Debug)]
 pub struct Session {
     flows: Flows,
-    /// In two halves: a number of 128 bits would ask for an alignment that costs more than it is worth.
+    /// The session ID as high and low halves, because the alignment of a `u128` would add padding.
     id: (u64, u64),
     epoch: Epoch,
     opened_unix_ms: u64,
@@ -73,17 +74,17 @@ pub struct Session {
     owner: NodeId,
     tcp: Option<TcpState>,
     pub(super) established: bool,
-    /// See [`super::offload`].
+    /// Which directions are offloaded to the fast path; see [`super::offload`].
     pub(super) offloaded: OffloadMarks,
-    /// See [`super::peered`].
-    pub(super) peered: Option<Box<Peered>>,
+    /// The SVR state, if the session runs through an SVR peer; see [`super::peered`].
+    pub(super) peered: Option<Box<SvrSession>>,
 }
 
 impl Session {
     pub(super) fn open(new: NewSession, now: Instant) -> Self {
         let record = SessionRecord {
             id: new.id,
-            // Nobody's until it is taken for replication, which stamps it.
+            // `stamp` sets the owner, epoch and version when the session is first published.
             owner: NodeId(0),
             epoch: Epoch::NONE,
             version: 0,
@@ -94,26 +95,26 @@ impl Session {
             reverse_hop: new.reverse_hop,
             service: new.service,
             tenant: new.tenant,
-            tcp: new.segment.map(tcp_state::opening),
+            tcp: new.segment.map(tcp_state::initial_state),
             established: false,
             initial_timeout_ms: new.timeouts.initial_ms,
             timeout_ms: new.timeouts.established_ms,
             opened_unix_ms: new.opened_unix_ms,
             peering: new.peering,
         };
-        Self::replicated(record, now)
+        Self::from_record(record, now)
     }
 
-    pub(super) fn replicated(record: SessionRecord, now: Instant) -> Self {
+    pub(super) fn from_record(record: SessionRecord, now: Instant) -> Self {
         Self {
-            flows: Flows::from(Wide {
+            flows: Flows::from(GeneralFlows {
                 forward: record.forward,
                 reverse: record.reverse,
                 forward_neighbor: record.forward_hop.neighbor,
                 reverse_neighbor: record.reverse_hop.neighbor,
             }),
             timeouts: record.timeouts(),
-            id: halves(record.id),
+            id: split_id(record.id),
             epoch: record.epoch,
             opened_unix_ms: record.opened_unix_ms,
             service: record.service,
@@ -129,11 +130,11 @@ impl Session {
             tcp: record.tcp,
             established: record.established,
             offloaded: OffloadMarks::default(),
-            peered: record.peering.map(|it| Box::new(Peered::new(*it, now))),
+            peered: record.peering.map(|it| Box::new(SvrSession::new(*it, now))),
         }
     }
 
-    /// What is replicated of it. Owner, epoch and version are those of the last replication.
+    /// Builds the record that is replicated. Its owner, epoch and version are those of the last replication.
     pub fn record(&self) -> SessionRecord {
         SessionRecord {
             id: self.id(),
@@ -156,49 +157,50 @@ impl Session {
         }
     }
 
-    /// Its id.
+    /// The session ID.
     #[inline]
     pub fn id(&self) -> SessionId {
         let (high, low) = self.id;
         SessionId(u128::from(high) << 64 | u128::from(low))
     }
 
-    /// The service that was asked for.
+    /// The service that the session's first packet matched.
     pub const fn service(&self) -> &Name {
         &self.service
     }
 
-    /// Who asked; `None` is the global tenant.
+    /// The initiator's tenant; `None` is the global tenant.
     pub const fn tenant(&self) -> Option<&Name> {
         self.tenant.as_ref()
     }
 
-    /// Rank of its last replication.
+    /// The (epoch, version) of the last replicated record. Of two records, the higher pair wins.
     pub const fn rank(&self) -> (Epoch, u32) {
         (self.epoch, self.version)
     }
 
-    /// Where packets of this direction arrive.
+    /// The ingress interface of packets in `direction`.
     #[inline]
-    pub const fn arrives_at(&self, direction: Direction) -> Giid {
+    pub const fn ingress_interface(&self, direction: Direction) -> Giid {
         match direction {
             Direction::Forward => self.ingress,
             Direction::Reverse => self.forward_interface,
         }
     }
 
-    /// Whether it has been answered, and data in either direction leaves its state unchanged.
+    /// Whether the session is established, and data packets in either direction leave its state unchanged.
     pub fn is_steady(&self) -> bool {
-        self.established && self.is_settled()
+        self.established && self.is_offloadable()
     }
 
-    /// Whether nothing that plain packets say changes it any more.
-    pub(super) fn is_settled(&self) -> bool {
-        if !self.is_plain() {
+    /// Whether the fast path can forward the session: its packets keep their length (no SVR metadata, encryption or
+    /// duplication), and data packets no longer change its TCP state.
+    pub(super) fn is_offloadable(&self) -> bool {
+        if !self.needs_only_rewrite() {
             return false;
         }
         match self.tcp {
-            // The fast path does not read portless protocols.
+            // The fast path does not parse protocols without ports.
             None => !self.key(Direction::Forward).protocol.is_portless(),
             Some(TcpState::Established) => self.established,
             Some(
@@ -212,27 +214,26 @@ impl Session {
         }
     }
 
-    /// What packets change of the record.
-    pub(super) const fn progress(&self) -> (Option<TcpState>, bool) {
+    /// The record fields that packets can change: the TCP state and the `established` flag.
+    pub(super) const fn connection_state(&self) -> (Option<TcpState>, bool) {
         (self.tcp, self.established)
     }
 
-    /// The key with which packets of this direction arrive.
+    /// The flow key of packets in `direction`, before translation.
     #[inline]
     pub fn key(&self, direction: Direction) -> FlowKey {
         self.flows.key(direction)
     }
 
-    /// Whether packets with `key` are of this direction.
+    /// Whether `key` is the session's flow key for `direction`.
     #[inline]
     pub(super) fn matches(&self, direction: Direction, key: &FlowKey) -> bool {
         self.flows.matches(direction, key)
     }
 
-    /// The key with which packets of this direction leave: what the other direction arrives with,
-    /// turned round.
+    /// The flow key of packets in `direction` after translation, which is the opposite direction's key reversed.
     #[inline]
-    pub fn outgoing(&self, direction: Direction) -> FlowKey {
+    pub fn outgoing_key(&self, direction: Direction) -> FlowKey {
         let other = match direction {
             Direction::Forward => Direction::Reverse,
             Direction::Reverse => Direction::Forward,
@@ -240,7 +241,7 @@ impl Session {
         self.key(other).reversed()
     }
 
-    /// Where packets of this direction leave.
+    /// The egress interface and next hop of packets in `direction`.
     #[inline]
     pub const fn hop(&self, direction: Direction) -> Hop {
         Hop {
@@ -252,7 +253,7 @@ impl Session {
         }
     }
 
-    /// Where both directions leave.
+    /// The egress interfaces and next hops of both directions.
     pub const fn hops(&self) -> Hops {
         Hops {
             forward: self.hop(Direction::Forward),
@@ -260,7 +261,7 @@ impl Session {
         }
     }
 
-    /// What this table has seen of a direction, and what the fast path had repeated when it was last taken back.
+    /// Packet and byte counters of `direction`. Fast path traffic is included only up to the flow's last eviction.
     pub const fn volume(&self, direction: Direction) -> Volume {
         match direction {
             Direction::Forward => self.forward,
@@ -268,17 +269,18 @@ impl Session {
         }
     }
 
-    /// Whether the fast path may have seen more of it.
+    /// Whether `direction` is offloaded, so that the fast path may have forwarded packets that are not yet counted
+    /// here.
     pub const fn is_offloaded(&self, direction: Direction) -> bool {
         self.offloaded.of(direction).is_some()
     }
 
-    /// The last packet that this node has seen, or when it learned the session.
+    /// The time of the last packet on this node, or the time at which the replicated record was installed.
     pub const fn last_seen(&self) -> Instant {
         self.last_seen
     }
 
-    /// How long it may be idle in its present state.
+    /// The idle timeout for the session's current state.
     pub fn idle_timeout(&self) -> Duration {
         self.timeouts.of(self.tcp, self.established)
     }
@@ -299,13 +301,14 @@ impl Session {
         }
     }
 
-    /// Updates the state. A session becomes established by a TCP handshake, or else by its first reverse packet. One that
-    /// leaves by its ingress interface does not wait for that, because replies may bypass the router.
+    /// Updates the connection state for a packet. A session becomes established by a TCP handshake, or else by its
+    /// first reverse packet. A session whose egress is its ingress interface needs no reverse packet, because replies
+    /// may bypass the router.
     #[inline]
-    pub(super) fn follow(&mut self, direction: Direction, segment: Option<Segment>) {
+    pub(super) fn track_state(&mut self, direction: Direction, segment: Option<Segment>) {
         let is_answered = matches!(direction, Direction::Reverse) || self.is_one_armed();
         match (self.tcp, segment) {
-            // The RST and the SYN that led here were stray.
+            // The connection is still alive, so the RST and the SYN that led to `SynSent` were stray segments.
             (Some(TcpState::SynSent), Some(Segment::Ack)) if self.established => {
                 self.tcp = Some(TcpState::Established);
             }
@@ -332,18 +335,19 @@ impl Session {
         }
     }
 
-    /// Whether it leaves by the interface on which it arrives, and replies can bypass the router.
+    /// Whether the session's egress is its ingress interface, without NAT or SVR, so that replies can bypass the
+    /// router.
     fn is_one_armed(&self) -> bool {
         self.ingress == self.forward_interface && self.peered.is_none() && self.mapping().is_none()
     }
 
-    /// The state of its TCP connection; `None` for other protocols.
+    /// The TCP connection state; `None` for other protocols.
     #[must_use]
     pub const fn tcp_state(&self) -> Option<TcpState> {
         self.tcp
     }
 
-    /// Whether its TCP connection has ended, as far as the router can see.
+    /// Whether the session's TCP connection has been closed or reset, judging by the observed flags.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.tcp.is_some_and(tcp_state::is_over)
@@ -351,7 +355,7 @@ impl Session {
 
     /// [`Session::idle_timeout`], shortened by the router's timeouts for closing connections.
     #[must_use]
-    pub fn idle_timeout_under(&self, limits: &SessionLimits) -> Duration {
+    pub fn effective_idle_timeout(&self, limits: &SessionLimits) -> Duration {
         let limit = match self.tcp {
             Some(TcpState::TimeWait) => limits.tcp_time_wait,
             Some(TcpState::Closing | TcpState::Reset) => limits.tcp_closing,
@@ -379,7 +383,7 @@ impl Session {
 
     pub(super) fn set_keys(&mut self, forward: FlowKey, reverse: FlowKey, hops: Hops) {
         self.ingress = hops.reverse.interface;
-        self.flows = Flows::from(Wide {
+        self.flows = Flows::from(GeneralFlows {
             forward,
             reverse,
             forward_neighbor: hops.forward.neighbor,
@@ -387,8 +391,8 @@ impl Session {
         });
     }
 
-    /// Gives the record the rank after the last one; `false` when a higher epoch has written it
-    /// already, against which nothing of ours counts.
+    /// Sets the owner and epoch from `stamp`, and advances the version. Returns `false` and changes nothing if the
+    /// record already has a higher epoch.
     pub(super) fn stamp(&mut self, stamp: Stamp) -> bool {
         if self.epoch > stamp.epoch {
             return false;
@@ -403,7 +407,7 @@ impl Session {
         true
     }
 
-    /// Takes a newer record with the same keys.
+    /// Replaces the record with a newer one that has the same flow keys, keeping the counters and offload state.
     pub(super) fn update(&mut self, record: SessionRecord, now: Instant) {
         let (forward, reverse, offloaded) = (self.forward, self.reverse, self.offloaded);
         // The replay windows must outlive an update from the other node.
@@ -412,20 +416,20 @@ impl Session {
             forward,
             reverse,
             offloaded,
-            ..Self::replicated(record, now)
+            ..Self::from_record(record, now)
         };
         if let Some(peered) = &mut self.peered {
             peered.cipher = cipher;
         }
     }
 
-    /// The session's part of the digest; zero until it has been replicated.
+    /// The session's contribution to the table digest; zero until the session has been replicated.
     pub(super) fn fingerprint(&self) -> u64 {
         self.id().fingerprint(self.rank())
     }
 }
 
-fn halves(id: SessionId) -> (u64, u64) {
+fn split_id(id: SessionId) -> (u64, u64) {
     let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();
     (half(id.0 >> 64), half(id.0))
 }

@@ -1,4 +1,4 @@
-//! One table by itself: states, ages, ranks and limits.
+//! Unit tests of the session table: states, expiry, record ranks and limits.
 
 mod groups;
 mod install;
@@ -19,18 +19,18 @@ use super::*;
 use crate::policy::Timeouts;
 use crate::tcp_state::Segment::{Ack, Fin, Rst, Syn, SynAck};
 
-const A: Stamp = Stamp {
+const STAMP_A: Stamp = Stamp {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const B: Stamp = Stamp {
+const STAMP_B: Stamp = Stamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 
-fn active() -> Table {
-    let mut table = Table::new(1000, hasher());
-    table.adopt(GroupId::First, at(0));
+fn active_table() -> SessionTable {
+    let mut table = SessionTable::new(1000, hasher());
+    table.activate(GroupId::First, at(0));
     table
 }
 
@@ -42,11 +42,11 @@ fn at(seconds: u64) -> Instant {
     Instant::START + Duration::from_secs(seconds)
 }
 
-const fn hit(slot: Slot, direction: Direction) -> Hit {
-    Hit { slot, direction }
+const fn hit(slot: Slot, direction: Direction) -> SessionMatch {
+    SessionMatch { slot, direction }
 }
 
-/// 198.18.0.0/16 is inside, 198.19.0.0/16 outside.
+/// An endpoint in 198.`net`.0.0/16. Net 18 is the inside of the NAT, and 19 the outside.
 fn endpoint(net: u8, number: u32) -> Endpoint {
     let [_, host, high, low] = number.to_be_bytes();
     Endpoint::new([198, net, host, high].into(), 1024 + u16::from(low))
@@ -105,7 +105,7 @@ fn tcp(number: u32, segment: Segment) -> NewSession {
     }
 }
 
-/// An established session as the other node tells it.
+/// A replicated `Put` of an established UDP session, as received from the peer node.
 fn put(number: u32, stamp: Stamp, version: u32) -> SessionChange {
     let record = Session::open(udp(number), at(0)).record();
     let Stamp { owner, epoch } = stamp;
@@ -126,7 +126,7 @@ const fn remove(number: u128, stamp: Stamp, version: u32) -> SessionChange {
     }
 }
 
-fn take(table: &mut Table, stamp: Stamp) -> Vec<SessionChange> {
+fn take_changes(table: &mut SessionTable, stamp: Stamp) -> Vec<SessionChange> {
     let mut changes = Vec::new();
     let count = table.take_changes(&PerGroup::all(stamp), usize::MAX, &mut changes);
     assert_eq!(count, changes.len());
@@ -137,7 +137,7 @@ fn ranks(changes: &[SessionChange]) -> Vec<(Epoch, u32)> {
     changes.iter().map(SessionChange::rank).collect()
 }
 
-fn expire(table: &mut Table, now: Instant) -> Vec<SessionRecord> {
+fn expire(table: &mut SessionTable, now: Instant) -> Vec<SessionRecord> {
     let mut gone = Vec::new();
     while table.expire(now, 10, &mut gone, |_| None) {}
     gone

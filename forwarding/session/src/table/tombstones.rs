@@ -5,9 +5,9 @@ use std::collections::{HashMap, VecDeque};
 
 use types::{Epoch, SessionId, SessionRecord};
 
-/// How many ends are remembered. At ten thousand ends a second that is more than a second, some thirty
-/// times what the cluster's log lags behind. What is raised all the same ages out once more.
-const MOST: usize = 16_384;
+/// The number of ended sessions that are remembered. At 10,000 removals per second this covers over a second, about 30
+/// times the Raft log's lag. A session that is recreated anyway expires again.
+const MAX_TOMBSTONES: usize = 16_384;
 
 /// The most recently ended sessions, each with the epoch of its last record.
 #[derive(Debug)]
@@ -24,23 +24,23 @@ impl Tombstones {
         }
     }
 
-    pub(super) fn bury(&mut self, record: &SessionRecord) {
+    pub(super) fn insert(&mut self, record: &SessionRecord) {
         if record.epoch == Epoch::NONE {
             return;
         }
         if self.epochs.insert(record.id, record.epoch).is_none() {
             self.order.push_back(record.id);
         }
-        if self.order.len() > MOST
+        if self.order.len() > MAX_TOMBSTONES
             && let Some(oldest) = self.order.pop_front()
         {
             self.epochs.remove(&oldest);
         }
     }
 
-    /// Whether this record was written before its session ended here. One of a later epoch was not: the
-    /// other node was active in between and kept the session alive.
-    pub(super) fn outlived(&self, record: &SessionRecord) -> bool {
+    /// Whether `record` was written before its session ended on this node. A record with a later epoch was not: the
+    /// peer node was active in between and kept the session alive.
+    pub(super) fn is_obsolete(&self, record: &SessionRecord) -> bool {
         self.epochs
             .get(&record.id)
             .is_some_and(|ended| record.epoch <= *ended)

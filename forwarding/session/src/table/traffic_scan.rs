@@ -10,27 +10,28 @@ use core::time::Duration;
 
 use types::{Direction, Instant, Volume};
 
-use super::{Session, Slot, Table};
-use crate::slab::Chunked;
+use super::{Session, SessionTable, Slot};
+use crate::slab::ChunkedVec;
 
-/// From the beginning of one round to that of the next, at least.
-const ROUND: Duration = Duration::from_secs(1);
-/// Between two pieces of a round.
-const PAUSE: Duration = Duration::from_millis(8);
-/// A piece ends after so many places, or so many questions to the fast path: about a tenth of a millisecond either way.
-const PLACES: u32 = 1_024;
-const QUESTIONS: usize = 128;
+/// The minimum time between the starts of two scan rounds.
+const MIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay between two batches of a scan round.
+const BATCH_INTERVAL: Duration = Duration::from_millis(8);
+/// A batch ends after this many slots or `MAX_COUNTER_READS_PER_BATCH` reads of fast path counters. Either takes about
+/// 0.1 ms.
+const MAX_SLOTS_PER_BATCH: u32 = 1_024;
+const MAX_COUNTER_READS_PER_BATCH: usize = 128;
 
-const BOTH: [Direction; 2] = [Direction::Forward, Direction::Reverse];
+const BOTH_DIRECTIONS: [Direction; 2] = [Direction::Forward, Direction::Reverse];
 
-/// What some sessions have carried; bytes are counted from the IP header.
+/// Traffic counters of a set of sessions. Byte counts include the IP header.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Traffic {
-    /// From their openers.
+    /// Bytes sent by the initiators.
     pub forward_bytes: u64,
-    /// Back to them.
+    /// Bytes sent to the initiators.
     pub reverse_bytes: u64,
-    /// Of both directions.
+    /// Packets in both directions.
     pub packets: u64,
 }
 
@@ -42,26 +43,27 @@ impl Traffic {
     }
 }
 
-/// A session's counters at its last turn. It is beside the session, so that a standby has none.
+/// A session's counters at its last scan. Stored outside `Session`, so that a standby needs no memory for them.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct Mark {
+pub(super) struct CounterSnapshot {
     bytes: [u64; 2],
-    /// The low bits.
+    /// The low 32 bits of the packet count of both directions.
     packets: u32,
-    bytes_a_second: u32,
+    bytes_per_second: u32,
 }
 
-impl Mark {
-    /// Moves on to these counters, and says what has come in between. Those of a flow that the fast path has lost begin anew.
+impl CounterSnapshot {
+    /// Stores the given counters and returns the traffic since the previous ones. Counters that have decreased, because
+    /// the fast path lost the flow, become the new baseline.
     fn advance(&mut self, [forward, reverse]: [Volume; 2]) -> Traffic {
         let packets = (forward.packets + reverse.packets) & u64::from(u32::MAX);
         let packets = u32::try_from(packets).unwrap_or_default();
         let [forward_before, reverse_before] = self.bytes;
-        let goes_on = forward.bytes >= forward_before && reverse.bytes >= reverse_before;
+        let is_monotonic = forward.bytes >= forward_before && reverse.bytes >= reverse_before;
         let traffic = Traffic {
             forward_bytes: forward.bytes.saturating_sub(forward_before),
             reverse_bytes: reverse.bytes.saturating_sub(reverse_before),
-            packets: if goes_on {
+            packets: if is_monotonic {
                 packets.wrapping_sub(self.packets).into()
             } else {
                 0
@@ -71,117 +73,132 @@ impl Mark {
         traffic
     }
 
-    /// What the table has seen of `session`, which ends, since its last turn.
-    pub(super) fn rest(mut self, session: &Session) -> Traffic {
-        self.advance(BOTH.map(|direction| session.volume(direction)))
+    /// The traffic that the table counted for the ending `session` since its last scan.
+    pub(super) fn final_traffic(mut self, session: &Session) -> Traffic {
+        self.advance(BOTH_DIRECTIONS.map(|direction| session.volume(direction)))
     }
 }
 
 /// The position of the traffic scan.
 #[derive(Debug)]
 pub(super) struct TrafficScan {
-    marks: Chunked<Mark>,
-    /// Whose turn it is; 0 between two rounds.
-    place: u32,
-    began: Instant,
-    /// From the beginning of the last round to that of this one.
-    cycle: Duration,
-    ended: Instant,
+    snapshots: ChunkedVec<CounterSnapshot>,
+    /// The next slot to scan; 0 between two rounds.
+    next_slot: u32,
+    round_started: Instant,
+    /// The time between the starts of the previous round and the current one.
+    round_interval: Duration,
+    last_round_ended: Instant,
 }
 
 impl TrafficScan {
     pub(super) const fn new() -> Self {
         Self {
-            marks: Chunked::new(),
-            place: 0,
-            began: Instant::START,
-            cycle: ROUND,
-            ended: Instant::START,
+            snapshots: ChunkedVec::new(),
+            next_slot: 0,
+            round_started: Instant::START,
+            round_interval: MIN_ROUND_INTERVAL,
+            last_round_ended: Instant::START,
         }
     }
 
-    /// The mark of a session that leaves `place`.
-    pub(super) fn take(&mut self, place: u32) -> Mark {
-        self.marks
+    /// Removes and returns the counter snapshot of the session in slot `next_slot`.
+    pub(super) fn take(&mut self, place: u32) -> CounterSnapshot {
+        self.snapshots
             .get_mut(place)
             .map(core::mem::take)
             .unwrap_or_default()
     }
 
-    /// For a place that has none.
-    pub(super) fn put(&mut self, place: u32, mark: Mark) {
-        while mark != Mark::default() && self.marks.len() <= place {
-            self.marks.push(Mark::default());
+    /// Stores `mark` for slot `next_slot`, which must not have a snapshot yet.
+    pub(super) fn put(&mut self, place: u32, mark: CounterSnapshot) {
+        while mark != CounterSnapshot::default() && self.snapshots.len() <= place {
+            self.snapshots.push(CounterSnapshot::default());
         }
-        if let Some(known) = self.marks.get_mut(place) {
+        if let Some(known) = self.snapshots.get_mut(place) {
             *known = mark;
         }
     }
 
-    /// How long ago the last turn of a session was whose turn it is now. While rounds become longer or shorter it is rather
-    /// too long, so that no rate is too high.
-    fn span(&self, now: Instant) -> Duration {
-        self.cycle.max(now.saturating_since(self.ended))
+    /// Estimates the time since the current slot was last scanned. While the round length changes, the estimate errs on
+    /// the long side, so that rates are never overstated.
+    fn time_since_last_scan(&self, now: Instant) -> Duration {
+        self.round_interval
+            .max(now.saturating_since(self.last_round_ended))
     }
 }
 
-impl Table {
-    /// Looks at the next few sessions; returns when to go on. `repeated` says what the fast path has counted of a direction.
-    pub fn survey(
+impl SessionTable {
+    /// Scans the next batch of sessions, and returns when to call again. `offload_volume` reads the fast path's
+    /// counters for one direction of a session.
+    pub fn scan_traffic(
         &mut self,
         now: Instant,
-        mut repeated: impl FnMut(&Session, Direction) -> Volume,
+        mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
     ) -> Instant {
-        if self.survey.place == 0 {
-            self.survey.cycle = now.saturating_since(self.survey.began).max(ROUND);
-            self.survey.began = now;
+        if self.traffic_scan.next_slot == 0 {
+            self.traffic_scan.round_interval = now
+                .saturating_since(self.traffic_scan.round_started)
+                .max(MIN_ROUND_INTERVAL);
+            self.traffic_scan.round_started = now;
         }
-        let places = if self.owns_any() { self.places() } else { 0 };
-        let (span, mut questions) = (self.survey.span(now), 0);
-        let until = self.survey.place.saturating_add(PLACES).min(places);
-        while self.survey.place < until && questions < QUESTIONS {
-            self.read(self.survey.place, span, |session, direction| {
-                questions += 1;
-                repeated(session, direction)
+        let places = if self.owns_any() {
+            self.slot_count()
+        } else {
+            0
+        };
+        let (span, mut counter_reads) = (self.traffic_scan.time_since_last_scan(now), 0);
+        let until = self
+            .traffic_scan
+            .next_slot
+            .saturating_add(MAX_SLOTS_PER_BATCH)
+            .min(places);
+        while self.traffic_scan.next_slot < until && counter_reads < MAX_COUNTER_READS_PER_BATCH {
+            self.scan_slot(self.traffic_scan.next_slot, span, |session, direction| {
+                counter_reads += 1;
+                offload_volume(session, direction)
             });
-            self.survey.place += 1;
+            self.traffic_scan.next_slot += 1;
         }
-        if self.survey.place < places {
-            return now + PAUSE;
+        if self.traffic_scan.next_slot < places {
+            return now + BATCH_INTERVAL;
         }
-        self.tally.end_round(span);
-        (self.survey.place, self.survey.ended) = (0, now);
-        (self.survey.began + ROUND).max(now + PAUSE)
+        self.accounting.end_round(span);
+        (
+            self.traffic_scan.next_slot,
+            self.traffic_scan.last_round_ended,
+        ) = (0, now);
+        (self.traffic_scan.round_started + MIN_ROUND_INTERVAL).max(now + BATCH_INTERVAL)
     }
 
-    /// The turn of the session at `place`, if that is one that this node forwards.
-    fn read(
+    /// Samples the counters of the session in slot `next_slot`, if this node owns it.
+    fn scan_slot(
         &mut self,
         place: u32,
         span: Duration,
-        mut repeated: impl FnMut(&Session, Direction) -> Volume,
+        mut offload_volume: impl FnMut(&Session, Direction) -> Volume,
     ) {
         let Some(session) = self.sessions.get(place).filter(|it| self.owns(it.id())) else {
             return;
         };
-        let mut mark = self.survey.take(place);
-        let traffic = mark.advance(BOTH.map(|direction| {
+        let mut mark = self.traffic_scan.take(place);
+        let traffic = mark.advance(BOTH_DIRECTIONS.map(|direction| {
             let mut volume = session.volume(direction);
             if session.is_offloaded(direction) {
-                volume.add(repeated(session, direction));
+                volume.add(offload_volume(session, direction));
             }
             volume
         }));
         let bytes = u128::from(traffic.forward_bytes + traffic.reverse_bytes);
-        mark.bytes_a_second = u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
-        self.survey.put(place, mark);
-        self.tally.count(session, traffic);
+        mark.bytes_per_second = u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
+        self.traffic_scan.put(place, mark);
+        self.accounting.count(session, traffic);
     }
 
-    /// What a session has carried between its last two turns, in bits a second; 0 if the other node forwards it.
+    /// The session's rate between its last two scans, in bits per second; 0 if the peer node owns the session.
     pub fn bandwidth(&self, slot: Slot) -> u64 {
-        let is_ours = self.get(slot).is_some_and(|it| self.owns(it.id()));
-        let mark = self.survey.marks.get(slot.0).filter(|_| is_ours);
-        mark.map_or(0, |it| u64::from(it.bytes_a_second) * 8)
+        let is_owned = self.get(slot).is_some_and(|it| self.owns(it.id()));
+        let mark = self.traffic_scan.snapshots.get(slot.0).filter(|_| is_owned);
+        mark.map_or(0, |it| u64::from(it.bytes_per_second) * 8)
     }
 }

@@ -14,10 +14,10 @@ const NOW: Instant = Instant::START;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A thousand packets cross to a node, if it takes the session for its own.
+    /// Sends about a thousand packets through the given node, if that node owns the session.
     Burst(usize),
     Fin(usize),
-    Tell(usize, usize),
+    Publish(usize, usize),
     Apply(usize, usize),
 }
 
@@ -25,23 +25,23 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         20 => (0..2_usize).prop_map(Step::Burst),
         1 => (0..2_usize).prop_map(Step::Fin),
-        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| Step::Tell(node, max)),
+        20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| Step::Publish(node, max)),
         20 => (0..2_usize, 1..3_usize).prop_map(|(node, max)| Step::Apply(node, max)),
     ]
 }
 
-/// The cluster: of each id only what is newer gets into its log.
+/// A model of the state group: a change enters the log only if it is newer than the last change for its session ID.
 #[derive(Default)]
-struct Agreed {
+struct CommittedLog {
     log: Vec<SessionChange>,
     newest: BTreeMap<SessionId, SessionChange>,
 }
 
-impl Agreed {
-    fn hear(&mut self, node: &mut Node, max: usize) {
-        let mut told = Vec::new();
-        node.tell(&mut told, max);
-        for change in told {
+impl CommittedLog {
+    fn commit_changes_from(&mut self, node: &mut Node, max: usize) {
+        let mut published = Vec::new();
+        node.publish(&mut published, max);
+        for change in published {
             if self
                 .newest
                 .get(&change.id())
@@ -56,7 +56,7 @@ impl Agreed {
     fn settle(&mut self, nodes: &mut [Node; 2]) {
         for _ in 0..8 {
             for node in &mut *nodes {
-                self.hear(node, usize::MAX);
+                self.commit_changes_from(node, usize::MAX);
                 node.apply(&self.log, usize::MAX, NOW);
             }
         }
@@ -72,17 +72,17 @@ fn burst(node: &mut Node, from: GroupId) {
     for _ in 0..1_024 {
         node.table.touch(hit, None, 1_400, NOW);
         node.table
-            .offer_if_it_pays(hit, from, |_| true, |_, _| Volume::default());
+            .offer_transfer_if_cheaper(hit, from, |_| true, |_, _| Volume::default());
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn a_session_that_moves_always_has_an_owner_and_ends_up_as_one(steps in prop::collection::vec(step(), 1..120)) {
-        let (mut nodes, mut agreed) = ([Node::new(1), Node::new(2)], Agreed::default());
+    fn moving_session_always_has_an_owner_and_converges_to_one_record(steps in prop::collection::vec(step(), 1..120)) {
+        let (mut nodes, mut committed) = ([Node::new(1), Node::new(2)], CommittedLog::default());
         for (node, group) in nodes.iter_mut().zip(GROUPS) {
-            node.table.adopt(group, NOW);
+            node.table.activate(group, NOW);
             node.epoch = Epoch::NONE.next_for(node.id);
         }
         for (direction, segment) in [
@@ -92,26 +92,26 @@ proptest! {
         ] {
             nodes[0].packet(0, direction, segment, NOW);
         }
-        agreed.settle(&mut nodes);
-        let (mut closes, mut turns) = (false, false);
+        committed.settle(&mut nodes);
+        let (mut closes, mut moved_back) = (false, false);
         for step in steps {
             match step {
                 Step::Burst(at) if owns(&nodes[at], GROUPS[at]) => {
                     burst(&mut nodes[at], GROUPS[1 - at]);
-                    turns |= at == 1;
+                    moved_back |= at == 1;
                 }
                 Step::Fin(at) if owns(&nodes[at], GROUPS[at]) => {
                     nodes[at].packet(0, Direction::Forward, Segment::Fin, NOW);
                     closes = true;
                 }
                 Step::Burst(_) | Step::Fin(_) => {}
-                Step::Tell(at, max) => agreed.hear(&mut nodes[at], max),
-                Step::Apply(at, max) => nodes[at].apply(&agreed.log, max, NOW),
+                Step::Publish(at, max) => committed.commit_changes_from(&mut nodes[at], max),
+                Step::Apply(at, max) => nodes[at].apply(&committed.log, max, NOW),
             }
             prop_assert!(nodes.iter().zip(GROUPS).any(|(node, group)| owns(node, group)));
         }
-        agreed.settle(&mut nodes);
-        let living = agreed.newest.values().filter_map(|change| match change {
+        committed.settle(&mut nodes);
+        let living = committed.newest.values().filter_map(|change| match change {
             SessionChange::Put(record) => Some((record.id, record.clone())),
             SessionChange::Remove { .. } => None,
         });
@@ -121,7 +121,7 @@ proptest! {
             prop_assert_eq!((&node.records(), node.mappings.len()), (&living, 1));
         }
         let is_open = living.values().all(|it| it.tcp == Some(types::TcpState::Established));
-        // Who closes in the middle of two moves at once may be left to its idle time.
-        prop_assert!(is_open != closes || (is_open && turns));
+        // A FIN during two concurrent moves may be lost; the session then ends by its idle timeout.
+        prop_assert!(is_open != closes || (is_open && moved_back));
     }
 }

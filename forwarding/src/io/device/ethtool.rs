@@ -11,7 +11,7 @@ const ETHTOOL_GSET: u32 = 1;
 const ETHTOOL_GDRVINFO: u32 = 3;
 const ETHTOOL_GCHANNELS: u32 = 0x3c;
 
-/// What a command reads and writes: its number, and then words of 32 bits.
+/// The argument structure of an ethtool command: the command number, followed by 32-bit words.
 pub(super) trait Command {}
 
 /// `struct ethtool_value`.
@@ -28,9 +28,9 @@ impl Command for Value {}
 #[derive(Default)]
 struct Channels {
     command: u32,
-    most: [u32; 4],
-    /// For receiving, for sending, for neither, for both.
-    now: [u32; 4],
+    max_counts: [u32; 4],
+    /// The current channel counts: receive, transmit, other and combined.
+    counts: [u32; 4],
 }
 
 impl Command for Channels {}
@@ -42,7 +42,7 @@ struct Settings {
     command: u32,
     modes: [u32; 2],
     speed_low: u16,
-    between: [u16; 7],
+    unused: [u16; 7],
     speed_high: u16,
     rest: [u16; 7],
 }
@@ -64,22 +64,22 @@ struct DriverInfo {
 
 impl Command for DriverInfo {}
 
-/// Who drives a device, as `ethtool -i` says it.
+/// A device's driver information, as shown by `ethtool -i`.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Driver {
     /// The driver's name; empty if there is no such device.
     pub name: String,
-    /// Where the device sits; empty if nowhere.
+    /// The device's bus address; empty if it has none.
     pub bus: String,
-    /// How many receive queues it has.
+    /// The number of receive queues.
     pub receive_queues: u32,
 }
 
 /// Queries the driver of `device`. The call can block on the RTNL lock.
 pub fn driver(device: &str) -> Driver {
     driver_info(device).map_or_else(Driver::default, |info| Driver {
-        name: text(&info.driver),
-        bus: text(&info.bus),
+        name: c_string(&info.driver),
+        bus: c_string(&info.bus),
         receive_queues: receive_queues(device),
     })
 }
@@ -101,7 +101,7 @@ fn driver_info(device: &str) -> Option<DriverInfo> {
     call(device, &mut info).ok().map(|()| info)
 }
 
-/// The speed of its link in Mbit/s, if it has one and the driver knows. The kernel may take its time for the answer.
+/// The link speed in Mbit/s, if the driver reports one. The call can block.
 pub fn speed(device: &str) -> Option<u32> {
     let mut settings = Settings {
         command: ETHTOOL_GSET,
@@ -112,34 +112,34 @@ pub fn speed(device: &str) -> Option<u32> {
     Some(speed).filter(|it| ![0, u32::from(u16::MAX), u32::MAX].contains(it))
 }
 
-/// What the kernel has written, up to its first zero.
-pub(super) fn text(field: &[u8]) -> String {
+/// Converts a NUL-terminated field to a string.
+pub(super) fn c_string(field: &[u8]) -> String {
     let end = field.iter().position(|byte| *byte == 0);
     let written = end.and_then(|end| field.get(..end)).unwrap_or(field);
     String::from_utf8_lossy(written).into_owned()
 }
 
-/// One call with one word; what the driver left in it.
+/// Runs a command that takes an `ethtool_value`, and returns the resulting value.
 pub(super) fn value(device: &str, command: u32, data: u32) -> io::Result<u32> {
     let mut value = Value { command, data };
     call(device, &mut value).map(|()| value.data)
 }
 
-/// How many receive queues a device has. Drivers that cannot say have one.
+/// The number of receive queues of a device; 1 if the driver does not report it.
 pub(crate) fn receive_queues(device: &str) -> u32 {
     let mut channels = Channels {
         command: ETHTOOL_GCHANNELS,
         ..Channels::default()
     };
     let [receive, _, _, both] = match call(device, &mut channels) {
-        Ok(()) => channels.now,
+        Ok(()) => channels.counts,
         Err(_) => [1, 0, 0, 0],
     };
     (receive + both).max(1)
 }
 
-/// A device's name as the kernel reads it.
-pub(super) fn named(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
+/// Converts a device name to the `ifr_name` format.
+pub(super) fn ifr_name(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
     let mut name = [0; libc::IFNAMSIZ];
     // The last byte stays zero: the kernel reads a string.
     for (to, from) in name.iter_mut().take(libc::IFNAMSIZ - 1).zip(device.bytes()) {
@@ -151,7 +151,7 @@ pub(super) fn named(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
 pub(super) fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;
     let mut request = libc::ifreq {
-        ifr_name: named(device),
+        ifr_name: ifr_name(device),
         ifr_ifru: libc::__c_anonymous_ifr_ifru {
             ifru_data: std::ptr::from_mut(value).cast(),
         },
@@ -159,7 +159,7 @@ pub(super) fn call<T: Command>(device: &str, value: &mut T) -> io::Result<()> {
     // SAFETY: `request` names the device and points to `value`, of the layout that the ethtool commands used here
     // read and write; both outlive the call.
     let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
-    // Some commands tell by a positive number what they have left undone.
+    // Some commands return positive flags for the parts that they did not apply.
     if result >= 0 {
         Ok(())
     } else {
@@ -172,15 +172,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_drives_a_device_is_named() {
+    fn driver_info_matches_the_kernel_layout_and_is_empty_for_a_missing_device() {
         assert_eq!(size_of::<DriverInfo>(), 196, "as the kernel has it");
         assert_eq!(size_of::<Settings>(), 44);
         assert_eq!(speed("lo"), None);
         assert_eq!(driver("absent0"), Driver::default());
-        // Every network namespace has one, and it has no driver to speak of.
+        // Every network namespace has a loopback device, which has no real driver.
         assert!(driver("lo").receive_queues <= 1);
         assert_eq!(
-            (text(b"veth\0\0"), text(b"full")),
+            (c_string(b"veth\0\0"), c_string(b"full")),
             ("veth".to_owned(), "full".to_owned())
         );
     }

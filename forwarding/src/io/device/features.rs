@@ -4,7 +4,7 @@
 
 use std::io;
 
-use super::ethtool::{Command, call, private_flag_count, text, value};
+use super::ethtool::{Command, c_string, call, private_flag_count, value};
 
 const ETHTOOL_GSTRINGS: u32 = 0x1b;
 const ETHTOOL_GFEATURES: u32 = 0x3a;
@@ -13,12 +13,12 @@ const ETHTOOL_GPFLAGS: u32 = 0x27;
 const ETHTOOL_SPFLAGS: u32 = 0x28;
 const ETH_SS_PRIV_FLAGS: u32 = 2;
 const ETH_SS_FEATURES: u32 = 4;
-/// Words of 32 features for which there is room; Linux has two.
-const WORDS: usize = 8;
+/// The capacity of the feature buffers, in 32-bit words. Linux uses two.
+const MAX_FEATURE_WORDS: usize = 8;
 
 /// Whether a feature of `device` is active. A feature that the kernel does not know is off.
 pub(super) fn is_on(device: &str, name: &str) -> io::Result<bool> {
-    let states = States::of(device)?;
+    let states = GetFeatures::of(device)?;
     let active = |bit: usize| states.words.get(bit / 32).map_or(0, |word| word.active);
     Ok(position(device, ETH_SS_FEATURES, name)?
         .is_some_and(|bit| active(bit) >> (bit % 32) & 1 != 0))
@@ -26,7 +26,7 @@ pub(super) fn is_on(device: &str, name: &str) -> io::Result<bool> {
 
 /// Requests a state for a feature. A fixed feature keeps its state without an error.
 pub(super) fn set(device: &str, name: &str, on: bool) -> io::Result<()> {
-    let states = States::of(device)?;
+    let states = GetFeatures::of(device)?;
     let bit = position(device, ETH_SS_FEATURES, name)?.ok_or(io::ErrorKind::NotFound)?;
     let mut request = SetFeatures {
         command: ETHTOOL_SFEATURES,
@@ -71,43 +71,43 @@ fn position(device: &str, set: u32, name: &str) -> io::Result<Option<usize>> {
         command: ETHTOOL_GSTRINGS,
         set,
         count: 0,
-        all: [[0; 32]; WORDS * 32],
+        all: [[0; 32]; MAX_FEATURE_WORDS * 32],
     };
     call(device, &mut names)?;
-    Ok(names.all.iter().position(|known| text(known) == name))
+    Ok(names.all.iter().position(|known| c_string(known) == name))
 }
 
 /// `struct ethtool_gfeatures`.
 #[repr(C)]
-struct States {
+struct GetFeatures {
     command: u32,
     size: u32,
-    words: [State; WORDS],
+    words: [GetFeaturesBlock; MAX_FEATURE_WORDS],
 }
 
-impl Command for States {}
+impl Command for GetFeatures {}
 
 /// `struct ethtool_get_features_block`.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
-struct State {
+struct GetFeaturesBlock {
     available: u32,
     requested: u32,
     active: u32,
     never_changed: u32,
 }
 
-impl States {
+impl GetFeatures {
     fn of(device: &str) -> io::Result<Self> {
-        let room = u32::try_from(WORDS).map_err(io::Error::other)?;
+        let capacity = u32::try_from(MAX_FEATURE_WORDS).map_err(io::Error::other)?;
         let mut states = Self {
             command: ETHTOOL_GFEATURES,
-            size: room,
-            words: [State::default(); WORDS],
+            size: capacity,
+            words: [GetFeaturesBlock::default(); MAX_FEATURE_WORDS],
         };
         call(device, &mut states)?;
-        // The kernel writes all its names, however little room there is for them.
-        if states.size > room {
+        // `ETHTOOL_GSTRINGS` writes all feature names regardless of the buffer size, so they must fit.
+        if states.size > capacity {
             return Err(io::Error::other("this kernel has too many features"));
         }
         Ok(states)
@@ -120,7 +120,7 @@ struct Names {
     command: u32,
     set: u32,
     count: u32,
-    all: [[u8; 32]; WORDS * 32],
+    all: [[u8; 32]; MAX_FEATURE_WORDS * 32],
 }
 
 impl Command for Names {}
@@ -130,7 +130,7 @@ impl Command for Names {}
 struct SetFeatures {
     command: u32,
     size: u32,
-    words: [SetFeaturesBlock; WORDS],
+    words: [SetFeaturesBlock; MAX_FEATURE_WORDS],
 }
 
 impl Command for SetFeatures {}
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn features_are_found_by_their_names_in_either_word() {
+    fn features_are_found_by_name_in_both_bitmap_words() {
         for (name, expected) in [
             ("highdma", true),
             ("loopback", true),

@@ -1,5 +1,5 @@
 //! Looks up a device by name without taking a kernel lock that a slow network command could hold.
-#![expect(unsafe_code, reason = "these questions have no safe wrapper")]
+#![expect(unsafe_code, reason = "these ioctls have no safe wrapper")]
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 use types::MacAddr;
 
 use super::Device;
-use super::ethtool::named;
+use super::ethtool::ifr_name;
 
 /// Opens a socket for requests about the device `name`.
 fn socket_for(name: &str) -> io::Result<Socket> {
@@ -27,7 +27,7 @@ fn query(
     code: libc::Ioctl,
 ) -> io::Result<libc::__c_anonymous_ifr_ifru> {
     let mut request = libc::ifreq {
-        ifr_name: named(name),
+        ifr_name: ifr_name(name),
         ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_mtu: 0 },
     };
     // SAFETY: this file's requests read the name from and write the result to `request`, which outlives the call.
@@ -47,17 +47,17 @@ pub(super) fn flags(name: &str) -> io::Result<InterfaceFlags> {
     ))
 }
 
-/// A device that is not Ethernet has the MAC address zero.
+/// Looks up a device's index, MAC address and MTU. The MAC address is zero if the device is not Ethernet.
 pub(super) fn device(name: &str) -> io::Result<Device> {
     let socket = socket_for(name)?;
     let ifindex = if_nametoindex(name)?;
-    let ask = |code| query(&socket, name, code);
+    let ioctl = |code| query(&socket, name, code);
     // SAFETY: the kernel has filled in the address.
-    let address = unsafe { ask(libc::SIOCGIFHWADDR)?.ifru_hwaddr };
+    let address = unsafe { ioctl(libc::SIOCGIFHWADDR)?.ifru_hwaddr };
     // SAFETY: the kernel has filled in the MTU.
-    let mtu = unsafe { ask(libc::SIOCGIFMTU)?.ifru_mtu };
+    let mtu = unsafe { ioctl(libc::SIOCGIFMTU)?.ifru_mtu };
     let mac = if address.sa_family == libc::ARPHRD_ETHER {
-        // Signed on some processors.
+        // `c_char` is signed on some architectures.
         let [[a], [b], [c], [d], [e], [f], ..] = address.sa_data.map(libc::c_char::to_ne_bytes);
         MacAddr([a, b, c, d, e, f])
     } else {

@@ -1,17 +1,16 @@
 //! Finds and checks the configured network devices, and disables the kernel's IP stack on them.
 //!
-//! Three things must hold before the first packet: the device exists, the kernel has none of our
-//! addresses, and it neither answers ARP, speaks IPv6 nor forwards there. Nothing else on the host
-//! is touched. An interface for which that cannot be made to hold is out of service until it can,
-//! with the device, address or path in the reason.
+//! Before an interface is used, its device must exist, the kernel must have none of the router's addresses, and kernel
+//! ARP, IPv6 and forwarding must be off on the device. Nothing else on the host is changed. Until these conditions
+//! hold, the interface is out of service, with a reason that names the device, address or sysctl path.
 
 mod closed;
 mod ethtool;
 mod features;
 mod lookup;
+mod reconcile;
 mod saved;
 mod setting;
-mod upkeep;
 
 use std::io;
 use std::net::IpAddr;
@@ -25,24 +24,24 @@ use crate::model::plan::InterfacePlan;
 pub use closed::{closing_sysctls, is_used_by_host};
 pub(crate) use ethtool::receive_queues;
 pub use ethtool::{Driver, driver, speed};
+pub(crate) use reconcile::Upkeep;
 pub(crate) use saved::restore;
 pub use saved::save_device_settings_in;
 pub(crate) use setting::{FOR_XDP, NO_GRO, Setting, strips_tags};
-pub(crate) use upkeep::Upkeep;
 
-/// A device that is ours.
+/// A network device that the data plane uses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Device {
-    /// The kernel's number for it; one that is made again by the same name has another.
+    /// The kernel's interface index. It changes if the device is recreated.
     pub ifindex: u32,
-    /// Its own MAC address.
+    /// The device's own MAC address.
     pub mac: MacAddr,
-    /// The largest IP packet that it takes.
+    /// The device's MTU.
     pub mtu: u16,
 }
 
 impl Device {
-    /// What an interface has that cannot be used: 0 is no device's number.
+    /// The placeholder for an interface that is out of service. No real device has index 0.
     pub(crate) const NONE: Self = Self {
         ifindex: 0,
         mac: MacAddr::ZERO,
@@ -50,12 +49,12 @@ impl Device {
     };
 }
 
-/// Whether frames can pass.
+/// The administrative and operational state of a device.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct LinkState {
-    /// The administrator has switched it on.
+    /// The device is administratively up (`IFF_UP`).
     pub admin_up: bool,
-    /// There is a link as well.
+    /// The device is up and has a link (`IFF_RUNNING`).
     pub oper_up: bool,
 }
 
@@ -65,49 +64,49 @@ pub enum DeviceError {
     /// The configuration names a device that this host does not have.
     #[error("there is no network device '{device}'")]
     Missing {
-        /// The name.
+        /// The device name.
         device: String,
     },
     /// A host interface names a device that Tandem did not create.
     #[error("network device '{device}' already exists: a host interface needs an unused name")]
     Exists {
-        /// The name.
+        /// The device name.
         device: String,
     },
     /// The device is not Ethernet.
     #[error("network device '{device}' has no MAC address")]
     NoMac {
-        /// The name.
+        /// The device name.
         device: String,
     },
-    /// Nobody has set it up yet.
+    /// The device is administratively down.
     #[error("network device '{device}' is down: run 'ip link set {device} up'")]
     Down {
-        /// The name.
+        /// The device name.
         device: String,
     },
-    /// The kernel would answer for our address too.
+    /// A router address is also configured in the kernel, which would reply for it too.
     #[error(
         "router address {address} is also configured in the kernel on network device '{device}': remove it there"
     )]
     KernelHasAddress {
-        /// Where the kernel has it.
+        /// The device on which the kernel has the address.
         device: String,
-        /// The address.
+        /// The conflicting address.
         address: IpAddr,
     },
-    /// The kernel could not be told to keep off the device.
+    /// A sysctl that disables the kernel's IP stack on the device could not be written.
     #[error("'{value}' could not be written to {}", path.display())]
     Sysctl {
-        /// The setting.
+        /// The sysctl's path.
         path: PathBuf,
-        /// The value it needs.
+        /// The required value.
         value: &'static str,
-        /// Why not.
+        /// The write error.
         #[source]
         cause: io::Error,
     },
-    /// The kernel did not list its devices.
+    /// Listing the host's devices and addresses failed.
     #[error("the network devices could not be listed")]
     List(#[source] io::Error),
 }
@@ -119,10 +118,10 @@ pub fn check(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     Ok(device)
 }
 
-/// Checks a device and takes it from the kernel.
+/// Checks the interface's device, and disables the kernel's IP stack on it.
 pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
     let device = check(plan)?;
-    // A packet socket on one that is down cannot share its frames with others yet.
+    // A packet socket cannot join a fanout group while its device is down.
     if !link_state(&plan.device).admin_up {
         return Err(DeviceError::Down {
             device: plan.device.clone(),
@@ -150,21 +149,21 @@ fn log_failure(device: &str, setting: Setting, error: &io::Error) {
     tracing::warn!(device, setting = setting.name(), %error, "cannot change a device setting");
 }
 
-/// The device that has the name of an interface's now, if there is one.
-pub(crate) fn now(plan: &InterfacePlan) -> Option<Device> {
+/// Looks up the interface's device by name, without changing it.
+pub(crate) fn current_device(plan: &InterfacePlan) -> Option<Device> {
     lookup::device(&plan.device).ok()
 }
 
-/// Whether VLAN devices were made on `device`: what is tagged for them, the kernel has to see.
+/// Whether the kernel has VLAN devices on top of `device`. If so, tagged frames must reach the kernel.
 pub(crate) fn has_vlans(device: &str) -> bool {
-    // Without such devices there is often no list. A line is "name | number | device".
+    // The file is often absent if there are no VLAN devices. A line is "name | VLAN ID | parent device".
     let list = std::fs::read_to_string("/proc/thread-self/net/vlan/config");
     let list = list.unwrap_or_default();
     let mut below = list.lines().filter_map(|line| line.rsplit('|').next());
     below.any(|below| below.trim() == device)
 }
 
-/// Flags of a device now; all false when it is gone.
+/// The current link state of `device`; down if it does not exist.
 pub fn link_state(device: &str) -> LinkState {
     let flags = lookup::flags(device).unwrap_or(InterfaceFlags::empty());
     LinkState {
@@ -173,17 +172,17 @@ pub fn link_state(device: &str) -> LinkState {
     }
 }
 
-/// What the device that has `address` has received, and what it has sent; `None` if none has it.
-pub fn bytes_at(address: IpAddr) -> Option<[u64; 2]> {
+/// The received and sent byte counts of the device that has `address`; `None` if no device has it.
+pub fn byte_counts_by_address(address: IpAddr) -> Option<[u64; 2]> {
     let has_it = |entry: &nix::ifaddrs::InterfaceAddress| {
         entry.address.as_ref().and_then(ip_of) == Some(address)
     };
     let device = entries().ok()?.find(has_it)?.interface_name;
-    // A line is "name:", eight figures of what has come and eight of what has gone, bytes first.
+    // A line is "name:", eight receive counters and eight transmit counters, each group starting with bytes.
     let table = std::fs::read_to_string("/proc/thread-self/net/dev").ok()?;
     let mut lines = table.lines().filter_map(|line| line.split_once(':'));
-    let (_, figures) = lines.find(|(name, _)| name.trim() == device)?;
-    let mut bytes = figures.split_whitespace().step_by(8);
+    let (_, counters) = lines.find(|(name, _)| name.trim() == device)?;
+    let mut bytes = counters.split_whitespace().step_by(8);
     Some([bytes.next()?.parse().ok()?, bytes.next()?.parse().ok()?])
 }
 
@@ -196,7 +195,8 @@ fn find(name: &str) -> Result<Device, DeviceError> {
     Ok(found)
 }
 
-/// An address of ours on any device of the host would be answered by the kernel as well.
+/// Fails if an address of the interface is configured on any device of the host, because the kernel would reply for it
+/// too.
 pub(crate) fn check_kernel_addresses(plan: &InterfacePlan) -> Result<(), DeviceError> {
     for entry in entries()? {
         let Some(address) = entry.address.as_ref().and_then(ip_of) else {
@@ -244,13 +244,13 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_is_not_there_is_named_in_the_error() {
+    fn missing_device_is_named_in_the_error() {
         let error = prepare(&plan("absent0", "192.0.2.1")).unwrap_err();
         assert_eq!(error.to_string(), "there is no network device 'absent0'");
     }
 
     #[test]
-    fn an_address_that_the_kernel_has_is_refused() {
+    fn address_configured_in_the_kernel_is_refused() {
         let error = check_kernel_addresses(&plan("lo", "127.0.0.1")).unwrap_err();
         assert!(matches!(error, DeviceError::KernelHasAddress { .. }));
         assert!(check_kernel_addresses(&plan("lo", "203.0.113.77")).is_ok());

@@ -1,7 +1,7 @@
 //! Changes device settings, and saves their former values for restoration.
 //!
 //! The values are also kept in a file, because a device can leave the configuration after a
-//! restart. The file's first line is the boot ID; each other line is `DEVICE IFINDEX SETTING VALUE`.
+//! restart. The file's first line is the boot ID; each other line is `DEVICE NETDEV_A_DEV_IFINDEX SETTING VALUE`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -10,40 +10,40 @@ use std::os::fd::{AsFd, BorrowedFd};
 use types::MacAddr;
 use xdp::Receiver;
 
-use super::{Fanout, Flushed, Offload, Port, RxBatch};
+use super::{Fanout, FlushReport, Offload, Port, RxBatch};
 
 /// A port with one `AF_XDP` socket for each receive queue assigned to this worker.
 pub(crate) struct AfXdpPort {
-    behind: Box<dyn Port>,
+    inner: Box<dyn Port>,
     receivers: Vec<Receiver>,
-    /// Who is asked first, the port behind as the last.
-    turn: usize,
+    /// The index of the source to read next. The last index is the wrapped port.
+    next_source: usize,
 }
 
 impl AfXdpPort {
-    pub(crate) const fn new(behind: Box<dyn Port>, receivers: Vec<Receiver>) -> Self {
+    pub(crate) const fn new(inner: Box<dyn Port>, receivers: Vec<Receiver>) -> Self {
         Self {
-            behind,
+            inner,
             receivers,
-            turn: 0,
+            next_source: 0,
         }
     }
 }
 
 impl Port for AfXdpPort {
-    /// In turns, so that no queue keeps another one waiting.
+    /// Reads the sources round-robin, so that no queue starves another.
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         let sources = self.receivers.len() + 1;
         for _ in 0..sources {
-            let turn = self.turn;
-            self.turn = (turn + 1) % sources;
-            match self.receivers.get_mut(turn) {
+            let source = self.next_source;
+            self.next_source = (source + 1) % sources;
+            match self.receivers.get_mut(source) {
                 Some(receiver) => {
                     batch.clear();
                     let waited = receiver.receive(|frame| batch.push(frame, Offload::None));
-                    batch.set_waited(waited);
+                    batch.set_queue_delay(waited);
                 }
-                None => self.behind.receive(batch)?,
+                None => self.inner.receive(batch)?,
             }
             if !batch.is_empty() {
                 break;
@@ -53,37 +53,37 @@ impl Port for AfXdpPort {
     }
 
     fn queue(&mut self, frame: &[u8], offload: Offload) {
-        self.behind.queue(frame, offload);
+        self.inner.queue(frame, offload);
     }
 
-    fn flush(&mut self) -> Flushed {
-        self.behind.flush()
+    fn flush(&mut self) -> FlushReport {
+        self.inner.flush()
     }
 
     fn poll_fds<'a>(&'a self, all: &mut Vec<BorrowedFd<'a>>) {
         all.extend(self.receivers.iter().map(AsFd::as_fd));
-        self.behind.poll_fds(all);
+        self.inner.poll_fds(all);
     }
 
     fn accept(&mut self, mac: MacAddr) -> io::Result<()> {
-        self.behind.accept(mac)
+        self.inner.accept(mac)
     }
 
     fn accept_tagged(&mut self) -> io::Result<()> {
-        self.behind.accept_tagged()
+        self.inner.accept_tagged()
     }
 
-    fn missed(&mut self) -> u64 {
+    fn take_kernel_drops(&mut self) -> u64 {
         let receivers = self.receivers.iter_mut();
-        receivers.map(Receiver::missed).sum::<u64>() + self.behind.missed()
+        receivers.map(Receiver::take_missed).sum::<u64>() + self.inner.take_kernel_drops()
     }
 
     fn join(&mut self, fanout: Fanout) -> io::Result<()> {
-        self.behind.join(fanout)
+        self.inner.join(fanout)
     }
 
-    fn take_at_driver(&mut self, receivers: Vec<Receiver>) -> Vec<Receiver> {
-        self.turn = 0;
+    fn replace_af_xdp_receivers(&mut self, receivers: Vec<Receiver>) -> Vec<Receiver> {
+        self.next_source = 0;
         std::mem::replace(&mut self.receivers, receivers)
     }
 }

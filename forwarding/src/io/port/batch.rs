@@ -5,18 +5,18 @@ use std::time::Duration;
 use types::VlanId;
 use wire::vlan;
 
-use super::{BATCH, Flushed, Offload, VnetHeader};
+use super::{BATCH_SIZE, FlushReport, Offload, VnetHeader};
 
-/// The largest frame: the largest IP packet behind an Ethernet header. Large ones are segments that
-/// a neighbour's kernel did not cut.
+/// The maximum frame length: the largest IP packet plus an Ethernet header. Only unsegmented GSO or GRO frames are this
+/// large.
 pub(super) const MAX_FRAME: usize = 65_535 + 14;
 
-/// Bytes from one slot to the next. Not a multiple of the page size: all first lines would fall into
-/// the same few sets of the first-level cache.
+/// The distance between slots in bytes. It is not a multiple of the page size, because the slots' first cache lines
+/// would then share the same few L1 cache sets.
 const STRIDE: usize = 65_536 + 5 * 64;
 
-/// Frames beyond this many bytes make a queue flush early.
-const ARENA: usize = 256 * 1024;
+/// A transmit queue flushes early rather than exceed this many bytes.
+const TX_ARENA_BYTES: usize = 256 * 1024;
 
 /// The frame in one slot, without its VLAN tag.
 #[derive(Clone, Copy)]
@@ -27,48 +27,48 @@ struct Slot {
     vlan: VlanId,
 }
 
-/// What arrived, at most [`BATCH`] frames, each behind its [`VnetHeader`].
+/// Up to [`BATCH_SIZE`] received frames, each preceded by its [`VnetHeader`].
 pub struct RxBatch {
     /// Allocated zeroed, so the kernel backs only the pages that frames reach.
     storage: Box<[u8]>,
     frames: Vec<Slot>,
-    waited: Option<Duration>,
+    queue_delay: Option<Duration>,
 }
 
 impl Default for RxBatch {
     fn default() -> Self {
         Self {
-            storage: vec![0; STRIDE * BATCH].into_boxed_slice(),
-            frames: Vec::with_capacity(BATCH),
-            waited: None,
+            storage: vec![0; STRIDE * BATCH_SIZE].into_boxed_slice(),
+            frames: Vec::with_capacity(BATCH_SIZE),
+            queue_delay: None,
         }
     }
 }
 
 impl RxBatch {
-    /// How many frames it holds.
+    /// The number of frames in the batch.
     pub const fn len(&self) -> usize {
         self.frames.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the batch has no frames.
     pub const fn is_empty(&self) -> bool {
         self.frames.is_empty()
     }
 
-    /// Forgets all frames.
+    /// Removes all frames.
     pub fn clear(&mut self) {
         self.frames.clear();
-        self.waited = None;
+        self.queue_delay = None;
     }
 
-    /// How long the first of them waited for whoever fetched it, if the port can tell.
-    pub const fn waited(&self) -> Option<Duration> {
-        self.waited
+    /// How long the first frame was queued before it was read, if the port measures that.
+    pub const fn queue_delay(&self) -> Option<Duration> {
+        self.queue_delay
     }
 
-    pub(super) const fn set_waited(&mut self, waited: Option<Duration>) {
-        self.waited = waited;
+    pub(super) const fn set_queue_delay(&mut self, queue_delay: Option<Duration>) {
+        self.queue_delay = queue_delay;
     }
 
     /// The frame of slot `index`, to be changed in place.
@@ -90,7 +90,7 @@ impl RxBatch {
             .map_or(VlanId::UNTAGGED, |slot| slot.vlan)
     }
 
-    /// All frames, to be read.
+    /// Iterates over the frames, read-only.
     pub fn frames(&self) -> impl Iterator<Item = &[u8]> {
         self.frames
             .iter()
@@ -102,9 +102,9 @@ impl RxBatch {
         self.storage.chunks_mut(STRIDE)
     }
 
-    /// Says that slot `self.len()` holds `received` bytes, header included. What is shorter than the
-    /// header becomes an empty frame, which parsing refuses.
-    pub(super) fn filled(&mut self, received: usize, vlan: VlanId) {
+    /// Records that slot `self.len()` holds `received` bytes, header included. Data shorter than the header becomes an
+    /// empty frame, which the parser rejects.
+    pub(super) fn commit_slot(&mut self, received: usize, vlan: VlanId) {
         let start = self.frames.len() * STRIDE;
         let slot = self
             .storage
@@ -120,12 +120,12 @@ impl RxBatch {
         }
     }
 
-    /// Appends what a socket gave, header included.
+    /// Appends a frame as read from a socket, including its offload header.
     pub(super) fn push_raw(&mut self, received: &[u8]) {
         let start = self.frames.len() * STRIDE;
         if let Some(slot) = self.storage.get_mut(start..start + received.len()) {
             slot.copy_from_slice(received);
-            self.filled(received.len(), VlanId::UNTAGGED);
+            self.commit_slot(received.len(), VlanId::UNTAGGED);
         }
     }
 
@@ -149,31 +149,32 @@ impl RxBatch {
     }
 }
 
-/// What leaves: frames one after another, each behind its [`VnetHeader`].
+/// Frames queued for transmission, stored contiguously, each preceded by its [`VnetHeader`].
 pub struct TxQueue {
     arena: Vec<u8>,
     ends: Vec<usize>,
-    /// What became of frames since the worker asked last.
-    pub(super) report: Flushed,
+    /// The transmit results since the last `take_report`.
+    pub(super) report: FlushReport,
 }
 
 impl Default for TxQueue {
     fn default() -> Self {
         Self {
-            arena: Vec::with_capacity(ARENA),
-            ends: Vec::with_capacity(BATCH),
-            report: Flushed::default(),
+            arena: Vec::with_capacity(TX_ARENA_BYTES),
+            ends: Vec::with_capacity(BATCH_SIZE),
+            report: FlushReport::default(),
         }
     }
 }
 
 impl TxQueue {
-    /// Whether `frame` must wait for a flush.
+    /// Whether the queue must be flushed before `frame` fits.
     pub(super) const fn is_full_for(&self, frame: &[u8]) -> bool {
-        self.ends.len() >= BATCH || self.arena.len() + VnetHeader::LEN + frame.len() > ARENA
+        self.ends.len() >= BATCH_SIZE
+            || self.arena.len() + VnetHeader::LEN + frame.len() > TX_ARENA_BYTES
     }
 
-    /// Copies a frame in. The caller has asked [`TxQueue::is_full_for`].
+    /// Appends a copy of `frame`. The caller must check [`TxQueue::is_full_for`] first.
     pub(super) fn push(&mut self, frame: &[u8], offload: Offload) {
         let header = VnetHeader::for_transmit(offload).to_bytes();
         self.arena.extend_from_slice(&header);
@@ -181,12 +182,12 @@ impl TxQueue {
         self.ends.push(self.arena.len());
     }
 
-    /// How many frames wait.
+    /// The number of queued frames.
     pub(super) const fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// The frames from number `from` on, headers included.
+    /// Iterates over the frames from index `from`, headers included.
     pub(super) fn frames(&self, from: usize) -> impl Iterator<Item = &[u8]> {
         let starts = std::iter::once(0).chain(self.ends.iter().copied());
         starts
@@ -195,8 +196,8 @@ impl TxQueue {
             .filter_map(|(start, end)| self.arena.get(start..end))
     }
 
-    /// Notes that `count` frames from number `from` on were sent.
-    pub(super) fn sent(&mut self, from: usize, count: usize) {
+    /// Counts `count` frames, starting at index `from`, as sent.
+    pub(super) fn record_sent(&mut self, from: usize, count: usize) {
         let bytes: usize = self
             .frames(from)
             .take(count)
@@ -206,14 +207,14 @@ impl TxQueue {
         self.report.bytes += bytes as u64;
     }
 
-    /// Forgets the frames, keeps the memory and the report.
+    /// Removes the frames, but keeps the allocation and the report.
     pub(super) fn clear(&mut self) {
         self.arena.clear();
         self.ends.clear();
     }
 
-    /// What became of frames since the last call.
-    pub(super) fn take_report(&mut self) -> Flushed {
+    /// Returns and resets the transmit results.
+    pub(super) fn take_report(&mut self) -> FlushReport {
         std::mem::take(&mut self.report)
     }
 }
@@ -223,9 +224,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_gives_back_what_was_put_in_and_no_more_than_its_size() {
+    fn batch_returns_pushed_frames_and_refuses_more_when_full() {
         let mut batch = RxBatch::default();
-        for number in 0..BATCH {
+        for number in 0..BATCH_SIZE {
             assert!(batch.push(&[u8::try_from(number).unwrap(); 60], Offload::None));
         }
         assert!(!batch.push(&[1; 60], Offload::None));
@@ -241,11 +242,11 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_counts_frames_without_their_headers() {
+    fn tx_queue_byte_count_excludes_offload_headers() {
         let mut queue = TxQueue::default();
         queue.push(&[1; 60], Offload::None);
         queue.push(&[2; 100], Offload::None);
-        queue.sent(1, 1);
+        queue.record_sent(1, 1);
         assert_eq!((queue.report.packets, queue.report.bytes), (1, 100));
         let lens: Vec<_> = queue.frames(0).map(<[u8]>::len).collect();
         assert_eq!(lens, [70, 110]);

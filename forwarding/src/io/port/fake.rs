@@ -9,28 +9,28 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use parking_lot::Mutex;
 use types::MacAddr;
 
-use super::{Flushed, Offload, Port, RxBatch, TxQueue, VnetHeader};
+use super::{FlushReport, Offload, Port, RxBatch, TxQueue, VnetHeader};
 
-/// Frames that may wait in each direction; the oldest stay.
-const DEPTH: usize = 4096;
+/// The queue capacity in each direction. Further frames are dropped.
+const QUEUE_CAPACITY: usize = 4096;
 
-/// The test's end of a fake port. The lock is not on any real packet's path.
+/// The test's end of a fake port. Its lock is acceptable because only tests use it.
 #[derive(Clone)]
 pub struct FakeWire {
-    ends: Arc<Mutex<Ends>>,
-    /// Readable while frames wait, as a socket is.
+    ends: Arc<Mutex<WireState>>,
+    /// Readable while frames are queued for the port, like a socket.
     readable: Arc<EventFd>,
 }
 
 #[derive(Default)]
-struct Ends {
+struct WireState {
     towards_port: VecDeque<Vec<u8>>,
     from_port: VecDeque<Vec<u8>>,
     accepted: Vec<MacAddr>,
 }
 
 impl FakeWire {
-    /// A wire with nothing on it.
+    /// Creates an empty wire.
     pub fn new() -> io::Result<Self> {
         let readable = EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?;
         Ok(Self {
@@ -39,29 +39,29 @@ impl FakeWire {
         })
     }
 
-    /// Lets `frame` arrive at the port; `false` when too many wait.
+    /// Queues `frame` for the port to receive; `false` if the queue is full.
     pub fn send(&self, frame: Vec<u8>) -> bool {
         let mut ends = self.ends.lock();
-        let room = ends.towards_port.len() < DEPTH;
-        if room {
+        let has_space = ends.towards_port.len() < QUEUE_CAPACITY;
+        if has_space {
             ends.towards_port.push_back(frame);
             // Fails only when it is readable already.
             let _readable = self.readable.write(1);
         }
-        room
+        has_space
     }
 
-    /// What the port has sent since the last call.
+    /// Returns the frames that the port has sent since the last call.
     pub fn take(&self) -> Vec<Vec<u8>> {
         self.ends.lock().from_port.drain(..).collect()
     }
 
-    /// The addresses the port was told to accept.
+    /// The MAC addresses added to the port's receive filter.
     pub fn accepted(&self) -> Vec<MacAddr> {
         self.ends.lock().accepted.clone()
     }
 
-    /// A port at the other end.
+    /// Creates a port connected to this wire.
     pub fn port(&self) -> FakePort {
         FakePort {
             wire: self.clone(),
@@ -70,7 +70,7 @@ impl FakeWire {
     }
 }
 
-/// The worker's end.
+/// The worker's end of a [`FakeWire`].
 pub struct FakePort {
     wire: FakeWire,
     queue: TxQueue,
@@ -98,7 +98,7 @@ impl Port for FakePort {
         self.queue.push(frame, offload);
     }
 
-    fn flush(&mut self) -> Flushed {
+    fn flush(&mut self) -> FlushReport {
         self.transmit();
         self.queue.take_report()
     }
@@ -112,7 +112,7 @@ impl Port for FakePort {
         Ok(())
     }
 
-    fn missed(&mut self) -> u64 {
+    fn take_kernel_drops(&mut self) -> u64 {
         0
     }
 }
@@ -120,14 +120,14 @@ impl Port for FakePort {
 impl FakePort {
     fn transmit(&mut self) {
         let mut ends = self.wire.ends.lock();
-        let room = DEPTH.saturating_sub(ends.from_port.len());
-        let taken = self.queue.len().min(room);
+        let free = QUEUE_CAPACITY.saturating_sub(ends.from_port.len());
+        let taken = self.queue.len().min(free);
         for frame in self.queue.frames(0).take(taken) {
             let bytes = frame.get(VnetHeader::LEN..).unwrap_or_default();
             ends.from_port.push_back(bytes.to_vec());
         }
         drop(ends);
-        self.queue.sent(0, taken);
+        self.queue.record_sent(0, taken);
         self.queue.report.refused += (self.queue.len() - taken) as u64;
         self.queue.clear();
     }

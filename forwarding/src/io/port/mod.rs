@@ -33,13 +33,13 @@ pub use raw_socket::RawSocket;
 pub(crate) use tagger::Tagger;
 pub use vnet::{Segments, VnetHeader};
 
-/// Frames handled between two looks at commands, timers and the gate.
-pub const BATCH: usize = 64;
+/// The maximum number of frames processed between checks of commands, timers and the epoch fence.
+pub const BATCH_SIZE: usize = 64;
 
-/// What the sending kernel left to the network card, and so to us.
+/// The offload work (checksum or segmentation) that is still pending for a frame.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Offload {
-    /// Nothing: the frame is as it would be on a wire.
+    /// No work is pending: the frame is in wire format.
     #[default]
     None,
     /// The transport checksum covers the pseudo-header only.
@@ -48,31 +48,31 @@ pub enum Offload {
     Segments(Segments),
 }
 
-/// What became of the frames of one flush.
+/// The transmit results of a flush.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Flushed {
-    /// Frames the device took.
+pub struct FlushReport {
+    /// Frames that the device accepted.
     pub packets: u64,
-    /// Their bytes.
+    /// Bytes that the device accepted.
     pub bytes: u64,
     /// Frames the transmit queue refused.
     pub refused: u64,
-    /// Frames for a device that is down.
+    /// Frames dropped because the device is down.
     pub down: u64,
 }
 
-/// A device's frames, in and out.
+/// Receives and sends the frames of one device.
 pub trait Port: Send {
-    /// Replaces the content of `batch` by frames that wait; an empty batch means that none does.
+    /// Replaces the content of `batch` with pending frames. The batch is empty if none are pending.
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()>;
 
-    /// Takes a copy of `frame` for the next flush. Flushes by itself when its queue is full.
+    /// Queues a copy of `frame` for the next flush. Flushes first if the queue is full.
     fn queue(&mut self, frame: &[u8], offload: Offload);
 
-    /// Hands everything queued to the device and says what became of it since the last call.
-    fn flush(&mut self) -> Flushed;
+    /// Sends all queued frames, and returns the transmit results since the last call.
+    fn flush(&mut self) -> FlushReport;
 
-    /// Adds the descriptors that become readable when frames wait.
+    /// Appends the descriptors that become readable when frames are pending.
     fn poll_fds<'a>(&'a self, all: &mut Vec<BorrowedFd<'a>>);
 
     /// Makes the device accept frames for `mac`, a virtual router's or a group's address.
@@ -83,17 +83,18 @@ pub trait Port: Send {
         Ok(())
     }
 
-    /// Frames the kernel threw away since the last call, because nobody had fetched them.
-    fn missed(&mut self) -> u64;
+    /// The number of frames that the kernel dropped since the last call because the receive buffer was full.
+    fn take_kernel_drops(&mut self) -> u64;
 
-    /// From now on the kernel spreads the device's frames over all members of `fanout`; what has no socket is shared
-    /// anyway.
+    /// Joins the `fanout` group, over whose members the kernel spreads the device's frames. Does nothing for a port
+    /// without a socket.
     fn join(&mut self, _fanout: Fanout) -> io::Result<()> {
         Ok(())
     }
 
-    /// From now on these take frames at the driver. Returns those that did so before, or these where there is no such way.
-    fn take_at_driver(&mut self, receivers: Vec<Receiver>) -> Vec<Receiver> {
+    /// Replaces the port's `AF_XDP` sockets and returns the old ones. A port without `AF_XDP` support returns
+    /// `receivers` unused.
+    fn replace_af_xdp_receivers(&mut self, receivers: Vec<Receiver>) -> Vec<Receiver> {
         receivers
     }
 }

@@ -6,9 +6,9 @@ use std::os::fd::BorrowedFd;
 
 use types::MacAddr;
 
-use super::{Flushed, Offload, Port, RxBatch};
+use super::{FlushReport, Offload, Port, RxBatch};
 
-/// No device.
+/// The port of an interface that has no usable device.
 #[derive(Debug, Default)]
 pub(crate) struct NoPort {
     queued: u64,
@@ -24,10 +24,10 @@ impl Port for NoPort {
         self.queued += 1;
     }
 
-    fn flush(&mut self) -> Flushed {
-        Flushed {
+    fn flush(&mut self) -> FlushReport {
+        FlushReport {
             down: std::mem::take(&mut self.queued),
-            ..Flushed::default()
+            ..FlushReport::default()
         }
     }
 
@@ -37,7 +37,7 @@ impl Port for NoPort {
         Ok(())
     }
 
-    fn missed(&mut self) -> u64 {
+    fn take_kernel_drops(&mut self) -> u64 {
         0
     }
 }

@@ -1,9 +1,9 @@
-//! An `AF_PACKET` socket on one device: `recvmmsg` in, `sendmmsg` out, a batch a system call.
+//! An `AF_PACKET` socket on one device, with one `recvmmsg` or `sendmmsg` call per batch.
 //!
-//! All unsafe code of the portable path is here, one operation a block. The socket receives nothing
-//! before it is bound, never sees what this host sends (`PACKET_IGNORE_OUTGOING`), and puts the
-//! kernel's offload header before each frame. Workers that share a device are one fan-out group: the
-//! kernel spreads frames by flow, and keeps the fragments of one datagram together.
+//! All unsafe code of the portable path is here, one operation per block. The socket receives nothing before it is
+//! bound, never sees frames sent by this host (`PACKET_IGNORE_OUTGOING`), and puts the kernel's offload header before
+//! each frame. Workers that share a device form one fanout group: the kernel spreads frames by flow, and keeps the
+//! fragments of one datagram together.
 #![expect(
     unsafe_code,
     reason = "packet socket options and recvmmsg/sendmmsg have no safe wrapper"
@@ -19,18 +19,18 @@ use libc::{c_ushort, c_void, socklen_t};
 use types::{MacAddr, VlanId};
 
 use super::untagged::{ALL_VLANS, UNTAGGED_ONLY};
-use super::{BATCH, RxBatch, TxQueue};
+use super::{BATCH_SIZE, RxBatch, TxQueue};
 
-/// Bytes the kernel may hold for us: at 64 bytes a frame, and with its bookkeeping, some ten
-/// thousand frames, which is 60 ms at 150 kpps.
+/// The socket's receive buffer size in bytes. With kernel overhead it holds about 10,000 frames of 64 bytes, or 60 ms
+/// at 150 kpps.
 const RECEIVE_BUFFER: c_int = 8 << 20;
-/// Bytes the kernel may hold on their way out.
+/// The socket's send buffer size in bytes.
 const SEND_BUFFER: c_int = 4 << 20;
 
-/// Membership of a fan-out group.
+/// A `PACKET_FANOUT` group for a socket to join.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Fanout {
-    /// The group: the same number for all workers of a device, another one for every device.
+    /// The group ID: the same for all workers on a device, and unique per device.
     pub group: u16,
 }
 
@@ -106,7 +106,7 @@ impl PacketSocket {
         }
     }
 
-    /// Binds to the device: for every frame, or to send only.
+    /// Binds to the device. `protocol` is `ETH_P_ALL` to receive every frame, or 0 to send only.
     pub(super) fn bind(&self, protocol: c_int) -> io::Result<()> {
         // SAFETY: `sockaddr_ll` is plain old data, for which all-zero bytes are a value.
         let mut address: libc::sockaddr_ll = unsafe { mem::zeroed() };
@@ -121,10 +121,10 @@ impl PacketSocket {
                 length_of::<libc::sockaddr_ll>(),
             )
         };
-        succeed(result)
+        check_result(result)
     }
 
-    /// Becomes a member of `fanout` for good, if it is not yet.
+    /// Joins `fanout`, unless the socket is already a member. A socket cannot leave the group.
     pub(super) fn join(&self, fanout: Fanout) -> io::Result<()> {
         let argument = u32::from(fanout.group) | (libc::PACKET_FANOUT_HASH << 16);
         match self.set(libc::SOL_PACKET, libc::PACKET_FANOUT, &argument) {
@@ -133,7 +133,7 @@ impl PacketSocket {
         }
     }
 
-    /// Adds `mac` to the device's filter, and opens the filter wholly where it has no room.
+    /// Adds `mac` to the device's receive filter, or enables promiscuous mode if that fails.
     pub(super) fn accept(&self, mac: MacAddr) -> io::Result<()> {
         let kind = if mac == MacAddr::ALL_MULTICAST {
             libc::PACKET_MR_ALLMULTI
@@ -157,7 +157,8 @@ impl PacketSocket {
         self.set(libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP, &request)
     }
 
-    /// The forced option passes the system's limit but needs a privilege over the whole host.
+    /// Sets a buffer size. Tries the `forced` option, which ignores the system limit but needs host-wide privileges,
+    /// then the `limited` one.
     fn set_buffer(&self, forced: c_int, limited: c_int, bytes: c_int) -> io::Result<()> {
         self.set(libc::SOL_SOCKET, forced, &bytes)
             .or_else(|_| self.set(libc::SOL_SOCKET, limited, &bytes))
@@ -174,11 +175,11 @@ impl PacketSocket {
                 length_of::<T>(),
             )
         };
-        succeed(result)
+        check_result(result)
     }
 
-    /// Frames thrown away since the last call; the kernel starts again at zero.
-    pub(super) fn missed(&self) -> u64 {
+    /// The number of frames that the kernel dropped since the last call. Reading resets the counter.
+    pub(super) fn take_kernel_drops(&self) -> u64 {
         let mut stats = libc::tpacket_stats {
             tp_packets: 0,
             tp_drops: 0,
@@ -201,7 +202,7 @@ impl PacketSocket {
         }
     }
 
-    /// The same socket once more.
+    /// Duplicates the socket's descriptor.
     pub(super) fn try_clone(&self) -> io::Result<Self> {
         Ok(Self {
             fd: self.fd.try_clone()?,
@@ -210,17 +211,16 @@ impl PacketSocket {
         })
     }
 
-    /// Gives the descriptor away.
     pub(super) fn into_fd(self) -> OwnedFd {
         self.fd
     }
 
-    /// Fills slots of `batch` with what waits.
-    pub(super) fn receive(&self, batch: &mut RxBatch) -> io::Result<Received> {
+    /// Fills `batch` with pending frames, without blocking.
+    pub(super) fn receive(&self, batch: &mut RxBatch) -> io::Result<ReceiveOutcome> {
         batch.clear();
-        let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH];
+        let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH_SIZE];
         // SAFETY: `mmsghdr` is plain old data, for which all-zero bytes are a value.
-        let mut headers: [libc::mmsghdr; BATCH] = unsafe { mem::zeroed() };
+        let mut headers: [libc::mmsghdr; BATCH_SIZE] = unsafe { mem::zeroed() };
         for ((slot, vector), header) in batch.slots().zip(&mut vectors).zip(&mut headers) {
             let vector = vector.write(libc::iovec {
                 iov_base: slot.as_mut_ptr().cast(),
@@ -230,44 +230,44 @@ impl PacketSocket {
             header.msg_hdr.msg_iovlen = 1;
         }
         // Ancillary data carries the timestamp and the VLAN tag.
-        let mut rooms = [const { MaybeUninit::<Ancillary>::uninit() }; BATCH];
+        let mut ancillary = [const { MaybeUninit::<Ancillary>::uninit() }; BATCH_SIZE];
 
-        for (header, room) in headers.iter_mut().zip(&mut rooms) {
-            let room = room.write(Ancillary::default());
-            header.msg_hdr.msg_control = room.0.as_mut_ptr().cast();
-            header.msg_hdr.msg_controllen = mem::size_of_val(&room.0);
+        for (header, buffer) in headers.iter_mut().zip(&mut ancillary) {
+            let buffer = buffer.write(Ancillary::default());
+            header.msg_hdr.msg_control = buffer.0.as_mut_ptr().cast();
+            header.msg_hdr.msg_controllen = mem::size_of_val(&buffer.0);
         }
-        // SAFETY: each of the BATCH headers points to one vector, and that to one slot of `batch`, and to one of `rooms` as
-        // well; all of them outlive the call and no two overlap.
+        // SAFETY: each of the `BATCH_SIZE` headers points to one element of `ancillary` and to one vector, which points
+        // to one slot of `batch`; all of them outlive the call and no two overlap.
         let count = unsafe {
             libc::recvmmsg(
                 self.fd.as_raw_fd(),
                 headers.as_mut_ptr(),
-                u32::try_from(BATCH).unwrap_or(1),
+                u32::try_from(BATCH_SIZE).unwrap_or(1),
                 libc::MSG_DONTWAIT,
                 std::ptr::null_mut(),
             )
         };
         let Ok(count) = usize::try_from(count) else {
-            return Received::after(io::Error::last_os_error());
+            return ReceiveOutcome::from_error(io::Error::last_os_error());
         };
         for header in headers.iter().take(count) {
             let whole = header.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
-            // A frame beyond the largest IP packet becomes an empty one, which is counted.
+            // A truncated frame becomes an empty one, which is counted as a drop.
             let received = if whole { header.msg_len as usize } else { 0 };
-            batch.filled(received, vlan_of(&header.msg_hdr));
+            batch.commit_slot(received, vlan_of(&header.msg_hdr));
         }
         if let Some(first) = headers.first().filter(|_| count > 0) {
-            batch.set_waited(waited(&first.msg_hdr));
+            batch.set_queue_delay(queue_delay(&first.msg_hdr));
         }
-        Ok(Received { unreadable: 0 })
+        Ok(ReceiveOutcome { unreadable: 0 })
     }
 
-    /// Sends frames of `queue` from number `from` on; how many the kernel took.
+    /// Sends the frames of `queue` from index `from`, and returns how many the kernel accepted.
     pub(super) fn transmit(&self, queue: &TxQueue, from: usize) -> io::Result<usize> {
-        let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH];
+        let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH_SIZE];
         // SAFETY: `mmsghdr` is plain old data, for which all-zero bytes are a value.
-        let mut headers: [libc::mmsghdr; BATCH] = unsafe { mem::zeroed() };
+        let mut headers: [libc::mmsghdr; BATCH_SIZE] = unsafe { mem::zeroed() };
         let mut count = 0;
         for ((frame, vector), header) in queue.frames(from).zip(&mut vectors).zip(&mut headers) {
             let vector = vector.write(libc::iovec {
@@ -292,7 +292,7 @@ impl PacketSocket {
     }
 }
 
-/// Room for what the kernel says beside a frame.
+/// A buffer for the ancillary data (`cmsg`) of one received frame.
 #[derive(Default)]
 struct Ancillary([u64; 12]);
 
@@ -321,22 +321,22 @@ fn vlan_of(message: &libc::msghdr) -> VlanId {
     RESERVED
 }
 
-/// How long ago the frame of a message came in; `None` if the kernel does not say.
-fn waited(message: &libc::msghdr) -> Option<Duration> {
+/// The time since the kernel received the message's frame; `None` if it has no timestamp.
+fn queue_delay(message: &libc::msghdr) -> Option<Duration> {
     // SAFETY: the kernel has filled the message's ancillary data, or left its length at zero, which gives null.
     let first = unsafe { libc::CMSG_FIRSTHDR(message).as_ref() }?;
     if (first.cmsg_level, first.cmsg_type) != (libc::SOL_SOCKET, libc::SCM_TIMESTAMPNS) {
         return None;
     }
-    // SAFETY: data of this type is one `timespec`, which may stand at any address.
-    let came = unsafe {
+    // SAFETY: data of this type is one `timespec`, which is read without assuming alignment.
+    let received_at = unsafe {
         libc::CMSG_DATA(first)
             .cast::<libc::timespec>()
             .read_unaligned()
     };
     let now = nix::time::clock_gettime(nix::time::ClockId::CLOCK_REALTIME).ok()?;
     // The system's clock may have been set back in between.
-    Some(Duration::from(now).saturating_sub(nix::sys::time::TimeSpec::from(came).into()))
+    Some(Duration::from(now).saturating_sub(nix::sys::time::TimeSpec::from(received_at).into()))
 }
 
 impl AsFd for PacketSocket {
@@ -345,16 +345,16 @@ impl AsFd for PacketSocket {
     }
 }
 
-/// What a receive met besides frames.
-pub(super) struct Received {
+/// The outcome of a receive call, apart from the frames.
+pub(super) struct ReceiveOutcome {
     /// Frames the kernel could not describe, such as an unknown kind of segmentation.
     pub(super) unreadable: u64,
 }
 
-impl Received {
-    fn after(error: io::Error) -> io::Result<Self> {
+impl ReceiveOutcome {
+    fn from_error(error: io::Error) -> io::Result<Self> {
         match error.raw_os_error() {
-            // Nothing waits, or the device went down: poll will tell when there is more.
+            // No frame is pending, or the device went down. `poll` reports when there is more.
             Some(libc::EAGAIN | libc::EINTR | libc::ENETDOWN) => Ok(Self { unreadable: 0 }),
             Some(libc::EINVAL) => Ok(Self { unreadable: 1 }),
             Some(_) | None => Err(error),
@@ -362,7 +362,7 @@ impl Received {
     }
 }
 
-/// Whether the device, not the queue, is the reason.
+/// Whether a send error means that the device is down or gone, rather than that its queue is full.
 pub(super) fn is_down(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
@@ -370,7 +370,7 @@ pub(super) fn is_down(error: &io::Error) -> bool {
     )
 }
 
-fn succeed(result: c_int) -> io::Result<()> {
+fn check_result(result: c_int) -> io::Result<()> {
     if result == 0 {
         Ok(())
     } else {

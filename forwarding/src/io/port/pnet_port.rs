@@ -1,8 +1,8 @@
-//! pnet's data link channel behind the [`Port`] trait: a system call a frame, for comparison and for
+//! pnet's data link channel behind the [`Port`] trait, with one system call per frame. It is for comparison, and for
 //! systems where the batch calls misbehave.
 //!
-//! pnet gets our own socket, already told to put the offload header before each frame, so large and
-//! unfinished frames are seen here as on the raw socket.
+//! pnet is given a socket with `PACKET_VNET_HDR` already set, so frames with pending offloads are handled as on the raw
+//! socket.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, IntoRawFd};
@@ -16,11 +16,11 @@ use types::MacAddr;
 
 use super::batch::MAX_FRAME;
 use super::packet_socket::{Fanout, PacketSocket, is_down};
-use super::{BATCH, Flushed, Offload, Port, RxBatch, TxQueue, VnetHeader};
+use super::{BATCH_SIZE, FlushReport, Offload, Port, RxBatch, TxQueue, VnetHeader};
 
 /// A port over pnet's channel.
 pub struct PnetPort {
-    /// A second descriptor of the channel's socket, for what pnet has no call for.
+    /// A duplicate of the channel's socket, for operations that pnet does not offer.
     socket: PacketSocket,
     sender: Box<dyn DataLinkSender>,
     receiver: Box<dyn DataLinkReceiver>,
@@ -28,7 +28,7 @@ pub struct PnetPort {
 }
 
 impl PnetPort {
-    /// A port for all frames of the device, together with the other members of `fanout`.
+    /// Opens a port that receives the device's frames, sharing them with the other members of `fanout`.
     pub fn open(device: &str, ifindex: u32, fanout: Option<Fanout>) -> io::Result<Self> {
         let socket = PacketSocket::unbound(ifindex)?;
         let given_away = socket.try_clone()?;
@@ -43,7 +43,7 @@ impl PnetPort {
         let config = Config {
             write_buffer_size: VnetHeader::LEN + MAX_FRAME,
             read_buffer_size: VnetHeader::LEN + MAX_FRAME,
-            // Zero asks and returns: the worker does its own waiting.
+            // A zero timeout makes calls non-blocking; the worker polls by itself.
             read_timeout: Some(Duration::ZERO),
             write_timeout: Some(Duration::ZERO),
             fanout: fanout.map(|fanout| FanoutOption {
@@ -73,7 +73,7 @@ impl PnetPort {
                 break;
             };
             match self.sender.send_to(frame, None) {
-                Some(Ok(())) => self.queue.sent(number, 1),
+                Some(Ok(())) => self.queue.record_sent(number, 1),
                 Some(Err(error)) if is_down(&error) => self.queue.report.down += 1,
                 Some(Err(_)) | None => self.queue.report.refused += 1,
             }
@@ -85,10 +85,10 @@ impl PnetPort {
 impl Port for PnetPort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         batch.clear();
-        while batch.len() < BATCH {
+        while batch.len() < BATCH_SIZE {
             match self.receiver.next() {
                 Ok(received) => batch.push_raw(received),
-                Err(error) if nothing_waits(&error) => break,
+                Err(error) if is_no_frame_pending(&error) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -103,7 +103,7 @@ impl Port for PnetPort {
         self.queue.push(frame, offload);
     }
 
-    fn flush(&mut self) -> Flushed {
+    fn flush(&mut self) -> FlushReport {
         self.transmit();
         self.queue.take_report()
     }
@@ -116,8 +116,8 @@ impl Port for PnetPort {
         self.socket.accept(mac)
     }
 
-    fn missed(&mut self) -> u64 {
-        self.socket.missed()
+    fn take_kernel_drops(&mut self) -> u64 {
+        self.socket.take_kernel_drops()
     }
 
     fn join(&mut self, fanout: Fanout) -> io::Result<()> {
@@ -125,8 +125,9 @@ impl Port for PnetPort {
     }
 }
 
-/// pnet reports a poll that found nothing as a time-out, and a device that went down as an event.
-fn nothing_waits(error: &io::Error) -> bool {
+/// Whether a pnet receive error only means that no frame is pending. pnet reports an empty poll as a timeout, and a
+/// device that went down as an event.
+fn is_no_frame_pending(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted

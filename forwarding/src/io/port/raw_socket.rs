@@ -7,17 +7,17 @@ use std::os::fd::{AsFd as _, BorrowedFd};
 use types::MacAddr;
 
 use super::packet_socket::{Fanout, PacketSocket, is_down};
-use super::{Flushed, Offload, Port, RxBatch, TxQueue};
+use super::{FlushReport, Offload, Port, RxBatch, TxQueue};
 
-/// All frames of one device.
+/// A port that sends and receives batches of frames through a packet socket.
 pub struct RawSocket {
     socket: PacketSocket,
     queue: TxQueue,
-    missed: u64,
+    unreadable_frames: u64,
 }
 
 impl RawSocket {
-    /// A port for all frames of the device, together with the other members of `fanout`.
+    /// Opens a port that receives the device's frames, sharing them with the other members of `fanout`.
     pub fn open(ifindex: u32, fanout: Option<Fanout>) -> io::Result<Self> {
         let socket = PacketSocket::unbound(ifindex)?;
         socket.set(libc::SOL_SOCKET, libc::SO_TIMESTAMPNS, &1_i32)?;
@@ -25,21 +25,21 @@ impl RawSocket {
         if let Some(fanout) = fanout {
             socket.join(fanout)?;
         }
-        Ok(Self::over(socket))
+        Ok(Self::from_socket(socket))
     }
 
-    /// A port that only sends, for actors that originate frames.
+    /// Opens a transmit-only port, for tasks that originate frames.
     pub fn open_send_only(ifindex: u32) -> io::Result<Self> {
         let socket = PacketSocket::unbound(ifindex)?;
         socket.bind(0)?;
-        Ok(Self::over(socket))
+        Ok(Self::from_socket(socket))
     }
 
-    fn over(socket: PacketSocket) -> Self {
+    fn from_socket(socket: PacketSocket) -> Self {
         Self {
             socket,
             queue: TxQueue::default(),
-            missed: 0,
+            unreadable_frames: 0,
         }
     }
 
@@ -48,7 +48,7 @@ impl RawSocket {
         while done < self.queue.len() {
             match self.socket.transmit(&self.queue, done) {
                 Ok(sent) => {
-                    self.queue.sent(done, sent);
+                    self.queue.record_sent(done, sent);
                     done += sent;
                     if sent == 0 {
                         break;
@@ -72,7 +72,7 @@ impl RawSocket {
 
 impl Port for RawSocket {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
-        self.missed += self.socket.receive(batch)?.unreadable;
+        self.unreadable_frames += self.socket.receive(batch)?.unreadable;
         Ok(())
     }
 
@@ -84,7 +84,7 @@ impl Port for RawSocket {
         self.queue.push(frame, offload);
     }
 
-    fn flush(&mut self) -> Flushed {
+    fn flush(&mut self) -> FlushReport {
         if self.queue.len() > 0 {
             self.transmit();
         }
@@ -103,8 +103,8 @@ impl Port for RawSocket {
         self.socket.accept_tagged()
     }
 
-    fn missed(&mut self) -> u64 {
-        mem::take(&mut self.missed) + self.socket.missed()
+    fn take_kernel_drops(&mut self) -> u64 {
+        mem::take(&mut self.unreadable_frames) + self.socket.take_kernel_drops()
     }
 
     fn join(&mut self, fanout: Fanout) -> io::Result<()> {

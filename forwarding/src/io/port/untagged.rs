@@ -1,9 +1,9 @@
 //! A socket filter that rejects frames of other VLANs.
 
-/// A program for the socket that admits untagged and priority-tagged (VLAN 0) frames. The kernel has taken the tag off by then, and
-/// what belongs to another network would look like ours.
+/// A classic BPF socket filter that admits only untagged and priority-tagged (VLAN 0) frames. The kernel strips the tag
+/// before delivery, so frames of other VLANs would otherwise look untagged.
 pub(super) const UNTAGGED_ONLY: [libc::sock_filter; 7] = [
-    // The word at SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT, which stands for "there was a tag".
+    // Loads SKF_AD_OFF + SKF_AD_VLAN_TAG_PRESENT, which is nonzero if the frame had a tag.
     instruction(LOAD_WORD, 0, 0xffff_f000 + 48),
     instruction(IF_EQUAL, 4, 0),
     // SKF_AD_VLAN_TAG, without the priority bits.
@@ -24,7 +24,7 @@ const RETURN: u16 = 0x06;
 /// `BPF_ALU | BPF_AND | BPF_K`.
 const AND: u16 = 0x54;
 
-/// `skip`: instructions to leave out when a comparison holds.
+/// Builds a classic BPF instruction. `skip` is the number of instructions to jump over if a comparison is true.
 const fn instruction(code: u16, skip: u8, k: u32) -> libc::sock_filter {
     libc::sock_filter {
         code,

@@ -1,9 +1,9 @@
-//! The kernel's offload header (`struct virtio_net_hdr`), which `PACKET_VNET_HDR` puts before each
-//! frame in both directions.
+//! The kernel's offload header (`struct virtio_net_hdr`), which `PACKET_VNET_HDR` puts before each frame in both
+//! directions.
 //!
-//! Neighbours on veth or behind a card with GRO hand over frames far larger than the MTU, and frames
-//! whose checksum is not computed yet. The header says which, and lets us pass a large frame on
-//! as it came: the kernel cuts it where the egress device needs it. Fields are in host order.
+//! A veth or a NIC with GRO delivers frames far larger than the MTU, and frames without a complete checksum. The header
+//! marks these, so that a large frame can be forwarded whole; the kernel segments it if the egress device requires
+//! that. Fields are in host byte order.
 
 use super::Offload;
 
@@ -12,7 +12,7 @@ const NEEDS_CSUM: u8 = 1;
 /// No segmentation.
 const GSO_NONE: u8 = 0;
 
-/// The ten bytes before a frame.
+/// The kernel's `virtio_net_hdr`, which precedes each frame and describes its pending offloads.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct VnetHeader {
     flags: u8,
@@ -23,7 +23,7 @@ pub struct VnetHeader {
     checksum_offset: u16,
 }
 
-/// How the kernel cuts a large frame.
+/// The segmentation (GSO) parameters of a large frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Segments(VnetHeader);
 
@@ -41,7 +41,7 @@ impl Segments {
         self
     }
 
-    /// Where the transport header starts, and where in it the checksum stands.
+    /// The offset of the transport header in the frame, and of the checksum field in that header.
     pub const fn checksum_at(self) -> (usize, usize) {
         (
             self.0.checksum_start as usize,
@@ -49,7 +49,7 @@ impl Segments {
         )
     }
 
-    /// Segments of `size` bytes with the TCP header at `checksum_start`, as a kernel would say it.
+    /// The parameters of a TCP/IPv4 GSO frame with segments of `size` bytes and the TCP header at `checksum_start`.
     #[cfg(test)]
     pub(crate) const fn tcp_v4(size: u16, checksum_start: u16, header_len: u16) -> Self {
         Self(VnetHeader {
@@ -64,10 +64,10 @@ impl Segments {
 }
 
 impl VnetHeader {
-    /// Length on the socket.
+    /// The header's length in bytes.
     pub const LEN: usize = 10;
 
-    /// Reads what the kernel put before a frame.
+    /// Decodes a header received from the kernel.
     pub const fn from_bytes(bytes: [u8; Self::LEN]) -> Self {
         let [flags, gso_type, a, b, c, d, e, f, g, h] = bytes;
         Self {
@@ -80,7 +80,7 @@ impl VnetHeader {
         }
     }
 
-    /// What goes before a frame to the kernel.
+    /// Encodes the header for the kernel.
     pub const fn to_bytes(self) -> [u8; Self::LEN] {
         let [a, b] = self.header_len.to_ne_bytes();
         let [c, d] = self.segment_size.to_ne_bytes();
@@ -89,7 +89,7 @@ impl VnetHeader {
         [self.flags, self.gso_type, a, b, c, d, e, f, g, h]
     }
 
-    /// What another machine has to know of a frame: the same fields, big-endian.
+    /// Encodes `offload` for the peer node: the same header, but big-endian.
     pub(crate) fn for_peer(offload: Offload) -> [u8; Self::LEN] {
         let header = match offload {
             Offload::None => Self::default(),
@@ -102,12 +102,12 @@ impl VnetHeader {
         header.swapped().to_bytes()
     }
 
-    /// Reads what [`VnetHeader::for_peer`] wrote there.
+    /// Decodes a header that the peer encoded with [`VnetHeader::for_peer`].
     pub(crate) const fn from_peer(bytes: [u8; Self::LEN]) -> Self {
         Self::from_bytes(bytes).swapped()
     }
 
-    /// From the host's order to the network's, or back.
+    /// Converts the fields between host and network byte order.
     const fn swapped(self) -> Self {
         Self {
             flags: self.flags,
@@ -119,7 +119,7 @@ impl VnetHeader {
         }
     }
 
-    /// What the pipeline must know of it.
+    /// The pending offload work that this header describes.
     pub const fn offload(self) -> Offload {
         if self.gso_type != GSO_NONE && self.segment_size != 0 {
             Offload::Segments(Segments(self))
@@ -130,7 +130,8 @@ impl VnetHeader {
         }
     }
 
-    /// Completes a missing checksum inside a tunnel, which the pipeline would not find. Returns what is left to do.
+    /// Completes a missing checksum inside a tunnel, which the pipeline would not find. Returns the remaining offload
+    /// work.
     pub(super) fn finish_inner_checksum(self, frame: &mut [u8]) -> Offload {
         let (offload, start) = (self.offload(), usize::from(self.checksum_start));
         let outer = if frame.get(12..14) == Some(&[0x08, 0]) {
@@ -153,7 +154,7 @@ impl VnetHeader {
         Offload::None
     }
 
-    /// The header for a frame that leaves: only large frames leave the kernel something to do.
+    /// The header of an outgoing frame. Only GSO frames request any work from the kernel.
     pub const fn for_transmit(offload: Offload) -> Self {
         match offload {
             Offload::None | Offload::ChecksumMissing => Self {
@@ -177,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_header_round_trips_and_names_the_offload() {
+    fn header_round_trips_and_preserves_the_offload() {
         let plain = VnetHeader::default();
         assert_eq!(VnetHeader::from_bytes(plain.to_bytes()), plain);
         assert_eq!(plain.offload(), Offload::None);
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_inside_a_tunnel_is_completed_and_an_outer_one_is_left() {
+    fn inner_tunnel_checksum_is_completed_and_outer_checksum_stays_pending() {
         let mut frame = [7; 100];
         frame[12..14].copy_from_slice(&[0x08, 0]);
         let header = |checksum_start| VnetHeader {

@@ -4,17 +4,17 @@
 
 use session::policy::{Ingress, Route, TransportEnforcement, Verdict};
 use session::table::{Hops, Session, Slot};
-use svr::dialogue::Say;
-use svr::waypoint::{Lane, Wayport};
-use types::peering::View;
-use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Name, Peering, Protocol};
+use svr::session_handshake::MetadataMessage;
+use svr::waypoint::{HashBucket, WaypointPort};
+use types::peering::WaypointPair;
+use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Name, Peering, Protocol, SvrRole};
 
-use super::GLOBAL;
+use super::GLOBAL_TENANT;
 use super::message::VerifiedMetadata;
-use super::send::numbers;
+use super::send::tcp_numbers;
 use crate::model::plan::Interface;
-use crate::peers::Count;
-use crate::pipeline::classify::{Wiring, answers};
+use crate::peers::PathCounter;
+use crate::pipeline::classify::{SessionSetup, reply_key};
 use crate::pipeline::decision::{Delivery, ingress};
 use crate::pipeline::ingress::check_addresses;
 use crate::pipeline::session_lookup::segment;
@@ -25,100 +25,106 @@ use crate::stats::sessions::Ending;
 /// A session as a peer's metadata describes it, in local terms.
 struct PeerSession {
     peering: Peering,
-    view: View,
-    /// The way to the peer.
+    view: WaypointPair,
+    /// The next hop towards the peer.
     hop: Hop,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// The session that a context names, between the waypoints that it names; `None` when that has to wait to be opened.
-    pub(super) fn accept(
+    /// Finds, moves or opens the session that a peer's context describes. Returns `None` if the packet was queued under
+    /// overload.
+    pub(super) fn accept_context(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         on: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
-        let told = self.told(word)?;
+        let described = self.parse_peer_session(metadata)?;
         let is_same = |slot: &Slot| {
             let known = self
-                .peered(*slot)
+                .peer_session(*slot)
                 .map(|(_, it)| (it.uuid, it.end, it.context, it.encrypted));
             known
                 == Some((
-                    told.peering.uuid,
-                    told.peering.end,
-                    told.peering.context,
-                    told.peering.encrypted,
+                    described.peering.uuid,
+                    described.peering.end,
+                    described.peering.context,
+                    described.peering.encrypted,
                 ))
         };
         if let Some(slot) = on
             .filter(is_same)
-            .or_else(|| self.holder_of(word).filter(is_same))
+            .or_else(|| self.find_by_context(metadata).filter(is_same))
         {
-            self.remind(slot, packet, word, &told);
-            return self.follow_peer(slot, word, &told).map(Some);
+            self.resend_context_if_outdated(slot, packet, metadata, &described);
+            return self.follow_peer_move(slot, metadata, &described).map(Some);
         }
-        // A session that is new here comes from another peer, or from the initiator's first packet; any other has been lost.
-        let is_new = !word.vouches() || told.peering.moves > 0;
-        let is_first = told.peering.end == End::Responder && is_new && !word.is_beside();
-        if !(is_first || word.vouches() && self.peers().recovers()) {
+        // A new session starts with the initiator's first packet, or moves here from another peer. Any other unknown
+        // session was lost here.
+        let is_new = !metadata.claims_established() || described.peering.moves > 0;
+        let is_first =
+            described.peering.end == SvrRole::Responder && is_new && !metadata.is_out_of_band();
+        if !(is_first || metadata.claims_established() && self.peers().is_recovery_enabled()) {
             return Err(DropReason::UnknownWaypoint);
         }
-        let protocol = told.peering.context.protocol;
-        let opened = match told.peering.end {
-            End::Responder => self.respond((interface, packet), word, told),
-            End::Initiator => self.initiate_again(word, told).map(Some),
+        let protocol = described.peering.context.protocol;
+        let opened = match described.peering.end {
+            SvrRole::Responder => self.open_as_responder((interface, packet), metadata, described),
+            SvrRole::Initiator => self.rebuild_as_initiator(metadata, described).map(Some),
         };
-        let slot = opened.inspect_err(|_| self.note_setup(protocol, false))?;
-        // An earlier instance of the session may have delivered what was sent before its context.
+        let slot = opened.inspect_err(|_| self.record_setup(protocol, false))?;
+        // An earlier instance of the session may already have delivered packets that were sent before this context.
         if let Some(cipher) = slot.and_then(|it| self.state.table.cipher(it)) {
-            cipher.refuse_until(word.stamp());
+            cipher.refuse_until(metadata.stamp());
         }
-        if let Some(slot) = slot.filter(|_| word.vouches()) {
-            word.path.tally.count(Count::Rebuilt);
+        if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
+            metadata.path.counters.count(PathCounter::SessionRebuilt);
             let idle = self
                 .state
                 .table
                 .get(slot)
                 .map(|it| it.idle_timeout().as_secs());
-            if word.attributes.remaining_s.map(u64::from) > idle {
+            if metadata.attributes.remaining_s.map(u64::from) > idle {
                 self.state.table.presume_established(slot, self.env.now);
             }
         }
         Ok(slot)
     }
 
-    /// The session that has the place of a word's on the side away from the peer.
-    pub(super) fn holder_of(&self, word: &VerifiedMetadata<'_>) -> Option<Slot> {
-        let (end, context) = word.context()?;
+    /// Finds the session that has the same flow key, on the side away from the peer, as the session in `metadata`.
+    pub(super) fn find_by_context(&self, metadata: &VerifiedMetadata<'_>) -> Option<Slot> {
+        let (end, context) = metadata.context()?;
         let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
         match end {
-            End::Initiator => find(context),
-            End::Responder => {
-                let translated = word.attributes.translated;
-                let translated = translated.and_then(|source| find(answers(&context, source)));
+            SvrRole::Initiator => find(context),
+            SvrRole::Responder => {
+                let translated = metadata.attributes.translated;
+                let translated = translated.and_then(|source| find(reply_key(&context, source)));
                 translated.or_else(|| find(context.reversed()))
             }
         }
     }
 
-    fn told(&self, word: &VerifiedMetadata<'_>) -> Result<PeerSession, DropReason> {
-        // Whoever has overheard a first packet could else open its session for an address of his own.
-        if !word.path.leads_to(word.key.src.ip) {
+    fn parse_peer_session(
+        &self,
+        metadata: &VerifiedMetadata<'_>,
+    ) -> Result<PeerSession, DropReason> {
+        // Otherwise an eavesdropper could replay a first packet to open its session from another address.
+        if !metadata.path.leads_to(metadata.key.src.ip) {
             return Err(DropReason::UnknownPeer);
         }
         let parts = || {
-            let (end, context) = word.context()?;
-            let view = word.view()?;
+            let (end, context) = metadata.context()?;
+            let view = metadata.view()?;
             let peering = Peering {
                 end,
-                peer: word.path.plan.peer.clone(),
-                uuid: word.attributes.uuid?,
+                peer: metadata.path.plan.peer.clone(),
+                uuid: metadata.attributes.uuid?,
                 context,
-                moves: word.attributes.moves.unwrap_or_default(),
-                far: Some(word.far(end)?),
-                second: word.second(),
-                encrypted: word.attributes.encrypted,
+                moves: metadata.attributes.moves.unwrap_or_default(),
+                remote: Some(metadata.remote_state(end)?),
+                duplicate_path: metadata.duplicate_path(),
+                encrypted: metadata.attributes.encrypted,
             };
             let arriving = view.arriving(peering.transport());
             let is_echo = |protocol| context.protocol == protocol;
@@ -129,16 +135,18 @@ impl<O: Outbox> Pipeline<'_, O> {
                     Protocol::ICMPV6
                 });
             let fits = is_carried
-                && (word.is_beside() || arriving == word.key)
-                && view.own.ip == word.path.plan.local
+                && (metadata.is_out_of_band() || arriving == metadata.key)
+                && view.own.ip == metadata.path.plan.local
                 && view.own.ip.is_ipv4() == context.src.ip.is_ipv4()
-                && Wayport::new(view.wayport(end)).map(Wayport::lane) == Some(Lane::of(&context))
-                && Wayport::of_arriving(&arriving).map(Wayport::get) == word.header.wayport;
+                && WaypointPort::new(view.responder_port(end)).map(WaypointPort::hash_bucket)
+                    == Some(HashBucket::of(&context))
+                && WaypointPort::of_arriving(&arriving).map(WaypointPort::get)
+                    == metadata.header.responder_port;
 
             fits.then_some((peering, view, arriving))
         };
         let (peering, view, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
-        let hop = self.hop_on(word.path, &arriving.reversed());
+        let hop = self.hop_on(metadata.path, &arriving.reversed());
         Ok(PeerSession {
             peering,
             view,
@@ -146,122 +154,133 @@ impl<O: Outbox> Pipeline<'_, O> {
         })
     }
 
-    /// A responder that still speaks between former waypoints is shown the present ones.
-    fn remind(
+    /// Resends the context to a responder that still uses the session's previous waypoints.
+    fn resend_context_if_outdated(
         &mut self,
         slot: Slot,
         packet: &Packet<'_>,
-        word: &VerifiedMetadata<'_>,
-        told: &PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        described: &PeerSession,
     ) {
-        let is_behind = self.peered(slot).is_some_and(|(session, it)| {
-            it.end == End::Initiator && session.view(it.end) != told.view
+        let is_behind = self.peer_session(slot).is_some_and(|(session, it)| {
+            it.end == SvrRole::Initiator && session.view(it.end) != described.view
         });
-        if let Some(numbers) = numbers(&packet.ip).filter(|_| is_behind && !word.is_beside())
-            && self
-                .state
-                .svr
-                .may_ask(&told.peering.peer, &told.peering.context, self.env.now)
-            && let Some((path, by)) = self.path_of(slot).zip(self.within(slot, numbers.back()))
+        if let Some(numbers) =
+            tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
+            && self.state.svr.may_request(
+                &described.peering.peer,
+                &described.peering.context,
+                self.env.now,
+            )
+            && let Some((path, by)) = self
+                .path_of(slot)
+                .zip(self.in_band_route(slot, numbers.reversed()))
         {
-            self.say((slot, path), Say::Context, &by);
+            self.send_metadata((slot, path), MetadataMessage::Context, &by);
         }
     }
 
-    /// A known session goes on between the waypoints that the initiator has chosen, or that a NAT on the way has.
-    fn follow_peer(
+    /// Moves an existing session to the waypoints that the initiator has chosen, or that a NAT on the path has
+    /// produced.
+    fn follow_peer_move(
         &mut self,
         slot: Slot,
-        word: &VerifiedMetadata<'_>,
-        told: &PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        described: &PeerSession,
     ) -> Result<Slot, DropReason> {
-        let (session, peering) = self.peered(slot).ok_or(DropReason::UnknownWaypoint)?;
-        if told.peering.moves < peering.moves || peering.peer != told.peering.peer {
+        let (session, peering) = self.peer_session(slot).ok_or(DropReason::UnknownWaypoint)?;
+        if described.peering.moves < peering.moves || peering.peer != described.peering.peer {
             return Err(DropReason::MetadataStale);
         }
-        let is_there = session.view(peering.end) == told.view;
-        if is_there || word.is_beside() {
+        let is_there = session.view(peering.end) == described.view;
+        if is_there || metadata.is_out_of_band() {
             return Ok(slot);
         }
         let hops = Hops {
-            reverse: told.hop,
+            reverse: described.hop,
             ..session.hops()
         };
 
-        let is_news = |session: &Session| {
+        let is_newer = |session: &Session| {
             session
                 .peered()
-                .is_some_and(|it| it.dialogue.would_be_news(word.stamp()))
+                .is_some_and(|it| it.dialogue.is_newest(metadata.stamp()))
         };
-        if peering.end == End::Initiator || !is_news(session) {
+        if peering.end == SvrRole::Initiator || !is_newer(session) {
             return Err(DropReason::MetadataStale);
         }
-        self.make_room(told, word, Some(slot))?;
-        if !self.state.table.rewire(slot, told.view, hops, self.env.now) {
+        self.free_waypoints(described, metadata, Some(slot))?;
+        if !self
+            .state
+            .table
+            .set_waypoints(slot, described.view, hops, self.env.now)
+        {
             return Err(DropReason::WaypointConflict);
         }
         self.state
             .table
-            .amend(slot, |it| it.moves = told.peering.moves);
-        word.path.tally.count(Count::Moved);
+            .update_peering(slot, |it| it.moves = described.peering.moves);
+        metadata.path.counters.count(PathCounter::SessionMoved);
         Ok(slot)
     }
 
-    fn respond(
+    fn open_as_responder(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &VerifiedMetadata<'_>,
-        told: PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        described: PeerSession,
     ) -> Result<Option<Slot>, DropReason> {
-        let (env, context) = (self.env, told.peering.context);
-        let tenant = word
+        let (env, context) = (self.env, described.peering.context);
+        let tenant = metadata
             .attributes
             .tenant
             .ok_or(DropReason::MetadataMalformed)?;
-        let tenant = (tenant != GLOBAL).then(|| Name::from(tenant));
+        let tenant = (tenant != GLOBAL_TENANT).then(|| Name::from(tenant));
         let from = Ingress {
             interface: interface.plan.giid,
             tenant: tenant.as_ref(),
         };
-        let (verdict, delivery) = self.admit(word, &from, &context)?;
+        let (verdict, delivery) = self.authorize_peer_session(metadata, &from, &context)?;
         let (forward, external) = env.peer_egress(&delivery, &context)?;
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
         }
-        if self.state.is_crowded && !word.is_beside() {
+        if self.state.is_overloaded && !metadata.is_out_of_band() {
             return self
-                .let_wait(packet, &word.key, verdict.tenant)
+                .queue_first_packet(packet, &metadata.key, verdict.tenant)
                 .map(|()| None);
         }
-        if !word.vouches() {
+        if !metadata.claims_established() {
             env.check_rate(from.interface, &context, &verdict)?;
         }
         self.check_limits(&context)?;
-        let source = self.source_of(word, &context, external)?;
-        let reverse = answers(&context, source);
-        let first = first_segment(word, packet, &context)?;
-        let has_been = self.state.table.lookup(&reverse).is_some_and(|hit| {
-            self.peered(hit.slot)
+        let source = self.responder_source(metadata, &context, external)?;
+        let reverse = reply_key(&context, source);
+        let first = first_segment(metadata, packet, &context)?;
+        let has_same_context = self.state.table.lookup(&reverse).is_some_and(|hit| {
+            self.peer_session(hit.slot)
                 .is_some_and(|(_, it)| it.context == context)
         });
-        let may = if has_been || word.vouches() {
+        let permitted = if has_same_context || metadata.claims_established() {
             Ok(())
         } else {
-            self.check_opening((interface, packet), word, first, (&verdict, forward))
+            self.check_opening((interface, packet), metadata, first, (&verdict, forward))
         };
-        if let Err(reason) = may.and_then(|()| self.take_place(&reverse, word, &told)) {
+        if let Err(reason) = permitted
+            .and_then(|()| self.replace_conflicting_sessions(&reverse, metadata, &described))
+        {
             self.unmap_source(&context, source);
             return Err(reason);
         }
-        let wiring = Wiring {
-            ingress: told.hop.interface,
-            forward: told.view.arriving(told.peering.transport()),
+        let wiring = SessionSetup {
+            ingress: described.hop.interface,
+            forward: described.view.arriving(described.peering.transport()),
             reverse,
             hops: Hops {
                 forward,
-                reverse: told.hop,
+                reverse: described.hop,
             },
-            peering: Some(Box::new(told.peering)),
+            peering: Some(Box::new(described.peering)),
         };
         self.establish(wiring, &verdict, first).map(Some)
     }
@@ -270,54 +289,55 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn check_opening(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         first: Option<session::Segment>,
         (verdict, forward): (&Verdict<'_>, Hop),
     ) -> Result<(), DropReason> {
         let group = Some(self.env.decider().group_of(forward));
-        let checked = self.check_mid_flow(interface, (packet, &word.key), first, (verdict, group));
+        let checked =
+            self.check_mid_flow(interface, (packet, &metadata.key), first, (verdict, group));
         if checked == Err(DropReason::MidFlowTcp)
             && matches!(verdict.enforcement, TransportEnforcement::Reset)
         {
-            self.reset_encrypted(packet, word, verdict.service);
+            self.reset_encrypted(packet, metadata, verdict.service);
         }
         checked
     }
 
-    /// The initiator's half of a session of which the responder still has its own.
-    fn initiate_again(
+    /// Rebuilds the initiator's side of a session that the responder still has.
+    fn rebuild_as_initiator(
         &mut self,
-        word: &VerifiedMetadata<'_>,
-        told: PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        described: PeerSession,
     ) -> Result<Slot, DropReason> {
-        let (env, context) = (self.env, told.peering.context);
+        let (env, context) = (self.env, described.peering.context);
         let is_ours = |giid| env.topology.by_giid(giid).is_some();
         let reverse = env.route(context.src.ip, &context, is_ours);
         let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
         let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
-        let (verdict, _) = self.admit(word, &ingress(home), &context)?;
-        // Else a peer would open connections into the site by calling them ours.
-        if !matches!(verdict.route, Route::Peers(it) if it.allows(&word.path.plan)) {
+        let (verdict, _) = self.authorize_peer_session(metadata, &ingress(home), &context)?;
+        // Otherwise a peer could open connections into the site by claiming that this router initiated them.
+        if !matches!(verdict.route, Route::Peers(it) if it.allows(&metadata.path.plan)) {
             return Err(DropReason::AccessDenied);
         }
-        self.take_place(&context, word, &told)?;
-        let wiring = Wiring {
+        self.replace_conflicting_sessions(&context, metadata, &described)?;
+        let wiring = SessionSetup {
             ingress: reverse.interface,
             forward: context,
-            reverse: told.view.arriving(told.peering.transport()),
+            reverse: described.view.arriving(described.peering.transport()),
             hops: Hops {
-                forward: told.hop,
+                forward: described.hop,
                 reverse,
             },
-            peering: Some(Box::new(told.peering)),
+            peering: Some(Box::new(described.peering)),
         };
         let is_tcp = context.protocol == Protocol::TCP;
         self.establish(wiring, &verdict, is_tcp.then_some(session::Segment::Ack))
     }
 
-    fn admit<'v>(
+    fn authorize_peer_session<'v>(
         &self,
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         from: &Ingress<'v>,
         context: &FlowKey,
     ) -> Result<(Verdict<'v>, Delivery<'v>), DropReason>
@@ -326,7 +346,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     {
         let topology = &self.env.topology;
         check_addresses(context.src.ip, context.dst.ip)?;
-        if topology.own(context.src.ip).is_some() {
+        if topology.own_address(context.src.ip).is_some() {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
@@ -343,27 +363,32 @@ impl<O: Outbox> Pipeline<'_, O> {
                     it
                 }
             })?;
-        let is_meant = word.attributes.service == Some(verdict.service.as_str());
-        if is_meant && self.encrypts(verdict.service) != word.attributes.encrypted {
+        let is_same_service = metadata.attributes.service == Some(verdict.service.as_str());
+        if is_same_service && self.encrypts(verdict.service) != metadata.attributes.encrypted {
             return Err(DropReason::EncryptionMismatch);
         }
-        let is_beyond = topology.own(context.dst.ip).is_none();
-        (is_meant && is_beyond)
+        let is_transit = topology.own_address(context.dst.ip).is_none();
+        (is_same_service && is_transit)
             .then_some((verdict, delivery))
             .ok_or(DropReason::NoService)
     }
 
-    /// What the service sees of the opener: the endpoint that it has seen before, if there is one and nobody else has it.
-    fn source_of(
+    /// The source endpoint that the server sees. With source NAT, reuses the session's previous mapping if that is
+    /// still free.
+    fn responder_source(
         &mut self,
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         context: &FlowKey,
         external: Option<std::net::IpAddr>,
     ) -> Result<Endpoint, DropReason> {
         let Some(external) = external else {
             return Ok(context.src);
         };
-        if let Some(former) = word.attributes.translated.filter(|it| it.ip == external) {
+        if let Some(former) = metadata
+            .attributes
+            .translated
+            .filter(|it| it.ip == external)
+        {
             let mut nat = self.env.shared.nat.lock();
             if nat.map_flow_to(context, former, self.env.now) {
                 return Ok(former);
@@ -372,89 +397,99 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.map_source(context, external)
     }
 
-    /// Ends whatever has `key`, the one away from the peer, or the waypoints, if the peer's session has the better claim.
-    fn take_place(
+    /// Ends the sessions that occupy `key` (on the side away from the peer) or the waypoints, if the peer's session
+    /// takes precedence.
+    fn replace_conflicting_sessions(
         &mut self,
         key: &FlowKey,
-        word: &VerifiedMetadata<'_>,
-        told: &PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        described: &PeerSession,
     ) -> Result<(), DropReason> {
         if let Some(hit) = self.state.table.lookup(key) {
-            if !self.gives_way(hit.slot, word, told) {
-                // The peer has begun the conversation from its end, or does not know that we have.
+            if !self.is_superseded_by(hit.slot, metadata, described) {
+                // The peer has opened the same flow from its end, or does not have this router's session.
                 let path = self
                     .path_of(hit.slot)
-                    .filter(|it| it.plan.peer == told.peering.peer);
+                    .filter(|it| it.plan.peer == described.peering.peer);
                 if let Some(path) = path
-                    && self.state.svr.may_ask(&path.plan.peer, key, self.env.now)
-                    && let Some(by) = self.beside(path)
+                    && self
+                        .state
+                        .svr
+                        .may_request(&path.plan.peer, key, self.env.now)
+                    && let Some(by) = self.out_of_band_route(path)
                 {
-                    self.say((hit.slot, path), Say::Context, &by);
+                    self.send_metadata((hit.slot, path), MetadataMessage::Context, &by);
                 }
                 return Err(DropReason::WaypointConflict);
             }
-            self.end(hit.slot, Ending::Replaced);
+            self.end_session(hit.slot, Ending::Replaced);
         }
-        self.make_room(told, word, None)
+        self.free_waypoints(described, metadata, None)
     }
 
-    fn gives_way(&self, slot: Slot, word: &VerifiedMetadata<'_>, told: &PeerSession) -> bool {
+    fn is_superseded_by(
+        &self,
+        slot: Slot,
+        metadata: &VerifiedMetadata<'_>,
+        described: &PeerSession,
+    ) -> bool {
         let Some(holder) = self.state.table.get(slot) else {
             return true;
         };
         let Some(peered) = holder.peered() else {
-            // Answers of a lost session were taken for the beginning of another.
-            return word.vouches();
+            // Replies of a lost session were mistaken for the start of a new one.
+            return metadata.claims_established();
         };
-        let (ours, theirs) = (&peered.peering, &told.peering);
-        if ours.peer != theirs.peer {
-            return self.peers().usable(ours.peer.as_str()).next().is_none()
-                || ours.far.is_none() && word.vouches();
+        let (local, remote) = (&peered.peering, &described.peering);
+        if local.peer != remote.peer {
+            return self.peers().usable(local.peer.as_str()).next().is_none()
+                || local.remote.is_none() && metadata.claims_established();
         }
-        let is_news = peered.dialogue.would_be_news(word.stamp());
-        match (ours.end, theirs.end) {
-            (End::Responder, _) => is_news,
-            // The initiator's own choice counts once the responder has heard of it, and it will.
-            (End::Initiator, End::Initiator) => false,
-            (End::Initiator, End::Responder) => {
-                ours.far.is_none() && (word.vouches() || theirs.peer < self.peers().plan.name)
+        let is_newer = peered.dialogue.is_newest(metadata.stamp());
+        match (local.end, remote.end) {
+            (SvrRole::Responder, _) => is_newer,
+            // The initiator's own state wins; the responder will receive it.
+            (SvrRole::Initiator, SvrRole::Initiator) => false,
+            (SvrRole::Initiator, SvrRole::Responder) => {
+                local.remote.is_none()
+                    && (metadata.claims_established() || remote.peer < self.peers().plan.name)
             }
         }
     }
 
-    /// Ends an older session between the same waypoints: the peer has forgotten it.
-    fn make_room(
+    /// Ends an older session on the same waypoints, which the peer no longer has.
+    fn free_waypoints(
         &mut self,
-        told: &PeerSession,
-        word: &VerifiedMetadata<'_>,
-        but: Option<Slot>,
+        described: &PeerSession,
+        metadata: &VerifiedMetadata<'_>,
+        except: Option<Slot>,
     ) -> Result<(), DropReason> {
-        let arriving = told.view.arriving(told.peering.transport());
+        let arriving = described.view.arriving(described.peering.transport());
         let holder = self.state.table.lookup(&arriving);
-        let Some(hit) = holder.filter(|hit| Some(hit.slot) != but) else {
+        let Some(hit) = holder.filter(|hit| Some(hit.slot) != except) else {
             return Ok(());
         };
         let peered = self.state.table.get(hit.slot).and_then(Session::peered);
 
         let is_older = peered.is_some_and(|it| {
-            it.peering.peer == told.peering.peer && it.dialogue.would_be_news(word.stamp())
+            it.peering.peer == described.peering.peer && it.dialogue.is_newest(metadata.stamp())
         });
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);
         }
-        self.end(hit.slot, Ending::Replaced);
+        self.end_session(hit.slot, Ending::Replaced);
         Ok(())
     }
 }
 
-/// What a TCP session is to begin with.
+/// The TCP segment type that sets the initial state of a new session; `None` for other protocols.
 fn first_segment(
-    word: &VerifiedMetadata<'_>,
+    metadata: &VerifiedMetadata<'_>,
     packet: &Packet<'_>,
     context: &FlowKey,
 ) -> Result<Option<session::Segment>, DropReason> {
-    if word.is_beside() || word.attributes.encrypted {
-        let first = word
+    if metadata.is_out_of_band() || metadata.attributes.encrypted {
+        let first = metadata
             .attributes
             .syn
             .map_or(session::Segment::Ack, |()| session::Segment::Syn);

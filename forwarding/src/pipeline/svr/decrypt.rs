@@ -6,8 +6,8 @@
 use core::ops::Range;
 use std::net::IpAddr;
 
-use session::table::Hit;
-use svr::dialogue::{Event, Stamp};
+use session::table::SessionMatch;
+use svr::session_handshake::{Event, MessageStamp};
 use types::{Direction, DropReason, FlowKey, Hop};
 use wire::icmp::Cause;
 use wire::packet::parse;
@@ -18,17 +18,17 @@ use super::encapsulate::piece_size;
 use super::encrypt::clamp_mss;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
-use crate::peers::{Count, KnownPath};
-use crate::pipeline::egress::{EgressMode, Size, identification_offset, size};
+use crate::peers::{PathCounter, PathSnapshot};
+use crate::pipeline::egress::{EgressMode, MtuFit, identification_offset, mtu_fit};
 use crate::pipeline::ping::is_ping_reply;
 use crate::pipeline::session_lookup::segment;
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
 /// The session of an encrypted packet, and its next hop.
-struct Delivery<'p> {
-    hit: Hit,
-    path: &'p KnownPath,
+struct DecryptTarget<'p> {
+    hit: SessionMatch,
+    path: &'p PathSnapshot,
     hop: Hop,
     leaving: FlowKey,
 }
@@ -38,11 +38,14 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn receive_encrypted(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let (hop, leaving) = (session.hop(hit.direction), session.outgoing(hit.direction));
+        let (hop, leaving) = (
+            session.hop(hit.direction),
+            session.outgoing_key(hit.direction),
+        );
         let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
         if hop.is_closed() {
             return Err(DropReason::NoRoute);
@@ -53,9 +56,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         // The source address of a service-ping need not exist.
         if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&leaving) {
-            return self.wait_for(neighbor, packet).map(|()| Outcome::Waiting);
+            return self
+                .queue_for_neighbor(neighbor, packet)
+                .map(|()| Outcome::Waiting);
         }
-        let delivery = Delivery {
+        let delivery = DecryptTarget {
             hit,
             path,
             hop,
@@ -80,13 +85,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn decrypt(
         &mut self,
         outer: &Packet<'_>,
-        to: &Delivery<'_>,
+        to: &DecryptTarget<'_>,
         sealed: &[u8],
         frame: &mut Vec<u8>,
     ) -> Result<Outcome, DropReason> {
         let slot = to.hit.slot;
         let secrets = self.secrets(slot)?;
-        let horizon = Stamp {
+        let horizon = MessageStamp {
             met_at: to.path.state.met_at,
             sent_us: self.horizon_us(to.path),
         };
@@ -95,15 +100,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let cipher = self.state.table.cipher(slot).ok_or(DropReason::NoRoute)?;
         let opened = cipher.open(secrets, horizon, sealed, frame);
         if opened == Err(DropReason::PayloadReplayed)
-            && self.peered(slot).is_some_and(|(_, it)| it.second.is_some())
+            && self
+                .peer_session(slot)
+                .is_some_and(|(_, it)| it.duplicate_path.is_some())
         {
-            to.path.tally.count(Count::Eliminated);
+            to.path.counters.count(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
         }
         opened?;
-        // A copy does not show that the waypoints work.
+        // An out-of-band duplicate does not prove that the session's waypoints work.
         if !matches!(outer.ip.payload, Payload::Udp { dst_port: PORT, .. }) {
-            self.converse(slot, Event::Plain);
+            self.step_handshake(slot, Event::PlainPacket);
         }
         let Frame::Ip(ip) = parse(frame)? else {
             return Err(DropReason::Malformed);
@@ -121,32 +128,32 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn deliver_decrypted(
         &mut self,
         packet: &mut Packet<'_>,
-        to: &Delivery<'_>,
+        to: &DecryptTarget<'_>,
     ) -> Result<Outcome, DropReason> {
         let env = self.env;
         if env.take_ping_response(packet, &to.leaving, 0) {
             return Ok(Outcome::Consumed);
         }
         let by = self
-            .channel(to.hop, to.leaving)
+            .resolve_route(to.hop, to.leaving)
             .ok_or(DropReason::NeighborPending)?;
         let egress = env
             .topology
             .interface(by.egress)
             .ok_or(DropReason::NoRoute)?;
         let (mtu, segment) = (egress.plan.mtu, segment(&packet.ip)?);
-        let size = size(packet, mtu);
+        let size = mtu_fit(packet, mtu);
         if packet.ip.ttl <= 1 {
             self.return_error(packet, to, Cause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
-        if size == Size::TooBig {
+        if size == MtuFit::TooBig {
             self.return_error(packet, to, Cause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
         mss::enforce(&env.topology, packet, egress.plan.giid);
         clamp_mss(packet, self.inner_mtu(to.path));
-        confine(packet, &by.key, to.hit.direction, size)?;
+        rewrite_to_session(packet, &by.key, to.hit.direction, size)?;
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
             let _progress = self
                 .state
@@ -155,7 +162,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.send(
             packet,
-            EgressMode::Out {
+            EgressMode::Transmit {
                 egress: by.egress,
                 dst: by.dst_mac,
                 src: by.src_mac,
@@ -164,7 +171,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         )
     }
 
-    fn return_error(&mut self, packet: &Packet<'_>, to: &Delivery<'_>, cause: Cause) -> Option<()> {
+    fn return_error(
+        &mut self,
+        packet: &Packet<'_>,
+        to: &DecryptTarget<'_>,
+        cause: Cause,
+    ) -> Option<()> {
         build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let source = self
             .env
@@ -182,12 +194,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-/// Gives a packet the endpoints of its session. This applies source NAT, and keeps a peer from reaching other hosts or ports.
-fn confine(
+/// Rewrites a decrypted packet to the endpoints of its session. This applies source NAT, and keeps a peer from reaching
+/// other hosts or ports.
+fn rewrite_to_session(
     packet: &mut Packet<'_>,
     key: &FlowKey,
     direction: Direction,
-    size: Size,
+    size: MtuFit,
 ) -> Result<(), DropReason> {
     let (ip, FlowKey { src, dst, protocol }) = (packet.ip, *key);
     let belongs = match ip.payload {
@@ -205,7 +218,7 @@ fn confine(
             )?);
         }
         Payload::Tcp { .. } | Payload::Udp { .. } => true,
-        // An earlier offset could overwrite the flags of a TCP header (RFC 1858).
+        // A smaller offset could overwrite the flags of a TCP header (RFC 1858).
         Payload::LaterFragment => {
             protocol != types::Protocol::TCP || ip.fragment.is_some_and(|it| it.offset > 8)
         }
@@ -224,7 +237,7 @@ fn confine(
     }
     if let IpAddr::V4(inside) = ip.src
         && src.ip != inside
-        && (ip.fragment.is_some() || size == Size::Fragments)
+        && (ip.fragment.is_some() || size == MtuFit::NeedsFragmentation)
     {
         rewrite::offset_identification(packet.frame, &ip, identification_offset(inside))?;
     }

@@ -3,137 +3,150 @@
 
 use core::ops::Range;
 
-use session::table::{Hit, Slot};
-use svr::dialogue::{Say, Stamp};
-use svr::{Preference, Resiliency};
+use session::table::{SessionMatch, Slot};
+use svr::session_handshake::{MessageStamp, MetadataMessage};
+use svr::{PathPreference, Resiliency};
 use types::peering::PathId;
 use types::{DropReason, FlowKey, Hop, Protocol};
-use wire::svr::{Capabilities, Numbers};
+use wire::svr::{Capabilities, TcpNumbers};
 
-use super::encapsulate::is_whole;
-use super::send::Channel;
-use crate::peers::{Count, KnownPath};
+use super::encapsulate::is_single_packet;
+use super::send::PacketRoute;
+use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::Outbox;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// The path for the copies of a session that is on `first`, if it is to have any: the best other one to the same peer.
-    pub(super) fn choose_second(
+    /// Chooses the path for a session's duplicates, if duplication applies: the best path other than `first` to the
+    /// same peer.
+    pub(super) fn choose_duplicate_path(
         &self,
-        preference: &Preference,
+        preference: &PathPreference,
         context: &FlowKey,
-        first: &KnownPath,
+        first: &PathSnapshot,
     ) -> Option<PathId> {
         if preference.resiliency != Resiliency::PacketDuplication
             || context.protocol == Protocol::TCP
         {
             return None;
         }
-        let suits = |it: &KnownPath| {
+        let is_candidate = |it: &PathSnapshot| {
             it.plan.peer == first.plan.peer
                 && !it.plan.is_same(&first.plan)
                 && it.state.capabilities.has(Capabilities::DUPLICATION)
         };
-        self.best_path(preference, context, suits)
-            .map(KnownPath::id)
+        self.best_path(preference, context, is_candidate)
+            .map(PathSnapshot::id)
     }
 
-    /// The path that copies take now. A peer that has not answered yet could not tell whose they are.
-    pub(super) fn second_of(&self, slot: Slot) -> Option<&'a KnownPath> {
-        let (_, peering) = self.peered(slot)?;
-        let id = peering.far.and(peering.second)?;
+    /// The current path for a session's duplicates. `None` until the peer has replied, because it could not match
+    /// duplicates to the session before that.
+    pub(super) fn duplicate_path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
+        let (_, peering) = self.peer_session(slot)?;
+        let id = peering.remote.and(peering.duplicate_path)?;
         self.peers()
             .usable(peering.peer.as_str())
             .find(|it| it.id() == id)
     }
 
-    /// Sends a packet `by` its waypoints and on the `second` path; `false` if it has no room for a number, and has not gone.
+    /// Sends a packet on the session's channel and a duplicate on the `second` path. Returns `false`, having sent
+    /// nothing, if a sequence number does not fit.
     pub(super) fn send_twice(
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        (by, second): (&Channel, &KnownPath),
+        (channel, second): (&PacketRoute, &PathSnapshot),
     ) -> Result<bool, DropReason> {
         let first = self.path_of(slot).ok_or(DropReason::PeerDown)?;
-        let say = self.number(slot)?;
+        let signal = self.next_sequence_number(slot)?;
         let (_, data) = packet.ip.split(packet.frame);
-        if !(is_whole(packet) && self.send_with(packet, (slot, first), say, by, data)?) {
-            second.tally.count(Count::TooBigToDuplicate);
+        if !(is_single_packet(packet)
+            && self.send_with_metadata(packet, (slot, first), signal, channel, data)?)
+        {
+            second.counters.count(PathCounter::TooBigToDuplicate);
             return Ok(false);
         }
-        self.send_copy(packet, (slot, second), say)?;
+        self.send_duplicate(packet, (slot, second), signal)?;
         Ok(true)
     }
 
-    /// Sends the copy of a packet whose own `hop` leads nowhere, or to a neighbour that it would have to wait for; whether that
-    /// was so, and it has gone.
-    pub(in crate::pipeline) fn sends_only_the_copy(
+    /// Sends only the duplicate of a packet whose own next `hop` is unusable or unresolved. Returns whether it was
+    /// sent.
+    pub(in crate::pipeline) fn try_send_duplicate_only(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         hop: Hop,
     ) -> Result<bool, DropReason> {
-        let Some(second) = self.second_of(hit.slot) else {
+        let Some(second) = self.duplicate_path_of(hit.slot) else {
             return Ok(false);
         };
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let may_go = session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_whole(packet);
-        if !may_go || !hop.is_closed() && self.within(hit.slot, Numbers::default()).is_some() {
+        let may_go =
+            session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_single_packet(packet);
+        if !may_go
+            || !hop.is_closed()
+                && self
+                    .in_band_route(hit.slot, TcpNumbers::default())
+                    .is_some()
+        {
             return Ok(false);
         }
-        let say = self.number(hit.slot)?;
-        self.send_copy(packet, (hit.slot, second), say)
+        let signal = self.next_sequence_number(hit.slot)?;
+        self.send_duplicate(packet, (hit.slot, second), signal)
     }
 
-    fn number(&mut self, slot: Slot) -> Result<Say, DropReason> {
+    fn next_sequence_number(&mut self, slot: Slot) -> Result<MetadataMessage, DropReason> {
         let sequence = self.state.table.sequence(slot).ok_or(DropReason::NoRoute)?;
-        Ok(Say::Number(sequence.number(self.env.unix_ms)))
+        Ok(MetadataMessage::SequenceNumber(
+            sequence.next_number(self.env.unix_ms),
+        ))
     }
 
-    fn send_copy(
+    fn send_duplicate(
         &mut self,
         packet: &Packet<'_>,
-        (slot, second): (Slot, &KnownPath),
-        say: Say,
+        (slot, second): (Slot, &PathSnapshot),
+        signal: MetadataMessage,
     ) -> Result<bool, DropReason> {
-        let Some(beside) = self.beside(second) else {
+        let Some(out_of_band) = self.out_of_band_route(second) else {
             return Ok(false);
         };
         let ((_, data), tos) = (packet.ip.split(packet.frame), packet.ip.tos);
-        let is_sent = self.send_with(
+        let is_sent = self.send_with_metadata(
             packet,
             (slot, second),
-            say,
-            &Channel { tos, ..beside },
+            signal,
+            &PacketRoute { tos, ..out_of_band },
             data,
         )?;
         if is_sent {
-            second.tally.count(Count::Duplicated);
+            second.counters.count(PathCounter::Duplicated);
         }
         Ok(is_sent)
     }
 
-    /// Sends on the `data` of a peer's packet, unless that of this `number` has been.
-    pub(super) fn pass_on_once(
+    /// Forwards the `data` of a peer's packet, unless a packet with the same sequence `number` was already forwarded.
+    pub(super) fn forward_deduplicated(
         &mut self,
         packet: &mut Packet<'_>,
-        hit: Hit,
-        (number, stamp): (u64, Stamp),
+        hit: SessionMatch,
+        (number, stamp): (u64, MessageStamp),
         data: Range<usize>,
     ) -> Result<Outcome, DropReason> {
         let sequence = self.state.table.sequence(hit.slot);
         if !sequence.is_some_and(|it| it.is_new(number, stamp)) {
             if let Some(path) = self.path_of(hit.slot) {
-                path.tally.count(Count::Eliminated);
+                path.counters.count(PathCounter::DuplicateEliminated);
             }
             return Ok(Outcome::Consumed);
         }
-        let outcome = self.pass_on(packet, hit, data)?;
-        // One that waits for its neighbour comes by here again.
+        let outcome = self.forward_payload(packet, hit, data)?;
+        // A packet that is queued for its neighbour passes here again, so it is recorded only once sent.
         if outcome == Outcome::Sent
             && let Some(sequence) = self.state.table.sequence(hit.slot)
         {
-            sequence.deliver(number, stamp);
+            sequence.mark_delivered(number, stamp);
         }
         Ok(outcome)
     }

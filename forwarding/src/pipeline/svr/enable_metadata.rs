@@ -2,83 +2,88 @@
 //! request names only the flow.
 
 use session::table::{Session, Slot};
-use svr::dialogue::{Event, Say};
-use svr::waypoint::Wayport;
+use svr::session_handshake::{Event, MetadataMessage};
+use svr::waypoint::WaypointPort;
 use types::{FlowKey, Peering, Protocol};
-use wire::svr::{Attributes, Control, Header, View};
+use wire::svr::{Attributes, Control, Header, WaypointPair};
 
 use super::message::VerifiedMetadata;
-use super::send::Channel;
-use crate::peers::{Count, KnownPath};
+use super::send::PacketRoute;
+use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Tells a peer that the session of its packet is not known here.
-    pub(super) fn ask_for_metadata(
+    /// Requests metadata from a peer whose packet matches no session here.
+    pub(super) fn request_metadata(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
-        path: &KnownPath,
+        path: &PathSnapshot,
     ) {
         let (now, svr) = (self.env.now, &mut self.state.svr);
-        let by = Channel::back(packet.ingress, &packet.ip);
-        let Some(by) = by.filter(|_| svr.may_ask(&path.plan.peer, key, now)) else {
+        let channel = PacketRoute::reply_to(packet.ingress, &packet.ip);
+        let Some(channel) = channel.filter(|_| svr.may_request(&path.plan.peer, key, now)) else {
             return;
         };
         let header = Header {
             control: Some(Control::EnableMetadata),
-            wayport: Wayport::of_arriving(key).map(Wayport::get),
-            numbers: (key.protocol == Protocol::TCP).then_some(by.numbers),
+            responder_port: WaypointPort::of_arriving(key).map(WaypointPort::get),
+            numbers: (key.protocol == Protocol::TCP).then_some(channel.numbers),
             ..Header::default()
         };
         let attributes = Attributes {
-            my_view: Some(View::of(key)),
+            my_view: Some(WaypointPair::of(key)),
             ..Attributes::default()
         };
         svr.payload.clear();
-        let sealed = svr.seal((self.env, path), (header, &attributes), &[]);
-        if sealed.is_ok() && self.send_signed(&by) {
-            path.tally.count(Count::SentEnable);
+        let sealed = svr.append_signed((self.env, path), (header, &attributes), &[]);
+        if sealed.is_ok() && self.send_signed(&channel) {
+            path.counters.count(PathCounter::SentEnable);
         }
     }
 
-    /// Whether a word is such a request, and not about this session's flow. Many sessions share a wayport, and anybody can
-    /// have a request signed, by a packet in our name.
-    pub(super) fn asks_about_another(
+    /// Whether `metadata` is an enable-metadata request about another flow than this session's. Many sessions share a
+    /// waypoint port, and a spoofed packet can make the peer sign such a request.
+    pub(super) fn is_request_for_other_flow(
         &self,
         slot: Slot,
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         event: Event,
     ) -> bool {
-        let is_meant = |(_, it): (&Session, &Peering)| {
+        let matches_session = |(_, it): (&Session, &Peering)| {
             let is_tcp = it.transport() == Protocol::TCP;
-            it.far
-                .is_none_or(|far| Some(far.view) == word.attributes.my_view)
-                && word.header.numbers.is_some() == is_tcp
+            it.remote
+                .is_none_or(|far| Some(far.view) == metadata.attributes.my_view)
+                && metadata.header.numbers.is_some() == is_tcp
         };
-        (event, word.attributes.uuid) == (Event::Enable, None)
-            && !self.peered(slot).is_some_and(is_meant)
+        (event, metadata.attributes.uuid) == (Event::EnableMetadata, None)
+            && !self.peer_session(slot).is_some_and(matches_session)
     }
 
-    /// That flow may be this session's all the same: a NAT has given it another port, or the other node has moved it and the peer
-    /// has not heard yet. So the peer is told the context, and nothing is believed.
-    pub(super) fn reopen(&mut self, packet: &Packet<'_>, word: &VerifiedMetadata<'_>, slot: Slot) {
-        let may_be = |(session, it): (&Session, &Peering)| {
-            it.peer == word.path.plan.peer
+    /// Replies to a mismatched request with the session's context, without changing any state. The flow may still be
+    /// this session's: a NAT may have changed its port, or the other node may have moved it without the peer knowing.
+    pub(super) fn reply_with_context(
+        &mut self,
+        packet: &Packet<'_>,
+        metadata: &VerifiedMetadata<'_>,
+        slot: Slot,
+    ) {
+        let may_match = |(session, it): (&Session, &Peering)| {
+            it.peer == metadata.path.plan.peer
                 && session
                     .peered()
-                    .is_some_and(|it| it.dialogue.would_be_news(word.stamp()))
+                    .is_some_and(|it| it.dialogue.is_newest(metadata.stamp()))
         };
-        if self.peers().recovers()
-            && self.peered(slot).is_some_and(may_be)
-            && let Some(by) = Channel::back(packet.ingress, &packet.ip)
+        if self.peers().is_recovery_enabled()
+            && self.peer_session(slot).is_some_and(may_match)
+            && let Some(channel) = PacketRoute::reply_to(packet.ingress, &packet.ip)
             && self
                 .state
                 .svr
-                .may_ask(&word.path.plan.peer, &word.key, self.env.now)
+                .may_request(&metadata.path.plan.peer, &metadata.key, self.env.now)
         {
-            self.say((slot, word.path), Say::Context, &by);
+            self.send_metadata((slot, metadata.path), MetadataMessage::Context, &channel);
         }
     }
 }

@@ -1,69 +1,69 @@
 //! Rebuilds packets whose length changes: packets with metadata, ICMP echoes, and payloads that
 //! start like metadata.
 
-use session::table::{Hit, Slot};
-use svr::dialogue::{Event, Say};
+use session::table::{SessionMatch, Slot};
+use svr::session_handshake::{Event, MetadataMessage};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::build::{Segment, remake};
 use wire::icmp::{self, Cause};
-use wire::svr::{Header, MARKER, Numbers, has_cookie};
+use wire::svr::{EMPTY_METADATA, Header, TcpNumbers, has_cookie};
 use wire::{Payload, ipv6, udp};
 
-use super::send::{Channel, SIGNED_TTL, numbers};
+use super::send::{PacketRoute, SIGNED_TTL, tcp_numbers};
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
-use crate::peers::{Count, KnownPath};
+use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::egress::EgressMode;
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::Outbox;
 
-/// A packet is given metadata if it stays within what every path carries (RFC 8200 §5). Else the metadata goes before it in a
-/// packet of its own: nothing is ever fragmented for it, and no sender is told to send less.
-const ROOMY: usize = 1_280;
+/// Metadata is added to a packet only if the result fits in this many bytes, the IPv6 minimum MTU (RFC 8200 §5).
+/// Otherwise it is sent first in a separate packet, so metadata never causes fragmentation or an ICMP error.
+const MAX_LEN_WITH_METADATA: usize = 1_280;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// A packet without metadata of a session that has a peer, which may go on by `way`. Says whether it has been sent in
-    /// another form; if not, it is to be translated like any other.
-    pub(in crate::pipeline) fn sends_rebuilt(
+    /// Rebuilds and sends a packet of an SVR session if it needs metadata, escaping or echo encapsulation. Returns
+    /// `false` if the caller should translate it normally.
+    pub(in crate::pipeline) fn try_send_rebuilt(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
-        way: EgressMode,
+        hit: SessionMatch,
+        mode: EgressMode,
     ) -> Result<bool, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let is_echo = session.context().protocol.is_icmp();
-        let by = channel(packet, way, session.outgoing(hit.direction))?;
+        let via = egress_channel(packet, mode, session.outgoing_key(hit.direction))?;
         let (_, data) = packet.ip.split(packet.frame);
         if is_echo && packet.ip.fragment.is_some() {
             return Err(DropReason::TooBig);
         }
         if !session.goes_to_peer(hit.direction) {
             if is_echo {
-                self.deliver(packet, hit.direction, &by, data)?;
+                self.deliver_payload(packet, hit.direction, &via, data)?;
             }
             return Ok(is_echo);
         }
-        let say = self.next_metadata(packet, hit, &by);
-        let has_gone = match (say, self.second_of(hit.slot)) {
-            (say, Some(second)) => {
-                if let Some(say) = say {
-                    self.say_before(packet, hit.slot, say, &by);
+        let signal = self.next_metadata(packet, hit, &via);
+        let is_sent = match (signal, self.duplicate_path_of(hit.slot)) {
+            (signal, Some(second)) => {
+                if let Some(signal) = signal {
+                    self.send_metadata_separately(packet, hit.slot, signal, &via);
                 }
-                self.send_twice(packet, hit.slot, (&by, second))?
+                self.send_twice(packet, hit.slot, (&via, second))?
             }
-            (Some(say), None) => self.attach(packet, hit.slot, say, &by)?,
+            (Some(signal), None) => self.attach_metadata(packet, hit.slot, signal, &via)?,
             (None, None) => false,
         };
-        if has_gone {
+        if is_sent {
             return Ok(true);
         }
         let size = piece_size(packet, data);
         let looks_signed = packet.ip.fragment.is_none() && data.chunks(size).any(has_cookie);
         if is_echo || looks_signed {
-            self.disguise(packet, &by, size)?;
+            self.send_escaped(packet, &via, size)?;
         }
         if let Some(path) = self.path_of(hit.slot).filter(|_| looks_signed) {
-            path.tally.count(Count::FalsePositive);
+            path.counters.count(PathCounter::FalsePositive);
         }
         Ok(is_echo || looks_signed)
     }
@@ -72,172 +72,195 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn next_metadata(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
-        by: &Channel,
-    ) -> Option<Say> {
+        hit: SessionMatch,
+        via: &PacketRoute,
+    ) -> Option<MetadataMessage> {
         let is_syn =
             matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
         if is_syn && hit.direction == Direction::Forward {
-            // The same ports once more: the responder may have forgotten the former connection.
+            // A new SYN on the same ports: the responder may have removed the previous connection's session.
             self.state
                 .table
-                .amend(hit.slot, |peering| peering.far = None);
-            self.converse(hit.slot, Event::Moved);
+                .update_peering(hit.slot, |peering| peering.remote = None);
+            self.step_handshake(hit.slot, Event::Moved);
         }
-        let say = self.converse(hit.slot, Event::Sending);
-        if let Some(beside) = say.and_then(|it| self.state.table.dialogue(hit.slot)?.beside(it)) {
-            self.say_before(packet, hit.slot, beside, by);
+        let signal = self.step_handshake(hit.slot, Event::Sending);
+        if let Some(separate) =
+            signal.and_then(|it| self.state.table.dialogue(hit.slot)?.out_of_band_message(it))
+        {
+            self.send_metadata_separately(packet, hit.slot, separate, via);
         }
-        say
+        signal
     }
 
-    /// A packet of a session has been sent in another form: by `egress`, or only its copy by another way.
-    pub(in crate::pipeline) fn has_gone(
+    /// Updates the session and counters after a rebuilt packet was sent through `egress`, or only its duplicate was
+    /// sent.
+    pub(in crate::pipeline) fn finish_rebuilt_send(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         segment: Option<session::Segment>,
         egress: Option<PortIndex>,
     ) -> Outcome {
         let bytes = packet.ip.ip_len();
         let _progress = self.state.table.touch(hit, segment, bytes, self.env.now);
         self.env.counters.forwarded.add(1);
-        self.note_first(packet.ingress);
+        self.report_first_packet(packet.ingress);
         if let Some(egress) = egress {
-            self.note_first(egress);
+            self.report_first_packet(egress);
         }
         Outcome::Sent
     }
 
-    /// Sends on the `data` that a peer's packet has behind its metadata.
-    pub(super) fn pass_on(
+    /// Forwards the `data` that follows the metadata in a peer's packet.
+    pub(super) fn forward_payload(
         &mut self,
         packet: &mut Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         data: core::ops::Range<usize>,
     ) -> Result<Outcome, DropReason> {
         let segment = crate::pipeline::session_lookup::segment(&packet.ip)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let leaving = session.outgoing(hit.direction);
+        let leaving = session.outgoing_key(hit.direction);
         if self.env.take_ping_response(packet, &leaving, data.start) {
             return Ok(Outcome::Consumed);
         }
-        let way = self.way(packet, session.hop(hit.direction), leaving.dst.ip)?;
-        if matches!(way, EgressMode::Waits) {
+        let mode = self.resolve_egress(packet, session.hop(hit.direction), leaving.dst.ip)?;
+        if matches!(mode, EgressMode::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
-        let by = channel(packet, way, leaving)?;
+        let via = egress_channel(packet, mode, leaving)?;
         let (_, payload) = packet.ip.split(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
-        self.deliver(packet, hit.direction, &by, data)?;
-        Ok(self.has_gone(packet, hit, segment, Some(by.egress)))
+        self.deliver_payload(packet, hit.direction, &via, data)?;
+        Ok(self.finish_rebuilt_send(packet, hit, segment, Some(via.egress)))
     }
 
-    fn deliver(
+    fn deliver_payload(
         &mut self,
         packet: &Packet<'_>,
         direction: Direction,
-        by: &Channel,
+        via: &PacketRoute,
         data: &[u8],
     ) -> Result<(), DropReason> {
-        check_intact(packet)?;
-        let protocol = by.key.protocol;
+        verify_checksum(packet)?;
+        let protocol = via.key.protocol;
         let is_request = direction == Direction::Forward;
         if protocol.is_icmp() && !icmp::is_echo(protocol, data, is_request) {
             return Err(DropReason::UnsolicitedIcmp);
         }
-        self.send_piece(by, packet.ip.ttl - 1, whole(packet), data)
+        self.send_piece(via, packet.ip.ttl - 1, as_single_segment(packet), data)
     }
 
-    /// Says something with a packet, or before it; whether the packet has gone with it.
-    fn attach(
+    /// Sends metadata inside a packet if it fits, and otherwise in a separate packet before it. Returns whether the
+    /// packet itself was sent.
+    fn attach_metadata(
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        say: Say,
-        by: &Channel,
+        signal: MetadataMessage,
+        via: &PacketRoute,
     ) -> Result<bool, DropReason> {
-        if say != Say::Enable {
+        if signal != MetadataMessage::EnableMetadata {
             let of = (slot, self.path_of(slot).ok_or(DropReason::PeerDown)?);
             let (_, data) = packet.ip.split(packet.frame);
-            if is_whole(packet) && self.send_with(packet, of, say, by, data)? {
+            if is_single_packet(packet) && self.send_with_metadata(packet, of, signal, via, data)? {
                 return Ok(true);
             }
-            if numbers(&packet.ip).is_none() {
-                // A SYN with much data: the connection begins without it, and its sender sends that again (RFC 7413 §4.2.2).
-                return Ok(is_whole(packet) && self.send_with(packet, of, say, by, &[])?);
+            if tcp_numbers(&packet.ip).is_none() {
+                // A SYN with too much data is sent without the data, which the sender retransmits (RFC 7413 §4.2.2).
+                return Ok(is_single_packet(packet)
+                    && self.send_with_metadata(packet, of, signal, via, &[])?);
             }
         }
-        self.say_before(packet, slot, say, by);
+        self.send_metadata_separately(packet, slot, signal, via);
         Ok(false)
     }
 
-    /// Says it in a packet of its own: `by` the waypoints, unless it is that those are of no use.
-    pub(super) fn say_before(&mut self, packet: &Packet<'_>, slot: Slot, say: Say, by: &Channel) {
-        let way = if say == Say::Enable {
-            let peering = self.peered(slot).map(|(_, it)| it);
+    /// Sends metadata in a separate packet: on the session's waypoints, or out of band if it reports that they are
+    /// unusable.
+    pub(super) fn send_metadata_separately(
+        &mut self,
+        packet: &Packet<'_>,
+        slot: Slot,
+        signal: MetadataMessage,
+        via: &PacketRoute,
+    ) {
+        let mode = if signal == MetadataMessage::EnableMetadata {
+            let peering = self.peer_session(slot).map(|(_, it)| it);
             let other = peering.and_then(|it| self.peers().usable(it.peer.as_str()).next());
-            other.and_then(|other| Some((other, self.beside(other)?)))
+            other.and_then(|other| Some((other, self.out_of_band_route(other)?)))
         } else {
-            self.path_of(slot).map(|path| (path, *by))
+            self.path_of(slot).map(|path| (path, *via))
         };
-        if let Some(((path, by), numbers)) = way.zip(numbers(&packet.ip)) {
-            self.say((slot, path), say, &Channel { numbers, ..by });
+        if let Some(((path, via), numbers)) = mode.zip(tcp_numbers(&packet.ip)) {
+            self.send_metadata((slot, path), signal, &PacketRoute { numbers, ..via });
         }
     }
 
-    /// Sends a packet with metadata in front of `data`, if there is room.
-    pub(super) fn send_with(
+    /// Sends a packet with metadata in front of `data`. Returns `false` if that would be too large.
+    pub(super) fn send_with_metadata(
         &mut self,
         packet: &Packet<'_>,
-        (slot, path): (Slot, &KnownPath),
-        say: Say,
-        by: &Channel,
+        (slot, path): (Slot, &PathSnapshot),
+        signal: MetadataMessage,
+        via: &PacketRoute,
         data: &[u8],
     ) -> Result<bool, DropReason> {
         let (transport, _) = packet.ip.split(packet.frame);
-        let room = ROOMY.saturating_sub(ipv6::HEADER_LEN + transport.len().max(udp::HEADER_LEN));
-        if data.len() >= room {
+        let max_payload = MAX_LEN_WITH_METADATA
+            .saturating_sub(ipv6::HEADER_LEN + transport.len().max(udp::HEADER_LEN));
+        if data.len() >= max_payload {
             return Ok(false);
         }
-        check_intact(packet)?;
+        verify_checksum(packet)?;
         let header = Header {
             ttl: Some(packet.ip.ttl - 1),
             ..Header::default()
         };
-        self.compose((slot, path), say, header, data)?;
+        self.build_payload((slot, path), signal, header, data)?;
         let payload = std::mem::take(&mut self.state.svr.payload);
-        let fits = payload.len() <= room;
-        let sent = fits.then(|| self.send_piece(by, SIGNED_TTL, whole(packet), &payload));
+        let fits = payload.len() <= max_payload;
+        let sent =
+            fits.then(|| self.send_piece(via, SIGNED_TTL, as_single_segment(packet), &payload));
         self.state.svr.payload = payload;
         if fits {
-            path.tally.count(Count::Added);
+            path.counters.count(PathCounter::MetadataAdded);
         }
         sent.transpose().map(|sent| sent.is_some())
     }
 
-    /// Sends a packet's data in pieces of `size`, none of which begins like metadata: of TCP the first byte goes by itself, a
-    /// datagram gets the marker.
-    fn disguise(
+    /// Sends a packet's data in pieces of `size`, so that none starts like metadata. For TCP the first byte is sent
+    /// separately; a datagram gets the escape marker.
+    fn send_escaped(
         &mut self,
         packet: &Packet<'_>,
-        by: &Channel,
+        via: &PacketRoute,
         size: usize,
     ) -> Result<(), DropReason> {
-        check_intact(packet)?;
+        verify_checksum(packet)?;
         let (header, data) = packet.ip.split(packet.frame);
         let ttl = packet.ip.ttl - 1;
-        if by.key.protocol != Protocol::TCP {
+        if via.key.protocol != Protocol::TCP {
             for piece in data.chunks(size) {
-                let marker: &[u8] = if has_cookie(piece) { &MARKER } else { &[] };
+                let marker: &[u8] = if has_cookie(piece) {
+                    &EMPTY_METADATA
+                } else {
+                    &[]
+                };
                 let added = marker.len() + udp::HEADER_LEN - header.len();
-                self.check_room(
+                self.check_added_length(
                     packet,
-                    by,
+                    via,
                     packet.ip.ip_len() - data.len() + piece.len(),
                     added,
                 )?;
-                self.send_piece(by, ttl, whole(packet), &[marker, piece].concat())?;
+                self.send_piece(
+                    via,
+                    ttl,
+                    as_single_segment(packet),
+                    &[marker, piece].concat(),
+                )?;
             }
             return Ok(());
         }
@@ -253,20 +276,20 @@ impl<O: Outbox> Pipeline<'_, O> {
                 skipped,
                 is_last: length == rest.len(),
             };
-            self.send_piece(by, ttl, segment, rest.get(..length).unwrap_or_default())?;
+            self.send_piece(via, ttl, segment, rest.get(..length).unwrap_or_default())?;
             skipped += length;
         }
         Ok(())
     }
 
-    fn check_room(
+    fn check_added_length(
         &mut self,
         packet: &Packet<'_>,
-        by: &Channel,
+        via: &PacketRoute,
         length: usize,
         added: usize,
     ) -> Result<(), DropReason> {
-        let egress = self.env.topology.interface(by.egress);
+        let egress = self.env.topology.interface(via.egress);
         let mtu = usize::from(egress.map_or(0, |it| it.plan.mtu)).saturating_sub(added);
         if length <= mtu {
             return Ok(());
@@ -278,39 +301,39 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     pub(super) fn send_piece(
         &mut self,
-        by: &Channel,
+        via: &PacketRoute,
         ttl: u8,
         segment: Segment<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
         let frame = &mut self.state.scratch;
-        remake(frame, &by.frame(ttl, segment, data)).ok_or(DropReason::Malformed)?;
-        self.out.transmit(by.egress, frame, Offload::None);
+        remake(frame, &via.frame(ttl, segment, data)).ok_or(DropReason::Malformed)?;
+        self.out.transmit(via.egress, frame, Offload::None);
         Ok(())
     }
 }
 
-pub(super) fn channel(
+pub(super) fn egress_channel(
     packet: &Packet<'_>,
-    way: EgressMode,
+    mode: EgressMode,
     key: FlowKey,
-) -> Result<Channel, DropReason> {
-    match way {
-        EgressMode::Out {
+) -> Result<PacketRoute, DropReason> {
+    match mode {
+        EgressMode::Transmit {
             egress, dst, src, ..
-        } => Ok(Channel {
+        } => Ok(PacketRoute {
             egress,
             dst_mac: dst,
             src_mac: src,
             key,
-            numbers: Numbers::default(),
+            numbers: TcpNumbers::default(),
             tos: packet.ip.tos,
         }),
-        EgressMode::Hairpin { .. } | EgressMode::Waits => Err(DropReason::NoRoute),
+        EgressMode::Hairpin { .. } | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),
     }
 }
 
-fn whole<'p>(packet: &'p Packet<'_>) -> Segment<'p> {
+fn as_single_segment<'p>(packet: &'p Packet<'_>) -> Segment<'p> {
     Segment::Piece {
         header: packet.ip.split(packet.frame).0,
         skipped: 0,
@@ -318,13 +341,13 @@ fn whole<'p>(packet: &'p Packet<'_>) -> Segment<'p> {
     }
 }
 
-/// Whether it is one packet on the wire, and all of one.
-pub(super) fn is_whole(packet: &Packet<'_>) -> bool {
+/// Whether the packet is neither a fragment nor a GSO frame with several segments.
+pub(super) fn is_single_packet(packet: &Packet<'_>) -> bool {
     let (_, data) = packet.ip.split(packet.frame);
     packet.ip.fragment.is_none() && piece_size(packet, data) >= data.len()
 }
 
-/// Bytes of `data` in each packet that it is on the wire; at least 1.
+/// The number of bytes of `data` in each packet on the wire; at least 1.
 pub(super) fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
     match packet.offload {
         Offload::Segments(segments) => usize::from(segments.size()),
@@ -333,9 +356,9 @@ pub(super) fn piece_size(packet: &Packet<'_>, data: &[u8]) -> usize {
     .max(1)
 }
 
-/// What is written anew gets a new checksum, which must not hide that the old one was wrong.
-fn check_intact(packet: &Packet<'_>) -> Result<(), DropReason> {
-    let is_ours_to_sum = packet.offload != Offload::None;
-    let is_intact = is_ours_to_sum || packet.ip.is_intact(packet.frame);
+/// Verifies the transport checksum before a packet is rebuilt, because the new checksum would hide corruption.
+fn verify_checksum(packet: &Packet<'_>) -> Result<(), DropReason> {
+    let is_offloaded = packet.offload != Offload::None;
+    let is_intact = is_offloaded || packet.ip.is_intact(packet.frame);
     is_intact.then_some(()).ok_or(DropReason::BadChecksum)
 }

@@ -2,22 +2,22 @@
 //!
 //! Each IP packet travels whole in one UDP datagram. Metadata goes ahead in its own packet.
 
-use session::table::{Hit, Slot};
+use session::table::{SessionMatch, Slot};
 use svr::Cipher;
-use svr::dialogue::Say;
-use types::{DropReason, End, Name};
-use wire::build::{self, Remade, Segment, remake};
+use svr::session_handshake::MetadataMessage;
+use types::{DropReason, Name, SvrRole};
+use wire::build::{self, FrameParts, Segment, remake};
 use wire::icmp::{Cause, ErrorKind};
 use wire::svr::payload::{OVERHEAD, Secret};
-use wire::svr::{Control, Header, Numbers};
+use wire::svr::{Control, Header, TcpNumbers};
 use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
 
-use super::encapsulate::{channel, piece_size};
+use super::encapsulate::{egress_channel, piece_size};
 use super::message::VerifiedMetadata;
-use super::send::{Channel, numbers};
+use super::send::{PacketRoute, tcp_numbers};
 use crate::io::port::Offload;
-use crate::peers::{Count, KnownPath};
-use crate::pipeline::egress::{EgressMode, Size, size};
+use crate::peers::{PathCounter, PathSnapshot};
+use crate::pipeline::egress::{EgressMode, MtuFit, mtu_fit};
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
@@ -31,7 +31,7 @@ const MAX_DUPLICATED: usize = 1_000;
 struct Route {
     slot: Slot,
     /// `None` if only the copy can be sent.
-    by: Option<Channel>,
+    by: Option<PacketRoute>,
     tos: u8,
 }
 
@@ -54,7 +54,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     pub(in crate::pipeline) fn send_encrypted(
         &mut self,
         packet: &mut Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         segment: Option<session::Segment>,
     ) -> Result<Outcome, DropReason> {
         let slot = hit.slot;
@@ -64,10 +64,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .get(slot)
             .filter(|it| it.goes_to_peer(hit.direction));
         let session = session.ok_or(DropReason::PayloadForged)?;
-        let (hop, leaving) = (session.hop(hit.direction), session.outgoing(hit.direction));
+        let (hop, leaving) = (
+            session.hop(hit.direction),
+            session.outgoing_key(hit.direction),
+        );
         let path = self.path_of(slot).ok_or(DropReason::PeerDown)?;
         let mtu = self.inner_mtu(path);
-        if size(packet, mtu) == Size::TooBig {
+        if mtu_fit(packet, mtu) == MtuFit::TooBig {
             self.send_icmp_error(packet, Cause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
@@ -76,18 +79,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             by: None,
             tos: packet.ip.tos & DSCP,
         };
-        let only_copy = self.second_of(slot).is_some()
+        let only_copy = self.duplicate_path_of(slot).is_some()
             && packet.ip.ttl > 1
             && packet.ip.ip_len() + OVERHEAD <= MAX_DUPLICATED
-            && (hop.is_closed() || self.within(slot, Numbers::default()).is_none());
+            && (hop.is_closed() || self.in_band_route(slot, TcpNumbers::default()).is_none());
         if !only_copy {
-            let way = self.way(packet, hop, leaving.dst.ip)?;
-            if matches!(way, EgressMode::Waits) {
+            let way = self.resolve_egress(packet, hop, leaving.dst.ip)?;
+            if matches!(way, EgressMode::AwaitingNeighbor) {
                 return Ok(Outcome::Waiting);
             }
-            let by = Channel {
+            let by = PacketRoute {
                 tos: route.tos,
-                ..channel(packet, way, leaving)?
+                ..egress_channel(packet, way, leaving)?
             };
             self.send_metadata_ahead(packet, hit, path, &by)?;
             route.by = Some(by);
@@ -101,32 +104,32 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if matches!(packet.ip.payload, Payload::IcmpError(_)) {
             return Ok(Outcome::Sent);
         }
-        Ok(self.has_gone(packet, hit, segment, route.by.map(|it| it.egress)))
+        Ok(self.finish_rebuilt_send(packet, hit, segment, route.by.map(|it| it.egress)))
     }
 
     fn send_metadata_ahead(
         &mut self,
         packet: &Packet<'_>,
-        hit: Hit,
-        path: &KnownPath,
-        by: &Channel,
+        hit: SessionMatch,
+        path: &PathSnapshot,
+        by: &PacketRoute,
     ) -> Result<(), DropReason> {
         match self.next_metadata(packet, hit, by) {
-            Some(Say::Context) => {
+            Some(MetadataMessage::Context) => {
                 // With these the responder can reset a connection that neither router knows.
-                let is_new = self
-                    .peered(hit.slot)
-                    .is_some_and(|(session, it)| session.tcp_state().is_some() && it.far.is_none());
+                let is_new = self.peer_session(hit.slot).is_some_and(|(session, it)| {
+                    session.tcp_state().is_some() && it.remote.is_none()
+                });
                 let header = Header {
                     control: Some(Control::KeepAlive),
-                    numbers: numbers(&packet.ip).filter(|_| is_new),
+                    numbers: tcp_numbers(&packet.ip).filter(|_| is_new),
                     ..Header::default()
                 };
-                self.compose((hit.slot, path), Say::Context, header, &[])?;
-                path.tally
-                    .count_many(Count::Added, self.send_signed(by).into());
+                self.build_payload((hit.slot, path), MetadataMessage::Context, header, &[])?;
+                path.counters
+                    .count_many(PathCounter::MetadataAdded, self.send_signed(by).into());
             }
-            Some(say) => self.say_before(packet, hit.slot, say, by),
+            Some(say) => self.send_metadata_separately(packet, hit.slot, say, by),
             None => {}
         }
         Ok(())
@@ -161,7 +164,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 skipped,
                 is_last: skipped + data.len() == all.len(),
             };
-            let piece = Remade {
+            let piece = FrameParts {
                 dst_mac: ip.dst_mac,
                 src_mac: ip.src_mac,
                 key,
@@ -179,7 +182,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Sends a frame that this router has built through an encrypted session.
     pub(super) fn seal_own(&mut self, slot: Slot, frame: &[u8]) -> Result<(), DropReason> {
-        let by = self.within(slot, Numbers::default());
+        let by = self.in_band_route(slot, TcpNumbers::default());
         self.seal_frame(&Route { slot, by, tos: 0 }, frame)
     }
 
@@ -191,7 +194,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let inner = frame
             .get(ethernet::HEADER_LEN..)
             .ok_or(DropReason::Malformed)?;
-        let sent_us = self.state.svr.stamp(self.env);
+        let sent_us = self.state.svr.next_timestamp(self.env);
         let mut sealed = std::mem::take(&mut self.state.svr.sealed);
         let cipher = self
             .state
@@ -204,7 +207,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(by) = &route.by {
             self.send_piece(by, OUTER_TTL, Segment::Own(by.numbers), &sealed)?;
         }
-        if let Some(second) = self.second_of(route.slot) {
+        if let Some(second) = self.duplicate_path_of(route.slot) {
             self.send_sealed_copy(route, second, &sealed)?;
         }
         self.state.svr.sealed = sealed;
@@ -215,22 +218,29 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn send_sealed_copy(
         &mut self,
         route: &Route,
-        second: &KnownPath,
+        second: &PathSnapshot,
         sealed: &[u8],
     ) -> Result<(), DropReason> {
         if sealed.len() > MAX_DUPLICATED {
-            second.tally.count(Count::TooBigToDuplicate);
-        } else if let Some(beside) = self.beside(second) {
+            second.counters.count(PathCounter::TooBigToDuplicate);
+        } else if let Some(beside) = self.out_of_band_route(second) {
             let header = Header {
                 ttl: Some(OUTER_TTL),
                 ..Header::default()
             };
-            self.compose((route.slot, second), Say::Number(0), header, sealed)?;
-            let is_sent = self.send_signed(&Channel {
+            self.build_payload(
+                (route.slot, second),
+                MetadataMessage::SequenceNumber(0),
+                header,
+                sealed,
+            )?;
+            let is_sent = self.send_signed(&PacketRoute {
                 tos: route.tos,
                 ..beside
             });
-            second.tally.count_many(Count::Duplicated, is_sent.into());
+            second
+                .counters
+                .count_many(PathCounter::Duplicated, is_sent.into());
         }
         Ok(())
     }
@@ -245,7 +255,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         const RST: u8 = 0x04;
         let env = self.env;
         let secret = env.topology.plan.peers.encrypted.get(service)?.first()?;
-        let by = Channel::back(packet.ingress, &packet.ip)?;
+        let by = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
         let [a, b, c, d] = word.header.numbers?.ack.to_be_bytes();
         let header = &[
             0,
@@ -269,7 +279,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             0,
             0,
         ];
-        let inside = Channel {
+        let inside = PacketRoute {
             key: word.attributes.forward?.reversed(),
             ..by
         };
@@ -288,9 +298,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         )?;
         let (inner, sent_us) = (
             frame.get(ethernet::HEADER_LEN..)?,
-            self.state.svr.stamp(env),
+            self.state.svr.next_timestamp(env),
         );
-        Cipher::new(word.attributes.uuid?, End::Responder).seal(
+        Cipher::new(word.attributes.uuid?, SvrRole::Responder).seal(
             secret,
             sent_us,
             rand::random,
@@ -305,7 +315,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     pub(in crate::pipeline) fn encrypted_icmp_error(
         &mut self,
         packet: &mut Packet<'_>,
-        hit: Hit,
+        hit: SessionMatch,
         kind: ErrorKind,
     ) -> Result<Outcome, DropReason> {
         if self
@@ -332,7 +342,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// The longest IP packet that `path` carries encrypted.
-    pub(super) fn inner_mtu(&self, path: &KnownPath) -> u16 {
+    pub(super) fn inner_mtu(&self, path: &PathSnapshot) -> u16 {
         let link = self
             .env
             .topology
@@ -343,7 +353,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 }
 
-fn overhead(path: &KnownPath) -> u16 {
+fn overhead(path: &PathSnapshot) -> u16 {
     let ip = if path.plan.local.is_ipv4() {
         ipv4::HEADER_LEN
     } else {

@@ -2,7 +2,7 @@
 
 use session::table::Slot;
 use types::Name;
-use types::peering::FEWEST_WAYPORTS;
+use types::peering::MIN_WAYPOINT_PORTS;
 use wire::svr::{Attributes, Capabilities, Control, Header};
 
 use crate::peers::inventory::short_id;
@@ -20,7 +20,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let session = self.state.table.get(slot)?;
         let peering = &session.peered()?.peering;
         let lists = self.state.svr.inventory.outgoing.get_mut(&peering.peer)?;
-        let port = FIRST_PORT + session.view(peering.end).wayport(peering.end) % FEWEST_WAYPORTS;
+        let port =
+            FIRST_PORT + session.view(peering.end).responder_port(peering.end) % MIN_WAYPOINT_PORTS;
         let list = lists.entry(port).or_default();
         list.extend(short_id(peering.uuid).to_be_bytes());
         if list.len() >= LIST_LEN {
@@ -43,15 +44,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn send_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
         let mut paths = self.peers().usable(peer.as_str());
         let path = paths.find(|it| it.state.capabilities.has(Capabilities::INVENTORY))?;
-        let by = self.beside(path)?;
+        let by = self.out_of_band_route(path)?;
         let header = Header {
             control: Some(Control::INVENTORY),
-            wayport: Some(port),
+            responder_port: Some(port),
             ..Header::default()
         };
         let svr = &mut self.state.svr;
         svr.payload.clear();
-        svr.seal((self.env, path), (header, &Attributes::default()), list)
+        svr.append_signed((self.env, path), (header, &Attributes::default()), list)
             .ok()?;
         self.send_signed(&by).then_some(())
     }

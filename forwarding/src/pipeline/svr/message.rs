@@ -1,11 +1,11 @@
 //! Authenticated metadata from a peer.
 
-use svr::dialogue::{Event, Stamp};
-use types::peering::{Far, PathId, View};
-use types::{End, Endpoint, FlowKey, Protocol};
+use svr::session_handshake::{Event, MessageStamp};
+use types::peering::{PathId, RemoteEnd, WaypointPair};
+use types::{Endpoint, FlowKey, Protocol, SvrRole};
 use wire::svr::{Attributes, Control, Header, PORT};
 
-use crate::peers::KnownPath;
+use crate::peers::PathSnapshot;
 use crate::peers::inventory::short_id;
 use crate::peers::replay::ContextId;
 
@@ -13,119 +13,126 @@ use crate::peers::replay::ContextId;
 pub(super) struct VerifiedMetadata<'w> {
     pub(super) header: Header<'w>,
     pub(super) attributes: Attributes<'w>,
-    pub(super) path: &'w KnownPath,
-    /// The key of its packet.
+    pub(super) path: &'w PathSnapshot,
+    /// The flow key of the packet that carried the metadata.
     pub(super) key: FlowKey,
 }
 
 impl VerifiedMetadata<'_> {
-    /// Whether it has come beside its session.
-    pub(super) const fn is_beside(&self) -> bool {
+    /// Whether the metadata arrived out of band, on the SVR control port instead of the session's waypoints.
+    pub(super) const fn is_out_of_band(&self) -> bool {
         self.key.dst.port == PORT
     }
 
-    /// Whether its packet is a datagram that comes two ways.
-    pub(super) fn is_numbered(&self) -> bool {
-        let is_datagram = |(_, it): (End, FlowKey)| it.protocol != Protocol::TCP;
+    /// Whether the packet is a datagram with a sequence number for packet duplication.
+    pub(super) fn has_sequence_number(&self) -> bool {
+        let is_datagram = |(_, it): (SvrRole, FlowKey)| it.protocol != Protocol::TCP;
         self.header.sequence.is_some() && self.context().is_some_and(is_datagram)
     }
 
-    /// Whether it says all that opens a session.
+    /// Whether the metadata is a full session context, which is enough to open the session.
     pub(super) const fn is_context(&self) -> bool {
         self.attributes.service.is_some()
     }
 
-    /// Whether the sender says that both routers have known the session before.
-    pub(super) const fn vouches(&self) -> bool {
+    /// Whether the sender claims that the session was already established on both routers.
+    pub(super) const fn claims_established(&self) -> bool {
         self.attributes.remaining_s.is_some()
     }
 
-    /// Which end of the session this router is, and the opener's key.
-    pub(super) fn context(&self) -> Option<(End, FlowKey)> {
+    /// This router's end of the session, and the initiator's original flow key.
+    pub(super) fn context(&self) -> Option<(SvrRole, FlowKey)> {
         match (self.attributes.forward, self.attributes.reverse) {
-            (Some(forward), None) => Some((End::Responder, forward)),
-            (None, Some(reverse)) => Some((End::Initiator, reverse.reversed())),
+            (Some(forward), None) => Some((SvrRole::Responder, forward)),
+            (None, Some(reverse)) => Some((SvrRole::Initiator, reverse.reversed())),
             (None, None) | (Some(_), Some(_)) => None,
         }
     }
 
     /// The session's waypoints as this router sees them.
-    pub(super) fn view(&self) -> Option<View> {
-        if !self.is_beside() {
-            return Some(View::of(&self.key));
+    pub(super) fn view(&self) -> Option<WaypointPair> {
+        if !self.is_out_of_band() {
+            return Some(WaypointPair::of(&self.key));
         }
-        let theirs = self.attributes.my_view?;
-        let mirrored = View {
-            own: Endpoint::new(self.path.plan.local, theirs.peer.port),
-            peer: Endpoint::new(self.key.src.ip, theirs.own.port),
+        let peer_view = self.attributes.my_view?;
+        let mirrored = WaypointPair {
+            own: Endpoint::new(self.path.plan.local, peer_view.peer.port),
+            peer: Endpoint::new(self.key.src.ip, peer_view.own.port),
         };
-        Some(self.remembered().unwrap_or(mirrored))
+        Some(self.echoed_view().unwrap_or(mirrored))
     }
 
-    /// Whether [`VerifiedMetadata::view`] is a guess, which a NAT on the way would make wrong.
-    pub(super) fn is_guessed(&self) -> bool {
-        self.is_beside() && self.remembered().is_none()
+    /// Whether [`VerifiedMetadata::view`] is inferred from the peer's view, which is wrong if there is a NAT on the
+    /// path.
+    pub(super) fn is_view_inferred(&self) -> bool {
+        self.is_out_of_band() && self.echoed_view().is_none()
     }
 
-    /// What this router has once said of the waypoints, unless the session has gone to another path since.
-    fn remembered(&self) -> Option<View> {
+    /// This router's earlier view of the waypoints, as echoed by the peer, unless the session has since moved to
+    /// another path.
+    fn echoed_view(&self) -> Option<WaypointPair> {
         let is_here =
-            |it: &View| it.own.ip == self.path.plan.local && self.path.leads_to(it.peer.ip);
+            |it: &WaypointPair| it.own.ip == self.path.plan.local && self.path.leads_to(it.peer.ip);
         self.attributes.your_view.filter(is_here)
     }
 
-    /// Identifies the message among the peer's contexts, if it is one.
+    /// The ID for replay protection, if the metadata is a session context.
     pub(super) fn context_id(&self) -> Option<ContextId> {
         let uuid = self.attributes.uuid.filter(|_| self.is_context())?;
         Some((self.stamp().sent_us, short_id(uuid)))
     }
 
-    pub(super) fn stamp(&self) -> Stamp {
-        Stamp {
+    pub(super) fn stamp(&self) -> MessageStamp {
+        MessageStamp {
             met_at: self.path.state.met_at,
             sent_us: self.header.sent_us.unwrap_or_default(),
         }
     }
 
-    /// The sender's side of the session, for this `end`.
-    pub(super) fn far(&self, end: End) -> Option<Far> {
-        Some(Far {
+    /// The sender's state of the session, as stored by this router at `end`.
+    pub(super) fn remote_state(&self, end: SvrRole) -> Option<RemoteEnd> {
+        Some(RemoteEnd {
             view: self.attributes.my_view?,
-            translated: self.attributes.translated.filter(|_| end == End::Initiator),
+            translated: self
+                .attributes
+                .translated
+                .filter(|_| end == SvrRole::Initiator),
         })
     }
 
-    /// The path for copies that a context names. TCP has none, whatever a peer says.
-    pub(super) fn second(&self) -> Option<PathId> {
+    /// The path for duplicates that the context names. It is ignored for TCP.
+    pub(super) fn duplicate_path(&self) -> Option<PathId> {
         let (_, context) = self.context()?;
         self.attributes
-            .second
+            .duplicate_path
             .filter(|_| context.protocol != Protocol::TCP)
     }
 
-    /// What it means for the dialogue.
+    /// The event that this metadata causes in the session's handshake state machine.
     pub(super) fn event(&self) -> Option<Event> {
         let says_stop = self
             .header
             .disable_forward
             .or(self.attributes.disable_forward);
         match (self.header.control, self.header.health_check) {
-            // Beside the session an initiator says so of waypoints that it has left.
+            // Out of band, an initiator uses this request to report that it has left the waypoints.
             (Some(Control::EnableMetadata), _)
-                if self.is_beside() && self.attributes.forward.is_some() =>
+                if self.is_out_of_band() && self.attributes.forward.is_some() =>
             {
-                Some(Event::Left)
+                Some(Event::WaypointsAbandoned)
             }
-            (Some(Control::EnableMetadata), _) => Some(Event::Enable),
+            (Some(Control::EnableMetadata), _) => Some(Event::EnableMetadata),
             (Some(Control::DisableMetadata), _) => Some(Event::Acknowledged),
-            (Some(Control::SessionExists), _) => Some(Event::Exists),
+            (Some(Control::SessionExists), _) => Some(Event::SessionExists),
             (Some(Control::Other(_)), _) => None,
             (Some(Control::KeepAlive) | None, Some(_)) => Some(Event::Check),
-            (made, None) if self.is_context() && (made.is_some() || self.vouches()) => {
-                Some(Event::Insisted)
+            (control, None)
+                if self.is_context() && (control.is_some() || self.claims_established()) =>
+            {
+                Some(Event::ContextNeedsAck)
             }
             (_, None) if self.is_context() => Some(Event::Context),
-            (None, None) if self.is_numbered() => Some(Event::Plain),
+            (None, None) if self.has_sequence_number() => Some(Event::PlainPacket),
             (_, None) => says_stop.map(|()| Event::Acknowledged),
         }
     }

@@ -29,44 +29,48 @@ mod send;
 use core::time::Duration;
 
 use session::table::{Session, Slot};
-use svr::dialogue::{Event, Say, State};
-use svr::waypoint::{Lane, Wayport};
+use svr::session_handshake::{Event, MetadataMessage, State};
+use svr::waypoint::{HashBucket, WaypointPort};
 use types::{FlowKey, Hop, Peering};
 use wire::svr::Header;
 
 use super::Pipeline;
 use crate::model::plan::Interface;
-use crate::peers::{KnownPath, Peers};
+use crate::peers::{PathSnapshot, Peers};
 use crate::state::outbox::Outbox;
 
-/// For so long after it has got the role a router expects its peers to tell it of sessions that it does not know.
-const AWAITED: Duration = Duration::from_secs(5);
+/// For this long after becoming active, a router expects its peers to resend sessions that it lacks.
+const PEER_RECOVERY_WINDOW: Duration = Duration::from_secs(5);
 
-/// The tenant's name in metadata of those who have none.
-const GLOBAL: &str = "<global>";
+/// The tenant name in the metadata of sessions without a tenant.
+const GLOBAL_TENANT: &str = "<global>";
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// The lane that a packet names, if it is to be taken for one between waypoints.
-    pub(super) fn lane_of(&self, interface: &Interface, key: &FlowKey) -> Option<Lane> {
+    /// The hash bucket encoded in a packet's waypoint port, if the packet is to be treated as SVR traffic.
+    pub(super) fn waypoint_bucket(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+    ) -> Option<HashBucket> {
         let mut paths = self
             .env
             .peers
-            .at(interface.plan.giid, key.dst.ip)
+            .paths_at(interface.plan.giid, key.dst.ip)
             .peekable();
         paths.peek()?;
-        let lane = Wayport::of_arriving(key)?.lane();
-        // Source NAT has the same address and the same ports.
+        let lane = WaypointPort::of_arriving(key)?.hash_bucket();
+        // Source NAT uses the same address and port range as waypoints.
         let is_free = || self.env.shared.steering.inside_of(key).is_none();
         (paths.any(|path| path.leads_to(key.src.ip)) || is_free()).then_some(lane)
     }
 
-    /// Whether a connection without a session may yet turn out to be a peer's.
-    pub(super) fn awaits_peers(&self) -> bool {
+    /// Whether a peer may still resend the session of a connection that has none here.
+    pub(super) fn is_awaiting_peer_recovery(&self) -> bool {
         let peers = &self.env.peers;
         let is_new = peers
-            .spoken_since
-            .is_none_or(|since| self.env.now < since + AWAITED);
-        is_new && peers.recovers() && !peers.paths.is_empty()
+            .active_since
+            .is_none_or(|since| self.env.now < since + PEER_RECOVERY_WINDOW);
+        is_new && peers.is_recovery_enabled() && !peers.paths.is_empty()
     }
 
     fn peers(&self) -> &'a Peers {
@@ -74,69 +78,70 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Messages that the peer of `path` sent before this time on its clock may be replays.
-    fn horizon_us(&self, path: &KnownPath) -> u64 {
+    fn horizon_us(&self, path: &PathSnapshot) -> u64 {
         // Just after a takeover, the first shard has not replaced the guard yet.
-        if self.peers().spoken_since.is_none() && self.env.parts[types::GroupId::First].has_role() {
+        if self.peers().active_since.is_none() && self.env.parts[types::GroupId::First].has_role() {
             return path.plan.security.first_horizon_us(self.env.unix_ms);
         }
         path.replay.horizon_us()
     }
 
-    /// Who says that he has sent metadata, if that is for this router.
+    /// The sending router's name in `header`, if the metadata is addressed to this router.
     fn sender<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
         let name = self.env.topology.plan.peers.name.as_str();
         header.router.filter(|_| header.receiver == Some(name))
     }
 
-    fn peered(&self, slot: Slot) -> Option<(&Session, &Peering)> {
+    fn peer_session(&self, slot: Slot) -> Option<(&Session, &Peering)> {
         let session = self.state.table.get(slot)?;
         Some((session, &session.peered()?.peering))
     }
 
     /// The path that a session is on, if the configuration still has it.
-    fn path_of(&self, slot: Slot) -> Option<&'a KnownPath> {
-        let (session, peering) = self.peered(slot)?;
+    fn path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
+        let (session, peering) = self.peer_session(slot)?;
         let view = session.view(peering.end);
-        let interface = session.arrives_at(peering.end.from_peer());
-        let far = (peering.peer.as_str(), view.peer.ip);
-        self.peers().between((interface, view.own.ip), far)
+        let interface = session.ingress_interface(peering.end.from_peer());
+        let remote = (peering.peer.as_str(), view.peer.ip);
+        self.peers().path_between((interface, view.own.ip), remote)
     }
 
-    /// The way to the address `remote` at the end of a path.
-    fn hop_on(&self, path: &KnownPath, key: &FlowKey) -> Option<Hop> {
+    /// The next hop on `path` towards the destination of `key`.
+    fn hop_on(&self, path: &PathSnapshot, key: &FlowKey) -> Option<Hop> {
         let (giid, remote) = (path.plan.interface, key.dst.ip);
         let interface = self.env.topology.by_giid(giid)?;
         let subnet = interface.source_for(remote).and_then(|it| it.subnet());
         let on_link = subnet.filter(|it| it.contains(&remote)).map(|_| remote);
-        let by = |neighbor| Hop {
+        let via = |neighbor| Hop {
             interface: giid,
             neighbor,
         };
         let routed = || self.env.route(remote, key, |it| it == giid);
-        on_link.or(path.plan.gateway).map(by).or_else(routed)
+        on_link.or(path.plan.gateway).map(via).or_else(routed)
     }
 
-    /// One step of a session's dialogue, counted; what the peer is to be told.
-    fn converse(&mut self, slot: Slot, event: Event) -> Option<Say> {
+    /// Feeds `event` to a session's handshake state machine, and updates the counters. Returns the metadata to send to
+    /// the peer, if any.
+    fn step_handshake(&mut self, slot: Slot, event: Event) -> Option<MetadataMessage> {
         let before = self.state.table.dialogue(slot).map(|it| it.state());
-        let step = self.state.table.converse(slot, event, self.env.now);
-        if let Some(note) = step.note
+        let step = self.state.table.step_handshake(slot, event, self.env.now);
+        if let Some(note) = step.health_event
             && let Some(path) = self.path_of(slot)
         {
-            path.tally.note(note);
+            path.counters.count_recovery_event(note);
         }
         let state = self.state.table.dialogue(slot).map(|it| it.state());
         if matches!(
             (event, state),
-            (Event::Enable, Some(State::Resync(_))) | (Event::Announced, _)
+            (Event::EnableMetadata, Some(State::Resync(_))) | (Event::DatagramSessionMoved, _)
         ) {
-            self.state.svr.keep_watch(self.env.now);
+            self.state.svr.keep_monitoring(self.env.now);
         }
         match [before, state].map(|it| matches!(it, Some(State::Moving(_)))) {
-            [false, true] => self.state.svr.moves.sent(self.env.now),
-            [true, false] => self.state.svr.moves.answered(),
+            [false, true] => self.state.svr.moves.on_sent(self.env.now),
+            [true, false] => self.state.svr.moves.on_ack(),
             [false, false] | [true, true] => {}
         }
-        step.say
+        step.message
     }
 }

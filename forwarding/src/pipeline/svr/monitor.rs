@@ -1,71 +1,73 @@
 //! Checks sessions in the background for silence, peer restarts and overdue replies.
 
 use session::table::Slot;
-use svr::dialogue::{Event, Say, State};
-use types::{End, Instant, Protocol};
-use wire::svr::{HealthCheck, Numbers};
+use svr::session_handshake::{Event, MetadataMessage, State};
+use types::{Instant, Protocol, SvrRole};
+use wire::svr::{HealthCheck, TcpNumbers};
 
-use crate::peers::KnownPath;
+use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Looks at the session at `place`, if there is one that has a peer; whether that was told something.
-    pub(crate) fn watch(&mut self, place: u32) -> bool {
+    /// Checks the SVR session at table `index`, if there is one. Returns whether metadata was sent to its peer.
+    pub(crate) fn monitor_session(&mut self, index: u32) -> bool {
         let peers = self.peers();
-        let slot = self.state.table.at(place);
-        let slot = slot.filter(|_| peers.spoken_since.is_some());
+        let slot = self.state.table.slot_at(index);
+        let slot = slot.filter(|_| peers.active_since.is_some());
         let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
             return false;
         };
         self.list_session(slot);
         if self.is_silent(slot, path) {
-            self.converse(slot, Event::Silence);
+            self.step_handshake(slot, Event::InactivityTimeout);
         }
         if let Some(at) = path
             .state
             .remapped_at
-            .filter(|_| path.state.takes_checks() && peers.recovers())
+            .filter(|_| path.state.supports_health_checks() && peers.is_recovery_enabled())
         {
-            self.converse(slot, Event::Remapped(at));
+            self.step_handshake(slot, Event::NatRemapped(at));
         }
-        // What the peer has never known is told by its packets.
-        let was_known = self.peered(slot).is_some_and(|(_, it)| it.far.is_some());
+        // A session that the peer has never acknowledged still sends its context with its packets.
+        let was_known = self
+            .peer_session(slot)
+            .is_some_and(|(_, it)| it.remote.is_some());
         let lost = path
             .state
             .lost_at
             .max(self.missed_takeover(slot, path))
-            .filter(|_| was_known && peers.recovers())
-            .map(Event::PeerLost);
-        let say = lost.and_then(|lost| self.converse(slot, lost));
-        let say = say.or_else(|| self.converse(slot, Event::Tick));
-        let Some(say) = say else {
+            .filter(|_| was_known && peers.is_recovery_enabled())
+            .map(Event::PeerRestarted);
+        let signal = lost.and_then(|lost| self.step_handshake(slot, lost));
+        let signal = signal.or_else(|| self.step_handshake(slot, Event::Tick));
+        let Some(signal) = signal else {
             return self.keep_alive(slot, path).is_some();
         };
-        self.state.svr.keep_watch(self.env.now);
+        self.state.svr.keep_monitoring(self.env.now);
         let state = self.state.table.dialogue(slot).map(|it| it.state());
-        let by = if matches!(state, Some(State::Moving(_))) {
-            self.within(slot, Numbers::default())
+        let channel = if matches!(state, Some(State::Moving(_))) {
+            self.in_band_route(slot, TcpNumbers::default())
         } else {
-            self.beside(path)
+            self.out_of_band_route(path)
         };
-        by.is_some_and(|by| self.say((slot, path), say, &by))
+        channel.is_some_and(|channel| self.send_metadata((slot, path), signal, &channel))
     }
 
     /// The time of the peer's takeover, if its new active node has not listed this session.
-    fn missed_takeover(&self, slot: Slot, path: &KnownPath) -> Option<Instant> {
-        let (at, (session, peering)) = (path.state.taken_over_at?, self.peered(slot)?);
+    fn missed_takeover(&self, slot: Slot, path: &PathSnapshot) -> Option<Instant> {
+        let (at, (session, peering)) = (path.state.taken_over_at?, self.peer_session(slot)?);
         let inventory = &self.state.svr.inventory;
         (!session.is_closed() && inventory.lacks(&peering.peer, peering.uuid, at, self.env.now))
             .then_some(at)
     }
 
     /// Refreshes the NAT binding of a session with a health check, if that is due. The session's idle timer keeps running.
-    fn keep_alive(&mut self, slot: Slot, path: &KnownPath) -> Option<()> {
-        let (session, peering) = self.peered(slot)?;
-        let is_needed = peering.end == End::Initiator
+    fn keep_alive(&mut self, slot: Slot, path: &PathSnapshot) -> Option<()> {
+        let (session, peering) = self.peer_session(slot)?;
+        let is_needed = peering.end == SvrRole::Initiator
             && peering.transport() == Protocol::UDP
-            && peering.far.is_some()
+            && peering.remote.is_some()
             && !session.is_closed();
         let interval = path.keepalive(peering.encrypted).filter(|_| is_needed)?;
         self.state
@@ -73,41 +75,50 @@ impl<O: Outbox> Pipeline<'_, O> {
             .dialogue(slot)?
             .take_keepalive(interval, self.env.now)
             .then_some(())?;
-        let by = self.within(slot, Numbers::default())?;
-        self.say((slot, path), Say::Check(HealthCheck::Request), &by)
-            .then_some(())
+        let channel = self.in_band_route(slot, TcpNumbers::default())?;
+        self.send_metadata(
+            (slot, path),
+            MetadataMessage::Check(HealthCheck::Request),
+            &channel,
+        )
+        .then_some(())
     }
 
-    /// The fast path is asked only about a session that looks silent from here: once in a timeout, however busy that is.
-    fn is_silent(&mut self, slot: Slot, path: &KnownPath) -> bool {
+    /// Whether nothing has arrived from the peer for the inactivity timeout. The fast path is queried only if the
+    /// session looks idle here, so at most once per timeout.
+    fn is_silent(&mut self, slot: Slot, path: &PathSnapshot) -> bool {
         let (peers, now) = (self.peers(), self.env.now);
         let timeout = peers
             .plan
             .recovery
             .timeout()
-            .filter(|_| path.state.takes_checks());
+            .filter(|_| path.state.supports_health_checks());
         let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
             return false;
         };
-        let Some(peered) = session.peered().filter(|it| it.dialogue.is_quiet()) else {
+        let Some(peered) = session.peered().filter(|it| it.dialogue.is_active()) else {
             return false;
         };
-        let heard_at = peered
+        let last_received_at = peered
             .dialogue
-            .heard_at()
-            .max(peers.spoken_since.unwrap_or(now));
-        if now < heard_at + timeout {
+            .last_received_at()
+            .max(peers.active_since.unwrap_or(now));
+        if now < last_received_at + timeout {
             return false;
         }
-        let way = peered.peering.end.from_peer();
-        let repeated = session.is_offloaded(way).then(|| {
-            self.out
-                .repeated(session.arrives_at(way), &session.key(way))
+        let direction = peered.peering.end.from_peer();
+        let offloaded = session.is_offloaded(direction).then(|| {
+            self.out.offload_usage(
+                session.ingress_interface(direction),
+                &session.key(direction),
+            )
         });
-        let heard_at = repeated.and_then(|it| it.last).unwrap_or(heard_at);
-        if let Some(dialogue) = self.state.table.dialogue(slot) {
-            dialogue.heard(heard_at);
+        let last_received_at = offloaded
+            .and_then(|it| it.last_packet_at)
+            .unwrap_or(last_received_at);
+        if let Some(handshake) = self.state.table.dialogue(slot) {
+            handshake.record_received(last_received_at);
         }
-        heard_at + timeout <= now
+        last_received_at + timeout <= now
     }
 }

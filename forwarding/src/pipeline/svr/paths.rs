@@ -9,72 +9,78 @@ use svr::{PathState, PeerPath, Status};
 use types::bfd::Control;
 use types::digest::mix;
 use types::{DropReason, Endpoint, FlowKey, GroupId, Name};
-use wire::svr::{Attributes, Block, Capabilities, Header, Speaker, has_cookie};
+use wire::svr::{Attributes, Block, Capabilities, Header, SenderId, has_cookie};
 
 use crate::model::plan::Interface;
 use crate::peers::replay::ReplayGuard;
-use crate::peers::{Count, KnownPath, PathCounters, Peers};
+use crate::peers::{PathCounter, PathCounters, PathSnapshot, Peers};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::ShardIndex;
 
-/// By then a hundred thousand sessions have left a failed path, if they may; the packets of the others are not to cost a session processor.
-const DIVERTED: Duration = Duration::from_secs(5);
+/// How long the flows of a failed path are diverted from the fast path. That suffices to move 100,000 sessions; those
+/// that cannot move should then stop loading the session processors.
+const DIVERT_DURATION: Duration = Duration::from_secs(5);
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Makes machines and what is published follow the plan and the role; sends hellos whose neighbour is known by now.
-    pub(crate) fn keep_paths(&mut self) {
+    /// Updates the path state machines and the published snapshot after a plan or role change, and sends the hellos
+    /// that waited for neighbour resolution.
+    pub(crate) fn maintain_paths(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
         let has_role = env.parts[GroupId::First].has_role();
         let published = env.shared.peers.load();
-        if !Arc::ptr_eq(&published.plan, plan) || published.spoken_since.is_some() != has_role {
+        if !Arc::ptr_eq(&published.plan, plan) || published.active_since.is_some() != has_role {
             let mut former = std::mem::take(&mut self.state.svr.machines);
             if !has_role {
-                // It keeps its own sessions, and hears what becomes of them.
+                // A node that steps down keeps its sessions, and receives their changes by replication.
                 let peers = former.iter().map(|(it, _)| &it.plan().peer);
                 env.shared.inherited_peers.add(peers);
             }
             for path in plan.paths.iter().filter(|_| has_role) {
-                let kept = former.iter_mut().position(|(it, _)| it.follows(path));
+                let kept = former
+                    .iter_mut()
+                    .position(|(it, _)| it.try_update_plan(path));
                 let fresh = || {
                     (
                         PeerPath::new(Arc::clone(path), rand::random(), env.now),
                         None,
                     )
                 };
-                let machine = kept.map_or_else(fresh, |place| former.swap_remove(place));
+                let machine = kept.map_or_else(fresh, |index| former.swap_remove(index));
                 self.state.svr.machines.push(machine);
             }
-            self.publish();
+            self.publish_peers();
         }
-        for place in 0..self.state.svr.machines.len() {
-            if let Some((_, Some(control))) = self.state.svr.machines.get(place) {
-                self.send_hello(place, *control);
+        for index in 0..self.state.svr.machines.len() {
+            if let Some((_, Some(control))) = self.state.svr.machines.get(index) {
+                self.send_hello(index, *control);
             }
         }
     }
 
-    /// Their timers.
+    /// Runs the expired timers of the path state machines.
     pub(crate) fn tick_paths(&mut self) {
         let now = self.env.now;
-        for place in 0..self.state.svr.machines.len() {
-            let machine = self.state.svr.machines.get(place);
+        for index in 0..self.state.svr.machines.len() {
+            let machine = self.state.svr.machines.get(index);
             if machine
                 .and_then(|(it, _)| it.next_deadline())
                 .is_some_and(|due| due <= now)
             {
-                self.step(place, Event::Tick);
+                self.step_path(index, Event::Tick);
             }
         }
-        self.divert();
+        self.divert_failed_paths();
     }
 
-    /// Sessions that have packets leave a failed path first, for which their shards have to see those.
-    fn divert(&mut self) {
+    /// Diverts the flows of recently failed paths from the fast path, so that shards see their packets and move busy
+    /// sessions first.
+    fn divert_failed_paths(&mut self) {
         let svr = &mut self.state.svr;
         let failed = svr.machines.iter().filter_map(|(machine, _)| {
             let state = machine.state();
-            let has_failed = state.status == Status::Down && self.env.now < state.since + DIVERTED;
+            let has_failed =
+                state.status == Status::Down && self.env.now < state.since + DIVERT_DURATION;
             has_failed.then(|| (machine.plan().interface, state.remote.ip))
         });
         if failed.clone().ne(svr.diverted.iter().copied()) {
@@ -83,96 +89,99 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// A datagram to the peers' port that is about no session; `None` if it is no peer's at all.
-    pub(super) fn about_a_path(
+    /// Handles a datagram to the SVR control port that concerns a path, not a session. Returns `None` if it contains no
+    /// metadata.
+    pub(super) fn handle_path_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
         let (_, payload) = packet.ip.split(packet.frame);
-        let mut begins = [0, wire::bfd::LEN].into_iter();
-        let begin = begins.find(|at| payload.get(*at..).is_some_and(has_cookie))?;
+        let mut offsets = [0, wire::bfd::LEN].into_iter();
+        let offset = offsets.find(|at| payload.get(*at..).is_some_and(has_cookie))?;
         let elsewhere = self
-            .give(ShardIndex(0), packet, Stage::Home(*key))
+            .hand_to_shard(ShardIndex(0), packet, Stage::AtOwner(*key))
             .transpose();
         Some(elsewhere.unwrap_or_else(|| {
             let (_, payload) = packet.ip.split(packet.frame);
-            self.hear_of_path(interface, key, payload, begin)
+            self.receive_path_message(interface, key, payload, offset)
                 .map(|()| Outcome::Consumed)
         }))
     }
 
-    /// The metadata of `payload` begins at `begin`, behind BFD or nothing.
-    fn hear_of_path(
+    /// Verifies and handles a hello, probe or probe reply. The metadata starts at `offset` in `payload`, after the BFD
+    /// packet if there is one.
+    fn receive_path_message(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
         payload: &[u8],
-        begin: usize,
+        offset: usize,
     ) -> Result<(), DropReason> {
         const MALFORMED: DropReason = DropReason::MetadataMalformed;
-        let (bfd, metadata) = payload.split_at_checked(begin).ok_or(MALFORMED)?;
+        let (bfd, metadata) = payload.split_at_checked(offset).ok_or(MALFORMED)?;
         let block = Block::read(metadata).map_err(|_| MALFORMED)?;
-        let control = (begin > 0).then(|| wire::bfd::read(bfd)).transpose();
+        let control = (offset > 0).then(|| wire::bfd::read(bfd)).transpose();
         let (control, header) = (control.map_err(|_| MALFORMED)?, block.header);
-        let place = self.place_of(interface, key, &header, control);
+        let index = self.find_path_index(interface, key, &header, control);
         let peers = self.env.shared.peers.load_full();
-        let found = place.and_then(|place| Some((place, peers.paths.get(place)?)));
-        let (place, path) = found.ok_or(DropReason::UnknownPeer)?;
-        let clear = &mut self.state.svr.clear;
+        let found = index.and_then(|index| Some((index, peers.paths.get(index)?)));
+        let (index, path) = found.ok_or(DropReason::UnknownPeer)?;
+        let clear = &mut self.state.svr.plaintext;
         let opened = path
             .plan
             .security
             .open(payload, &block, self.env.unix_ms, clear);
-        opened.inspect_err(|_| path.tally.count(Count::Forged))?;
+        opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
         match (control, header.probe, header.probe_reply) {
             (Some(control), ..) => {
-                let hello = hello(control, key.src, &header).ok_or(MALFORMED)?;
-                if !self.is_news(place, &hello) {
-                    path.tally.count(Count::Stale);
+                let hello = parse_hello(control, key.src, &header).ok_or(MALFORMED)?;
+                if !self.is_fresh_hello(index, &hello) {
+                    path.counters.count(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
-                path.tally.count(Count::HeardHello);
-                let machine = self.state.svr.machines.get(place);
+                path.counters.count(PathCounter::ReceivedHello);
+                let machine = self.state.svr.machines.get(index);
                 if machine
                     .is_some_and(|(it, _)| control.your_discriminator == Some(it.discriminator()))
                 {
                     path.replay
                         .advance(hello.speaker, hello.sent_us, self.env.now);
                 }
-                self.step(place, Event::Hello(hello));
+                self.step_path(index, Event::Hello(hello));
             }
             (None, Some(probe), _) => {
                 let sent_us = header.sent_us.ok_or(MALFORMED)?;
-                let machine = self.state.svr.machines.get_mut(place);
-                if !machine.is_some_and(|(it, _)| it.answers(sent_us)) {
-                    path.tally.count(Count::Stale);
+                let machine = self.state.svr.machines.get_mut(index);
+                if !machine.is_some_and(|(it, _)| it.accept_probe(sent_us)) {
+                    path.counters.count(PathCounter::Stale);
                     return Err(DropReason::MetadataStale);
                 }
                 let header = Header {
                     probe_reply: Some(probe),
                     ..Header::default()
                 };
-                self.send_on(place, &[], header);
+                self.send_on_path(index, &[], header);
             }
-            (None, None, Some(probe)) => self.step(place, Event::Reply(probe)),
+            (None, None, Some(probe)) => self.step_path(index, Event::Reply(probe)),
             (None, None, None) => return Err(MALFORMED),
         }
         Ok(())
     }
 
-    /// A hello that has come on another path does not say where this one leads.
-    fn is_news(&self, place: usize, hello: &Hello) -> bool {
+    /// Whether `parse_hello` is new for the path at `index`. A hello already received on another path must not change
+    /// this path's remote address.
+    fn is_fresh_hello(&self, index: usize, hello: &Hello) -> bool {
         let machines = &self.state.svr.machines;
-        let is_offloaded = machines.iter().any(|(it, _)| it.has_heard(hello));
-        machines.get(place).is_some_and(|(it, _)| {
-            it.is_news(hello) && (hello.from == it.state().remote || !is_offloaded)
+        let is_already_received = machines.iter().any(|(it, _)| it.is_replay(hello));
+        machines.get(index).is_some_and(|(it, _)| {
+            it.accepts_hello(hello) && (hello.from == it.state().remote || !is_already_received)
         })
     }
 
-    /// Which machine is meant: by its discriminator, by where the peer is, or else the only one that is in doubt.
-    fn place_of(
+    /// Finds the path of a message: by BFD discriminator, by the peer's address, or else as the only candidate.
+    fn find_path_index(
         &self,
         interface: &Interface,
         key: &FlowKey,
@@ -180,109 +189,118 @@ impl<O: Outbox> Pipeline<'_, O> {
         control: Option<Control>,
     ) -> Option<usize> {
         let machines = self.state.svr.machines.iter().map(|(it, _)| it).enumerate();
-        let mine = machines.filter(|(_, it)| {
+        let candidates = machines.filter(|(_, it)| {
             let plan = it.plan();
             (plan.interface, plan.local, Some(plan.peer.as_str()))
                 == (interface.plan.giid, key.dst.ip, self.sender(header))
         });
         let named = control.and_then(|it| it.your_discriminator);
-        let find = |is: &dyn Fn(&PeerPath) -> bool| mine.clone().find(|(_, it)| is(it));
+        let find = |is: &dyn Fn(&PeerPath) -> bool| candidates.clone().find(|(_, it)| is(it));
         let found = find(&|it| Some(it.discriminator()) == named)
             .or_else(|| find(&|it| it.state().remote == key.src))
             .or_else(|| find(&|it| it.plan().remote == key.src.ip))
-            .or_else(|| find(&|_| mine.clone().count() == 1));
-        found.map(|(place, _)| place)
+            .or_else(|| find(&|_| candidates.clone().count() == 1));
+        found.map(|(index, _)| index)
     }
 
-    fn step(&mut self, place: usize, event: Event) {
-        let Some((machine, _)) = self.state.svr.machines.get_mut(place) else {
+    fn step_path(&mut self, index: usize, event: Event) {
+        let Some((machine, _)) = self.state.svr.machines.get_mut(index) else {
             return;
         };
         let before = machine.state();
         let actions = machine.handle(event, self.env.now);
         let after = machine.state();
         if after != before {
-            self.publish();
-            if let Some(path) = self.env.shared.peers.load().paths.get(place) {
-                report(path, &before);
+            self.publish_peers();
+            if let Some(path) = self.env.shared.peers.load().paths.get(index) {
+                report_path_change(path, &before);
             }
         }
         for action in actions {
             match action {
-                Action::Hello(control) => self.send_hello(place, control),
+                Action::Hello(control) => self.send_hello(index, control),
                 Action::Probe(probe) => {
                     let header = Header {
                         probe: Some(probe),
                         ..Header::default()
                     };
-                    self.send_on(place, &[], header);
+                    self.send_on_path(index, &[], header);
                 }
-                Action::Measured(latency) => self.tally(place, |it| it.latencies.add(1, latency)),
-                Action::Missed(many) => {
-                    self.tally(place, |it| it.count_many(Count::MissedHello, many));
+                Action::LatencySample(latency) => {
+                    self.update_path_counters(index, |it| it.latencies.add(1, latency))
+                }
+                Action::HellosMissed(missed) => {
+                    self.update_path_counters(index, |it| {
+                        it.count_many(PathCounter::MissedHello, missed)
+                    });
                 }
             }
         }
     }
 
-    fn tally(&self, place: usize, count: impl FnOnce(&PathCounters)) {
-        if let Some(path) = self.env.shared.peers.load().paths.get(place) {
-            count(&path.tally);
+    fn update_path_counters(&self, index: usize, count: impl FnOnce(&PathCounters)) {
+        if let Some(path) = self.env.shared.peers.load().paths.get(index) {
+            count(&path.counters);
         }
     }
 
-    fn send_hello(&mut self, place: usize, control: Control) {
+    fn send_hello(&mut self, index: usize, control: Control) {
         let plan = &self.env.topology.plan;
         let name = plan.peers.router.as_str().bytes();
         let [a, b, c, d, ..] = name
             .fold(0, |sum, byte| mix(sum ^ u64::from(byte)))
             .to_be_bytes();
-        let machine = self.state.svr.machines.get(place);
+        let machine = self.state.svr.machines.get(index);
         let header = Header {
-            capabilities: Some(Capabilities::OURS),
+            capabilities: Some(Capabilities::SUPPORTED),
             observed: machine.map(|(it, _)| it.state().remote),
-            speaker: Some(Speaker {
+            speaker: Some(SenderId {
                 cluster: u32::from_be_bytes([a, b, c, d]),
                 node: plan.node.0,
-                boot: self.env.shared.boot,
+                boot: self.env.shared.boot_id,
             }),
-            anew_ms: machine.and_then(|(it, _)| self.anew_ms(&it.plan().peer)),
+            restarted_ms: machine.and_then(|(it, _)| self.restart_age_ms(&it.plan().peer)),
             ..Header::default()
         };
-        let is_sent = self.send_on(place, &wire::bfd::write(&control), header);
-        self.tally(place, |it| it.count_many(Count::SentHello, is_sent.into()));
-        if let Some((_, waiting)) = self.state.svr.machines.get_mut(place) {
+        let is_sent = self.send_on_path(index, &wire::bfd::write(&control), header);
+        self.update_path_counters(index, |it| {
+            it.count_many(PathCounter::SentHello, is_sent.into())
+        });
+        if let Some((_, waiting)) = self.state.svr.machines.get_mut(index) {
             *waiting = (!is_sent).then_some(control);
         }
     }
 
-    fn anew_ms(&self, peer: &Name) -> Option<u32> {
+    fn restart_age_ms(&self, peer: &Name) -> Option<u32> {
         let shared = &self.env.shared;
-        let since = shared.peers.load().spoken_since;
-        let since = since.filter(|_| shared.inherited_peers.lacks(peer))?;
+        let since = shared.peers.load().active_since;
+        let since = since.filter(|_| shared.inherited_peers.is_missing(peer))?;
         let age = self.env.now.saturating_since(since);
         Some(u32::try_from(age.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// Sends metadata behind `front`; whether that could be done.
-    fn send_on(&mut self, place: usize, front: &[u8], header: Header<'_>) -> bool {
+    /// Sends signed metadata, preceded by `front`, on the path at `index`. Returns whether it was sent.
+    fn send_on_path(&mut self, index: usize, front: &[u8], header: Header<'_>) -> bool {
         let peers = self.env.shared.peers.load_full();
-        let path = peers.paths.get(place);
-        let Some((path, by)) = path.and_then(|path| Some((path, self.beside(path)?))) else {
+        let path = peers.paths.get(index);
+        let Some((path, channel)) =
+            path.and_then(|path| Some((path, self.out_of_band_route(path)?)))
+        else {
             return false;
         };
         let svr = &mut self.state.svr;
         svr.payload.clear();
         svr.payload.extend(front);
-        let sealed = svr.seal((self.env, path), (header, &Attributes::default()), &[]);
-        sealed.is_ok() && self.send_signed(&by)
+        let sealed = svr.append_signed((self.env, path), (header, &Attributes::default()), &[]);
+        sealed.is_ok() && self.send_signed(&channel)
     }
 
-    fn publish(&mut self) {
+    fn publish_peers(&mut self) {
         let (env, plan) = (self.env, &self.env.topology.plan.peers);
         let former = env.shared.peers.load();
-        // Each path meets a peer's new process at a time of its own, and a session's words are in one order on all of them.
-        // That goes on when a path is taken away: with an earlier time nothing that the peer says would be news.
+        // Each path detects a peer's restart at a different time, but a session's messages need one order over all
+        // paths, so use the latest time. Removed paths count too: with an earlier time, all of the peer's messages
+        // would look stale.
         let mut met = BTreeMap::new();
         let machines = self.state.svr.machines.iter();
         let now = machines.map(|(it, _)| (&it.plan().peer, it.state().met_at));
@@ -298,19 +316,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         let kept = former
             .paths
             .iter()
-            .filter(|_| !has_role || former.spoken_since.is_some());
+            .filter(|_| !has_role || former.active_since.is_some());
         let mut guards: BTreeMap<_, _> = kept
             .map(|it| (it.plan.peer.clone(), Arc::clone(&it.replay)))
             .collect();
-        let path = |(place, plan): (usize, &Arc<svr::PathPlan>)| {
-            let machine = self.state.svr.machines.get(place);
+        let path = |(index, plan): (usize, &Arc<svr::PathPlan>)| {
+            let machine = self.state.svr.machines.get(index);
             let known = former.paths.iter().find(|it| it.plan.is_same(plan));
             let state = machine.map_or(PathState::unknown(plan, env.now), |(it, _)| it.state());
             let horizon_us = plan.security.first_horizon_us(env.unix_ms);
             let guard = guards
                 .entry(plan.peer.clone())
                 .or_insert_with(|| Arc::new(ReplayGuard::new(horizon_us, env.now)));
-            KnownPath {
+            PathSnapshot {
                 plan: Arc::clone(plan),
                 replay: Arc::clone(guard),
                 mtu: known.map(|it| Arc::clone(&it.mtu)).unwrap_or_default(),
@@ -318,44 +336,46 @@ impl<O: Outbox> Pipeline<'_, O> {
                     met_at: met.get(&plan.peer).map_or(state.met_at, |it| *it),
                     ..state
                 },
-                tally: known.map(|it| Arc::clone(&it.tally)).unwrap_or_default(),
+                counters: known.map(|it| Arc::clone(&it.counters)).unwrap_or_default(),
             }
         };
         env.shared.peers.store(Arc::new(Peers {
             plan: Arc::clone(plan),
             paths: plan.paths.iter().enumerate().map(path).collect(),
-            spoken_since: has_role.then(|| former.spoken_since.unwrap_or(env.now)),
+            active_since: has_role.then(|| former.active_since.unwrap_or(env.now)),
         }));
-        self.divert();
+        self.divert_failed_paths();
         self.out.wake_all();
     }
 }
 
-fn hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
+fn parse_hello(control: Control, from: Endpoint, header: &Header<'_>) -> Option<Hello> {
     Some(Hello {
         control,
         from,
         speaker: header.speaker?,
-        anew: header.anew_ms.map(|it| Duration::from_millis(it.into())),
+        fresh_start_age: header
+            .restarted_ms
+            .map(|it| Duration::from_millis(it.into())),
         sent_us: header.sent_us?,
         observed: header.observed,
         capabilities: header.capabilities.unwrap_or_default(),
     })
 }
 
-fn report(path: &KnownPath, before: &PathState) {
+fn report_path_change(path: &PathSnapshot, before: &PathState) {
     let (peer, interface, now) = (&path.plan.peer, &path.plan.interface_name, &path.state);
-    // To who hears it for the first time every new router has begun anew.
+    // On first contact every new router looks restarted, which is not reported.
     if now.lost_at != before.lost_at && before.observed.is_some() {
-        path.tally.count(Count::PeerLost);
+        path.counters.count(PathCounter::PeerLost);
         tracing::warn!(%peer, %interface, "peer restarted and may have lost its sessions");
     }
     if now.remapped_at != before.remapped_at {
         let address = now.remote;
         tracing::info!(%peer, %interface, %address, "peer's NAT port changed");
     }
-    if now.status == Status::Down && matches!(before.status, Status::Up | Status::Held) {
-        path.tally.count(Count::Flap);
+    if now.status == Status::Down && matches!(before.status, Status::Up | Status::HoldDown) {
+        path.counters.count(PathCounter::Flap);
     }
     if now.status != before.status {
         let (address, status) = (now.remote, now.status.as_str());

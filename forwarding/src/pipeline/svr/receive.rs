@@ -1,100 +1,106 @@
 //! Authenticates packets from peers, rejects replays and finds their session.
 
-use session::table::{Hit, Slot};
+use session::table::{SessionMatch, Slot};
 use svr::Recovery;
-use svr::dialogue::{Event, Say, Stamp};
-use svr::waypoint::Wayport;
-use types::{DropReason, End, FlowKey, Protocol};
-use wire::svr::{Block, Control, Header, MARKER, PORT, has_cookie};
+use svr::session_handshake::{Event, MessageStamp, MetadataMessage};
+use svr::waypoint::WaypointPort;
+use types::{DropReason, FlowKey, Protocol, SvrRole};
+use wire::svr::{Block, Control, EMPTY_METADATA, Header, PORT, has_cookie};
 
 use super::message::VerifiedMetadata;
-use super::send::Channel;
+use super::send::PacketRoute;
 use crate::model::plan::Interface;
 use crate::peers::replay::{ContextId, ReplayGuard};
-use crate::peers::{Count, KnownPath};
+use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, Stage};
 use crate::state::steering::Arrival;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// Deals with a packet that has metadata, or comes between waypoints without a session; `None` of all others.
-    pub(in crate::pipeline) fn of_a_peer(
+    /// Handles a packet that has metadata, is encrypted, or arrives on waypoints without a session. Returns `None` for
+    /// all other packets.
+    pub(in crate::pipeline) fn handle_peer_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-        known: Option<Hit>,
+        known: Option<SessionMatch>,
     ) -> Option<Result<Outcome, DropReason>> {
-        if let Some(hit) = known.filter(|hit| self.peered(hit.slot).is_some()) {
-            return self.between_waypoints(interface, packet, key, hit);
+        if let Some(hit) = known.filter(|hit| self.peer_session(hit.slot).is_some()) {
+            return self.handle_peer_session_packet(interface, packet, key, hit);
         }
-        self.peers().at(interface.plan.giid, key.dst.ip).next()?;
+        self.peers()
+            .paths_at(interface.plan.giid, key.dst.ip)
+            .next()?;
         let is_whole = packet.ip.fragment.is_none();
-        // Also if source NAT has given this port to somebody.
+        // This applies even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
-            return self.at_the_port(interface, packet, key);
+            return self.handle_out_of_band(interface, packet, key);
         }
         if known.is_some() {
             return None;
         }
-        self.lane_of(interface, key)?;
-        if let Some(elsewhere) = self.if_translated(packet, key).transpose() {
+        self.waypoint_bucket(interface, key)?;
+        if let Some(elsewhere) = self.steer_if_nat_mapped(packet, key).transpose() {
             return Some(elsewhere);
         }
         let (_, payload) = packet.ip.split(packet.frame);
-        if is_whole && has_cookie(payload) && !payload.starts_with(&MARKER) {
-            return Some(self.hear_of_session(interface, packet, key, None));
+        if is_whole && has_cookie(payload) && !payload.starts_with(&EMPTY_METADATA) {
+            return Some(self.receive_session_metadata(interface, packet, key, None));
         }
-        let mut paths = self.peers().at(interface.plan.giid, key.dst.ip);
+        let mut paths = self.peers().paths_at(interface.plan.giid, key.dst.ip);
         let path = paths.find(|path| path.leads_to(key.src.ip))?;
-        Some(self.unknown(packet, key, path))
+        Some(self.handle_unknown_waypoint(packet, key, path))
     }
 
-    /// A packet of a session that has a peer; `None` if it is the other side's, or plain.
-    fn between_waypoints(
+    /// Handles a packet of an SVR session. Returns `None` if it travels towards the peer, or needs only normal
+    /// translation.
+    fn handle_peer_session_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-        hit: Hit,
+        hit: SessionMatch,
     ) -> Option<Result<Outcome, DropReason>> {
-        self.check_side(hit, interface).ok()?;
+        self.check_arrival_interface(hit, interface).ok()?;
         if self.state.table.get(hit.slot)?.goes_to_peer(hit.direction) {
             return None;
         }
         let (_, payload) = packet.ip.split(packet.frame);
         let is_marked = packet.ip.fragment.is_none() && has_cookie(payload);
-        if is_marked && !payload.starts_with(&MARKER) {
-            return Some(self.hear_of_session(interface, packet, key, Some(hit.slot)));
+        if is_marked && !payload.starts_with(&EMPTY_METADATA) {
+            return Some(self.receive_session_metadata(interface, packet, key, Some(hit.slot)));
         }
         if self.state.table.get(hit.slot)?.is_encrypted() {
             return Some(self.receive_encrypted(packet, hit, 0..payload.len()));
         }
-        self.converse(hit.slot, Event::Plain);
-        let data = MARKER.len()..payload.len();
-        is_marked.then(|| self.pass_on(packet, hit, data))
+        self.step_handshake(hit.slot, Event::PlainPacket);
+        let data = EMPTY_METADATA.len()..payload.len();
+        is_marked.then(|| self.forward_payload(packet, hit, data))
     }
 
-    /// A peer's packet without metadata whose session is not known, or not yet.
-    fn unknown(
+    /// Handles a peer's packet that has neither metadata nor a session: requests metadata if configured, and holds
+    /// non-TCP packets for a late context.
+    fn handle_unknown_waypoint(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
-        path: &KnownPath,
+        path: &PathSnapshot,
     ) -> Result<Outcome, DropReason> {
         if self.peers().plan.recovery == Recovery::PacketBased {
-            self.ask_for_metadata(packet, key, path);
+            self.request_metadata(packet, key, path);
         }
-        if key.protocol == Protocol::TCP || !self.state.svr.early.has_room() {
+        if key.protocol == Protocol::TCP || !self.state.svr.reorder_queue.has_capacity() {
             return Err(DropReason::UnknownWaypoint);
         }
-        let input = self.set_aside(packet, key);
-        self.state.svr.early.hold(input);
+        let input = self.copy_for_queue(packet, key);
+        self.state.svr.reorder_queue.hold(input);
         Ok(Outcome::Waiting)
     }
 
-    /// A packet from a peer's address may be of an ordinary session there, whose source has got a port like a waypoint's.
-    fn if_translated(
+    /// Steers a packet by its NAT mapping if it belongs to an ordinary session with the peer's address, whose NAT port
+    /// is in the waypoint range.
+    fn steer_if_nat_mapped(
         &mut self,
         packet: &mut Packet<'_>,
         key: &FlowKey,
@@ -105,46 +111,59 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(None);
         }
         let owner = steering.shard(key, Arrival::Outside);
-        self.give(owner, packet, Stage::Home(*key))
+        self.hand_to_shard(owner, packet, Stage::AtOwner(*key))
     }
 
-    /// What comes beside sessions goes to the first shard if it is about a path, else to that of its lane.
-    fn at_the_port(
+    /// Steers an out-of-band packet: to the first shard if it concerns a path, otherwise to the shard of its waypoint
+    /// port.
+    fn handle_out_of_band(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
         let (_, payload) = packet.ip.split(packet.frame);
-        let wayport = Block::read(payload).ok().and_then(|it| it.header.wayport);
-        let Some(lane) = wayport.and_then(Wayport::new).map(Wayport::lane) else {
-            return self.about_a_path(interface, packet, key);
+        let waypoint_port = Block::read(payload)
+            .ok()
+            .and_then(|it| it.header.responder_port);
+        let Some(lane) = waypoint_port
+            .and_then(WaypointPort::new)
+            .map(WaypointPort::hash_bucket)
+        else {
+            return self.handle_path_packet(interface, packet, key);
         };
         let steering = &self.env.shared.steering;
-        // Its session may be on its way between two shards; the peer says it again.
-        if steering.is_moving() {
+        // The session may be migrating between shards. The peer retransmits.
+        if steering.is_migrating() {
             return Some(Err(DropReason::SessionAwaited));
         }
         let owner = steering.shard(key, Arrival::Waypoint(lane));
-        let elsewhere = self.give(owner, packet, Stage::Home(*key)).transpose();
-        Some(elsewhere.unwrap_or_else(|| self.hear_of_session(interface, packet, key, None)))
+        let elsewhere = self
+            .hand_to_shard(owner, packet, Stage::AtOwner(*key))
+            .transpose();
+        Some(
+            elsewhere
+                .unwrap_or_else(|| self.receive_session_metadata(interface, packet, key, None)),
+        )
     }
 
-    /// A packet with signed metadata, which has come between the waypoints of the session `on`, of none, or beside them.
-    fn hear_of_session(
+    /// Handles a packet with signed session metadata. `matched` is the session on whose waypoints it arrived, if any.
+    fn receive_session_metadata(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
-        on: Option<Slot>,
+        matched: Option<Slot>,
     ) -> Result<Outcome, DropReason> {
-        let mut clear = std::mem::take(&mut self.state.svr.clear);
-        let heard = self.understand((interface, packet), key, on, &mut clear);
-        self.state.svr.clear = clear;
-        let (step, context) = heard?;
+        let mut clear = std::mem::take(&mut self.state.svr.plaintext);
+        let processed = self.process_metadata((interface, packet), key, matched, &mut clear);
+        self.state.svr.plaintext = clear;
+        let (step, context) = processed?;
         let outcome = match step {
             NextStep::Data { hit, data, .. }
-                if self.peered(hit.slot).is_some_and(|(_, it)| it.encrypted) =>
+                if self
+                    .peer_session(hit.slot)
+                    .is_some_and(|(_, it)| it.encrypted) =>
             {
                 self.receive_encrypted(packet, hit, data)
             }
@@ -156,150 +175,158 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             } => {
                 packet.ip.ttl = ttl;
                 match number {
-                    Some(number) => self.pass_on_once(packet, hit, number, data),
-                    None => self.pass_on(packet, hit, data),
+                    Some(number) => self.forward_deduplicated(packet, hit, number, data),
+                    None => self.forward_payload(packet, hit, data),
                 }
             }
-            NextStep::Nothing(outcome) => Ok(outcome),
+            NextStep::Done(outcome) => Ok(outcome),
         };
-        // A packet that waits passes here again.
+        // A queued packet passes here again, so its context is not recorded yet.
         if let Some((guard, id)) = context.filter(|_| outcome != Ok(Outcome::Waiting)) {
             guard.record(id);
         }
         outcome
     }
 
-    /// Finds the path of unverified metadata, and refuses what needs no signature check.
+    /// Finds the path of unverified metadata, and applies the checks that need no signature verification.
     fn path_of_sender(
         &self,
         interface: &Interface,
         header: &Header<'_>,
         key: &FlowKey,
-        on: Option<Slot>,
-    ) -> Result<&'a KnownPath, DropReason> {
+        matched: Option<Slot>,
+    ) -> Result<&'a PathSnapshot, DropReason> {
         let sender = self.sender(header).ok_or(DropReason::UnknownPeer)?;
-        let near = (interface.plan.giid, key.dst.ip);
-        let path = self.peers().between(near, (sender, key.src.ip));
+        let local = (interface.plan.giid, key.dst.ip);
+        let path = self.peers().path_between(local, (sender, key.src.ip));
         let path = path.ok_or(DropReason::UnknownPeer)?;
-        // The cheapest refusal first: this is what a flood of forged requests meets.
-        if header.control == Some(Control::EnableMetadata) && on.is_none() && key.dst.port != PORT {
-            path.tally.count(Count::Stale);
+        // The cheapest check comes first, because it stops a flood of forged requests.
+        if header.control == Some(Control::EnableMetadata)
+            && matched.is_none()
+            && key.dst.port != PORT
+        {
+            path.counters.count(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
-        // Whoever has overheard a word could else say it first, or open its session for an address of his own.
-        if on.is_none() && !path.leads_to(key.src.ip) {
-            path.tally.count(Count::Stale);
+        // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
+        if matched.is_none() && !path.leads_to(key.src.ip) {
+            path.counters.count(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
         Ok(path)
     }
 
-    fn understand(
+    fn process_metadata(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
         key: &FlowKey,
-        on: Option<Slot>,
+        matched: Option<Slot>,
         clear: &mut Vec<u8>,
     ) -> Result<(NextStep, Option<NewContext<'a>>), DropReason> {
         let (_, payload) = packet.ip.split(packet.frame);
         let block = Block::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
-        let path = self.path_of_sender(interface, &header, key, on)?;
+        let path = self.path_of_sender(interface, &header, key, matched)?;
         let opened = path
             .plan
             .security
             .open(payload, &block, self.env.unix_ms, clear);
-        let (attributes, data) = opened.inspect_err(|_| path.tally.count(Count::Forged))?;
-        let word = VerifiedMetadata {
+        let (attributes, data) =
+            opened.inspect_err(|_| path.counters.count(PathCounter::Forged))?;
+        let metadata = VerifiedMetadata {
             header,
             attributes,
             path,
             key: *key,
         };
-        let (context, is_list) = (
-            word.context_id(),
+        let (context, is_inventory) = (
+            metadata.context_id(),
             header.control == Some(Control::INVENTORY),
         );
-        let is_old = word.stamp().sent_us < self.horizon_us(path);
-        if is_list && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
-            path.tally.count(Count::Stale);
+        let is_old = metadata.stamp().sent_us < self.horizon_us(path);
+        if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
+            path.counters.count(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
-        if is_list {
+        if is_inventory {
             self.state
                 .svr
                 .inventory
                 .receive(&path.plan.peer, data, self.env.now);
-            self.state.svr.keep_watch(self.env.now);
-            return Ok((NextStep::Nothing(Outcome::Consumed), None));
+            self.state.svr.keep_monitoring(self.env.now);
+            return Ok((NextStep::Done(Outcome::Consumed), None));
         }
-        let slot = self.act_on((interface, packet), &word, on);
+        let slot = self.apply_metadata((interface, packet), &metadata, matched);
         if slot == Err(DropReason::MetadataStale) {
-            path.tally.count(Count::Stale);
+            path.counters.count(PathCounter::Stale);
         }
         let Some(slot) = slot? else {
-            return Ok((NextStep::Nothing(Outcome::Waiting), None));
+            return Ok((NextStep::Done(Outcome::Waiting), None));
         };
-        path.tally.count(Count::Removed);
-        let end = self.peered(slot).map(|(_, peering)| peering.end);
-        let carries = header.control.is_none() && (!word.is_beside() || word.is_numbered());
+        path.counters.count(PathCounter::MetadataRemoved);
+        let end = self.peer_session(slot).map(|(_, peering)| peering.end);
+        let carries = header.control.is_none()
+            && (!metadata.is_out_of_band() || metadata.has_sequence_number());
         let begin = payload.len() - block.rest.len();
         let step = match end.zip(header.ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.from_peer();
                 NextStep::Data {
-                    hit: Hit { slot, direction },
+                    hit: SessionMatch { slot, direction },
                     ttl,
-                    number: header.sequence.map(|it| (it, word.stamp())),
+                    number: header.sequence.map(|it| (it, metadata.stamp())),
                     data: begin..begin + data.len(),
                 }
             }
-            None => NextStep::Nothing(Outcome::Consumed),
+            None => NextStep::Done(Outcome::Consumed),
         };
         Ok((step, context.map(|it| (&*path.replay, it))))
     }
 
-    /// The session that a word is about, once it has been told; `None` if that has to wait to be opened.
-    fn act_on(
+    /// Applies verified metadata to its session, and returns that session; `None` if the packet was queued under
+    /// overload.
+    fn apply_metadata(
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
-        word: &VerifiedMetadata<'_>,
-        on: Option<Slot>,
+        metadata: &VerifiedMetadata<'_>,
+        matched: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
-        let event = word.event().ok_or(DropReason::MetadataMalformed)?;
-        let named = word.header.wayport.and_then(Wayport::new);
-        if !word.is_beside() && named != Wayport::of_arriving(&word.key) {
+        let event = metadata.event().ok_or(DropReason::MetadataMalformed)?;
+        let named = metadata.header.responder_port.and_then(WaypointPort::new);
+        if !metadata.is_out_of_band() && named != WaypointPort::of_arriving(&metadata.key) {
             return Err(DropReason::MetadataStale);
         }
-        if let Some(slot) = on.filter(|slot| self.asks_about_another(*slot, word, event)) {
-            self.reopen(packet, word, slot);
+        if let Some(slot) =
+            matched.filter(|slot| self.is_request_for_other_flow(*slot, metadata, event))
+        {
+            self.reply_with_context(packet, metadata, slot);
             return Err(DropReason::MetadataStale);
         }
-        let slot = if word.is_context() {
-            let Some(slot) = self.accept((interface, packet), word, on)? else {
+        let slot = if metadata.is_context() {
+            let Some(slot) = self.accept_context((interface, packet), metadata, matched)? else {
                 return Ok(None);
             };
             self.state
                 .svr
-                .early
-                .release(&word.key, &mut self.state.next);
+                .reorder_queue
+                .release(&metadata.key, &mut self.state.follow_ups);
             slot
-        } else if let Some(slot) = self.meant_by(word, on, event) {
+        } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
         } else {
             let is_packet_based = self.peers().plan.recovery == Recovery::PacketBased;
-            if event == Event::Check && self.peers().recovers()
-                || event == Event::Plain && is_packet_based && !word.is_beside()
+            if event == Event::Check && self.peers().is_recovery_enabled()
+                || event == Event::PlainPacket && is_packet_based && !metadata.is_out_of_band()
             {
-                self.ask_for_metadata(packet, &word.key, word.path);
+                self.request_metadata(packet, &metadata.key, metadata.path);
                 return Err(DropReason::UnknownWaypoint);
             }
             return Err(DropReason::MetadataStale);
         };
-        if event == Event::Plain {
-            // A copy does not show that the waypoints work.
-            if !word.is_beside() {
-                self.converse(slot, event);
+        if event == Event::PlainPacket {
+            // An out-of-band duplicate does not prove that the session's waypoints work.
+            if !metadata.is_out_of_band() {
+                self.step_handshake(slot, event);
             }
             return Ok(Some(slot));
         }
@@ -307,76 +334,92 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .state
             .table
             .dialogue(slot)
-            .is_some_and(|it| it.is_news(word.stamp()))
+            .is_some_and(|it| it.accept_if_newest(metadata.stamp()))
         {
-            // Packets overtake each other, and wait for neighbours: their data goes on, and what they say does not count.
-            return word
+            // Packets can be reordered or delayed. The data of an outdated one is forwarded, but its metadata is
+            // ignored.
+            return metadata
                 .header
                 .control
                 .map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
         }
-        self.react(packet, word, slot, event)?;
-        if word.is_context() && word.is_guessed() && word.attributes.forward.is_some() {
-            self.converse(slot, Event::Left);
+        self.handle_session_event(packet, metadata, slot, event)?;
+        if metadata.is_context()
+            && metadata.is_view_inferred()
+            && metadata.attributes.forward.is_some()
+        {
+            self.step_handshake(slot, Event::WaypointsAbandoned);
         }
         Ok(Some(slot))
     }
 
-    /// The session of a word that opens none.
-    fn meant_by(
+    /// Finds the existing session that metadata without a full context refers to.
+    fn find_referenced_session(
         &self,
-        word: &VerifiedMetadata<'_>,
-        on: Option<Slot>,
+        metadata: &VerifiedMetadata<'_>,
+        matched: Option<Slot>,
         event: Event,
     ) -> Option<Slot> {
-        let beside = || self.holder_of(word).filter(|_| word.is_beside());
-        let slot = on.or_else(beside)?;
-        let (_, peering) = self.peered(slot)?;
-        // Who asks for metadata need not know which session it is, and may not have heard of its last move.
-        let is_its = match (event, word.attributes.uuid) {
-            (Event::Enable, None) => true,
-            (Event::Enable, Some(uuid)) => uuid == peering.uuid,
-            (Event::Plain, uuid) => {
-                uuid == Some(peering.uuid) && word.context() == Some((peering.end, peering.context))
-            }
-            (Event::Left, uuid) => {
-                uuid == Some(peering.uuid) && word.attributes.moves > Some(peering.moves)
-            }
-            (_, uuid) => (uuid, word.attributes.moves) == (Some(peering.uuid), Some(peering.moves)),
+        let out_of_band = || {
+            self.find_by_context(metadata)
+                .filter(|_| metadata.is_out_of_band())
         };
-        (is_its && peering.peer == word.path.plan.peer).then_some(slot)
+        let slot = matched.or_else(out_of_band)?;
+        let (_, peering) = self.peer_session(slot)?;
+        // The sender of an enable-metadata request may not know the session's UUID or its latest move.
+        let is_match = match (event, metadata.attributes.uuid) {
+            (Event::EnableMetadata, None) => true,
+            (Event::EnableMetadata, Some(uuid)) => uuid == peering.uuid,
+            (Event::PlainPacket, uuid) => {
+                uuid == Some(peering.uuid)
+                    && metadata.context() == Some((peering.end, peering.context))
+            }
+            (Event::WaypointsAbandoned, uuid) => {
+                uuid == Some(peering.uuid) && metadata.attributes.moves > Some(peering.moves)
+            }
+            (_, uuid) => {
+                (uuid, metadata.attributes.moves) == (Some(peering.uuid), Some(peering.moves))
+            }
+        };
+        (is_match && peering.peer == metadata.path.plan.peer).then_some(slot)
     }
 
-    fn react(
+    fn handle_session_event(
         &mut self,
         packet: &Packet<'_>,
-        word: &VerifiedMetadata<'_>,
+        metadata: &VerifiedMetadata<'_>,
         slot: Slot,
         event: Event,
     ) -> Result<(), DropReason> {
-        if event == Event::Enable {
-            // Beside the session it is a responder whose path is down, which is no recovery.
-            if !self.peers().recovers() && !word.is_beside() {
+        if event == Event::EnableMetadata {
+            // Out of band, the request comes from a responder whose path is down, and is not session recovery.
+            if !self.peers().is_recovery_enabled() && !metadata.is_out_of_band() {
                 return Err(DropReason::MetadataStale);
             }
-            word.path.tally.count(Count::ReceivedEnable);
-        } else if event != Event::Left {
-            self.state.table.amend(slot, |it| {
-                it.far = word.far(it.end).or(it.far);
-                if it.end == End::Responder && word.is_context() {
-                    it.second = word.second();
+            metadata.path.counters.count(PathCounter::ReceivedEnable);
+        } else if event != Event::WaypointsAbandoned {
+            self.state.table.update_peering(slot, |it| {
+                it.remote = metadata.remote_state(it.end).or(it.remote);
+                if it.end == SvrRole::Responder && metadata.is_context() {
+                    it.duplicate_path = metadata.duplicate_path();
                 }
             });
         }
-        let Some(say) = self.converse(slot, event) else {
+        let Some(signal) = self.step_handshake(slot, event) else {
             return Ok(());
         };
-        let answer = match word.header.numbers.filter(|_| say == Say::Context) {
-            Some(numbers) => self.path_of(slot).zip(self.within(slot, numbers.back())),
-            None => Some(word.path).zip(Channel::back(packet.ingress, &packet.ip)),
+        let reply_route = match metadata
+            .header
+            .numbers
+            .filter(|_| signal == MetadataMessage::Context)
+        {
+            Some(numbers) => self
+                .path_of(slot)
+                .zip(self.in_band_route(slot, numbers.reversed())),
+            None => Some(metadata.path).zip(PacketRoute::reply_to(packet.ingress, &packet.ip)),
         };
-        if let Some((path, by)) = answer {
-            self.say((slot, path), say, &by);
+        if let Some((path, channel)) = reply_route {
+            self.send_metadata((slot, path), signal, &channel);
         }
         Ok(())
     }
@@ -387,13 +430,13 @@ type NewContext<'a> = (&'a ReplayGuard, ContextId);
 
 /// The work that remains after metadata has been processed.
 enum NextStep {
-    /// This part of the payload goes on in its session, as if it had come with this TTL.
+    /// Forward the range `data` of the payload in the session, with this TTL.
     Data {
-        hit: Hit,
+        hit: SessionMatch,
         ttl: u8,
-        /// Of a packet that comes two ways.
-        number: Option<(u64, Stamp)>,
+        /// The sequence number of a duplicated packet.
+        number: Option<(u64, MessageStamp)>,
         data: core::ops::Range<usize>,
     },
-    Nothing(Outcome),
+    Done(Outcome),
 }

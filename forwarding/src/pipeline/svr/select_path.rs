@@ -2,35 +2,36 @@
 
 use session::policy::{Ingress, Route, Verdict};
 use session::table::{Hops, Session, Slot};
-use svr::dialogue::{Event, Say};
-use svr::waypoint::Wayport;
-use svr::{Preference, Status};
-use types::peering::View;
-use types::{Direction, DropReason, End, Endpoint, FlowKey, Hop, Peering, Protocol};
-use wire::svr::Numbers;
+use svr::session_handshake::{Event, MetadataMessage};
+use svr::waypoint::WaypointPort;
+use svr::{PathPreference, Status};
+use types::peering::WaypointPair;
+use types::{Direction, DropReason, Endpoint, FlowKey, Hop, Peering, Protocol, SvrRole};
+use wire::svr::TcpNumbers;
 
 use crate::model::plan::Interface;
-use crate::peers::{Count, KnownPath};
-use crate::pipeline::classify::Wiring;
+use crate::peers::{PathCounter, PathSnapshot};
+use crate::pipeline::classify::SessionSetup;
 use crate::pipeline::decision::{CurrentPath, Delivery, ingress};
-use crate::pipeline::revalidate::hidden_by;
+use crate::pipeline::revalidate::source_nat_address_of;
 use crate::pipeline::{Pipeline, Revalidated};
-use crate::state::local::share;
+use crate::state::local::shard_limit;
 use crate::state::outbox::Outbox;
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// How the session goes that begins with `key`.
-    pub(in crate::pipeline) fn wire_to_peer(
+    /// Selects the path and waypoints of a new session with the flow `key` towards an SVR peer.
+    pub(in crate::pipeline) fn setup_peer_session(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
-        preference: &Preference,
+        preference: &PathPreference,
         encrypted: bool,
-    ) -> Result<Wiring, DropReason> {
+    ) -> Result<SessionSetup, DropReason> {
         let reverse = self.env.decider().reverse_hop(interface, key)?;
-        let is_able = |it: &KnownPath| !encrypted || it.state.may_encrypt();
-        let Some(path) = self.best_path(preference, key, |it| is_able(it) && self.has_room(it))
-        else {
+        let is_able = |it: &PathSnapshot| !encrypted || it.state.may_encrypt();
+        let Some(path) = self.best_path(preference, key, |it| {
+            is_able(it) && self.has_free_waypoints(it)
+        }) else {
             self.best_path(preference, key, |_| true)
                 .ok_or(DropReason::PeerDown)?;
             let full = self.best_path(preference, key, is_able);
@@ -39,17 +40,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             }));
         };
         let peering = Peering {
-            end: End::Initiator,
+            end: SvrRole::Initiator,
             peer: path.plan.peer.clone(),
-            uuid: uuid(),
+            uuid: random_uuid(),
             context: *key,
             moves: 0,
-            far: None,
-            second: self.choose_second(preference, key, path),
+            remote: None,
+            duplicate_path: self.choose_duplicate_path(preference, key, path),
             encrypted,
         };
-        let (view, forward) = self.waypoints(path, key, peering.transport())?;
-        Ok(Wiring {
+        let (view, forward) = self.allocate_waypoints(path, key, peering.transport())?;
+        Ok(SessionSetup {
             ingress: interface.plan.giid,
             forward: *key,
             reverse: view.arriving(peering.transport()),
@@ -58,18 +59,19 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         })
     }
 
-    /// What plan and paths mean for a session that has a peer. If that is other waypoints, it has them afterwards.
-    pub(in crate::pipeline) fn follow_paths(&mut self, slot: Slot) -> Revalidated {
-        // The first shard has not taken over the plan yet, or this one has not: it is asked again when both have.
+    /// Revalidates an SVR session against the plan and the path states, and moves it to other waypoints if necessary.
+    pub(in crate::pipeline) fn revalidate_peer_session(&mut self, slot: Slot) -> Revalidated {
+        // The first shard or this one has not applied the new plan yet. The session is revalidated again once both
+        // have.
         if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.peers) {
-            return Revalidated::Stays;
+            return Revalidated::Unchanged;
         }
-        let fate = match self.peered(slot).map(|(_, peering)| peering.end) {
-            Some(End::Initiator) => self.as_initiator(slot),
-            Some(End::Responder) => self.as_responder(slot),
+        let result = match self.peer_session(slot).map(|(_, peering)| peering.end) {
+            Some(SvrRole::Initiator) => self.revalidate_as_initiator(slot),
+            Some(SvrRole::Responder) => self.revalidate_as_responder(slot),
             None => None,
         };
-        fate.unwrap_or(Revalidated::Ends)
+        result.unwrap_or(Revalidated::Ended)
     }
 
     /// Classifies a session again. Returns `None` if it is denied, or if its encryption would change.
@@ -89,13 +91,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .then_some((verdict, delivery))
     }
 
-    fn as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
+    fn revalidate_as_initiator(&mut self, slot: Slot) -> Option<Revalidated> {
         let env = self.env;
-        let (session, peering) = self.peered(slot)?;
-        let (context, now) = (peering.context, session.hops());
+        let (session, peering) = self.peer_session(slot)?;
+        let (context, current_hops) = (peering.context, session.hops());
         let home = env
             .topology
-            .by_giid(session.arrives_at(Direction::Forward))?;
+            .by_giid(session.ingress_interface(Direction::Forward))?;
         let (verdict, _) = self.verdict_of(session, &ingress(home), None)?;
         let Route::Peers(preference) = verdict.route else {
             return None;
@@ -104,71 +106,75 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .env
             .decider()
             .reverse_hop(home, &context)
-            .unwrap_or(now.reverse.closed());
+            .unwrap_or(current_hops.reverse.closed());
         let present = self.path_of(slot);
-        // No limit keeps a session on a path that is gone.
+        // A session leaves a failed path even if the other paths are at their waypoint limit.
         let is_gone = present
             .is_none_or(|it| it.state.status == Status::Down || !preference.allows(&it.plan));
-        let is_able = |it: &KnownPath| !peering.encrypted || it.state.may_encrypt();
-        let best = self.best_path(preference, &context, |it| is_able(it) && self.has_room(it));
+        let is_able = |it: &PathSnapshot| !peering.encrypted || it.state.may_encrypt();
+        let best = self.best_path(preference, &context, |it| {
+            is_able(it) && self.has_free_waypoints(it)
+        });
         let best =
             best.or_else(|| self.best_path(preference, &context, |it| is_gone && is_able(it)));
-        let leaves = |to: &&KnownPath| {
+        let leaves = |to: &&PathSnapshot| {
             present.is_none_or(|from| {
-                preference.moves((&from.plan, &from.state), (&to.plan, &to.state))
+                preference.should_move((&from.plan, &from.state), (&to.plan, &to.state))
             })
         };
-        let remote = session.view(End::Initiator).peer.ip;
+        let remote = session.view(SvrRole::Initiator).peer.ip;
         let has_roamed =
-            |it: &&KnownPath| it.state.status == Status::Up && it.state.remote.ip != remote;
+            |it: &&PathSnapshot| it.state.status == Status::Up && it.state.remote.ip != remote;
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
             return Some(
-                self.move_to(slot, (to, preference), reverse)
-                    .map_or(Revalidated::Stays, |()| Revalidated::Rewired),
+                self.move_to_path(slot, (to, preference), reverse)
+                    .map_or(Revalidated::Unchanged, |()| Revalidated::WaypointsChanged),
             );
         }
         let present = present.filter(|it| preference.allows(&it.plan))?;
-        let forward = self.hop_on(present, &session.outgoing(Direction::Forward));
-        let forward = forward.unwrap_or(now.forward.closed());
-        let second = self.choose_second(preference, &context, present);
-        // A node that has just taken over has not heard yet what its paths are called.
-        let is_sure = || {
+        let forward = self.hop_on(present, &session.outgoing_key(Direction::Forward));
+        let forward = forward.unwrap_or(current_hops.forward.closed());
+        let second = self.choose_duplicate_path(preference, &context, present);
+        // A node that has just taken over has not yet learned the IDs of its paths.
+        let are_paths_known = || {
             self.peers()
                 .usable(peering.peer.as_str())
                 .all(|it| it.state.status != Status::Unknown)
         };
-        if second != peering.second && !is_gone && is_sure() {
-            self.state.table.amend(slot, |it| it.second = second);
-            self.announce(slot, present);
+        if second != peering.duplicate_path && !is_gone && are_paths_known() {
+            self.state
+                .table
+                .update_peering(slot, |it| it.duplicate_path = second);
+            self.announce_context(slot, present);
         }
-        Some(fate(now, Hops { forward, reverse }))
+        Some(compare_hops(current_hops, Hops { forward, reverse }))
     }
 
-    fn as_responder(&mut self, slot: Slot) -> Option<Revalidated> {
-        let (session, peering) = self.peered(slot)?;
-        let (context, now) = (peering.context, session.hops());
+    fn revalidate_as_responder(&mut self, slot: Slot) -> Option<Revalidated> {
+        let (session, peering) = self.peer_session(slot)?;
+        let (context, current_hops) = (peering.context, session.hops());
         let from = Ingress {
-            interface: session.arrives_at(Direction::Forward),
+            interface: session.ingress_interface(Direction::Forward),
             tenant: session.tenant(),
         };
         let (_, delivery) = self.verdict_of(session, &from, Some(CurrentPath::of(session)))?;
         let forward = match self.env.peer_egress(&delivery, &context) {
-            Ok((hop, external)) if external == hidden_by(session) => hop,
-            Err(DropReason::NoRoute) => now.forward.closed(),
+            Ok((hop, external)) if external == source_nat_address_of(session) => hop,
+            Err(DropReason::NoRoute) => current_hops.forward.closed(),
             Ok(_) | Err(_) => return None,
         };
         let path = self.path_of(slot);
-        let key = session.outgoing(Direction::Reverse);
+        let key = session.outgoing_key(Direction::Reverse);
         let reverse = path.and_then(|path| self.hop_on(path, &key));
-        let reverse = reverse.unwrap_or(now.reverse);
+        let reverse = reverse.unwrap_or(current_hops.reverse);
         let mut peers = self.peers().paths.iter();
         peers.find(|it| it.plan.peer == peering.peer)?;
         let works = path.is_some_and(|path| match path.state.status {
             Status::Unknown => true,
-            Status::Up | Status::Held => path.state.remote.ip == key.dst.ip,
+            Status::Up | Status::HoldDown => path.state.remote.ip == key.dst.ip,
             Status::Down => false,
         });
-        self.converse(
+        self.step_handshake(
             slot,
             if works {
                 Event::PathUp
@@ -176,95 +182,97 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 Event::PathDown
             },
         );
-        Some(fate(now, Hops { forward, reverse }))
+        Some(compare_hops(current_hops, Hops { forward, reverse }))
     }
 
-    fn move_to(
+    fn move_to_path(
         &mut self,
         slot: Slot,
-        (to, preference): (&KnownPath, &Preference),
+        (to, preference): (&PathSnapshot, &PathPreference),
         reverse: Hop,
     ) -> Option<()> {
         let (context, transport) = self
-            .peered(slot)
+            .peer_session(slot)
             .map(|(_, it)| (it.context, it.transport()))?;
         let is_gone = self
             .path_of(slot)
             .is_none_or(|it| it.state.status == Status::Down);
-        let (view, forward) = self.waypoints(to, &context, transport).ok()?;
-        let second = self.choose_second(preference, &context, to);
+        let (view, forward) = self.allocate_waypoints(to, &context, transport).ok()?;
+        let second = self.choose_duplicate_path(preference, &context, to);
         let table = &mut self.state.table;
         table
-            .rewire(slot, view, Hops { forward, reverse }, self.env.now)
+            .set_waypoints(slot, view, Hops { forward, reverse }, self.env.now)
             .then_some(())?;
-        table.amend(slot, |peering| {
+        table.update_peering(slot, |peering| {
             peering.moves = peering.moves.saturating_add(1);
             peering.peer = to.plan.peer.clone();
-            peering.second = second;
-            // What the peer is going to say: else its answer would be a second change for the other node to hear of. Not of TCP,
-            // which may not pass there for long: a peer that began anew meanwhile would take the way for open.
-            let is_foreseen = to.is_direct() && transport != Protocol::TCP;
-            if let Some(far) = peering.far.as_mut().filter(|_| is_foreseen) {
+            peering.duplicate_path = second;
+            // Predict the peer's new view, so that its reply does not cause a second replicated change. Not for TCP,
+            // which may stay idle for long: a peer that restarts meanwhile would assume that the new waypoints are
+            // open.
+            let is_predictable = to.is_direct() && transport != Protocol::TCP;
+            if let Some(far) = peering.remote.as_mut().filter(|_| is_predictable) {
                 far.view = view.mirrored();
             }
         });
-        to.tally.count(Count::Moved);
+        to.counters.count(PathCounter::SessionMoved);
         if transport != Protocol::TCP {
-            self.announce(slot, to);
+            self.announce_context(slot, to);
             return Some(());
         }
-        self.converse(slot, Event::Moved);
-        // TCP has no packet without its numbers: it moves with its next segment, of whichever side. A responder whose path is
-        // down asks for that by itself, any other is told to.
-        if !is_gone && let Some(by) = self.beside(to) {
-            self.say((slot, to), Say::Enable, &by);
+        self.step_handshake(slot, Event::Moved);
+        // A TCP packet needs sequence numbers, so the session moves with its next segment in either direction. A
+        // responder whose path is down requests metadata by itself; any other is prompted here.
+        if !is_gone && let Some(channel) = self.out_of_band_route(to) {
+            self.send_metadata((slot, to), MetadataMessage::EnableMetadata, &channel);
         }
         Some(())
     }
 
-    /// Says the context between the waypoints; the watch repeats it until it is acknowledged.
-    fn announce(&mut self, slot: Slot, path: &KnownPath) {
-        self.converse(slot, Event::Announced);
-        if let Some(by) = self.within(slot, Numbers::default()) {
-            self.say((slot, path), Say::Context, &by);
+    /// Sends the session's context on its waypoints. The monitor retransmits it until it is acknowledged.
+    fn announce_context(&mut self, slot: Slot, path: &PathSnapshot) {
+        self.step_handshake(slot, Event::DatagramSessionMoved);
+        if let Some(channel) = self.in_band_route(slot, TcpNumbers::default()) {
+            self.send_metadata((slot, path), MetadataMessage::Context, &channel);
         }
     }
 
-    /// Among those of the session's family that `suit`.
+    /// The preferred path among those of the session's address family for which `is_candidate` is true.
     pub(super) fn best_path(
         &self,
-        preference: &Preference,
+        preference: &PathPreference,
         context: &FlowKey,
-        suit: impl Fn(&KnownPath) -> bool,
-    ) -> Option<&'a KnownPath> {
+        is_candidate: impl Fn(&PathSnapshot) -> bool,
+    ) -> Option<&'a PathSnapshot> {
         let is_v4 = context.dst.ip.is_ipv4();
         let paths = self.peers().paths.iter();
-        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4 && suit(path));
+        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4 && is_candidate(path));
         let paths = paths.map(|path| (path, &*path.plan, &path.state));
-        preference.choose(paths, Wayport::of(context).get() / 2)
+        preference.choose(paths, WaypointPort::of(context).get() / 2)
     }
 
     /// Whether this shard has less than its share of a path's `max-way-points`.
-    fn has_room(&self, path: &KnownPath) -> bool {
+    fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
         let taken = self
             .state
             .table
-            .initiated((path.plan.local, path.state.remote.ip));
-        taken < share(path.plan.max_waypoints, self.state.shards)
+            .initiated_count((path.plan.local, path.state.remote.ip));
+        taken < shard_limit(path.plan.max_waypoints, self.state.shards)
     }
 
-    /// Free ones, and the way there. All sessions of a lane are in this shard's table.
-    fn waypoints(
+    /// Allocates free waypoints on `path`, and finds the next hop. Checking this shard's table suffices, because it
+    /// holds all sessions of the hash bucket.
+    fn allocate_waypoints(
         &mut self,
-        path: &KnownPath,
+        path: &PathSnapshot,
         context: &FlowKey,
         transport: Protocol,
-    ) -> Result<(View, Hop), DropReason> {
-        let wayport = Wayport::of(context).within(&path.plan.ports);
-        let wayport = wayport.ok_or(DropReason::WaypointConflict)?;
-        let view = |port| View {
+    ) -> Result<(WaypointPair, Hop), DropReason> {
+        let waypoint_port = WaypointPort::of(context).within(&path.plan.ports);
+        let waypoint_port = waypoint_port.ok_or(DropReason::WaypointConflict)?;
+        let view = |port| WaypointPair {
             own: Endpoint::new(path.plan.local, port),
-            peer: Endpoint::new(path.state.remote.ip, wayport.get()),
+            peer: Endpoint::new(path.state.remote.ip, waypoint_port.get()),
         };
         let (table, steering) = (&self.state.table, &self.env.shared.steering);
         let port = self.state.svr.ports.take(|port| {
@@ -277,15 +285,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 }
 
-fn fate(now: Hops, wanted: Hops) -> Revalidated {
-    if wanted == now {
-        Revalidated::Stays
+fn compare_hops(current_hops: Hops, wanted: Hops) -> Revalidated {
+    if wanted == current_hops {
+        Revalidated::Unchanged
     } else {
-        Revalidated::Moves(wanted)
+        Revalidated::Rerouted(wanted)
     }
 }
 
-/// Of version 4 (RFC 9562 §5.4).
-fn uuid() -> u128 {
+/// Generates a random UUID of version 4 (RFC 9562 §5.4).
+fn random_uuid() -> u128 {
     rand::random::<u128>() & !(0xf << 76 | 0x3 << 62) | 0x4 << 76 | 0x2 << 62
 }

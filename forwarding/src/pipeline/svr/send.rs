@@ -5,60 +5,61 @@
 //! peer's hello port.
 
 use session::table::Slot;
-use svr::dialogue::Say;
-use types::{DropReason, End, Endpoint, FlowKey, Hop, MacAddr, Protocol};
-use wire::build::{Remade, Segment, remake};
-use wire::svr::{Attributes, Control, Header, Numbers, PORT};
+use svr::session_handshake::MetadataMessage;
+use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol, SvrRole};
+use wire::build::{FrameParts, Segment, remake};
+use wire::svr::{Attributes, Control, Header, PORT, TcpNumbers};
 use wire::{IpPacket, Payload};
 
-use super::GLOBAL;
+use super::GLOBAL_TENANT;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
-use crate::peers::{Count, KnownPath};
+use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::Pipeline;
-use crate::state::env::Env;
+use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::svr::SvrState;
 
-/// Of every packet with signed metadata, and of no packet that is forwarded: so no receiver's offload ever joins the two,
-/// which would leave metadata in the middle of a stream.
+/// The TTL of packets with signed metadata. No forwarded packet has it, so a receiver's GRO never merges the two kinds,
+/// which would put metadata in the middle of a stream.
 pub(super) const SIGNED_TTL: u8 = 255;
-/// Of what a router says beside its sessions: internetwork control.
+/// The TOS byte of out-of-band packets: internetwork control (CS6).
 const TOS_CONTROL: u8 = 0xc0;
 
-/// How a packet of our own gets to a peer.
+/// The egress interface and header fields of a packet that this router builds for an SVR peer.
 #[derive(Clone, Copy)]
-pub(super) struct Channel {
+pub(super) struct PacketRoute {
     pub(super) egress: PortIndex,
     pub(super) dst_mac: MacAddr,
     pub(super) src_mac: MacAddr,
     pub(super) key: FlowKey,
-    pub(super) numbers: Numbers,
+    pub(super) numbers: TcpNumbers,
     pub(super) tos: u8,
 }
 
-impl Channel {
-    /// Back to where `ip` has come from; `None` in a handshake or a reset, which nothing of ours belongs in.
-    pub(super) fn back(ingress: PortIndex, ip: &IpPacket) -> Option<Self> {
+impl PacketRoute {
+    /// The route of a reply to `ip`. `None` for a TCP SYN or RST, which has no usable sequence numbers, and for a
+    /// non-first fragment.
+    pub(super) fn reply_to(ingress: PortIndex, ip: &IpPacket) -> Option<Self> {
         Some(Self {
             egress: ingress,
             dst_mac: ip.src_mac,
             src_mac: ip.dst_mac,
             key: ip.flow_key()?.reversed(),
-            numbers: numbers(ip)?.back(),
+            numbers: tcp_numbers(ip)?.reversed(),
             tos: ip.tos,
         })
     }
 
-    /// A frame that goes this way.
+    /// Describes a frame with this route's addresses and the given content.
     pub(super) const fn frame<'d>(
         &self,
         ttl: u8,
         segment: Segment<'d>,
         data: &'d [u8],
-    ) -> Remade<'d> {
-        Remade {
+    ) -> FrameParts<'d> {
+        FrameParts {
             dst_mac: self.dst_mac,
             src_mac: self.src_mac,
             key: self.key,
@@ -70,29 +71,30 @@ impl Channel {
     }
 }
 
-/// Where the TCP of a packet stands, if it is in the middle of a connection; nowhere in particular for other protocols.
-pub(super) fn numbers(ip: &IpPacket) -> Option<Numbers> {
+/// The sequence and acknowledgement numbers of a mid-stream TCP packet, or zeros for other protocols. `None` for SYN,
+/// RST and non-first fragments.
+pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpNumbers> {
     if let Payload::Tcp {
         flags, seq, ack, ..
     } = ip.payload
     {
-        return (!flags.syn() && !flags.rst()).then_some(Numbers { seq, ack });
+        return (!flags.syn() && !flags.rst()).then_some(TcpNumbers { seq, ack });
     }
-    (!ip.is_later_fragment()).then(Numbers::default)
+    (!ip.is_later_fragment()).then(TcpNumbers::default)
 }
 
 impl SvrState {
     /// Appends signed metadata and `data` to the payload.
-    pub(super) fn seal(
+    pub(super) fn append_signed(
         &mut self,
-        (env, path): (&Env, &KnownPath),
+        (env, path): (&BatchEnv, &PathSnapshot),
         (header, attributes): (Header<'_>, &Attributes<'_>),
         data: &[u8],
     ) -> Result<(), DropReason> {
         let header = Header {
             router: Some(env.topology.plan.peers.name.as_str()),
             receiver: Some(path.plan.peer.as_str()),
-            sent_us: Some(self.stamp(env)),
+            sent_us: Some(self.next_timestamp(env)),
             ..header
         };
         let (security, parts) = (&path.plan.security, (&header, attributes));
@@ -102,53 +104,55 @@ impl SvrState {
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Puts together the payload that says something of a session; `header` has what is about the packet.
-    pub(super) fn compose(
+    /// Builds the signed payload that carries `signal` about a session, followed by `data`. `header` has the per-packet
+    /// fields.
+    pub(super) fn build_payload(
         &mut self,
-        (slot, path): (Slot, &KnownPath),
-        say: Say,
+        (slot, path): (Slot, &PathSnapshot),
+        signal: MetadataMessage,
         mut header: Header<'_>,
         data: &[u8],
     ) -> Result<(), DropReason> {
         let session = self.state.table.get(slot).ok_or(DropReason::NoRoute)?;
         let peering = &session.peered().ok_or(DropReason::NoRoute)?.peering;
         let view = session.view(peering.end);
-        header.wayport = Some(view.wayport(peering.end));
+        header.responder_port = Some(view.responder_port(peering.end));
         let mut attributes = Attributes {
             uuid: Some(peering.uuid),
             encrypted: peering.encrypted,
             moves: Some(peering.moves),
             ..Attributes::default()
         };
-        // Beside the session it is found by this alone.
+        // Out of band, only this flow key identifies the session.
         match peering.end {
-            End::Initiator => attributes.forward = Some(peering.context),
-            End::Responder => attributes.reverse = Some(peering.context.reversed()),
+            SvrRole::Initiator => attributes.forward = Some(peering.context),
+            SvrRole::Responder => attributes.reverse = Some(peering.context.reversed()),
         }
-        attributes.your_view = peering.far.map(|far| far.view);
+        attributes.your_view = peering.remote.map(|far| far.view);
         attributes.my_view = Some(view);
         attributes.translated = match peering.end {
-            End::Initiator => peering.far.and_then(|far| far.translated),
-            End::Responder => session.mapping().map(|(_, outside)| outside),
+            SvrRole::Initiator => peering.remote.and_then(|far| far.translated),
+            SvrRole::Responder => session.mapping().map(|(_, outside)| outside),
         };
-        match say {
-            Say::Context => {
-                attributes.tenant = Some(session.tenant().map_or(GLOBAL, types::Name::as_str));
+        match signal {
+            MetadataMessage::Context => {
+                attributes.tenant =
+                    Some(session.tenant().map_or(GLOBAL_TENANT, types::Name::as_str));
                 attributes.service = Some(session.service().as_str());
                 attributes.source_router = Some(self.env.topology.plan.peers.name.as_str());
                 attributes.security_policy = Some(path.plan.security.name.as_str());
                 attributes.pathway = Some(path.plan.interface_name.as_str());
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
-                attributes.remaining_s = idle.filter(|_| session.vouches());
-                attributes.second = peering.second;
+                attributes.remaining_s = idle.filter(|_| session.is_confirmed_by_peer());
+                attributes.duplicate_path = peering.duplicate_path;
                 let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
                 attributes.syn = (peering.encrypted && is_opening).then_some(());
             }
-            Say::Acknowledgement => header.control = Some(Control::DisableMetadata),
-            Say::Check(check) => header.health_check = Some(check),
-            Say::Exists => header.control = Some(Control::SessionExists),
-            Say::Enable => header.control = Some(Control::EnableMetadata),
-            Say::Number(number) => {
+            MetadataMessage::Acknowledgement => header.control = Some(Control::DisableMetadata),
+            MetadataMessage::Check(check) => header.health_check = Some(check),
+            MetadataMessage::SessionExists => header.control = Some(Control::SessionExists),
+            MetadataMessage::EnableMetadata => header.control = Some(Control::EnableMetadata),
+            MetadataMessage::SequenceNumber(number) => {
                 header.sequence = Some(number);
                 (attributes.moves, attributes.my_view, attributes.your_view) = (None, None, None);
             }
@@ -156,58 +160,67 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.state.svr.payload.clear();
         self.state
             .svr
-            .seal((self.env, path), (header, &attributes), data)
+            .append_signed((self.env, path), (header, &attributes), data)
     }
 
-    /// Says something of a session in a packet of its own; whether that was sent.
-    pub(super) fn say(&mut self, (slot, path): (Slot, &KnownPath), say: Say, by: &Channel) -> bool {
+    /// Sends metadata about a session in a generated packet. Returns whether it was sent.
+    pub(super) fn send_metadata(
+        &mut self,
+        (slot, path): (Slot, &PathSnapshot),
+        say: MetadataMessage,
+        route: &PacketRoute,
+    ) -> bool {
         let header = Header {
             control: Some(Control::KeepAlive),
-            numbers: (say == Say::Enable).then_some(by.numbers),
+            numbers: (say == MetadataMessage::EnableMetadata).then_some(route.numbers),
             ..Header::default()
         };
-        let is_sent = self.compose((slot, path), say, header, &[]).is_ok() && self.send_signed(by);
+        let is_sent =
+            self.build_payload((slot, path), say, header, &[]).is_ok() && self.send_signed(route);
         if is_sent {
-            path.tally.count(Count::Added);
+            path.counters.count(PathCounter::MetadataAdded);
         }
         is_sent
     }
 
-    /// Sends the payload that has been put together.
-    pub(super) fn send_signed(&mut self, by: &Channel) -> bool {
+    /// Sends the signed payload in the payload buffer. Returns whether a frame could be built.
+    pub(super) fn send_signed(&mut self, route: &PacketRoute) -> bool {
         let state = &mut *self.state;
-        let frame = by.frame(SIGNED_TTL, Segment::Own(by.numbers), &state.svr.payload);
+        let frame = route.frame(SIGNED_TTL, Segment::Own(route.numbers), &state.svr.payload);
         let is_made = remake(&mut state.scratch, &frame).is_some();
         if is_made {
-            self.out.transmit(by.egress, &state.scratch, Offload::None);
+            self.out
+                .transmit(route.egress, &state.scratch, Offload::None);
         }
         is_made
     }
 
-    /// The way beside all sessions of a path.
-    pub(super) fn beside(&mut self, path: &KnownPath) -> Option<Channel> {
+    /// The out-of-band route of a path, between the two routers' SVR control ports.
+    pub(super) fn out_of_band_route(&mut self, path: &PathSnapshot) -> Option<PacketRoute> {
         let key = FlowKey {
             src: Endpoint::new(path.plan.local, PORT),
             dst: path.state.remote,
             protocol: Protocol::UDP,
         };
-        let channel = self.channel(self.hop_on(path, &key)?, key)?;
-        Some(Channel {
+        let channel = self.resolve_route(self.hop_on(path, &key)?, key)?;
+        Some(PacketRoute {
             tos: TOS_CONTROL,
             ..channel
         })
     }
 
-    /// The way between a session's waypoints.
-    pub(super) fn within(&mut self, slot: Slot, numbers: Numbers) -> Option<Channel> {
-        let (session, peering) = self.peered(slot)?;
+    /// The in-band route of a session, between its waypoints.
+    pub(super) fn in_band_route(&mut self, slot: Slot, numbers: TcpNumbers) -> Option<PacketRoute> {
+        let (session, peering) = self.peer_session(slot)?;
         let direction = peering.end.to_peer();
-        let channel = self.channel(session.hop(direction), session.outgoing(direction))?;
-        Some(Channel { numbers, ..channel })
+        let channel =
+            self.resolve_route(session.hop(direction), session.outgoing_key(direction))?;
+        Some(PacketRoute { numbers, ..channel })
     }
 
-    /// `None` while the neighbour is not known; it is asked for.
-    pub(super) fn channel(&mut self, hop: Hop, key: FlowKey) -> Option<Channel> {
+    /// The route for packets with `key` through `hop`. If the neighbour is unresolved, requests its resolution and
+    /// returns `None`.
+    pub(super) fn resolve_route(&mut self, hop: Hop, key: FlowKey) -> Option<PacketRoute> {
         let Hop {
             interface,
             neighbor: ip,
@@ -218,12 +231,12 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .notify_neighbors(neighbor::Event::Needed { interface, ip });
             return None;
         };
-        Some(Channel {
+        Some(PacketRoute {
             egress: egress.port,
             dst_mac: known.use_mac(),
             src_mac: self.env.source_mac(egress, egress.forwarding_mac(ip)),
             key,
-            numbers: Numbers::default(),
+            numbers: TcpNumbers::default(),
             tos: 0,
         })
     }

@@ -2,7 +2,7 @@
 
 use types::Instant;
 
-use super::{NeighborActor, Source};
+use super::{EventOrigin, NeighborActor};
 use crate::io::port::Offload;
 use crate::model::routing::ProbeTarget;
 use crate::neighbors::path_probes::ECHO_ID;
@@ -10,7 +10,10 @@ use crate::neighbors::path_probes::ECHO_ID;
 impl NeighborActor {
     /// Pings the targets that are due. The source is the shared address, so only the active node probes a shared interface.
     pub(super) fn probe_paths(&mut self, now: Instant) {
-        let (routing, parts) = (self.shared.routing.load_full(), self.gates.parts());
+        let (routing, parts) = (
+            self.shared.routing.load_full(),
+            self.gates.forwarding_states(),
+        );
         let all = routing
             .next_hops
             .probe_targets
@@ -28,7 +31,7 @@ impl NeighborActor {
                 Some(_) => neighbor::Event::Used { interface, ip },
                 None => neighbor::Event::Needed { interface, ip },
             };
-            self.feed(event, Source::Ourselves, now);
+            self.feed(event, EventOrigin::Local, now);
         }
         let due = self.shared.path_probes.lock().round(&targets, now);
         for (target, sequence) in due {
@@ -58,7 +61,7 @@ impl NeighborActor {
     }
 
     pub(super) fn announce_nat_addresses(&mut self) {
-        let parts = self.gates.parts();
+        let parts = self.gates.forwarding_states();
         for interface in &self.topology.interfaces {
             let part = parts[interface.plan.group];
             let epoch = part.epoch().filter(|_| part.has_role());

@@ -1,5 +1,5 @@
-//! Frames written by hand, field by field, so that what the pipeline sends can be compared with what
-//! RFCs say and not with what the code under test computes.
+//! Builds frames field by field, independently of the code under test, so that the pipeline's output can be checked
+//! against the RFCs.
 
 use std::net::IpAddr;
 
@@ -8,9 +8,9 @@ use types::MacAddr;
 pub(crate) const UDP: u8 = 17;
 pub(crate) const TCP: u8 = 6;
 
-/// A frame in the making; the defaults are what a host sends.
+/// A builder for test frames, with the defaults of an ordinary host.
 #[derive(Clone, Debug)]
-pub(crate) struct Build {
+pub(crate) struct FrameBuilder {
     pub src_mac: MacAddr,
     pub dst_mac: MacAddr,
     pub src: IpAddr,
@@ -18,12 +18,12 @@ pub(crate) struct Build {
     pub ttl: u8,
     pub dont_fragment: bool,
     pub id: u16,
-    /// Offset in bytes, and whether more follow.
+    /// The fragment offset in bytes, and the More Fragments flag.
     pub fragment: Option<(u16, bool)>,
     pub tos: u8,
 }
 
-impl Build {
+impl FrameBuilder {
     pub(crate) fn new(src_mac: MacAddr, dst_mac: MacAddr, src: &str, dst: &str) -> Self {
         Self {
             src_mac,
@@ -65,7 +65,7 @@ impl Build {
         message.extend(u16::try_from(8 + data.len()).unwrap().to_be_bytes());
         message.extend([0, 0]);
         message.extend(data);
-        let sum = self.sum(UDP, &message);
+        let sum = self.transport_checksum(UDP, &message);
         message[6..8].copy_from_slice(&sum);
         message
     }
@@ -85,12 +85,12 @@ impl Build {
         message.extend(ack.to_be_bytes());
         message.extend([0x50, flags, 0x20, 0, 0, 0, 0, 0]);
         message.extend(data);
-        let sum = self.sum(TCP, &message);
+        let sum = self.transport_checksum(TCP, &message);
         message[16..18].copy_from_slice(&sum);
         self.ip(TCP, &message)
     }
 
-    /// An echo of either family.
+    /// Builds an ICMP or `ICMPv6` echo request or reply.
     pub(crate) fn echo(&self, request: bool, id: u16, data: &[u8]) -> Vec<u8> {
         let kind = match (self.src, request) {
             (IpAddr::V4(_), true) => 8,
@@ -114,13 +114,13 @@ impl Build {
         };
         let sum = match self.src {
             IpAddr::V4(_) => checksum(&[&message]),
-            IpAddr::V6(_) => self.sum(protocol, &message),
+            IpAddr::V6(_) => self.transport_checksum(protocol, &message),
         };
         message[2..4].copy_from_slice(&sum);
         self.ip(protocol, &message)
     }
 
-    /// The frame with this transport message, or piece of one.
+    /// Builds the Ethernet frame around a transport message or a fragment of one.
     pub(crate) fn ip(&self, protocol: u8, message: &[u8]) -> Vec<u8> {
         let mut frame = Vec::new();
         frame.extend(self.dst_mac.0);
@@ -154,7 +154,7 @@ impl Build {
         frame
     }
 
-    fn sum(&self, protocol: u8, message: &[u8]) -> [u8; 2] {
+    fn transport_checksum(&self, protocol: u8, message: &[u8]) -> [u8; 2] {
         let mut pseudo = Vec::new();
         for address in [self.src, self.dst] {
             match address {
@@ -168,7 +168,7 @@ impl Build {
     }
 }
 
-/// RFC 1071 as its text has it: 16-bit words, carries folded at the end.
+/// The Internet checksum as specified in RFC 1071: a sum of 16-bit words, with the carries folded at the end.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let mut sum = 0_u32;
     for part in parts {
@@ -209,11 +209,11 @@ pub(crate) fn arp(
     frame
 }
 
-/// A neighbour solicitation for `target` to its group.
+/// Builds a neighbour solicitation for `target`, sent to its solicited-node multicast group.
 pub(crate) fn solicitation(src_mac: MacAddr, src: &str, target: &str) -> Vec<u8> {
     let target_ip: std::net::Ipv6Addr = target.parse().unwrap();
     let group = types::net::solicited_node(target_ip);
-    let mut build = Build::new(
+    let mut build = FrameBuilder::new(
         src_mac,
         MacAddr::multicast_v6(group),
         src,

@@ -1,7 +1,7 @@
-//! A gateway on a bench: one or more shards without threads, interfaces without devices.
+//! A simulated gateway for pipeline tests: one or more shards without threads, and interfaces without devices.
 //!
-//! LAN 192.0.2.0/24 (shared, no NAT) — gateway — WAN 203.0.113.0/24 (shared, source NAT), and a DMZ
-//! 198.51.100.0/24 of this node alone whose link carries 1000 bytes.
+//! The LAN 192.0.2.0/24 (no NAT) and the WAN 203.0.113.0/24 (source NAT) are shared between the nodes. The DMZ
+//! 198.51.100.0/24 belongs to this node alone, and has an MTU of 1000.
 
 pub(crate) mod frames;
 mod out;
@@ -19,14 +19,14 @@ use forwarding::state::shared::Shared;
 use forwarding::state::steering::ShardIndex;
 use forwarding::stats::counters::WorkerCounters;
 use forwarding::{FlowEntry, NeighborMap, Outcome, Plan};
-use frames::Build;
+use frames::FrameBuilder;
 use nat::{Block, Nat};
 use types::{
-    DropReason, Epoch, Giid, Instant, MacAddr, NeighborRecord, NodeId, Part, PerGroup,
+    DropReason, Epoch, ForwardingState, Giid, Instant, MacAddr, NeighborRecord, NodeId, PerGroup,
     SessionChange,
 };
 
-pub(crate) use out::{FakeOut, Handed};
+pub(crate) use out::{FakeOutbox, HandOver};
 pub(crate) use plan::plan;
 
 pub(crate) const LAN: PortIndex = PortIndex(0);
@@ -36,19 +36,19 @@ pub(crate) const DMZ: PortIndex = PortIndex(2);
 pub(crate) const CLIENT_MAC: MacAddr = MacAddr([2, 0, 0, 0, 1, 9]);
 pub(crate) const SERVER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 2, 9]);
 pub(crate) const DMZ_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 9]);
-pub(crate) const LAN_DEVICE: MacAddr = MacAddr([2, 0, 0, 0, 1, 1]);
-pub(crate) const WAN_DEVICE: MacAddr = MacAddr([2, 0, 0, 0, 2, 1]);
-pub(crate) const DMZ_DEVICE: MacAddr = MacAddr([2, 0, 0, 0, 3, 1]);
-pub(crate) const LAN_VIRTUAL: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 10]);
-pub(crate) const WAN_VIRTUAL: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 20]);
-pub(crate) const LAN_VIRTUAL_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 10]);
-pub(crate) const WAN_VIRTUAL_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 20]);
+pub(crate) const LAN_DEVICE_MAC: MacAddr = MacAddr([2, 0, 0, 0, 1, 1]);
+pub(crate) const WAN_DEVICE_MAC: MacAddr = MacAddr([2, 0, 0, 0, 2, 1]);
+pub(crate) const DMZ_DEVICE_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 1]);
+pub(crate) const LAN_VIRTUAL_MAC: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 10]);
+pub(crate) const WAN_VIRTUAL_MAC: MacAddr = MacAddr([0, 0, 0x5e, 0, 1, 20]);
+pub(crate) const LAN_VIRTUAL_MAC_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 10]);
+pub(crate) const WAN_VIRTUAL_MAC_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 20]);
 
 pub(crate) const CLIENT: &str = "192.0.2.9";
 pub(crate) const GATEWAY: &str = "192.0.2.1";
-pub(crate) const UTILITY: &str = "192.0.2.2";
+pub(crate) const UTILITY_IP: &str = "192.0.2.2";
 pub(crate) const SERVER: &str = "203.0.113.9";
-pub(crate) const EXTERNAL: &str = "203.0.113.1";
+pub(crate) const EXTERNAL_IP: &str = "203.0.113.1";
 pub(crate) const DMZ_HOST: &str = "198.51.100.9";
 pub(crate) const CLIENT_V6: &str = "2001:db8:1::9";
 pub(crate) const GATEWAY_V6: &str = "2001:db8:1::1";
@@ -56,42 +56,45 @@ pub(crate) const DMZ_HOST_V6: &str = "2001:db8:3::9";
 
 pub(crate) const EPOCH: Epoch = Epoch(0x101);
 
-/// A node's shards and the world around them.
-pub(crate) struct Bench {
+/// A test node: its shards, with a simulated clock and recorded output.
+pub(crate) struct TestBench {
     pub shards: Vec<Shard>,
     pub shared: Arc<Shared>,
     pub topology: Arc<Topology>,
     pub counters: Vec<Arc<WorkerCounters>>,
-    pub out: FakeOut,
+    pub out: FakeOutbox,
     pub now: Instant,
-    /// Unix time at the start of its clock.
+    /// The Unix time in milliseconds at `Instant::START`.
     pub origin_ms: u64,
-    pub parts: PerGroup<Part>,
-    /// The configuration of the fast path.
+    pub parts: PerGroup<ForwardingState>,
+    /// The generation number of the fast path's configuration.
     pub generation: u16,
 }
 
-impl Bench {
-    /// An active node with one shard that knows its neighbours.
+impl TestBench {
+    /// An active node with one shard and resolved neighbours.
     pub(crate) fn active() -> Self {
         let mut bench = Self::standby();
-        bench.open(EPOCH);
+        bench.become_active(EPOCH);
         bench
     }
 
-    /// The same before its gate opens.
+    /// A standby node with one shard and resolved neighbours.
     pub(crate) fn standby() -> Self {
-        Self::with(plan(NodeId(1), 1))
+        Self::with_plan(plan(NodeId(1), 1))
     }
 
-    pub(crate) fn with(plan: Plan) -> Self {
-        let topology = Arc::new(Topology::new(plan, &[LAN_DEVICE, WAN_DEVICE, DMZ_DEVICE]));
+    pub(crate) fn with_plan(plan: Plan) -> Self {
+        let topology = Arc::new(Topology::new(
+            plan,
+            &[LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC],
+        ));
         let plan = &topology.plan;
         let addresses: Vec<_> = topology.translated_addresses().collect();
         let mut nat = Nat::new(nat::Settings::with_seed(plan.seed), &addresses);
-        // A block of each node, so that two benches act as two nodes.
+        // Each node gets a different NAT port block, so that two test nodes can form a pair.
         nat.grant(
-            EXTERNAL.parse().unwrap(),
+            EXTERNAL_IP.parse().unwrap(),
             Block::new(u16::from(plan.node.0)).unwrap(),
         );
         let shared = Arc::new(Shared::new(nat, plan.seed, plan.workers));
@@ -110,25 +113,25 @@ impl Bench {
             shared: Arc::clone(&shared),
             topology: Arc::clone(&topology),
             counters,
-            out: FakeOut::default(),
+            out: FakeOutbox::default(),
             now: Instant::START + Duration::from_secs(1),
             origin_ms: 1_699_999_999_000,
             parts: PerGroup::default(),
             generation: 1,
         };
-        bench.know(&[
+        bench.set_neighbors(&[
             (1, CLIENT, CLIENT_MAC),
             (1, CLIENT_V6, CLIENT_MAC),
             (2, SERVER, SERVER_MAC),
             (3, DMZ_HOST, DMZ_MAC),
             (3, DMZ_HOST_V6, DMZ_MAC),
         ]);
-        bench.begin();
+        bench.start_batch();
         bench
     }
 
-    /// Publishes these neighbours, and no others.
-    pub(crate) fn know(&mut self, known: &[(u16, &str, MacAddr)]) {
+    /// Replaces the neighbour table with the given (interface, address, MAC address) entries.
+    pub(crate) fn set_neighbors(&mut self, known: &[(u16, &str, MacAddr)]) {
         let records = known.iter().map(|(giid, ip, mac)| NeighborRecord {
             interface: Giid(*giid),
             ip: ip.parse().unwrap(),
@@ -138,29 +141,29 @@ impl Bench {
         self.shared.neighbors.store(Arc::new(map));
     }
 
-    pub(crate) fn open(&mut self, epoch: Epoch) {
-        self.parts = PerGroup::all(Part::Active(epoch));
-        self.begin();
+    pub(crate) fn become_active(&mut self, epoch: Epoch) {
+        self.parts = PerGroup::all(ForwardingState::Active(epoch));
+        self.start_batch();
     }
 
-    /// Another node takes over.
-    pub(crate) fn linger(&mut self) {
-        let leaving = |part: Part| part.epoch().map_or(part, Part::Leaving);
+    /// Starts draining, as when the peer node takes over in a planned switchover.
+    pub(crate) fn start_draining(&mut self) {
+        let leaving = |part: ForwardingState| part.epoch().map_or(part, ForwardingState::Draining);
         self.parts = PerGroup(self.parts.0.map(leaving));
-        self.begin();
+        self.start_batch();
     }
 
-    pub(crate) fn close(&mut self) {
+    pub(crate) fn become_standby(&mut self) {
         self.parts = PerGroup::default();
-        self.begin();
+        self.start_batch();
     }
 
     pub(crate) fn advance(&mut self, time: Duration) {
         self.now += time;
-        self.begin();
+        self.start_batch();
     }
 
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn start_batch(&mut self) {
         let moment = BatchContext {
             now: self.now,
             unix_ms: self.origin_ms + self.now.as_nanos() / 1_000_000,
@@ -169,11 +172,11 @@ impl Bench {
         };
         self.out.now = self.now;
         for shard in &mut self.shards {
-            shard.begin(moment, &mut self.out);
+            shard.start_batch(moment, &mut self.out);
         }
     }
 
-    /// A frame arrives at the first shard; what came of it, wherever it was decided.
+    /// Delivers a frame to the first shard, and returns the final outcome after any hand-overs.
     pub(crate) fn receive(
         &mut self,
         port: PortIndex,
@@ -182,7 +185,7 @@ impl Bench {
         self.receive_at(0, port, frame, Offload::None)
     }
 
-    /// A frame arrives at shard number `at`; hand-overs are delivered until none is left.
+    /// Delivers a frame to shard `at`, then delivers hand-overs until none is left.
     pub(crate) fn receive_at(
         &mut self,
         at: usize,
@@ -200,22 +203,22 @@ impl Bench {
         self.deliver().unwrap_or(result)
     }
 
-    /// Delivers everything that was handed over; what became of the last frame.
+    /// Delivers all frames and sessions handed over between shards, and returns the outcome of the last frame.
     pub(crate) fn deliver(&mut self) -> Option<Result<Outcome, DropReason>> {
         let mut last = None;
-        while let Some((ShardIndex(to), handed)) = self.out.handed.pop_front() {
+        while let Some((ShardIndex(to), handed)) = self.out.hand_overs.pop_front() {
             let shard = &mut self.shards[to];
             match handed {
-                Handed::Frame(mut input) => {
+                HandOver::Frame(mut input) => {
                     last = Some(shard.process_handed_over(&mut input, 0, &mut self.out));
                 }
-                Handed::Sessions(sessions) => shard.take_over(sessions, &mut self.out),
+                HandOver::Sessions(sessions) => shard.accept_migrated(sessions, &mut self.out),
             }
         }
         last
     }
 
-    /// From now on there are `shards`. Those that are too many stay, with nothing of their own.
+    /// Starts resharding to `shards` shards. Surplus shards are kept, but own no flows.
     pub(crate) fn begin_resharding(&mut self, shards: usize) {
         for index in self.shards.len()..shards {
             let counters = Arc::<WorkerCounters>::default();
@@ -224,14 +227,14 @@ impl Bench {
             let added = Shard::new(ShardIndex(index), shared, topology, counters);
             self.shards.push(added);
         }
-        self.shared.steering.begin_resharding(shards);
-        self.begin();
+        self.shared.steering.start_resharding(shards);
+        self.start_batch();
     }
 
-    /// From now on another plan is in force, for a gateway with the same devices.
+    /// Applies another plan with the same devices.
     pub(crate) fn reconfigure(&mut self, plan: Plan) {
         let node = u16::from(plan.node.0);
-        let macs = [LAN_DEVICE, WAN_DEVICE, DMZ_DEVICE];
+        let macs = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
         self.topology = Arc::new(Topology::new(plan, &macs));
         let addresses: Vec<_> = self.topology.translated_addresses().collect();
         let mut nat = self.shared.nat.lock();
@@ -246,12 +249,12 @@ impl Bench {
         }
     }
 
-    /// What was sent since the last call.
+    /// Takes the frames sent since the last call.
     pub(crate) fn sent(&mut self) -> Vec<(PortIndex, Vec<u8>)> {
         std::mem::take(&mut self.out.sent)
     }
 
-    /// The one frame that was sent since the last call.
+    /// Takes the frame sent since the last call, and asserts that there is exactly one.
     pub(crate) fn only_sent(&mut self) -> (PortIndex, Vec<u8>) {
         let mut sent = self.sent();
         assert_eq!(sent.len(), 1, "{sent:02x?}");
@@ -267,7 +270,7 @@ impl Bench {
         self.shards.iter().map(|shard| shard.table().len()).sum()
     }
 
-    /// Everything the shards would tell the cluster now.
+    /// Takes all session changes that the shards have not published yet.
     pub(crate) fn changes(&mut self) -> Vec<SessionChange> {
         let mut all = Vec::new();
         for shard in &mut self.shards {
@@ -282,21 +285,21 @@ impl Bench {
     }
 }
 
-/// What waits to be taught since the last call.
-impl Bench {
-    pub(crate) fn offloaded(&mut self) -> Vec<FlowEntry> {
+/// Access to the fake fast path's flow entries.
+impl TestBench {
+    pub(crate) fn take_offloaded(&mut self) -> Vec<FlowEntry> {
         std::mem::take(&mut self.out.offloaded)
     }
 }
 
-/// A packet of the client to the gateway.
-pub(crate) fn from_client(dst: &str) -> Build {
-    Build::new(CLIENT_MAC, LAN_VIRTUAL, CLIENT, dst)
+/// A builder for packets from the client to `dst`, through the gateway.
+pub(crate) fn from_client(dst: &str) -> FrameBuilder {
+    FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, CLIENT, dst)
 }
 
-/// A packet of the server to the translated address.
-pub(crate) fn from_server() -> Build {
-    Build::new(SERVER_MAC, WAN_VIRTUAL, SERVER, EXTERNAL)
+/// A builder for packets from the server to the gateway's NAT address.
+pub(crate) fn from_server() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, EXTERNAL_IP)
 }
 
 /// The source port of a UDP or TCP frame over IPv4.
@@ -304,22 +307,22 @@ pub(crate) fn source_port(frame: &[u8]) -> u16 {
     u16::from_be_bytes([frame[34], frame[35]])
 }
 
-impl Bench {
+impl TestBench {
     /// An active node with the usual plan, changed by `edit`.
     pub(crate) fn edited(workers: usize, edit: impl FnOnce(&mut Plan)) -> Self {
         let mut plan = plan(NodeId(1), workers);
         edit(&mut plan);
-        let mut bench = Self::with(plan);
-        bench.open(EPOCH);
+        let mut bench = Self::with_plan(plan);
+        bench.become_active(EPOCH);
         bench
             .shared
-            .cover(types::GroupId::First, types::Coverage::Complete);
+            .set_coverage(types::GroupId::First, types::SessionSyncState::Complete);
         bench
     }
 
-    /// The other node, active with this one's sessions and neighbours. Call it once.
+    /// Returns the peer node after a takeover, with this node's sessions and neighbours. Call it only once.
     pub(crate) fn fail_over(&mut self) -> Self {
-        let mut next = Self::with(Plan {
+        let mut next = Self::with_plan(Plan {
             node: NodeId(2),
             ..self.topology.plan.clone()
         });
@@ -335,23 +338,24 @@ impl Bench {
                 next.shards[owner.0].install(&[change], &mut next.out);
             }
         }
-        next.open(Epoch(0x202));
+        next.become_active(Epoch(0x202));
         next
     }
 
-    /// Asserts that `frame` is forwarded, and returns it as it left.
+    /// Asserts that `frame` is forwarded, and returns the frame that was sent.
     #[track_caller]
-    pub(crate) fn pass(&mut self, port: PortIndex, frame: Vec<u8>) -> Vec<u8> {
+    pub(crate) fn assert_forwarded(&mut self, port: PortIndex, frame: Vec<u8>) -> Vec<u8> {
         assert_eq!(self.receive(port, frame), Ok(Outcome::Sent));
         self.only_sent().1
     }
 
     /// Opens a TCP connection from the client to port 443 of the server; returns the translated port.
     pub(crate) fn handshake(&mut self, port: u16) -> u16 {
-        let outside =
-            source_port(&self.pass(LAN, from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b"")));
-        self.pass(WAN, from_server().tcp((443, outside), 0x12, 9, 2, b""));
-        self.pass(LAN, from_client(SERVER).tcp((port, 443), 0x10, 2, 10, b""));
+        let outside = source_port(
+            &self.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b"")),
+        );
+        self.assert_forwarded(WAN, from_server().tcp((443, outside), 0x12, 9, 2, b""));
+        self.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x10, 2, 10, b""));
         outside
     }
 
@@ -366,6 +370,6 @@ impl Bench {
 }
 
 /// A packet of a second LAN host to the server.
-pub(crate) fn from_other_client() -> Build {
-    Build::new(CLIENT_MAC, LAN_VIRTUAL, "192.0.2.10", SERVER)
+pub(crate) fn from_other_client() -> FrameBuilder {
+    FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, "192.0.2.10", SERVER)
 }

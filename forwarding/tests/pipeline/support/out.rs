@@ -4,51 +4,51 @@ use std::collections::VecDeque;
 
 use forwarding::io::port::Offload;
 use forwarding::model::plan::PortIndex;
-use forwarding::state::outbox::{Full, InputFrame, Outbox, QueuedFrame};
+use forwarding::state::outbox::{InputFrame, Outbox, QueueFull, QueuedFrame};
 use forwarding::state::steering::ShardIndex;
 use forwarding::{AddressConflict, FlowEntry};
-use session::table::{EvictedFlow, Moving, OffloadUsage};
+use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
 
-/// What a shard gives another one.
-pub(crate) enum Handed {
+/// A frame or a batch of sessions that one shard hands over to another.
+pub(crate) enum HandOver {
     Frame(QueuedFrame),
-    Sessions(Vec<Moving>),
+    Sessions(Vec<MigratingSession>),
 }
 
-/// What a shard did.
+/// A fake `Outbox` that records everything the shards output.
 #[derive(Default)]
-pub(crate) struct FakeOut {
+pub(crate) struct FakeOutbox {
     pub sent: Vec<(PortIndex, Vec<u8>)>,
-    pub told: Vec<neighbor::Event>,
-    pub claimed: Vec<AddressConflict>,
-    /// In order, as every shard gets them.
-    pub handed: VecDeque<(ShardIndex, Handed)>,
-    /// What was given to the other node.
-    pub crossed: Vec<(Giid, Vec<u8>)>,
-    /// What was given to the routing stack.
+    pub neighbor_events: Vec<neighbor::Event>,
+    pub address_conflicts: Vec<AddressConflict>,
+    /// The hand-overs between shards, in delivery order.
+    pub hand_overs: VecDeque<(ShardIndex, HandOver)>,
+    /// The frames sent to the peer node over the fabric.
+    pub fabric_frames: Vec<(Giid, Vec<u8>)>,
+    /// The frames punted to the routing stack.
     pub punted: Vec<(Giid, Vec<u8>)>,
-    pub first: Vec<Epoch>,
+    pub first_packet_epochs: Vec<Epoch>,
     pub offloads: Vec<Offload>,
     pub full: bool,
     pub now: Instant,
-    /// What the fast path would repeat.
+    /// The flow entries offloaded to the fake fast path.
     pub offloaded: Vec<FlowEntry>,
     pub evicted_flows: Vec<FlowKey>,
     pub diverted: Vec<(Giid, std::net::IpAddr)>,
-    /// What it has repeated of every flow.
-    pub repeated: OffloadUsage,
+    /// The counters that the fake fast path reports for every flow.
+    pub fast_path_usage: OffloadUsage,
 }
 
-impl Outbox for FakeOut {
+impl Outbox for FakeOutbox {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         self.sent.push((egress, frame.to_vec()));
         self.offloads.push(offload);
     }
 
-    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), Full> {
+    fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
         if self.full {
-            return Err(Full);
+            return Err(QueueFull);
         }
         let owned = QueuedFrame {
             ingress: input.ingress,
@@ -57,47 +57,52 @@ impl Outbox for FakeOut {
             stage: input.stage,
             queued_at: self.now,
         };
-        self.handed.push_back((to, Handed::Frame(owned)));
+        self.hand_overs.push_back((to, HandOver::Frame(owned)));
         Ok(())
     }
 
-    fn cross(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> bool {
+    fn relay_to_peer(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> bool {
         if !self.full {
-            self.crossed.push((ingress, frame.to_vec()));
+            self.fabric_frames.push((ingress, frame.to_vec()));
         }
         !self.full
     }
 
-    fn punt(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> Result<(), Full> {
+    fn punt(&mut self, ingress: Giid, frame: &[u8], _offload: Offload) -> Result<(), QueueFull> {
         if self.full {
-            return Err(Full);
+            return Err(QueueFull);
         }
         self.punted.push((ingress, frame.to_vec()));
         Ok(())
     }
 
-    fn hand_sessions(&mut self, to: ShardIndex, sessions: Vec<Moving>) -> Result<(), Vec<Moving>> {
+    fn hand_sessions(
+        &mut self,
+        to: ShardIndex,
+        sessions: Vec<MigratingSession>,
+    ) -> Result<(), Vec<MigratingSession>> {
         if self.full {
             return Err(sessions);
         }
-        self.handed.push_back((to, Handed::Sessions(sessions)));
+        self.hand_overs
+            .push_back((to, HandOver::Sessions(sessions)));
         Ok(())
     }
 
     fn notify_neighbors(&mut self, event: neighbor::Event) {
-        self.told.push(event);
+        self.neighbor_events.push(event);
     }
 
     fn membership_queried(&mut self, _interface: Giid) {}
 
     fn wake_all(&mut self) {}
 
-    fn claimed(&mut self, claim: AddressConflict) {
-        self.claimed.push(claim);
+    fn report_address_conflict(&mut self, claim: AddressConflict) {
+        self.address_conflicts.push(claim);
     }
 
     fn first_packet(&mut self, _group: GroupId, epoch: Epoch) {
-        self.first.push(epoch);
+        self.first_packet_epochs.push(epoch);
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
@@ -121,14 +126,14 @@ impl Outbox for FakeOut {
         flows: &[EvictedFlow],
         mut credit: impl FnMut(&EvictedFlow, OffloadUsage),
     ) {
-        let repeated = core::mem::take(&mut self.repeated);
+        let repeated = core::mem::take(&mut self.fast_path_usage);
         for flow in flows {
             self.evicted_flows.push(flow.key);
             credit(flow, repeated);
         }
     }
 
-    fn repeated(&self, _ingress: Giid, _key: &FlowKey) -> OffloadUsage {
-        self.repeated
+    fn offload_usage(&self, _ingress: Giid, _key: &FlowKey) -> OffloadUsage {
+        self.fast_path_usage
     }
 }

@@ -10,11 +10,11 @@ use session::policy::{
 use types::{Giid, InterfaceAddress, Name, NodeId};
 
 use super::{
-    EXTERNAL, GATEWAY, GATEWAY_V6, LAN_VIRTUAL, LAN_VIRTUAL_V6, UTILITY, WAN_VIRTUAL,
-    WAN_VIRTUAL_V6,
+    EXTERNAL_IP, GATEWAY, GATEWAY_V6, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, UTILITY_IP,
+    WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6,
 };
 
-/// A plan of the bench's node with this many shards.
+/// The default test plan for `node`, with `workers` shards.
 pub(crate) fn plan(node: NodeId, workers: usize) -> Plan {
     plan_with(node, workers, TransportEnforcement::Reset)
 }
@@ -47,10 +47,10 @@ fn interfaces() -> Vec<InterfacePlan> {
             name: Name::from("lan"),
             device: "fake-lan".to_owned(),
             shared: true,
-            virtual_mac_v4: Some(LAN_VIRTUAL),
-            virtual_mac_v6: Some(LAN_VIRTUAL_V6),
+            virtual_mac_v4: Some(LAN_VIRTUAL_MAC),
+            virtual_mac_v6: Some(LAN_VIRTUAL_MAC_V6),
             addresses: vec![
-                address(GATEWAY, 24, Some(UTILITY)),
+                address(GATEWAY, 24, Some(UTILITY_IP)),
                 address(GATEWAY_V6, 64, None),
             ],
             ..InterfacePlan::default()
@@ -60,9 +60,9 @@ fn interfaces() -> Vec<InterfacePlan> {
             name: Name::from("wan"),
             device: "fake-wan".to_owned(),
             shared: true,
-            virtual_mac_v4: Some(WAN_VIRTUAL),
-            virtual_mac_v6: Some(WAN_VIRTUAL_V6),
-            addresses: vec![address(EXTERNAL, 24, None)],
+            virtual_mac_v4: Some(WAN_VIRTUAL_MAC),
+            virtual_mac_v6: Some(WAN_VIRTUAL_MAC_V6),
+            addresses: vec![address(EXTERNAL_IP, 24, None)],
             source_nat: true,
             ..InterfacePlan::default()
         },
@@ -105,7 +105,7 @@ fn policy(enforcement: TransportEnforcement) -> session::Policy {
     })
 }
 
-/// The bench's routes, and `more` of them: prefix, interface, gateway.
+/// The connected test routes, and the static routes in `more`, each given as prefix, interface and gateway.
 pub(crate) fn routes(more: &[(&str, u16, &str)]) -> fib::Fib {
     let mut fib = fib::Fib::default();
     for (prefix, giid, gateway) in more {

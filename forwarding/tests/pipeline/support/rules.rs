@@ -9,7 +9,7 @@ use session::policy::{
 };
 use types::{Giid, Protocol};
 
-use super::{Bench, DMZ_HOST, SERVER};
+use super::{DMZ_HOST, SERVER, TestBench};
 
 /// A host that no route leads to.
 pub(crate) const REMOTE: &str = "198.19.0.7";
@@ -85,7 +85,7 @@ pub(crate) fn two_uplinks() -> NatRules {
     NatRules::new(rules.into(), &[])
 }
 
-impl Bench {
+impl TestBench {
     /// An active node with four shards and these rules.
     pub(crate) fn with_rules(services: Vec<ServiceInput>, nat: NatRules) -> Self {
         let mut bench = Self::edited(4, |_| {});

@@ -1,46 +1,58 @@
-//! Sessions begin with metadata and go on without; what arrives is what was sent.
+//! Tests that only the first packets of an SVR session carry metadata, and that payloads arrive unchanged.
 
-use forwarding::Count;
+use forwarding::PathCounter;
 use types::{DropReason, Protocol};
 use wire::Payload;
 use wire::svr::COOKIE;
 
 use super::sites::{HUB, NAT, Sites};
 use super::world::{
-    ACK, SYN, World, client, client_v6, counted, data, download, key, only, packet, server, upload,
+    ACK, SYN, TestNetwork, client, client_v6, download, key, packet, path_counter, payload_of,
+    server, single_frame, upload,
 };
 use crate::support::{CLIENT, CLIENT_V6, from_client};
 
 #[test]
-fn tcp_has_metadata_in_its_syn_and_the_answer_and_not_a_byte_more_afterwards() {
-    let mut world = World::new(Sites::default());
+fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
+    let mut world = TestNetwork::new(Sites::default());
     let syn = upload(40_000, SYN, b"");
-    let arrived = only(world.ask(syn.clone()));
+    let arrived = single_frame(world.send_from_client(syn.clone()));
     assert_eq!(arrived[34..], syn[34..]);
     assert_eq!((key(&arrived), packet(&arrived).ttl), (key(&syn), 62));
-    let between = key(&world.crossed[0].frame);
+    let between = key(&world.waypoint_frames[0].frame);
     assert_eq!(
         [between.src.ip, between.dst.ip].map(|it| it.to_string()),
         [NAT, HUB]
     );
-    assert!(!world.crossed[0].frame.windows(5).any(|it| it == b"staff"));
-    only(world.answer(download(key(&syn).src, SYN | ACK, b"")));
-    only(world.ask(upload(40_000, ACK, b"")));
-    assert_eq!(world.signed(), [true, true, false]);
+    assert!(
+        !world.waypoint_frames[0]
+            .frame
+            .windows(5)
+            .any(|it| it == b"staff")
+    );
+    single_frame(world.send_from_server(download(key(&syn).src, SYN | ACK, b"")));
+    single_frame(world.send_from_client(upload(40_000, ACK, b"")));
+    assert_eq!(world.take_metadata_flags(), [true, true, false]);
 
     let full = upload(40_000, ACK, &[7; 1_460]);
-    assert_eq!(only(world.ask(full.clone()))[34..], full[34..]);
-    assert_eq!(world.crossed[0].frame.len(), full.len());
-    assert!(world.works(40_000, key(&syn).src) && world.works(40_000, key(&syn).src));
-    assert_eq!(world.signed(), [false; 5]);
+    assert_eq!(
+        single_frame(world.send_from_client(full.clone()))[34..],
+        full[34..]
+    );
+    assert_eq!(world.waypoint_frames[0].frame.len(), full.len());
+    assert!(
+        world.connection_works(40_000, key(&syn).src)
+            && world.connection_works(40_000, key(&syn).src)
+    );
+    assert_eq!(world.take_metadata_flags(), [false; 5]);
     for bench in [&mut world.branch, &mut world.hub] {
-        let offloaded = bench.offloaded();
-        let is_taught = |key| {
+        let offloaded = bench.take_offloaded();
+        let is_offloaded = |key| {
             offloaded
                 .iter()
-                .any(|it| it.arrives == key || it.leaves == key)
+                .any(|it| it.ingress_key == key || it.egress_key == key)
         };
-        assert!(is_taught(key(&syn)) && is_taught(key(&syn).reversed()));
+        assert!(is_offloaded(key(&syn)) && is_offloaded(key(&syn).reversed()));
         let sessions = bench.shards.iter().flat_map(|it| it.table().iter());
         let tenants: Vec<_> = sessions
             .map(|(_, it)| it.tenant().unwrap().as_str())
@@ -50,8 +62,8 @@ fn tcp_has_metadata_in_its_syn_and_the_answer_and_not_a_byte_more_afterwards() {
 }
 
 #[test]
-fn datagrams_and_echoes_of_both_families_and_any_size_arrive_as_they_were_sent() {
-    let mut world = World::new(Sites::default());
+fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
+    let mut world = TestNetwork::new(Sites::default());
     for (client, server, at) in [
         (client(), server(CLIENT), 34),
         (client_v6(), server(CLIENT_V6), 54),
@@ -66,40 +78,40 @@ fn datagrams_and_echoes_of_both_families_and_any_size_arrive_as_they_were_sent()
                 ),
             ] {
                 for _ in 0..3 {
-                    world.crossed.clear();
+                    world.waypoint_frames.clear();
                     assert_eq!(
-                        only(world.ask(there.clone()))[at..],
+                        single_frame(world.send_from_client(there.clone()))[at..],
                         there[at..],
                         "{length}"
                     );
                     assert_eq!(
-                        only(world.answer(back.clone()))[at..],
+                        single_frame(world.send_from_server(back.clone()))[at..],
                         back[at..],
                         "{length}"
                     );
                 }
                 assert!(
                     world
-                        .crossed
+                        .waypoint_frames
                         .iter()
                         .all(|it| key(&it.frame).protocol == Protocol::UDP)
                 );
-                assert_eq!(world.signed(), [false; 2], "{length}");
+                assert_eq!(world.take_metadata_flags(), [false; 2], "{length}");
             }
         }
     }
     assert!(
         world
             .branch
-            .offloaded()
+            .take_offloaded()
             .iter()
-            .all(|it| it.arrives.protocol == it.leaves.protocol)
+            .all(|it| it.ingress_key.protocol == it.egress_key.protocol)
     );
 }
 
 #[test]
-fn fragments_follow_metadata_that_goes_by_itself() {
-    let mut world = World::new(Sites {
+fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
+    let mut world = TestNetwork::new(Sites {
         has_nat: false,
         ..Sites::default()
     });
@@ -107,45 +119,55 @@ fn fragments_follow_metadata_that_goes_by_itself() {
     let (first, last) = datagram.split_at(1_480);
     for (offset, more, piece) in [(0, true, first), (1_480, false, last)] {
         let fragment = client().fragment(offset, more).ip(17, piece);
-        assert_eq!(only(world.ask(fragment.clone()))[26..], fragment[26..]);
+        assert_eq!(
+            single_frame(world.send_from_client(fragment.clone()))[26..],
+            fragment[26..]
+        );
     }
 }
 
 #[test]
-fn a_datagram_that_overtakes_its_metadata_waits_for_it_and_not_for_ever() {
-    let mut world = World::new(Sites {
+fn datagram_that_overtakes_its_metadata_is_queued_until_a_timeout() {
+    let mut world = TestNetwork::new(Sites {
         recovery: svr::Recovery::Disabled,
         ..Sites::default()
     });
     let late = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let kept = std::rc::Rc::clone(&late);
-    world.loses = Box::new(move |it| {
-        let is_metadata =
-            key(&it.frame).dst.port > 16_384 && data(&it.frame).starts_with(&COOKIE) && it.to_hub;
+    world.drop_filter = Box::new(move |it| {
+        let is_metadata = key(&it.frame).dst.port > 16_384
+            && payload_of(&it.frame).starts_with(&COOKIE)
+            && it.to_hub;
         kept.borrow_mut().extend(is_metadata.then(|| it.clone()));
         is_metadata
     });
     for port in [5_000, 5_001] {
-        assert!(world.ask(client().udp(port, 443, &[9; 1_350])).is_empty());
+        assert!(
+            world
+                .send_from_client(client().udp(port, 443, &[9; 1_350]))
+                .is_empty()
+        );
     }
     world.inject(late.borrow()[0].clone()).unwrap();
     world.run(1_500);
     assert_eq!(
-        key(&only(std::mem::take(&mut world.at_server))).src.port,
+        key(&single_frame(std::mem::take(&mut world.at_server)))
+            .src
+            .port,
         5_000
     );
     assert_eq!(world.hub.drops(DropReason::UnknownWaypoint), 1);
 }
 
 #[test]
-fn an_echo_that_does_not_fit_into_a_datagram_is_answered_with_the_size_that_does() {
-    let mut world = World::new(Sites::default());
+fn echo_too_big_for_udp_encapsulation_returns_fragmentation_needed() {
+    let mut world = TestNetwork::new(Sites::default());
     assert!(
         world
-            .ask(client().dont_fragment().echo(true, 1, &[0; 1_472]))
+            .send_from_client(client().dont_fragment().echo(true, 1, &[0; 1_472]))
             .is_empty()
     );
-    let error = only(std::mem::take(&mut world.at_client));
+    let error = single_frame(std::mem::take(&mut world.at_client));
     assert_eq!(
         (&error[34..36], &error[40..42]),
         (&[3, 4][..], &1_492_u16.to_be_bytes()[..])
@@ -153,74 +175,78 @@ fn an_echo_that_does_not_fit_into_a_datagram_is_answered_with_the_size_that_does
 }
 
 #[test]
-fn metadata_ends_also_where_only_one_side_speaks() {
-    let mut world = World::new(Sites::default());
+fn metadata_handshake_completes_for_one_way_traffic() {
+    let mut world = TestNetwork::new(Sites::default());
     for _ in 0..12 {
-        only(world.ask(client().udp(5_000, 514, b"log")));
+        single_frame(world.send_from_client(client().udp(5_000, 514, b"log")));
     }
-    let up = world.signed();
+    let up = world.take_metadata_flags();
     assert_eq!(
         (up[..9] == [true; 9], up[9..] == [false; 4]),
         (true, true),
         "{up:?}"
     );
 
-    only(world.ask(client().udp(5_001, 554, b"play")));
+    single_frame(world.send_from_client(client().udp(5_001, 554, b"play")));
     for _ in 0..12 {
-        only(world.answer(server(CLIENT).udp(554, 5_001, b"video")));
+        single_frame(world.send_from_server(server(CLIENT).udp(554, 5_001, b"video")));
     }
     assert!(
         world
-            .signed()
+            .take_metadata_flags()
             .ends_with(&[true, false, false, false, false])
     );
 }
 
 #[test]
-fn a_payload_that_begins_like_metadata_is_not_taken_for_some() {
-    let mut world = World::new(Sites::default());
+fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
+    let mut world = TestNetwork::new(Sites::default());
     world.connect(40_000);
-    let captured = data(&world.crossed[0].frame).to_vec();
+    let captured = payload_of(&world.waypoint_frames[0].frame).to_vec();
     for payload in [&COOKIE[..], &captured, &[COOKIE; 182].concat()] {
         let mut stream = Vec::<u8>::new();
-        for segment in world.ask(upload(40_000, ACK, payload)) {
+        for segment in world.send_from_client(upload(40_000, ACK, payload)) {
             let Payload::Tcp { seq, .. } = packet(&segment).payload else {
                 panic!()
             };
             assert_eq!(seq as usize, 100 + stream.len());
-            stream.extend(data(&segment));
+            stream.extend(payload_of(&segment));
         }
         assert_eq!(stream, payload);
         for _ in 0..2 {
             assert_eq!(
-                data(&only(world.ask(client().udp(5_000, 53, payload)))),
+                payload_of(&single_frame(
+                    world.send_from_client(client().udp(5_000, 53, payload))
+                )),
                 payload
             );
             assert_eq!(
-                data(&only(world.answer(server(CLIENT).udp(53, 5_000, payload)))),
+                payload_of(&single_frame(
+                    world.send_from_server(server(CLIENT).udp(53, 5_000, payload))
+                )),
                 payload
             );
         }
     }
-    assert_eq!(counted(&world.branch, Count::FalsePositive), 8);
+    assert_eq!(path_counter(&world.branch, PathCounter::FalsePositive), 8);
 }
 
 #[test]
-fn a_packet_with_a_wrong_checksum_gets_no_right_one() {
-    let mut world = World::new(Sites::default());
+fn packet_with_a_bad_checksum_is_dropped_before_metadata_is_added() {
+    let mut world = TestNetwork::new(Sites::default());
     let mut frame = client().udp(5_000, 53, b"query");
     *frame.last_mut().unwrap() ^= 1;
-    assert!(world.ask(frame).is_empty());
+    assert!(world.send_from_client(frame).is_empty());
     assert_eq!(world.branch.drops(DropReason::BadChecksum), 1);
 }
 
 #[test]
-fn the_hub_has_a_policy_of_its_own() {
-    let mut world = World::new(Sites {
-        admitted: "board",
+fn hub_enforces_its_own_access_policy() {
+    let mut world = TestNetwork::new(Sites {
+        allowed_tenant: "board",
         ..Sites::default()
     });
-    assert!(world.ask(upload(40_000, SYN, b"")).is_empty());
+    assert!(world.send_from_client(upload(40_000, SYN, b"")).is_empty());
     assert_eq!(
         (
             world.hub.drops(DropReason::AccessDenied),
@@ -231,17 +257,20 @@ fn the_hub_has_a_policy_of_its_own() {
 }
 
 #[test]
-fn errors_find_their_way_back_from_the_hub_and_from_behind_it() {
-    let mut world = World::new(Sites {
+fn icmp_errors_from_the_hub_and_the_server_reach_the_client() {
+    let mut world = TestNetwork::new(Sites {
         has_nat: false,
         ..Sites::default()
     });
     let probe = client().ttl(2).udp(5_000, 53, b"far?");
-    assert!(world.ask(probe.clone()).is_empty());
-    let expired = only(std::mem::take(&mut world.at_client));
-    let arrived = only(world.ask(client().udp(5_000, 53, b"there?")));
-    let refused =
-        only(world.answer(server(CLIENT).icmp(3, 3, &[&[0; 4], &arrived[14..]].concat())));
+    assert!(world.send_from_client(probe.clone()).is_empty());
+    let expired = single_frame(std::mem::take(&mut world.at_client));
+    let arrived = single_frame(world.send_from_client(client().udp(5_000, 53, b"there?")));
+    let refused = single_frame(world.send_from_server(server(CLIENT).icmp(
+        3,
+        3,
+        &[&[0; 4], &arrived[14..]].concat(),
+    )));
     for (error, kind) in [(expired, 11), (refused, 3)] {
         let Payload::IcmpError(about) = packet(&error).payload else {
             panic!()
@@ -251,8 +280,8 @@ fn errors_find_their_way_back_from_the_hub_and_from_behind_it() {
 }
 
 #[test]
-fn sessions_to_the_peers_own_address_are_translated_beside_those_between_waypoints() {
-    let mut world = World::new(Sites {
+fn nat_sessions_to_the_peers_address_are_not_mistaken_for_svr_sessions() {
+    let mut world = TestNetwork::new(Sites {
         has_nat: false,
         ..Sites::default()
     });
@@ -287,32 +316,42 @@ fn sessions_to_the_peers_own_address_are_translated_beside_those_between_waypoin
 }
 
 #[test]
-fn sessions_go_on_while_there_are_more_processors() {
-    let mut world = World::new(Sites {
-        hides: true,
+fn svr_sessions_keep_working_during_resharding() {
+    let mut world = TestNetwork::new(Sites {
+        hub_source_nat: true,
         ..Sites::default()
     });
     let all: Vec<_> = (40_000..40_050)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.signed();
+    world.take_metadata_flags();
     world.branch.begin_resharding(5);
     world.hub.begin_resharding(2);
-    assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
-    assert_eq!(world.signed(), [false; 100]);
+    assert!(
+        all.iter()
+            .all(|(port, seen)| world.connection_works(*port, *seen))
+    );
+    assert_eq!(world.take_metadata_flags(), [false; 100]);
 }
 
 #[test]
-fn a_first_packet_waits_for_the_servers_address_and_ends_if_there_is_none() {
-    // The bench's NAT translates no errors.
-    let mut world = World::new(Sites {
+fn unresolvable_server_behind_the_hub_returns_host_unreachable() {
+    // The simulated NAT does not translate ICMP errors.
+    let mut world = TestNetwork::new(Sites {
         has_nat: false,
         ..Sites::default()
     });
     let mut absent = client();
     absent.dst = "198.51.100.77".parse().unwrap();
-    assert!(world.ask(absent.udp(5_000, 53, b"anybody?")).is_empty());
+    assert!(
+        world
+            .send_from_client(absent.udp(5_000, 53, b"anybody?"))
+            .is_empty()
+    );
     world.run(10_000);
     assert_eq!(world.hub.drops(DropReason::NeighborUnreachable), 1);
-    assert_eq!(only(std::mem::take(&mut world.at_client))[34..36], [3, 1]);
+    assert_eq!(
+        single_frame(std::mem::take(&mut world.at_client))[34..36],
+        [3, 1]
+    );
 }

@@ -1,8 +1,8 @@
-//! Paths fail, get worse and come back.
+//! Tests of SVR paths that fail, degrade and recover.
 
 use std::time::Duration;
 
-use forwarding::Count;
+use forwarding::PathCounter;
 use forwarding::stats::sessions::Modification;
 use session::table::OffloadUsage;
 use svr::{Recovery, Resiliency, Sla, Status};
@@ -11,78 +11,89 @@ use wire::svr::{PORT, is_hello};
 
 use super::sites::Sites;
 use super::world::{
-    ACK, SYN, World, client, counted, data, download, is_on_the_spare, key, only, server, statuses,
-    upload,
+    ACK, SYN, TestNetwork, client, download, key, path_counter, payload_of, server, single_frame,
+    statuses, upload, uses_spare_path,
 };
 use crate::support::CLIENT;
 
-fn with(resiliency: Resiliency) -> World {
-    World::new(Sites {
+fn network_with_resiliency(resiliency: Resiliency) -> TestNetwork {
+    TestNetwork::new(Sites {
         resiliency,
         ..Sites::default()
     })
 }
 
 #[test]
-fn sessions_leave_a_dead_path_whichever_side_speaks_and_stay_where_they_have_gone() {
-    let mut world = with(Resiliency::Failover);
+fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = [world.connect(40_000), world.connect(40_001)];
-    only(world.ask(client().udp(5_000, 554, b"play")));
-    only(world.answer(server(CLIENT).udp(554, 5_000, b"video")));
-    world.loses = Box::new(|it| !it.is_spare);
+    single_frame(world.send_from_client(client().udp(5_000, 554, b"play")));
+    single_frame(world.send_from_server(server(CLIENT).udp(554, 5_000, b"video")));
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
     assert_eq!(
         statuses(&world.branch),
         [Status::Down, Status::Down, Status::Up]
     );
-    assert_eq!(counted(&world.branch, Count::Moved), 3);
+    assert_eq!(path_counter(&world.branch, PathCounter::SessionMoved), 3);
     let moves = world
         .branch
         .counters
         .iter()
         .map(|it| it.session_stats.modified(Modification::PathMove));
     assert_eq!(moves.sum::<u64>(), 3);
-    let [sent, heard, missed, flaps] = [
-        Count::SentHello,
-        Count::HeardHello,
-        Count::MissedHello,
-        Count::Flap,
+    let [sent, received, missed, flaps] = [
+        PathCounter::SentHello,
+        PathCounter::ReceivedHello,
+        PathCounter::MissedHello,
+        PathCounter::Flap,
     ]
-    .map(|it| counted(&world.branch, it));
+    .map(|it| path_counter(&world.branch, it));
     assert!(
-        sent > heard && heard > 0 && (missed, flaps) == (6, 2),
-        "{sent} {heard} {missed} {flaps}"
+        sent > received && received > 0 && (missed, flaps) == (6, 2),
+        "{sent} {received} {missed} {flaps}"
     );
     let paths = &world.branch.shared.peers.load().paths.clone();
-    assert!(paths.iter().all(|it| it.tally.latencies.get().count() > 0));
+    assert!(
+        paths
+            .iter()
+            .all(|it| it.counters.latencies.get().count() > 0)
+    );
 
-    only(world.answer(server(CLIENT).udp(554, 5_000, b"video")));
-    assert!(is_on_the_spare(&mut world, 40_000));
-    // The server's segment is lost, and brings the session over for the next one.
-    assert!(world.answer(download(seen[1], ACK, b"lost")).is_empty());
-    assert!(world.works(40_001, seen[1]) && world.works(40_000, seen[0]));
+    single_frame(world.send_from_server(server(CLIENT).udp(554, 5_000, b"video")));
+    assert!(uses_spare_path(&mut world, 40_000));
+    // The server's segment is lost, but triggers the move, so that the next one arrives.
+    assert!(
+        world
+            .send_from_server(download(seen[1], ACK, b"lost"))
+            .is_empty()
+    );
+    assert!(world.connection_works(40_001, seen[1]) && world.connection_works(40_000, seen[0]));
     assert_eq!(
-        (counted(&world.hub, Count::Moved), world.hub.sessions()),
+        (
+            path_counter(&world.hub, PathCounter::SessionMoved),
+            world.hub.sessions()
+        ),
         (3, 3)
     );
 
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     world.run(5_000);
-    assert!(is_on_the_spare(&mut world, 40_000));
+    assert!(uses_spare_path(&mut world, 40_000));
     world.connect(40_002);
-    assert!(!is_on_the_spare(&mut world, 40_002));
+    assert!(!uses_spare_path(&mut world, 40_002));
 }
 
 #[test]
-fn what_the_fast_path_has_counted_between_former_waypoints_stays_the_sessions() {
-    let mut world = with(Resiliency::Failover);
+fn fast_path_counters_are_kept_when_a_session_changes_path() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = world.connect(40_000);
-    assert!(world.works(40_000, seen) && world.works(40_000, seen));
-    world.branch.out.repeated = OffloadUsage {
+    assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
+    world.branch.out.fast_path_usage = OffloadUsage {
         volume: Volume::packet(1_000_000),
-        last: Some(world.branch.now),
+        last_packet_at: Some(world.branch.now),
     };
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
     let mut sessions = world.branch.shards.iter().flat_map(|it| it.table().iter());
     let (_, session) = sessions.next().unwrap();
@@ -94,92 +105,92 @@ fn what_the_fast_path_has_counted_between_former_waypoints_stays_the_sessions() 
 }
 
 #[test]
-fn they_go_back_after_the_hold_down_if_that_is_wanted() {
-    let mut world = with(Resiliency::RevertibleFailover);
+fn revertible_failover_moves_sessions_back_after_the_hold_down() {
+    let mut world = network_with_resiliency(Resiliency::RevertibleFailover);
     let seen = world.connect(40_000);
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     world.run(1_500);
-    assert_eq!(statuses(&world.branch)[0], Status::Held);
-    assert!(is_on_the_spare(&mut world, 40_000));
+    assert_eq!(statuses(&world.branch)[0], Status::HoldDown);
+    assert!(uses_spare_path(&mut world, 40_000));
     world.run(2_000);
-    assert!(!is_on_the_spare(&mut world, 40_000) && world.works(40_000, seen));
+    assert!(!uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
 }
 
 #[test]
-fn a_download_follows_a_move_away_from_a_path_that_works() {
-    // The hub is told; and if that gets lost, recovery finds it out.
-    for (recovery, is_told) in [(Recovery::Disabled, true), (Recovery::PacketBased, false)] {
+fn download_follows_a_session_that_moves_off_a_working_path() {
+    // The branch notifies the hub of the move. If that message is lost, session recovery detects the move.
+    for (recovery, is_notified) in [(Recovery::Disabled, true), (Recovery::PacketBased, false)] {
         let resiliency = Resiliency::RevertibleFailover;
-        let mut world = World::new(Sites {
+        let mut world = TestNetwork::new(Sites {
             recovery,
             resiliency,
             ..Sites::default()
         });
         let seen = world.connect(40_000);
-        world.loses = Box::new(|it| !it.is_spare);
+        world.drop_filter = Box::new(|it| !it.is_spare);
         world.run(400);
-        assert!(is_on_the_spare(&mut world, 40_000));
-        world.loses = Box::new(move |it| !is_told && data(&it.frame).len() > 150);
+        assert!(uses_spare_path(&mut world, 40_000));
+        world.drop_filter = Box::new(move |it| !is_notified && payload_of(&it.frame).len() > 150);
         world.run(4_000);
-        world.loses = Box::new(|_| false);
-        world.answer(download(seen, ACK, b"on the former waypoints"));
-        only(world.answer(download(seen, ACK, b"on the new ones")));
-        assert!(!world.crossed.last().unwrap().is_spare);
+        world.drop_filter = Box::new(|_| false);
+        world.send_from_server(download(seen, ACK, b"on the former waypoints"));
+        single_frame(world.send_from_server(download(seen, ACK, b"on the new ones")));
+        assert!(!world.waypoint_frames.last().unwrap().is_spare);
     }
 }
 
 #[test]
-fn without_resiliency_they_wait_for_their_path() {
-    let mut world = with(Resiliency::None);
+fn without_resiliency_sessions_stay_on_a_failed_path_until_it_recovers() {
+    let mut world = network_with_resiliency(Resiliency::None);
     let seen = world.connect(40_000);
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
-    assert!(!world.works(40_000, seen));
-    world.loses = Box::new(|_| true);
+    assert!(!world.connection_works(40_000, seen));
+    world.drop_filter = Box::new(|_| true);
     world.run(400);
-    world.ask(upload(40_001, SYN, b""));
+    world.send_from_client(upload(40_001, SYN, b""));
     assert_eq!(world.branch.drops(DropReason::PeerDown), 1);
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     world.run(1_500);
-    assert!(world.works(40_000, seen) && !is_on_the_spare(&mut world, 40_000));
+    assert!(world.connection_works(40_000, seen) && !uses_spare_path(&mut world, 40_000));
 }
 
 #[test]
-fn a_path_that_loses_too_much_is_left() {
+fn session_leaves_a_path_whose_loss_exceeds_the_sla() {
     let sla = Some(Sla {
         max_latency: Duration::from_millis(250),
         max_jitter: Duration::from_millis(100),
         max_loss: 500,
         is_best_effort: true,
     });
-    let mut world = World::new(Sites {
+    let mut world = TestNetwork::new(Sites {
         sla,
         ..Sites::default()
     });
     world.connect(40_000);
     let mut count = 0;
-    world.loses = Box::new(move |it| {
+    world.drop_filter = Box::new(move |it| {
         let is_probe = key(&it.frame).src.ip.is_ipv4()
             && key(&it.frame).dst.port == 1_280
-            && data(&it.frame)[0] == 0x4c;
+            && payload_of(&it.frame)[0] == 0x4c;
         count += u32::from(is_probe && it.to_hub && !it.is_spare);
         is_probe && it.to_hub && !it.is_spare && count % 3 == 0
     });
-    assert!(!is_on_the_spare(&mut world, 40_000));
+    assert!(!uses_spare_path(&mut world, 40_000));
     world.run(6_000);
     let state = world.branch.shared.peers.load().paths[0].state;
     assert!(
         state.status == Status::Up && state.quality.unwrap().loss > 500,
         "{state:?}"
     );
-    assert!(is_on_the_spare(&mut world, 40_000));
+    assert!(uses_spare_path(&mut world, 40_000));
 }
 
 #[test]
-fn a_key_is_changed_without_a_gap() {
-    let mut world = with(Resiliency::Failover);
+fn key_rotation_causes_no_outage() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     let mut port = 40_000;
     for keys in [vec![1, 2], vec![2, 1], vec![2]] {
         world.sites.keys = keys;
@@ -197,27 +208,27 @@ fn a_key_is_changed_without_a_gap() {
     }
     assert_eq!((world.branch.sessions(), world.hub.sessions()), (6, 6));
     assert_eq!(
-        [&world.branch, &world.hub].map(|it| counted(it, Count::Forged)),
+        [&world.branch, &world.hub].map(|it| path_counter(it, PathCounter::Forged)),
         [0; 2]
     );
 }
 
 #[test]
-fn sessions_of_an_adjacency_that_the_hub_gives_up_move_and_no_metadata_reaches_the_server() {
-    let mut world = with(Resiliency::Failover);
+fn removing_a_hub_adjacency_moves_sessions_without_leaking_metadata() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = world.connect(40_000);
     let mut plan = world.sites.hub();
     std::sync::Arc::make_mut(&mut plan.peers).paths.drain(..2);
     world.hub.reconfigure(plan);
     world.run(500);
-    world.answer(download(seen, ACK, b"lost"));
-    assert!(world.at_server.is_empty() && world.works(40_000, seen));
+    world.send_from_server(download(seen, ACK, b"lost"));
+    assert!(world.at_server.is_empty() && world.connection_works(40_000, seen));
 }
 
 #[test]
-fn sessions_of_an_adjacency_that_came_later_outlive_its_removal() {
-    let mut world = with(Resiliency::Failover);
-    let keep = |world: &mut World, paths: core::ops::Range<usize>| {
+fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
+    let keep = |world: &mut TestNetwork, paths: core::ops::Range<usize>| {
         let plans = [world.sites.branch(1), world.sites.hub()];
         for (bench, mut plan) in [&mut world.branch, &mut world.hub].into_iter().zip(plans) {
             let peers = std::sync::Arc::make_mut(&mut plan.peers);
@@ -229,118 +240,130 @@ fn sessions_of_an_adjacency_that_came_later_outlive_its_removal() {
     keep(&mut world, 2..3);
     keep(&mut world, 0..3);
     let seen = world.connect(40_000);
-    assert!(!is_on_the_spare(&mut world, 40_000));
+    assert!(!uses_spare_path(&mut world, 40_000));
     keep(&mut world, 2..3);
-    assert!(is_on_the_spare(&mut world, 40_000) && world.works(40_000, seen));
-    world.signed();
-    assert!(world.works(40_000, seen));
-    assert_eq!(world.signed(), [false; 2]);
+    assert!(uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
+    world.take_metadata_flags();
+    assert!(world.connection_works(40_000, seen));
+    assert_eq!(world.take_metadata_flags(), [false; 2]);
 }
 
 #[test]
 fn a_download_follows_the_branch_to_another_public_address() {
-    let mut world = with(Resiliency::None);
+    let mut world = network_with_resiliency(Resiliency::None);
     let seen = world.connect(40_000);
-    // No NAT any more is another address too.
+    // Removing the NAT also changes the branch's public address.
     world.sites.has_nat = false;
-    world.loses = Box::new(|it| key(&it.frame).dst.ip.to_string() == super::sites::NAT);
+    world.drop_filter = Box::new(|it| key(&it.frame).dst.ip.to_string() == super::sites::NAT);
     world.run(500);
-    world.answer(download(seen, ACK, b"lost"));
-    assert!(world.works(40_000, seen));
+    world.send_from_server(download(seen, ACK, b"lost"));
+    assert!(world.connection_works(40_000, seen));
 }
 
 #[test]
-fn a_session_moves_to_a_path_that_has_met_the_peers_new_node_before_its_own() {
-    let mut world = with(Resiliency::Failover);
+fn session_can_move_to_a_path_that_detected_the_peers_takeover_first() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     world.replace_branch("branch", 2);
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(50);
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     world.run(6_000);
     let seen = world.connect(40_000);
-    assert!(!is_on_the_spare(&mut world, 40_000));
-    world.loses = Box::new(|it| !it.is_spare);
+    assert!(!uses_spare_path(&mut world, 40_000));
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
-    assert!(is_on_the_spare(&mut world, 40_000) && world.works(40_000, seen));
+    assert!(uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
 }
 
 #[test]
-fn a_connection_that_was_idle_since_it_moved_goes_on_after_a_takeover() {
-    let mut world = with(Resiliency::Failover);
+fn connection_idle_since_a_path_move_survives_a_takeover() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     let seen = world.connect(40_000);
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
     world.replace_branch("branch", 2);
     world.run(200);
-    assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
-    assert!(world.works(40_000, seen));
+    assert!(
+        world
+            .send_from_client(upload(40_000, ACK, b"lost"))
+            .is_empty()
+    );
+    assert!(world.connection_works(40_000, seen));
 }
 
 #[test]
-fn moves_wait_for_a_peer_that_does_not_answer_and_are_told_again() {
-    let mut world = World::new(Sites {
+fn unacknowledged_path_moves_are_throttled_and_retransmitted() {
+    let mut world = TestNetwork::new(Sites {
         recovery: Recovery::Disabled,
         ..Sites::default()
     });
     for port in 1..=6_000 {
-        only(world.ask(client().udp(port, 554, b"play")));
+        single_frame(world.send_from_client(client().udp(port, 554, b"play")));
     }
-    world.loses = Box::new(|it| !it.is_spare || key(&it.frame).dst.port != 1_280);
+    world.drop_filter = Box::new(|it| !it.is_spare || key(&it.frame).dst.port != 1_280);
     while statuses(&world.branch)[0] != Status::Down {
         world.run(10);
     }
     world.run(150);
-    let moved = counted(&world.branch, Count::Moved);
+    let moved = path_counter(&world.branch, PathCounter::SessionMoved);
     assert!((4_096..5_000).contains(&moved), "{moved}");
-    world.loses = Box::new(|it| !it.is_spare);
-    // The last one of all does not wait for its turn when it has a packet.
-    only(world.ask(client().udp(6_000, 554, b"play")));
+    world.drop_filter = Box::new(|it| !it.is_spare);
+    // A packet moves the last session at once, ahead of the throttled ones.
+    single_frame(world.send_from_client(client().udp(6_000, 554, b"play")));
     world.run(1_000);
-    assert_eq!(counted(&world.hub, Count::Moved), 6_000);
+    assert_eq!(path_counter(&world.hub, PathCounter::SessionMoved), 6_000);
 }
 
 #[test]
-fn a_move_is_one_change_for_the_other_node_where_nothing_translates() {
-    let mut world = World::new(Sites::default());
-    let seen = key(&only(world.ask(client().udp(40_000, 53, b"question")))).src;
-    only(world.answer(server(&seen.ip.to_string()).udp(53, seen.port, b"answer")));
-    world.loses = Box::new(|it| !it.is_spare || !it.to_hub && key(&it.frame).dst.port != PORT);
+fn move_to_a_path_without_nat_replicates_a_single_change() {
+    let mut world = TestNetwork::new(Sites::default());
+    let seen = key(&single_frame(world.send_from_client(client().udp(
+        40_000,
+        53,
+        b"question",
+    ))))
+    .src;
+    single_frame(
+        world.send_from_server(server(&seen.ip.to_string()).udp(53, seen.port, b"answer")),
+    );
+    world.drop_filter =
+        Box::new(|it| !it.is_spare || !it.to_hub && key(&it.frame).dst.port != PORT);
     world.branch.changes();
-    while counted(&world.hub, Count::Moved) == 0 {
+    while path_counter(&world.hub, PathCounter::SessionMoved) == 0 {
         world.run(10);
     }
     assert_eq!(world.branch.changes().len(), 1);
-    world.loses = Box::new(|it| !it.is_spare);
-    world.crossed.clear();
+    world.drop_filter = Box::new(|it| !it.is_spare);
+    world.waypoint_frames.clear();
     world.run(1_000);
     assert!(
-        world.crossed.iter().any(|it| !it.to_hub),
+        world.waypoint_frames.iter().any(|it| !it.to_hub),
         "the hub has not acknowledged it"
     );
     assert_eq!(world.branch.changes(), []);
 }
 
 #[test]
-fn the_fast_path_is_taken_off_a_failed_path_at_once_and_for_a_while() {
-    let mut world = with(Resiliency::None);
+fn flows_on_a_failed_path_are_temporarily_diverted_from_the_fast_path() {
+    let mut world = network_with_resiliency(Resiliency::None);
     let seen = world.connect(40_000);
-    assert!(world.works(40_000, seen) && world.works(40_000, seen));
-    let ways = [world.branch.offloaded(), world.hub.offloaded()].map(|offloaded| {
-        let ways = offloaded
+    assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
+    let waypoints = [world.branch.take_offloaded(), world.hub.take_offloaded()].map(|offloaded| {
+        let waypoints = offloaded
             .iter()
             .filter_map(|it| Some((it.neighbor.interface, it.waypoint?)));
-        ways.collect::<Vec<_>>()
+        waypoints.collect::<Vec<_>>()
     });
-    assert!(ways.iter().all(|it| !it.is_empty()));
-    let are_diverted = |world: &World| {
-        let both = [&world.branch, &world.hub].into_iter().zip(&ways);
-        both.map(|(bench, ways)| ways.iter().all(|it| bench.out.diverted.contains(it)))
+    assert!(waypoints.iter().all(|it| !it.is_empty()));
+    let are_diverted = |world: &TestNetwork| {
+        let both = [&world.branch, &world.hub].into_iter().zip(&waypoints);
+        both.map(|(bench, waypoints)| waypoints.iter().all(|it| bench.out.diverted.contains(it)))
             .collect::<Vec<_>>()
     };
-    world.loses = Box::new(|it| it.is_spare);
+    world.drop_filter = Box::new(|it| it.is_spare);
     world.run(400);
     assert_eq!(are_diverted(&world), [false; 2]);
-    world.loses = Box::new(|_| true);
+    world.drop_filter = Box::new(|_| true);
     world.run(400);
     assert_eq!(are_diverted(&world), [true; 2]);
     world.run(5_000);
@@ -348,19 +371,19 @@ fn the_fast_path_is_taken_off_a_failed_path_at_once_and_for_a_while() {
 }
 
 #[test]
-fn hellos_are_told_from_all_else_that_peers_say() {
-    let mut world = with(Resiliency::Failover);
+fn is_hello_distinguishes_hellos_from_other_peer_messages() {
+    let mut world = network_with_resiliency(Resiliency::Failover);
     world.connect(40_000);
-    world.beside.clear();
-    let sent = |world: &World| counted(&world.branch, Count::SentHello);
+    world.control_frames.clear();
+    let sent = |world: &TestNetwork| path_counter(&world.branch, PathCounter::SentHello);
     let before = sent(&world);
     world.restart_hub();
     world.run(2_000);
     let hellos = sent(&world) - before;
     let all = world
-        .beside
+        .control_frames
         .iter()
-        .chain(&world.crossed)
+        .chain(&world.waypoint_frames)
         .filter(|it| it.to_hub);
     let (found, others): (Vec<_>, Vec<_>) = all.partition(|it| is_hello(&it.frame));
     assert_eq!(found.len() as u64, hellos);

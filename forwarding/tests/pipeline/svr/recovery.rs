@@ -1,54 +1,63 @@
-//! One of the two routers loses its sessions, and gets them back from the other.
+//! Tests in which one SVR router loses its sessions and recovers them from its peer.
 
 use std::time::Duration;
 
-use forwarding::Count;
+use forwarding::PathCounter;
 use svr::{Recovery, Status};
 use types::{DropReason, Endpoint};
 use wire::Payload;
 
 use super::sites::Sites;
-use super::world::{ACK, World, counted, data, download, key, only, packet, statuses, upload};
+use super::world::{
+    ACK, TestNetwork, download, key, packet, path_counter, payload_of, single_frame, statuses,
+    upload,
+};
 
 const INACTIVITY: Recovery = Recovery::InactivityBased(Duration::from_secs(1));
 
-fn connected(recovery: Recovery, count: u16) -> (World, Vec<(u16, Endpoint)>) {
-    let mut world = World::new(Sites {
+fn network_with_connections(recovery: Recovery, count: u16) -> (TestNetwork, Vec<(u16, Endpoint)>) {
+    let mut world = TestNetwork::new(Sites {
         recovery,
-        hides: true,
+        hub_source_nat: true,
         ..Sites::default()
     });
     let all = (40_000..40_000 + count)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.signed();
+    world.take_metadata_flags();
     (world, all)
 }
 
 #[test]
-fn a_hub_that_starts_anew_has_all_sessions_back_before_any_of_them_speaks() {
+fn restarted_hub_recovers_all_sessions_without_data_traffic() {
     for recovery in [Recovery::PacketBased, INACTIVITY] {
-        let (mut world, all) = connected(recovery, 300);
+        let (mut world, all) = network_with_connections(recovery, 300);
         world.restart_hub();
-        // Behind a NAT the branch is not found until it says hello.
+        // The hub cannot reach a branch behind NAT until the branch sends a hello.
         world.run(150);
         assert_eq!(
             (
                 world.hub.sessions(),
-                counted(&world.branch, Count::Recovered)
+                path_counter(&world.branch, PathCounter::SessionRecovered)
             ),
             (300, 300)
         );
-        assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+        assert!(
+            all.iter()
+                .all(|(port, seen)| world.connection_works(*port, *seen))
+        );
     }
 }
 
 #[test]
-fn without_recovery_they_stay_lost() {
-    let (mut world, all) = connected(Recovery::Disabled, 3);
+fn sessions_stay_lost_when_recovery_is_disabled() {
+    let (mut world, all) = network_with_connections(Recovery::Disabled, 3);
     world.restart_hub();
     world.run(3_000);
-    assert!(all.iter().all(|(port, seen)| !world.works(*port, *seen)));
+    assert!(
+        all.iter()
+            .all(|(port, seen)| !world.connection_works(*port, *seen))
+    );
     assert_eq!(
         (
             world.hub.sessions(),
@@ -59,30 +68,37 @@ fn without_recovery_they_stay_lost() {
 }
 
 #[test]
-fn what_is_lost_of_the_telling_is_told_again() {
-    let (mut world, _) = connected(Recovery::PacketBased, 20);
+fn lost_recovery_contexts_are_retransmitted() {
+    let (mut world, _) = network_with_connections(Recovery::PacketBased, 20);
     let mut left = 30;
-    world.loses = Box::new(move |it| {
-        let is_context = it.to_hub && data(&it.frame).len() > 200;
+    world.drop_filter = Box::new(move |it| {
+        let is_context = it.to_hub && payload_of(&it.frame).len() > 200;
         left -= i32::from(is_context);
         is_context && left >= 0
     });
     world.restart_hub();
     world.run(1_500);
     assert_eq!(
-        (world.hub.sessions(), counted(&world.branch, Count::Lost)),
+        (
+            world.hub.sessions(),
+            path_counter(&world.branch, PathCounter::SessionLost)
+        ),
         (20, 0)
     );
 }
 
 #[test]
-fn packet_based_one_packet_is_lost_and_one_round_trip_later_the_session_is_back() {
-    let (mut world, all) = connected(Recovery::PacketBased, 1);
-    world.forget();
-    assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
-    // Each of the routers' own segments has the numbers that a firewall on the way expects.
+fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    world.clear_hub_sessions();
+    assert!(
+        world
+            .send_from_client(upload(40_000, ACK, b"lost"))
+            .is_empty()
+    );
+    // Segments that the routers generate carry the sequence numbers that a firewall on the path expects.
     let numbers = world
-        .crossed
+        .waypoint_frames
         .iter()
         .map(|it| match packet(&it.frame).payload {
             Payload::Tcp { seq, ack, .. } => (it.to_hub, seq, ack),
@@ -90,166 +106,210 @@ fn packet_based_one_packet_is_lost_and_one_round_trip_later_the_session_is_back(
         });
     let (up, down) = ((true, 100, 900), (false, 900, 100));
     assert_eq!(numbers.collect::<Vec<_>>(), [up, down, up, down]);
-    assert!(world.works(all[0].0, all[0].1));
-    assert_eq!(world.signed(), [false, true, true, true, false, false]);
+    assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!(
-        [Count::ReceivedEnable, Count::Recovered].map(|it| counted(&world.branch, it)),
+        world.take_metadata_flags(),
+        [false, true, true, true, false, false]
+    );
+    assert_eq!(
+        [PathCounter::ReceivedEnable, PathCounter::SessionRecovered]
+            .map(|it| path_counter(&world.branch, it)),
         [1, 1]
     );
     assert_eq!(
-        [Count::SentEnable, Count::Rebuilt].map(|it| counted(&world.hub, it)),
+        [PathCounter::SentEnable, PathCounter::SessionRebuilt]
+            .map(|it| path_counter(&world.hub, it)),
         [1, 1]
     );
 }
 
 #[test]
-fn inactivity_based_nothing_is_answered_until_it_is_asked() {
-    let (mut world, all) = connected(INACTIVITY, 1);
-    world.forget();
+fn inactivity_based_recovery_starts_only_with_a_health_check() {
+    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    world.clear_hub_sessions();
     let mut lost = 0;
-    while world.ask(upload(40_000, ACK, &[1; 1_460])).is_empty() {
+    while world
+        .send_from_client(upload(40_000, ACK, &[1; 1_460]))
+        .is_empty()
+    {
         assert!(
-            lost < 13 && (lost > 9 || world.crossed.iter().all(|it| it.to_hub)),
+            lost < 13 && (lost > 9 || world.waypoint_frames.iter().all(|it| it.to_hub)),
             "{lost}"
         );
         lost += 1;
         world.run(100);
     }
-    assert!(lost >= 10 && world.works(all[0].0, all[0].1), "{lost}");
-    let counts = [Count::Suspect, Count::Probing, Count::Recovered];
-    assert_eq!(counts.map(|it| counted(&world.branch, it)), [1; 3]);
+    assert!(
+        lost >= 10 && world.connection_works(all[0].0, all[0].1),
+        "{lost}"
+    );
+    let counts = [
+        PathCounter::SessionSuspect,
+        PathCounter::SessionProbed,
+        PathCounter::SessionRecovered,
+    ];
+    assert_eq!(counts.map(|it| path_counter(&world.branch, it)), [1; 3]);
 }
 
 #[test]
-fn inactivity_based_each_direction_is_checked_by_its_sender_and_a_session_that_exists_goes_on() {
-    let (mut world, all) = connected(INACTIVITY, 1);
+fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() {
+    let (mut world, all) = network_with_connections(INACTIVITY, 1);
     for _ in 0..30 {
         assert_eq!(
-            data(&only(world.answer(download(all[0].1, ACK, b"down")))),
+            payload_of(&single_frame(
+                world.send_from_server(download(all[0].1, ACK, b"down"))
+            )),
             b"down"
         );
         world.run(100);
     }
     assert_eq!(
-        [&world.hub, &world.branch].map(|it| counted(it, Count::Probing)),
+        [&world.hub, &world.branch].map(|it| path_counter(it, PathCounter::SessionProbed)),
         [2, 0]
     );
-    assert_eq!(world.signed().iter().filter(|it| **it).count(), 4);
-    assert_eq!(counted(&world.hub, Count::ReceivedEnable), 0);
+    assert_eq!(
+        world.take_metadata_flags().iter().filter(|it| **it).count(),
+        4
+    );
+    assert_eq!(path_counter(&world.hub, PathCounter::ReceivedEnable), 0);
 }
 
 #[test]
-fn what_the_fast_path_has_seen_is_no_silence() {
-    let (mut world, all) = connected(INACTIVITY, 1);
-    assert!(world.works(all[0].0, all[0].1));
+fn fast_path_traffic_resets_the_inactivity_timer() {
+    let (mut world, all) = network_with_connections(INACTIVITY, 1);
+    assert!(world.connection_works(all[0].0, all[0].1));
     for _ in 0..30 {
-        world.branch.out.repeated.last = Some(world.branch.now);
+        world.branch.out.fast_path_usage.last_packet_at = Some(world.branch.now);
         world.run(100);
     }
     assert_eq!(
-        [&world.branch, &world.hub].map(|it| counted(it, Count::Suspect)),
+        [&world.branch, &world.hub].map(|it| path_counter(it, PathCounter::SessionSuspect)),
         [0, 1]
     );
 }
 
 #[test]
-fn a_peer_that_asks_and_never_confirms_is_not_believed_to_listen() {
-    let (mut world, _) = connected(Recovery::PacketBased, 1);
-    world.forget();
-    world.loses = Box::new(|it| it.to_hub && data(&it.frame).len() > 200);
-    world.ask(upload(40_000, ACK, b"lost"));
+fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
+    let (mut world, _) = network_with_connections(Recovery::PacketBased, 1);
+    world.clear_hub_sessions();
+    world.drop_filter = Box::new(|it| it.to_hub && payload_of(&it.frame).len() > 200);
+    world.send_from_client(upload(40_000, ACK, b"lost"));
     world.run(3_000);
     assert_eq!(
-        [Count::Recovered, Count::Lost].map(|it| counted(&world.branch, it)),
+        [PathCounter::SessionRecovered, PathCounter::SessionLost]
+            .map(|it| path_counter(&world.branch, it)),
         [0, 1]
     );
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     assert_eq!(
-        data(&only(world.ask(upload(40_000, ACK, b"again")))),
+        payload_of(&single_frame(
+            world.send_from_client(upload(40_000, ACK, b"again"))
+        )),
         b"again"
     );
-    assert_eq!(counted(&world.branch, Count::Recovered), 1);
+    assert_eq!(
+        path_counter(&world.branch, PathCounter::SessionRecovered),
+        1
+    );
 }
 
 #[test]
-fn the_other_node_of_a_pair_goes_on_without_a_word_about_any_session() {
-    let (mut world, all) = connected(Recovery::PacketBased, 50);
+fn takeover_within_a_cluster_needs_no_session_metadata() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
     world.replace_branch("branch", 2);
-    assert!(world.branch.offloaded().len() >= 100, "the standby is hot");
+    assert!(
+        world.branch.take_offloaded().len() >= 100,
+        "the standby is hot"
+    );
     for _ in 0..5 {
-        assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+        assert!(
+            all.iter()
+                .all(|(port, seen)| world.connection_works(*port, *seen))
+        );
         world.run(200);
         assert_eq!(statuses(&world.hub), [Status::Up; 3]);
     }
-    assert!(world.crossed.iter().all(|it| !it.is_spare));
-    assert_eq!(world.signed(), [false; 500]);
-    assert_eq!(counted(&world.hub, Count::PeerLost), 0);
-    assert_eq!(counted(&world.branch, Count::Recovered), 0);
-    // Its own sessions meet none of those that it has inherited.
+    assert!(world.waypoint_frames.iter().all(|it| !it.is_spare));
+    assert_eq!(world.take_metadata_flags(), [false; 500]);
+    assert_eq!(path_counter(&world.hub, PathCounter::PeerLost), 0);
+    assert_eq!(
+        path_counter(&world.branch, PathCounter::SessionRecovered),
+        0
+    );
+    // The new node's waypoint ports do not collide with those of inherited sessions.
     let seen = world.connect(41_000);
     assert_eq!(
-        key(&world.crossed[0].frame).src.port % 4,
+        key(&world.waypoint_frames[0].frame).src.port % 4,
         1,
         "translated from a multiple of 4"
     );
-    assert!(world.works(41_000, seen));
+    assert!(world.connection_works(41_000, seen));
 }
 
 #[test]
-fn a_pair_that_comes_back_empty_on_its_other_node_is_told() {
-    let (mut world, all) = connected(Recovery::PacketBased, 50);
+fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
     let _never_replicated = world.branch.changes();
     world.replace_branch("branch", 2);
     world.run(100);
-    assert_eq!(counted(&world.branch, Count::Rebuilt), 50);
-    assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+    assert_eq!(path_counter(&world.branch, PathCounter::SessionRebuilt), 50);
+    assert!(
+        all.iter()
+            .all(|(port, seen)| world.connection_works(*port, *seen))
+    );
 }
 
 #[test]
-fn a_hub_that_starts_while_the_branch_changes_its_node_is_told_once() {
-    let (mut world, all) = connected(Recovery::PacketBased, 50);
-    world.loses = Box::new(|_| true);
+fn hub_restart_during_a_branch_takeover_recovers_each_session_once() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 50);
+    world.drop_filter = Box::new(|_| true);
     world.replace_branch("branch", 2);
     world.run(100);
     world.restart_hub();
-    world.loses = Box::new(|_| false);
+    world.drop_filter = Box::new(|_| false);
     world.run(1_100);
-    assert_eq!(counted(&world.hub, Count::Rebuilt), 50);
-    assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+    assert_eq!(path_counter(&world.hub, PathCounter::SessionRebuilt), 50);
+    assert!(
+        all.iter()
+            .all(|(port, seen)| world.connection_works(*port, *seen))
+    );
     world.run(5_000);
-    assert_eq!(counted(&world.branch, Count::Recovered), 50);
+    assert_eq!(
+        path_counter(&world.branch, PathCounter::SessionRecovered),
+        50
+    );
 }
 
 #[test]
-fn a_branch_behind_a_nat_is_found_at_once_by_a_hub_that_was_away_for_longer_than_a_hello() {
-    // Also when BFD has given up, and says a word a second.
+fn hole_punching_lets_a_restarted_hub_reach_a_branch_behind_nat_at_once() {
+    // The longer outages take BFD down, after which it sends only one packet per second.
     for away in [120, 170, 450, 2_200, 50_000] {
-        let (mut world, _) = connected(Recovery::PacketBased, 1);
-        world.loses = Box::new(|it| !it.is_spare);
+        let (mut world, _) = network_with_connections(Recovery::PacketBased, 1);
+        world.drop_filter = Box::new(|it| !it.is_spare);
         world.sites.resiliency = svr::Resiliency::None;
         world.branch.reconfigure(world.sites.branch(1));
         world.run(away);
         world.restart_hub();
-        world.loses = Box::new(|_| false);
+        world.drop_filter = Box::new(|_| false);
         world.run(50);
         assert_eq!(world.hub.sessions(), 1, "{away}");
     }
 }
 
 #[test]
-fn only_a_hidden_router_knocks_and_not_for_long() {
-    let hellos = |world: &mut World, ms| {
-        let before = counted(&world.branch, Count::SentHello);
+fn only_a_router_behind_nat_hole_punches_and_for_a_limited_time() {
+    let hellos = |world: &mut TestNetwork, ms| {
+        let before = path_counter(&world.branch, PathCounter::SentHello);
         world.run(ms);
-        counted(&world.branch, Count::SentHello) - before
+        path_counter(&world.branch, PathCounter::SentHello) - before
     };
     for has_nat in [true, false] {
-        let mut world = World::new(Sites {
+        let mut world = TestNetwork::new(Sites {
             has_nat,
             ..Sites::default()
         });
         assert!(hellos(&mut world, 1_000) <= 3 * 14);
-        world.loses = Box::new(|_| true);
+        world.drop_filter = Box::new(|_| true);
         world.run(1_000);
         assert_eq!(hellos(&mut world, 1_000) >= 50, has_nat);
         world.run(60_000);
@@ -258,31 +318,41 @@ fn only_a_hidden_router_knocks_and_not_for_long() {
 }
 
 #[test]
-fn the_other_of_two_routers_gets_them_from_the_hub() {
+fn replacement_branch_router_recovers_sessions_from_the_hub() {
     for recovery in [Recovery::PacketBased, INACTIVITY] {
-        let (mut world, all) = connected(recovery, 50);
+        let (mut world, all) = network_with_connections(recovery, 50);
         world.replace_branch("second", 1);
         world.run(100);
-        assert_eq!(counted(&world.branch, Count::Rebuilt), 50);
-        assert!(all.iter().all(|(port, seen)| world.works(*port, *seen)));
+        assert_eq!(path_counter(&world.branch, PathCounter::SessionRebuilt), 50);
+        assert!(
+            all.iter()
+                .all(|(port, seen)| world.connection_works(*port, *seen))
+        );
     }
 }
 
 #[test]
-fn a_connection_that_speaks_first_is_known_again_by_the_hub_and_a_strange_one_is_reset() {
-    let (mut world, all) = connected(Recovery::PacketBased, 1);
+fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
     world.replace_branch("second", 1);
     world.branch.sent();
     assert_eq!(
-        key(&only(world.ask(upload(40_000, ACK, b"first")))).src,
+        key(&single_frame(
+            world.send_from_client(upload(40_000, ACK, b"first"))
+        ))
+        .src,
         all[0].1
     );
     world.run(1_500);
-    assert!(world.works(all[0].0, all[0].1));
+    assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!((world.branch.sessions(), world.hub.sessions()), (1, 1));
 
-    assert!(world.ask(upload(41_000, ACK, b"never begun")).is_empty());
-    let reset = packet(&only(std::mem::take(&mut world.at_client))).payload;
+    assert!(
+        world
+            .send_from_client(upload(41_000, ACK, b"never begun"))
+            .is_empty()
+    );
+    let reset = packet(&single_frame(std::mem::take(&mut world.at_client))).payload;
     assert!(
         matches!(reset, Payload::Tcp { flags, seq: 900, .. } if flags.rst()),
         "{reset:?}"
@@ -290,12 +360,16 @@ fn a_connection_that_speaks_first_is_known_again_by_the_hub_and_a_strange_one_is
 }
 
 #[test]
-fn a_nat_that_forgets_its_mapping_costs_one_packet() {
-    let (mut world, all) = connected(Recovery::PacketBased, 1);
-    world.mask = 0x8003;
-    assert!(world.ask(upload(40_000, ACK, b"lost")).is_empty());
-    assert!(world.works(all[0].0, all[0].1));
-    assert_eq!(counted(&world.hub, Count::Moved), 1);
+fn nat_rebinding_loses_only_one_packet() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
+    world.nat_port_mask = 0x8003;
+    assert!(
+        world
+            .send_from_client(upload(40_000, ACK, b"lost"))
+            .is_empty()
+    );
+    assert!(world.connection_works(all[0].0, all[0].1));
+    assert_eq!(path_counter(&world.hub, PathCounter::SessionMoved), 1);
     world.run(1_000);
     assert_eq!(
         (statuses(&world.hub)[0], world.hub.sessions()),
@@ -304,76 +378,89 @@ fn a_nat_that_forgets_its_mapping_costs_one_packet() {
 }
 
 #[test]
-fn a_download_goes_on_when_a_nat_gives_the_branch_other_ports() {
+fn download_continues_after_a_nat_changes_the_branchs_ports() {
     for recovery in [Recovery::PacketBased, INACTIVITY] {
-        let (mut world, all) = connected(recovery, 1);
+        let (mut world, all) = network_with_connections(recovery, 1);
         let (port, seen) = all[0];
-        world.mask = 0x8003;
+        world.nat_port_mask = 0x8003;
         world.run(300);
-        assert!(world.answer(download(seen, ACK, b"lost")).is_empty());
-        assert!(world.works(port, seen), "{recovery:?}");
+        assert!(
+            world
+                .send_from_server(download(seen, ACK, b"lost"))
+                .is_empty()
+        );
+        assert!(world.connection_works(port, seen), "{recovery:?}");
         world.run(300);
-        world.signed();
-        assert!(world.works(port, seen));
-        assert_eq!(world.signed(), [false; 2]);
+        world.take_metadata_flags();
+        assert!(world.connection_works(port, seen));
+        assert_eq!(world.take_metadata_flags(), [false; 2]);
     }
 }
 
 #[test]
-fn unanswered_checks_make_the_initiator_open_a_firewall_that_has_forgotten() {
-    let (mut world, all) = connected(INACTIVITY, 1);
+fn unanswered_health_checks_make_the_initiator_reopen_firewall_state() {
+    let (mut world, all) = network_with_connections(INACTIVITY, 1);
     let (port, seen) = all[0];
     let mut is_open = false;
-    world.loses = Box::new(move |it| {
+    world.drop_filter = Box::new(move |it| {
         let is_session = key(&it.frame).protocol == types::Protocol::TCP;
         is_open |= is_session && it.to_hub;
         is_session && !is_open
     });
     for _ in 0..2 {
         world.run(1_300);
-        assert!(world.answer(download(seen, ACK, b"lost")).is_empty());
+        assert!(
+            world
+                .send_from_server(download(seen, ACK, b"lost"))
+                .is_empty()
+        );
     }
-    assert!(world.works(port, seen));
+    assert!(world.connection_works(port, seen));
 }
 
 #[test]
-fn what_is_rebuilt_may_be_as_idle_as_it_was() {
-    let (mut world, all) = connected(Recovery::PacketBased, 1);
+fn recovered_session_keeps_its_established_idle_timeout() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
     world.restart_hub();
     world.run(15_000);
     world.replace_branch("second", 1);
     world.run(15_000);
-    world.signed();
-    assert!(world.works(all[0].0, all[0].1));
-    assert_eq!(world.signed(), [false; 2]);
+    world.take_metadata_flags();
+    assert!(world.connection_works(all[0].0, all[0].1));
+    assert_eq!(world.take_metadata_flags(), [false; 2]);
 }
 
 #[test]
-fn a_download_that_was_between_two_paths_when_the_hub_went_comes_back_too() {
+fn download_recovers_when_the_hub_restarts_during_a_path_move() {
     for is_spare in [false, true] {
-        let (mut world, all) = connected(Recovery::PacketBased, 1);
+        let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
         if !is_spare {
-            world.loses = Box::new(|it| !it.is_spare);
+            world.drop_filter = Box::new(|it| !it.is_spare);
             world.run(400);
-            assert!(world.ask(upload(40_000, ACK, b"by the spare")).len() == 1);
-            world.loses = Box::new(|_| false);
+            assert!(
+                world
+                    .send_from_client(upload(40_000, ACK, b"by the spare"))
+                    .len()
+                    == 1
+            );
+            world.drop_filter = Box::new(|_| false);
             world.run(4_000);
         }
-        world.loses = Box::new(move |it| it.is_spare != is_spare);
+        world.drop_filter = Box::new(move |it| it.is_spare != is_spare);
         world.run(400);
-        world.loses = Box::new(|_| true);
+        world.drop_filter = Box::new(|_| true);
         world.run(400);
         world.restart_hub();
-        world.loses = Box::new(move |it| it.is_spare != is_spare);
+        world.drop_filter = Box::new(move |it| it.is_spare != is_spare);
         world.run(1_500);
-        world.answer(download(all[0].1, ACK, b"perhaps lost in the NAT"));
-        assert!(world.works(all[0].0, all[0].1), "{is_spare}");
+        world.send_from_server(download(all[0].1, ACK, b"perhaps lost in the NAT"));
+        assert!(world.connection_works(all[0].0, all[0].1), "{is_spare}");
     }
 }
 
 #[test]
-fn a_hub_that_has_no_route_at_first_is_told_until_it_has() {
-    let (mut world, all) = connected(Recovery::PacketBased, 1);
+fn contexts_are_retransmitted_until_the_restarted_hub_has_a_route() {
+    let (mut world, all) = network_with_connections(Recovery::PacketBased, 1);
     world.restart_hub();
     world.hub.reconfigure(forwarding::Plan {
         fib: std::sync::Arc::default(),
@@ -383,14 +470,14 @@ fn a_hub_that_has_no_route_at_first_is_told_until_it_has() {
     assert_eq!(world.hub.sessions(), 0);
     world.hub.reconfigure(world.sites.hub());
     world.run(7_000);
-    assert!(world.works(all[0].0, all[0].1));
+    assert!(world.connection_works(all[0].0, all[0].1));
 }
 
 #[test]
-fn a_connection_that_begins_again_says_its_context_again() {
-    let (mut world, _) = connected(Recovery::Disabled, 1);
-    only(world.ask(upload(40_000, 0x04, b"")));
-    world.forget();
+fn reopened_tcp_connection_sends_its_context_again() {
+    let (mut world, _) = network_with_connections(Recovery::Disabled, 1);
+    single_frame(world.send_from_client(upload(40_000, 0x04, b"")));
+    world.clear_hub_sessions();
     let seen = world.connect(40_000);
-    assert!(world.works(40_000, seen));
+    assert!(world.connection_works(40_000, seen));
 }

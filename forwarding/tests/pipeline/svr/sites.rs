@@ -11,7 +11,7 @@ use std::time::Duration;
 use fib::{Fib, Origin, Path, Target};
 use forwarding::Plan;
 use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, TransportEnforcement};
-use svr::{PathPlan, Preference, Recovery, Resiliency, Security, Sla, Timers};
+use svr::{PathPlan, PathPreference, Recovery, Resiliency, SecurityPolicy, Sla, Timers};
 use types::{Giid, InterfaceAddress, Name, NodeId};
 use wire::svr::Key;
 use wire::svr::payload::Secret;
@@ -26,29 +26,29 @@ pub(super) const HUB_V6: &str = "2001:db8:2::2";
 pub(super) const BRANCH_SPARE: &str = "198.19.0.1";
 pub(super) const HUB_SPARE: &str = "198.19.0.2";
 
-/// What differs from test to test.
+/// The settings of the branch and the hub that vary between tests.
 #[derive(Clone, Debug)]
 pub(super) struct Sites {
     pub workers: usize,
     pub recovery: Recovery,
     pub resiliency: Resiliency,
     pub sla: Option<Sla>,
-    /// The first path's IPv4 is translated.
+    /// Whether the first path's IPv4 traffic passes through a NAT.
     pub has_nat: bool,
-    /// The hub hides clients from the server.
-    pub hides: bool,
-    /// Whom the hub admits; the client is of `staff`.
-    pub admitted: &'static str,
-    /// The branch's own name.
+    /// Whether the hub applies source NAT towards the server.
+    pub hub_source_nat: bool,
+    /// The tenant that the hub's access policy allows. The client belongs to `staff`.
+    pub allowed_tenant: &'static str,
+    /// The branch's router name, as opposed to its peering name.
     pub router: &'static str,
-    /// The first one signs.
+    /// The IDs of the metadata keys; the first key signs.
     pub keys: Vec<u32>,
-    /// Of each path.
+    /// The waypoint port range of each path.
     pub ports: core::ops::RangeInclusive<u16>,
     pub max_waypoints: usize,
     pub is_time_based: bool,
     pub keepalive: Option<Duration>,
-    /// If there are any, the services are encrypted.
+    /// The payload encryption secrets; the services are encrypted if there are any.
     pub payload_secrets: Vec<&'static str>,
 }
 
@@ -60,8 +60,8 @@ impl Default for Sites {
             resiliency: Resiliency::Failover,
             sla: None,
             has_nat: true,
-            hides: false,
-            admitted: "staff",
+            hub_source_nat: false,
+            allowed_tenant: "staff",
             router: "branch",
             keys: vec![1],
             ports: 16_384..=65_535,
@@ -75,7 +75,7 @@ impl Default for Sites {
 
 impl Sites {
     pub(super) fn branch(&self, node: u8) -> Plan {
-        let preference = Preference {
+        let preference = PathPreference {
             peers: vec!["hub".into()],
             vectors: vec![("v2".into(), Some(1))],
             sla: self.sla,
@@ -109,9 +109,15 @@ impl Sites {
             &[HUB, HUB_V6],
             &["198.51.100.1", "2001:db8:3::1"],
         ];
-        let mut plan = plan(1, self.workers, addresses, &Route::Learned, self.admitted);
+        let mut plan = plan(
+            1,
+            self.workers,
+            addresses,
+            &Route::Learned,
+            self.allowed_tenant,
+        );
         plan.seed = 8;
-        plan.interfaces[2].source_nat = self.hides;
+        plan.interfaces[2].source_nat = self.hub_source_nat;
         let branch = if self.has_nat { NAT } else { BRANCH };
         let paths = [
             (2, HUB, branch),
@@ -128,7 +134,7 @@ impl Sites {
         paths: [(u16, &str, &str); 3],
     ) -> Arc<svr::Plan> {
         let keys = self.keys.iter();
-        let security = Arc::new(Security {
+        let security = Arc::new(SecurityPolicy {
             name: "lab".into(),
             keys: keys
                 .map(|id| (*id, Key::derive(&format!("secret {id}"))))
@@ -179,7 +185,13 @@ impl Sites {
     }
 }
 
-fn plan(node: u8, workers: usize, addresses: [&[&str]; 3], route: &Route, admitted: &str) -> Plan {
+fn plan(
+    node: u8,
+    workers: usize,
+    addresses: [&[&str]; 3],
+    route: &Route,
+    allowed_tenant: &str,
+) -> Plan {
     let mut plan = support::plan(NodeId(node), workers);
     let mut fib = Fib::default();
     for (interface, addresses) in plan.interfaces.iter_mut().zip(addresses) {
@@ -201,7 +213,7 @@ fn plan(node: u8, workers: usize, addresses: [&[&str]; 3], route: &Route, admitt
         prefixes: vec![prefix.parse().unwrap()],
         transports: Vec::new(),
         access: vec![AccessRule {
-            tenant: Some(Name::from(admitted)),
+            tenant: Some(Name::from(allowed_tenant)),
             prefix: None,
             allow: true,
         }],

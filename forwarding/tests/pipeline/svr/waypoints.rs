@@ -1,38 +1,41 @@
-//! A path has only some ports, or room for only so many sessions.
+//! Tests of paths with a restricted port range or a session limit.
 
 use types::DropReason;
 
 use super::sites::Sites;
-use super::world::{SYN, World, is_on_the_spare, key, upload};
+use super::world::{SYN, TestNetwork, key, upload, uses_spare_path};
 
 #[test]
-fn sessions_pass_a_firewall_that_knows_only_the_port_range_and_are_recovered_there() {
-    let mut world = World::new(Sites {
+fn sessions_and_their_recovery_stay_within_the_configured_port_range() {
+    let mut world = TestNetwork::new(Sites {
         ports: 2_000..=2_511,
         ..Sites::default()
     });
-    world.loses =
+    world.drop_filter =
         Box::new(|it| it.to_hub && !matches!(key(&it.frame).dst.port, 1_280 | 2_000..=2_511));
     let all: Vec<_> = (40_000..40_050).map(|it| (it, world.connect(it))).collect();
     world.restart_hub();
     world.run(500);
-    assert!(all.into_iter().all(|(port, seen)| world.works(port, seen)));
+    assert!(
+        all.into_iter()
+            .all(|(port, seen)| world.connection_works(port, seen))
+    );
 }
 
 #[test]
-fn a_full_path_leaves_sessions_to_the_next_one_until_some_have_ended() {
-    let mut world = World::new(Sites {
+fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
+    let mut world = TestNetwork::new(Sites {
         workers: 1,
         max_waypoints: 2,
         ..Sites::default()
     });
     for _ in 0..2 {
-        let ways = [1, 2, 3, 4, 5].map(|port| {
-            world.ask(upload(port, SYN, b""));
-            world.crossed.drain(..).next().map(|it| it.is_spare)
+        let paths_taken = [1, 2, 3, 4, 5].map(|port| {
+            world.send_from_client(upload(port, SYN, b""));
+            world.waypoint_frames.drain(..).next().map(|it| it.is_spare)
         });
         assert_eq!(
-            ways,
+            paths_taken,
             [Some(false), Some(false), Some(true), Some(true), None]
         );
         world.run(15_000);
@@ -41,16 +44,16 @@ fn a_full_path_leaves_sessions_to_the_next_one_until_some_have_ended() {
 }
 
 #[test]
-fn a_full_path_takes_the_sessions_of_one_that_fails() {
-    let mut world = World::new(Sites {
+fn failover_may_exceed_the_target_paths_session_limit() {
+    let mut world = TestNetwork::new(Sites {
         workers: 1,
         max_waypoints: 1,
         ..Sites::default()
     });
     let all = [1, 2].map(|port| (port, world.connect(port)));
-    world.loses = Box::new(|it| !it.is_spare);
+    world.drop_filter = Box::new(|it| !it.is_spare);
     world.run(400);
     for (port, seen) in all {
-        assert!(is_on_the_spare(&mut world, port) && world.works(port, seen));
+        assert!(uses_spare_path(&mut world, port) && world.connection_works(port, seen));
     }
 }

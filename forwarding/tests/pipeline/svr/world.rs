@@ -1,9 +1,9 @@
-//! The wires between the two routers, and their clocks.
+//! A simulation of the links between the two SVR routers, and of their clocks.
 
 use std::time::Duration;
 
 use forwarding::model::plan::PortIndex;
-use forwarding::{Count, Plan};
+use forwarding::{PathCounter, Plan};
 use svr::Status;
 use types::{DropReason, Endpoint, FlowKey};
 use wire::packet::{Frame, parse};
@@ -11,74 +11,74 @@ use wire::svr::{PORT, has_cookie};
 use wire::{IpPacket, rewrite};
 
 use super::sites::{BRANCH, BRANCH_SPARE, BRANCH_V6, HUB, HUB_SPARE, HUB_V6, NAT, Sites};
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    Bench, CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, EPOCH,
-    LAN, LAN_VIRTUAL, LAN_VIRTUAL_V6, WAN, WAN_VIRTUAL, WAN_VIRTUAL_V6,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN,
+    LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, TestBench, WAN, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6,
 };
 
 pub(super) const ACK: u8 = 0x10;
 pub(super) const SYN: u8 = 0x02;
 /// Payload that must never cross between the routers in the clear.
 pub(super) const PRIVATE: &[u8] = b"private payload";
-const STEP: Duration = Duration::from_millis(10);
+const TIME_STEP: Duration = Duration::from_millis(10);
 
-/// A frame between the routers, as its receiver gets it.
+/// A frame between the two routers, as it arrives at the receiver.
 #[derive(Clone, Debug)]
-pub(super) struct Crossing {
+pub(super) struct LinkFrame {
     pub to_hub: bool,
     pub is_spare: bool,
     pub frame: Vec<u8>,
 }
 
-pub(super) struct World {
+pub(super) struct TestNetwork {
     pub sites: Sites,
-    pub branch: Bench,
-    pub hub: Bench,
-    /// What has crossed between waypoints.
-    pub crossed: Vec<Crossing>,
-    /// What has crossed beside them.
-    pub beside: Vec<Crossing>,
+    pub branch: TestBench,
+    pub hub: TestBench,
+    /// The frames delivered between session waypoints.
+    pub waypoint_frames: Vec<LinkFrame>,
+    /// The out-of-band frames delivered on the SVR control port, such as hellos and probes.
+    pub control_frames: Vec<LinkFrame>,
     pub at_client: Vec<Vec<u8>>,
     pub at_server: Vec<Vec<u8>>,
-    /// Which frames get lost.
-    pub loses: Box<dyn FnMut(&Crossing) -> bool>,
-    /// How the NAT changes ports.
-    pub mask: u16,
+    /// Returns `true` for each frame that the link should drop.
+    pub drop_filter: Box<dyn FnMut(&LinkFrame) -> bool>,
+    /// The simulated NAT translates ports by XOR with this value.
+    pub nat_port_mask: u16,
 }
 
-impl World {
-    /// With all paths up.
+impl TestNetwork {
+    /// Creates both routers, and runs them until all paths are up.
     pub(super) fn new(sites: Sites) -> Self {
         let mut world = Self {
             branch: router(sites.branch(1), None),
             hub: router(sites.hub(), None),
             sites,
-            crossed: Vec::new(),
-            beside: Vec::new(),
+            waypoint_frames: Vec::new(),
+            control_frames: Vec::new(),
             at_client: Vec::new(),
             at_server: Vec::new(),
-            loses: Box::new(|_| false),
-            mask: 0x8001,
+            drop_filter: Box::new(|_| false),
+            nat_port_mask: 0x8001,
         };
         world.run(6_000);
         assert_eq!(statuses(&world.branch), [Status::Up; 3]);
         assert_eq!(statuses(&world.hub), [Status::Up; 3]);
-        world.crossed.clear();
+        world.waypoint_frames.clear();
         world
     }
 
-    /// Lets so many milliseconds pass.
+    /// Runs both routers for `ms` milliseconds of simulated time.
     pub(super) fn run(&mut self, ms: u64) {
         for _ in 0..ms / 10 {
             for bench in [&mut self.branch, &mut self.hub] {
-                bench.advance(STEP);
+                bench.advance(TIME_STEP);
                 for shard in &mut bench.shards {
                     shard.expire(&mut bench.out);
                     shard.revalidate_some(&mut bench.out);
                 }
             }
-            self.carry();
+            self.deliver_all();
         }
     }
 
@@ -86,8 +86,8 @@ impl World {
         self.hub = router(self.sites.hub(), Some(&self.hub));
     }
 
-    /// The hub's sessions are gone and no hello says so.
-    pub(super) fn forget(&mut self) {
+    /// Removes the hub's sessions without a restart, so that no hello announces the loss.
+    pub(super) fn clear_hub_sessions(&mut self) {
         let ends = self
             .hub
             .changes()
@@ -104,8 +104,9 @@ impl World {
         assert_eq!(self.hub.sessions(), 0);
     }
 
-    /// Another machine has the branch's addresses, and its sessions if it is a node of the same router. Returns the former one.
-    pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) -> Bench {
+    /// Replaces the branch with another machine that has its addresses. A node of the same router also inherits its
+    /// sessions. Returns the former branch.
+    pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) -> TestBench {
         let is_same = router_name == self.sites.router && node != 1;
         self.sites.router = router_name;
         let changes = self.branch.changes();
@@ -119,58 +120,64 @@ impl World {
                 next.shards[owner.0].install(std::slice::from_ref(change), &mut next.out);
             }
         }
-        next.open(EPOCH.next_for(types::NodeId(node)));
+        next.become_active(EPOCH.next_for(types::NodeId(node)));
         std::mem::replace(&mut self.branch, next)
     }
 
-    /// The client sends; what the server gets for it.
-    pub(super) fn ask(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
+    /// Sends `frame` from the client, and returns the frames that reach the server.
+    pub(super) fn send_from_client(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
         let _counted = self.branch.receive(LAN, frame);
-        self.carry();
+        self.deliver_all();
         std::mem::take(&mut self.at_server)
     }
 
-    /// The server sends; what the client gets for it.
-    pub(super) fn answer(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
+    /// Sends `frame` from the server, and returns the frames that reach the client.
+    pub(super) fn send_from_server(&mut self, frame: Vec<u8>) -> Vec<Vec<u8>> {
         let _counted = self.hub.receive(DMZ, frame);
-        self.carry();
+        self.deliver_all();
         std::mem::take(&mut self.at_client)
     }
 
-    /// A connection from `port` whose handshake is over; gives the client as the server sees it.
+    /// Completes a TCP handshake from client port `port`. Returns the client's endpoint as the server sees it.
     pub(super) fn connect(&mut self, port: u16) -> Endpoint {
-        let seen = key(&only(self.ask(upload(port, SYN, b"")))).src;
-        only(self.answer(download(seen, SYN | ACK, b"")));
-        only(self.ask(upload(port, ACK, b"")));
+        let seen = key(&single_frame(self.send_from_client(upload(port, SYN, b"")))).src;
+        single_frame(self.send_from_server(download(seen, SYN | ACK, b"")));
+        single_frame(self.send_from_client(upload(port, ACK, b"")));
         seen
     }
 
-    /// Whether both directions of that connection get through, the server's first.
-    pub(super) fn works(&mut self, port: u16, seen: Endpoint) -> bool {
-        let down = self.answer(download(seen, ACK, b"down"));
-        let up = self.ask(upload(port, ACK, b"up"));
-        let is = |frames: &[Vec<u8>], said: &[u8]| matches!(frames, [one] if data(one) == said);
+    /// Whether the connection from `port` delivers data in both directions. The server sends first.
+    pub(super) fn connection_works(&mut self, port: u16, seen: Endpoint) -> bool {
+        let down = self.send_from_server(download(seen, ACK, b"down"));
+        let up = self.send_from_client(upload(port, ACK, b"up"));
+        let is =
+            |frames: &[Vec<u8>], text: &[u8]| matches!(frames, [one] if payload_of(one) == text);
         is(&down, b"down") && is(&up, b"up") && key(&up[0]).src == seen
     }
 
-    /// Which frames between waypoints have had metadata since the last call.
-    pub(super) fn signed(&mut self) -> Vec<bool> {
-        let crossed = self.crossed.drain(..);
-        crossed.map(|it| has_cookie(data(&it.frame))).collect()
+    /// Takes the waypoint frames since the last call, and returns for each whether it carried metadata.
+    pub(super) fn take_metadata_flags(&mut self) -> Vec<bool> {
+        let crossed = self.waypoint_frames.drain(..);
+        crossed
+            .map(|it| has_cookie(payload_of(&it.frame)))
+            .collect()
     }
 
-    pub(super) fn inject(&mut self, crossing: Crossing) -> Result<forwarding::Outcome, DropReason> {
+    pub(super) fn inject(
+        &mut self,
+        crossing: LinkFrame,
+    ) -> Result<forwarding::Outcome, DropReason> {
         let (bench, spare) = if crossing.to_hub {
             (&mut self.hub, LAN)
         } else {
             (&mut self.branch, DMZ)
         };
         let result = bench.receive(if crossing.is_spare { spare } else { WAN }, crossing.frame);
-        bench.begin();
+        bench.start_batch();
         result
     }
 
-    pub(super) fn carry(&mut self) {
+    pub(super) fn deliver_all(&mut self) {
         loop {
             let sent = [(true, self.branch.sent()), (false, self.hub.sent())];
             if sent.iter().all(|(_, frames)| frames.is_empty()) {
@@ -178,13 +185,13 @@ impl World {
             }
             for (to_hub, frames) in sent {
                 for (port, frame) in frames {
-                    self.carry_one(to_hub, port, frame);
+                    self.deliver_one(to_hub, port, frame);
                 }
             }
         }
     }
 
-    fn carry_one(&mut self, to_hub: bool, port: PortIndex, mut frame: Vec<u8>) {
+    fn deliver_one(&mut self, to_hub: bool, port: PortIndex, mut frame: Vec<u8>) {
         let ip = packet(&frame);
         let is_whole = ip.fragment.is_none();
         assert!(
@@ -201,7 +208,7 @@ impl World {
             "{ip:?}"
         );
         let (is_spare, flow) = (port != WAN, ip.flow_key());
-        let is_beside = flow.is_some_and(|it| it.src.port == PORT);
+        let is_out_of_band = flow.is_some_and(|it| it.src.port == PORT);
         if let Some(FlowKey {
             mut src, mut dst, ..
         }) = flow
@@ -214,19 +221,19 @@ impl World {
             } else {
                 (&mut dst, BRANCH)
             };
-            *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.mask);
+            *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.nat_port_mask);
             rewrite::translate(&mut frame, &ip, src, dst).unwrap();
         }
-        let crossing = Crossing {
+        let crossing = LinkFrame {
             to_hub,
             is_spare,
             frame,
         };
-        if !(self.loses)(&crossing) {
-            if is_beside {
-                &mut self.beside
+        if !(self.drop_filter)(&crossing) {
+            if is_out_of_band {
+                &mut self.control_frames
             } else {
-                &mut self.crossed
+                &mut self.waypoint_frames
             }
             .push(crossing.clone());
             let _counted = self.inject(crossing);
@@ -234,51 +241,51 @@ impl World {
     }
 }
 
-fn router(plan: Plan, former: Option<&Bench>) -> Bench {
+fn router(plan: Plan, former: Option<&TestBench>) -> TestBench {
     let mut bench = standby(plan, former);
-    bench.open(EPOCH);
+    bench.become_active(EPOCH);
     bench
         .shared
-        .cover(types::GroupId::First, types::Coverage::Complete);
+        .set_coverage(types::GroupId::First, types::SessionSyncState::Complete);
     bench
 }
 
-fn standby(plan: Plan, former: Option<&Bench>) -> Bench {
-    let mut bench = Bench::with(plan.clone());
+fn standby(plan: Plan, former: Option<&TestBench>) -> TestBench {
+    let mut bench = TestBench::with_plan(plan.clone());
     bench.reconfigure(plan);
-    bench.now = former.map_or(bench.now, |former| former.now + STEP);
-    bench.know(&[
+    bench.now = former.map_or(bench.now, |former| former.now + TIME_STEP);
+    bench.set_neighbors(&[
         (1, CLIENT, CLIENT_MAC),
         (1, CLIENT_V6, CLIENT_MAC),
-        (1, BRANCH_SPARE, DMZ_DEVICE),
-        (2, BRANCH, WAN_VIRTUAL),
-        (2, HUB, WAN_VIRTUAL),
-        (2, NAT, WAN_VIRTUAL),
-        (2, BRANCH_V6, WAN_VIRTUAL_V6),
-        (2, HUB_V6, WAN_VIRTUAL_V6),
-        (3, HUB_SPARE, LAN_VIRTUAL),
+        (1, BRANCH_SPARE, DMZ_DEVICE_MAC),
+        (2, BRANCH, WAN_VIRTUAL_MAC),
+        (2, HUB, WAN_VIRTUAL_MAC),
+        (2, NAT, WAN_VIRTUAL_MAC),
+        (2, BRANCH_V6, WAN_VIRTUAL_MAC_V6),
+        (2, HUB_V6, WAN_VIRTUAL_MAC_V6),
+        (3, HUB_SPARE, LAN_VIRTUAL_MAC),
         (3, DMZ_HOST, DMZ_MAC),
         (3, DMZ_HOST_V6, DMZ_MAC),
     ]);
-    bench.begin();
+    bench.start_batch();
     bench
 }
 
-pub(super) fn client() -> Build {
-    Build::new(CLIENT_MAC, LAN_VIRTUAL, CLIENT, DMZ_HOST)
+pub(super) fn client() -> FrameBuilder {
+    FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, CLIENT, DMZ_HOST)
 }
 
-pub(super) fn client_v6() -> Build {
-    Build::new(CLIENT_MAC, LAN_VIRTUAL_V6, CLIENT_V6, DMZ_HOST_V6)
+pub(super) fn client_v6() -> FrameBuilder {
+    FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6)
 }
 
-pub(super) fn server(to: &str) -> Build {
+pub(super) fn server(to: &str) -> FrameBuilder {
     let from = if to.contains(':') {
         DMZ_HOST_V6
     } else {
         DMZ_HOST
     };
-    Build::new(DMZ_MAC, DMZ_DEVICE, from, to)
+    FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, from, to)
 }
 
 pub(super) fn upload(port: u16, flags: u8, data: &[u8]) -> Vec<u8> {
@@ -289,19 +296,19 @@ pub(super) fn download(to: Endpoint, flags: u8, data: &[u8]) -> Vec<u8> {
     server(&to.ip.to_string()).tcp((443, to.port), flags, 900, 100, data)
 }
 
-pub(super) fn is_on_the_spare(world: &mut World, port: u16) -> bool {
-    only(world.ask(upload(port, ACK, b"where?")));
-    world.crossed.last().unwrap().is_spare
+pub(super) fn uses_spare_path(world: &mut TestNetwork, port: u16) -> bool {
+    single_frame(world.send_from_client(upload(port, ACK, b"where?")));
+    world.waypoint_frames.last().unwrap().is_spare
 }
 
-pub(super) fn statuses(bench: &Bench) -> Vec<Status> {
+pub(super) fn statuses(bench: &TestBench) -> Vec<Status> {
     let peers = bench.shared.peers.load();
     peers.paths.iter().map(|path| path.state.status).collect()
 }
 
-pub(super) fn counted(bench: &Bench, what: Count) -> u64 {
+pub(super) fn path_counter(bench: &TestBench, what: PathCounter) -> u64 {
     let peers = bench.shared.peers.load();
-    peers.paths.iter().map(|path| path.tally.get(what)).sum()
+    peers.paths.iter().map(|path| path.counters.get(what)).sum()
 }
 
 pub(super) fn packet(frame: &[u8]) -> IpPacket {
@@ -315,12 +322,12 @@ pub(super) fn key(frame: &[u8]) -> FlowKey {
     packet(frame).flow_key().unwrap()
 }
 
-pub(super) fn data(frame: &[u8]) -> &[u8] {
+pub(super) fn payload_of(frame: &[u8]) -> &[u8] {
     packet(frame).split(frame).1
 }
 
 #[track_caller]
-pub(super) fn only(mut frames: Vec<Vec<u8>>) -> Vec<u8> {
+pub(super) fn single_frame(mut frames: Vec<Vec<u8>>) -> Vec<u8> {
     assert_eq!(frames.len(), 1, "{frames:02x?}");
     frames.remove(0)
 }

@@ -9,10 +9,10 @@ use forwarding::io::port::{FakeWire, Fanout, Port};
 use forwarding::{Device, DeviceError, InterfacePlan, LinkState, PortKind};
 use types::MacAddr;
 
-use crate::support::{DMZ_DEVICE, LAN_DEVICE, WAN_DEVICE};
+use crate::support::{DMZ_DEVICE_MAC, LAN_DEVICE_MAC, WAN_DEVICE_MAC};
 
-/// Devices whose other ends the test holds. Workers of one device share its wire, as a fan-out
-/// group shares a socket: each frame goes to whoever takes it.
+/// In-memory devices whose other ends the test holds. The workers of a device share its wire like a fanout group: each
+/// frame goes to the first worker that reads it.
 #[derive(Clone)]
 pub(crate) struct FakeDevices(Arc<Vec<FakeDevice>>);
 
@@ -20,15 +20,15 @@ struct FakeDevice {
     name: &'static str,
     mac: MacAddr,
     wire: FakeWire,
-    /// As a kernel counts: another one each time that it is made, and 0 while it is gone.
+    /// The interface index, which changes each time the device is recreated; 0 while the device is absent.
     ifindex: AtomicU32,
     mtu: AtomicU16,
-    /// Somebody has given the kernel an address of ours there.
+    /// Whether one of the router's addresses is configured on the device in the kernel.
     has_address: AtomicBool,
 }
 
 impl FakeDevice {
-    fn now(&self) -> Option<Device> {
+    fn current(&self) -> Option<Device> {
         let ifindex = self.ifindex.load(Ordering::Relaxed);
         let (mac, mtu) = (self.mac, self.mtu.load(Ordering::Relaxed));
         (ifindex > 0).then_some(Device { ifindex, mac, mtu })
@@ -46,9 +46,9 @@ impl FakeDevices {
             has_address: AtomicBool::new(false),
         };
         Self(Arc::new(vec![
-            device("fake-lan", LAN_DEVICE, 1),
-            device("fake-wan", WAN_DEVICE, 2),
-            device("fake-dmz", DMZ_DEVICE, 3),
+            device("fake-lan", LAN_DEVICE_MAC, 1),
+            device("fake-wan", WAN_DEVICE_MAC, 2),
+            device("fake-dmz", DMZ_DEVICE_MAC, 3),
         ]))
     }
 
@@ -56,19 +56,18 @@ impl FakeDevices {
         &self.find(device).unwrap().wire
     }
 
-    /// From now on the device is another one; 0 for none.
-    pub(crate) fn make(&self, device: &str, ifindex: u32) {
+    /// Recreates `device` with a new `ifindex`; 0 removes the device.
+    pub(crate) fn set_ifindex(&self, device: &str, ifindex: u32) {
         let device = self.find(device).unwrap();
         device.ifindex.store(ifindex, Ordering::Relaxed);
     }
 
-    /// From now on the device takes packets of this size.
     pub(crate) fn set_mtu(&self, device: &str, mtu: u16) {
         self.find(device).unwrap().mtu.store(mtu, Ordering::Relaxed);
     }
 
-    /// From now on the kernel has an address of ours there, or no longer.
-    pub(crate) fn give_kernel_an_address(&self, device: &str, has_it: bool) {
+    /// Sets whether the kernel has one of the router's addresses on `device`.
+    pub(crate) fn set_kernel_address(&self, device: &str, has_it: bool) {
         let device = self.find(device).unwrap();
         device.has_address.store(has_it, Ordering::Relaxed);
     }
@@ -86,7 +85,7 @@ impl FakeDevices {
 impl Devices for FakeDevices {
     fn prepare(&self, plan: &InterfacePlan) -> Result<Device, DeviceError> {
         let name = || plan.device.clone();
-        let device = self.find(&plan.device).and_then(FakeDevice::now);
+        let device = self.find(&plan.device).and_then(FakeDevice::current);
         let device = device.ok_or_else(|| DeviceError::Missing { device: name() })?;
         if self.has_kernel_address(&plan.device) {
             return Err(DeviceError::KernelHasAddress {
@@ -97,8 +96,8 @@ impl Devices for FakeDevices {
         Ok(device)
     }
 
-    fn now(&self, plan: &InterfacePlan) -> Option<Device> {
-        self.find(&plan.device)?.now()
+    fn lookup(&self, plan: &InterfacePlan) -> Option<Device> {
+        self.find(&plan.device)?.current()
     }
 
     fn open(

@@ -10,10 +10,10 @@ use types::{
 };
 
 use super::fake_devices::FakeDevices;
-use crate::support::frames::Build;
+use crate::support::frames::FrameBuilder;
 use crate::support::{
-    CLIENT, CLIENT_MAC, EXTERNAL, LAN_VIRTUAL, SERVER, SERVER_MAC, WAN_VIRTUAL, from_client,
-    from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EXTERNAL_IP, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, WAN_VIRTUAL_MAC,
+    from_client, from_server, plan, source_port,
 };
 
 /// A running data plane.
@@ -47,7 +47,7 @@ impl Node {
         .unwrap();
         handle
             .nat_ports()
-            .grant(EXTERNAL.parse().unwrap(), &[u16::from(node.0)]);
+            .grant(EXTERNAL_IP.parse().unwrap(), &[u16::from(node.0)]);
         Self {
             devices,
             handle,
@@ -58,7 +58,7 @@ impl Node {
         }
     }
 
-    pub(crate) async fn know_everybody(&self) {
+    pub(crate) async fn install_test_neighbors(&self) {
         let record = |giid, ip: &str, mac| NeighborRecord {
             interface: Giid(giid),
             ip: ip.parse().unwrap(),
@@ -70,14 +70,14 @@ impl Node {
             .install_neighbors(records)
             .await
             .unwrap();
-        self.until("neighbours are known", || {
+        self.wait_until("neighbours are known", || {
             self.handle.status().neighbors().len() == 2
         })
         .await;
     }
 
-    /// Waits for a condition, five seconds at most.
-    pub(crate) async fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
+    /// Waits up to five seconds for `condition`, and panics otherwise.
+    pub(crate) async fn wait_until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let deadline = self.clock.now() + Duration::from_secs(5);
         while !condition() {
             let dropped = || {
@@ -98,25 +98,26 @@ impl Node {
         self.next_frame_while(device, || ()).await
     }
 
-    /// What leaves by `there` when `frame` comes in by `here`. On a machine that is busy with other things a frame may wait
-    /// for too long between two processors, and is dropped; then it is sent again, as its sender would.
-    pub(crate) async fn passed_on(&self, here: &str, frame: Vec<u8>, there: &str) -> Vec<u8> {
-        self.next_frame_while(there, self.send(here, frame)).await
+    /// Sends `frame` into device `ingress`, and returns the next frame that leaves by device `egress`. On a busy
+    /// machine the frame may time out in the queue between two processors; it is then sent again.
+    pub(crate) async fn forward(&self, ingress: &str, frame: Vec<u8>, egress: &str) -> Vec<u8> {
+        self.next_frame_while(egress, self.send_with_retry(ingress, frame))
+            .await
     }
 
-    /// The same for a frame that is to be the first one dropped for `reason`.
-    pub(crate) async fn lost(&self, here: &str, frame: Vec<u8>, reason: DropReason) {
-        let mut again_if_late = self.send(here, frame);
-        self.until("the loss is counted", || {
+    /// Sends `frame` into device `ingress`, and waits until it is counted as the first drop for `reason`.
+    pub(crate) async fn expect_drop(&self, ingress: &str, frame: Vec<u8>, reason: DropReason) {
+        let mut again_if_late = self.send_with_retry(ingress, frame);
+        self.wait_until("the loss is counted", || {
             again_if_late();
             self.dropped_for(reason) == 1
         })
         .await;
     }
 
-    /// Gives what sends it again if it was too late.
-    fn send(&self, here: &str, frame: Vec<u8>) -> impl FnMut() {
-        let wire = self.devices.wire(here);
+    /// Sends `frame`, and returns a closure that sends it again if it has timed out in a queue.
+    fn send_with_retry(&self, ingress: &str, frame: Vec<u8>) -> impl FnMut() {
+        let wire = self.devices.wire(ingress);
         let mut known = self.dropped_for(DropReason::QueueTimeout);
         assert!(wire.send(frame.clone()));
         move || {
@@ -138,7 +139,7 @@ impl Node {
     async fn next_frame_while(&self, device: &str, mut waits: impl FnMut()) -> Vec<u8> {
         let mut frames = Vec::new();
         let wire = self.devices.wire(device);
-        self.until("a frame", || {
+        self.wait_until("a frame", || {
             waits();
             frames = wire.take();
             // IGMP and MLD reports.
@@ -148,7 +149,7 @@ impl Node {
                     (0x08, _, 2) | (0x86, 0, _)
                 )
             });
-            frames.retain(|frame| match still_there(frame) {
+            frames.retain(|frame| match reply_to_arp_poll(frame) {
                 Some(answer) => !wire.send(answer),
                 None => true,
             });
@@ -159,8 +160,8 @@ impl Node {
         frames.remove(0)
     }
 
-    /// Waits until the data plane has reported these sessions as established.
-    pub(crate) async fn established(&mut self, count: usize) -> Vec<SessionRecord> {
+    /// Waits until the data plane has reported `count` sessions as established, and returns their records.
+    pub(crate) async fn wait_for_established(&mut self, count: usize) -> Vec<SessionRecord> {
         let deadline = self.clock.now() + Duration::from_secs(5);
         let mut records = std::collections::BTreeMap::new();
         while records.len() < count {
@@ -194,8 +195,8 @@ impl Node {
     }
 }
 
-/// A known neighbour's answer, if `frame` asks whether it is still there (RFC 1122 §2.3.2.1).
-fn still_there(frame: &[u8]) -> Option<Vec<u8>> {
+/// The neighbour's ARP reply, if `frame` is a unicast ARP poll (RFC 1122 §2.3.2.1).
+fn reply_to_arp_poll(frame: &[u8]) -> Option<Vec<u8>> {
     let is_asked = frame[12..14] == [8, 6] && frame[20..22] == [0, 1];
     if !is_asked || frame[..6] == MacAddr::BROADCAST.0 {
         return None;
@@ -205,18 +206,18 @@ fn still_there(frame: &[u8]) -> Option<Vec<u8>> {
     Some([&link[..], neighbor, &frame[38..42], asker].concat())
 }
 
-/// A question and its answer through the node; the external port.
-pub(crate) async fn talk(node: &Node, client_port: u16) -> u16 {
-    let question = from_client(SERVER).udp(client_port, 53, b"question");
-    let left = node.passed_on("fake-lan", question, "fake-wan").await;
+/// Sends a request and its reply through the node, and returns the external port.
+pub(crate) async fn exchange(node: &Node, client_port: u16) -> u16 {
+    let request = from_client(SERVER).udp(client_port, 53, b"question");
+    let left = node.forward("fake-lan", request, "fake-wan").await;
     let external = source_port(&left);
-    let expected = Build::new(WAN_VIRTUAL, SERVER_MAC, EXTERNAL, SERVER).ttl(63);
+    let expected = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
     assert_eq!(left, expected.udp(external, 53, b"question"));
 
     let answer = from_server().udp(53, external, b"answer");
-    let expected = Build::new(LAN_VIRTUAL, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(
-        node.passed_on("fake-wan", answer, "fake-lan").await,
+        node.forward("fake-wan", answer, "fake-lan").await,
         expected.udp(53, client_port, b"answer")
     );
     external

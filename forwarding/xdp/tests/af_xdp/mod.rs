@@ -13,44 +13,44 @@ use wire::icmp::Echo;
 use wire::svr::COOKIE;
 use xdp::Receiver;
 
-use crate::rig::{Bench, DEVICE, NEIGHBOR, OURS};
+use crate::rig::{FastPathBench, LOOPBACK_IFINDEX, NEIGHBOR_MAC, VIRTUAL_MAC};
 
-/// The program at the loopback device, with a session processor's socket.
-fn on_loopback() -> (Bench, Receiver) {
-    let mut bench = Bench::new();
+/// Attaches the program to the loopback device, and opens an `AF_XDP` socket on it.
+fn on_loopback() -> (FastPathBench, Receiver) {
+    let mut bench = FastPathBench::new();
     let up = Command::new("ip")
         .args(["link", "set", "lo", "up"])
         .status();
     assert!(up.expect("iproute2 is there").success());
-    let receiver = bench.program.receiver(DEVICE, 0, 2_048);
+    let receiver = bench.program.receiver(LOOPBACK_IFINDEX, 0, 2_048);
     (bench, receiver.unwrap().unwrap())
 }
 
 #[test]
-fn answers_to_the_node_s_own_pings_are_for_its_socket_at_the_kernel() {
+fn replies_to_the_nodes_own_pings_bypass_af_xdp() {
     let (mut bench, mut receiver) = on_loopback();
     bench
         .program
-        .take_for(bench.device, [MacAddr::ZERO; 3])
+        .redirect_to_xsk(bench.device, [MacAddr::ZERO; 3])
         .unwrap();
     let sender = Sender::of(SockProtocol::Icmp);
-    for (id, is_own) in [(77, false), (wire::presence::PING, true)] {
+    for (id, is_own) in [(77, false), (wire::presence::PING_IDENTIFIER, true)] {
         sender.send(&reply(id));
         let mut count = 0;
         receiver.receive(|_| {
             count += 1;
             true
         });
-        assert_eq!((sender.hears_reply(), count == 0), (is_own, is_own));
+        assert_eq!((sender.received_reply(), count == 0), (is_own, is_own));
     }
 }
 
 #[test]
-fn a_peer_s_hello_gets_past_a_queue_that_is_full() {
+fn svr_hello_bypasses_a_full_af_xdp_queue() {
     let (mut bench, mut receiver) = on_loopback();
     bench
         .program
-        .take_for(bench.device, [MacAddr::ZERO; 3])
+        .redirect_to_xsk(bench.device, [MacAddr::ZERO; 3])
         .unwrap();
     let behind = UdpSocket::bind((Ipv4Addr::LOCALHOST, wire::svr::PORT)).unwrap();
     behind
@@ -68,25 +68,30 @@ fn a_peer_s_hello_gets_past_a_queue_that_is_full() {
         behind.recv(&mut [0; 64]).unwrap(),
         wire::bfd::LEN + COOKIE.len()
     );
-    assert_eq!(receiver.missed(), 3_000 - 2_048);
+    assert_eq!(receiver.take_missed(), 3_000 - 2_048);
 }
 
-/// What the program does not forward comes to the session processor's socket, each frame once, with the time that it has
-/// waited; what finds no room is counted, and its place is free again afterwards.
+/// Each frame that the program does not forward reaches the socket once, with its queueing time. Frames beyond the
+/// queue's capacity are counted as dropped, and the queue is usable again afterwards.
 #[test]
-fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
+fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
     let (mut bench, mut receiver) = on_loopback();
     let program = &mut bench.program;
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let echo = Echo::new(loopback, 77);
     let sender = Sender::of(SockProtocol::Icmp);
 
-    // Frames on this device are for nobody in particular.
-    program.take_for(bench.device, [OURS; 3]).unwrap();
-    sender.send(&echo.request(0));
-    assert!(sender.hears_reply(), "what is for others is theirs");
+    // Loopback frames have an all-zero destination MAC address.
     program
-        .take_for(bench.device, [OURS, NEIGHBOR, MacAddr::ZERO])
+        .redirect_to_xsk(bench.device, [VIRTUAL_MAC; 3])
+        .unwrap();
+    sender.send(&echo.request(0));
+    assert!(
+        sender.received_reply(),
+        "frames for other MAC addresses go to the kernel"
+    );
+    program
+        .redirect_to_xsk(bench.device, [VIRTUAL_MAC, NEIGHBOR_MAC, MacAddr::ZERO])
         .unwrap();
     sender.send(&echo.request(1));
     sender.send(&echo.request(2));
@@ -102,7 +107,7 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
         last.push(frame.to_vec());
         true
     });
-    assert_eq!(last, seen[1..], "what was not taken waits on");
+    assert_eq!(last, seen[1..], "a frame that was not taken stays queued");
     assert!(last[0].ends_with(&echo.request(2)));
 
     for round in 0..3 {
@@ -113,9 +118,14 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
             true
         });
         assert_eq!(count, 2_048, "in round {round}");
-        assert_eq!(receiver.missed(), 5_000 - count, "in round {round}");
+        assert_eq!(receiver.take_missed(), 5_000 - count, "in round {round}");
     }
-    assert!(program.receiver(DEVICE, 64, 64).unwrap().is_none());
+    assert!(
+        program
+            .receiver(LOOPBACK_IFINDEX, 64, 64)
+            .unwrap()
+            .is_none()
+    );
 
     // Zeros at the end change no checksum. The two headers have 34 bytes.
     let long = |frame: usize| [echo.request(4).as_slice(), &vec![0; frame - 34 - 8]].concat();
@@ -126,23 +136,23 @@ fn a_session_processor_takes_at_the_driver_what_is_not_forwarded() {
             lengths.push(frame.len());
             true
         });
-        assert_eq!(sender.hears_reply(), frame > 1_784, "{frame} bytes");
+        assert_eq!(sender.received_reply(), frame > 1_784, "{frame} bytes");
     }
     assert_eq!(
-        (lengths.as_slice(), receiver.missed()),
+        (lengths.as_slice(), receiver.take_missed()),
         ([1_784].as_slice(), 0)
     );
 
     drop(receiver);
-    // A program that another test is starting has the socket too, until its `exec` closes it.
+    // A child process that another test has forked also holds the socket, until its `exec` closes it.
     let is_answered = (0..1_000_000).any(|_| {
         sender.send(&echo.request(3));
-        sender.hears_reply()
+        sender.received_reply()
     });
     assert!(is_answered, "without a socket the kernel has them");
 }
 
-/// An answer to somebody's echo request.
+/// Builds an ICMP echo reply with the identifier `id`.
 fn reply(id: u16) -> Vec<u8> {
     let message = |checksum: u16| {
         let fields = [0, checksum, id, 1];
@@ -167,8 +177,8 @@ impl Sender {
         sendto(self.0.as_raw_fd(), message, &to, MsgFlags::empty()).unwrap();
     }
 
-    /// Whether the kernel has answered: a reply behind an IPv4 header.
-    fn hears_reply(&self) -> bool {
+    /// Whether the kernel has sent an ICMP echo reply to this raw socket.
+    fn received_reply(&self) -> bool {
         let mut buffer = [0; 2_048];
         let arrived = std::iter::from_fn(|| {
             let length = recv(self.0.as_raw_fd(), &mut buffer, MsgFlags::empty());

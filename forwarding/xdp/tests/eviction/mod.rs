@@ -8,9 +8,10 @@ use types::FlowKey;
 use xdp::Usage;
 
 use crate::naive::spec;
-use crate::rig::{Bench, expected, mostly_plain, runner};
+use crate::rig::{FastPathBench, expected, mostly_plain, runner};
 
-/// Frames of so many flows that pass, of both families.
+/// Generates a frame and its key for each of `count` distinct flows, of both address families, that the fast path can
+/// forward.
 fn samples(count: usize) -> Vec<(Vec<u8>, FlowKey)> {
     let (mut runner, mut seen) = (runner(1), HashSet::new());
     let specs = std::iter::repeat_with(|| spec().new_tree(&mut runner).unwrap().current());
@@ -23,13 +24,13 @@ fn samples(count: usize) -> Vec<(Vec<u8>, FlowKey)> {
 }
 
 #[test]
-fn flows_are_taken_back_with_what_was_counted_of_each_and_no_other_is() {
-    // One by one, by one run of the program, and by one and a rest.
+fn eviction_returns_each_flows_counters_and_leaves_other_flows() {
+    // The counts cover single evictions, one bulk run, and a bulk run with a remainder.
     for count in [1, 15, 16, 48, 60] {
-        let mut bench = Bench::new();
+        let mut bench = FastPathBench::new();
         let samples = samples(count + 1);
         for (number, (frame, key)) in samples.iter().enumerate() {
-            bench.teach(&bench.flow(frame, *key, *key));
+            bench.install_flow(&bench.flow(frame, *key, *key));
             for _ in 0..number {
                 assert!(bench.run(frame).is_some());
             }
@@ -48,7 +49,7 @@ fn flows_are_taken_back_with_what_was_counted_of_each_and_no_other_is() {
         assert!(leave.iter().all(|(frame, _)| bench.run(frame).is_none()));
         assert_eq!(bench.flows.take(&named), vec![Usage::default(); count]);
 
-        // What was said before comes first.
+        // Pending insertions are written before the eviction.
         for (frame, key) in leave {
             bench.flows.put(&bench.flow(frame, *key, *key));
         }

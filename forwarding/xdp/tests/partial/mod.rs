@@ -1,4 +1,4 @@
-//! Tests of frames with pending checksum offload.
+//! Helpers for frames with pending checksum offload.
 
 use std::net::IpAddr;
 
@@ -6,8 +6,8 @@ use types::Protocol;
 use wire::checksum::Sum;
 use wire::packet::{Frame, parse};
 
-/// Puts into a TCP or UDP frame what its sender would leave for the card: the sum of the pseudo header alone.
-pub(crate) fn leave_to_card(frame: &mut [u8]) {
+/// Sets a TCP or UDP frame's checksum to the pseudo-header sum, as a sender with checksum offload does.
+pub(crate) fn set_partial_checksum(frame: &mut [u8]) {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return;
     };
@@ -28,19 +28,19 @@ pub(crate) fn leave_to_card(frame: &mut [u8]) {
     }
 }
 
-/// Whether a frame has been left so: one whole one in 65 536 looks the same, and adds up.
-pub(crate) fn is_left_to_card(frame: &[u8]) -> bool {
+/// Whether the frame's checksum is partial. One complete checksum in 65,536 looks the same, but is valid.
+pub(crate) fn has_partial_checksum(frame: &[u8]) -> bool {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return false;
     };
     let adds_up = wire::checksum::transport(ip.src, ip.dst, ip.protocol, ip.l4(frame)) == Some(0);
-    looks_left_to_card(frame) && !adds_up
+    resembles_partial_checksum(frame) && !adds_up
 }
 
-/// Whether its checksum is that of the pseudo header alone.
-pub(crate) fn looks_left_to_card(frame: &[u8]) -> bool {
+/// Whether the frame's checksum field equals the pseudo-header sum.
+pub(crate) fn resembles_partial_checksum(frame: &[u8]) -> bool {
     let mut left = frame.to_vec();
-    leave_to_card(&mut left);
+    set_partial_checksum(&mut left);
     let is_transport = matches!(parse(frame), Ok(Frame::Ip(ip)) if matches!(ip.protocol, Protocol::TCP | Protocol::UDP));
     is_transport && left == frame
 }

@@ -2,12 +2,12 @@
 
 use types::{Endpoint, FlowKey};
 
-use crate::rig::{Bench, expected};
+use crate::rig::{FastPathBench, expected};
 use crate::sample;
 
 #[test]
 fn a_packet_never_gets_the_translation_of_another_flow() {
-    let bench = Bench::new();
+    let bench = FastPathBench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let shifted = |by: u16| FlowKey {
@@ -22,7 +22,7 @@ fn a_packet_never_gets_the_translation_of_another_flow() {
     let mut writer = bench.program.flows().unwrap();
     let churn = std::thread::spawn(move || {
         for flow in flows.iter().cycle().take(200_001) {
-            writer.take(&flows.map(|it| (it.ingress, it.arrives)));
+            writer.take(&flows.map(|it| (it.ingress, it.ingress_key)));
             writer.put(flow);
             writer.flush().unwrap();
         }

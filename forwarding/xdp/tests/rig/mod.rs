@@ -1,4 +1,4 @@
-//! A test fixture: one fast path level with one device and neighbour, and the reference output of a
+//! A test fixture: one fast path hook (XDP or TC) with one device and one neighbour, and the reference output of a
 //! worker.
 
 use std::time::Duration;
@@ -8,58 +8,60 @@ use proptest::test_runner::{Config, TestRunner};
 use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
-use xdp::{Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHops, Place, Program};
+use xdp::{
+    Control, DevicePlace, Flow, Flows, Groups, Mode, NextHop, NextHopSlot, NextHops, Program,
+};
 
-use crate::naive::{Spec, Transport};
+use crate::naive::{PacketSpec, Transport};
 use crate::partial;
 use crate::tap::Tap;
 
-/// Bytes of a frame without its check sequence; shorter ones are filled up.
-const SHORTEST: usize = 60;
+/// The minimum Ethernet frame length without the FCS; shorter frames are padded.
+const MIN_FRAME_LEN: usize = 60;
 
-/// The loopback device of a new network namespace.
-pub(crate) const DEVICE: u32 = 1;
+/// The ifindex of the loopback device in a new network namespace.
+pub(crate) const LOOPBACK_IFINDEX: u32 = 1;
 pub(crate) const EPOCH: u64 = 7;
 pub(crate) const GENERATION: u16 = 3;
-/// What the gate's clock says when the bench begins; no process is older than its machine, which may have just started.
-pub(crate) const AGE: Duration = Duration::from_secs(2);
-pub(crate) const NEIGHBOR: MacAddr = MacAddr([2, 0, 0, 0, 9, 9]);
-pub(crate) const OURS: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
-/// The device's own, when the other one is a virtual router's.
-pub(crate) const DEVICES: MacAddr = MacAddr([2, 0, 0, 0, 9, 2]);
+/// The time on the epoch fence's clock when a test starts. It is small because it must not exceed the machine's uptime.
+pub(crate) const PROCESS_AGE: Duration = Duration::from_secs(2);
+pub(crate) const NEIGHBOR_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 9]);
+pub(crate) const VIRTUAL_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 1]);
+/// The device's own MAC address, as opposed to the virtual router's.
+pub(crate) const DEVICE_MAC: MacAddr = MacAddr([2, 0, 0, 0, 9, 2]);
 
-/// Defines a test for each level from functions that take a [`Bench`].
+/// Defines an XDP test and a TC test from each named function, which takes a [`FastPathBench`].
 macro_rules! at_both_levels {
     ($($name:ident),* $(,)?) => {$(
         mod $name {
             #[test]
             fn xdp() {
-                super::$name(crate::rig::Bench::new());
+                super::$name(crate::rig::FastPathBench::new());
             }
 
             #[test]
             fn tc() {
-                super::$name(crate::rig::Bench::at(xdp::Mode::Tc));
+                super::$name(crate::rig::FastPathBench::at(xdp::Mode::Tc));
             }
         }
     )*};
 }
 pub(crate) use at_both_levels;
 
-/// The program in the kernel, at one device, with one neighbour.
-pub(crate) struct Bench {
+/// The loaded BPF programs, attached to one device, with one next hop.
+pub(crate) struct FastPathBench {
     pub(crate) program: Program,
     pub(crate) control: Control,
     pub(crate) gate: EpochGate,
     pub(crate) next_hops: NextHops,
     pub(crate) flows: Flows,
     pub(crate) device: DevicePlace,
-    pub(crate) neighbor: Place,
-    /// Present at the TC level.
+    pub(crate) neighbor: NextHopSlot,
+    /// The TAP device that injects frames; present only when testing TC.
     pub(crate) tap: Option<Tap>,
 }
 
-impl Bench {
+impl FastPathBench {
     pub(crate) fn new() -> Self {
         Self::at(Mode::Generic)
     }
@@ -72,13 +74,17 @@ impl Bench {
             let (tap, device) = Tap::attach(&mut program);
             (Some(tap), device)
         } else {
-            (None, program.attach(DEVICE, level).unwrap())
+            (None, program.attach(LOOPBACK_IFINDEX, level).unwrap())
         };
         let gate = EpochGate::closed();
-        gate.copy_to(control.gate(GroupId::First, Instant::START + AGE).unwrap());
+        gate.copy_to(
+            control
+                .gate(GroupId::First, Instant::START + PROCESS_AGE)
+                .unwrap(),
+        );
         gate.open(Epoch(EPOCH));
         control.set_generation(GENERATION);
-        let neighbor = Place::all().nth(5).unwrap();
+        let neighbor = NextHopSlot::all().nth(5).unwrap();
         next_hops.set(neighbor, Some(next_hop(device, 1500)));
         let flows = program.flows().unwrap();
         Self {
@@ -93,24 +99,24 @@ impl Bench {
         }
     }
 
-    pub(crate) fn flow(&self, frame: &[u8], arrives: FlowKey, leaves: FlowKey) -> Flow {
+    pub(crate) fn flow(&self, frame: &[u8], ingress_key: FlowKey, egress_key: FlowKey) -> Flow {
         Flow {
             ingress: self.device,
             mac: MacAddr(*frame.first_chunk().unwrap()),
-            arrives,
-            leaves,
+            ingress_key,
+            egress_key,
             next_hop: self.neighbor,
             generation: GENERATION,
             groups: Groups::default(),
         }
     }
 
-    pub(crate) fn teach(&mut self, flow: &Flow) {
+    pub(crate) fn install_flow(&mut self, flow: &Flow) {
         self.flows.put(flow);
         self.flows.flush().unwrap();
     }
 
-    pub(crate) fn forget(&mut self, key: &FlowKey) {
+    pub(crate) fn evict_flow(&mut self, key: &FlowKey) {
         self.flows.remove(self.device, key);
         self.flows.flush().unwrap();
     }
@@ -118,7 +124,7 @@ impl Bench {
     pub(crate) fn run(&self, frame: &[u8]) -> Option<Vec<u8>> {
         match &self.tap {
             Some(tap) => tap.run(frame),
-            None => self.program.rehearse(DEVICE, frame).unwrap(),
+            None => self.program.test_run(LOOPBACK_IFINDEX, frame).unwrap(),
         }
     }
 }
@@ -128,24 +134,24 @@ pub(crate) fn next_hop(device: DevicePlace, mtu: u16) -> NextHop {
         egress: device,
         xdp_cpus: u16::MAX,
         to_peer: false,
-        dst: NEIGHBOR,
-        src: OURS,
-        own: DEVICES,
+        dst: NEIGHBOR_MAC,
+        src: VIRTUAL_MAC,
+        own: DEVICE_MAC,
         mtu,
     }
 }
 
-/// What a session processor makes of the frame; `None` if it is not one that passes without being looked at.
+/// The frame as a session processor would rewrite it; `None` if the fast path must not forward it.
 pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
     let plain = ip.fragment.is_none() && !has_extras(frame, &ip) && is_data(&ip) && ip.ttl > 1;
-    // Who sent the ping that this answers hears it by a socket of the kernel's.
-    let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_ours(&ip);
-    // So does whoever speaks BFD.
+    // Replies to the node's own pings must reach its kernel socket.
+    let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_probe_reply(&ip);
+    // So must BFD control packets.
     let is_ours = is_ours || wire::bfd::is_control(&ip);
-    if !plain || is_ours || ip.ip_len() > 1500 || partial::is_left_to_card(frame) {
+    if !plain || is_ours || ip.ip_len() > 1500 || partial::has_partial_checksum(frame) {
         return None;
     }
     let mut frame = frame.to_vec();
@@ -153,13 +159,13 @@ pub(crate) fn expected(frame: &[u8], leaves: &FlowKey) -> Option<Vec<u8>> {
         rewrite::translate(&mut frame, &ip, leaves.src, leaves.dst).unwrap();
     }
     rewrite::decrement_ttl(&mut frame, &ip).unwrap();
-    rewrite::set_macs(&mut frame, NEIGHBOR, OURS);
-    // Nothing behind the packet, but what fills up a short frame.
-    frame.truncate((ip.layout.l3 + ip.ip_len()).max(SHORTEST));
+    rewrite::set_macs(&mut frame, NEIGHBOR_MAC, VIRTUAL_MAC);
+    // Strip trailing bytes, except for the padding of a short frame.
+    frame.truncate((ip.layout.l3 + ip.ip_len()).max(MIN_FRAME_LEN));
     Some(frame)
 }
 
-/// Options or extension headers.
+/// Whether the packet has IPv4 options or IPv6 extension headers.
 pub(crate) fn has_extras(frame: &[u8], ip: &IpPacket) -> bool {
     let plain = if ip.src.is_ipv4() { 20 } else { 40 };
     ip.layout.l4 - ip.layout.l3 != plain || frame.is_empty()
@@ -178,8 +184,8 @@ pub(crate) fn is_data(ip: &IpPacket) -> bool {
     }
 }
 
-/// An echo has one identifier, and no port on the other side.
-pub(crate) fn leaving(key: &FlowKey, src: Endpoint, dst: Endpoint) -> FlowKey {
+/// The flow key after translation to `src` and `dst`. An ICMP echo has only an identifier, so its other port stays 0.
+pub(crate) fn translated_key(key: &FlowKey, src: Endpoint, dst: Endpoint) -> FlowKey {
     let echo = matches!(key.protocol, Protocol::ICMP | Protocol::ICMPV6);
     let keep = |old: Endpoint, new: Endpoint| {
         if echo && old.port == 0 {
@@ -195,8 +201,9 @@ pub(crate) fn leaving(key: &FlowKey, src: Endpoint, dst: Endpoint) -> FlowKey {
     }
 }
 
-/// Most packets of a connection are plain, unlike those that the naive model makes.
-pub(crate) fn mostly_plain(mut spec: Spec, dice: u8) -> Spec {
+/// Strips IP options and TCP control flags from three of four packets, because the generator produces far more of them
+/// than real traffic has.
+pub(crate) fn mostly_plain(mut spec: PacketSpec, dice: u8) -> PacketSpec {
     if !dice.is_multiple_of(4) {
         spec.extra = 0;
         if let Transport::Tcp { flags, .. } = &mut spec.transport {

@@ -56,7 +56,7 @@ impl Tap {
             SockProtocol::EthAll,
         )
         .unwrap();
-        program.filter(socket.as_fd()).unwrap();
+        program.attach_socket_filter(socket.as_fd()).unwrap();
         (
             Self {
                 wire,

@@ -6,8 +6,8 @@ use types::{Endpoint, FlowKey};
 use wire::packet::{Frame, parse};
 use xdp::{Mode, NextHop};
 
-use crate::naive::{Spec, Transport};
-use crate::rig::{Bench, next_hop};
+use crate::naive::{PacketSpec, Transport};
+use crate::rig::{FastPathBench, next_hop};
 use crate::tap::Offloads;
 use crate::vlans::{add_vlan, tagged};
 use crate::{partial, sample};
@@ -17,13 +17,13 @@ const V6: [&str; 3] = ["2001:db8:1::10", "2001:db8:2::10", "2001:db8:3::1"];
 
 /// Offloads a translated TCP flow. Returns a frame of it with a pending checksum, and the translated key.
 fn offloaded_segment(
-    bench: &mut Bench,
+    bench: &mut FastPathBench,
     addresses: [&str; 3],
     data: &[u8],
     mss: u16,
 ) -> (Offloads, Vec<u8>, FlowKey) {
     let [src, dst, outside] = addresses.map(|it| it.parse::<IpAddr>().unwrap());
-    let spec = Spec {
+    let spec = PacketSpec {
         src: Endpoint::new(src, 40_000),
         dst: Endpoint::new(dst, 443),
         transport: Transport::Tcp {
@@ -40,10 +40,10 @@ fn offloaded_segment(
         src: Endpoint::new(outside, 50_000),
         ..key
     };
-    bench.teach(&bench.flow(&frame, key, leaves));
+    bench.install_flow(&bench.flow(&frame, key, leaves));
     let (gso_type, l4) = if src.is_ipv4() { (1, 34) } else { (4, 54) };
     frame.truncate(usize::from(l4) + 20 + data.len());
-    partial::leave_to_card(&mut frame);
+    partial::set_partial_checksum(&mut frame);
     let kinds = u16::from_ne_bytes([1, if mss == 0 { 0 } else { gso_type }]);
     let header = [kinds, l4 + 20, mss, l4, 16].map(u16::to_ne_bytes);
     (header.as_flattened().try_into().unwrap(), frame, leaves)
@@ -51,7 +51,7 @@ fn offloaded_segment(
 
 #[test]
 fn offloaded_checksums_and_segments_are_right_after_translation() {
-    let mut bench = Bench::at(Mode::Tc);
+    let mut bench = FastPathBench::at(Mode::Tc);
     let egress = add_vlan(&mut bench, 10);
     bench
         .next_hops
@@ -80,7 +80,7 @@ fn offloaded_checksums_and_segments_are_right_after_translation() {
 
 #[test]
 fn oversized_segments_and_cookies_towards_a_peer_reach_user_space() {
-    let mut bench = Bench::at(Mode::Tc);
+    let mut bench = FastPathBench::at(Mode::Tc);
     let data = [&[0; 2_000][..], &wire::svr::COOKIE].concat();
     for (mss, to_peer, outcome) in [
         (1_460, true, (2, 0)),
@@ -104,7 +104,7 @@ fn oversized_segments_and_cookies_towards_a_peer_reach_user_space() {
 /// A `clsact` filter outlives a killed process, whose fence may never expire.
 #[test]
 fn the_tc_program_forwards_nothing_without_the_socket() {
-    let mut bench = Bench::at(Mode::Tc);
+    let mut bench = FastPathBench::at(Mode::Tc);
     let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
     let tap = bench.tap.as_mut().unwrap();
     assert_eq!(tap.send(offloads, &frame).0.len(), 1);
@@ -115,7 +115,7 @@ fn the_tc_program_forwards_nothing_without_the_socket() {
 
 #[test]
 fn user_space_takes_over_when_the_tc_program_is_removed() {
-    let mut bench = Bench::at(Mode::Tc);
+    let mut bench = FastPathBench::at(Mode::Tc);
     let (offloads, frame, _) = offloaded_segment(&mut bench, V4, b"data", 0);
     let (tap, place) = (bench.tap.unwrap(), bench.device);
     bench.program.detach(place.ifindex()).unwrap();

@@ -7,7 +7,9 @@ use types::VlanId;
 use xdp::{DevicePlace, Flow, Mode, NextHop};
 
 use crate::naive::spec_and_endpoints;
-use crate::rig::{Bench, at_both_levels, expected, leaving, mostly_plain, next_hop, runner};
+use crate::rig::{
+    FastPathBench, at_both_levels, expected, mostly_plain, next_hop, runner, translated_key,
+};
 use crate::sample;
 
 at_both_levels!(
@@ -18,7 +20,7 @@ at_both_levels!(
 const CUSTOMER: u16 = 0x8100;
 const SERVICE: u16 = 0x88a8;
 
-pub(crate) fn add_vlan(bench: &mut Bench, vlan: u16) -> DevicePlace {
+pub(crate) fn add_vlan(bench: &mut FastPathBench, vlan: u16) -> DevicePlace {
     let interfaces = &mut bench.program.interfaces;
     let place = interfaces
         .add(bench.device.ifindex(), VlanId(vlan))
@@ -41,7 +43,7 @@ pub(crate) fn tagged(frame: &[u8], tci: u16) -> Vec<u8> {
     out
 }
 
-fn tags_are_pushed_popped_and_rewritten(mut bench: Bench) {
+fn tags_are_pushed_popped_and_rewritten(mut bench: FastPathBench) {
     let places = prop::sample::select([0, 1, 10, 4094].map(|it| add_vlan(&mut bench, it)).to_vec());
     let (bench, forwarded) = (RefCell::new(bench), Cell::new(0));
     let cases = (
@@ -57,14 +59,14 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: Bench) {
             let bench = &mut *bench.borrow_mut();
             let spec = mostly_plain(spec, 1);
             let (frame, key) = ([spec.frame(), vec![0xaa; trailer]].concat(), spec.key());
-            let leaves = leaving(&key, src, dst);
+            let leaves = translated_key(&key, src, dst);
             bench.device = ingress;
             bench
                 .next_hops
                 .set(bench.neighbor, Some(next_hop(egress, 1500)));
-            bench.teach(&bench.flow(&frame, key, leaves));
+            bench.install_flow(&bench.flow(&frame, key, leaves));
             let sent = bench.run(&tagged(&frame, priority << 12 | ingress.vlan().0));
-            bench.forget(&key);
+            bench.evict_flow(&key);
             forwarded.set(forwarded.get() + u32::from(sent.is_some()));
             prop_assert_eq!(
                 sent,
@@ -77,7 +79,7 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: Bench) {
     assert!(forwarded.get() > 2_000, "{forwarded:?}");
 }
 
-fn a_flow_matches_only_in_its_vlan(mut bench: Bench) {
+fn a_flow_matches_only_in_its_vlan(mut bench: FastPathBench) {
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let [native, ten, twenty] = [0, 10, 20].map(|it| add_vlan(&mut bench, it));
@@ -86,7 +88,7 @@ fn a_flow_matches_only_in_its_vlan(mut bench: Bench) {
         .set(bench.neighbor, Some(next_hop(twenty, 1500)));
     for ingress in [native, ten] {
         bench.device = ingress;
-        bench.teach(&bench.flow(&frame, key, key));
+        bench.install_flow(&bench.flow(&frame, key, key));
         for (tags, interface) in [
             (&[][..], Some(native)),
             (&[CUSTOMER, 0], Some(native)),
@@ -104,7 +106,7 @@ fn a_flow_matches_only_in_its_vlan(mut bench: Bench) {
             let sent = bench.run(&insert(&frame, tags));
             assert_eq!(sent.is_some(), interface == Some(ingress), "{tags:x?}");
         }
-        bench.forget(&key);
+        bench.evict_flow(&key);
     }
     let counted = [native, ten, twenty].map(|it| bench.program.interfaces.traffic(it).unwrap());
     assert_eq!(
@@ -115,11 +117,11 @@ fn a_flow_matches_only_in_its_vlan(mut bench: Bench) {
 
 #[test]
 fn native_xdp_passes_on_what_it_may_not_redirect() {
-    let mut bench = Bench::new();
+    let mut bench = FastPathBench::new();
     let spec = sample();
     let (frame, key) = (spec.frame(), spec.key());
     let ingress = add_vlan(&mut bench, 0);
-    bench.teach(&Flow {
+    bench.install_flow(&Flow {
         ingress,
         ..bench.flow(&frame, key, key)
     });

@@ -13,12 +13,13 @@ use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
 use lab::topology::Side;
 
-/// A closed connection stays for four minutes (RFC 5382 REQ-5), and its port for some seconds more.
+/// Time allowed for all state to expire. A closed connection is kept for four minutes (RFC 5382 REQ-5), and its NAT
+/// port for a few more seconds.
 const TIMEOUT: Duration = Duration::from_mins(6);
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(2);
+/// Interval between two polls of the remaining state.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Sums over both nodes.
+/// The remaining sessions, NAT ports and XDP flows, summed over both nodes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Leaks {
     sessions: u32,
@@ -27,38 +28,38 @@ pub(super) struct Leaks {
 }
 
 impl Leaks {
-    /// Looks until nothing is left, or for as long as anything may be.
+    /// Polls until no state remains or the timeout expires, and returns the last counts.
     pub(super) fn wait_for_none(
-        stage: &mut Testbed,
+        testbed: &mut Testbed,
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let deadline = clock.now() + TIMEOUT;
         loop {
-            stage.cluster.check_running()?;
-            let left = Self::look(stage)?;
+            testbed.cluster.check_running()?;
+            let left = Self::count(testbed)?;
             progress.detail(&left.to_string());
-            if left.all() == 0 || clock.now() >= deadline {
+            if left.total() == 0 || clock.now() >= deadline {
                 return Ok(left);
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn look(stage: &Testbed) -> anyhow::Result<Self> {
+    fn count(testbed: &Testbed) -> anyhow::Result<Self> {
         let mut left = Self {
             flows: flows()?,
             ..Self::default()
         };
         for side in Side::BOTH {
-            let figure = |metric| stage.cluster.of_sessions(side, metric);
-            left.sessions += whole(figure("session-count")?)?;
-            left.ports += whole(figure("source-nat-port-count")?)?;
+            let value = |metric| testbed.cluster.session_metric(side, metric);
+            left.sessions += round_to_u32(value("session-count")?)?;
+            left.ports += round_to_u32(value("source-nat-port-count")?)?;
         }
         Ok(left)
     }
 
-    pub(super) const fn all(&self) -> u32 {
+    pub(super) const fn total(&self) -> u32 {
         self.sessions + self.ports + self.flows
     }
 
@@ -81,14 +82,14 @@ impl fmt::Display for Leaks {
     }
 }
 
-fn whole(figure: f64) -> anyhow::Result<u32> {
-    Ok(format!("{figure:.0}").parse()?)
+fn round_to_u32(value: f64) -> anyhow::Result<u32> {
+    Ok(format!("{value:.0}").parse()?)
 }
 
-/// Flows that the kernel forwards by itself, for any node of this machine.
+/// Counts the XDP flows of all nodes on this machine.
 fn flows() -> anyhow::Result<u32> {
     let mut all = 0;
-    // Who has no right to look sees none, and others' maps may go at any moment.
+    // Ignore errors: an unprivileged user sees no maps, and other processes' maps can disappear at any time.
     for info in loaded_maps().filter_map(Result::ok) {
         let count = match info.name_as_str() {
             Some("flows4") => entries::<[u8; 16], [u8; 48]>(info.id())?,

@@ -50,14 +50,12 @@ impl Servers {
         };
         let deadline = clock.now() + START_TIMEOUT;
         let connects = || TcpStream::connect_timeout(&(SERVER, 80).into(), PAUSE).is_ok();
-        while !(servers.iperf.last_words(5).contains("listening")
-            && network.client.run(connects)?)
-        {
+        while !(servers.iperf.log_tail(5).contains("listening") && network.client.run(connects)?) {
             ensure!(
                 clock.now() < deadline,
                 "the servers are unreachable: {}\n{}",
-                servers.iperf.last_words(5),
-                servers.nginx.last_words(5)
+                servers.iperf.log_tail(5),
+                servers.nginx.log_tail(5)
             );
             std::thread::sleep(PAUSE);
         }

@@ -12,19 +12,20 @@ use clap::Args;
 use history::{Summary, Violation};
 use runtime::Clock;
 
-use super::operators::{Clients, Recorder, explain};
-use kill::{Kill, Ring};
+use super::operators::{Clients, Recorder, check_history};
+use kill::{ElectionRig, KillResult};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SiteOptions;
 
-/// Interval of advertisements: nothing here is about them, and a killed leader may be the active node.
+/// The VRRP advertisement interval. It is relaxed because VRRP is not measured here, although the killed leader may be
+/// the active node.
 const ADVERTISEMENT_MS: u16 = 50;
 
-/// Benchmark options.
+/// Options of `tandem lab bench elections`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Clients continuously read and commit configurations on both nodes while hosts open sessions. Two times are
@@ -46,7 +47,7 @@ pub struct ElectionsArgs {
     /// Number of times to kill the leader.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub kills: u16,
-    /// Clients that commit, half of them at each node.
+    /// Number of clients that commit, half of them at each node.
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u8).range(2..=32))]
     pub clients: u8,
     /// `election-timeout-ms` for all members. By timers alone, a silent leader is replaced after three to
@@ -58,20 +59,20 @@ pub struct ElectionsArgs {
     pub json: bool,
 }
 
-/// What came out.
+/// The results of the elections benchmark.
 struct Outcome {
-    kills: Vec<Kill>,
+    kills: Vec<KillResult>,
     history: Result<Summary, Violation>,
     not_done: usize,
     sessions: u64,
     seconds: f64,
-    /// The most memory that the witness had after a kill, in bytes.
-    witness: u64,
+    /// The highest memory use of the witness after any kill, in bytes.
+    witness_bytes: u64,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ElectionsArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| {
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
         let outcome = measure(args, sandbox)?;
         Ok(report::print(args, &outcome))
     })
@@ -85,44 +86,50 @@ fn measure(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<Outcome> {
         election_timeout_ms: Some(args.election_timeout),
         ..SiteOptions::default()
     };
-    let mut stage = Testbed::build(sandbox, options, clock, &progress)?;
-    let active = stage.wait_until_ready(&progress)?;
-    let first = stage.cluster.operator(active).config()?;
+    let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
+    let active = testbed.wait_until_ready(&progress)?;
+    let first = testbed.cluster.operator(active).config()?;
     progress.step(&format!(
         "{} clients commit at both nodes; {} kills",
         args.clients, args.kills
     ));
-    let notebook = Arc::new(Recorder::default());
-    let mut clients = Clients::start(&stage.cluster, args.clients, &first.text, clock, &notebook)?;
-    let begun = clock.now();
+    let recorder = Arc::new(Recorder::default());
+    let mut clients = Clients::start(
+        &testbed.cluster,
+        args.clients,
+        &first.text,
+        clock,
+        &recorder,
+    )?;
+    let started = clock.now();
     let mut kills = Vec::new();
-    let mut ring = Ring {
-        stage: &mut stage,
+    let mut rig = ElectionRig {
+        testbed: &mut testbed,
         clients: &mut clients,
-        notebook: &notebook,
+        recorder: &recorder,
         progress: &progress,
     };
-    ring.whole()?;
-    let mut witness = 0;
+    rig.wait_until_recovered()?;
+    let mut witness_bytes = 0;
     for number in 1..=args.kills {
-        let kill = ring
+        let kill = rig
             .kill()
             .with_context(|| format!("kill {number} of {}", args.kills))?;
         progress.step(&report::line(number, args.kills, &kill));
         kills.push(kill);
-        witness = witness.max(ring.stage.cluster.memory(Member::Witness)?);
+        witness_bytes = witness_bytes.max(rig.testbed.cluster.memory(Member::Witness)?);
     }
     let sessions = clients.stop()?;
-    let seconds = (clock.now() - begun).as_secs_f64();
+    let seconds = (clock.now() - started).as_secs_f64();
     progress.step("waiting until both nodes run the same revision, then checking the history");
-    let history = explain(&notebook, &first, &mut stage, sandbox)?;
+    let history = check_history(&recorder, &first, &mut testbed, sandbox)?;
     progress.end();
     Ok(Outcome {
         kills,
         history,
-        not_done: notebook.not_done(),
+        not_done: recorder.not_done(),
         sessions,
         seconds,
-        witness,
+        witness_bytes,
     })
 }

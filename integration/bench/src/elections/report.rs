@@ -3,15 +3,15 @@
 use comfy_table::Table;
 use serde_json::{Value, json};
 
-use super::kill::Kill;
+use super::kill::KillResult;
 use super::{ElectionsArgs, Outcome};
-use crate::report::{Case, median, object, verdict};
+use crate::report::{BenchCase, json_report, median, print_verdicts};
 
-/// What an election may take.
-const BAR_MS: f64 = 1_000.0;
+/// The target: every election must take less than this.
+const TARGET_MS: f64 = 1_000.0;
 
-/// One kill in a line.
-pub(super) fn line(number: u16, of: u16, kill: &Kill) -> String {
+/// Formats the result of one kill as a progress line.
+pub(super) fn line(number: u16, of: u16, kill: &KillResult) -> String {
     let needed = if kill.needed_the_dead {
         " (no leader until it restarted)"
     } else {
@@ -24,7 +24,7 @@ pub(super) fn line(number: u16, of: u16, kill: &Kill) -> String {
     )
 }
 
-/// Prints everything; whether all is well.
+/// Prints the results, and returns whether all targets were met.
 pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
     println!("\n{}", table(outcome));
     match &outcome.history {
@@ -34,7 +34,7 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
             summary.committed,
             summary.stale,
             summary.unknown,
-            summary.unknown_done,
+            summary.unknown_applied,
             outcome.not_done,
             summary.reads,
             summary.last_revision
@@ -44,11 +44,11 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
     println!(
         "{} sessions opened; the witness had {} MiB of memory at most; {:.0} s in all",
         outcome.sessions,
-        outcome.witness >> 20,
+        outcome.witness_bytes >> 20,
         outcome.seconds
     );
     let cases = cases(args, outcome);
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
         let timeout = f64::from(args.election_timeout);
         let ceiling = json!({
@@ -56,7 +56,7 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
             "meaning": "timer-only delay from the leader's last message, sent up to half a timeout before the \
              kill, to the start of an election",
         });
-        println!("{}", object("elections", "ms", &cases, &ceiling));
+        println!("{}", json_report("elections", "ms", &cases, &ceiling));
     }
     passed
 }
@@ -64,7 +64,7 @@ pub(super) fn print(args: &ElectionsArgs, outcome: &Outcome) -> bool {
 fn table(outcome: &Outcome) -> Table {
     let mut table = Table::new();
     table.set_header(["since the SIGKILL", "best", "median", "p90", "worst"]);
-    for (name, figures) in [
+    for (name, values) in [
         ("the other node leads", elections(&outcome.kills)),
         ("it acknowledges a commit", first_commits(&outcome.kills)),
         (
@@ -72,51 +72,50 @@ fn table(outcome: &Outcome) -> Table {
             returns(&outcome.kills),
         ),
     ] {
-        let shown = |figure: Option<f64>| {
-            figure.map_or_else(String::new, |figure| format!("{figure:.0} ms"))
-        };
+        let shown =
+            |value: Option<f64>| value.map_or_else(String::new, |value| format!("{value:.0} ms"));
         table.add_row([
             name.to_owned(),
-            shown(quantile(&figures, 0)),
-            shown(median(&figures)),
-            shown(quantile(&figures, 90)),
-            shown(quantile(&figures, 100)),
+            shown(quantile(&values, 0)),
+            shown(median(&values)),
+            shown(quantile(&values, 90)),
+            shown(quantile(&values, 100)),
         ]);
     }
     table
 }
 
-fn cases(args: &ElectionsArgs, outcome: &Outcome) -> [Case; 2] {
-    let explained = outcome.history.is_ok();
+fn cases(args: &ElectionsArgs, outcome: &Outcome) -> [BenchCase; 2] {
+    let is_linearizable = outcome.history.is_ok();
     let summary = outcome.history.unwrap_or_default();
     [
         election(args, outcome),
-        Case {
+        BenchCase {
             name: "history of commits".to_owned(),
-            ours: Some(if explained { 0.0 } else { 1.0 }),
+            ours: Some(if is_linearizable { 0.0 } else { 1.0 }),
             peer: None,
             peer_name: "none".to_owned(),
             ratio: None,
             bar: "linearizable, and nothing acknowledged is lost".to_owned(),
-            pass: Some(explained),
+            pass: Some(is_linearizable),
             details: json!({
                 "unit": "violations",
                 "violation": outcome.history.err().map(|violation| violation.to_string()),
                 "committed": summary.committed, "stale": summary.stale, "unknown": summary.unknown,
-                "unknown_done": summary.unknown_done, "not_done": outcome.not_done,
+                "unknown_done": summary.unknown_applied, "not_done": outcome.not_done,
                 "reads": summary.reads, "last_revision": summary.last_revision,
-                "sessions": outcome.sessions, "witness_bytes": outcome.witness,
+                "sessions": outcome.sessions, "witness_bytes": outcome.witness_bytes,
             }),
         },
     ]
 }
 
-/// The worst of them counts.
-fn election(args: &ElectionsArgs, outcome: &Outcome) -> Case {
-    let figures = elections(&outcome.kills);
-    let worst = quantile(&figures, 100);
+/// The result for election time, judged by the slowest election.
+fn election(args: &ElectionsArgs, outcome: &Outcome) -> BenchCase {
+    let values = elections(&outcome.kills);
+    let worst = quantile(&values, 100);
     let needed_the_dead = outcome.kills.iter().filter(|kill| kill.needed_the_dead);
-    Case {
+    BenchCase {
         name: format!(
             "election, {} kills at {} ms timeouts",
             args.kills, args.election_timeout
@@ -124,12 +123,12 @@ fn election(args: &ElectionsArgs, outcome: &Outcome) -> Case {
         ours: worst,
         peer: None,
         peer_name: "none".to_owned(),
-        ratio: worst.map(|worst| worst / BAR_MS),
-        bar: format!("ours < {BAR_MS} ms"),
-        pass: Some(worst.is_some_and(|worst| worst < BAR_MS)),
+        ratio: worst.map(|worst| worst / TARGET_MS),
+        bar: format!("ours < {TARGET_MS} ms"),
+        pass: Some(worst.is_some_and(|worst| worst < TARGET_MS)),
         details: json!({
             "statistic": "worst",
-            "election": statistics(&figures),
+            "election": statistics(&values),
             "first_commit": statistics(&first_commits(&outcome.kills)),
             "return": statistics(&returns(&outcome.kills)),
             "needed_the_dead": needed_the_dead.count(),
@@ -140,28 +139,28 @@ fn election(args: &ElectionsArgs, outcome: &Outcome) -> Case {
     }
 }
 
-fn statistics(figures: &[f64]) -> Value {
+fn statistics(values: &[f64]) -> Value {
     json!({
-        "best_ms": quantile(figures, 0), "median_ms": median(figures),
-        "p90_ms": quantile(figures, 90), "worst_ms": quantile(figures, 100),
+        "best_ms": quantile(values, 0), "median_ms": median(values),
+        "p90_ms": quantile(values, 90), "worst_ms": quantile(values, 100),
     })
 }
 
-fn elections(kills: &[Kill]) -> Vec<f64> {
+fn elections(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.election_ms).collect()
 }
 
-fn first_commits(kills: &[Kill]) -> Vec<f64> {
+fn first_commits(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.first_commit_ms).collect()
 }
 
-fn returns(kills: &[Kill]) -> Vec<f64> {
+fn returns(kills: &[KillResult]) -> Vec<f64> {
     kills.iter().map(|kill| kill.return_ms).collect()
 }
 
-/// The figure that so many of a hundred do not exceed.
-fn quantile(figures: &[f64], percent: usize) -> Option<f64> {
-    let mut sorted = figures.to_vec();
+/// The measured value that `percent` percent of `values` do not exceed.
+fn quantile(values: &[f64], percent: usize) -> Option<f64> {
+    let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let last = sorted.len().checked_sub(1)?;
     sorted.get((last * percent).div_ceil(100)).copied()
@@ -174,18 +173,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_figures_that_were_measured() {
-        let figures: Vec<_> = (1..=10).rev().map(f64::from).collect();
-        assert_eq!(quantile(&figures, 0), Some(1.0));
-        assert_eq!(quantile(&figures, 90), Some(10.0));
-        assert_eq!(quantile(&figures, 50), Some(6.0));
-        assert_eq!(quantile(&figures, 100), Some(10.0));
+    fn quantile_returns_a_measured_value_without_interpolation() {
+        let values: Vec<_> = (1..=10).rev().map(f64::from).collect();
+        assert_eq!(quantile(&values, 0), Some(1.0));
+        assert_eq!(quantile(&values, 90), Some(10.0));
+        assert_eq!(quantile(&values, 50), Some(6.0));
+        assert_eq!(quantile(&values, 100), Some(10.0));
         assert_eq!(quantile(&[], 50), None);
     }
 
     #[test]
-    fn one_slow_election_misses_the_bar() {
-        let kill = |election_ms| Kill {
+    fn one_slow_election_misses_the_target() {
+        let kill = |election_ms| KillResult {
             killed: "a",
             election_ms,
             first_commit_ms: 1_200.0,
@@ -205,7 +204,7 @@ mod tests {
                 not_done: 0,
                 sessions: 0,
                 seconds: 1.0,
-                witness: 18 << 20,
+                witness_bytes: 18 << 20,
             };
             election(&args, &outcome)
         };

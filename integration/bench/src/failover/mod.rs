@@ -15,21 +15,21 @@ use runtime::Clock;
 use serde_json::json;
 
 use super::pair::start_tandem;
-use super::peer::{self, Peer};
-use super::report::{Case, median, object};
-use lab::failure::Audience;
-use lab::host::Unknown;
+use super::peer::{self, KeepalivedPair};
+use super::report::{BenchCase, json_report, median};
+use lab::failure::OutputFormat;
+use lab::host::UnknownUnicast;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::{PairWitness, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
-    Cost, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
+    RoundResult, Trial, all_survived, measure, measure_into, outages, table, v6_keeps_up, worst,
 };
-use super::steal::Ticks;
+use super::steal::CpuTicks;
 
-/// Benchmark options.
+/// Options of `tandem lab bench failover`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Each fault is then repaired, and any outage during recovery is measured too.
@@ -64,7 +64,7 @@ pub struct FailoverArgs {
     /// TCP connections through the router.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub connections: u32,
-    /// Interval of VRRP advertisements in milliseconds, for both.
+    /// Interval of VRRP advertisements in milliseconds, for both implementations.
     #[arg(long, value_name = "MS", default_value_t = 10, default_value_if("default_timers", "true", "1000"), value_parser = clap::value_parser!(u16).range(10..=40_950))]
     pub advertisement_interval: u16,
     /// Print the results as one JSON object on the last line.
@@ -76,7 +76,8 @@ pub struct FailoverArgs {
     /// Set Tandem's forward-flooded, with --flooding. Its outage must then not exceed the peer's.
     #[arg(long, value_name = "MODE", requires = "flooding", value_parser = ["suspect", "always"])]
     pub forward_flooded: Option<String>,
-    /// Use the default advertisement interval of both, 1 s. A node failure may then cost a tenth of the peer's outage.
+    /// Use the default advertisement interval of both implementations, 1 s. Tandem's outage after a node failure must
+    /// then be at most a tenth of the peer's.
     #[arg(long, conflicts_with = "advertisement_interval")]
     pub default_timers: bool,
     /// Measure one implementation only, without comparing outages.
@@ -85,11 +86,11 @@ pub struct FailoverArgs {
 }
 
 impl FailoverArgs {
-    const fn unknown(&self) -> Unknown {
+    const fn unknown_unicast(&self) -> UnknownUnicast {
         if self.flooding {
-            Unknown::Flood
+            UnknownUnicast::Flood
         } else {
-            Unknown::Block
+            UnknownUnicast::Block
         }
     }
 
@@ -115,7 +116,7 @@ impl FailoverArgs {
             scenario,
             rounds: self.rounds,
             connections: self.connections,
-            crowd: 0,
+            background_sessions: 0,
             at_scale: false,
             seed: self.seed,
             interval: Duration::from_millis(self.advertisement_interval.into()),
@@ -132,15 +133,16 @@ pub enum Implementation {
     Peer,
 }
 
-/// What a scenario cost: ours, then the peer's; empty where it was not measured.
+/// The results of one scenario, per round, for Tandem and for keepalived. A list is empty if that implementation was
+/// not measured.
 struct Outcome {
     scenario: Scenario,
-    ours: Vec<Cost>,
-    peer: Vec<Cost>,
+    ours: Vec<RoundResult>,
+    peer: Vec<RoundResult>,
 }
 
 impl Outcome {
-    fn rows(&self) -> [(String, &Vec<Cost>); 2] {
+    fn rows(&self) -> [(String, &Vec<RoundResult>); 2] {
         let name = self.scenario.name();
         [
             (format!("{name}: Tandem"), &self.ours),
@@ -149,20 +151,20 @@ impl Outcome {
     }
 }
 
-/// Runs the comparison; to be called before the process starts any thread.
+/// Runs the comparison. Must be called before the process starts any thread.
 pub fn run(args: &FailoverArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = peer::check_installed()
     {
-        return audience.told(&missing.to_string(), super::MISSING);
+        return audience.report_error(&missing.to_string(), super::EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(audience, |sandbox| compare(args, sandbox))
 }
 
 fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
-    let (progress, before) = (Progress::new(clock), Ticks::now());
+    let (progress, before) = (Progress::new(clock), CpuTicks::now());
     let empty = |scenario: &Scenario| Outcome {
         scenario: *scenario,
         ours: Vec::new(),
@@ -186,7 +188,7 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
             .map(setting)
             .unwrap_or_default();
         let mut pair = start_tandem(
-            PairWitness::build_with(args.unknown())?,
+            PairWitness::build_with(args.unknown_unicast())?,
             sandbox,
             options,
             &more,
@@ -200,11 +202,12 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     if args.only != Some(Implementation::Ours) {
         progress.step(peer::NAME);
         let interval = args.advertisement_interval;
-        let mut pair = Peer::build(args.unknown(), sandbox, interval, 0, clock)?;
+        let mut pair = KeepalivedPair::build(args.unknown_unicast(), sandbox, interval, 0, clock)?;
         for outcome in &mut outcomes {
             let trial = args.trial(outcome.scenario);
             let measured = measure_into(&mut outcome.peer, &mut pair, trial, clock, &progress);
-            // It does not always get all its connections back; that is a result, and Tandem's are not lost for it.
+            // keepalived with conntrackd does not always recover all connections. Keep its completed rounds and
+            // Tandem's results.
             if let (Err(error), rounds @ 1..) = (&measured, outcome.peer.len()) {
                 let why = error.to_string();
                 let why = why.lines().next().unwrap_or_default();
@@ -218,12 +221,12 @@ fn compare(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         }
     }
     progress.end();
-    Ticks::tell_since(before, "gaps and false takeovers");
-    Ok(told(args, &outcomes))
+    CpuTicks::warn_if_stolen_since(before, "gaps and false takeovers");
+    Ok(print_report(args, &outcomes))
 }
 
-/// Prints everything; whether every bar that was judged is met.
-fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
+/// Prints the results, and returns whether all evaluated targets were met.
+fn print_report(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
     println!(
         "\n{}",
         table(&outcomes.iter().flat_map(Outcome::rows).collect::<Vec<_>>())
@@ -238,7 +241,7 @@ fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
             Some(false) => println!(
                 "{}: MISSED: {}",
                 case.name,
-                misses(args, outcome).join("; ")
+                missed_targets(args, outcome).join("; ")
             ),
             None => {}
         }
@@ -248,13 +251,13 @@ fn told(args: &FailoverArgs, outcomes: &[Outcome]) -> bool {
             "active_down_interval_ms": 3.6 * f64::from(args.advertisement_interval),
             "meaning": "RFC 9568 detection time at priority 100",
         });
-        println!("{}", object("failover", "ms", &cases, &ceiling));
+        println!("{}", json_report("failover", "ms", &cases, &ceiling));
     }
     cases.iter().all(|case| case.pass != Some(false))
 }
 
-/// What of the bar does not hold.
-fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
+/// Lists the targets that Tandem missed in `outcome`.
+fn missed_targets(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
     let rounds = &outcome.ours;
     let Some(ours) = median(&outages(rounds)) else {
         return Vec::new();
@@ -267,7 +270,7 @@ fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
         }
     });
     let both_active = worst(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
-    let has_reason = outcome.scenario.moves_the_role() || rounds.iter().all(|cost| !cost.moved);
+    let has_reason = outcome.scenario.allows_failover() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
         (is_short, "the median outage is above the target"),
         (
@@ -289,7 +292,7 @@ fn misses(args: &FailoverArgs, outcome: &Outcome) -> Vec<&'static str> {
     missed.map(|(_, what)| what).collect()
 }
 
-fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
+fn verdict(args: &FailoverArgs, outcome: &Outcome) -> BenchCase {
     let Outcome {
         scenario,
         ours: our_rounds,
@@ -297,9 +300,9 @@ fn verdict(args: &FailoverArgs, outcome: &Outcome) -> Case {
     } = outcome;
     let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&outages(costs)));
     let interval = f64::from(args.advertisement_interval);
-    let missed = misses(args, outcome);
+    let missed = missed_targets(args, outcome);
     let compared = ours.zip(peer);
-    Case {
+    BenchCase {
         name: format!("{}, {interval} ms adverts", scenario.name()),
         ours,
         peer,
@@ -338,7 +341,7 @@ mod tests {
         args: FailoverArgs,
     }
 
-    fn pass(ours: Cost, peer: Cost) -> Option<bool> {
+    fn pass(ours: RoundResult, peer: RoundResult) -> Option<bool> {
         let args = Line::parse_from(["failover"]).args;
         let outcome = Outcome {
             scenario: Scenario::Lan,
@@ -349,45 +352,45 @@ mod tests {
     }
 
     #[test]
-    fn a_short_outage_a_connection_and_a_second_gateway_are_all_judged() {
-        let good = Cost {
+    fn verdict_checks_outage_tcp_survival_dual_active_and_reachability() {
+        let good = RoundResult {
             outage_ms: 20.0,
             tcp_before: 200,
             tcp_after: 200,
             is_found: true,
-            ..Cost::default()
+            ..RoundResult::default()
         };
-        let slow = Cost {
+        let slow = RoundResult {
             outage_ms: 21.0,
             ..good
         };
         assert_eq!(pass(good, slow), Some(true));
         assert_eq!(pass(slow, good), Some(false));
-        let unnoticed = Cost {
+        let unnoticed = RoundResult {
             outage_ms: 9.0,
             ..good
         };
-        let less = Cost {
+        let less = RoundResult {
             outage_ms: 2.0,
             ..good
         };
         assert_eq!(pass(unnoticed, less), Some(true));
-        let dead = Cost {
+        let dead = RoundResult {
             tcp_after: 199,
             ..good
         };
         assert_eq!(pass(dead, slow), Some(false));
-        let two = Cost {
+        let two = RoundResult {
             both_active_ms: 11.0,
             ..good
         };
         assert_eq!(pass(two, slow), Some(false));
-        let lost = Cost {
+        let lost = RoundResult {
             is_found: false,
             ..good
         };
         assert_eq!(pass(lost, slow), Some(false));
-        let v6 = |ms| Cost {
+        let v6 = |ms| RoundResult {
             outage_v6_ms: ms,
             ..good
         };
@@ -396,12 +399,12 @@ mod tests {
     }
 
     #[test]
-    fn a_role_that_moves_without_a_reason_is_judged() {
+    fn spurious_failover_fails_the_scenario() {
         let args = Line::parse_from(["failover"]).args;
-        let moved = Cost {
+        let moved = RoundResult {
             moved: true,
             is_found: true,
-            ..Cost::default()
+            ..RoundResult::default()
         };
         let of = |scenario| {
             let (ours, peer) = (vec![moved], Vec::new());
@@ -420,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_dies_unless_something_else_is_asked_for() {
+    fn default_scenario_is_node_failure_and_options_override_it() {
         let parse = |words: &[&str]| Line::parse_from(words).args;
         assert_eq!(parse(&["failover"]).scenarios(), [Scenario::Node]);
         let two = parse(&["failover", "--scenario", "lan", "--scenario", "one-way"]);

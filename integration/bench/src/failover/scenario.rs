@@ -8,24 +8,24 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::super::pair::Pair;
-use super::script::Script;
+use super::script::FaultSequence;
 use lab::host::Host;
 use lab::link::Cut;
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
 
-/// How often the links between the routers flap, and how long each state lasts.
+/// Number of times that the HA links flap. `FLAP_DURATION` is the duration of each state.
 const FLAPS: u32 = 10;
-const FLAP: Duration = Duration::from_millis(100);
-/// For how long a switch restarts.
-const RESTARTING: Duration = Duration::from_secs(2);
-/// For how long the processes of a router stand still.
-const FROZEN: Duration = Duration::from_secs(2);
-/// How many programs compute beside each router, and for how long.
-const PROGRAMS: usize = 4;
-const BUSY: Duration = Duration::from_mins(1);
+const FLAP_DURATION: Duration = Duration::from_millis(100);
+/// Duration of a simulated switch restart.
+const SWITCH_RESTART_TIME: Duration = Duration::from_secs(2);
+/// How long a router's processes are suspended.
+const FREEZE_TIME: Duration = Duration::from_secs(2);
+/// Number of CPU-bound processes started on each router. They run for `CPU_LOAD_TIME`.
+const CPU_HOGS_PER_ROUTER: usize = 4;
+const CPU_LOAD_TIME: Duration = Duration::from_mins(1);
 /// Time between the two parts of a double failure.
-const BETWEEN: Duration = Duration::from_secs(1);
+const DOUBLE_FAILURE_GAP: Duration = Duration::from_secs(1);
 
 /// A fault scenario.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
@@ -67,21 +67,21 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    /// What the command line calls it.
+    /// The scenario's name on the command line.
     pub(super) fn name(self) -> String {
         let value = self.to_possible_value();
         value.map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
-    /// Whether the other router has a reason to take over.
-    pub(super) const fn moves_the_role(self) -> bool {
+    /// Whether a failover is legitimate in this scenario.
+    pub(super) const fn allows_failover(self) -> bool {
         match self {
             Self::Node
             | Self::Lan
             | Self::Wan
             | Self::Silent
             | Self::Halves
-            // Afterwards, while one of them has yet to see that the link that is back leads somewhere.
+            // The role may move after the repair, until both routers have verified the restored link.
             | Self::Crossed
             | Self::Uplink
             | Self::Double
@@ -96,15 +96,15 @@ impl Scenario {
         }
     }
 
-    /// Lets it happen while `active` is active; gives the moment at which it began, in nanoseconds of Unix time. `seed` is for
-    /// what is random.
-    pub(super) fn strike(
+    /// Injects the fault while the router `active` is active. Returns its start time in Unix nanoseconds. `seed`
+    /// selects the random sequence.
+    pub(super) fn inject(
         self,
         pair: &mut impl Pair,
         active: Side,
         seed: u64,
     ) -> anyhow::Result<u64> {
-        let begun = unix_nanos();
+        let started = unix_nanos();
         let network = pair.network();
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
@@ -114,57 +114,61 @@ impl Scenario {
             Self::Silent => network.cut(active, &node.wan, Cut::Silent)?,
             Self::Crossed => {
                 network.cut(active.other(), &standby.lan, Cut::Carrier)?;
-                sleep(BETWEEN);
-                let begun = unix_nanos();
+                sleep(DOUBLE_FAILURE_GAP);
+                let started = unix_nanos();
                 network.cut(active, &node.wan, Cut::Carrier)?;
-                return Ok(begun);
+                return Ok(started);
             }
             Self::Uplink => {
                 network.switch.cut_carriers([&node.wan, &standby.wan])?;
-                sleep(RESTARTING);
-                let begun = unix_nanos();
+                sleep(SWITCH_RESTART_TIME);
+                let started = unix_nanos();
                 network.restore(active, &node.wan)?;
                 network.restore(active.other(), &standby.wan)?;
-                return Ok(begun);
+                return Ok(started);
             }
             Self::Split => network.cut(active.other(), &standby.lan, Cut::Silent)?,
             Self::Halves => network.split_lan(active).map(drop)?,
             Self::OneWay => {
-                network.cut(active.other(), &standby.lan, Cut::Deaf)?;
-                network.cut(active.other(), &standby.wan, Cut::Deaf)?;
+                network.cut(active.other(), &standby.lan, Cut::MulticastBlocked)?;
+                network.cut(active.other(), &standby.wan, Cut::MulticastBlocked)?;
             }
             Self::Ha => network.cut_ha(active)?,
             Self::HaFlapping => {
                 for _ in 0..FLAPS {
                     network.cut_ha(active)?;
-                    sleep(FLAP);
+                    sleep(FLAP_DURATION);
                     network.restore_ha(active)?;
-                    sleep(FLAP);
+                    sleep(FLAP_DURATION);
                 }
             }
             Self::Witness => network.cut_witness()?,
             Self::Double => {
                 network.cut_witness()?;
-                sleep(BETWEEN);
+                sleep(DOUBLE_FAILURE_GAP);
                 return pair.fail(active);
             }
             Self::Frozen => {
                 node.host.freeze()?;
-                sleep(FROZEN);
+                sleep(FREEZE_TIME);
                 node.host.thaw()?;
             }
             Self::Busy => {
-                let hosts = [[&node.host; PROGRAMS], [&standby.host; PROGRAMS]].concat();
-                let programs = hosts.into_iter().map(Idler::start);
+                let hosts = [
+                    [&node.host; CPU_HOGS_PER_ROUTER],
+                    [&standby.host; CPU_HOGS_PER_ROUTER],
+                ]
+                .concat();
+                let programs = hosts.into_iter().map(CpuHog::start);
                 let _computing = programs.collect::<anyhow::Result<Vec<_>>>()?;
-                sleep(BUSY);
+                sleep(CPU_LOAD_TIME);
             }
-            Self::Random => Script::of(seed).strike(pair, active)?,
+            Self::Random => FaultSequence::from_seed(seed).inject(pair, active)?,
         }
-        Ok(begun)
+        Ok(started)
     }
 
-    /// Undoes it; `active` is the router that was active before it happened.
+    /// Repairs the fault. `active` is the router that was active before it.
     pub(super) fn repair(
         self,
         pair: &mut impl Pair,
@@ -174,7 +178,7 @@ impl Scenario {
         let network = pair.network();
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
-            Self::Node => return pair.bring_back(active),
+            Self::Node => return pair.restart(active),
             Self::Lan | Self::Halves => network.restore(active, &node.lan)?,
             Self::Wan | Self::Silent => network.restore(active, &node.wan)?,
             Self::Crossed => {
@@ -191,18 +195,18 @@ impl Scenario {
             Self::Witness => network.restore_witness()?,
             Self::Double => {
                 network.restore_witness()?;
-                return pair.bring_back(active);
+                return pair.restart(active);
             }
-            Self::Random => return Script::of(seed).repair(pair, active),
+            Self::Random => return FaultSequence::from_seed(seed).repair(pair, active),
         }
         Ok(())
     }
 }
 
-/// A program that computes nothing, as fast as it can. Dropped, it ends.
-struct Idler(Child);
+/// A process that runs a busy loop until this value is dropped.
+struct CpuHog(Child);
 
-impl Idler {
+impl CpuHog {
     fn start(host: &Host) -> anyhow::Result<Self> {
         let mut command = Command::new("sh");
         command.args(["-c", "while :; do :; done"]);
@@ -210,9 +214,9 @@ impl Idler {
     }
 }
 
-impl Drop for Idler {
+impl Drop for CpuHog {
     fn drop(&mut self) {
-        // It may have gone with its host.
+        // The process may already have exited with its host.
         let _killed = self.0.kill();
         let _ended = self.0.wait();
     }

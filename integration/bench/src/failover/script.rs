@@ -10,12 +10,12 @@ use lab::host::HostError;
 use lab::link::Cut;
 use lab::topology::{PairWitness, Side};
 
-/// Most failures of a sequence.
-const MOST: u64 = 6;
-/// Longest time between two of them.
-const PAUSE_MS: u64 = 400;
-/// Longest time for which processes stand still.
-const FROZEN_MS: u64 = 1_500;
+/// Maximum number of faults in a sequence.
+const MAX_FAULTS: u64 = 6;
+/// Maximum time between two faults.
+const MAX_PAUSE_MS: u64 = 400;
+/// Maximum time for which a router's processes are suspended.
+const MAX_FREEZE_MS: u64 = 1_500;
 
 /// One injected fault.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -24,53 +24,53 @@ enum Fault {
     Lan,
     /// The link to the WAN loses its carrier.
     Wan,
-    /// The link to the WAN leads nowhere, and keeps its carrier.
+    /// The link to the WAN drops all frames but keeps its carrier.
     SilentWan,
     /// The links between the routers are cut.
     HaLinks,
-    /// The witness is cut off.
+    /// The witness is isolated.
     Witness,
-    /// The router's processes stand still for so long.
+    /// The router's processes are suspended for this long.
     Frozen(Duration),
-    /// All links of the router are mended.
-    Mended,
-    /// The router dies: nothing comes after this.
+    /// All links of the router are restored.
+    LinksRestored,
+    /// The router loses power. This ends the sequence.
     PowerLoss,
 }
 
-/// Which router it happens to.
+/// The router into which the faults are injected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Victim {
     Active,
     Standby,
 }
 
-/// The sequence.
+/// A random sequence of faults on one router.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Script {
+pub(super) struct FaultSequence {
     victim: Victim,
-    /// Each after a pause.
-    blows: Vec<(Duration, Fault)>,
+    /// The faults in order, each with the delay before it.
+    faults: Vec<(Duration, Fault)>,
 }
 
-impl Script {
-    /// The same one for the same seed.
-    pub(super) fn of(seed: u64) -> Self {
+impl FaultSequence {
+    /// Generates the sequence for `seed`, deterministically.
+    pub(super) fn from_seed(seed: u64) -> Self {
         let mut random = Random(seed);
         let victim = match random.below(3) {
             0 => Victim::Standby,
             _ => Victim::Active,
         };
-        let mut blows = Vec::new();
-        for _ in 0..=random.below(MOST) {
-            let pause = Duration::from_millis(random.below(PAUSE_MS));
-            let blow = random.blow();
-            blows.push((pause, blow));
+        let mut faults = Vec::new();
+        for _ in 0..=random.below(MAX_FAULTS) {
+            let pause = Duration::from_millis(random.below(MAX_PAUSE_MS));
+            let blow = random.fault();
+            faults.push((pause, blow));
             if blow == Fault::PowerLoss {
                 break;
             }
         }
-        Self { victim, blows }
+        Self { victim, faults }
     }
 
     fn side(&self, active: Side) -> Side {
@@ -80,10 +80,10 @@ impl Script {
         }
     }
 
-    /// Lets it happen while `active` is active.
-    pub(super) fn strike(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
+    /// Injects the faults in order. `active` is the router that is active at the start.
+    pub(super) fn inject(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
         let side = self.side(active);
-        for (pause, blow) in &self.blows {
+        for (pause, blow) in &self.faults {
             sleep(*pause);
             let network = pair.network();
             let node = network.node(side);
@@ -98,7 +98,7 @@ impl Script {
                     sleep(*time);
                     node.host.thaw()?;
                 }
-                Fault::Mended => repair_links(network, side)?,
+                Fault::LinksRestored => repair_links(network, side)?,
                 Fault::PowerLoss => {
                     pair.fail(side)?;
                 }
@@ -107,12 +107,16 @@ impl Script {
         Ok(())
     }
 
-    /// Undoes it.
+    /// Repairs all faults of the sequence.
     pub(super) fn repair(&self, pair: &mut impl Pair, active: Side) -> anyhow::Result<()> {
         let side = self.side(active);
         pair.network().restore_witness()?;
-        if self.blows.iter().any(|(_, blow)| *blow == Fault::PowerLoss) {
-            return pair.bring_back(side);
+        if self
+            .faults
+            .iter()
+            .any(|(_, blow)| *blow == Fault::PowerLoss)
+        {
+            return pair.restart(side);
         }
         Ok(repair_links(pair.network(), side)?)
     }
@@ -125,13 +129,13 @@ fn repair_links(network: &PairWitness, side: Side) -> Result<(), HostError> {
     network.restore(side, &node.wan)
 }
 
-impl fmt::Display for Script {
+impl fmt::Display for FaultSequence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.victim {
             Victim::Active => "active router:",
             Victim::Standby => "standby:",
         })?;
-        for (pause, blow) in &self.blows {
+        for (pause, blow) in &self.faults {
             let ms = pause.as_millis();
             let what = match blow {
                 Fault::Lan => "LAN link down",
@@ -143,7 +147,7 @@ impl fmt::Display for Script {
                     write!(f, " {ms} ms, frozen for {} ms;", time.as_millis())?;
                     continue;
                 }
-                Fault::Mended => "links restored",
+                Fault::LinksRestored => "links restored",
                 Fault::PowerLoss => "power lost",
             };
             write!(f, " {ms} ms, {what};")?;
@@ -164,15 +168,15 @@ impl Random {
         (mixed ^ (mixed >> 31)) % end
     }
 
-    fn blow(&mut self) -> Fault {
+    fn fault(&mut self) -> Fault {
         match self.below(9) {
             0 => Fault::Lan,
             1 => Fault::Wan,
             2 => Fault::SilentWan,
             3 => Fault::HaLinks,
             4 => Fault::Witness,
-            5 => Fault::Frozen(Duration::from_millis(1 + self.below(FROZEN_MS))),
-            6 | 7 => Fault::Mended,
+            5 => Fault::Frozen(Duration::from_millis(1 + self.below(MAX_FREEZE_MS))),
+            6 | 7 => Fault::LinksRestored,
             _ => Fault::PowerLoss,
         }
     }
@@ -183,17 +187,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_one_script_and_nothing_follows_a_loss_of_power() {
+    fn fault_sequence_is_deterministic_and_ends_at_a_power_loss() {
         let mut kinds = std::collections::HashSet::new();
         for seed in 0..500 {
-            let script = Script::of(seed);
-            assert_eq!(script, Script::of(seed));
-            let [before @ .., (_, last)] = script.blows.as_slice() else {
+            let script = FaultSequence::from_seed(seed);
+            assert_eq!(script, FaultSequence::from_seed(seed));
+            let [before @ .., (_, last)] = script.faults.as_slice() else {
                 panic!("seed {seed} does nothing");
             };
             assert!(before.iter().all(|(_, blow)| *blow != Fault::PowerLoss));
             kinds.insert(std::mem::discriminant(last));
         }
-        assert_eq!(kinds.len(), 8, "each kind of failure comes");
+        assert_eq!(kinds.len(), 8, "every fault type occurs");
     }
 }

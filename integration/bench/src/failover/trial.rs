@@ -8,108 +8,116 @@ use serde::Serialize;
 
 use super::dual_active::AdvertMonitor;
 use super::scenario::Scenario;
-use super::script::Script;
+use super::script::FaultSequence;
 use crate::background::BackgroundSessions;
-use crate::pair::{Copies, Pair};
+use crate::pair::{Pair, SessionCounts};
 use crate::report::median;
 use lab::load::Load;
 use lab::progress::Progress;
 use lab::topology::Side;
 
-/// Two probes, a millisecond apart each, that wait for the same cores see the same outage so differently.
-const PROBES_DIFFER_MS: f64 = 3.0;
-/// The same in a single round.
-const ROUNDS_DIFFER_MS: f64 = 40.0;
-/// Calm before something happens.
-const CALM: Duration = Duration::from_millis(500);
+/// Tolerance between the median IPv4 and IPv6 outages. The two probes send every millisecond and compete for the same
+/// cores.
+const V6_MEDIAN_TOLERANCE_MS: f64 = 3.0;
+/// Tolerance between the IPv4 and IPv6 outages of a single round.
+const V6_ROUND_TOLERANCE_MS: f64 = 40.0;
+/// Quiet period before each fault is injected.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// What a pair is put to.
+/// The parameters of one failover measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trial {
-    /// What happens.
+    /// The fault to inject.
     pub(crate) scenario: Scenario,
-    /// How often.
+    /// The number of rounds.
     pub(crate) rounds: u8,
-    /// TCP connections that exchange data.
+    /// The number of TCP connections that exchange data.
     pub(crate) connections: u32,
-    /// Other sessions that both routers hold.
-    pub(crate) crowd: u32,
-    /// There is a lot in the tables, and a dead router's memory is left alone.
+    /// The number of background sessions that both routers hold.
+    pub(crate) background_sessions: u32,
+    /// Whether the tables are large. The router is then halted instead of killed, so that its memory is not freed
+    /// during the measurement.
     pub(crate) at_scale: bool,
-    /// Time between two advertisements.
+    /// The VRRP advertisement interval.
     pub(crate) interval: Duration,
-    /// For what is random in the first round; the next one has the next number.
+    /// The seed of the first round's random faults. Each later round adds one.
     pub(crate) seed: u64,
 }
 
-/// What it cost once.
+/// The measurements of one failover round.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct Cost {
-    /// The longest time without an answer while it lasted.
+pub(crate) struct RoundResult {
+    /// The longest gap in IPv4 probe replies during the fault.
     pub(crate) outage_ms: f64,
-    /// The same over IPv6.
+    /// The longest gap in IPv6 probe replies during the fault.
     pub(crate) outage_v6_ms: f64,
-    /// The longest time without an answer after it was mended.
+    /// The longest gap in probe replies after the fault was repaired.
     pub(crate) mending_ms: f64,
-    /// For how long both routers said that they are active.
+    /// How long both routers advertised as active.
     pub(crate) both_active_ms: f64,
     pub(crate) lost: u64,
     pub(crate) tcp_before: u64,
     pub(crate) tcp_after: u64,
     pub(crate) tcp_stall_ms: u64,
-    /// The other router had the role afterwards.
+    /// Whether the other router was active afterwards.
     pub(crate) moved: bool,
-    /// Hosts of both networks reached each other when it was over, in both families: neighbours and
-    /// switches know where the active router is.
+    /// Whether LAN and WAN hosts reached each other afterwards over IPv4 and IPv6, which shows that neighbours and
+    /// switches have learned the active router.
     pub(crate) is_found: bool,
 }
 
-/// Puts a pair to `trial`, each time the router that is active then.
+/// Runs all rounds of `trial` on `pair`, each against the router that is active at the time.
 pub(crate) fn measure(
     pair: &mut impl Pair,
     trial: Trial,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<Cost>> {
-    let mut costs = Vec::new();
-    measure_into(&mut costs, pair, trial, clock, progress)?;
-    Ok(costs)
+) -> anyhow::Result<Vec<RoundResult>> {
+    let mut results = Vec::new();
+    measure_into(&mut results, pair, trial, clock, progress)?;
+    Ok(results)
 }
 
-/// The same; the rounds before a failure are kept.
+/// Like `measure`, but appends to `results`, so that completed rounds are kept if a later one fails.
 pub(super) fn measure_into(
-    costs: &mut Vec<Cost>,
+    results: &mut Vec<RoundResult>,
     pair: &mut impl Pair,
     mut trial: Trial,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<()> {
-    pair.wait_until_ready(Copies::default(), progress)?;
-    let claims = AdvertMonitor::listen(pair.network())?;
+    pair.wait_until_ready(SessionCounts::default(), progress)?;
+    let monitor = AdvertMonitor::listen(pair.network())?;
     let load = Load::start(pair.network(), trial.connections, clock, progress)?;
-    let mut crowd = BackgroundSessions::gather(pair.network(), trial.crowd)?;
+    let mut background_sessions =
+        BackgroundSessions::attach(pair.network(), trial.background_sessions)?;
     for number in 1..=trial.rounds {
-        let copies = Copies {
+        let copies = SessionCounts {
             tcp: u32::try_from(load.tcp.report().alive).unwrap_or(u32::MAX),
-            crowd: trial.crowd,
+            background: trial.background_sessions,
         };
-        if let Some(crowd) = &mut crowd {
-            // Else the connections take the session processors' time from it.
-            pair.network().take_redirected()?;
-            crowd.speak(clock, progress)?;
+        if let Some(background_sessions) = &mut background_sessions {
+            // Keep the TCP connections in the fast path, so that they leave the session processors' time to the
+            // background sessions.
+            pair.network().enable_xdp_redirect()?;
+            background_sessions.refresh(clock, progress)?;
         }
         let active = pair.wait_until_ready(copies, progress)?;
-        // As network cards do: known sessions stay in the kernel.
-        pair.network().take_redirected()?;
-        std::thread::sleep(CALM);
+        // Accept XDP-redirected frames as a NIC would, so that established sessions stay in the kernel.
+        pair.network().enable_xdp_redirect()?;
+        std::thread::sleep(SETTLE_TIME);
         if trial.scenario == Scenario::Random {
-            progress.step(&format!("seed {}, {}", trial.seed, Script::of(trial.seed)));
+            progress.step(&format!(
+                "seed {}, {}",
+                trial.seed,
+                FaultSequence::from_seed(trial.seed)
+            ));
         }
-        let (begun, mut cost) = once(pair, active, trial, &load, clock, progress)?;
+        let (started, mut cost) = run_round(pair, active, trial, &load, clock, progress)?;
         trial.seed += 1;
-        // A router that comes back may claim the role late.
+        // A recovering router may take the active role late.
         cost.moved = pair.wait_until_ready(copies, progress)? != active;
-        cost.both_active_ms = claims.by_both_since(begun, trial.interval * 3);
+        cost.both_active_ms = monitor.dual_active_ms_since(started, trial.interval * 3);
         progress.step(&format!(
             "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
@@ -119,78 +127,79 @@ pub(super) fn measure_into(
             cost.tcp_after,
             cost.tcp_before
         ));
-        costs.push(cost);
+        results.push(cost);
     }
     Ok(())
 }
 
-/// Lets it happen, watches, has it mended, and watches again. Returns also when it began, in nanoseconds of Unix time.
-fn once(
+/// Runs one round: injects the fault, measures, repairs it and measures again. Also returns the fault's start time in
+/// Unix nanoseconds.
+fn run_round(
     pair: &mut impl Pair,
     active: Side,
     trial: Trial,
     load: &Load,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<(u64, Cost)> {
+) -> anyhow::Result<(u64, RoundResult)> {
     let before = load.tcp.report();
-    load.tcp.forget_stalls();
-    let begun = if trial.at_scale {
+    load.tcp.reset_longest_stall();
+    let started = if trial.at_scale {
         pair.halt(active)?
     } else {
-        trial.scenario.strike(pair, active, trial.seed)?
+        trial.scenario.inject(pair, active, trial.seed)?
     };
-    load.tcp.demand_proof();
-    let after = load.watch(clock, progress, || pair.check_running())?;
-    let survivors = load.tcp.proven().min(after.alive);
-    let [(probe, _), (v6, _), ..] = load.since(begun);
-    let mended = lab::traffic::unix_nanos();
+    load.tcp.start_liveness_check();
+    let after = load.wait_until_resumed(clock, progress, || pair.check_running())?;
+    let survivors = load.tcp.confirmed_alive().min(after.alive);
+    let [(probe, _), (v6, _), ..] = load.probe_reports_since(started);
+    let repaired_at = lab::traffic::unix_nanos();
     trial.scenario.repair(pair, active, trial.seed)?;
-    load.tcp.demand_proof();
-    let whole = load.watch(clock, progress, || pair.check_running())?;
-    let probes @ [(again, _), ..] = load.since(mended);
-    let cost = Cost {
+    load.tcp.start_liveness_check();
+    let whole = load.wait_until_resumed(clock, progress, || pair.check_running())?;
+    let probes @ [(again, _), ..] = load.probe_reports_since(repaired_at);
+    let cost = RoundResult {
         outage_ms: probe.longest_gap_ms,
         outage_v6_ms: v6.longest_gap_ms,
         mending_ms: again.longest_gap_ms,
-        // Known when everything is well again.
+        // Filled in by the caller once both routers are ready again.
         both_active_ms: 0.0,
         lost: probe.lost,
         tcp_before: before.alive,
-        tcp_after: survivors.min(load.tcp.proven()).min(whole.alive),
+        tcp_after: survivors.min(load.tcp.confirmed_alive()).min(whole.alive),
         tcp_stall_ms: after.longest_stall_ms,
         moved: false,
         is_found: probes.iter().all(|(_, is_answered)| *is_answered),
     };
-    Ok((begun, cost))
+    Ok((started, cost))
 }
 
-pub(crate) fn all_survived(costs: &[Cost]) -> bool {
-    costs.iter().all(|cost| cost.tcp_after >= cost.tcp_before)
+pub(crate) fn all_survived(results: &[RoundResult]) -> bool {
+    results.iter().all(|cost| cost.tcp_after >= cost.tcp_before)
 }
 
-/// Whether IPv6 was without an answer for no longer than IPv4.
-pub(super) fn v6_keeps_up(costs: &[Cost]) -> bool {
-    let over_v4 = median(&outages(costs));
-    let is_near = |cost: &Cost| cost.outage_v6_ms <= cost.outage_ms + ROUNDS_DIFFER_MS;
-    costs.iter().all(is_near)
-        && median(&outages_v6(costs)) <= over_v4.map(|ms| ms + PROBES_DIFFER_MS)
+/// Whether the IPv6 outage was no longer than the IPv4 outage, within the tolerances.
+pub(super) fn v6_keeps_up(results: &[RoundResult]) -> bool {
+    let over_v4 = median(&outages(results));
+    let is_near = |cost: &RoundResult| cost.outage_v6_ms <= cost.outage_ms + V6_ROUND_TOLERANCE_MS;
+    results.iter().all(is_near)
+        && median(&outages_v6(results)) <= over_v4.map(|ms| ms + V6_MEDIAN_TOLERANCE_MS)
 }
 
-fn outages_v6(costs: &[Cost]) -> Vec<f64> {
-    costs.iter().map(|cost| cost.outage_v6_ms).collect()
+fn outages_v6(results: &[RoundResult]) -> Vec<f64> {
+    results.iter().map(|cost| cost.outage_v6_ms).collect()
 }
 
-pub(crate) fn outages(costs: &[Cost]) -> Vec<f64> {
-    costs.iter().map(|cost| cost.outage_ms).collect()
+pub(crate) fn outages(results: &[RoundResult]) -> Vec<f64> {
+    results.iter().map(|cost| cost.outage_ms).collect()
 }
 
-/// The longest of some times; none of nothing.
-pub(crate) fn worst(figures: impl IntoIterator<Item = f64>) -> Option<f64> {
-    figures.into_iter().reduce(f64::max)
+/// The maximum of `values`, or `None` if there are none.
+pub(crate) fn worst(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+    values.into_iter().reduce(f64::max)
 }
 
-pub(crate) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
+pub(crate) fn table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -207,15 +216,15 @@ pub(crate) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
         "reachable afterwards",
     ]);
     let ms = |figure: Option<f64>| figure.map_or_else(String::new, |ms| format!("{ms:.1} ms"));
-    for (name, costs) in rows.iter().filter(|(_, costs)| !costs.is_empty()) {
-        let of = |figure: fn(&Cost) -> f64| ms(worst(costs.iter().map(figure)));
-        let most = |figure: fn(&Cost) -> u64| costs.iter().map(figure).max().unwrap_or(0);
-        let sum = |figure: fn(&Cost) -> u64| costs.iter().map(figure).sum::<u64>();
+    for (name, results) in rows.iter().filter(|(_, results)| !results.is_empty()) {
+        let of = |figure: fn(&RoundResult) -> f64| ms(worst(results.iter().map(figure)));
+        let most = |figure: fn(&RoundResult) -> u64| results.iter().map(figure).max().unwrap_or(0);
+        let sum = |figure: fn(&RoundResult) -> u64| results.iter().map(figure).sum::<u64>();
         table.add_row([
             name.clone(),
-            ms(median(&outages(costs))),
+            ms(median(&outages(results))),
             of(|cost| cost.outage_ms),
-            ms(median(&outages_v6(costs))),
+            ms(median(&outages_v6(results))),
             of(|cost| cost.outage_v6_ms),
             of(|cost| cost.mending_ms),
             of(|cost| cost.both_active_ms),
@@ -226,8 +235,8 @@ pub(crate) fn table(rows: &[(String, &Vec<Cost>)]) -> Table {
                 sum(|cost| cost.tcp_before)
             ),
             format!("{} ms", most(|cost| cost.tcp_stall_ms)),
-            format!("{} of {}", sum(|cost| cost.moved.into()), costs.len()),
-            format!("{} of {}", sum(|cost| cost.is_found.into()), costs.len()),
+            format!("{} of {}", sum(|cost| cost.moved.into()), results.len()),
+            format!("{} of {}", sum(|cost| cost.is_found.into()), results.len()),
         ]);
     }
     table

@@ -13,32 +13,32 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::datagram::{Datagram, Ends, before_label, before_udp, inside};
+use super::datagram::{Datagram, Endpoints, inside_endpoint, label_offset, udp_offset};
 use crate::forwarding::receiver;
 use lab::host::Host;
 use lab::netns::NamespaceError;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(5);
+/// Interval at which the socket is drained.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What a frame must be at the sink.
+/// The expected addresses of the frames at the sink.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
-    pub(super) ends: Ends,
+    pub(super) ends: Endpoints,
     pub(super) router_mac: MacAddr,
     pub(super) server_mac: MacAddr,
-    /// Who the sessions come from behind the translation, where there is one.
+    /// The source address after NAT, if the traffic is translated.
     pub(super) external: Option<IpAddr>,
 }
 
-/// A checker at work.
-pub(super) struct Check {
+/// A running thread that verifies the frames at the sink.
+pub(super) struct FrameChecker {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Result<(u64, u64), NamespaceError>>,
 }
 
-impl Check {
-    /// At `wan0` of `host`.
+impl FrameChecker {
+    /// Starts verifying the frames that arrive on `wan0` of `host`.
     pub(super) fn start(host: &Host, expected: Expected) -> anyhow::Result<Self> {
         let socket = receiver(host)?;
         let stop = Arc::<AtomicBool>::default();
@@ -47,7 +47,7 @@ impl Check {
         Ok(Self { stop, thread })
     }
 
-    /// Frames compared, and those that were wrong.
+    /// Stops the thread, and returns the numbers of compared and of incorrect frames.
     pub(super) fn stop(self) -> anyhow::Result<(u64, u64)> {
         self.stop.store(true, Ordering::Relaxed);
         Ok(self.thread.join().ok().context("the checker panicked")??)
@@ -62,7 +62,7 @@ fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64
         let mut reader = socket;
         while let Ok(length) = reader.read(&mut bytes) {
             let frame = bytes.get(..length).unwrap_or_default();
-            let Some(right) = expected.judge(frame, &mut translated) else {
+            let Some(right) = expected.verify(frame, &mut translated) else {
                 continue;
             };
             compared += 1;
@@ -73,41 +73,41 @@ fn compare(socket: &Socket, expected: &Expected, stop: &AtomicBool) -> (u64, u64
                 wrong += 1;
             }
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     (compared, wrong)
 }
 
 impl Expected {
-    /// Whether a frame is what the router had to make of the one that was offered; `None` for what it did not make. Sessions of one
-    /// inside endpoint must come from one port, which is learnt from the first.
-    fn judge(&self, frame: &[u8], translated: &mut HashMap<u32, u16>) -> Option<bool> {
+    /// Whether `frame` is the correct forwarded form of a generated frame; `None` if it is not benchmark traffic. All
+    /// sessions of one inside endpoint must share a translated port, which is learned from the first.
+    fn verify(&self, frame: &[u8], translated: &mut HashMap<u32, u16>) -> Option<bool> {
         match parse(frame) {
             Ok(Frame::Arp(_)) => return None,
-            // The server's own words: nobody listens at its ports.
+            // The server's own ICMP errors: nothing listens on its ports.
             Ok(Frame::Ip(ip)) if ip.src_mac == self.server_mac => return None,
-            // The router's questions about neighbors.
+            // The router's Neighbor Discovery messages.
             Ok(Frame::Ip(ip)) if ip.protocol == Protocol::ICMPV6 => return None,
-            // Its IGMP reports.
+            // The router's IGMP reports.
             Ok(Frame::Ip(ip)) if ip.protocol == Protocol(2) && ip.dst.is_multicast() => {
                 return None;
             }
             Ok(Frame::Ip(_)) => {}
             Err(_) => return Some(false),
         }
-        let label = frame.get(before_label(self.ends.client)..);
+        let label = frame.get(label_offset(self.ends.client)..);
         let label = label.and_then(<[u8]>::first_chunk);
-        let port = frame.get(before_udp(self.ends.client)..);
+        let port = frame.get(udp_offset(self.ends.client)..);
         let port = port.and_then(<[u8]>::first_chunk);
         let (Some(label), Some(port)) = (label, port) else {
             return Some(false);
         };
         let (number, port) = (u32::from_be_bytes(*label), u16::from_be_bytes(*port));
-        let known = *translated.entry(inside(number)).or_insert(port);
+        let known = *translated.entry(inside_endpoint(number)).or_insert(port);
         Some(known == port && self.frame(number, port, frame.len()) == frame)
     }
 
-    /// The frame of `length` bytes of a session that leaves from the port `source`, if it is translated.
+    /// The expected frame of `length` bytes for `session`. With NAT, its source port is `source`.
     fn frame(&self, session: u32, source: u16, length: usize) -> Vec<u8> {
         let sent = self.ends.datagram(session);
         let arrived = Datagram {

@@ -13,7 +13,7 @@ use super::Measurement;
 use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
 use crate::peer::{output, program};
 use crate::replication::conntrackd::{
-    CacheMode, SETTLE, configuration, external_entries, ha_address,
+    CONNECT_DELAY, CacheMode, configuration, external_entries, ha_address,
 };
 
 pub(super) const NAME: &str = "conntrack + NAT + conntrackd";
@@ -59,8 +59,8 @@ impl Conntrackd {
 
             // At its default real-time priority, conntrackd would starve the thread that stops the generator,
             // and would be charged for the packets that keep circulating.
-            measurement.until("conntrackd to start", || {
-                Ok(daemon.last_words(5).contains("starting in console mode"))
+            measurement.wait_until("conntrackd to start", || {
+                Ok(daemon.log_tail(5).contains("starting in console mode"))
             })?;
             output(
                 host,
@@ -69,7 +69,7 @@ impl Conntrackd {
             )?;
             daemons.push(daemon);
         }
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(CONNECT_DELAY);
         Ok(Self {
             standby,
             standby_file: file(2),

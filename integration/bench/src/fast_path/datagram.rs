@@ -7,49 +7,49 @@ use types::{MacAddr, Protocol};
 use wire::checksum::{Sum, transport};
 
 const CLIENTS: u32 = 16;
-/// Behind each client are 256 ports, and behind each port as many sessions as there are ports at the server.
-const FIRST_SOURCE: u32 = 10_000;
-const FIRST_TARGET: u32 = 2_000;
-const ETHERNET: usize = 14;
-const UDP: usize = 8;
-/// The session's number and the balance.
-const LABEL: usize = 4 + 2;
+/// The first source port. Each client uses 256 source ports, and each of those has one session per destination port.
+const FIRST_SOURCE_PORT: u32 = 10_000;
+const FIRST_DESTINATION_PORT: u32 = 2_000;
+const ETHERNET_HEADER_BYTES: usize = 14;
+const UDP_HEADER_BYTES: usize = 8;
+/// Size of the payload label: the session number and the checksum balancing word.
+const LABEL_BYTES: usize = 4 + 2;
 
-/// A datagram between two stations; its payload says of which session it is.
+/// A UDP datagram in an Ethernet frame. Its payload holds its session number.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Datagram {
     pub(super) from: MacAddr,
     pub(super) to: MacAddr,
-    /// Sender and receiver, both of one family.
+    /// The source and destination addresses, of the same family.
     pub(super) ends: (IpAddr, IpAddr),
     pub(super) ports: (u16, u16),
-    /// Or hop limit.
+    /// The IPv4 TTL or IPv6 hop limit.
     pub(super) ttl: u8,
     pub(super) session: u32,
 }
 
-/// Ethernet's and IP's headers in a frame of the family of `end`.
-pub(super) const fn before_udp(end: IpAddr) -> usize {
+/// The offset of the UDP header in a frame of the address family of `end`.
+pub(super) const fn udp_offset(end: IpAddr) -> usize {
     match end {
-        IpAddr::V4(_) => ETHERNET + 20,
-        IpAddr::V6(_) => ETHERNET + 40,
+        IpAddr::V4(_) => ETHERNET_HEADER_BYTES + 20,
+        IpAddr::V6(_) => ETHERNET_HEADER_BYTES + 40,
     }
 }
 
-/// All headers in front of the label.
-pub(super) const fn before_label(end: IpAddr) -> usize {
-    before_udp(end) + UDP
+/// The offset of the payload label in a frame of the address family of `end`.
+pub(super) const fn label_offset(end: IpAddr) -> usize {
+    udp_offset(end) + UDP_HEADER_BYTES
 }
 
-/// The shortest frame that can say of which session it is, without the check sequence.
-pub(super) const fn shortest(end: IpAddr) -> usize {
-    before_label(end) + LABEL
+/// The length of the shortest frame that holds the label, without the FCS.
+pub(super) const fn min_frame_len(end: IpAddr) -> usize {
+    label_offset(end) + LABEL_BYTES
 }
 
 impl Datagram {
-    /// Its frame of `length` bytes, without the check sequence.
+    /// Encodes the datagram as a frame of `length` bytes, without the FCS.
     pub(super) fn frame(&self, length: usize) -> Vec<u8> {
-        let message = self.message(length.saturating_sub(before_udp(self.ends.0)));
+        let message = self.message(length.saturating_sub(udp_offset(self.ends.0)));
         let mut frame = Vec::with_capacity(length);
         frame.extend(self.to.0);
         frame.extend(self.from.0);
@@ -68,11 +68,11 @@ impl Datagram {
         frame
     }
 
-    /// Whether its checksum is that of the pseudo-header alone, as if a card still had to finish it. One in 65 536 is: a router may take such
-    /// a packet the long way, and a session whose every packet is one would never be established.
-    fn looks_unfinished(&self, length: usize) -> bool {
-        let message = self.message(length.saturating_sub(before_udp(self.ends.0)));
-        let long = u32::from(short(message.len()));
+    /// Whether the UDP checksum equals the pseudo-header sum, as with pending checksum offload. One packet in 65,536
+    /// does, and may take the slow path; a session with only such packets would never be established.
+    fn looks_like_partial_checksum(&self, length: usize) -> bool {
+        let message = self.message(length.saturating_sub(udp_offset(self.ends.0)));
+        let long = u32::from(saturating_u16(message.len()));
         let pseudo = match self.ends {
             (IpAddr::V4(source), IpAddr::V4(target)) => {
                 Sum::new().pseudo_v4((source, target), Protocol::UDP, long)
@@ -85,13 +85,13 @@ impl Datagram {
         message.get(6..8) == Some(&pseudo.fold().to_be_bytes())
     }
 
-    /// UDP's header and all behind it, `length` bytes together.
+    /// Encodes the UDP header and payload, `length` bytes in total.
     fn message(&self, length: usize) -> Vec<u8> {
         let message = |checksum: u16| {
             let mut message = Vec::with_capacity(length);
             message.extend(self.ports.0.to_be_bytes());
             message.extend(self.ports.1.to_be_bytes());
-            message.extend(short(length).to_be_bytes());
+            message.extend(saturating_u16(length).to_be_bytes());
             message.extend(checksum.to_be_bytes());
             message.extend(self.session.to_be_bytes());
             message.extend(balance(self.session).to_be_bytes());
@@ -99,13 +99,13 @@ impl Datagram {
             message
         };
         let checksum = transport(self.ends.0, self.ends.1, Protocol::UDP, &message(0));
-        // UDP spells a computed zero with ones, for zero means "none" (RFC 768).
+        // A computed checksum of zero is sent as all ones, because zero means no checksum (RFC 768).
         message(checksum.filter(|sum| *sum != 0).unwrap_or(0xffff))
     }
 
     fn header_v4(&self, ends: (Ipv4Addr, Ipv4Addr), message: usize, checksum: u16) -> Vec<u8> {
         let mut header = vec![0x45, 0];
-        header.extend(short(message + 20).to_be_bytes());
+        header.extend(saturating_u16(message + 20).to_be_bytes());
         header.extend([0, 0, 0x40, 0, self.ttl, Protocol::UDP.0]);
         header.extend(checksum.to_be_bytes());
         header.extend(ends.0.octets());
@@ -115,7 +115,7 @@ impl Datagram {
 
     fn header_v6(&self, source: IpAddr, target: IpAddr, message: usize) -> Vec<u8> {
         let mut header = vec![0x60, 0, 0, 0];
-        header.extend(short(message).to_be_bytes());
+        header.extend(saturating_u16(message).to_be_bytes());
         header.extend([Protocol::UDP.0, self.ttl]);
         header.extend(octets(source));
         header.extend(octets(target));
@@ -123,11 +123,11 @@ impl Datagram {
     }
 }
 
-fn short(length: usize) -> u16 {
+fn saturating_u16(length: usize) -> u16 {
     u16::try_from(length).unwrap_or(u16::MAX)
 }
 
-/// An address in sixteen bytes; one of IPv4 is the last four, and the others are zero.
+/// An address as sixteen bytes. An IPv4 address occupies the last four, and the rest are zero.
 pub(super) const fn octets(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => Ipv6Addr::from_bits(address.to_bits() as u128).octets(),
@@ -135,33 +135,34 @@ pub(super) const fn octets(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// The ports of a session as it leaves the generator.
+/// The source and destination ports of `session`, as sent by the generator.
 fn ports(session: u32) -> (u16, u16) {
     let port = |number| u16::try_from(number).unwrap_or_default();
-    let source = port(FIRST_SOURCE + (session & 255));
-    (source, port(FIRST_TARGET + (session >> 12)))
+    let source = port(FIRST_SOURCE_PORT + (session & 255));
+    (source, port(FIRST_DESTINATION_PORT + (session >> 12)))
 }
 
-/// A word of the payload with which ports and number add up to nothing: so length and addresses alone decide on the checksum.
+/// A payload word that cancels the ports and the session number in the checksum, which then depends only on length and
+/// addresses.
 fn balance(session: u32) -> u16 {
     let (source, target) = ports(session);
     let words = Sum::new().bytes(&session.to_be_bytes());
     words.word(source).word(target).checksum()
 }
 
-/// Between whom the datagrams go.
+/// The MAC and IP addresses of the benchmark traffic.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ends {
+pub(crate) struct Endpoints {
     pub(crate) client_mac: MacAddr,
     pub(crate) router_mac: MacAddr,
-    /// The first of sixteen.
+    /// The first of sixteen consecutive client addresses.
     pub(crate) client: IpAddr,
-    /// Of the same family.
+    /// The server's address, of the same family as `client`.
     pub(crate) server: IpAddr,
 }
 
-impl Ends {
-    /// The datagram of a session as it leaves the generator.
+impl Endpoints {
+    /// The datagram of `session`, as sent by the generator.
     pub(super) fn datagram(&self, session: u32) -> Datagram {
         let number = (session >> 8) & (CLIENTS - 1);
         let client = match self.client {
@@ -179,14 +180,14 @@ impl Ends {
     }
 }
 
-impl Ends {
-    /// An error for lengths of frames at which a client's datagrams all look unfinished.
+impl Endpoints {
+    /// Fails if, at one of the frame `lengths`, all datagrams of a client look as if their checksum were partial.
     pub(super) fn check(&self, lengths: &[usize]) -> anyhow::Result<()> {
         for length in lengths {
             for client in 0..CLIENTS {
                 let datagram = self.datagram(client << 8);
                 ensure!(
-                    !datagram.looks_unfinished(*length),
+                    !datagram.looks_like_partial_checksum(*length),
                     "frames of {length} bytes, and their check sequence, cannot be measured: every checksum \
                      from {} would look unfinished, and take the slow path. Choose a few bytes more or less",
                     datagram.ends.0
@@ -197,8 +198,9 @@ impl Ends {
     }
 }
 
-/// The client and port behind which a session is: sessions of one share a translated port.
-pub(super) const fn inside(session: u32) -> u32 {
+/// The index of the inside endpoint (client and source port) of `session`. Sessions of one endpoint share a translated
+/// port.
+pub(super) const fn inside_endpoint(session: u32) -> u32 {
     session & 0xfff
 }
 
@@ -209,12 +211,12 @@ mod tests {
     use super::*;
     use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
 
-    fn both_families() -> [Ends; 2] {
+    fn both_families() -> [Endpoints; 2] {
         let pairs: [(IpAddr, IpAddr); 2] = [
             (CLIENT.into(), SERVER.into()),
             (CLIENT_V6.into(), SERVER_V6.into()),
         ];
-        pairs.map(|(client, server)| Ends {
+        pairs.map(|(client, server)| Endpoints {
             client_mac: MacAddr([2, 0, 0, 0, 0, 1]),
             router_mac: MacAddr([2, 0, 0, 0, 0, 2]),
             client,
@@ -223,10 +225,10 @@ mod tests {
     }
 
     #[test]
-    fn checksums_are_right_and_those_that_look_unfinished_are_known() {
+    fn checksums_are_valid_and_lengths_resembling_partial_checksums_are_rejected() {
         for ends in both_families() {
             for length in [68, 508, 1496] {
-                // Ports and number make no difference.
+                // The ports and the session number do not affect the checksum.
                 for session in (0..4096).step_by(256).chain([53_983, 54_110, 185_038]) {
                     let datagram = ends.datagram(session);
                     let message = datagram.message(length);
@@ -234,8 +236,8 @@ mod tests {
                     assert!(matches!(sum, Some(0 | 0xffff)), "{sum:?}");
                     let first = ends.datagram(session & 0xf00);
                     assert_eq!(
-                        datagram.looks_unfinished(length),
-                        first.looks_unfinished(length)
+                        datagram.looks_like_partial_checksum(length),
+                        first.looks_like_partial_checksum(length)
                     );
                 }
             }
@@ -247,10 +249,10 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_frames_are_datagrams_between_their_ends() {
+    fn shortest_frames_parse_with_the_expected_addresses() {
         for ends in both_families() {
-            let frame = ends.datagram(4711).frame(shortest(ends.client));
-            assert_eq!(frame.len(), shortest(ends.client));
+            let frame = ends.datagram(4711).frame(min_frame_len(ends.client));
+            assert_eq!(frame.len(), min_frame_len(ends.client));
             let Ok(Frame::Ip(ip)) = parse(&frame) else {
                 panic!("{frame:02x?}");
             };

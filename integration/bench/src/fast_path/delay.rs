@@ -15,82 +15,87 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::all;
-use super::datagram::before_label;
-use super::first_packets::{LENGTH, Opening};
+use super::datagram::label_offset;
+use super::drained_total;
+use super::first_packets::{FRAME_BYTES, SetupRig};
 use super::routers::Router;
 use super::traffic::sender;
 use crate::forwarding::{LAB_CORE, pin};
 use lab::host::{Change, Host};
 use lab::sandbox::Sandbox;
-use lab::sys::{FrameSender, frame_receiver, run_first};
+use lab::sys::{FrameSender, frame_receiver, set_realtime_priority};
 use lab::topology::pair_witness::SERVER;
 use lab::traffic::{stamped, unix_nanos};
 
-/// Of what the node can open.
-const LOAD: f64 = 0.8;
-/// Opened to learn how much that is, and as many again at its share.
+/// The offered load, as a fraction of the node's maximum session setup rate.
+const LOAD_FRACTION: f64 = 0.8;
+/// Number of sessions opened to find the maximum rate, and again at the reduced load.
 const SESSIONS: u32 = 200_000;
-/// The number of the first one of those.
-const FIRST: u32 = 2 * SESSIONS;
-/// One of so many is timed: a prime, so that each place in a batch has its turn.
-const TIMED: u16 = 13;
-/// For the node to be done with what came before.
-const CALM: Duration = Duration::from_millis(1_500);
-/// Of the load, what the generator has to reach.
-const ENOUGH: f64 = 0.97;
-/// For the node's other threads, again and again.
-const BREATH: Duration = Duration::from_micros(100);
-/// Room for what arrives while this thread sends.
-const ROOM: usize = 128 << 20;
-/// Another address for the sink's device: its kernel then drops datagrams at its door, instead of answering them.
-const ASIDE: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
+/// The number of the first session opened at the reduced load.
+const FIRST_PACED_SESSION: u32 = 2 * SESSIONS;
+/// One in this many packets is timed. It is prime, so that every position in a batch is sampled.
+const SAMPLE_EVERY: u16 = 13;
+/// Time for the node to finish the work of the previous phase.
+const SETTLE_TIME: Duration = Duration::from_millis(1_500);
+/// The fraction of the target rate that the generator must reach.
+const MIN_RATE_FRACTION: f64 = 0.97;
+/// The sender's sleep between batches, which lets the node's other threads run.
+const SENDER_SLEEP: Duration = Duration::from_micros(100);
+/// Size of the receive buffer, which holds all sampled frames until sending has ended.
+const RECEIVE_BUFFER_BYTES: usize = 128 << 20;
+/// A different MAC address for the sink's device, so that its kernel drops the datagrams on receipt instead of
+/// answering them.
+const DISCARD_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
-/// What first packets met.
+/// The latency and loss of first packets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delays {
-    /// Sessions a second that the node could open.
-    pub(super) most: f64,
-    /// First packets that were sent, and how many of them did not arrive.
+    /// The node's maximum setup rate, in sessions per second.
+    pub(super) max_rate: f64,
+    /// The number of first packets sent, of which `lost` did not arrive.
     pub(super) sent: usize,
     pub(super) lost: usize,
-    /// `None`: they never arrived.
+    /// The median latency. It is `None`, as is `p99`, if that percentile falls on a lost packet.
     pub(super) median: Option<Duration>,
     pub(super) p99: Option<Duration>,
-    /// Of those that were timed.
+    /// The highest latency among the timed packets.
     pub(super) worst: Duration,
 }
 
-/// One node, measured.
+/// Starts a node and measures its first-packet latency.
 pub(super) fn measure(clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Delays> {
-    let mut node = Opening::start(Router::TandemApart, clock, sandbox)?;
-    node.network.sink.apply(&[Change::Mac("wan0", ASIDE)])?;
-    node.running.part()?;
-    let most = node.rate(SESSIONS, 1, clock)?;
-    let frame = |session| node.offer.ends.datagram(session).frame(LENGTH);
-    let frames: Vec<_> = (FIRST..FIRST + SESSIONS).map(frame).collect();
-    std::thread::sleep(CALM);
-    node.carousel.sample(TIMED.into())?;
+    let mut node = SetupRig::start(Router::TandemDedicatedCore, clock, sandbox)?;
+    node.network
+        .sink
+        .apply(&[Change::Mac("wan0", DISCARD_MAC)])?;
+    node.running.isolate_processor()?;
+    let max_rate = node.rate(SESSIONS, 1, clock)?;
+    let frame = |session| node.offer.ends.datagram(session).frame(FRAME_BYTES);
+    let frames: Vec<_> = (FIRST_PACED_SESSION..FIRST_PACED_SESSION + SESSIONS)
+        .map(frame)
+        .collect();
+    std::thread::sleep(SETTLE_TIME);
+    node.carousel.sample(SAMPLE_EVERY.into())?;
     let before = node.carousel.total()?;
     let receiver = receiver(&node.network.sink)?;
     let sender = sender(&node.network.generator, "lan0")?;
     let sending = node.network.generator.thread("generator", move || {
         pin(LAB_CORE)?;
-        run_first();
-        pace(&sender, &frames, most * LOAD, clock)
+        set_realtime_priority();
+        send_at_rate(&sender, &frames, max_rate * LOAD_FRACTION, clock)
     })?;
     let sent_at = sending.join().ok().context("the generator panicked")???;
     node.running.check()?;
-    let paced = Paced {
+    let paced = PacedRun {
         sent: sent_at.len(),
-        arrived: usize::try_from(all(&node.carousel)? - before)?,
+        arrived: usize::try_from(drained_total(&node.carousel)? - before)?,
         delays: delays(&receiver, &sent_at),
     };
-    paced.report(most)
+    paced.report(max_rate)
 }
 
-/// Sends `rate` frames a second, each in its time; when each one left, in nanoseconds of Unix time.
-fn pace(
+/// Sends `frames` evenly spaced at `rate` per second. Returns the send time of each, in Unix nanoseconds.
+fn send_at_rate(
     sender: &FrameSender,
     frames: &[Vec<u8>],
     rate: f64,
@@ -98,51 +103,51 @@ fn pace(
 ) -> anyhow::Result<Vec<u64>> {
     let spacing = Duration::from_secs_f64(rate.recip()).as_nanos().max(1);
     let mut sent_at = Vec::with_capacity(frames.len());
-    let begun = clock.now();
+    let started = clock.now();
     while sent_at.len() < frames.len() {
-        std::thread::sleep(BREATH);
-        let due = usize::try_from((clock.now() - begun).as_nanos() / spacing)?;
+        std::thread::sleep(SENDER_SLEEP);
+        let due = usize::try_from((clock.now() - started).as_nanos() / spacing)?;
         while let Some(batch @ [_, ..]) = frames.get(sent_at.len()..due.min(frames.len())) {
             let now = unix_nanos();
             sent_at.extend(std::iter::repeat_n(now, sender.send(batch)?));
         }
     }
-    let reached = f64::from(u32::try_from(frames.len())?) / (clock.now() - begun).as_secs_f64();
+    let reached = f64::from(u32::try_from(frames.len())?) / (clock.now() - started).as_secs_f64();
     ensure!(
-        reached >= ENOUGH * rate,
+        reached >= MIN_RATE_FRACTION * rate,
         "the generator sent {reached:.0} first packets a second instead of {rate:.0}: is this machine busy?"
     );
     Ok(sent_at)
 }
 
-/// How long the datagrams took that wait at `receiver`; the kernel has noted when each arrived.
+/// The latencies of the datagrams queued at `receiver`, from the kernel's receive timestamps.
 fn delays(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
     let mut delays = Vec::new();
     let mut bytes = [0; 2048];
     while let Ok((length, at)) = stamped::receive(receiver, &mut bytes) {
-        let number = bytes.get(..length).and_then(number);
+        let number = bytes.get(..length).and_then(paced_index);
         let left = number.and_then(|number| sent_at.get(number));
         delays.extend(left.map(|left| Duration::from_nanos(at.saturating_sub(*left))));
     }
     delays
 }
 
-/// What came of a load.
-struct Paced {
+/// The raw results of a run at a fixed rate.
+struct PacedRun {
     sent: usize,
     arrived: usize,
-    /// Of one in [`TIMED`] of those that arrived.
+    /// The latencies of one in [`SAMPLE_EVERY`] of the packets that arrived.
     delays: Vec<Duration>,
 }
 
-impl Paced {
-    /// Of datagrams that never arrived nobody knows how long they would have taken: they count as the slowest.
-    fn report(mut self, most: f64) -> anyhow::Result<Delays> {
+impl PacedRun {
+    /// Computes the percentiles. Lost packets count as the slowest.
+    fn report(mut self, max_rate: f64) -> anyhow::Result<Delays> {
         self.delays.sort_unstable();
-        let timed = self.sent / usize::from(TIMED);
+        let timed = self.sent / usize::from(SAMPLE_EVERY);
         let of = |share: usize| self.delays.get(timed * share / 100).copied();
         Ok(Delays {
-            most,
+            max_rate,
             sent: self.sent,
             lost: self.sent.saturating_sub(self.arrived),
             median: of(50),
@@ -152,28 +157,28 @@ impl Paced {
     }
 }
 
-/// A socket that gets all that arrives at `wan0` of `host`.
+/// Opens a socket that receives all frames arriving on `wan0` of `host`.
 fn receiver(host: &Host) -> anyhow::Result<Socket> {
     let open = || -> std::io::Result<Socket> {
         let socket = frame_receiver("wan0")?;
-        setsockopt(&socket, sockopt::RcvBufForce, &ROOM)?;
-        stamped::ask_for_stamps(&socket)?;
+        setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
+        stamped::enable_timestamps(&socket)?;
         socket.set_nonblocking(true)?;
         Ok(socket)
     };
     host.run(open)?.context("the sink has no packet socket")
 }
 
-/// Which of the paced datagrams this is.
-fn number(frame: &[u8]) -> Option<usize> {
+/// The index of `frame` among the paced datagrams, if it is one of them.
+fn paced_index(frame: &[u8]) -> Option<usize> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
     if ip.protocol != Protocol::UDP || ip.dst != SERVER {
         return None;
     }
-    let label = frame.get(before_label(ip.dst)..)?.first_chunk()?;
-    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST)?).ok()
+    let label = frame.get(label_offset(ip.dst)..)?.first_chunk()?;
+    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST_PACED_SESSION)?).ok()
 }
 
 #[cfg(test)]
@@ -181,9 +186,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_never_arrived_was_the_slowest() {
+    fn lost_packets_count_as_the_slowest_in_percentiles() {
         let millis = Duration::from_millis;
-        let paced = |lost: usize| Paced {
+        let paced = |lost: usize| PacedRun {
             sent: 200 * 13,
             arrived: (200 - lost) * 13,
             delays: (0..200 - lost).map(|it| millis(it as u64)).rev().collect(),

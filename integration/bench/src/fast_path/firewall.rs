@@ -7,20 +7,20 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::observe::Observer;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::CLIENT;
 use runtime::Clock;
 use serde_json::Value;
 use types::digest::mix;
 
-use super::first_packets::Opening;
-use super::routers::Running;
+use super::first_packets::SetupRig;
+use super::routers::RunningRouter;
 use crate::forwarding::{LAB_CORE, check_cores};
-use crate::report::{Case, at_least, conclude, median};
+use crate::report::{BenchCase, median, print_conclusion, ratio_case};
 
 const RULES: u32 = 5_000;
 const PREFIXES: u32 = 500_000;
@@ -32,7 +32,7 @@ const REVIEW_TARGET_S: f64 = 1.0;
 
 const OFFICE: &str = include_str!("../../../../proto/config/examples/office.conf");
 
-/// Benchmark options.
+/// Options of `tandem lab bench firewall`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed, or the lab failed
@@ -55,7 +55,9 @@ pub struct FirewallArgs {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &FirewallArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        compare(args, sandbox)
+    })
 }
 
 fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
@@ -65,12 +67,14 @@ fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     let [mut without, mut with, mut memory, mut review] = [const { Vec::new() }; 4];
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
-        let plain = |network: &Single| Running::tandem(network, sandbox, (&[LAB_CORE], 1), "");
-        let mut opening = Opening::start_with(plain, clock)?;
+        let plain = |network: &SingleNodeNetwork| {
+            RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), "")
+        };
+        let mut opening = SetupRig::start_with(plain, clock)?;
         let baseline = opening.running.memory()?;
         without.push(opening.rate(args.sessions, 1, clock)?);
         drop(opening);
-        let mut opening = Opening::start_with(|network| with_firewall(network, sandbox), clock)?;
+        let mut opening = SetupRig::start_with(|network| with_firewall(network, sandbox), clock)?;
         let added = opening.running.memory()?.saturating_sub(baseline);
         memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
         with.push(opening.rate(args.sessions, 1, clock)?);
@@ -80,33 +84,38 @@ fn compare(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     progress.end();
     let name = format!("new sessions with {RULES} rules and {PREFIXES} prefixes");
     let cases = [
-        at_least(&name, &with, ("without rules", &without), RATE_TARGET),
-        below("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
-        below(
+        ratio_case(&name, &with, ("without rules", &without), RATE_TARGET),
+        upper_bound_case("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
+        upper_bound_case(
             &format!("access difference of {REVIEWED_RULES} rules"),
             &review,
             (REVIEW_TARGET_S, "s"),
         )?,
     ];
-    Ok(conclude("firewall", "sessions/s", &cases, args.json))
+    Ok(print_conclusion(
+        "firewall",
+        "sessions/s",
+        &cases,
+        args.json,
+    ))
 }
 
-fn below(name: &str, figures: &[f64], (target, unit): (f64, &str)) -> Result<Case> {
-    let figure = median(figures).context("no round was measured")?;
-    Ok(Case {
+fn upper_bound_case(name: &str, values: &[f64], (target, unit): (f64, &str)) -> Result<BenchCase> {
+    let value = median(values).context("no round was measured")?;
+    Ok(BenchCase {
         name: name.to_owned(),
-        ours: Some(figure),
+        ours: Some(value),
         peer: None,
         peer_name: String::new(),
         ratio: None,
-        bar: format!("{figure:.2} {unit} (target {target})"),
-        pass: Some(figure < target),
+        bar: format!("{value:.2} {unit} (target {target})"),
+        pass: Some(value < target),
         details: serde_json::json!({ "unit": unit }),
     })
 }
 
 /// Starts a node whose rules match none of the measured flows, and waits until it has downloaded the set.
-fn with_firewall(network: &Single, sandbox: &Sandbox) -> Result<Running> {
+fn with_firewall(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
     let listener = network.generator.run(|| TcpListener::bind((CLIENT, 0)))??;
     let url = format!("http://{}/", listener.local_addr()?);
     std::thread::spawn(move || serve_list(&listener));
@@ -119,7 +128,7 @@ fn with_firewall(network: &Single, sandbox: &Sandbox) -> Result<Running> {
         )?;
         writeln!(lines, "config authority firewall rule {number} action drop")?;
     }
-    let running = Running::tandem(network, sandbox, (&[LAB_CORE], 1), &lines)?;
+    let running = RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), &lines)?;
     let observer = Observer::new(
         sandbox.program(),
         &sandbox.directory().join("a/tandem.sock"),
@@ -138,7 +147,7 @@ fn with_firewall(network: &Single, sandbox: &Sandbox) -> Result<Running> {
     bail!("the node has not downloaded the set: {set}")
 }
 
-/// Answers one request with prefixes of which no two are adjacent.
+/// Serves one HTTP request with a list of prefixes, no two of which are adjacent.
 fn serve_list(listener: &TcpListener) -> Result<()> {
     const IPV4: u32 = 1 << 15;
     let mut list = String::new();

@@ -5,51 +5,54 @@ use std::time::Duration;
 use anyhow::ensure;
 use runtime::Clock;
 
-use super::datagram::Ends;
-use super::rate::BATCHES;
-use super::routers::{Router, Running};
-use super::traffic::{Carousel, Offer};
-use super::{FIRST_CLIENT, begin};
+use super::datagram::Endpoints;
+use super::rate::BATCHES_IN_FLIGHT;
+use super::routers::{Router, RunningRouter};
+use super::traffic::{FrameSource, Recirculator};
+use super::{FIRST_CLIENT, wait_for_forwarding};
 use crate::forwarding::session::own_mac;
 use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
 use lab::sandbox::Sandbox;
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::SERVER;
 
-/// Bytes of a frame without its check sequence.
-pub(super) const LENGTH: usize = 60;
-/// Between two looks at how many there are.
-const LOOK: Duration = Duration::from_millis(2);
-/// For all of them.
+/// Length of each frame, without the FCS.
+pub(super) const FRAME_BYTES: usize = 60;
+/// Interval for polling the number of opened sessions.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Time allowed for opening all sessions.
 const TIMEOUT: Duration = Duration::from_mins(1);
 const QUERY_INTERVAL: Duration = Duration::from_millis(20);
 /// Replication has ended when its count is constant for this long.
-const STALLED: Duration = Duration::from_secs(3);
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The router, and what is around it.
-pub(super) struct Opening {
-    pub(super) running: Running,
-    pub(super) offer: Offer,
-    pub(super) carousel: Carousel,
-    pub(super) network: Single,
+/// A router with its network and traffic generator, for measuring the session setup rate.
+pub(super) struct SetupRig {
+    pub(super) running: RunningRouter,
+    pub(super) offer: FrameSource,
+    pub(super) carousel: Recirculator,
+    pub(super) network: SingleNodeNetwork,
 }
 
-impl Opening {
-    /// Returns when packets get through.
+impl SetupRig {
+    /// Builds the network, starts `router` and waits until it forwards packets.
     pub(super) fn start(router: Router, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
-        Self::start_with(|network| Running::start(router, network, sandbox), clock)
+        Self::start_with(
+            |network| RunningRouter::start(router, network, sandbox),
+            clock,
+        )
     }
 
-    /// The same with the router that `start` runs.
+    /// Like `start`, with a closure that starts the router.
     pub(super) fn start_with(
-        start: impl FnOnce(&Single) -> anyhow::Result<Running>,
+        start: impl FnOnce(&SingleNodeNetwork) -> anyhow::Result<RunningRouter>,
         clock: Clock,
     ) -> anyhow::Result<Self> {
-        let network = Single::build()?;
-        let carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
+        let network = SingleNodeNetwork::build()?;
+        let carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
         let mut running = start(&network)?;
-        let mut offer = Offer::new(&network.generator, ends(&network)?, 64, &[LENGTH])?;
-        begin(&mut offer, &carousel, &mut running, clock)?;
+        let mut offer = FrameSource::new(&network.generator, ends(&network)?, 64, &[FRAME_BYTES])?;
+        wait_for_forwarding(&mut offer, &carousel, &mut running, clock)?;
         Ok(Self {
             running,
             offer,
@@ -58,28 +61,29 @@ impl Opening {
         })
     }
 
-    /// Opens about so many sessions, with numbers below twice as much, on so many cores; how many a second.
+    /// Opens about `sessions` sessions on `cores` cores, and returns the rate per second. Uses session numbers below
+    /// `2 * sessions`.
     pub(super) fn rate(&mut self, sessions: u32, cores: u8, clock: Clock) -> anyhow::Result<f64> {
         pin(LAB_CORE)?;
-        // Each is a session's first packet, until their numbers begin anew.
+        // Every recirculated packet opens a new session, until the session numbers wrap.
         self.carousel
-            .turn(&self.offer.ends, sessions * 2, cores.into())?;
-        let (begun, before) = (clock.now(), self.carousel.total()?);
-        for _ in 0..BATCHES * usize::from(cores) {
+            .recirculate(&self.offer.ends, sessions * 2, cores.into())?;
+        let (started, before) = (clock.now(), self.carousel.total()?);
+        for _ in 0..BATCHES_IN_FLIGHT * usize::from(cores) {
             self.offer.send()?;
         }
         let mut opened = 0;
         while opened < u64::from(sessions) {
             self.running.check()?;
             ensure!(
-                clock.now() - begun < TIMEOUT,
+                clock.now() - started < TIMEOUT,
                 "only {opened} sessions were opened within {TIMEOUT:?}"
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
             opened = self.carousel.total()? - before;
         }
-        let seconds = (clock.now() - begun).as_secs_f64();
-        self.carousel.rest()?;
+        let seconds = (clock.now() - started).as_secs_f64();
+        self.carousel.stop_recirculating()?;
         Ok(f64::from(u32::try_from(opened)?) / seconds)
     }
 
@@ -96,7 +100,7 @@ impl Opening {
         // The queries must not take time from the measured core.
         pin(NODE_CORE)?;
         let (mut count, mut counted_at) = (0, clock.now());
-        while count < sessions.into() && clock.now() - counted_at < STALLED {
+        while count < sessions.into() && clock.now() - counted_at < STALL_TIMEOUT {
             let latest = replicated(self)?;
             if latest > count {
                 (count, counted_at) = (latest, clock.now());
@@ -115,9 +119,9 @@ impl Opening {
     }
 }
 
-/// Between whom first packets go there.
-pub(super) fn ends(network: &Single) -> anyhow::Result<Ends> {
-    Ok(Ends {
+/// The addresses of the first packets in `network`.
+pub(super) fn ends(network: &SingleNodeNetwork) -> anyhow::Result<Endpoints> {
+    Ok(Endpoints {
         client_mac: own_mac(&network.generator, "lan0")?,
         router_mac: own_mac(&network.node, "lan0")?,
         client: FIRST_CLIENT.into(),

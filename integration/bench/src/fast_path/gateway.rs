@@ -3,15 +3,15 @@
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use runtime::Clock;
 
 use super::routers::{Feature, Router};
-use super::{FEW, Measurement, Traffic};
-use crate::forwarding::{Family, Frames, check_cores};
-use crate::report::{at_least, conclude};
+use super::{FEW_SESSIONS, Measurement, Traffic};
+use crate::forwarding::{Family, FrameSizes, check_cores};
+use crate::report::{print_conclusion, ratio_case};
 
 const TARGET: f64 = 0.85;
 
@@ -39,7 +39,9 @@ pub struct GatewayArgs {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &GatewayArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        compare(args, sandbox)
+    })
 }
 
 fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
@@ -53,14 +55,14 @@ fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
     };
     let traffic = Traffic {
         family: Family::Ipv4,
-        frames: Frames::Of([64]),
+        frames: FrameSizes::Fixed([64]),
     };
     let mut series = [Feature::SourceNat, Feature::Vlan, Feature::DestinationNat]
         .map(|it| (Router::Gateway(it), Vec::new()));
     for round in 1..=args.rounds {
         for (router, rates) in &mut series {
             progress.step(&format!("round {round}: {}", router.name()));
-            let figures = measurement.router(*router, FEW, traffic)?;
+            let figures = measurement.measure_router(*router, FEW_SESSIONS, traffic)?;
             ensure!(
                 figures.compared > 0 && figures.wrong == 0 && figures.miscounted == Some(0),
                 "{} gave wrong frames or counters: {figures:?}",
@@ -72,12 +74,12 @@ fn compare(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
     progress.end();
     let [(baseline, baseline_rates), others @ ..] = series;
     let cases = others.map(|(router, rates)| {
-        at_least(
+        ratio_case(
             &format!("{}, packets/s", router.name()),
             &rates,
             (baseline.name(), &baseline_rates),
             TARGET,
         )
     });
-    Ok(conclude("gateway", "packets/s", &cases, args.json))
+    Ok(print_conclusion("gateway", "packets/s", &cases, args.json))
 }

@@ -33,40 +33,43 @@ use serde_json::json;
 use types::MacAddr;
 
 use super::forwarding::session::own_mac;
-use super::forwarding::{Family, ForwardingArgs, Frames};
-use super::report::{Case, object, verdict};
-use check::{Check, Expected};
-use datagram::{Ends, shortest};
-use lab::failure::Audience;
+use super::forwarding::{Family, ForwardingArgs, FrameSizes};
+use super::report::{BenchCase, json_report, print_verdicts};
+use check::{Expected, FrameChecker};
+use datagram::{Endpoints, min_frame_len};
+use lab::failure::OutputFormat;
 use lab::host::Host;
 use lab::link::Wire;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS};
-use routers::{Feature, PUBLISHED, Router, Running, VLAN, room_in_linux, too_many};
-use traffic::{Carousel, Offer};
+use routers::{
+    Feature, PUBLISHED, Router, RunningRouter, VLAN, conntrack_capacity, conntrack_limit_hint,
+};
+use traffic::{FrameSource, Recirculator};
 
-/// The first client of the LAN.
+/// The address of the first client on the LAN.
 const FIRST_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 100);
 const FIRST_CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x1000);
-/// First packets a second, and later ones while the fast path is taught: paces that a session processor keeps up with.
-const FIRST_PACE: f64 = 60_000.0;
-const PACE: f64 = 100_000.0;
-/// Packets of each session behind its first, before it counts as established, with one to spare.
-const ROUNDS: u32 = 3;
-/// Sessions while the carousel is measured alone.
-const FEW: u32 = 128;
-/// How long frames are compared.
-const CHECKED: Duration = Duration::from_millis(500);
-/// Without another packet for that long, all have arrived.
-const SETTLED: Duration = Duration::from_millis(100);
-/// What a card adds to each frame.
-const CHECK_SEQUENCE: usize = 4;
-/// For a router to start and to find its neighbours.
+/// First packets per second. `ESTABLISH_RATE` is the rate of later packets while XDP flows are installed. A session
+/// processor sustains both.
+const FIRST_PACKET_RATE: f64 = 60_000.0;
+const ESTABLISH_RATE: f64 = 100_000.0;
+/// Number of packets sent after a session's first so that it becomes established, including one spare.
+const ESTABLISH_PACKETS: u32 = 3;
+/// A small number of sessions, used when the generator is measured without a router.
+const FEW_SESSIONS: u32 = 128;
+/// How long received frames are verified.
+const VERIFY_TIME: Duration = Duration::from_millis(500);
+/// All packets are assumed to have arrived after this long without another.
+const DRAIN_IDLE_TIME: Duration = Duration::from_millis(100);
+/// Size of the frame check sequence that a NIC appends to each frame.
+const FCS_BYTES: usize = 4;
+/// Time allowed for a router to start and resolve its neighbours.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// From this many sessions on the second bar holds.
-const MANY: u32 = 100_000;
+/// From this number of sessions, the lower targets for large tables apply.
+const MANY_SESSIONS: u32 = 100_000;
 
 const COLUMNS: [&str; 8] = [
     "sessions",
@@ -79,26 +82,26 @@ const COLUMNS: [&str; 8] = [
     "miscounted",
 ];
 
-/// One router under one load.
+/// The results of one router with one traffic type and session count.
 #[derive(Clone, Copy, Debug, Default)]
-struct Figures {
+struct RouterResult {
     sessions: u32,
     pps: f64,
     compared: u64,
     wrong: u64,
-    /// Packets that are missing in the sessions' counters, or too many there.
+    /// The difference between the sessions' packet counters and the packets received.
     miscounted: Option<u64>,
 }
 
-impl Figures {
-    /// For the table, beside a generator that makes `alone` packets a second.
+impl RouterResult {
+    /// Formats the result as a table row. `generator_only_rate` is the generator's rate without a router.
     fn row(self, router: Router, traffic: Traffic, alone: f64) -> [String; COLUMNS.len()] {
         [
             self.sessions.to_string(),
             traffic.to_string(),
             router.name().to_owned(),
             format!("{:.0} kpps", self.pps / 1e3),
-            format!("{:.0} ns", net(self.pps, alone)),
+            format!("{:.0} ns", net_cost_ns(self.pps, alone)),
             self.compared.to_string(),
             self.wrong.to_string(),
             self.miscounted
@@ -107,17 +110,19 @@ impl Figures {
     }
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub(super) fn run(args: &ForwardingArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
 fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    let room = room_in_linux()?;
-    if let Some(most) = args.numbers().max().filter(|most| *most > room) {
+    let capacity = conntrack_capacity()?;
+    if let Some(most) = args.session_counts().max().filter(|most| *most > capacity) {
         eprintln!(
             "Linux gets fewer sessions than Tandem, to its advantage; {}",
-            too_many(most, room)
+            conntrack_limit_hint(most, capacity)
         );
     }
     let clock = Clock::start();
@@ -133,56 +138,59 @@ fn perform(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let mut ceilings = Vec::new();
     for traffic in args.traffic() {
         progress.step(&format!("{traffic}: the generator alone"));
-        let alone = measurement.alone(traffic)?;
+        let alone = measurement.generator_only_rate(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
         let rate = format!("{:.0} kpps", alone / 1e3);
         table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
-        for sessions in args.numbers() {
-            let mut both = [Figures::default(); 2];
+        for sessions in args.session_counts() {
+            let mut both = [RouterResult::default(); 2];
             let sides = [
                 (args.xdp.into(), sessions),
-                (Router::Linux, sessions.min(room)),
+                (Router::Linux, sessions.min(capacity)),
             ];
-            for (figures, (router, sessions)) in both.iter_mut().zip(sides) {
+            for (result, (router, sessions)) in both.iter_mut().zip(sides) {
                 progress.step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
-                *figures = measurement.router(router, sessions, traffic)?;
-                table.add_row(figures.row(router, traffic, alone));
+                *result = measurement.measure_router(router, sessions, traffic)?;
+                table.add_row(result.row(router, traffic, alone));
             }
             cases.push(case(traffic, both, alone));
         }
     }
     progress.end();
     args.table.print(table);
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
         let ceilings = json!(ceilings);
-        println!("{}", object("forwarding", "packets/s", &cases, &ceilings));
+        println!(
+            "{}",
+            json_report("forwarding", "packets/s", &cases, &ceilings)
+        );
     }
     Ok(passed)
 }
 
-/// Nanoseconds that a packet costs beyond making and taking it.
-fn net(pps: f64, alone: f64) -> f64 {
+/// The nanoseconds per packet spent in the router, excluding the time to generate and count it.
+fn net_cost_ns(pps: f64, alone: f64) -> f64 {
     1e9 / pps - 1e9 / alone
 }
 
-fn case(traffic: Traffic, [ours, theirs]: [Figures; 2], alone: f64) -> Case {
+fn case(traffic: Traffic, [ours, theirs]: [RouterResult; 2], alone: f64) -> BenchCase {
     let sessions = ours.sessions;
-    let (gross, share) = if sessions < MANY {
+    let (gross, share) = if sessions < MANY_SESSIONS {
         (3.0, 6.0)
     } else {
         (2.2, 3.0)
     };
     let ratio = ours.pps / theirs.pps;
-    let [own, others] = [ours, theirs].map(|figures| net(figures.pps, alone));
+    let [own, others] = [ours, theirs].map(|result| net_cost_ns(result.pps, alone));
     let costs = others / own;
-    let right = |figures: Figures| {
-        figures.wrong == 0 && figures.compared > 0 && figures.miscounted.unwrap_or(0) == 0
+    let right = |result: RouterResult| {
+        result.wrong == 0 && result.compared > 0 && result.miscounted.unwrap_or(0) == 0
     };
-    Case {
+    BenchCase {
         name: format!("{traffic}, {sessions} sessions"),
         ours: Some(ours.pps),
         peer: Some(theirs.pps),
@@ -199,20 +207,20 @@ fn case(traffic: Traffic, [ours, theirs]: [Figures; 2], alone: f64) -> Case {
     }
 }
 
-/// Which datagrams are measured.
+/// The address family and frame sizes of the measured traffic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Traffic {
     pub(super) family: Family,
-    pub(super) frames: Frames,
+    pub(super) frames: FrameSizes,
 }
 
 impl Traffic {
-    fn ends(self, client_mac: MacAddr, router_mac: MacAddr) -> Ends {
+    fn ends(self, client_mac: MacAddr, router_mac: MacAddr) -> Endpoints {
         let (client, server): (IpAddr, IpAddr) = match self.family {
             Family::Ipv4 => (FIRST_CLIENT.into(), SERVER.into()),
             Family::Ipv6 => (FIRST_CLIENT_V6.into(), SERVER_V6.into()),
         };
-        Ends {
+        Endpoints {
             client_mac,
             router_mac,
             client,
@@ -220,15 +228,15 @@ impl Traffic {
         }
     }
 
-    /// Of its frames, in turn, without the check sequence; none is too short for what it has to say.
+    /// The frame lengths to cycle through, without the FCS. Each is at least long enough for the label.
     fn lengths(self) -> Vec<usize> {
         let least = match self.family {
-            Family::Ipv4 => shortest(SERVER.into()),
-            Family::Ipv6 => shortest(SERVER_V6.into()),
+            Family::Ipv4 => min_frame_len(SERVER.into()),
+            Family::Ipv6 => min_frame_len(SERVER_V6.into()),
         };
         let lengths = self.frames.sizes().iter();
         lengths
-            .map(|size| usize::from(*size).saturating_sub(CHECK_SEQUENCE).max(least))
+            .map(|size| usize::from(*size).saturating_sub(FCS_BYTES).max(least))
             .collect()
     }
 }
@@ -240,7 +248,7 @@ impl fmt::Display for Traffic {
             Family::Ipv6 => "IPv6",
         };
         match self.lengths()[..] {
-            [length] => write!(f, "{family}, {} bytes", length + CHECK_SEQUENCE),
+            [length] => write!(f, "{family}, {} bytes", length + FCS_BYTES),
             _ => write!(f, "{family}, IMIX"),
         }
     }
@@ -249,13 +257,13 @@ impl fmt::Display for Traffic {
 struct Measurement<'a> {
     sandbox: &'a Sandbox,
     clock: Clock,
-    /// How long packets are counted.
+    /// The measurement duration, in seconds.
     seconds: u64,
 }
 
 impl Measurement<'_> {
-    /// Looks until `holds`; a look that fails is one more.
-    fn until(
+    /// Polls until `holds` returns `Ok(true)` or the deadline passes. Errors are retried.
+    fn wait_until(
         &self,
         what: &str,
         mut holds: impl FnMut() -> anyhow::Result<bool>,
@@ -274,20 +282,25 @@ impl Measurement<'_> {
         }
     }
 
-    /// Packets a second that start and arrive with nobody in between.
-    fn alone(&self, traffic: Traffic) -> anyhow::Result<f64> {
+    /// The generator's packet rate without a router between source and sink.
+    fn generator_only_rate(&self, traffic: Traffic) -> anyhow::Result<f64> {
         let [generator, sink] = [Host::new("generator")?, Host::new("sink")?];
         let _wire = Wire::between(&generator, &sink, "lan0")?;
-        let mut carousel = Carousel::start(&sink, "lan0", &generator)?;
+        let mut carousel = Recirculator::start(&sink, "lan0", &generator)?;
         let ends = traffic.ends(own_mac(&generator, "lan0")?, own_mac(&sink, "lan0")?);
-        let mut offer = Offer::new(&generator, ends, FEW, &traffic.lengths())?;
-        self.measure(&mut offer, &mut carousel, FEW)
+        let mut offer = FrameSource::new(&generator, ends, FEW_SESSIONS, &traffic.lengths())?;
+        self.measure(&mut offer, &mut carousel, FEW_SESSIONS)
     }
 
-    fn router(&self, router: Router, sessions: u32, traffic: Traffic) -> anyhow::Result<Figures> {
-        let network = Single::build()?;
-        let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
-        let mut running = Running::start(router, &network, self.sandbox)?;
+    fn measure_router(
+        &self,
+        router: Router,
+        sessions: u32,
+        traffic: Traffic,
+    ) -> anyhow::Result<RouterResult> {
+        let network = SingleNodeNetwork::build()?;
+        let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+        let mut running = RunningRouter::start(router, &network, self.sandbox)?;
         let [client, gateway] = [&network.generator, &network.node];
         let mut ends = traffic.ends(own_mac(client, "lan0")?, own_mac(gateway, "lan0")?);
         let mut expected = Expected {
@@ -302,29 +315,29 @@ impl Measurement<'_> {
         if router == Router::Gateway(Feature::DestinationNat) {
             (ends.server, expected.external) = (PUBLISHED.into(), None);
         }
-        let mut offer = Offer::new(&network.generator, ends, sessions, &traffic.lengths())?;
+        let mut offer = FrameSource::new(&network.generator, ends, sessions, &traffic.lengths())?;
         if router == Router::Gateway(Feature::Vlan) {
             offer.tag(VLAN);
             carousel.vlan = VLAN;
         }
-        begin(&mut offer, &carousel, &mut running, self.clock)?;
+        wait_for_forwarding(&mut offer, &carousel, &mut running, self.clock)?;
         if router == Router::TandemGeneric {
-            // The node has switched it off, and without a program in the driver the carousel's frames would vanish.
-            network.node.receive_in_batches("lan0")?;
+            // The node has disabled GRO, and without it or a native XDP program, redirected frames would be dropped.
+            network.node.enable_gro("lan0")?;
         }
         self.establish(&mut offer, sessions)?;
         running.check()?;
         let pps = self.measure(&mut offer, &mut carousel, sessions)?;
         running.check()?;
-        // Behind the measurement: looking costs the core something, and one router more than the other.
-        let check = Check::start(&network.sink, expected)?;
-        let until = self.clock.now() + CHECKED;
+        // Verify after the measurement, because capturing costs CPU time, and more with one router than with the other.
+        let check = FrameChecker::start(&network.sink, expected)?;
+        let until = self.clock.now() + VERIFY_TIME;
         while self.clock.now() < until {
             offer.send()?;
         }
         let (compared, wrong) = check.stop()?;
-        let miscounted = running.miscounted(all(&carousel)?, sessions)?;
-        Ok(Figures {
+        let miscounted = running.miscounted(drained_total(&carousel)?, sessions)?;
+        Ok(RouterResult {
             sessions,
             pps,
             compared,
@@ -333,16 +346,16 @@ impl Measurement<'_> {
         })
     }
 
-    /// Opens all sessions, at a pace at which no first packet is lost.
-    fn establish(&self, offer: &mut Offer, sessions: u32) -> anyhow::Result<()> {
+    /// Opens all sessions, at a rate at which no first packet is lost.
+    fn establish(&self, offer: &mut FrameSource, sessions: u32) -> anyhow::Result<()> {
         let all = sessions.max(1024);
-        offer.send_paced(all, FIRST_PACE, self.clock)?;
-        offer.send_paced(all * ROUNDS, PACE, self.clock)
+        offer.send_paced(all, FIRST_PACKET_RATE, self.clock)?;
+        offer.send_paced(all * ESTABLISH_PACKETS, ESTABLISH_RATE, self.clock)
     }
 }
 
-/// How many packets have got through, once the last one has.
-fn all(carousel: &Carousel) -> anyhow::Result<u64> {
+/// Waits until no more packets arrive, and returns the total received.
+fn drained_total(carousel: &Recirculator) -> anyhow::Result<u64> {
     let mut before = None;
     loop {
         let taken = carousel.total()?;
@@ -350,15 +363,15 @@ fn all(carousel: &Carousel) -> anyhow::Result<u64> {
             return Ok(taken);
         }
         before = Some(taken);
-        std::thread::sleep(SETTLED);
+        std::thread::sleep(DRAIN_IDLE_TIME);
     }
 }
 
-/// Waits until packets get through.
-fn begin(
-    offer: &mut Offer,
-    carousel: &Carousel,
-    running: &mut Running,
+/// Sends packets until the router forwards them.
+fn wait_for_forwarding(
+    offer: &mut FrameSource,
+    carousel: &Recirculator,
+    running: &mut RunningRouter,
     clock: Clock,
 ) -> anyhow::Result<()> {
     let deadline = clock.now() + DEADLINE;
@@ -368,7 +381,7 @@ fn begin(
         offer.send()?;
         std::thread::sleep(Duration::from_millis(50));
     }
-    // The router asks once a second which devices take what it redirects.
+    // The router checks once a second which devices accept XDP-redirected frames.
     std::thread::sleep(Duration::from_millis(1_500));
     Ok(())
 }

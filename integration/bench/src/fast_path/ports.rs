@@ -15,26 +15,26 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::DEADLINE;
-use super::first_packets::{LENGTH, Opening, ends};
-use super::rate::BATCHES;
+use super::first_packets::{FRAME_BYTES, SetupRig, ends};
+use super::rate::BATCHES_IN_FLIGHT;
 use super::routers::{Router, check_linux};
-use super::traffic::{Carousel, Offer, sender};
+use super::traffic::{FrameSource, Recirculator, sender};
 use crate::forwarding::{LAB_CORE, pin};
-use crate::report::{Case, Layout, object};
-use lab::failure::Audience;
+use crate::report::{BenchCase, Layout, json_report};
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use relay::{Relay, RxMode};
 
-/// Frames that are timed, each of a new session.
+/// Number of frames that are timed, each of a new session.
 const FRAMES: u32 = 200_000;
-/// Rounds of a frame that is under way alone.
-const ROUNDS: u32 = 200;
-/// For the kernel to be done with the network of the measurement before.
-const CALM: Duration = Duration::from_secs(1);
+/// Number of round trips timed with a single frame in flight.
+const SINGLE_FRAME_ROUNDS: u32 = 200;
+/// Time for the kernel to tear down the previous measurement's network.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Benchmark options.
+/// Options of `tandem lab bench ports`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 it was measured; there is no target   1 the lab failed
@@ -53,15 +53,17 @@ pub struct PortsArgs {
     pub json: bool,
 }
 
-/// How long a frame takes.
-struct Times {
-    among_many: Duration,
+/// The time per relayed frame, under load and with a single frame in flight.
+struct FrameTimes {
+    under_load: Duration,
     alone: Duration,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &PortsArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
 fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
@@ -70,7 +72,7 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let progress = Progress::new(clock);
     let peer = Router::Conntrack;
     progress.step(peer.name());
-    let theirs = Opening::start(peer, clock, sandbox)?.rate(FRAMES, 1, clock)?;
+    let theirs = SetupRig::start(peer, clock, sandbox)?.rate(FRAMES, 1, clock)?;
     let mut table = Table::new();
     table.set_header([
         "receive method",
@@ -90,14 +92,14 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ]
     };
     let mut cases = Vec::new();
-    for way in RxMode::ALL {
-        progress.step(way.name());
-        let times = measure(way, clock)?;
-        let ours = times.among_many.as_secs_f64().recip();
+    for mode in RxMode::ALL {
+        progress.step(mode.name());
+        let times = measure(mode, clock)?;
+        let ours = times.under_load.as_secs_f64().recip();
         let alone_us = 1e6 * times.alone.as_secs_f64();
-        table.add_row(row(way.name(), ours, format!("{alone_us:.0} us")));
-        cases.push(Case {
-            name: way.name().to_owned(),
+        table.add_row(row(mode.name(), ours, format!("{alone_us:.0} us")));
+        cases.push(BenchCase {
+            name: mode.name().to_owned(),
             ours: Some(ours),
             peer: Some(theirs),
             peer_name: peer.name().to_owned(),
@@ -111,42 +113,45 @@ fn perform(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     progress.end();
     args.table.print(table);
     if args.json {
-        println!("{}", object("ports", "packets/s", &cases, &Value::Null));
+        println!(
+            "{}",
+            json_report("ports", "packets/s", &cases, &Value::Null)
+        );
     }
     Ok(true)
 }
 
-fn measure(way: RxMode, clock: Clock) -> anyhow::Result<Times> {
-    let network = Single::build()?;
+fn measure(mode: RxMode, clock: Clock) -> anyhow::Result<FrameTimes> {
+    let network = SingleNodeNetwork::build()?;
     let ends = ends(&network)?;
-    let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
-    carousel.turn(&ends, 2 * FRAMES, 1)?;
+    let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+    carousel.recirculate(&ends, 2 * FRAMES, 1)?;
     let lone = sender(&network.generator, "lan0")?;
-    let mut offer = Offer::new(&network.generator, ends, 64, &[LENGTH])?;
+    let mut offer = FrameSource::new(&network.generator, ends, 64, &[FRAME_BYTES])?;
     network.node.run(|| {
         pin(LAB_CORE)?;
-        let mut relay = Relay::open(way, ends.router_mac)?;
-        std::thread::sleep(CALM);
-        lone.send(&[ends.datagram(0).frame(LENGTH)])?;
-        let alone = each(&mut relay, ROUNDS, clock)?;
-        for _ in 0..BATCHES {
+        let mut relay = Relay::open(mode, ends.router_mac)?;
+        std::thread::sleep(SETTLE_TIME);
+        lone.send(&[ends.datagram(0).frame(FRAME_BYTES)])?;
+        let alone = time_per_frame(&mut relay, SINGLE_FRAME_ROUNDS, clock)?;
+        for _ in 0..BATCHES_IN_FLIGHT {
             offer.send()?;
         }
-        let among_many = each(&mut relay, FRAMES, clock)?;
-        Ok(Times { among_many, alone })
+        let under_load = time_per_frame(&mut relay, FRAMES, clock)?;
+        Ok(FrameTimes { under_load, alone })
     })?
 }
 
-/// Relays so many frames; how long each took.
-fn each(relay: &mut Relay, frames: u32, clock: Clock) -> anyhow::Result<Duration> {
-    let begun = clock.now();
+/// Relays `frames` frames and returns the mean time per frame.
+fn time_per_frame(relay: &mut Relay, frames: u32, clock: Clock) -> anyhow::Result<Duration> {
+    let started = clock.now();
     let mut relayed = 0;
     while relayed < frames {
         ensure!(
-            clock.now() - begun < DEADLINE,
+            clock.now() - started < DEADLINE,
             "only {relayed} frames came within {DEADLINE:?}"
         );
-        relayed += u32::try_from(relay.turn()?)?;
+        relayed += u32::try_from(relay.relay_batch()?)?;
     }
-    Ok((clock.now() - begun) / relayed)
+    Ok((clock.now() - started) / relayed)
 }

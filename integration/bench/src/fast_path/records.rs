@@ -6,23 +6,23 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::observe::Observer;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use runtime::Clock;
 use serde_json::Value;
 
-use super::first_packets::Opening;
-use super::routers::Running;
+use super::first_packets::SetupRig;
+use super::routers::RunningRouter;
 use crate::forwarding::{LAB_CORE, NODE_CORE, check_cores, pin};
-use crate::report::{at_least, conclude};
+use crate::report::{print_conclusion, ratio_case};
 
 const TARGET: f64 = 0.9;
 const COLLECTOR: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
 
-/// Benchmark options.
+/// Options of `tandem lab bench session-records`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Exit status:
   0 the target was met   1 it was missed, or the lab failed
@@ -45,7 +45,9 @@ pub struct SessionRecordsArgs {
 
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &SessionRecordsArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        compare(args, sandbox)
+    })
 }
 
 fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
@@ -55,20 +57,23 @@ fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 1..=args.rounds {
         progress.step(&format!("round {round} of {}", args.rounds));
-        let plain = |network: &Single| Running::tandem(network, sandbox, (&[LAB_CORE], 1), "");
-        without.push(Opening::start_with(plain, clock)?.rate(args.sessions, 1, clock)?);
-        let mut exporting = Opening::start_with(|network| with_collector(network, sandbox), clock)?;
+        let plain = |network: &SingleNodeNetwork| {
+            RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), "")
+        };
+        without.push(SetupRig::start_with(plain, clock)?.rate(args.sessions, 1, clock)?);
+        let mut exporting =
+            SetupRig::start_with(|network| with_collector(network, sandbox), clock)?;
         with.push(exporting.rate(args.sessions, 1, clock)?);
         check_export(sandbox, args.sessions)?;
     }
     progress.end();
-    let case = at_least(
+    let case = ratio_case(
         "new sessions with IPFIX over TCP",
         &with,
         ("without records", &without),
         TARGET,
     );
-    Ok(conclude(
+    Ok(print_conclusion(
         "session-records",
         "sessions/s",
         &[case],
@@ -76,8 +81,8 @@ fn compare(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
     ))
 }
 
-/// Starts a node, and a collector in its namespace that ends with the connection.
-fn with_collector(network: &Single, sandbox: &Sandbox) -> Result<Running> {
+/// Starts a node, and an IPFIX collector in its namespace that exits when the connection closes.
+fn with_collector(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
     let listener = network
         .node
         .run(|| TcpListener::bind((Ipv4Addr::LOCALHOST, 4739)))??;
@@ -85,10 +90,10 @@ fn with_collector(network: &Single, sandbox: &Sandbox) -> Result<Running> {
         pin(NODE_CORE)?;
         Ok(io::copy(&mut listener.accept()?.0, &mut io::sink())?)
     });
-    Running::tandem(network, sandbox, (&[LAB_CORE], 1), COLLECTOR)
+    RunningRouter::tandem(network, sandbox, (&[LAB_CORE], 1), COLLECTOR)
 }
 
-/// A rate counts only if the sessions' records were sent.
+/// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.
 fn check_export(sandbox: &Sandbox, sessions: u32) -> Result<()> {
     let observer = Observer::new(
         sandbox.program(),

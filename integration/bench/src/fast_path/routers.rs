@@ -8,40 +8,40 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, Xdp, place, start_node};
-use crate::peer::{check_programs, finish, program};
-use crate::replication::most_connections;
+use crate::forwarding::{LAB_CORE, NODE_CORE, Xdp, set_affinity, start_node};
+use crate::peer::{check_programs, program, run_to_completion};
+use crate::replication::max_connections;
 use lab::host::{Change, Host};
-use lab::link::JUMBO;
+use lab::link::JUMBO_MTU;
 use lab::observe::Observer;
-use lab::process::{Process, memory_of};
+use lab::process::{Process, resident_bytes};
 use lab::sandbox::Sandbox;
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{
     LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, net,
 };
 
-/// Who forwards.
+/// The router under test and its CPU placement.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Router {
-    /// Forwards on the core that packets come in on, and has another one for its own threads.
+    /// Tandem, forwarding on the receiving core, with another core for its own threads.
     Tandem,
-    /// The same, where the LAN's driver does not take its program.
+    /// Like `Tandem`, but with generic XDP on the LAN device.
     TandemGeneric,
-    /// Has one core for everything.
+    /// Tandem with all work on one core.
     TandemOnOneCore,
-    /// Has a session processor on each of two cores, and shares both.
+    /// Tandem with a session processor on each of two cores, both shared with other work.
     TandemOnTwoCores,
-    /// Has a core for its session processor, and shares the laboratory's for everything else.
-    TandemApart,
+    /// Tandem with a dedicated core for its session processor. Its other threads share the lab's core.
+    TandemDedicatedCore,
     /// Like `Tandem`, with native XDP and one gateway feature.
     Gateway(Feature),
     Linux,
-    /// Without translation.
+    /// Linux with connection tracking, but without NAT.
     Conntrack,
 }
 
-/// What the node does to each packet.
+/// The gateway feature that the node applies to each packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Feature {
     SourceNat,
@@ -79,7 +79,7 @@ impl Feature {
 impl Router {
     pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::Tandem | Self::TandemOnOneCore | Self::TandemApart => "Tandem",
+            Self::Tandem | Self::TandemOnOneCore | Self::TandemDedicatedCore => "Tandem",
             Self::TandemOnTwoCores => "Tandem, two processors",
             Self::Gateway(Feature::SourceNat) => "source NAT",
             Self::Gateway(Feature::Vlan) => "VLAN with source NAT",
@@ -100,24 +100,24 @@ impl From<Xdp> for Router {
     }
 }
 
-/// A rule that asks for the state makes the kernel keep it.
-const TRACKED: &str = "type filter hook forward priority filter
+/// An nftables rule that matches on connection state, which makes the kernel track connections.
+const CONNTRACK_RULE: &str = "type filter hook forward priority filter
         ct state invalid drop";
 
-/// The node's process and its operator; Linux needs none.
-pub(super) struct Running(Option<(Process, Observer)>);
+/// A started router: the node's process and a client to query it, or `None` for Linux.
+pub(super) struct RunningRouter(Option<(Process, Observer)>);
 
-/// Connections that the kernel may track beside the measured ones.
-const SPARE: u32 = 1_000;
+/// Conntrack entries reserved for connections other than the measured ones.
+const SPARE_CONNTRACK_ENTRIES: u32 = 1_000;
 
-/// More sessions are not listed.
-const LISTED: u32 = 100_000;
+/// Maximum number of sessions that the node lists in one reply.
+const MAX_LISTED_SESSIONS: u32 = 100_000;
 
-impl Running {
-    /// Makes `network`'s middle host a router that translates what comes from its LAN.
+impl RunningRouter {
+    /// Starts `router` on the middle host of `network`, to forward the traffic from its LAN.
     pub(super) fn start(
         router: Router,
-        network: &Single,
+        network: &SingleNodeNetwork,
         sandbox: &Sandbox,
     ) -> anyhow::Result<Self> {
         let node =
@@ -135,39 +135,40 @@ impl Running {
                 &feature.configuration(),
             ),
             Router::TandemGeneric => {
-                network.generator.apply(&[Change::Mtu("lan0", JUMBO)])?;
+                network.generator.apply(&[Change::Mtu("lan0", JUMBO_MTU)])?;
                 node(&[NODE_CORE], 1)
             }
             Router::TandemOnOneCore => node(&[LAB_CORE], 1),
             Router::TandemOnTwoCores => {
-                // Whoever has a program at its device needs as many queues as its peer sends by, so the sink comes first.
+                // A veth with an XDP program needs as many queues as its peer transmits on, so configure the sink
+                // first.
                 for (host, device) in [
                     (&network.sink, "wan0"),
                     (&network.node, "wan0"),
                     (&network.node, "lan0"),
                     (&network.generator, "lan0"),
                 ] {
-                    host.queues(device, 2)?;
+                    host.set_queues(device, 2)?;
                 }
                 node(&[LAB_CORE, NODE_CORE], 2)
             }
-            Router::TandemApart => node(&[LAB_CORE, NODE_CORE], 1),
+            Router::TandemDedicatedCore => node(&[LAB_CORE, NODE_CORE], 1),
             Router::Linux => linux(&format!(
                 "type nat hook postrouting priority srcnat
         oifname \"wan0\" snat to {WAN_ADDRESS}"
             )),
-            Router::Conntrack => linux(TRACKED),
+            Router::Conntrack => linux(CONNTRACK_RULE),
         }
     }
 
-    /// A node on these cores, with so many session processors and `more` lines of configuration.
+    /// Starts a Tandem node with the given cores and number of session processors, and `more` lines of configuration.
     pub(super) fn tandem(
-        network: &Single,
+        network: &SingleNodeNetwork,
         sandbox: &Sandbox,
-        place: (&[usize], usize),
+        placement: (&[usize], usize),
         more: &str,
     ) -> anyhow::Result<Self> {
-        let process = start_node(&network.node, sandbox, place, ("raw", "untagged"), more)?;
+        let process = start_node(&network.node, sandbox, placement, ("raw", "untagged"), more)?;
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
@@ -175,9 +176,9 @@ impl Running {
         ))))
     }
 
-    /// Bytes of the node.
+    /// The node's memory use, in bytes.
     pub(super) fn memory(&self) -> anyhow::Result<u64> {
-        memory_of(
+        resident_bytes(
             self.0
                 .as_ref()
                 .context("the Linux router has no process")?
@@ -186,15 +187,15 @@ impl Running {
         )
     }
 
-    /// One of the node's `show stats`.
-    pub(super) fn figure(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
+    /// Reads one of the node's metrics with `show stats`.
+    pub(super) fn metric(&self, family: &str, metric: &str) -> anyhow::Result<f64> {
         let (_, observer) = self.0.as_ref().context("the Linux router has no metrics")?;
         observer
-            .figure(family, metric)?
+            .metric(family, metric)?
             .with_context(|| format!("the node has no metric {metric}"))
     }
 
-    /// The sessions that the node has committed to its state group.
+    /// The number of sessions that the node has committed to its state group.
     pub(super) fn committed(&self) -> anyhow::Result<u64> {
         let (_, observer) = self
             .0
@@ -207,41 +208,42 @@ impl Running {
         count.context("the node does not report its committed sessions")
     }
 
-    /// An error if the process has ended.
+    /// Fails if the node's process has exited.
     pub(super) fn check(&mut self) -> anyhow::Result<()> {
         if let Some((node, _)) = &mut self.0 {
-            let ended = node.ended()?;
-            ensure!(ended.is_none(), "the node exited: {}", node.last_words(20));
+            let ended = node.try_wait()?;
+            ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
         }
         Ok(())
     }
 
-    /// Gives the node's session processor a core of its own, and all its other threads the laboratory's.
-    pub(super) fn part(&self) -> anyhow::Result<()> {
+    /// Pins the node's session processor to its own core, and all its other threads to the lab's core.
+    pub(super) fn isolate_processor(&self) -> anyhow::Result<()> {
         let Some((node, _)) = &self.0 else {
             return Ok(());
         };
-        let mut parted = false;
+        let mut has_processor = false;
         for thread in std::fs::read_dir(format!("/proc/{}/task", node.id()))? {
             let thread = thread?;
-            // One that has ended in between needs no core.
+            // Skip a thread that has exited meanwhile.
             let Ok(name) = std::fs::read_to_string(thread.path().join("comm")) else {
                 continue;
             };
             let is_processor = name.starts_with("SessionProc");
             let core = if is_processor { NODE_CORE } else { LAB_CORE };
             let id = thread.file_name().to_string_lossy().parse()?;
-            place(Pid::from_raw(id), &[core])?;
-            parted |= is_processor;
+            set_affinity(Pid::from_raw(id), &[core])?;
+            has_processor |= is_processor;
         }
-        ensure!(parted, "the node has no session processor");
+        ensure!(has_processor, "the node has no session processor");
         Ok(())
     }
 
-    /// By how many packets the node's sessions differ from the `taken` ones that have left it; `None` of Linux, and where
-    /// there are too many sessions to list.
+    /// The difference between the sessions' packet counters and the `taken` packets received. Returns `None` for Linux,
+    /// or if there are too many sessions to list.
     pub(super) fn miscounted(&self, taken: u64, sessions: u32) -> anyhow::Result<Option<u64>> {
-        let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= LISTED) else {
+        let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS)
+        else {
             return Ok(None);
         };
         let reply = observer.show("sessions --rows all")?;
@@ -254,33 +256,37 @@ impl Running {
     }
 }
 
-/// Whether Linux can be measured with so many sessions.
+/// Fails unless the kernel can track `sessions` connections.
 pub(super) fn check_linux(sessions: u32) -> anyhow::Result<()> {
-    let room = room_in_linux()?;
-    ensure!(sessions <= room, "{}", too_many(sessions, room));
+    let capacity = conntrack_capacity()?;
+    ensure!(
+        sessions <= capacity,
+        "{}",
+        conntrack_limit_hint(sessions, capacity)
+    );
     Ok(())
 }
 
-/// With how many it can. The limit is the whole machine's, and not a laboratory's to change.
-pub(super) fn room_in_linux() -> anyhow::Result<u32> {
+/// The number of sessions that the kernel can track. The limit is machine-wide, so the lab does not change it.
+pub(super) fn conntrack_capacity() -> anyhow::Result<u32> {
     check_programs(&[("nft", "nftables")])?;
-    let most = u32::try_from(most_connections()?).unwrap_or(u32::MAX);
-    Ok(most.saturating_sub(SPARE))
+    let most = u32::try_from(max_connections()?).unwrap_or(u32::MAX);
+    Ok(most.saturating_sub(SPARE_CONNTRACK_ENTRIES))
 }
 
-/// What to do about more `sessions` than there is `room` for.
-pub(super) fn too_many(sessions: u32, room: u32) -> String {
+/// The message that explains how to raise the conntrack limit from `capacity` to `sessions`.
+pub(super) fn conntrack_limit_hint(sessions: u32, capacity: u32) -> String {
     format!(
-        "this kernel can track only {room} sessions: as root on the host, write {} to \
+        "this kernel can track only {capacity} sessions: as root on the host, write {} to \
          /proc/sys/net/netfilter/nf_conntrack_max and 1048576 to \
          /sys/module/nf_conntrack/parameters/hashsize",
-        sessions + SPARE
+        sessions + SPARE_CONNTRACK_ENTRIES
     )
 }
 
 fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> {
     for device in ["lan0", "wan0"] {
-        host.set(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
+        host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
     }
     host.apply(&[
         Change::Address("lan0", net(LAN_GATEWAY, 24)),
@@ -288,17 +294,17 @@ fn configure_linux(host: &Host, home: &Path, rules: &str) -> anyhow::Result<()> 
         Change::Address("lan0", net(LAN_GATEWAY_V6, 64)),
         Change::Address("wan0", net(WAN_ADDRESS_V6, 64)),
     ])?;
-    host.forward()?;
-    // What is redirected to it would vanish otherwise.
-    host.receive_in_batches("lan0")?;
+    host.enable_forwarding()?;
+    // Otherwise, frames that XDP redirects to this device would be dropped.
+    host.enable_gro("lan0")?;
     let file = home.join("rules.nft");
     let table = format!(
         "table ip lab {{\n    chain lab {{\n        {rules}\n    }}\n}}\n\
-         table ip6 lab {{\n    chain lab {{\n        {TRACKED}\n    }}\n}}\n"
+         table ip6 lab {{\n    chain lab {{\n        {CONNTRACK_RULE}\n    }}\n}}\n"
     );
     std::fs::write(&file, table)?;
     let mut command = Command::new(program("nft")?);
     command.arg("-f").arg(&file);
-    finish(host, "nft", command, &[], home)?;
+    run_to_completion(host, "nft", command, &[], home)?;
     Ok(())
 }

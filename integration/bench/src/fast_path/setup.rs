@@ -14,22 +14,22 @@ use serde_json::{Value, json};
 use super::Measurement;
 use super::conntrackd::{self, Conntrackd};
 use super::delay::{self, Delays};
-use super::first_packets::Opening;
+use super::first_packets::SetupRig;
 use super::routers::{Router, check_linux};
 use crate::forwarding::check_cores;
-use crate::report::{Case, Layout, object, verdict};
-use lab::failure::Audience;
+use crate::report::{BenchCase, Layout, json_report, print_verdicts};
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 
-/// What two session processors open, by what one does.
-const TWO: f64 = 1.7;
-/// The target for one core, relative to conntrackd.
-const ONE: f64 = 1.5;
-/// Of 99 first packets in 100, at four fifths of what the node can open.
-const WAIT: Duration = Duration::from_millis(1);
+/// The target setup rate of two session processors, relative to one.
+const TWO_PROCESSOR_TARGET: f64 = 1.7;
+/// The target setup rate on one core, relative to conntrackd.
+const ONE_CORE_TARGET: f64 = 1.5;
+/// The target for the 99th percentile of first-packet latency, at 80 % of the maximum setup rate.
+const P99_LATENCY_TARGET: Duration = Duration::from_millis(1);
 
-/// Benchmark options.
+/// Options of `tandem lab bench session-setup`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 every target was met   1 a target was missed
@@ -54,9 +54,11 @@ pub struct SessionSetupArgs {
     pub json: bool,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
 fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
@@ -74,28 +76,31 @@ fn perform(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     args.table.print(table(&rounds));
     let p99 = |round: &Round| round.delays.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
-        beside_the_kernel(
-            middle(&rounds, |it| it.conntrackd / it.committed)?,
+        one_core_case(
+            median_round(&rounds, |it| it.conntrackd / it.committed)?,
             args.sessions,
         ),
-        with_a_second(middle(&rounds, |it| it.one / it.two)?, args.sessions),
-        waiting(middle(&rounds, p99)?.delays),
+        two_processor_case(median_round(&rounds, |it| it.one / it.two)?, args.sessions),
+        latency_case(median_round(&rounds, p99)?.delays),
     ];
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
         let none = Value::Null;
-        println!("{}", object("session-setup", "sessions/s", &cases, &none));
+        println!(
+            "{}",
+            json_report("session-setup", "sessions/s", &cases, &none)
+        );
     }
     Ok(passed)
 }
 
-/// Everything once; sessions a second.
+/// One measurement of every variant. Rates are in sessions per second.
 #[derive(Clone, Copy, Debug)]
 struct Round {
     delays: Delays,
     kernel: f64,
     conntrackd: f64,
-    /// Like `one`, including the time to commit the sessions.
+    /// Tandem's rate on one core, including the time to commit the sessions.
     committed: f64,
     one: f64,
     two: f64,
@@ -104,9 +109,9 @@ struct Round {
 impl Round {
     fn measure(sessions: u32, clock: Clock, sandbox: &Sandbox) -> anyhow::Result<Self> {
         let rate =
-            |router, cores| Opening::start(router, clock, sandbox)?.rate(sessions, cores, clock);
+            |router, cores| SetupRig::start(router, clock, sandbox)?.rate(sessions, cores, clock);
         let conntrackd = {
-            let mut linux = Opening::start(Router::Linux, clock, sandbox)?;
+            let mut linux = SetupRig::start(Router::Linux, clock, sandbox)?;
             let daemons = Conntrackd::start(
                 &linux.network.node,
                 &Measurement {
@@ -119,7 +124,7 @@ impl Round {
                 .replicated_rate(sessions, clock, |_| daemons.replicated())?
                 .1
         };
-        let (one, committed) = Opening::start(Router::TandemOnOneCore, clock, sandbox)?
+        let (one, committed) = SetupRig::start(Router::TandemOnOneCore, clock, sandbox)?
             .replicated_rate(sessions, clock, |it| it.running.committed())?;
         Ok(Self {
             delays: delay::measure(clock, sandbox)?,
@@ -132,8 +137,8 @@ impl Round {
     }
 }
 
-/// The round whose `cost` is the median; of two the worse one.
-fn middle(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Result<Round> {
+/// The round with the median `cost`. For an even number of rounds, the worse of the middle two.
+fn median_round(rounds: &[Round], cost: impl Fn(&Round) -> f64) -> anyhow::Result<Round> {
     let mut rounds = rounds.to_vec();
     rounds.sort_by(|one, other| cost(one).total_cmp(&cost(other)));
     rounds
@@ -166,18 +171,18 @@ fn table(rounds: &[Round]) -> Table {
         table.add_row(
             rates
                 .into_iter()
-                .chain([text(round.delays.p99.map(millis))]),
+                .chain([format_ms(round.delays.p99.map(millis))]),
         );
     }
     table
 }
 
-fn beside_the_kernel(round: Round, sessions: u32) -> Case {
-    let mut case = crate::report::at_least(
+fn one_core_case(round: Round, sessions: u32) -> BenchCase {
+    let mut case = crate::report::ratio_case(
         "new sessions on one core",
         &[round.committed],
         (conntrackd::NAME, &[round.conntrackd]),
-        ONE,
+        ONE_CORE_TARGET,
     );
     case.bar = format!(
         "{}, {:.2} x bare conntrack",
@@ -188,23 +193,23 @@ fn beside_the_kernel(round: Round, sessions: u32) -> Case {
     case
 }
 
-fn with_a_second(Round { one, two, .. }: Round, sessions: u32) -> Case {
+fn two_processor_case(Round { one, two, .. }: Round, sessions: u32) -> BenchCase {
     let ratio = two / one;
-    Case {
+    BenchCase {
         name: "two session processors on two cores".to_owned(),
         ours: Some(two),
         peer: Some(one),
         peer_name: "Tandem, one processor on one core".to_owned(),
         ratio: Some(ratio),
-        bar: format!("{ratio:.2} x as many as one opens (target {TWO})"),
-        pass: Some(ratio >= TWO),
+        bar: format!("{ratio:.2} x as many as one opens (target {TWO_PROCESSOR_TARGET})"),
+        pass: Some(ratio >= TWO_PROCESSOR_TARGET),
         details: json!({ "sessions": sessions }),
     }
 }
 
-fn waiting(delays: Delays) -> Case {
+fn latency_case(delays: Delays) -> BenchCase {
     let Delays {
-        most,
+        max_rate,
         sent,
         lost,
         median,
@@ -212,20 +217,20 @@ fn waiting(delays: Delays) -> Case {
         worst,
     } = delays;
     let [median, p99] = [median, p99].map(|time| time.map(millis));
-    Case {
-        name: format!("first packets at four fifths of {most:.0}/s"),
-        ours: Some(most),
+    BenchCase {
+        name: format!("first packets at four fifths of {max_rate:.0}/s"),
+        ours: Some(max_rate),
         peer: None,
         peer_name: "none".to_owned(),
         ratio: None,
         bar: format!(
             "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {lost} of {sent} lost",
-            text(median),
-            text(p99),
-            millis(WAIT),
+            format_ms(median),
+            format_ms(p99),
+            millis(P99_LATENCY_TARGET),
             millis(worst)
         ),
-        pass: Some(p99.is_some_and(|p99| p99 < millis(WAIT))),
+        pass: Some(p99.is_some_and(|p99| p99 < millis(P99_LATENCY_TARGET))),
         details: json!({
             "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": sent, "lost": lost,
         }),
@@ -236,6 +241,6 @@ fn millis(time: Duration) -> f64 {
     1e3 * time.as_secs_f64()
 }
 
-fn text(time_ms: Option<f64>) -> String {
+fn format_ms(time_ms: Option<f64>) -> String {
     time_ms.map_or("never".to_owned(), |time| format!("{time:.2} ms"))
 }

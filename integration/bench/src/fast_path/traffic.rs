@@ -16,34 +16,35 @@ use aya::programs::xdp::XdpMode;
 use aya::{Ebpf, include_bytes_aligned};
 use runtime::Clock;
 
-use super::datagram::{Ends, inside, octets};
+use super::datagram::{Endpoints, inside_endpoint, octets};
 use lab::host::Host;
-use lab::sys::{BATCH, FrameSender};
+use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
 static OBJECT: &[u8] = include_bytes_aligned!("../../bpf/carousel.o");
 
-/// Between two batches of those who keep a pace.
-const PAUSE: Duration = Duration::from_micros(200);
+/// The sleep between two batches when sending at a fixed rate.
+const PACING_SLEEP: Duration = Duration::from_micros(200);
 
-/// Sends frames of many sessions, one after another.
-pub(crate) struct Offer {
-    pub(super) ends: Ends,
+/// Sends prebuilt frames of many sessions in round-robin order.
+pub(crate) struct FrameSource {
+    pub(super) ends: Endpoints,
     link: FrameSender,
     frames: Vec<Vec<u8>>,
     next: usize,
 }
 
-impl Offer {
-    /// Frames that leave `host` by `lan0`, of these `lengths` in turn, without their check sequence.
+impl FrameSource {
+    /// Builds frames for `sessions` sessions, to be sent on `lan0` of `host`. They cycle through `lengths`, which
+    /// exclude the FCS.
     pub(crate) fn new(
         host: &Host,
-        ends: Ends,
+        ends: Endpoints,
         sessions: u32,
         lengths: &[usize],
     ) -> anyhow::Result<Self> {
         ends.check(lengths)?;
-        // Whole batches, however few sessions there are.
-        let count = sessions.next_multiple_of(u32::try_from(BATCH)?);
+        // Round up to whole batches, however few sessions there are.
+        let count = sessions.next_multiple_of(u32::try_from(MAX_SEND_BATCH)?);
         let lengths = lengths.iter().cycle();
         let frame =
             |(number, length): (u32, &usize)| ends.datagram(number % sessions).frame(*length);
@@ -55,10 +56,10 @@ impl Offer {
         })
     }
 
-    /// The same, with all sessions of one client's port behind each other: a router may have a use for its translated
-    /// port in between.
-    pub(crate) fn port_after_port(mut self, sessions: u32) -> Self {
-        let numbers = (0..).map(|number| inside(number % sessions));
+    /// Reorders the frames so that the sessions of one client port are consecutive. Otherwise, a router may reuse the
+    /// translated port in between.
+    pub(crate) fn grouped_by_source_port(mut self, sessions: u32) -> Self {
+        let numbers = (0..).map(|number| inside_endpoint(number % sessions));
         let mut frames: Vec<_> = numbers.zip(self.frames).collect();
         frames.sort_by_key(|(inside, _)| *inside);
         self.frames = frames.into_iter().map(|(_, frame)| frame).collect();
@@ -75,38 +76,38 @@ impl Offer {
         }
     }
 
-    /// From now on frames leave by that device.
-    pub(crate) fn leave_by(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
+    /// Sends all later frames on `device` of `host`.
+    pub(crate) fn set_device(&mut self, host: &Host, device: &str) -> anyhow::Result<()> {
         self.link = sender(host, device)?;
         Ok(())
     }
 
-    /// Sends the next frames; how many.
+    /// Sends the next batch, and returns the number of frames sent.
     pub(crate) fn send(&mut self) -> anyhow::Result<usize> {
-        let batch = self.frames.get(self.next..self.next + BATCH);
-        // A full queue is what is being looked for; the frames are simply not offered.
+        let batch = self.frames.get(self.next..self.next + MAX_SEND_BATCH);
+        // A full queue is expected under overload; the frames are skipped.
         let sent = self.link.send(batch.context("frames come in batches")?);
         let sent = sent.unwrap_or(0);
-        self.next += BATCH;
+        self.next += MAX_SEND_BATCH;
         if self.next >= self.frames.len() {
             self.next = 0;
         }
         Ok(sent)
     }
 
-    /// Sends `packets` frames, at most `pace` of them a second.
+    /// Sends `packets` frames, at most `rate` per second.
     pub(crate) fn send_paced(
         &mut self,
         packets: u32,
-        pace: f64,
+        rate: f64,
         clock: Clock,
     ) -> anyhow::Result<()> {
-        let begun = clock.now();
+        let started = clock.now();
         let mut sent = 0_u32;
         while sent < packets {
-            let passed = (clock.now() - begun).as_secs_f64();
-            if f64::from(sent) > passed * pace {
-                std::thread::sleep(PAUSE);
+            let passed = (clock.now() - started).as_secs_f64();
+            if f64::from(sent) > passed * rate {
+                std::thread::sleep(PACING_SLEEP);
             } else {
                 sent += u32::try_from(self.send()?)?;
             }
@@ -115,37 +116,37 @@ impl Offer {
     }
 }
 
-/// A socket that sends by `device` of `host`.
+/// Opens a socket that sends on `device` of `host`.
 pub(super) fn sender(host: &Host, device: &str) -> anyhow::Result<FrameSender> {
     let sender = host.run(|| FrameSender::open(device))?;
     sender.context("the generator has no packet socket")
 }
 
-/// Of so many datagrams that end at the carousel its host gets one.
-const SAMPLE: u32 = 4_096;
+/// One in this many of the datagrams that end at the XDP program is passed up to its host.
+const SAMPLE_EVERY: u32 = 4_096;
 
-/// `struct orders` of the program.
-const ORDERS: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
-type Orders = [u8; ORDERS];
+/// Size of the XDP program's parameters, `struct orders`.
+const PARAMETERS_BYTES: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
+type Parameters = [u8; PARAMETERS_BYTES];
 
-/// The program at the end of the traffic (`bpf/carousel.c`): counts the datagrams that arrive at a device, and throws
-/// them away or starts them anew.
-pub(crate) struct Carousel {
+/// The XDP program at the sink (`bpf/carousel.c`). It counts the arriving datagrams, and drops them or reinjects them
+/// at the generator.
+pub(crate) struct Recirculator {
     /// The VLAN of reinjected frames, or 0 for no tag.
     pub(super) vlan: u16,
-    orders: Array<MapData, Orders>,
+    parameters: Array<MapData, Parameters>,
     tallies: PerCpuArray<MapData, [u64; 2]>,
-    /// Attached as long as it lives.
+    /// Keeps the program attached until it is dropped.
     _program: Ebpf,
 }
 
-impl Carousel {
-    /// At `device` of `sink`; what starts anew leaves `generator` by `lan0`.
+impl Recirculator {
+    /// Attaches the program to `device` of `sink`. Reinjected frames are sent on `lan0` of `generator`.
     pub(crate) fn start(sink: &Host, device: &str, generator: &Host) -> anyhow::Result<Self> {
         let mut ebpf =
             Ebpf::load(OBJECT).context("cannot load the sink's XDP program: run as root")?;
         let map = |ebpf: &mut Ebpf, name| ebpf.take_map(name).context("no such map");
-        let orders = Array::try_from(map(&mut ebpf, "orders")?)?;
+        let parameters = Array::try_from(map(&mut ebpf, "orders")?)?;
         let tallies = PerCpuArray::try_from(map(&mut ebpf, "tallies")?)?;
         let mut start = DevMap::try_from(map(&mut ebpf, "start")?)?;
         generator.run(|| -> anyhow::Result<()> {
@@ -157,59 +158,64 @@ impl Carousel {
         program.load()?;
         sink.run(|| program.attach(device, XdpMode::Driver))??;
         let mut carousel = Self {
-            orders,
+            parameters,
             tallies,
             vlan: 0,
             _program: ebpf,
         };
-        carousel.rest()?;
+        carousel.stop_recirculating()?;
         Ok(carousel)
     }
 
-    /// Datagrams so far, on each core.
+    /// The number of datagrams received so far, per core.
     pub(super) fn count(&self) -> anyhow::Result<Vec<u64>> {
         let tallies = self.tallies.get(&0, 0)?;
         Ok(tallies.iter().map(|[taken, _round]| *taken).collect())
     }
 
-    /// Datagrams so far.
+    /// The total number of datagrams received so far.
     pub(super) fn total(&self) -> anyhow::Result<u64> {
         Ok(self.count()?.iter().sum())
     }
 
-    /// From now on what arrives starts anew as a datagram of the next of so many sessions between `ends`, of which each of
-    /// so many `cores` has its own.
-    pub(super) fn turn(&mut self, ends: &Ends, sessions: u32, cores: u32) -> anyhow::Result<()> {
+    /// Starts reinjecting each arriving datagram as one of the next of `sessions` sessions between `ends`. Each of
+    /// `cores` cores has its own share of the sessions.
+    pub(super) fn recirculate(
+        &mut self,
+        ends: &Endpoints,
+        sessions: u32,
+        cores: u32,
+    ) -> anyhow::Result<()> {
         let parts = [
             &sessions.to_ne_bytes()[..],
             &cores.to_ne_bytes(),
-            &SAMPLE.to_ne_bytes(),
+            &SAMPLE_EVERY.to_ne_bytes(),
             &octets(ends.client),
             &octets(ends.server),
             &ends.router_mac.0,
             &ends.client_mac.0,
             &u32::from(self.vlan).to_ne_bytes(),
         ];
-        self.order(&parts.concat())
+        self.set_parameters(&parts.concat())
     }
 
-    /// From now on what arrives ends here.
-    pub(super) fn rest(&mut self) -> anyhow::Result<()> {
-        self.sample(SAMPLE)
+    /// Stops reinjecting, so that arriving datagrams are counted and dropped.
+    pub(super) fn stop_recirculating(&mut self) -> anyhow::Result<()> {
+        self.sample(SAMPLE_EVERY)
     }
 
-    /// The same, and the sink's host gets one of `every` datagrams.
+    /// Stops reinjecting, and passes one in `every` datagrams up to the sink's host.
     pub(super) fn sample(&mut self, every: u32) -> anyhow::Result<()> {
-        self.order([0, 0, every].map(u32::to_ne_bytes).as_flattened())
+        self.set_parameters([0, 0, every].map(u32::to_ne_bytes).as_flattened())
     }
 
-    /// Orders that begin so; the rest is zero.
-    fn order(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        let mut orders = [0; ORDERS];
-        let first = orders
+    /// Sets the program's parameters to `bytes`, padded with zeros.
+    fn set_parameters(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+        let mut parameters = [0; PARAMETERS_BYTES];
+        let first = parameters
             .get_mut(..bytes.len())
             .context("the generator parameters have an unexpected size")?;
         first.copy_from_slice(bytes);
-        Ok(self.orders.set(0, orders, 0)?)
+        Ok(self.parameters.set(0, parameters, 0)?)
     }
 }

@@ -15,13 +15,13 @@ use ipnet::IpNet;
 use runtime::Clock;
 use serde_json::json;
 
-use super::report::{self, Case, Layout, case, object};
-use lab::failure::Audience;
+use super::report::{self, BenchCase, Layout, case, json_report};
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use pair::Figures;
+use pair::FibResults;
 
-/// Benchmark options.
+/// Options of `tandem lab bench fib`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "The benchmark acts as zebra: FRR is not needed, and its time for a full table is not included.
@@ -34,10 +34,10 @@ Examples:
   tandem lab bench fib --ipv4 100000 --ipv6 20000 --storm 10 --json"
 )]
 pub struct FibArgs {
-    /// IPv4 routes.
+    /// Number of IPv4 routes.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1_000..=2_000_000))]
     pub ipv4: u32,
-    /// IPv6 routes.
+    /// Number of IPv6 routes.
     #[arg(long, value_name = "N", default_value_t = 200_000, value_parser = clap::value_parser!(u32).range(..=1_000_000))]
     pub ipv6: u32,
     /// Seconds for which routes flap.
@@ -51,9 +51,11 @@ pub struct FibArgs {
     pub json: bool,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &FibArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| compare(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        compare(args, sandbox)
+    })
 }
 
 fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
@@ -63,12 +65,12 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let prefixes = table::prefixes(args.ipv4 as usize, args.ipv6 as usize);
     let lookups = standalone::lookups(&prefixes, clock)?;
     progress.step("starting the witness and both nodes");
-    let figures = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
-    // Last: the kernel frees them later, on the cores of whatever runs then.
+    let results = pair::measure((args, &prefixes), sandbox, clock, &progress)?;
+    // Do this last: the kernel frees the routes later, on the cores of whatever runs then.
     progress.step("loading the table into the kernel");
     let kernel = standalone::kernel_load(&prefixes, clock)?;
     progress.end();
-    let cases = cases(&figures, lookups, kernel.as_secs_f64());
+    let cases = cases(&results, lookups, kernel.as_secs_f64());
     let mut table = Table::new();
     table.set_header(["", "Tandem", "baseline", ""]);
     for case in &cases {
@@ -77,7 +79,7 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         table.add_row([case.name.clone(), ours, peer, case.peer_name.clone()]);
     }
     args.table.print(table);
-    let ([active, standby], [middle, end]) = (figures.memory_mib, figures.storm_memory_mib);
+    let ([active, standby], [middle, end]) = (results.memory_mib, results.storm_memory_mib);
     println!(
         "memory for {} routes: {active} MiB on the active node, {standby} MiB on the standby",
         prefixes.len()
@@ -85,17 +87,17 @@ fn compare(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     println!(
         "the storm: both nodes had {middle} MiB at its middle and {end} MiB at its end, and exactly the table afterwards"
     );
-    let passed = report::verdict(&cases);
+    let passed = report::print_verdicts(&cases);
     if args.json {
         println!(
             "{}",
-            object("fib", "as each case says", &cases, &json!(figures))
+            json_report("fib", "as each case says", &cases, &json!(results))
         );
     }
     Ok(passed)
 }
 
-fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Case> {
+fn cases(results: &FibResults, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<BenchCase> {
     let lookups = |name, (ours, theirs): (f64, f64)| {
         case(
             name,
@@ -104,16 +106,16 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
             ("20 or more", ours >= 20e6),
         )
     };
-    let Figures {
+    let FibResults {
         loaded_s,
         copied_s,
         updates_per_s,
         calm_p99_ms,
         storm_p99_ms,
         ..
-    } = *figures;
-    let lost = u32::try_from(figures.lost_in_load + figures.lost_in_storm).unwrap_or(u32::MAX);
-    let [middle, end] = figures.storm_memory_mib;
+    } = *results;
+    let lost = u32::try_from(results.lost_in_load + results.lost_in_storm).unwrap_or(u32::MAX);
+    let [middle, end] = results.storm_memory_mib;
     let is_calm = storm_p99_ms <= 2.0 * calm_p99_ms && end * 100 <= middle * 105;
     vec![
         case(
@@ -136,12 +138,12 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
         ),
         lookups("IPv4 lookups, M/s", v4),
         lookups("IPv6 lookups, M/s", v6),
-        // A sender that keeps the pace ends a little after its last flap.
+        // Allow 1 %, because a sender that keeps to the rate finishes slightly after its last flap.
         case(
             "changes in the storm, k/s",
-            figures.storm_per_s / 1e3,
+            results.storm_per_s / 1e3,
             None,
-            ("all 200 are taken", figures.storm_per_s >= 198e3),
+            ("all 200 are taken", results.storm_per_s >= 198e3),
         ),
         case("probes lost", lost.into(), None, ("none", lost == 0)),
         case(
@@ -156,7 +158,7 @@ fn cases(figures: &Figures, [v4, v6]: [(f64, f64); 2], kernel_s: f64) -> Vec<Cas
     ]
 }
 
-/// A neighbour on the laboratory's WAN, of the family of `prefix`.
+/// The address of `host` on the lab's WAN, in the family of `prefix`.
 fn gateway(prefix: IpNet, host: u8) -> IpAddr {
     match prefix {
         IpNet::V4(_) => [203, 0, 113, host].into(),

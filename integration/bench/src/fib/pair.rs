@@ -23,34 +23,34 @@ use lab::topology::{PairWitness, Side, SiteOptions, files};
 use lab::traffic::{EchoServer, UdpProbe, unix_nanos};
 use lab::zebra::{Zebra, frames, route, without_frr};
 
-const ECHO: u16 = 7;
-/// Between two questions to a node; each is a process.
-const LOOK: Duration = Duration::from_millis(100);
-/// For a table to arrive.
+const ECHO_PORT: u16 = 7;
+/// Interval between two queries of a node. Each query starts a process.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time allowed for a node to install the whole table.
 const TIMEOUT: Duration = Duration::from_mins(2);
-/// Routes that flap, and half of the time from one flap to the next.
-const FLAPPING: usize = 10_000;
-const HALF_A_FLAP: Duration = Duration::from_millis(50);
-/// How long the probe is watched without a storm.
-const CALM: Duration = Duration::from_secs(10);
+/// Number of routes that flap. `FLAP_HALF_PERIOD` is the time between a withdrawal and the next announcement.
+const FLAPPING_ROUTES: usize = 10_000;
+const FLAP_HALF_PERIOD: Duration = Duration::from_millis(50);
+/// How long the probe's baseline latency is measured, without route flaps.
+const BASELINE_TIME: Duration = Duration::from_secs(10);
 
-/// The figures.
+/// The results of the FIB measurements on a pair.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct Figures {
-    /// Until the active node forwards by all routes, and the standby would.
+pub(super) struct FibResults {
+    /// Time until the active node has installed all routes. `copied_s` is the same for the standby.
     pub(super) loaded_s: f64,
     pub(super) copied_s: f64,
-    /// What either has more than before.
+    /// The memory growth of the active node and of the standby.
     pub(super) memory_mib: [u64; 2],
     pub(super) lost_in_load: u64,
-    /// When all routes get another next hop.
+    /// The route update rate when every route gets a new next hop.
     pub(super) updates_per_s: f64,
-    /// Withdrawals and announcements that the storm was made of.
+    /// The rate of withdrawals and announcements during the flap storm.
     pub(super) storm_per_s: f64,
     pub(super) calm_p99_ms: f64,
     pub(super) storm_p99_ms: f64,
     pub(super) lost_in_storm: u64,
-    /// Of both nodes, at the middle of the storm and at its end.
+    /// The total memory use of both nodes, at the middle and at the end of the storm.
     pub(super) storm_memory_mib: [u64; 2],
 }
 
@@ -68,44 +68,44 @@ pub(super) fn measure(
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> Result<Figures> {
-    let mut stage = start(sandbox, clock)?;
-    let active = stage.wait_until_ready(progress)?;
-    let network = stage.cluster.network();
-    network.take_redirected()?;
-    let _server = EchoServer::start(&network.server, ECHO)?;
+) -> Result<FibResults> {
+    let mut testbed = start(sandbox, clock)?;
+    let active = testbed.wait_until_ready(progress)?;
+    let network = testbed.cluster.network();
+    network.enable_xdp_redirect()?;
+    let _server = EchoServer::start(&network.server, ECHO_PORT)?;
     let mut run = Run {
         probe: UdpProbe::start(
             &network.client,
-            (SERVER, ECHO).into(),
+            (SERVER, ECHO_PORT).into(),
             Duration::from_millis(1),
         )?,
-        zebra: Zebra::connect(stage.cluster.process_id(Member::Node(active))?)?,
-        cluster: stage.cluster,
+        zebra: Zebra::connect(testbed.cluster.process_id(Member::Node(active))?)?,
+        cluster: testbed.cluster,
         active,
         clock,
         progress,
     };
-    let mut figures = Figures::default();
+    let mut results = FibResults::default();
     let before = run.memory()?;
     progress.step("loading the table over FPM");
     let ([loaded, copied], lost) = run.load(prefixes, 11)?;
-    (figures.loaded_s, figures.copied_s) = (loaded.as_secs_f64(), copied.as_secs_f64());
+    (results.loaded_s, results.copied_s) = (loaded.as_secs_f64(), copied.as_secs_f64());
     let ([active, standby], [was_active, was_standby]) = (run.memory()?, before);
-    figures.memory_mib = [
+    results.memory_mib = [
         active.saturating_sub(was_active),
         standby.saturating_sub(was_standby),
     ];
     progress.step("changing the next hop of every route");
     let ([changed, _], lost_again) = run.load(prefixes, 12)?;
-    figures.updates_per_s = per_second(prefixes.len(), changed);
-    figures.lost_in_load = lost + lost_again;
-    run.storm(prefixes, Duration::from_secs(args.storm), &mut figures)?;
-    Ok(figures)
+    results.updates_per_s = per_second(prefixes.len(), changed);
+    results.lost_in_load = lost + lost_again;
+    run.storm(prefixes, Duration::from_secs(args.storm), &mut results)?;
+    Ok(results)
 }
 
 fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
-    // It is not about failover, and both cores will be busy.
+    // Use a long advertisement interval: failover is not measured, and both cores will be busy.
     let options = SiteOptions {
         advertisement_ms: 200,
         ..SiteOptions::default()
@@ -134,50 +134,63 @@ fn start(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
 }
 
 impl Run<'_> {
-    /// Gives all routes the next hop `host`. Gives when each node had them, and how many probes were lost.
+    /// Announces all routes with the next hop `host`. Returns the time until each node had them, and the number of lost
+    /// probes.
     fn load(&mut self, prefixes: &[IpNet], host: u8) -> Result<([Duration; 2], u64)> {
-        let (frames, checksum) = (self.announcing(prefixes, host), checksum(prefixes, host));
-        let (begun, from) = (self.clock.now(), unix_nanos());
+        let (frames, checksum) = (
+            self.announcement_frames(prefixes, host),
+            checksum(prefixes, host),
+        );
+        let (started, from) = (self.clock.now(), unix_nanos());
         self.zebra.stream.write_all(&frames)?;
-        let times = self.arrival(&checksum, begun)?;
-        Ok((times, self.watched(from).1))
+        let times = self.wait_for_routes(&checksum, started)?;
+        Ok((times, self.probe_stats(from).1))
     }
 
-    fn storm(&mut self, prefixes: &[IpNet], time: Duration, figures: &mut Figures) -> Result<()> {
+    fn storm(
+        &mut self,
+        prefixes: &[IpNet],
+        time: Duration,
+        results: &mut FibResults,
+    ) -> Result<()> {
         self.progress.step("probing without route flaps");
         let from = unix_nanos();
-        std::thread::sleep(CALM);
-        figures.calm_p99_ms = self.watched(from).0;
+        std::thread::sleep(BASELINE_TIME);
+        results.calm_p99_ms = self.probe_stats(from).0;
         self.progress
             .step("ten thousand routes flap ten times a second");
-        let flapping = prefixes.iter().step_by((prefixes.len() / FLAPPING).max(1));
-        let flapping: Vec<_> = flapping.take(FLAPPING).copied().collect();
+        let flapping = prefixes
+            .iter()
+            .step_by((prefixes.len() / FLAPPING_ROUTES).max(1));
+        let flapping: Vec<_> = flapping.take(FLAPPING_ROUTES).copied().collect();
         let gone = frames(flapping.iter().copied().map(Message::Withdrawal));
-        let halves = [gone, self.announcing(&flapping, 12)];
-        let (begun, from, mut count) = (self.clock.now(), unix_nanos(), 0);
-        for (part, memory) in (1..).zip(&mut figures.storm_memory_mib) {
-            while self.clock.now() < begun + time * part / 2 {
+        let halves = [gone, self.announcement_frames(&flapping, 12)];
+        let (started, from, mut count) = (self.clock.now(), unix_nanos(), 0);
+        for (part, memory) in (1..).zip(&mut results.storm_memory_mib) {
+            while self.clock.now() < started + time * part / 2 {
                 for half in &halves {
                     self.zebra.stream.write_all(half)?;
                     count += 1;
-                    std::thread::sleep(self.clock.until(begun + HALF_A_FLAP * count));
+                    std::thread::sleep(self.clock.until(started + FLAP_HALF_PERIOD * count));
                 }
             }
             *memory = self.memory()?.iter().sum();
         }
-        figures.storm_per_s = per_second(flapping.len(), (self.clock.now() - begun) / count.max(1));
-        (figures.storm_p99_ms, figures.lost_in_storm) = self.watched(from);
-        self.arrival(&checksum(prefixes, 12), self.clock.now())
+        results.storm_per_s =
+            per_second(flapping.len(), (self.clock.now() - started) / count.max(1));
+        (results.storm_p99_ms, results.lost_in_storm) = self.probe_stats(from);
+        self.wait_for_routes(&checksum(prefixes, 12), self.clock.now())
             .map(drop)
     }
 
-    fn announcing(&self, prefixes: &[IpNet], host: u8) -> Vec<u8> {
+    fn announcement_frames(&self, prefixes: &[IpNet], host: u8) -> Vec<u8> {
         let prefixes = prefixes.iter();
         frames(prefixes.map(|prefix| route(*prefix, self.zebra.wan, gateway(*prefix, host))))
     }
 
-    /// How long after `begun` the active node and the standby have exactly the routes of this checksum.
-    fn arrival(&mut self, checksum: &str, begun: Instant) -> Result<[Duration; 2]> {
+    /// Waits until the FIBs of the active node and the standby have `checksum`, and returns each one's time since
+    /// `started`.
+    fn wait_for_routes(&mut self, checksum: &str, started: Instant) -> Result<[Duration; 2]> {
         let mut times = [Duration::ZERO; 2];
         for (side, time) in [self.active, self.active.other()]
             .into_iter()
@@ -186,7 +199,7 @@ impl Run<'_> {
             loop {
                 self.cluster.check_running()?;
                 let fib = self.cluster.observer(side).show("fib --rows 1")?;
-                *time = self.clock.now() - begun;
+                *time = self.clock.now() - started;
                 if fib
                     .get("learnt_checksum")
                     .is_some_and(|found| found == checksum)
@@ -198,24 +211,24 @@ impl Run<'_> {
                     "node {} did not install the routes in time: {fib}",
                     side.name()
                 );
-                std::thread::sleep(LOOK);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(times)
     }
 
-    /// The 99th percentile of the probe's round trips since `from`, and how many were lost.
-    fn watched(&self, from: u64) -> (f64, u64) {
+    /// The 99th percentile of the probe's round-trip time since `from`, and the number of lost probes.
+    fn probe_stats(&self, from: u64) -> (f64, u64) {
         let to = unix_nanos();
-        // For the last answers.
-        std::thread::sleep(LOOK * 5);
+        // Wait for the last replies.
+        std::thread::sleep(POLL_INTERVAL * 5);
         let timeline = self.probe.timeline();
         let times = timeline.round_trips(from, to);
         let p99 = times.get(times.len() * 99 / 100).copied();
         (p99.unwrap_or(f64::INFINITY), timeline.window(from, to).lost)
     }
 
-    /// Of the active node and of the standby, in MiB.
+    /// The memory use of the active node and of the standby, in MiB.
     fn memory(&self) -> Result<[u64; 2]> {
         let [active, standby] =
             [self.active, self.active.other()].map(|side| self.cluster.memory(Member::Node(side)));
@@ -223,7 +236,7 @@ impl Run<'_> {
     }
 }
 
-/// What a node shows that has these routes, by way of `host` on its WAN.
+/// The FIB checksum of a node that has `prefixes` with the next hop `host` on its WAN.
 fn checksum(prefixes: &[IpNet], host: u8) -> String {
     let mut fib = Fib::default();
     for prefix in prefixes {

@@ -22,16 +22,17 @@ use lab::topology::PairWitness;
 use lab::topology::pair_witness::{CLIENT, SERVER, net};
 use lab::zebra::route;
 
-/// Of each table and family.
+/// Number of timed lookups per table and address family.
 const LOOKUPS: usize = 10_000_000;
-/// Of which so many are compared first.
-const COMPARED: usize = 200_000;
-/// Routes in one system call.
+/// Number of lookups whose results are first compared between the two tables.
+const VERIFIED_LOOKUPS: usize = 200_000;
+/// Number of routes per system call.
 const BATCH: usize = 1_000;
 
-/// Lookups a second of random addresses, ours and the crate's, for IPv4 and for IPv6.
+/// Lookups per second of random addresses, in Tandem's FIB and in `prefix-trie`, for IPv4 and for IPv6.
 ///
-/// Ours is asked as a session processor asks: together with the table of the configuration. Both read the path that they find.
+/// Tandem's FIB is queried as by a session processor, together with the table of configured routes. Both read the path
+/// that they find.
 pub(super) fn lookups(prefixes: &[IpNet], clock: Clock) -> Result<[(f64, f64); 2]> {
     let path = |origin, distance| Path::new(origin, distance, Target::hop(Giid(2), None));
     let (mut configured, mut learnt) = (Fib::default(), Fib::default());
@@ -49,7 +50,7 @@ pub(super) fn lookups(prefixes: &[IpNet], clock: Clock) -> Result<[(f64, f64); 2
     let ours = |address| Some(configured.path_with(&learnt, address)?.distance());
     let theirs = |address: IpAddr| Some(theirs.get_lpm(&address.into())?.1.distance());
     let mut random = Random::new(2);
-    for _ in 0..COMPARED {
+    for _ in 0..VERIFIED_LOOKUPS {
         for address in [address_v4(&mut random), address_v6(&mut random)] {
             ensure!(
                 ours(address) == theirs(address),
@@ -74,14 +75,14 @@ fn rate(
     lookup: impl Fn(IpAddr) -> Option<u8>,
     clock: Clock,
 ) -> f64 {
-    let (mut random, begun) = (Random::new(3), clock.now());
+    let (mut random, started) = (Random::new(3), clock.now());
     for _ in 0..LOOKUPS {
         black_box(lookup(address(&mut random)));
     }
-    per_second(LOOKUPS, clock.now() - begun)
+    per_second(LOOKUPS, clock.now() - started)
 }
 
-/// How long the kernel of a host takes for the same routes, by netlink and without acknowledgements.
+/// The time that a kernel takes to install `prefixes` over netlink, without acknowledgements.
 pub(super) fn kernel_load(prefixes: &[IpNet], clock: Clock) -> Result<Duration> {
     let network = PairWitness::build()?;
     network.server.run(|| {
@@ -96,11 +97,11 @@ pub(super) fn kernel_load(prefixes: &[IpNet], clock: Clock) -> Result<Duration> 
             .collect();
         let routing = Protocol::from(libc::NETLINK_ROUTE);
         let mut socket = Socket::new(Domain::from(libc::AF_NETLINK), Type::RAW, Some(routing))?;
-        let begun = clock.now();
+        let started = clock.now();
         for batch in batches {
             socket.send(&batch)?;
         }
-        let time = clock.now() - begun;
+        let time = clock.now() - started;
         socket.set_nonblocking(true)?;
         match socket.read(&mut [0; 256]) {
             Err(nothing) if nothing.kind() == io::ErrorKind::WouldBlock => Ok(time),

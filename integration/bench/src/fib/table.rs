@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 use sim::random::Random;
 
-/// Lengths of prefixes on the Internet, each with roughly its share in a thousand.
+/// The IPv4 prefix lengths on the Internet, each with its approximate share per thousand.
 const LENGTHS_V4: [(u8, u64); 10] = [
     (24, 620),
     (23, 105),
@@ -29,10 +29,10 @@ const LENGTHS_V6: [(u8, u64); 7] = [
     (32, 150),
     (29, 30),
 ];
-/// IPv6 prefixes lie in so many allocations.
+/// Number of allocations that contain the IPv6 prefixes.
 const ALLOCATIONS: u64 = 30_000;
 
-/// Prefixes of both families in no order, the same in every run.
+/// Generates `v4` IPv4 and `v6` IPv6 prefixes, unsorted and identical in every run.
 pub(super) fn prefixes(v4: usize, v6: usize) -> Vec<IpNet> {
     let (mut random, mut seen, mut all) = (Random::new(1), BTreeSet::new(), Vec::new());
     while all.len() < v4 + v6 {
@@ -53,13 +53,13 @@ pub(super) fn prefixes(v4: usize, v6: usize) -> Vec<IpNet> {
     all
 }
 
-/// Any address of the table's space.
+/// A random IPv4 address in the table's address space.
 pub(super) fn address_v4(random: &mut Random) -> IpAddr {
     let [a, b, c, ..] = random.next().to_le_bytes();
     Ipv4Addr::new(127, a, b, c).into()
 }
 
-/// Any address of an allocation.
+/// A random IPv6 address in one of the allocations.
 pub(super) fn address_v6(random: &mut Random) -> IpAddr {
     let allocation = Random::new(random.below(ALLOCATIONS)).next() >> 40;
     let bits = 0x2001_0db8 << 96 | u128::from(allocation) << 72 | u128::from(random.next()) << 8;

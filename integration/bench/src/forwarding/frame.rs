@@ -5,13 +5,13 @@ use std::net::SocketAddrV4;
 use types::{MacAddr, Protocol};
 use wire::checksum::{Sum, transport};
 
-/// A 64-byte Ethernet frame without its four bytes of frame check sequence.
-pub(crate) const FRAME: usize = 60;
+/// Length of a 64-byte Ethernet frame without its four bytes of frame check sequence.
+pub(crate) const FRAME_BYTES: usize = 60;
 
-/// What a frame carries: everything beyond Ethernet, IPv4 and UDP headers.
-const PAYLOAD: usize = FRAME - 14 - 20 - 8;
+/// Length of the payload after the Ethernet, IPv4 and UDP headers.
+const PAYLOAD_BYTES: usize = FRAME_BYTES - 14 - 20 - 8;
 
-/// Where a frame is between two hosts.
+/// The addresses and TTL of a frame on one link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hop {
     pub(crate) source_mac: MacAddr,
@@ -21,21 +21,21 @@ pub(crate) struct Hop {
     pub(crate) ttl: u8,
 }
 
-/// Which of all frames one is; its payload says it.
+/// Identifies a frame, and is carried in its payload.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Label {
-    /// The session.
+    /// The session's index.
     pub(crate) session: u16,
-    /// The frame within it.
+    /// The frame's sequence number within the session.
     pub(crate) sequence: u64,
 }
 
 impl Label {
-    /// The payload: session, sequence, and eight bytes that follow from both.
-    fn payload(self) -> [u8; PAYLOAD] {
+    /// Encodes the payload: session, sequence number, and eight bytes derived from both.
+    fn payload(self) -> [u8; PAYLOAD_BYTES] {
         let mixed =
             (u64::from(self.session) << 48 ^ self.sequence).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut payload = [0; PAYLOAD];
+        let mut payload = [0; PAYLOAD_BYTES];
         let bytes = [
             self.session.to_be_bytes().as_slice(),
             &self.sequence.to_be_bytes(),
@@ -48,9 +48,9 @@ impl Label {
         payload
     }
 
-    /// What a received frame's payload says, without believing the rest of it.
+    /// Reads the label from a received frame, without validating the rest of the frame.
     pub(crate) fn read(frame: &[u8]) -> Option<Self> {
-        let (_, payload) = frame.split_last_chunk::<PAYLOAD>()?;
+        let (_, payload) = frame.split_last_chunk::<PAYLOAD_BYTES>()?;
         let (session, rest) = payload.split_first_chunk()?;
         let sequence = rest.first_chunk()?;
         Some(Self {
@@ -60,11 +60,11 @@ impl Label {
     }
 }
 
-/// The whole frame with right checksums.
-pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME] {
+/// Builds the frame for `hop` and `label`, with valid checksums.
+pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME_BYTES] {
     let (source, target) = (*hop.source.ip(), *hop.target.ip());
     let payload = label.payload();
-    let length = u16::try_from(PAYLOAD + 8).unwrap_or(0);
+    let length = u16::try_from(PAYLOAD_BYTES + 8).unwrap_or(0);
     let ports = [
         hop.source.port().to_be_bytes(),
         hop.target.port().to_be_bytes(),
@@ -80,7 +80,7 @@ pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME] {
         .concat()
     };
     let checksum = transport(source.into(), target.into(), Protocol::UDP, &message(0));
-    // UDP spells a computed zero with ones, for zero means "none" (RFC 768).
+    // A computed checksum of zero is sent as all ones, because zero means no checksum (RFC 768).
     let checksum = checksum.filter(|sum| *sum != 0).unwrap_or(0xffff);
     let header = |checksum: u16| {
         let total = (length + 20).to_be_bytes();
@@ -107,8 +107,8 @@ pub(crate) fn build(hop: &Hop, label: Label) -> [u8; FRAME] {
         &message(checksum),
     ]
     .concat();
-    // All parts have fixed sizes that add up.
-    frame.try_into().unwrap_or([0; FRAME])
+    // Cannot fail: the parts have fixed sizes that add up to the frame length.
+    frame.try_into().unwrap_or([0; FRAME_BYTES])
 }
 
 #[cfg(test)]
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_parses_with_right_checksums_and_says_which_one_it_is() {
+    fn built_frame_parses_with_valid_checksums_and_its_label() {
         let hop = Hop {
             source_mac: MacAddr([2, 0, 0, 0, 0, 1]),
             target_mac: MacAddr([2, 0, 0, 0, 0, 2]),
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn no_frame_claims_to_have_no_checksum() {
+    fn udp_checksum_field_is_never_zero() {
         let target = "203.0.113.10:7".parse().unwrap();
         let label = Label {
             session: 0,
             sequence: 0,
         };
-        // Somewhere among all ports the sum comes out as zero.
+        // One of the source ports gives a computed checksum of zero.
         for port in 0..=u16::MAX {
             let hop = Hop {
                 source_mac: MacAddr::ZERO,

@@ -6,16 +6,16 @@ use std::thread::JoinHandle;
 
 use anyhow::Context as _;
 
-use super::frame::{FRAME, Label, build};
+use super::frame::{FRAME_BYTES, Label, build};
 use super::session::Sessions;
 use lab::host::Host;
 use lab::netns::NamespaceError;
-use lab::sys::{BATCH, FrameSender};
+use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
-/// Different frames of each session.
+/// Number of distinct frames per session.
 const SEQUENCES: u64 = 64;
 
-/// A running generator.
+/// A running thread that sends the benchmark frames.
 #[derive(Debug)]
 pub(super) struct Generator {
     sent: Arc<AtomicU64>,
@@ -40,7 +40,7 @@ impl Generator {
         Ok(Self { sent, stop, thread })
     }
 
-    /// Frames that the link took.
+    /// The number of frames that the link has accepted.
     pub(super) fn sent(&self) -> u64 {
         self.sent.load(Ordering::Relaxed)
     }
@@ -54,13 +54,13 @@ impl Generator {
     }
 }
 
-fn send(ring: &[[u8; FRAME]], sent: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
+fn send(ring: &[[u8; FRAME_BYTES]], sent: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
     let link = FrameSender::open("lan0").context("the generator has no packet socket")?;
-    for batch in ring.chunks(BATCH).cycle() {
+    for batch in ring.chunks(MAX_SEND_BATCH).cycle() {
         if stop.load(Ordering::Relaxed) {
             return Ok(());
         }
-        // A full queue is what is being looked for; the frame is simply not offered.
+        // A full queue is expected under overload; the frames are skipped.
         let taken = link.send(batch).unwrap_or(0);
         sent.fetch_add(u64::try_from(taken).unwrap_or(0), Ordering::Relaxed);
     }

@@ -25,31 +25,31 @@ use runtime::Clock;
 use serde_json::json;
 
 use super::fast_path::Traffic;
-use super::report::{Case, Layout, object};
+use super::report::{BenchCase, Layout, json_report};
 use generator::Generator;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::host::Host;
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::{Single, single};
+use lab::topology::{SingleNodeNetwork, single};
 use sink::Sink;
 pub(super) use sink::receiver;
 
-/// What the raw-socket path has to reach on one core.
-const BAR_PPS: f64 = 150_000.0;
-/// How much more than it forwards a node must have been offered.
-const OVERLOAD: f64 = 1.1;
-/// Sessions that are opened with sockets of their own.
-const MOST: u32 = 4096;
-/// The first part of a run is not counted: caches warm up, queues fill.
+/// The target forwarding rate of the packet-socket path on one core.
+const TARGET_PPS: f64 = 150_000.0;
+/// The minimum ratio of offered to forwarded packets, which shows that the node was saturated.
+const MIN_OVERLOAD_RATIO: f64 = 1.1;
+/// Maximum number of sessions with `--port`, where each session has its own socket.
+const MAX_SOCKET_SESSIONS: u32 = 4096;
+/// Initial period that is not measured, while caches warm up and queues fill.
 const WARM_UP: Duration = Duration::from_millis(500);
 /// The generator's and the sink's core.
 pub(super) const LAB_CORE: usize = 0;
 /// The node's core.
 pub(super) const NODE_CORE: usize = 1;
 
-/// Benchmark options.
+/// Options of `tandem lab bench forwarding`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Exit status:
   0 every target was met, all sampled frames were correct   1 a target was missed, or data was corrupt
@@ -78,7 +78,7 @@ pub struct ForwardingArgs {
         default_value = "64",
         conflicts_with = "port"
     )]
-    pub frames: Vec<Frames>,
+    pub frames: Vec<FrameSizes>,
     /// Address families to measure. Neither implementation translates IPv6.
     #[arg(
         long,
@@ -123,53 +123,53 @@ pub enum Xdp {
 /// Address family.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum Family {
-    /// With source NAT.
+    /// IPv4, with source NAT.
     Ipv4,
-    /// Without NAT.
+    /// IPv6, without NAT.
     Ipv6,
 }
 
 /// Frame size, including the FCS.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Frames {
-    /// All have so many bytes.
-    Of([u16; 1]),
-    /// What is known as the simple mix of the internet.
+pub enum FrameSizes {
+    /// All frames have this size in bytes.
+    Fixed([u16; 1]),
+    /// The simple Internet mix (IMIX).
     Imix,
 }
 
-/// Seven short ones, four of 594 bytes and a long one, well shuffled.
+/// The IMIX frame sizes, interleaved: seven of 64 bytes, four of 594 and one of 1518.
 const IMIX: [u16; 12] = [64, 594, 64, 64, 594, 64, 1518, 64, 594, 64, 594, 64];
 
-impl Frames {
-    /// The sizes of frames, one after another.
+impl FrameSizes {
+    /// The frame sizes to cycle through.
     pub(super) const fn sizes(&self) -> &[u16] {
         match self {
-            Self::Of(size) => size,
+            Self::Fixed(size) => size,
             Self::Imix => &IMIX,
         }
     }
 }
 
-impl FromStr for Frames {
+impl FromStr for FrameSizes {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.parse() {
             _ if text == "imix" => Ok(Self::Imix),
-            Ok(size @ 64..=1518) => Ok(Self::Of([size])),
+            Ok(size @ 64..=1518) => Ok(Self::Fixed([size])),
             Ok(_) | Err(_) => Err("expected a size of 64 to 1518 bytes, or imix".to_owned()),
         }
     }
 }
 
 impl ForwardingArgs {
-    /// The numbers of sessions that are asked for.
-    pub(super) fn numbers(&self) -> impl Iterator<Item = u32> + '_ {
+    /// The requested session counts.
+    pub(super) fn session_counts(&self) -> impl Iterator<Item = u32> + '_ {
         self.sessions.iter().copied()
     }
 
-    /// The kinds of traffic that are asked for.
+    /// All requested combinations of address family and frame size.
     pub(super) fn traffic(&self) -> impl Iterator<Item = Traffic> + '_ {
         let families = self.families.iter().copied();
         families.flat_map(|family| {
@@ -178,12 +178,16 @@ impl ForwardingArgs {
         })
     }
 
-    /// What the portable path is measured with.
-    fn few(&self) -> anyhow::Result<u16> {
-        let first = self.sessions.first().copied().unwrap_or(MOST);
+    /// The session count for a `--port` measurement.
+    fn slow_path_sessions(&self) -> anyhow::Result<u16> {
+        let first = self
+            .sessions
+            .first()
+            .copied()
+            .unwrap_or(MAX_SOCKET_SESSIONS);
         ensure!(
-            first <= MOST,
-            "--port is measured with {MOST} sessions at most"
+            first <= MAX_SOCKET_SESSIONS,
+            "--port is measured with {MAX_SOCKET_SESSIONS} sessions at most"
         );
         Ok(u16::try_from(first)?)
     }
@@ -198,48 +202,50 @@ impl Port {
     }
 }
 
-/// What came out.
+/// The results of a slow-path measurement.
 #[derive(Clone, Copy, Debug)]
-struct Figures {
+struct SlowPathResult {
     offered_pps: f64,
     forwarded_pps: f64,
     sampled: u64,
     wrong: u64,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ForwardingArgs) -> ExitCode {
     match args.port {
         None => super::fast_path::run(args),
-        Some(port) => sandbox::perform(Audience::of(args.json), |sandbox| {
+        Some(port) => sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
             perform(args, port, sandbox)
         }),
     }
 }
 
 fn perform(args: &ForwardingArgs, port: Port, sandbox: &Sandbox) -> anyhow::Result<bool> {
-    let few = args.few()?;
+    let session_count = args.slow_path_sessions()?;
     check_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     progress.step("building the lab: generator, one node, sink");
-    let network = Single::build()?;
-    let way = (port.name(), "off");
-    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), way, "")?;
-    progress.step(&format!("opening {few} UDP sessions through the NAT"));
-    let sessions = session::open(&network, few, clock, || {
-        let ended = node.ended()?;
-        ensure!(ended.is_none(), "the node exited: {}", node.last_words(20));
+    let network = SingleNodeNetwork::build()?;
+    let io_mode = (port.name(), "off");
+    let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), io_mode, "")?;
+    progress.step(&format!(
+        "opening {session_count} UDP sessions through the NAT"
+    ));
+    let sessions = session::open(&network, session_count, clock, || {
+        let ended = node.try_wait()?;
+        ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
         Ok(())
     })?;
     progress.step(&format!("offering 64-byte frames for {} s", args.seconds));
-    let figures = measure(&network, &sessions, args, clock)?;
+    let result = measure(&network, &sessions, args, clock)?;
     progress.end();
-    Ok(report(args, port, figures))
+    Ok(report(args, port, result))
 }
 
-/// A node on `cores` with so many session processors; `port` and `fast_path` are `node.toml`'s words, and `more` are lines of
-/// configuration.
+/// Starts a node on `cores` with `processors` session processors. `port` and `fast_path` are values for `node.toml`,
+/// and `more` holds extra configuration lines.
 pub(super) fn start_node(
     host: &Host,
     sandbox: &Sandbox,
@@ -249,7 +255,7 @@ pub(super) fn start_node(
 ) -> anyhow::Result<Process> {
     let home = sandbox.directory().join("a");
     if home.exists() {
-        // The node before it, whose configuration would count more than the file.
+        // Remove the previous node's data: its stored configuration would override the file.
         std::fs::remove_dir_all(&home)?;
     }
     std::fs::create_dir_all(&home)?;
@@ -263,19 +269,19 @@ pub(super) fn start_node(
         .arg("--config")
         .arg(home.join("node.toml"));
     // The process inherits the cores from this thread, and each of its threads from it.
-    place(Pid::from_raw(0), cores)?;
+    set_affinity(Pid::from_raw(0), cores)?;
     let node = Process::start(host, "a", command, &home.join("log"));
     pin(LAB_CORE)?;
     Ok(node?)
 }
 
-/// Ties the calling thread, and what it starts from now on, to one core.
+/// Pins the calling thread, and the threads and processes that it starts later, to `core`.
 pub(super) fn pin(core: usize) -> anyhow::Result<()> {
-    place(Pid::from_raw(0), &[core])
+    set_affinity(Pid::from_raw(0), &[core])
 }
 
-/// Ties a thread to `cores`; number 0 is the calling one.
-pub(super) fn place(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
+/// Sets the CPU affinity of `thread` to `cores`. ID 0 is the calling thread.
+pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
     let mut set = CpuSet::new();
     for core in cores {
         set.set(*core)?;
@@ -283,7 +289,7 @@ pub(super) fn place(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
     sched_setaffinity(thread, &set).with_context(|| format!("cannot use cores {cores:?}"))
 }
 
-/// An error on a machine with one core.
+/// Fails if the machine has fewer than two cores.
 pub(super) fn check_cores() -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ensure!(
@@ -294,23 +300,23 @@ pub(super) fn check_cores() -> anyhow::Result<()> {
 }
 
 fn measure(
-    network: &Single,
+    network: &SingleNodeNetwork,
     sessions: &session::Sessions,
     args: &ForwardingArgs,
     clock: Clock,
-) -> anyhow::Result<Figures> {
+) -> anyhow::Result<SlowPathResult> {
     let sink = Sink::start(&network.sink, sessions)?;
     let generator = Generator::start(&network.generator, sessions)?;
     std::thread::sleep(WARM_UP);
-    let begun = clock.now();
+    let started = clock.now();
     let (offered_before, arrived_before) = (generator.sent(), sink.arrived()?);
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
     let (offered, arrived) = (generator.sent(), sink.arrived()?);
-    let seconds = clock.now().saturating_since(begun).as_secs_f64();
+    let seconds = clock.now().saturating_since(started).as_secs_f64();
     generator.stop()?;
     let (sampled, wrong) = sink.stop()?;
     let rate = |packets: u64| f64::from(u32::try_from(packets).unwrap_or(u32::MAX)) / seconds;
-    Ok(Figures {
+    Ok(SlowPathResult {
         offered_pps: rate(offered - offered_before),
         forwarded_pps: rate(arrived - arrived_before),
         sampled,
@@ -318,16 +324,16 @@ fn measure(
     })
 }
 
-fn report(args: &ForwardingArgs, port: Port, figures: Figures) -> bool {
-    let Figures {
+fn report(args: &ForwardingArgs, port: Port, result: SlowPathResult) -> bool {
+    let SlowPathResult {
         offered_pps,
         forwarded_pps,
         sampled,
         wrong,
-    } = figures;
-    // A node that keeps up with what it is offered has not shown what it can do.
-    let pushed = offered_pps >= OVERLOAD * forwarded_pps;
-    let pass = forwarded_pps >= BAR_PPS && wrong == 0 && sampled > 0 && pushed;
+    } = result;
+    // A node that keeps up with the offered load has not shown its maximum rate.
+    let is_saturated = offered_pps >= MIN_OVERLOAD_RATIO * forwarded_pps;
+    let pass = forwarded_pps >= TARGET_PPS && wrong == 0 && sampled > 0 && is_saturated;
     let mut table = Table::new();
     table.set_header([
         "port",
@@ -348,11 +354,11 @@ fn report(args: &ForwardingArgs, port: Port, figures: Figures) -> bool {
     args.table.print(table);
     println!(
         "at least {:.0} kpps: {}",
-        BAR_PPS / 1e3,
+        TARGET_PPS / 1e3,
         if pass { "passed" } else { "MISSED" }
     );
     if args.json {
-        let case = Case {
+        let case = BenchCase {
             name: format!(
                 "64-byte UDP, {} sessions, source NAT, port {}",
                 args.sessions.first().copied().unwrap_or_default(),
@@ -361,14 +367,14 @@ fn report(args: &ForwardingArgs, port: Port, figures: Figures) -> bool {
             ours: Some(forwarded_pps),
             peer: None,
             peer_name: "none".to_owned(),
-            ratio: Some(forwarded_pps / BAR_PPS),
-            bar: format!("ours >= {BAR_PPS}"),
+            ratio: Some(forwarded_pps / TARGET_PPS),
+            bar: format!("ours >= {TARGET_PPS}"),
             pass: Some(pass),
             details: json!({ "offered_pps": offered_pps, "compared": sampled, "wrong": wrong }),
         };
         println!(
             "{}",
-            object("forwarding", "packets/s", &[case], &json!(offered_pps))
+            json_report("forwarding", "packets/s", &[case], &json!(offered_pps))
         );
     }
     pass

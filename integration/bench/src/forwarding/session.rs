@@ -10,35 +10,35 @@ use types::MacAddr;
 
 use super::frame::Hop;
 use lab::host::Host;
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS};
 
-/// The sink's port: the echo protocol's own (RFC 862).
-const ECHO: u16 = 7;
+/// The sink's port, that of the echo protocol (RFC 862).
+const ECHO_PORT: u16 = 7;
 /// The first session's port at the generator.
 const FIRST_PORT: u16 = 10_000;
 /// How long the node may take to start and to forward the first datagram.
 const DEADLINE: Duration = Duration::from_secs(20);
-/// How long an answer may take before the datagram is sent again.
-const RETRY: Duration = Duration::from_millis(200);
+/// How long to wait for a reply before the datagram is sent again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Established sessions; the sockets keep their ports busy.
+/// The established sessions, with the sockets that keep their ports bound.
 #[derive(Debug)]
 pub(super) struct Sessions {
-    /// Each session as its frames leave the generator, and as they must reach the sink.
+    /// For each session, the frame headers as sent by the generator and as expected at the sink.
     pub(super) hops: Vec<(Hop, Hop)>,
     _sockets: Vec<UdpSocket>,
 }
 
-/// Exchanges a datagram in each session; `check` may end the wait by an error.
+/// Opens `count` sessions by exchanging a datagram in each. An error from `check` aborts the wait.
 pub(super) fn open(
-    network: &Single,
+    network: &SingleNodeNetwork,
     count: u16,
     clock: Clock,
     mut check: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<Sessions> {
-    let sink = socket(&network.sink, (SERVER, ECHO).into(), None)?;
-    let target = SocketAddrV4::new(SERVER, ECHO);
+    let sink = socket(&network.sink, (SERVER, ECHO_PORT).into(), None)?;
+    let target = SocketAddrV4::new(SERVER, ECHO_PORT);
     let mut sockets = vec![sink.try_clone()?];
     let mut translated = Vec::new();
     let deadline = clock.now() + DEADLINE;
@@ -92,7 +92,7 @@ pub(super) fn open(
 fn socket(host: &Host, local: SocketAddr, peer: Option<SocketAddr>) -> anyhow::Result<UdpSocket> {
     let open = || -> io::Result<UdpSocket> {
         let socket = UdpSocket::bind(local)?;
-        socket.set_read_timeout(Some(RETRY))?;
+        socket.set_read_timeout(Some(RETRY_INTERVAL))?;
         if let Some(peer) = peer {
             socket.connect(peer)?;
         }
@@ -102,14 +102,14 @@ fn socket(host: &Host, local: SocketAddr, peer: Option<SocketAddr>) -> anyhow::R
         .with_context(|| format!("no socket at {local}"))
 }
 
-/// One datagram there and back; gives the source as the sink sees it.
+/// Sends one datagram to the sink and back. Returns its source address as seen at the sink.
 fn exchange(client: &UdpSocket, sink: &UdpSocket, number: u16) -> io::Result<SocketAddrV4> {
     let label = number.to_be_bytes();
     client.send(&label)?;
     let mut bytes = [0; 64];
     loop {
         let (length, from) = sink.recv_from(&mut bytes)?;
-        // An earlier try of another session may still arrive.
+        // Skip late retries of earlier sessions.
         if bytes.get(..length) == Some(&label)
             && let SocketAddr::V4(from) = from
         {

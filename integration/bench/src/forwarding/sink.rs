@@ -16,14 +16,15 @@ use lab::host::{Change, Host};
 use lab::netns::NamespaceError;
 use lab::sys::frame_receiver;
 
-/// Room for the frames between two looks. Small on purpose: what does not fit costs next to nothing.
-const ROOM: usize = 64 << 10;
-/// Time between two looks.
-const LOOK: Duration = Duration::from_millis(5);
-/// Another address for the sink's device; see [`Sink::start`].
-const ASIDE: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
+/// Size of the socket's receive buffer. It is deliberately small, because frames that overflow it cost almost no CPU
+/// time.
+const RECEIVE_BUFFER_BYTES: usize = 64 << 10;
+/// Interval at which the socket is drained.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// A different MAC address for the sink's device; see [`Sink::start`].
+const DISCARD_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
-/// The running sink.
+/// A running thread that verifies sampled frames at the sink host.
 #[derive(Debug)]
 pub(super) struct Sink<'a> {
     host: &'a Host,
@@ -32,11 +33,11 @@ pub(super) struct Sink<'a> {
 }
 
 impl<'a> Sink<'a> {
-    /// Starts to look. The device takes another MAC address, which nobody hears of: the kernel then
-    /// counts the frames and drops them at its door, instead of spending the node's core on them.
+    /// Starts sampling. The device gets an unannounced MAC address, so that the kernel counts the frames and drops them
+    /// on receipt, instead of processing them on the node's core.
     pub(super) fn start(host: &'a Host, sessions: &Sessions) -> anyhow::Result<Self> {
         let socket = receiver(host)?;
-        host.apply(&[Change::Mac("wan0", ASIDE)])?;
+        host.apply(&[Change::Mac("wan0", DISCARD_MAC)])?;
         let expected: Vec<Hop> = sessions.hops.iter().map(|(_, hop)| *hop).collect();
         let stop = Arc::<AtomicBool>::default();
         let flag = Arc::clone(&stop);
@@ -44,35 +45,35 @@ impl<'a> Sink<'a> {
         Ok(Self { host, stop, thread })
     }
 
-    /// Frames that have arrived at the device.
+    /// The number of frames that have arrived at the device.
     pub(super) fn arrived(&self) -> anyhow::Result<u64> {
         received(self.host, "wan0")
     }
 
-    /// Frames compared, and those that were wrong.
+    /// Stops the thread, and returns the numbers of compared and of incorrect frames.
     pub(super) fn stop(self) -> anyhow::Result<(u64, u64)> {
         self.stop.store(true, Ordering::Relaxed);
         Ok(self.thread.join().ok().context("the sink panicked")??)
     }
 }
 
-/// A socket that gets a few of the frames that arrive at `wan0` of `host`.
+/// Opens a socket that receives a sample of the frames arriving on `wan0` of `host`.
 pub(crate) fn receiver(host: &Host) -> anyhow::Result<Socket> {
     let open = || -> std::io::Result<Socket> {
         let socket = frame_receiver("wan0")?;
-        socket.set_recv_buffer_size(ROOM)?;
+        socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
         socket.set_nonblocking(true)?;
         Ok(socket)
     };
     host.run(open)?.context("the sink has no packet socket")
 }
 
-/// Frames that `device` of `host` has received.
+/// The number of frames that `device` of `host` has received.
 fn received(host: &Host, device: &str) -> anyhow::Result<u64> {
     let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
     let mut lines = table.lines().filter_map(|line| line.trim().split_once(':'));
     let line = lines.find(|(name, _)| *name == device);
-    let packets = line.and_then(|(_, figures)| figures.split_whitespace().nth(1));
+    let packets = line.and_then(|(_, fields)| fields.split_whitespace().nth(1));
     Ok(packets.context("the device has no counters")?.parse()?)
 }
 
@@ -91,10 +92,10 @@ fn compare(socket: &Socket, expected: &[Hop], stop: &AtomicBool) -> (u64, u64) {
                     }
                     (compared, wrong) = (compared + 1, wrong + 1);
                 }
-                Verdict::NotOurs => {}
+                Verdict::Unrelated => {}
             }
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     (compared, wrong)
 }
@@ -102,16 +103,16 @@ fn compare(socket: &Socket, expected: &[Hop], stop: &AtomicBool) -> (u64, u64) {
 enum Verdict {
     Right,
     Wrong,
-    /// The node's own: ARP and the like.
-    NotOurs,
+    /// A frame that the node originated, such as ARP.
+    Unrelated,
 }
 
 fn verdict(frame: &[u8], expected: &[Hop]) -> Verdict {
     if !matches!(wire::packet::parse(frame), Ok(wire::packet::Frame::Ip(_))) {
-        // Frames with broken headers must not hide among the others: only ARP is let off.
+        // Only ARP is exempt, so that frames with corrupt headers are not overlooked.
         let arp = matches!(wire::packet::parse(frame), Ok(wire::packet::Frame::Arp(_)));
         return if arp {
-            Verdict::NotOurs
+            Verdict::Unrelated
         } else {
             Verdict::Wrong
         };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use runtime::Clock;
 
-use super::worst;
-use crate::report::Case;
+use super::worst_case;
+use crate::report::BenchCase;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
 use lab::demo::testbed::Testbed;
@@ -26,23 +26,23 @@ pub(super) fn measure(
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> Result<Vec<Case>> {
-    let stage = start(sandbox, clock, progress)?;
-    let operators = Side::BOTH.map(|side| stage.cluster.operator(side));
+) -> Result<Vec<BenchCase>> {
+    let testbed = start(sandbox, clock, progress)?;
+    let operators = Side::BOTH.map(|side| testbed.cluster.operator(side));
     let (site, file) = (
-        stage.cluster.operator(Side::A).config()?,
+        testbed.cluster.operator(Side::A).config()?,
         sandbox.directory().join("large.conf"),
     );
     progress.step("validations and commits, at each node in turn");
     let (mut validations, mut commits) = (Vec::new(), Vec::new());
-    let since = |begun| (clock.now() - begun).as_secs_f64() * 1e3;
+    let since = |started| (clock.now() - started).as_secs_f64() * 1e3;
     for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
-        std::fs::write(&file, large(&site.text, lines, round)?)?;
-        let begun = clock.now();
+        std::fs::write(&file, large_config(&site.text, lines, round)?)?;
+        let started = clock.now();
         operator.validate(&file)?;
-        validations.push(since(begun));
+        validations.push(since(started));
 
-        let begun = clock.now();
+        let started = clock.now();
         let CommitOutcome::Committed { revision, .. } =
             operator.commit(&file, site.revision + u64::from(round))?
         else {
@@ -51,24 +51,24 @@ pub(super) fn measure(
         for node in &operators {
             while node.config()?.revision < revision {
                 ensure!(
-                    clock.now() - begun < TIMEOUT,
+                    clock.now() - started < TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }
         }
-        commits.push(since(begun));
+        commits.push(since(started));
     }
     progress.step("one-line commits from the shell");
-    std::fs::write(&file, large(&site.text, services * 5, 0)?)?;
+    std::fs::write(&file, large_config(&site.text, services * 5, 0)?)?;
     let edits = one_line_commits(&operators, &file, clock)?;
     Ok(vec![
-        worst(
+        worst_case(
             &format!("{lines} lines checked by both nodes, worst of {ROUNDS}, ms"),
             &validations,
             300.0,
         ),
-        worst("committed and applied on both, ms", &commits, 1_000.0),
-        worst(
+        worst_case("committed and applied on both, ms", &commits, 1_000.0),
+        worst_case(
             &format!("one line committed among {services} services, ms"),
             &edits,
             1_000.0,
@@ -76,8 +76,8 @@ pub(super) fn measure(
     ])
 }
 
-/// The site with so many more lines of services, all of which have another port in each round.
-fn large(site: &str, lines: u32, round: u32) -> Result<String> {
+/// Extends `site` by `lines` lines of services. Their ports depend on `round`, so that each round changes all of them.
+fn large_config(site: &str, lines: u32, round: u32) -> Result<String> {
     let mut text = site.to_owned();
     for service in 0..lines / 5 {
         let [_, _, high, low] = service.to_be_bytes();
@@ -114,14 +114,14 @@ fn start(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed
     for member in Member::ALL {
         cluster.start(member)?;
     }
-    let mut stage = Testbed {
+    let mut testbed = Testbed {
         cluster,
         clock,
         deployment: Deployment::DualNode,
         takeovers: 0,
     };
-    stage.wait_until_ready(progress)?;
-    Ok(stage)
+    testbed.wait_until_ready(progress)?;
+    Ok(testbed)
 }
 
 /// Commits `file`, then times shells that change one line each, from their start until both nodes have applied it.
@@ -134,7 +134,7 @@ fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Res
     let mut times_ms = Vec::new();
     for (round, operator) in (0..ROUNDS).zip(operators.iter().cycle()) {
         let line = format!("config authority service s0 address 198.51.100.{round}/32");
-        let begun = clock.now();
+        let started = clock.now();
         operator.shell(&[&line, "commit"])?;
         let mut applied = clock.now();
         revision += 1;
@@ -143,12 +143,12 @@ fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Res
             while node.config()?.revision < revision {
                 applied = clock.now();
                 ensure!(
-                    applied - begun < TIMEOUT,
+                    applied - started < TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }
         }
-        times_ms.push((applied - begun).as_secs_f64() * 1e3);
+        times_ms.push((applied - started).as_secs_f64() * 1e3);
     }
     Ok(times_ms)
 }

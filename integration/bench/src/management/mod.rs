@@ -11,12 +11,12 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::Value;
 
-use super::report::{self, Layout, object};
-use lab::failure::Audience;
+use super::report::{self, Layout, json_report};
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 
-/// Benchmark options.
+/// Options of `tandem lab bench management`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "The history takes 100 kB of the disk for each series while the bench runs. The targets assume the default options.
@@ -29,16 +29,16 @@ Examples:
   tandem lab bench management --series 2000 --lines 1000 --json"
 )]
 pub struct ManagementArgs {
-    /// Lines of the configuration.
+    /// Number of lines in the large configuration.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(..=60_000))]
     pub lines: u32,
-    /// Services of the configuration that gets one-line commits.
+    /// Number of services in the configuration used for one-line commits.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(..=12_000))]
     pub services: u32,
-    /// Series of the history, all kept for 180 days.
+    /// Number of series in the history, all kept for 180 days.
     #[arg(long, value_name = "N", default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     pub series: u32,
-    /// Where the history is written, and deleted afterwards.
+    /// Directory in which the history is written. The history is deleted afterwards.
     #[arg(long, value_name = "FOLDER", default_value = "/var/tmp")]
     pub disk: PathBuf,
     /// Table format.
@@ -49,21 +49,23 @@ pub struct ManagementArgs {
     pub json: bool,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ManagementArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| measure(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        measure(args, sandbox)
+    })
 }
 
 fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut cases = commits::measure(args.lines, args.services, sandbox, clock, &progress)?;
-    let folder = args
+    let directory = args
         .disk
         .join(format!("tandem-history-{}", clock.unix_millis()));
-    std::fs::create_dir(&folder)?;
-    let kept = retention::measure(args.series, &folder, clock, &progress);
-    std::fs::remove_dir_all(&folder)?;
+    std::fs::create_dir(&directory)?;
+    let kept = retention::measure(args.series, &directory, clock, &progress);
+    std::fs::remove_dir_all(&directory)?;
     cases.extend(kept?);
     progress.end();
     let mut table = Table::new();
@@ -76,18 +78,23 @@ fn measure(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         ]);
     }
     args.table.print(table);
-    let passed = report::verdict(&cases);
+    let passed = report::print_verdicts(&cases);
     if args.json {
         println!(
             "{}",
-            object("management", "as each case says", &cases, &Value::Null)
+            json_report("management", "as each case says", &cases, &Value::Null)
         );
     }
     Ok(passed)
 }
 
-/// The worst of `figures`, which has to be below `bar`.
-fn worst(name: &str, figures: &[f64], bar: f64) -> report::Case {
-    let worst = figures.iter().copied().fold(0.0, f64::max);
-    report::case(name, worst, None, (&format!("below {bar}"), worst < bar))
+/// The result for the highest of `values`, which must be below `target`.
+fn worst_case(name: &str, values: &[f64], target: f64) -> report::BenchCase {
+    let worst = values.iter().copied().fold(0.0, f64::max);
+    report::case(
+        name,
+        worst,
+        None,
+        (&format!("below {target}"), worst < target),
+    )
 }

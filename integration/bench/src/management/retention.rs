@@ -16,8 +16,8 @@ use runtime::Clock;
 use types::retention::{Retention, Tier};
 use types::stat::Kind;
 
-use super::worst;
-use crate::report::Case;
+use super::worst_case;
+use crate::report::BenchCase;
 use lab::progress::Progress;
 
 const HOUR: u64 = 3_600;
@@ -26,10 +26,10 @@ const END: u64 = 21_000 * DAY;
 
 pub(super) fn measure(
     count: u32,
-    folder: &Path,
+    directory: &Path,
     clock: Clock,
     progress: &Progress,
-) -> Result<Vec<Case>> {
+) -> Result<Vec<BenchCase>> {
     let tier = |tier, interval, duration| Retention {
         tier,
         interval: Duration::from_secs(interval),
@@ -46,7 +46,7 @@ pub(super) fn measure(
         value: 0.0,
     };
     let mut readings: Vec<_> = (0..count).map(reading).collect();
-    let (mut store, mut sampler) = (Store::open(folder), Sampler::default());
+    let (mut store, mut sampler) = (Store::open(directory), Sampler::default());
     let (mut ingests, mut disk) = (Vec::new(), Vec::new());
     for now in times() {
         if now.is_multiple_of(10 * DAY) {
@@ -55,7 +55,7 @@ pub(super) fn measure(
         for (index, reading) in (0..).zip(&mut readings) {
             reading.value = value(index, now);
         }
-        let begun = cpu_ms()?;
+        let started = cpu_ms()?;
         let sample = sampler.sample(now, 5, &readings);
         store.record(
             &sample,
@@ -64,25 +64,25 @@ pub(super) fn measure(
             |_| Tier::Long,
         )?;
         store.expire(now, &tiers);
-        ingests.push(cpu_ms()? - begun);
+        ingests.push(cpu_ms()? - started);
         if now.is_multiple_of(6 * HOUR) {
-            disk.push(f64::from(u32::try_from(bytes_in(folder)? >> 20)?));
+            disk.push(f64::from(u32::try_from(bytes_in(directory)? >> 20)?));
         }
     }
     progress.step("checking queries against a reference model");
-    let queries = query(count, folder, clock)?;
+    let queries = query(count, directory, clock)?;
     Ok(vec![
-        worst(
+        worst_case(
             &format!("{count} series of 180 days on the disk, at most, MiB"),
             &disk,
             2_048.0,
         ),
-        worst(
+        worst_case(
             "one sample with all that it completes, worst, ms of a core",
             &ingests,
             250.0,
         ),
-        worst(
+        worst_case(
             "one series of 180 days read, none of it in memory, worst, ms",
             &queries,
             50.0,
@@ -90,14 +90,15 @@ pub(super) fn measure(
     ])
 }
 
-/// Reads some series anew from the disk, and holds each point against its samples; gives the milliseconds of each.
-fn query(count: u32, folder: &Path, clock: Clock) -> Result<Vec<f64>> {
-    let (store, mut queries) = (Store::open(folder), Vec::new());
+/// Reads some series from the disk with a cold cache, and checks each point against its samples. Returns each query's
+/// time in milliseconds.
+fn query(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
+    let (store, mut queries) = (Store::open(directory), Vec::new());
     for index in (0..count).step_by(usize::try_from(count.div_ceil(20))?) {
-        forget(folder)?;
-        let begun = clock.now();
+        drop_page_cache(directory)?;
+        let started = clock.now();
         let history = store.history(&series(index), END - 180 * DAY..END, Tier::Long);
-        queries.push((clock.now() - begun).as_secs_f64() * 1e3);
+        queries.push((clock.now() - started).as_secs_f64() * 1e3);
         ensure!(
             history.0.len() == 4_320,
             "series {index} has {} points",
@@ -123,7 +124,7 @@ fn query(count: u32, folder: &Path, clock: Clock) -> Result<Vec<f64>> {
     Ok(queries)
 }
 
-/// Ten days more than are kept, so that the oldest have been deleted for a while.
+/// The sample times. They span ten days more than the retention period, so that expiry has reached a steady state.
 fn times() -> impl Iterator<Item = u64> {
     let every = |from: u64, to: u64, step: u64| {
         (1..=(from - to) / step).map(move |index| END - from + index * step)
@@ -140,7 +141,7 @@ fn series(index: u32) -> Series {
     }
 }
 
-/// Below 10 000, so that an hour's sum has seven digits.
+/// A deterministic sample value. It is below 10,000, so that an hour's sum fits in seven digits.
 fn value(index: u32, now: u64) -> f64 {
     u32::try_from((u64::from(index) * 7_919 + now * 31) % 9_973).map_or(0.0, f64::from)
 }
@@ -149,10 +150,10 @@ fn cpu_ms() -> Result<f64> {
     Ok(Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?).as_secs_f64() * 1e3)
 }
 
-/// Takes all below `path` out of the kernel's cache: who asks for half a year asks for what nobody has read for months.
-fn forget(path: &Path) -> Result<()> {
+/// Evicts all files under `path` from the page cache, because a query over half a year reads cold data.
+fn drop_page_cache(path: &Path) -> Result<()> {
     if path.is_dir() {
-        return std::fs::read_dir(path)?.try_for_each(|entry| forget(&entry?.path()));
+        return std::fs::read_dir(path)?.try_for_each(|entry| drop_page_cache(&entry?.path()));
     }
     let file = std::fs::File::open(path)?;
     file.sync_data()?;

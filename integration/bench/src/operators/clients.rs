@@ -11,25 +11,25 @@ use std::time::Duration;
 use anyhow::Context as _;
 use runtime::Clock;
 
-use super::recorder::{Recorder, Span, digest};
+use super::recorder::{Recorder, RequestTimes, digest};
 use lab::cluster::{Cluster, Member};
 use lab::netns::NamespaceError;
 use lab::operator::{CommitOutcome, Operator};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{PairWitness, Side};
 
-/// Between two questions to a node that does not answer: it is dead, or on its way back.
-const AWAY: Duration = Duration::from_millis(50);
-/// One turn of so many begins with reading what the node runs.
-const READS: u64 = 3;
-/// Between two new sessions: the state group has something to agree on all the time.
-const CHURN: Duration = Duration::from_millis(20);
-/// The discard service (RFC 863): nobody answers.
-const DISCARD: u16 = 9;
-/// Where a text of the laboratory's site takes one more tenant.
-const BEFORE: &str = "        service  internet\n";
+/// Delay before retrying a node that does not reply, because it is down or restarting.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// One in this many iterations starts by reading the node's running configuration.
+const READ_EVERY: u64 = 3;
+/// Interval between two new sessions, which keeps the state group committing.
+const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(20);
+/// The port of the discard service (RFC 863), which sends no replies.
+const DISCARD_PORT: u16 = 9;
+/// The line of the lab's configuration before which a new tenant is inserted.
+const TENANT_INSERT_MARKER: &str = "        service  internet\n";
 
-/// Everybody who loads the cluster. Dropped, they stop.
+/// All load generators of the cluster. They stop when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Clients {
     stop: Arc<AtomicBool>,
@@ -37,7 +37,7 @@ pub(crate) struct Clients {
     hosts: Option<JoinHandle<Result<u64, NamespaceError>>>,
 }
 
-/// One operator.
+/// One client that reads and commits configurations at one node.
 #[derive(Debug)]
 struct Client {
     number: u8,
@@ -46,18 +46,18 @@ struct Client {
     file: PathBuf,
     text: String,
     clock: Clock,
-    notebook: Arc<Recorder>,
+    recorder: Arc<Recorder>,
     stop: Arc<AtomicBool>,
 }
 
 impl Clients {
-    /// Starts `count` operators, one node after the other, and the hosts.
+    /// Starts `count` clients, alternating between the nodes, and the session generator.
     pub(crate) fn start(
         cluster: &Cluster,
         count: u8,
         text: &str,
         clock: Clock,
-        notebook: &Arc<Recorder>,
+        recorder: &Arc<Recorder>,
     ) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut clients = Self {
@@ -74,7 +74,7 @@ impl Clients {
                 file: cluster.home(member).join(format!("client-{number}.conf")),
                 text: text.to_owned(),
                 clock,
-                notebook: Arc::clone(notebook),
+                recorder: Arc::clone(recorder),
                 stop: Arc::clone(&stop),
             };
             let thread = std::thread::Builder::new().name(format!("client-{number}"));
@@ -84,7 +84,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Fails if one of them cannot go on.
+    /// Fails if a client thread has exited with an error.
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         let ended = self.operators.iter().position(JoinHandle::is_finished);
         match ended {
@@ -93,7 +93,7 @@ impl Clients {
         }
     }
 
-    /// Stops everybody, and waits until they have; gives how many sessions the hosts opened.
+    /// Stops all threads and waits for them. Returns the number of sessions opened.
     pub(crate) fn stop(mut self) -> anyhow::Result<u64> {
         self.stop.store(true, Ordering::Relaxed);
         for operator in self.operators.drain(..) {
@@ -122,78 +122,79 @@ fn joined(thread: JoinHandle<anyhow::Result<()>>) -> anyhow::Result<()> {
 
 impl Client {
     fn run(self) -> anyhow::Result<()> {
-        let mut turn = 0_u64;
+        let mut iteration = 0_u64;
         let mut base = None;
         while !self.stop.load(Ordering::Relaxed) {
-            turn += 1;
-            // Who has just been told what is the newest need not ask; but nodes' own words are wanted, too.
-            if turn.is_multiple_of(READS) {
+            iteration += 1;
+            // A commit reply already gives the latest revision, but the history also needs reads from the nodes.
+            if iteration.is_multiple_of(READ_EVERY) {
                 base = None;
             }
             let Some(newest) = base.or_else(|| self.read()) else {
-                std::thread::sleep(AWAY);
+                std::thread::sleep(RETRY_DELAY);
                 continue;
             };
-            base = self.commit(turn, newest)?;
+            base = self.commit(iteration, newest)?;
         }
         Ok(())
     }
 
-    /// What the node runs, if it is there.
+    /// Reads and records the node's running revision. Returns `None` if the node does not reply.
     fn read(&self) -> Option<u64> {
-        let asked = self.clock.now();
+        let sent_at = self.clock.now();
         let shown = self.operator.config().ok()?;
-        self.notebook.read(self.side, self.since(asked), &shown);
+        self.recorder.read(self.side, self.since(sent_at), &shown);
         Some(shown.revision)
     }
 
-    /// Commits on `base`; gives the newest revision, if the answer says it.
-    fn commit(&self, turn: u64, base: u64) -> anyhow::Result<Option<u64>> {
-        let text = self.next_text(turn);
+    /// Commits a new text based on revision `base`. Returns the latest revision, if the reply has it.
+    fn commit(&self, iteration: u64, base: u64) -> anyhow::Result<Option<u64>> {
+        let text = self.next_text(iteration);
         std::fs::write(&self.file, &text)?;
-        let asked = self.clock.now();
-        let told = self.operator.commit(&self.file, base)?;
-        let span = self.since(asked);
-        self.notebook
-            .commit(self.side, span, base, digest(&text), &told);
-        Ok(match told {
+        let sent_at = self.clock.now();
+        let outcome = self.operator.commit(&self.file, base)?;
+        let span = self.since(sent_at);
+        self.recorder
+            .commit(self.side, span, base, digest(&text), &outcome);
+        Ok(match outcome {
             CommitOutcome::Committed { revision, .. } | CommitOutcome::Stale { revision, .. } => {
                 Some(revision)
             }
-            CommitOutcome::Unknown | CommitOutcome::NotDone(_) => None,
+            CommitOutcome::Unknown | CommitOutcome::Failed(_) => None,
         })
     }
 
-    /// No two commits of a run have the same text.
-    fn next_text(&self, turn: u64) -> String {
-        let name = format!("load-{}-{turn}", self.number);
-        let tenant =
-            format!("        tenant  {name}\n            name  {name}\n        exit\n{BEFORE}");
-        self.text.replacen(BEFORE, &tenant, 1)
+    /// Builds a configuration text that is unique within the run.
+    fn next_text(&self, iteration: u64) -> String {
+        let name = format!("load-{}-{iteration}", self.number);
+        let tenant = format!(
+            "        tenant  {name}\n            name  {name}\n        exit\n{TENANT_INSERT_MARKER}"
+        );
+        self.text.replacen(TENANT_INSERT_MARKER, &tenant, 1)
     }
 
-    fn since(&self, asked: types::Instant) -> Span {
-        Span {
-            asked,
+    fn since(&self, sent_at: types::Instant) -> RequestTimes {
+        RequestTimes {
+            asked: sent_at,
             answered: self.clock.now(),
         }
     }
 }
 
-/// Opens a session after the other through the pair; what is sent is lost while nobody is active.
+/// Starts a thread that opens one session after another through the pair. Packets are lost while no node is active.
 fn open_sessions(
     network: &PairWitness,
     stop: Arc<AtomicBool>,
 ) -> anyhow::Result<JoinHandle<Result<u64, NamespaceError>>> {
-    let target = SocketAddr::from((SERVER, DISCARD));
+    let target = SocketAddr::from((SERVER, DISCARD_PORT));
     Ok(network.client.thread("hosts", move || {
         let mut opened = 0;
         while !stop.load(Ordering::Relaxed) {
-            // Each new socket is another client to the router.
+            // Each new socket has a new source port, and so opens a new session.
             let socket = UdpSocket::bind("0.0.0.0:0");
             let sent = socket.and_then(|socket| socket.send_to(b"hello", target));
             opened += u64::from(sent.is_ok());
-            std::thread::sleep(CHURN);
+            std::thread::sleep(NEW_SESSION_INTERVAL);
         }
         opened
     })?)

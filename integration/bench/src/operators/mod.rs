@@ -16,20 +16,20 @@ use lab::topology::Side;
 pub(super) use clients::Clients;
 pub(super) use recorder::Recorder;
 
-/// For everything that only needs a leader, or two nodes that are well.
+/// Timeout for any wait that needs only a leader or two healthy nodes.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
-/// Between two looks at what the clients wrote down.
-pub(super) const LOOK: Duration = Duration::from_millis(2);
+/// Interval for polling the nodes and the clients' records.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Checks the history that began with `first`, after the clients have stopped. One that nothing explains is kept with the
-/// logs of the run, which say the other half.
-pub(super) fn explain(
-    notebook: &Recorder,
+/// Checks the history since `first` for linearizability, after the clients have stopped. A failing history is saved
+/// with the logs of the run.
+pub(super) fn check_history(
+    recorder: &Recorder,
     first: &RunningConfig,
-    stage: &mut Testbed,
+    testbed: &mut Testbed,
     sandbox: &Sandbox,
 ) -> anyhow::Result<Result<Summary, Violation>> {
-    let history = notebook.history(first, &settled(stage)?);
+    let history = recorder.history(first, &wait_for_same_config(testbed)?);
     let checked = history.check();
     if checked.is_err() {
         let file = sandbox.directory().join("history.log");
@@ -38,21 +38,21 @@ pub(super) fn explain(
     Ok(checked)
 }
 
-/// Waits until both nodes run the same, with everybody silent; gives what it is.
-fn settled(stage: &mut Testbed) -> anyhow::Result<Vec<(Side, RunningConfig)>> {
-    let deadline = stage.clock.now() + DEADLINE;
+/// Waits until both nodes run the same configuration, with all clients stopped, and returns it for each node.
+fn wait_for_same_config(testbed: &mut Testbed) -> anyhow::Result<Vec<(Side, RunningConfig)>> {
+    let deadline = testbed.clock.now() + DEADLINE;
     loop {
-        stage.cluster.check_running()?;
-        let shown = Side::BOTH.map(|side| stage.cluster.operator(side).config());
+        testbed.cluster.check_running()?;
+        let shown = Side::BOTH.map(|side| testbed.cluster.operator(side).config());
         if let [Ok(a), Ok(b)] = shown
             && a == b
         {
             return Ok(vec![(Side::A, a), (Side::B, b)]);
         }
         ensure!(
-            stage.clock.now() < deadline,
+            testbed.clock.now() < deadline,
             "the nodes still run different revisions {DEADLINE:?} after the last commit"
         );
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use history::{Answer, Commit, End, History, Moment, Read, Source, Version};
+use history::{Commit, CommitReply, FinalVersion, History, Moment, Read, ReadSource, Version};
 use parking_lot::Mutex;
 use raft_state::Checksum;
 use types::Instant;
@@ -11,7 +11,7 @@ use types::Instant;
 use lab::operator::{CommitOutcome, RunningConfig};
 use lab::topology::Side;
 
-/// Everything that will be put to the proof, and what the benchmark itself wants to know of it.
+/// Records the clients' operations, for the linearizability check and the benchmark's own measurements.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder(Mutex<Records>);
 
@@ -19,136 +19,138 @@ pub(crate) struct Recorder(Mutex<Records>);
 struct Records {
     commits: Vec<(Side, Commit)>,
     reads: Vec<Read>,
-    told: Vec<Version>,
-    /// When nodes were started again.
+    reported: Vec<Version>,
+    /// The times at which nodes were restarted.
     starts: Vec<(Side, Moment)>,
-    /// Commits that were surely not done: no part of the history, but of its figures.
+    /// The number of commits that certainly failed. They are counted, but are not part of the history.
     not_done: usize,
 }
 
-/// A question and its answer in time.
+/// The times at which a request was sent and its reply was received.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Span {
+pub(crate) struct RequestTimes {
     pub(crate) asked: Instant,
     pub(crate) answered: Instant,
 }
 
 impl Recorder {
-    /// `side` is about to be started again.
+    /// Records that the node `side` is about to be restarted.
     pub(crate) fn started(&self, side: Side, at: Instant) {
         self.0.lock().starts.push((side, moment(at)));
     }
 
-    /// `side` was asked what it runs.
-    pub(crate) fn read(&self, side: Side, span: Span, shown: &RunningConfig) {
+    /// Records a read of the running configuration at the node `side`.
+    pub(crate) fn read(&self, side: Side, span: RequestTimes, shown: &RunningConfig) {
         let read = read(side, span, version(shown));
         self.0.lock().reads.push(read);
     }
 
-    /// `side` was told to commit a text.
+    /// Records a commit request at the node `side`, with its outcome.
     pub(crate) fn commit(
         &self,
         side: Side,
-        span: Span,
+        span: RequestTimes,
         base: u64,
         digest: u64,
-        told: &CommitOutcome,
+        outcome: &CommitOutcome,
     ) {
-        let mut pages = self.0.lock();
-        let answer = match told {
-            CommitOutcome::Committed { revision, in_force } => {
-                if *in_force {
-                    // It runs this one or a later one: the later one is not named, so only this is taken
-                    // down, which no later read of this node may fall behind.
+        let mut records = self.0.lock();
+        let answer = match outcome {
+            CommitOutcome::Committed {
+                revision,
+                is_applied,
+            } => {
+                if *is_applied {
+                    // The node runs this revision or an unnamed later one. Record a read of this one, which later reads
+                    // at this node must not go behind.
                     let revision = *revision;
                     let read = read(side, span, Version { revision, digest });
-                    pages.reads.push(read);
+                    records.reads.push(read);
                 }
-                Answer::Committed(*revision)
+                CommitReply::Committed(*revision)
             }
             CommitOutcome::Stale { revision, since } => {
                 let versions = since.iter().map(|(revision, digest)| Version {
                     revision: *revision,
                     digest: *digest,
                 });
-                pages.told.extend(versions);
-                Answer::Stale(*revision)
+                records.reported.extend(versions);
+                CommitReply::Stale(*revision)
             }
-            CommitOutcome::Unknown => Answer::Unknown,
-            CommitOutcome::NotDone(_) => {
-                pages.not_done += 1;
+            CommitOutcome::Unknown => CommitReply::Unknown,
+            CommitOutcome::Failed(_) => {
+                records.not_done += 1;
                 return;
             }
         };
         let commit = Commit {
-            asked: moment(span.asked),
-            answered: moment(span.answered),
+            invoked_at: moment(span.asked),
+            replied_at: moment(span.answered),
             base,
             digest,
-            answer,
+            outcome: answer,
         };
-        pages.commits.push((side, commit));
+        records.commits.push((side, commit));
     }
 
-    /// The first acknowledgement by `side` of a commit that cannot have been the old leader's: asked
-    /// after its death, or answered when the new one was already known.
+    /// The time of the first commit acknowledged by `side` that the old leader cannot have handled: sent after it
+    /// `died`, or answered after the new one was `elected`.
     pub(crate) fn first_commit(
         &self,
         side: Side,
         died: Instant,
         elected: Instant,
     ) -> Option<Instant> {
-        let pages = self.0.lock();
-        let acknowledged = pages.commits.iter().filter(|(asked, commit)| {
-            let new = commit.asked >= moment(died) || commit.answered >= moment(elected);
-            *asked == side && new && matches!(commit.answer, Answer::Committed(_))
+        let records = self.0.lock();
+        let acknowledged = records.commits.iter().filter(|(asked, commit)| {
+            let new = commit.invoked_at >= moment(died) || commit.replied_at >= moment(elected);
+            *asked == side && new && matches!(commit.outcome, CommitReply::Committed(_))
         });
-        let first = acknowledged.map(|(_, commit)| commit.answered).min()?;
+        let first = acknowledged.map(|(_, commit)| commit.replied_at).min()?;
         Some(Instant::from_nanos(first.0))
     }
 
-    /// How many commits `side` has answered by the cluster's word, be it a refusal.
+    /// The number of commits at `side` with a definite outcome, including those rejected as stale.
     pub(crate) fn answered(&self, side: Side) -> usize {
-        let pages = self.0.lock();
-        let of_side = pages
-            .commits
-            .iter()
-            .filter(|(asked, commit)| *asked == side && !matches!(commit.answer, Answer::Unknown));
+        let records = self.0.lock();
+        let of_side = records.commits.iter().filter(|(asked, commit)| {
+            *asked == side && !matches!(commit.outcome, CommitReply::Unknown)
+        });
         of_side.count()
     }
 
-    /// The longest that a commit took which was under way at some moment of `during`.
+    /// The longest duration of any commit that overlapped `during`.
     pub(crate) fn slowest(&self, during: &Range<Instant>) -> Option<Duration> {
-        let pages = self.0.lock();
-        let commits = pages.commits.iter().map(|(_, commit)| commit);
+        let records = self.0.lock();
+        let commits = records.commits.iter().map(|(_, commit)| commit);
         commits
             .filter(|commit| {
-                commit.answered >= moment(during.start) && commit.asked < moment(during.end)
+                commit.replied_at >= moment(during.start) && commit.invoked_at < moment(during.end)
             })
-            .map(|commit| Duration::from_nanos(commit.answered.0 - commit.asked.0))
+            .map(|commit| Duration::from_nanos(commit.replied_at.0 - commit.invoked_at.0))
             .max()
     }
 
-    /// Commits that were surely not done.
+    /// The number of commits that certainly failed.
     pub(crate) fn not_done(&self) -> usize {
         self.0.lock().not_done
     }
 
-    /// The whole history, which began with `first` and ended with what each node shows now.
+    /// The complete history, from the configuration `first` to each node's configuration in `last`.
     pub(crate) fn history(&self, first: &RunningConfig, last: &[(Side, RunningConfig)]) -> History {
-        let pages = self.0.lock();
+        let records = self.0.lock();
         History {
-            first: version(first),
-            commits: pages.commits.iter().map(|(_, commit)| *commit).collect(),
-            reads: pages
+            initial: version(first),
+            commits: records.commits.iter().map(|(_, commit)| *commit).collect(),
+            reads: records
                 .reads
                 .iter()
-                .map(|read| pages.in_its_life(*read))
+                .map(|read| records.with_incarnation(*read))
                 .collect(),
-            told: pages.told.clone(),
-            end: last
+            observed_versions: records.reported.clone(),
+            final_versions: last
                 .iter()
-                .map(|(side, shown)| End {
+                .map(|(side, shown)| FinalVersion {
                     node: side.number(),
                     version: version(shown),
                 })
@@ -158,18 +160,19 @@ impl Recorder {
 }
 
 impl Records {
-    /// An answer is of the life that began last before it: the one before was dead by then.
-    fn in_its_life(&self, mut read: Read) -> Read {
+    /// Assigns `read` to the node incarnation that started last before its reply, since the previous one had been
+    /// killed by then.
+    fn with_incarnation(&self, mut read: Read) -> Read {
         let began = |(side, at): &&(Side, Moment)| {
-            side.number() == read.source.node && *at <= read.answered
+            side.number() == read.source.node && *at <= read.replied_at
         };
-        let lives = self.starts.iter().filter(began).count();
-        read.source.life = u16::try_from(lives).unwrap_or(u16::MAX);
+        let restarts = self.starts.iter().filter(began).count();
+        read.source.incarnation = u16::try_from(restarts).unwrap_or(u16::MAX);
         read
     }
 }
 
-/// What tells one text from another: the same that a node says of texts that it does not show.
+/// The checksum of a configuration text, as a node reports it for revisions whose text it omits.
 pub(crate) fn digest(text: &str) -> u64 {
     Checksum::of_bytes(0, text.as_bytes()).0
 }
@@ -181,13 +184,13 @@ fn version(shown: &RunningConfig) -> Version {
     }
 }
 
-fn read(side: Side, span: Span, version: Version) -> Read {
+fn read(side: Side, span: RequestTimes, version: Version) -> Read {
     Read {
-        asked: moment(span.asked),
-        answered: moment(span.answered),
-        source: Source {
+        invoked_at: moment(span.asked),
+        replied_at: moment(span.answered),
+        source: ReadSource {
             node: side.number(),
-            life: 0,
+            incarnation: 0,
         },
         version,
     }
@@ -212,40 +215,40 @@ mod tests {
         }
     }
 
-    fn committed(notebook: &Recorder, side: Side, asked: u64, answered: u64, revision: u64) {
-        let span = Span {
+    fn committed(recorder: &Recorder, side: Side, asked: u64, answered: u64, revision: u64) {
+        let span = RequestTimes {
             asked: at(asked),
             answered: at(answered),
         };
-        let told = CommitOutcome::Committed {
+        let outcome = CommitOutcome::Committed {
             revision,
-            in_force: true,
+            is_applied: true,
         };
-        notebook.commit(side, span, revision - 1, revision, &told);
+        recorder.commit(side, span, revision - 1, revision, &outcome);
     }
 
     #[test]
-    fn an_acknowledgement_of_the_dead_leader_is_not_the_new_ones() {
-        let notebook = Recorder::default();
-        // Asked before the death at 100, answered before anybody else was elected at 200.
-        committed(&notebook, Side::B, 90, 101, 2);
-        assert_eq!(notebook.first_commit(Side::B, at(100), at(200)), None);
-        // The new leader's, for a client that has waited all the time.
-        committed(&notebook, Side::B, 95, 230, 4);
-        // The new leader's, before anybody saw that it leads.
-        committed(&notebook, Side::B, 110, 190, 3);
-        committed(&notebook, Side::A, 110, 150, 5);
+    fn first_commit_ignores_acknowledgements_from_the_dead_leader() {
+        let recorder = Recorder::default();
+        // Sent before the kill at 100, and answered before the election at 200.
+        committed(&recorder, Side::B, 90, 101, 2);
+        assert_eq!(recorder.first_commit(Side::B, at(100), at(200)), None);
+        // Handled by the new leader, for a client that waited throughout.
+        committed(&recorder, Side::B, 95, 230, 4);
+        // Handled by the new leader, before its election was observed.
+        committed(&recorder, Side::B, 110, 190, 3);
+        committed(&recorder, Side::A, 110, 150, 5);
         assert_eq!(
-            notebook.first_commit(Side::B, at(100), at(200)),
+            recorder.first_commit(Side::B, at(100), at(200)),
             Some(at(190))
         );
     }
 
     #[test]
-    fn an_answer_belongs_to_the_life_that_gave_it() {
-        let notebook = Recorder::default();
+    fn read_is_attributed_to_the_node_incarnation_that_answered() {
+        let recorder = Recorder::default();
         for (side, at_ns) in [(Side::A, 100), (Side::B, 150), (Side::A, 200)] {
-            notebook.started(side, at(at_ns));
+            recorder.started(side, at(at_ns));
         }
         for (side, asked, answered) in [
             (Side::A, 90, 99),
@@ -253,24 +256,28 @@ mod tests {
             (Side::A, 210, 220),
             (Side::B, 1, 149),
         ] {
-            committed(&notebook, side, asked, answered, 2);
+            committed(&recorder, side, asked, answered, 2);
         }
-        let history = notebook.history(&shown(), &[]);
-        let lives: Vec<_> = history.reads.iter().map(|read| read.source.life).collect();
-        assert_eq!(lives, [0, 1, 2, 0]);
+        let history = recorder.history(&shown(), &[]);
+        let restarts: Vec<_> = history
+            .reads
+            .iter()
+            .map(|read| read.source.incarnation)
+            .collect();
+        assert_eq!(restarts, [0, 1, 2, 0]);
     }
 
     #[test]
-    fn what_was_surely_not_done_is_no_part_of_the_history() {
-        let notebook = Recorder::default();
-        committed(&notebook, Side::A, 1, 2, 2);
-        let span = Span {
+    fn definitely_failed_commit_is_excluded_from_the_history() {
+        let recorder = Recorder::default();
+        committed(&recorder, Side::A, 1, 2, 2);
+        let span = RequestTimes {
             asked: at(3),
             answered: at(4),
         };
-        notebook.commit(Side::B, span, 2, 7, &CommitOutcome::NotDone(String::new()));
-        let history = notebook.history(&shown(), &[]);
-        assert_eq!((history.commits.len(), notebook.not_done()), (1, 1));
+        recorder.commit(Side::B, span, 2, 7, &CommitOutcome::Failed(String::new()));
+        let history = recorder.history(&shown(), &[]);
+        assert_eq!((history.commits.len(), recorder.not_done()), (1, 1));
         assert_eq!(history.reads.len(), 1);
     }
 }

@@ -10,21 +10,29 @@ use lab::topology::pair_witness::{
     LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6,
 };
 
-/// Writes all files of a router below `home`.
-pub(super) fn write(home: &Path, side: Side, advertisement_ms: u16, crowd: u32) -> io::Result<()> {
+/// Writes all configuration files and scripts of the router `side` to `home`.
+pub(super) fn write(
+    home: &Path,
+    side: Side,
+    advertisement_ms: u16,
+    background_sessions: u32,
+) -> io::Result<()> {
     fs::write(
         home.join("keepalived.conf"),
         keepalived(home, side, advertisement_ms),
     )?;
-    fs::write(home.join("conntrackd.conf"), conntrackd(home, side, crowd))?;
+    fs::write(
+        home.join("conntrackd.conf"),
+        conntrackd(home, side, background_sessions),
+    )?;
     fs::write(home.join("roles.sh"), roles(home))?;
     fs::write(home.join("gateway.sh"), gateway(home))?;
     fs::write(home.join("nat.nft"), nat())
 }
 
-/// VRRPv3 without preemption; all virtual routers move together. A start that hears nothing for a
-/// second first: with intervals of milliseconds a router would call itself master before its socket
-/// has read anything.
+/// The keepalived configuration: VRRPv3 without preemption, with all virtual routers in one sync group. Startup is
+/// delayed by a second; with millisecond intervals, a router would otherwise become master before it has received
+/// anything.
 fn keepalived(home: &Path, side: Side, advertisement_ms: u16) -> String {
     let (name, home) = (side.name(), home.display());
     let priority = match side {
@@ -63,7 +71,7 @@ vrrp_sync_group pair {{
     text + &instances(priority, interval)
 }
 
-/// A virtual router for each network and family.
+/// The `vrrp_instance` blocks, one for each network and address family.
 fn instances(priority: u8, interval: f64) -> String {
     let mut text = String::new();
     for (network, family, vrid, address) in [
@@ -102,11 +110,11 @@ fn instances(priority: u8, interval: f64) -> String {
     text
 }
 
-/// Reliable replication over the HA link, straight into the standby's kernel: what a pair that
-/// only ever fails over as a whole should use, and what makes its takeover fastest.
-fn conntrackd(home: &Path, side: Side, crowd: u32) -> String {
-    // Its own default, and twice what is to come.
-    let limit = (2 * crowd).max(131_072);
+/// The conntrackd configuration: reliable replication over the HA link, directly into the standby's kernel. This suits
+/// an active-standby pair, and gives the fastest takeover.
+fn conntrackd(home: &Path, side: Side, background_sessions: u32) -> String {
+    // At least conntrackd's default, and twice the expected number of sessions.
+    let limit = (2 * background_sessions).max(131_072);
     let buckets = limit / 4;
     let (local, remote, home) = (side.ha0(), side.other().ha0(), home.display());
     format!(
@@ -152,11 +160,12 @@ General {{
     )
 }
 
-/// What Debian's conntrackd package tells to do at each change of role. Keepalived writes the
-/// changes into a FIFO: to run scripts itself it would have to change its groups, which a user
-/// namespace of an ordinary user forbids.
+/// A script that runs the steps that Debian's conntrackd package prescribes for each role change. It reads the changes
+/// from keepalived's FIFO: to run scripts itself, keepalived would have to change its groups, which an unprivileged
+/// user namespace forbids.
 ///
-/// But for `-t`, which empties the kernel's table a minute later: without the external cache, the copies are there.
+/// The `-t` step is omitted. It flushes the kernel's table a minute later, and without the external cache that table
+/// holds the replicas.
 fn roles(home: &Path) -> String {
     let home = home.display();
     format!(
@@ -172,8 +181,8 @@ done <>{home}/roles
     )
 }
 
-/// What a `vrrp_script` with its shortest interval, one second, and `fall 2` does. It writes into a tracked file for the
-/// reason that the roles go through a FIFO.
+/// A script that tracks the gateway like a `vrrp_script` with the shortest interval, one second, and `fall 2`. It
+/// writes to a tracked file, because keepalived cannot run scripts in the lab's user namespace.
 fn gateway(home: &Path) -> String {
     let home = home.display();
     format!(
@@ -188,7 +197,7 @@ done
     )
 }
 
-/// IPv6 is not translated; as with Tandem, only the LAN may begin a session.
+/// The nftables rules: source NAT for IPv4 and none for IPv6. As with Tandem, only the LAN may open sessions.
 fn nat() -> String {
     format!(
         "table ip nat {{

@@ -12,8 +12,8 @@ use anyhow::{Context as _, bail, ensure};
 use runtime::Clock;
 use types::Instant;
 
-use super::pair::{Copies, Pair};
-use lab::host::{Change, Host, Unknown};
+use super::pair::{Pair, SessionCounts};
+use lab::host::{Change, Host, UnknownUnicast};
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
@@ -21,21 +21,22 @@ use lab::topology::pair_witness::net;
 use lab::topology::{PairWitness, Side};
 use lab::traffic::unix_nanos;
 
-/// What the peer is called in reports.
+/// The name of the baseline in reports.
 pub(super) const NAME: &str = "keepalived + conntrackd";
 
-/// How long the routers may take to find their roles and to copy their connections.
+/// Time allowed for the routers to elect their roles and replicate their connections.
 const READY_DEADLINE: Duration = Duration::from_secs(30);
-/// Time between two looks at the routers.
-const LOOK: Duration = Duration::from_millis(100);
+/// Interval for polling the routers.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A router says "backup" at once, but takes over only after its `vrrp_startup_delay` of a second.
-const SETTLING: Duration = Duration::from_millis(1500);
+/// Time until a started router can take over. It reports the backup state at once, but waits for its
+/// `vrrp_startup_delay` of one second.
+const STARTUP_DELAY: Duration = Duration::from_millis(1500);
 
-/// Percent of a crowd that must be copied: under load conntrackd loses events, and says so.
-const MOST: u32 = 99;
+/// The percentage of background sessions that must be replicated, because conntrackd loses events under load.
+const MIN_REPLICATED_PERCENT: u32 = 99;
 
-/// Programs and the Debian packages that bring them.
+/// The required programs, each with the Debian package that provides it.
 const PROGRAMS: [(&str, &str); 5] = [
     (KEEPALIVED, "keepalived"),
     ("conntrackd", "conntrackd"),
@@ -46,21 +47,21 @@ const PROGRAMS: [(&str, &str); 5] = [
 
 const KEEPALIVED: &str = "keepalived";
 
-/// Where Debian keeps system programs; a user's PATH often lacks the first one.
-const FOLDERS: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+/// The directories searched for system programs. A user's `PATH` often lacks the first.
+const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
-/// Programs that the comparison needs are not there.
+/// The packages that the comparison needs and that are not installed.
 #[derive(Debug, thiserror::Error)]
 #[error("these packages are missing: {0}\ninstall them with: sudo apt-get install {0}")]
-pub(super) struct Missing(String);
+pub(super) struct MissingPackages(String);
 
-/// Whether everything that the peer consists of is installed.
-pub(super) fn check_installed() -> Result<(), Missing> {
+/// Fails unless all programs of the baseline are installed.
+pub(super) fn check_installed() -> Result<(), MissingPackages> {
     check_programs(&PROGRAMS)
 }
 
-/// Whether these programs are installed.
-pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), Missing> {
+/// Fails unless all `programs` are installed.
+pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), MissingPackages> {
     let missing: Vec<_> = programs
         .iter()
         .filter(|(program, _)| find(program).is_none())
@@ -69,38 +70,38 @@ pub(super) fn check_programs(programs: &[(&str, &'static str)]) -> Result<(), Mi
     if missing.is_empty() {
         Ok(())
     } else {
-        Err(Missing(missing.join(" ")))
+        Err(MissingPackages(missing.join(" ")))
     }
 }
 
 fn find(program: &str) -> Option<PathBuf> {
-    FOLDERS
+    PROGRAM_DIRECTORIES
         .iter()
-        .map(|folder| Path::new(folder).join(program))
+        .map(|directory| Path::new(directory).join(program))
         .find(|path| path.exists())
 }
 
-/// The two kernel routers.
+/// The baseline pair: two Linux routers with keepalived and conntrackd.
 #[derive(Debug)]
-pub(super) struct Peer {
+pub(super) struct KeepalivedPair {
     network: PairWitness,
     directory: PathBuf,
     advertisement_ms: u16,
-    /// Sessions that it has to have room for, beside the usual ones.
-    crowd: u32,
+    /// The number of background sessions for which the routers must have capacity.
+    background_sessions: u32,
     clock: Clock,
     processes: Vec<(Side, Process)>,
-    /// When the router that was started last will take over if it must.
+    /// The time from which the most recently started router can take over.
     settled_at: Instant,
 }
 
-impl Peer {
+impl KeepalivedPair {
     /// Builds the network, and starts both routers.
     pub(super) fn build(
-        unknown: Unknown,
+        unknown: UnknownUnicast,
         sandbox: &Sandbox,
         advertisement_ms: u16,
-        crowd: u32,
+        background_sessions: u32,
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let directory = sandbox.directory().join("peer");
@@ -109,7 +110,7 @@ impl Peer {
             network,
             directory,
             advertisement_ms,
-            crowd,
+            background_sessions,
             clock,
             processes: Vec::new(),
             settled_at: Instant::START,
@@ -122,28 +123,28 @@ impl Peer {
 
     fn start(&mut self, side: Side) -> anyhow::Result<()> {
         let home = self.directory.join(side.name());
-        // A machine that was switched on again: no lock, no socket, no process id of before.
+        // Simulate a reboot: remove the old lock, socket and PID files.
         if home.exists() {
             std::fs::remove_dir_all(&home)?;
         }
         std::fs::create_dir_all(&home)?;
         let host = &self.network.node(side).host;
         prepare_kernel(host, side)?;
-        files::write(&home, side, self.advertisement_ms, self.crowd)?;
+        files::write(&home, side, self.advertisement_ms, self.background_sessions)?;
         let rules = Command::new(program("nft")?);
-        finish(
+        run_to_completion(
             host,
             "nft",
             rules,
-            &["-f", &text(&home.join("nat.nft"))?],
+            &["-f", &path_to_string(&home.join("nat.nft"))?],
             &home,
         )?;
-        if self.crowd > 0 {
-            // As long as Tandem keeps a datagram's session.
-            host.set("netfilter.nf_conntrack_udp_timeout", "180")?;
+        if self.background_sessions > 0 {
+            // Match Tandem's timeout for UDP sessions.
+            host.set_sysctl("netfilter.nf_conntrack_udp_timeout", "180")?;
         }
         nix::unistd::mkfifo(&home.join("roles"), nix::sys::stat::Mode::S_IRWXU)?;
-        // Roles talk to conntrackd, and keepalived to them: hence this order.
+        // Start in dependency order: the role script calls conntrackd, and keepalived writes to the role script.
         self.launch(side, &home, "conntrackd", &["-C", "conntrackd.conf"])?;
         self.wait_for_file(&home.join("conntrackd.ctl"))?;
         self.launch(side, &home, "sh", &["roles.sh"])?;
@@ -160,7 +161,7 @@ impl Peer {
             ["--log-console", "--no-syslog"],
         ];
         self.launch(side, home, KEEPALIVED, arguments.as_flattened())?;
-        self.settled_at = self.clock.now() + SETTLING;
+        self.settled_at = self.clock.now() + STARTUP_DELAY;
         Ok(())
     }
 
@@ -194,17 +195,17 @@ impl Peer {
                 "timed out waiting for {}",
                 file.display()
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// The active router, once one has become master and the other one backup by their own words.
+    /// The active router, once keepalived has reported one as master and the other as backup.
     fn active(&self) -> Option<Side> {
         let role = |side: Side| {
             let file = self.directory.join(side.name()).join("sh.log");
-            let told = std::fs::read_to_string(file).unwrap_or_default();
-            let last = told.lines().rfind(|line| line.starts_with("GROUP"))?;
+            let text = std::fs::read_to_string(file).unwrap_or_default();
+            let last = text.lines().rfind(|line| line.starts_with("GROUP"))?;
             last.split(' ').next_back().map(str::to_owned)
         };
         let [a, b] = Side::BOTH.map(role);
@@ -215,12 +216,12 @@ impl Peer {
         }
     }
 
-    /// What a router's kernel knows.
-    fn connections(&self, side: Side) -> anyhow::Result<Copies> {
+    /// The numbers of connections in the conntrack table of the router `side`.
+    fn connections(&self, side: Side) -> anyhow::Result<SessionCounts> {
         let established = ["-L", "-p", "tcp", "--state", "ESTABLISHED"];
         let lines = self.conntrack(side, &established)?;
         let tcp = u32::try_from(lines.lines().count())?;
-        let all = if self.crowd == 0 {
+        let all = if self.background_sessions == 0 {
             tcp
         } else {
             let count = self.conntrack(side, &["-C"])?;
@@ -229,13 +230,13 @@ impl Peer {
                 .parse()
                 .context("conntrack did not print a count")?
         };
-        Ok(Copies {
+        Ok(SessionCounts {
             tcp,
-            crowd: all.saturating_sub(tcp),
+            background: all.saturating_sub(tcp),
         })
     }
 
-    /// What the kernel's own tool prints about a router.
+    /// Runs the `conntrack` tool on the router `side`, and returns its output.
     fn conntrack(&self, side: Side, arguments: &[&str]) -> anyhow::Result<String> {
         let mut command = Command::new(program("conntrack")?);
         command.args(arguments);
@@ -253,12 +254,16 @@ impl Peer {
     }
 }
 
-impl Pair for Peer {
+impl Pair for KeepalivedPair {
     fn network(&self) -> &PairWitness {
         &self.network
     }
 
-    fn wait_until_ready(&mut self, wanted: Copies, progress: &Progress) -> anyhow::Result<Side> {
+    fn wait_until_ready(
+        &mut self,
+        wanted: SessionCounts,
+        progress: &Progress,
+    ) -> anyhow::Result<Side> {
         let time_limit = wanted.time_limit(READY_DEADLINE);
         let deadline = self.clock.now() + time_limit;
         loop {
@@ -266,31 +271,31 @@ impl Pair for Peer {
             let active = self.active();
             let copied = match active {
                 Some(side) => self.connections(side.other())?,
-                None => Copies::default(),
+                None => SessionCounts::default(),
             };
             if let Some(active) = active
                 && copied.tcp >= wanted.tcp
-                && copied.crowd >= wanted.crowd / 100 * MOST
+                && copied.background >= wanted.background / 100 * MIN_REPLICATED_PERCENT
                 && self.clock.now() >= self.settled_at
             {
                 return Ok(active);
             }
             let name = active.map_or("none", Side::name);
-            let told = format!(
+            let text = format!(
                 "active: {name}, {} of {} connections copied",
-                copied.all(),
-                wanted.all()
+                copied.total(),
+                wanted.total()
             );
-            progress.detail(&told);
+            progress.detail(&text);
             if self.clock.now() >= deadline {
-                let words = self.processes.iter().map(|(side, process)| {
-                    let last = process.last_words(6);
+                let logs = self.processes.iter().map(|(side, process)| {
+                    let last = process.log_tail(6);
                     format!("\n{} on {}:\n{last}", process.name(), side.name())
                 });
-                let words: String = words.collect();
-                bail!("the routers did not become ready within {time_limit:?}: {told}{words}");
+                let logs: String = logs.collect();
+                bail!("the routers did not become ready within {time_limit:?}: {text}{logs}");
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -316,19 +321,19 @@ impl Pair for Peer {
         self.launch_keepalived(side, &home)
     }
 
-    fn bring_back(&mut self, side: Side) -> anyhow::Result<()> {
+    fn restart(&mut self, side: Side) -> anyhow::Result<()> {
         self.network.replace_node(side)?;
         self.start(side)
     }
 
     fn check_running(&mut self) -> anyhow::Result<()> {
         for (side, process) in &mut self.processes {
-            if process.ended()?.is_some() {
+            if process.try_wait()?.is_some() {
                 bail!(
                     "{} on {} exited: {}",
                     process.name(),
                     side.name(),
-                    process.last_words(20)
+                    process.log_tail(20)
                 );
             }
         }
@@ -336,10 +341,10 @@ impl Pair for Peer {
     }
 }
 
-/// A router's kernel: own addresses, forwarding, and no answers for the virtual addresses from the
-/// devices below the virtual MACs.
+/// Configures a router's kernel: addresses, forwarding, and no ARP replies for the virtual addresses from the parent
+/// devices of the virtual MACs.
 fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
-    host.set("ipv6.conf.default.disable_ipv6", "0")?;
+    host.set_sysctl("ipv6.conf.default.disable_ipv6", "0")?;
     for (device, address, subnet) in [("lan0", side.lan(), 1), ("wan0", side.wan(), 2)] {
         let v6 = Ipv6Addr::new(
             0x2001,
@@ -351,32 +356,32 @@ fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
             0,
             1 + u16::from(side.number()),
         );
-        host.set(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
+        host.set_sysctl(&format!("ipv6.conf.{device}.disable_ipv6"), "0")?;
         host.apply(&[
             Change::Address(device, net(address, 24)),
             Change::Address(device, net(v6, 64)),
         ])?;
-        host.set(&format!("ipv4.conf.{device}.arp_ignore"), "1")?;
-        host.set(&format!("ipv4.conf.{device}.rp_filter"), "0")?;
+        host.set_sysctl(&format!("ipv4.conf.{device}.arp_ignore"), "1")?;
+        host.set_sysctl(&format!("ipv4.conf.{device}.rp_filter"), "0")?;
     }
-    host.set("ipv4.conf.all.rp_filter", "0")?;
-    host.set("ipv4.conf.default.rp_filter", "0")?;
-    Ok(host.forward()?)
+    host.set_sysctl("ipv4.conf.all.rp_filter", "0")?;
+    host.set_sysctl("ipv4.conf.default.rp_filter", "0")?;
+    Ok(host.enable_forwarding()?)
 }
 
 pub(super) fn program(name: &str) -> anyhow::Result<PathBuf> {
     find(name).with_context(|| format!("{name} is not installed"))
 }
 
-fn text(path: &Path) -> anyhow::Result<String> {
+fn path_to_string(path: &Path) -> anyhow::Result<String> {
     Ok(path
         .to_str()
-        .context("a path of the laboratory is text")?
+        .context("a lab path is not valid UTF-8")?
         .to_owned())
 }
 
-/// Runs a short command inside `host` to its end.
-pub(super) fn finish(
+/// Runs a short command inside `host`, and fails unless it succeeds.
+pub(super) fn run_to_completion(
     host: &Host,
     name: &str,
     mut command: Command,
@@ -386,11 +391,7 @@ pub(super) fn finish(
     command.args(arguments);
     let mut process = Process::start(host, name, command, &home.join(format!("{name}.log")))?;
     let status = process.wait()?;
-    ensure!(
-        status.success(),
-        "{name} failed: {}",
-        process.last_words(10)
-    );
+    ensure!(status.success(), "{name} failed: {}", process.log_tail(10));
     Ok(())
 }
 

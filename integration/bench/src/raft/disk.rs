@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use runtime::Clock;
 
-/// A folder of this run's own; dropped, it is gone.
+/// A temporary directory for this run, removed on drop.
 #[derive(Debug)]
-pub(super) struct Folder(PathBuf);
+pub(super) struct ScratchDirectory(PathBuf);
 
-impl Folder {
+impl ScratchDirectory {
     pub(super) fn create(parent: &Path) -> anyhow::Result<Self> {
         let path = parent.join(format!("tandem-bench-{}", std::process::id()));
         fs::create_dir(&path).with_context(|| format!("cannot create {}", path.display()))?;
@@ -24,7 +24,7 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
             eprintln!("cannot remove {}: {error}", self.0.display());
@@ -32,17 +32,22 @@ impl Drop for Folder {
     }
 }
 
-/// What a journal with one writer can reach here: 4 KiB appended and synchronised, again and again.
-pub(super) fn fdatasyncs(folder: &Path, length: Duration, clock: Clock) -> anyhow::Result<f64> {
+/// Measures the upper bound for a single-writer journal on this disk: appends of 4 KiB per second, each followed by
+/// `fdatasync`.
+pub(super) fn fdatasync_rate(
+    directory: &Path,
+    length: Duration,
+    clock: Clock,
+) -> anyhow::Result<f64> {
     let block = [0x5a; 4096];
-    let mut file = File::create(folder.join("probe"))?;
-    let begun = clock.now();
+    let mut file = File::create(directory.join("probe"))?;
+    let started = clock.now();
     let mut count = 0_u32;
     loop {
         file.write_all(&block)?;
         file.sync_data()?;
         count += 1;
-        let passed = clock.now() - begun;
+        let passed = clock.now() - started;
         if passed >= length {
             return Ok(f64::from(count) / passed.as_secs_f64());
         }

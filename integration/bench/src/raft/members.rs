@@ -12,22 +12,21 @@ use types::{Name, NodeId};
 use crate::credentials;
 
 const CLUSTER: &str = "bench";
-/// How long forming a cluster may take.
-const DEADLINE: Duration = Duration::from_secs(20);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(20);
-/// For the members to end.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for the members to form a cluster.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Time limit for a member to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The members that can propose, and everything that runs.
+/// A running in-process cluster: the Raft handles of both nodes, and the tasks of all three members.
 pub(super) struct Members {
     nodes: Vec<(NodeId, Cluster)>,
     subsystems: Vec<Subsystem>,
 }
 
 impl Members {
-    /// Starts all three and waits until all vote.
-    pub(super) async fn start(folder: &Path, clock: Clock) -> anyhow::Result<Self> {
+    /// Starts both nodes and the witness, and waits until all three are voters.
+    pub(super) async fn start(directory: &Path, clock: Clock) -> anyhow::Result<Self> {
         let kinds = [MemberKind::Node, MemberKind::Node, MemberKind::Witness];
         let mut listeners = Vec::new();
         let mut members = Vec::new();
@@ -44,7 +43,7 @@ impl Members {
         let names = members
             .iter()
             .map(|member| (member.name.as_str(), member.kind));
-        credentials::issue(CLUSTER, names, folder, clock)?;
+        credentials::issue(CLUSTER, names, directory, clock)?;
         let mut started = Self {
             nodes: Vec::new(),
             subsystems: Vec::new(),
@@ -52,13 +51,13 @@ impl Members {
         for (member, listener) in members.iter().zip(listeners) {
             let plan = ClusterPlan {
                 cluster_id: CLUSTER.to_owned(),
-                me: member.id,
+                local_id: member.id,
                 members: members.clone(),
-                edition: types::Edition::default(),
+                membership_version: types::MembershipVersion::default(),
                 listen: Listen::Bound(vec![listener]),
-                data_dir: folder.join(member.name.as_str()),
+                data_dir: directory.join(member.name.as_str()),
                 store: raft::StoreKind::default(),
-                tls: Some(credentials::of(member.name.as_str(), folder)),
+                tls: Some(credentials::tls_files(member.name.as_str(), directory)),
                 timing: Timing::default(),
                 limits: Limits::default(),
             };
@@ -71,52 +70,52 @@ impl Members {
                 started.nodes.push((member.id, cluster));
             }
         }
-        started.wait_until_complete(clock).await?;
+        started.wait_until_formed(clock).await?;
         Ok(started)
     }
 
-    async fn wait_until_complete(&self, clock: Clock) -> anyhow::Result<()> {
-        let deadline = clock.now() + DEADLINE;
-        while !self.nodes.iter().all(|(_, cluster)| is_complete(cluster)) {
+    async fn wait_until_formed(&self, clock: Clock) -> anyhow::Result<()> {
+        let deadline = clock.now() + FORMATION_TIMEOUT;
+        while !self.nodes.iter().all(|(_, cluster)| is_formed(cluster)) {
             ensure!(
                 clock.now() < deadline,
-                "the members did not form a cluster within {DEADLINE:?}"
+                "the members did not form a cluster within {FORMATION_TIMEOUT:?}"
             );
-            clock.wait_until(Some(clock.now() + LOOK)).await;
+            clock.wait_until(Some(clock.now() + POLL_INTERVAL)).await;
         }
         Ok(())
     }
 
-    /// The node that leads the durable group.
+    /// The node that leads the control group.
     pub(super) fn leader(&self) -> anyhow::Result<&Cluster> {
-        self.find(true)
+        self.find_node(true)
     }
 
-    /// The node that follows.
+    /// The node that is a follower in the control group.
     pub(super) fn follower(&self) -> anyhow::Result<&Cluster> {
-        self.find(false)
+        self.find_node(false)
     }
 
-    fn find(&self, leads: bool) -> anyhow::Result<&Cluster> {
+    fn find_node(&self, is_leader: bool) -> anyhow::Result<&Cluster> {
         let found = self
             .nodes
             .iter()
-            .find(|(id, cluster)| (cluster.control.status().leader == Some(*id)) == leads);
+            .find(|(id, cluster)| (cluster.control.status().leader == Some(*id)) == is_leader);
         match found {
             Some((_, cluster)) => Ok(cluster),
             None => bail!("the nodes do not agree on the leader"),
         }
     }
 
-    /// Ends all of them.
+    /// Shuts down all members.
     pub(super) async fn stop(self) {
         for subsystem in self.subsystems {
-            subsystem.stop(TIMEOUT).await;
+            subsystem.stop(SHUTDOWN_TIMEOUT).await;
         }
     }
 }
 
-fn is_complete(cluster: &Cluster) -> bool {
+fn is_formed(cluster: &Cluster) -> bool {
     let status = cluster.control.status();
     status.health == Health::Ok
         && status.leader.is_some()

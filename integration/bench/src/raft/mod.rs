@@ -1,5 +1,5 @@
-//! `tandem lab bench raft`: commit throughput and latency of the durable group. Three members with stores on
-//! this disk, connected by the real transport over loopback.
+//! `tandem lab bench raft`: commit throughput and latency of the control group. Runs three members with stores on a
+//! local disk, connected by the real transport over loopback.
 
 mod disk;
 mod members;
@@ -15,19 +15,19 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::json;
 
-use super::report::{Case, object, verdict};
+use super::report::{BenchCase, json_report, print_verdicts};
 use lab::progress::Progress;
 use members::Members;
 use rounds::{Latency, Throughput};
 
-/// Commits a second that the durable group has to reach with many proposers.
-const BAR_COMMITS: f64 = 2_000.0;
-/// What 99 of 100 proposals may take at a hundred a second.
-const BAR_P99_MS: f64 = 20.0;
-/// Whatever writes so often a second is a file system in memory.
-const IN_MEMORY: f64 = 400_000.0;
-/// How long the disk itself is measured.
-const DISK: Duration = Duration::from_secs(1);
+/// Target for control group commits per second with concurrent proposers.
+const TARGET_COMMITS_PER_SECOND: f64 = 2_000.0;
+/// Target for the p99 commit latency at 100 proposals per second.
+const TARGET_P99_MS: f64 = 20.0;
+/// A file system that reaches this many `fdatasync` calls per second is assumed to be in memory.
+const MAX_DISK_FDATASYNC_RATE: f64 = 400_000.0;
+/// Duration of the raw `fdatasync` measurement.
+const DISK_TEST_DURATION: Duration = Duration::from_secs(1);
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
@@ -52,19 +52,19 @@ pub struct RaftArgs {
     pub json: bool,
 }
 
-/// What came out.
-struct Figures {
-    fdatasyncs: f64,
+/// The results of the Raft benchmark.
+struct RaftResults {
+    fdatasyncs_per_second: f64,
     throughput: Throughput,
     at_leader: Latency,
     at_follower: Latency,
 }
 
-/// Runs the measurement.
+/// Runs the Raft benchmark and prints the results. Fails if a target is missed.
 pub fn run(args: &RaftArgs) -> ExitCode {
     match measure(args) {
-        Ok(figures) => {
-            if report(args, &figures) {
+        Ok(results) => {
+            if report(args, &results) {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE
@@ -77,24 +77,25 @@ pub fn run(args: &RaftArgs) -> ExitCode {
     }
 }
 
-fn measure(args: &RaftArgs) -> anyhow::Result<Figures> {
+fn measure(args: &RaftArgs) -> anyhow::Result<RaftResults> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let folder = disk::Folder::create(&args.directory)?;
+    let directory = disk::ScratchDirectory::create(&args.directory)?;
     progress.step("measuring the disk itself");
-    let fdatasyncs = disk::fdatasyncs(folder.path(), DISK, clock).context("the disk")?;
+    let fdatasyncs_per_second =
+        disk::fdatasync_rate(directory.path(), DISK_TEST_DURATION, clock).context("the disk")?;
     ensure!(
-        fdatasyncs < IN_MEMORY,
-        "{} appears to be in memory ({fdatasyncs:.0} fdatasync/s): select a directory on a disk with --directory",
+        fdatasyncs_per_second < MAX_DISK_FDATASYNC_RATE,
+        "{} appears to be in memory ({fdatasyncs_per_second:.0} fdatasync/s): select a directory on a disk with --directory",
         args.directory.display()
     );
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    let figures = runtime.block_on(async {
+    let results = runtime.block_on(async {
         progress.step("starting two nodes and a witness");
-        let members = Members::start(folder.path(), clock).await?;
+        let members = Members::start(directory.path(), clock).await?;
         let length = Duration::from_secs(args.seconds.into());
         progress.step(&format!(
             "{} proposals in flight for {} s",
@@ -105,8 +106,8 @@ fn measure(args: &RaftArgs) -> anyhow::Result<Figures> {
         let at_leader = rounds::latency(members.leader()?, length, clock).await?;
         let at_follower = rounds::latency(members.follower()?, length, clock).await?;
         members.stop().await;
-        anyhow::Ok(Figures {
-            fdatasyncs,
+        anyhow::Ok(RaftResults {
+            fdatasyncs_per_second,
             throughput,
             at_leader,
             at_follower,
@@ -114,16 +115,16 @@ fn measure(args: &RaftArgs) -> anyhow::Result<Figures> {
     });
     runtime.shutdown_background();
     progress.end();
-    figures
+    results
 }
 
-fn report(args: &RaftArgs, figures: &Figures) -> bool {
-    let Figures {
-        fdatasyncs,
+fn report(args: &RaftArgs, results: &RaftResults) -> bool {
+    let RaftResults {
+        fdatasyncs_per_second,
         throughput,
         at_leader,
         at_follower,
-    } = figures;
+    } = results;
     let mut table = Table::new();
     table.set_header([
         "durable group",
@@ -139,10 +140,10 @@ fn report(args: &RaftArgs, figures: &Figures) -> bool {
         format!("{:.1} ms", throughput.latency.p50_ms),
         format!("{:.1} ms", throughput.latency.p99_ms),
         format!("{:.1} ms", throughput.latency.worst_ms),
-        format!("at least {BAR_COMMITS:.0}/s"),
+        format!("at least {TARGET_COMMITS_PER_SECOND:.0}/s"),
     ]);
     for (place, latency, bar) in [
-        ("leader", at_leader, format!("p99 below {BAR_P99_MS} ms")),
+        ("leader", at_leader, format!("p99 below {TARGET_P99_MS} ms")),
         ("follower", at_follower, String::new()),
     ] {
         table.add_row([
@@ -155,43 +156,45 @@ fn report(args: &RaftArgs, figures: &Figures) -> bool {
         ]);
     }
     println!("\n{table}");
-    println!("the disk alone: {fdatasyncs:.0} fdatasync/s of 4 KiB each, one after the other");
-    let cases = cases(args, figures);
-    let passed = verdict(&cases);
+    println!(
+        "the disk alone: {fdatasyncs_per_second:.0} fdatasync/s of 4 KiB each, one after the other"
+    );
+    let cases = cases(args, results);
+    let passed = print_verdicts(&cases);
     if args.json {
-        let ceiling = json!({ "fdatasync_per_second": fdatasyncs, "meaning": "4 KiB appended and \
+        let ceiling = json!({ "fdatasync_per_second": fdatasyncs_per_second, "meaning": "4 KiB appended and \
             synchronised, one after the other, by one thread on the same disk" });
-        println!("{}", object("raft", "see each case", &cases, &ceiling));
+        println!("{}", json_report("raft", "see each case", &cases, &ceiling));
     }
     passed
 }
 
-fn cases(args: &RaftArgs, figures: &Figures) -> [Case; 2] {
-    let commits = figures.throughput.commits_per_second;
-    let p99 = figures.at_leader.p99_ms;
+fn cases(args: &RaftArgs, results: &RaftResults) -> [BenchCase; 2] {
+    let commits = results.throughput.commits_per_second;
+    let p99 = results.at_leader.p99_ms;
     [
-        Case {
+        BenchCase {
             name: format!("durable commits/s, {} proposals under way", args.proposers),
             ours: Some(commits),
             peer: None,
             peer_name: "none".to_owned(),
-            ratio: Some(commits / BAR_COMMITS),
-            bar: format!("ours >= {BAR_COMMITS}"),
-            pass: Some(commits >= BAR_COMMITS),
-            details: json!({ "unit": "commits/s", "latency": figures.throughput.latency }),
+            ratio: Some(commits / TARGET_COMMITS_PER_SECOND),
+            bar: format!("ours >= {TARGET_COMMITS_PER_SECOND}"),
+            pass: Some(commits >= TARGET_COMMITS_PER_SECOND),
+            details: json!({ "unit": "commits/s", "latency": results.throughput.latency }),
         },
-        Case {
+        BenchCase {
             name: "p99 of a proposal at 100/s".to_owned(),
             ours: Some(p99),
             peer: None,
             peer_name: "none".to_owned(),
-            ratio: Some(p99 / BAR_P99_MS),
-            bar: format!("ours < {BAR_P99_MS}"),
-            pass: Some(p99 < BAR_P99_MS),
+            ratio: Some(p99 / TARGET_P99_MS),
+            bar: format!("ours < {TARGET_P99_MS}"),
+            pass: Some(p99 < TARGET_P99_MS),
             details: json!({
                 "unit": "ms",
-                "at_leader": figures.at_leader,
-                "at_follower": figures.at_follower,
+                "at_leader": results.at_leader,
+                "at_follower": results.at_follower,
             }),
         },
     ]

@@ -14,12 +14,12 @@ use types::{Epoch, Name, NodeId};
 
 use super::members::Members;
 
-/// Between two proposals of the second part.
-const INTERVAL: Duration = Duration::from_millis(10);
-/// At the beginning of the first part, not counted: files grow, caches warm up.
+/// Interval between proposals in the latency phase.
+const PROPOSAL_INTERVAL: Duration = Duration::from_millis(10);
+/// Unmeasured time at the start of the throughput phase, while files grow and caches warm up.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// Proposals at a steady rate, each timed from the moment at which it was due.
+/// The commit rate and latency percentiles of one phase.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Latency {
     pub(super) per_second: f64,
@@ -28,65 +28,65 @@ pub(super) struct Latency {
     pub(super) worst_ms: f64,
 }
 
-/// Many proposals at once.
+/// The result of the throughput phase.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Throughput {
     pub(super) commits_per_second: f64,
     pub(super) latency: Latency,
 }
 
-/// `proposers` tasks at the leader, each proposing its next command when the last one is on the disks
-/// of a majority.
+/// Measures throughput with `proposers` tasks on the leader. Each task proposes its next command once the previous one
+/// is committed.
 pub(super) async fn throughput(
     members: &Members,
     proposers: u16,
-    length: Duration,
+    duration: Duration,
     clock: Clock,
 ) -> anyhow::Result<Throughput> {
     let cluster = members.leader()?;
     let begin = clock.now() + WARM_UP;
-    let end = begin + length;
+    let end = begin + duration;
     let numbers = Arc::new(AtomicU64::new(1));
     let mut tasks = JoinSet::new();
     for _ in 0..proposers {
         let (cluster, numbers) = (cluster.clone(), Arc::clone(&numbers));
         tasks.spawn(async move {
-            let mut waits = Vec::new();
+            let mut latencies = Vec::new();
             loop {
-                let asked = clock.now();
-                if asked >= end {
-                    return anyhow::Ok(waits);
+                let proposed_at = clock.now();
+                if proposed_at >= end {
+                    return anyhow::Ok(latencies);
                 }
                 propose(&cluster, numbers.fetch_add(1, Ordering::Relaxed)).await?;
                 let done = clock.now();
-                if asked >= begin && done < end {
-                    waits.push(done - asked);
+                if proposed_at >= begin && done < end {
+                    latencies.push(done - proposed_at);
                 }
             }
         });
     }
-    let mut waits = Vec::new();
+    let mut latencies = Vec::new();
     while let Some(ended) = tasks.join_next().await {
-        waits.extend(ended.context("a proposer panicked")??);
+        latencies.extend(ended.context("a proposer panicked")??);
     }
-    let latency = summary(waits, length)?;
+    let latency = summary(latencies, duration)?;
     Ok(Throughput {
         commits_per_second: latency.per_second,
         latency,
     })
 }
 
-/// A hundred proposals a second at one node, whether or not the earlier ones are answered.
+/// Measures commit latency at 100 proposals per second on one node, without waiting for earlier proposals to complete.
 pub(super) async fn latency(
     cluster: &Cluster,
-    length: Duration,
+    duration: Duration,
     clock: Clock,
 ) -> anyhow::Result<Latency> {
-    let begin = clock.now() + INTERVAL;
+    let begin = clock.now() + PROPOSAL_INTERVAL;
     let mut tasks = JoinSet::new();
     let mut due = begin;
     let mut number = 1 << 40;
-    while due - begin < length {
+    while due - begin < duration {
         clock.wait_until(Some(due)).await;
         let cluster = cluster.clone();
         tasks.spawn(async move {
@@ -94,37 +94,37 @@ pub(super) async fn latency(
             anyhow::Ok(clock.now() - due)
         });
         number += 1;
-        due += INTERVAL;
+        due += PROPOSAL_INTERVAL;
     }
-    let mut waits = Vec::new();
+    let mut latencies = Vec::new();
     while let Some(ended) = tasks.join_next().await {
-        waits.push(ended.context("a proposer panicked")??);
+        latencies.push(ended.context("a proposer panicked")??);
     }
-    summary(waits, length)
+    summary(latencies, duration)
 }
 
-/// A small command, such as a node's word that it is active now.
+/// Proposes a small `TakeRole` command and waits until it is committed.
 async fn propose(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
     let command = ControlCommand::TakeRole {
         group: Name::from("bench"),
         node: NodeId(1),
         epoch: Epoch(number << 8 | 1),
     };
-    // Whatever the outcome says of the role, the command is on the disks of a majority.
+    // The command is on the disks of a majority, whether or not the role was granted.
     cluster.control.propose(command).await?;
     Ok(())
 }
 
-fn summary(mut waits: Vec<Duration>, length: Duration) -> anyhow::Result<Latency> {
-    waits.sort_unstable();
-    let count = waits.len();
+fn summary(mut latencies: Vec<Duration>, duration: Duration) -> anyhow::Result<Latency> {
+    latencies.sort_unstable();
+    let count = latencies.len();
     let at = |percent: usize| {
-        let place = (count * percent / 100).min(count.saturating_sub(1));
-        waits.get(place).map(|wait| wait.as_secs_f64() * 1e3)
+        let index = (count * percent / 100).min(count.saturating_sub(1));
+        latencies.get(index).map(|wait| wait.as_secs_f64() * 1e3)
     };
     let nothing = "no proposal was committed";
     Ok(Latency {
-        per_second: f64::from(u32::try_from(count)?) / length.as_secs_f64(),
+        per_second: f64::from(u32::try_from(count)?) / duration.as_secs_f64(),
         p50_ms: at(50).context(nothing)?,
         p99_ms: at(99).context(nothing)?,
         worst_ms: at(100).context(nothing)?,
@@ -137,9 +137,9 @@ mod tests {
 
     #[test]
     #[expect(clippy::float_cmp, reason = "whole milliseconds are exact")]
-    fn percentiles_are_those_of_the_sorted_waits() {
-        let waits = (1..=200).rev().map(Duration::from_millis).collect();
-        let latency = summary(waits, Duration::from_secs(2)).unwrap();
+    fn percentiles_are_computed_from_sorted_latencies() {
+        let latencies = (1..=200).rev().map(Duration::from_millis).collect();
+        let latency = summary(latencies, Duration::from_secs(2)).unwrap();
         let figures = [
             latency.per_second,
             latency.p50_ms,

@@ -6,30 +6,32 @@ use std::time::Duration;
 
 use forwarding::{Event, Handle};
 use parking_lot::Mutex;
-use raft::{Changes, Committed, StateGroup};
-use runtime::mailbox::{Mailbox, Outlet, mailbox};
+use raft::{ChangeStream, CommittedUpdate, StateGroup};
+use runtime::mailbox::{Mailbox, MailboxSender, mailbox};
 use runtime::{Clock, Subsystem};
 use types::{Instant, NeighborRecord, SessionChange};
 
 use super::lag::Histogram;
 
-/// While this many changes wait, no more are handed over, as in a node.
-const HIGH_WATER: usize = 150_000;
-/// Between two looks at what waits.
-const RETRY: Duration = Duration::from_millis(10);
-/// Batches whose arrival is to be noted. When the clerk is behind, programming waits for it.
-const NOTES: usize = 64;
-/// Sessions of a whole state that are programmed at once.
-const CHUNK: usize = 4096;
+/// Publishing pauses while this many changes are pending, as in a production node.
+const MAX_PENDING_CHANGES: usize = 150_000;
+/// Interval between checks of the number of pending changes.
+const BACKPRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Capacity, in batches, of the queue to the task that records lag. Installation blocks while the queue is full.
+const LAG_QUEUE_CAPACITY: usize = 64;
+/// Number of sessions from a snapshot that are installed in one call.
+const SNAPSHOT_CHUNK_SESSIONS: usize = 4096;
 
-/// Lags so far. Taken for a batch by the clerk and for an answer by whoever asks.
-pub(super) type Lags = Arc<Mutex<Histogram>>;
+/// The shared histogram of replication lag. Locked once per installed batch and once per status request.
+pub(super) type SharedLagHistogram = Arc<Mutex<Histogram>>;
 
-/// Tells the group what the data plane did.
+/// Publishes the data plane's session and neighbour changes to the state group.
 pub(super) async fn replicate(mut events: Mailbox<Event>, state: StateGroup, clock: Clock) {
     while let Some(event) = events.next().await {
-        while state.pending() >= HIGH_WATER {
-            clock.wait_until(Some(clock.now() + RETRY)).await;
+        while state.pending() >= MAX_PENDING_CHANGES {
+            clock
+                .wait_until(Some(clock.now() + BACKPRESSURE_POLL_INTERVAL))
+                .await;
         }
         let (sessions, neighbors) = match event {
             Event::Sessions(changes) => (changes, Vec::new()),
@@ -42,30 +44,40 @@ pub(super) async fn replicate(mut events: Mailbox<Event>, state: StateGroup, clo
     }
 }
 
-/// Starts programming what is agreed on, and noting when it has arrived.
-pub(super) fn start_programming(
-    changes: Changes,
+/// Spawns the tasks that install committed changes in the data plane and record their lag.
+pub(super) fn spawn_install_tasks(
+    changes: ChangeStream,
     data_plane: &Handle,
-    lags: &Lags,
+    lags: &SharedLagHistogram,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) {
-    let (notes, to_note) = mailbox(NOTES);
+    let (lag_queue, installed_batches) = mailbox(LAG_QUEUE_CAPACITY);
     subsystem.spawn(
         "program",
-        program(changes, data_plane.clone(), notes, clock),
+        install_changes(changes, data_plane.clone(), lag_queue, clock),
     );
-    let clerk = note(to_note, data_plane.clone(), Arc::clone(lags), clock);
-    subsystem.spawn("note", clerk);
+    let recorder = record_lag(
+        installed_batches,
+        data_plane.clone(),
+        Arc::clone(lags),
+        clock,
+    );
+    subsystem.spawn("note", recorder);
 }
 
-async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64>>, clock: Clock) {
+async fn install_changes(
+    mut changes: ChangeStream,
+    data_plane: Handle,
+    lag_queue: MailboxSender<Vec<u64>>,
+    clock: Clock,
+) {
     while let Some(committed) = changes.next().await {
         let done = match committed {
-            Committed::Snapshot(state) => {
+            CommittedUpdate::Snapshot(state) => {
                 let mut records = state.sessions().map(SessionChange::Put);
                 loop {
-                    let chunk: Vec<_> = records.by_ref().take(CHUNK).collect();
+                    let chunk: Vec<_> = records.by_ref().take(SNAPSHOT_CHUNK_SESSIONS).collect();
                     if chunk.is_empty() {
                         break true;
                     }
@@ -79,16 +91,20 @@ async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64
                     }
                 }
             }
-            Committed::Batch {
+            CommittedUpdate::Batch {
                 own,
                 sessions,
                 neighbors,
-                agreed_at,
+                applied_at,
                 ..
             } => {
-                let opened = if own { Vec::new() } else { opened(&sessions) };
-                program_batch(&data_plane, sessions, neighbors, agreed_at).await
-                    && (opened.is_empty() || notes.send(opened).await.is_ok())
+                let opened = if own {
+                    Vec::new()
+                } else {
+                    creation_times_ms(&sessions)
+                };
+                install_batch(&data_plane, sessions, neighbors, applied_at).await
+                    && (opened.is_empty() || lag_queue.send(opened).await.is_ok())
             }
         };
         if !done {
@@ -97,7 +113,7 @@ async fn program(mut changes: Changes, data_plane: Handle, notes: Outlet<Vec<u64
     }
 }
 
-async fn program_batch(
+async fn install_batch(
     data_plane: &Handle,
     sessions: Vec<SessionChange>,
     neighbors: Vec<NeighborRecord>,
@@ -116,8 +132,8 @@ async fn program_batch(
             .is_ok()
 }
 
-/// When the first packets of new sessions were looked at, in milliseconds of Unix time.
-fn opened(changes: &[SessionChange]) -> Vec<u64> {
+/// The creation times of the sessions in `changes`, in Unix milliseconds.
+fn creation_times_ms(changes: &[SessionChange]) -> Vec<u64> {
     changes
         .iter()
         .filter_map(|change| match change {
@@ -127,13 +143,18 @@ fn opened(changes: &[SessionChange]) -> Vec<u64> {
         .collect()
 }
 
-/// Asks the session processors a question that they answer after all that was installed before, and
-/// takes that for the arrival of each session. The records' milliseconds are rounded down, so a lag is
-/// never shown too short.
-async fn note(mut batches: Mailbox<Vec<u64>>, data_plane: Handle, lags: Lags, clock: Clock) {
+/// Records the replication lag of each installed session. A digest request serves as a barrier: the session processors
+/// reply only after all earlier installs. Creation times are rounded down to milliseconds, so lag is never
+/// underestimated.
+async fn record_lag(
+    mut batches: Mailbox<Vec<u64>>,
+    data_plane: Handle,
+    lags: SharedLagHistogram,
+    clock: Clock,
+) {
     while let Some(opened) = batches.next().await {
-        if let Ok(asked) = data_plane.replication().request_digest().await {
-            let _stopped = asked.answer().await;
+        if let Ok(request) = data_plane.replication().request_digest().await {
+            let _stopped = request.wait().await;
         }
         let arrived = clock.unix_nanos(clock.now());
         let mut lags = lags.lock();

@@ -6,35 +6,34 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use runtime::Clock;
 
-use super::member::introduce;
+use super::member::issue_certificates;
 use super::network::Network;
-use super::protocol::{Offer, Status};
-use super::remote::Remote;
+use super::protocol::{MemberReport, OfferedLoad};
+use super::remote::MemberProcess;
 use lab::sandbox::Sandbox;
 
-/// The active node's number.
+/// The member ID of the active node.
 pub(super) const ACTIVE: u8 = 1;
-/// The standby's.
+/// The member ID of the standby node.
 pub(super) const STANDBY: u8 = 2;
-/// The witness's.
+/// The member ID of the witness.
 pub(super) const WITNESS: u8 = 3;
-/// For a cluster to form.
-const DEADLINE: Duration = Duration::from_secs(30);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
+/// Time limit for the members to form a cluster.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Three running members.
+/// The three member processes of the replication benchmark: active node, standby and witness.
 pub(super) struct BenchCluster<'a> {
     network: &'a Network,
     program: PathBuf,
-    folder: PathBuf,
+    directory: PathBuf,
     clock: Clock,
-    members: [Remote; 3],
-    witness_peak: u64,
+    members: [MemberProcess; 3],
+    witness_peak_bytes: u64,
 }
 
 impl<'a> BenchCluster<'a> {
-    /// Starts all three in a new folder and waits until they agree.
+    /// Starts the three members in a new directory and waits until they have formed a cluster.
     pub(super) fn start(
         network: &'a Network,
         sandbox: &Sandbox,
@@ -42,30 +41,30 @@ impl<'a> BenchCluster<'a> {
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let program = sandbox.program().to_owned();
-        let folder = sandbox.directory().join(name);
-        introduce(&folder, clock)?;
+        let directory = sandbox.directory().join(name);
+        issue_certificates(&directory, clock)?;
         let start = |number| {
             let host = network.host(number).context("a host for each member")?;
-            Remote::start(number, host, &program, &folder)
+            MemberProcess::start(number, host, &program, &directory)
         };
         let members = [start(ACTIVE)?, start(STANDBY)?, start(WITNESS)?];
-        let mut trio = Self {
+        let mut cluster = Self {
             network,
             program,
-            folder,
+            directory,
             clock,
             members,
-            witness_peak: 0,
+            witness_peak_bytes: 0,
         };
-        trio.wait("the members form a cluster", DEADLINE, |trio| {
-            let active = trio.status(ACTIVE)?;
+        cluster.wait("the members form a cluster", FORMATION_TIMEOUT, |cluster| {
+            let active = cluster.status(ACTIVE)?;
             let formed = active.healthy && active.voters == 3 && active.leader == Some(ACTIVE);
-            Ok(formed && trio.status(STANDBY)?.healthy)
+            Ok(formed && cluster.status(STANDBY)?.healthy)
         })?;
-        Ok(trio)
+        Ok(cluster)
     }
 
-    fn member(&mut self, number: u8) -> &mut Remote {
+    fn member(&mut self, number: u8) -> &mut MemberProcess {
         let [active, standby, witness] = &mut self.members;
         match number {
             ACTIVE => active,
@@ -74,12 +73,12 @@ impl<'a> BenchCluster<'a> {
         }
     }
 
-    pub(super) fn status(&mut self, number: u8) -> anyhow::Result<Status> {
+    pub(super) fn status(&mut self, number: u8) -> anyhow::Result<MemberReport> {
         self.member(number).status()
     }
 
-    pub(super) fn load(&mut self, offer: Offer) -> anyhow::Result<()> {
-        self.member(ACTIVE).load(offer)?;
+    pub(super) fn set_load(&mut self, offer: OfferedLoad) -> anyhow::Result<()> {
+        self.member(ACTIVE).set_load(offer)?;
         Ok(())
     }
 
@@ -87,65 +86,66 @@ impl<'a> BenchCluster<'a> {
         self.member(number).memory()
     }
 
-    /// The most memory that the witness had at any look since [`BenchCluster::watch_witness`]: it gives some back every few seconds.
-    pub(super) const fn witness_peak(&self) -> u64 {
-        self.witness_peak
+    /// The witness's peak memory use in bytes since [`BenchCluster::reset_witness_peak`]. Sampled at every poll,
+    /// because the witness frees memory every few seconds.
+    pub(super) const fn witness_peak_bytes(&self) -> u64 {
+        self.witness_peak_bytes
     }
 
-    /// What the witness has needed for its start is forgotten.
-    pub(super) const fn watch_witness(&mut self) {
-        self.witness_peak = 0;
+    /// Resets the witness's peak memory use, to exclude its startup.
+    pub(super) const fn reset_witness_peak(&mut self) {
+        self.witness_peak_bytes = 0;
     }
 
-    /// Processor time of each member so far, in seconds.
-    pub(super) fn processor_times(&self) -> anyhow::Result<[f64; 3]> {
+    /// The CPU time that each member has used, in seconds.
+    pub(super) fn cpu_seconds(&self) -> anyhow::Result<[f64; 3]> {
         let [active, standby, witness] = &self.members;
         Ok([
-            active.processor_time()?,
-            standby.processor_time()?,
-            witness.processor_time()?,
+            active.cpu_seconds()?,
+            standby.cpu_seconds()?,
+            witness.cpu_seconds()?,
         ])
     }
 
-    /// Bytes on a member's wire so far.
-    pub(super) fn bytes(&self, number: u8) -> anyhow::Result<u64> {
-        self.network.bytes(number)
+    /// The total bytes sent and received on a member's link.
+    pub(super) fn link_bytes(&self, number: u8) -> anyhow::Result<u64> {
+        self.network.link_bytes(number)
     }
 
-    /// Kills the standby, which stays away.
+    /// Kills the standby process without restarting it.
     pub(super) fn kill_standby(&mut self) -> anyhow::Result<()> {
         self.member(STANDBY).kill()
     }
 
-    /// Kills the standby and starts it again with nothing in memory.
+    /// Kills the standby process and restarts it with an empty session table.
     pub(super) fn restart_standby(&mut self) -> anyhow::Result<()> {
         let host = self.network.host(STANDBY).context("the standby's host")?;
         let [_, standby, _] = &mut self.members;
         standby.kill()?;
-        *standby = Remote::start(STANDBY, host, &self.program, &self.folder)?;
+        *standby = MemberProcess::start(STANDBY, host, &self.program, &self.directory)?;
         Ok(())
     }
 
-    /// Looks again and again until something holds.
+    /// Polls until `holds` returns true, and returns the elapsed time. Fails after `time_limit`.
     pub(super) fn wait(
         &mut self,
         what: &str,
         time_limit: Duration,
         mut holds: impl FnMut(&mut Self) -> anyhow::Result<bool>,
     ) -> anyhow::Result<Duration> {
-        let begun = self.clock.now();
+        let started = self.clock.now();
         loop {
-            self.witness_peak = self.witness_peak.max(self.memory(WITNESS)?);
+            self.witness_peak_bytes = self.witness_peak_bytes.max(self.memory(WITNESS)?);
             if holds(self)? {
-                return Ok(self.clock.now() - begun);
+                return Ok(self.clock.now() - started);
             }
-            if self.clock.now() - begun >= time_limit {
+            if self.clock.now() - started >= time_limit {
                 let [active, standby] = [ACTIVE, STANDBY].map(|node| self.status(node).ok());
                 bail!(
                     "timed out after {time_limit:?} waiting until: {what}\nactive: {active:?}\nstandby: {standby:?}"
                 );
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

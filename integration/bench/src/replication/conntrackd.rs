@@ -17,49 +17,48 @@ use runtime::Clock;
 use serde::Serialize;
 
 use super::super::forwarding::session::own_mac;
-use super::super::peer::{Missing, check_programs, finish, program};
-use super::frames::{FRAME, Frames};
-use super::tandem::{NEARLY, count_f64};
+use super::super::peer::{MissingPackages, check_programs, program, run_to_completion};
+use super::frames::{FRAME_BYTES, FrameBuilder};
+use super::tandem::{MIN_RATE_FRACTION, count_f64};
 use lab::host::{Change, Host};
 use lab::link::Wire;
 use lab::process::Process;
 use lab::progress::Progress;
-use lab::sys::{BATCH, FrameSender};
+use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
-/// What it is called in reports.
+/// The name of the baseline in reports.
 pub(super) const NAME: &str = "conntrackd FT-FW";
-/// Programs and the Debian packages that bring them.
+/// The required programs and their Debian packages.
 const PROGRAMS: [(&str, &str); 3] = [
     ("conntrackd", "conntrackd"),
     ("conntrack", "conntrack"),
     ("nft", "nftables"),
 ];
-/// After this time the standby must hold every connection, as ours must.
-const GRACE: Duration = Duration::from_secs(1);
-/// The daemons' own flows are among what a kernel tracks.
-const OWN_FLOWS: u64 = 4;
-/// For the daemons to start.
-const DEADLINE: Duration = Duration::from_secs(10);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
-/// For the daemons to find each other.
-pub(crate) const SETTLE: Duration = Duration::from_secs(1);
-/// The generator sleeps so long when nothing is due.
-const PAUSE: Duration = Duration::from_millis(1);
-const WAN: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
-const SINK: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
+/// Time after the load ends by which the standby must have every connection, the same as for Tandem.
+const SYNC_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Allowance for conntrackd's own sync flows, which the kernel also tracks.
+const CONNTRACKD_OWN_FLOWS: u64 = 4;
+/// Time limit for conntrackd to start.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time allowed for the two conntrackd daemons to connect.
+pub(crate) const CONNECT_DELAY: Duration = Duration::from_secs(1);
+/// How long the generator sleeps when no frame is due.
+const IDLE_SLEEP: Duration = Duration::from_millis(1);
+const WAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+const SINK_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 
 /// Where the standby stores replicated entries.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize)]
 pub(crate) enum CacheMode {
     /// In the daemon's external cache, until a takeover commits it.
     Cache,
-    /// In the kernel at once: the only mode in which a takeover copies nothing, as with ours.
+    /// Directly in the kernel's conntrack table. Only in this mode does a takeover copy nothing, as in Tandem.
     Kernel,
 }
 
 impl CacheMode {
-    pub(super) const fn words(self) -> &'static str {
+    pub(super) const fn description(self) -> &'static str {
         match self {
             Self::Cache => "external cache",
             Self::Kernel => "straight into the kernel",
@@ -67,9 +66,9 @@ impl CacheMode {
     }
 }
 
-/// One rate and what came of it.
+/// The result of offering one connection rate to conntrackd.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct PeerStep {
+pub(super) struct ConntrackdRateResult {
     pub(super) keeps: CacheMode,
     pub(super) offered_per_second: u64,
     pub(super) created_per_second: f64,
@@ -78,77 +77,82 @@ pub(super) struct PeerStep {
     pub(super) holds: bool,
 }
 
-/// Whether everything that the peer consists of is installed.
-pub(super) fn check_installed() -> Result<(), Missing> {
+/// Checks that conntrackd, conntrack and nft are installed.
+pub(super) fn check_installed() -> Result<(), MissingPackages> {
     check_programs(&PROGRAMS)
 }
 
-/// What the kernel tracks at most.
-pub(crate) fn most_connections() -> anyhow::Result<u64> {
+/// The size limit of the kernel's conntrack table (`nf_conntrack_max`).
+pub(crate) fn max_connections() -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")
         .context("the kernel tracks no connections")?;
     Ok(text.trim().parse()?)
 }
 
-/// Offers `count` new connections, `rate` a second, to routers of their own.
-pub(super) fn step(
+/// Starts a fresh pair of conntrackd routers, and offers `count` new connections at `rate` per second.
+pub(super) fn measure_rate(
     home: PathBuf,
-    keeps: CacheMode,
+    cache_mode: CacheMode,
     (rate, count): (u64, u64),
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<PeerStep> {
-    let mut routers = Routers::start(home, keeps, clock)?;
+) -> anyhow::Result<ConntrackdRateResult> {
+    let mut routers = Routers::start(home, cache_mode, clock)?;
     let gateway = own_mac(&routers.active, "lan0")?;
-    let frames = Frames::to(gateway)?;
+    let frames = FrameBuilder::new(gateway)?;
     let seconds = routers
         .generator
-        .run(|| offer(&frames, rate, count, clock))??
+        .run(|| send_first_packets(&frames, rate, count, clock))??
         .as_secs_f64();
-    std::thread::sleep(GRACE);
-    let held = routers.held()?;
-    let created = in_kernel(&routers.active)?;
+    std::thread::sleep(SYNC_GRACE_PERIOD);
+    let held = routers.standby_connections()?;
+    let created = kernel_connections(&routers.active)?;
     let created_per_second = count_f64(count) / seconds;
-    let step = PeerStep {
-        keeps,
+    let step = ConntrackdRateResult {
+        keeps: cache_mode,
         offered_per_second: rate,
         created_per_second,
         created,
         held_after_a_second: held,
-        // A frame that the kernel lost before it became a connection is not the daemon's fault.
-        holds: created_per_second >= NEARLY * count_f64(rate)
-            && count_f64(created) >= NEARLY * count_f64(count)
-            && held + OWN_FLOWS >= created,
+        // Frames that the kernel dropped before tracking them do not count against conntrackd.
+        holds: created_per_second >= MIN_RATE_FRACTION * count_f64(rate)
+            && count_f64(created) >= MIN_RATE_FRACTION * count_f64(count)
+            && held + CONNTRACKD_OWN_FLOWS >= created,
     };
     progress.step(&format!(
         "{NAME}, {}: {rate} sessions/s: {:.0}/s created, standby holds {held} of {count} after 1 s; {}",
-        keeps.words(),
+        cache_mode.description(),
         step.created_per_second,
         if step.holds { "holds" } else { "does not hold" }
     ));
     Ok(step)
 }
 
-/// Sends the first packets of `count` sessions at a steady rate; how long it took.
-fn offer(frames: &Frames, rate: u64, count: u64, clock: Clock) -> anyhow::Result<Duration> {
+/// Sends the first packets of `count` sessions at a constant rate, and returns the elapsed time.
+fn send_first_packets(
+    frames: &FrameBuilder,
+    rate: u64,
+    count: u64,
+    clock: Clock,
+) -> anyhow::Result<Duration> {
     let link = FrameSender::open("lan0").context("the generator has no packet socket")?;
-    let begun = clock.now();
+    let started = clock.now();
     let mut sent = 0;
-    let mut batch: Vec<[u8; FRAME]> = Vec::with_capacity(BATCH);
+    let mut batch: Vec<[u8; FRAME_BYTES]> = Vec::with_capacity(MAX_SEND_BATCH);
     while sent < count {
-        let passed = (clock.now() - begun).as_nanos();
-        let due = u64::try_from(passed * u128::from(rate) / 1_000_000_000)?.min(count);
+        let elapsed = (clock.now() - started).as_nanos();
+        let due = u64::try_from(elapsed * u128::from(rate) / 1_000_000_000)?.min(count);
         if due == sent {
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(IDLE_SLEEP);
             continue;
         }
         batch.clear();
-        for number in (sent..due).take(BATCH) {
-            batch.push(frames.of(number)?);
+        for number in (sent..due).take(MAX_SEND_BATCH) {
+            batch.push(frames.for_session(number)?);
         }
         sent += u64::try_from(link.send(&batch)?)?;
     }
-    Ok(clock.now() - begun)
+    Ok(clock.now() - started)
 }
 
 struct Routers {
@@ -156,14 +160,14 @@ struct Routers {
     active: Host,
     standby: Host,
     _sink: Host,
-    keeps: CacheMode,
+    cache_mode: CacheMode,
     home: PathBuf,
     clock: Clock,
     daemons: Vec<Process>,
 }
 
 impl Routers {
-    fn start(home: PathBuf, keeps: CacheMode, clock: Clock) -> anyhow::Result<Self> {
+    fn start(home: PathBuf, cache_mode: CacheMode, clock: Clock) -> anyhow::Result<Self> {
         let [generator, active, standby, sink] = [
             Host::new("generator")?,
             Host::new("router-1")?,
@@ -179,7 +183,7 @@ impl Routers {
             active,
             standby,
             _sink: sink,
-            keeps,
+            cache_mode,
             home,
             clock,
             daemons: Vec::new(),
@@ -189,7 +193,7 @@ impl Routers {
             routers.launch(&routers.standby, 2)?,
         ];
         routers.daemons = daemons.into();
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(CONNECT_DELAY);
         Ok(routers)
     }
 
@@ -197,14 +201,14 @@ impl Routers {
         self.home.join(number.to_string())
     }
 
-    /// Translation rules, then the daemon.
+    /// Loads the NAT rules on `host`, then starts conntrackd and waits for its control socket.
     fn launch(&self, host: &Host, number: u8) -> anyhow::Result<Process> {
         let home = self.home(number);
         std::fs::create_dir_all(&home)?;
         let rules = home.join("nat.nft");
-        std::fs::write(&rules, nat())?;
+        std::fs::write(&rules, nat_rules())?;
         let rules = rules.to_str().context("a path of the laboratory is text")?;
-        finish(
+        run_to_completion(
             host,
             "nft",
             Command::new(program("nft")?),
@@ -212,30 +216,33 @@ impl Routers {
             &home,
         )?;
         let file = home.join("conntrackd.conf");
-        std::fs::write(&file, configuration(&home, number, self.keeps, 16 << 20))?;
+        std::fs::write(
+            &file,
+            configuration(&home, number, self.cache_mode, 16 << 20),
+        )?;
         let mut command = Command::new(program("conntrackd")?);
         command.arg("-C").arg(&file);
         let daemon = Process::start(host, "conntrackd", command, &home.join("log"))?;
-        let deadline = self.clock.now() + DEADLINE;
+        let deadline = self.clock.now() + START_TIMEOUT;
         while !home.join("conntrackd.ctl").exists() {
-            let words = daemon.last_words(6);
+            let words = daemon.log_tail(6);
             ensure!(
                 self.clock.now() < deadline,
                 "cannot start conntrackd: {words}"
             );
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(daemon)
     }
 
-    /// Connections that the standby holds; an error if a daemon has ended.
-    fn held(&mut self) -> anyhow::Result<u64> {
+    /// The number of connections on the standby. Fails if a daemon has exited.
+    fn standby_connections(&mut self) -> anyhow::Result<u64> {
         for daemon in &mut self.daemons {
-            let words = daemon.last_words(6);
-            ensure!(daemon.ended()?.is_none(), "conntrackd exited: {words}");
+            let words = daemon.log_tail(6);
+            ensure!(daemon.try_wait()?.is_none(), "conntrackd exited: {words}");
         }
-        match self.keeps {
-            CacheMode::Kernel => in_kernel(&self.standby),
+        match self.cache_mode {
+            CacheMode::Kernel => kernel_connections(&self.standby),
             CacheMode::Cache => {
                 let file = self.home(2).join("conntrackd.conf");
                 let mut command = Command::new(program("conntrackd")?);
@@ -260,8 +267,8 @@ pub(crate) fn external_entries(statistics: &str) -> anyhow::Result<u64> {
         .parse()?)
 }
 
-/// Connections that a router's kernel tracks.
-fn in_kernel(host: &Host) -> anyhow::Result<u64> {
+/// The number of entries in a router's kernel conntrack table.
+fn kernel_connections(host: &Host) -> anyhow::Result<u64> {
     let mut command = Command::new(program("conntrack")?);
     command.arg("-C");
     Ok(output(host, command)?.trim().parse()?)
@@ -280,16 +287,16 @@ fn prepare(active: &Host, standby: &Host, sink: &Host) -> anyhow::Result<()> {
     let net = |address: Ipv4Addr, length| IpNet::V4(Ipv4Net::new_assert(address, length));
     active.apply(&[
         Change::Address("lan0", net(Ipv4Addr::new(198, 18, 0, 1), 16)),
-        Change::Address("wan0", net(WAN, 24)),
+        Change::Address("wan0", net(WAN_ADDRESS, 24)),
         Change::Address("ha0", net(ha_address(1), 24)),
         Change::Route {
             to: net(Ipv4Addr::new(198, 51, 100, 0), 24),
-            via: SINK.into(),
+            via: SINK_ADDRESS.into(),
         },
     ])?;
     standby.apply(&[Change::Address("ha0", net(ha_address(2), 24))])?;
-    // The sink is every server behind the WAN, and says nothing.
-    sink.apply(&[Change::Address("wan0", net(SINK, 24))])?;
+    // The sink stands in for all WAN servers and sends no replies.
+    sink.apply(&[Change::Address("wan0", net(SINK_ADDRESS, 24))])?;
     let servers = (26_u8..=250).step_by(16);
     let servers: Vec<_> = servers
         .map(|last| net(Ipv4Addr::new(203, 0, 113, last), 32))
@@ -298,41 +305,42 @@ fn prepare(active: &Host, standby: &Host, sink: &Host) -> anyhow::Result<()> {
         sink.apply(&[Change::Address("wan0", server)])?;
     }
     for setting in ["all", "default", "lan0"] {
-        active.set(&format!("ipv4.conf.{setting}.rp_filter"), "0")?;
+        active.set_sysctl(&format!("ipv4.conf.{setting}.rp_filter"), "0")?;
     }
-    // Closed ports would be answered by ICMP, which ends nothing but takes time.
-    sink.set("ipv4.icmp_ratemask", "65535")?;
-    sink.set("ipv4.icmp_ratelimit", "1000000")?;
-    Ok(active.forward()?)
+    // Rate-limit ICMP port unreachable errors, which end no connection but cost CPU time.
+    sink.set_sysctl("ipv4.icmp_ratemask", "65535")?;
+    sink.set_sysctl("ipv4.icmp_ratelimit", "1000000")?;
+    Ok(active.enable_forwarding()?)
 }
 
 pub(crate) const fn ha_address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, 0, number)
 }
 
-fn nat() -> String {
+fn nat_rules() -> String {
     format!(
         "table ip nat {{
     chain postrouting {{
         type nat hook postrouting priority srcnat;
-        oifname \"wan0\" ip saddr 198.18.0.0/16 snat to {WAN}
+        oifname \"wan0\" ip saddr 198.18.0.0/16 snat to {WAN_ADDRESS}
     }}
 }}
 "
     )
 }
 
-/// Sizes are for what is offered; everything else as in the failover benchmark.
+/// Builds `conntrackd.conf`. Tables and buffers are sized for the offered load; other settings match the failover
+/// benchmark.
 pub(crate) fn configuration(
     home: &Path,
     number: u8,
-    keeps: CacheMode,
+    cache_mode: CacheMode,
     netlink_bytes: u32,
 ) -> String {
     let netlink_limit = netlink_bytes.max(64 << 20);
     let (local, remote) = (ha_address(number), ha_address(3 - number));
     let home = home.display();
-    let external = match keeps {
+    let external = match cache_mode {
         CacheMode::Cache => "Off",
         CacheMode::Kernel => "On",
     };

@@ -7,22 +7,22 @@ use types::MacAddr;
 use wire::packet::{Frame, IpPacket, parse};
 use wire::rewrite::translate;
 
-pub(super) use super::super::forwarding::frame::FRAME;
+pub(super) use super::super::forwarding::frame::FRAME_BYTES;
 use super::super::forwarding::frame::{Hop, Label, build};
 use super::site;
 
-/// Makes frames of any session.
+/// Builds the frame of any numbered session from a template.
 #[derive(Debug)]
-pub(super) struct Frames {
-    template: [u8; FRAME],
+pub(super) struct FrameBuilder {
+    template: [u8; FRAME_BYTES],
     parsed: IpPacket,
 }
 
-impl Frames {
-    /// Frames towards the gateway with this MAC address.
-    pub(super) fn to(gateway: MacAddr) -> anyhow::Result<Self> {
+impl FrameBuilder {
+    /// Creates a builder of frames addressed to the MAC address `gateway`.
+    pub(super) fn new(gateway: MacAddr) -> anyhow::Result<Self> {
         let hop = Hop {
-            source_mac: site::CLIENTS,
+            source_mac: site::CLIENT_MAC,
             target_mac: gateway,
             source: "198.18.1.1:1".parse()?,
             target: "203.0.113.10:443".parse()?,
@@ -40,7 +40,7 @@ impl Frames {
     }
 
     /// A frame of session `number`.
-    pub(super) fn of(&self, number: u64) -> io::Result<[u8; FRAME]> {
+    pub(super) fn for_session(&self, number: u64) -> io::Result<[u8; FRAME_BYTES]> {
         let mut frame = self.template;
         let (source, target) = site::session(number);
         translate(&mut frame, &self.parsed, source, target).map_err(io::Error::other)?;

@@ -8,60 +8,60 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use forwarding::io::backend::Devices;
-use forwarding::io::port::{Fanout, Flushed, Offload, Port, PortKind, RxBatch};
+use forwarding::io::port::{Fanout, FlushReport, Offload, Port, PortKind, RxBatch};
 use forwarding::{Device, DeviceError, InterfacePlan, LinkState};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use runtime::Clock;
 use types::MacAddr;
 
-use super::frames::Frames;
+use super::frames::FrameBuilder;
 use super::site;
 
-/// How often a sleeping processor is woken while there is load, as by a network card that gathers.
-const INTERVAL: Duration = Duration::from_millis(1);
+/// Interval at which a sleeping session processor is woken under load, to imitate interrupt coalescing.
+const WAKE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What is offered. Shared by the port, which takes frames, and by whoever sets the rate.
-pub(super) struct Load {
+/// The state of the load generator, shared by the synthetic port and the control task that sets the rate.
+pub(super) struct LoadGenerator {
     clock: Clock,
     timer: TimerFd,
-    /// First packets.
-    new: Stream,
-    /// Further packets of sessions that exist.
-    known: Stream,
-    /// The longest that a first packet has waited since it was due, in nanoseconds.
-    lateness: AtomicU64,
-    /// When the last first packet was taken.
-    last_new: AtomicU64,
-    /// Frames that left the data plane.
+    /// The schedule of first packets, each of which opens a session.
+    new_sessions: FrameSchedule,
+    /// The schedule of packets for existing sessions.
+    existing_sessions: FrameSchedule,
+    /// The longest delay between the due time of a first packet and its delivery, in nanoseconds.
+    max_delay: AtomicU64,
+    /// When the most recent first packet was delivered to the session processor, in nanoseconds.
+    last_first_packet_ns: AtomicU64,
+    /// The number of frames that the data plane transmitted.
     sent: AtomicU64,
 }
 
-/// Frames at a rate: number `first + n` is due `n / rate` after `begun`.
+/// A constant-rate frame schedule: frame `first + n` is due `n / rate` seconds after the start.
 #[derive(Default)]
-struct Stream {
-    begun: AtomicU64,
+struct FrameSchedule {
+    started_ns: AtomicU64,
     rate: AtomicU64,
     first: AtomicU64,
     limit: AtomicU64,
     next: AtomicU64,
 }
 
-impl Stream {
+impl FrameSchedule {
     fn start(&self, now: u64, rate: u64, count: u64) {
         let next = self.next.load(Ordering::Relaxed);
         self.rate.store(0, Ordering::SeqCst);
-        self.begun.store(now, Ordering::SeqCst);
+        self.started_ns.store(now, Ordering::SeqCst);
         self.first.store(next, Ordering::SeqCst);
         self.limit
             .store(next.saturating_add(count), Ordering::SeqCst);
         self.rate.store(rate, Ordering::SeqCst);
     }
 
-    /// The first number that is not due yet.
-    fn due(&self, now: u64) -> u64 {
+    /// The number of the first frame that is not yet due at `now`.
+    fn first_not_due(&self, now: u64) -> u64 {
         let rate = self.rate.load(Ordering::SeqCst);
-        let passed = now.saturating_sub(self.begun.load(Ordering::Relaxed));
-        let count = u128::from(passed) * u128::from(rate) / 1_000_000_000;
+        let elapsed = now.saturating_sub(self.started_ns.load(Ordering::Relaxed));
+        let count = u128::from(elapsed) * u128::from(rate) / 1_000_000_000;
         let count = u64::try_from(count).unwrap_or(u64::MAX);
         let first = self.first.load(Ordering::Relaxed);
         first
@@ -69,56 +69,61 @@ impl Stream {
             .min(self.limit.load(Ordering::Relaxed))
     }
 
-    /// When `number` was due.
+    /// The time at which frame `number` is due, in nanoseconds.
     fn due_at(&self, number: u64) -> u64 {
         let rate = self.rate.load(Ordering::Relaxed).max(1);
-        let place = number.saturating_sub(self.first.load(Ordering::Relaxed));
-        let after = u128::from(place) * 1_000_000_000 / u128::from(rate);
-        self.begun.load(Ordering::Relaxed) + u64::try_from(after).unwrap_or(0)
+        let index = number.saturating_sub(self.first.load(Ordering::Relaxed));
+        let after = u128::from(index) * 1_000_000_000 / u128::from(rate);
+        self.started_ns.load(Ordering::Relaxed) + u64::try_from(after).unwrap_or(0)
     }
 }
 
-impl Load {
+impl LoadGenerator {
     pub(super) fn new(clock: Clock) -> io::Result<Self> {
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         Ok(Self {
             clock,
             timer: TimerFd::new(ClockId::CLOCK_MONOTONIC, flags)?,
-            new: Stream::default(),
-            known: Stream::default(),
-            lateness: AtomicU64::new(0),
-            last_new: AtomicU64::new(0),
+            new_sessions: FrameSchedule::default(),
+            existing_sessions: FrameSchedule::default(),
+            max_delay: AtomicU64::new(0),
+            last_first_packet_ns: AtomicU64::new(0),
             sent: AtomicU64::new(0),
         })
     }
 
-    /// From now on: `count` new sessions and packets of known ones, at these rates a second.
+    /// Starts generating `count` new sessions at `new_rate` per second, and packets of existing sessions at
+    /// `known_rate` per second.
     pub(super) fn start(&self, new_rate: u64, count: u64, known_rate: u64) -> io::Result<()> {
         let now = self.clock.now().as_nanos();
-        self.lateness.store(0, Ordering::Relaxed);
-        self.new.start(now, new_rate, count);
-        self.known.start(now, known_rate, u64::MAX);
+        self.max_delay.store(0, Ordering::Relaxed);
+        self.new_sessions.start(now, new_rate, count);
+        self.existing_sessions.start(now, known_rate, u64::MAX);
         let interval = if new_rate == 0 && known_rate == 0 {
-            Expiration::OneShot(INTERVAL.into())
+            Expiration::OneShot(WAKE_INTERVAL.into())
         } else {
-            Expiration::Interval(INTERVAL.into())
+            Expiration::Interval(WAKE_INTERVAL.into())
         };
         Ok(self.timer.set(interval, TimerSetTimeFlags::empty())?)
     }
 
-    /// First packets that were handed to the processor.
+    /// The number of first packets delivered to the session processor.
     pub(super) fn offered(&self) -> u64 {
-        self.new.next.load(Ordering::Relaxed)
+        self.new_sessions.next.load(Ordering::Relaxed)
     }
 
-    /// Of the last load: from its beginning to its last first packet.
-    pub(super) fn took(&self) -> Duration {
-        let begun = self.new.begun.load(Ordering::Relaxed);
-        Duration::from_nanos(self.last_new.load(Ordering::Relaxed).saturating_sub(begun))
+    /// The time from the start of the latest load to its last first packet.
+    pub(super) fn duration(&self) -> Duration {
+        let started_ns = self.new_sessions.started_ns.load(Ordering::Relaxed);
+        Duration::from_nanos(
+            self.last_first_packet_ns
+                .load(Ordering::Relaxed)
+                .saturating_sub(started_ns),
+        )
     }
 
-    pub(super) fn lateness(&self) -> Duration {
-        Duration::from_nanos(self.lateness.load(Ordering::Relaxed))
+    pub(super) fn max_delay(&self) -> Duration {
+        Duration::from_nanos(self.max_delay.load(Ordering::Relaxed))
     }
 
     pub(super) fn sent(&self) -> u64 {
@@ -126,17 +131,17 @@ impl Load {
     }
 }
 
-/// Devices without a host: the LAN's produces the load, the others swallow what they are given.
-pub(super) struct Generated(pub(super) Arc<Load>);
+/// Synthetic devices: the LAN device produces the load, and all devices discard transmitted frames.
+pub(super) struct SyntheticDevices(pub(super) Arc<LoadGenerator>);
 
-impl Devices for Generated {
+impl Devices for SyntheticDevices {
     fn prepare(&self, _plan: &InterfacePlan) -> Result<Device, DeviceError> {
         let (_, mac) = site::LAN;
         let (ifindex, mtu) = (1, u16::MAX);
         Ok(Device { ifindex, mac, mtu })
     }
 
-    fn now(&self, plan: &InterfacePlan) -> Option<Device> {
+    fn lookup(&self, plan: &InterfacePlan) -> Option<Device> {
         self.prepare(plan).ok()
     }
 
@@ -151,25 +156,25 @@ impl Devices for Generated {
         let load = Arc::clone(&self.0);
         let source = if plan.device == lan {
             let (_, mac) = site::LAN;
-            Some(Source {
+            Some(FrameSource {
                 load: Arc::clone(&load),
-                frames: Frames::to(mac).map_err(io::Error::other)?,
+                frames: FrameBuilder::new(mac).map_err(io::Error::other)?,
             })
         } else {
             None
         };
-        Ok(Box::new(GeneratedPort {
+        Ok(Box::new(SyntheticPort {
             load,
             source,
-            flushed: Flushed::default(),
+            flushed: FlushReport::default(),
         }))
     }
 
     fn open_sender(&self, _plan: &InterfacePlan, _device: Device) -> io::Result<Box<dyn Port>> {
-        Ok(Box::new(GeneratedPort {
+        Ok(Box::new(SyntheticPort {
             load: Arc::clone(&self.0),
             source: None,
-            flushed: Flushed::default(),
+            flushed: FlushReport::default(),
         }))
     }
 
@@ -181,14 +186,14 @@ impl Devices for Generated {
     }
 }
 
-struct GeneratedPort {
-    load: Arc<Load>,
-    /// Absent where nothing arrives.
-    source: Option<Source>,
-    flushed: Flushed,
+struct SyntheticPort {
+    load: Arc<LoadGenerator>,
+    /// The frame source, or `None` on a port that only transmits.
+    source: Option<FrameSource>,
+    flushed: FlushReport,
 }
 
-impl Port for GeneratedPort {
+impl Port for SyntheticPort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         batch.clear();
         match &self.source {
@@ -202,7 +207,7 @@ impl Port for GeneratedPort {
         self.flushed.bytes += frame.len() as u64;
     }
 
-    fn flush(&mut self) -> Flushed {
+    fn flush(&mut self) -> FlushReport {
         self.load
             .sent
             .fetch_add(self.flushed.packets, Ordering::Relaxed);
@@ -217,48 +222,48 @@ impl Port for GeneratedPort {
         Ok(())
     }
 
-    fn missed(&mut self) -> u64 {
+    fn take_kernel_drops(&mut self) -> u64 {
         0
     }
 }
 
-/// The load as frames.
-struct Source {
-    load: Arc<Load>,
-    frames: Frames,
+/// Produces the frames that the load generator has scheduled.
+struct FrameSource {
+    load: Arc<LoadGenerator>,
+    frames: FrameBuilder,
 }
 
-impl Source {
+impl FrameSource {
     fn fill(&self, batch: &mut RxBatch) -> io::Result<()> {
         let load = &self.load;
-        // Says only how often it has fired; what is due follows from the clock.
+        // Only clears the timer. The clock determines which frames are due.
         match load.timer.wait() {
             Ok(()) | Err(nix::errno::Errno::EAGAIN) => {}
             Err(error) => return Err(error.into()),
         }
         let now = load.clock.now().as_nanos();
-        let first = load.new.next.load(Ordering::Relaxed);
+        let first = load.new_sessions.next.load(Ordering::Relaxed);
         let mut next = first;
-        let due = load.new.due(now);
-        while next < due && batch.push(&self.frames.of(next)?, Offload::None) {
+        let due = load.new_sessions.first_not_due(now);
+        while next < due && batch.push(&self.frames.for_session(next)?, Offload::None) {
             next += 1;
         }
         if next > first {
-            load.new.next.store(next, Ordering::Relaxed);
-            load.last_new.store(now, Ordering::Relaxed);
-            let late = now.saturating_sub(load.new.due_at(first));
-            load.lateness.fetch_max(late, Ordering::Relaxed);
+            load.new_sessions.next.store(next, Ordering::Relaxed);
+            load.last_first_packet_ns.store(now, Ordering::Relaxed);
+            let late = now.saturating_sub(load.new_sessions.due_at(first));
+            load.max_delay.fetch_max(late, Ordering::Relaxed);
         }
-        let mut known = load.known.next.load(Ordering::Relaxed);
-        let due = load.known.due(now);
+        let mut known = load.existing_sessions.next.load(Ordering::Relaxed);
+        let due = load.existing_sessions.first_not_due(now);
         while next > 0 && known < due {
-            let frame = self.frames.of(site::mix(known) % next)?;
+            let frame = self.frames.for_session(site::mix(known) % next)?;
             if !batch.push(&frame, Offload::None) {
                 break;
             }
             known += 1;
         }
-        load.known.next.store(known, Ordering::Relaxed);
+        load.existing_sessions.next.store(known, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A tenth of a millisecond.
-const STEP_NANOS: u64 = 100_000;
-/// Ten seconds; what takes longer counts as that.
-const STEPS: usize = 100_000;
+/// The width of a histogram bucket: 0.1 ms.
+const BUCKET_NANOS: u64 = 100_000;
+/// The number of histogram buckets, covering 10 s. Longer lags fall into the last bucket.
+const BUCKET_COUNT: usize = 100_000;
 
-/// Counts by tenths of a millisecond.
+/// A histogram of replication lag with 0.1 ms buckets.
 #[derive(Debug)]
 pub(super) struct Histogram {
     counts: Vec<u64>,
@@ -17,15 +17,15 @@ pub(super) struct Histogram {
 impl Default for Histogram {
     fn default() -> Self {
         Self {
-            counts: vec![0; STEPS],
+            counts: vec![0; BUCKET_COUNT],
             total: 0,
         }
     }
 }
 
-/// A histogram in a few figures, in milliseconds.
+/// Percentiles of replication lag, in milliseconds, and the number of sessions measured.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(super) struct Lag {
+pub(super) struct LagSummary {
     pub(super) sessions: u64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
@@ -34,15 +34,15 @@ pub(super) struct Lag {
 
 impl Histogram {
     pub(super) fn add(&mut self, nanos: u64) {
-        let step = usize::try_from(nanos / STEP_NANOS).unwrap_or(STEPS);
-        if let Some(count) = self.counts.get_mut(step.min(STEPS - 1)) {
+        let bucket = usize::try_from(nanos / BUCKET_NANOS).unwrap_or(BUCKET_COUNT);
+        if let Some(count) = self.counts.get_mut(bucket.min(BUCKET_COUNT - 1)) {
             *count += 1;
             self.total += 1;
         }
     }
 
-    pub(super) fn summary(&self) -> Lag {
-        Lag {
+    pub(super) fn summary(&self) -> LagSummary {
+        LagSummary {
             sessions: self.total,
             p50_ms: self.quantile(50),
             p99_ms: self.quantile(99),
@@ -50,7 +50,7 @@ impl Histogram {
         }
     }
 
-    /// The upper end of the step in which `percent` of all are reached.
+    /// The upper bound, in milliseconds, of the bucket that contains the `percent` percentile.
     fn quantile(&self, percent: u64) -> f64 {
         let wanted = (self.total * percent).div_ceil(100);
         let mut seen = 0;
@@ -67,9 +67,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_upper_ends_of_steps() {
+    fn quantiles_are_bucket_upper_bounds() {
         let mut lags = Histogram::default();
-        assert_eq!(lags.summary(), Lag::default());
+        assert_eq!(lags.summary(), LagSummary::default());
         for step in 0..100 {
             lags.add(step * 1_000_000 + 1);
         }

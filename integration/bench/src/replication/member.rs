@@ -18,22 +18,22 @@ use runtime::{Clock, Subsystem};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use types::{Epoch, EpochGate, Name, NodeId};
 
-use super::bridge::{self, Lags};
-use super::generator::{Generated, Load};
-use super::protocol::{Request, Status};
+use super::bridge::{self, SharedLagHistogram};
+use super::generator::{LoadGenerator, SyntheticDevices};
+use super::protocol::{MemberReport, Request};
 use super::site;
 use crate::credentials;
 
 const CLUSTER: &str = "bench";
 /// The port that members listen on.
 const PORT: u16 = 7400;
-/// Batches of session changes between data plane and bridge, as in a node.
-const EVENTS: usize = 256;
-/// Between two answers of the servers to questions for their MAC addresses: what is sent meanwhile fits
-/// among the packets that may wait for a neighbour.
-const ANSWER: Duration = Duration::from_millis(10);
-/// For everything to end.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// Capacity, in batches, of the event queue from the data plane, as in a production node.
+const EVENT_QUEUE_CAPACITY: usize = 256;
+/// Interval at which the servers' neighbour entries are refreshed. Short enough that packets sent in between fit in the
+/// queue for unresolved neighbours.
+const NEIGHBOR_REFRESH_INTERVAL: Duration = Duration::from_millis(10);
+/// Time limit for the member's tasks to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Options of a benchmark member process.
 #[derive(Clone, Debug, Args)]
@@ -52,7 +52,7 @@ pub struct MemberArgs {
     pub workers: usize,
 }
 
-/// Where member `number` is reached.
+/// The IP address of member `number`.
 pub(super) const fn address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, 0, number)
 }
@@ -69,7 +69,7 @@ pub fn run(args: &MemberArgs) -> ExitCode {
 }
 
 fn serve(args: &MemberArgs) -> anyhow::Result<()> {
-    // As the product runs nodes and witnesses.
+    // Use the same runtime types as production nodes and witnesses.
     let mut builder = match kind(args.number) {
         MemberKind::Node => tokio::runtime::Builder::new_multi_thread(),
         MemberKind::Witness => tokio::runtime::Builder::new_current_thread(),
@@ -81,29 +81,29 @@ fn serve(args: &MemberArgs) -> anyhow::Result<()> {
         .build()?;
     let served = runtime.block_on(async {
         let mut subsystem = Subsystem::default();
-        let member = Running::start(args, &mut subsystem).await?;
-        member.answer().await?;
-        subsystem.stop(TIMEOUT).await;
+        let member = RunningMember::start(args, &mut subsystem).await?;
+        member.serve_requests().await?;
+        subsystem.stop(SHUTDOWN_TIMEOUT).await;
         anyhow::Ok(())
     });
     runtime.shutdown_background();
     served
 }
 
-/// Everything of a member that can be asked.
-struct Running {
+/// A running benchmark member: its Raft groups and, on a node, its data plane.
+struct RunningMember {
     cluster: Cluster,
     node: Option<Node>,
 }
 
-/// What a witness does not have.
+/// The parts of a member that only nodes have: data plane, load generator and lag histogram.
 struct Node {
     data_plane: forwarding::Handle,
-    load: Arc<Load>,
-    lags: Lags,
+    load: Arc<LoadGenerator>,
+    lags: SharedLagHistogram,
 }
 
-impl Running {
+impl RunningMember {
     async fn start(args: &MemberArgs, subsystem: &mut Subsystem) -> anyhow::Result<Self> {
         let clock = Clock::start();
         let cluster = raft::start(plan(args), clock, subsystem)
@@ -116,7 +116,7 @@ impl Running {
         Ok(Self { cluster, node })
     }
 
-    async fn answer(&self) -> anyhow::Result<()> {
+    async fn serve_requests(&self) -> anyhow::Result<()> {
         let mut lines = BufReader::new(tokio::io::stdin()).lines();
         while let Some(line) = lines.next_line().await? {
             match serde_json::from_str(&line)? {
@@ -134,9 +134,9 @@ impl Running {
         Ok(())
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> MemberReport {
         let group = self.cluster.state.status();
-        let place = Status {
+        let raft_status = MemberReport {
             healthy: group.health == Health::Ok,
             leader: group.leader.map(|leader| leader.0),
             voters: group
@@ -147,13 +147,13 @@ impl Running {
             agreed: self.cluster.state.state().session_count() as u64,
             pending: self.cluster.state.pending() as u64,
             refused: self.cluster.state.refused(),
-            ..Status::default()
+            ..MemberReport::default()
         };
         let Some(node) = &self.node else {
-            return place;
+            return raft_status;
         };
         let counts = node.data_plane.status().counts();
-        Status {
+        MemberReport {
             sessions: counts.sessions,
             digest: counts.digest,
             opened: counts.opened,
@@ -167,11 +167,11 @@ impl Running {
                 .map(|drop| (format!("{:?}", drop.reason), drop.count))
                 .collect(),
             offered: node.load.offered(),
-            took_ms: node.load.took().as_secs_f64() * 1e3,
-            lateness_ms: node.load.lateness().as_secs_f64() * 1e3,
+            took_ms: node.load.duration().as_secs_f64() * 1e3,
+            lateness_ms: node.load.max_delay().as_secs_f64() * 1e3,
             sent: node.load.sent(),
             lag: node.lags.lock().summary(),
-            ..place
+            ..raft_status
         }
     }
 }
@@ -184,27 +184,30 @@ impl Node {
         subsystem: &mut Subsystem,
     ) -> anyhow::Result<Self> {
         let id = NodeId(args.number);
-        let load = Arc::new(Load::new(clock)?);
+        let load = Arc::new(LoadGenerator::new(clock)?);
         let gate = EpochGate::closed();
-        let (events, happened): (_, Mailbox<Event>) = mailbox(EVENTS);
+        let (events, event_receiver): (_, Mailbox<Event>) = mailbox(EVENT_QUEUE_CAPACITY);
         let seed = u64::from(id.0) << 32 | u64::from(cluster.state.incarnation().0);
         let data_plane = forwarding::start_on(
-            Box::new(Generated(Arc::clone(&load))),
+            Box::new(SyntheticDevices(Arc::clone(&load))),
             site::plan(id, seed, args.workers),
             gate.clone().into(),
             clock,
             events,
             subsystem,
         )?;
-        subsystem.spawn("servers", answer_for_servers(data_plane.clone(), clock));
+        subsystem.spawn(
+            "servers",
+            refresh_server_neighbors(data_plane.clone(), clock),
+        );
         if id == NodeId(1) {
-            site::grant_everything(&data_plane);
+            site::grant_all_port_blocks(&data_plane);
             gate.open(Epoch::NONE.next_for(id));
         }
         let lags = Arc::new(Mutex::default());
-        let replicate = bridge::replicate(happened, cluster.state.clone(), clock);
+        let replicate = bridge::replicate(event_receiver, cluster.state.clone(), clock);
         subsystem.spawn("replicate", replicate);
-        bridge::start_programming(
+        bridge::spawn_install_tasks(
             cluster.state.changes(),
             &data_plane,
             &lags,
@@ -219,16 +222,18 @@ impl Node {
     }
 }
 
-/// The servers do not exist, so nobody answers when the data plane asks for their MAC addresses now and
-/// then. Ends with the data plane.
-async fn answer_for_servers(data_plane: forwarding::Handle, clock: Clock) {
+/// Periodically installs neighbour entries for the simulated servers, which cannot reply to ARP requests. Returns when
+/// the data plane stops.
+async fn refresh_server_neighbors(data_plane: forwarding::Handle, clock: Clock) {
     while data_plane
         .replication()
         .install_neighbors(site::neighbors())
         .await
         .is_ok()
     {
-        clock.wait_until(Some(clock.now() + ANSWER)).await;
+        clock
+            .wait_until(Some(clock.now() + NEIGHBOR_REFRESH_INTERVAL))
+            .await;
     }
 }
 
@@ -236,7 +241,7 @@ fn plan(args: &MemberArgs) -> ClusterPlan {
     let reached_at = |number| SocketAddr::new(address(number).into(), PORT);
     ClusterPlan {
         cluster_id: CLUSTER.to_owned(),
-        me: NodeId(args.number),
+        local_id: NodeId(args.number),
         members: (1..=3)
             .map(|number| Member {
                 id: NodeId(number),
@@ -245,21 +250,21 @@ fn plan(args: &MemberArgs) -> ClusterPlan {
                 addresses: vec![reached_at(number)],
             })
             .collect(),
-        edition: types::Edition::default(),
+        membership_version: types::MembershipVersion::default(),
         listen: Listen::Addresses(vec![reached_at(args.number)]),
         data_dir: args.directory.clone(),
         store: raft::StoreKind::default(),
-        tls: Some(credentials::of(&name(args.number), &args.identity)),
+        tls: Some(credentials::tls_files(&name(args.number), &args.identity)),
         timing: Timing::default(),
         limits: Limits::default(),
     }
 }
 
 /// Writes the certificates of all members into `folder`.
-pub(super) fn introduce(folder: &Path, clock: Clock) -> anyhow::Result<()> {
+pub(super) fn issue_certificates(directory: &Path, clock: Clock) -> anyhow::Result<()> {
     let names = [1, 2, 3].map(|number| (name(number), kind(number)));
     let names = names.iter().map(|(name, kind)| (name.as_str(), *kind));
-    credentials::issue(CLUSTER, names, folder, clock)
+    credentials::issue(CLUSTER, names, directory, clock)
 }
 
 fn name(number: u8) -> String {

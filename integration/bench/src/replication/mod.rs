@@ -10,7 +10,7 @@
 
 mod bridge;
 pub(crate) mod conntrackd;
-pub(super) use conntrackd::most_connections;
+pub(super) use conntrackd::max_connections;
 mod cluster;
 mod frames;
 mod generator;
@@ -29,21 +29,21 @@ use std::process::ExitCode;
 use clap::{Args, ValueEnum};
 use runtime::Clock;
 
-use conntrackd::{CacheMode, PeerStep};
+use conntrackd::{CacheMode, ConntrackdRateResult};
 use lab::progress::Progress;
-use lab::sandbox::{self, Place, Sandbox};
+use lab::sandbox::{self, Sandbox, SandboxSide};
 use network::Network;
-use packets::{PacketStep, Packets};
-use tandem::{Alone, Full, Ours, Step};
+use packets::{PacketBench, PacketRateResult};
+use tandem::{FullTableResult, NoStandbyResult, RateResult, TandemBench};
 
 pub use member::{MemberArgs, run as run_member};
 
-/// How long sessions are opened by packets at each rate.
-const PACKET_SECONDS: u64 = 2;
-/// New sessions a second beside which the witness's bars have to hold, also while the standby is dead.
-const WITNESS_RATE: u64 = 100_000;
-/// How often a rate is offered before it is said not to hold: the machine has other work.
-const TRIES: usize = 2;
+/// Duration of each rate in the end-to-end test with real packets.
+const PACKET_TEST_SECONDS: u64 = 2;
+/// New sessions per second at which the witness must meet its traffic and memory targets while the standby is down.
+const WITNESS_TEST_RATE: u64 = 100_000;
+/// Attempts per rate before the rate counts as not sustained, to tolerate other load on the machine.
+const MAX_ATTEMPTS: usize = 2;
 
 /// Benchmark options.
 #[derive(Clone, Debug, Args)]
@@ -54,7 +54,8 @@ Examples:
   tandem lab bench replication
   tandem lab bench replication --only ours --rates 100000 --json")]
 pub struct ReplicationArgs {
-    /// Sessions in the table when memory and resynchronisation are measured; below a million memory is not judged.
+    /// Sessions in the table when memory and resynchronisation are measured. The memory target applies only from one
+    /// million.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_100_000))]
     pub sessions: u64,
     /// Increasing session rates per second. Stops at the first rate that is not sustained.
@@ -72,7 +73,7 @@ pub struct ReplicationArgs {
     /// Print the results as one JSON object on the last line.
     #[arg(long)]
     pub json: bool,
-    /// Measure one side only; then there is no ratio.
+    /// Measure only one implementation, and print no ratio.
     #[arg(long, value_enum)]
     pub only: Option<Implementation>,
 }
@@ -86,17 +87,17 @@ pub enum Implementation {
     Peer,
 }
 
-/// Runs the comparison; to be called before the process starts any thread.
+/// Runs the replication benchmark. Must be called before the process starts any thread.
 pub fn run(args: &ReplicationArgs) -> ExitCode {
     if args.only != Some(Implementation::Ours)
         && let Err(missing) = conntrackd::check_installed()
     {
         eprintln!("error: {missing}");
-        return ExitCode::from(super::MISSING);
+        return ExitCode::from(super::EXIT_MISSING_PACKAGE);
     }
     let outcome = match sandbox::enter() {
-        Ok(Place::Outside(code)) => return code,
-        Ok(Place::Inside(sandbox)) => compare(args, &sandbox),
+        Ok(SandboxSide::Outside(code)) => return code,
+        Ok(SandboxSide::Inside(sandbox)) => compare(args, &sandbox),
         Err(error) => Err(error.into()),
     };
     match outcome {
@@ -112,47 +113,50 @@ pub fn run(args: &ReplicationArgs) -> ExitCode {
 fn compare(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut figures = Figures::default();
+    let mut results = ReplicationResults::default();
     if args.only != Some(Implementation::Ours) {
-        figures.peer = measure_peer(args, sandbox, clock, &progress)?;
+        results.conntrackd = measure_conntrackd(args, sandbox, clock, &progress)?;
     }
     if args.only != Some(Implementation::Peer) {
         let network = Network::build()?;
-        let ours = Ours {
+        let ours = TandemBench {
             network: &network,
             sandbox,
             clock,
             progress: &progress,
         };
-        figures.steps = measure_ours(args, &ours)?;
+        results.steps = measure_tandem(args, &ours)?;
         let rate = args
             .rates
             .iter()
             .max()
-            .map_or(WITNESS_RATE, |most| WITNESS_RATE.min(*most));
-        figures.alone = Some(ours.alone(rate, args.seconds)?);
-        figures.full = Some(ours.full(args.sessions)?);
-        figures.packets = measure_packets(args, sandbox, clock, &progress)?;
+            .map_or(WITNESS_TEST_RATE, |most| WITNESS_TEST_RATE.min(*most));
+        results.without_standby = Some(ours.measure_without_standby(rate, args.seconds)?);
+        results.full_table = Some(ours.measure_full_table(args.sessions)?);
+        results.packets = measure_packets(args, sandbox, clock, &progress)?;
     }
     progress.end();
-    Ok(report::tell(args, &figures))
+    Ok(report::print_results(args, &results))
 }
 
-/// What came out.
+/// The results of the replication benchmark.
 #[derive(Default)]
-struct Figures {
-    steps: Vec<Step>,
-    alone: Option<Alone>,
-    full: Option<Full>,
-    packets: Vec<PacketStep>,
-    peer: Vec<PeerStep>,
+struct ReplicationResults {
+    steps: Vec<RateResult>,
+    without_standby: Option<NoStandbyResult>,
+    full_table: Option<FullTableResult>,
+    packets: Vec<PacketRateResult>,
+    conntrackd: Vec<ConntrackdRateResult>,
 }
 
-fn measure_ours(args: &ReplicationArgs, ours: &Ours<'_>) -> anyhow::Result<Vec<Step>> {
+fn measure_tandem(
+    args: &ReplicationArgs,
+    ours: &TandemBench<'_>,
+) -> anyhow::Result<Vec<RateResult>> {
     let mut steps = Vec::new();
-    rising(&args.rates, |rate, turn| {
-        let seconds = args.seconds.min(site::MOST_SESSIONS / rate);
-        let step = ours.step(&format!("rate-{rate}-{turn}"), rate, seconds)?;
+    sweep_rates(&args.rates, |rate, attempt| {
+        let seconds = args.seconds.min(site::MAX_SESSIONS / rate);
+        let step = ours.measure_rate(&format!("rate-{rate}-{attempt}"), rate, seconds)?;
         let holds = step.holds;
         steps.push(step);
         Ok(holds)
@@ -165,12 +169,12 @@ fn measure_packets(
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<PacketStep>> {
+) -> anyhow::Result<Vec<PacketRateResult>> {
     let mut steps = Vec::new();
-    rising(&args.packet_rates, |rate, _| {
-        // A pair of its own: nodes tell how late their latest changes were, and those must all be of this try.
-        let pair = Packets::build(rate * PACKET_SECONDS, sandbox, clock, progress)?;
-        let step = pair.step(rate, PACKET_SECONDS, progress)?;
+    sweep_rates(&args.packet_rates, |rate, _| {
+        // Use a fresh pair for each attempt, because nodes report the lag of their most recent changes.
+        let pair = PacketBench::build(rate * PACKET_TEST_SECONDS, sandbox, clock, progress)?;
+        let step = pair.measure_rate(rate, PACKET_TEST_SECONDS, progress)?;
         let holds = step.holds;
         steps.push(step);
         Ok(holds)
@@ -178,20 +182,22 @@ fn measure_packets(
     Ok(steps)
 }
 
-fn measure_peer(
+fn measure_conntrackd(
     args: &ReplicationArgs,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<PeerStep>> {
-    // The kernel's table must not be what ends the race.
-    let most = conntrackd::most_connections()? / 10 * 9;
+) -> anyhow::Result<Vec<ConntrackdRateResult>> {
+    // Stay below the conntrack table limit, so that it does not cap the result.
+    let most = conntrackd::max_connections()? / 10 * 9;
     let mut steps = Vec::new();
-    for keeps in [CacheMode::Cache, CacheMode::Kernel] {
-        rising(&args.peer_rates, |rate, turn| {
+    for cache_mode in [CacheMode::Cache, CacheMode::Kernel] {
+        sweep_rates(&args.peer_rates, |rate, attempt| {
             let count = (rate * args.seconds).min(most);
-            let home = sandbox.directory().join(format!("{keeps:?}-{rate}-{turn}"));
-            let step = conntrackd::step(home, keeps, (rate, count), clock, progress)?;
+            let home = sandbox
+                .directory()
+                .join(format!("{cache_mode:?}-{rate}-{attempt}"));
+            let step = conntrackd::measure_rate(home, cache_mode, (rate, count), clock, progress)?;
             let holds = step.holds;
             steps.push(step);
             Ok(holds)
@@ -200,15 +206,15 @@ fn measure_peer(
     Ok(steps)
 }
 
-/// Tries each rate, up to the first that does not hold.
-fn rising(
+/// Tests each rate in order, with retries, and stops at the first that is not sustained.
+fn sweep_rates(
     rates: &[u64],
     mut holds: impl FnMut(u64, usize) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     for rate in rates {
         let mut held = false;
-        for turn in 0..TRIES {
-            held = holds(*rate, turn)?;
+        for attempt in 0..MAX_ATTEMPTS {
+            held = holds(*rate, attempt)?;
             if held {
                 break;
             }

@@ -5,14 +5,14 @@ use std::os::fd::AsFd;
 use ipnet::{IpNet, Ipv4Net};
 
 use super::member::address;
-use lab::host::{Change, Host, HostError, Unknown, VethEnd};
+use lab::host::{Change, Host, HostError, UnknownUnicast, VethEnd};
 use lab::link::Switch;
 
-/// Every member's only device.
+/// The name of each member's only network device.
 const DEVICE: &str = "ha0";
 const BRIDGE: &str = "ha";
 
-/// The hosts of members 1 to 3.
+/// The network namespaces of members 1 to 3 and the switch that connects them.
 #[derive(Debug)]
 pub(super) struct Network {
     hosts: [Host; 3],
@@ -42,27 +42,27 @@ impl Network {
         self.hosts.get(usize::from(number).checked_sub(1)?)
     }
 
-    /// Bytes that member `number` has sent and got, with all headers.
-    pub(super) fn bytes(&self, number: u8) -> anyhow::Result<u64> {
+    /// The total bytes that member `number` has sent and received, including all headers.
+    pub(super) fn link_bytes(&self, number: u8) -> anyhow::Result<u64> {
         let Some(host) = self.host(number) else {
             return Ok(0);
         };
         let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
-        Ok(bytes_of(&table, DEVICE))
+        Ok(device_bytes(&table, DEVICE))
     }
 }
 
-/// Like a cable between good network cards: large segments cross it in one piece.
+/// Connects `host` to the switch by a veth pair with segmentation offload left on.
 fn connect(switch: &Switch, host: &Host, number: u8) -> Result<(), HostError> {
     let port = format!("p{number}");
     switch.host().apply(&[
         Change::Veth {
-            here: VethEnd {
+            local: VethEnd {
                 device: &port,
                 index: Some(1000 + u32::from(number)),
                 mac: None,
             },
-            there: VethEnd {
+            peer: VethEnd {
                 device: DEVICE,
                 index: None,
                 mac: None,
@@ -72,7 +72,7 @@ fn connect(switch: &Switch, host: &Host, number: u8) -> Result<(), HostError> {
         Change::Join {
             device: &port,
             bridge: BRIDGE,
-            unknown: Unknown::Flood,
+            unknown_unicast: UnknownUnicast::Flood,
         },
         Change::Up(&port),
     ])?;
@@ -80,8 +80,8 @@ fn connect(switch: &Switch, host: &Host, number: u8) -> Result<(), HostError> {
     host.apply(&[Change::Address(DEVICE, network), Change::Up(DEVICE)])
 }
 
-/// Received and sent bytes of a device, as `/proc/net/dev` lists them.
-fn bytes_of(table: &str, device: &str) -> u64 {
+/// The sum of received and sent bytes of `device` in the text of `/proc/net/dev`.
+fn device_bytes(table: &str, device: &str) -> u64 {
     let line = table
         .lines()
         .filter_map(|line| line.trim().split_once(':'))
@@ -102,10 +102,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_directions_of_a_device_are_counted() {
+    fn device_bytes_sums_received_and_sent_bytes() {
         let table = "Inter-| Receive | Transmit\n face |bytes packets\n    lo: 1 1 0 0 0 0 0 0 1 1\n  \
                      ha0: 1000 9 0 0 0 0 0 0 234 2 0 0 0 0 0 0\n";
-        assert_eq!(bytes_of(table, "ha0"), 1234);
-        assert_eq!(bytes_of(table, "ha1"), 0);
+        assert_eq!(device_bytes(table, "ha0"), 1234);
+        assert_eq!(device_bytes(table, "ha1"), 0);
     }
 }

@@ -4,61 +4,61 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::lag::Lag;
+use super::lag::LagSummary;
 
 /// A request to a member, answered by a [`Status`].
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(super) enum Request {
-    /// How is it?
+    /// Only returns the member's status.
     Status,
-    /// From now on offer this.
-    Load(Offer),
+    /// Replaces the load that the member generates.
+    Load(OfferedLoad),
 }
 
-/// What a node is offered.
+/// The traffic load that a node's generator produces.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Offer {
-    /// First packets a second.
+pub(super) struct OfferedLoad {
+    /// New sessions per second.
     pub(super) new_rate: u64,
-    /// How many of them.
+    /// The total number of new sessions to open.
     pub(super) count: u64,
-    /// Packets of known sessions a second.
+    /// Packets per second for existing sessions.
     pub(super) known_rate: u64,
 }
 
-/// A member at this moment. A witness has nothing but its place in the group.
+/// The current counters of a benchmark member. A witness fills in only the Raft fields.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Status {
+pub(super) struct MemberReport {
     /// The state group has a leader with a quorum.
     pub(super) healthy: bool,
-    /// Who leads it.
+    /// The member ID of the state group's leader.
     pub(super) leader: Option<u8>,
-    /// Members whose vote counts.
+    /// The number of voters in the state group.
     pub(super) voters: usize,
     /// Sessions in the session processors' tables.
     pub(super) sessions: u64,
-    /// Equal for equal tables.
+    /// A digest of the session table; equal tables have equal digests.
     pub(super) digest: u64,
-    /// Sessions in the state group's table.
+    /// Committed sessions in the state group's table.
     pub(super) agreed: u64,
     /// Sessions that this node opened.
     pub(super) opened: u64,
-    /// First packets that it was offered.
+    /// First packets that the generator delivered to this node.
     pub(super) offered: u64,
-    /// How long that took.
+    /// The time from the start of the latest load to its last first packet.
     pub(super) took_ms: f64,
-    /// The longest that one of them waited to be looked at.
+    /// The longest delay between the due time of a first packet and its delivery.
     pub(super) lateness_ms: f64,
-    /// Packets that left.
+    /// Packets that the data plane transmitted.
     pub(super) sent: u64,
     /// Packets that were dropped.
     pub(super) dropped: u64,
-    /// Why.
+    /// Dropped packets by drop reason.
     pub(super) reasons: BTreeMap<String, u64>,
-    /// Changes that wait to be agreed on.
+    /// Session changes that are not yet committed.
     pub(super) pending: u64,
-    /// Changes that were refused.
+    /// Session changes that the state group refused.
     pub(super) refused: u64,
-    /// From first packets on the other node to this node's table.
-    pub(super) lag: Lag,
+    /// The lag from a session's first packet on the peer to its installation on this node.
+    pub(super) lag: LagSummary,
 }

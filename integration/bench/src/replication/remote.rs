@@ -7,23 +7,23 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 
-use super::protocol::{Offer, Request, Status};
+use super::protocol::{MemberReport, OfferedLoad, Request};
 use lab::host::Host;
-use lab::process::memory_of;
+use lab::process::resident_bytes;
 
-/// Clock ticks of `/proc/<process>/stat`, the same on every Linux.
-const TICKS_A_SECOND: f64 = 100.0;
+/// Clock ticks per second in `/proc/<pid>/stat`, the same on every Linux system.
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A running member. Dropped, it is killed.
+/// A running member process, which is killed on drop.
 #[derive(Debug)]
-pub(super) struct Remote {
+pub(super) struct MemberProcess {
     number: u8,
     child: Child,
-    questions: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    requests: ChildStdin,
+    replies: BufReader<ChildStdout>,
 }
 
-impl Remote {
+impl MemberProcess {
     pub(super) fn start(
         number: u8,
         host: &Host,
@@ -47,58 +47,58 @@ impl Remote {
             .stdout(Stdio::piped())
             .stderr(log);
         let mut child = host.spawn(command)?;
-        let questions = child.stdin.take().context("its input is a pipe")?;
-        let answers = child.stdout.take().context("its output is a pipe")?;
+        let requests = child.stdin.take().context("its input is a pipe")?;
+        let replies = child.stdout.take().context("its output is a pipe")?;
         Ok(Self {
             number,
             child,
-            questions,
-            answers: BufReader::new(answers),
+            requests,
+            replies: BufReader::new(replies),
         })
     }
 
-    pub(super) fn status(&mut self) -> anyhow::Result<Status> {
-        self.ask(Request::Status)
+    pub(super) fn status(&mut self) -> anyhow::Result<MemberReport> {
+        self.call(Request::Status)
     }
 
-    pub(super) fn load(&mut self, offer: Offer) -> anyhow::Result<Status> {
-        self.ask(Request::Load(offer))
+    pub(super) fn set_load(&mut self, offer: OfferedLoad) -> anyhow::Result<MemberReport> {
+        self.call(Request::Load(offer))
     }
 
-    fn ask(&mut self, question: Request) -> anyhow::Result<Status> {
-        writeln!(self.questions, "{}", serde_json::to_string(&question)?)?;
+    fn call(&mut self, request: Request) -> anyhow::Result<MemberReport> {
+        writeln!(self.requests, "{}", serde_json::to_string(&request)?)?;
         let mut line = String::new();
-        self.answers.read_line(&mut line)?;
+        self.replies.read_line(&mut line)?;
         ensure!(!line.is_empty(), "member {} exited", self.number);
         Ok(serde_json::from_str(&line)?)
     }
 
-    /// Ends it as a power cut would.
+    /// Kills the process with `SIGKILL`, to imitate a power failure.
     pub(super) fn kill(&mut self) -> anyhow::Result<()> {
         self.child.kill()?;
         self.child.wait()?;
         Ok(())
     }
 
-    /// Memory that is its own now, in bytes.
+    /// The current memory use of the member process, in bytes.
     pub(super) fn memory(&self) -> anyhow::Result<u64> {
-        memory_of(self.child.id())
+        resident_bytes(self.child.id())
     }
 
-    /// Processor time that it has used, in seconds.
-    pub(super) fn processor_time(&self) -> anyhow::Result<f64> {
+    /// The CPU time that the member process has used, in seconds.
+    pub(super) fn cpu_seconds(&self) -> anyhow::Result<f64> {
         let text = std::fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
         let (_, fields) = text.rsplit_once(')').context("no name")?;
         let mut fields = fields.split_whitespace().skip(11);
         let mut ticks = || -> anyhow::Result<u32> { Ok(fields.next().context("short")?.parse()?) };
         let (user, system) = (ticks()?, ticks()?);
-        Ok(f64::from(user + system) / TICKS_A_SECOND)
+        Ok(f64::from(user + system) / TICKS_PER_SECOND)
     }
 }
 
-impl Drop for Remote {
+impl Drop for MemberProcess {
     fn drop(&mut self) {
-        // One that has ended needs no signal and leaves nothing behind.
+        // Errors are ignored: the process may have exited already.
         let _ended = self.child.kill();
         let _ended = self.child.wait();
     }

@@ -3,50 +3,52 @@
 use comfy_table::Table;
 use serde_json::json;
 
-use super::super::report::{Case, object};
-use super::conntrackd::{self, PeerStep};
-use super::tandem::{Alone, BAR_LAG_MS, Full, Step};
-use super::{Figures, ReplicationArgs};
+use super::super::report::{BenchCase, json_report};
+use super::conntrackd::{self, ConntrackdRateResult};
+use super::tandem::{FullTableResult, NoStandbyResult, RateResult, TARGET_LAG_P99_MS};
+use super::{ReplicationArgs, ReplicationResults};
 
-/// Sessions a second that the standby must keep up with.
-const BAR_RATE: f64 = 100_000.0;
-/// The generator gathers frames for a millisecond: its last ones come this much late in a run of a second.
-pub(super) const ROUNDING: f64 = 0.999;
-/// For a full table to reach a standby that begins with nothing.
-const BAR_RESYNC_S: f64 = 20.0;
-/// Packets that may be missing at the active node meanwhile, of 100.
-const BAR_MISSING: f64 = 1.0;
-/// Memory of a replicated session on each node.
-const BAR_BYTES: f64 = 512.0;
-/// With fewer sessions, what a node needs for itself is much of what is measured: its index is made for a million.
-const ENOUGH_FOR_MEMORY: u64 = 1_000_000;
-/// Memory of the witness.
-const BAR_WITNESS_MIB: f64 = 100.0;
-/// What the witness sends and gets beside sessions at the highest rate.
-const BAR_WITNESS_KBIT: f64 = 1_000.0;
+/// Target for new sessions per second that the standby keeps up with.
+const TARGET_SESSIONS_PER_SECOND: f64 = 100_000.0;
+/// Fraction of the target rate that still passes. The generator batches frames for 1 ms, which lengthens a one-second
+/// run by 0.1 %.
+pub(super) const BATCHING_TOLERANCE: f64 = 0.999;
+/// Target time to resynchronise a full table to an empty standby.
+const TARGET_RESYNC_SECONDS: f64 = 20.0;
+/// Maximum packet loss on the active node during resynchronisation, in percent.
+const TARGET_LOSS_PERCENT: f64 = 1.0;
+/// Maximum memory per replicated session on each node.
+const TARGET_BYTES_PER_SESSION: f64 = 512.0;
+/// The memory target applies only from this many sessions. Below it, fixed costs dominate: the index is sized for a
+/// million sessions.
+const MIN_SESSIONS_FOR_MEMORY_TARGET: u64 = 1_000_000;
+/// Maximum memory use of the witness.
+const TARGET_WITNESS_MIB: f64 = 100.0;
+/// Maximum traffic of the witness, sent plus received, at the highest session rate.
+const TARGET_WITNESS_KBIT_PER_SECOND: f64 = 1_000.0;
 
-/// The highest rate that held.
-fn best(figures: &Figures) -> Option<&Step> {
-    let held = figures.steps.iter().filter(|step| step.holds);
+/// The result for the highest rate that Tandem sustained.
+fn best_tandem_result(results: &ReplicationResults) -> Option<&RateResult> {
+    let held = results.steps.iter().filter(|step| step.holds);
     held.max_by_key(|step| step.offered_per_second)
 }
 
-/// The highest rate that the peer held, in whichever way it holds more.
-fn best_peer(figures: &Figures) -> Option<&PeerStep> {
-    let held = figures.peer.iter().filter(|step| step.holds);
+/// The result for the highest rate that conntrackd sustained, in either cache mode.
+fn best_conntrackd_result(results: &ReplicationResults) -> Option<&ConntrackdRateResult> {
+    let held = results.conntrackd.iter().filter(|step| step.holds);
     held.max_by(|one, other| one.created_per_second.total_cmp(&other.created_per_second))
 }
 
-/// Prints everything; whether every bar is met.
-pub(super) fn tell(args: &ReplicationArgs, figures: &Figures) -> bool {
-    println!("\n{}", table(figures));
-    if !figures.packets.is_empty() {
-        println!("{}", packet_table(figures));
+/// Prints the results, and returns whether every target is met.
+pub(super) fn print_results(args: &ReplicationArgs, results: &ReplicationResults) -> bool {
+    println!("\n{}", table(results));
+    if !results.packets.is_empty() {
+        println!("{}", packet_table(results));
     }
-    if !figures.peer.is_empty() {
-        println!("{}", peer_table(figures));
+    if !results.conntrackd.is_empty() {
+        println!("{}", conntrackd_table(results));
     }
-    let cases = cases(figures);
+    let cases = cases(results);
     for case in &cases {
         let word = if case.pass == Some(true) {
             "passed"
@@ -63,17 +65,17 @@ pub(super) fn tell(args: &ReplicationArgs, figures: &Figures) -> bool {
     }
     if args.json {
         let ceiling = json!({
-            "steps": figures.steps, "packet_steps": figures.packets, "peer_steps": figures.peer,
+            "steps": results.steps, "packet_steps": results.packets, "peer_steps": results.conntrackd,
         });
         println!(
             "{}",
-            object("replication", "see each case", &cases, &ceiling)
+            json_report("replication", "see each case", &cases, &ceiling)
         );
     }
     cases.iter().all(|case| case.pass == Some(true))
 }
 
-fn table(figures: &Figures) -> Table {
+fn table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([
         "offered",
@@ -86,7 +88,7 @@ fn table(figures: &Figures) -> Table {
         "witness",
         "",
     ]);
-    for step in &figures.steps {
+    for step in &results.steps {
         let [active, standby, witness] = step.processor_us;
         table.add_row([
             format!("{}/s", step.offered_per_second),
@@ -103,7 +105,7 @@ fn table(figures: &Figures) -> Table {
     table
 }
 
-fn packet_table(figures: &Figures) -> Table {
+fn packet_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([
         "opened by packets",
@@ -112,7 +114,7 @@ fn packet_table(figures: &Figures) -> Table {
         "lag p99",
         "",
     ]);
-    for step in &figures.packets {
+    for step in &results.packets {
         table.add_row([
             format!("{}/s", step.offered_per_second),
             format!("{:.0}/s", step.created_per_second),
@@ -124,12 +126,12 @@ fn packet_table(figures: &Figures) -> Table {
     table
 }
 
-fn peer_table(figures: &Figures) -> Table {
+fn conntrackd_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([conntrackd::NAME, "offered", "created", "held after 1 s", ""]);
-    for step in &figures.peer {
+    for step in &results.conntrackd {
         table.add_row([
-            step.keeps.words().to_owned(),
+            step.keeps.description().to_owned(),
             format!("{}/s", step.offered_per_second),
             format!("{:.0}/s", step.created_per_second),
             format!("{} of {}", step.held_after_a_second, step.created),
@@ -139,82 +141,87 @@ fn peer_table(figures: &Figures) -> Table {
     table
 }
 
-fn cases(figures: &Figures) -> Vec<Case> {
-    let best = best(figures);
+fn cases(results: &ReplicationResults) -> Vec<BenchCase> {
+    let best = best_tandem_result(results);
     let mut cases = Vec::new();
-    if !figures.steps.is_empty() {
-        cases.push(rate(figures, best));
+    if !results.steps.is_empty() {
+        cases.push(rate_case(results, best));
         let witness = best.map_or(f64::INFINITY, |step| step.witness_kbit_per_second);
         cases.push(ours(
             "kbit/s of the witness beside the highest rate",
-            (witness, BAR_WITNESS_KBIT),
+            (witness, TARGET_WITNESS_KBIT_PER_SECOND),
             true,
             json!({}),
         ));
     }
-    cases.extend(figures.full.iter().flat_map(full));
-    if !figures.packets.is_empty() {
-        cases.push(packet_rate(figures));
+    cases.extend(results.full_table.iter().flat_map(full));
+    if !results.packets.is_empty() {
+        cases.push(packet_rate_case(results));
     }
-    cases.extend(figures.alone.iter().flat_map(alone));
+    cases.extend(results.without_standby.iter().flat_map(alone));
     cases
 }
 
-fn alone(alone: &Alone) -> [Case; 2] {
+fn alone(alone: &NoStandbyResult) -> [BenchCase; 2] {
     let rate = alone.offered_per_second;
-    let lags = if alone.keeps_up {
+    let suffix = if alone.keeps_up {
         ""
     } else {
         ", which did not hold"
     };
     [
-        ("kbit/s", alone.witness_kbit_per_second, BAR_WITNESS_KBIT),
-        ("MiB at most", alone.witness_mib, BAR_WITNESS_MIB),
+        (
+            "kbit/s",
+            alone.witness_kbit_per_second,
+            TARGET_WITNESS_KBIT_PER_SECOND,
+        ),
+        ("MiB at most", alone.witness_mib, TARGET_WITNESS_MIB),
     ]
     .map(|(unit, figure, bar)| {
         let name =
-            format!("{unit} of the witness beside {rate} sessions/s without a standby{lags}");
+            format!("{unit} of the witness beside {rate} sessions/s without a standby{suffix}");
         ours(&name, (figure, bar), alone.keeps_up, json!(alone))
     })
 }
 
-/// The same through a whole pair, whose network cards, fast path and generator share this machine's cores.
-fn packet_rate(figures: &Figures) -> Case {
-    let held = figures.packets.iter().filter(|step| step.holds);
+/// The report case for the session rate through a full pair, where interfaces, fast path and generator share this
+/// machine's cores.
+fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
+    let held = results.packets.iter().filter(|step| step.holds);
     let best = held.max_by_key(|step| step.offered_per_second);
     let ours = best.map_or(0.0, |step| step.created_per_second);
-    let peer = best_peer(figures).map(|step| step.created_per_second);
-    Case {
+    let peer = best_conntrackd_result(results).map(|step| step.created_per_second);
+    BenchCase {
         name: "sessions/s opened by packets that the standby holds 1 s later".to_owned(),
         ours: Some(ours),
         peer,
         peer_name: conntrackd::NAME.to_owned(),
         ratio: peer.map(|peer| ours / peer),
-        bar: format!("ours >= {BAR_RATE}, lag p99 < {BAR_LAG_MS} ms"),
-        pass: Some(ours >= BAR_RATE * ROUNDING),
+        bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * BATCHING_TOLERANCE),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }
 
-fn rate(figures: &Figures, best: Option<&Step>) -> Case {
+fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCase {
     let ours = best.map_or(0.0, |step| step.created_per_second);
-    let peer = best_peer(figures).map(|step| step.created_per_second);
-    Case {
+    let peer = best_conntrackd_result(results).map(|step| step.created_per_second);
+    BenchCase {
         name: "sessions/s that the standby holds 1 s later".to_owned(),
         ours: Some(ours),
         peer,
-        peer_name: best_peer(figures).map_or_else(
+        peer_name: best_conntrackd_result(results).map_or_else(
             || conntrackd::NAME.to_owned(),
-            |step| format!("{}, {}", conntrackd::NAME, step.keeps.words()),
+            |step| format!("{}, {}", conntrackd::NAME, step.keeps.description()),
         ),
         ratio: peer.map(|peer| ours / peer),
-        bar: format!("ours >= {BAR_RATE}, lag p99 < {BAR_LAG_MS} ms"),
-        pass: Some(ours >= BAR_RATE * ROUNDING),
+        bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * BATCHING_TOLERANCE),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }
 
-fn full(full: &Full) -> Vec<Case> {
+fn full(full: &FullTableResult) -> Vec<BenchCase> {
     let [active, standby] = full.bytes_a_session;
     let mut cases = vec![
         ours(
@@ -222,7 +229,7 @@ fn full(full: &Full) -> Vec<Case> {
                 "seconds until a standby with nothing holds {} sessions",
                 full.sessions
             ),
-            (full.resync_seconds, BAR_RESYNC_S),
+            (full.resync_seconds, TARGET_RESYNC_SECONDS),
             full.equal,
             json!({
                 "new_per_second": full.new_per_second,
@@ -235,21 +242,21 @@ fn full(full: &Full) -> Vec<Case> {
         ),
         ours(
             "percent of the active node's packets that were missing meanwhile",
-            (full.missing_percent, BAR_MISSING),
+            (full.missing_percent, TARGET_LOSS_PERCENT),
             true,
             json!({}),
         ),
         ours(
             "MiB of memory of the witness, at most",
-            (full.witness_mib, BAR_WITNESS_MIB),
+            (full.witness_mib, TARGET_WITNESS_MIB),
             true,
             json!({}),
         ),
     ];
-    if full.sessions >= ENOUGH_FOR_MEMORY {
+    if full.sessions >= MIN_SESSIONS_FOR_MEMORY_TARGET {
         cases.push(ours(
             "bytes of memory for each replicated session, on the node that needs more",
-            (active.max(standby), BAR_BYTES),
+            (active.max(standby), TARGET_BYTES_PER_SESSION),
             true,
             json!({ "active": active, "standby": standby }),
         ));
@@ -257,16 +264,21 @@ fn full(full: &Full) -> Vec<Case> {
     cases
 }
 
-/// A figure of ours alone, which must stay below its bar.
-fn ours(name: &str, (ours, bar): (f64, f64), otherwise: bool, details: serde_json::Value) -> Case {
-    Case {
+/// A report case without a baseline. It passes if the value is below its target and `precondition_met` is true.
+fn ours(
+    name: &str,
+    (ours, bar): (f64, f64),
+    precondition_met: bool,
+    details: serde_json::Value,
+) -> BenchCase {
+    BenchCase {
         name: name.to_owned(),
         ours: Some(ours),
         peer: None,
         peer_name: "none".to_owned(),
         ratio: Some(ours / bar),
         bar: format!("ours < {bar}"),
-        pass: Some(otherwise && ours < bar),
+        pass: Some(precondition_met && ours < bar),
         details,
     }
 }

@@ -16,45 +16,45 @@ use session::policy::{
 };
 use types::{Endpoint, Giid, InterfaceAddress, MacAddr, Name, NeighborRecord, NodeId};
 
-/// WAN interfaces.
-const WANS: u16 = 20;
-/// Sessions of one WAN interface; its address has 64,512 ports.
-const SESSIONS_A_WAN: u64 = 60_000;
-/// More sessions than this do not fit.
-pub(super) const MOST_SESSIONS: u64 = SESSIONS_A_WAN * WANS as u64;
-/// Everything the port blocks of an address have.
-const BLOCKS: u16 = 126;
-/// The LAN's device and its address.
+/// The number of WAN interfaces.
+const WAN_COUNT: u16 = 20;
+/// Sessions per WAN interface; its address has 64,512 NAT ports.
+const SESSIONS_PER_WAN: u64 = 60_000;
+/// The session capacity of all WAN interfaces together.
+pub(super) const MAX_SESSIONS: u64 = SESSIONS_PER_WAN * WAN_COUNT as u64;
+/// The number of NAT port blocks per address.
+const PORT_BLOCKS_PER_ADDRESS: u16 = 126;
+/// The name and MAC address of the LAN device.
 pub(super) const LAN: (&str, MacAddr) = ("bench-lan", MacAddr([2, 0, 0, 0, 0, 1]));
-/// What the clients' frames come from.
-pub(super) const CLIENTS: MacAddr = MacAddr([2, 0, 0, 0, 1, 1]);
-const SERVERS: MacAddr = MacAddr([2, 0, 0, 0, 2, 1]);
+/// The source MAC address of all client frames.
+pub(super) const CLIENT_MAC: MacAddr = MacAddr([2, 0, 0, 0, 1, 1]);
+const SERVER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 2, 1]);
 const LAN_NET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 16);
 const LAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
-/// Nothing expires while it is measured.
-const TIMEOUT_MS: u32 = 3_600_000;
+/// A session timeout long enough that no session expires during the benchmark.
+const SESSION_TIMEOUT_MS: u32 = 3_600_000;
 
-/// Both ends of session number `number`, as the client sends it.
+/// The client and server endpoints of session `number`, before NAT.
 pub(super) fn session(number: u64) -> (Endpoint, Endpoint) {
-    let wan = u16::try_from(number / SESSIONS_A_WAN).unwrap_or(0);
-    let client = number % SESSIONS_A_WAN;
+    let wan = u16::try_from(number / SESSIONS_PER_WAN).unwrap_or(0);
+    let client = number % SESSIONS_PER_WAN;
     let octet = |value: u64| u8::try_from(value).unwrap_or(0);
     let address = Ipv4Addr::new(198, 18, octet(1 + client / 250), octet(1 + client % 250));
     let port = u16::try_from(1_024 + mix(number) % 64_000).unwrap_or(1_024);
     (
         Endpoint::new(address.into(), port),
-        Endpoint::new(host_of(wan, 10).into(), 443),
+        Endpoint::new(wan_address(wan, 10).into(), 443),
     )
 }
 
-/// Any number from any number, the same each time.
+/// Hashes `number` to a deterministic pseudo-random value.
 pub(super) const fn mix(number: u64) -> u64 {
     let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 16
 }
 
-/// The `host`th address of a WAN's /28: sixteen of them make a documentation prefix.
-fn host_of(wan: u16, host: u16) -> Ipv4Addr {
+/// Address number `host` in the /28 of WAN `wan`. Each documentation prefix holds sixteen such subnets.
+fn wan_address(wan: u16, host: u16) -> Ipv4Addr {
     let last = u8::try_from(wan % 16 * 16 + host).unwrap_or(0);
     match wan / 16 {
         0 => Ipv4Addr::new(203, 0, 113, last),
@@ -66,7 +66,7 @@ const fn giid(wan: u16) -> Giid {
     Giid(2 + wan)
 }
 
-/// The data plane of `node`.
+/// Builds the data plane plan of `node`.
 pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
     Plan {
         node,
@@ -79,7 +79,7 @@ pub(super) fn plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         policy: Arc::new(session::Policy::new(policy())),
         fib: Arc::new(routes()),
         peers: Arc::default(),
-        limits: types::SessionLimits::of_size(usize::try_from(MOST_SESSIONS).unwrap_or(usize::MAX)),
+        limits: types::SessionLimits::of_size(usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX)),
     }
 }
 
@@ -97,11 +97,11 @@ fn interfaces() -> Vec<InterfacePlan> {
         tenant: Some(Name::from("lan")),
         ..InterfacePlan::default()
     };
-    let wans = (0..WANS).map(|wan| InterfacePlan {
+    let wans = (0..WAN_COUNT).map(|wan| InterfacePlan {
         giid: giid(wan),
         name: Name::from(format!("wan-{wan}")),
         device: format!("bench-wan-{wan}"),
-        addresses: vec![address(host_of(wan, 1), 28)],
+        addresses: vec![address(wan_address(wan, 1), 28)],
         source_nat: true,
         ..InterfacePlan::default()
     });
@@ -110,8 +110,8 @@ fn interfaces() -> Vec<InterfacePlan> {
 
 fn policy() -> PolicyInput {
     let timeouts = Timeouts {
-        initial_ms: TIMEOUT_MS,
-        established_ms: TIMEOUT_MS,
+        initial_ms: SESSION_TIMEOUT_MS,
+        established_ms: SESSION_TIMEOUT_MS,
     };
     let prefix = |first, second, third| {
         IpNet::V4(Ipv4Net::new_assert(
@@ -150,7 +150,12 @@ fn policy() -> PolicyInput {
 fn routes() -> Fib {
     let mut fib = Fib::default();
     let lan = (IpNet::V4(LAN_NET), Giid(1));
-    let wans = (0..WANS).map(|wan| (Ipv4Net::new_assert(host_of(wan, 0), 28).into(), giid(wan)));
+    let wans = (0..WAN_COUNT).map(|wan| {
+        (
+            Ipv4Net::new_assert(wan_address(wan, 0), 28).into(),
+            giid(wan),
+        )
+    });
     for (prefix, interface) in std::iter::once(lan).chain(wans) {
         fib.offer(
             prefix,
@@ -160,23 +165,23 @@ fn routes() -> Fib {
     fib
 }
 
-/// The servers, as neighbour resolution would find them.
+/// The neighbour entries of the simulated servers.
 pub(super) fn neighbors() -> Vec<NeighborRecord> {
     let record = |wan| NeighborRecord {
         interface: giid(wan),
-        ip: host_of(wan, 10).into(),
-        mac: SERVERS,
+        ip: wan_address(wan, 10).into(),
+        mac: SERVER_MAC,
     };
-    (0..WANS).map(record).collect()
+    (0..WAN_COUNT).map(record).collect()
 }
 
-/// Gives the node every port block of every address, as the durable group would bit by bit.
-pub(super) fn grant_everything(data_plane: &forwarding::Handle) {
-    let blocks: Vec<u16> = (0..BLOCKS).collect();
-    for wan in 0..WANS {
+/// Grants the node every NAT port block of every WAN address. In production, the control group grants them on demand.
+pub(super) fn grant_all_port_blocks(data_plane: &forwarding::Handle) {
+    let blocks: Vec<u16> = (0..PORT_BLOCKS_PER_ADDRESS).collect();
+    for wan in 0..WAN_COUNT {
         data_plane
             .nat_ports()
-            .grant(IpAddr::V4(host_of(wan, 1)), &blocks);
+            .grant(IpAddr::V4(wan_address(wan, 1)), &blocks);
     }
 }
 
@@ -187,10 +192,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sessions_are_all_different_and_have_a_route() {
+    fn generated_sessions_are_unique_and_routable() {
         let routes = routes();
         let mut seen = HashSet::new();
-        for number in (0..MOST_SESSIONS).step_by(7) {
+        for number in (0..MAX_SESSIONS).step_by(7) {
             let (client, server) = session(number);
             assert!(seen.insert((client, server)));
             assert!(routes.lookup(server.ip).is_some() && routes.lookup(client.ip).is_some());

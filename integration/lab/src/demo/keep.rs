@@ -10,20 +10,21 @@ use nix::mount::{MsFlags, mount};
 use super::testbed::Testbed;
 use crate::cluster::Member;
 use crate::host::Host;
-use crate::sandbox::{NETNS, Sandbox};
+use crate::sandbox::{NETNS_DIRECTORY, Sandbox};
 use crate::topology::Side;
 
-/// Prints how to look around and waits for Ctrl-C. If there is a `page`: its API key, and what else there is to say of it.
-pub(super) fn stay(
-    stage: &Testbed,
+/// Prints how to access the lab, then waits for Ctrl-C. `page` holds the API key and extra text to print if the web
+/// page is enabled.
+pub(super) fn wait_for_ctrl_c(
+    testbed: &Testbed,
     sandbox: &Sandbox,
     page: Option<(&str, &str)>,
 ) -> anyhow::Result<()> {
-    let folder = sandbox.directory().join(NETNS);
-    fs::create_dir_all(&folder)?;
-    let hosts = stage.cluster.network().hosts();
+    let directory = sandbox.directory().join(NETNS_DIRECTORY);
+    fs::create_dir_all(&directory)?;
+    let hosts = testbed.cluster.network().hosts();
     for host in hosts {
-        publish(host, &folder.join(host.name()))?;
+        name_namespace(host, &directory.join(host.name()))?;
     }
     let names: Vec<_> = hosts.iter().map(|host| host.name()).collect();
     println!(
@@ -31,10 +32,10 @@ pub(super) fn stay(
         names.join(", ")
     );
     println!("To open a shell on a host, run in another terminal:");
-    println!("  {}", sandbox.way_in(&folder.join("client")));
+    println!("  {}", sandbox.nsenter_command(&directory.join("client")));
     println!("To query the nodes:");
     for side in Side::BOTH {
-        let socket = stage.cluster.socket(Member::Node(side));
+        let socket = testbed.cluster.socket(Member::Node(side));
         println!(
             "  {} show ha --socket {}",
             sandbox.program().display(),
@@ -46,7 +47,7 @@ pub(super) fn stay(
         println!(
             "The web page and the API are at {a} and {b}, for a browser or curl in this shell:"
         );
-        println!("  {}", sandbox.way_in(&folder.join("witness")));
+        println!("  {}", sandbox.nsenter_command(&directory.join("witness")));
         println!("  with the API key {key}");
         more.lines().for_each(|line| println!("{line}"));
     }
@@ -60,8 +61,8 @@ pub(super) fn stay(
 }
 
 /// Enables the API as docs/operate/api.md describes, applies the router `settings` and returns the API key.
-pub(super) fn serve_page(
-    stage: &Testbed,
+pub(super) fn enable_api(
+    testbed: &Testbed,
     sandbox: &Sandbox,
     settings: &[String],
 ) -> anyhow::Result<String> {
@@ -84,7 +85,7 @@ pub(super) fn serve_page(
     shell
         .arg("shell")
         .arg("--socket")
-        .arg(stage.cluster.socket(Member::Node(Side::A)))
+        .arg(testbed.cluster.socket(Member::Node(Side::A)))
         .stdin(Stdio::null());
     shell
         .args(access.map(|line| format!("config authority access-management {line}")))
@@ -95,8 +96,8 @@ pub(super) fn serve_page(
                 .map(|line| format!("config authority router pair {line}")),
         );
     let output = shell.args(["create api-key demo", "commit"]).output()?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let key = said
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let key = stdout
         .lines()
         .find(|line| line.starts_with("tandem_"))
         .filter(|_| output.status.success());
@@ -109,7 +110,7 @@ pub(super) fn serve_page(
 }
 
 /// Gives a namespace a name in the file system, as `ip netns` would.
-fn publish(host: &Host, file: &Path) -> anyhow::Result<()> {
+fn name_namespace(host: &Host, file: &Path) -> anyhow::Result<()> {
     File::create(file)?;
     let namespace = host.netns().path();
     mount(

@@ -18,7 +18,7 @@ use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use runtime::Clock;
 
-use crate::failure::Audience;
+use crate::failure::OutputFormat;
 use crate::load::Load;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
@@ -70,33 +70,34 @@ pub enum Deployment {
 
 /// Runs the demonstration; to be called before the process starts any thread.
 pub fn run(args: &DemoArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json.is_some()), |sandbox| {
-        Ok(perform(args, sandbox)?.is_clean())
-    })
+    sandbox::run_sandboxed(
+        OutputFormat::from_json_flag(args.json.is_some()),
+        |sandbox| Ok(run_in_sandbox(args, sandbox)?.is_clean()),
+    )
 }
 
-fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
+fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
         advertisement_ms: args.advertisement_interval,
         ..SiteOptions::default()
     };
-    let mut stage = match args.topology {
+    let mut testbed = match args.topology {
         Deployment::DualNode => Testbed::build(sandbox, options, clock, &progress)?,
-        Deployment::DualRouter => Testbed::of_two_routers(sandbox, options, clock, &progress)?,
+        Deployment::DualRouter => Testbed::build_dual_router(sandbox, options, clock, &progress)?,
     };
-    stage.wait_until_ready(&progress)?;
-    let network = stage.cluster.network();
+    testbed.wait_until_ready(&progress)?;
+    let network = testbed.cluster.network();
     let traffic = Load::start(network, args.connections, clock, &progress)?;
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
-        let round = round::play(&mut stage, &traffic, number, &progress)?;
-        progress.note(&round.timeline());
+        let round = round::run_round(&mut testbed, &traffic, number, &progress)?;
+        progress.print_line(&round.timeline());
         rounds.push(round);
-        // Who stays to look around finds a whole pair.
+        // With `--keep`, also restore the killed node after the last round.
         if number < args.rounds || args.keep {
-            round::bring_back(&mut stage, &mut rounds, &progress)?;
+            round::restore_node(&mut testbed, &mut rounds, &progress)?;
         }
     }
     let report = DemoReport::new(args, rounds, traffic.stop()?);
@@ -108,17 +109,17 @@ fn perform(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoReport> {
     if args.keep {
         let has_page = args.topology == Deployment::DualNode;
         let key = has_page
-            .then(|| keep::serve_page(&stage, sandbox, &[]))
+            .then(|| keep::enable_api(&testbed, sandbox, &[]))
             .transpose()?;
-        keep::stay(&stage, sandbox, key.as_deref().map(|key| (key, "")))?;
+        keep::wait_for_ctrl_c(&testbed, sandbox, key.as_deref().map(|key| (key, "")))?;
     }
     Ok(report)
 }
 
-/// The last line of the output is the object; a file gets the same line.
+/// Prints the JSON report as the last line of output, and writes it to `file` unless that is `-`.
 fn write_json(report: &DemoReport, file: &Path) -> anyhow::Result<()> {
     let line =
-        serde_json::to_string(&report.object()).context("cannot encode the report as JSON")?;
+        serde_json::to_string(&report.to_json()).context("cannot encode the report as JSON")?;
     if file != Path::new("-") {
         std::fs::write(file, format!("{line}\n"))
             .with_context(|| format!("cannot write {}", file.display()))?;

@@ -11,10 +11,10 @@ use comfy_table::{Table, presets};
 use runtime::Clock;
 use serde_json::json;
 
-use super::testbed::{READY_DEADLINE, Testbed};
+use super::testbed::{READY_TIMEOUT, Testbed};
 use super::{keep, round};
-use crate::failure::Audience;
-use crate::failure::MISSING;
+use crate::failure::EXIT_MISSING_PACKAGE;
+use crate::failure::OutputFormat;
 use crate::load::Load;
 use crate::progress::Progress;
 use crate::sandbox::{self, Sandbox};
@@ -23,12 +23,12 @@ use crate::topology::pair_witness::WITNESS;
 use prometheus::Prometheus;
 
 const CONNECTIONS: u32 = 50;
-/// Between two looks at what Prometheus has.
-const LOOK: Duration = Duration::from_millis(500);
+/// Interval between Prometheus queries while waiting for a result.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What an operator would ask after a night with a failover: words, query, and the least that the answers' sum can be.
+/// The queries that show a failover, each as label, `PromQL` expression and minimum sum over both nodes.
 #[rustfmt::skip]
-const QUESTIONS: [(&str, &str, f64); 7] = [
+const QUERIES: [(&str, &str, f64); 7] = [
     ("Answers now", "up", 2.0),
     ("Was away", "min_over_time(up[1h]) == bool 0", 1.0),
     ("Finds the pair protected", r#"tandem_ha_verdict{state="protected"}"#, 2.0),
@@ -57,20 +57,22 @@ pub struct ObserveArgs {
     pub keep: bool,
 }
 
-/// Runs it; to be called before the process starts any thread.
+/// Runs `tandem lab observe`. Must be called before the process starts any thread.
 pub fn run(args: &ObserveArgs) -> ExitCode {
-    let audience = Audience::of(args.json);
+    let audience = OutputFormat::from_json_flag(args.json);
     if let Err(missing) = prometheus::check_installed() {
-        return audience.told(&missing.to_string(), MISSING);
+        return audience.report_error(&missing.to_string(), EXIT_MISSING_PACKAGE);
     }
-    sandbox::perform(audience, |sandbox| perform(args, sandbox).map(|()| true))
+    sandbox::run_sandboxed(audience, |sandbox| {
+        run_in_sandbox(args, sandbox).map(|()| true)
+    })
 }
 
-fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
+fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let mut stage = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
-    stage.wait_until_ready(&progress)?;
+    let mut testbed = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
+    testbed.wait_until_ready(&progress)?;
     progress.step("starting Prometheus, which scrapes both nodes each second");
     let collector = format!("http://{WITNESS}:4318");
     let mut settings = vec!["system api prometheus true".to_owned()];
@@ -78,17 +80,17 @@ fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
         args.keep
             .then(|| format!("system opentelemetry endpoint {collector}")),
     );
-    let key = keep::serve_page(&stage, sandbox, &settings)?;
-    let _prometheus = Prometheus::start(&stage, &sandbox.directory().join("prometheus"), &key)?;
-    answer(&stage, QUESTIONS[0])?;
+    let key = keep::enable_api(&testbed, sandbox, &settings)?;
+    let _prometheus = Prometheus::start(&testbed, &sandbox.directory().join("prometheus"), &key)?;
+    wait_for_query(&testbed, QUERIES[0])?;
 
-    let traffic = Load::start(stage.cluster.network(), CONNECTIONS, clock, &progress)?;
-    let mut rounds = [round::play(&mut stage, &traffic, 1, &progress)?];
+    let traffic = Load::start(testbed.cluster.network(), CONNECTIONS, clock, &progress)?;
+    let mut rounds = [round::run_round(&mut testbed, &traffic, 1, &progress)?];
     progress.step("waiting for Prometheus to mark the node down");
-    answer(&stage, ("Is away", "up == bool 0", 1.0))?;
-    round::bring_back(&mut stage, &mut rounds, &progress)?;
+    wait_for_query(&testbed, ("Is away", "up == bool 0", 1.0))?;
+    round::restore_node(&mut testbed, &mut rounds, &progress)?;
     progress.step("querying Prometheus");
-    let answers = QUESTIONS.map(|question| answer(&stage, question));
+    let answers = QUERIES.map(|request| wait_for_query(&testbed, request));
     let answers = answers.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
     progress.end();
     print(&answers, args.json);
@@ -99,21 +101,24 @@ fn perform(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
              collector runs in that shell, such as otel-tui.",
             prometheus::ADDRESS
         );
-        keep::stay(&stage, sandbox, Some((&key, &more)))?;
+        keep::wait_for_ctrl_c(&testbed, sandbox, Some((&key, &more)))?;
     }
     traffic.stop().map(drop)
 }
 
-/// Of both nodes, as soon as Prometheus has caught up with what has happened.
-fn answer(stage: &Testbed, (_, query, least): (&str, &str, f64)) -> anyhow::Result<[f64; 2]> {
-    let clock = stage.clock;
-    let deadline = clock.now() + READY_DEADLINE;
+/// Repeats a query until the sum over both nodes reaches its minimum, and returns each node's value.
+fn wait_for_query(
+    testbed: &Testbed,
+    (_, query, least): (&str, &str, f64),
+) -> anyhow::Result<[f64; 2]> {
+    let clock = testbed.clock;
+    let deadline = clock.now() + READY_TIMEOUT;
     loop {
-        match Prometheus::ask(stage, query) {
+        match Prometheus::query(testbed, query) {
             Ok([a, b]) if a + b >= least => return Ok([a, b]),
-            _ if clock.now() < deadline => std::thread::sleep(LOOK),
+            _ if clock.now() < deadline => std::thread::sleep(POLL_INTERVAL),
             Ok([a, b]) => {
-                bail!("Prometheus still returns {a} and {b} for '{query}' after {READY_DEADLINE:?}")
+                bail!("Prometheus still returns {a} and {b} for '{query}' after {READY_TIMEOUT:?}")
             }
             Err(error) => {
                 return Err(error.context(format!("Prometheus query '{query}' failed")));
@@ -123,18 +128,18 @@ fn answer(stage: &Testbed, (_, query, least): (&str, &str, f64)) -> anyhow::Resu
 }
 
 fn print(answers: &[[f64; 2]], is_json: bool) {
-    let rows = QUESTIONS.iter().zip(answers);
+    let rows = QUERIES.iter().zip(answers);
     if is_json {
-        let rows = rows.map(|((words, query, _), [a, b])| json!({ "question": words, "query": query, "a": a, "b": b }));
+        let rows = rows.map(|((label, query, _), [a, b])| json!({ "question": label, "query": query, "a": a, "b": b }));
         return println!("{}", json!({ "answers": rows.collect::<Vec<_>>() }));
     }
     let mut table = Table::new();
     table
         .load_style(presets::NOTHING)
         .set_header(["", "a", "b", "PromQL"]);
-    for ((words, query, _), values) in rows {
+    for ((label, query, _), values) in rows {
         let [a, b] = values.map(|it| ((it * 10.0).round() / 10.0).to_string());
-        table.add_row([*words, &a, &b, query]);
+        table.add_row([*label, &a, &b, query]);
     }
     println!("\nRecorded by Prometheus:\n{}", table.trim_fmt());
 }

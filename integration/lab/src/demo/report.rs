@@ -6,27 +6,27 @@ use serde_json::{Value, json};
 
 use super::DemoArgs;
 use super::round::Round;
-use crate::load::Ended;
+use crate::load::TrafficTotals;
 use crate::traffic::ProbeReport;
 
-/// Everything that was found out.
+/// The results of all rounds of the demo.
 #[derive(Debug)]
 pub(super) struct DemoReport {
-    wanted: u64,
+    requested_connections: u64,
     rounds: Vec<Round>,
-    ended: Ended,
+    ended: TrafficTotals,
 }
 
 impl DemoReport {
-    pub(super) fn new(args: &DemoArgs, rounds: Vec<Round>, ended: Ended) -> Self {
+    pub(super) fn new(args: &DemoArgs, rounds: Vec<Round>, ended: TrafficTotals) -> Self {
         Self {
-            wanted: u64::from(args.connections),
+            requested_connections: u64::from(args.connections),
             rounds,
             ended,
         }
     }
 
-    /// Whether every session survived with the right bytes.
+    /// Whether every session survived without data corruption.
     pub(super) fn is_clean(&self) -> bool {
         self.failures().is_empty()
     }
@@ -35,10 +35,10 @@ impl DemoReport {
     fn failures(&self) -> Vec<String> {
         let mut failures = Vec::new();
         let tcp = &self.ended.tcp;
-        if tcp.opened < self.wanted {
+        if tcp.opened < self.requested_connections {
             failures.push(format!(
                 "{} of {} TCP connections never opened",
-                tcp.refused, self.wanted
+                tcp.refused, self.requested_connections
             ));
         }
         if tcp.alive < tcp.opened {
@@ -87,7 +87,7 @@ impl DemoReport {
         failures
     }
 
-    /// The end of the film.
+    /// The summary printed at the end of the demo.
     pub(super) fn verdict(&self) -> String {
         let tcp = &self.ended.tcp;
         let failures = self.failures();
@@ -95,7 +95,7 @@ impl DemoReport {
             "\nTCP   {} of {} connections alive, {} blocks exchanged, {} corrupt\n\
              UDP   {} probes sent, {} lost, longest gap {:.1} ms\n",
             tcp.alive,
-            self.wanted,
+            self.requested_connections,
             tcp.exchanged,
             tcp.corrupt,
             self.ended.udp.sent,
@@ -119,8 +119,8 @@ impl DemoReport {
         text
     }
 
-    /// The contract for machines.
-    pub(super) fn object(&self) -> Value {
+    /// The report as the JSON object that scripts rely on.
+    pub(super) fn to_json(&self) -> Value {
         let first = self.rounds.first();
         let (tcp, udp) = (&self.ended.tcp, &self.ended.udp);
         json!({
@@ -138,12 +138,12 @@ impl DemoReport {
 }
 
 impl Round {
-    /// The round as a film for people.
+    /// Formats the round as a human-readable failover timeline.
     pub(super) fn timeline(&self) -> String {
         let mut text = String::new();
-        let mut line = |what: &str, said: &str| {
+        let mut line = |what: &str, value: &str| {
             // Writing to a string cannot fail.
-            let _infallible = writeln!(text, "         {what:<32} {said}");
+            let _infallible = writeln!(text, "         {what:<32} {value}");
         };
         line(&format!("node {} killed", self.killed), "0.0 ms");
         let mut phases = self.phases_ms.in_order();
@@ -157,9 +157,9 @@ impl Round {
         if !self.cause.is_empty() {
             line("cause", &self.cause);
         }
-        line("UDP probe, 1 kHz", &probe(&self.udp));
-        line("ping IPv4, 50 Hz", &probe(&self.ping_v4));
-        line("ping IPv6, 50 Hz", &probe(&self.ping_v6));
+        line("UDP probe, 1 kHz", &format_probe(&self.udp));
+        line("ping IPv4, 50 Hz", &format_probe(&self.ping_v4));
+        line("ping IPv6, 50 Hz", &format_probe(&self.ping_v6));
         line(
             "TCP",
             &format!(
@@ -184,7 +184,7 @@ impl Round {
     }
 }
 
-fn probe(report: &ProbeReport) -> String {
+fn format_probe(report: &ProbeReport) -> String {
     format!(
         "{} lost, longest gap {:.1} ms",
         report.lost, report.longest_gap_ms

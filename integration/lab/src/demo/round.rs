@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde::Serialize;
 
-use super::testbed::{READY_DEADLINE, Testbed};
+use super::testbed::{READY_TIMEOUT, Testbed};
 use crate::load::Load;
 use crate::observe::FailoverTimeline;
 use crate::progress::Progress;
@@ -13,9 +13,9 @@ use crate::topology::Side;
 use crate::traffic::timeline::milliseconds;
 use crate::traffic::{PingReport, ProbeReport, TcpReport};
 
-/// Calm before a failure: the window that shows what the machine loses without one.
-const CALM: Duration = Duration::from_millis(500);
-/// What happened in one failure.
+/// Pause before a failure, which shows the machine's background packet loss.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// The measurements of one demo failover.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Round {
     #[serde(rename = "round")]
@@ -32,28 +32,28 @@ pub(super) struct Round {
     pub(super) ping_v6: PingReport,
     /// Whether the UDP session and both pings were answered after the failure.
     pub(super) answered: [bool; 3],
-    pub(super) sessions: Sessions,
-    pub(super) phases_ms: Phases,
-    /// Why the survivor took over, in its own words.
+    pub(super) sessions: SessionCounts,
+    pub(super) phases_ms: TakeoverPhases,
+    /// The takeover reason that the surviving node reported.
     pub(super) cause: String,
-    /// How long the dead node took from its start to "ready", when it was brought back.
+    /// The time from the killed node's restart until it was ready, if it was restarted.
     pub(super) return_ms: Option<f64>,
 }
 
-/// Sessions in the nodes' tables.
+/// The session counts of the nodes before and after a failover.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct Sessions {
-    /// On the active node before the failure.
+pub(super) struct SessionCounts {
+    /// Sessions on the active node before the failure.
     pub(super) active_before: u64,
-    /// On the standby before the failure.
+    /// Sessions on the standby before the failure.
     pub(super) standby_before: u64,
-    /// On the survivor after it.
+    /// Sessions on the surviving node after the failure.
     pub(super) after: u64,
 }
 
-/// Times of the survivor's phases since the failure; `None` when a phase was not reported.
+/// Milliseconds from the failure to each takeover phase, or `None` if a phase was not reported.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(super) struct Phases {
+pub(super) struct TakeoverPhases {
     pub(super) detect: Option<f64>,
     pub(super) decide: Option<f64>,
     pub(super) program: Option<f64>,
@@ -61,57 +61,59 @@ pub(super) struct Phases {
     pub(super) first_packet: Option<f64>,
 }
 
-/// Kills the active node and watches what becomes of the traffic.
-pub(super) fn play(
-    stage: &mut Testbed,
+/// Runs one round: kills the active node and measures the effect on the traffic.
+pub(super) fn run_round(
+    testbed: &mut Testbed,
     traffic: &Load,
     number: u8,
     progress: &Progress,
 ) -> anyhow::Result<Round> {
-    let active = stage.wait_until_ready(progress)?;
-    let [a, b] = stage.wait_for_copies(active, traffic.sessions(), READY_DEADLINE, progress)?;
+    let active = testbed.wait_until_ready(progress)?;
+    let [a, b] =
+        testbed.wait_for_replication(active, traffic.sessions(), READY_TIMEOUT, progress)?;
     let (before, copies) = match active {
         Side::A => (a, b),
         Side::B => (b, a),
     };
-    std::thread::sleep(CALM);
-    traffic.tcp.forget_stalls();
+    std::thread::sleep(SETTLE_TIME);
+    traffic.tcp.reset_longest_stall();
     progress.step(&format!(
         "round {number}: node {} is active; SIGKILL and all its links cut",
         active.name()
     ));
-    let failed_at = stage.cluster.fail(active)?;
-    traffic.tcp.demand_proof();
-    let clock = stage.clock;
-    let tcp = traffic.watch(clock, progress, || Ok(stage.cluster.check_running()?))?;
+    let failed_at = testbed.cluster.fail(active)?;
+    traffic.tcp.start_liveness_check();
+    let clock = testbed.clock;
+    let tcp =
+        traffic.wait_until_resumed(clock, progress, || Ok(testbed.cluster.check_running()?))?;
     let survivor = active.other();
-    let view = stage
+    let view = testbed
         .ha(survivor)
         .context("the surviving node does not answer")?;
-    let timeline = latest(&view.failovers, &copies.failovers);
+    let timeline = new_timeline(&view.failovers, &copies.failovers);
     let [
-        (udp, udp_lives),
+        (udp, udp_answered),
         _,
-        (ping_v4, v4_lives),
-        (ping_v6, v6_lives),
-    ] = traffic.since(failed_at);
+        (ping_v4, v4_answered),
+        (ping_v6, v6_answered),
+    ] = traffic.probe_reports_since(failed_at);
     Ok(Round {
         number,
         killed: active.name(),
         survivor: survivor.name(),
         tcp,
-        tcp_proven: traffic.tcp.proven(),
+        tcp_proven: traffic.tcp.confirmed_alive(),
         udp,
         ping_v4,
         ping_v6,
-        answered: [udp_lives, v4_lives, v6_lives],
-        sessions: Sessions {
+        answered: [udp_answered, v4_answered, v6_answered],
+        sessions: SessionCounts {
             active_before: before.sessions,
             standby_before: copies.sessions,
             after: view.sessions,
         },
         phases_ms: timeline
-            .map(|timeline| Phases::since(failed_at, timeline))
+            .map(|timeline| TakeoverPhases::since(failed_at, timeline))
             .unwrap_or_default(),
         cause: timeline
             .map(|timeline| timeline.cause.clone())
@@ -120,9 +122,9 @@ pub(super) fn play(
     })
 }
 
-/// Brings the node back that the last round killed, and waits until it says that it is ready.
-pub(super) fn bring_back(
-    stage: &mut Testbed,
+/// Restarts the node that the last round killed, and waits until it is ready.
+pub(super) fn restore_node(
+    testbed: &mut Testbed,
     rounds: &mut [Round],
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -138,10 +140,10 @@ pub(super) fn bring_back(
         "restoring node {}: links up, process started",
         dead.name()
     ));
-    let begun = stage.clock.now();
-    stage.cluster.revive(dead)?;
-    stage.wait_until_ready(progress)?;
-    let took = stage.clock.now().saturating_since(begun);
+    let started = testbed.clock.now();
+    testbed.cluster.revive(dead)?;
+    testbed.wait_until_ready(progress)?;
+    let took = testbed.clock.now().saturating_since(started);
     round.return_ms = Some(milliseconds(
         u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
     ));
@@ -153,18 +155,18 @@ pub(super) fn bring_back(
     Ok(())
 }
 
-/// The film that was not there before.
-fn latest<'a>(
-    films: &'a [FailoverTimeline],
+/// The newest failover timeline, unless it is already the last one in `before`.
+fn new_timeline<'a>(
+    timelines: &'a [FailoverTimeline],
     before: &[FailoverTimeline],
 ) -> Option<&'a FailoverTimeline> {
-    let newest = films.last()?;
+    let newest = timelines.last()?;
     (before.last() != Some(newest)).then_some(newest)
 }
 
-impl Phases {
+impl TakeoverPhases {
     fn since(failed_at: u64, timeline: &FailoverTimeline) -> Self {
-        // A phase of before the failure would be a wrong film; it shows as zero.
+        // A phase that precedes the failure belongs to another failover, and is shown as zero.
         let since = |moment: Option<u64>| Some(milliseconds(moment?.saturating_sub(failed_at)));
         Self {
             detect: since(timeline.detected),
@@ -175,7 +177,7 @@ impl Phases {
         }
     }
 
-    /// The phases in their order, with the words that describe them.
+    /// The takeover phases in order, with their labels.
     pub(super) fn in_order(&self) -> [(&'static str, Option<f64>); 5] {
         [
             ("loss detected", self.detect),

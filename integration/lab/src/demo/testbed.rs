@@ -7,17 +7,17 @@ use runtime::Clock;
 
 use super::Deployment;
 use crate::cluster::{Cluster, Member};
-use crate::host::Unknown;
+use crate::host::UnknownUnicast;
 use crate::observe::HaView;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
 use crate::topology::files::{self, SiteOptions};
 use crate::topology::{PairWitness, Side, dual_router};
 
-/// How long the cluster may take to become ready, at the start and after a node's return.
-pub const READY_DEADLINE: Duration = Duration::from_secs(30);
-/// Time between two looks at a node: each one is a process of its own.
-const LOOK: Duration = Duration::from_millis(100);
+/// Time limit for the cluster to become ready, at startup and after a node restarts.
+pub const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Interval between status queries of a node. Each query starts a CLI process.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The lab network and the cluster that runs in it.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct Testbed {
     pub clock: Clock,
     /// Dual-node or dual-router.
     pub deployment: Deployment,
-    /// How many takeovers both nodes knew of when they were last asked.
+    /// The takeover count in the last epoch that both nodes reported.
     pub takeovers: u64,
 }
 
@@ -40,12 +40,12 @@ impl Testbed {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        Self::build_with(Unknown::Block, sandbox, options, clock, progress)
+        Self::build_with(UnknownUnicast::Block, sandbox, options, clock, progress)
     }
 
-    /// The same on switches that treat frames for unknown addresses like this.
+    /// Like `build`, with `unknown` setting how the switches handle unknown unicast frames.
     pub fn build_with(
-        unknown: Unknown,
+        unknown: UnknownUnicast,
         sandbox: &Sandbox,
         options: SiteOptions,
         clock: Clock,
@@ -55,7 +55,7 @@ impl Testbed {
         let network = PairWitness::build_with(unknown)?;
         let files = |member: Member, home: &std::path::Path| files::files(member, home, options);
         for member in Member::ALL {
-            // What a stage before this one had agreed on would count more than the files.
+            // Remove the state of an earlier testbed, whose committed configuration would override the files.
             let data = sandbox.directory().join(member.name()).join("data");
             if data.exists() {
                 std::fs::remove_dir_all(data)?;
@@ -74,8 +74,8 @@ impl Testbed {
         })
     }
 
-    /// The same network with two routers in it.
-    pub(super) fn of_two_routers(
+    /// Builds the same network with two independent routers instead of a cluster.
+    pub(super) fn build_dual_router(
         sandbox: &Sandbox,
         options: SiteOptions,
         clock: Clock,
@@ -83,7 +83,7 @@ impl Testbed {
     ) -> anyhow::Result<Self> {
         progress.step("building the lab: client, server, two switches, two routers");
         let network = PairWitness::build()?;
-        dual_router::route_back(&network)?;
+        dual_router::add_return_route(&network)?;
         let files = |member, home: &std::path::Path| match member {
             Member::Node(side) => dual_router::files(side, home, options, "allow"),
             Member::Witness => Vec::new(),
@@ -101,19 +101,20 @@ impl Testbed {
         })
     }
 
-    /// Waits until one node is active, the other stands by, and any member may fail.
+    /// Waits until one node is active, the other is standby and the cluster tolerates the loss of any member. Returns
+    /// the active side.
     pub fn wait_until_ready(&mut self, progress: &Progress) -> anyhow::Result<Side> {
-        self.wait_until_ready_for(READY_DEADLINE, progress)
+        self.wait_until_ready_for(READY_TIMEOUT, progress)
     }
 
-    /// The same with another deadline.
+    /// Like `wait_until_ready`, with a custom time limit.
     pub fn wait_until_ready_for(
         &mut self,
         time_limit: Duration,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
         let is_whole = match self.deployment {
-            Deployment::DualNode => HaView::is_whole,
+            Deployment::DualNode => HaView::is_fully_redundant,
             Deployment::DualRouter => |view: &HaView| view.ready,
         };
         self.wait(time_limit, progress, |views| {
@@ -126,8 +127,9 @@ impl Testbed {
         })
     }
 
-    /// Waits until the active node has at least `sessions` sessions, and the standby as many as it, if it gets any.
-    pub fn wait_for_copies(
+    /// Waits until the active node has at least `sessions` sessions and, in a dual-node cluster, the standby has
+    /// replicated them all.
+    pub fn wait_for_replication(
         &mut self,
         active: Side,
         sessions: u64,
@@ -143,13 +145,13 @@ impl Testbed {
         })
     }
 
-    /// Waits until both nodes of a cluster tell one epoch, and fails if that is older than the last one they told.
-    pub fn agree_on_epoch(&mut self, progress: &Progress) -> anyhow::Result<()> {
+    /// Waits until both nodes report the same epoch, and fails if it is lower than the previous one.
+    pub fn wait_for_same_epoch(&mut self, progress: &Progress) -> anyhow::Result<()> {
         if self.deployment == Deployment::DualRouter {
             return Ok(());
         }
         let same = |[a, b]: &[HaView; 2]| (a.epoch == b.epoch).then(|| a.epoch.clone());
-        let epoch = self.wait(READY_DEADLINE, progress, same)?;
+        let epoch = self.wait(READY_TIMEOUT, progress, same)?;
         let count = epoch.split('.').next().unwrap_or_default().parse()?;
         let before = std::mem::replace(&mut self.takeovers, count);
         anyhow::ensure!(
@@ -159,7 +161,7 @@ impl Testbed {
         Ok(())
     }
 
-    /// Looks at both nodes until `wanted` finds in their answers what it wants.
+    /// Polls the HA status of both nodes until `wanted` returns a value.
     fn wait<T>(
         &mut self,
         time_limit: Duration,
@@ -170,21 +172,21 @@ impl Testbed {
         loop {
             self.cluster.check_running()?;
             let answers = Side::BOTH.map(|side| self.cluster.ha(side));
-            let told = told(&answers);
-            progress.detail(&told);
+            let summary = summarize(&answers);
+            progress.detail(&summary);
             if let [Ok(a), Ok(b)] = answers
                 && let Some(found) = wanted(&[a, b])
             {
                 return Ok(found);
             }
             if self.clock.now() >= deadline {
-                bail!("the nodes did not become ready within {time_limit:?}: {told}");
+                bail!("the nodes did not become ready within {time_limit:?}: {summary}");
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// One node's answer, when the other may be dead.
+    /// Queries the HA status of one node; works while the other is down.
     pub fn ha(&self, side: Side) -> anyhow::Result<HaView> {
         self.cluster
             .ha(side)
@@ -200,16 +202,16 @@ fn view(views: &[HaView; 2], side: Side) -> &HaView {
     }
 }
 
-/// Both nodes' words in one line.
-fn told(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> String {
+/// Summarises the HA status of both nodes in one line.
+fn summarize(answers: &[Result<HaView, crate::observe::ObserveError>; 2]) -> String {
     let words = Side::BOTH.into_iter().zip(answers).map(|(side, answer)| {
         let name = side.name();
         match answer {
-            Ok(view) if view.ready && !view.is_whole() => {
+            Ok(view) if view.ready && !view.is_fully_redundant() => {
                 format!(
                     "node {name} is {}; not ready: {}",
                     view.role,
-                    view.failed.join(", ")
+                    view.failed_checks.join(", ")
                 )
             }
             Ok(view) if view.reasons.is_empty() => {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 
-use super::{Case, FAILED};
-use crate::sandbox::{self, Place, Sandbox};
+use super::{Case, EXIT_TESTS_FAILED};
+use crate::sandbox::{self, Sandbox, SandboxSide};
 
 /// Ends a case that hangs. The longest ones take over two minutes on two shared cores.
 const TIMEOUT: Duration = Duration::from_mins(8);
@@ -18,8 +18,8 @@ const TIMEOUT_VARIABLE: &str = "TANDEM_CASE_MINUTES";
 /// Runs `case` in a new sandbox. A failure prints its cause and the end of each log.
 pub(super) fn run(case: &Case) -> ExitCode {
     match sandbox::enter() {
-        Ok(Place::Outside(code)) => return code,
-        Ok(Place::Inside(sandbox)) => {
+        Ok(SandboxSide::Outside(code)) => return code,
+        Ok(SandboxSide::Inside(sandbox)) => {
             let sandbox = Arc::new(sandbox);
             match run_with_timeout(case, Arc::clone(&sandbox)) {
                 Ok(()) => return ExitCode::SUCCESS,
@@ -28,7 +28,7 @@ pub(super) fn run(case: &Case) -> ExitCode {
         }
         Err(error) => eprintln!("error: {error}"),
     }
-    ExitCode::from(FAILED)
+    ExitCode::from(EXIT_TESTS_FAILED)
 }
 
 fn run_with_timeout(case: &Case, sandbox: Arc<Sandbox>) -> Result<()> {

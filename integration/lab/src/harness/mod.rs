@@ -16,10 +16,10 @@ pub use crate::case;
 use crate::sandbox::Sandbox;
 use options::Options;
 
-/// Environment variable that tells a child process which case to run.
+/// Environment variable that selects the test case that a child process runs.
 const CASE_VARIABLE: &str = "TANDEM_LAB_CASE";
 /// libtest's exit code for failed tests.
-const FAILED: u8 = 101;
+const EXIT_TESTS_FAILED: u8 = 101;
 
 /// A module's name and its cases. A test is named `suite::case`.
 pub type Suite = (&'static str, &'static [Case]);
@@ -86,7 +86,7 @@ pub fn main(suites: &[Suite]) -> ExitCode {
     if let Ok(wanted) = std::env::var(CASE_VARIABLE) {
         let Some((_, case)) = tests.find(|(name, _)| *name == wanted) else {
             eprintln!("error: {CASE_VARIABLE} names no test: {wanted}");
-            return ExitCode::from(FAILED);
+            return ExitCode::from(EXIT_TESTS_FAILED);
         };
         return child::run(case);
     }

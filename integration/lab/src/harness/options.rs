@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_chooses_by_part_of_the_name_and_skip_refuses() {
+    fn filter_selects_by_substring_and_skip_excludes() {
         let options = options("--test-threads 1 link --skip slow --color never -q");
         assert!(options.selects("a_link_is_cut", false));
         assert!(!options.selects("a_slow_link", false));
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn exact_wants_the_whole_name() {
+    fn exact_flag_matches_only_the_whole_name() {
         let options = options("--exact link");
         assert!(options.selects("link", false));
         assert!(!options.selects("a_link_is_cut", false));

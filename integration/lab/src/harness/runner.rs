@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use runtime::Clock;
 
 use super::options::Options;
-use super::{CASE_VARIABLE, Case, FAILED, cpu};
+use super::{CASE_VARIABLE, Case, EXIT_TESTS_FAILED, cpu};
 use crate::{sandbox, sys};
 
 /// Cases mostly wait for timers. With more per core, nodes miss heartbeats and fail over.
@@ -46,7 +46,7 @@ pub(super) fn run(tests: Vec<Test>, filtered_out: usize, options: &Options) -> E
         ("ok", ExitCode::SUCCESS)
     } else {
         println!("\nfailures:\n    {}", failed.join("\n    "));
-        ("FAILED", ExitCode::from(FAILED))
+        ("FAILED", ExitCode::from(EXIT_TESTS_FAILED))
     };
     println!(
         "\ntest result: {result}. {} passed; {} failed; {} ignored; 0 measured; {filtered_out} filtered out; finished in {:.2}s\n",

@@ -16,7 +16,7 @@ use rtnetlink::{
 };
 use types::MacAddr;
 
-/// One change inside a namespace; devices are named as they are there.
+/// One change to the devices, addresses or routes of a namespace. Device names are local to that namespace.
 #[derive(Clone, Debug)]
 pub enum Change<'a> {
     /// Sets a device up.
@@ -31,34 +31,34 @@ pub enum Change<'a> {
     Delete(&'a str),
     /// Makes a device a port of a bridge.
     Join {
-        /// The device.
+        /// The name of the device to add.
         device: &'a str,
-        /// The bridge.
+        /// The name of the bridge.
         bridge: &'a str,
-        /// What it gets of frames for nobody in particular.
-        unknown: Unknown,
+        /// How the port handles unknown unicast frames.
+        unknown_unicast: UnknownUnicast,
     },
-    /// Takes a device out of its bridge: its carrier stays, its frames end there.
+    /// Removes a device from its bridge. The carrier stays up, but frames are dropped.
     Leave(&'a str),
-    /// Keeps multicast frames from a port of a bridge, until it joins one again.
-    Deafen(&'a str),
+    /// Stops multicast flooding to a bridge port, until it joins a bridge again.
+    BlockMulticast(&'a str),
     /// Adds an address with its prefix.
     Address(&'a str, IpNet),
     /// Adds a route through a gateway.
     Route {
-        /// Where to.
+        /// The destination prefix.
         to: IpNet,
-        /// The gateway, of the same family.
+        /// The gateway, of the same address family as the destination.
         via: IpAddr,
     },
-    /// Makes a bridge that floods what it does not know and has no ideas of its own.
+    /// Creates a plain learning bridge without multicast snooping.
     Bridge(&'a str),
-    /// Makes a veth pair, one end here and one in another namespace.
+    /// Creates a veth pair with one end in this namespace and one in another.
     Veth {
-        /// The end here.
-        here: VethEnd<'a>,
-        /// The other end.
-        there: VethEnd<'a>,
+        /// The end in this namespace.
+        local: VethEnd<'a>,
+        /// The end in the other namespace.
+        peer: VethEnd<'a>,
         /// The other end's namespace.
         namespace: BorrowedFd<'a>,
     },
@@ -66,53 +66,53 @@ pub enum Change<'a> {
 
 /// How a bridge port handles unknown unicast frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Unknown {
-    /// Sends them out there as well.
+pub enum UnknownUnicast {
+    /// Floods unknown unicast frames to the port.
     Flood,
-    /// Keeps them from it.
+    /// Does not send unknown unicast frames to the port.
     Block,
 }
 
 /// One end of a veth pair.
 #[derive(Clone, Copy, Debug)]
 pub struct VethEnd<'a> {
-    /// Its name.
+    /// The device name.
     pub device: &'a str,
-    /// Its interface index, when it matters.
+    /// The interface index, or `None` to let the kernel choose.
     pub index: Option<u32>,
-    /// Its address; the kernel's random one without.
+    /// The MAC address, or `None` for a random one.
     pub mac: Option<MacAddr>,
 }
 
 /// A failed netlink change.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// No netlink socket.
+    /// The netlink socket could not be opened.
     #[error("cannot open a netlink socket")]
     Socket(#[source] io::Error),
-    /// The socket closed early.
+    /// The netlink socket closed before the reply arrived.
     #[error("the netlink socket closed before the answer came")]
     Closed,
     /// There is no such device.
     #[error("there is no device {device}")]
     NoDevice {
-        /// Its name.
+        /// The name of the missing device.
         device: String,
     },
-    /// The gateway is of the other family.
+    /// A route's gateway and destination have different address families.
     #[error("gateway {via} and destination {to} have different address families")]
-    Families {
+    FamilyMismatch {
         /// The route's prefix.
         to: IpNet,
-        /// The gateway.
+        /// The route's gateway.
         via: IpAddr,
     },
-    /// The kernel said no.
+    /// The kernel rejected a netlink request.
     #[error("the kernel refused {change}")]
     Refused {
-        /// What was asked.
+        /// A description of the requested change.
         change: String,
-        /// Its answer.
+        /// The netlink error.
         #[source]
         source: Box<rtnetlink::Error>,
     },
@@ -132,7 +132,7 @@ pub(super) fn apply(changes: &[Change<'_>]) -> Result<(), ChangeError> {
             }
             Ok(())
         };
-        // Cancel safe: whichever ends first ends the visit, and the other has no further use.
+        // Cancel safe: once either future completes, the other is no longer needed.
         tokio::select! {
             outcome = work => outcome,
             () = connection => Err(ChangeError::Closed),
@@ -142,9 +142,9 @@ pub(super) fn apply(changes: &[Change<'_>]) -> Result<(), ChangeError> {
 
 async fn perform(handle: &Handle, change: &Change<'_>) -> Result<(), ChangeError> {
     let set = |message: LinkMessageBuilder<LinkUnspec>| {
-        asked(change, handle.link().set(message.build()).execute())
+        execute_request(change, handle.link().set(message.build()).execute())
     };
-    let add = |message| asked(change, handle.link().add(message).execute());
+    let add = |message| execute_request(change, handle.link().add(message).execute());
     match change {
         Change::Up(device) => set(LinkUnspec::new_with_index(index(device)?).up()).await,
         Change::Down(device) => set(LinkUnspec::new_with_index(index(device)?).down()).await,
@@ -152,21 +152,23 @@ async fn perform(handle: &Handle, change: &Change<'_>) -> Result<(), ChangeError
             set(LinkUnspec::new_with_index(index(device)?).address(mac.0.to_vec())).await
         }
         Change::Mtu(device, mtu) => set(LinkUnspec::new_with_index(index(device)?).mtu(*mtu)).await,
-        Change::Delete(device) => asked(change, handle.link().del(index(device)?).execute()).await,
+        Change::Delete(device) => {
+            execute_request(change, handle.link().del(index(device)?).execute()).await
+        }
         Change::Join {
             device,
             bridge,
-            unknown,
+            unknown_unicast,
         } => {
             let port = index(device)?;
             set(LinkUnspec::new_with_index(port).controller(index(bridge)?)).await?;
-            let flood = *unknown == Unknown::Flood;
+            let flood = *unknown_unicast == UnknownUnicast::Flood;
             let message = LinkBridgePort::new(port).flood(flood).mcast_flood(true);
-            asked(change, handle.link().set_port(message.build()).execute()).await
+            execute_request(change, handle.link().set_port(message.build()).execute()).await
         }
-        Change::Deafen(device) => {
+        Change::BlockMulticast(device) => {
             let message = LinkBridgePort::new(index(device)?).mcast_flood(false);
-            asked(change, handle.link().set_port(message.build()).execute()).await
+            execute_request(change, handle.link().set_port(message.build()).execute()).await
         }
         Change::Leave(device) => {
             set(LinkUnspec::new_with_index(index(device)?).nocontroller()).await
@@ -174,31 +176,31 @@ async fn perform(handle: &Handle, change: &Change<'_>) -> Result<(), ChangeError
         Change::Address(device, address) => {
             let (addr, length) = (address.addr(), address.prefix_len());
             let request = handle.address().add(index(device)?, addr, length);
-            asked(change, request.execute()).await
+            execute_request(change, request.execute()).await
         }
         Change::Route { to, via } => add_route(handle, change, *to, *via).await,
         Change::Bridge(name) => {
-            // Snooping without a querier would forget groups, and VRRP's among them.
+            // Without a querier, snooping would expire multicast groups, including VRRP's.
             let quiet = InfoData::Bridge(vec![InfoBridge::MulticastSnooping(false)]);
             add(LinkBridge::new(name).set_info_data(quiet).build()).await
         }
         Change::Veth {
-            here,
-            there,
+            local,
+            peer: there,
             namespace,
         } => {
-            let peer = described(LinkMessageBuilder::<LinkUnspec>::new(), there)
+            let peer = with_veth_end(LinkMessageBuilder::<LinkUnspec>::new(), there)
                 .setns_by_fd(namespace.as_raw_fd());
             let pair = InfoData::Veth(InfoVeth::Peer(peer.build()));
             let near = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(
                 rtnetlink::packet_route::link::InfoKind::Veth,
             );
-            add(described(near, here).set_info_data(pair).build()).await
+            add(with_veth_end(near, local).set_info_data(pair).build()).await
         }
     }
 }
 
-fn described<T>(message: LinkMessageBuilder<T>, end: &VethEnd<'_>) -> LinkMessageBuilder<T> {
+fn with_veth_end<T>(message: LinkMessageBuilder<T>, end: &VethEnd<'_>) -> LinkMessageBuilder<T> {
     let named = message.name(end.device);
     let numbered = match end.index {
         Some(index) => named.index(index),
@@ -226,13 +228,13 @@ async fn add_route(
             .gateway(via)
             .build(),
         (IpNet::V4(_), IpAddr::V6(_)) | (IpNet::V6(_), IpAddr::V4(_)) => {
-            return Err(ChangeError::Families { to, via });
+            return Err(ChangeError::FamilyMismatch { to, via });
         }
     };
-    asked(change, handle.route().add(message).execute()).await
+    execute_request(change, handle.route().add(message).execute()).await
 }
 
-async fn asked(
+async fn execute_request(
     change: &Change<'_>,
     request: impl Future<Output = Result<(), rtnetlink::Error>>,
 ) -> Result<(), ChangeError> {

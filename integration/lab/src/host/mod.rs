@@ -13,8 +13,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::netns::{NamespaceError, NetNs};
-use crate::sys::{self, Offload, Switched};
-pub use change::{Change, ChangeError, Unknown, VethEnd};
+use crate::sys::{self, Offload, OffloadState};
+pub use change::{Change, ChangeError, UnknownUnicast, VethEnd};
 
 /// A network namespace with a name.
 #[derive(Debug)]
@@ -26,64 +26,64 @@ pub struct Host {
 /// An error while creating or configuring a host.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
-    /// It has no namespace.
+    /// The host's network namespace could not be created or entered.
     #[error("host {host} has no network namespace")]
     Namespace {
-        /// The host.
+        /// The host's name.
         host: String,
-        /// What the kernel said.
+        /// The underlying namespace error.
         #[source]
         source: NamespaceError,
     },
-    /// Its devices, addresses or routes could not be changed.
+    /// The host's devices, addresses or routes could not be changed.
     #[error("cannot change the network configuration of host {host}")]
     Change {
-        /// The host.
+        /// The host's name.
         host: String,
-        /// Which one, and why.
+        /// The change that failed, and its cause.
         #[source]
         source: ChangeError,
     },
     /// A kernel setting could not be written.
     #[error("host {host} cannot set {setting} to {value}")]
     Setting {
-        /// The host.
+        /// The host's name.
         host: String,
         /// The setting below /proc/sys/net, with dots.
         setting: String,
-        /// The value.
+        /// The value that could not be written.
         value: String,
-        /// What the kernel said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
     /// Offloads or queues of a device could not be set.
     #[error("host {host} cannot set offloads or queues of {device}")]
     Offload {
-        /// The host.
+        /// The host's name.
         host: String,
-        /// The device.
+        /// The device's name.
         device: String,
-        /// What the kernel said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
     /// A process could not be started.
     #[error("host {host} cannot start {program}")]
     Process {
-        /// The host.
+        /// The host's name.
         host: String,
-        /// The program's file.
+        /// The path of the executable.
         program: String,
-        /// What the kernel said.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
 }
 
-/// What a new host's kernel is told: addresses are usable at once (no duplicate address detection),
-/// no routers are asked for, and ICMP sockets need no privilege.
-const SETTINGS: [(&str, &str); 6] = [
+/// Sysctls of every new host: no duplicate address detection, no router solicitations or advertisements, and
+/// unprivileged ICMP sockets.
+const DEFAULT_SYSCTLS: [(&str, &str); 6] = [
     ("ipv6.conf.all.accept_dad", "0"),
     ("ipv6.conf.default.accept_dad", "0"),
     ("ipv6.conf.default.dad_transmits", "0"),
@@ -93,7 +93,7 @@ const SETTINGS: [(&str, &str); 6] = [
 ];
 
 impl Host {
-    /// Makes a host with nothing but a loopback.
+    /// Creates a host with only a loopback device.
     pub fn new(name: &str) -> Result<Self, HostError> {
         let host = name.to_owned();
         let netns = NetNs::new().map_err(|source| HostError::Namespace { host, source })?;
@@ -101,31 +101,32 @@ impl Host {
             name: name.to_owned(),
             netns,
         };
-        for (setting, value) in SETTINGS {
-            host.set(setting, value)?;
+        for (setting, value) in DEFAULT_SYSCTLS {
+            host.set_sysctl(setting, value)?;
         }
         host.apply(&[Change::Up("lo")])?;
         Ok(host)
     }
 
-    /// Its name.
+    /// The host's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its namespace.
+    /// The host's network namespace.
     pub fn netns(&self) -> &NetNs {
         &self.netns
     }
 
-    /// Runs `work` on a thread inside and waits for it: sockets made there stay there.
+    /// Runs `work` on a thread in the host's namespace and waits for it. Sockets that it creates stay in that
+    /// namespace.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, HostError> {
         self.netns
             .run(work)
             .map_err(|source| self.namespace_error(source))
     }
 
-    /// Starts a thread inside that outlives the call.
+    /// Spawns a thread in the host's namespace, without waiting for it.
     pub fn thread<T: Send + 'static>(
         &self,
         name: &str,
@@ -136,11 +137,11 @@ impl Host {
             .map_err(|source| self.namespace_error(source))
     }
 
-    /// Starts a process inside.
+    /// Starts a process in the host's namespace.
     pub fn spawn(&self, mut command: Command) -> Result<Child, HostError> {
         let namespace = self
             .netns
-            .share()
+            .try_clone()
             .map_err(|source| self.namespace_error(source))?;
         sys::start_in_namespace(&mut command, namespace.into_descriptor());
         command.spawn().map_err(|source| HostError::Process {
@@ -150,21 +151,20 @@ impl Host {
         })
     }
 
-    /// Whether `address` is the host's own now: only then can a socket be bound to it.
+    /// Whether `address` is currently assigned to the host, tested by binding a socket to it.
     pub fn has_address(&self, address: IpAddr) -> Result<bool, HostError> {
         self.run(|| std::net::UdpSocket::bind((address, 0)).is_ok())
     }
 
-    /// Kills every process inside by SIGKILL, whoever started it; gives how many there were.
+    /// Sends `SIGKILL` to every process in the host's namespace, and returns their number.
     ///
-    /// All are stopped before the first one dies: a child that sees its parent die would otherwise
-    /// have the time for a last word, which a power cut does not give it.
+    /// All are stopped first, so that no child can react to its parent's death, as in a power failure.
     pub fn kill_all(&self) -> Result<usize, HostError> {
         self.freeze()?;
         self.signal_all(Signal::SIGKILL)
     }
 
-    /// Stops every process inside where it stands; the kernel goes on.
+    /// Sends `SIGSTOP` to every process in the host's namespace. The kernel's network stack keeps running.
     pub fn freeze(&self) -> Result<usize, HostError> {
         self.signal_all(Signal::SIGSTOP)
     }
@@ -184,7 +184,7 @@ impl Host {
             .map(Pid::from_raw)
             .collect();
         for process in &inside {
-            // One that has ended meanwhile needs no signal.
+            // The process may have exited in the meantime.
             let _gone = kill(*process, signal);
         }
         Ok(inside.len())
@@ -205,7 +205,7 @@ impl Host {
     }
 
     /// Writes a kernel setting below `/proc/sys/net`, its path written with dots.
-    pub fn set(&self, setting: &str, value: &str) -> Result<(), HostError> {
+    pub fn set_sysctl(&self, setting: &str, value: &str) -> Result<(), HostError> {
         let file = format!("/proc/sys/net/{}", setting.replace('.', "/"));
         self.run(|| std::fs::write(&file, value))?
             .map_err(|source| HostError::Setting {
@@ -216,15 +216,15 @@ impl Host {
             })
     }
 
-    /// Makes the kernel forward between the host's devices, both families.
-    pub fn forward(&self) -> Result<(), HostError> {
-        self.set("ipv4.ip_forward", "1")?;
-        self.set("ipv6.conf.all.forwarding", "1")
+    /// Enables IPv4 and IPv6 forwarding in the host's kernel.
+    pub fn enable_forwarding(&self) -> Result<(), HostError> {
+        self.set_sysctl("ipv4.ip_forward", "1")?;
+        self.set_sysctl("ipv6.conf.all.forwarding", "1")
     }
 
-    /// Makes `device` carry honest frames: checksums filled in, nothing larger than its MTU. A
-    /// forwarder in user space cannot finish what the kernel leaves to hardware that does not exist.
-    pub fn plain_frames(&self, device: &str) -> Result<(), HostError> {
+    /// Disables checksum and segmentation offloads on `device`, so that its frames have valid checksums and fit the
+    /// MTU, as a user-space forwarder requires.
+    pub fn disable_offloads(&self, device: &str) -> Result<(), HostError> {
         const OFFLOADS: [Offload; 4] = [
             // Segmentation first: it depends on the checksum offload.
             Offload::TcpSegmentation,
@@ -235,7 +235,7 @@ impl Host {
         let switch_off = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
             for offload in OFFLOADS {
-                sys::switch_offload(socket.as_fd(), device, offload, Switched::Off)?;
+                sys::switch_offload(socket.as_fd(), device, offload, OffloadState::Off)?;
             }
             Ok(())
         };
@@ -243,19 +243,19 @@ impl Host {
             .map_err(|source| self.offload_error(device, source))
     }
 
-    /// Lets the kernel receive at `device` in batches: only then does a veth take what a program redirects there.
-    pub fn receive_in_batches(&self, device: &str) -> Result<(), HostError> {
+    /// Enables GRO on `device`. A veth accepts frames redirected by XDP only with GRO on.
+    pub fn enable_gro(&self, device: &str) -> Result<(), HostError> {
         let switch_on = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
             let batches = Offload::GenericReceive;
-            sys::switch_offload(socket.as_fd(), device, batches, Switched::On)
+            sys::switch_offload(socket.as_fd(), device, batches, OffloadState::On)
         };
         self.run(switch_on)?
             .map_err(|source| self.offload_error(device, source))
     }
 
-    /// Gives `device` so many queues for receiving, and as many for sending: each core then has its own.
-    pub fn queues(&self, device: &str, queues: u32) -> Result<(), HostError> {
+    /// Sets the number of receive and transmit queues of `device`, so that each core can have its own.
+    pub fn set_queues(&self, device: &str, queues: u32) -> Result<(), HostError> {
         let set = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
             sys::set_queues(socket.as_fd(), device, queues)

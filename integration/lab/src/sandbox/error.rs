@@ -13,57 +13,57 @@ pub enum EnterError {
         "user namespaces are refused to this user ({errno}): {hint}\nor run the same command as root"
     )]
     Refused {
-        /// What the kernel said.
+        /// The error that `unshare` returned.
         errno: Errno,
-        /// The setting that forbids it and how to change it.
+        /// The sysctl that forbids user namespaces, and how to change it.
         hint: String,
     },
-    /// Threads exist already; a mistake in the program.
+    /// The process already has threads, which is a bug in the caller.
     #[error("the sandbox must be entered before the program starts threads")]
     Threads,
-    /// The identity maps could not be written.
+    /// The UID and GID maps could not be written.
     #[error("cannot become root inside the user namespace")]
-    Identities(#[source] io::Error),
+    IdMaps(#[source] io::Error),
     /// The mount namespace could not be prepared.
     #[error("cannot prepare the mount namespace")]
     Mount(#[source] Errno),
     /// The run's directory could not be made.
     #[error("cannot create a directory for this run in /tmp")]
     Directory(#[source] io::Error),
-    /// A stage was started by hand.
+    /// The stage variable is set but the directory variable is not, as when a stage is started manually.
     #[error("the environment names a stage of the sandbox, but no directory")]
     NoDirectory,
-    /// The program cannot find its own file.
+    /// The path of the current executable could not be determined.
     #[error("cannot locate the current executable")]
     Program(#[source] io::Error),
     /// The next stage could not be started or waited for.
     #[error("cannot run the program inside its namespaces")]
-    Testbed(#[source] io::Error),
+    Stage(#[source] io::Error),
 }
 
 impl EnterError {
-    /// The refusal of a user namespace, with the first setting found that explains it.
+    /// Builds the error for a refused user namespace, with a hint for the first sysctl that explains it.
     pub(super) fn refused(errno: Errno) -> Self {
         if errno == Errno::EINVAL {
             return Self::Threads;
         }
-        let hint = SETTINGS
+        let hint = USER_NS_SYSCTLS
             .iter()
             .find(|setting| read(setting.file).is_some_and(|value| value == setting.refusing))
-            .map_or_else(|| NO_SETTING.to_owned(), Setting::hint);
+            .map_or_else(|| NO_SYSCTL_HINT.to_owned(), UserNsSysctl::hint);
         Self::Refused { errno, hint }
     }
 }
 
-/// A kernel setting that refuses user namespaces when it has one value.
-struct Setting {
+/// A sysctl that can forbid user namespaces, with its forbidding and allowing values.
+struct UserNsSysctl {
     name: &'static str,
     file: &'static str,
     refusing: &'static str,
     allowing: &'static str,
 }
 
-impl Setting {
+impl UserNsSysctl {
     fn hint(&self) -> String {
         let Self {
             name,
@@ -75,22 +75,22 @@ impl Setting {
     }
 }
 
-const NO_SETTING: &str = "no sysctl forbids them; check the container runtime or security module (Docker: --security-opt seccomp=unconfined)";
+const NO_SYSCTL_HINT: &str = "no sysctl forbids them; check the container runtime or security module (Docker: --security-opt seccomp=unconfined)";
 
-const SETTINGS: [Setting; 3] = [
-    Setting {
+const USER_NS_SYSCTLS: [UserNsSysctl; 3] = [
+    UserNsSysctl {
         name: "kernel.unprivileged_userns_clone",
         file: "/proc/sys/kernel/unprivileged_userns_clone",
         refusing: "0",
         allowing: "1",
     },
-    Setting {
+    UserNsSysctl {
         name: "user.max_user_namespaces",
         file: "/proc/sys/user/max_user_namespaces",
         refusing: "0",
         allowing: "15000",
     },
-    Setting {
+    UserNsSysctl {
         name: "kernel.apparmor_restrict_unprivileged_userns",
         file: "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
         refusing: "1",
@@ -108,10 +108,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_names_a_next_step() {
+    fn refused_user_namespace_error_suggests_a_fix() {
         let text = EnterError::refused(Errno::EPERM).to_string();
         assert!(text.contains("as root"), "{text}");
-        let hints: Vec<_> = SETTINGS.iter().map(Setting::hint).collect();
+        let hints: Vec<_> = USER_NS_SYSCTLS.iter().map(UserNsSysctl::hint).collect();
         assert!(
             hints.iter().all(|hint| hint.contains("sudo sysctl -w")),
             "{hints:?}"

@@ -6,36 +6,36 @@ use std::path::{Path, PathBuf};
 
 use super::Sandbox;
 
-/// Where the logs of failed runs go, each in a folder of its own.
-const KEPT: &str = "/tmp/tandem-logs-";
-/// Logs stand in the run's directory, in a member's folder, or in that of a test's member.
-const DEPTH: u8 = 3;
+/// Path prefix of the directories that keep the logs of failed runs.
+const KEPT_LOGS_PREFIX: &str = "/tmp/tandem-logs-";
+/// Directory levels searched for logs: the run's directory, a member's, and that of a test's member.
+const LOG_SEARCH_DEPTH: u8 = 3;
 /// Lines of each log that a failed test prints.
 const LAST_LINES: usize = 30;
 
 impl Sandbox {
-    /// Copies every log of this run to a folder that stays, and says where; `None` when there is none.
+    /// Copies every log of this run to a persistent directory and returns its path, or `None` if there are no logs.
     fn keep_logs(&self) -> io::Result<Option<PathBuf>> {
         let mut logs = Vec::new();
-        find(self.directory(), DEPTH, &mut logs)?;
+        find_logs(self.directory(), LOG_SEARCH_DEPTH, &mut logs)?;
         if logs.is_empty() {
             return Ok(None);
         }
-        let folder = PathBuf::from(format!("{KEPT}{}", self.outer));
-        fs::create_dir_all(&folder)?;
+        let directory = PathBuf::from(format!("{KEPT_LOGS_PREFIX}{}", self.outer_pid));
+        fs::create_dir_all(&directory)?;
         for log in logs {
             let name = log.strip_prefix(self.directory()).unwrap_or(&log);
             let flat = name.to_string_lossy().replace('/', "-");
-            fs::copy(&log, folder.join(flat))?;
+            fs::copy(&log, directory.join(flat))?;
         }
-        Ok(Some(folder))
+        Ok(Some(directory))
     }
 
     /// The last lines of each log, for the report of a failed test.
     pub(crate) fn log_tails(&self) -> String {
         let mut logs = Vec::new();
-        // As many as can be found: the failure itself is told in any case.
-        let _unreadable = find(self.directory(), DEPTH, &mut logs);
+        // Best effort: the failure itself is reported in any case.
+        let _unreadable = find_logs(self.directory(), LOG_SEARCH_DEPTH, &mut logs);
         logs.sort();
         let end_of = |log: &PathBuf| {
             let text = fs::read(log).ok()?;
@@ -47,23 +47,23 @@ impl Sandbox {
         logs.iter().filter_map(end_of).collect()
     }
 
-    /// Tells a person where the logs are, after a failure.
-    pub(super) fn point_to_logs(&self) {
+    /// Preserves the logs after a failure and prints their location.
+    pub(super) fn report_log_location(&self) {
         match self.keep_logs() {
-            Ok(Some(folder)) => eprintln!("the processes' logs are in {}", folder.display()),
+            Ok(Some(directory)) => eprintln!("the processes' logs are in {}", directory.display()),
             Ok(None) => {}
             Err(error) => eprintln!("the processes' logs could not be kept: {error}"),
         }
     }
 }
 
-fn find(folder: &Path, depth: u8, found: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn find_logs(directory: &Path, depth: u8, found: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let (path, kind) = (entry.path(), entry.file_type()?);
         if kind.is_dir() && depth > 1 {
-            // A node's data directory may be gone a moment later; its log is not in there.
-            let _gone = find(&path, depth - 1, found);
+            // A node's data directory may vanish during the search; it contains no log.
+            let _gone = find_logs(&path, depth - 1, found);
         } else if kind.is_file() && is_log(&path) {
             found.push(path);
         }
@@ -71,7 +71,7 @@ fn find(folder: &Path, depth: u8, found: &mut Vec<PathBuf>) -> io::Result<()> {
     Ok(())
 }
 
-/// A member's is called `log`, the others carry their program's name.
+/// Whether `path` is a log file: `log` for a member, `*.log` for other programs.
 fn is_log(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name == "log")
         || path.extension().is_some_and(|extension| extension == "log")

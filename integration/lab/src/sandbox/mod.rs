@@ -23,29 +23,29 @@ use nix::mount::MsFlags;
 use nix::sched::CloneFlags;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use crate::failure::Audience;
+use crate::failure::OutputFormat;
 use crate::sys;
 pub use error::EnterError;
 use scratch::Scratch;
 use supervise::supervise;
 
-/// Exit status of work that could not be done.
-const FAILED: u8 = 1;
+/// Exit code of a command that failed with an error.
+const EXIT_FAILED: u8 = 1;
 
-const STAGE: &str = "TANDEM_LAB_STAGE";
-const DIRECTORY: &str = "TANDEM_LAB_DIRECTORY";
-const OUTER: &str = "TANDEM_LAB_OUTER";
-const USERS: &str = "TANDEM_LAB_USERS";
+const STAGE_VARIABLE: &str = "TANDEM_LAB_STAGE";
+const DIRECTORY_VARIABLE: &str = "TANDEM_LAB_DIRECTORY";
+const OUTER_PID_VARIABLE: &str = "TANDEM_LAB_OUTER";
+const USERS_VARIABLE: &str = "TANDEM_LAB_USERS";
 
-/// Folder of the run's directory where namespaces may be mounted; unmounted at the end.
-pub(crate) const NETNS: &str = "netns";
+/// Subdirectory of the run's directory for namespace mounts, which are unmounted at the end.
+pub(crate) const NETNS_DIRECTORY: &str = "netns";
 
 /// Whether the process is inside or outside the sandbox after [`enter`].
 #[derive(Debug)]
-pub enum Place {
-    /// The copy within: go on with the work.
+pub enum SandboxSide {
+    /// This is the process inside the sandbox, which does the work.
     Inside(Sandbox),
-    /// The copy outside, after the one within has ended: leave with its code.
+    /// This is a process outside the sandbox. The inner one has finished with this exit code.
     Outside(ExitCode),
 }
 
@@ -54,16 +54,16 @@ pub enum Place {
 pub struct Sandbox {
     directory: PathBuf,
     program: PathBuf,
-    outer: String,
-    users: Users,
+    outer_pid: String,
+    users: UserNamespace,
 }
 
-/// Whose identities count inside.
+/// Whether the sandbox has its own user namespace.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Users {
-    /// Those of the world outside.
+enum UserNamespace {
+    /// The sandbox shares the host's user namespace.
     Shared,
-    /// The sandbox's own: root inside is somebody else outside.
+    /// The sandbox has its own user namespace, in which root maps to the calling user.
     Own,
 }
 
@@ -73,37 +73,36 @@ impl Sandbox {
         &self.directory
     }
 
-    /// The running program's file, for starting more processes of it.
+    /// The path of the running executable, for starting more instances of it.
     pub fn program(&self) -> &Path {
         &self.program
     }
 
-    /// The command that brings somebody outside into the network namespace that is mounted at
-    /// `file` inside.
-    pub(crate) fn way_in(&self, file: &Path) -> String {
-        let (outer, file) = (&self.outer, file.display());
+    /// The `nsenter` command that enters, from the host, the network namespace mounted at `file` in the sandbox.
+    pub(crate) fn nsenter_command(&self, file: &Path) -> String {
+        let (outer_pid, file) = (&self.outer_pid, file.display());
         let users = match self.users {
-            Users::Shared => "",
-            Users::Own => " -U --preserve-credentials",
+            UserNamespace::Shared => "",
+            UserNamespace::Own => " -U --preserve-credentials",
         };
-        format!("nsenter -t {outer}{users} --net=/proc/{outer}/root{file}")
+        format!("nsenter -t {outer_pid}{users} --net=/proc/{outer_pid}/root{file}")
     }
 }
 
-/// Does `work` inside a sandbox of its own. Exit code 0 when it says that all is well, 1 when it does
-/// not or fails; then the logs of its processes are kept, and a person is told where.
+/// Runs `work` in a new sandbox. Exits with 0 if it returns true; otherwise exits with 1, preserves the process logs
+/// and prints their location.
 ///
-/// To be called before the process has a second thread; see [`enter`].
-pub fn perform(
-    audience: Audience,
+/// Must be called before the process has a second thread; see [`enter`].
+pub fn run_sandboxed(
+    format: OutputFormat,
     work: impl FnOnce(&Sandbox) -> anyhow::Result<bool>,
 ) -> ExitCode {
     let outcome = match enter() {
-        Ok(Place::Outside(code)) => return code,
-        Ok(Place::Inside(sandbox)) => {
+        Ok(SandboxSide::Outside(code)) => return code,
+        Ok(SandboxSide::Inside(sandbox)) => {
             let outcome = work(&sandbox);
             if !matches!(outcome, Ok(true)) {
-                sandbox.point_to_logs();
+                sandbox.report_log_location();
             }
             outcome
         }
@@ -112,48 +111,48 @@ pub fn perform(
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        Err(error) => audience.told(&format!("{error:#}"), FAILED),
+        Err(error) => format.report_error(&format!("{error:#}"), EXIT_FAILED),
     }
 }
 
-/// Starts this program again in namespaces of its own, with the same arguments.
+/// Re-executes this program with the same arguments in new namespaces.
 ///
-/// To be called before the process has a second thread: the kernel refuses user namespaces to
-/// processes with threads. Returns in both copies; [`Place`] says which one this is.
-pub fn enter() -> Result<Place, EnterError> {
-    match std::env::var(STAGE).as_deref() {
-        Ok("inside") => Ok(Place::Inside(arrive()?)),
-        Ok("init") => Ok(Place::Outside(run_init()?)),
-        _ => Ok(Place::Outside(run_outer()?)),
+/// Must be called before the process has a second thread: the kernel refuses user namespaces to processes with threads.
+/// Returns in both the outer and the inner process; [`SandboxSide`] says which one this is.
+pub fn enter() -> Result<SandboxSide, EnterError> {
+    match std::env::var(STAGE_VARIABLE).as_deref() {
+        Ok("inside") => Ok(SandboxSide::Inside(sandbox_from_env()?)),
+        Ok("init") => Ok(SandboxSide::Outside(run_init()?)),
+        _ => Ok(SandboxSide::Outside(run_outer()?)),
     }
 }
 
 /// Whether this is the process that the user started, and not a copy made by [`enter`].
 pub fn is_outside() -> bool {
-    std::env::var_os(STAGE).is_none()
+    std::env::var_os(STAGE_VARIABLE).is_none()
 }
 
 /// A command for a `program` that calls [`enter`]: it gets a new sandbox even if the caller is in one.
 pub fn nested(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    command.env_remove(STAGE);
+    command.env_remove(STAGE_VARIABLE);
     command
 }
 
-fn arrive() -> Result<Sandbox, EnterError> {
-    let directory = std::env::var_os(DIRECTORY)
+fn sandbox_from_env() -> Result<Sandbox, EnterError> {
+    let directory = std::env::var_os(DIRECTORY_VARIABLE)
         .map(PathBuf::from)
         .ok_or(EnterError::NoDirectory)?;
     let program = std::env::current_exe().map_err(EnterError::Program)?;
-    let outer = std::env::var(OUTER).unwrap_or_default();
-    let users = match std::env::var(USERS).as_deref() {
-        Ok("own") => Users::Own,
-        _ => Users::Shared,
+    let outer_pid = std::env::var(OUTER_PID_VARIABLE).unwrap_or_default();
+    let users = match std::env::var(USERS_VARIABLE).as_deref() {
+        Ok("own") => UserNamespace::Own,
+        _ => UserNamespace::Shared,
     };
     Ok(Sandbox {
         directory,
         program,
-        outer,
+        outer_pid,
         users,
     })
 }
@@ -161,14 +160,14 @@ fn arrive() -> Result<Sandbox, EnterError> {
 fn run_outer() -> Result<ExitCode, EnterError> {
     let scratch = Scratch::create().map_err(EnterError::Directory)?;
     // In a chroot, /proc/self/exe gives a usable path only before the mount namespace changes.
-    let mut init = stage("init", scratch.path())?;
+    let mut init = stage_command("init", scratch.path())?;
     raise_limits();
     let users = match unshare()? {
-        Users::Own => "own",
-        Users::Shared => "shared",
+        UserNamespace::Own => "own",
+        UserNamespace::Shared => "shared",
     };
-    init.env(USERS, users);
-    init.env(OUTER, std::process::id().to_string());
+    init.env(USERS_VARIABLE, users);
+    init.env(OUTER_PID_VARIABLE, std::process::id().to_string());
     sys::die_with_parent(&mut init);
     supervise(init)
 }
@@ -185,29 +184,29 @@ fn run_init() -> Result<ExitCode, EnterError> {
     .map_err(EnterError::Mount)?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     match nix::mount::mount(Some("proc"), "/proc", Some("proc"), flags, nothing) {
-        // A container that hides parts of /proc is not allowed a whole one. The old one still
-        // shows each reader its own network's settings, which is all that the laboratory needs.
+        // A container that masks parts of /proc may not mount a new one. The old mount still shows each reader the
+        // settings of its own network namespace, which is all that the lab needs.
         Ok(()) | Err(Errno::EPERM) => {}
         Err(errno) => return Err(EnterError::Mount(errno)),
     }
-    let directory = std::env::var_os(DIRECTORY).ok_or(EnterError::NoDirectory)?;
-    supervise(stage("inside", Path::new(&directory))?)
+    let directory = std::env::var_os(DIRECTORY_VARIABLE).ok_or(EnterError::NoDirectory)?;
+    supervise(stage_command("inside", Path::new(&directory))?)
 }
 
-/// This program with its arguments, told which stage it is.
-fn stage(name: &str, directory: &Path) -> Result<Command, EnterError> {
+/// A command that re-executes this program, with its arguments, as the sandbox stage `name`.
+fn stage_command(name: &str, directory: &Path) -> Result<Command, EnterError> {
     let program = std::env::current_exe().map_err(EnterError::Program)?;
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .env(STAGE, name)
-        .env(DIRECTORY, directory);
+        .env(STAGE_VARIABLE, name)
+        .env(DIRECTORY_VARIABLE, directory);
     Ok(command)
 }
 
-/// Thousands of connections need descriptors, and heartbeats deserve real-time priority; inside,
-/// nobody may raise these limits any more. Where they cannot be raised, the work goes on without.
+/// Raises the limits on open files and real-time priority, which cannot be raised inside the sandbox. Failures are
+/// ignored.
 fn raise_limits() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _kept = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
@@ -215,24 +214,24 @@ fn raise_limits() {
     let _kept = setrlimit(Resource::RLIMIT_RTPRIO, 99, 99);
 }
 
-/// Root goes without a user namespace where it may: real-time priorities, and files of other users,
-/// stay within reach. Everybody else, and a root without the right capabilities, makes one.
-fn unshare() -> Result<Users, EnterError> {
+/// Creates the network, mount and PID namespaces. A user namespace is added only without root's capabilities, because
+/// it blocks real-time priorities and access to other users' files.
+fn unshare() -> Result<UserNamespace, EnterError> {
     let namespaces = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
-    // Identities must be read before: inside they are nobody until the maps are written.
+    // Read the IDs first: in the new user namespace they are unmapped until the maps are written.
     let (user, group) = (nix::unistd::geteuid(), nix::unistd::getegid());
     if user.is_root() && nix::sched::unshare(namespaces).is_ok() {
-        return Ok(Users::Shared);
+        return Ok(UserNamespace::Shared);
     }
     nix::sched::unshare(namespaces | CloneFlags::CLONE_NEWUSER).map_err(EnterError::refused)?;
     map_identities(user.as_raw(), group.as_raw())?;
-    Ok(Users::Own)
+    Ok(UserNamespace::Own)
 }
 
-/// Root inside is whoever called outside.
+/// Maps root in the user namespace to the calling user and group.
 fn map_identities(user: u32, group: u32) -> Result<(), EnterError> {
     let write = |file: &str, text: String| {
-        std::fs::write(format!("/proc/self/{file}"), text).map_err(EnterError::Identities)
+        std::fs::write(format!("/proc/self/{file}"), text).map_err(EnterError::IdMaps)
     };
     // Without this the kernel lets only privileged processes map groups (user_namespaces(7)).
     write("setgroups", "deny".to_owned())?;

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{Flock, FlockArg};
 use nix::mount::{MntFlags, umount2};
 
-use super::NETNS;
+use super::NETNS_DIRECTORY;
 
 const PREFIX: &str = "tandem-lab-";
 const LOCK: &str = "lock";
 
-/// The directory of this run; dropped, it is gone.
+/// The temporary directory of this run, removed on drop.
 #[derive(Debug)]
 pub(super) struct Scratch {
     path: PathBuf,
@@ -24,15 +24,14 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    /// Makes the directory below `/tmp`: a Unix socket's path must stay below 108 bytes, and the
-    /// environment's idea of a temporary directory can be any length.
+    /// Creates the directory in `/tmp` rather than `$TMPDIR`, because Unix socket paths must be shorter than 108 bytes.
     pub(super) fn create() -> io::Result<Self> {
         let parent = Path::new("/tmp");
-        sweep(parent);
-        // Processes of several pid namespaces may share an id: then the next free name is taken.
+        remove_abandoned(parent);
+        // Processes in different PID namespaces may share an ID; then use the next free name.
         let mut taken = io::Error::from(io::ErrorKind::AlreadyExists);
-        for turn in 0..100 {
-            let path = parent.join(format!("{PREFIX}{}-{turn}", std::process::id()));
+        for attempt in 0..100 {
+            let path = parent.join(format!("{PREFIX}{}-{attempt}", std::process::id()));
             match fs::create_dir(&path) {
                 Ok(()) => {
                     return Ok(Self {
@@ -54,8 +53,8 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Namespaces that were given names there; their users are gone by now.
-        for name in fs::read_dir(self.path.join(NETNS))
+        // Unmount the named network namespaces; their processes have exited by now.
+        for name in fs::read_dir(self.path.join(NETNS_DIRECTORY))
             .into_iter()
             .flatten()
             .flatten()
@@ -70,8 +69,8 @@ impl Drop for Scratch {
     }
 }
 
-/// Removes what killed runs left behind; what cannot be removed belongs to somebody else.
-fn sweep(parent: &Path) {
+/// Removes the directories of killed runs. Ignores those that belong to other users.
+fn remove_abandoned(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else {
         return;
     };
@@ -85,7 +84,8 @@ fn sweep(parent: &Path) {
     }
 }
 
-/// The file gets its name only once it is locked, so another run never takes a new directory for an abandoned one.
+/// Creates the lock file under a temporary name and renames it once locked, so that another run never sees a new
+/// directory as abandoned.
 fn create_lock(directory: &Path) -> io::Result<Flock<File>> {
     let pending = directory.join("lock.new");
     let lock = try_lock(File::create(&pending)?)?;

@@ -11,28 +11,27 @@ use nix::unistd::Pid;
 use super::EnterError;
 use crate::sys;
 
-/// Signals that a person or a service manager sends to end a command.
-const FORWARDED: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
+/// The termination signals that are forwarded to the child.
+const FORWARDED_SIGNALS: [Signal; 3] = [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP];
 
-/// Runs `command` to its end and gives its exit code.
+/// Runs `command` to completion and returns its exit code.
 ///
-/// The child gets a process group of its own, so that a terminal's Ctrl-C reaches it once, from
-/// here, and not a second time from the terminal.
+/// The child gets its own process group, so that it receives a terminal's Ctrl-C only once, forwarded by this process.
 pub(super) fn supervise(mut command: Command) -> Result<ExitCode, EnterError> {
-    let mut waited: SigSet = FORWARDED.into_iter().collect();
+    let mut waited: SigSet = FORWARDED_SIGNALS.into_iter().collect();
     waited.add(Signal::SIGCHLD);
-    // Blocked before the child exists: none can be missed.
+    // Block the signals before spawning the child, so that none is missed.
     waited.thread_block().map_err(stage_error)?;
-    sys::listen_to_signals(&mut command);
+    sys::reset_signals(&mut command);
     let child = command
         .process_group(0)
         .spawn()
-        .map_err(EnterError::Testbed)?;
+        .map_err(EnterError::Stage)?;
     let child = Pid::from_raw(child.id().cast_signed());
     loop {
         let signal = waited.wait().map_err(stage_error)?;
         if signal != Signal::SIGCHLD {
-            // A child that has ended in this moment is reported by the next SIGCHLD.
+            // If the child has just exited, the next SIGCHLD reports it.
             let _gone = kill(child, signal);
         } else if let Some(code) = reap(child)? {
             return Ok(code);
@@ -40,12 +39,12 @@ pub(super) fn supervise(mut command: Command) -> Result<ExitCode, EnterError> {
     }
 }
 
-/// Takes in every child that has ended; the code when `watched` is among them.
+/// Reaps exited children, and returns the exit code of `watched` if it is among them.
 fn reap(watched: Pid) -> Result<Option<ExitCode>, EnterError> {
     loop {
         let (pid, code) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
             Ok(WaitStatus::Exited(pid, code)) => (pid, u8::try_from(code).unwrap_or(1)),
-            // The shells' convention.
+            // Follow the shell convention of 128 plus the signal number.
             Ok(WaitStatus::Signaled(pid, signal, _)) => {
                 (pid, u8::try_from(128 + signal as i32).unwrap_or(1))
             }
@@ -66,5 +65,5 @@ fn reap(watched: Pid) -> Result<Option<ExitCode>, EnterError> {
 }
 
 fn stage_error(errno: Errno) -> EnterError {
-    EnterError::Testbed(errno.into())
+    EnterError::Stage(errno.into())
 }

@@ -15,48 +15,48 @@ use socket2::Socket;
 
 use super::{frame_receiver, set_packet_option};
 
-/// Bytes of a block: some fifty short frames, nearly a batch.
-const BLOCK: u16 = 8_192;
-const BLOCKS: u16 = 64;
+/// The size of a ring block in bytes: about fifty short frames, nearly one batch.
+const BLOCK_BYTES: u16 = 8_192;
+const BLOCK_COUNT: u16 = 64;
 
-/// Until a block that is not full is handed over; the kernel knows no shorter time.
-const TIMEOUT_MS: u32 = 1;
-/// Where a block says what is in it, whose it is first.
-const HEADER: usize = offset_of!(tpacket_block_desc, hdr);
+/// Time until the kernel hands over a partly filled block; this is the shortest that it supports.
+const BLOCK_TIMEOUT_MS: u32 = 1;
+/// The offset of the header in a block. The header starts with the status word.
+const HEADER_OFFSET: usize = offset_of!(tpacket_block_desc, hdr);
 
-/// All frames that arrive at a device.
+/// A `TPACKET_V3` receive ring that gets all frames arriving at a device.
 pub struct PacketRing {
     memory: NonNull<libc::c_void>,
-    /// The block that the kernel hands over next.
+    /// The index of the next block to read.
     next: u16,
     block_bytes: usize,
     _socket: Socket,
 }
 
 impl PacketRing {
-    /// Opens it in the namespace of the calling thread.
+    /// Opens a ring on `device` in the namespace of the calling thread.
     pub fn open(device: &str) -> io::Result<Self> {
         let socket = frame_receiver(device)?;
         let version = libc::tpacket_versions::TPACKET_V3 as libc::c_int;
         set_packet_option(&socket, libc::PACKET_VERSION, &version)?;
         // The kernel requires whole pages, which have up to 64 KiB on aarch64.
         let page = sysconf(SysconfVar::PAGE_SIZE)?.and_then(|it| u32::try_from(it).ok());
-        let block = page.unwrap_or_default().max(BLOCK.into());
+        let block = page.unwrap_or_default().max(BLOCK_BYTES.into());
         let block_bytes = block as usize;
         let ring = libc::tpacket_req3 {
             tp_block_size: block,
-            tp_block_nr: BLOCKS.into(),
+            tp_block_nr: BLOCK_COUNT.into(),
             tp_frame_size: block,
-            tp_frame_nr: BLOCKS.into(),
-            tp_retire_blk_tov: TIMEOUT_MS,
+            tp_frame_nr: BLOCK_COUNT.into(),
+            tp_retire_blk_tov: BLOCK_TIMEOUT_MS,
             tp_sizeof_priv: 0,
             tp_feature_req_word: 0,
         };
         set_packet_option(&socket, libc::PACKET_RX_RING, &ring)?;
-        let length = NonZeroUsize::new(block_bytes * usize::from(BLOCKS))
+        let length = NonZeroUsize::new(block_bytes * usize::from(BLOCK_COUNT))
             .ok_or(io::ErrorKind::InvalidInput)?;
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
-        // SAFETY: a new mapping at a place that the kernel chooses touches no memory of ours.
+        // SAFETY: a new mapping at an address chosen by the kernel overlaps no existing memory.
         let memory = unsafe { mmap(None, length, access, MapFlags::MAP_SHARED, &socket, 0) }?;
         Ok(Self {
             memory,
@@ -66,25 +66,26 @@ impl PacketRing {
         })
     }
 
-    /// Shows the frames of the next block to `take`, if it has been handed over.
+    /// Calls `take` for each frame of the next block, if the kernel has handed that block over.
     pub fn receive(&mut self, take: impl FnMut(&[u8])) -> io::Result<()> {
-        // SAFETY: `next` is below BLOCKS, so the block lies within the mapping.
+        // SAFETY: `next` is below `BLOCK_COUNT`, so the block lies within the mapping.
         let block = unsafe {
             self.memory
                 .byte_add(usize::from(self.next) * self.block_bytes)
         };
         // SAFETY: the header lies within the block.
-        let status = unsafe { block.byte_add(HEADER) }.cast::<AtomicU32>();
+        let status = unsafe { block.byte_add(HEADER_OFFSET) }.cast::<AtomicU32>();
         // SAFETY: the word is aligned, lives as long as `self`, and both sides access it as a whole.
         let status = unsafe { status.as_ref() };
         if status.load(Ordering::Acquire) & libc::TP_STATUS_USER == 0 {
             return Ok(());
         }
-        // SAFETY: the kernel leaves the block alone until it is given back, behind the last use of these bytes.
+        // SAFETY: the kernel does not touch the block until it is returned, which happens after the last use of these
+        // bytes.
         let bytes = unsafe { std::slice::from_raw_parts(block.cast().as_ptr(), self.block_bytes) };
-        walk(bytes, take).ok_or(io::ErrorKind::InvalidData)?;
+        for_each_frame(bytes, take).ok_or(io::ErrorKind::InvalidData)?;
         status.store(libc::TP_STATUS_KERNEL, Ordering::Release);
-        self.next = (self.next + 1) % BLOCKS;
+        self.next = (self.next + 1) % BLOCK_COUNT;
         Ok(())
     }
 }
@@ -92,16 +93,16 @@ impl PacketRing {
 impl Drop for PacketRing {
     fn drop(&mut self) {
         // SAFETY: no reference into the mapping outlives `receive`.
-        let _unmapped = unsafe { munmap(self.memory, self.block_bytes * usize::from(BLOCKS)) };
+        let _unmapped = unsafe { munmap(self.memory, self.block_bytes * usize::from(BLOCK_COUNT)) };
     }
 }
 
-/// `None` if the block points beyond itself.
-fn walk(block: &[u8], mut take: impl FnMut(&[u8])) -> Option<()> {
+/// Calls `take` for each frame in `block`. Returns `None` if an offset is out of bounds.
+fn for_each_frame(block: &[u8], mut take: impl FnMut(&[u8])) -> Option<()> {
     let word =
         |at: usize| usize::try_from(u32::from_ne_bytes(*block.get(at..)?.first_chunk()?)).ok();
-    let mut at = word(HEADER + offset_of!(tpacket_hdr_v1, offset_to_first_pkt))?;
-    for _ in 0..word(HEADER + offset_of!(tpacket_hdr_v1, num_pkts))? {
+    let mut at = word(HEADER_OFFSET + offset_of!(tpacket_hdr_v1, offset_to_first_pkt))?;
+    for _ in 0..word(HEADER_OFFSET + offset_of!(tpacket_hdr_v1, num_pkts))? {
         let start = block.get(at + offset_of!(tpacket3_hdr, tp_mac)..)?;
         let start = at + usize::from(u16::from_ne_bytes(*start.first_chunk()?));
         let length = word(at + offset_of!(tpacket3_hdr, tp_snaplen))?;

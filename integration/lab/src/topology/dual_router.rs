@@ -5,25 +5,25 @@ use std::path::Path;
 
 use super::files::{SiteOptions, site};
 use super::pair_witness::{CLIENT, WAN_ADDRESS, net};
-use super::{Groups, PairWitness, Side};
+use super::{GroupLayout, PairWitness, Side};
 use crate::cluster::MemberFile;
 use crate::host::{Change, HostError};
 
-/// Gives the server its way to the LAN.
-pub fn route_back(network: &PairWitness) -> Result<(), HostError> {
+/// Adds the server's return route to the LAN.
+pub fn add_return_route(network: &PairWitness) -> Result<(), HostError> {
     network.server.apply(&[Change::Route {
         to: net(CLIENT, 24).trunc(),
         via: WAN_ADDRESS.into(),
     }])
 }
 
-/// `node.toml` of the router on one `side`, whose directory is `home`: a cluster of its own.
+/// The `node.toml` of the single-node router on `side`, whose directory is `home`.
 pub fn bootstrap(side: Side, home: &Path) -> MemberFile {
-    alone(&format!("edge-{}", side.name()), side.name(), home)
+    single_node_bootstrap(&format!("edge-{}", side.name()), side.name(), home)
 }
 
 /// `node.toml` of a `router` whose only node has this `name`.
-pub fn alone(router: &str, name: &str, home: &Path) -> MemberFile {
+pub fn single_node_bootstrap(router: &str, name: &str, home: &Path) -> MemberFile {
     let home = home.display();
     let text = format!(
         "cluster = \"{name}\"\nrouter = \"{router}\"\nnode = \"{name}\"\ninsecure-lab = true\n\
@@ -36,7 +36,8 @@ pub fn alone(router: &str, name: &str, home: &Path) -> MemberFile {
     }
 }
 
-/// Both files of that router. TCP that it meets in mid-flow is treated as `enforcement` says.
+/// The `node.toml` and `site.conf` of the router on `side`. `enforcement` sets how mid-flow TCP without a session is
+/// handled.
 pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -> Vec<MemberFile> {
     let authority = "config authority";
     let policy = format!(
@@ -50,7 +51,7 @@ pub fn files(side: Side, home: &Path, options: SiteOptions, enforcement: &str) -
         &router,
         &[side],
         SiteOptions {
-            groups: Groups::One,
+            groups: GroupLayout::One,
             ..options
         },
     ) + &policy;

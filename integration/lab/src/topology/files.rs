@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::pair_witness::{
     CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS,
 };
-use super::{Groups, Side};
+use super::{GroupLayout, Side};
 use crate::cluster::{Member, MemberFile};
 
 /// Options that vary between lab setups.
@@ -18,74 +18,74 @@ use crate::cluster::{Member, MemberFile};
 pub struct SiteOptions {
     /// Interval of VRRP advertisements.
     pub advertisement_ms: u16,
-    /// Election weight of node a, or of the node on which a group belongs; the other one has 100.
+    /// VRRP priority of node a, or of each group's preferred node. The other node has 100.
     pub priority_of_a: u8,
-    /// `election-timeout-ms` of every member; `None` leaves it to the product.
+    /// `election-timeout-ms` of every member; `None` uses the default.
     pub election_timeout_ms: Option<u16>,
-    /// Who decides when the nodes have lost each other.
-    pub arbiter: Arbiter,
-    /// How long a UDP session may be idle; `None` leaves it to the product.
+    /// How quorum is handled when the nodes lose contact.
+    pub quorum_mode: QuorumMode,
+    /// The idle timeout of UDP sessions; `None` uses the default.
     pub udp_timeout: Option<Duration>,
-    /// Whether the active node should reach the server, at both its addresses.
+    /// Whether the redundancy group tracks the server's IPv4 and IPv6 addresses.
     pub tracks_server: bool,
-    /// The same of the client, which then says which half of a split LAN counts.
+    /// Whether the redundancy group tracks the client, which selects the preferred half of a split LAN.
     pub tracks_client: bool,
-    /// Where the nodes listen for other members.
-    pub listening: Listening,
-    /// Which interfaces move together.
-    pub groups: Groups,
+    /// The HA links on which the nodes listen for Raft connections.
+    pub listening: RaftListenLinks,
+    /// How interfaces are assigned to redundancy groups.
+    pub groups: GroupLayout,
 }
 
-/// Where nodes listen for other members; heartbeats go over both HA links anyway.
+/// The HA links on which nodes listen for Raft connections. Heartbeats always use both links.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Listening {
-    /// On the network that the witness is on.
-    BesideTheWitness,
-    /// On the direct wire as well.
+pub enum RaftListenLinks {
+    /// Only on the switched HA network, which the witness shares.
+    SwitchedLinkOnly,
+    /// On the switched HA network and on the direct link.
     OnBothLinks,
 }
 
 /// How the cluster handles quorum when a node fails.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Arbiter {
-    /// A third member.
+pub enum QuorumMode {
+    /// A witness provides the third vote.
     Witness,
-    /// Nobody: a node that is left waits for the other one, or for an operator.
+    /// No witness: the remaining node commits nothing until its peer returns or an operator intervenes.
     Freeze,
-    /// The node that is left, by the evidence: when all has been silent for [`HOLD_TIME`] and the client
-    /// or the server answers.
-    Survive,
-    /// There is nothing to decide: the router has only node a.
-    Alone,
+    /// No witness: the remaining node forces a quorum once its peer has been silent for [`HOLD_TIME`] and the client or
+    /// server is reachable.
+    ForceQuorum,
+    /// The router has only node a, which is its own quorum.
+    SingleNode,
 }
 
-/// How long the other node must have been silent under [`Arbiter::Survive`].
+/// How long the peer must be silent before a node forces a quorum under [`QuorumMode::ForceQuorum`].
 pub const HOLD_TIME: Duration = Duration::from_secs(3);
 
-impl Arbiter {
-    /// Everybody who takes part.
+impl QuorumMode {
+    /// The cluster members in this mode.
     pub const fn members(self) -> &'static [Member] {
         match self {
             Self::Witness => &Member::ALL,
-            Self::Freeze | Self::Survive => &[Member::Node(Side::A), Member::Node(Side::B)],
-            Self::Alone => &[Member::Node(Side::A)],
+            Self::Freeze | Self::ForceQuorum => &[Member::Node(Side::A), Member::Node(Side::B)],
+            Self::SingleNode => &[Member::Node(Side::A)],
         }
     }
 
-    /// Those that are nodes.
+    /// The sides that run a node in this mode.
     pub const fn sides(self) -> &'static [Side] {
         match self {
-            Self::Witness | Self::Freeze | Self::Survive => &Side::BOTH,
-            Self::Alone => &[Side::A],
+            Self::Witness | Self::Freeze | Self::ForceQuorum => &Side::BOTH,
+            Self::SingleNode => &[Side::A],
         }
     }
 
-    /// `[ha]` of every `node.toml`.
+    /// The `[ha]` section of every `node.toml`.
     fn policy(self) -> String {
         match self {
-            Self::Witness | Self::Alone => String::new(),
+            Self::Witness | Self::SingleNode => String::new(),
             Self::Freeze => "\n[ha]\nwithout-quorum = \"freeze\"\n".to_owned(),
-            Self::Survive => format!(
+            Self::ForceQuorum => format!(
                 "\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"{}s\"\n\
                  anchors = [\"{CLIENT}\", \"{SERVER}\"]\n",
                 HOLD_TIME.as_secs()
@@ -100,19 +100,19 @@ impl Default for SiteOptions {
             advertisement_ms: 10,
             priority_of_a: 110,
             election_timeout_ms: None,
-            arbiter: Arbiter::Witness,
+            quorum_mode: QuorumMode::Witness,
             udp_timeout: None,
             tracks_server: false,
             tracks_client: false,
-            listening: Listening::BesideTheWitness,
-            groups: Groups::One,
+            listening: RaftListenLinks::SwitchedLinkOnly,
+            groups: GroupLayout::One,
         }
     }
 }
 
-/// Where members listen for each other.
+/// The TCP port for Raft connections between members.
 const RAFT_PORT: u16 = 7400;
-/// Where nodes hear each other's heartbeats.
+/// The UDP port for heartbeats between the nodes.
 const HEARTBEAT_PORT: u16 = 7401;
 
 /// The files of `member`, whose directory is `home`.
@@ -124,7 +124,7 @@ pub fn files(member: Member, home: &Path, options: SiteOptions) -> Vec<MemberFil
     if let Member::Node(_) = member {
         files.push(MemberFile {
             name: "site.conf",
-            text: site("pair", options.arbiter.sides(), options),
+            text: site("pair", options.quorum_mode.sides(), options),
         });
     }
     files
@@ -148,15 +148,15 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
         (2, Member::Node(Side::B), "node", Side::B.ha0()),
         (3, Member::Witness, "witness", WITNESS),
     ] {
-        if !options.arbiter.members().contains(&voter) {
+        if !options.quorum_mode.members().contains(&voter) {
             continue;
         }
         let name = voter.name();
         let direct = match (voter, options.listening) {
-            (Member::Node(side), Listening::OnBothLinks) => {
+            (Member::Node(side), RaftListenLinks::OnBothLinks) => {
                 format!(", \"{}:{RAFT_PORT}\"", side.ha1())
             }
-            (Member::Witness, _) | (_, Listening::BesideTheWitness) => String::new(),
+            (Member::Witness, _) | (_, RaftListenLinks::SwitchedLinkOnly) => String::new(),
         };
         let _infallible = write!(
             text,
@@ -165,7 +165,7 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
         );
     }
     if let Member::Node(side) = member
-        && options.arbiter != Arbiter::Alone
+        && options.quorum_mode != QuorumMode::SingleNode
     {
         let peer = side.other();
         for (name, local, remote) in [
@@ -179,7 +179,7 @@ fn bootstrap(member: Member, home: &Path, options: SiteOptions) -> String {
             );
         }
     }
-    text + &options.arbiter.policy()
+    text + &options.quorum_mode.policy()
 }
 
 /// The configuration of a `router` that has the nodes on these `sides`.
@@ -191,11 +191,11 @@ pub(super) fn site(router: &str, sides: &[Side], options: SiteOptions) -> String
         .groups
         .text(sides, options.tracks_server, options.tracks_client);
     format!(
-        "{BEGINNING}{timeouts}{AUTHORITY}{router}{groups}{DELIVERY}{nodes}        exit\n    exit\nexit\n"
+        "{CONFIG_HEADER}{timeouts}{TENANTS_AND_SERVICES}{router}{groups}{SERVICE_ROUTES}{nodes}        exit\n    exit\nexit\n"
     )
 }
 
-const BEGINNING: &str = "\
+const CONFIG_HEADER: &str = "\
 config
     authority
         name  lab
@@ -217,8 +217,8 @@ fn session_type(timeout: Duration) -> String {
     )
 }
 
-/// Tenants and services.
-const AUTHORITY: &str = "\
+/// The tenants and services of the lab configuration.
+const TENANTS_AND_SERVICES: &str = "\
         tenant  lan
             name  lan
         exit
@@ -241,8 +241,8 @@ const AUTHORITY: &str = "\
         exit
 ";
 
-/// How services are delivered.
-const DELIVERY: &str = "\
+/// The service routes of the lab configuration.
+const SERVICE_ROUTES: &str = "\
             service-route  internet
                 name  internet
                 service-name  internet
@@ -257,45 +257,45 @@ const DELIVERY: &str = "\
 
 fn node(side: Side, options: SiteOptions) -> String {
     let name = side.name();
-    let lan = Shared {
+    let lan = VrrpInterface {
         name: "lan",
         vrid: 10,
         network: "tenant  lan",
         global_id: 1,
         v4: (LAN_GATEWAY, side.lan()),
-        v6: (LAN_GATEWAY_V6, utility(LAN_GATEWAY_V6, side)),
+        v6: (LAN_GATEWAY_V6, utility_address(LAN_GATEWAY_V6, side)),
     };
-    let wan = Shared {
+    let wan = VrrpInterface {
         name: "wan",
         vrid: 20,
         network: "source-nat  true",
         global_id: 2,
         v4: (WAN_ADDRESS, side.wan()),
-        v6: (WAN_ADDRESS_V6, utility(WAN_ADDRESS_V6, side)),
+        v6: (WAN_ADDRESS_V6, utility_address(WAN_ADDRESS_V6, side)),
     };
     let [lan, wan] = [lan, wan].map(|shared| shared.text(side, options));
     format!("            node  {name}\n                name  {name}\n{lan}{wan}            exit\n")
 }
 
-/// The node's own address beside the virtual one, in the same subnet.
-fn utility(shared: Ipv6Addr, side: Side) -> Ipv6Addr {
+/// The node's own IPv6 address, in the same subnet as the virtual address `shared`.
+fn utility_address(shared: Ipv6Addr, side: Side) -> Ipv6Addr {
     Ipv6Addr::from_bits(shared.to_bits() + u128::from(side.number()))
 }
 
-/// An interface that both nodes have and one of them answers for.
-struct Shared {
+/// A VRRP interface that is configured on both nodes.
+struct VrrpInterface {
     name: &'static str,
     vrid: u8,
-    /// What tells the LAN from the WAN.
+    /// The configuration line that differs between LAN and WAN: the tenant or source NAT.
     network: &'static str,
     global_id: u8,
-    /// The virtual address and the node's own.
+    /// The virtual IPv4 address and the node's own IPv4 address.
     v4: (Ipv4Addr, Ipv4Addr),
-    /// The virtual address and the node's own.
+    /// The virtual IPv6 address and the node's own IPv6 address.
     v6: (Ipv6Addr, Ipv6Addr),
 }
 
-impl Shared {
+impl VrrpInterface {
     fn text(&self, side: Side, options: SiteOptions) -> String {
         let Self {
             name,
@@ -305,7 +305,7 @@ impl Shared {
             v4,
             v6,
         } = self;
-        let priority = if side == options.groups.home_of(name) {
+        let priority = if side == options.groups.preferred_node(name) {
             options.priority_of_a
         } else {
             100

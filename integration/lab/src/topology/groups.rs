@@ -5,32 +5,32 @@ use std::net::IpAddr;
 use super::Side;
 use super::pair_witness::{CLIENT, SERVER, SERVER_V6};
 
-/// Which interfaces move together.
+/// How interfaces are assigned to redundancy groups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Groups {
-    /// The LAN and the WAN.
+pub enum GroupLayout {
+    /// One group contains both the LAN and the WAN.
     One,
-    /// Each by itself: the LAN belongs on node a and the WAN on node b, so that every session is between the nodes.
-    Apart,
+    /// One group per interface. The LAN prefers node a and the WAN node b, so that every session crosses the fabric.
+    PerInterface,
 }
 
-/// Groups go back to where they belong.
-const REVERT: &str = "                revert
+/// Configuration that makes a group revert to its preferred node.
+const REVERT_CONFIG: &str = "                revert
                     policy  when-ready
                     hold-time  1
                 exit
 ";
 
-impl Groups {
+impl GroupLayout {
     /// The node with the higher priority on an interface.
-    pub(super) fn home_of(self, interface: &str) -> Side {
+    pub(super) fn preferred_node(self, interface: &str) -> Side {
         match self {
-            Self::Apart if interface == "wan" => Side::B,
-            Self::One | Self::Apart => Side::A,
+            Self::PerInterface if interface == "wan" => Side::B,
+            Self::One | Self::PerInterface => Side::A,
         }
     }
 
-    /// Their blocks. The provider's end of the WAN, as far as this network has one, may be tracked.
+    /// The configuration text of the redundancy groups, optionally tracking the server and the client.
     pub(super) fn text(self, sides: &[Side], tracks_server: bool, tracks_client: bool) -> String {
         let track = |server: IpAddr| {
             format!(
@@ -46,9 +46,9 @@ impl Groups {
         let client = client.unwrap_or_default();
         match self {
             Self::One => group("pair", sides, &["lan", "wan"], &(tracked + &client)),
-            Self::Apart => {
-                group("lan", sides, &["lan"], &(client + REVERT))
-                    + &group("wan", sides, &["wan"], &(tracked + REVERT))
+            Self::PerInterface => {
+                group("lan", sides, &["lan"], &(client + REVERT_CONFIG))
+                    + &group("wan", sides, &["wan"], &(tracked + REVERT_CONFIG))
             }
         }
     }

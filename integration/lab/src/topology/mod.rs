@@ -7,7 +7,7 @@ pub mod pair_witness;
 pub mod single;
 pub mod svr_peers;
 
-pub use files::{Arbiter, SiteOptions};
-pub use groups::Groups;
+pub use files::{QuorumMode, SiteOptions};
+pub use groups::GroupLayout;
 pub use pair_witness::{PairWitness, Side};
-pub use single::Single;
+pub use single::SingleNodeNetwork;

@@ -14,7 +14,7 @@
 //! The nodes' `lan0` and `wan0` have no address and no IPv6: the kernel never replies on them.
 //! IPv6 is routed without translation, so the server has a route back to the LAN.
 
-mod halves;
+mod lan_partition;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::OnceLock;
@@ -22,28 +22,28 @@ use std::sync::OnceLock;
 use ipnet::IpNet;
 use types::MacAddr;
 
-pub use self::halves::BEYOND;
-use crate::host::{Change, Host, HostError, Unknown};
-use crate::link::{Cut, Plug, Port, Switch, Wire};
+pub use self::lan_partition::SPLIT_LAN_HOST;
+use crate::host::{Change, Host, HostError, UnknownUnicast};
+use crate::link::{Cut, Port, PortConfig, Switch, Wire};
 use crate::traffic::unix_nanos;
 
-/// The LAN's virtual address: the client's gateway.
+/// The LAN's virtual IPv4 address, the client's gateway.
 pub const LAN_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-/// The LAN's virtual address: the client's gateway.
+/// The LAN's virtual IPv6 address, the client's gateway.
 pub const LAN_GATEWAY_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 1);
-/// The WAN's virtual address: what servers see of the clients.
+/// The WAN's virtual IPv4 address, to which clients are translated.
 pub const WAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
-/// The WAN's virtual address: the server's way back.
+/// The WAN's virtual IPv6 address, the server's next hop to the LAN.
 pub const WAN_ADDRESS_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, 1);
-/// The client.
+/// The client's IPv4 address.
 pub const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 100);
-/// The client.
+/// The client's IPv6 address.
 pub const CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x100);
-/// The server.
+/// The server's IPv4 address.
 pub const SERVER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
-/// The server.
+/// The server's IPv6 address.
 pub const SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 2, 0, 0, 0, 0, 0x10);
-/// The witness on the HA network.
+/// The witness's address on the HA network.
 pub const WITNESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 3);
 
 /// One of the two nodes.
@@ -56,7 +56,7 @@ pub enum Side {
 }
 
 impl Side {
-    /// Both.
+    /// Both nodes, a first.
     pub const BOTH: [Self; 2] = [Self::A, Self::B];
 
     /// The node's name.
@@ -67,7 +67,7 @@ impl Side {
         }
     }
 
-    /// The other one.
+    /// The peer of this node.
     #[must_use]
     pub const fn other(self) -> Self {
         match self {
@@ -76,7 +76,7 @@ impl Side {
         }
     }
 
-    /// Its number among the members, from 1.
+    /// The node's member ID, starting at 1.
     pub const fn number(self) -> u8 {
         match self {
             Self::A => 1,
@@ -84,27 +84,27 @@ impl Side {
         }
     }
 
-    /// The MAC address of its device on the LAN (1), the WAN (2) or the HA network (3).
+    /// The MAC address of the node's device on the LAN (1), the WAN (2) or the HA network (3).
     pub const fn mac(self, network: u8) -> MacAddr {
         MacAddr([0x02, 0, 0, 0, network, self.number()])
     }
 
-    /// Its own address on the LAN, beside the virtual one.
+    /// The node's own, non-virtual address on the LAN.
     pub const fn lan(self) -> Ipv4Addr {
         Ipv4Addr::new(192, 0, 2, 1 + self.number())
     }
 
-    /// Its own address on the WAN, beside the virtual one.
+    /// The node's own, non-virtual address on the WAN.
     pub const fn wan(self) -> Ipv4Addr {
         Ipv4Addr::new(203, 0, 113, 1 + self.number())
     }
 
-    /// Its address on the HA network, which the witness shares.
+    /// The node's address on the HA network, which the witness shares.
     pub const fn ha0(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 18, 0, self.number())
     }
 
-    /// Its address on the direct HA link.
+    /// The node's address on the direct HA link.
     pub const fn ha1(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 18, 1, self.number())
     }
@@ -113,20 +113,20 @@ impl Side {
 /// A node's host and its links to the switch.
 #[derive(Debug)]
 pub struct NodeHost {
-    /// The namespace.
+    /// The node's network namespace.
     pub host: Host,
-    /// `lan0`.
+    /// The switch port of the node's `lan0`.
     pub lan: Port,
-    /// `wan0`.
+    /// The switch port of the node's `wan0`.
     pub wan: Port,
-    /// `ha0`.
+    /// The switch port of the node's `ha0`.
     pub ha: Port,
 }
 
-/// The whole network.
+/// The lab network of two nodes and a witness between a client and a server.
 #[derive(Debug)]
 pub struct PairWitness {
-    /// Bridges `lan`, `wan` and `ha`.
+    /// The switch, with the bridges `lan`, `wan` and `ha`.
     pub switch: Switch,
     /// The client, with `lan0`.
     pub client: Host,
@@ -138,20 +138,20 @@ pub struct PairWitness {
     a: NodeHost,
     b: NodeHost,
     direct: Option<Wire>,
-    /// The host on the other half of the LAN, once that has fallen in two.
-    beyond: OnceLock<Host>,
-    /// What the switch does with frames for unknown addresses at the routers' ports.
-    unknown: Unknown,
+    /// The host on the client-less half of the LAN, created at the first split.
+    split_lan_host: OnceLock<Host>,
+    /// How the nodes' switch ports handle unknown unicast frames.
+    unknown_unicast: UnknownUnicast,
 }
 
 impl PairWitness {
-    /// Builds it: all links up, no process running.
+    /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
-        Self::build_with(Unknown::Block)
+        Self::build_with(UnknownUnicast::Block)
     }
 
-    /// The same with switches that treat frames for unknown addresses on the routers' ports like this.
-    pub fn build_with(unknown: Unknown) -> Result<Self, HostError> {
+    /// Like `build`, with a choice of how the nodes' switch ports handle unknown unicast frames.
+    pub fn build_with(unknown_unicast: UnknownUnicast) -> Result<Self, HostError> {
         let switch = Switch::new("switch")?;
         for bridge in ["lan", "wan", "ha"] {
             switch.bridge(bridge)?;
@@ -171,10 +171,10 @@ impl PairWitness {
             server_routes(),
         )?;
         let witness = Host::new("witness")?;
-        let witness_link = switch.connect(&witness, Plug::new("ha", "ha0"))?;
+        let witness_link = switch.connect(&witness, PortConfig::new("ha", "ha0"))?;
         witness.apply(&[Change::Address("ha0", net(WITNESS, 24))])?;
-        let a = node_host(&switch, Side::A, unknown)?;
-        let b = node_host(&switch, Side::B, unknown)?;
+        let a = node_host(&switch, Side::A, unknown_unicast)?;
+        let b = node_host(&switch, Side::B, unknown_unicast)?;
         let direct = Wire::between(&a.host, &b.host, "ha1")?;
         for (side, node) in [(Side::A, &a), (Side::B, &b)] {
             node.host
@@ -189,8 +189,8 @@ impl PairWitness {
             a,
             b,
             direct: Some(direct),
-            beyond: OnceLock::new(),
-            unknown,
+            split_lan_host: OnceLock::new(),
+            unknown_unicast,
         })
     }
 
@@ -202,7 +202,7 @@ impl PairWitness {
         }
     }
 
-    /// Every host, for somebody who wants to look around.
+    /// The client, the server, both nodes, the witness and the switch.
     pub fn hosts(&self) -> [&Host; 6] {
         let [a, b] = Side::BOTH.map(|side| &self.node(side).host);
         [
@@ -215,14 +215,14 @@ impl PairWitness {
         ]
     }
 
-    /// Lets the nodes' links to the LAN and the WAN take what a program at their drivers redirects there.
-    pub fn take_redirected(&self) -> Result<(), HostError> {
+    /// Lets the nodes' LAN and WAN links accept frames redirected by native XDP.
+    pub fn enable_xdp_redirect(&self) -> Result<(), HostError> {
         let nodes = [&self.a, &self.b];
         let mut ports = nodes.iter().flat_map(|node| [&node.lan, &node.wan]);
-        ports.try_for_each(|port| self.switch.take_redirected(port))
+        ports.try_for_each(|port| self.switch.enable_xdp_redirect(port))
     }
 
-    /// Pulls all plugs of a node: what others see is lost carriers and silence.
+    /// Cuts the carrier of all links of a node. Returns the time in Unix nanoseconds.
     pub fn unplug(&self, side: Side) -> Result<u64, HostError> {
         let NodeHost { host, lan, wan, ha } = self.node(side);
         self.switch.cut_carriers([lan, wan, ha])?;
@@ -233,7 +233,7 @@ impl PairWitness {
         Ok(at)
     }
 
-    /// Puts all plugs of a node back.
+    /// Restores all links of a node.
     pub fn plug_in(&self, side: Side) -> Result<(), HostError> {
         let NodeHost { host, lan, wan, ha } = self.node(side);
         if let Some(direct) = &self.direct {
@@ -245,8 +245,8 @@ impl PairWitness {
         Ok(())
     }
 
-    /// Puts a fresh machine in a node's place: kernel state (addresses, connections) of the old one
-    /// is gone, as after a power cut. The direct HA link goes with the old one and does not return.
+    /// Replaces a node's host with a new one, which loses kernel state (addresses, connections) as in a power failure.
+    /// The direct HA link is removed and not recreated.
     pub fn replace_node(&mut self, side: Side) -> Result<(), HostError> {
         let direct = self.direct.take();
         let old = &self.node(side).host;
@@ -254,7 +254,7 @@ impl PairWitness {
         if direct.is_some() {
             old.apply(&[Change::Delete("ha1")])?;
         }
-        let fresh = node_host(&self.switch, side, self.unknown)?;
+        let fresh = node_host(&self.switch, side, self.unknown_unicast)?;
         match side {
             Side::A => self.a = fresh,
             Side::B => self.b = fresh,
@@ -267,7 +267,7 @@ impl PairWitness {
         self.switch.cut(&self.node(side).host, port, cut)
     }
 
-    /// Cuts both HA links at a node's end, without a word on the one that has a switch.
+    /// Cuts both HA links of a node. The switched link drops frames silently and keeps its carrier.
     pub fn cut_ha(&self, side: Side) -> Result<(), HostError> {
         let NodeHost { host, ha, .. } = self.node(side);
         self.switch.cut(host, ha, Cut::Silent)?;
@@ -283,7 +283,7 @@ impl PairWitness {
             .try_for_each(|direct| direct.restore(host))
     }
 
-    /// Cuts the witness off, by its carrier.
+    /// Cuts the carrier of the witness's link.
     pub fn cut_witness(&self) -> Result<(), HostError> {
         let link = &self.witness_link;
         self.switch.cut(&self.witness, link, Cut::Carrier)
@@ -300,28 +300,31 @@ impl PairWitness {
     }
 }
 
-fn node_host(switch: &Switch, side: Side, unknown: Unknown) -> Result<NodeHost, HostError> {
+fn node_host(
+    switch: &Switch,
+    side: Side,
+    unknown_unicast: UnknownUnicast,
+) -> Result<NodeHost, HostError> {
     let host = Host::new(side.name())?;
-    // Before the devices exist: they never get a link-local address.
-    host.set("ipv6.conf.default.disable_ipv6", "1")?;
-    let connect = |network: u8, bridge: &str, device: &str, unknown: Unknown| {
+    // Set before the devices exist, so that they never get a link-local address.
+    host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
+    let connect = |network: u8, bridge: &str, device: &str, unknown_unicast: UnknownUnicast| {
         let mac = Some(side.mac(network));
         switch.connect(
             &host,
-            Plug {
+            PortConfig {
                 bridge,
                 device,
                 mac,
-                unknown,
+                unknown_unicast,
             },
         )
     };
-    // After an active router's port has gone, a flooding switch would hand its frames to the
-    // standby. A kernel router forwards them although it is none (against RFC 9568 §6.4.2), and the
-    // outage that is to be measured would be hidden by accident.
-    let lan = connect(1, "lan", "lan0", unknown)?;
-    let wan = connect(2, "wan", "wan0", unknown)?;
-    let ha = connect(3, "ha", "ha0", Unknown::Flood)?;
+    // Once the active router's port is down, a flooding switch would send its frames to the standby. A kernel router
+    // forwards them even as backup (contrary to RFC 9568 §6.4.2), which would hide the outage being measured.
+    let lan = connect(1, "lan", "lan0", unknown_unicast)?;
+    let wan = connect(2, "wan", "wan0", unknown_unicast)?;
+    let ha = connect(3, "ha", "ha0", UnknownUnicast::Flood)?;
     host.apply(&[Change::Address("ha0", net(side.ha0(), 24))])?;
     Ok(NodeHost { host, lan, wan, ha })
 }
@@ -334,7 +337,7 @@ fn end_host(
     routes: Vec<(IpNet, IpAddr)>,
 ) -> Result<Host, HostError> {
     let host = Host::new(name)?;
-    switch.connect(&host, Plug::new(bridge, device))?;
+    switch.connect(&host, PortConfig::new(bridge, device))?;
     host.apply(&addresses.map(|address| Change::Address(device, address)))?;
     let routes: Vec<_> = routes
         .into_iter()
@@ -350,7 +353,7 @@ fn client_addresses() -> [IpNet; 2] {
 
 fn client_routes() -> Vec<(IpNet, IpAddr)> {
     vec![
-        (everywhere(), LAN_GATEWAY.into()),
+        (default_prefix(), LAN_GATEWAY.into()),
         (net(Ipv6Addr::UNSPECIFIED, 0), LAN_GATEWAY_V6.into()),
     ]
 }
@@ -359,18 +362,17 @@ fn server_addresses() -> [IpNet; 2] {
     [net(SERVER, 24), net(SERVER_V6, 64)]
 }
 
-/// No IPv4 route: a translated packet is answered on the link, an untranslated one must not be.
+/// The server's routes. There is no IPv4 route to the LAN, so that only translated packets get replies.
 fn server_routes() -> Vec<(IpNet, IpAddr)> {
     vec![(net(CLIENT_V6, 64), WAN_ADDRESS_V6.into())]
 }
 
-/// Everywhere: the default route's prefix.
-pub fn everywhere() -> IpNet {
+/// The IPv4 default prefix, 0.0.0.0/0.
+pub fn default_prefix() -> IpNet {
     net(Ipv4Addr::UNSPECIFIED, 0)
 }
 
-/// The prefixes are literals of this file, all shorter than their family's longest; a longer one
-/// would become a host address.
+/// Builds a prefix from an address and a length. An invalid length gives a host prefix.
 pub fn net(address: impl Into<IpAddr>, length: u8) -> IpNet {
     let address = address.into();
     IpNet::new(address, length).unwrap_or_else(|_| address.into())

@@ -12,34 +12,34 @@ use crate::cluster::MemberFile;
 use crate::host::{Change, Host, HostError};
 use crate::link::Wire;
 
-use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, everywhere, net};
+use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, default_prefix, net};
 
-/// The three hosts.
+/// The hosts of the single-node topology: generator, node and sink.
 #[derive(Debug)]
-pub struct Single {
-    /// With `lan0`, [`CLIENT`] and a default route.
+pub struct SingleNodeNetwork {
+    /// The traffic generator, with `lan0`, [`CLIENT`] and a default route.
     pub generator: Host,
-    /// With `lan0` and `wan0`, both without addresses.
+    /// The router's host, with `lan0` and `wan0`, both without addresses.
     pub node: Host,
-    /// With `wan0`, [`SERVER`] and [`SERVER_V6`].
+    /// The traffic sink, with `wan0`, [`SERVER`] and [`SERVER_V6`].
     pub sink: Host,
 }
 
-impl Single {
-    /// Builds it: links up, no process running.
+impl SingleNodeNetwork {
+    /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
         let [generator, node, sink] = [
             Host::new("generator")?,
             Host::new("node")?,
             Host::new("sink")?,
         ];
-        node.set("ipv6.conf.default.disable_ipv6", "1")?;
+        node.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
         Wire::between(&generator, &node, "lan0")?;
         Wire::between(&node, &sink, "wan0")?;
         generator.apply(&[
             Change::Address("lan0", net(CLIENT, 24)),
             Change::Route {
-                to: everywhere(),
+                to: default_prefix(),
                 via: LAN_GATEWAY.into(),
             },
         ])?;
@@ -55,8 +55,8 @@ impl Single {
     }
 }
 
-/// The files of the one node, whose directory is `home`; `port` and `fast_path` are the bootstrap's words for what
-/// carries its frames, and it has so many session processors.
+/// The files of the node whose directory is `home`. `port` and `fast_path` are the `node.toml` values for packet I/O,
+/// and `processors` is the number of session processors.
 pub fn files(home: &Path, port: &str, fast_path: &str, processors: usize) -> [MemberFile; 2] {
     let home = home.display();
     let bootstrap = format!(
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_products_own_checks_accept_the_files() {
+    fn generated_single_node_files_pass_validation() {
         for (port, fast_path) in [("raw", "auto"), ("pnet", "off")] {
             let [bootstrap, site] = files(Path::new("/run/lab"), port, fast_path, 2);
             let read = config::bootstrap::read(&bootstrap.text);

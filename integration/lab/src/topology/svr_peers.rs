@@ -13,7 +13,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, everywhere, net};
+use super::pair_witness::{SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, default_prefix, net};
 use super::{PairWitness, Side, SiteOptions};
 use crate::cluster::MemberFile;
 use crate::host::{Change, Host};
@@ -21,28 +21,28 @@ use crate::link::Wire;
 use crate::observe::Observer;
 use crate::process::Process;
 
-/// The server behind the hub.
-pub const FILES: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
-/// The server behind the hub.
-pub const FILES_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
+/// The IPv4 address of the file server behind the hub.
+pub const FILE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
+/// The IPv6 address of the file server behind the hub.
+pub const FILE_SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
 /// The provider's address on the first path.
 pub const PROVIDER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
-/// What makes the provider hide the branch on that path, for `nft -f`.
+/// Rules for `nft -f` that make the provider masquerade the branch on the first path.
 pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook postrouting priority 100\n  \
     oifname net0 masquerade fully-random\n }\n chain through {\n  type filter hook forward priority 0\n  ct state invalid drop\n }\n}\n";
 
-/// Options that vary between lab setups.
+/// SVR options that vary between lab setups.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerOptions {
-    /// `session-recovery-detection mode`; the timeout is a second.
+    /// The value of `session-recovery-detection mode`. The timeout is one second.
     pub recovery: &'static str,
-    /// Where the hub expects the branch on the first path.
+    /// The address at which the hub expects the branch on the first path.
     pub branch: Ipv4Addr,
-    /// Between two packets of BFD.
+    /// The BFD transmit and receive interval.
     pub bfd_ms: u32,
-    /// `session-resiliency`.
+    /// The value of `session-resiliency` in the service policy.
     pub resiliency: &'static str,
-    /// Whether the service has a `security`.
+    /// Whether the service has a `security` policy, which encrypts its payload.
     pub encrypted: bool,
 }
 
@@ -58,22 +58,22 @@ impl Default for PeerOptions {
     }
 }
 
-/// The hub, its server, and its process while that runs.
+/// The hub router of the SVR topology: its host, its process and the server behind it.
 #[derive(Debug)]
 pub struct Hub {
     process: Option<Process>,
-    /// With `net0`, `net1` and `lan0`, all without addresses.
+    /// The hub's host, with `net0`, `net1` and `lan0`, all without addresses.
     pub router: Host,
-    /// With `lan0`, [`FILES`] and [`FILES_V6`].
+    /// The file server, with `lan0`, [`FILE_SERVER`] and [`FILE_SERVER_V6`].
     pub server: Host,
     /// The first path's link to the provider.
-    pub first: Wire,
+    pub first_path: Wire,
     program: PathBuf,
     home: PathBuf,
 }
 
 impl Hub {
-    /// Builds it behind the server of `network`, which is the provider from now on; starts nothing.
+    /// Builds the hub behind the server of `network`, which becomes the provider. Starts no process.
     pub fn build(
         network: &PairWitness,
         program: &Path,
@@ -81,8 +81,8 @@ impl Hub {
         options: PeerOptions,
     ) -> Result<Self> {
         let (provider, router, server) = (&network.server, Host::new("hub")?, Host::new("files")?);
-        router.set("ipv6.conf.default.disable_ipv6", "1")?;
-        let first = Wire::between(provider, &router, "net0")?;
+        router.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
+        let first_path = Wire::between(provider, &router, "net0")?;
         Wire::between(provider, &router, "net1")?;
         Wire::between(&router, &server, "lan0")?;
         provider.apply(&[
@@ -90,12 +90,12 @@ impl Hub {
             Change::Address("net0", net([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
             Change::Address("net1", net([198, 19, 1, 1], 24)),
         ])?;
-        provider.forward()?;
+        provider.enable_forwarding()?;
         server.apply(&[
-            Change::Address("lan0", net(FILES, 24)),
-            Change::Address("lan0", net(FILES_V6, 64)),
+            Change::Address("lan0", net(FILE_SERVER, 24)),
+            Change::Address("lan0", net(FILE_SERVER_V6, 64)),
             Change::Route {
-                to: everywhere(),
+                to: default_prefix(),
                 via: [198, 19, 0, 1].into(),
             },
             Change::Route {
@@ -104,20 +104,20 @@ impl Hub {
             },
         ])?;
         std::fs::create_dir_all(home)?;
-        let bootstrap = super::dual_router::alone("hub", "hub", home);
+        let bootstrap = super::dual_router::single_node_bootstrap("hub", "hub", home);
         std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
         std::fs::write(home.join("site.conf"), hub(options))?;
         Ok(Self {
             process: None,
             router,
             server,
-            first,
+            first_path,
             program: program.to_owned(),
             home: home.to_owned(),
         })
     }
 
-    /// Starts its process.
+    /// Starts the hub's node process.
     pub fn start(&mut self) -> Result<()> {
         let mut command = Command::new(&self.program);
         command
@@ -132,7 +132,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Kills its process, and takes away all that it has stored.
+    /// Kills the hub's process and deletes its data directory.
     pub fn wipe(&mut self) -> Result<()> {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
@@ -140,13 +140,13 @@ impl Hub {
         Ok(std::fs::remove_dir_all(self.home.join("data"))?)
     }
 
-    /// Who asks it.
+    /// A read-only client for the hub's API socket.
     pub fn observer(&self) -> Observer {
         Observer::new(&self.program, &self.home.join("tandem.sock"))
     }
 }
 
-/// What the configuration of a `router` with the nodes on these `sides` has more as a branch.
+/// The additional configuration that makes `router`, with nodes on `sides`, a branch of the hub.
 pub fn branch(router: &str, sides: &[Side], options: PeerOptions) -> String {
     let mut text = authority(options);
     let router = format!("config authority router {router}");
@@ -181,7 +181,7 @@ pub fn branch(router: &str, sides: &[Side], options: PeerOptions) -> String {
 fn hub(options: PeerOptions) -> String {
     let mut text = authority(options);
     let router = "config authority router hub";
-    // What the server sends has a service of its own, under which a connection without a session would be reset.
+    // Traffic from the server has its own service, under which a connection without a session would be reset.
     let _infallible = writeln!(
         text,
         "config authority name lab\n\
@@ -236,8 +236,8 @@ pub fn adjacency(path: &str, vector: &str, PeerOptions { bfd_ms, .. }: PeerOptio
     )
 }
 
-/// The files of one of two routers that are a branch together, and share nothing.
-pub fn one_of_two(
+/// The files of one of two independent routers that together form the branch.
+pub fn dual_router_branch_files(
     side: Side,
     home: &Path,
     timers: SiteOptions,
@@ -250,10 +250,10 @@ pub fn one_of_two(
     files
 }
 
-/// Of the key that both routers have.
+/// The secret of the SVR key that the branch and the hub share.
 pub const SECRET: &str = "only-for-the-laboratory-0123456789";
 
-/// What both routers have.
+/// The authority configuration that the branch and the hub share.
 pub fn authority(options: PeerOptions) -> String {
     let lines = [
         &format!("security lab key 1 secret {SECRET}") as &str,

@@ -19,8 +19,8 @@ use crate::host::Host;
 use crate::netns::NamespaceError;
 use crate::sys;
 
-/// Shorter than any timer of a session here.
-const GLANCE: Duration = Duration::from_millis(2);
+/// The receive timeout of the BFD thread, shorter than any BFD timer in the lab.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A BFD neighbor that stops on drop.
 #[derive(Debug)]
@@ -30,11 +30,12 @@ pub struct BfdSpeaker {
 }
 
 impl BfdSpeaker {
-    /// Speaks with whoever begins, at the IPv4 addresses of `host`, every `interval` in both directions.
+    /// Starts a passive BFD speaker on the IPv4 addresses of `host`. It accepts any peer and uses `interval` in both
+    /// directions.
     pub fn start(host: &Host, interval: Duration, clock: Clock) -> Result<Self, TrafficError> {
         let open = || -> io::Result<[UdpSocket; 2]> {
             let listener = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
-            listener.set_read_timeout(Some(GLANCE))?;
+            listener.set_read_timeout(Some(POLL_INTERVAL))?;
             let speaker = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, FIRST_SOURCE_PORT))?;
             speaker.set_ttl(TTL.into())?;
             Ok([listener, speaker])
@@ -43,8 +44,8 @@ impl BfdSpeaker {
         let stop = Arc::<AtomicBool>::default();
         let ends = Arc::clone(&stop);
         let thread = host.thread("bfd", move || {
-            sys::run_first();
-            speak(&sockets, interval, clock, &ends);
+            sys::set_realtime_priority();
+            run_sessions(&sockets, interval, clock, &ends);
         })?;
         Ok(Self {
             stop,
@@ -57,13 +58,13 @@ impl Drop for BfdSpeaker {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A panic there has been printed.
+            // A panic in the thread has already been printed.
             let _ended = thread.join();
         }
     }
 }
 
-fn speak(
+fn run_sessions(
     [listener, speaker]: &[UdpSocket; 2],
     interval: Duration,
     clock: Clock,
@@ -75,7 +76,7 @@ fn speak(
     let send = |to: IpAddr, actions: Vec<Action>| {
         for action in actions {
             if let Action::Send(control) = action {
-                // Lost on the way or before it: the same to a session.
+                // BFD treats a failed send like a lost packet.
                 let _unsent =
                     speaker.send_to(&wire::bfd::write(&control), SocketAddr::new(to, PORT));
             }

@@ -18,10 +18,10 @@ use crate::host::Host;
 use crate::netns::NamespaceError;
 use crate::sys;
 
-/// How often a thread in a blocking call looks whether it shall stop.
-pub(super) const GLANCE: Duration = Duration::from_millis(50);
+/// Interval at which a thread in a blocking call checks its stop flag.
+pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Connections that may wait for their acceptance.
+/// The length of the TCP listen queue.
 const BACKLOG: i32 = 2048;
 
 /// A running echo server. Dropping it closes all its connections.
@@ -47,8 +47,8 @@ impl EchoServer {
             let datagram = Socket::new(Domain::IPV6, Type::DGRAM, Some(Protocol::UDP))?;
             datagram.set_only_v6(false)?;
             datagram.bind(&any)?;
-            sys::make_room(&datagram)?;
-            datagram.set_read_timeout(Some(GLANCE))?;
+            sys::enlarge_receive_buffer(&datagram)?;
+            datagram.set_read_timeout(Some(STOP_POLL_INTERVAL))?;
             Ok((stream.into(), datagram.into()))
         };
         let (stream, datagram) = host.run(open)?.map_err(socket_error("server socket"))?;
@@ -72,7 +72,7 @@ impl EchoServer {
         })
     }
 
-    /// Connections that are open now, as the server sees them.
+    /// The number of TCP connections currently open at the server.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
@@ -83,7 +83,7 @@ impl Drop for EchoServer {
         self.stop_tcp.send_replace(true);
         self.stop_udp.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // A panic there has been printed; the clients' counts tell its consequences.
+            // A panic in the thread has already been printed, and shows in the clients' counters.
             let _ended = thread.join();
         }
     }
@@ -110,7 +110,7 @@ async fn serve(
                     let count = Arc::clone(count);
                     connections.spawn(async move {
                         count.fetch_add(1, Ordering::Relaxed);
-                        // How a connection ends is what its client counts.
+                        // The client records how the connection ended.
                         let _end = echo(stream).await;
                         count.fetch_sub(1, Ordering::Relaxed);
                     });
@@ -136,10 +136,10 @@ async fn echo(mut stream: TcpStream) -> io::Result<()> {
 }
 
 fn echo_datagrams(socket: &UdpSocket, stop: &AtomicBool) {
-    sys::run_first();
+    sys::set_realtime_priority();
     let mut buffer = [0; 2048];
     while !stop.load(Ordering::Relaxed) {
-        // Errors are the deadline, or an ICMP message about an earlier answer: neither matters.
+        // Receive errors are timeouts or ICMP errors for an earlier reply, and are ignored.
         if let Ok((length, from)) = socket.recv_from(&mut buffer)
             && let Some(bytes) = buffer.get(..length)
             && let Err(error) = socket.send_to(bytes, from)

@@ -27,36 +27,36 @@ use nix::time::{ClockId, clock_gettime};
 use crate::host::HostError;
 use crate::netns::NamespaceError;
 
-/// Why traffic could not be started or ended badly.
+/// An error while starting or stopping lab traffic.
 #[derive(Debug, thiserror::Error)]
 pub enum TrafficError {
-    /// No thread inside the host.
+    /// A thread could not be started on the host.
     #[error("cannot start traffic")]
     Host(#[from] HostError),
-    /// The thread could not enter the host.
+    /// The thread could not enter the host's namespace.
     #[error("cannot enter the traffic source's namespace")]
     Namespace(#[from] NamespaceError),
     /// A socket or a runtime could not be made.
     #[error("traffic source cannot create its {what}")]
     Socket {
-        /// What is missing.
+        /// The kind of resource that could not be created.
         what: &'static str,
-        /// Why.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The thread panicked.
+    /// The thread of the named traffic source panicked.
     #[error("the thread of {0} panicked")]
     Panicked(&'static str),
 }
 
-/// Now in nanoseconds of Unix time, on the clock of the kernel's packet timestamps.
+/// The current Unix time in nanoseconds, from the clock that the kernel uses for packet timestamps.
 pub fn unix_nanos() -> u64 {
     // The only error is a clock that does not exist, and every kernel has this one.
     clock_gettime(ClockId::CLOCK_REALTIME).map_or(0, nanos)
 }
 
-/// A time of day in nanoseconds; nothing before 1970 is ever measured.
+/// Converts a `TimeSpec` to nanoseconds. Times before 1970 do not occur.
 fn nanos(time: nix::sys::time::TimeSpec) -> u64 {
     let seconds = u64::try_from(time.tv_sec()).unwrap_or(0);
     seconds * 1_000_000_000 + u64::try_from(time.tv_nsec()).unwrap_or(0)

@@ -1,17 +1,16 @@
 //! Generates payloads that differ per connection and per block, so that misdelivered data is detected.
 
-/// The longest block.
-pub const LONGEST: usize = 256;
+/// The maximum size of a payload block in bytes.
+pub const MAX_BLOCK_BYTES: usize = 256;
 
-/// The shortest block.
-const SHORTEST: usize = 64;
+/// The minimum size of a payload block in bytes.
+const MIN_BLOCK_BYTES: usize = 64;
 
-/// Writes the block that `connection` sends in its turn number `sequence` into `buffer` and gives
-/// the part that holds it, 64 to 256 bytes.
-pub fn block(connection: u32, sequence: u32, buffer: &mut [u8; LONGEST]) -> &[u8] {
+/// Writes block number `sequence` of `connection` into `buffer`, and returns its 64 to 256 bytes.
+pub fn block(connection: u32, sequence: u32, buffer: &mut [u8; MAX_BLOCK_BYTES]) -> &[u8] {
     let mut state = (u64::from(connection) << 32) | u64::from(sequence);
-    let span = u64::try_from(LONGEST - SHORTEST + 1).unwrap_or(1);
-    let length = SHORTEST + usize::try_from(next(&mut state) % span).unwrap_or(0);
+    let span = u64::try_from(MAX_BLOCK_BYTES - MIN_BLOCK_BYTES + 1).unwrap_or(1);
+    let length = MIN_BLOCK_BYTES + usize::try_from(next(&mut state) % span).unwrap_or(0);
     for chunk in buffer.chunks_mut(8) {
         for (to, from) in chunk.iter_mut().zip(next(&mut state).to_le_bytes()) {
             *to = from;
@@ -20,7 +19,7 @@ pub fn block(connection: u32, sequence: u32, buffer: &mut [u8; LONGEST]) -> &[u8
     buffer.get(..length).unwrap_or_default()
 }
 
-/// The `SplitMix64` generator: each state gives another number.
+/// Advances the `SplitMix64` generator and returns its next value.
 fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -33,8 +32,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_differ_by_connection_and_by_turn_and_keep_their_size() {
-        let (mut one, mut two, mut three) = ([0; LONGEST], [0; LONGEST], [0; LONGEST]);
+    fn blocks_differ_by_connection_and_sequence_within_size_limits() {
+        let (mut one, mut two, mut three) = (
+            [0; MAX_BLOCK_BYTES],
+            [0; MAX_BLOCK_BYTES],
+            [0; MAX_BLOCK_BYTES],
+        );
         let blocks = [
             block(1, 1, &mut one),
             block(2, 1, &mut two),
@@ -43,9 +46,9 @@ mod tests {
         assert!(
             blocks
                 .iter()
-                .all(|block| (SHORTEST..=LONGEST).contains(&block.len()))
+                .all(|block| (MIN_BLOCK_BYTES..=MAX_BLOCK_BYTES).contains(&block.len()))
         );
-        assert_ne!(blocks[0][..SHORTEST], blocks[1][..SHORTEST]);
-        assert_ne!(blocks[0][..SHORTEST], blocks[2][..SHORTEST]);
+        assert_ne!(blocks[0][..MIN_BLOCK_BYTES], blocks[1][..MIN_BLOCK_BYTES]);
+        assert_ne!(blocks[0][..MIN_BLOCK_BYTES], blocks[2][..MIN_BLOCK_BYTES]);
     }
 }

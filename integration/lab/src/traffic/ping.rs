@@ -15,17 +15,17 @@ use super::{TrafficError, socket_error, unix_nanos};
 use crate::host::Host;
 use crate::netns::NamespaceError;
 
-/// The report of a ping: the same numbers as a probe's.
+/// Ping statistics, which have the same fields as those of a UDP probe.
 pub type PingReport = ProbeReport;
 
-/// The most pings that are remembered: 15 minutes of a hundred a second.
-const MOST: usize = 90_000;
+/// Maximum number of pings recorded: 15 minutes at 100 per second.
+const MAX_PINGS: usize = 90_000;
 
-/// The shortest deadline that a socket can have.
-const SHORTEST: Duration = Duration::from_micros(1);
+/// The shortest read timeout that a socket supports.
+const MIN_READ_TIMEOUT: Duration = Duration::from_micros(1);
 
-/// Echo requests: type, code, a checksum, an identifier and a sequence number, the last three of
-/// which the kernel's socket fills in or nobody reads (RFC 792, RFC 4443 §4.1).
+/// ICMP echo request header: type, code, checksum, identifier and sequence number (RFC 792, RFC 4443 §4.1). The kernel
+/// fills in the checksum and identifier; the sequence number is unused.
 const REQUEST_V4: [u8; 8] = [8, 0, 0, 0, 0, 0, 0, 0];
 const REQUEST_V6: [u8; 8] = [128, 0, 0, 0, 0, 0, 0, 0];
 
@@ -55,7 +55,7 @@ impl Ping {
             Ok(socket)
         };
         let socket = host.run(open)?.map_err(socket_error("ping socket"))?;
-        let timeline = Arc::new(Timeline::new(MOST));
+        let timeline = Arc::new(Timeline::new(MAX_PINGS));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
         let request = if target.is_ipv4() {
@@ -77,7 +77,7 @@ impl Ping {
         })
     }
 
-    /// The pings so far.
+    /// The send and reply times of all pings so far.
     pub fn timeline(&self) -> &Arc<Timeline> {
         &self.timeline
     }
@@ -87,37 +87,37 @@ impl Drop for Ping {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A panic there has been printed, and shows as missing answers.
+            // A panic in the thread has already been printed, and shows as missing replies.
             let _ended = thread.join();
         }
     }
 }
 
 fn send(socket: &Socket, header: [u8; 8], timeline: &Timeline) {
-    if let Some(sequence) = timeline.note_sent(unix_nanos()) {
-        // What cannot be sent is lost, and counted as such.
+    if let Some(sequence) = timeline.record_sent(unix_nanos()) {
+        // A ping that cannot be sent counts as lost.
         let _unsent = socket.send([header, sequence.to_be_bytes()].as_flattened());
     }
 }
 
-/// Takes in answers for `patience`; false when it is over.
+/// Waits up to `time_limit` for a reply and records it. Returns false if no time is left.
 fn receive(socket: &Socket, time_limit: Duration, timeline: &Timeline) -> bool {
-    // The kernel counts in microseconds, and none of them would mean to wait for ever.
-    if time_limit < SHORTEST || socket.set_read_timeout(Some(time_limit)).is_err() {
+    // The kernel counts in microseconds, and a timeout of zero would block forever.
+    if time_limit < MIN_READ_TIMEOUT || socket.set_read_timeout(Some(time_limit)).is_err() {
         return false;
     }
     let mut bytes = [0; 64];
     let mut reader = socket;
     let Ok(length) = reader.read(&mut bytes) else {
-        // The time is over, or an ICMP error came: what is left of the interval is waited for anew.
+        // After a timeout or an ICMP error, the caller waits for the rest of the interval.
         return true;
     };
     let payload = bytes
         .get(8..length)
         .and_then(|payload| payload.try_into().ok());
     match payload.map(u64::from_be_bytes) {
-        Some(sequence) => timeline.note_answer(sequence, unix_nanos()),
-        None => timeline.note_corrupt(),
+        Some(sequence) => timeline.record_reply(sequence, unix_nanos()),
+        None => timeline.record_corrupt(),
     }
     true
 }
@@ -127,10 +127,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_of_an_interval_may_be_less_than_a_socket_can_wait() {
+    fn receive_does_not_block_on_a_sub_microsecond_timeout() {
         let silent = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
         let table = Timeline::new(1);
         assert!(!receive(&silent, Duration::from_nanos(900), &table));
-        assert!(receive(&silent, SHORTEST, &table));
+        assert!(receive(&silent, MIN_READ_TIMEOUT, &table));
     }
 }

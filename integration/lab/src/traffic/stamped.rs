@@ -9,12 +9,12 @@ use nix::sys::time::TimeSpec;
 
 use super::{nanos, unix_nanos};
 
-/// Asks the kernel to note when each packet came to `socket`.
-pub fn ask_for_stamps(socket: &impl AsFd) -> io::Result<()> {
+/// Enables kernel receive timestamps on `socket`.
+pub fn enable_timestamps(socket: &impl AsFd) -> io::Result<()> {
     Ok(setsockopt(socket, sockopt::ReceiveTimestampns, &true)?)
 }
 
-/// The length of the next packet, and when it came, in nanoseconds of Unix time.
+/// Receives a packet, and returns its length and arrival time in Unix nanoseconds.
 pub fn receive(socket: &impl AsRawFd, bytes: &mut [u8]) -> io::Result<(usize, u64)> {
     let mut control = nix::cmsg_space!(TimeSpec);
     let mut buffers = [IoSliceMut::new(bytes)];

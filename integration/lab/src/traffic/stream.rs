@@ -79,7 +79,7 @@ impl Receiver {
             (IpAddr::V6(group), Some(source)) => bail!("{source} cannot send to {group}"),
         }
         socket.set_read_timeout(Some(Duration::from_millis(50)))?;
-        stamped::ask_for_stamps(&socket)?;
+        stamped::enable_timestamps(&socket)?;
         let arrivals = Arc::new(Mutex::new(Vec::new()));
         let weak = Arc::downgrade(&arrivals);
         host.thread("stream-receiver", move || {

@@ -26,27 +26,27 @@ use crate::netns::NamespaceError;
 use crate::sys;
 use crate::topology::{PairWitness, Side};
 
-/// Between two readings. Waking for each frame would take from the routers what is measured.
-const REST: Duration = Duration::from_millis(1);
-/// Longer than a probe's frame.
-const LENGTH: usize = 128;
+/// Interval between socket reads. Waking for each frame would take CPU time from the routers under test.
+const READ_INTERVAL: Duration = Duration::from_millis(1);
+/// The size of the capture buffer, larger than any probe frame.
+const CAPTURE_BYTES: usize = 128;
 const UDP_HEADER: usize = 8;
-/// A datagram that so many later ones have passed is not going to leave.
-const TIMEOUT: u64 = 2_000;
+/// A datagram counts as lost in a router once this many later ones have entered.
+const LOSS_THRESHOLD_DATAGRAMS: u64 = 2_000;
 
 /// Counters over all captured probe requests and replies.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
 pub struct TapCounts {
-    /// Seen on their way into a router, and out of it.
+    /// Datagrams seen both entering and leaving a router.
     pub passed: u64,
-    /// Those of them that left behind one that had entered later, the same router or the other one.
+    /// Datagrams that left after one that had entered either router later.
     pub reordered: u64,
-    /// Seen on their way in only.
+    /// Datagrams seen entering a router but never leaving it.
     pub swallowed: u64,
 }
 
 impl TapCounts {
-    /// What has been added to `earlier`.
+    /// The increase of the counters since the reading `earlier`.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl TapCounts {
 /// A running capture that stops on drop.
 #[derive(Debug)]
 pub struct Tap {
-    passage: Arc<Mutex<TapCounts>>,
+    counts: Arc<Mutex<TapCounts>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
 }
@@ -77,61 +77,63 @@ impl Tap {
                     ports.insert(if_nametoindex(port.name())? as usize, (side, is_lan));
                 }
             }
-            Ok((listen(mark)?, ports))
+            Ok((open_capture_socket(mark)?, ports))
         };
         let (socket, ports) = switch.run(open)?.map_err(socket_error("packet socket"))?;
-        let (passage, stop) = (
+        let (counts, stop) = (
             Arc::<Mutex<TapCounts>>::default(),
             Arc::<AtomicBool>::default(),
         );
-        let (sum, flag) = (Arc::clone(&passage), Arc::clone(&stop));
+        let (sum, flag) = (Arc::clone(&counts), Arc::clone(&stop));
         let thread = switch.thread("tap", move || {
-            sys::run_first();
-            let (mut frame, mut ledger) = ([0; LENGTH], Ledger::default());
+            sys::set_realtime_priority();
+            let (mut frame, mut tracker) = ([0; CAPTURE_BYTES], TransitTracker::default());
             while !flag.load(Ordering::Relaxed) {
                 while let Ok((length, Some(at))) =
                     recvfrom::<LinkAddr>(socket.as_raw_fd(), &mut frame)
                 {
-                    let number = frame.get(..length).and_then(|frame| number(frame, mark));
+                    let number = frame
+                        .get(..length)
+                        .and_then(|frame| probe_sequence(frame, mark));
                     let Some((number, &(side, is_lan))) = number.zip(ports.get(&at.ifindex()))
                     else {
                         continue;
                     };
-                    // What the switch sends, a router gets; questions enter from the LAN and leave to the WAN.
+                    // Frames that the switch sends enter a router. Requests enter from the LAN and leave to the WAN.
                     if at.pkttype() == libc::PACKET_OUTGOING {
-                        ledger.enter((side.number(), is_lan), number);
+                        tracker.enter((side.number(), is_lan), number);
                     } else {
-                        ledger.leave((side.number(), !is_lan), number);
+                        tracker.leave((side.number(), !is_lan), number);
                     }
                 }
-                *sum.lock() = ledger.passage;
-                std::thread::sleep(REST);
+                *sum.lock() = tracker.counts;
+                std::thread::sleep(READ_INTERVAL);
             }
         })?;
         Ok(Self {
-            passage,
+            counts,
             stop,
             thread: Some(thread),
         })
     }
 
-    /// What it has seen so far.
-    pub fn passage(&self) -> TapCounts {
-        *self.passage.lock()
+    /// The current counters of the capture.
+    pub fn counts(&self) -> TapCounts {
+        *self.counts.lock()
     }
 }
 
 impl Drop for Tap {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        // A panic there has been printed, and shows as datagrams that nobody has seen.
+        // A panic in the thread has already been printed, and shows as uncounted datagrams.
         let _ended = self.thread.take().map(JoinHandle::join);
     }
 }
 
-/// One socket for all devices, so that it has all frames in one order. The kernel keeps those with the mark's last four bytes
-/// where an IPv4 or an IPv6 probe has them.
-fn listen(mark: u64) -> io::Result<Socket> {
+/// Opens one packet socket for all devices, so that frames arrive in a single order. A BPF filter keeps IPv4 and IPv6
+/// probes that carry the last four bytes of `mark`.
+fn open_capture_socket(mark: u64) -> io::Result<Socket> {
     const LOAD: u16 = 0x20;
     const JUMP_IF_EQUAL: u16 = 0x15;
     const RETURN: u16 = 0x06;
@@ -149,50 +151,50 @@ fn listen(mark: u64) -> io::Result<Socket> {
         SockFilter::new(RETURN, 0, 0, 0),
     ])?;
     socket.set_nonblocking(true)?;
-    sys::make_room(&socket)?;
+    sys::enlarge_receive_buffer(&socket)?;
     Ok(socket)
 }
 
-fn number(frame: &[u8], mark: u64) -> Option<u64> {
+fn probe_sequence(frame: &[u8], mark: u64) -> Option<u64> {
     let Ok(Frame::Ip(packet)) = parse(frame) else {
         return None;
     };
     udp_probe::parse(packet.l4(frame).get(UDP_HEADER..)?, mark)
 }
 
-/// One way through one router: its number, and whether the way is that of questions.
-type Lane = (u8, bool);
+/// One direction through one router: the router's number, and true for requests or false for replies.
+type RouterDirection = (u8, bool);
 
 #[derive(Debug, Default)]
-struct Ledger {
-    /// Datagrams that are in a router, by their number, each with its turn among all that have entered one.
-    inside: BTreeMap<(u64, Lane), u64>,
-    turns: u64,
-    /// The latest turn that has left either router, for questions and for answers.
+struct TransitTracker {
+    /// Datagrams currently inside a router, by sequence number, each with its position in the order of entry.
+    inside: BTreeMap<(u64, RouterDirection), u64>,
+    entered: u64,
+    /// The highest entry position that has left either router, for requests and for replies.
     latest: BTreeMap<bool, u64>,
-    passage: TapCounts,
+    counts: TapCounts,
 }
 
-impl Ledger {
-    fn enter(&mut self, lane: Lane, number: u64) {
-        self.turns += 1;
-        self.inside.insert((number, lane), self.turns);
+impl TransitTracker {
+    fn enter(&mut self, direction: RouterDirection, number: u64) {
+        self.entered += 1;
+        self.inside.insert((number, direction), self.entered);
         while let Some(oldest) = self.inside.first_entry()
-            && oldest.key().0 + TIMEOUT < number
+            && oldest.key().0 + LOSS_THRESHOLD_DATAGRAMS < number
         {
             oldest.remove();
-            self.passage.swallowed += 1;
+            self.counts.swallowed += 1;
         }
     }
 
-    fn leave(&mut self, lane: Lane, number: u64) {
-        let Some(turn) = self.inside.remove(&(number, lane)) else {
+    fn leave(&mut self, direction: RouterDirection, number: u64) {
+        let Some(position) = self.inside.remove(&(number, direction)) else {
             return;
         };
-        let latest = self.latest.entry(lane.1).or_default();
-        self.passage.passed += 1;
-        self.passage.reordered += u64::from(turn < *latest);
-        *latest = turn.max(*latest);
+        let latest = self.latest.entry(direction.1).or_default();
+        self.counts.passed += 1;
+        self.counts.reordered += u64::from(position < *latest);
+        *latest = position.max(*latest);
     }
 }
 
@@ -200,39 +202,42 @@ impl Ledger {
 mod tests {
     use super::*;
 
-    const OLD: Lane = (1, true);
-    const NEW: Lane = (2, true);
+    const OLD: RouterDirection = (1, true);
+    const NEW: RouterDirection = (2, true);
 
-    fn after(entered: &[(Lane, u64)], left: &[(Lane, u64)]) -> [u64; 3] {
-        let mut ledger = Ledger::default();
-        for (lane, number) in entered {
-            ledger.enter(*lane, *number);
+    fn counts_after(
+        entered: &[(RouterDirection, u64)],
+        left: &[(RouterDirection, u64)],
+    ) -> [u64; 3] {
+        let mut tracker = TransitTracker::default();
+        for (direction, number) in entered {
+            tracker.enter(*direction, *number);
         }
-        for (lane, number) in left {
-            ledger.leave(*lane, *number);
+        for (direction, number) in left {
+            tracker.leave(*direction, *number);
         }
-        ledger.enter(NEW, 10 + TIMEOUT);
-        let seen = ledger.passage;
+        tracker.enter(NEW, 10 + LOSS_THRESHOLD_DATAGRAMS);
+        let seen = tracker.counts;
         [seen.passed, seen.reordered, seen.swallowed]
     }
 
     #[test]
-    fn a_router_answers_for_the_order_in_which_it_was_given_datagrams() {
+    fn reordering_is_counted_relative_to_the_order_of_entry() {
         let (sorted, swapped) = ([(OLD, 1), (OLD, 2)], [(OLD, 2), (OLD, 1)]);
-        assert_eq!(after(&sorted, &swapped), [2, 1, 0]);
-        assert_eq!(after(&swapped, &swapped), [2, 0, 0]);
+        assert_eq!(counts_after(&sorted, &swapped), [2, 1, 0]);
+        assert_eq!(counts_after(&swapped, &swapped), [2, 0, 0]);
     }
 
     #[test]
-    fn what_waits_in_the_old_router_can_be_overtaken_in_the_new_one() {
+    fn reordering_across_the_two_routers_is_counted() {
         assert_eq!(
-            after(&[(OLD, 1), (NEW, 2)], &[(NEW, 2), (OLD, 1)]),
+            counts_after(&[(OLD, 1), (NEW, 2)], &[(NEW, 2), (OLD, 1)]),
             [2, 1, 0]
         );
     }
 
     #[test]
-    fn what_never_leaves_was_swallowed() {
-        assert_eq!(after(&[(OLD, 1), (OLD, 2)], &[(OLD, 2)]), [1, 0, 1]);
+    fn datagram_that_never_leaves_a_router_counts_as_lost() {
+        assert_eq!(counts_after(&[(OLD, 1), (OLD, 2)], &[(OLD, 2)]), [1, 0, 1]);
     }
 }

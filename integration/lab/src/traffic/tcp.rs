@@ -19,38 +19,38 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::pattern::{LONGEST, block};
+use super::pattern::{MAX_BLOCK_BYTES, block};
 use super::{TrafficError, socket_error};
 use crate::host::Host;
 use crate::netns::NamespaceError;
 
-/// Handshakes under way at once: enough to be quick, few enough not to drown two cores.
-const CONNECTING: usize = 64;
+/// Maximum number of concurrent handshakes, low enough not to overload two cores.
+const MAX_CONCURRENT_HANDSHAKES: usize = 64;
 
-/// How many connections, and how they behave.
+/// The number, targets and timing of the test TCP connections.
 #[derive(Clone, Copy, Debug)]
 pub struct TcpOptions {
-    /// The echo server.
+    /// The address of the echo server.
     pub target: SocketAddr,
-    /// Where every second connection goes instead.
-    pub every_second: Option<SocketAddr>,
-    /// How many connections.
+    /// If set, the target of all odd-numbered connections.
+    pub alternate_target: Option<SocketAddr>,
+    /// The number of connections to open.
     pub connections: u32,
     /// Time between a connection's blocks.
     pub interval: Duration,
-    /// A connection is dead when an echo (or its handshake) takes longer.
-    pub deadline: Duration,
+    /// A connection counts as dead if an echo or its handshake takes longer than this.
+    pub timeout: Duration,
 }
 
 impl TcpOptions {
-    /// A block every 100 ms, ten seconds of patience.
+    /// Default options: one block every 100 ms, and a timeout of ten seconds.
     pub const fn new(target: SocketAddr, connections: u32) -> Self {
         Self {
             target,
-            every_second: None,
+            alternate_target: None,
             connections,
             interval: Duration::from_millis(100),
-            deadline: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
         }
     }
 }
@@ -64,55 +64,55 @@ pub struct TcpReport {
     pub refused: u64,
     /// Opened connections that still work.
     pub alive: u64,
-    /// Blocks whose echo had other bytes.
+    /// Blocks whose echo differed from the bytes sent.
     pub corrupt: u64,
-    /// Blocks that came back.
+    /// Blocks that were echoed.
     pub exchanged: u64,
-    /// The longest that a connection waited for an echo, since it was last asked for.
+    /// The longest wait for an echo since the value was last reset.
     pub longest_stall_ms: u64,
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct TcpCounters {
     opened: AtomicU64,
     refused: AtomicU64,
     dead: AtomicU64,
     corrupt: AtomicU64,
     exchanged: AtomicU64,
     longest_stall_ms: AtomicU64,
-    /// Number of the latest demand for a proof of life.
-    demand: AtomicU64,
-    /// Connections that have met it.
-    proven: AtomicU64,
+    /// The number of the latest liveness check.
+    liveness_check: AtomicU64,
+    /// Connections that have exchanged a block since the latest liveness check started.
+    confirmed_alive: AtomicU64,
 }
 
-/// Why connections died, and how many for each reason.
-pub type Deaths = BTreeMap<String, u64>;
+/// The number of failed connections by error message.
+pub type FailureCounts = BTreeMap<String, u64>;
 
-/// Running connections.
+/// A running set of TCP test connections.
 #[derive(Debug)]
 pub struct TcpTraffic {
-    tally: Arc<Tally>,
+    counters: Arc<TcpCounters>,
     wanted: u64,
     stop: watch::Sender<bool>,
-    thread: JoinHandle<Result<Deaths, NamespaceError>>,
+    thread: JoinHandle<Result<FailureCounts, NamespaceError>>,
 }
 
 impl TcpTraffic {
     /// Starts to open the connections from `host`.
     pub fn start(host: &Host, options: TcpOptions, clock: Clock) -> Result<Self, TrafficError> {
-        let tally = Arc::<Tally>::default();
+        let counters = Arc::<TcpCounters>::default();
         let (stop, stopped) = watch::channel(false);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(socket_error("runtime"))?;
-        let counted = Arc::clone(&tally);
+        let counted = Arc::clone(&counters);
         let thread = host.thread("tcp-traffic", move || {
             runtime.block_on(run_all(options, clock, &counted, stopped))
         })?;
         Ok(Self {
-            tally,
+            counters,
             wanted: u64::from(options.connections),
             stop,
             thread,
@@ -125,43 +125,44 @@ impl TcpTraffic {
         report.opened + report.refused >= self.wanted
     }
 
-    /// The numbers of this moment.
+    /// The current connection counters.
     pub fn report(&self) -> TcpReport {
-        self.tally.report()
+        self.counters.report()
     }
 
-    /// Forgets the longest stall, so that the next one asked for is of the time from now on.
-    pub fn forget_stalls(&self) {
-        self.tally.longest_stall_ms.store(0, Ordering::Relaxed);
+    /// Resets the longest stall to zero.
+    pub fn reset_longest_stall(&self) {
+        self.counters.longest_stall_ms.store(0, Ordering::Relaxed);
     }
 
-    /// Demands a proof of life: from now on [`TcpTraffic::proven`] counts the connections that have
-    /// sent a block and got it back since.
-    pub fn demand_proof(&self) {
-        self.tally.proven.store(0, Ordering::SeqCst);
-        self.tally.demand.fetch_add(1, Ordering::SeqCst);
+    /// Starts a liveness check: [`TcpTraffic::confirmed_alive`] then counts the connections that send a block and
+    /// receive its echo after this call.
+    pub fn start_liveness_check(&self) {
+        self.counters.confirmed_alive.store(0, Ordering::SeqCst);
+        self.counters.liveness_check.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Connections that have met the latest demand.
-    pub fn proven(&self) -> u64 {
-        self.tally.proven.load(Ordering::SeqCst)
+    /// The number of connections that have exchanged a block since the latest liveness check started.
+    pub fn confirmed_alive(&self) -> u64 {
+        self.counters.confirmed_alive.load(Ordering::SeqCst)
     }
 
-    /// Lets every connection prove itself once more, closes them, and gives the final numbers.
-    pub fn stop(self) -> Result<(TcpReport, Deaths), TrafficError> {
+    /// Exchanges a last block on every connection, closes them all and returns the final counters.
+    pub fn stop(self) -> Result<(TcpReport, FailureCounts), TrafficError> {
         self.stop.send_replace(true);
         let deaths = self
             .thread
             .join()
             .map_err(|_| TrafficError::Panicked("the TCP connections"))??;
-        Ok((self.tally.report(), deaths))
+        Ok((self.counters.report(), deaths))
     }
 }
 
-impl Tally {
+impl TcpCounters {
     fn report(&self) -> TcpReport {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        // The dead are read first: a connection that dies in between is not counted as one too few.
+        // Read `dead` before `opened`, so that a connection that opens and dies in between does not make `alive` too
+        // low.
         let dead = get(&self.dead);
         let opened = get(&self.opened);
         TcpReport {
@@ -178,23 +179,23 @@ impl Tally {
 async fn run_all(
     options: TcpOptions,
     clock: Clock,
-    tally: &Arc<Tally>,
+    counters: &Arc<TcpCounters>,
     stop: watch::Receiver<bool>,
-) -> Deaths {
-    let handshakes = Arc::new(Semaphore::new(CONNECTING));
+) -> FailureCounts {
+    let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
     let mut connections = JoinSet::new();
     for number in 0..options.connections {
-        let (tally, handshakes) = (Arc::clone(tally), Arc::clone(&handshakes));
+        let (counters, handshakes) = (Arc::clone(counters), Arc::clone(&handshakes));
         let connection = Connection {
             number,
             options,
             clock,
-            tally,
+            counters,
             stop: stop.clone(),
         };
-        connections.spawn(connection.live(handshakes));
+        connections.spawn(connection.run(handshakes));
     }
-    let mut deaths = Deaths::new();
+    let mut deaths = FailureCounts::new();
     while let Some(ended) = connections.join_next().await {
         if let Err(death) = ended.unwrap_or_else(|panic| Err(panic.to_string())) {
             *deaths.entry(death).or_default() += 1;
@@ -207,63 +208,66 @@ struct Connection {
     number: u32,
     options: TcpOptions,
     clock: Clock,
-    tally: Arc<Tally>,
+    counters: Arc<TcpCounters>,
     stop: watch::Receiver<bool>,
 }
 
 impl Connection {
-    async fn live(self, handshakes: Arc<Semaphore>) -> Result<(), String> {
+    async fn run(self, handshakes: Arc<Semaphore>) -> Result<(), String> {
         let stream = {
             // The semaphore is never closed.
-            let _turn = handshakes.acquire().await;
+            let _permit = handshakes.acquire().await;
             self.open().await
         };
         match stream {
             Ok(stream) => {
-                self.tally.opened.fetch_add(1, Ordering::Relaxed);
-                let end = self.converse(stream).await;
+                self.counters.opened.fetch_add(1, Ordering::Relaxed);
+                let end = self.exchange_until_stopped(stream).await;
                 if end.is_err() {
-                    self.tally.dead.fetch_add(1, Ordering::Relaxed);
+                    self.counters.dead.fetch_add(1, Ordering::Relaxed);
                 }
                 end.map_err(|error| format!("died: {error}"))
             }
             Err(error) => {
-                self.tally.refused.fetch_add(1, Ordering::Relaxed);
+                self.counters.refused.fetch_add(1, Ordering::Relaxed);
                 Err(format!("not opened: {error}"))
             }
         }
     }
 
     async fn open(&self) -> io::Result<TcpStream> {
-        let other = self.options.every_second.filter(|_| self.number % 2 == 1);
+        let other = self
+            .options
+            .alternate_target
+            .filter(|_| self.number % 2 == 1);
         let target = other.unwrap_or(self.options.target);
-        let stream = timeout(self.options.deadline, TcpStream::connect(target))
+        let stream = timeout(self.options.timeout, TcpStream::connect(target))
             .await
             .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         stream.set_nodelay(true)?;
         Ok(stream)
     }
 
-    async fn converse(&self, mut stream: TcpStream) -> io::Result<()> {
-        // Connections start spread over an interval, or all would send in the same moment.
+    async fn exchange_until_stopped(&self, mut stream: TcpStream) -> io::Result<()> {
+        // Spread the start times over one interval, so that the connections do not all send at once.
         let share = f64::from(self.number) / f64::from(self.options.connections.max(1));
         let mut stop = self.stop.clone();
         let mut proven = 0;
         tokio::time::sleep(self.options.interval.mul_f64(share)).await;
-        let mut turns = interval(self.options.interval);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = interval(self.options.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for sequence in 0.. {
             // Cancel safe: both only wait.
             let stopping = tokio::select! {
-                _turn = turns.tick() => false,
+                _turn = ticks.tick() => false,
                 _stop = stop.wait_for(|stop| *stop) => true,
             };
-            // Read before the block leaves: an echo that was on its way proves nothing.
-            let demand = self.tally.demand.load(Ordering::SeqCst);
+            // Read before sending: a block already in flight does not satisfy a new liveness check.
+            let demand = self.counters.liveness_check.load(Ordering::SeqCst);
             self.exchange(&mut stream, sequence).await?;
             if demand > proven {
                 proven = demand;
-                self.tally.proven.fetch_add(1, Ordering::SeqCst);
+                self.counters.confirmed_alive.fetch_add(1, Ordering::SeqCst);
             }
             if stopping {
                 break;
@@ -273,26 +277,26 @@ impl Connection {
     }
 
     async fn exchange(&self, stream: &mut TcpStream, sequence: u32) -> io::Result<()> {
-        let mut sent = [0; LONGEST];
-        let mut received = [0; LONGEST];
+        let mut sent = [0; MAX_BLOCK_BYTES];
+        let mut received = [0; MAX_BLOCK_BYTES];
         let block = block(self.number, sequence, &mut sent);
         let echo = received.get_mut(..block.len()).unwrap_or_default();
-        let begun = self.clock.now();
-        let turn = async {
+        let started = self.clock.now();
+        let round_trip = async {
             stream.write_all(block).await?;
             stream.read_exact(echo).await
         };
-        timeout(self.options.deadline, turn)
+        timeout(self.options.timeout, round_trip)
             .await
             .map_err(|_| io::Error::other("no echo within the deadline"))??;
-        let stall = self.clock.now().saturating_since(begun).as_millis();
+        let stall = self.clock.now().saturating_since(started).as_millis();
         let stall = u64::try_from(stall).unwrap_or(u64::MAX);
-        self.tally
+        self.counters
             .longest_stall_ms
             .fetch_max(stall, Ordering::Relaxed);
-        self.tally.exchanged.fetch_add(1, Ordering::Relaxed);
+        self.counters.exchanged.fetch_add(1, Ordering::Relaxed);
         if echo != block {
-            self.tally.corrupt.fetch_add(1, Ordering::Relaxed);
+            self.counters.corrupt.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }

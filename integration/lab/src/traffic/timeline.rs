@@ -13,9 +13,9 @@ pub struct Timeline {
     sent: AtomicU64,
     duplicates: AtomicU64,
     corrupt: AtomicU64,
-    /// One more than the highest number that was answered.
+    /// One more than the highest sequence number that received a reply.
     newest: AtomicU64,
-    overtaken: AtomicU64,
+    reordered: AtomicU64,
 }
 
 /// Probe statistics for a time window.
@@ -30,7 +30,7 @@ pub struct ProbeReport {
 }
 
 impl Timeline {
-    /// Room for `probes` probes.
+    /// Creates a timeline with capacity for `probes` probes.
     pub(super) fn new(probes: usize) -> Self {
         let moments = || (0..probes).map(|_| AtomicU64::new(0)).collect();
         Self {
@@ -40,12 +40,12 @@ impl Timeline {
             duplicates: AtomicU64::new(0),
             corrupt: AtomicU64::new(0),
             newest: AtomicU64::new(0),
-            overtaken: AtomicU64::new(0),
+            reordered: AtomicU64::new(0),
         }
     }
 
-    /// Notes the next probe as sent; its sequence number, or `None` when the table is full.
-    pub(super) fn note_sent(&self, at: u64) -> Option<u64> {
+    /// Records the next probe as sent at `at`. Returns its sequence number, or `None` if the timeline is full.
+    pub(super) fn record_sent(&self, at: u64) -> Option<u64> {
         let sequence = self.sent.load(Ordering::Relaxed);
         let moment = self.sent_at.get(usize::try_from(sequence).ok()?)?;
         moment.store(at, Ordering::Relaxed);
@@ -53,8 +53,8 @@ impl Timeline {
         Some(sequence)
     }
 
-    /// Notes the answer to `sequence`; an answer to what was never asked is corrupt.
-    pub(super) fn note_answer(&self, sequence: u64, at: u64) {
+    /// Records the reply to probe `sequence`. A reply to a probe that was never sent counts as corrupt.
+    pub(super) fn record_reply(&self, sequence: u64, at: u64) {
         let moment = usize::try_from(sequence)
             .ok()
             .and_then(|index| self.answered_at.get(index));
@@ -67,35 +67,35 @@ impl Timeline {
                     self.duplicates.fetch_add(1, Ordering::Relaxed);
                 }
                 if self.newest.fetch_max(sequence + 1, Ordering::Relaxed) > sequence + 1 {
-                    self.overtaken.fetch_add(1, Ordering::Relaxed);
+                    self.reordered.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            Some(_) | None => self.note_corrupt(),
+            Some(_) | None => self.record_corrupt(),
         }
     }
 
-    /// Notes an answer that makes no sense.
-    pub(super) fn note_corrupt(&self) {
+    /// Records a malformed reply.
+    pub(super) fn record_corrupt(&self) {
         self.corrupt.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Answers that came more than once.
+    /// The number of duplicate replies.
     pub fn duplicates(&self) -> u64 {
         self.duplicates.load(Ordering::Relaxed)
     }
 
-    /// Answers that came behind one to a later probe.
-    pub fn overtaken(&self) -> u64 {
-        self.overtaken.load(Ordering::Relaxed)
+    /// The number of replies that arrived after the reply to a later probe.
+    pub fn reordered(&self) -> u64 {
+        self.reordered.load(Ordering::Relaxed)
     }
 
-    /// Answers with wrong bytes.
+    /// The number of malformed replies.
     pub fn corrupt(&self) -> u64 {
         self.corrupt.load(Ordering::Relaxed)
     }
 
-    /// The whole time from the first probe to the last one.
-    pub fn whole(&self) -> ProbeReport {
+    /// Statistics from the first probe to the last.
+    pub fn overall(&self) -> ProbeReport {
         let first = self
             .sent_at
             .first()
@@ -108,8 +108,8 @@ impl Timeline {
         self.window(first, last)
     }
 
-    /// The probes sent between `from` and `to`, and the longest silence in that time. The edges
-    /// count as answers, so that a silence that has not ended is seen too.
+    /// Statistics of the probes sent between `from` and `to`. Both ends count as replies, so that an ongoing outage
+    /// shows as a gap.
     pub fn window(&self, from: u64, to: u64) -> ProbeReport {
         let (mut sent, mut lost) = (0, 0);
         let mut moments = vec![from, to];
@@ -134,7 +134,7 @@ impl Timeline {
         }
     }
 
-    /// How long the answers took to the probes sent between `from` and `to`, in milliseconds, the shortest first.
+    /// The round-trip times of the probes sent between `from` and `to`, in milliseconds, sorted ascending.
     pub fn round_trips(&self, from: u64, to: u64) -> Vec<f64> {
         let probes = self.probes().filter(|(sent, _)| (from..=to).contains(sent));
         let mut times: Vec<_> = probes
@@ -144,7 +144,7 @@ impl Timeline {
         times.into_iter().map(milliseconds).collect()
     }
 
-    /// The first answer at or after `from`.
+    /// The time of the first reply at or after `from`.
     pub fn first_answer_after(&self, from: u64) -> Option<u64> {
         self.probes()
             .map(|(_, answered)| answered)
@@ -162,7 +162,7 @@ impl Timeline {
     }
 }
 
-/// Nanoseconds as milliseconds with their fraction, in steps of a microsecond.
+/// Converts nanoseconds to fractional milliseconds, with microsecond resolution.
 pub fn milliseconds(nanos: u64) -> f64 {
     f64::from(u32::try_from(nanos / 1_000).unwrap_or(u32::MAX)) / 1_000.0
 }
@@ -178,9 +178,9 @@ mod tests {
         let timeline = Timeline::new(10);
         for sequence in 0..10 {
             let at = (100 + sequence) * MS;
-            assert_eq!(timeline.note_sent(at), Some(sequence));
+            assert_eq!(timeline.record_sent(at), Some(sequence));
             if !(4..=6).contains(&sequence) {
-                timeline.note_answer(sequence, at + MS / 2);
+                timeline.record_reply(sequence, at + MS / 2);
             }
         }
         timeline
@@ -188,47 +188,47 @@ mod tests {
 
     #[test]
     fn an_outage_shows_as_losses_and_as_one_gap() {
-        let report = outage().whole();
+        let report = outage().overall();
         assert_eq!((report.sent, report.lost), (10, 3));
         assert!((report.longest_gap_ms - 4.0).abs() < 0.001, "{report:?}");
     }
 
     #[test]
-    fn a_window_sees_only_its_own_time() {
+    fn window_counts_only_probes_within_its_range() {
         let report = outage().window(107 * MS, 110 * MS);
         assert_eq!((report.sent, report.lost), (3, 0));
         assert!((report.longest_gap_ms - 1.0).abs() < 0.001, "{report:?}");
     }
 
     #[test]
-    fn a_silence_that_has_not_ended_counts_to_the_edge() {
+    fn ongoing_gap_is_measured_to_the_end_of_the_window() {
         let report = outage().window(100 * MS, 106 * MS);
         assert!((report.longest_gap_ms - 2.5).abs() < 0.001, "{report:?}");
     }
 
     #[test]
-    fn second_answers_and_answers_to_nothing_are_told_apart() {
+    fn duplicate_and_unsolicited_replies_are_counted_separately() {
         let timeline = outage();
-        timeline.note_answer(1, 200 * MS);
-        timeline.note_answer(77, 200 * MS);
+        timeline.record_reply(1, 200 * MS);
+        timeline.record_reply(77, 200 * MS);
         assert_eq!((timeline.duplicates(), timeline.corrupt()), (1, 1));
     }
 
     #[test]
-    fn an_answer_behind_a_later_one_was_overtaken() {
+    fn out_of_order_reply_is_counted_as_reordered() {
         let timeline = Timeline::new(3);
         for at in 1..=3 {
-            timeline.note_sent(at);
+            timeline.record_sent(at);
         }
-        timeline.note_answer(0, 10);
-        timeline.note_answer(2, 11);
-        assert_eq!(timeline.overtaken(), 0);
-        timeline.note_answer(1, 12);
-        assert_eq!(timeline.overtaken(), 1);
+        timeline.record_reply(0, 10);
+        timeline.record_reply(2, 11);
+        assert_eq!(timeline.reordered(), 0);
+        timeline.record_reply(1, 12);
+        assert_eq!(timeline.reordered(), 1);
     }
 
     #[test]
-    fn a_full_table_takes_no_more() {
-        assert_eq!(outage().note_sent(200 * MS), None);
+    fn full_timeline_records_no_more_probes() {
+        assert_eq!(outage().record_sent(200 * MS), None);
     }
 }

@@ -13,21 +13,22 @@ use std::time::Duration;
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, ClockNanosleepFlags, clock_gettime, clock_nanosleep};
 
-use super::echo::GLANCE;
+use super::echo::STOP_POLL_INTERVAL;
 use super::timeline::Timeline;
 use super::{TrafficError, nanos, socket_error, stamped, unix_nanos};
 use crate::host::Host;
 use crate::netns::NamespaceError;
 use crate::sys;
 
-/// With a probe's own port it marks that one's datagrams, also behind a translation; anything else that comes back is corrupt.
-const MARK: u64 = 0x7461_6e64_656d_0000;
+/// Combined with a probe's local port, identifies that probe's datagrams even behind NAT. Any other reply counts as
+/// corrupt.
+const MARK_PREFIX: u64 = 0x7461_6e64_656d_0000;
 
-/// The datagram: mark and sequence number.
-const LENGTH: usize = 16;
+/// The size of a probe's payload: the mark and the sequence number.
+const PAYLOAD_BYTES: usize = 16;
 
-/// The longest a probe runs; its table is made for that many datagrams.
-const LONGEST: Duration = Duration::from_mins(15);
+/// The maximum duration of a probe, which sizes its timeline.
+const MAX_DURATION: Duration = Duration::from_mins(15);
 
 /// A running probe that stops on drop.
 #[derive(Debug)]
@@ -53,14 +54,14 @@ impl UdpProbe {
             };
             let socket = UdpSocket::bind(any)?;
             socket.connect(target)?;
-            socket.set_read_timeout(Some(GLANCE))?;
-            stamped::ask_for_stamps(&socket)?;
-            sys::make_room(&socket)?;
+            socket.set_read_timeout(Some(STOP_POLL_INTERVAL))?;
+            stamped::enable_timestamps(&socket)?;
+            sys::enlarge_receive_buffer(&socket)?;
             Ok((socket.local_addr()?.port(), socket.try_clone()?, socket))
         };
         let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
-        let mark = MARK | u64::from(port);
-        let probes = LONGEST.as_nanos() / interval.as_nanos().max(1);
+        let mark = MARK_PREFIX | u64::from(port);
+        let probes = MAX_DURATION.as_nanos() / interval.as_nanos().max(1);
         let timeline = Arc::new(Timeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
@@ -79,26 +80,26 @@ impl UdpProbe {
         })
     }
 
-    /// The first eight bytes of its datagrams.
+    /// The identifier in the first eight bytes of this probe's datagrams.
     pub(super) const fn mark(&self) -> u64 {
         self.mark
     }
 
-    /// The probes so far; it stays readable after the probe's end.
+    /// The send and reply times so far. Remains readable after the probe stops.
     pub fn timeline(&self) -> &Arc<Timeline> {
         &self.timeline
     }
 
-    /// Stops sending, takes in what is still under way, and gives the table.
+    /// Stops sending, waits for replies in flight and returns the timeline.
     pub fn stop(mut self) -> Arc<Timeline> {
-        self.end();
+        self.join_threads();
         Arc::clone(&self.timeline)
     }
 
-    fn end(&mut self) {
+    fn join_threads(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads.drain(..) {
-            // A panic there has been printed, and shows as missing probes.
+            // A panic in the thread has already been printed, and shows as missing probes.
             let _ended = thread.join();
         }
     }
@@ -106,19 +107,19 @@ impl UdpProbe {
 
 impl Drop for UdpProbe {
     fn drop(&mut self) {
-        self.end();
+        self.join_threads();
     }
 }
 
 fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, stop: &AtomicBool) {
-    sys::run_first();
+    sys::set_realtime_priority();
     let clock = ClockId::CLOCK_MONOTONIC;
     let Ok(start) = clock_gettime(clock) else {
         return;
     };
     let mut due = Duration::from_nanos(nanos(start));
     while !stop.load(Ordering::Relaxed) {
-        let Some(sequence) = timeline.note_sent(unix_nanos()) else {
+        let Some(sequence) = timeline.record_sent(unix_nanos()) else {
             tracing::warn!("the UDP probe reached its maximum duration; stopping");
             return;
         };
@@ -126,7 +127,7 @@ fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, 
         // A refused send (no route, a full queue) is a lost probe, and counted as one.
         let _unsent = socket.send(words.as_flattened());
         due += interval;
-        // When it is late it catches up: the numbers of a second stay the same.
+        // A late sender catches up, so that the average rate stays constant.
         let _interrupted = clock_nanosleep(
             clock,
             ClockNanosleepFlags::TIMER_ABSTIME,
@@ -136,27 +137,28 @@ fn send(socket: &UdpSocket, mark: u64, interval: Duration, timeline: &Timeline, 
 }
 
 fn receive(socket: &UdpSocket, mark: u64, timeline: &Timeline, stop: &AtomicBool) {
-    sys::run_first();
-    // After the stop it reads on until nothing comes for one glance.
+    sys::set_realtime_priority();
+    // After the stop, keep reading until one receive times out.
     loop {
         match receive_one(socket, mark) {
-            Ok(Some((sequence, at))) => timeline.note_answer(sequence, at),
-            Ok(None) => timeline.note_corrupt(),
-            // The deadline, or an ICMP error about a probe, which will be counted as lost.
+            Ok(Some((sequence, at))) => timeline.record_reply(sequence, at),
+            Ok(None) => timeline.record_corrupt(),
+            // A timeout, or an ICMP error for a probe, which then counts as lost.
             Err(_) if stop.load(Ordering::Relaxed) => return,
             Err(_) => {}
         }
     }
 }
 
-/// An answer's number and the moment it arrived; `None` when it is not one of ours.
+/// Receives one datagram, and returns its sequence number and arrival time, or `None` if it is not a reply to this
+/// probe.
 fn receive_one(socket: &UdpSocket, mark: u64) -> io::Result<Option<(u64, u64)>> {
-    let mut bytes = [0; LENGTH + 1];
+    let mut bytes = [0; PAYLOAD_BYTES + 1];
     let (length, at) = stamped::receive(socket, &mut bytes)?;
     Ok(parse(bytes.get(..length).unwrap_or_default(), mark).map(|sequence| (sequence, at)))
 }
 
-/// The number of a datagram that has this mark.
+/// The sequence number of a datagram, if it starts with `mark`.
 pub(super) fn parse(bytes: &[u8], mark: u64) -> Option<u64> {
     let (first, rest) = bytes.split_first_chunk()?;
     let number = u64::from_be_bytes(rest.try_into().ok()?);

@@ -7,163 +7,171 @@ use core::fmt;
 
 use types::NodeId;
 
-pub use plan::Plan;
-pub(crate) use scenario::{ELECTION, REIGN, laid_until};
+pub use plan::FaultPlan;
+pub(crate) use scenario::{ELECTION_TIME, LEADERSHIP_TIME, trigger_deadline};
 
 use crate::clock::Millis;
 
-/// Something that goes wrong.
+/// A fault, or the repair of one, that the simulator injects.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Fault {
-    /// Something of the links between members.
+    /// A fault on the links between members.
     Network(NetworkFault),
-    /// A member loses its power, and gets it back after a while.
+    /// A member loses power for the given time.
     Crash(NodeId, Millis),
-    /// The same, at a moment at which its disk has something to lose.
+    /// Like `Crash`, but delayed until the member's disk has unsynced writes.
     CrashUnsynced(NodeId, Millis),
-    /// A member is shut down in order, and started again after a while.
+    /// A member shuts down cleanly and restarts after the given time.
     Stop(NodeId, Millis),
-    /// A member loses its power and its disk, and comes back with an empty one.
-    Replace(NodeId, Millis),
-    /// A copy is taken of a member's disk.
-    Copy(NodeId),
-    /// A member loses its power, and comes back with that copy.
-    PutBack {
-        /// Whose disk.
+    /// A member loses power and restarts with an empty disk after the given time.
+    ReplaceDisk(NodeId, Millis),
+    /// A backup is taken of a member's disk.
+    BackUpDisk(NodeId),
+    /// A member loses power and restarts with its disk restored from the backup.
+    RestoreDisk {
+        /// The member whose disk is restored.
         node: NodeId,
-        /// For how long it has no power.
+        /// How long the member is without power.
         down: Millis,
-        /// Who has none when it comes back, and for how long.
-        then: Option<(NodeId, Millis)>,
+        /// Another member that loses power when this one restarts, and for how long.
+        other_outage: Option<(NodeId, Millis)>,
     },
-    /// The leader is cut off until the witness votes for the other node; the witness crashes while that vote is not on its
-    /// disk yet, and then the other node is cut off: does the witness follow the former leader again?
+    /// Isolates the leader until the witness votes for the other node, crashes the witness before that vote is synced,
+    /// then isolates the other node. Checks that the witness does not follow the former leader again.
     LoseVote {
-        /// How long the witness' disk takes at most.
-        disk: Millis,
-        /// For how long it has no power.
+        /// The maximum sync latency of the witness's disk.
+        max_sync_latency: Millis,
+        /// How long the witness is without power.
         down: Millis,
     },
-    /// The leader crashes when entries have been missing on its disk for a while, which the other node
-    /// never heard of: does anybody else count on them?
+    /// Crashes the leader while it has unsynced entries that the other node never received. Checks that no member
+    /// relies on those entries.
     LoseEntries {
-        /// For how long they have been missing.
+        /// How long the entries stay unsynced before the crash.
         after: Millis,
-        /// For how long the leader has no power.
+        /// How long the leader is without power.
         down: Millis,
     },
-    /// The leader hears the others and is not heard, until it is cut off; then an operator lets it go on alone, with whatever
-    /// the others gave up: did they tell anybody that it is off the table?
-    LoseAnswers {
-        /// For how long it hears them.
-        deaf: Millis,
+    /// Drops the leader's outgoing messages, then isolates it and forces a quorum there. Checks that no client was sent
+    /// a rejection for a proposal that the leader then commits.
+    LoseReplies {
+        /// How long the leader still receives messages while its own are dropped.
+        one_way_for: Millis,
     },
-    /// Everybody loses power; the members get it back one after the other.
+    /// All members lose power, each for its given time.
     PowerCut(Vec<(NodeId, Millis)>),
-    /// A member does nothing for a while, and its clock has gone on.
+    /// A member is paused for the given time while its clock keeps running.
     Stall(NodeId, Millis),
     /// A member's clock jumps ahead.
-    Jump(NodeId, Millis),
-    /// A member's disk takes up to that long for each sync.
+    ClockJump(NodeId, Millis),
+    /// Each sync of a member's disk takes up to the given time.
     SlowDisk(NodeId, Millis),
-    /// A member's disk takes no more writes.
+    /// A member's disk is full and rejects writes.
     FullDisk(NodeId),
-    /// A member's disk is quick and has room again.
-    MendDisk(NodeId),
-    /// Something beside the HA links.
+    /// A member's disk returns to normal latency and has free space again.
+    RepairDisk(NodeId),
+    /// A fault outside the HA links.
     Site(SiteFault),
-    /// An operator orders a node to go on alone, perhaps in error.
-    Order(NodeId),
+    /// An operator forces a quorum on a node, possibly by mistake.
+    ForceQuorum(NodeId),
 }
 
-/// Something that goes wrong, or is well again, on the links between members.
+/// A fault, or its repair, on the links between members.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum NetworkFault {
-    /// Nobody hears one member, and it hears nobody.
+    /// One member is cut off from all others in both directions.
     Isolate(NodeId),
-    /// Two members do not hear each other.
-    Part(NodeId, NodeId),
-    /// One member does not hear the other, which hears it.
-    Deafen {
-        /// Who speaks in vain.
+    /// Two members are partitioned from each other.
+    Partition(NodeId, NodeId),
+    /// Messages between two members are dropped in one direction only.
+    BlockOneWay {
+        /// The sender of the dropped messages.
         from: NodeId,
-        /// Who does not hear.
+        /// The destination of the dropped messages.
         to: NodeId,
     },
-    /// Nobody hears anybody.
-    PartAll,
-    /// That many messages of a thousand are lost, on all links.
+    /// Every member is partitioned from every other.
+    PartitionAll,
+    /// Messages on all links are lost at the given rate per thousand.
     Lose(u64),
-    /// That many messages of a thousand are lost, in one direction.
+    /// Messages in one direction between two members are lost at a given rate.
     LoseOneWay {
-        /// From here.
+        /// The sender of the affected messages.
         from: NodeId,
-        /// To there.
+        /// The destination of the affected messages.
         to: NodeId,
-        /// How many of a thousand.
+        /// The loss rate per thousand messages.
         permille: u64,
     },
-    /// Messages take up to that long, and overtake each other.
+    /// Messages are delayed by up to the given time, and may be reordered.
     Delay(Millis),
-    /// That many messages of a thousand come twice.
+    /// Messages are duplicated at the given rate per thousand.
     Duplicate(u64),
-    /// The network is healthy again.
-    Mend,
+    /// Clears all network faults.
+    Repair,
 }
 
-/// Something that goes wrong, or is well again, beside the HA links: what a node's evidence is about.
+/// A fault, or its repair, in the signals that a node uses to decide on a forced quorum: advertisements and
+/// tie-breakers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SiteFault {
-    /// The nodes hear each other nowhere any more, neither on HA links nor on a shared interface.
+    /// The nodes lose all contact, on the HA links and on the VRRP interfaces.
     Split,
-    /// Advertisements on the shared interfaces are not heard.
+    /// VRRP advertisements between the nodes are dropped.
     CutLan,
-    /// No anchor answers a node.
-    Offside(NodeId),
-    /// Shared interfaces carry advertisements again, and anchors answer.
-    Mend,
+    /// A node cannot reach any tie-breaker.
+    TieBreakersUnreachable(NodeId),
+    /// Advertisements are delivered and tie-breakers reply again.
+    Repair,
 }
 
 impl Fault {
-    /// The same, at whoever `holder` says to be there now.
-    pub(crate) fn at(&self, holder: impl Fn(NodeId) -> NodeId) -> Self {
+    /// Returns this fault with each member ID mapped through `holder`, to target the member that currently fills that
+    /// slot.
+    pub(crate) fn map_members(&self, holder: impl Fn(NodeId) -> NodeId) -> Self {
         match self {
-            Self::Network(fault) => Self::Network(fault.at(holder)),
+            Self::Network(fault) => Self::Network(fault.map_members(holder)),
             Self::Crash(node, down) => Self::Crash(holder(*node), *down),
             Self::CrashUnsynced(node, down) => Self::CrashUnsynced(holder(*node), *down),
             Self::Stop(node, down) => Self::Stop(holder(*node), *down),
-            Self::Replace(node, down) => Self::Replace(holder(*node), *down),
-            Self::Copy(node) => Self::Copy(holder(*node)),
-            Self::PutBack { node, down, then } => Self::PutBack {
+            Self::ReplaceDisk(node, down) => Self::ReplaceDisk(holder(*node), *down),
+            Self::BackUpDisk(node) => Self::BackUpDisk(holder(*node)),
+            Self::RestoreDisk {
+                node,
+                down,
+                other_outage,
+            } => Self::RestoreDisk {
                 node: holder(*node),
                 down: *down,
-                then: then.map(|(other, lasts)| (holder(other), lasts)),
+                other_outage: other_outage.map(|(other, lasts)| (holder(other), lasts)),
             },
             Self::PowerCut(down) => {
                 let down = down.iter().map(|(node, down)| (holder(*node), *down));
                 Self::PowerCut(down.collect())
             }
             Self::Stall(node, time) => Self::Stall(holder(*node), *time),
-            Self::Jump(node, time) => Self::Jump(holder(*node), *time),
+            Self::ClockJump(node, time) => Self::ClockJump(holder(*node), *time),
             Self::SlowDisk(node, most) => Self::SlowDisk(holder(*node), *most),
             Self::FullDisk(node) => Self::FullDisk(holder(*node)),
-            Self::MendDisk(node) => Self::MendDisk(holder(*node)),
-            Self::Site(SiteFault::Offside(node)) => Self::Site(SiteFault::Offside(holder(*node))),
-            Self::Order(node) => Self::Order(holder(*node)),
+            Self::RepairDisk(node) => Self::RepairDisk(holder(*node)),
+            Self::Site(SiteFault::TieBreakersUnreachable(node)) => {
+                Self::Site(SiteFault::TieBreakersUnreachable(holder(*node)))
+            }
+            Self::ForceQuorum(node) => Self::ForceQuorum(holder(*node)),
             Self::LoseVote { .. }
             | Self::LoseEntries { .. }
-            | Self::LoseAnswers { .. }
+            | Self::LoseReplies { .. }
             | Self::Site(_) => self.clone(),
         }
     }
 }
 
 impl NetworkFault {
-    fn at(self, holder: impl Fn(NodeId) -> NodeId) -> Self {
+    fn map_members(self, holder: impl Fn(NodeId) -> NodeId) -> Self {
         match self {
             Self::Isolate(node) => Self::Isolate(holder(node)),
-            Self::Part(one, other) => Self::Part(holder(one), holder(other)),
-            Self::Deafen { from, to } => Self::Deafen {
+            Self::Partition(one, other) => Self::Partition(holder(one), holder(other)),
+            Self::BlockOneWay { from, to } => Self::BlockOneWay {
                 from: holder(from),
                 to: holder(to),
             },
@@ -172,9 +180,11 @@ impl NetworkFault {
                 to: holder(to),
                 permille,
             },
-            Self::PartAll | Self::Lose(_) | Self::Delay(_) | Self::Duplicate(_) | Self::Mend => {
-                self
-            }
+            Self::PartitionAll
+            | Self::Lose(_)
+            | Self::Delay(_)
+            | Self::Duplicate(_)
+            | Self::Repair => self,
         }
     }
 }
@@ -183,11 +193,11 @@ impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Isolate(node) => write!(f, "node {node} is isolated"),
-            Self::Part(one, other) => write!(f, "nodes {one} and {other} are partitioned"),
-            Self::Deafen { from, to } => {
+            Self::Partition(one, other) => write!(f, "nodes {one} and {other} are partitioned"),
+            Self::BlockOneWay { from, to } => {
                 write!(f, "messages from node {from} to node {to} are dropped")
             }
-            Self::PartAll => f.write_str("all members are partitioned"),
+            Self::PartitionAll => f.write_str("all members are partitioned"),
             Self::Lose(permille) => write!(f, "{permille} of 1000 messages are lost"),
             Self::LoseOneWay { from, to, permille } => {
                 write!(
@@ -197,7 +207,7 @@ impl fmt::Display for NetworkFault {
             }
             Self::Delay(most) => write!(f, "messages take up to {} ms", most.0),
             Self::Duplicate(permille) => write!(f, "{permille} of 1000 messages are duplicated"),
-            Self::Mend => f.write_str("the network is repaired"),
+            Self::Repair => f.write_str("the network is repaired"),
         }
     }
 }
@@ -207,8 +217,8 @@ impl fmt::Display for SiteFault {
         match self {
             Self::Split => f.write_str("all links between the nodes are down"),
             Self::CutLan => f.write_str("advertisements are dropped"),
-            Self::Offside(node) => write!(f, "node {node} reaches no tie-breaker"),
-            Self::Mend => f.write_str("advertisements and tie-breakers are restored"),
+            Self::TieBreakersUnreachable(node) => write!(f, "node {node} reaches no tie-breaker"),
+            Self::Repair => f.write_str("advertisements and tie-breakers are restored"),
         }
     }
 }
@@ -226,11 +236,11 @@ impl fmt::Display for Fault {
                 )
             }
             Self::Stop(node, down) => write!(f, "node {node} is stopped for {} ms", down.0),
-            Self::Replace(node, down) => {
+            Self::ReplaceDisk(node, down) => {
                 write!(f, "node {node} gets an empty disk within {} ms", down.0)
             }
-            Self::Copy(node) => write!(f, "the disk of node {node} is copied"),
-            Self::PutBack { node, down, .. } => {
+            Self::BackUpDisk(node) => write!(f, "the disk of node {node} is copied"),
+            Self::RestoreDisk { node, down, .. } => {
                 write!(
                     f,
                     "node {node} is restored from backup within {} ms",
@@ -241,23 +251,25 @@ impl fmt::Display for Fault {
             Self::LoseEntries { after, .. } => {
                 write!(f, "the leader will lose entries of {} ms", after.0)
             }
-            Self::LoseAnswers { deaf } => {
+            Self::LoseReplies { one_way_for } => {
                 write!(
                     f,
                     "the leader's messages will be dropped for {} ms before it is isolated",
-                    deaf.0
+                    one_way_for.0
                 )
             }
             Self::PowerCut(_) => f.write_str("all members lose power"),
             Self::Stall(node, time) => write!(f, "node {node} stalls for {} ms", time.0),
-            Self::Jump(node, time) => write!(f, "the clock of node {node} jumps {} ms", time.0),
+            Self::ClockJump(node, time) => {
+                write!(f, "the clock of node {node} jumps {} ms", time.0)
+            }
             Self::SlowDisk(node, most) => {
                 write!(f, "the disk of node {node} takes up to {} ms", most.0)
             }
             Self::FullDisk(node) => write!(f, "the disk of node {node} is full"),
-            Self::MendDisk(node) => write!(f, "the disk of node {node} is repaired"),
+            Self::RepairDisk(node) => write!(f, "the disk of node {node} is repaired"),
             Self::Site(fault) => fault.fmt(f),
-            Self::Order(node) => write!(f, "node {node} is requested to force quorum"),
+            Self::ForceQuorum(node) => write!(f, "node {node} is requested to force quorum"),
         }
     }
 }

@@ -7,146 +7,158 @@ use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
 
-/// Faults in the order of their times, and when they are over.
+/// The fault schedule of one simulation run.
 #[derive(Clone, Debug)]
-pub struct Plan {
-    /// What happens when.
+pub struct FaultPlan {
+    /// The faults with their injection times, in time order.
     pub faults: Vec<(Millis, Fault)>,
-    /// From then on nothing goes wrong any more, and everybody has power.
-    pub calm_at: Millis,
+    /// The time after which no fault is active and every member has power.
+    pub faults_end_at: Millis,
 }
 
-/// When faults begin: half of the runs are disturbed while they form.
-const FIRST: (u64, u64) = (200, 4_000);
-/// For how long faults go on.
-const STORM: (u64, u64) = (4_000, 10_000);
-/// How many there are.
-const FAULTS: (u64, u64) = (3, 12);
-/// How long one lasts that has an end.
-const LASTS: (u64, u64) = (50, 2_500);
+/// The range of the time at which faults start. About half of the runs are disturbed during cluster formation.
+const FAULT_START_MS: (u64, u64) = (200, 4_000);
+/// The range of the length of the period in which faults are injected.
+const FAULT_PERIOD_MS: (u64, u64) = (4_000, 10_000);
+/// The range of the number of random faults per run.
+const FAULT_COUNT: (u64, u64) = (3, 12);
+/// The range of the duration of a temporary fault.
+const FAULT_DURATION_MS: (u64, u64) = (50, 2_500);
 
-/// Runs with a trap, in a thousand.
-const TRAPS: u64 = 300;
-/// Runs in which a leader that may go on alone is no longer heard, in a thousand.
-const TAILS: u64 = 150;
-/// Runs in which a member is stopped in order, in a thousand.
-const STOPS: u64 = 300;
-/// Runs in which a member loses its disk, in a thousand: where the others have everything that it had.
-const REPLACEMENTS: u64 = 150;
+/// Runs per thousand that include a targeted fault scenario.
+const SCENARIO_PERMILLE: u64 = 300;
+/// Runs per thousand in which a leader's replies are lost before it forces a quorum.
+const LOST_REPLIES_PERMILLE: u64 = 150;
+/// Runs per thousand in which a member shuts down cleanly.
+const STOP_PERMILLE: u64 = 300;
+/// Runs per thousand in which a member's disk is replaced. This happens only while the other members have all its data.
+const DISK_REPLACEMENT_PERMILLE: u64 = 150;
 
-/// Runs in which a member comes back with an older disk, in a thousand.
-const PUT_BACKS: u64 = 200;
-/// Of these, those in which another member is off when it comes back, in a thousand.
-const ALONE: u64 = 600;
+/// Runs per thousand in which a member's disk is restored from a backup.
+const DISK_RESTORE_PERMILLE: u64 = 200;
+/// Disk restores per thousand in which another member is down when the restored one restarts.
+const RESTORE_WITH_PEER_DOWN_PERMILLE: u64 = 600;
 
 const SPLIT: Fault = Fault::Site(SiteFault::Split);
-const MENDED: Fault = Fault::Network(NetworkFault::Mend);
+const NETWORK_REPAIR: Fault = Fault::Network(NetworkFault::Repair);
 
-/// Where a node may go on alone: faults, in a thousand, that last long enough for it to do so.
-const SURVIVORS: u64 = 550;
-/// For how long those last: a lack of quorum is an election for two seconds, and silence has its hold
-/// time.
-const LONG: (u64, u64) = (2_500, 7_000);
+/// In topologies that may force a quorum, the faults per thousand that last long enough to trigger it.
+const LONG_FAULT_PERMILLE: u64 = 550;
+/// The range of the duration of a long fault. A missing quorum counts as an election for two seconds, and the hold time
+/// must also expire.
+const LONG_FAULT_DURATION_MS: (u64, u64) = (2_500, 7_000);
 
-impl Plan {
-    /// Draws a plan, with traps and orderly faults beside those of chance.
-    pub fn draw(topology: Topology, random: Random) -> Self {
-        let (mut order, begun) = (random.fork(1), FIRST.0);
+impl FaultPlan {
+    /// Generates a plan of random faults plus targeted scenarios, clean stops and disk replacements or restores.
+    pub fn generate(topology: Topology, random: Random) -> Self {
+        let (mut extras, earliest) = (random.fork(1), FAULT_START_MS.0);
         let (mut disks, mut tails) = (random.fork(2), random.fork(3));
-        let mut plan = Self::draw_plain(topology, random);
-        let mut at = || Millis(order.between(begun, plan.calm_at.0));
-        let (stopped, replaced, trapped) = (at(), at(), at());
-        let node = order.pick(topology.members()).map(|(id, _)| id);
-        let down = Millis(order.between(LASTS.0, LASTS.1));
+        let mut plan = Self::generate_random_only(topology, random);
+        let mut at = || Millis(extras.between(earliest, plan.faults_end_at.0));
+        let (stopped, replaced, scenario_at) = (at(), at(), at());
+        let node = extras.pick(topology.members()).map(|(id, _)| id);
+        let down = Millis(extras.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
         if let Some(node) = node {
-            if order.happens(STOPS) {
+            if extras.happens(STOP_PERMILLE) {
                 plan.faults.push((stopped, Fault::Stop(node, down)));
             }
-            if order.happens(REPLACEMENTS) {
-                plan.faults.push((replaced, Fault::Replace(node, down)));
+            if extras.happens(DISK_REPLACEMENT_PERMILLE) {
+                plan.faults.push((replaced, Fault::ReplaceDisk(node, down)));
             }
         }
-        if order.happens(TRAPS)
-            && let Some((trap, until)) = scenario::draw(topology, trapped, &mut order)
+        if extras.happens(SCENARIO_PERMILLE)
+            && let Some((targeted, until)) =
+                scenario::random_scenario(topology, scenario_at, &mut extras)
         {
-            plan.calm_at = plan.calm_at.max(until);
-            plan.faults.push((trapped, trap));
+            plan.faults_end_at = plan.faults_end_at.max(until);
+            plan.faults.push((scenario_at, targeted));
         }
-        if tails.happens(TAILS)
-            && let Some((trap, until)) = scenario::draw_tail(topology, trapped, &mut tails)
+        if tails.happens(LOST_REPLIES_PERMILLE)
+            && let Some((targeted, until)) =
+                scenario::lost_replies_scenario(topology, scenario_at, &mut tails)
         {
-            plan.calm_at = plan.calm_at.max(until);
-            plan.faults.push((trapped, trap));
+            plan.faults_end_at = plan.faults_end_at.max(until);
+            plan.faults.push((scenario_at, targeted));
         }
-        if disks.happens(PUT_BACKS) {
-            let end = plan.calm_at;
-            plan.faults.extend(put_back(topology, end, &mut disks));
+        if disks.happens(DISK_RESTORE_PERMILLE) {
+            let end = plan.faults_end_at;
+            plan.faults
+                .extend(backup_and_restore(topology, end, &mut disks));
         }
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
     }
 
-    /// Draws a plan of faults that come by chance, each for itself.
-    pub fn draw_plain(topology: Topology, mut random: Random) -> Self {
-        let begin = random.between(FIRST.0, FIRST.1);
-        let end = begin + random.between(STORM.0, STORM.1);
+    /// Generates a plan of independent random faults only.
+    pub fn generate_random_only(topology: Topology, mut random: Random) -> Self {
+        let begin = random.between(FAULT_START_MS.0, FAULT_START_MS.1);
+        let end = begin + random.between(FAULT_PERIOD_MS.0, FAULT_PERIOD_MS.1);
         let mut faults = Vec::new();
-        for _ in 0..random.between(FAULTS.0, FAULTS.1) {
+        for _ in 0..random.between(FAULT_COUNT.0, FAULT_COUNT.1) {
             let at = Millis(random.between(begin, end));
-            let lasts = Millis(random.between(LASTS.0, LASTS.1));
-            let (fault, lasts) = if topology.survives() && random.happens(SURVIVORS) {
-                let long = Millis(random.between(LONG.0, LONG.1));
-                (draw_long(topology, &mut random, long), long)
-            } else {
-                (draw(topology, &mut random, lasts), lasts)
-            };
+            let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+            let (fault, lasts) =
+                if topology.can_force_quorum() && random.happens(LONG_FAULT_PERMILLE) {
+                    let long =
+                        Millis(random.between(LONG_FAULT_DURATION_MS.0, LONG_FAULT_DURATION_MS.1));
+                    (random_long_fault(topology, &mut random, long), long)
+                } else {
+                    (random_fault(topology, &mut random, lasts), lasts)
+                };
             let mended = match &fault {
-                Fault::Network(fault) if *fault != NetworkFault::Mend => Some(MENDED),
-                Fault::SlowDisk(node, _) | Fault::FullDisk(node) => Some(Fault::MendDisk(*node)),
-                Fault::Site(SiteFault::Split | SiteFault::CutLan | SiteFault::Offside(_)) => {
-                    Some(Fault::Site(SiteFault::Mend))
-                }
+                Fault::Network(fault) if *fault != NetworkFault::Repair => Some(NETWORK_REPAIR),
+                Fault::SlowDisk(node, _) | Fault::FullDisk(node) => Some(Fault::RepairDisk(*node)),
+                Fault::Site(
+                    SiteFault::Split | SiteFault::CutLan | SiteFault::TieBreakersUnreachable(_),
+                ) => Some(Fault::Site(SiteFault::Repair)),
                 Fault::Network(_)
                 | Fault::Crash(..)
                 | Fault::CrashUnsynced(..)
                 | Fault::Stop(..)
-                | Fault::Replace(..)
-                | Fault::Copy(_)
-                | Fault::PutBack { .. }
+                | Fault::ReplaceDisk(..)
+                | Fault::BackUpDisk(_)
+                | Fault::RestoreDisk { .. }
                 | Fault::LoseVote { .. }
                 | Fault::LoseEntries { .. }
-                | Fault::LoseAnswers { .. }
+                | Fault::LoseReplies { .. }
                 | Fault::PowerCut(_)
                 | Fault::Stall(..)
-                | Fault::Jump(..)
-                | Fault::MendDisk(_)
-                | Fault::Site(SiteFault::Mend)
-                | Fault::Order(_) => None,
+                | Fault::ClockJump(..)
+                | Fault::RepairDisk(_)
+                | Fault::Site(SiteFault::Repair)
+                | Fault::ForceQuorum(_) => None,
             };
             if fault == SPLIT {
-                faults.push((at + lasts, MENDED));
+                faults.push((at + lasts, NETWORK_REPAIR));
             }
             faults.push((at, fault));
             faults.extend(mended.map(|mended| (at + lasts, mended)));
         }
         faults.sort_by_key(|(at, _)| *at);
-        let longest = if topology.survives() { LONG.1 } else { LASTS.1 };
-        let calm_at = Millis(end + longest);
-        Self { faults, calm_at }
+        let longest = if topology.can_force_quorum() {
+            LONG_FAULT_DURATION_MS.1
+        } else {
+            FAULT_DURATION_MS.1
+        };
+        let faults_end_at = Millis(end + longest);
+        Self {
+            faults,
+            faults_end_at,
+        }
     }
 }
 
-fn draw(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
+fn random_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
     let nodes: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = two(&nodes, random);
+    let (node, other) = pick_two(&nodes, random);
     match random.below(20) {
         0 => Fault::Network(NetworkFault::Isolate(node)),
-        1 | 2 => Fault::Network(NetworkFault::Part(node, other)),
-        3 => Fault::Network(NetworkFault::Deafen {
+        1 | 2 => Fault::Network(NetworkFault::Partition(node, other)),
+        3 => Fault::Network(NetworkFault::BlockOneWay {
             from: node,
             to: other,
         }),
-        4 => Fault::Network(NetworkFault::PartAll),
+        4 => Fault::Network(NetworkFault::PartitionAll),
         5 => Fault::Network(NetworkFault::Lose(random.between(10, 400))),
         6 => Fault::Network(NetworkFault::LoseOneWay {
             from: node,
@@ -164,44 +176,55 @@ fn draw(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
                 .collect(),
         ),
         15 => Fault::Stall(node, lasts),
-        16 => Fault::Jump(node, lasts),
+        16 => Fault::ClockJump(node, lasts),
         17 | 18 => Fault::SlowDisk(node, Millis(random.between(20, 600))),
         _ => Fault::FullDisk(node),
     }
 }
 
-/// A member comes back with a disk of a while ago, before `end`.
-fn put_back(topology: Topology, end: Millis, random: &mut Random) -> [(Millis, Fault); 2] {
+/// Generates a disk backup and a later restore of one member, both before `end`.
+fn backup_and_restore(
+    topology: Topology,
+    end: Millis,
+    random: &mut Random,
+) -> [(Millis, Fault); 2] {
     let members: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = two(&members, random);
-    let copied_at = random.between(FIRST.0, end.0);
+    let (node, other) = pick_two(&members, random);
+    let copied_at = random.between(FAULT_START_MS.0, end.0);
     let put_back_at = random.between(copied_at, end.0);
-    let down = Millis(random.between(LASTS.0, LASTS.1));
-    let lasts = Millis(random.between(LASTS.0, LASTS.1));
-    // A disk of a time when its node decided alone is noticed by the other node alone.
-    let is_alone = !topology.decides_alone() && random.happens(ALONE);
-    let then = is_alone.then_some((other, lasts));
+    let down = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+    let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+    // Only the peer node can detect a restored disk from a time when its node was the only voter.
+    let is_alone = !topology.can_commit_alone() && random.happens(RESTORE_WITH_PEER_DOWN_PERMILLE);
+    let other_outage = is_alone.then_some((other, lasts));
     [
-        (Millis(copied_at), Fault::Copy(node)),
-        (Millis(put_back_at), Fault::PutBack { node, down, then }),
+        (Millis(copied_at), Fault::BackUpDisk(node)),
+        (
+            Millis(put_back_at),
+            Fault::RestoreDisk {
+                node,
+                down,
+                other_outage,
+            },
+        ),
     ]
 }
 
-/// Something after which a node may go on alone.
-fn draw_long(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
+/// Generates a fault that may lead a node to force a quorum.
+fn random_long_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault {
     let nodes: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
-    let (node, other) = two(&nodes, random);
+    let (node, other) = pick_two(&nodes, random);
     match random.below(10) {
         0..=3 => SPLIT,
         4..=6 => Fault::Crash(node, lasts),
         7 => Fault::Site(SiteFault::CutLan),
-        8 => Fault::Site(SiteFault::Offside(other)),
-        _ => Fault::Order(node),
+        8 => Fault::Site(SiteFault::TieBreakersUnreachable(other)),
+        _ => Fault::ForceQuorum(node),
     }
 }
 
-/// Two different members.
-fn two(nodes: &[NodeId], random: &mut Random) -> (NodeId, NodeId) {
+/// Picks two different members at random.
+fn pick_two(nodes: &[NodeId], random: &mut Random) -> (NodeId, NodeId) {
     let one = random.pick(nodes).unwrap_or(NodeId(1));
     let others: Vec<NodeId> = nodes.iter().copied().filter(|node| *node != one).collect();
     (one, random.pick(&others).unwrap_or(one))
@@ -212,40 +235,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_tempted_to_go_on_alone_where_nobody_may() {
-        let tempted = |topology| {
+    fn site_splits_are_planned_only_where_quorum_can_be_forced() {
+        let has_split = |topology| {
             (0..50).any(|seed| {
-                let plan = Plan::draw(topology, Random::new(seed));
+                let plan = FaultPlan::generate(topology, Random::new(seed));
                 plan.faults.iter().any(|(_, fault)| *fault == SPLIT)
             })
         };
-        assert!(tempted(Topology::PairSurvivor));
-        assert!(!tempted(Topology::Pair) && !tempted(Topology::PairWitness));
+        assert!(has_split(Topology::PairSurvivor));
+        assert!(!has_split(Topology::Pair) && !has_split(Topology::PairWitness));
     }
 
     #[test]
-    fn older_disks_come_back_unnoticed_only_where_nobody_decides_alone() {
+    fn restore_with_peer_down_is_planned_only_where_no_node_commits_alone() {
         let comes_back = |topology, unnoticed: bool| {
             (0..50).any(|seed| {
-                let plan = Plan::draw(topology, Random::new(seed));
+                let plan = FaultPlan::generate(topology, Random::new(seed));
                 let mut faults = plan.faults.iter();
                 faults.any(|(_, fault)| {
-                    matches!(fault, Fault::PutBack { then, .. } if then.is_some() == unnoticed)
+                    matches!(fault, Fault::RestoreDisk { other_outage, .. } if other_outage.is_some() == unnoticed)
                 })
             })
         };
         for topology in Topology::ALL {
             assert!(comes_back(topology, false));
-            assert_eq!(comes_back(topology, true), !topology.decides_alone());
+            assert_eq!(comes_back(topology, true), !topology.can_commit_alone());
         }
     }
 
     #[test]
-    fn a_seed_gives_one_plan_and_another_seed_another() {
-        let plan = |seed| Plan::draw(Topology::PairWitness, Random::new(seed));
+    fn fault_plan_is_determined_by_its_seed() {
+        let plan = |seed| FaultPlan::generate(Topology::PairWitness, Random::new(seed));
         assert_eq!(plan(7).faults, plan(7).faults);
         assert_ne!(plan(7).faults, plan(8).faults);
         let last = plan(7).faults.last().map(|(at, _)| *at);
-        assert!(last.is_some_and(|last| last <= plan(7).calm_at));
+        assert!(last.is_some_and(|last| last <= plan(7).faults_end_at));
     }
 }

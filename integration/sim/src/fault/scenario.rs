@@ -8,47 +8,59 @@ use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
 
-/// For the other node to be elected when the leader is gone.
-pub(crate) const ELECTION: Millis = Millis(2_500);
-/// For a leader to agree on something that another one will not have.
-pub(crate) const REIGN: Millis = Millis(3_500);
-/// For a leader to meet its trap.
-const AMBUSH: Millis = Millis(1_200);
-/// A disk that takes so long leaves time to crash.
-const SLOW: (u64, u64) = (250, 900);
-/// For how long a leader is not heard before the others look for another one.
-const DEAF: (u64, u64) = (60, 500);
+/// Time allowed for the other node to be elected after the leader is cut off.
+pub(crate) const ELECTION_TIME: Millis = Millis(2_500);
+/// Time allowed for a leader to commit entries that another member will lack.
+pub(crate) const LEADERSHIP_TIME: Millis = Millis(3_500);
+/// How long a scenario waits for the leader to reach its trigger condition.
+const TRIGGER_TIMEOUT: Millis = Millis(1_200);
+/// A range of sync latencies long enough to crash a member before the sync completes.
+const SLOW_SYNC_MS: (u64, u64) = (250, 900);
+/// The range of the time for which a leader's messages are dropped, too short for the others to elect a new leader.
+const REPLY_LOSS_MS: (u64, u64) = (60, 500);
 
-/// A trap, and until when it may last if it is laid at `at`. There is something to try where a witness is: else nobody goes
-/// on without the other node.
-pub(super) fn draw(topology: Topology, at: Millis, random: &mut Random) -> Option<(Fault, Millis)> {
+/// Generates a scenario that starts at `at`, and returns it with its latest end. Returns `None` without a witness,
+/// where no node commits without its peer.
+pub(super) fn random_scenario(
+    topology: Topology,
+    at: Millis,
+    random: &mut Random,
+) -> Option<(Fault, Millis)> {
     let down = Millis(random.between(20, 150));
     let mut members = topology.members().iter();
     members.find(|(_, kind)| *kind == MemberKind::Witness)?;
     Some(if random.happens(500) {
-        let disk = Millis(random.between(SLOW.0, SLOW.1));
-        (Fault::LoseVote { disk, down }, at + ELECTION + REIGN)
+        let max_sync_latency = Millis(random.between(SLOW_SYNC_MS.0, SLOW_SYNC_MS.1));
+        (
+            Fault::LoseVote {
+                max_sync_latency,
+                down,
+            },
+            at + ELECTION_TIME + LEADERSHIP_TIME,
+        )
     } else {
         let after = Millis(random.between(60, 200));
         (Fault::LoseEntries { after, down }, at)
     })
 }
 
-/// A trap for what a leader has that nobody heard of, and until when it lasts: where it may go on alone beside the others.
-pub(super) fn draw_tail(
+/// Generates the scenario of a leader with unreplicated entries, and its latest end. Applies only with a witness, in
+/// topologies that may force a quorum.
+pub(super) fn lost_replies_scenario(
     topology: Topology,
     at: Millis,
     random: &mut Random,
 ) -> Option<(Fault, Millis)> {
-    let deaf = Millis(random.between(DEAF.0, DEAF.1));
+    let one_way_for = Millis(random.between(REPLY_LOSS_MS.0, REPLY_LOSS_MS.1));
     let has_witness = topology.members().len() > 2;
-    let until = at + deaf + ELECTION + REIGN;
-    (topology.survives() && has_witness).then_some((Fault::LoseAnswers { deaf }, until))
+    let until = at + one_way_for + ELECTION_TIME + LEADERSHIP_TIME;
+    (topology.can_force_quorum() && has_witness)
+        .then_some((Fault::LoseReplies { one_way_for }, until))
 }
 
-/// Until when a trap of a leader is laid.
-pub(crate) fn laid_until(now: Millis) -> Millis {
-    now + AMBUSH
+/// The time at which a scenario armed at `now` stops waiting for its trigger.
+pub(crate) fn trigger_deadline(now: Millis) -> Millis {
+    now + TRIGGER_TIMEOUT
 }
 
 #[cfg(test)]
@@ -56,9 +68,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traps_are_laid_where_a_witness_is() {
+    fn scenarios_are_generated_only_with_a_witness() {
         let drawn = |topology| {
-            let drawn = |seed| draw(topology, Millis(100), &mut Random::new(seed));
+            let drawn = |seed| random_scenario(topology, Millis(100), &mut Random::new(seed));
             (0..50).filter_map(drawn).collect::<Vec<_>>()
         };
         let with_witness = drawn(Topology::PairWitness);
@@ -67,7 +79,7 @@ mod tests {
         assert!(has(|fault| matches!(fault, Fault::LoseEntries { .. })));
         assert!(drawn(Topology::Pair).is_empty());
         for topology in Topology::ALL {
-            let tail = draw_tail(topology, Millis(100), &mut Random::new(1));
+            let tail = lost_replies_scenario(topology, Millis(100), &mut Random::new(1));
             assert_eq!(tail.is_some(), topology == Topology::WitnessSurvivor);
         }
     }

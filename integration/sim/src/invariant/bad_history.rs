@@ -1,14 +1,14 @@
 //! Tests that each invariant rejects a history constructed to violate it.
 
+mod cluster_generations;
 mod commits;
 mod final_state;
-mod lineages;
 mod owners;
 
-use raft::seam::{Content, Place};
+use raft::test_support::{AppliedContent, LogLocation};
 use raft::{GroupName, MemberKind};
 use raft_state::{
-    ControlCommand, ControlLineage, ControlOutcome, ControlState, Incarnation, Versioned,
+    ClusterGeneration, ControlCommand, ControlOutcome, ControlState, Incarnation, Versioned,
 };
 use types::{Epoch, Name, NodeId, Revision};
 
@@ -17,8 +17,8 @@ use super::*;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const W: NodeId = NodeId(3);
-/// The first lineage, founded by node 1.
-const LINEAGE: u64 = 0x101;
+/// The wire form of the first cluster generation, bootstrapped by node 1.
+const FIRST_CLUSTER_GENERATION: u64 = 0x101;
 
 fn set(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
@@ -46,16 +46,16 @@ fn state(commands: &[ControlCommand]) -> ControlState {
     state
 }
 
-const fn place(group: GroupName, index: u64) -> Place {
-    Place {
+const fn log_position(group: GroupName, index: u64) -> LogLocation {
+    LogLocation {
         group,
-        generation: LINEAGE,
+        generation: FIRST_CLUSTER_GENERATION,
         index,
         term: 1,
     }
 }
 
-/// What the invariant `name` says last of these observations; all before are fine with it.
+/// The result of the invariant `name` for the last observation. Asserts that it accepts all earlier ones.
 fn verdict(name: &str, observations: &[Observation<'_>]) -> Result<(), String> {
     let mut invariant = all(Topology::PairWitness)
         .into_iter()
@@ -63,15 +63,15 @@ fn verdict(name: &str, observations: &[Observation<'_>]) -> Result<(), String> {
         .unwrap();
     let (last, before) = observations.split_last().unwrap();
     for observation in before {
-        assert_eq!(invariant.see(observation), Ok(()));
+        assert_eq!(invariant.observe(observation), Ok(()));
     }
-    invariant.see(last)
+    invariant.observe(last)
 }
 
 fn applied<'a>(
     member: NodeId,
     index: u64,
-    content: &'a Content,
+    content: &'a AppliedContent,
     state: &'a ControlState,
 ) -> Observation<'a> {
     let kind = if member == W {
@@ -81,11 +81,11 @@ fn applied<'a>(
     };
     Observation::Applied {
         member,
-        life: 1,
+        incarnation: 1,
         kind,
-        place: place(GroupName::Control, index),
+        position: log_position(GroupName::Control, index),
         content,
-        state: Applied::Control(state),
+        state: AppliedState::Control(state),
     }
 }
 
@@ -98,15 +98,15 @@ fn request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Request {
     }
 }
 
-fn told<'a>(request: &'a Request, told: &'a RequestOutcome, at: u64) -> Observation<'a> {
-    Observation::Told {
+fn replied<'a>(request: &'a Request, outcome: &'a RequestOutcome, at: u64) -> Observation<'a> {
+    Observation::Replied {
         request,
-        told,
+        outcome,
         at: Millis(at),
     }
 }
 
-fn made(revision: u64) -> RequestOutcome {
+fn committed(revision: u64) -> RequestOutcome {
     RequestOutcome::Outcome(ControlOutcome::ConfigSet {
         revision: Revision(revision),
     })
@@ -119,21 +119,21 @@ fn stale(current: u64) -> RequestOutcome {
     })
 }
 
-fn lineage(wire: u64) -> LineageView {
-    LineageView {
-        lineage: ControlLineage::from_wire(wire),
-        ..LineageView::default()
+fn generation_view(wire: u64) -> ClusterGenerationStatus {
+    ClusterGenerationStatus {
+        cluster_generation: ClusterGeneration::from_wire(wire),
+        ..ClusterGenerationStatus::default()
     }
 }
 
-fn end(node: NodeId, control: &ControlState) -> Final {
-    Final {
+fn final_state(node: NodeId, control: &ControlState) -> FinalMember {
+    FinalMember {
         id: node,
-        life: 1,
+        incarnation: 1,
         kind: MemberKind::Node,
-        lineage: lineage(LINEAGE),
+        cluster_generation: generation_view(FIRST_CLUSTER_GENERATION),
         control: control.clone(),
-        aside: Vec::new(),
+        quarantined: Vec::new(),
         state: ClusterState::default(),
         leaders: [Some(A), Some(A)],
         disk_has_secret: false,
@@ -141,18 +141,20 @@ fn end(node: NodeId, control: &ControlState) -> Final {
 }
 
 fn applied_in(wire: u64, member: NodeId, state: &ControlState) -> Observation<'_> {
-    let Observation::Applied { place, .. } = applied(member, 5, &Content::Snapshot, state) else {
+    let Observation::Applied { position, .. } =
+        applied(member, 5, &AppliedContent::Snapshot, state)
+    else {
         unreachable!("made above");
     };
     Observation::Applied {
         member,
-        life: 1,
+        incarnation: 1,
         kind: MemberKind::Node,
-        place: Place {
+        position: LogLocation {
             generation: wire,
-            ..place
+            ..position
         },
-        content: &Content::Snapshot,
-        state: Applied::Control(state),
+        content: &AppliedContent::Snapshot,
+        state: AppliedState::Control(state),
     }
 }

@@ -1,12 +1,12 @@
 //! Invariant: after the faults end, both nodes have the same state and each group has a leader.
 
-use super::{Final, Invariant, Observation};
+use super::{FinalMember, Invariant, Observation};
 
-/// Nothing to remember.
+/// Checks that the nodes' final states are equal and that both Raft groups have a leader.
 #[derive(Debug, Default)]
 pub(super) struct Convergence;
 
-fn differ(one: &Final, other: &Final) -> Option<&'static str> {
+fn first_difference(one: &FinalMember, other: &FinalMember) -> Option<&'static str> {
     if one.control.checksum() != other.control.checksum() {
         return Some("the control state");
     }
@@ -21,7 +21,7 @@ impl Invariant for Convergence {
         "equal_in_the_end"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         let Some(end) = observation.end() else {
             return Ok(());
         };
@@ -33,7 +33,7 @@ impl Invariant for Convergence {
             return Err("a group has no leader".to_owned());
         }
         for node in nodes {
-            if let Some(what) = differ(first, node) {
+            if let Some(what) = first_difference(first, node) {
                 return Err(format!(
                     "{what} of nodes {} and {} differs",
                     first.id, node.id

@@ -1,41 +1,45 @@
 //! Invariant: every node eventually records every forced quorum.
 //!
-//! This includes those of a lineage that lost, because the operator's request may have been a
-//! mistake.
+//! This includes those of a superseded cluster generation, because the operator's request may have been a mistake.
 
 use std::collections::BTreeSet;
 
 use raft::MemberKind;
-use raft_state::{ControlLineage, ControlState};
+use raft_state::{ClusterGeneration, ControlState};
 
-use super::{Applied, End, Invariant, Observation};
+use super::{AppliedState, FinalCluster, Invariant, Observation};
 
-/// The foundations that anybody has seen.
+/// Checks that every node finally records each forced quorum that any node has applied.
 #[derive(Debug, Default)]
 pub(super) struct ForcedQuorumsRecorded {
-    seen: BTreeSet<ControlLineage>,
+    seen: BTreeSet<ClusterGeneration>,
 }
 
-fn known(state: &ControlState) -> impl Iterator<Item = ControlLineage> + '_ {
-    let survivals = state.survivals().iter().chain(state.given_way().iter());
-    survivals.map(|survival| survival.lineage)
+fn recorded_generations(state: &ControlState) -> impl Iterator<Item = ClusterGeneration> + '_ {
+    let forced_quorums = state
+        .forced_quorums()
+        .iter()
+        .chain(state.superseded_forced_quorums().iter());
+    forced_quorums.map(|forced_quorum| forced_quorum.cluster_generation)
 }
 
 impl ForcedQuorumsRecorded {
-    fn ended(&self, end: &End) -> Result<(), String> {
-        // Where there is no room for configurations, what comes behind them waits, too.
-        if end.nodes().any(|node| !node.aside.is_empty()) {
+    fn check_final_state(&self, end: &FinalCluster) -> Result<(), String> {
+        // While quarantined configurations wait for capacity, the records queued behind them wait too.
+        if end.nodes().any(|node| !node.quarantined.is_empty()) {
             return Ok(());
         }
-        // A machine that was removed writes down what only it knew.
-        let is_here = |founder| end.nodes().any(|node| node.id == founder);
+        // A removed member's forced quorums may be recorded only on that member.
+        let is_here = |bootstrap_node| end.nodes().any(|node| node.id == bootstrap_node);
         for node in end.nodes() {
-            let known: BTreeSet<_> = known(&node.control).collect();
+            let known: BTreeSet<_> = recorded_generations(&node.control).collect();
             let mut unknown = self.seen.difference(&known);
-            if let Some(lineage) = unknown.find(|lineage| is_here(lineage.founder)) {
+            if let Some(cluster_generation) =
+                unknown.find(|cluster_generation| is_here(cluster_generation.bootstrap_node))
+            {
                 return Err(format!(
-                    "node {} does not know that node {} forced quorum in {lineage}",
-                    node.id, lineage.founder
+                    "node {} does not know that node {} forced quorum in {cluster_generation}",
+                    node.id, cluster_generation.bootstrap_node
                 ));
             }
         }
@@ -48,22 +52,22 @@ impl Invariant for ForcedQuorumsRecorded {
         "known_survivals"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 kind: MemberKind::Node,
-                state: Applied::Control(state),
+                state: AppliedState::Control(state),
                 ..
             } => {
-                self.seen.extend(known(state));
+                self.seen.extend(recorded_generations(state));
                 Ok(())
             }
-            Observation::Ended(end) => self.ended(end),
+            Observation::Ended(end) => self.check_final_state(end),
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
         }
     }

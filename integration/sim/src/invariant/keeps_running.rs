@@ -2,7 +2,7 @@
 
 use super::{Invariant, Observation};
 
-/// Nothing to remember.
+/// Checks that no Raft group stops on a running member.
 #[derive(Debug, Default)]
 pub(super) struct KeepsRunning;
 
@@ -11,16 +11,16 @@ impl Invariant for KeepsRunning {
         "keeps_running"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Stopped { member, reason } => {
                 Err(format!("a group ended on member {member}: {reason}"))
             }
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Ended(_) => Ok(()),
         }
     }

@@ -12,35 +12,35 @@ use super::{Invariant, Observation};
 use crate::clock::Millis;
 use crate::workload::{RequestId, RequestOutcome};
 
-/// One operation whose effect is known.
+/// A commit whose outcome is known, with its request and reply times.
 #[derive(Clone, Copy, Debug)]
 struct Operation {
     request: RequestId,
-    asked: Millis,
-    answered: Millis,
+    requested_at: Millis,
+    replied_at: Millis,
 }
 
-/// All operations, by the revision that they made or met.
+/// Checks linearizability. Holds each commit under the revision that it created or conflicted with.
 #[derive(Debug, Default)]
 pub(super) struct Linearizable {
-    made: BTreeMap<u64, Operation>,
-    met: BTreeMap<u64, Vec<Operation>>,
+    created: BTreeMap<u64, Operation>,
+    conflicted: BTreeMap<u64, Vec<Operation>>,
 }
 
 impl Linearizable {
-    /// Finds a moment for each operation.
-    fn explain(&self) -> Result<(), String> {
-        let last = self.made.keys().chain(self.met.keys()).max();
+    /// Assigns each operation a linearization point, or fails if there is none.
+    fn check_order(&self) -> Result<(), String> {
+        let last = self.created.keys().chain(self.conflicted.keys()).max();
         let mut now = Millis(0);
         for revision in 0..=last.copied().unwrap_or_default() {
-            // A revision that nobody was told about was made at any moment.
-            now = match self.made.get(&revision) {
-                Some(operation) => moment(now, *operation)?,
+            // A revision that no client was informed of may have been created at any time.
+            now = match self.created.get(&revision) {
+                Some(operation) => linearization_point(now, *operation)?,
                 None => now,
             };
             let mut latest = now;
-            for operation in self.met.get(&revision).into_iter().flatten() {
-                latest = latest.max(moment(now, *operation)?);
+            for operation in self.conflicted.get(&revision).into_iter().flatten() {
+                latest = latest.max(linearization_point(now, *operation)?);
             }
             now = latest;
         }
@@ -48,14 +48,14 @@ impl Linearizable {
     }
 }
 
-fn moment(earliest: Millis, operation: Operation) -> Result<Millis, String> {
-    let moment = earliest.max(operation.asked);
-    if moment <= operation.answered {
+fn linearization_point(earliest: Millis, operation: Operation) -> Result<Millis, String> {
+    let moment = earliest.max(operation.requested_at);
+    if moment <= operation.replied_at {
         return Ok(moment);
     }
     Err(format!(
         "request {} was answered at {}, and its effect is later than {earliest}",
-        operation.request, operation.answered
+        operation.request, operation.replied_at
     ))
 }
 
@@ -64,14 +64,18 @@ impl Invariant for Linearizable {
         "linearizable"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         let (request, told, at) = match observation {
-            Observation::Told { request, told, at } => (request, told, at),
-            Observation::Ended(_) => return self.explain(),
+            Observation::Replied {
+                request,
+                outcome: told,
+                at,
+            } => (request, told, at),
+            Observation::Ended(_) => return self.check_order(),
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => return Ok(()),
         };
         let (ControlCommand::SetConfig { base, .. }, RequestOutcome::Outcome(outcome)) =
@@ -81,8 +85,8 @@ impl Invariant for Linearizable {
         };
         let operation = Operation {
             request: request.id,
-            asked: request.at,
-            answered: *at,
+            requested_at: request.at,
+            replied_at: *at,
         };
         if let ControlOutcome::ConfigSet { revision } = outcome {
             if revision.0 != base.0 + 1 {
@@ -91,7 +95,7 @@ impl Invariant for Linearizable {
                     request.id
                 ));
             }
-            if let Some(other) = self.made.insert(revision.0, operation) {
+            if let Some(other) = self.created.insert(revision.0, operation) {
                 let (one, other) = (other.request, request.id);
                 return Err(format!("requests {one} and {other} both made {revision}"));
             }
@@ -103,7 +107,10 @@ impl Invariant for Linearizable {
                     request.id
                 ));
             }
-            self.met.entry(current.0).or_default().push(operation);
+            self.conflicted
+                .entry(current.0)
+                .or_default()
+                .push(operation);
         }
         Ok(())
     }

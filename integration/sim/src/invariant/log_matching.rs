@@ -2,49 +2,49 @@
 
 use std::collections::BTreeMap;
 
-use raft::seam::{Content, Place};
+use raft::test_support::{AppliedContent, LogLocation};
 use raft::{GroupName, MemberKind};
 use raft_state::Checksum;
 
-use super::{Applied, Invariant, Observation};
+use super::{AppliedState, Invariant, Observation};
 
-/// What is known of one place.
+/// The term, entry and resulting state observed at one log position.
 #[derive(Debug)]
-struct Known {
+struct ObservedEntry {
     term: u64,
-    /// A number for what was applied; a witness has less than the others, a snapshot hides it.
+    /// A hash of the applied entry. `None` for a snapshot, and for a command on the witness, which has no payload.
     content: Option<u64>,
-    /// Of a node's state.
+    /// The checksum of a node's state after the entry.
     checksum: Option<Checksum>,
 }
 
-/// Everything that anybody has applied.
+/// Checks that all members apply the same entry and reach the same state at each log position.
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
-    known: BTreeMap<(GroupName, u64, u64), Known>,
+    known: BTreeMap<(GroupName, u64, u64), ObservedEntry>,
 }
 
-fn number(content: &Content, kind: MemberKind) -> Option<u64> {
+fn content_hash(content: &AppliedContent, kind: MemberKind) -> Option<u64> {
     match (content, kind) {
-        (Content::Consensus, MemberKind::Node | MemberKind::Witness) => Some(0),
-        (Content::Command(bytes), MemberKind::Node) => {
+        (AppliedContent::Consensus, MemberKind::Node | MemberKind::Witness) => Some(0),
+        (AppliedContent::Command(bytes), MemberKind::Node) => {
             let fold =
                 |sum: u64, byte: &u8| (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
             Some(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold))
         }
-        (Content::Command(_), MemberKind::Witness)
-        | (Content::Snapshot, MemberKind::Node | MemberKind::Witness) => None,
+        (AppliedContent::Command(_), MemberKind::Witness)
+        | (AppliedContent::Snapshot, MemberKind::Node | MemberKind::Witness) => None,
     }
 }
 
 impl LogMatching {
-    fn compare(&mut self, place: Place, new: Known) -> Result<(), String> {
-        let key = (place.group, place.generation, place.index);
+    fn compare(&mut self, position: LogLocation, new: ObservedEntry) -> Result<(), String> {
+        let key = (position.group, position.generation, position.index);
         let Some(known) = self.known.get_mut(&key) else {
             self.known.insert(key, new);
             return Ok(());
         };
-        let differ = |what: &str| Err(format!("{what} differs at {place:?}"));
+        let differ = |what: &str| Err(format!("{what} differs at {position:?}"));
         if known.term != new.term {
             return differ("the term");
         }
@@ -65,31 +65,33 @@ impl Invariant for LogMatching {
         "log_matching"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 kind,
-                place,
+                position,
                 content,
                 state,
                 ..
             } => {
                 let checksum = match (kind, state) {
-                    (MemberKind::Node, Applied::Control(state)) => Some(state.checksum()),
-                    (MemberKind::Node, Applied::State(sessions)) => Some(sessions.checksum),
-                    (MemberKind::Witness, Applied::Control(_) | Applied::State(_)) => None,
+                    (MemberKind::Node, AppliedState::Control(state)) => Some(state.checksum()),
+                    (MemberKind::Node, AppliedState::State(sessions)) => Some(sessions.checksum),
+                    (MemberKind::Witness, AppliedState::Control(_) | AppliedState::State(_)) => {
+                        None
+                    }
                 };
-                let new = Known {
-                    term: place.term,
-                    content: number(content, *kind),
+                let new = ObservedEntry {
+                    term: position.term,
+                    content: content_hash(content, *kind),
                     checksum,
                 };
-                self.compare(*place, new)
+                self.compare(*position, new)
             }
-            Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. }
             | Observation::Ended(_) => Ok(()),
         }

@@ -13,103 +13,103 @@ mod no_lost_session;
 mod no_port_twice;
 mod no_session_rollback;
 mod no_witness_payload;
-mod one_generation;
-mod one_lineage;
+mod one_cluster_generation;
 mod one_owner;
+mod one_state_generation;
 mod rejections_are_final;
 
-use raft::seam::{Content, Place};
-use raft::{LineageView, MemberKind};
+use raft::test_support::{AppliedContent, LogLocation};
+use raft::{ClusterGenerationStatus, MemberKind};
 use raft_state::{Checksum, ClusterState, ConfigRecord, ControlState};
 use types::NodeId;
 
 use crate::clock::Millis;
 use crate::topology::Topology;
-use crate::workload::{Opened, Request, RequestOutcome};
+use crate::workload::{OpenedSession, Request, RequestOutcome};
 
-/// Something that an onlooker sees.
+/// An event of a simulation run that the invariants check.
 #[derive(Clone, Copy, Debug)]
 pub enum Observation<'a> {
-    /// A member has applied something.
+    /// A member applied a log entry or snapshot.
     Applied {
-        /// Who.
+        /// The member's ID.
         member: NodeId,
-        /// In which of its lives.
-        life: u32,
-        /// What for.
+        /// The member's incarnation.
+        incarnation: u32,
+        /// Whether the member is a node or a witness.
         kind: MemberKind,
-        /// Where in the log.
-        place: Place,
-        /// What.
-        content: &'a Content,
-        /// And has this now.
-        state: Applied<'a>,
+        /// The log position that was applied.
+        position: LogLocation,
+        /// The entry or snapshot that was applied.
+        content: &'a AppliedContent,
+        /// The member's state afterwards.
+        state: AppliedState<'a>,
     },
-    /// A node asks for something.
-    Asked(&'a Request),
-    /// A node is told what became of it.
-    Told {
-        /// What was asked.
+    /// A node submitted a request.
+    Requested(&'a Request),
+    /// A node received the outcome of its request.
+    Replied {
+        /// The original request.
         request: &'a Request,
-        /// The answer.
-        told: &'a RequestOutcome,
-        /// When.
+        /// The outcome that the node received.
+        outcome: &'a RequestOutcome,
+        /// When the outcome was received.
         at: Millis,
     },
-    /// Something is carried to a member.
-    Carried {
-        /// What the member is for.
+    /// The network carried a message to a member.
+    MessageSent {
+        /// Whether the destination is a node or a witness.
         to: MemberKind,
-        /// The message.
+        /// The encoded message.
         bytes: &'a [u8],
     },
-    /// A member has an older disk from now on.
-    Aged(NodeId),
-    /// A group has ended at a member that has power.
+    /// A member's disk was replaced by an older one.
+    DiskRestored(NodeId),
+    /// A Raft group stopped on a member that has power.
     Stopped {
-        /// Where.
+        /// The member on which the group stopped.
         member: NodeId,
-        /// What it says.
+        /// The reported reason.
         reason: &'a str,
     },
-    /// All is calm, and everything has had its time.
-    Ended(&'a End),
+    /// The run ended, after all faults were repaired and the cluster had time to converge.
+    Ended(&'a FinalCluster),
 }
 
 impl<'a> Observation<'a> {
-    /// How everything is in the end, for those who look at nothing else.
-    const fn end(&self) -> Option<&'a End> {
+    /// The final cluster state, if this observation is the end of the run.
+    const fn end(&self) -> Option<&'a FinalCluster> {
         match self {
             Self::Ended(end) => Some(end),
             Self::Applied { .. }
-            | Self::Asked(_)
-            | Self::Told { .. }
-            | Self::Carried { .. }
-            | Self::Aged(_)
+            | Self::Requested(_)
+            | Self::Replied { .. }
+            | Self::MessageSent { .. }
+            | Self::DiskRestored(_)
             | Self::Stopped { .. } => None,
         }
     }
 }
 
-/// The state after something was applied.
+/// A member's state after it applied an entry or snapshot.
 #[derive(Clone, Copy, Debug)]
-pub enum Applied<'a> {
-    /// The control group's.
+pub enum AppliedState<'a> {
+    /// The control group's state.
     Control(&'a ControlState),
-    /// The state group's, summed up: there are many of them.
-    State(Sessions),
+    /// A summary of the state group's session table, which is too large to copy each time.
+    State(SessionSummary),
 }
 
-/// What a member has in the state group at some place.
+/// A summary of a member's session table at one log position.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Sessions {
-    /// How many are open.
+pub struct SessionSummary {
+    /// The number of open sessions.
     pub count: usize,
-    /// Of everything in it.
+    /// The checksum of the state group's whole state.
     pub checksum: Checksum,
 }
 
-impl From<&ClusterState> for Sessions {
+impl From<&ClusterState> for SessionSummary {
     fn from(state: &ClusterState) -> Self {
         Self {
             count: state.session_count(),
@@ -118,55 +118,55 @@ impl From<&ClusterState> for Sessions {
     }
 }
 
-/// How everything is in the end.
+/// The state of the cluster at the end of a run.
 #[derive(Clone, Debug, Default)]
-pub struct End {
-    /// All members.
-    pub members: Vec<Final>,
-    /// Sessions, ended ones too, whose opener lives still, in the same life.
-    pub living: Vec<Opened>,
+pub struct FinalCluster {
+    /// The final state of each member.
+    pub members: Vec<FinalMember>,
+    /// All sessions, open or ended, that were opened by a node incarnation that is still running.
+    pub expected_sessions: Vec<OpenedSession>,
 }
 
-/// One member in the end.
+/// The state of one member at the end of a run.
 #[derive(Clone, Debug)]
-pub struct Final {
-    /// Who.
+pub struct FinalMember {
+    /// The member's ID.
     pub id: NodeId,
-    /// In which of its lives.
-    pub life: u32,
-    /// What for.
+    /// The member's current incarnation.
+    pub incarnation: u32,
+    /// Whether the member is a node or a witness.
     pub kind: MemberKind,
-    /// Where it stands among the lineages of the control group.
-    pub lineage: LineageView,
-    /// Its control state.
+    /// The member's view of the cluster generation.
+    pub cluster_generation: ClusterGenerationStatus,
+    /// The member's control group state.
     pub control: ControlState,
-    /// Configurations that it still has to hand over, of lineages that lost.
-    pub aside: Vec<ConfigRecord>,
-    /// Its sessions.
+    /// Quarantined configurations from superseded cluster generations that the member has not yet handed over.
+    pub quarantined: Vec<ConfigRecord>,
+    /// The member's state group state, with its sessions.
     pub state: ClusterState,
-    /// Who leads, as far as it knows: the control group, the state group.
+    /// The leaders of the control group and the state group, as seen by this member.
     pub leaders: [Option<NodeId>; 2],
-    /// Whether its disk holds something of a configuration.
+    /// Whether the member's disk contains any configuration text.
     pub disk_has_secret: bool,
 }
 
-impl End {
-    /// The members that forward.
-    pub fn nodes(&self) -> impl Iterator<Item = &Final> {
+impl FinalCluster {
+    /// The members that are nodes, not witnesses.
+    pub fn nodes(&self) -> impl Iterator<Item = &FinalMember> {
         let members = self.members.iter();
         members.filter(|member| member.kind == MemberKind::Node)
     }
 }
 
-/// Something that must hold.
+/// A property that must hold in every simulation run.
 pub trait Invariant: std::fmt::Debug {
-    /// Its name: that of its file.
+    /// The invariant's name in violation reports.
     fn name(&self) -> &'static str;
-    /// Takes note; an error says what is wrong.
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String>;
+    /// Checks one observation. An error describes the violation.
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String>;
 }
 
-/// All that must hold in runs of `topology`.
+/// The invariants that apply to runs of `topology`.
 pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
     let mut all: Vec<Box<dyn Invariant>> = vec![
         Box::<no_witness_payload::NoWitnessPayload>::default(),
@@ -179,12 +179,12 @@ pub fn all(topology: Topology) -> Vec<Box<dyn Invariant>> {
         Box::<no_lost_session::NoLostSession>::default(),
         Box::<no_port_twice::NoPortTwice>::default(),
         Box::<no_session_rollback::NoSessionRollback>::default(),
-        Box::<one_generation::OneGeneration>::default(),
-        Box::<one_lineage::OneLineage>::default(),
+        Box::<one_state_generation::OneStateGeneration>::default(),
+        Box::<one_cluster_generation::OneClusterGeneration>::default(),
         Box::<one_owner::OneOwner>::default(),
     ];
-    // Two nodes that go on apart make two histories, and the one that loses becomes candidates.
-    if !topology.survives() {
+    // Nodes that both force a quorum create two histories; the superseded one's commits become candidates.
+    if !topology.can_force_quorum() {
         all.push(Box::<linearizable::Linearizable>::default());
     }
     all

@@ -1,31 +1,34 @@
 //! Invariant: no acknowledged configuration commit is lost.
 //!
-//! An applied revision never changes within its lineage. An acknowledged one ends in the winning
-//! lineage's history or as a named candidate. If the candidate list is full, it stays quarantined
-//! on the node that stepped down. The history holds only configurations that ran, and evicts none
-//! while it has space.
+//! An applied revision never changes within its cluster generation. An acknowledged one ends in the winning
+//! generation's history or as a named candidate. If the candidate list is full, it stays quarantined on the node that
+//! stepped down. The history holds only configurations that ran, and evicts none while it has space.
 
 use std::collections::BTreeMap;
 
 use raft::MemberKind;
-use raft_state::{ControlCommand, ControlLineage, ControlOutcome, ControlState, History};
+use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ControlState, History};
 use types::Revision;
 
-use super::{Applied, End, Final, Invariant, Observation};
+use super::{AppliedState, FinalCluster, FinalMember, Invariant, Observation};
 use crate::workload::{RequestId, RequestOutcome};
 
-/// The revisions of one lineage, those included that it began with.
-type Chain = BTreeMap<Revision, String>;
+/// The configuration text of each revision in one cluster generation, including inherited revisions.
+type RevisionChain = BTreeMap<Revision, String>;
 
-/// The chains of revisions, as far as anybody has seen them.
+/// Checks that every acknowledged commit survives, by tracking the revisions observed in each cluster generation.
 #[derive(Debug, Default)]
 pub(super) struct NoLostCommit {
-    /// By lineage, as it travels with messages.
-    chains: BTreeMap<u64, Chain>,
+    /// The revision chains, keyed by the wire form of the cluster generation.
+    chains: BTreeMap<u64, RevisionChain>,
     acknowledged: BTreeMap<String, (Revision, RequestId)>,
 }
 
-fn link(chain: &mut Chain, revision: Revision, text: &str) -> Result<(), String> {
+fn record_revision(
+    chain: &mut RevisionChain,
+    revision: Revision,
+    text: &str,
+) -> Result<(), String> {
     let known = chain.entry(revision).or_insert_with(|| text.to_owned());
     if known == text {
         return Ok(());
@@ -36,30 +39,30 @@ fn link(chain: &mut Chain, revision: Revision, text: &str) -> Result<(), String>
 }
 
 impl NoLostCommit {
-    fn applied(&mut self, lineage: u64, state: &ControlState) -> Result<(), String> {
+    fn applied(&mut self, generation: u64, state: &ControlState) -> Result<(), String> {
         let Some(config) = state.config() else {
             return Ok(());
         };
-        if !self.chains.contains_key(&lineage) {
+        if !self.chains.contains_key(&generation) {
             let mut chain = self.inherited(state);
             if self.chains.is_empty() {
-                // What was acknowledged before anybody was seen to have it.
+                // Include the commits that were acknowledged before any apply was observed.
                 for (text, (revision, _)) in &self.acknowledged {
-                    link(&mut chain, *revision, text)?;
+                    record_revision(&mut chain, *revision, text)?;
                 }
             }
-            self.chains.insert(lineage, chain);
+            self.chains.insert(generation, chain);
         }
-        let chain = self.chains.entry(lineage).or_default();
-        link(chain, config.revision, &config.text)
+        let chain = self.chains.entry(generation).or_default();
+        record_revision(chain, config.revision, &config.text)
     }
 
-    /// What a lineage begins with: the history of its first state, and what that one has forgotten and
-    /// another lineage had before the same revision.
-    fn inherited(&self, state: &ControlState) -> Chain {
-        let mut chain = Chain::new();
+    /// The revisions that a new cluster generation starts with: the history in its first state, preceded by the evicted
+    /// revisions of its parent generation.
+    fn inherited(&self, state: &ControlState) -> RevisionChain {
+        let mut chain = RevisionChain::new();
         if let Some(oldest) = state.history().iter().next() {
-            let is_parent = |chain: &&Chain| {
+            let is_parent = |chain: &&RevisionChain| {
                 chain
                     .get(&oldest.revision)
                     .is_some_and(|text| *text == oldest.text)
@@ -82,21 +85,24 @@ impl NoLostCommit {
     ) -> Result<(), String> {
         self.acknowledged
             .insert(text.to_owned(), (revision, request));
-        // Where only one lineage was ever seen the answer is about that one.
+        // If only one cluster generation was observed, the reply refers to that one.
         let mut chains = self.chains.values_mut();
         match (chains.next(), chains.next()) {
-            (Some(only), None) => link(only, revision, text),
+            (Some(only), None) => record_revision(only, revision, text),
             (None, _) | (Some(_), Some(_)) => Ok(()),
         }
     }
 
-    fn chain(&self, node: &Final) -> Option<&Chain> {
-        let lineage = node.lineage.lineage.map_or(0, ControlLineage::wire);
-        self.chains.get(&lineage)
+    fn chain(&self, node: &FinalMember) -> Option<&RevisionChain> {
+        let generation = node
+            .cluster_generation
+            .cluster_generation
+            .map_or(0, ClusterGeneration::to_wire);
+        self.chains.get(&generation)
     }
 
-    /// Whether `text` is in the history of `node`, or was there before that had no room for it any more, or is a candidate.
-    fn is_kept(&self, node: &Final, text: &str) -> bool {
+    /// Whether `text` is in the history of `node`, was evicted from that history, or is a candidate.
+    fn is_kept(&self, node: &FinalMember, text: &str) -> bool {
         let mut history = node.control.history().iter();
         let oldest = history.next();
         let in_history = oldest.is_some_and(|oldest| {
@@ -110,8 +116,9 @@ impl NoLostCommit {
         in_history || candidates.any(|(_, candidate)| candidate.record.text == text)
     }
 
-    /// What a node's history holds is what was seen to run, and of one lineage it is as long as it may be.
-    fn history(&self, node: &Final) -> Result<(), String> {
+    /// Checks that a node's history matches the applied revisions and, with only one cluster generation, has evicted
+    /// none early.
+    fn check_history(&self, node: &FinalMember) -> Result<(), String> {
         let history = node.control.history();
         for record in history.iter() {
             let ran = self
@@ -138,9 +145,9 @@ impl NoLostCommit {
     }
 }
 
-/// Whether a node that gave way has `text` still to hand over.
-fn waits(end: &End, text: &str) -> bool {
-    let mut aside = end.nodes().flat_map(|node| &node.aside);
+/// Whether a node that stepped down still holds `text` in quarantine.
+fn is_quarantined(end: &FinalCluster, text: &str) -> bool {
+    let mut aside = end.nodes().flat_map(|node| &node.quarantined);
     aside.any(|record| record.text == text)
 }
 
@@ -149,17 +156,17 @@ impl Invariant for NoLostCommit {
         "no_lost_commit"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 kind: MemberKind::Node,
-                state: Applied::Control(state),
-                place,
+                state: AppliedState::Control(state),
+                position,
                 ..
-            } => self.applied(place.generation, state),
-            Observation::Told {
+            } => self.applied(position.generation, state),
+            Observation::Replied {
                 request,
-                told: RequestOutcome::Outcome(ControlOutcome::ConfigSet { revision }),
+                outcome: RequestOutcome::Outcome(ControlOutcome::ConfigSet { revision }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {
@@ -169,9 +176,9 @@ impl Invariant for NoLostCommit {
             }
             Observation::Ended(end) => {
                 for node in end.nodes() {
-                    self.history(node)?;
+                    self.check_history(node)?;
                     for (text, (revision, request)) in &self.acknowledged {
-                        if !self.is_kept(node, text) && !waits(end, text) {
+                        if !self.is_kept(node, text) && !is_quarantined(end, text) {
                             return Err(format!(
                                 "request {request} was acknowledged as revision {revision}; \
                                  node {} has it neither in its history nor as a candidate, \
@@ -184,10 +191,10 @@ impl Invariant for NoLostCommit {
                 Ok(())
             }
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
         }
     }

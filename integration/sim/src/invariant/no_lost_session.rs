@@ -3,7 +3,7 @@
 
 use super::{Invariant, Observation};
 
-/// Nothing to remember.
+/// Checks that every node ends with the current state of each session whose owner is still running.
 #[derive(Debug, Default)]
 pub(super) struct NoLostSession;
 
@@ -12,13 +12,13 @@ impl Invariant for NoLostSession {
         "no_lost_session"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         let Some(end) = observation.end() else {
             return Ok(());
         };
         for node in end.nodes() {
-            let mut living = end.living.iter();
-            if let Some(lacking) = living.find_map(|it| it.lacking_at(node.id, &node.state)) {
+            let mut living = end.expected_sessions.iter();
+            if let Some(lacking) = living.find_map(|it| it.mismatch_at(node.id, &node.state)) {
                 return Err(lacking);
             }
         }

@@ -1,50 +1,50 @@
-//! Invariant: no port block is granted to two nodes in one lineage.
+//! Invariant: no port block is granted to two nodes in one cluster generation.
 //!
-//! A stale claim grants nothing. A grant lasts unless its lineage is abandoned or the node is
-//! removed.
+//! A stale claim grants nothing. A grant lasts unless its generation is abandoned or the node is removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use raft::MemberKind;
-use raft::seam::{Content, Place};
+use raft::test_support::{AppliedContent, LogLocation};
 use raft_state::{ControlCommand, ControlOutcome, Members, PortBlocks, Versioned};
 use types::NodeId;
 
-use super::{Applied, Final, Invariant, Observation};
+use super::{AppliedState, FinalMember, Invariant, Observation};
 use crate::workload::RequestOutcome;
 
-/// Of each block its owner, and the latest index at which it was seen so.
+/// The owner of each port block, and the latest log index at which that owner was observed.
 type Owners = BTreeMap<(IpAddr, u16), (NodeId, u64)>;
 
-/// Who was ever seen to own which block, and what each member had before.
+/// Checks that each NAT port block has one owner, by tracking applied grants and the replies to claims.
 #[derive(Debug, Default)]
 pub(super) struct NoPortTwice {
-    /// By lineage of the control group, as it travels with messages.
+    /// The block owners, keyed by the wire form of the cluster generation.
     owners: BTreeMap<u64, Owners>,
-    /// Whose blocks are given back.
+    /// Removed nodes, whose blocks are released.
     removed: BTreeSet<NodeId>,
-    before: BTreeMap<NodeId, (Place, PortBlocks)>,
-    told: BTreeMap<(IpAddr, u16), NodeId>,
+    before: BTreeMap<NodeId, (LogLocation, PortBlocks)>,
+    granted_to: BTreeMap<(IpAddr, u16), NodeId>,
 }
 
 impl NoPortTwice {
-    /// `node` has that block at `place`, by a member that knows of these `members`.
-    fn owns(
+    /// Records that `node` owns the block `key` at a log position. Fails if the block's previous owner has not been
+    /// removed from `members`.
+    fn record_owner(
         &mut self,
-        place: Place,
+        position: LogLocation,
         key: (IpAddr, u16),
         node: NodeId,
         members: &Members,
     ) -> Result<(), String> {
-        let owners = self.owners.entry(place.generation).or_default();
-        let (owner, seen_at) = owners.entry(key).or_insert((node, place.index));
-        // Whoever lags still has what was so before.
-        if place.index < *seen_at {
+        let owners = self.owners.entry(position.generation).or_default();
+        let (owner, seen_at) = owners.entry(key).or_insert((node, position.index));
+        // A lagging member still has the earlier owner.
+        if position.index < *seen_at {
             return Ok(());
         }
         if *owner == node || members.removal(*owner).is_some() {
-            (*owner, *seen_at) = (node, place.index);
+            (*owner, *seen_at) = (node, position.index);
             return Ok(());
         }
         let (address, block) = key;
@@ -53,14 +53,19 @@ impl NoPortTwice {
         ))
     }
 
-    /// A node was told that it has these blocks: in some lineage nothing speaks against it. Where there
-    /// is only one, they are the node's from then on.
-    fn told(&mut self, node: NodeId, address: IpAddr, blocks: &[u16]) -> Result<(), String> {
+    /// Records a reply that grants `blocks` to `node`. The grant must be consistent with at least one cluster
+    /// generation; with only one, it is permanent.
+    fn record_grant(
+        &mut self,
+        node: NodeId,
+        address: IpAddr,
+        blocks: &[u16],
+    ) -> Result<(), String> {
         if self.removed.contains(&node) {
             return Ok(());
         }
         for block in blocks {
-            let before = self.told.insert((address, *block), node);
+            let before = self.granted_to.insert((address, *block), node);
             let other = before.filter(|before| *before != node && !self.removed.contains(before));
             if let Some(other) = other.filter(|_| self.owners.len() <= 1) {
                 return Err(format!(
@@ -82,16 +87,17 @@ impl NoPortTwice {
         ))
     }
 
-    /// Nobody forgets what somebody was told.
-    fn ended(&self, node: &Final) -> Result<(), String> {
+    /// Checks that the final state of `node` contains every acknowledged grant.
+    fn check_final_state(&self, node: &FinalMember) -> Result<(), String> {
         let owners = node.control.port_blocks();
         let owner = |(address, block): &(IpAddr, u16)| owners.get(address)?.get(block).copied();
-        let mut told = self.told.iter();
-        let lost = told
-            .find(|(block, told)| owner(block) != Some(**told) && !self.removed.contains(*told));
+        let mut reported = self.granted_to.iter();
+        let lost = reported.find(|(block, reported)| {
+            owner(block) != Some(**reported) && !self.removed.contains(*reported)
+        });
         match lost.filter(|_| self.owners.len() <= 1) {
-            Some(((address, block), told)) => Err(format!(
-                "node {told} was granted block {block} of {address}, which node {} does not \
+            Some(((address, block), reported)) => Err(format!(
+                "node {reported} was granted block {block} of {address}, which node {} does not \
                  know",
                 node.id
             )),
@@ -99,15 +105,16 @@ impl NoPortTwice {
         }
     }
 
-    /// `content` has made `after` of what `member` had at the place before.
-    fn granted(
+    /// Checks that a claim in `content` added no more blocks than allowed, comparing `after` with the previous state of
+    /// `member`.
+    fn check_claim(
         &self,
         member: NodeId,
-        place: Place,
-        content: &Content,
+        position: LogLocation,
+        content: &AppliedContent,
         after: &PortBlocks,
     ) -> Result<(), String> {
-        let Content::Command(bytes) = content else {
+        let AppliedContent::Command(bytes) = content else {
             return Ok(());
         };
         let Ok(ControlCommand::ClaimPortBlocks {
@@ -120,7 +127,7 @@ impl NoPortTwice {
             return Ok(());
         };
         let Some((_, before)) = self.before.get(&member).filter(|(known, _)| {
-            (known.generation, known.index + 1) == (place.generation, place.index)
+            (known.generation, known.index + 1) == (position.generation, position.index)
         }) else {
             return Ok(());
         };
@@ -149,50 +156,52 @@ impl Invariant for NoPortTwice {
         "no_port_twice"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 member,
                 kind: MemberKind::Node,
-                place,
+                position,
                 content,
-                state: Applied::Control(state),
+                state: AppliedState::Control(state),
                 ..
             } => {
                 let after = state.port_blocks();
                 let members = state.members();
-                // Also who was told nothing yet: a node that stood still hears its first answer after its removal.
-                let known = self.told.values().chain(self.before.keys());
+                // Include nodes without any reply yet: a stalled node may receive its first reply after its removal.
+                let known = self.granted_to.values().chain(self.before.keys());
                 let removed = known.filter(|node| members.removal(**node).is_some());
                 self.removed.extend(removed);
-                self.granted(*member, *place, content, after)?;
+                self.check_claim(*member, *position, content, after)?;
                 if let Some((known, before)) = self.before.get_mut(member)
-                    && known.generation == place.generation
+                    && known.generation == position.generation
                     && before == after
                 {
-                    *known = *place;
+                    *known = *position;
                     return Ok(());
                 }
                 for (address, blocks) in after {
                     for (block, node) in blocks.iter() {
-                        self.owns(*place, (*address, *block), *node, members)?;
+                        self.record_owner(*position, (*address, *block), *node, members)?;
                     }
                 }
-                self.before.insert(*member, (*place, after.clone()));
+                self.before.insert(*member, (*position, after.clone()));
                 Ok(())
             }
-            Observation::Told {
+            Observation::Replied {
                 request,
-                told: RequestOutcome::Outcome(ControlOutcome::PortBlocks { address, blocks }),
+                outcome: RequestOutcome::Outcome(ControlOutcome::PortBlocks { address, blocks }),
                 ..
-            } => self.told(request.node, *address, blocks),
+            } => self.record_grant(request.node, *address, blocks),
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
-            Observation::Ended(end) => end.nodes().try_for_each(|node| self.ended(node)),
+            Observation::Ended(end) => end
+                .nodes()
+                .try_for_each(|node| self.check_final_state(node)),
         }
     }
 }

@@ -6,31 +6,31 @@
 use std::collections::BTreeMap;
 
 use raft::MemberKind;
-use raft::seam::Content;
-use raft_state::{Names, StateCommand, Versioned};
+use raft::test_support::AppliedContent;
+use raft_state::{NameInterner, StateCommand, Versioned};
 use types::{NodeId, SessionChange, SessionId};
 
-use super::{Applied, Final, Invariant, Observation};
+use super::{AppliedState, FinalMember, Invariant, Observation};
 
 /// The newest change of each session.
-type Known = BTreeMap<SessionId, SessionChange>;
+type NewestChanges = BTreeMap<SessionId, SessionChange>;
 
-/// What each node has applied, and in which life.
+/// Checks that no applied session change is rolled back. Holds each node's incarnation and the changes that it applied.
 #[derive(Debug, Default)]
-pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, Known)>);
+pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, NewestChanges)>);
 
 impl NoSessionRollback {
-    fn applied(&mut self, node: NodeId, life: u32, bytes: &[u8]) -> Result<(), String> {
+    fn applied(&mut self, node: NodeId, incarnation: u32, bytes: &[u8]) -> Result<(), String> {
         let command = StateCommand::decode(bytes).map_err(|error| error.to_string())?;
         let StateCommand::Batch(batch) = command else {
             return Ok(());
         };
         let (of, known) = self.0.entry(node).or_default();
-        if *of != life {
-            *of = life;
+        if *of != incarnation {
+            *of = incarnation;
             known.clear();
         }
-        let mut names = Names::default();
+        let mut names = NameInterner::default();
         let changes = batch.sessions.iter();
         for change in changes.filter_map(|change| change.unpack(&mut names)) {
             let newest = known.entry(change.id()).or_insert_with(|| change.clone());
@@ -41,15 +41,19 @@ impl NoSessionRollback {
         Ok(())
     }
 
-    fn ended(&self, node: &Final) -> Result<(), String> {
-        let Some((_, known)) = self.0.get(&node.id).filter(|(life, _)| *life == node.life) else {
+    fn check_final_state(&self, node: &FinalMember) -> Result<(), String> {
+        let Some((_, known)) = self
+            .0
+            .get(&node.id)
+            .filter(|(incarnation, _)| *incarnation == node.incarnation)
+        else {
             return Ok(());
         };
         for (id, change) in known {
             let rank = match change {
-                // It may have ended since, which is known as well: runs are short.
+                // The session may have been deleted since; runs are short enough that its tombstone remains.
                 SessionChange::Put(_) => node.state.rank(*id),
-                SessionChange::Remove { .. } => node.state.living_rank(*id),
+                SessionChange::Remove { .. } => node.state.live_rank(*id),
             };
             let is_there = match change {
                 SessionChange::Put(_) => rank >= Some(change.rank()),
@@ -71,22 +75,24 @@ impl Invariant for NoSessionRollback {
         "nothing_forgotten"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 member,
-                life,
+                incarnation,
                 kind: MemberKind::Node,
-                content: Content::Command(bytes),
-                state: Applied::State(_),
+                content: AppliedContent::Command(bytes),
+                state: AppliedState::State(_),
                 ..
-            } => self.applied(*member, *life, bytes),
-            Observation::Ended(end) => end.nodes().try_for_each(|node| self.ended(node)),
+            } => self.applied(*member, *incarnation, bytes),
+            Observation::Ended(end) => end
+                .nodes()
+                .try_for_each(|node| self.check_final_state(node)),
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
         }
     }

@@ -2,11 +2,11 @@
 
 use raft::MemberKind;
 
-use super::{Applied, Invariant, Observation};
+use super::{AppliedState, Invariant, Observation};
 use crate::disk::contains;
 use crate::workload::SECRET;
 
-/// Nothing to remember.
+/// Checks that no payload is sent to the witness, applied by it or stored on its disk.
 #[derive(Debug, Default)]
 pub(super) struct NoWitnessPayload;
 
@@ -15,9 +15,9 @@ impl Invariant for NoWitnessPayload {
         "blind_witness"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
-            Observation::Carried {
+            Observation::MessageSent {
                 to: MemberKind::Witness,
                 bytes,
             } if contains(bytes, SECRET.as_bytes()) => {
@@ -25,34 +25,34 @@ impl Invariant for NoWitnessPayload {
             }
             Observation::Applied {
                 kind: MemberKind::Witness,
-                place,
+                position,
                 state,
                 ..
             } => {
                 let holds = match state {
-                    Applied::Control(state) => **state != state.stripped(),
-                    Applied::State(sessions) => sessions.count > 0,
+                    AppliedState::Control(state) => **state != state.stripped(),
+                    AppliedState::State(sessions) => sessions.count > 0,
                 };
                 if holds {
-                    Err(format!("the witness holds content at {place:?}"))
+                    Err(format!("the witness holds content at {position:?}"))
                 } else {
                     Ok(())
                 }
             }
             Observation::Ended(end) => {
-                let told = |member: &&super::Final| {
+                let has_payload = |member: &&super::FinalMember| {
                     member.kind == MemberKind::Witness && member.disk_has_secret
                 };
-                match end.members.iter().find(told) {
+                match end.members.iter().find(has_payload) {
                     Some(_) => Err("the disk of the witness holds content".to_owned()),
                     None => Ok(()),
                 }
             }
-            Observation::Carried { .. }
+            Observation::MessageSent { .. }
             | Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
         }
     }

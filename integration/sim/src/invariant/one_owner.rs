@@ -1,41 +1,41 @@
 //! Invariant: a redundancy group has one owner per epoch, and epochs only increase.
 //!
-//! Dual-active resolution relies on this: the higher epoch wins. The check uses committed entries
-//! and does not reuse the state machine's rule.
+//! Dual-active resolution relies on this: the higher epoch wins. The check uses committed entries and does not reuse
+//! the state machine's rule.
 //!
-//! - No member or lineage records two owners for one epoch, or an owner that did not claim it.
-//! - Within a lineage, neither a command nor a snapshot removes a role or changes it without
-//!   raising the epoch. A member that joins another lineage adopts its roles; the HA heartbeats
-//!   then raise the epoch.
+//! - No member or cluster generation records two owners for one epoch, or an owner that did not claim it.
+//! - Within a cluster generation, neither a command nor a snapshot removes a role or changes it without raising the
+//!   epoch. A member that joins another generation adopts its roles; the HA heartbeats then raise the epoch.
 //! - A committed claim takes effect only if its epoch exceeds all earlier ones.
-//! - Replies match that history. A granted epoch has no other owner, and no node ends with a lower
-//!   one unless a lineage was abandoned. A rejected claim lost to an equal or higher epoch.
+//! - Replies match that history. A granted epoch has no other owner, and no node ends with a lower one unless a
+//!   generation was abandoned. A rejected claim lost to an equal or higher epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft::MemberKind;
-use raft::seam::{Content, Place};
+use raft::test_support::{AppliedContent, LogLocation};
 use raft_state::{ControlCommand, ControlOutcome, ControlState, Role, Versioned};
 use types::{Epoch, Name, NodeId};
 
-use super::{Applied, End, Invariant, Observation};
+use super::{AppliedState, FinalCluster, Invariant, Observation};
 use crate::workload::{Request, RequestOutcome};
 
-/// The roles of each group.
+/// The active node and epoch of each redundancy group.
 type Roles = BTreeMap<Name, Role>;
 
-/// What was ever agreed on, and where each member is.
+/// Checks that each epoch has one owner and that epochs only increase. Holds all committed owners and each member's
+/// latest roles.
 #[derive(Debug, Default)]
 pub(super) struct OneOwner {
     owners: BTreeMap<(Name, Epoch), NodeId>,
-    /// The highest epoch of each group that a node was told of.
-    told: BTreeMap<Name, Epoch>,
-    lineages: BTreeSet<u64>,
-    before: BTreeMap<NodeId, (Place, Roles)>,
+    /// The highest epoch of each redundancy group that appeared in a reply.
+    highest_replied: BTreeMap<Name, Epoch>,
+    cluster_generations: BTreeSet<u64>,
+    before: BTreeMap<NodeId, (LogLocation, Roles)>,
 }
 
 impl OneOwner {
-    fn recorded(&mut self, group: &Name, role: Role) -> Result<(), String> {
+    fn record_owner(&mut self, group: &Name, role: Role) -> Result<(), String> {
         let Role { node, epoch } = role;
         let owner = *self.owners.entry((group.clone(), epoch)).or_insert(node);
         if owner == node && epoch.owner() == Some(node) {
@@ -46,35 +46,37 @@ impl OneOwner {
         ))
     }
 
-    /// `member` has applied `content` and has these roles now.
+    /// Checks the roles of `member` after it applied `content`.
     fn applied(
         &mut self,
         member: NodeId,
-        place: Place,
-        content: &Content,
+        position: LogLocation,
+        content: &AppliedContent,
         state: &ControlState,
     ) -> Result<(), String> {
         let after = state.roles();
-        self.lineages.insert(place.generation);
+        self.cluster_generations.insert(position.generation);
         if let Some((known, before)) = self.before.get(&member)
-            && known.generation == place.generation
-            && known.index < place.index
+            && known.generation == position.generation
+            && known.index < position.index
         {
-            risen(before, after).map_err(|what| format!("node {member}: {what}"))?;
-            if known.index + 1 == place.index {
-                taken(before, content, after).map_err(|what| format!("node {member}: {what}"))?;
+            check_epochs_increase(before, after)
+                .map_err(|what| format!("node {member}: {what}"))?;
+            if known.index + 1 == position.index {
+                check_role_transition(before, content, after)
+                    .map_err(|what| format!("node {member}: {what}"))?;
             }
         }
         for (group, role) in after {
-            self.recorded(group, *role)?;
+            self.record_owner(group, *role)?;
         }
-        self.before.insert(member, (place, after.clone()));
+        self.before.insert(member, (position, after.clone()));
         Ok(())
     }
 
-    /// What a node that asked for a role was told. Nobody need have been seen to apply it: who agreed on it may
-    /// have died with the answer on its way.
-    fn told(&mut self, request: &Request, outcome: &ControlOutcome) -> Result<(), String> {
+    /// Checks the reply to a role claim. Its apply may never be observed, because the member that committed it may
+    /// crash while the reply is in flight.
+    fn check_reply(&mut self, request: &Request, outcome: &ControlOutcome) -> Result<(), String> {
         let ControlCommand::TakeRole { group, node, epoch } = &request.command else {
             return Ok(());
         };
@@ -90,24 +92,27 @@ impl OneOwner {
                 "node {node} claimed {group} under epoch {epoch} and was told '{outcome}'"
             ));
         };
-        self.recorded(group, role)?;
-        let highest = self.told.entry(group.clone()).or_insert(role.epoch);
+        self.record_owner(group, role)?;
+        let highest = self
+            .highest_replied
+            .entry(group.clone())
+            .or_insert(role.epoch);
         *highest = (*highest).max(role.epoch);
         Ok(())
     }
 
-    /// Nobody forgets what somebody was told.
-    fn ended(&self, end: &End) -> Result<(), String> {
-        if self.lineages.len() > 1 {
+    /// Checks that no node ends with a lower epoch than any reply contained.
+    fn check_final_state(&self, end: &FinalCluster) -> Result<(), String> {
+        if self.cluster_generations.len() > 1 {
             return Ok(());
         }
-        for (group, told) in &self.told {
+        for (group, replied) in &self.highest_replied {
             let nodes = end.members.iter();
             for node in nodes.filter(|member| member.kind == MemberKind::Node) {
                 let has = node.control.roles().get(group).map(|role| role.epoch);
-                if has < Some(*told) {
+                if has < Some(*replied) {
                     return Err(format!(
-                        "epoch {told} of {group} was granted, but node {} ends with {has:?}",
+                        "epoch {replied} of {group} was granted, but node {} ends with {has:?}",
                         node.id
                     ));
                 }
@@ -117,8 +122,8 @@ impl OneOwner {
     }
 }
 
-/// No group loses its role, and a change of role raises the epoch.
-fn risen(before: &Roles, after: &Roles) -> Result<(), String> {
+/// Checks that no group loses its role, and that every change of role raises the epoch.
+fn check_epochs_increase(before: &Roles, after: &Roles) -> Result<(), String> {
     for (group, had) in before {
         let has = after.get(group);
         if has.is_none_or(|has| has != had && has.epoch <= had.epoch) {
@@ -128,12 +133,16 @@ fn risen(before: &Roles, after: &Roles) -> Result<(), String> {
     Ok(())
 }
 
-/// The entry right after `before` has made of it what a claim may make, and nothing else has changed a role.
-fn taken(before: &Roles, content: &Content, after: &Roles) -> Result<(), String> {
+/// Checks that a single entry changed the roles exactly as a valid claim would, and otherwise not at all.
+fn check_role_transition(
+    before: &Roles,
+    content: &AppliedContent,
+    after: &Roles,
+) -> Result<(), String> {
     let bytes = match content {
-        Content::Command(bytes) => bytes,
-        Content::Consensus => &Vec::new(),
-        Content::Snapshot => return Ok(()),
+        AppliedContent::Command(bytes) => bytes,
+        AppliedContent::Consensus => &Vec::new(),
+        AppliedContent::Snapshot => return Ok(()),
     };
     let mut expected = before.clone();
     if let Ok(ControlCommand::TakeRole { group, node, epoch }) = ControlCommand::decode(bytes)
@@ -152,28 +161,28 @@ impl Invariant for OneOwner {
         "one_owner"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
         match observation {
             Observation::Applied {
                 member,
                 kind: MemberKind::Node,
-                place,
+                position,
                 content,
-                state: Applied::Control(state),
+                state: AppliedState::Control(state),
                 ..
-            } => self.applied(*member, *place, content, state),
-            Observation::Told {
+            } => self.applied(*member, *position, content, state),
+            Observation::Replied {
                 request,
-                told: RequestOutcome::Outcome(outcome),
+                outcome: RequestOutcome::Outcome(outcome),
                 ..
-            } => self.told(request, outcome),
+            } => self.check_reply(request, outcome),
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. } => Ok(()),
-            Observation::Ended(end) => self.ended(end),
+            Observation::Ended(end) => self.check_final_state(end),
         }
     }
 }

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use raft::MemberKind;
 use raft_state::{ControlCommand, ControlOutcome};
 
-use super::{Applied, Invariant, Observation};
+use super::{AppliedState, Invariant, Observation};
 use crate::workload::{RequestId, RequestOutcome};
 
-/// What ran, and what never may.
+/// Checks that no rejected commit is ever applied. Holds the applied and the rejected configuration texts.
 #[derive(Debug, Default)]
 pub(super) struct RejectionsAreFinal {
-    ran: BTreeSet<String>,
+    applied: BTreeSet<String>,
     denied: BTreeMap<String, RequestId>,
 }
 
@@ -20,8 +20,8 @@ impl Invariant for RejectionsAreFinal {
         "honest_answers"
     }
 
-    fn see(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let lie = |request: &RequestId, text: &str| {
+    fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
+        let violation = |request: &RequestId, text: &str| {
             Err(format!(
                 "request {request} was denied but took effect: \"{text}\""
             ))
@@ -29,41 +29,41 @@ impl Invariant for RejectionsAreFinal {
         match observation {
             Observation::Applied {
                 kind: MemberKind::Node,
-                state: Applied::Control(state),
+                state: AppliedState::Control(state),
                 ..
             } => {
                 let Some(config) = state.config() else {
                     return Ok(());
                 };
                 if let Some(request) = self.denied.get(&config.text) {
-                    return lie(request, &config.text);
+                    return violation(request, &config.text);
                 }
-                if !self.ran.contains(&config.text) {
-                    self.ran.insert(config.text.clone());
+                if !self.applied.contains(&config.text) {
+                    self.applied.insert(config.text.clone());
                 }
                 Ok(())
             }
-            Observation::Told {
+            Observation::Replied {
                 request,
-                told:
-                    RequestOutcome::Nothing
+                outcome:
+                    RequestOutcome::NotProposed
                     | RequestOutcome::Outcome(ControlOutcome::ConfigStale { .. }),
                 ..
             } => {
                 let ControlCommand::SetConfig { text, .. } = &request.command else {
                     return Ok(());
                 };
-                if self.ran.contains(text) {
-                    return lie(&request.id, text);
+                if self.applied.contains(text) {
+                    return violation(&request.id, text);
                 }
                 self.denied.insert(text.clone(), request.id);
                 Ok(())
             }
             Observation::Applied { .. }
-            | Observation::Asked(_)
-            | Observation::Told { .. }
-            | Observation::Carried { .. }
-            | Observation::Aged(_)
+            | Observation::Requested(_)
+            | Observation::Replied { .. }
+            | Observation::MessageSent { .. }
+            | Observation::DiskRestored(_)
             | Observation::Stopped { .. }
             | Observation::Ended(_) => Ok(()),
         }

@@ -1,15 +1,15 @@
 //! Reliable, ordered streams over the simulated network.
 //!
 //! ```text
-//!   Outflow  ── open ─────────────────────────► Inflow
-//!   (client) ◄───────────────────── opened ──   (server)
-//!            ── request 1, request 2, … ──────►
-//!            ◄──────── reply 1, reply 2, … ──
-//!            ── end ──────────────────────────►
+//!   client ── open ─────────────────────────► server
+//!          ◄───────────────────── opened ──
+//!          ── request 1, request 2, … ──────►
+//!          ◄──────── reply 1, reply 2, … ──
+//!          ── end ──────────────────────────►
 //! ```
 //!
-//! Sequence numbers undo reordering and duplication. Lost messages are retransmitted while the link
-//! is up, and a timeout ends the stream.
+//! Sequence numbers undo reordering and duplication. Lost messages are retransmitted while the link is up, and a
+//! timeout ends the stream.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -21,56 +21,56 @@ use futures::channel::mpsc;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{Reply, Request};
-use raft::seam::{Failure, Replies, Server, describe_progress};
+use raft::test_support::{Replies, RpcFailure, Server, describe_progress};
 use tokio::time::{Sleep, sleep};
 
 use super::message::{Body, Envelope, read, summary};
-use super::transport::{Outbox, SILENCE};
+use super::transport::{IDLE_TIMEOUT, Outbox};
 
-/// Questions, or replies, that one end has not taken yet.
-const UNTAKEN: usize = 1_024;
+/// The capacity of a stream's queue of unread requests or replies.
+const STREAM_QUEUE_CAPACITY: usize = 1_024;
 
-/// One letter of a stream, with its number in its direction.
+/// One message of a stream, with its sequence number in its direction.
 #[derive(Clone, Debug)]
-pub(crate) enum Part {
-    /// From whoever asks: a stream begins.
+pub(crate) enum StreamFrame {
+    /// The client opens the stream.
     Open,
-    /// The next question, encoded.
-    Question(u64, Bytes),
-    /// There will be no more questions.
+    /// The next encoded request.
+    Request(u64, Bytes),
+    /// The client will send no more requests.
     End(u64),
-    /// From whoever answers: it listens (0), and the next reply. A failure is the end.
-    Reply(u64, Result<Bytes, Failure>),
+    /// A reply from the server. Number 0 acknowledges the open; a failure ends the stream.
+    Reply(u64, Result<Bytes, RpcFailure>),
 }
 
-/// For traces.
-impl std::fmt::Display for Part {
+/// Formats the frame for the trace.
+impl std::fmt::Display for StreamFrame {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Open => f.write_str("open"),
-            Self::Question(number, bytes) => write!(f, "question {number} {}", summary(bytes)),
+            Self::Request(number, bytes) => write!(f, "question {number} {}", summary(bytes)),
             Self::End(number) => write!(f, "end after {number}"),
-            // That somebody listens comes first.
+            // Reply 0 acknowledges the open.
             Self::Reply(0, Ok(_)) => f.write_str("listens"),
             Self::Reply(number, Ok(bytes)) => {
-                let said = read(bytes.clone());
-                let said =
-                    said.map_or_else(|failure| failure.to_string(), |it| describe_progress(&it));
-                write!(f, "reply {number} {said}")
+                let text = read(bytes.clone());
+                let text =
+                    text.map_or_else(|failure| failure.to_string(), |it| describe_progress(&it));
+                write!(f, "reply {number} {text}")
             }
             Self::Reply(number, Err(failure)) => write!(f, "reply {number} {failure}"),
         }
     }
 }
 
-/// Puts what overtook back into its order.
+/// Restores the sequence order of messages and drops duplicates.
 #[derive(Debug)]
-struct Order<T> {
+struct ReorderBuffer<T> {
     next: u64,
     early: BTreeMap<u64, T>,
 }
 
-impl<T> Order<T> {
+impl<T> ReorderBuffer<T> {
     const fn new() -> Self {
         Self {
             next: 0,
@@ -78,41 +78,41 @@ impl<T> Order<T> {
         }
     }
 
-    /// What can be taken now that `number` has come. What came before is dropped.
-    fn take(&mut self, number: u64, what: T) -> Vec<T> {
+    /// Adds message `number`, and returns the messages that are now in sequence. Drops duplicates.
+    fn take(&mut self, number: u64, message: T) -> Vec<T> {
         if number >= self.next {
-            self.early.entry(number).or_insert(what);
+            self.early.entry(number).or_insert(message);
         }
         let mut ready = Vec::new();
-        while let Some(what) = self.early.remove(&self.next) {
+        while let Some(message) = self.early.remove(&self.next) {
             self.next += 1;
-            ready.push(what);
+            ready.push(message);
         }
         ready
     }
 }
 
-/// Replies on their way to whoever asked.
+/// Delivers a stream's replies to the client in order.
 #[derive(Debug)]
-pub(super) struct Replying {
-    order: Order<Answered>,
-    to: mpsc::Sender<Answered>,
+pub(super) struct ReplyQueue {
+    order: ReorderBuffer<ReplyResult>,
+    to: mpsc::Sender<ReplyResult>,
 }
 
-type Answered = Result<Bytes, Failure>;
+type ReplyResult = Result<Bytes, RpcFailure>;
 
-impl Replying {
-    pub(super) fn new() -> (Self, mpsc::Receiver<Answered>) {
-        let (to, from) = mpsc::channel(UNTAKEN);
-        let order = Order::new();
+impl ReplyQueue {
+    pub(super) fn new() -> (Self, mpsc::Receiver<ReplyResult>) {
+        let (to, from) = mpsc::channel(STREAM_QUEUE_CAPACITY);
+        let order = ReorderBuffer::new();
         (Self { order, to }, from)
     }
 
-    /// Hands over; whether somebody still listens.
-    pub(super) fn arrived(&mut self, number: u64, reply: Answered) -> bool {
-        // That nobody is there, or not any more, is in no order.
+    /// Queues a reply for the client. Returns false if the client no longer reads the stream.
+    pub(super) fn arrived(&mut self, number: u64, reply: ReplyResult) -> bool {
+        // Connection failures bypass the reorder buffer.
         let ready = match reply {
-            Err(Failure::Unsent(_) | Failure::Broken(_)) => vec![reply],
+            Err(RpcFailure::NotSent(_) | RpcFailure::Broken(_)) => vec![reply],
             reply => self.order.take(number, reply),
         };
         ready
@@ -121,83 +121,83 @@ impl Replying {
     }
 }
 
-/// The asking end of an open stream.
-pub(super) struct Outflow {
+/// The client end of an open stream.
+pub(super) struct ClientStream {
     pub(super) outbox: Arc<Mutex<Outbox>>,
     pub(super) envelope: Envelope,
-    pub(super) replies: mpsc::Receiver<Answered>,
-    asked: u64,
+    pub(super) replies: mpsc::Receiver<ReplyResult>,
+    sent: u64,
     unanswered: u64,
 }
 
-impl Drop for Outflow {
+impl Drop for ClientStream {
     fn drop(&mut self) {
-        let end = Part::End(self.asked);
-        self.outbox.lock().forget_flow(self.envelope.ticket);
+        let end = StreamFrame::End(self.sent);
+        self.outbox.lock().forget_flow(self.envelope.call_id);
         self.send(end);
     }
 }
 
-impl Outflow {
+impl ClientStream {
     pub(super) const fn new(
         outbox: Arc<Mutex<Outbox>>,
         envelope: Envelope,
-        replies: mpsc::Receiver<Answered>,
+        replies: mpsc::Receiver<ReplyResult>,
     ) -> Self {
         Self {
             outbox,
             envelope,
             replies,
-            asked: 0,
+            sent: 0,
             unanswered: 0,
         }
     }
 
-    fn send(&self, part: Part) {
-        let letter = Envelope {
-            body: Body::Part(part),
+    fn send(&self, part: StreamFrame) {
+        let envelope = Envelope {
+            body: Body::Stream(part),
             ..self.envelope.clone()
         };
-        self.outbox.lock().letters.push(letter);
+        self.outbox.lock().messages.push(envelope);
     }
 
-    fn ask(&mut self, question: &Request) {
-        let bytes = prost::Message::encode_to_vec(question).into();
-        self.send(Part::Question(self.asked, bytes));
-        self.asked += 1;
+    fn send_request(&mut self, request: &Request) {
+        let bytes = prost::Message::encode_to_vec(request).into();
+        self.send(StreamFrame::Request(self.sent, bytes));
+        self.sent += 1;
         self.unanswered += 1;
     }
 
-    /// Sends `questions` as they come, and gives the replies as they come.
-    pub(super) fn run(self, questions: BoxStream<'static, Request>) -> Replies {
-        let begin = Some((self, Some(questions)));
+    /// Sends `requests` as they become available, and returns the stream of replies.
+    pub(super) fn run(self, requests: BoxStream<'static, Request>) -> Replies {
+        let begin = Some((self, Some(requests)));
         futures::stream::unfold(begin, |open| async move {
-            let (mut flow, mut questions) = open?;
-            // Every reply says that the connection lives.
-            let mut silence = patience(&flow);
+            let (mut flow, mut requests) = open?;
+            // Each reply restarts the idle timeout.
+            let mut silence = idle_timer(&flow);
             loop {
-                if questions.is_none() && flow.unanswered == 0 {
+                if requests.is_none() && flow.unanswered == 0 {
                     return None;
                 }
-                // Either comes from a queue or a stream that keeps what was not taken.
+                // Cancel safe: both queues keep the items that were not taken.
                 tokio::select! {
                     biased;
                     reply = flow.replies.next() => {
                         flow.unanswered = flow.unanswered.saturating_sub(1);
                         return match reply? {
-                            Ok(bytes) => Some((decoded(bytes), Some((flow, questions)))),
+                            Ok(bytes) => Some((decoded(bytes), Some((flow, requests)))),
                             Err(failure) => Some((Err(failure), None)),
                         };
                     }
-                    question = next(&mut questions) => match question {
-                        Some(question) => {
-                            flow.ask(&question);
-                            silence = silence.or_else(|| patience(&flow));
+                    request = next(&mut requests) => match request {
+                        Some(request) => {
+                            flow.send_request(&request);
+                            silence = silence.or_else(|| idle_timer(&flow));
                         }
-                        None => questions = None,
+                        None => requests = None,
                     },
                     () = elapsed(&mut silence) => {
-                        let failure = Failure::Broken("the connection timed out".to_owned());
+                        let failure = RpcFailure::Broken("the connection timed out".to_owned());
                         return Some((Err(failure), None));
                     }
                 }
@@ -207,9 +207,9 @@ impl Outflow {
     }
 }
 
-/// The silence after which the connection is dead, if an answer is owed.
-fn patience(flow: &Outflow) -> Option<Pin<Box<Sleep>>> {
-    (flow.unanswered > 0).then(|| Box::pin(sleep(SILENCE)))
+/// The timer after which the connection counts as dead, if a reply is outstanding.
+fn idle_timer(flow: &ClientStream) -> Option<Pin<Box<Sleep>>> {
+    (flow.unanswered > 0).then(|| Box::pin(sleep(IDLE_TIMEOUT)))
 }
 
 async fn elapsed(silence: &mut Option<Pin<Box<Sleep>>>) {
@@ -219,72 +219,74 @@ async fn elapsed(silence: &mut Option<Pin<Box<Sleep>>>) {
     }
 }
 
-/// The next question, if there will be one.
-async fn next(questions: &mut Option<BoxStream<'static, Request>>) -> Option<Request> {
-    match questions {
-        Some(questions) => questions.next().await,
+/// The next request, or `None` at the end of the stream.
+async fn next(requests: &mut Option<BoxStream<'static, Request>>) -> Option<Request> {
+    match requests {
+        Some(requests) => requests.next().await,
         None => std::future::pending().await,
     }
 }
 
-fn decoded(bytes: Bytes) -> Result<Reply, Failure> {
-    read(bytes).map_err(|error| Failure::Broken(error.to_string()))
+fn decoded(bytes: Bytes) -> Result<Reply, RpcFailure> {
+    read(bytes).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
-/// The answering ends of the streams of one member's life, by their tickets.
+/// The server ends of the streams of one member process, by stream ID.
 #[derive(Debug, Default)]
-pub(crate) struct Inflows(BTreeMap<u64, Inflow>);
+pub(crate) struct ServerStreams(BTreeMap<u64, ServerStream>);
 
 #[derive(Debug)]
-struct Inflow {
-    order: Order<Option<Bytes>>,
+struct ServerStream {
+    order: ReorderBuffer<Option<Bytes>>,
     to: mpsc::Sender<Bytes>,
 }
 
-impl Inflows {
-    /// Takes a part of a stream in. Gives back what is to be run for a stream that has begun.
+impl ServerStreams {
+    /// Handles an incoming stream frame. For a new stream, returns the server task to spawn.
     pub(crate) fn arrived(
         &mut self,
-        part: Part,
+        part: StreamFrame,
         envelope: Envelope,
         server: &Server,
         outbox: &Arc<Mutex<Outbox>>,
     ) -> Option<impl Future<Output = ()> + Send + 'static> {
-        let ticket = envelope.ticket;
+        let ticket = envelope.call_id;
         match part {
-            Part::Open => {
+            StreamFrame::Open => {
                 if self.0.contains_key(&ticket) {
                     return None;
                 }
-                let (to, questions) = mpsc::channel(UNTAKEN);
-                let order = Order::new();
-                self.0.insert(ticket, Inflow { order, to });
+                let (to, requests) = mpsc::channel(STREAM_QUEUE_CAPACITY);
+                let order = ReorderBuffer::new();
+                self.0.insert(ticket, ServerStream { order, to });
                 let (server, outbox) = (server.clone(), Arc::clone(outbox));
-                return Some(answer(questions, envelope, server, outbox));
+                return Some(serve_stream(requests, envelope, server, outbox));
             }
-            Part::Question(number, bytes) => self.taken(number, Some(bytes), &envelope, outbox),
-            Part::End(number) => self.taken(number, None, &envelope, outbox),
-            // Replies go to whoever asked, not to a member.
-            Part::Reply(..) => {}
+            StreamFrame::Request(number, bytes) => {
+                self.enqueue_request(number, Some(bytes), &envelope, outbox)
+            }
+            StreamFrame::End(number) => self.enqueue_request(number, None, &envelope, outbox),
+            // Replies are delivered to the client end, not here.
+            StreamFrame::Reply(..) => {}
         }
         None
     }
 
-    fn taken(
+    fn enqueue_request(
         &mut self,
         number: u64,
         bytes: Option<Bytes>,
         envelope: &Envelope,
         outbox: &Arc<Mutex<Outbox>>,
     ) {
-        let ticket = envelope.ticket;
+        let ticket = envelope.call_id;
         let Some(flow) = self.0.get_mut(&ticket) else {
-            // An earlier life listened to that, or nobody any more.
-            return outbox.lock().letters.push(gone(envelope));
+            // The stream belongs to an earlier incarnation or is closed.
+            return outbox.lock().messages.push(reset_reply(envelope));
         };
-        for question in flow.order.take(number, bytes) {
-            let heard = question.is_some_and(|bytes| flow.to.try_send(bytes).is_ok());
-            if !heard {
+        for request in flow.order.take(number, bytes) {
+            let queued = request.is_some_and(|bytes| flow.to.try_send(bytes).is_ok());
+            if !queued {
                 self.0.remove(&ticket);
                 return;
             }
@@ -292,34 +294,34 @@ impl Inflows {
     }
 }
 
-/// The host says that it knows nothing of a stream.
-fn gone(envelope: &Envelope) -> Envelope {
-    let reset = Failure::Broken("the connection was reset".to_owned());
+/// The connection reset that a host sends for an unknown stream.
+fn reset_reply(envelope: &Envelope) -> Envelope {
+    let reset = RpcFailure::Broken("the connection was reset".to_owned());
     Envelope {
-        body: Body::Part(Part::Reply(0, Err(reset))),
+        body: Body::Stream(StreamFrame::Reply(0, Err(reset))),
         ..envelope.clone()
     }
 }
 
-async fn answer(
-    questions: mpsc::Receiver<Bytes>,
+async fn serve_stream(
+    requests: mpsc::Receiver<Bytes>,
     envelope: Envelope,
     server: Server,
     outbox: Arc<Mutex<Outbox>>,
 ) {
     let mut number = 0;
-    let mut send = |reply: Answered| {
-        let letter = Envelope {
-            body: Body::Part(Part::Reply(number, reply)),
+    let mut send = |reply: ReplyResult| {
+        let message = Envelope {
+            body: Body::Stream(StreamFrame::Reply(number, reply)),
             ..envelope.clone()
         };
-        outbox.lock().letters.push(letter);
+        outbox.lock().messages.push(message);
         number += 1;
     };
     send(Ok(Bytes::new()));
-    let mut questions = questions.map(read::<Request>).boxed();
-    let replies = match questions.next().await {
-        Some(Ok(first)) => server.append(first, questions),
+    let mut requests = requests.map(read::<Request>).boxed();
+    let replies = match requests.next().await {
+        Some(Ok(first)) => server.append(first, requests),
         Some(Err(failure)) => Err(failure),
         None => return,
     };
@@ -338,8 +340,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_overtakes_waits_and_what_comes_twice_is_dropped() {
-        let mut order = Order::new();
+    fn reorder_buffer_holds_early_messages_and_drops_duplicates() {
+        let mut order = ReorderBuffer::new();
         assert_eq!(order.take(1, 'b'), []);
         assert_eq!(order.take(0, 'a'), ['a', 'b']);
         assert_eq!(order.take(0, 'a'), []);

@@ -3,61 +3,61 @@
 use bytes::Bytes;
 use prost::Message;
 use proto::raft::{HelloReply, HelloRequest, Kind, Reply, Request, SnapshotChunk};
-use raft::seam::{Failure, Server, describe_entries};
+use raft::test_support::{RpcFailure, Server, describe_entries};
 use types::NodeId;
 
-use super::flow::Part;
+use super::flow::StreamFrame;
 
 /// One message in transit.
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
-    /// Question and answer carry the same number.
-    pub(crate) ticket: u64,
+    /// Identifies the call or stream; a request and its reply carry the same value.
+    pub(crate) call_id: u64,
     pub(crate) body: Body,
 }
 
 impl Envelope {
-    /// A proposal never does: no connection repeats a request, and a member that asks again knows that
-    /// it does. All else that members say must bear it.
-    pub(crate) fn may_come_twice(&self) -> bool {
+    /// Whether the network may duplicate this message. Proposals are never duplicated, since connections do not repeat
+    /// requests and members retry explicitly. All other messages must tolerate it.
+    pub(crate) fn may_be_duplicated(&self) -> bool {
         match &self.body {
-            Body::Question(Question::Call(bytes)) => {
+            Body::Request(EncodedRequest::Call(bytes)) => {
                 Request::decode(bytes.clone()).is_ok_and(|request| request.kind() != Kind::Propose)
             }
-            Body::Question(Question::Snapshot(_) | Question::Hello(_))
-            | Body::Answer(_)
-            | Body::Part(_) => true,
+            Body::Request(EncodedRequest::Snapshot(_) | EncodedRequest::Hello(_))
+            | Body::Reply(_)
+            | Body::Stream(_) => true,
         }
     }
 
-    /// Whether a connection sends it again when it is lost.
-    pub(crate) const fn is_repeated(&self) -> bool {
-        matches!(self.body, Body::Part(_))
+    /// Whether the message is retransmitted when lost.
+    pub(crate) const fn is_retransmitted(&self) -> bool {
+        matches!(self.body, Body::Stream(_))
     }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
-    Question(Question),
-    Answer(Answer),
-    /// Of a stream.
-    Part(Part),
+    Request(EncodedRequest),
+    Reply(EncodedReply),
+    /// A frame of a stream.
+    Stream(StreamFrame),
 }
 
-/// A question, encoded.
+/// An RPC request in its wire encoding.
 #[derive(Clone, Debug)]
-pub(crate) enum Question {
+pub(crate) enum EncodedRequest {
     Call(Bytes),
     Snapshot(Vec<Bytes>),
     Hello(Bytes),
 }
 
-/// An answer: the encoded reply, or the refusal.
-pub(crate) type Answer = Result<Bytes, Failure>;
+/// The encoded reply to an RPC, or its failure.
+pub(crate) type EncodedReply = Result<Bytes, RpcFailure>;
 
-impl Question {
+impl EncodedRequest {
     pub(crate) fn call(request: &Request) -> Self {
         Self::Call(request.encode_to_vec().into())
     }
@@ -67,11 +67,11 @@ impl Question {
         Self::Snapshot(encoded.collect())
     }
 
-    pub(crate) fn hello(question: &HelloRequest) -> Self {
-        Self::Hello(question.encode_to_vec().into())
+    pub(crate) fn hello(request: &HelloRequest) -> Self {
+        Self::Hello(request.encode_to_vec().into())
     }
 
-    /// All bytes of it.
+    /// The encoded bytes of the request, in one or more chunks.
     pub(crate) fn parts(&self) -> &[Bytes] {
         match self {
             Self::Call(bytes) | Self::Hello(bytes) => std::slice::from_ref(bytes),
@@ -79,8 +79,8 @@ impl Question {
         }
     }
 
-    /// Lets `server` answer.
-    pub(crate) async fn put_to(self, server: &Server) -> Answer {
+    /// Decodes the request, passes it to `server` and encodes the reply.
+    pub(crate) async fn dispatch(self, server: &Server) -> EncodedReply {
         match self {
             Self::Call(bytes) => {
                 let reply = server.call(read(bytes)?).await?;
@@ -105,8 +105,8 @@ impl Question {
     }
 }
 
-/// For traces.
-impl std::fmt::Display for Question {
+/// Formats the request for the trace.
+impl std::fmt::Display for EncodedRequest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Call(bytes) => f.write_str(&summary(bytes)),
@@ -116,7 +116,7 @@ impl std::fmt::Display for Question {
     }
 }
 
-/// A request in a few words.
+/// A short description of an encoded request, for the trace.
 pub(super) fn summary(bytes: &Bytes) -> String {
     let request = match Request::decode(bytes.clone()) {
         Ok(request) => request,
@@ -141,17 +141,17 @@ pub(super) fn summary(bytes: &Bytes) -> String {
     )
 }
 
-/// Tells two contents apart in a trace (FNV-1a).
+/// An FNV-1a hash that distinguishes payloads in a trace.
 pub(crate) fn digest(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |sum: u32, byte| {
         (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
 }
 
-pub(super) fn read<T: Message + Default>(bytes: Bytes) -> Result<T, Failure> {
-    T::decode(bytes).map_err(|error| Failure::Invalid(error.to_string()))
+pub(super) fn read<T: Message + Default>(bytes: Bytes) -> Result<T, RpcFailure> {
+    T::decode(bytes).map_err(|error| RpcFailure::Invalid(error.to_string()))
 }
 
-fn empty() -> Failure {
-    Failure::Invalid("the snapshot is empty".to_owned())
+fn empty() -> RpcFailure {
+    RpcFailure::Invalid("the snapshot is empty".to_owned())
 }

@@ -12,33 +12,33 @@ use std::collections::BTreeMap;
 use raft::MemberKind;
 use types::NodeId;
 
-pub(crate) use flow::{Inflows, Part};
-pub(crate) use message::{Body, Envelope, Question, digest};
+pub(crate) use flow::{ServerStreams, StreamFrame};
+pub(crate) use message::{Body, EncodedRequest, Envelope, digest};
 pub(crate) use transport::{Outbox, SimTransport};
 
 use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
 
-/// How long a connection waits before it sends again what was lost.
-const AGAIN: Millis = Millis(200);
-/// How often it does.
-const TRIES: u64 = 6;
+/// The delay before a connection retransmits a lost message.
+const RETRANSMIT_DELAY: Millis = Millis(200);
+/// Maximum number of transmissions of a stream message.
+const MAX_TRANSMISSIONS: u64 = 6;
 
-/// One direction between two members.
+/// The properties of the link from one member to another.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Link {
-    /// Nothing gets through.
+    /// Whether the link drops all messages.
     pub cut: bool,
-    /// Messages that are lost, in a thousand.
+    /// Lost messages per thousand.
     pub loss: u64,
-    /// Messages that come twice, in a thousand.
+    /// Duplicated messages per thousand.
     pub duplicates: u64,
-    /// How long a message takes, at least and at most.
+    /// The minimum and maximum message delay.
     pub delay: (Millis, Millis),
 }
 
-/// All links.
+/// The simulated links between all members.
 #[derive(Debug)]
 pub struct Network {
     links: BTreeMap<(NodeId, NodeId), Link>,
@@ -49,7 +49,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// A healthy network: the nodes are beside each other, and the witness answers after `rtt` at most.
+    /// Creates a healthy network with low delay between the nodes, and a round-trip time of at most `rtt` to the
+    /// witness.
     pub fn new(topology: Topology, rtt: Millis, random: Random) -> Self {
         let mut network = Self {
             healthy: BTreeMap::new(),
@@ -64,15 +65,15 @@ impl Network {
         network
     }
 
-    /// One more member, whose links are healthy.
+    /// Adds a member with healthy links to all others.
     pub(crate) fn add(&mut self, id: NodeId, kind: MemberKind) {
         use MemberKind::{Node, Witness};
-        let far = self.rtt.0 / 2;
+        let one_way = self.rtt.0 / 2;
         self.members.push((id, kind));
         for (other, other_kind) in &self.members {
             let delay = match (kind, other_kind) {
                 (Node, Node) => (Millis(0), Millis(2)),
-                (Witness, _) | (_, Witness) => (Millis(far / 2), Millis(far)),
+                (Witness, _) | (_, Witness) => (Millis(one_way / 2), Millis(one_way)),
             };
             let link = Link {
                 cut: false,
@@ -80,14 +81,14 @@ impl Network {
                 duplicates: 0,
                 delay,
             };
-            for way in [(id, *other), (*other, id)] {
-                self.links.insert(way, link);
-                self.healthy.insert(way, link);
+            for direction in [(id, *other), (*other, id)] {
+                self.links.insert(direction, link);
+                self.healthy.insert(direction, link);
             }
         }
     }
 
-    /// Changes the links that `which` says, by direction.
+    /// Applies `change` to each directed link that `which` selects.
     pub fn change(&mut self, which: impl Fn(NodeId, NodeId) -> bool, change: impl Fn(&mut Link)) {
         for ((from, to), link) in &mut self.links {
             if which(*from, *to) {
@@ -96,23 +97,27 @@ impl Network {
         }
     }
 
-    /// Makes everything healthy again.
+    /// Restores all links to their healthy state.
     pub fn heal(&mut self) {
         self.links.clone_from(&self.healthy);
     }
 
-    /// Whether a message that is under way arrives.
+    /// Whether the link from `from` to `to` currently delivers messages.
     pub fn is_open(&self, from: NodeId, to: NodeId) -> bool {
         self.links.get(&(from, to)).is_some_and(|link| !link.cut)
     }
 
-    /// When a message that is sent now arrives: never, once or twice.
-    pub(crate) fn fate(&mut self, letter: &Envelope, now: Millis) -> Vec<Millis> {
-        let (from, to) = (letter.from, letter.to);
+    /// The arrival times of a message sent at `now`: none if it is lost, two if it is duplicated.
+    pub(crate) fn arrival_times(&mut self, envelope: &Envelope, now: Millis) -> Vec<Millis> {
+        let (from, to) = (envelope.from, envelope.to);
         let Some(link) = self.links.get(&(from, to)).copied() else {
             return Vec::new();
         };
-        let tries = if letter.is_repeated() { TRIES } else { 1 };
+        let tries = if envelope.is_retransmitted() {
+            MAX_TRANSMISSIONS
+        } else {
+            1
+        };
         let mut lost = 0;
         while lost < tries && (link.cut || self.random.happens(link.loss)) {
             lost += 1;
@@ -120,8 +125,8 @@ impl Network {
         if lost == tries {
             return Vec::new();
         }
-        let now = now + Millis(AGAIN.0 * lost);
-        let twice = self.random.happens(link.duplicates) && letter.may_come_twice();
+        let now = now + Millis(RETRANSMIT_DELAY.0 * lost);
+        let twice = self.random.happens(link.duplicates) && envelope.may_be_duplicated();
         let copies = if twice { 2 } else { 1 };
         let (least, most) = link.delay;
         let mut arrival = || now + Millis(self.random.between(least.0, most.0));

@@ -11,65 +11,65 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest, Reply, Request, SnapshotChunk};
-use raft::seam::{Failure, Lane, Replies, Streaming, Transport};
+use raft::test_support::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
 use tokio::sync::oneshot;
 use types::NodeId;
 
-use super::flow::{Outflow, Part, Replying};
-use super::message::{Answer, Body, Envelope, Question, read};
+use super::flow::{ClientStream, ReplyQueue, StreamFrame};
+use super::message::{Body, EncodedReply, EncodedRequest, Envelope, read};
 
-/// A connection that is silent for so long is dead, however patient the one is who asked: on a real one
-/// the transport's own pings find that out. Longer than any snapshot takes here.
-pub(super) const SILENCE: Duration = Duration::from_millis(1_500);
+/// A connection that is silent for this long is dead, whatever the caller's timeout; the real transport detects this
+/// with pings. Longer than any snapshot transfer in the simulation.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// What members have handed in, and who waits for an answer. Shared by all members: there is but one
+/// The messages that members have sent, and the calls that await a reply. Shared by all members, which run on one
 /// thread.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    pub(crate) letters: Vec<Envelope>,
-    waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
-    /// Streams that somebody listens to.
-    flows: BTreeMap<u64, Replying>,
-    tickets: u64,
+    pub(crate) messages: Vec<Envelope>,
+    waiting: BTreeMap<u64, oneshot::Sender<EncodedReply>>,
+    /// The open streams whose client still reads replies.
+    flows: BTreeMap<u64, ReplyQueue>,
+    last_call_id: u64,
 }
 
 impl Outbox {
-    fn ask(
+    fn send_request(
         &mut self,
         from: NodeId,
         to: NodeId,
-        question: Question,
-    ) -> (u64, oneshot::Receiver<Answer>) {
-        self.tickets += 1;
-        let ticket = self.tickets;
+        request: EncodedRequest,
+    ) -> (u64, oneshot::Receiver<EncodedReply>) {
+        self.last_call_id += 1;
+        let call_id = self.last_call_id;
         let (sender, receiver) = oneshot::channel();
-        self.waiting.insert(ticket, sender);
-        self.letters.push(Envelope {
+        self.waiting.insert(call_id, sender);
+        self.messages.push(Envelope {
             from,
             to,
-            ticket,
-            body: Body::Question(question),
+            call_id,
+            body: Body::Request(request),
         });
-        (ticket, receiver)
+        (call_id, receiver)
     }
 
-    /// Hands `answer` to whoever still waits for it; says whether anybody did.
-    pub(crate) fn answer(&mut self, ticket: u64, answer: Answer) -> bool {
-        let waiting = self.waiting.remove(&ticket);
+    /// Delivers a reply to the waiting caller. Returns whether the caller was still waiting.
+    pub(crate) fn deliver_reply(&mut self, call_id: u64, answer: EncodedReply) -> bool {
+        let waiting = self.waiting.remove(&call_id);
         waiting.is_some_and(|sender| sender.send(answer).is_ok())
     }
 
-    /// Hands a reply to whoever listens to its stream.
-    pub(crate) fn replied(&mut self, ticket: u64, number: u64, reply: Answer) {
-        if let Some(flow) = self.flows.get_mut(&ticket)
+    /// Delivers a reply to the client end of its stream.
+    pub(crate) fn deliver_stream_reply(&mut self, call_id: u64, number: u64, reply: EncodedReply) {
+        if let Some(flow) = self.flows.get_mut(&call_id)
             && !flow.arrived(number, reply)
         {
-            self.flows.remove(&ticket);
+            self.flows.remove(&call_id);
         }
     }
 
-    pub(super) fn forget_flow(&mut self, ticket: u64) {
-        self.flows.remove(&ticket);
+    pub(super) fn forget_flow(&mut self, call_id: u64) {
+        self.flows.remove(&call_id);
     }
 }
 
@@ -77,7 +77,7 @@ impl Outbox {
 pub(crate) struct SimTransport {
     pub(crate) me: NodeId,
     pub(crate) outbox: Arc<Mutex<Outbox>>,
-    /// Whether entries flow on streams, or are asked one by one.
+    /// Whether log entries are replicated on streams rather than in single calls.
     pub(crate) streams: bool,
 }
 
@@ -88,48 +88,55 @@ impl fmt::Debug for SimTransport {
 }
 
 impl SimTransport {
-    async fn ask(&self, to: NodeId, question: Question, patience: Duration) -> Answer {
-        let (ticket, answer) = self.outbox.lock().ask(self.me, to, question);
-        if let Ok(Ok(answer)) = tokio::time::timeout(patience, answer).await {
+    async fn round_trip(
+        &self,
+        to: NodeId,
+        request: EncodedRequest,
+        time_limit: Duration,
+    ) -> EncodedReply {
+        let (call_id, answer) = self.outbox.lock().send_request(self.me, to, request);
+        if let Ok(Ok(answer)) = tokio::time::timeout(time_limit, answer).await {
             return answer;
         }
-        self.outbox.lock().waiting.remove(&ticket);
-        Err(Failure::Late(format!("no answer within {patience:?}")))
+        self.outbox.lock().waiting.remove(&call_id);
+        Err(RpcFailure::TimedOut(format!(
+            "no answer within {time_limit:?}"
+        )))
     }
 
-    /// Asks `to` to listen to a stream.
-    fn open(&self, to: NodeId) -> Outflow {
+    /// Opens a stream to the member `to`.
+    fn open(&self, to: NodeId) -> ClientStream {
         let mut outbox = self.outbox.lock();
-        outbox.tickets += 1;
-        let ticket = outbox.tickets;
-        let (replying, replies) = Replying::new();
-        outbox.flows.insert(ticket, replying);
+        outbox.last_call_id += 1;
+        let call_id = outbox.last_call_id;
+        let (replying, replies) = ReplyQueue::new();
+        outbox.flows.insert(call_id, replying);
         let envelope = Envelope {
             from: self.me,
             to,
-            ticket,
-            body: Body::Part(Part::Open),
+            call_id,
+            body: Body::Stream(StreamFrame::Open),
         };
-        outbox.letters.push(envelope.clone());
-        Outflow::new(Arc::clone(&self.outbox), envelope, replies)
+        outbox.messages.push(envelope.clone());
+        ClientStream::new(Arc::clone(&self.outbox), envelope, replies)
     }
 }
 
-fn reply<T: prost::Message + Default>(answer: Bytes) -> Result<T, Failure> {
-    read(answer).map_err(|error| Failure::Broken(error.to_string()))
+fn reply<T: prost::Message + Default>(answer: Bytes) -> Result<T, RpcFailure> {
+    read(answer).map_err(|error| RpcFailure::Broken(error.to_string()))
 }
 
 impl Transport for SimTransport {
     fn call(
         &self,
         to: NodeId,
-        _lane: Lane,
-        question: Request,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        _lane: TrafficClass,
+        request: Request,
+        time_limit: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let question = Question::call(&question);
-            reply(self.ask(to, question, patience).await?)
+            let request = EncodedRequest::call(&request);
+            reply(self.round_trip(to, request, time_limit).await?)
         })
     }
 
@@ -137,24 +144,27 @@ impl Transport for SimTransport {
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        time_limit: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let chunks: Vec<_> = chunks.collect().await;
-            let question = Question::snapshot(&chunks);
-            reply(self.ask(to, question, patience.min(SILENCE)).await?)
+            let request = EncodedRequest::snapshot(&chunks);
+            reply(
+                self.round_trip(to, request, time_limit.min(IDLE_TIMEOUT))
+                    .await?,
+            )
         })
     }
 
     fn hello(
         &self,
         to: NodeId,
-        question: HelloRequest,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
+        request: HelloRequest,
+        time_limit: Duration,
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
-            let question = Question::hello(&question);
-            reply(self.ask(to, question, patience).await?)
+            let request = EncodedRequest::hello(&request);
+            reply(self.round_trip(to, request, time_limit).await?)
         })
     }
 
@@ -167,17 +177,19 @@ impl Streaming for SimTransport {
     fn append(
         &self,
         to: NodeId,
-        _lane: Lane,
-        questions: BoxStream<'static, Request>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Replies, Failure>> {
+        _lane: TrafficClass,
+        requests: BoxStream<'static, Request>,
+        time_limit: Duration,
+    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
         Box::pin(async move {
             let mut flow = self.open(to);
-            match tokio::time::timeout(patience, flow.replies.next()).await {
-                Ok(Some(Ok(_listens))) => Ok(flow.run(questions)),
+            match tokio::time::timeout(time_limit, flow.replies.next()).await {
+                Ok(Some(Ok(_listens))) => Ok(flow.run(requests)),
                 Ok(Some(Err(failure))) => Err(failure),
-                Ok(None) => Err(Failure::Broken("the stream has ended".to_owned())),
-                Err(_late) => Err(Failure::Late(format!("no answer within {patience:?}"))),
+                Ok(None) => Err(RpcFailure::Broken("the stream has ended".to_owned())),
+                Err(_late) => Err(RpcFailure::TimedOut(format!(
+                    "no answer within {time_limit:?}"
+                ))),
             }
         })
     }

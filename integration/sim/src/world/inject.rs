@@ -1,6 +1,6 @@
 //! Injects scheduled faults.
 
-use raft_state::SurvivalReason;
+use raft_state::ForcedQuorumReason;
 use types::NodeId;
 
 use super::{TriggeredCrash, Violation, World};
@@ -8,30 +8,37 @@ use crate::clock::Millis;
 use crate::disk::Disk;
 use crate::fault::{Fault, NetworkFault, SiteFault};
 use crate::member::{Member, Process};
-use crate::operator::Order;
+use crate::operator::OperatorAction;
 use crate::policy::Site;
 
 impl World {
-    pub(super) fn strike(&mut self, planned: &Fault) -> Result<(), Violation> {
+    pub(super) fn inject(&mut self, planned: &Fault) -> Result<(), Violation> {
         let fault = &match &self.exchange {
-            Some(exchange) => planned.at(|seat| exchange.holder(seat)),
+            Some(exchange) => planned.map_members(|seat| exchange.holder(seat)),
             None => planned.clone(),
         };
-        self.trace.note(|| format!("fault: {fault}"));
+        self.trace.record(|| format!("fault: {fault}"));
         match fault {
-            Fault::Network(fault) => self.strike_network(*fault),
+            Fault::Network(fault) => self.inject_network_fault(*fault),
             Fault::Crash(node, down) => self.crash(*node, *down),
             Fault::CrashUnsynced(node, down) => {
-                self.ambush
+                self.triggered_crashes
                     .insert(*node, TriggeredCrash::anything(self.now, *down));
             }
             Fault::Stop(node, down) => self.stop(*node, *down),
-            Fault::Replace(node, down) => self.replace(*node, *down),
-            Fault::Copy(node) => self.copy(*node),
-            Fault::PutBack { node, down, then } => return self.put_back(*node, *down, *then),
-            Fault::LoseVote { disk, down } => self.trap_voter(*disk, *down),
-            Fault::LoseEntries { after, down } => self.trap_leader(*after, *down),
-            Fault::LoseAnswers { deaf } => self.trap_tail(*deaf),
+            Fault::ReplaceDisk(node, down) => self.replace_disk(*node, *down),
+            Fault::BackUpDisk(node) => self.back_up_disk(*node),
+            Fault::RestoreDisk {
+                node,
+                down,
+                other_outage,
+            } => return self.restore_disk(*node, *down, *other_outage),
+            Fault::LoseVote {
+                max_sync_latency,
+                down,
+            } => self.start_lost_vote_scenario(*max_sync_latency, *down),
+            Fault::LoseEntries { after, down } => self.start_lost_entries_scenario(*after, *down),
+            Fault::LoseReplies { one_way_for } => self.start_lost_replies_scenario(*one_way_for),
             Fault::PowerCut(down) => {
                 for (node, down) in down {
                     self.crash(*node, *down);
@@ -39,30 +46,38 @@ impl World {
             }
             Fault::Stall(node, time) => {
                 let until = self.now + *time;
-                if let Some(life) = self.awake(*node) {
-                    life.stalled_until = Some(until);
+                if let Some(process) = self.running_process(*node) {
+                    process.stalled_until = Some(until);
                 }
             }
-            Fault::Jump(node, time) => {
-                if let Some(life) = self.awake(*node) {
-                    life.jump(*time);
+            Fault::ClockJump(node, time) => {
+                if let Some(process) = self.running_process(*node) {
+                    process.jump(*time);
                 }
             }
             Fault::SlowDisk(node, most) => self.slow_disk(*node, *most),
-            Fault::FullDisk(node) => self.on_disk(*node, |disk| disk.set_full(true)),
-            Fault::MendDisk(node) => self.on_disk(*node, Disk::repair),
-            Fault::Site(fault) => self.strike_site(*fault),
-            Fault::Order(node) => self.obey(Order::Obey(*node)),
+            Fault::FullDisk(node) => {
+                self.on_disk(*node, |max_sync_latency| max_sync_latency.set_full(true))
+            }
+            Fault::RepairDisk(node) => self.on_disk(*node, Disk::repair),
+            Fault::Site(fault) => self.inject_site_fault(*fault),
+            Fault::ForceQuorum(node) => {
+                self.execute_action(OperatorAction::ForceQuorumByOperator(*node))
+            }
         }
         Ok(())
     }
 
-    pub(super) fn strike_network(&mut self, fault: NetworkFault) {
+    pub(super) fn inject_network_fault(&mut self, fault: NetworkFault) {
         match fault {
             NetworkFault::Isolate(node) => self.cut(|from, to| from == node || to == node),
-            NetworkFault::Part(a, b) => self.cut(|from, to| [(a, b), (b, a)].contains(&(from, to))),
-            NetworkFault::Deafen { from: a, to: b } => self.cut(|from, to| (from, to) == (a, b)),
-            NetworkFault::PartAll => self.cut(|_, _| true),
+            NetworkFault::Partition(a, b) => {
+                self.cut(|from, to| [(a, b), (b, a)].contains(&(from, to)))
+            }
+            NetworkFault::BlockOneWay { from: a, to: b } => {
+                self.cut(|from, to| (from, to) == (a, b))
+            }
+            NetworkFault::PartitionAll => self.cut(|_, _| true),
             NetworkFault::Lose(permille) => {
                 self.network
                     .change(|_, _| true, |link| link.loss = permille);
@@ -81,21 +96,21 @@ impl World {
                 self.network
                     .change(|_, _| true, |link| link.duplicates = permille);
             }
-            NetworkFault::Mend => self.network.heal(),
+            NetworkFault::Repair => self.network.heal(),
         }
     }
 
-    fn strike_site(&mut self, fault: SiteFault) {
+    fn inject_site_fault(&mut self, fault: SiteFault) {
         match fault {
             SiteFault::Split => {
                 self.site.lan_is_cut = true;
                 self.cut(|_, _| true);
             }
             SiteFault::CutLan => self.site.lan_is_cut = true,
-            SiteFault::Offside(node) => {
-                self.site.offside.insert(node);
+            SiteFault::TieBreakersUnreachable(node) => {
+                self.site.without_tie_breaker.insert(node);
             }
-            SiteFault::Mend => self.site = Site::default(),
+            SiteFault::Repair => self.site = Site::default(),
         }
     }
 
@@ -117,27 +132,31 @@ impl World {
         self.members.iter_mut().find(|member| member.id == node)
     }
 
-    pub(super) fn awake(&mut self, node: NodeId) -> Option<&mut Process> {
-        self.member(node).and_then(Member::awake)
+    pub(super) fn running_process(&mut self, node: NodeId) -> Option<&mut Process> {
+        self.member(node).and_then(Member::running_process)
     }
 
-    pub(super) fn obey(&mut self, order: Order) {
-        self.trace.note(|| format!("operator: {order:?}"));
+    pub(super) fn execute_action(&mut self, order: OperatorAction) {
+        self.trace.record(|| format!("operator: {order:?}"));
         match order {
-            Order::Restart(node) => self.crash(node, Millis(0)),
-            Order::Survive(node) => self.go_on_alone(node, SurvivalReason::Evidence),
-            Order::Obey(node) => self.go_on_alone(node, SurvivalReason::Operator),
+            OperatorAction::Restart(node) => self.crash(node, Millis(0)),
+            OperatorAction::ForceQuorumByPolicy(node) => {
+                self.force_quorum(node, ForcedQuorumReason::Evidence)
+            }
+            OperatorAction::ForceQuorumByOperator(node) => {
+                self.force_quorum(node, ForcedQuorumReason::Operator)
+            }
         }
     }
 
-    fn go_on_alone(&mut self, node: NodeId, reason: SurvivalReason) {
-        let Some(life) = self.awake(node) else {
+    fn force_quorum(&mut self, node: NodeId, reason: ForcedQuorumReason) {
+        let Some(process) = self.running_process(node) else {
             return;
         };
-        let control = life.look(|cluster| cluster.control.clone());
-        life.spawn(async move {
-            // Refused while there is a quorum; whoever wants it all the same asks again.
-            let _refused = control.survive(reason, "simulation".to_owned()).await;
+        let control = process.inspect(|cluster| cluster.control.clone());
+        process.spawn(async move {
+            // Refused while there is a quorum; the policy or a later fault may request it again.
+            let _refused = control.force_quorum(reason, "simulation".to_owned()).await;
         });
     }
 }

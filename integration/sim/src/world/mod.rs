@@ -22,9 +22,9 @@ use types::NodeId;
 
 use crate::clock::Millis;
 use crate::disk::Disk;
-use crate::fault::{Fault, Plan};
+use crate::fault::{Fault, FaultPlan};
 use crate::invariant::{self, Invariant, Observation};
-use crate::member::{List, Member, MemberSettings, NEAR, limits, timing};
+use crate::member::{MAX_LOCAL_RTT, Member, MemberList, MemberSettings, limits, timing};
 use crate::network::{Envelope, Network, Outbox};
 use crate::operator::Operator;
 use crate::policy::{Policies, Site};
@@ -33,114 +33,119 @@ use crate::topology::Topology;
 use crate::trace::Trace;
 use crate::workload::{Request, RequestId, RequestOutcome, Workload};
 
-use replacement::Exchange;
-pub(crate) use run::faults_of;
+use replacement::MemberReplacement;
+pub(crate) use run::planned_faults;
 pub use run::{Run, run, run_plain, run_with};
 use triggered_crash::TriggeredCrash;
 
-/// Runs with busy operators, in a thousand, where a node may go on alone beside others who commit.
-const BUSY: u64 = 250;
-/// Runs with a witness far away, in a thousand.
-const FAR: u64 = 300;
-/// Runs with small batches, in a thousand.
-const NARROW: u64 = 150;
-/// Changes in such a batch.
-const SMALL_BATCH: usize = 3;
+/// Runs per thousand with a high commit rate, in the topology where one node may force a quorum while the others keep
+/// committing.
+const BUSY_WORKLOAD_PERMILLE: u64 = 250;
+/// Runs per thousand with a long round-trip time to the witness.
+const DISTANT_WITNESS_PERMILLE: u64 = 300;
+/// Runs per thousand with a small session batch size.
+const SMALL_BATCH_PERMILLE: u64 = 150;
+/// Session changes per batch in runs with small batches.
+const SMALL_BATCH_SIZE: usize = 3;
 
-/// A run that must not have happened.
+/// An invariant violation found in a simulation run.
 #[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, thiserror::Error)]
 #[error("{invariant} at {at_ms} ms: {reason}")]
 pub struct Violation {
-    /// What does not hold.
+    /// The name of the violated invariant.
     pub invariant: &'static str,
-    /// When it was seen, in milliseconds since the run began.
+    /// When the violation was observed, in milliseconds since the start of the run.
     pub at_ms: u64,
-    /// What was seen.
+    /// A description of the violation.
     pub reason: String,
 }
 
-/// The whole of a run.
+/// The complete state of one simulation run: members, network, faults, workload and invariants.
 pub(crate) struct World {
     now: Millis,
     step: Millis,
     members: Vec<Member>,
     network: Network,
     outbox: Arc<Mutex<Outbox>>,
-    /// Letters on their way, by arrival and then by the order in which they were sent.
-    under_way: BTreeMap<(Millis, u64), Envelope>,
+    /// Messages in transit, ordered by arrival time and then by send order.
+    in_transit: BTreeMap<(Millis, u64), Envelope>,
     sent: u64,
-    /// Hosts of members without power say so at once, or say nothing.
-    refuses: bool,
+    /// Whether connections to a member without power are refused, rather than timing out.
+    refuses_connections: bool,
     plan: VecDeque<(Millis, Fault)>,
-    calm_at: Millis,
-    /// When members get their power back.
-    power: BTreeMap<NodeId, Millis>,
-    /// Everybody was seen to have a vote.
+    faults_end_at: Millis,
+    /// When each member without power restarts.
+    restart_at: BTreeMap<NodeId, Millis>,
+    /// Whether all members have been voters at some point.
     has_formed: bool,
-    /// Members that have yet to start with an older disk.
-    older: BTreeSet<NodeId>,
-    /// Members that ever did.
-    aged: BTreeSet<NodeId>,
-    /// The last member that has lost its disk.
+    /// Members whose disk was restored from a backup and that have not restarted yet.
+    pending_restores: BTreeSet<NodeId>,
+    /// Members whose disk was restored from a backup at any time.
+    restored: BTreeSet<NodeId>,
+    /// The member whose disk was most recently replaced with an empty one.
     replaced: Option<NodeId>,
-    /// Another one may have lost its memory of it before it was taken in again: nobody but an operator knows then that it has
-    /// everything.
-    needs_a_word: bool,
-    /// Since when everybody who is to lose a disk has been together with the others.
-    together_since: Option<Millis>,
-    /// Members that crash as soon as their disk has something to lose.
-    ambush: BTreeMap<NodeId, TriggeredCrash>,
-    habits: MemberSettings,
+    /// Whether another member went down before the replaced one had rejoined. An operator must then force a quorum.
+    needs_forced_quorum: bool,
+    /// Since when the preconditions for a disk replacement have held without interruption.
+    replaceable_since: Option<Millis>,
+    /// The pending crashes that are triggered by unsynced writes, by member.
+    triggered_crashes: BTreeMap<NodeId, TriggeredCrash>,
+    settings: MemberSettings,
     operator: Operator,
     policies: Policies,
-    exchange: Option<Exchange>,
+    exchange: Option<MemberReplacement>,
     site: Site,
     workload: Workload,
     next_request: BTreeMap<NodeId, Millis>,
-    /// Requests that nobody was told about yet.
-    open: BTreeMap<RequestId, Request>,
-    last_told: BTreeMap<NodeId, RequestOutcome>,
+    /// Requests that have not received an outcome yet.
+    pending_requests: BTreeMap<RequestId, Request>,
+    last_outcome: BTreeMap<NodeId, RequestOutcome>,
     answers: u64,
     recovered_in: Millis,
     invariants: Vec<Box<dyn Invariant>>,
     trace: Trace,
 }
 
-/// How long the witness needs for an answer.
-fn distance(by_chance: bool, mut random: Random) -> Millis {
-    if !by_chance && random.happens(FAR) {
-        Millis(random.between(NEAR.0, 100))
+/// Picks the round-trip time to the witness.
+fn witness_rtt(random_faults_only: bool, mut random: Random) -> Millis {
+    if !random_faults_only && random.happens(DISTANT_WITNESS_PERMILLE) {
+        Millis(random.between(MAX_LOCAL_RTT.0, 100))
     } else {
-        Millis(random.between(2, NEAR.0))
+        Millis(random.between(2, MAX_LOCAL_RTT.0))
     }
 }
 
 impl World {
-    /// The world of `seed`, before anything has happened.
-    fn new(topology: Topology, seed: u64, trace: Trace, by_chance: bool) -> Self {
+    /// Creates the initial state of the run for `seed`.
+    fn new(topology: Topology, seed: u64, trace: Trace, random_faults_only: bool) -> Self {
         let origin = Random::new(seed);
-        raft::seam::seed(Some(origin.fork(1).next()));
+        raft::test_support::seed(Some(origin.fork(1).next()));
         let mut random = origin.fork(2);
-        let plan = if by_chance {
-            Plan::draw_plain(topology, origin.fork(3))
+        let plan = if random_faults_only {
+            FaultPlan::generate_random_only(topology, origin.fork(3))
         } else {
-            Plan::draw(topology, origin.fork(3))
+            FaultPlan::generate(topology, origin.fork(3))
         };
         let members = topology.members().iter().map(|(id, kind)| {
             let disk = Disk::new(origin.fork(100 + u64::from(id.0)));
-            Member::new(*id, *kind, disk, List::first(topology))
+            Member::new(*id, *kind, disk, MemberList::initial(topology))
         });
-        let rtt = distance(by_chance, origin.fork(9));
-        let is_busy = topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY);
-        let is_narrow = !by_chance && !is_busy && origin.fork(11).happens(NARROW);
-        let habits = MemberSettings {
+        let rtt = witness_rtt(random_faults_only, origin.fork(9));
+        let is_busy =
+            topology == Topology::WitnessSurvivor && origin.fork(8).happens(BUSY_WORKLOAD_PERMILLE);
+        let has_small_batches =
+            !random_faults_only && !is_busy && origin.fork(11).happens(SMALL_BATCH_PERMILLE);
+        let settings = MemberSettings {
             topology,
             timing: timing(Millis(random.between(1_000, 3_000)), rtt),
-            limits: limits(random.between(8, 200), is_narrow.then_some(SMALL_BATCH)),
-            // One by one in some runs: a transport need not have streams.
-            streams: !by_chance && origin.fork(7).happens(800),
+            limits: limits(
+                random.between(8, 200),
+                has_small_batches.then_some(SMALL_BATCH_SIZE),
+            ),
+            // Some runs replicate with single calls, since a transport need not support streams.
+            streams: !random_faults_only && origin.fork(7).happens(800),
         };
-        let power = topology
+        let restart_at = topology
             .members()
             .iter()
             .map(|(id, _)| (*id, Millis(random.between(0, 400))))
@@ -151,28 +156,28 @@ impl World {
             members: members.collect(),
             network: Network::new(topology, rtt, origin.fork(4)),
             outbox: Arc::default(),
-            under_way: BTreeMap::new(),
+            in_transit: BTreeMap::new(),
             sent: 0,
-            refuses: random.happens(500),
-            calm_at: plan.calm_at,
+            refuses_connections: random.happens(500),
+            faults_end_at: plan.faults_end_at,
             plan: plan.faults.into(),
-            power,
+            restart_at,
             has_formed: false,
-            older: BTreeSet::new(),
-            aged: BTreeSet::new(),
+            pending_restores: BTreeSet::new(),
+            restored: BTreeSet::new(),
             replaced: None,
-            needs_a_word: false,
-            together_since: None,
-            ambush: BTreeMap::new(),
-            habits,
+            needs_forced_quorum: false,
+            replaceable_since: None,
+            triggered_crashes: BTreeMap::new(),
+            settings,
             operator: Operator::default(),
-            policies: Policies::new(topology.survives(), origin.fork(6)),
-            exchange: Exchange::new(topology, origin.fork(10)),
+            policies: Policies::new(topology.can_force_quorum(), origin.fork(6)),
+            exchange: MemberReplacement::new(topology, origin.fork(10)),
             site: Site::default(),
             workload: Workload::new(origin.fork(5), is_busy),
             next_request: BTreeMap::new(),
-            open: BTreeMap::new(),
-            last_told: BTreeMap::new(),
+            pending_requests: BTreeMap::new(),
+            last_outcome: BTreeMap::new(),
             answers: 0,
             recovered_in: Millis(0),
             invariants: invariant::all(topology),
@@ -180,35 +185,35 @@ impl World {
         }
     }
 
-    /// Moves everything on by one step.
+    /// Advances the simulation by one step.
     fn step(&mut self) -> Result<(), Violation> {
         self.now += self.step;
-        self.trace.at(self.now);
-        self.has_formed = self.has_formed || self.everybody_votes();
+        self.trace.set_time(self.now);
+        self.has_formed = self.has_formed || self.all_members_vote();
         while self.plan.front().is_some_and(|(at, _)| *at <= self.now) {
             if let Some((_, fault)) = self.plan.pop_front() {
-                self.strike(&fault)?;
+                self.inject(&fault)?;
             }
         }
         self.restore_power()?;
         self.deliver()?;
-        for order in self.operator.orders(self.now, &mut self.members) {
-            self.obey(order);
+        for order in self.operator.due_actions(self.now, &mut self.members) {
+            self.execute_action(order);
         }
         let around = (&self.network, &self.site);
-        for order in self.policies.orders(self.now, &self.members, around) {
-            self.obey(order);
+        for order in self.policies.due_actions(self.now, &self.members, around) {
+            self.execute_action(order);
         }
-        self.exchange_members();
+        self.step_replacement();
         self.make_requests()?;
         self.run_members();
         self.collect()
     }
 
-    /// Shows `observation` to every invariant.
+    /// Passes `observation` to every invariant, and returns the first violation.
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), Violation> {
         for invariant in &mut self.invariants {
-            if let Err(reason) = invariant.see(observation) {
+            if let Err(reason) = invariant.observe(observation) {
                 return Err(Violation {
                     invariant: invariant.name(),
                     at_ms: self.now.0,

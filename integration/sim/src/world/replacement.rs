@@ -11,137 +11,137 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft::{MemberKind, MemberRole};
 use raft_state::{
-    Certificates, ControlCommand, ControlState, MemberRecord, MemberStanding, Members,
-    MembersCommand,
+    CertificateUpdate, ControlCommand, ControlState, MemberRecord, Members, MembersCommand,
+    MembershipState,
 };
 use types::{Name, NodeId};
 
 use super::World;
-use crate::clock::{DAWN_UNIX_NS, Millis};
+use crate::clock::{Millis, START_UNIX_NS};
 use crate::disk::Disk;
 use crate::member::Member;
 use crate::random::Random;
 use crate::topology::Topology;
 
-/// Between two looks of the operator.
-const LOOK: Millis = Millis(100);
-/// When members are exchanged.
-const TIMES: (u64, u64) = (1_000, 9_000);
-/// How many times.
-const MOST: u64 = 3;
-/// For how long a removed machine may run on.
-const AFTERLIFE: u64 = 3_000;
+/// Interval between the operator's steps in a member replacement.
+const POLL_INTERVAL: Millis = Millis(100);
+/// The range of times at which member replacements start.
+const REPLACEMENT_START_MS: (u64, u64) = (1_000, 9_000);
+/// Maximum number of member replacements per run.
+const MAX_REPLACEMENTS: u64 = 3;
+/// Maximum time for which a removed member keeps running.
+const MAX_RUN_AFTER_REMOVAL_MS: u64 = 3_000;
 
-/// The operator, and who has which seat.
+/// The schedule and progress of a run's member replacements.
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(super) struct MemberReplacement {
     plan: VecDeque<(Millis, NodeId)>,
-    step: Step,
+    step: ReplacementPhase,
     next: Millis,
-    /// The highest number that was ever given.
-    highest: NodeId,
-    /// Who sits where, by the number that the seat had first.
+    /// The highest member ID assigned so far.
+    highest_id: NodeId,
+    /// The current member of each slot, keyed by the ID of the slot's original member.
     holders: BTreeMap<NodeId, NodeId>,
-    /// Who was removed, and until when it runs on.
+    /// Removed members that are still running, and until when.
     removed: BTreeMap<NodeId, Millis>,
     random: Random,
 }
 
-/// What the operator is at.
+/// The current phase of a member replacement.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Step {
-    /// Everybody who was there from the beginning is written down.
+enum ReplacementPhase {
+    /// The initial member list is being committed.
     Listing,
     Idle,
-    /// This one leaves this seat.
-    LettingGo(NodeId, NodeId),
-    /// This one is to have this seat.
+    /// A member is being removed. Holds the slot and the member's ID.
+    Removing(NodeId, NodeId),
+    /// A new member is joining. Holds the slot, the member's ID and its kind.
     Joining(NodeId, NodeId, MemberKind),
 }
 
-impl Exchange {
-    /// `None` where nobody is exchanged.
+impl MemberReplacement {
+    /// Plans the replacements of a run, or returns `None` if the topology has none.
     pub(super) fn new(topology: Topology, mut random: Random) -> Option<Self> {
         if topology != Topology::Exchange {
             return None;
         }
-        let seats: Vec<_> = topology.members().iter().map(|(id, _)| *id).collect();
-        let count = random.between(1, MOST);
+        let slots: Vec<_> = topology.members().iter().map(|(id, _)| *id).collect();
+        let count = random.between(1, MAX_REPLACEMENTS);
         let mut plan: Vec<_> = (0..count)
             .filter_map(|_| {
-                let at = Millis(random.between(TIMES.0, TIMES.1));
-                Some((at, random.pick(&seats)?))
+                let at = Millis(random.between(REPLACEMENT_START_MS.0, REPLACEMENT_START_MS.1));
+                Some((at, random.pick(&slots)?))
             })
             .collect();
         plan.sort_unstable();
         Some(Self {
             plan: plan.into(),
-            step: Step::Listing,
+            step: ReplacementPhase::Listing,
             next: Millis(0),
-            highest: seats.last().copied()?,
-            holders: seats.iter().map(|seat| (*seat, *seat)).collect(),
+            highest_id: slots.last().copied()?,
+            holders: slots.iter().map(|slot| (*slot, *slot)).collect(),
             removed: BTreeMap::new(),
             random,
         })
     }
 
-    /// Nothing new begins, and whoever was removed has gone.
-    pub(super) fn calm_down(&mut self) {
+    /// Cancels the remaining replacements, and lets removed members stop at once.
+    pub(super) fn cancel_remaining(&mut self) {
         self.plan.clear();
         self.removed
             .values_mut()
             .for_each(|until| *until = Millis(0));
     }
 
-    /// Whether nobody is on the way in or out.
+    /// Whether no member is joining, being removed, or still running after its removal.
     pub(super) fn is_done(&self) -> bool {
-        self.step == Step::Idle && self.removed.is_empty()
+        self.step == ReplacementPhase::Idle && self.removed.is_empty()
     }
 
-    /// Whether nobody lets that one go.
+    /// Whether the member `id` is neither removed nor being removed.
     fn stays(&self, id: NodeId) -> bool {
-        let leaves = matches!(self.step, Step::LettingGo(_, leaving) if leaving == id);
+        let leaves = matches!(self.step, ReplacementPhase::Removing(_, leaving) if leaving == id);
         !leaves && !self.is_removed(id)
     }
 
-    /// Whether that one is no member any more, and runs on.
+    /// Whether the member `id` has been removed but is still running.
     pub(super) fn is_removed(&self, id: NodeId) -> bool {
         self.removed.contains_key(&id)
     }
 
-    /// Who has the seat that `planned` had first.
+    /// The current member of the slot that the member `planned` originally had.
     pub(super) fn holder(&self, planned: NodeId) -> NodeId {
         self.holders.get(&planned).copied().unwrap_or(planned)
     }
 }
 
 impl World {
-    /// The operator looks, if it is time.
-    pub(super) fn exchange_members(&mut self) {
+    /// Advances the member replacement, if its next step is due.
+    pub(super) fn step_replacement(&mut self) {
         let Some(mut exchange) = self.exchange.take() else {
             return;
         };
         if self.now >= exchange.next {
-            exchange.next = self.now + LOOK;
-            self.members.iter_mut().for_each(Member::keep_list);
-            self.see_off(&mut exchange);
-            self.go_on_exchanging(&mut exchange);
+            exchange.next = self.now + POLL_INTERVAL;
+            self.members.iter_mut().for_each(Member::update_member_list);
+            self.stop_removed_members(&mut exchange);
+            self.advance_replacement(&mut exchange);
         }
         self.exchange = Some(exchange);
     }
 
-    /// Ends those who were removed, and have heard of it or had their time.
-    fn see_off(&mut self, exchange: &mut Exchange) {
+    /// Stops removed members that have learned of their removal or reached their time limit.
+    fn stop_removed_members(&mut self, exchange: &mut MemberReplacement) {
         let now = self.now;
-        let has_heard = |member: &Member| {
-            let life = member.life.as_ref();
-            life.is_some_and(|life| {
-                life.look(|cluster| cluster.control.dismissed().borrow().is_some())
+        let knows_of_removal = |member: &Member| {
+            let process = member.process.as_ref();
+            process.is_some_and(|process| {
+                process.inspect(|cluster| cluster.control.watch_removal().borrow().is_some())
             })
         };
         let ends = |id: NodeId, until: Millis| {
             let mut members = self.members.iter();
-            until <= now || members.any(|member| member.id == id && has_heard(member))
+            until <= now || members.any(|member| member.id == id && knows_of_removal(member))
         };
         let removed = exchange.removed.iter();
         let gone: Vec<_> = removed
@@ -151,124 +151,128 @@ impl World {
         for id in gone {
             exchange.removed.remove(&id);
             self.crash(id, Millis(0));
-            self.power.remove(&id);
+            self.restart_at.remove(&id);
             self.next_request.remove(&id);
             self.members.retain(|member| member.id != id);
-            self.trace.note(|| format!("member {id} is gone"));
+            self.trace.record(|| format!("member {id} is gone"));
         }
     }
 
-    fn go_on_exchanging(&mut self, exchange: &mut Exchange) {
-        let Some((place, agreed)) = self.place(exchange) else {
+    fn advance_replacement(&mut self, exchange: &mut MemberReplacement) {
+        let Some((via, committed)) = self.operator_node(exchange) else {
             return;
         };
-        let members = agreed.members();
+        let members = committed.members();
         match exchange.step {
-            Step::Listing if !members.is_empty() => exchange.step = Step::Idle,
-            Step::Listing if self.has_formed => {
-                let all = self.habits.topology.members().iter();
-                let records = all.map(|(id, kind)| self.record(*id, *kind)).collect();
-                self.propose_members(place, MembersCommand::BeginList { records });
+            ReplacementPhase::Listing if !members.is_empty() => {
+                exchange.step = ReplacementPhase::Idle
             }
-            Step::Listing => {}
-            Step::Idle => {
+            ReplacementPhase::Listing if self.has_formed => {
+                let all = self.settings.topology.members().iter();
+                let records = all.map(|(id, kind)| self.record(*id, *kind)).collect();
+                self.propose_members(via, MembersCommand::InitializeList { records });
+            }
+            ReplacementPhase::Listing => {}
+            ReplacementPhase::Idle => {
                 let due = exchange.plan.front().filter(|(at, _)| *at <= self.now);
-                if let Some((_, seat)) = due.copied()
-                    && !self.witness_is_on_its_way(place, exchange.holder(seat))
+                if let Some((_, slot)) = due.copied()
+                    && !self.is_witness_joining(via, exchange.holder(slot))
                 {
                     exchange.plan.pop_front();
-                    exchange.step = Step::LettingGo(seat, exchange.holder(seat));
+                    exchange.step = ReplacementPhase::Removing(slot, exchange.holder(slot));
                 }
             }
-            Step::LettingGo(seat, id) => self.remove_leaving(exchange, (seat, id), place, members),
-            Step::Joining(seat, id, kind) if members.get(id).is_some() => {
-                self.take_in(exchange, (seat, id, kind), place);
+            ReplacementPhase::Removing(slot, id) => {
+                self.remove_leaving(exchange, (slot, id), via, members)
             }
-            Step::Joining(_, id, kind) => {
+            ReplacementPhase::Joining(slot, id, kind) if members.get(id).is_some() => {
+                self.start_new_member(exchange, (slot, id, kind), via);
+            }
+            ReplacementPhase::Joining(_, id, kind) => {
                 let command = MembersCommand::SetMember {
                     record: self.record(id, kind),
-                    certificates: Certificates::Add,
+                    certificates: CertificateUpdate::Add,
                     now_unix_s: self.unix_s(),
                 };
-                self.propose_members(place, command);
+                self.propose_members(via, command);
             }
         }
     }
 
     fn remove_leaving(
         &mut self,
-        exchange: &mut Exchange,
-        (seat, id): (NodeId, NodeId),
-        place: NodeId,
+        exchange: &mut MemberReplacement,
+        (slot, id): (NodeId, NodeId),
+        via: NodeId,
         members: &Members,
     ) {
         match members.get(id) {
-            Some(record) if record.standing == MemberStanding::Member => {
+            Some(record) if record.membership_state == MembershipState::Member => {
                 let by = "operator".to_owned();
                 let now_unix_s = self.unix_s();
-                self.propose_members(place, MembersCommand::Dismiss { id, by, now_unix_s });
+                self.propose_members(via, MembersCommand::StartRemoval { id, by, now_unix_s });
             }
-            // Who has joined a moment ago knows nobody yet.
+            // A node that has just joined has an empty member list.
             None if members.removal(id).is_none() => {}
             Some(_) => {}
             None => {
                 let kind = self.member(id).map(|member| member.kind);
-                let runs_on = Millis(exchange.random.below(AFTERLIFE));
+                let runs_on = Millis(exchange.random.below(MAX_RUN_AFTER_REMOVAL_MS));
                 exchange.removed.insert(id, self.now + runs_on);
-                exchange.highest = NodeId(exchange.highest.0 + 1);
-                exchange.step = kind.map_or(Step::Idle, |kind| {
-                    Step::Joining(seat, exchange.highest, kind)
+                exchange.highest_id = NodeId(exchange.highest_id.0 + 1);
+                exchange.step = kind.map_or(ReplacementPhase::Idle, |kind| {
+                    ReplacementPhase::Joining(slot, exchange.highest_id, kind)
                 });
             }
         }
     }
 
-    /// The machine is started with what the cluster has told it.
-    fn take_in(
+    /// Starts the new member with the member list of the node that admitted it.
+    fn start_new_member(
         &mut self,
-        exchange: &mut Exchange,
-        (seat, id, kind): (NodeId, NodeId, MemberKind),
-        place: NodeId,
+        exchange: &mut MemberReplacement,
+        (slot, id, kind): (NodeId, NodeId, MemberKind),
+        via: NodeId,
     ) {
         let disk = Disk::new(exchange.random.fork(u64::from(id.0)));
-        let list = self.member(place).map(|member| member.list.clone());
-        let Some(list) = list.filter(|list| list.names(id)) else {
+        let list = self.member(via).map(|member| member.list.clone());
+        let Some(list) = list.filter(|list| list.contains(id)) else {
             return;
         };
         self.members.push(Member::new(id, kind, disk, list));
         self.network.add(id, kind);
-        self.power.insert(id, self.now);
-        exchange.holders.insert(seat, id);
-        exchange.step = Step::Idle;
-        self.trace.note(|| format!("member {id} joins"));
+        self.restart_at.insert(id, self.now);
+        exchange.holders.insert(slot, id);
+        exchange.step = ReplacementPhase::Idle;
+        self.trace.record(|| format!("member {id} joins"));
     }
 
-    /// Whether a witness stays that has no vote yet, as `show ha` at `place` says. It knows the nodes that were there when it
-    /// came: if one of them went and its successor led, nobody could take it in.
-    fn witness_is_on_its_way(&self, place: NodeId, leaving: NodeId) -> bool {
+    /// Whether a remaining witness is not yet a voter, as seen from one node. Such a witness knows only the nodes
+    /// present when it joined, so it would not accept a later node as leader.
+    fn is_witness_joining(&self, via: NodeId, leaving: NodeId) -> bool {
         let mut members = self.members.iter();
-        let member = members.find(|member| member.id == place);
-        let Some(life) = member.and_then(|member| member.life.as_ref()) else {
+        let member = members.find(|member| member.id == via);
+        let Some(process) = member.and_then(|member| member.process.as_ref()) else {
             return false;
         };
-        let status = life.look(|cluster| cluster.control.status());
+        let status = process.inspect(|cluster| cluster.control.status());
         status.members.iter().any(|member| {
             let is_witness = member.kind == MemberKind::Witness && member.id != leaving;
             is_witness && member.role != MemberRole::Voter
         })
     }
 
-    /// Where the operator gives orders now: a node that runs and stays, with what it knows to be agreed on.
-    fn place(&self, exchange: &Exchange) -> Option<(NodeId, ControlState)> {
+    /// The node on which the operator runs commands, a running one that is not leaving, with its control state.
+    fn operator_node(&self, exchange: &MemberReplacement) -> Option<(NodeId, ControlState)> {
         let mut nodes = self
             .members
             .iter()
             .filter(|member| member.kind == MemberKind::Node && exchange.stays(member.id));
         nodes.find_map(|member| {
-            let life = member.life.as_ref();
-            let life = life.filter(|life| life.stalled_until.is_none())?;
-            let agreed = life.look(|cluster| (*cluster.control.state()).clone());
-            Some((member.id, agreed))
+            let process = member.process.as_ref();
+            let process = process.filter(|process| process.stalled_until.is_none())?;
+            let committed = process.inspect(|cluster| (*cluster.control.state()).clone());
+            Some((member.id, committed))
         })
     }
 
@@ -281,23 +285,23 @@ impl World {
             certificates: Vec::new(),
             software: String::new(),
             since_unix_s: self.unix_s(),
-            standing: MemberStanding::Member,
+            membership_state: MembershipState::Member,
         }
     }
 
-    fn propose_members(&mut self, place: NodeId, command: MembersCommand) {
+    fn propose_members(&mut self, via: NodeId, command: MembersCommand) {
         self.trace
-            .note(|| format!("operator at node {place}: {command}"));
-        if let Some(life) = self.awake(place) {
-            let control = life.look(|cluster| cluster.control.clone());
-            life.spawn(async move {
-                // The operator looks what came of it, and asks again.
-                let _unheard = control.propose(ControlCommand::Members(command)).await;
+            .record(|| format!("operator at node {via}: {command}"));
+        if let Some(process) = self.running_process(via) {
+            let control = process.inspect(|cluster| cluster.control.clone());
+            process.spawn(async move {
+                // The operator checks the result in its next step, and retries.
+                let _outcome = control.propose(ControlCommand::Members(command)).await;
             });
         }
     }
 
     fn unix_s(&self) -> u64 {
-        DAWN_UNIX_NS / 1_000_000_000 + self.now.0 / 1_000
+        START_UNIX_NS / 1_000_000_000 + self.now.0 / 1_000
     }
 }

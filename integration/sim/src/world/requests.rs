@@ -8,19 +8,19 @@ use types::NodeId;
 use super::{Violation, World};
 use crate::invariant::Observation;
 use crate::member::Member;
-use crate::workload::{Opened, Request, RequestOutcome};
+use crate::workload::{OpenedSession, Request, RequestOutcome};
 
-/// Requests that one node has open, at most: operators wait for answers, and daemons do.
-const OPEN: usize = 8;
+/// Maximum number of outstanding requests per node.
+const MAX_PENDING_REQUESTS: usize = 8;
 
 impl World {
-    /// Lets the nodes ask whose time has come.
+    /// Generates session changes and a request on each node that is due.
     pub(super) fn make_requests(&mut self) -> Result<(), Violation> {
-        if self.now >= self.calm_at {
+        if self.now >= self.faults_end_at {
             return Ok(());
         }
         let now = self.now;
-        let mut asked = Vec::new();
+        let mut requests = Vec::new();
         for member in &mut self.members {
             let due = self
                 .next_request
@@ -29,82 +29,87 @@ impl World {
             if member.kind != MemberKind::Node || !due {
                 continue;
             }
-            let (node, lives) = (member.id, member.lives);
+            let (node, incarnation) = (member.id, member.incarnation_count);
             self.next_request.insert(node, now + self.workload.pause());
-            let Some(life) = member.awake() else {
+            let Some(process) = member.running_process() else {
                 continue;
             };
             let workload = &mut self.workload;
             let opened = workload.opened.len();
-            life.look(|cluster| workload.open_sessions(node, lives, cluster));
+            process.inspect(|cluster| workload.open_sessions(node, incarnation, cluster));
             for opened in workload.opened.iter().skip(opened) {
                 self.trace
-                    .note(|| format!("node {node} opens session {}", opened.id));
+                    .record(|| format!("node {node} opens session {}", opened.id));
             }
-            let changed = life.look(|cluster| workload.change_sessions(node, lives, cluster));
-            for Opened {
+            let changed =
+                process.inspect(|cluster| workload.change_sessions(node, incarnation, cluster));
+            for OpenedSession {
                 id, version, ended, ..
             } in changed
             {
                 let what = if ended { "ends" } else { "changes" };
                 self.trace
-                    .note(|| format!("node {node} {what} session {id}, version {version}"));
+                    .record(|| format!("node {node} {what} session {id}, version {version}"));
             }
-            let open = self.open.values().filter(|open| open.node == node);
-            if open.count() < OPEN {
-                asked.push((
+            let open = self
+                .pending_requests
+                .values()
+                .filter(|open| open.node == node);
+            if open.count() < MAX_PENDING_REQUESTS {
+                requests.push((
                     node,
-                    life.look(|cluster| workload.request(node, now, cluster)),
+                    process.inspect(|cluster| workload.request(node, now, cluster)),
                 ));
             }
         }
-        asked
+        requests
             .into_iter()
-            .try_for_each(|(node, request)| self.ask(node, request))
+            .try_for_each(|(node, request)| self.submit(node, request))
     }
 
-    /// Puts `request` to the control group on `node`.
-    pub(super) fn ask(&mut self, node: NodeId, request: Request) -> Result<(), Violation> {
-        self.trace.note(|| {
+    /// Proposes `request` to the control group on `node`.
+    pub(super) fn submit(&mut self, node: NodeId, request: Request) -> Result<(), Violation> {
+        self.trace.record(|| {
             let Request { id, command, .. } = &request;
             format!("node {node} asks {id}: {command}")
         });
-        self.observe(&Observation::Asked(&request))?;
+        self.observe(&Observation::Requested(&request))?;
         let answered = Arc::clone(&self.workload.answered);
         let (id, command) = (request.id, request.command.clone());
-        if let Some(life) = self.member(node).and_then(Member::awake) {
-            let control = life.cluster.control.clone();
-            life.spawn(async move {
-                let told = RequestOutcome::from(control.propose(command).await);
-                answered.lock().push((id, told));
+        if let Some(process) = self.member(node).and_then(Member::running_process) {
+            let control = process.cluster.control.clone();
+            process.spawn(async move {
+                let outcome = RequestOutcome::from(control.propose(command).await);
+                answered.lock().push((id, outcome));
             });
-            self.open.insert(id, request);
+            self.pending_requests.insert(id, request);
         }
         Ok(())
     }
 
-    /// Hears what nodes were told.
-    pub(super) fn hear_answers(&mut self) -> Result<(), Violation> {
+    /// Collects the outcomes that nodes have received, and passes them to the invariants.
+    pub(super) fn collect_outcomes(&mut self) -> Result<(), Violation> {
         let answered = std::mem::take(&mut *self.workload.answered.lock());
-        for (id, told) in answered {
-            let Some(request) = self.open.remove(&id) else {
+        for (id, outcome) in answered {
+            let Some(request) = self.pending_requests.remove(&id) else {
                 continue;
             };
-            self.trace.note(|| format!("request {id}: {told:?}"));
+            self.trace.record(|| format!("request {id}: {outcome:?}"));
             self.answers += 1;
             let at = self.now;
-            self.observe(&Observation::Told {
+            self.observe(&Observation::Replied {
                 request: &request,
-                told: &told,
+                outcome: &outcome,
                 at,
             })?;
-            self.last_told.insert(request.node, told);
+            self.last_outcome.insert(request.node, outcome);
         }
         Ok(())
     }
 
-    /// Forgets requests of lives that have ended: nobody will be told.
-    pub(super) fn forget(&mut self, node: NodeId) {
-        self.open.retain(|_, request| request.node != node);
+    /// Drops the outstanding requests of a node that went down.
+    pub(super) fn drop_pending_requests(&mut self, node: NodeId) {
+        self.pending_requests
+            .retain(|_, request| request.node != node);
     }
 }

@@ -7,67 +7,67 @@ use types::NodeId;
 use super::{Violation, World};
 use crate::clock::Millis;
 use crate::fault::Fault;
-use crate::invariant::{End, Final, Observation};
+use crate::invariant::{FinalCluster, FinalMember, Observation};
 use crate::member::Member;
 use crate::policy::Site;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::workload::{Opened, RequestOutcome, SECRET};
+use crate::workload::{OpenedSession, RequestOutcome, SECRET};
 
-/// For everything to be well after the last fault: a few elections, a returning node, a new generation
-/// of the state group.
-const RECOVERY: Millis = Millis(20_000);
-/// Between two looks at whether it is.
-const LOOK: Millis = Millis(50);
-/// For an operator to see that nothing is agreed on.
-const ORDER: Millis = Millis(6_000);
-/// For a commit of each node when all is well.
-const COMMIT: Millis = Millis(10_000);
+/// Time limit for recovery after the last fault. Allows for several elections, a returning node and a new state
+/// generation.
+const RECOVERY_TIMEOUT: Millis = Millis(20_000);
+/// Interval between health checks during recovery.
+const POLL_INTERVAL: Millis = Millis(50);
+/// The delay before the operator forces a quorum in a cluster that cannot commit.
+const FORCE_QUORUM_DELAY: Millis = Millis(6_000);
+/// Time limit for each node's final commit, after recovery.
+const FINAL_COMMIT_TIMEOUT: Millis = Millis(10_000);
 
-/// What became of a run.
+/// The result of one simulation run.
 #[derive(Debug)]
 pub struct Run {
-    /// Whether everything held that must.
+    /// The first invariant violation, if there was one.
     pub outcome: Result<(), Violation>,
-    /// How long it was, in the world's time.
+    /// The simulated duration of the run.
     pub simulated: Millis,
-    /// How long everything took to be well after the last fault.
+    /// The time from the end of the faults to full recovery.
     pub recovered_in: Millis,
-    /// Requests that were answered.
+    /// The number of requests that received an outcome.
     pub answers: u64,
-    /// What happened, if that was to be kept.
+    /// The event trace; empty unless recording was requested.
     pub trace: Trace,
 }
 
-/// Runs the world of `seed` to its end.
+/// Runs the simulation of `topology` that `seed` determines.
 pub fn run(topology: Topology, seed: u64, trace: Trace) -> Run {
-    live(World::new(topology, seed, trace, false))
+    run_world(World::new(topology, seed, trace, false))
 }
 
-/// The same with faults of chance alone and entries one by one: how runs were when some of the bugs were
-/// found that are known by their seeds.
+/// Like `run`, but with random faults only and without streams. Some regression seeds reproduce their bugs only in this
+/// mode.
 pub fn run_plain(topology: Topology, seed: u64, trace: Trace) -> Run {
-    live(World::new(topology, seed, trace, true))
+    run_world(World::new(topology, seed, trace, true))
 }
 
-/// The faults that are planned for the world of `seed`.
-pub(crate) fn faults_of(topology: Topology, seed: u64) -> Vec<(Millis, Fault)> {
+/// The fault schedule that `seed` generates.
+pub(crate) fn planned_faults(topology: Topology, seed: u64) -> Vec<(Millis, Fault)> {
     let world = World::new(topology, seed, Trace::default(), false);
-    raft::seam::seed(None);
+    raft::test_support::seed(None);
     world.plan.into()
 }
 
-/// Runs the world of `seed` with `faults` instead of the planned ones.
+/// Runs the simulation of `seed` with `faults` instead of its generated schedule.
 pub fn run_with(topology: Topology, seed: u64, faults: &[(Millis, Fault)]) -> Run {
     let mut world = World::new(topology, seed, Trace::default(), false);
     world.plan = faults.to_vec().into();
-    live(world)
+    run_world(world)
 }
 
-fn live(mut world: World) -> Run {
-    let outcome = world.live();
-    // The thread's next run, or whatever else comes, draws its own.
-    raft::seam::seed(None);
+fn run_world(mut world: World) -> Run {
+    let outcome = world.run_to_end();
+    // Clear the thread's seed, so that it does not affect later work.
+    raft::test_support::seed(None);
     Run {
         outcome,
         simulated: world.now,
@@ -78,21 +78,25 @@ fn live(mut world: World) -> Run {
 }
 
 impl World {
-    fn live(&mut self) -> Result<(), Violation> {
-        while self.now < self.calm_at {
+    fn run_to_end(&mut self) -> Result<(), Violation> {
+        while self.now < self.faults_end_at {
             self.step()?;
         }
-        self.calm_down();
-        self.recovered_in = self.wait("all members are healthy", RECOVERY, Self::is_well)?;
+        self.end_faults();
+        self.recovered_in = self.wait(
+            "all members are healthy",
+            RECOVERY_TIMEOUT,
+            Self::check_healthy,
+        )?;
         for node in self.nodes() {
             self.commit_on(node)?;
         }
         self.wait(
             "all members are healthy at the end",
-            RECOVERY,
-            Self::is_well,
+            RECOVERY_TIMEOUT,
+            Self::check_healthy,
         )?;
-        let end = self.end();
+        let end = self.final_state();
         self.observe(&Observation::Ended(&end))
     }
 
@@ -102,41 +106,43 @@ impl World {
         nodes.map(|member| member.id).collect()
     }
 
-    /// No fault lasts from here on.
-    fn calm_down(&mut self) {
+    /// Repairs all faults and cancels those still planned.
+    fn end_faults(&mut self) {
         let now = self.now;
-        self.trace.note(|| "calm".to_owned());
+        self.trace.record(|| "calm".to_owned());
         self.plan.clear();
-        self.ambush.clear();
+        self.triggered_crashes.clear();
         self.network.heal();
         self.site = Site::default();
         if let Some(exchange) = &mut self.exchange {
-            exchange.calm_down();
+            exchange.cancel_remaining();
         }
         for member in &mut self.members {
             member.disk.repair();
-            if let Some(life) = &mut member.life
-                && let Some(until) = &mut life.stalled_until
+            if let Some(process) = &mut member.process
+                && let Some(until) = &mut process.stalled_until
             {
                 *until = now;
             }
         }
-        for at in self.power.values_mut() {
+        for at in self.restart_at.values_mut() {
             *at = now.min(*at);
         }
-        // A disk of a time when its node decided alone decides nothing more: an operator says that the other one
-        // goes on, which is refused where that one has a quorum.
-        if self.habits.topology.decides_alone() && (self.needs_a_word || !self.aged.is_empty()) {
+        // A disk from a time when its node was the only voter cannot form a quorum. The operator forces one on the
+        // other node, which refuses if it already has one.
+        if self.settings.topology.can_commit_alone()
+            && (self.needs_forced_quorum || !self.restored.is_empty())
+        {
             let mut nodes = self.nodes();
-            nodes.retain(|node| !self.older.contains(node));
+            nodes.retain(|node| !self.pending_restores.contains(node));
             if let Some(exchange) = &self.exchange {
-                // Whoever exchanges members tells the one that has everything, if it is on its way out as well.
+                // During a member replacement, pick the node with the longest log, even if it is being removed.
                 nodes.retain(|node| !exchange.is_removed(*node));
-                nodes.sort_by_key(|node| std::cmp::Reverse(self.holds_up_to(*node)));
+                nodes.sort_by_key(|node| std::cmp::Reverse(self.last_index_of(*node)));
                 nodes.truncate(1);
             }
             for node in nodes {
-                self.later(ORDER, Fault::Order(node));
+                self.schedule(FORCE_QUORUM_DELAY, Fault::ForceQuorum(node));
             }
         }
     }
@@ -144,87 +150,89 @@ impl World {
     fn wait(
         &mut self,
         what: &str,
-        patience: Millis,
+        time_limit: Millis,
         holds: impl Fn(&Self) -> Result<(), String>,
     ) -> Result<Millis, Violation> {
-        let begun = self.now;
+        let started = self.now;
         let mut next = self.now;
         loop {
             self.step()?;
             if self.now < next {
                 continue;
             }
-            next = self.now + LOOK;
+            next = self.now + POLL_INTERVAL;
             match holds(self) {
-                Ok(()) => return Ok(self.now - begun),
-                Err(_) if self.now - begun < patience => {}
+                Ok(()) => return Ok(self.now - started),
+                Err(_) if self.now - started < time_limit => {}
                 Err(lacking) => {
-                    let reason = format!("waited {} ms until {what}: {lacking}", patience.0);
+                    let reason = format!("waited {} ms until {what}: {lacking}", time_limit.0);
                     return Err(self.violation("heals_in_time", reason));
                 }
             }
         }
     }
 
-    /// Commits a configuration on `node`, which must work now.
+    /// Commits a configuration on `node`, which must succeed after recovery.
     fn commit_on(&mut self, node: NodeId) -> Result<(), Violation> {
-        let begun = self.now;
+        let started = self.now;
         loop {
             let now = self.now;
             let member = self.members.iter_mut().find(|member| member.id == node);
-            let Some(life) = member.and_then(Member::awake) else {
+            let Some(process) = member.and_then(Member::running_process) else {
                 return Err(self.violation("heals_in_time", format!("node {node} is gone")));
             };
             let workload = &mut self.workload;
-            let request = life.look(|cluster| workload.final_commit(node, now, cluster));
+            let request = process.inspect(|cluster| workload.final_commit(node, now, cluster));
             let id = request.id;
-            self.last_told.remove(&node);
-            self.ask(node, request)?;
-            while self.open.contains_key(&id) {
+            self.last_outcome.remove(&node);
+            self.submit(node, request)?;
+            while self.pending_requests.contains_key(&id) {
                 self.step()?;
             }
-            let told = self.last_told.get(&node);
-            if let Some(RequestOutcome::Outcome(ControlOutcome::ConfigSet { .. })) = told {
+            let outcome = self.last_outcome.get(&node);
+            if let Some(RequestOutcome::Outcome(ControlOutcome::ConfigSet { .. })) = outcome {
                 return Ok(());
             }
-            if self.now - begun >= COMMIT {
-                let reason = format!("node {node} cannot commit: {told:?}");
+            if self.now - started >= FINAL_COMMIT_TIMEOUT {
+                let reason = format!("node {node} cannot commit: {outcome:?}");
                 return Err(self.violation("heals_in_time", reason));
             }
         }
     }
 
-    /// Whether all members vote in both groups, hold the same, and nothing is left to be done.
-    fn is_well(&self) -> Result<(), String> {
-        if let Some(request) = self.open.values().next() {
+    /// Checks that all members vote in both groups, have equal state and have no pending work.
+    fn check_healthy(&self) -> Result<(), String> {
+        if let Some(request) = self.pending_requests.values().next() {
             return Err(format!("request {} is not answered", request.id));
         }
         if let Some(exchange) = self.exchange.as_ref().filter(|it| !it.is_done()) {
             return Err(format!("members are being replaced: {exchange:?}"));
         }
         let mut sums = Vec::new();
-        let living = self.living();
+        let living = self.expected();
         for member in &self.members {
-            let Some(life) = &member.life else {
+            let Some(process) = &member.process else {
                 return Err(format!("member {} has no power", member.id));
             };
-            life.look(|cluster| {
+            process.inspect(|cluster| {
                 if cluster.state.pending() + cluster.state.backlog() > 0 {
                     return Err(format!("node {} has changes to publish", member.id));
                 }
-                let lineage = cluster.control.lineage();
-                if lineage.frozen || (lineage.aside > 0 && !lineage.no_room) {
+                let generation = cluster.control.cluster_generation();
+                if generation.frozen
+                    || (generation.quarantined_generations > 0 && !generation.candidates_full)
+                {
                     return Err(format!("node {} is still stepping down", member.id));
                 }
                 let groups = [cluster.control.status(), cluster.state.status()];
                 groups
                     .iter()
-                    .try_for_each(|group| complete(member.id, group))?;
+                    .try_for_each(|group| check_all_voters(member.id, group))?;
                 if member.kind == MemberKind::Node {
-                    // What is on its way just now counts as little as what is still to be told.
+                    // Changes in flight count as missing, like those not yet published.
                     let state = cluster.state.state();
                     let mut living = living.iter();
-                    if let Some(lacking) = living.find_map(|it| it.lacking_at(member.id, &state)) {
+                    if let Some(lacking) = living.find_map(|it| it.mismatch_at(member.id, &state)) {
                         return Err(lacking);
                     }
                     sums.push(groups.map(|group| (group.checksum, group.leader)));
@@ -238,120 +246,129 @@ impl World {
         Ok(())
     }
 
-    /// Whether everybody is there and votes in both groups.
-    pub(super) fn everybody_votes(&self) -> bool {
+    /// Whether every member is running and is a voter in both groups.
+    pub(super) fn all_members_vote(&self) -> bool {
         let votes = |member: &Member| {
-            member.life.as_ref().is_some_and(|life| {
-                life.look(|cluster| {
+            member.process.as_ref().is_some_and(|process| {
+                process.inspect(|cluster| {
                     let groups = [cluster.control.status(), cluster.state.status()];
                     groups
                         .iter()
-                        .all(|group| complete(member.id, group).is_ok())
+                        .all(|group| check_all_voters(member.id, group).is_ok())
                 })
             })
         };
         self.members.iter().all(votes)
     }
 
-    /// Whether another node's disk holds everything of the control group that anybody holds beside `node`, and that
-    /// one has nothing to hand over: what only its memory holds is lost with the next power.
-    pub(super) fn has_more_copies(&self, node: NodeId) -> bool {
+    /// Whether another node has synced the whole control log, and `node` has no quarantined configurations. Entries
+    /// held only in memory do not count, since a crash loses them.
+    pub(super) fn is_log_durable_elsewhere(&self, node: NodeId) -> bool {
         let mut members = self.members.iter();
-        if !members.any(|member| member.id == node && keeps_nothing_aside(member)) {
+        if !members.any(|member| member.id == node && has_no_quarantined_configs(member)) {
             return false;
         }
-        let furthest = self.furthest();
+        let furthest = self.highest_log_index();
         let mut others = self.members.iter().filter(|other| other.id != node);
-        others.any(|other| other.kind == MemberKind::Node && keeps_all(other, furthest))
+        others.any(|other| other.kind == MemberKind::Node && has_synced_up_to(other, furthest))
     }
 
-    /// Whether the disks of all members beside `node` hold that, and it has nothing to hand over.
-    pub(super) fn all_others_keep_all(&self, node: NodeId) -> bool {
-        let furthest = self.furthest();
+    /// Whether all members except `node` have synced the whole control log, and `node` has no quarantined
+    /// configurations.
+    pub(super) fn is_log_durable_on_all_others(&self, node: NodeId) -> bool {
+        let furthest = self.highest_log_index();
         self.members.iter().all(|member| {
             if member.id == node {
-                keeps_nothing_aside(member)
+                has_no_quarantined_configs(member)
             } else {
-                keeps_all(member, furthest)
+                has_synced_up_to(member, furthest)
             }
         })
     }
 
-    fn holds_up_to(&self, node: NodeId) -> Option<u64> {
+    fn last_index_of(&self, node: NodeId) -> Option<u64> {
         let mut members = self.members.iter();
         members
             .find(|member| member.id == node)
             .and_then(last_entry)
     }
 
-    /// The last entry of the control group that anybody holds.
-    fn furthest(&self) -> Option<u64> {
+    /// The highest index in the control log of any running member.
+    fn highest_log_index(&self) -> Option<u64> {
         self.members.iter().filter_map(last_entry).max()
     }
 
-    /// Sessions whose opener lives still, in the same life.
-    fn living(&self) -> Vec<Opened> {
+    /// The sessions opened by the current incarnation of a member.
+    fn expected(&self) -> Vec<OpenedSession> {
         let opened = self.workload.opened.iter().copied();
-        let lives = |opened: &Opened| {
+        let is_current = |opened: &OpenedSession| {
             let mut members = self.members.iter();
-            members.any(|member| (member.id, member.lives) == (opened.node, opened.life))
+            members.any(|member| {
+                (member.id, member.incarnation_count) == (opened.node, opened.incarnation)
+            })
         };
-        opened.filter(lives).collect()
+        opened.filter(is_current).collect()
     }
 
-    fn end(&self) -> End {
+    fn final_state(&self) -> FinalCluster {
         let finals = self.members.iter().filter_map(|member| {
-            let life = member.life.as_ref()?;
-            Some(life.look(|cluster| Final {
-                id: member.id,
-                life: member.lives,
-                kind: member.kind,
-                lineage: cluster.control.lineage(),
-                control: (*cluster.control.state()).clone(),
-                // A store that cannot be read keeps nothing.
-                aside: raft::seam::kept_aside(&member.disk).unwrap_or_default(),
-                state: cluster.state.state(),
-                leaders: [
-                    cluster.control.status().leader,
-                    cluster.state.status().leader,
-                ],
-                disk_has_secret: member.disk.contains(SECRET.as_bytes()),
-            }))
+            let process = member.process.as_ref()?;
+            Some(
+                process.inspect(|cluster| FinalMember {
+                    id: member.id,
+                    incarnation: member.incarnation_count,
+                    kind: member.kind,
+                    cluster_generation: cluster.control.cluster_generation(),
+                    control: (*cluster.control.state()).clone(),
+                    // An unreadable store counts as having no quarantined configurations.
+                    quarantined: raft::test_support::quarantined_configurations(&member.disk)
+                        .unwrap_or_default(),
+                    state: cluster.state.state(),
+                    leaders: [
+                        cluster.control.status().leader,
+                        cluster.state.status().leader,
+                    ],
+                    disk_has_secret: member.disk.contains(SECRET.as_bytes()),
+                }),
+            )
         });
-        End {
+        FinalCluster {
             members: finals.collect(),
-            living: self.living(),
+            expected_sessions: self.expected(),
         }
     }
 }
 
 fn last_entry(member: &Member) -> Option<u64> {
-    let life = member.life.as_ref()?;
-    Some(life.look(|cluster| cluster.control.status().last_log))
+    let process = member.process.as_ref()?;
+    Some(process.inspect(|cluster| cluster.control.status().last_log))
 }
 
-/// Whether everything up to `furthest` is agreed on, as this member knows, and is on its disk. Another entry of
-/// that number, which nobody agrees on any more, is not it.
-fn keeps_all(member: &Member, furthest: Option<u64>) -> bool {
-    let applied = member.life.as_ref();
-    let applied = applied.map(|life| life.look(|cluster| cluster.control.status().applied));
-    applied == furthest && furthest.is_none_or(|index| member.disk.keeps(index))
+/// Whether `member` has applied and synced the control log up to `highest_log_index`. An uncommitted entry with the
+/// same index does not count.
+fn has_synced_up_to(member: &Member, furthest: Option<u64>) -> bool {
+    let applied = member.process.as_ref();
+    let applied =
+        applied.map(|process| process.inspect(|cluster| cluster.control.status().applied));
+    applied == furthest && furthest.is_none_or(|index| member.disk.is_entry_durable(index))
 }
 
-fn keeps_nothing_aside(member: &Member) -> bool {
-    let mut life = member.life.iter();
-    life.all(|life| life.look(|cluster| cluster.control.lineage().aside == 0))
+fn has_no_quarantined_configs(member: &Member) -> bool {
+    let mut process = member.process.iter();
+    process.all(|process| {
+        process.inspect(|cluster| cluster.control.cluster_generation().quarantined_generations == 0)
+    })
 }
 
-fn complete(me: NodeId, group: &GroupStatus) -> Result<(), String> {
+fn check_all_voters(local: NodeId, group: &GroupStatus) -> Result<(), String> {
     let name = group.group;
     if group.health != Health::Ok || group.leader.is_none() {
-        return Err(format!("the {name} group of {me} is {:?}", group.health));
+        return Err(format!("the {name} group of {local} is {:?}", group.health));
     }
     let missing = |member: &&raft::MemberStatus| member.role != MemberRole::Voter;
     match group.members.iter().find(missing) {
         Some(member) => Err(format!(
-            "{} is {:?} in the {name} group of {me}",
+            "{} is {:?} in the {name} group of {local}",
             member.id, member.role
         )),
         None => Ok(()),

@@ -1,115 +1,123 @@
 //! Delivers messages, runs the members and collects observations.
 
 use raft::MemberKind;
-use raft::seam::Failure;
+use raft::test_support::RpcFailure;
 use types::NodeId;
 
 use super::{Violation, World};
-use crate::invariant::{Applied, Observation};
-use crate::member::{Seen, State};
-use crate::network::{Body, Envelope, Part};
-use crate::operator::ended;
+use crate::invariant::{AppliedState, Observation};
+use crate::member::{AppliedRecord, GroupState};
+use crate::network::{Body, Envelope, StreamFrame};
+use crate::operator::stop_reason;
 
-/// Between two looks at whether a group has ended somewhere.
-const LOOK: u64 = 100;
+/// Interval between checks for stopped Raft groups.
+const STOP_CHECK_INTERVAL_MS: u64 = 100;
 
 impl World {
-    /// Hands out everything that has arrived.
+    /// Delivers all messages whose arrival time has passed.
     pub(super) fn deliver(&mut self) -> Result<(), Violation> {
-        while let Some(first) = self.under_way.first_entry() {
+        while let Some(first) = self.in_transit.first_entry() {
             let (arrival, _) = *first.key();
             if arrival > self.now {
                 break;
             }
-            let letter = first.remove();
-            if self.network.is_open(letter.from, letter.to) {
-                self.hand_out(letter)?;
+            let message = first.remove();
+            if self.network.is_open(message.from, message.to) {
+                self.deliver_message(message)?;
             }
         }
         Ok(())
     }
 
-    fn hand_out(&mut self, letter: Envelope) -> Result<(), Violation> {
-        self.trace.note(|| describe("arrives", &letter));
-        let question = match letter.body {
-            Body::Answer(answer) => {
-                self.outbox.lock().answer(letter.ticket, answer);
+    fn deliver_message(&mut self, message: Envelope) -> Result<(), Violation> {
+        self.trace.record(|| describe("arrives", &message));
+        let request = match message.body {
+            Body::Reply(answer) => {
+                self.outbox.lock().deliver_reply(message.call_id, answer);
                 return Ok(());
             }
-            Body::Part(Part::Reply(number, reply)) => {
-                self.outbox.lock().replied(letter.ticket, number, reply);
+            Body::Stream(StreamFrame::Reply(number, reply)) => {
+                self.outbox
+                    .lock()
+                    .deliver_stream_reply(message.call_id, number, reply);
                 return Ok(());
             }
-            Body::Part(part) => return self.hand_on(part, (letter.from, letter.to), letter.ticket),
-            Body::Question(question) => question,
+            Body::Stream(part) => {
+                return self.deliver_stream_frame(
+                    part,
+                    (message.from, message.to),
+                    message.call_id,
+                );
+            }
+            Body::Request(request) => request,
         };
-        let Some(member) = self.members.iter().find(|member| member.id == letter.to) else {
+        let Some(member) = self.members.iter().find(|member| member.id == message.to) else {
             return Ok(());
         };
-        let Some(life) = &member.life else {
-            if self.refuses {
-                let refusal = Failure::Unsent("connection refused".to_owned());
+        let Some(process) = &member.process else {
+            if self.refuses_connections {
+                let refusal = RpcFailure::NotSent("connection refused".to_owned());
                 self.send(&Envelope {
-                    from: letter.to,
-                    to: letter.from,
-                    ticket: letter.ticket,
-                    body: Body::Answer(Err(refusal)),
+                    from: message.to,
+                    to: message.from,
+                    call_id: message.call_id,
+                    body: Body::Reply(Err(refusal)),
                 });
             }
             return Ok(());
         };
         let answer = Envelope {
-            from: letter.to,
-            to: letter.from,
-            ticket: letter.ticket,
-            // Until there is a better one.
-            body: Body::Answer(Err(Failure::Broken("no answer".to_owned()))),
+            from: message.to,
+            to: message.from,
+            call_id: message.call_id,
+            // A placeholder that the real reply replaces.
+            body: Body::Reply(Err(RpcFailure::Broken("no answer".to_owned()))),
         };
-        life.deliver(question.clone(), answer, &self.outbox);
+        process.deliver(request.clone(), answer, &self.outbox);
         let to = member.kind;
-        for bytes in question.parts() {
-            self.observe(&Observation::Carried { to, bytes })?;
+        for bytes in request.parts() {
+            self.observe(&Observation::MessageSent { to, bytes })?;
         }
         Ok(())
     }
 
-    /// Hands a part of a stream to the member that answers it.
-    fn hand_on(
+    /// Delivers a stream frame to the member at the server end.
+    fn deliver_stream_frame(
         &mut self,
-        part: Part,
+        part: StreamFrame,
         (from, to): (NodeId, NodeId),
-        ticket: u64,
+        call_id: u64,
     ) -> Result<(), Violation> {
-        let refusal = self.refuses.then(|| match &part {
-            Part::Open => Failure::Unsent("connection refused".to_owned()),
-            Part::Question(..) | Part::End(_) | Part::Reply(..) => {
-                Failure::Broken("the connection was reset".to_owned())
+        let refusal = self.refuses_connections.then(|| match &part {
+            StreamFrame::Open => RpcFailure::NotSent("connection refused".to_owned()),
+            StreamFrame::Request(..) | StreamFrame::End(_) | StreamFrame::Reply(..) => {
+                RpcFailure::Broken("the connection was reset".to_owned())
             }
         });
         let envelope = |body| Envelope {
             from: to,
             to: from,
-            ticket,
+            call_id,
             body,
         };
         let outbox = std::sync::Arc::clone(&self.outbox);
         let Some(member) = self.members.iter_mut().find(|member| member.id == to) else {
             return Ok(());
         };
-        let Some(life) = &mut member.life else {
+        let Some(process) = &mut member.process else {
             if let Some(refusal) = refusal {
-                self.send(&envelope(Body::Part(Part::Reply(0, Err(refusal)))));
+                self.send(&envelope(Body::Stream(StreamFrame::Reply(0, Err(refusal)))));
             }
             return Ok(());
         };
         let kind = member.kind;
         let carried = match &part {
-            Part::Question(_, bytes) => Some(bytes.clone()),
-            Part::Open | Part::End(_) | Part::Reply(..) => None,
+            StreamFrame::Request(_, bytes) => Some(bytes.clone()),
+            StreamFrame::Open | StreamFrame::End(_) | StreamFrame::Reply(..) => None,
         };
-        life.flow(part.clone(), envelope(Body::Part(part)), &outbox);
+        process.deliver_stream_frame(part.clone(), envelope(Body::Stream(part)), &outbox);
         match carried {
-            Some(bytes) => self.observe(&Observation::Carried {
+            Some(bytes) => self.observe(&Observation::MessageSent {
                 to: kind,
                 bytes: &bytes,
             }),
@@ -117,87 +125,93 @@ impl World {
         }
     }
 
-    fn send(&mut self, letter: &Envelope) {
-        let arrivals = self.network.fate(letter, self.now);
+    fn send(&mut self, message: &Envelope) {
+        let arrivals = self.network.arrival_times(message, self.now);
         if arrivals.is_empty() {
-            self.trace.note(|| describe("is lost", letter));
+            self.trace.record(|| describe("is lost", message));
         }
         for arrival in arrivals {
             self.sent += 1;
-            self.under_way.insert((arrival, self.sent), letter.clone());
+            self.in_transit
+                .insert((arrival, self.sent), message.clone());
         }
     }
 
     pub(super) fn run_members(&mut self) {
         let (step, now) = (self.step, self.now);
         for member in &mut self.members {
-            if let Some(life) = member.awake() {
-                life.run(step, now);
+            if let Some(process) = member.running_process() {
+                process.run(step, now);
             }
         }
-        self.spring_ambushes();
+        self.fire_triggered_crashes();
     }
 
-    /// Looks at what members have sent, applied, answered.
+    /// Collects the members' sent messages, applied entries and request outcomes.
     pub(super) fn collect(&mut self) -> Result<(), Violation> {
-        let letters = std::mem::take(&mut self.outbox.lock().letters);
-        for letter in letters {
-            self.trace.note(|| describe("is sent", &letter));
-            self.send(&letter);
+        let letters = std::mem::take(&mut self.outbox.lock().messages);
+        for message in letters {
+            self.trace.record(|| describe("is sent", &message));
+            self.send(&message);
         }
         let mut seen = Vec::new();
         for member in &self.members {
-            if let Some(life) = &member.life {
-                let new = life.seen().into_iter();
-                seen.extend(new.map(|seen| ((member.id, member.lives), member.kind, seen)));
+            if let Some(process) = &member.process {
+                let new = process.take_applied().into_iter();
+                seen.extend(
+                    new.map(|seen| ((member.id, member.incarnation_count), member.kind, seen)),
+                );
             }
         }
         for (member, kind, seen) in &seen {
-            self.applied(*member, *kind, seen)?;
+            self.observe_applied(*member, *kind, seen)?;
         }
-        self.hear_answers()?;
-        if self.now.0 % LOOK < self.step.0 {
-            self.look_for_ends()?;
+        self.collect_outcomes()?;
+        if self.now.0 % STOP_CHECK_INTERVAL_MS < self.step.0 {
+            self.check_for_stopped_groups()?;
         }
         Ok(())
     }
 
-    fn applied(
+    fn observe_applied(
         &mut self,
-        (member, life): (NodeId, u32),
+        (member, incarnation): (NodeId, u32),
         kind: MemberKind,
-        seen: &Seen,
+        seen: &AppliedRecord,
     ) -> Result<(), Violation> {
         let state = match &seen.state {
-            State::Control(state) => Applied::Control(state),
-            State::State(sessions) => Applied::State(*sessions),
+            GroupState::Control(state) => AppliedState::Control(state),
+            GroupState::GroupState(sessions) => AppliedState::State(*sessions),
         };
-        self.trace.note(|| {
-            let place = seen.place;
+        self.trace.record(|| {
+            let position = seen.position;
             let has = match state {
-                Applied::Control(state) => format!("revision {}", state.revision()),
-                Applied::State(sessions) => format!("{} sessions", sessions.count),
+                AppliedState::Control(state) => format!("revision {}", state.revision()),
+                AppliedState::State(sessions) => format!("{} sessions", sessions.count),
             };
             format!(
                 "node {member} applies {}.{} {}/{}, has {has}",
-                place.group, place.generation, place.term, place.index
+                position.group, position.generation, position.term, position.index
             )
         });
         self.observe(&Observation::Applied {
             member,
-            life,
+            incarnation,
             kind,
-            place: seen.place,
+            position: seen.position,
             content: &seen.content,
             state,
         })
     }
 
-    fn look_for_ends(&mut self) -> Result<(), Violation> {
+    fn check_for_stopped_groups(&mut self) -> Result<(), Violation> {
         let mut ends = Vec::new();
         for member in &mut self.members {
             let id = member.id;
-            if let Some(reason) = member.awake().and_then(|life| ended(life)) {
+            if let Some(reason) = member
+                .running_process()
+                .and_then(|process| stop_reason(process))
+            {
                 ends.push((id, reason));
             }
         }
@@ -211,20 +225,20 @@ impl World {
     }
 }
 
-fn describe(what: &str, letter: &Envelope) -> String {
+fn describe(what: &str, message: &Envelope) -> String {
     let Envelope {
         from,
         to,
-        ticket,
+        call_id,
         body,
-    } = letter;
+    } = message;
     match body {
-        Body::Question(question) => format!("{from}→{to} #{ticket} {question} {what}"),
-        Body::Answer(Ok(bytes)) => {
+        Body::Request(request) => format!("{from}→{to} #{call_id} {request} {what}"),
+        Body::Reply(Ok(bytes)) => {
             let digest = crate::network::digest(bytes);
-            format!("{from}→{to} #{ticket} answer {digest:08x} {what}")
+            format!("{from}→{to} #{call_id} answer {digest:08x} {what}")
         }
-        Body::Answer(Err(failure)) => format!("{from}→{to} #{ticket} {failure} {what}"),
-        Body::Part(part) => format!("{from}→{to} ={ticket} {part} {what}"),
+        Body::Reply(Err(failure)) => format!("{from}→{to} #{call_id} {failure} {what}"),
+        Body::Stream(part) => format!("{from}→{to} ={call_id} {part} {what}"),
     }
 }

@@ -6,23 +6,23 @@ use types::NodeId;
 use super::World;
 use crate::clock::Millis;
 use crate::disk::Disk;
-use crate::fault::{ELECTION, Fault, NetworkFault, REIGN, laid_until};
+use crate::fault::{ELECTION_TIME, Fault, LEADERSHIP_TIME, NetworkFault, trigger_deadline};
 use crate::member::{Member, Process};
 
-/// How long a member with an ambush may still get away.
-const TIMEOUT: Millis = Millis(1_000);
-/// For an answer to be on its way before whoever gets it is cut off.
-const UNDER_WAY: Millis = Millis(25);
-/// A disk on which entries stay away for long.
-const SLOW: Millis = Millis(900);
+/// How long a crash waits for unsynced writes before it is cancelled.
+const UNSYNCED_WAIT_TIMEOUT: Millis = Millis(1_000);
+/// Time allowed for a reply to be delivered before its recipient is isolated.
+const REPLY_DELIVERY_TIME: Millis = Millis(25);
+/// A sync latency that keeps entries unsynced for a long time.
+const SLOW_SYNC_LATENCY: Millis = Millis(900);
 
 /// The unsynced data that triggers a crash.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum CrashTrigger {
     Anything,
-    /// A vote; then this node is cut off, and the others are not.
+    /// An unsynced vote. After the crash, the given node is isolated and the others are reconnected.
     Vote(NodeId),
-    /// Entries, for so long; then the network is mended.
+    /// Entries that stay unsynced for the given time. After the crash, the network is repaired.
     Entries(Millis),
 }
 
@@ -31,36 +31,36 @@ enum CrashTrigger {
 pub(super) struct TriggeredCrash {
     until: Millis,
     down: Millis,
-    loot: CrashTrigger,
-    /// Since when there has been something to lose.
+    trigger: CrashTrigger,
+    /// Since when the disk has had the unsynced data that triggers the crash.
     since: Option<Millis>,
 }
 
 impl TriggeredCrash {
     pub(super) fn anything(now: Millis, down: Millis) -> Self {
-        Self::new(now + TIMEOUT, down, CrashTrigger::Anything)
+        Self::new(now + UNSYNCED_WAIT_TIMEOUT, down, CrashTrigger::Anything)
     }
 
     pub(super) fn vote(now: Millis, down: Millis, winner: NodeId) -> Self {
-        Self::new(now + ELECTION, down, CrashTrigger::Vote(winner))
+        Self::new(now + ELECTION_TIME, down, CrashTrigger::Vote(winner))
     }
 
     fn entries(now: Millis, after: Millis, down: Millis) -> Self {
-        Self::new(laid_until(now), down, CrashTrigger::Entries(after))
+        Self::new(trigger_deadline(now), down, CrashTrigger::Entries(after))
     }
 
-    const fn new(until: Millis, down: Millis, loot: CrashTrigger) -> Self {
+    const fn new(until: Millis, down: Millis, trigger: CrashTrigger) -> Self {
         Self {
             until,
             down,
-            loot,
+            trigger,
             since: None,
         }
     }
 
-    /// Whether its moment is now.
+    /// Whether the trigger condition has held for long enough to crash now.
     fn is_due(&mut self, disk: &Disk, now: Millis) -> bool {
-        let (there, after) = match self.loot {
+        let (there, after) = match self.trigger {
             CrashTrigger::Anything => (disk.has_unsynced(), Millis(0)),
             CrashTrigger::Vote(_) => (disk.has_unsynced_vote(), Millis(0)),
             CrashTrigger::Entries(after) => (disk.has_unsynced_entry(), after),
@@ -75,95 +75,106 @@ impl TriggeredCrash {
 }
 
 impl World {
-    /// Crashes those whose disk has something to lose, if that was planned.
-    pub(super) fn spring_ambushes(&mut self) {
+    /// Crashes each member whose pending crash has been triggered.
+    pub(super) fn fire_triggered_crashes(&mut self) {
         let now = self.now;
-        self.ambush.retain(|_, ambush| ambush.until >= now);
+        self.triggered_crashes
+            .retain(|_, pending| pending.until >= now);
         let mut due = Vec::new();
-        for (node, ambush) in &mut self.ambush {
+        for (node, pending) in &mut self.triggered_crashes {
             let mut members = self.members.iter();
             let member = members.find(|member| member.id == *node);
-            if member.is_some_and(|member| ambush.is_due(&member.disk, now)) {
-                due.push((*node, *ambush));
+            if member.is_some_and(|member| pending.is_due(&member.disk, now)) {
+                due.push((*node, *pending));
             }
         }
-        for (node, ambush) in due {
-            self.crash(node, ambush.down);
-            match ambush.loot {
+        for (node, pending) in due {
+            self.crash(node, pending.down);
+            match pending.trigger {
                 CrashTrigger::Anything => {}
                 CrashTrigger::Vote(winner) => {
-                    self.later(UNDER_WAY, Fault::Network(NetworkFault::Mend));
-                    self.later(UNDER_WAY, Fault::Network(NetworkFault::Isolate(winner)));
-                    self.later(REIGN, Fault::Network(NetworkFault::Mend));
+                    self.schedule(REPLY_DELIVERY_TIME, Fault::Network(NetworkFault::Repair));
+                    self.schedule(
+                        REPLY_DELIVERY_TIME,
+                        Fault::Network(NetworkFault::Isolate(winner)),
+                    );
+                    self.schedule(LEADERSHIP_TIME, Fault::Network(NetworkFault::Repair));
                 }
                 CrashTrigger::Entries(_) => {
-                    self.later(Millis(1), Fault::Network(NetworkFault::Mend));
+                    self.schedule(Millis(1), Fault::Network(NetworkFault::Repair));
                 }
             }
         }
     }
 
-    /// Plans one more fault.
-    pub(super) fn later(&mut self, pause: Millis, fault: Fault) {
+    /// Schedules `fault` to be injected after `pause`.
+    pub(super) fn schedule(&mut self, pause: Millis, fault: Fault) {
         let at = self.now + pause;
-        let place = self.plan.partition_point(|(planned, _)| *planned <= at);
-        self.plan.insert(place, (at, fault));
+        let index = self.plan.partition_point(|(planned, _)| *planned <= at);
+        self.plan.insert(index, (at, fault));
     }
 
-    /// The leader of the control group loses its way to the other node and its disk becomes slow, and it
-    /// crashes when it has had entries for some time that are not on it.
-    pub(super) fn trap_leader(&mut self, after: Millis, down: Millis) {
+    /// Starts the lost-entries scenario: partitions the control group's leader from the other node, slows its disk, and
+    /// crashes it once entries have been unsynced for `after`.
+    pub(super) fn start_lost_entries_scenario(&mut self, after: Millis, down: Millis) {
         let Some(leader) = self.control_leader() else {
             return;
         };
         if let Some(other) = self.find(|it| it.kind == MemberKind::Node && it.id != leader) {
-            self.strike_network(NetworkFault::Part(leader, other));
+            self.inject_network_fault(NetworkFault::Partition(leader, other));
         }
-        self.slow_disk(leader, SLOW);
-        self.ambush
+        self.slow_disk(leader, SLOW_SYNC_LATENCY);
+        self.triggered_crashes
             .insert(leader, TriggeredCrash::entries(self.now, after, down));
-        // Nobody keeps what does not crash.
-        self.later(
-            laid_until(self.now) - self.now,
-            Fault::Network(NetworkFault::Mend),
+        // Repair the network and the disk even if the crash never triggers.
+        self.schedule(
+            trigger_deadline(self.now) - self.now,
+            Fault::Network(NetworkFault::Repair),
         );
-        self.later(laid_until(self.now) - self.now, Fault::MendDisk(leader));
+        self.schedule(
+            trigger_deadline(self.now) - self.now,
+            Fault::RepairDisk(leader),
+        );
     }
 
-    /// The leader of the control group loses its way, and the disk of the witness becomes slow, which crashes when it has
-    /// voted for the other node.
-    pub(super) fn trap_voter(&mut self, disk: Millis, down: Millis) {
+    /// Starts the lost-vote scenario: isolates the control group's leader, slows the witness's disk, and crashes the
+    /// witness while its vote for the other node is unsynced.
+    pub(super) fn start_lost_vote_scenario(&mut self, disk: Millis, down: Millis) {
         let Some(leader) = self.control_leader() else {
             return;
         };
         let other = self.find(|it| it.kind == MemberKind::Node && it.id != leader);
         let witness = self.find(|it| it.kind == MemberKind::Witness);
         if let (Some(winner), Some(voter)) = (other, witness) {
-            self.strike_network(NetworkFault::Isolate(leader));
+            self.inject_network_fault(NetworkFault::Isolate(leader));
             self.slow_disk(voter, disk);
-            let ambush = TriggeredCrash::vote(self.now, down, winner);
-            self.ambush.insert(voter, ambush);
-            self.later(ELECTION, Fault::MendDisk(voter));
+            let pending = TriggeredCrash::vote(self.now, down, winner);
+            self.triggered_crashes.insert(voter, pending);
+            self.schedule(ELECTION_TIME, Fault::RepairDisk(voter));
         }
     }
 
-    /// Nobody hears the leader of the control group, which hears them and is then cut off. When the others have gone on
-    /// without it, it goes on alone.
-    pub(super) fn trap_tail(&mut self, deaf: Millis) {
+    /// Starts the lost-replies scenario: drops the messages of the control group's leader, then isolates it. Once the
+    /// others have elected a new leader, forces a quorum on the old one.
+    pub(super) fn start_lost_replies_scenario(&mut self, one_way_for: Millis) {
         let Some(leader) = self.control_leader() else {
             return;
         };
         self.network
             .change(|from, _| from == leader, |link| link.cut = true);
-        self.later(deaf, Fault::Network(NetworkFault::Isolate(leader)));
-        self.later(deaf + ELECTION, Fault::Order(leader));
-        self.later(deaf + REIGN, Fault::Network(NetworkFault::Mend));
+        self.schedule(one_way_for, Fault::Network(NetworkFault::Isolate(leader)));
+        self.schedule(one_way_for + ELECTION_TIME, Fault::ForceQuorum(leader));
+        self.schedule(
+            one_way_for + LEADERSHIP_TIME,
+            Fault::Network(NetworkFault::Repair),
+        );
     }
 
     fn control_leader(&self) -> Option<NodeId> {
         self.find(|member| {
-            let leader = |life: &Process| life.look(|cluster| cluster.control.status().leader);
-            member.life.as_ref().and_then(leader) == Some(member.id)
+            let leader =
+                |process: &Process| process.inspect(|cluster| cluster.control.status().leader);
+            member.process.as_ref().and_then(leader) == Some(member.id)
         })
     }
 

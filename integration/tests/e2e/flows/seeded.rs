@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context, Result, ensure};
 use integration::flows::settings;
-use integration::reply::{list, number, word};
+use integration::reply::{list, number, string_field};
 use integration::{Pair, wait};
 use lab::host::{Change, Host};
 use lab::sandbox::Sandbox;
@@ -229,16 +229,16 @@ impl Receivers {
 
 fn refusal(entry: &Value) -> String {
     ["reason", "tenant", "service", "rule"]
-        .map(|it| word(entry, it))
+        .map(|it| string_field(entry, it))
         .join("/")
 }
 
 fn prediction(flow: &Flow<'_>, trace: &Value) -> String {
-    if word(trace, "verdict") == "drop" {
+    if string_field(trace, "verdict") == "drop" {
         return refusal(trace);
     }
     let or = |name: &str, original: String| {
-        Some(word(trace, name))
+        Some(string_field(trace, name))
             .filter(|it| !it.is_empty())
             .unwrap_or(original)
     };
@@ -272,7 +272,7 @@ fn outcome(
         )?;
         let entry = list(&reply, "drops")
             .iter()
-            .find(|it| word(it, "source") == flow.source.to_string());
+            .find(|it| string_field(it, "source") == flow.source.to_string());
         Ok(entry.map(refusal))
     })
 }
@@ -280,7 +280,7 @@ fn outcome(
 pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::with_settings(sandbox, TANDEM, "")?;
     let (receivers, mut random) = (Receivers::bind(&pair)?, Random(1));
-    let candidate = pair.runs(active)? + &policy(&mut random)?;
+    let candidate = pair.running_config(active)? + &policy(&mut random)?;
     let flows: Vec<_> = (20_000..21_000)
         .map(|port| Flow::new(&pair, &mut random, port))
         .collect::<Result<_>>()?;
@@ -290,12 +290,15 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
         .map(|it| pair.trace(active, &it.arguments(), Some(&candidate)));
     let mut before_commit = before_commit.collect::<Result<Vec<_>>>()?.into_iter();
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
-    pair.commit(active, &candidate)?.did("is committed")?;
-    wait::until_true("the commit", || Ok(pair.runs(active)?.contains("partner")))?;
+    pair.commit(active, &candidate)?
+        .expect_success("is committed")?;
+    wait::until_true("the commit", || {
+        Ok(pair.running_config(active)?.contains("partner"))
+    })?;
     let (mut kinds, mut hits) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
     for flow in &flows {
         let trace = pair.trace(active, &flow.arguments(), None)?;
-        let reason = word(&trace, "reason");
+        let reason = string_field(&trace, "reason");
         let real =
             outcome(&pair, active, &receivers, flow, &reason).with_context(|| trace.to_string())?;
         for trace in before_commit.next().iter().chain([&trace]) {
@@ -306,11 +309,14 @@ pub(super) fn trace_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()>
         }
         if ["", "access-denied"].contains(&reason.as_str()) {
             *hits
-                .entry((word(&trace, "service"), word(&trace, "rule")))
+                .entry((
+                    string_field(&trace, "service"),
+                    string_field(&trace, "rule"),
+                ))
                 .or_default() += 1;
         }
         *kinds
-            .entry(["reason", "nat_source", "nat_destination"].map(|it| word(&trace, it)))
+            .entry(["reason", "nat_source", "nat_destination"].map(|it| string_field(&trace, it)))
             .or_default() += 1;
     }
     println!("{kinds:?}");
@@ -325,7 +331,7 @@ fn check_hits(pair: &Pair, active: Side, expected: &BTreeMap<(String, String), u
     for service in &services {
         for rule in list(service, "rules") {
             let (key, hits) = (
-                (word(service, "name"), word(rule, "rule")),
+                (string_field(service, "name"), string_field(rule, "rule")),
                 number(rule, "hits"),
             );
             let flows = expected.get(&key).copied().unwrap_or_default();

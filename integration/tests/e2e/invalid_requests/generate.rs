@@ -6,8 +6,8 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Va
 
 use super::input::Input;
 
-/// Words that mean something to a node, and some that mean too much.
-const WORDS: &[&str] = &[
+/// Strings for generated fields: some that are valid in the API, and some hostile ones.
+const SAMPLE_STRINGS: &[&str] = &[
     "",
     "a",
     "b",
@@ -29,7 +29,7 @@ const WORDS: &[&str] = &[
     "%s%n 100%",
 ];
 
-/// A message of that kind, changed or not, as bytes.
+/// Generates and encodes a message of type `kind`, and sometimes mutates its bytes.
 pub(crate) fn message(kind: &MessageDescriptor, input: &mut Input<'_>) -> Result<Vec<u8>> {
     let mut message = DynamicMessage::new(kind.clone());
     for field in kind.fields() {
@@ -50,7 +50,7 @@ pub(crate) fn message(kind: &MessageDescriptor, input: &mut Input<'_>) -> Result
     }
     let mut bytes = message.encode_to_vec();
     if input.byte().is_multiple_of(3) {
-        input.change(&mut bytes);
+        input.mutate(&mut bytes);
     }
     Ok(bytes)
 }
@@ -62,19 +62,19 @@ fn value(field: &FieldDescriptor, input: &mut Input<'_>) -> Result<Value> {
     } else if kind == Kind::Uint64 {
         Ok(Value::U64(input.number()))
     } else if kind == Kind::Uint32 {
-        // What is too large for the field comes by `change`.
+        // Values too large for the field come from byte mutation.
         let number = u32::try_from(input.number());
         Ok(Value::U32(number.unwrap_or(u32::MAX)))
     } else if kind == Kind::String {
-        Ok(Value::String(word(input)))
+        Ok(Value::String(random_string(input)))
     } else {
-        bail!("{field:?}: nobody has thought of {kind:?} yet")
+        bail!("{field:?}: no generator for {kind:?}")
     }
 }
 
-fn word(input: &mut Input<'_>) -> String {
+fn random_string(input: &mut Input<'_>) -> String {
     let how = usize::from(input.byte());
-    let known = WORDS.get(how % (2 * WORDS.len()));
+    let known = SAMPLE_STRINGS.get(how % (2 * SAMPLE_STRINGS.len()));
     match known {
         Some(word) if how < 240 => (*word).to_owned(),
         Some(word) => word.repeat(2_000),

@@ -12,13 +12,13 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-/// Longer than any order may take.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for one call, longer than any request may take.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a node's socket.
 pub(crate) async fn connect(socket: &Path) -> Result<Channel> {
     let stream = UnixStream::connect(socket).await?;
-    // The channel gets one stream: a connection that breaks is a failure.
+    // The channel gets only one stream, so a broken connection fails the test instead of reconnecting.
     let mut once = Some(TokioIo::new(stream));
     let connector = tower::service_fn(move |_| {
         let stream = once.take().ok_or(std::io::ErrorKind::NotConnected);
@@ -28,7 +28,7 @@ pub(crate) async fn connect(socket: &Path) -> Result<Channel> {
     Ok(endpoint.connect_with_connector(connector).await?)
 }
 
-/// Sends `message` to the method at `path`; the answer's bytes, or how it was refused.
+/// Sends `message` to the method at `path`, and returns the reply's bytes or the error status.
 pub(crate) async fn call(
     channel: &Channel,
     path: &str,
@@ -37,16 +37,16 @@ pub(crate) async fn call(
     let mut client = Grpc::new(channel.clone());
     client.ready().await.context("the connection has ended")?;
     let path = path.parse().context("a path")?;
-    let asked = client.unary(Request::new(message), path, Raw);
-    let answer = tokio::time::timeout(WAIT_TIMEOUT, asked).await;
+    let asked = client.unary(Request::new(message), path, RawCodec);
+    let answer = tokio::time::timeout(CALL_TIMEOUT, asked).await;
     let answer = answer.context("nobody answers")?;
     Ok(answer.map(tonic::Response::into_inner))
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Raw;
+struct RawCodec;
 
-impl Codec for Raw {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -61,7 +61,7 @@ impl Codec for Raw {
     }
 }
 
-impl Encoder for Raw {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -71,7 +71,7 @@ impl Encoder for Raw {
     }
 }
 
-impl Decoder for Raw {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, sockets, wait};
+use integration::{Pair, PairOptions, sockets, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -14,21 +14,21 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::monitoring::DETAIL;
+use super::monitoring::SHOW_UTILIZATION_DETAIL;
 use super::{TANDEM, field, rows, shell};
 
-/// Both waiting windows.
-const WINDOW_MS: i64 = 5_000;
+/// The length of both the alarm's trigger window and its clear window.
+const ALARM_WINDOW_MS: i64 = 5_000;
 const THRESHOLDS: &str = "config authority router pair service-area-alarm-threshold-profile";
 
-#[expect(clippy::too_many_lines, reason = "one story on one pair")]
-pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
+#[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
+pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    // It is not about failover, and both cores will be busy.
-    let files = Files {
+    // Advertise slowly: both cores will be busy, and this test is not about failover.
+    let files = PairOptions {
         advertisement_ms: 1_000,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     // The thresholds are the defaults, 85 and 70 %.
@@ -40,7 +40,7 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
         "alarm-clear-waiting-window 5",
         "commit",
     ];
-    shell(&pair, active, &lines)?.did("is committed")?;
+    shell(&pair, active, &lines)?.expect_success("is committed")?;
     let alarms = |side| -> Result<Vec<Value>> {
         let mut alarms = rows(&pair, side, "alarms", "alarms")?;
         alarms.retain(|it| field(it, "/kind") == "session-processing");
@@ -54,18 +54,19 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
             ensure!(here.len() == 1 && here == there, "{here:?}, {there:?}");
             Ok(here.into_iter().next())
         })?;
-        shell(&pair, active, &[DETAIL])?.did("alarmTriggered")?;
+        shell(&pair, active, &[SHOW_UTILIZATION_DETAIL])?.expect_success("alarmTriggered")?;
         shell(
             &pair,
             active.other(),
             &[&format!("request alarms acknowledge {id}")],
         )?
-        .did(&id)?;
+        .expect_success(&id)?;
         Ok(())
     };
 
     let node = pair.process_id(Member::Node(active))?;
-    // One session, so that the other node has no share in the load; and datagrams in many fragments, which cost who forwards more than who sends.
+    // Use one session, so that the standby has no load, and heavily fragmented datagrams, which cost the router more
+    // than the sender.
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
     let (socket, is_over) = (
         sockets::udp_to(&pair.network.client, server.local_addr()?)?,
@@ -73,19 +74,19 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
     );
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            // Or the kernel keeps the two on one core, where each wakes the other.
-            part_from(node)
+            // Otherwise the kernel keeps the sender and the session processor on one core, where each wakes the other.
+            pin_to_separate_cores(node)
                 .unwrap_or_else(|error| eprintln!("the load has no core of its own: {error}"));
             while !is_over.load(Ordering::Relaxed) {
                 let _or_dropped = socket.send(&[0; 16_000]);
             }
         });
-        let raised = after_its_window(&pair, active, "pending-trigger", "triggered")
+        let raised = expect_state_after_window(&pair, active, "pending-trigger", "triggered")
             .and_then(|()| acknowledge());
         is_over.store(true, Ordering::Relaxed);
         raised
     })?;
-    after_its_window(&pair, active, "pending-clear", "normal")?;
+    expect_state_after_window(&pair, active, "pending-clear", "normal")?;
     wait::until_true("its history on the other node", || {
         let events = rows(&pair, active.other(), "events alarm", "events")?;
         let ours = events
@@ -98,34 +99,35 @@ pub(crate) fn real_load_raises_one_alarm_for_both_nodes_and_calm_clears_it(
     pair.check_running()
 }
 
-/// Gives the session processors of the process `node` the first core; its other threads, and this one, the second.
-fn part_from(node: u32) -> Result<()> {
+/// Pins the session processors of the process `node` to the first core, and its other threads and the calling thread to
+/// the second.
+fn pin_to_separate_cores(node: u32) -> Result<()> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let allowed: Vec<_> = (0..CpuSet::count())
         .filter(|core| allowed.is_set(*core) == Ok(true))
         .collect();
-    let tie = |thread, place: usize| -> Result<()> {
+    let pin = |thread, index: usize| -> Result<()> {
         let mut cores = CpuSet::new();
-        cores.set(*allowed.get(place).context("there is one core only")?)?;
+        cores.set(*allowed.get(index).context("there is one core only")?)?;
         Ok(sched_setaffinity(Pid::from_raw(thread), &cores)?)
     };
     for task in std::fs::read_dir(format!("/proc/{node}/task"))?.flatten() {
         let is_processor =
             std::fs::read_to_string(task.path().join("comm"))?.starts_with("SessionProc");
-        tie(
+        pin(
             task.file_name().to_string_lossy().parse()?,
             usize::from(!is_processor),
         )?;
     }
-    tie(0, 1)
+    pin(0, 1)
 }
 
-/// Waits for the state `next`, which has to come in the second in which the window of the state `pending` ends, by the node's
-/// own clock: it is never seen before, and the other one never half a second after.
-fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
-    let (mut looks, mut other_at) = (Vec::<(i64, i64)>::new(), None);
+/// Waits for the alarm state `next`, and checks by the node's clock that it follows `pending` when the waiting window
+/// ends: not earlier, and at most half a second later.
+fn expect_state_after_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Result<()> {
+    let (mut samples, mut other_at) = (Vec::<(i64, i64)>::new(), None);
     let came_by = wait::until(next, || {
-        // Whoever asks all the time takes the core that is to be busy.
+        // Poll slowly, so that polling does not take CPU time from the load.
         std::thread::sleep(Duration::from_millis(250));
         let seen = pair.show(side, "processors")?;
         let (state, now) = (
@@ -134,11 +136,11 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
         );
         if state == pending {
             let left: i64 = field(&seen, "/changes_in_ms").parse()?;
-            // A load that wavers begins the window anew.
-            looks.retain(|(at, before)| left == 0 || (at + before - now - left).abs() < 500);
-            looks.push((now, left));
+            // A fluctuating load restarts the window.
+            samples.retain(|(at, before)| left == 0 || (at + before - now - left).abs() < 500);
+            samples.push((now, left));
         } else if state != next {
-            (looks, other_at) = (Vec::new(), Some(now));
+            (samples, other_at) = (Vec::new(), Some(now));
         }
         ensure!(
             state == next,
@@ -147,21 +149,23 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
         );
         Ok(Some(now))
     })?;
-    let ((_, longest), (last_at, _)) = looks
+    let ((_, longest), (last_at, _)) = samples
         .first()
-        .zip(looks.last())
+        .zip(samples.last())
         .context("no window was seen")?;
-    // An answer is dated a little after it was made.
-    let ends = looks
+    // A reply's timestamp is slightly later than its data.
+    let ends = samples
         .iter()
         .map(|(at, left)| at + left)
         .min()
         .unwrap_or_default();
-    let is_whole = *longest <= WINDOW_MS
-        && other_at.map_or(*longest > WINDOW_MS / 2, |at| ends - WINDOW_MS > at - 500);
+    let is_whole = *longest <= ALARM_WINDOW_MS
+        && other_at.map_or(*longest > ALARM_WINDOW_MS / 2, |at| {
+            ends - ALARM_WINDOW_MS > at - 500
+        });
     ensure!(
         is_whole,
-        "the window is another one: {looks:?}, and none at {other_at:?}"
+        "the window is another one: {samples:?}, and none at {other_at:?}"
     );
     ensure!(
         came_by > ends - 100 && *last_at < ends + 500,
@@ -170,14 +174,14 @@ fn after_its_window(pair: &Pair, side: Side, pending: &str, next: &str) -> Resul
     Ok(())
 }
 
-/// A stream of known size, which the fast path repeats where there is one.
-pub(crate) fn what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_in_it(
+/// Sends a stream at a known rate, which the fast path offloads if it is available.
+pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    /// A hundred packets of 1 250 bytes in a second.
-    const BITS: f64 = 1e6;
-    const PAUSE: Duration = Duration::from_millis(10);
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    /// The stream's rate: 100 packets of 1,250 bytes per second.
+    const BITS_PER_SECOND: f64 = 1e6;
+    const PACKET_INTERVAL: Duration = Duration::from_millis(10);
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
     let [stream, single] =
         [(); 2].map(|()| sockets::udp_to(&pair.network.client, server.local_addr()?));
@@ -186,9 +190,9 @@ pub(crate) fn what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_
     let is_near = |figure: String| {
         figure
             .parse::<f64>()
-            .is_ok_and(|it| (it / BITS - 1.0).abs() < 0.05)
+            .is_ok_and(|it| (it / BITS_PER_SECOND - 1.0).abs() < 0.05)
     };
-    let all_is_told = || {
+    let all_rates_match = || {
         for whose in [
             "node bandwidth-udp",
             "by-service bandwidth-transmitted-udp service internet",
@@ -220,28 +224,28 @@ pub(crate) fn what_a_session_carries_is_told_of_it_and_of_everybody_with_a_part_
             let mut due = wait::now();
             while !is_over.load(Ordering::Relaxed) {
                 let _or_missed = stream.send(&[0; 1_250 - 28]);
-                due += PAUSE;
+                due += PACKET_INTERVAL;
                 std::thread::sleep(due.saturating_sub(wait::now()));
             }
         });
-        let told = wait::until_true("a megabit a second", all_is_told);
+        let outcome = wait::until_true("a megabit a second", all_rates_match);
         is_over.store(true, Ordering::Relaxed);
-        told
+        outcome
     })?;
     ensure!(rows(&pair, active.other(), "sessions top bandwidth", "sessions")?.is_empty());
     pair.check_running()
 }
 
-#[expect(clippy::too_many_lines, reason = "one story on one pair")]
-pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
+#[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
+pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tenant(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    /// Of 64 512, more than 90 %.
+    /// Client ports that use more than 90 % of the 64,512 NAT ports.
     const PORTS: std::ops::Range<u16> = 2_000..62_000;
     const AT_ONCE: usize = 200;
-    let files = Files {
+    let files = PairOptions {
         advertisement_ms: 1_000,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
     let lasting = [
@@ -252,11 +256,11 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
         "timeout 600000",
         "commit",
     ];
-    shell(&pair, active, &lasting)?.did("is committed")?;
+    shell(&pair, active, &lasting)?.expect_success("is committed")?;
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
     let (target, ports) = (server.local_addr()?, PORTS.collect::<Vec<_>>());
     wait::until_true("the alarm", || {
-        // What was dropped for haste is sent again; the rest has its session.
+        // Each retry resends the datagrams dropped by overload; the others already have a session.
         for some in ports.chunks(AT_ONCE) {
             let send = |port: &u16| {
                 UdpSocket::bind(("0.0.0.0", *port))?
@@ -268,9 +272,9 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
                 .run(|| some.iter().try_for_each(send))??;
             std::thread::sleep(Duration::from_millis(20));
         }
-        Ok(pair.of_sessions(active, "session-count")? > 58_100.0)
+        Ok(pair.session_metric(active, "session-count")? > 58_100.0)
     })?;
-    let alarms = pair.alarmed(active.other(), "table-full")?;
+    let alarms = pair.wait_for_alarm(active.other(), "table-full")?;
     ensure!(
         matches!(&alarms[..], [it] if it.contains("source-nat/203.0.113.1") && it.contains("of 64512")),
         "{alarms:?}"
@@ -307,7 +311,7 @@ pub(crate) fn ports_that_run_out_are_alarmed_and_it_is_told_whose_they_are(
         "config authority service few access-policy lan permission deny",
         "validate",
     ];
-    shell(&pair, active, &narrower)?.did("will end, because policy")?;
+    shell(&pair, active, &narrower)?.expect_success("will end, because policy")?;
     let busy = preview("internet")?;
     ensure!(
         ["Sessions: 5", "Sessions: 6"]

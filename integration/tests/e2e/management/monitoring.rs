@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, sockets, wait};
+use integration::{Pair, PairOptions, sockets, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -13,16 +13,19 @@ use types::stat::{Family, Metric};
 
 use super::{TANDEM, field, rows, shell};
 
-pub(crate) const DETAIL: &str = "show system utilization session-processors detail";
+pub(crate) const SHOW_UTILIZATION_DETAIL: &str =
+    "show system utilization session-processors detail";
 
-#[expect(clippy::too_many_lines, reason = "one story on one pair")]
-pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+#[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
+pub(crate) fn example_monitoring_commands_print_the_expected_format(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let typed: Vec<_> = include_str!("seed.txt").lines().collect();
-    shell(&pair, active, &typed)?.is(0, &["Configuration 2 is committed"])?;
-    pair.both_run_the_same()?;
+    shell(&pair, active, &typed)?.expect_exit(0, &["Configuration 2 is committed"])?;
+    pair.wait_for_same_config()?;
     let other = active.other();
-    shell(&pair, other, &["show metrics retention"])?.is(
+    shell(&pair, other, &["show metrics retention"])?.expect_exit(
         0,
         &[
             "180d",
@@ -47,7 +50,7 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
     })?;
     let service_area =
         r#"show stats traffic-eng internal-application internal-application "Service Area""#;
-    shell(&pair, active, &[service_area])?.is(
+    shell(&pair, active, &[service_area])?.expect_exit(
         0,
         &[
             "Internal Application Traffic Engineering Stats",
@@ -60,15 +63,20 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
         active,
         &["show system utilization session-processors"],
     )?
-    .is(0, &["peakUsage", "Average"])?;
+    .expect_exit(0, &["peakUsage", "Average"])?;
     let both = [
         " Node: a.pair",
         " Node: b.pair",
         "State:                            Normal",
         "Time In State:                    --",
     ];
-    shell(&pair, active, &[&format!("{DETAIL} node all")])?.is(0, &both)?;
-    pair.tell(other, &["top", "--once"])?.is(
+    shell(
+        &pair,
+        active,
+        &[&format!("{SHOW_UTILIZATION_DETAIL} node all")],
+    )?
+    .expect_exit(0, &both)?;
+    pair.run_cli(other, &["top", "--once"])?.expect_exit(
         0,
         &[
             &format!("{}: active", active.name()),
@@ -76,20 +84,20 @@ pub(crate) fn the_seed_s_examples_give_the_seed_s_shapes(sandbox: &Sandbox) -> R
         ],
     )?;
 
-    one_session_is_found_by_its_id(&pair, active)?;
-    all_figures_are_those_of_the_registry(&pair, active)?;
+    check_session_lookup_by_id(&pair, active)?;
+    check_metrics_match_the_registry(&pair, active)?;
     let sent = || -> Result<f64> {
         let stats = rows(&pair, active, "stats ha link sent", "stats")?;
         Ok(field(stats.first().context("a link")?, "/value").parse()?)
     };
     wait::until_true("a hundred heartbeats", || Ok(sent()? > 100.0))?;
     let before = sent()?;
-    shell(&pair, active, &["clear stats"])?.did("for your user only")?;
+    shell(&pair, active, &["clear stats"])?.expect_success("for your user only")?;
     ensure!(sent()? < before, "the counter goes on");
     pair.check_running()
 }
 
-fn one_session_is_found_by_its_id(pair: &Pair, side: Side) -> Result<()> {
+fn check_session_lookup_by_id(pair: &Pair, side: Side) -> Result<()> {
     let server = sockets::udp(&pair.network.server, SERVER.into())?;
     for _ in 0..2 {
         sockets::udp_to(&pair.network.client, server.local_addr()?)?.send(b"")?;
@@ -109,8 +117,9 @@ fn one_session_is_found_by_its_id(pair: &Pair, side: Side) -> Result<()> {
     Ok(())
 }
 
-/// A figure under another name would be neither shown nor kept. Those that need a peer or a routing protocol are tried where there is one.
-fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> {
+/// Checks that `show stats` lists exactly the registered metrics, since one with another name is neither shown nor
+/// stored. Metrics that need an SVR peer or a routing protocol are tested elsewhere.
+fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
     let of_peers = [Family::Metadata, Family::SessionRecovery, Family::PeerPaths];
     for family in Family::ALL.into_iter().filter(|it| !of_peers.contains(it)) {
         wait::until_true(family.table().path, || {
@@ -122,7 +131,7 @@ fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> 
             )?;
             let mut shown: Vec<_> = stats.iter().map(|it| field(it, "/metric")).collect();
             shown.dedup();
-            let known = family.metrics().map(Metric::words);
+            let known = family.metrics().map(Metric::display_name);
             let known: Vec<_> = known
                 .filter(|it| !["convergence-time", "programming-latency"].contains(&it.as_str()))
                 .collect();
@@ -133,11 +142,11 @@ fn all_figures_are_those_of_the_registry(pair: &Pair, side: Side) -> Result<()> 
     Ok(())
 }
 
-#[expect(clippy::too_many_lines, reason = "one story on one pair")]
-pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_back(
+#[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
+pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_return(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let second = first.other();
     let lines = [
         "config authority router pair system metrics retention short interval 1s",
@@ -148,8 +157,8 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
         "config authority alarm-shelving shelf works category system",
         "commit",
     ];
-    shell(&pair, first, &lines)?.did("is committed")?;
-    // Of a node, as the other or itself has it: its points, and the gaps between them.
+    shell(&pair, first, &lines)?.expect_success("is committed")?;
+    // The history of the node `of`, as stored on the node `at`: its points and the number of gaps between them.
     let history = |pair: &Pair, at: Side, of: Side| -> Result<(Vec<Value>, usize)> {
         let all = rows(
             pair,
@@ -189,7 +198,7 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
 
     let (before, _) = history(&pair, first, first)?;
     pair.fail(first)?;
-    pair.active(second)?;
+    pair.wait_until_active(second)?;
     let (copy, _) = history(&pair, second, first)?;
     ensure!(
         copy.len() + 4 >= before.len() && !copy.is_empty(),
@@ -205,7 +214,7 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
         )
     })?;
     shell(&pair, second, &["show version node all"])?
-        .is(6, &["Answered by", "no reply from node"])?;
+        .expect_exit(6, &["Answered by", "no reply from node"])?;
     let kinds = |pair: &Pair, view| -> Result<Vec<_>> {
         Ok(rows(pair, second, view, "alarms")?
             .iter()
@@ -219,7 +228,7 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
 
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     let (meanwhile, _) = history(&pair, second, second)?;
     wait::until_true("both histories on both nodes", || {
         let (own, breaks) = history(&pair, first, first)?;
@@ -250,11 +259,11 @@ pub(crate) fn history_and_events_outlive_their_node_and_are_whole_when_it_is_bac
             "{counted}: {stats:?}"
         );
     }
-    // Either it has led all the time, and missed the other node; or it has not.
-    let troubles = ["append-failures", "leader-changes"]
+    // The node was either leader throughout and had failed appends, or saw a leader change.
+    let counters = ["append-failures", "leader-changes"]
         .map(|it| rows(&pair, second, &format!("stats ha raft {it}"), "stats"));
     ensure!(
-        troubles
+        counters
             .into_iter()
             .flatten()
             .flatten()

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
@@ -24,14 +24,14 @@ fn has_commit_events(pair: &Pair, side: Side, newest: u64) -> Result<()> {
 }
 
 pub(crate) fn each_commit_names_both_nodes_and_has_one_event(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     for (turn, side) in Side::BOTH.repeat(2).into_iter().enumerate() {
         shell(
             &pair,
             side,
             &[&format!("config authority tenant t{turn}"), "commit"],
         )?
-        .is(0, &["Node a has applied it.", "Node b has applied it."])?;
+        .expect_exit(0, &["Node a has applied it.", "Node b has applied it."])?;
     }
     for side in Side::BOTH {
         has_commit_events(&pair, side, 5)?;
@@ -44,7 +44,7 @@ pub(crate) fn each_commit_names_both_nodes_and_has_one_event(sandbox: &Sandbox) 
 }
 
 pub(crate) fn a_switchover_is_no_outage_and_both_nodes_show_it(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let outage_us = |pair: &Pair, side: Side| {
         wait::until("a takeover with an outage", || {
             let takeovers = rows(pair, side, "ha", "failovers")?;
@@ -55,8 +55,8 @@ pub(crate) fn a_switchover_is_no_outage_and_both_nodes_show_it(sandbox: &Sandbox
             )
         })
     };
-    pair.verdict(first, "protected")?;
-    shell(&pair, first, &["request ha switchover"])?.is(0, &[])?;
+    pair.wait_for_verdict(first, "protected")?;
+    shell(&pair, first, &["request ha switchover"])?.expect_exit(0, &[])?;
     ensure!(outage_us(&pair, first.other())? == 0);
     wait::until_true("the peer's takeover and readiness", || {
         let ha = pair.show(first, "ha")?;
@@ -65,7 +65,7 @@ pub(crate) fn a_switchover_is_no_outage_and_both_nodes_show_it(sandbox: &Sandbox
                 .parse::<u64>()
                 .is_ok())
     })?;
-    shell(&pair, first, &["show ha"])?.did("Sessions: in sync")?;
+    shell(&pair, first, &["show ha"])?.expect_success("Sessions: in sync")?;
     pair.fail(first.other())?;
     wait::until_true("an outage after the failure", || {
         Ok(outage_us(&pair, first)? > 0)
@@ -75,9 +75,9 @@ pub(crate) fn a_switchover_is_no_outage_and_both_nodes_show_it(sandbox: &Sandbox
 pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let traffic = Load::start(&pair, 4)?;
-    pair.copied(traffic.sessions())?;
+    pair.wait_for_replication(traffic.sessions())?;
     let lines = [
         "admin@a.pair# SHOW System utilization detail ROWS All | COUNT",
         "admin@a.pair# Config Authority Service Web",
@@ -92,7 +92,7 @@ pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
         "VALIDATE",
     ];
     let printed = shell(&pair, active, &lines)?;
-    printed.is(
+    printed.expect_exit(
         0,
         &[
             "service Web transport tcp port-range 1 end-port 65535",
@@ -101,12 +101,12 @@ pub(crate) fn pasted_lines_are_accepted_and_their_impact_is_counted(
             "will end",
         ],
     )?;
-    traffic.stop_unharmed()
+    traffic.stop_and_verify()
 }
 
 pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let mut text = pair.runs(active)? + "config authority service large\nenabled false\n";
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let mut text = pair.running_config(active)? + "config authority service large\nenabled false\n";
     for host in 0..0xffff {
         writeln!(
             text,
@@ -114,24 +114,24 @@ pub(crate) fn a_configuration_near_the_size_limit_can_be_edited(sandbox: &Sandbo
         )?;
     }
     pair.commit(active, &(text + "exit\n"))?
-        .did("is committed")?;
-    pair.both_run_the_same()?;
+        .expect_success("is committed")?;
+    pair.wait_for_same_config()?;
     shell(&pair, active, &["config authority tenant one", "commit"])?
-        .did("Configuration 3 is committed")?;
+        .expect_success("Configuration 3 is committed")?;
     Ok(())
 }
 
 pub(super) fn control_characters_of_comments_are_escaped(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let text = pair.with_tenant("late")? + "# before\u{1b}[2J\u{9b}1m\u{7}after\n";
-    pair.commit(active, &text)?.did("is committed")?;
+    pair.commit(active, &text)?.expect_success("is committed")?;
     for command in [
         &["show", "config"][..],
         &["show", "config", "--json"],
         &["shell", "show config"],
     ] {
-        let shown = pair.tell(active, command)?;
-        shown.did(r"# before\u001b[2J\u009b1m\u0007after")?;
+        let shown = pair.run_cli(active, command)?;
+        shown.expect_success(r"# before\u001b[2J\u009b1m\u0007after")?;
         let is_control = |it: char| it.is_control() && it != '\n';
         ensure!(!shown.text.contains(is_control), "{:?}", shown.text);
     }

@@ -9,10 +9,10 @@ use integration::sockets::listener;
 use lab::host::Host;
 use lab::topology::Side;
 
-/// Listens in both families until the tests end.
+/// A test web server that listens on IPv4 and IPv6 until the test process exits.
 pub(crate) struct WebServer {
     pub(crate) port: u16,
-    /// The last byte of that node's addresses.
+    /// The last address byte of the node that gets 503 responses, once set.
     fails_for: Arc<OnceLock<u8>>,
 }
 

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use anyhow::{Result, ensure};
 use integration::Pair;
-use integration::sockets::{bulk, tcp_pair};
+use integration::sockets::{tcp_pair, transfer_bulk};
 use lab::cluster::Member;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
@@ -37,7 +37,7 @@ pub(super) fn connect(pair: &Pair, side: Side, last: u8) -> Result<(TcpStream, T
     shows(pair, side, "fib", "0.0.0.0/0")?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, FAR.into())?;
     ensure!(server.peer_addr()?.ip() == Ipv4Addr::new(203, 0, 113, last));
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     Ok((client, server))
 }
 
@@ -45,7 +45,7 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
     let mut pair = prepare(sandbox, UPLINK, "")?;
     let provider = lease(&pair, 50)?;
     launch(&mut pair)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let standby = active.other();
     let (mut client, mut server) = connect(&pair, active, 50)?;
     resolves(
@@ -54,15 +54,15 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
         "www.example",
         &FAR.to_string(),
     )?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     drop(provider);
 
     pair.fail(active)?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(standby))?;
     pair.start(Member::Node(standby))?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     connect(&pair, standby, 50)?;
     let _provider = lease(&pair, 50)?;
     shows(&pair, standby, "dhcp", r#""state":"bound""#)?;

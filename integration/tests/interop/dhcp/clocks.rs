@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::bulk;
+use integration::sockets::transfer_bulk;
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -45,7 +45,7 @@ pub(super) fn boot(pair: &mut Pair, side: Side, seconds: i64) -> Result<()> {
             ["CACHE_DURATION", "DONT_FAKE_MONOTONIC", "DISABLE_SHM"]
                 .map(|it| (format!("FAKETIME_{it}"), "1")),
         );
-    pair.start_by(Member::Node(side), command)
+    pair.start_with_command(Member::Node(side), command)
 }
 
 fn boot_all(pair: &mut Pair) -> Result<Side> {
@@ -53,7 +53,7 @@ fn boot_all(pair: &mut Pair) -> Result<Side> {
     Side::BOTH
         .into_iter()
         .try_for_each(|side| boot(pair, side, 0))?;
-    pair.ready()
+    pair.wait_until_ready()
 }
 
 /// The seconds that a node shows as left on the first lease in `list`.
@@ -90,7 +90,7 @@ pub(super) fn clock_steps_change_no_lease(sandbox: &Sandbox) -> Result<()> {
     let (mut client, mut server) = connect(&pair, active, 50)?;
     let (desk, _host) = join(&pair, "lan", "desk")?;
     desk.address()?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     let has_an_hour = |pair: &Pair, side, list| {
         wait::until_true("about an hour to remain", || {
             let seconds = remaining(pair, side, list)?;
@@ -111,7 +111,7 @@ pub(super) fn clock_steps_change_no_lease(sandbox: &Sandbox) -> Result<()> {
         }
     }
     pair.fail(active)?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     for years in [11, -50, 0] {
         pair.kill(Member::Node(active.other()))?;
         boot(&mut pair, active.other(), years * 8_766 * HOUR)?;
@@ -138,10 +138,10 @@ pub(super) fn an_expired_copy_of_the_wan_lease_keeps_its_sessions(sandbox: &Sand
         Ok(remaining(&pair, standby, "clients")? < 0)
     })?;
     set_clock(&pair, standby, 0)?;
-    pair.ready()?;
-    pair.copied(1)?;
+    pair.wait_until_ready()?;
+    pair.wait_for_replication(1)?;
     pair.fail(active)?;
     let _provider = lease(&pair, 50)?;
     shows(&pair, standby, "dhcp", r#""state":"bound""#)?;
-    bulk(&mut client, &mut server)
+    transfer_bulk(&mut client, &mut server)
 }

@@ -38,20 +38,20 @@ pub(super) fn hung_daemons_restart_and_a_dead_resolver_is_reported(
     let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), "")?;
     let provider = lease(&pair, 50)?;
     launch(&mut pair)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     resolves_name(&pair, "first")?;
     drop(provider);
-    pair.alarmed(active, "dns-no-resolver")?;
+    pair.wait_for_alarm(active, "dns-no-resolver")?;
     ensure!(faults(&pair, active)? == 1 && faults(&pair, active.other())? == 0);
     // The next active node must not report `protected` before it has tested the resolver.
-    pair.verdict(active.other(), "degraded")?;
-    pair.alarmed(active.other(), "dns-no-resolver")?;
-    pair.tell(active, &["request", "ha", "switchover"])?
-        .did("is active")?;
+    pair.wait_for_verdict(active.other(), "degraded")?;
+    pair.wait_for_alarm(active.other(), "dns-no-resolver")?;
+    pair.run_cli(active, &["request", "ha", "switchover"])?
+        .expect_success("is active")?;
     let active = active.other();
     let mut was_protected = false;
     wait::until_true("the new active node to find the fault", || {
-        was_protected |= reply::word(&pair.show(active, "ha")?, "verdict") == "protected";
+        was_protected |= reply::string_field(&pair.show(active, "ha")?, "verdict") == "protected";
         Ok(faults(&pair, active)? == 1)
     })?;
     ensure!(!was_protected, "the switchover hid the fault");
@@ -121,7 +121,7 @@ pub(super) fn dns_outlasts_the_lease_that_named_the_resolver(sandbox: &Sandbox) 
     for side in Side::BOTH {
         shows(&pair, side, "dhcp", "203.0.113.50/24")?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     drop(first);
     pair.kill(Member::Node(active.other()))?;
     // The lease ends during the first power cut, and is already withdrawn at the second.

@@ -47,7 +47,7 @@ impl Dhclient {
     /// A variable of the current lease, such as `new_routers`.
     pub(crate) fn get(&self, name: &str) -> Result<String> {
         let text = fs::read_to_string(self.home.join("lease"))
-            .with_context(|| self.process.last_words(8))?;
+            .with_context(|| self.process.log_tail(8))?;
         let value = text
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix('='));

@@ -5,7 +5,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
-use integration::partition::Shared;
+use integration::partition::DataNetwork;
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::host::Host;
@@ -122,17 +122,17 @@ pub(super) fn two_active_nodes_lease_no_address_twice(sandbox: &Sandbox) -> Resu
     shows(&pair, active, "dhcp", REPLICATED)?;
     hosts.add(&pair, "lan", 2)?;
     pair.kill(Member::Witness)?;
-    pair.separate(other, &[Shared::Wan])?;
+    pair.partition(other, &[DataNetwork::Wan])?;
     pair.network.split_lan(other)?;
-    pair.active(other)?;
+    pair.wait_until_active(other)?;
     hosts.add(&pair, "lan", 2)?;
     hosts.add(&pair, "half", 2)?;
     let (late, _host) = join(&pair, "lan", "late")?;
-    pair.alarmed(active, "dhcp-pool-exhausted")?;
+    pair.wait_for_alarm(active, "dhcp-pool-exhausted")?;
 
-    pair.reunite(other, &[Shared::Lan, Shared::Wan])?;
+    pair.heal_partition(other, &[DataNetwork::Lan, DataNetwork::Wan])?;
     pair.start(Member::Witness)?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     for side in Side::BOTH {
         wait::until_true("the merged leases", || Ok(leased(&pair, side)?.len() == 6))?;
     }
@@ -161,7 +161,7 @@ pub(super) fn a_node_with_an_old_or_damaged_file_leases_no_address_twice(
     hosts.add(&pair, "lan", 1)?;
     pair.kill(Member::Node(active))?;
     pair.start(Member::Node(stale))?;
-    pair.active(stale)?;
+    pair.wait_until_active(stale)?;
     ensure!(leased(&pair, stale)?.len() == 2);
     hosts.add(&pair, "lan", 2)?;
     pair.start(Member::Node(active))?;
@@ -175,7 +175,7 @@ pub(super) fn a_node_with_an_old_or_damaged_file_leases_no_address_twice(
         "damaged",
     )?;
     pair.start(Member::Node(active))?;
-    pair.alarmed(active, "dhcp-lease-file")?;
+    pair.wait_for_alarm(active, "dhcp-lease-file")?;
     // Five hosts answer probes, and the sixth address belongs to this node.
     hosts.add(&pair, "lan", 1)?;
     pair.start(Member::Node(stale))?;
@@ -192,10 +192,10 @@ pub(super) fn a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts(
     let key = format!("dnsmasq-program = \"{}\"\n", program.display());
     let mut pair = prepare(sandbox, &[UPLINK, POOL].concat(), &key)?;
     launch(&mut pair)?;
-    pair.alarmed(Side::A, "dnsmasq-down")?;
+    pair.wait_for_alarm(Side::A, "dnsmasq-down")?;
     shows(&pair, Side::A, "alarms", "install the package dnsmasq-base")?;
     std::os::unix::fs::symlink(packages::program("dnsmasq")?, &program)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let mut hosts = Hosts::default();
     hosts.add(&pair, "lan", 1)?;
     kill(daemon(&pair, active, 67)?, Signal::SIGKILL)?;

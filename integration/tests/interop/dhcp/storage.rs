@@ -15,7 +15,7 @@ pub(super) fn full_disks_stop_no_lease(sandbox: &Sandbox) -> Result<()> {
     let [a, b] = Side::BOTH.map(|side| Disk::mount(&pair.home(Member::Node(side)).join("data")));
     let (disks, provider) = ([a?, b?], client::lease(&pair, 50)?);
     launch(&mut pair)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     shows(&pair, active, "dhcp", REPLICATED)?;
     disks.iter().try_for_each(Disk::fill)?;
     let (first, _host) = join(&pair, "lan", "first")?;
@@ -24,7 +24,7 @@ pub(super) fn full_disks_stop_no_lease(sandbox: &Sandbox) -> Result<()> {
     drop(provider);
     let _provider = client::lease(&pair, 51)?;
     shows(&pair, active.other(), "dhcp", "203.0.113.51/24")?;
-    pair.alarmed(active, "dhcp-lease-file")?;
+    pair.wait_for_alarm(active, "dhcp-lease-file")?;
 
     pair.fail(active)?;
     let (second, _host) = join(&pair, "lan", "second")?;
@@ -47,7 +47,7 @@ pub(super) fn a_rebuilt_pair_renews_old_leases_and_offers_other_addresses(
         std::fs::remove_dir_all(pair.home(member).join("data"))?;
     }
     launch(&mut pair)?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     shows(&pair, active, "dhcp", REPLICATED)?;
     let (new, _host) = join(&pair, "lan", "new")?;
     ensure!(new.address()? != address, "{address} was leased twice");

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr, TcpListener, UdpSocket};
 
 use anyhow::{Context as _, Result};
 use lab::host::{Change, Host};
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::topology::pair_witness::net;
 use lab::topology::{PairWitness, Side};
 use socket2::{Domain, Socket, Type};
@@ -55,10 +55,10 @@ impl Hosts {
         let (router, dmz) = (&lab.node(Side::A).host, Host::new("dmz")?);
         lab.switch.bridge("dmz")?;
         for host in [router, &dmz] {
-            lab.switch.connect(host, Plug::new("dmz", "dmz0"))?;
+            lab.switch.connect(host, PortConfig::new("dmz", "dmz0"))?;
         }
         // With cookies, the half-open connections of earlier probes cannot fill the queue.
-        router.set("ipv4.tcp_syncookies", "2")?;
+        router.set_sysctl("ipv4.tcp_syncookies", "2")?;
         let listener = router.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, SSH)))??;
         let mut sockets = BTreeMap::new();
         for (network, host) in Network::CONNECTED

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use integration::reply::{list, number, word};
+use integration::reply::{list, number, string_field};
 use lab::host::{Change, Host};
 use lab::topology::pair_witness::{SERVER, SERVER_V6, net};
 
@@ -30,9 +30,9 @@ impl<'a> Router<'a> {
             "ipv4.icmp_ratemask",
             "ipv6.icmp.ratemask",
         ] {
-            host.set(setting, "0")?;
+            host.set_sysctl(setting, "0")?;
         }
-        host.forward()?;
+        host.enable_forwarding()?;
         for (is_v6, gateway) in [(false, IpAddr::from(SERVER)), (true, SERVER_V6.into())] {
             for network in Network::CONNECTED {
                 let address = net(
@@ -67,8 +67,12 @@ impl<'a> Router<'a> {
             .iter()
             .filter_map(|it| it.get("counter"));
         let used = counters.filter(|it| number(it, "packets") > 0);
-        used.map(|it| Ok(word(it, "name").trim_start_matches("rule").parse()?))
-            .collect()
+        used.map(|it| {
+            Ok(string_field(it, "name")
+                .trim_start_matches("rule")
+                .parse()?)
+        })
+        .collect()
     }
 }
 

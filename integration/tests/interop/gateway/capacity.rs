@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Change;
@@ -41,13 +41,13 @@ fn ends(number: u32) -> (Ipv4Addr, Ipv4Addr) {
 
 /// A pair between 100 clients and 20 web and DNS servers. The servers end with the test's process.
 fn office(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
-    let files = Files {
+    let files = PairOptions {
         advertisement_ms: 250,
-        ..Files::default()
+        ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, program, files)?;
     let network = &pair.network;
-    network.take_redirected()?;
+    network.enable_xdp_redirect()?;
     let clients: Vec<_> = (0..100)
         .map(|it| Change::Address("lan0", net(ends(it).0, 24)))
         .collect();
@@ -112,11 +112,11 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = office(sandbox, TANDEM)?;
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
     pair.configure(active, &["router pair sessions max-sessions 10000"])?;
-    let (client, is_over, begun) = (&pair.network.client, AtomicBool::new(false), wait::now());
-    let epoch = integration::reply::word(&pair.show(active, "ha")?, "epoch");
+    let (client, is_over, started) = (&pair.network.client, AtomicBool::new(false), wait::now());
+    let epoch = integration::reply::string_field(&pair.show(active, "ha")?, "epoch");
     let flood = || -> Result<()> {
         for number in (0..10_000_000)
-            .take_while(|_| !is_over.load(Relaxed) && wait::now() < begun + wait::WAIT_TIMEOUT)
+            .take_while(|_| !is_over.load(Relaxed) && wait::now() < started + wait::WAIT_TIMEOUT)
         {
             UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (ends(0).1, 53))?;
             // A faster flood overruns the socket of a debug build, and the kernel then drops any host's packets.
@@ -136,7 +136,7 @@ fn a_flooding_host_starves_no_other(sandbox: &Sandbox) -> Result<()> {
         result
     })?;
     ensure!(
-        integration::reply::word(&pair.show(active, "ha")?, "epoch") == epoch,
+        integration::reply::string_field(&pair.show(active, "ha")?, "epoch") == epoch,
         "the role moved"
     );
     Ok(())
@@ -149,8 +149,8 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
         sandbox,
         &std::env::var("TANDEM_SOAK_PROGRAM").unwrap_or(TANDEM.into()),
     )?;
-    let (next, repeated, begun) = (AtomicU32::new(0), AtomicU32::new(0), wait::now());
-    let sleep_until = |time: Duration| thread::sleep((begun + time).saturating_sub(wait::now()));
+    let (next, repeated, started) = (AtomicU32::new(0), AtomicU32::new(0), wait::now());
+    let sleep_until = |time: Duration| thread::sleep((started + time).saturating_sub(wait::now()));
     let client = || -> Result<()> {
         for number in std::iter::repeat_with(|| next.fetch_add(1, Relaxed))
             .take_while(|it| *it < seconds * RATE)
@@ -167,8 +167,8 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
         for step in 1..=20 {
             sleep_until(Duration::from_secs(seconds.into()) * step / 20);
             if step == 10 {
-                pair.tell(active, &["request", "ha", "switchover"])?
-                    .is(0, &[])?;
+                pair.run_cli(active, &["request", "ha", "switchover"])?
+                    .expect_exit(0, &[])?;
             }
             let [a, b] = Side::BOTH.map(|side| resident(&pair, side));
             let (time, sessions) = (seconds * step / 20, pair.ha(active)?.sessions);
@@ -179,7 +179,7 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
         }
         clients.into_iter().try_for_each(|client| join(client)?)
     })?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
     for side in Side::BOTH {
         for reason in ["nat-exhausted", "session-table-full"] {
             ensure!(pair.dropped(side, reason)? == 0, "{reason}");

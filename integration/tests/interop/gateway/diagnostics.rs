@@ -32,7 +32,7 @@ const DENY: [&str; 2] = [
 
 /// Runs `tandem LINE`, and checks its exit status and output.
 fn expect(pair: &Pair, side: Side, line: &str, exit: i32, words: &[&str]) -> Result<()> {
-    let printed = pair.tell(side, &line.split(' ').collect::<Vec<_>>())?;
+    let printed = pair.run_cli(side, &line.split(' ').collect::<Vec<_>>())?;
     eprintln!("$ tandem {line}\n{}", printed.text);
-    printed.is(exit, words)
+    printed.expect_exit(exit, words)
 }

@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::Case;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairWitness, Side};
@@ -61,19 +61,19 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
     let (mut pair, mut active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    pair.network.take_redirected()?;
+    pair.network.enable_xdp_redirect()?;
     let mut hosts = Hosts::new(&pair.network, seed)?;
     for round in 0..ROUNDS {
         if round == ROUNDS / 2 {
-            pair.copied((FLOWS / 2).into())?;
+            pair.wait_for_replication((FLOWS / 2).into())?;
             pair.fail(active)?;
             active = active.other();
-            pair.active(active)?;
+            pair.wait_until_active(active)?;
         }
         // Every flow opens with a packet that passes, and half of the later ones pass at least.
         let least = usize::from(if round < 2 { FLOWS } else { FLOWS / 2 });
@@ -88,7 +88,7 @@ fn compare(sandbox: &Sandbox, fast_path: &str, seed: u64) -> Result<()> {
         ensure!(
             arrived == expected,
             "seed {seed}, round {round}: only Linux delivers {missing:#?}, only Tandem {extra:#?}\n{}",
-            pair.tell(active, &["show", "drops"])?.text
+            pair.run_cli(active, &["show", "drops"])?.text
         );
     }
     Ok(())
@@ -103,9 +103,9 @@ fn linux_router() -> Result<PairWitness> {
         "ipv4.icmp_ratemask",
         "ipv6.icmp.ratelimit",
     ] {
-        router.set(setting, "0")?;
+        router.set_sysctl(setting, "0")?;
     }
-    router.forward()?;
+    router.enable_forwarding()?;
     for line in [
         "ip address add 192.0.2.1/24 dev lan0",
         "ip address add 2001:db8:1::1/64 dev lan0",

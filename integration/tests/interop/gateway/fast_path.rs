@@ -1,8 +1,8 @@
 //! The fast path with default offloads and shapers, and the settings of devices.
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{bulk, tcp_pair};
-use integration::{Files, Pair, wait};
+use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -67,7 +67,7 @@ fn ensure_mostly_fast(pair: &Pair, side: Side, level: &str, before: (u64, u64)) 
 }
 
 fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let network = &pair.network;
     let nodes = Side::BOTH.map(|side| &network.node(side).host);
     for host in nodes
@@ -84,12 +84,12 @@ fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Resul
         tcp_pair(network, SERVER_V6.into())?,
     ];
     for (client, server, _) in &mut connections {
-        bulk(client, server)?;
+        transfer_bulk(client, server)?;
     }
     let mut transfer = |pair: &Pair, side| {
         let before = forwarded(pair, side)?;
         for (client, server, _) in &mut connections {
-            (0..30).try_for_each(|_| bulk(client, server))?;
+            (0..30).try_for_each(|_| transfer_bulk(client, server))?;
         }
         let rows = interfaces(pair, side)?;
         ensure!(
@@ -99,7 +99,7 @@ fn large_frames_stay_in_the_kernel_across_a_failover(sandbox: &Sandbox) -> Resul
         ensure_mostly_fast(pair, side, "tc", before)
     };
     transfer(&pair, active)?;
-    pair.copied(2)?;
+    pair.wait_for_replication(2)?;
     pair.fail(active)?;
     transfer(&pair, active.other())
 }
@@ -110,12 +110,12 @@ fn flows_from_xdp_pass_through_a_shaper(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    pair.network.take_redirected()?;
+    pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH {
         run(
             &pair.network.node(side).host,
@@ -125,11 +125,11 @@ fn flows_from_xdp_pass_through_a_shaper(sandbox: &Sandbox) -> Result<()> {
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     let before = forwarded(&pair, active)?;
-    (0..ROUNDS).try_for_each(|_| bulk(&mut client, &mut server))?;
+    (0..ROUNDS).try_for_each(|_| transfer_bulk(&mut client, &mut server))?;
     let shown = run(
         &pair.network.node(active).host,
         "tc -json -stats qdisc show dev wan0 root",
@@ -163,14 +163,14 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, _) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let host = &pair.network.node(Side::B).host;
-    host.set("ipv4.ip_forward", "0")?;
-    host.set("ipv4.ip_forward", "1")?;
+    host.set_sysctl("ipv4.ip_forward", "0")?;
+    host.set_sysctl("ipv4.ip_forward", "1")?;
     for device in ["lan0", "wan0"] {
         wait::until_true("kernel forwarding to be disabled", || {
             Ok(sysctl(host, &format!("ipv4/conf/{device}/forwarding"))? == "0\n")
@@ -188,15 +188,15 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
             &format!("{DEVICE} network-interface dmz address 198.51.100.1 prefix-length 24"),
         ],
     )?;
-    pair.both_run_the_same()?;
+    pair.wait_for_same_config()?;
     ensure!(settings(host)? != original);
 
     pair.terminate(Member::Node(Side::B))?;
     pair.start(Member::Node(Side::B))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     let host = &pair.network.node(Side::B).host;
     ensure!(settings(host)? != original);
-    pair.tell(
+    pair.run_cli(
         Side::A,
         &[
             "shell",
@@ -204,7 +204,7 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
             "commit",
         ],
     )?
-    .did("is committed")?;
+    .expect_success("is committed")?;
     wait::until_true("the original settings", || Ok(settings(host)? == original))
 }
 
@@ -225,10 +225,10 @@ fn has_state(pair: &Pair, device: &str, is_closed: bool) -> Result<()> {
 
 fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
     const NODE: &str = "router pair node b device-interface";
-    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, _) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let create = |pair: &Pair, device: &str| {
         let host = &pair.network.node(Side::B).host;
-        host.set("ipv6.conf.default.disable_ipv6", "0")?;
+        host.set_sysctl("ipv6.conf.default.disable_ipv6", "0")?;
         run(host, &format!("ip link add {device} up type veth"))
     };
     for device in ["dmz0", "own4", "own6"] {
@@ -250,7 +250,7 @@ fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
     let edit = |pair: &Pair, lines: &[String]| {
         let mut words = vec!["shell"];
         words.extend(lines.iter().map(String::as_str).chain(["commit"]));
-        pair.tell(Side::B, &words)
+        pair.run_cli(Side::B, &words)
     };
     let mut lines = vec![format!("config authority {NODE} dmz enabled false")];
     for (id, device) in [(10, "own4"), (11, "own6"), (12, "late0")] {
@@ -263,7 +263,7 @@ fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
         ];
         lines.extend(settings.map(|it| format!("config authority {NODE} {device} {it}")));
     }
-    edit(&pair, &lines)?.did("is committed")?;
+    edit(&pair, &lines)?.expect_success("is committed")?;
     // The node has run its periodic check with this configuration once the late device is closed.
     create(&pair, "late0")?;
     for (device, is_closed) in [
@@ -279,11 +279,11 @@ fn a_disabled_port_stays_closed(sandbox: &Sandbox) -> Result<()> {
     run(&pair.network.node(Side::B).host, "ip link delete late0")?;
     create(&pair, "late0")?;
     pair.start(Member::Node(Side::B))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     has_state(&pair, "late0", true)?;
     has_state(&pair, "dmz0", true)?;
 
     edit(&pair, &[format!("delete config authority {NODE} dmz")])?
-        .did("Linux takes back dmz0 of node b")?;
+        .expect_success("Linux takes back dmz0 of node b")?;
     has_state(&pair, "dmz0", false)
 }

@@ -4,11 +4,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{bulk, frames_at, tcp_pair, there_and_back, udp};
-use integration::{Files, Pair, wait};
+use integration::sockets::{frame_sender, tcp_pair, transfer_bulk, udp, udp_round_trip};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, LAN_GATEWAY, SERVER, SERVER_V6, WAN_ADDRESS};
@@ -30,13 +30,13 @@ fn forwards(pair: &Pair, client: IpAddr, server: IpAddr, seen: IpAddr) -> Result
         udp(&pair.network.client, client)?,
         udp(&pair.network.server, server)?,
     );
-    there_and_back(&client, &server, 100, seen).map(drop)
+    udp_round_trip(&client, &server, 100, seen).map(drop)
 }
 
 fn the_gateway_resolves_behind_a_snooping_switch(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let switch = pair.network.switch.host();
-    switch.set("ipv6.conf.lan.disable_ipv6", "0")?;
+    switch.set_sysctl("ipv6.conf.lan.disable_ipv6", "0")?;
     // Memberships expire after 3 s, so only answers to queries keep them.
     run(
         switch,
@@ -58,9 +58,9 @@ fn the_gateway_resolves_behind_a_snooping_switch(sandbox: &Sandbox) -> Result<()
     };
     wait::until("both nodes to join", || has_joined().map(Some))?;
     wait::throughout(Duration::from_secs(4), has_joined)?;
-    pair.verdict(active, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
     pair.fail(active)?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
     run(&pair.network.client, "ip neigh flush all")?;
     forwards(&pair, CLIENT_V6.into(), SERVER_V6.into(), CLIENT_V6.into())
 }
@@ -72,8 +72,8 @@ fn tagged(mut frame: Vec<u8>, tag: u16) -> Vec<u8> {
 
 fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
     const PRIORITY_ONLY: u16 = 0xa000;
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let mut link = frames_at(&pair.network.client, "lan0")?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let mut link = frame_sender(&pair.network.client, "lan0")?;
     let station = wire::arp::Station {
         mac: MacAddr([2, 0, 0, 0, 0, 0x77]),
         ip: Ipv4Addr::new(192, 0, 2, 77),
@@ -89,7 +89,7 @@ fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
         (20, LAN_GATEWAY),
         (PRIORITY_ONLY, Ipv4Addr::new(198, 51, 100, 1)),
     ] {
-        pair.verdict(active, "protected")?;
+        pair.wait_for_verdict(active, "protected")?;
         wire::build::vrrp_advertisement_v4(
             &mut frame,
             station.ip,
@@ -100,7 +100,7 @@ fn foreign_vrrp_routers_do_not_take_the_role(sandbox: &Sandbox) -> Result<()> {
         wire::rewrite::set_source_mac(&mut frame, station.mac);
         link.send_to(&tagged(frame.clone(), tag), None)
             .transpose()?;
-        pair.nobody_moves(active, Duration::from_secs(1))?;
+        pair.expect_no_failover(active, Duration::from_secs(1))?;
         forwards(&pair, CLIENT.into(), SERVER.into(), WAN_ADDRESS.into())?;
     }
     reports(&pair, "addresses")?;
@@ -119,23 +119,23 @@ fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     run(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
     run(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
     for address in [SERVER.into(), SERVER_V6.into()] {
         let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
         ensure!(pair.dropped(active, "egress-full")? == 0);
     }
     Ok(())
 }
 
 fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let mut lines = Vec::new();
     for side in Side::BOTH {
         let path = format!(
@@ -152,18 +152,18 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
         active,
         &lines.iter().map(String::as_str).collect::<Vec<_>>(),
     )?;
-    pair.network.take_redirected()?;
+    pair.network.enable_xdp_redirect()?;
     let other = Host::new("other")?;
     pair.network
         .switch
-        .connect(&other, Plug::new("lan", "lan0"))?;
+        .connect(&other, PortConfig::new("lan", "lan0"))?;
     run(&other, "ip address add 198.51.100.10/24 dev lan0")?;
     run(&other, "ip route add default via 198.51.100.1")?;
     let listener = integration::sockets::listener(&other, [198, 51, 100, 10].into())?;
     let mut client = integration::sockets::connect(&pair.network.client, listener.local_addr()?)?;
     let (mut server, source) = listener.accept()?;
     ensure!(source.ip() == CLIENT, "{source}");
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
 
     // A WAN host reaches neither subnet, nor another WAN host.
     let outside = udp(&pair.network.server, SERVER.into())?;

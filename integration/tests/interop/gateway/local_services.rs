@@ -6,7 +6,7 @@ mod slaac;
 mod wireguard;
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
@@ -47,9 +47,9 @@ fn start(sandbox: &Sandbox, hooks: &str, config: &str) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
@@ -69,8 +69,8 @@ fn configure(pair: &Pair, side: Side, interface: &str, settings: &[&str]) -> Res
         }));
     }
     words.push("commit".to_owned());
-    pair.tell(side, &words.iter().map(String::as_str).collect::<Vec<_>>())?
-        .did("is committed")
+    pair.run_cli(side, &words.iter().map(String::as_str).collect::<Vec<_>>())?
+        .expect_success("is committed")
 }
 
 /// Waits until a command prints `expected`, and returns its output.

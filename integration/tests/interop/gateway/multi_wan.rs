@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::reply::word;
-use integration::sockets::{bulk, connect, listener};
+use integration::reply::string_field;
+use integration::sockets::{connect, listener, transfer_bulk};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -50,8 +50,9 @@ fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
         .lines()
         .filter(|it| !(it.contains("utility-ip-address") && it.contains("203.0.113.")))
         .collect();
-    pair.commit(active, &lines.join("\n"))?.is(0, &[])?;
-    let active = pair.ready()?;
+    pair.commit(active, &lines.join("\n"))?
+        .expect_exit(0, &[])?;
+    let active = pair.wait_until_ready()?;
     Ok((pair, active, second))
 }
 
@@ -60,10 +61,10 @@ fn first_is(pair: &Pair, side: Side, expected: [&str; 2]) -> Result<()> {
     let paths = pair.list(side, "service-path", "paths")?;
     let path = paths
         .iter()
-        .find(|it| word(it, "service_route") == "first")
+        .find(|it| string_field(it, "service_route") == "first")
         .context("no such path")?;
     ensure!(
-        [word(path, "state"), word(path, "reason")] == expected,
+        [string_field(path, "state"), string_field(path, "reason")] == expected,
         "{path}"
     );
     Ok(())
@@ -75,9 +76,9 @@ fn take_over(pair: &mut Pair, active: Side, second: &Host, reason: &str) -> Resu
     wait::until("the standby to adopt the failure", || {
         first_is(pair, standby, ["down", reason]).map(Some)
     })?;
-    pair.alarmed(active, "service-path-down")?;
+    pair.wait_for_alarm(active, "service-path-down")?;
     pair.fail(active)?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     wait::throughout(Duration::from_secs(3), || {
         first_is(pair, standby, ["down", reason])
     })?;
@@ -110,7 +111,7 @@ fn a_failed_probe_moves_traffic_and_outlasts_a_takeover(sandbox: &Sandbox) -> Re
     let server = listener(&pair.network.server, FAR.into())?;
     connect(&pair.network.client, server.local_addr()?)?;
     inside.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-    bulk(&mut outside, &mut inside)
+    transfer_bulk(&mut outside, &mut inside)
 }
 
 fn a_silent_gateway_stays_dead_after_a_takeover(sandbox: &Sandbox) -> Result<()> {

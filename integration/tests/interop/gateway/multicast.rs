@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::reply::list;
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::Plug;
+use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
-use lab::topology::{Groups, Side};
+use lab::topology::{GroupLayout, Side};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 
@@ -47,7 +47,7 @@ fn v6(range: u16, group: u16) -> SocketAddr {
 }
 
 fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
     pair.configure(active, SETTINGS)?;
     Ok((pair, active))
@@ -56,7 +56,7 @@ fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
 /// Makes the WAN bridge a querier that delivers only reported groups.
 fn start_upstream_querier(pair: &Pair, igmp_version: u8) -> Result<()> {
     let switch = pair.network.switch.host();
-    switch.set("ipv6.conf.wan.disable_ipv6", "0")?;
+    switch.set_sysctl("ipv6.conf.wan.disable_ipv6", "0")?;
     let options = format!(
         "mcast_igmp_version {igmp_version} mcast_mld_version {}",
         igmp_version - 1
@@ -170,7 +170,7 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     arrive(&pair, first.other(), &receivers)?;
     pair.network.plug_in(first)?;
     pair.start(Member::Node(first))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     has_routes(&pair, first, 3)?;
     pair.kill(Member::Witness)?;
     pair.fail(first.other())?;
@@ -181,7 +181,7 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     let other = Host::new("other")?;
     pair.network
         .switch
-        .connect(&other, Plug::new("lan", "lan0"))?;
+        .connect(&other, PortConfig::new("lan", "lan0"))?;
     run(&other, "ip address add 192.0.2.101/24 dev lan0")?;
     run(&other, "ip route add default via 192.0.2.1")?;
     let remaining = [join(&other, v4(1))?];
@@ -236,9 +236,10 @@ fn denied_senders_and_receivers_get_nothing(sandbox: &Sandbox) -> Result<()> {
     for reason in ["access-denied", "no-service", "multicast-no-receiver"] {
         wait::until_true(reason, || Ok(pair.dropped(active, reason)? > 100))?;
     }
-    pair.tell(active, &["show", "igmp"])?.did("192.0.2.100")?;
-    pair.tell(active, &["show", "mroute"])?
-        .did("ff3e::db8:0:1")?;
+    pair.run_cli(active, &["show", "igmp"])?
+        .expect_success("192.0.2.100")?;
+    pair.run_cli(active, &["show", "mroute"])?
+        .expect_success("ff3e::db8:0:1")?;
 
     pair.configure(active, &["service tv access-policy lan permission deny"])?;
     lan_falls_silent(&pair)?;
@@ -255,25 +256,25 @@ fn older_versions_are_proxied_with_a_group_on_each_node(sandbox: &Sandbox) -> Re
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
-            groups: Groups::Apart,
-            ..Files::default()
+        PairOptions {
+            groups: GroupLayout::PerInterface,
+            ..PairOptions::default()
         },
     )?;
     for member in Member::ALL {
         pair.start(member)?;
     }
     for side in Side::BOTH {
-        pair.active(side)?;
-        pair.verdict(side, "protected")?;
+        pair.wait_until_active(side)?;
+        pair.wait_for_verdict(side, "protected")?;
     }
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
     pair.configure(Side::A, SETTINGS)?;
     start_upstream_querier(&pair, 2)?;
     start_lan_probe(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
-    client.set("ipv4.conf.lan0.force_igmp_version", "2")?;
-    client.set("ipv6.conf.lan0.force_mld_version", "1")?;
+    client.set_sysctl("ipv4.conf.lan0.force_igmp_version", "2")?;
+    client.set_sysctl("ipv6.conf.lan0.force_mld_version", "1")?;
     let _senders = [
         send(server, SERVER, v4(1))?,
         send(server, SERVER_V6, v6(0, 1))?,
@@ -298,7 +299,7 @@ fn add_closed_service(pair: &Pair, active: Side) -> Result<()> {
             "service closed multicast-sender-policy lan@198.18.0.0/24 permission deny",
         ],
     )?;
-    pair.tell(active, &["show", "service", "closed"])?
-        .did("sender: deny lan@198.18.0.0/24")?;
+    pair.run_cli(active, &["show", "service", "closed"])?
+        .expect_success("sender: deny lan@198.18.0.0/24")?;
     Ok(())
 }

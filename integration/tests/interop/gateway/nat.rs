@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 use std::net::{TcpListener, TcpStream};
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{bulk, connect};
-use integration::{Files, Pair, wait};
+use integration::sockets::{connect, transfer_bulk};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -66,7 +66,7 @@ fn open(
     ensure!(seen.ip().to_string() == source, "{bound} sees {seen}");
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
-    bulk(&mut client, &mut server).with_context(|| format!("{source} to {dialled}"))?;
+    transfer_bulk(&mut client, &mut server).with_context(|| format!("{source} to {dialled}"))?;
     Ok((client, server))
 }
 
@@ -116,9 +116,9 @@ fn survive(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let (lan, wan) = (&pair.network.client, &pair.network.server);
@@ -143,15 +143,15 @@ fn survive(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     {
         writeln!(text, "config authority {line}")?;
     }
-    pair.commit(active, &text)?.is(0, &[])?;
-    pair.ready()?;
+    pair.commit(active, &text)?.expect_exit(0, &[])?;
+    pair.wait_until_ready()?;
     let mut connections = open_all(&pair)?;
     connections.push(earlier);
-    pair.copied(7)?;
+    pair.wait_for_replication(7)?;
     pair.fail(active)?;
-    pair.active(active.other())?;
+    pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {
-        bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
+        transfer_bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
     }
     run(&pair.network.server, "ip neighbour flush all")?;
     open_all(&pair).map(drop)

@@ -5,13 +5,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, connect, listener, stays_silent, udp, udp_to};
-use integration::{Files, Pair, wait};
+use integration::sockets::{connect, expect_no_datagram, listener, transfer_bulk, udp, udp_to};
+use integration::{Pair, PairOptions, wait};
 use lab::Trunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{Plug, Wire};
+use lab::link::{PortConfig, Wire};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS};
@@ -45,8 +45,8 @@ impl Desk {
         if name == "web" {
             run(&host, "ip link set lan0 address 02:00:00:00:00:80")?;
         }
-        host.set("ipv6.conf.lan0.accept_ra", "1")?;
-        host.set("ipv6.conf.lan0.router_solicitations", "-1")?;
+        host.set_sysctl("ipv6.conf.lan0.accept_ra", "1")?;
+        host.set_sysctl("ipv6.conf.lan0.router_solicitations", "-1")?;
         run(&host, "ip link set lan0 up")?;
         let lease = Dhclient::start(&host, "lan0", pair.directory())?;
         lease.address()?;
@@ -95,9 +95,12 @@ fn build_providers(pair: &Pair) -> Result<(Host, Host)> {
     let (switch, fibre) = (&pair.network.switch, &pair.network.server);
     let (cable, internet) = (Host::new("cable")?, Host::new("internet")?);
     switch.bridge("cable")?;
-    switch.connect(&cable, Plug::new("cable", "wan0"))?;
+    switch.connect(&cable, PortConfig::new("cable", "wan0"))?;
     for side in Side::BOTH {
-        switch.connect(pair.host(Member::Node(side)), Plug::new("cable", "wan1"))?;
+        switch.connect(
+            pair.host(Member::Node(side)),
+            PortConfig::new("cable", "wan1"),
+        )?;
     }
     run(&internet, &format!("ip address add {FAR}/32 dev lo"))?;
     run(fibre, "ip -4 address flush dev wan0")?;
@@ -107,7 +110,7 @@ fn build_providers(pair: &Pair) -> Result<(Host, Host)> {
         (202, &cable, "198.51.100", 24),
     ] {
         Wire::between(host, &internet, &format!("up{number}"))?;
-        host.set("ipv4.ip_forward", "1")?;
+        host.set_sysctl("ipv4.ip_forward", "1")?;
         run(
             host,
             &format!("ip address add {subnet}.2/{length} dev wan0"),
@@ -153,7 +156,7 @@ fn open_connections(
         let mut client = connect(from, to).with_context(|| format!("{} to {to}", from.name()))?;
         let (mut server, _) = server.accept()?;
         server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        bulk(&mut client, &mut server)?;
+        transfer_bulk(&mut client, &mut server)?;
         all.push((client, server));
     }
     serve(inside);
@@ -172,7 +175,7 @@ fn the_guest_is_isolated(pair: &Pair, active: Side, guest: &Host, other: &Desk) 
             Ok(pair.dropped(active, "access-denied")? > before)
         })?;
     }
-    stays_silent(&socket, Duration::from_millis(200))?;
+    expect_no_datagram(&socket, Duration::from_millis(200))?;
     let ssh = guest.run(|| {
         TcpStream::connect_timeout(&([192, 0, 2, 1], 22).into(), Duration::from_millis(300))
     })?;
@@ -232,9 +235,9 @@ fn the_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandbox)
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
@@ -251,8 +254,8 @@ fn the_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandbox)
     )?;
     let _sshds = start_sshds(&pair)?;
     Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
-    let active = pair.ready()?;
-    pair.verdict(active, "protected")?;
+    let active = pair.wait_until_ready()?;
+    pair.wait_for_verdict(active, "protected")?;
 
     let desks = [
         Desk::join(&pair, &trunk, "staff", 10)?,
@@ -266,23 +269,23 @@ fn the_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandbox)
 
     // Without the provider's server, the WAN address can only come from the replicated lease.
     drop(cable_dhcp);
-    pair.copied(connections.len() as u64)?;
+    pair.wait_for_replication(connections.len() as u64)?;
     pair.fail(active)?;
     run(pair.host(Member::Node(active)), "ip link set wan1 down")?;
     for (client, server) in &mut connections {
-        bulk(client, server).with_context(|| format!("{client:?}"))?;
+        transfer_bulk(client, server).with_context(|| format!("{client:?}"))?;
     }
     works(&pair, active.other(), &desks, &internet).context("after the failure")?;
     let late = Desk::join(&pair, &trunk, "late", 10)?;
     ensure!(late.lease.address()? != staff.lease.address()?);
 
     // The provider's gateway still answers.
-    pair.network.server.set("ipv4.ip_forward", "0")?;
+    pair.network.server.set_sysctl("ipv4.ip_forward", "0")?;
     desks
         .iter()
         .try_for_each(|it| it.browses("cable", CABLE_ADDRESS))?;
-    pair.alarmed(active.other(), "service-path-down")?;
-    pair.network.server.set("ipv4.ip_forward", "1")?;
-    cable.set("ipv4.ip_forward", "0")?;
+    pair.wait_for_alarm(active.other(), "service-path-down")?;
+    pair.network.server.set_sysctl("ipv4.ip_forward", "1")?;
+    cable.set_sysctl("ipv4.ip_forward", "0")?;
     late.browses("fibre", WAN_ADDRESS)
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::routes::Probe;
 use integration::sockets::{
-    bulk, connect, frames_at, listener, receive, stays_silent, there_and_back, udp,
+    connect, expect_no_datagram, frame_sender, listener, receive, transfer_bulk, udp,
+    udp_round_trip,
 };
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::Trunk;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -65,7 +66,7 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
         Side::A,
         &lines.iter().map(String::as_str).collect::<Vec<_>>(),
     )?;
-    pair.both_run_the_same()?;
+    pair.wait_for_same_config()?;
     let host = trunk.host(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
     run(
         &host,
@@ -87,7 +88,7 @@ fn add_port_forward(pair: &Pair) -> Result<()> {
             "router pair service-route web nat-target 198.19.20.100",
         ],
     )?;
-    pair.both_run_the_same().map(drop)
+    pair.wait_for_same_config().map(drop)
 }
 
 fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, TcpStream)> {
@@ -95,7 +96,7 @@ fn connection(from: &Host, to: &Host, address: Ipv4Addr) -> Result<(TcpStream, T
     let mut client = connect(from, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     for end in [&client, &server] {
         let mss = socket2::SockRef::from(end).tcp_mss()?;
         ensure!((1100..=1200).contains(&mss), "MSS {mss}");
@@ -108,13 +109,13 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     pair.has_cluster_version(types::ClusterVersion::NEWEST)?;
-    pair.network.take_redirected()?;
+    pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH.into_iter().filter(|_| level == "untagged") {
         let port = pair.network.node(side).lan.name();
         run(
@@ -125,12 +126,12 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
 
     let probe = Probe::start(&pair, SERVER.into())?;
-    let since = probe.is_answered()?;
+    let since = probe.wait_for_reply()?;
     let staff = add_vlan(&pair, &trunk, 10, "lan")?;
     let servers = add_vlan(&pair, &trunk, 20, "lan")?;
     let guest = add_vlan(&pair, &trunk, 30, "guest")?;
     add_port_forward(&pair)?;
-    let lost = probe.lost(since)?;
+    let lost = probe.lost_since(since)?;
     ensure!(lost == 0, "the commits lost {lost} packets");
     drop(probe);
 
@@ -150,15 +151,15 @@ fn scenario(sandbox: &Sandbox, level: &str) -> Result<()> {
     wait::until_true("a denial", || {
         Ok(pair.dropped(active, "access-denied")? == 1)
     })?;
-    stays_silent(&inside, Duration::from_millis(200))?;
+    expect_no_datagram(&inside, Duration::from_millis(200))?;
     a_flow_matches_only_in_its_vlan(&pair, active, &staff)?;
 
-    pair.verdict(active, "protected")?;
-    pair.copied(3)?;
+    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_replication(3)?;
     pair.fail(active)?;
     connections
         .iter_mut()
-        .try_for_each(|(client, server)| bulk(client, server))
+        .try_for_each(|(client, server)| transfer_bulk(client, server))
 }
 
 /// Replays a frame of an established flow with other tags.
@@ -168,7 +169,7 @@ fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> R
         udp(&pair.network.server, SERVER.into())?,
     );
     for _ in 0..20 {
-        there_and_back(&client, &server, 100, WAN_ADDRESS.into())?;
+        udp_round_trip(&client, &server, 100, WAN_ADDRESS.into())?;
     }
     let tap = std::net::UdpSocket::from(staff.run(|| lab::sys::frame_receiver("lan0"))??);
     tap.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
@@ -180,7 +181,7 @@ fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> R
         frame.truncate(length);
         Ok(frame.ends_with(b"replayed").then_some(frame))
     })?;
-    let mut link = frames_at(&pair.network.client, "lan0")?;
+    let mut link = frame_sender(&pair.network.client, "lan0")?;
     let mut send = |tags: &[u16]| -> Result<()> {
         let tagged = tags.iter().fold(frame.clone(), |frame, tag| {
             let mut out = Vec::new();
@@ -194,7 +195,7 @@ fn a_flow_matches_only_in_its_vlan(pair: &Pair, active: Side, staff: &Host) -> R
     // The inner tag comes first. 0xa000 is a priority tag.
     for tags in [&[][..], &[30], &[99], &[10, 30], &[30, 10], &[10, 0xa000]] {
         send(tags)?;
-        stays_silent(&server, Duration::from_millis(150))
+        expect_no_datagram(&server, Duration::from_millis(150))
             .with_context(|| format!("tags {tags:?}"))?;
     }
     wait::until_true("the unknown VLAN", || {

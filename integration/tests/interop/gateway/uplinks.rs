@@ -6,12 +6,12 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::sockets::{bulk, receive, tcp_pair, there_and_back, udp};
-use integration::{Files, Pair, wait};
+use integration::sockets::{receive, tcp_pair, transfer_bulk, udp, udp_round_trip};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{Cut, Plug};
+use lab::link::{Cut, PortConfig};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
@@ -82,9 +82,9 @@ pub(super) fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Hos
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     let (network, second) = (&pair.network, Host::new("second")?);
@@ -94,9 +94,11 @@ pub(super) fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Hos
         &network.node(Side::A).host,
         &network.node(Side::B).host,
     ] {
-        network.switch.connect(host, Plug::new("two", "two0"))?;
+        network
+            .switch
+            .connect(host, PortConfig::new("two", "two0"))?;
     }
-    network.take_redirected()?;
+    network.enable_xdp_redirect()?;
     run(&second, "ip address add 198.51.100.10/24 dev two0")?;
     run(&second, "ip address add 198.19.0.1/32 dev lo")?;
     run(&network.server, "ip address add 198.19.0.1/32 dev lo")?;
@@ -104,8 +106,8 @@ pub(super) fn site(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Hos
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.ready()?;
-    pair.verdict(active, "protected")?;
+    let active = pair.wait_until_ready()?;
+    pair.wait_for_verdict(active, "protected")?;
     Ok((pair, active, second))
 }
 
@@ -120,7 +122,7 @@ pub(super) fn flows_move(
         udp(&pair.network.server, FAR.into())?,
     );
     for _ in 0..3 {
-        there_and_back(&client, &server, 100, WAN_ADDRESS.into())?;
+        udp_round_trip(&client, &server, 100, WAN_ADDRESS.into())?;
     }
     let target = server.local_addr()?;
     let mirror = second.run(|| std::net::UdpSocket::bind(target))??;
@@ -148,13 +150,13 @@ fn a_service_route_leaves_a_silent_gateway(sandbox: &Sandbox) -> Result<()> {
     reports(&pair, "next-hop")?;
     run(&pair.network.server, "ip link set wan0 up")?;
     wait::until_true("only the second uplink to be down", || {
-        let reply = pair.verdict(active, "degraded")?.to_string();
+        let reply = pair.wait_for_verdict(active, "degraded")?.to_string();
         Ok(reply.contains("fails its probes on two") && !reply.contains("no live next hop"))
     })?;
     let (_, _, source) = tcp_pair(&pair.network, FAR.into())?;
     ensure!(source.ip() == WAN_ADDRESS, "{source}");
     run(&second, "ip link set two0 up")?;
-    pair.verdict(active, "protected").map(drop)
+    pair.wait_for_verdict(active, "protected").map(drop)
 }
 
 fn a_static_route_leaves_a_link_that_is_down(sandbox: &Sandbox) -> Result<()> {
@@ -166,9 +168,9 @@ fn a_static_route_leaves_a_link_that_is_down(sandbox: &Sandbox) -> Result<()> {
     };
     flows_move(&pair, &second, || {
         // Two carriers never fail at the same instant. In this order the role moves, so the standby needs the sessions.
-        pair.copied(2)?;
+        pair.wait_for_replication(2)?;
         cut(active)?;
-        pair.active(active.other())?;
+        pair.wait_until_active(active.other())?;
         Ok(cut(active.other())?)
     })
 }
@@ -178,24 +180,24 @@ fn flows_leave_a_provider_that_is_dead_behind_its_gateway(sandbox: &Sandbox) -> 
     flows_move(&pair, &second, || {
         run(&pair.network.server, "ip address flush dev lo scope global").map(drop)
     })?;
-    pair.routes(active, "198.19.0.1", "static 198.51.100.10 fresh")?;
+    pair.wait_for_route(active, "198.19.0.1", "static 198.51.100.10 fresh")?;
     let routes = pair.list(active, "rib static", "routes")?;
     ensure!(
         routes
             .iter()
-            .map(|it| integration::reply::word(it, "state"))
+            .map(|it| integration::reply::string_field(it, "state"))
             .eq(["dead", "selected"]),
         "{routes:?}"
     );
-    pair.alarmed(active, "gateway-down").map(drop)
+    pair.wait_for_alarm(active, "gateway-down").map(drop)
 }
 
 fn a_fault_of_one_node_moves_the_role_and_ends_no_session(sandbox: &Sandbox) -> Result<()> {
     let (pair, active, _second) = site(sandbox, &[NEXT_HOPS, TRACK_BEHIND].concat())?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, FAR.into())?;
-    pair.copied(1)?;
+    pair.wait_for_replication(1)?;
     pair.network
         .cut(active, &pair.network.node(active).wan, Cut::Silent)?;
-    pair.active(active.other())?;
-    bulk(&mut client, &mut server)
+    pair.wait_until_active(active.other())?;
+    transfer_bulk(&mut client, &mut server)
 }

@@ -13,39 +13,39 @@ use futures::stream::BoxStream;
 use integration::api::PORT;
 use lab::host::Host;
 use lab::topology::pair_witness::WITNESS;
-use ops::web::{Served, Settings, Web, WebPort};
-use ops::{Answer, ApiError, NodeSlot};
-use recovery::{Attempt, Entry, Peer, Site};
+use ops::web::{CompletedCall, Settings, Web, WebPort};
+use ops::{ApiError, NodeSlot, ReplyFuture};
+use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use runtime::{Clock, Subsystem};
 use tokio::sync::Semaphore;
-use types::access::{Caller, Holder};
+use types::access::{AuthenticatedClient, Caller};
 
-/// Less than a client may be silent for.
-const LEAP: Duration = Duration::from_secs(30);
+/// How far one leap advances the simulated clock; less than a client's idle timeout.
+const LEAP_DURATION: Duration = Duration::from_secs(30);
 
-/// It serves at the witness's address until it is dropped.
+/// An API server with a simulated clock, which listens on the witness's address until it is dropped.
 pub(crate) struct FastClockServer {
-    leaps: Leaps,
+    leaps: PendingLeaps,
     _subsystem: Subsystem,
 }
 
-/// Those that are ordered, and not made yet.
+/// The clock leaps that have been requested but not yet applied.
 #[derive(Clone)]
-struct Leaps(Arc<Semaphore>);
+struct PendingLeaps(Arc<Semaphore>);
 
 impl FastClockServer {
-    /// Its certificate is made in `directory`.
+    /// Starts the server on `host`, and creates its certificate in `directory`.
     pub(crate) fn start(host: &Host, directory: &Path) -> Result<Self> {
-        let leaps = Leaps(Arc::new(Semaphore::new(0)));
+        let leaps = PendingLeaps(Arc::new(Semaphore::new(0)));
         let subsystem = host.run(|| -> Result<_> {
-            // Only for the subsystem's watch on the thread.
+            // This runtime is needed only for the subsystem's supervision of the thread.
             let runtime = tokio::runtime::Builder::new_current_thread().build()?;
             let (_inside, mut subsystem) = (runtime.enter(), Subsystem::default());
-            let (place, home) = (
+            let (slot, home) = (
                 NodeSlot::empty(String::new),
                 (Clock::start(), directory.to_owned()),
             );
-            Web::default().start(leaps.clone(), place, home, &mut subsystem)?;
+            Web::default().start(leaps.clone(), slot, home, &mut subsystem)?;
             Ok(subsystem)
         })??;
         Ok(Self {
@@ -59,13 +59,13 @@ impl FastClockServer {
     }
 }
 
-impl WebPort for Leaps {
+impl WebPort for PendingLeaps {
     fn settings(&self) -> Option<Settings> {
         Some(Settings {
             listen: (WITNESS, PORT).into(),
-            site: Site {
+            hub: HubConfig {
                 node: "hasty".to_owned(),
-                ..Site::default()
+                ..HubConfig::default()
             },
             peer: None,
             origins: Vec::new(),
@@ -75,40 +75,40 @@ impl WebPort for Leaps {
         })
     }
 
-    fn bearer(&self, secret: &str) -> Option<Holder> {
+    fn bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
         self.holder(secret)
     }
 
-    fn holder(&self, id: &str) -> Option<Holder> {
-        Some(Holder {
+    fn holder(&self, id: &str) -> Option<AuthenticatedClient> {
+        Some(AuthenticatedClient {
             id: id.to_owned(),
             caller: Caller::administrator("anybody".to_owned()),
             until_unix_s: None,
         })
     }
 
-    fn login(&self, _: String, _: String, _: IpAddr) -> Answer<'_, String> {
+    fn login(&self, _: String, _: String, _: IpAddr) -> ReplyFuture<'_, String> {
         Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
     }
 
-    fn peer(&self) -> Peer {
-        Peer::Silent
+    fn peer(&self) -> PeerLiveness {
+        PeerLiveness::Unreachable
     }
 
-    fn given_way(&self) -> Option<types::Instant> {
+    fn switched_over_at(&self) -> Option<types::Instant> {
         None
     }
 
-    fn post(&self, _: Vec<u8>) -> Answer<'_, Vec<u8>> {
+    fn send_to_peer(&self, _: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async { Err(ApiError::NotRunning { part: "router" }) })
     }
 
-    /// It is waited for on the API's own thread, whose clock this is.
+    /// Applies the requested leaps. This stream is polled on the API's own thread, whose clock it advances.
     fn log(&self) -> BoxStream<'static, Vec<Entry>> {
         let leaps = futures::stream::unfold(self.clone(), async |leaps| {
             leaps.0.acquire().await.ok()?.forget();
             tokio::time::pause();
-            tokio::time::advance(LEAP).await;
+            tokio::time::advance(LEAP_DURATION).await;
             tokio::time::resume();
             Some((Vec::new(), leaps))
         });
@@ -119,7 +119,7 @@ impl WebPort for Leaps {
         String::new()
     }
 
-    fn served(&self, _: Served<'_>) {}
+    fn record_call(&self, _: CompletedCall<'_>) {}
 
-    fn recovered(&self, _: &Attempt) {}
+    fn record_recovery(&self, _: &RecoveryAttempt) {}
 }

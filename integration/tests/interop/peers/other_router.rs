@@ -1,4 +1,4 @@
-//! A third-party router shares our virtual routers, in both families and both roles.
+//! A third-party router shares Tandem's virtual routers, in both address families and both roles.
 
 mod keepalived;
 mod vrrpd;
@@ -8,10 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::host::{Change, Host};
-use lab::link::{Cut, Plug};
+use lab::link::{Cut, PortConfig};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -21,54 +21,54 @@ use nix::unistd::Pid;
 use serde_json::Value;
 
 use super::{TANDEM, count};
-use keepalived::Speech;
+use keepalived::VrrpMode;
 
 pub(crate) use keepalived::Keepalived;
 pub(crate) use vrrpd::Vrrpd;
 
-/// Twenty advertisements of either side, which would replace a router that it does not hear after three.
-const A_WHILE: Duration = Duration::from_secs(2);
-/// The last part of the other router's own addresses; the nodes have 2 and 3.
-const OTHER: u8 = 4;
+/// Twenty advertisement intervals; a backup takes over after missing three.
+const OBSERVATION_TIME: Duration = Duration::from_secs(2);
+/// The host part of the third-party router's own addresses. The nodes have 2 and 3.
+const OTHER_ROUTER_HOST: u8 = 4;
 /// The virtual router's link-local address.
 const LINK_LOCAL: &str = "fe80::5e00:20a";
 
-/// Another implementation of VRRP.
+/// A third-party VRRP implementation under test.
 pub(crate) trait Router: Sized {
-    /// Starts it with advertisements every 100 ms.
+    /// Starts the router with the given priority and advertisements every 100 ms.
     fn start(pair: &Pair, priority: u8) -> Result<Self>;
-    /// Fails unless all its virtual routers are in `state`: Master or Backup, as both say.
-    fn is(&self, state: &str) -> Result<()>;
+    /// Fails unless all of the router's virtual routers are in `state`, which is `Master` or `Backup`.
+    fn expect_state(&self, state: &str) -> Result<()>;
     fn process(&self) -> &Process;
 
-    fn becomes(&self, state: &str) -> Result<()> {
+    fn wait_for_state(&self, state: &str) -> Result<()> {
         wait::until(&format!("the other router to be {state}"), || {
-            self.is(state).map(Some)
+            self.expect_state(state).map(Some)
         })
     }
 }
 
-pub(crate) fn accepts_us<R: Router>(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+pub(crate) fn stays_backup_to_tandem<R: Router>(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     pair.kill(Member::Node(active.other()))?;
     let other = R::start(&pair, 50)?;
-    stands_by(&other, &mut pair, active)
+    check_other_stays_backup(&other, &mut pair, active)
 }
 
-pub(crate) fn is_followed<R: Router>(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+pub(crate) fn hands_over_to_tandem<R: Router>(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     let other = R::start(&pair, 200)?;
-    leads_and_resigns(&other, &mut pair).map(drop)
+    check_takeover_after_resignation(&other, &mut pair).map(drop)
 }
 
-pub(crate) fn is_heard_by_unicast(sandbox: &Sandbox) -> Result<()> {
+pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<()> {
     let edit = |name: &str, text: &str| {
         let mut text = text.to_owned();
         for (node, half) in [("a", 3), ("b", 2)]
             .into_iter()
             .filter(|_| name == "site.conf")
         {
-            for peer in [own(half), own(OTHER)].concat() {
+            for peer in [lan_addresses(half), lan_addresses(OTHER_ROUTER_HOST)].concat() {
                 let vrrp =
                     format!("config authority router pair node {node} device-interface lan vrrp");
                 let _infallible = writeln!(text, "{vrrp} unicast-peer {peer}");
@@ -79,36 +79,39 @@ pub(crate) fn is_heard_by_unicast(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    let better = Keepalived::speaking(Speech::Unicast, &pair, 200)?;
-    let active = leads_and_resigns(&better, &mut pair)?;
+    let better = Keepalived::start_in_mode(VrrpMode::Unicast, &pair, 200)?;
+    let active = check_takeover_after_resignation(&better, &mut pair)?;
     drop(better);
 
     let standby = active.other();
-    pair.network
-        .cut(standby, &pair.network.node(standby).lan, Cut::Deaf)?;
-    // The standby counts those that are for the other peer, as long as they come in broadcast frames.
+    pair.network.cut(
+        standby,
+        &pair.network.node(standby).lan,
+        Cut::MulticastBlocked,
+    )?;
+    // The standby counts advertisements for the other peer as invalid, as long as they are sent in broadcast frames.
     let are_broadcast = |expected: bool| {
-        let [four, six] = on_the_lan(&pair, standby, "adverts_invalid")?;
-        hears(&pair, standby)?;
-        let [more_four, more_six] = on_the_lan(&pair, standby, "adverts_invalid")?;
+        let [four, six] = lan_counters(&pair, standby, "adverts_invalid")?;
+        wait_for_advertisements(&pair, standby)?;
+        let [more_four, more_six] = lan_counters(&pair, standby, "adverts_invalid")?;
         Ok([more_four > four, more_six > six] == [expected; 2])
     };
     wait::until_true("the peer to be missed", || are_broadcast(true))?;
-    // Another machine, with the same addresses.
-    let worse = Keepalived::speaking(Speech::Unicast, &pair, 50)?;
+    // A different machine, with the same addresses.
+    let worse = Keepalived::start_in_mode(VrrpMode::Unicast, &pair, 50)?;
     wait::until_true("it to be found", || are_broadcast(false))?;
     pair.kill(Member::Node(standby))?;
-    stands_by(&worse, &mut pair, active)
+    check_other_stays_backup(&worse, &mut pair, active)
 }
 
-/// Without preempt in its configuration.
-pub(crate) fn gives_way_to_an_owner(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM, Files::default())?;
+/// The address owner takes over although `preempt` is not configured.
+pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Result<()> {
+    let mut pair = Pair::prepare(sandbox, TANDEM, PairOptions::default())?;
     let home = pair.home(Member::Node(Side::A));
     let [bootstrap, _] = lab::topology::single::files(&home, "raw", "auto", 1);
     std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
@@ -117,18 +120,18 @@ pub(crate) fn gives_way_to_an_owner(sandbox: &Sandbox) -> Result<()> {
         include_str!("other_router/owner.conf"),
     )?;
     let other = Keepalived::start(&pair, 254)?;
-    other.becomes("Master")?;
+    other.wait_for_state("Master")?;
     pair.start(Member::Node(Side::A))?;
-    pair.active(Side::A)?;
-    stands_by(&other, &mut pair, Side::A)
+    pair.wait_until_active(Side::A)?;
+    check_other_stays_backup(&other, &mut pair, Side::A)
 }
 
-/// keepalived's default is version 2: whoever migrates meets it.
-pub(crate) fn is_named_for_its_older_version(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
-    let other = Keepalived::speaking(Speech::VersionTwo, &pair, 50)?;
-    // It hears nobody whom it understands.
-    other.becomes("Master")?;
+/// keepalived defaults to VRRP version 2, so migrations run into this.
+pub(crate) fn version_2_router_is_reported(sandbox: &Sandbox) -> Result<()> {
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
+    let other = Keepalived::start_in_mode(VrrpMode::VersionTwo, &pair, 50)?;
+    // keepalived ignores the version 3 advertisements and becomes master.
+    other.wait_for_state("Master")?;
     for side in Side::BOTH {
         wait::until_true("the other router to be named", || {
             let reply = pair.show(side, "ha")?.to_string();
@@ -139,50 +142,50 @@ pub(crate) fn is_named_for_its_older_version(sandbox: &Sandbox) -> Result<()> {
     Ok(())
 }
 
-/// `other` says nothing for as long as the only node lives.
-fn stands_by(other: &impl Router, pair: &mut Pair, active: Side) -> Result<()> {
-    other.becomes("Backup")?;
-    // Its last advertisement may not have been counted yet.
-    wait::throughout(A_WHILE / 4, || other.is("Backup"))?;
-    let heard = on_the_lan(pair, active, "adverts_received")?;
-    wait::throughout(A_WHILE, || {
+/// Checks that `other` stays backup and silent while the only node runs, and takes over when that node is killed.
+fn check_other_stays_backup(other: &impl Router, pair: &mut Pair, active: Side) -> Result<()> {
+    other.wait_for_state("Backup")?;
+    // The other router's last advertisement may not have been counted yet.
+    wait::throughout(OBSERVATION_TIME / 4, || other.expect_state("Backup"))?;
+    let received = lan_counters(pair, active, "adverts_received")?;
+    wait::throughout(OBSERVATION_TIME, || {
         ensure!(pair.ha(active)?.is_active(), "we gave way");
         ensure!(
-            on_the_lan(pair, active, "adverts_received")? == heard,
+            lan_counters(pair, active, "adverts_received")? == received,
             "it took over"
         );
-        other.is("Backup")
+        other.expect_state("Backup")
     })?;
-    has_no_complaints(other)?;
-    // That it listened shows when we fall silent.
+    expect_clean_log(other)?;
+    // Its takeover after the node is killed proves that it was receiving the advertisements.
     pair.kill(Member::Node(active))?;
-    other.becomes("Master")
+    other.wait_for_state("Master")
 }
 
-/// Starts the pair beside `other`, which is better; gives the node that follows it.
-fn leads_and_resigns(other: &impl Router, pair: &mut Pair) -> Result<Side> {
-    other.becomes("Master")?;
+/// Starts the pair while the higher-priority `other` is master, then stops `other`. Returns the node that takes over.
+fn check_takeover_after_resignation(other: &impl Router, pair: &mut Pair) -> Result<Side> {
+    other.wait_for_state("Master")?;
     for member in Member::ALL {
         pair.start(member)?;
     }
     for side in Side::BOTH {
-        hears(pair, side)?;
+        wait_for_advertisements(pair, side)?;
     }
-    wait::throughout(A_WHILE, || {
+    wait::throughout(OBSERVATION_TIME, || {
         for side in Side::BOTH {
             ensure!(!pair.ha(side)?.is_active(), "{} took over", side.name());
-            ensure!(on_the_lan(pair, side, "adverts_invalid")? == [0, 0]);
+            ensure!(lan_counters(pair, side, "adverts_invalid")? == [0, 0]);
         }
         Ok(())
     })?;
-    has_no_complaints(other)?;
+    expect_clean_log(other)?;
 
     kill(
         Pid::from_raw(i32::try_from(other.process().id())?),
         Signal::SIGTERM,
     )?;
-    let active = pair.ready()?;
-    let view = pair.active(active)?;
+    let active = pair.wait_until_ready()?;
+    let view = pair.wait_until_active(active)?;
     let cause = &view
         .failovers
         .last()
@@ -192,20 +195,20 @@ fn leads_and_resigns(other: &impl Router, pair: &mut Pair) -> Result<Side> {
     Ok(active)
 }
 
-/// Waits for more advertisements of both families at a node.
-fn hears(pair: &Pair, side: Side) -> Result<()> {
-    let heard = || on_the_lan(pair, side, "adverts_received");
-    let before = wait::until("the virtual routers", || heard().map(Some))?;
+/// Waits until a node has received more advertisements in both address families.
+fn wait_for_advertisements(pair: &Pair, side: Side) -> Result<()> {
+    let received = || lan_counters(pair, side, "adverts_received");
+    let before = wait::until("the virtual routers", || received().map(Some))?;
     wait::until_true("advertisements", || {
-        Ok(heard()?
+        Ok(received()?
             .iter()
             .zip(before)
             .all(|(now, before)| *now > before + 5))
     })
 }
 
-/// A counter of both virtual routers there.
-fn on_the_lan(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
+/// The value of `counter` for a node's IPv4 and IPv6 virtual routers on the LAN.
+fn lan_counters(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
     let reply = pair.show(side, "vrrp")?;
     let routers = reply.get("virtual_routers").and_then(Value::as_array);
     let lan = routers
@@ -216,8 +219,8 @@ fn on_the_lan(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
     counts.try_into().ok().with_context(|| reply.to_string())
 }
 
-fn has_no_complaints(other: &impl Router) -> Result<()> {
-    let log = other.process().last_words(1_000);
+fn expect_clean_log(other: &impl Router) -> Result<()> {
+    let log = other.process().log_tail(1_000);
     for word in [
         "nvalid", "mismatch", "ncorrect", "bogus", "checksum", "gnoring", "wrong",
     ] {
@@ -226,21 +229,21 @@ fn has_no_complaints(other: &impl Router) -> Result<()> {
     Ok(())
 }
 
-/// A router's own addresses on the LAN.
-fn own(last: u8) -> [IpAddr; 2] {
+/// The IPv4 and IPv6 LAN addresses with the host part `last`.
+fn lan_addresses(last: u8) -> [IpAddr; 2] {
     [
         Ipv4Addr::new(192, 0, 2, last).into(),
         Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into()).into(),
     ]
 }
 
-/// The other router's machine.
-fn plug_in(pair: &Pair, name: &str) -> Result<Host> {
+/// Creates the third-party router's host and connects it to the LAN.
+fn create_router_host(pair: &Pair, name: &str) -> Result<Host> {
     let host = Host::new(name)?;
     pair.network
         .switch
-        .connect(&host, Plug::new("lan", "lan0"))?;
-    let [v4, v6] = own(OTHER);
+        .connect(&host, PortConfig::new("lan", "lan0"))?;
+    let [v4, v6] = lan_addresses(OTHER_ROUTER_HOST);
     host.apply(&[
         Change::Address("lan0", net(v4, 24)),
         Change::Address("lan0", net(v6, 64)),

@@ -1,68 +1,76 @@
 //! Routing protocols that run on both nodes, or on each of two routers.
 
 use anyhow::{Result, ensure};
-use integration::routes::{FAR, Probe};
+use integration::routes::{Probe, REMOTE_HOST};
 use integration::{Pair, wait};
 use lab::cluster::{Member, MemberFile};
 use lab::link::Cut;
 use lab::sandbox::Sandbox;
 use lab::topology::{Side, dual_router};
 
-use super::provider::{Make, Provider, Speech};
-use super::{BGP, LEARNT, OURS, TANDEM, site, undisturbed};
+use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
+use super::{
+    BGP, FRESH_BGP_ROUTE, OWN_PREFIX, TANDEM, expect_frr_undisturbed, start_with_provider,
+};
 
-/// Their own addresses at the provider.
-const A: &str = "203.0.113.2";
-const B: &str = "203.0.113.3";
+/// The nodes' own WAN addresses, with which the provider peers.
+const NODE_A_WAN: &str = "203.0.113.2";
+const NODE_B_WAN: &str = "203.0.113.3";
 
-pub(super) fn each_node_has_its_own_sessions_where_both_are_preferred(
-    sandbox: &Sandbox,
-) -> Result<()> {
+pub(super) fn with_prefer_both_each_node_has_its_own_bgp_session(sandbox: &Sandbox) -> Result<()> {
     let both = "R ha routing prefer both
 B standby prepend 2
 B neighbor 203.0.113.10 auth-password s3cr3t!
 B neighbor 203.0.113.10 bfd interval 200
 ";
-    let (mut pair, second, provider) =
-        site(sandbox, &[BGP, both], Make::Bird, Speech::BgpWithBoth)?;
+    let (mut pair, second, provider) = start_with_provider(
+        sandbox,
+        &[BGP, both],
+        RoutingSoftware::Bird,
+        ProviderProtocols::BgpWithBoth,
+    )?;
     let first = second.other();
     for side in Side::BOTH {
-        pair.converged(side, 1)?;
-        pair.routes(side, "198.51.100.7", LEARNT)?;
+        pair.wait_for_convergence(side, 1)?;
+        pair.wait_for_route(side, "198.51.100.7", FRESH_BGP_ROUTE)?;
     }
-    provider.learns("192.0.2.0/24 via 203.0.113.1 ")?;
-    let probe = Probe::start(&pair, FAR.into())?;
-    pair.verdict(second, "protected")?;
-    pair.active(second)?;
+    provider.wait_for_route("192.0.2.0/24 via 203.0.113.1 ")?;
+    let probe = Probe::start(&pair, REMOTE_HOST.into())?;
+    pair.wait_for_verdict(second, "protected")?;
+    pair.wait_until_active(second)?;
 
-    // The role leaves a node without routes, and is not given to it.
-    provider.refuse(&[if second == Side::A { A } else { B }])?;
-    pair.active(first)?;
-    probe.is_answered()?;
-    pair.tell(first, &["request", "ha", "switchover"])?
-        .is(5, &[])?;
-    provider.refuse(&[])?;
-    pair.verdict(first, "protected")?;
+    // A node without routes gives up the active role, and is refused as a switchover target.
+    provider.disable_neighbors(&[if second == Side::A {
+        NODE_A_WAN
+    } else {
+        NODE_B_WAN
+    }])?;
+    pair.wait_until_active(first)?;
+    probe.wait_for_reply()?;
+    pair.run_cli(first, &["request", "ha", "switchover"])?
+        .expect_exit(5, &[])?;
+    provider.disable_neighbors(&[])?;
+    pair.wait_for_verdict(first, "protected")?;
 
-    let withdrawals = provider.withdrawals(OURS);
+    let withdrawals = provider.withdrawals(OWN_PREFIX);
     pair.fail(first)?;
-    pair.active(second)?;
-    probe.is_answered()?;
-    // Its path goes long before BGP's own hold time is over.
+    pair.wait_until_active(second)?;
+    probe.wait_for_reply()?;
+    // BFD withdraws the dead node's path long before the BGP hold time expires.
     wait::until("BFD to miss the dead node", || {
         ensure!(
-            provider.withdrawals(OURS) > withdrawals,
+            provider.withdrawals(OWN_PREFIX) > withdrawals,
             "{}",
             provider.log()
         );
         Ok(Some(()))
     })?;
-    ensure!(pair.route(second, "198.51.100.7")? == LEARNT);
-    undisturbed(&pair, second)
+    ensure!(pair.route(second, "198.51.100.7")? == FRESH_BGP_ROUTE);
+    expect_frr_undisturbed(&pair, second)
 }
 
 /// The example of docs/operate/routing.md.
-pub(super) fn the_provider_follows_the_role_from_one_router_to_the_other(
+pub(super) fn provider_route_follows_the_active_role_between_two_routers(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = |side, home: &_| {
@@ -75,44 +83,44 @@ pub(super) fn the_provider_follows_the_role_from_one_router_to_the_other(
             },
         ]
     };
-    let (mut pair, _) = Pair::of_two_routers(sandbox, TANDEM, files)?;
-    let provider = Provider::start(&pair, Make::Bird, Speech::BgpWithBoth)?;
+    let (mut pair, _) = Pair::start_dual_router(sandbox, TANDEM, files)?;
+    let provider = Provider::start(&pair, RoutingSoftware::Bird, ProviderProtocols::BgpWithBoth)?;
     for side in Side::BOTH {
-        pair.converged(side, 1)?;
-        pair.routes(side, "198.51.100.7", LEARNT)?;
+        pair.wait_for_convergence(side, 1)?;
+        pair.wait_for_route(side, "198.51.100.7", FRESH_BGP_ROUTE)?;
     }
-    let probe = Probe::start(&pair, FAR.into())?;
+    let probe = Probe::start(&pair, REMOTE_HOST.into())?;
     let serves = |pair: &Pair, side, address| {
-        pair.active(side)?;
-        provider.ends_with(OURS, &format!("via {address} "))?;
-        probe.is_answered()
+        pair.wait_until_active(side)?;
+        provider.wait_for_last_route_event(OWN_PREFIX, &format!("via {address} "))?;
+        probe.wait_for_reply()
     };
-    serves(&pair, Side::A, A)?;
+    serves(&pair, Side::A, NODE_A_WAN)?;
     let standby = pair.show(Side::B, "ha")?.to_string();
     ensure!(!standby.contains("no node is active"), "{standby}");
 
-    // Without the LAN its BGP goes on: only the longer path can tell the provider.
+    // BGP stays up when the LAN is down, so only the longer AS path redirects the provider.
     let node = pair.network.node(Side::A);
     for port in [&node.lan, &node.wan] {
         pair.network.cut(Side::A, port, Cut::Carrier)?;
-        serves(&pair, Side::B, B)?;
+        serves(&pair, Side::B, NODE_B_WAN)?;
         pair.network.restore(Side::A, port)?;
-        serves(&pair, Side::A, A)?;
+        serves(&pair, Side::A, NODE_A_WAN)?;
     }
     let maintenance = ["request", "ha", "maintenance"];
-    // Not a word of its being still active.
-    pair.tell(Side::A, &maintenance)?
-        .is(0, &["at the latest.\nRun 'tandem request"])?;
-    serves(&pair, Side::B, B)?;
-    pair.tell(Side::A, &[&maintenance[..], &["--end"]].concat())?
-        .is(0, &[])?;
-    let since = serves(&pair, Side::A, A)?;
+    // The output must not warn that the router is still active.
+    pair.run_cli(Side::A, &maintenance)?
+        .expect_exit(0, &["at the latest.\nRun 'tandem request"])?;
+    serves(&pair, Side::B, NODE_B_WAN)?;
+    pair.run_cli(Side::A, &[&maintenance[..], &["--end"]].concat())?
+        .expect_exit(0, &[])?;
+    let since = serves(&pair, Side::A, NODE_A_WAN)?;
     for side in Side::BOTH {
-        undisturbed(&pair, side)?;
+        expect_frr_undisturbed(&pair, side)?;
     }
     pair.terminate(Member::Node(Side::A))?;
-    serves(&pair, Side::B, B)?;
-    let (lost, log) = (probe.lost(since)?, provider.log());
+    serves(&pair, Side::B, NODE_B_WAN)?;
+    let (lost, log) = (probe.lost_since(since)?, provider.log());
     ensure!(
         log.contains("Received: Administrative shutdown"),
         "{lost} are lost: {log}"

@@ -7,8 +7,10 @@ use lab::host::Change;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::provider::{Make, Speech};
-use super::{LEARNT, OSPF, OURS, site, spelt, undisturbed};
+use super::provider::{ProviderProtocols, RoutingSoftware};
+use super::{
+    FRESH_BGP_ROUTE, OSPF, OWN_PREFIX, expand_config, expect_frr_undisturbed, start_with_provider,
+};
 
 const LOOPBACK_SESSION: &str = "
 I interface lo ip-address 198.18.0.1
@@ -45,11 +47,11 @@ protocol bgp { local 198.18.0.2 as 64510; neighbor 198.18.0.1 as 64500; multihop
 pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, first, provider) = site(
+    let (mut pair, first, provider) = start_with_provider(
         sandbox,
         &[LOOPBACK_SESSION],
-        Make::Bird,
-        Speech::Custom(LOOPBACK_NEIGHBOR),
+        RoutingSoftware::Bird,
+        ProviderProtocols::Custom(LOOPBACK_NEIGHBOR),
     )?;
     pair.network.server.apply(&[
         Change::Up("lo"),
@@ -59,21 +61,21 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
             via: "203.0.113.1".parse()?,
         },
     ])?;
-    provider.learns("192.0.2.0/24 via 203.0.113.1")?;
-    undisturbed(&pair, first)?;
+    provider.wait_for_route("192.0.2.0/24 via 203.0.113.1")?;
+    expect_frr_undisturbed(&pair, first)?;
     ensure!(provider.log().contains("hold=33"), "{}", provider.log());
-    pair.routes(first, "198.51.100.7", LEARNT)?;
+    pair.wait_for_route(first, "198.51.100.7", FRESH_BGP_ROUTE)?;
     ensure!(
         pair.route(first, "198.19.1.1")?.is_empty() && pair.route(first, "198.19.2.1")?.is_empty()
     );
 
     let second = first.other();
-    pair.tell(second, &["clear", "bgp", "all"])?
-        .is(1, &["runs on the active node"])?;
-    pair.tell(first, &["clear", "bgp", "198.18.0.9"])?
-        .is(1, &["no BGP neighbor"])?;
-    pair.tell(first, &["clear", "bgp", "all", "--soft"])?
-        .is(0, &["Refreshed routes with 198.18.0.2"])?;
+    pair.run_cli(second, &["clear", "bgp", "all"])?
+        .expect_exit(1, &["runs on the active node"])?;
+    pair.run_cli(first, &["clear", "bgp", "198.18.0.9"])?
+        .expect_exit(1, &["no BGP neighbor"])?;
+    pair.run_cli(first, &["clear", "bgp", "all", "--soft"])?
+        .expect_exit(0, &["Refreshed routes with 198.18.0.2"])?;
     let logs = |words: &str| {
         wait::until(words, || {
             ensure!(provider.log().contains(words), "{}", provider.log());
@@ -82,14 +84,14 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
     };
     logs("Got ROUTE-REFRESH")?;
     replace(&pair, first, "64510:666", "64510:667")?;
-    pair.routes(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
-    undisturbed(&pair, first)?;
+    pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
+    expect_frr_undisturbed(&pair, first)?;
 
     pair.fail(first)?;
-    pair.converged(second, 1)?;
-    ensure!(!provider.has_withdrawn(OURS), "{}", provider.log());
-    pair.tell(second, &["clear", "bgp", "198.18.0.2"])?
-        .is(0, &["Reset BGP"])?;
+    pair.wait_for_convergence(second, 1)?;
+    ensure!(!provider.has_withdrawn(OWN_PREFIX), "{}", provider.log());
+    pair.run_cli(second, &["clear", "bgp", "198.18.0.2"])?
+        .expect_exit(0, &["Reset BGP"])?;
     logs("Administrative reset")?;
     wait::until_true("the audit event", || {
         Ok(pair
@@ -115,54 +117,57 @@ I policy some statement 10 match 198.19.1.0/24 up-to 24
 I ospf ospfv2 redistribute static policy some
 I ospf ospfv2 inbound-policy some
 ";
-    let (pair, active, provider) = site(
+    let (pair, active, provider) = start_with_provider(
         sandbox,
         &[OSPF, FILTERS],
-        Make::Bird,
-        Speech::Custom(NEIGHBOR),
+        RoutingSoftware::Bird,
+        ProviderProtocols::Custom(NEIGHBOR),
     )?;
     wait::until_true("BIRD to refuse the key", || {
         Ok(provider.log().contains("Authentication failed"))
     })?;
-    ensure!(pair.route(active, "198.19.1.1")?.is_empty() && !pair.runs(active)?.contains("s3cr3t"));
-    let hidden = spelt("O message-digest-key 7 secret (hidden)");
+    ensure!(
+        pair.route(active, "198.19.1.1")?.is_empty()
+            && !pair.running_config(active)?.contains("s3cr3t")
+    );
+    let hidden = expand_config("O message-digest-key 7 secret (hidden)");
     replace(
         &pair,
         active,
         hidden.trim(),
         &hidden.replace("(hidden)", "right-s3cr3t"),
     )?;
-    provider.learns("198.18.6.0/24 ")?;
-    undisturbed(&pair, active)?;
-    pair.routes(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
+    provider.wait_for_route("198.18.6.0/24 ")?;
+    expect_frr_undisturbed(&pair, active)?;
+    pair.wait_for_route(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
     ensure!(pair.route(active, "198.19.2.1")?.is_empty());
 
     replace(&pair, active, "198.19.1.0/24", "198.19.2.0/24")?;
-    pair.routes(active, "198.19.2.1", "ospf 203.0.113.10 fresh")?;
-    pair.routes(active, "198.19.1.1", "")?;
+    pair.wait_for_route(active, "198.19.2.1", "ospf 203.0.113.10 fresh")?;
+    pair.wait_for_route(active, "198.19.1.1", "")?;
     replace(&pair, active, "198.18.6.0/23", "198.18.8.0/23")?;
-    provider.learns("198.18.8.0/24 ")?;
-    provider.ends_with("198.18.6.0/24", "Deleted")?;
+    provider.wait_for_route("198.18.8.0/24 ")?;
+    provider.wait_for_last_route_event("198.18.6.0/24", "Deleted")?;
     replace(
         &pair,
         active,
         "inbound-policy some",
         "advertise-default false",
     )?;
-    pair.routes(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
+    pair.wait_for_route(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
     ensure!(
         !pair
-            .last_words(Member::Node(active), 1_000)
+            .log_tail(Member::Node(active), 1_000)
             .contains("s3cr3t")
     );
-    undisturbed(&pair, active)
+    expect_frr_undisturbed(&pair, active)
 }
 
 /// Commits the running configuration with one change.
 fn replace(pair: &Pair, side: Side, old: &str, new: &str) -> Result<()> {
-    let text = pair.runs(side)?;
+    let text = pair.running_config(side)?;
     ensure!(text.contains(old), "{text}");
     pair.commit(side, &text.replace(old, new))?
-        .is(0, &["is committed"])?;
+        .expect_exit(0, &["is committed"])?;
     Ok(())
 }

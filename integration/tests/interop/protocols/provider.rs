@@ -1,5 +1,6 @@
-//! The server's machine as a provider's router, by FRR or by BIRD. It announces the prefixes of `FAR` and `FAR_V6`, and two
-//! more that it can change while nobody listens: 198.19.1.0/24 vanishes, and 198.19.2.0/24 gets another next hop.
+//! Runs FRR or BIRD on the server's host as a provider's router. It announces the prefixes of `FAR` and
+//! `REMOTE_HOST_V6`, and two that it can change during a failover: 198.19.1.0/24 is withdrawn, and 198.19.2.0/24 gets
+//! another next hop.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,32 +13,32 @@ use lab::process::Process;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Whose software it runs.
+/// The routing software that the provider runs.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Make {
+pub(crate) enum RoutingSoftware {
     Frr,
     Bird,
 }
 
-/// What it speaks.
+/// The routing protocols that the provider runs with the pair.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Speech {
-    /// With the virtual addresses, as a helper in graceful restart.
+pub(crate) enum ProviderProtocols {
+    /// BGP with the pair's virtual addresses, as a graceful restart helper.
     Bgp,
-    /// The same without.
+    /// BGP with the pair's virtual addresses, without graceful restart.
     UngracefulBgp,
-    /// With each node, signed, and with BFD.
+    /// BGP with each node's own address, with a password and BFD.
     BgpWithBoth,
     Ospf,
     BgpAndOspf,
     BgpAndOspfv3,
-    /// This file of FRR's OSPF daemons, or these protocols of BIRD.
+    /// A custom configuration: a file for FRR's OSPF daemons, or BIRD protocol blocks.
     Custom(&'static str),
 }
 
 pub(crate) struct Provider {
     router: Router,
-    /// Writes down what becomes of the routes in its kernel.
+    /// An `ip monitor` process that logs the route changes in the provider's kernel.
     monitor: Process,
 }
 
@@ -49,16 +50,20 @@ enum Router {
 const ANNOUNCED: [&str; 3] = ["198.51.100.0/24", "198.19.1.0/24", "198.19.2.0/24"];
 
 impl Provider {
-    pub(crate) fn start(pair: &Pair, make: Make, speech: Speech) -> Result<Self> {
+    pub(crate) fn start(
+        pair: &Pair,
+        software: RoutingSoftware,
+        protocols: ProviderProtocols,
+    ) -> Result<Self> {
         let (host, directory) = (&pair.network.server, pair.directory());
         let mut monitor = Command::new(program("ip")?);
         monitor.args(["monitor", "route"]);
         let monitor = Process::start(host, "ip", monitor, &directory.join("monitor.log"))?;
-        let router = match (make, speech) {
-            (Make::Frr, Speech::Ospf) => {
+        let router = match (software, protocols) {
+            (RoutingSoftware::Frr, ProviderProtocols::Ospf) => {
                 Router::Frr(Frr::start(host, directory, "ospfd", FRR_OSPF)?)
             }
-            (Make::Frr, Speech::Custom(text)) => {
+            (RoutingSoftware::Frr, ProviderProtocols::Custom(text)) => {
                 let daemon = if text.contains("router ospf6") {
                     "ospf6d"
                 } else {
@@ -66,10 +71,12 @@ impl Provider {
                 };
                 Router::Frr(Frr::start(host, directory, daemon, text)?)
             }
-            (Make::Frr, _) => Router::Frr(Frr::start(host, directory, "bgpd", &frr_bgp())?),
-            (Make::Bird, _) => {
+            (RoutingSoftware::Frr, _) => {
+                Router::Frr(Frr::start(host, directory, "bgpd", &frr_bgp())?)
+            }
+            (RoutingSoftware::Bird, _) => {
                 let file = directory.join("bird.conf");
-                std::fs::write(&file, bird(speech))?;
+                std::fs::write(&file, bird(protocols))?;
                 let mut bird = Command::new(program("bird")?);
                 bird.args(["-f", "-c"])
                     .arg(&file)
@@ -89,15 +96,15 @@ impl Provider {
         let Router::Frr(frr) = &self.router else {
             anyhow::bail!("only FRR takes commands");
         };
-        frr.tell(&[&["configure terminal"], lines].concat())
+        frr.vtysh(&[&["configure terminal"], lines].concat())
             .map(drop)
     }
 
-    /// Makes its two changes.
-    pub(crate) fn change(&self) -> Result<()> {
+    /// Withdraws 198.19.1.0/24 and changes the next hop of 198.19.2.0/24.
+    pub(crate) fn change_announcements(&self) -> Result<()> {
         match &self.router {
             Router::Frr(frr) => frr
-                .tell(&[
+                .vtysh(&[
                     "configure terminal",
                     "router bgp 64510",
                     "address-family ipv4 unicast",
@@ -117,8 +124,8 @@ impl Provider {
         }
     }
 
-    /// BIRD has no sessions with these neighbours from now on, and with all others.
-    pub(crate) fn refuse(&self, neighbors: &[&str]) -> Result<()> {
+    /// Disables BIRD's BGP sessions with `neighbors`, and enables all others.
+    pub(crate) fn disable_neighbors(&self, neighbors: &[&str]) -> Result<()> {
         let Router::Bird(_, file) = &self.router else {
             anyhow::bail!("only BIRD is told so");
         };
@@ -131,45 +138,44 @@ impl Provider {
         self.signal(Signal::SIGHUP)
     }
 
-    /// Waits until the newest word of its kernel about `prefix` has these `words`.
-    pub(crate) fn ends_with(&self, prefix: &str, words: &str) -> Result<()> {
-        wait::until(&format!("{prefix} to be {words} at the provider"), || {
-            let routes = self.monitor.last_words(1_000);
-            let last = routes.lines().rfind(|line| line.contains(prefix));
-            ensure!(last.is_some_and(|line| line.contains(words)), "{routes}");
-            Ok(Some(()))
-        })
+    /// Waits until the latest kernel route event for `prefix` contains `expected`.
+    pub(crate) fn wait_for_last_route_event(&self, prefix: &str, expected: &str) -> Result<()> {
+        wait::until(
+            &format!("{prefix} to be {expected} at the provider"),
+            || {
+                let routes = self.monitor.log_tail(1_000);
+                let last = routes.lines().rfind(|line| line.contains(prefix));
+                ensure!(last.is_some_and(|line| line.contains(expected)), "{routes}");
+                Ok(Some(()))
+            },
+        )
     }
 
-    /// To its routing daemon; its kernel goes on.
+    /// Sends `signal` to the provider's routing daemon. Its kernel keeps forwarding.
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         Ok(kill(Pid::from_raw(self.daemon().id().try_into()?), signal)?)
     }
 
-    /// Waits until its kernel has got a route that is written with these words.
-    pub(crate) fn learns(&self, words: &str) -> Result<()> {
-        wait::until(&format!("the provider to learn {words}"), || {
-            let routes = self.monitor.last_words(1_000);
+    /// Waits until the provider's kernel has installed a route whose text contains `expected`.
+    pub(crate) fn wait_for_route(&self, expected: &str) -> Result<()> {
+        wait::until(&format!("the provider to learn {expected}"), || {
+            let routes = self.monitor.log_tail(1_000);
             let is_there = routes
                 .lines()
-                .any(|line| !line.starts_with("Deleted") && line.contains(words));
-            ensure!(is_there, "{routes}\n{}", self.daemon().last_words(20));
+                .any(|line| !line.starts_with("Deleted") && line.contains(expected));
+            ensure!(is_there, "{routes}\n{}", self.daemon().log_tail(20));
             Ok(Some(()))
         })
     }
 
-    /// Whether `prefix` has ever been taken away from it.
+    /// Whether `prefix` was ever withdrawn from the provider.
     pub(crate) fn has_withdrawn(&self, prefix: &str) -> bool {
         self.withdrawals(prefix) > 0
     }
 
-    /// How often the log of its daemon and its kernel say so.
+    /// The number of withdrawals of `prefix` in the daemon's log and the kernel's route events.
     pub(crate) fn withdrawals(&self, prefix: &str) -> usize {
-        let logs = [
-            self.daemon().last_words(10_000),
-            self.monitor.last_words(1_000),
-        ]
-        .join("\n");
+        let logs = [self.daemon().log_tail(10_000), self.monitor.log_tail(1_000)].join("\n");
         let words = ["Tx route delete", "> removed", "Deleted "];
         let lines = logs.lines().filter(|line| line.contains(prefix));
         lines
@@ -177,9 +183,9 @@ impl Provider {
             .count()
     }
 
-    /// The end of its daemon's log.
+    /// The last lines of the routing daemon's log.
     pub(crate) fn log(&self) -> String {
-        self.daemon().last_words(60)
+        self.daemon().log_tail(60)
     }
 
     const fn daemon(&self) -> &Process {
@@ -202,7 +208,7 @@ router ospf
 exit
 ";
 
-/// It connects as eagerly as it can, to provoke collisions.
+/// The provider's bgpd configuration. It retries connections every second, to provoke connection collisions.
 fn frr_bgp() -> String {
     let networks = ANNOUNCED
         .map(|prefix| format!("  network {prefix}\n"))
@@ -239,7 +245,7 @@ exit
     )
 }
 
-fn bird(speech: Speech) -> String {
+fn bird(selected: ProviderProtocols) -> String {
     let routes = ANNOUNCED
         .map(|prefix| format!("route {prefix} blackhole;"))
         .concat();
@@ -265,22 +271,24 @@ fn bird(speech: Speech) -> String {
         )
     };
     let signed = "password \"s3cr3t!\"; bfd on;";
-    let protocols = match speech {
-        Speech::Bgp => sessions(""),
-        Speech::Custom(text) => text.to_owned(),
-        // It takes no new session before a keepalive has shown it that the old one is gone.
-        Speech::UngracefulBgp => sessions("graceful restart off; hold time 15;"),
-        Speech::BgpWithBoth => {
+    let protocols = match selected {
+        ProviderProtocols::Bgp => sessions(""),
+        ProviderProtocols::Custom(text) => text.to_owned(),
+        // BIRD accepts no new session until a keepalive has shown that the old one is gone.
+        ProviderProtocols::UngracefulBgp => sessions("graceful restart off; hold time 15;"),
+        ProviderProtocols::BgpWithBoth => {
             let bfd = "protocol bfd { interface \"wan0\" { interval 200 ms; }; }\n";
             session("203.0.113.2", signed) + &session("203.0.113.3", signed) + bfd
         }
-        Speech::Ospf => {
+        ProviderProtocols::Ospf => {
             ospf("v2", "ipv4", "source = RTS_STATIC") + &ospf("v3", "ipv6", "source = RTS_STATIC")
         }
-        Speech::BgpAndOspfv3 => sessions("") + &ospf("v3", "ipv6", "source = RTS_STATIC"),
-        Speech::BgpAndOspf => sessions("") + &ospf("v2", "ipv4", "net = 198.19.3.0/24"),
+        ProviderProtocols::BgpAndOspfv3 => {
+            sessions("") + &ospf("v3", "ipv6", "source = RTS_STATIC")
+        }
+        ProviderProtocols::BgpAndOspf => sessions("") + &ospf("v2", "ipv4", "net = 198.19.3.0/24"),
     };
-    let by_ospf = if speech == Speech::BgpAndOspf {
+    let by_ospf = if selected == ProviderProtocols::BgpAndOspf {
         "route 198.19.3.0/24 blackhole;"
     } else {
         ""

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::{number, word};
+use integration::reply::{number, string_field};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -11,8 +11,8 @@ use lab::topology::Side;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::provider::{Make, Provider, Speech};
-use super::{BGP, BGP_V6, OSPF_LAN, OURS, last_sweep, site, spelt};
+use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
+use super::{BGP, BGP_V6, OSPF_LAN, OWN_PREFIX, expand_config, last_sweep, start_with_provider};
 
 const GRACEFUL: &str = "
 I ospf ospfv2 graceful-restart mode enabled
@@ -22,7 +22,7 @@ I static-route 2001:db8:9::/48 1 blackhole true
 ";
 const FAST: &str = "O hello-interval 2\nO dead-interval 8\n";
 const MD5: &str = "O authentication-type md5\nO message-digest-key 7 secret s3cr3t!\n";
-const ANNOUNCED: [&str; 2] = [OURS, "198.18.7.0/24"];
+const ANNOUNCED: [&str; 2] = [OWN_PREFIX, "198.18.7.0/24"];
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Takeover {
@@ -49,14 +49,14 @@ router ospf
  log-adjacency-changes
  default-information originate always
 ";
-    let lab = site(
+    let lab = start_with_provider(
         sandbox,
         &[GRACEFUL, OSPF_LAN, FAST, MD5],
-        Make::Frr,
-        Speech::Custom(NEIGHBOR),
+        RoutingSoftware::Frr,
+        ProviderProtocols::Custom(NEIGHBOR),
     )?;
     // The neighbour becomes eligible only after the election.
-    lab.2.learns(OURS)?;
+    lab.2.wait_for_route(OWN_PREFIX)?;
     lab.2.configure(&["interface wan0", "ip ospf priority 1"])?;
     keeps_routes(lab, &ANNOUNCED, &BOTH)
 }
@@ -66,11 +66,11 @@ pub(super) fn a_bird_neighbour_keeps_our_ospf_routes(sandbox: &Sandbox) -> Resul
         area 0 { interface "wan0" { type ptp; hello 2; dead 8; authentication simple; password "s3cr3t!"; }; }; }"#;
     let link =
         "O network-type point-to-point\nO authentication-type simple\nO auth-password s3cr3t!";
-    let lab = site(
+    let lab = start_with_provider(
         sandbox,
         &[GRACEFUL, OSPF_LAN, FAST, link],
-        Make::Bird,
-        Speech::Custom(NEIGHBOR),
+        RoutingSoftware::Bird,
+        ProviderProtocols::Custom(NEIGHBOR),
     )?;
     keeps_routes(lab, &ANNOUNCED, &[Takeover::NodeFailure])
 }
@@ -80,11 +80,11 @@ pub(super) fn an_ospf_neighbour_keeps_our_routes_at_default_timers(
 ) -> Result<()> {
     const NEIGHBOR: &str = r#"protocol ospf v2 { debug { events }; ipv4 { import all; export where source = RTS_STATIC; };
         area 0 { interface "wan0" { wait 2; authentication cryptographic; password "s3cr3t!" { id 7; }; }; }; }"#;
-    let lab = site(
+    let lab = start_with_provider(
         sandbox,
         &[GRACEFUL, OSPF_LAN, MD5],
-        Make::Bird,
-        Speech::Custom(NEIGHBOR),
+        RoutingSoftware::Bird,
+        ProviderProtocols::Custom(NEIGHBOR),
     )?;
     keeps_routes(lab, &ANNOUNCED, &BOTH)
 }
@@ -101,8 +101,13 @@ router ospf6
  log-adjacency-changes
  default-information originate always
 ";
-    let lines = spelt(&[GRACEFUL, OSPF_LAN, FAST].concat()).replace("ospfv2", "ospfv3");
-    let lab = site(sandbox, &[&lines], Make::Frr, Speech::Custom(NEIGHBOR))?;
+    let lines = expand_config(&[GRACEFUL, OSPF_LAN, FAST].concat()).replace("ospfv2", "ospfv3");
+    let lab = start_with_provider(
+        sandbox,
+        &[&lines],
+        RoutingSoftware::Frr,
+        ProviderProtocols::Custom(NEIGHBOR),
+    )?;
     // FRR 8, which has no mgmtd, only has to form the adjacency.
     let takeovers: &[Takeover] = if integration::packages::program("mgmtd").is_ok() {
         &BOTH
@@ -119,7 +124,7 @@ fn keeps_routes(
 ) -> Result<()> {
     converged(&pair, active)?;
     for prefix in prefixes {
-        provider.learns(&format!("{prefix} "))?;
+        provider.wait_for_route(&format!("{prefix} "))?;
     }
     let withdrawals = || {
         prefixes
@@ -134,7 +139,7 @@ fn keeps_routes(
             format!(
                 "{takeover:?}:\n{}\n{}",
                 provider.log(),
-                pair.last_words(Member::Node(active), 40)
+                pair.log_tail(Member::Node(active), 40)
             )
         };
         let sweep = converged(&pair, active).with_context(logs)?;
@@ -148,11 +153,12 @@ fn keeps_routes(
     Ok(())
 }
 
-pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: Make) -> Result<()> {
-    let (mut pair, mut active, provider) = site(sandbox, &[BGP, BGP_V6], make, Speech::Bgp)?;
+pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: RoutingSoftware) -> Result<()> {
+    let (mut pair, mut active, provider) =
+        start_with_provider(sandbox, &[BGP, BGP_V6], make, ProviderProtocols::Bgp)?;
     converged(&pair, active)?;
-    provider.learns(OURS)?;
-    provider.learns("2001:db8:9::/48")?;
+    provider.wait_for_route(OWN_PREFIX)?;
+    provider.wait_for_route("2001:db8:9::/48")?;
     for (round, takeover) in (0..20).zip(BOTH.into_iter().cycle()) {
         active = take_over(&mut pair, active, takeover)?;
         // A stalled neighbour finds our connection and its own timer due at the same moment.
@@ -165,7 +171,8 @@ pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: Make) -> Result<()> 
             pair.start(Member::Node(active.other()))?;
         }
         let sweep = converged(&pair, active)?;
-        let withdrawals = provider.withdrawals(OURS) + provider.withdrawals("2001:db8:9::/48");
+        let withdrawals =
+            provider.withdrawals(OWN_PREFIX) + provider.withdrawals("2001:db8:9::/48");
         ensure!(
             withdrawals == 0 && number(&sweep, "swept") == 0,
             "round {round}: {sweep}\n{}",
@@ -177,14 +184,14 @@ pub(super) fn twenty_bgp_takeovers(sandbox: &Sandbox, make: Make) -> Result<()> 
 
 /// Returns the new active node.
 fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
-    pair.have_the_same_routes()?;
+    pair.wait_for_same_routes()?;
     wait::until_true("the standby to be ready", || {
         Ok(pair.ha(active.other())?.ready)
     })?;
     match takeover {
         Takeover::Switchover => wait::until("the switchover", || {
-            pair.tell(active, &["request", "ha", "switchover"])?
-                .is(0, &["is active"])?;
+            pair.run_cli(active, &["request", "ha", "switchover"])?
+                .expect_exit(0, &["is active"])?;
             Ok(Some(()))
         })?,
         Takeover::NodeFailure => pair.fail(active)?,
@@ -197,10 +204,10 @@ fn converged(pair: &Pair, side: Side) -> Result<Value> {
     wait::until_true("the routing stack", || {
         Ok(pair.show(side, "routing convergence")?.get("is_here") == Some(&Value::Bool(true)))
     })?;
-    let reply = (0..3).fold(pair.converged(side, 1), |result, _| {
-        result.or_else(|_| pair.converged(side, 1))
+    let reply = (0..3).fold(pair.wait_for_convergence(side, 1), |result, _| {
+        result.or_else(|_| pair.wait_for_convergence(side, 1))
     })?;
     let sweep = last_sweep(&reply)?;
-    ensure!(word(sweep, "cause") == "converged", "{reply}");
+    ensure!(string_field(sweep, "cause") == "converged", "{reply}");
     Ok(sweep.clone())
 }

@@ -3,13 +3,13 @@
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 use anyhow::{Result, ensure};
-use integration::{Files, Pair, wait};
+use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::provider::{Make, Provider, Speech};
-use super::{BGP, spelt};
+use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
+use super::{BGP, expand_config};
 use crate::TANDEM;
 
 pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandbox) -> Result<()> {
@@ -20,14 +20,14 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
     std::fs::set_permissions(&zebra, PermissionsExt::from_mode(0o755))?;
     let edit = |name: &str, text: &str| match name {
         "node.toml" => format!("frr-directory = \"{}\"\n{text}", directory.display()),
-        _ => text.to_owned() + &spelt(&format!("I router-id 203.0.113.1{BGP}")),
+        _ => text.to_owned() + &expand_config(&format!("I router-id 203.0.113.1{BGP}")),
     };
     let (pair, _) = Pair::start_all(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
     for side in Side::BOTH {
@@ -36,12 +36,12 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
             ensure!(verdict.contains("found 7.5, need 8.4 to 10"), "{verdict}");
             Ok(Some(()))
         })?;
-        let log = pair.last_words(Member::Node(side), 1_000);
+        let log = pair.log_tail(Member::Node(side), 1_000);
         ensure!(!log.contains("zebra exited"), "{log}");
     }
 
-    let provider = Provider::start(&pair, Make::Bird, Speech::Bgp)?;
+    let provider = Provider::start(&pair, RoutingSoftware::Bird, ProviderProtocols::Bgp)?;
     std::fs::remove_dir_all(&directory)?;
     symlink("/usr/lib/frr", &directory)?;
-    provider.learns("192.0.2.0/24 ")
+    provider.wait_for_route("192.0.2.0/24 ")
 }

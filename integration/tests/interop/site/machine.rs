@@ -211,12 +211,12 @@ impl Machine {
 
     pub(super) fn check_running(&mut self) -> Result<()> {
         if let Some(process) = &mut self.process
-            && let Some(status) = process.ended()?
+            && let Some(status) = process.try_wait()?
         {
             bail!(
                 "{} exited ({status}): {}",
                 process.name(),
-                process.last_words(3)
+                process.log_tail(3)
             );
         }
         Ok(())
@@ -260,7 +260,7 @@ impl Machine {
                 plug(switch, host, device, &bridge, Some(mac))?;
                 devices.push(device);
                 if self.site.allows_xdp {
-                    switch.host().receive_in_batches(&port)?;
+                    switch.host().enable_gro(&port)?;
                 }
             }
             let change = if has(LinkFault::Pulled) {

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::reply::word;
+use integration::reply::string_field;
 use integration::wait;
 use lab::cluster::Member;
 use lab::process::Process;
@@ -142,21 +142,22 @@ impl Rig {
     /// Runs a CLI command. Returns whether it succeeded, and its output.
     pub(super) fn command(&self, side: Side, words: &[&str]) -> Result<(bool, String)> {
         let mut process = self.spawn(side, words)?;
-        let status = wait::until(&words.join(" "), || Ok(process.ended()?))?;
-        Ok((status.success(), process.last_words(usize::MAX)))
+        let status = wait::until(&words.join(" "), || Ok(process.try_wait()?))?;
+        Ok((status.success(), process.log_tail(usize::MAX)))
     }
 
     /// Prints the status of both nodes, and copies the logs out of the sandbox.
     pub(super) fn report(&self) -> Result<()> {
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("site/{}", unix_nanos()));
-        fs::create_dir_all(&folder)?;
+        let directory =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("site/{}", unix_nanos()));
+        fs::create_dir_all(&directory)?;
         for machine in &self.machines {
             fs::copy(
                 machine.log(),
-                folder.join(machine.member.name()).with_extension("log"),
+                directory.join(machine.member.name()).with_extension("log"),
             )?;
         }
-        println!("\nThe complete logs are in {}", folder.display());
+        println!("\nThe complete logs are in {}", directory.display());
         for side in Side::BOTH {
             if !self.model().can_provide(side, &[]) {
                 println!("\nNode {} is not running.", side.name());
@@ -188,7 +189,7 @@ impl Rig {
             let (succeeded, output) =
                 self.command(Side::A, &["cluster", "token", "--kind", kind, "--json"])?;
             ensure!(succeeded, "{output}");
-            Ok(Some(word(&serde_json::from_str(&output)?, "token")))
+            Ok(Some(string_field(&serde_json::from_str(&output)?, "token")))
         })
     }
 
@@ -227,7 +228,7 @@ impl Rig {
             provider
                 .dhcp
                 .set_running(&provider.host, provider.uplink.uses_dhcp && !is_down)?;
-            provider.host.set(
+            provider.host.set_sysctl(
                 "ipv4.ip_forward",
                 if has(ProviderFault::NoTransit) {
                     "0"

@@ -103,7 +103,7 @@ impl<'a> Run<'a> {
         self.inject(*last)?;
         self.hold(HOLD)?;
         if let Some(process) = commit {
-            note(format!("the racing commit said: {}", process.last_words(1)));
+            note(format!("the racing commit said: {}", process.log_tail(1)));
         }
         self.await_services_since(self.properties.changed + LIMIT / 2)?;
         if status::active(&self.statuses()).is_some_and(Status::is_protected) {
@@ -270,11 +270,11 @@ impl<'a> Run<'a> {
             Side::B
         };
         let mut process = self.start_commit(side, &lines)?;
-        let status = self.until("the commit", TIMEOUT, |_| process.ended().transpose())??;
+        let status = self.until("the commit", TIMEOUT, |_| process.try_wait().transpose())??;
         ensure!(
             status.success(),
             "a protected pair refused a commit: {}",
-            process.last_words(10)
+            process.log_tail(10)
         );
         self.hold(SETTLE)?;
         for flow in flows {

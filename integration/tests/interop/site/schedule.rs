@@ -8,7 +8,7 @@ use lab::topology::Side;
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
 use super::layout::{HA, Layout, Site};
 
-/// In a [`Round`], this stands for the node that is active when the round begins.
+/// In a [`Round`], denotes the node that is active when the round starts.
 pub(super) const ACTIVE: Side = Side::A;
 pub(super) const STANDBY: Side = Side::B;
 
@@ -16,7 +16,8 @@ const YEAR_HOURS: i32 = 365 * 24;
 /// The third step passes the renewal time of certificates, and the fourth their expiry.
 const CLOCK_STEPS_HOURS: [i32; 5] = [1, -1, YEAR_HOURS * 3 / 4, 11 * YEAR_HOURS, -50 * YEAR_HOURS];
 
-/// These are never paired, because the model does not know when the node has copied the data from its peer.
+/// Faults that destroy a node's data. They are never combined with others, because the model cannot tell when the node
+/// has resynced from its peer.
 pub(super) const DATA_LOSS: [NodeFault; 2] = [
     NodeFault::BootWithDamagedStore,
     NodeFault::BootWithDamagedLeases,
@@ -41,7 +42,8 @@ pub(super) struct Round {
 }
 
 impl Schedule {
-    /// Draws at least `count` faults. The kills that test a `protected` verdict are additional.
+    /// Generates a site and rounds with at least `count` faults. The kills that test a `protected` verdict are
+    /// additional.
     pub(super) fn draw(seed: u64, count: usize) -> Result<Self> {
         let mut random = Random(seed);
         let mut site = Site::new(match seed % 3 {
@@ -162,7 +164,8 @@ impl Random {
         self.pick(&group)
     }
 
-    /// One fault or a pair. Independent draws would seldom give a shared fault or a fault of a lone node.
+    /// Picks one fault or two related ones. Independent picks would rarely hit both nodes alike, or a node whose peer
+    /// is down.
     fn faults(&mut self, site: Site) -> Result<Vec<Fault>> {
         let target = self.pick(&[ACTIVE, ACTIVE, STANDBY])?;
         let fault = self.fault(site, target)?;

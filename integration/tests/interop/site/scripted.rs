@@ -21,8 +21,8 @@ const DEAD_WAN: NodeFault = NodeFault::Link(WAN, LinkFault::Dead);
 /// The provider's lease time, and time for an expiry to violate a property.
 const BEYOND_THE_LEASE: Duration = Duration::from_secs(140);
 
-/// The gate's run. Its rounds are written out, because a seed's rounds change when the catalogue grows.
-pub(super) fn a_short_schedule(sandbox: &Sandbox) -> Result<()> {
+/// The schedule that CI runs. Its rounds are explicit, because a seed's rounds change when the catalogue grows.
+pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Extended).with_witness(), |run| {
         run.round(&Round {
             faults: vec![
@@ -41,7 +41,7 @@ pub(super) fn a_short_schedule(sandbox: &Sandbox) -> Result<()> {
 }
 
 /// Without a witness, one node has no quorum. It must apply the rules after a takeover, and after its own reboot.
-pub(super) fn rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Extended), |run| {
         run.commit_denial()?;
         let active = run.await_protected()?;
@@ -65,8 +65,10 @@ pub(super) fn rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
-/// No node is active when the resolver fails, so none has a fault to pass on.
-pub(super) fn a_resolver_dies_during_an_outage(sandbox: &Sandbox) -> Result<()> {
+/// No node is active when the resolver fails, so neither can report the fault to its peer.
+pub(super) fn site_recovers_when_the_resolver_fails_during_a_switch_outage(
+    sandbox: &Sandbox,
+) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Setup), |run| {
         let outage = Fault::SwitchOff { with_ha_link: true };
         run.await_protected()?;
@@ -80,26 +82,26 @@ pub(super) fn a_resolver_dies_during_an_outage(sandbox: &Sandbox) -> Result<()> 
     })
 }
 
-pub(super) fn a_dead_wan_port_moves_the_role(sandbox: &Sandbox) -> Result<()> {
-    moves_the_role(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
+pub(super) fn dead_wan_port_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    expect_failover_for_each(sandbox, Site::new(Layout::Setup), &[DEAD_WAN])
 }
 
 pub(super) fn a_node_that_cannot_receive_gives_up_the_role(sandbox: &Sandbox) -> Result<()> {
     let faults = [LAN, WAN].map(|it| NodeFault::Link(it, LinkFault::CannotReceive));
-    moves_the_role(sandbox, Site::new(Layout::Extended), &faults)
+    expect_failover_for_each(sandbox, Site::new(Layout::Extended), &faults)
 }
 
 /// VLAN 20 carries no advertisements.
-pub(super) fn a_dead_vlan_moves_the_role(sandbox: &Sandbox) -> Result<()> {
-    moves_the_role(
+pub(super) fn dead_vlan_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    expect_failover_for_each(
         sandbox,
         Site::new(Layout::Office),
         &[NodeFault::DeadVlan(20)],
     )
 }
 
-pub(super) fn a_missing_dnsmasq_moves_the_role(sandbox: &Sandbox) -> Result<()> {
-    moves_the_role(
+pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
+    expect_failover_for_each(
         sandbox,
         Site::new(Layout::Setup).with_witness(),
         &[NodeFault::DnsmasqMissing],
@@ -110,7 +112,7 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     sandbox: &Sandbox,
 ) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Setup), |run| {
-        keeps_the_role(run, |run, active| {
+        expect_same_active_node(run, |run, active| {
             let fault = Fault::Node(active.other(), DEAD_WAN);
             run.inject(fault)?;
             await_report(run, fault)?;
@@ -127,7 +129,7 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
 
 pub(super) fn services_work_over_the_link_of_the_peer(sandbox: &Sandbox) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Setup), |run| {
-        keeps_the_role(run, |run, active| {
+        expect_same_active_node(run, |run, active| {
             let faults = [(active.other(), WAN), (active, LAN)].map(|(node, device)| {
                 Fault::Node(node, NodeFault::Link(device, LinkFault::Pulled))
             });
@@ -145,18 +147,18 @@ pub(super) fn services_work_over_the_link_of_the_peer(sandbox: &Sandbox) -> Resu
     })
 }
 
-pub(super) fn a_dead_provider_moves_no_role(sandbox: &Sandbox) -> Result<()> {
-    moves_no_role(sandbox, Fault::Provider(WAN, ProviderFault::Dead))
+pub(super) fn dead_provider_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
+    expect_no_failover_for(sandbox, Fault::Provider(WAN, ProviderFault::Dead))
 }
 
-pub(super) fn a_dead_resolver_moves_no_role(sandbox: &Sandbox) -> Result<()> {
-    moves_no_role(sandbox, Fault::ResolverDown)
+pub(super) fn dead_resolver_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
+    expect_no_failover_for(sandbox, Fault::ResolverDown)
 }
 
-pub(super) fn saturated_cpus_move_no_role(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     let (span, cpus) = (steady_span()?, std::thread::available_parallelism()?.get());
     Run::perform(sandbox, Site::new(Layout::Extended), |run| {
-        keeps_the_role(run, |run, _| {
+        expect_same_active_node(run, |run, _| {
             note(format!("LOAD of two busy threads on each of {cpus} CPUs"));
             let (start, has_ended) = (wait::now(), AtomicBool::new(false));
             std::thread::scope(|scope| {
@@ -175,7 +177,7 @@ pub(super) fn saturated_cpus_move_no_role(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
-pub(super) fn the_wan_lease_outlasts_a_clock_step(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn wan_dhcp_lease_survives_a_clock_step(sandbox: &Sandbox) -> Result<()> {
     let site = Site {
         steps_clocks: true,
         ..Site::new(Layout::Setup)
@@ -183,7 +185,7 @@ pub(super) fn the_wan_lease_outlasts_a_clock_step(sandbox: &Sandbox) -> Result<(
     fails_over_after_a_lease_time(sandbox, site, NodeFault::ClockStep { hours: -1 })
 }
 
-pub(super) fn the_wan_lease_outlasts_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
     fails_over_after_a_lease_time(
         sandbox,
         Site::new(Layout::Extended),
@@ -192,7 +194,9 @@ pub(super) fn the_wan_lease_outlasts_an_ha_link_cut(sandbox: &Sandbox) -> Result
 }
 
 /// New connections and DNS must move to the second uplink.
-pub(super) fn the_wan_lease_runs_out(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
+    sandbox: &Sandbox,
+) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Extended), |run| {
         let fault = Fault::Provider(WAN, ProviderFault::LeaseRunsOut);
         run.inject(fault)?;
@@ -202,7 +206,9 @@ pub(super) fn the_wan_lease_runs_out(sandbox: &Sandbox) -> Result<()> {
     })
 }
 
-pub(super) fn the_provider_renumbers_during_a_failover(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
+    sandbox: &Sandbox,
+) -> Result<()> {
     Run::perform(sandbox, Site::new(Layout::Setup), |run| {
         let active = run.await_protected()?;
         run.inject(Fault::Provider(WAN, ProviderFault::Renumbers))?;
@@ -233,8 +239,9 @@ fn fails_over_after_a_lease_time(sandbox: &Sandbox, site: Site, fault: NodeFault
     })
 }
 
-/// Gives the active node each fault in turn. Prints the outage of a dead WAN port.
-fn moves_the_role(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result<()> {
+/// Injects each fault on the active node in turn, and checks that it causes a failover. Prints the outage of a dead WAN
+/// port.
+fn expect_failover_for_each(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result<()> {
     Run::perform(sandbox, site, |run| {
         for fault in faults {
             let active = run.await_protected()?;
@@ -259,10 +266,10 @@ fn moves_the_role(sandbox: &Sandbox, site: Site, faults: &[NodeFault]) -> Result
     })
 }
 
-fn moves_no_role(sandbox: &Sandbox, fault: Fault) -> Result<()> {
+fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
     let span = steady_span()?;
     Run::perform(sandbox, Site::new(Layout::Extended), |run| {
-        keeps_the_role(run, |run, _| {
+        expect_same_active_node(run, |run, _| {
             run.inject(fault)?;
             run.hold(span)?;
             run.repair(fault)
@@ -270,8 +277,9 @@ fn moves_no_role(sandbox: &Sandbox, fault: Fault) -> Result<()> {
     })
 }
 
-/// Runs `script` with the active node. Every takeover starts an epoch, so even a brief one is detected.
-fn keeps_the_role(
+/// Runs `script` with the active side, and checks that no takeover happened. Every takeover starts an epoch, so even a
+/// brief one is detected.
+fn expect_same_active_node(
     run: &mut Run<'_>,
     script: impl FnOnce(&mut Run<'_>, Side) -> Result<()>,
 ) -> Result<()> {
@@ -291,7 +299,7 @@ fn keeps_the_role(
     Ok(())
 }
 
-/// Waits until both nodes name `fault`, and neither says `protected`.
+/// Waits until both nodes report `fault` and neither reports `protected`.
 fn await_report(run: &mut Run<'_>, fault: Fault) -> Result<()> {
     let words = fault.causes(run.rig.topology.layout);
     run.until(

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::reply::{list, word};
+use integration::reply::{list, string_field};
 use integration::show::show;
 use integration::wait;
 use lab::topology::Side;
@@ -31,17 +31,21 @@ pub(super) struct Status {
 
 impl Status {
     fn parse(side: Side, asked: Duration, reply: &Value, previous: Option<&Self>) -> Self {
-        let verdict = word(reply, "verdict");
-        let checks = list(reply, "checks")
-            .iter()
-            .map(|it| format!("[{}: {}]", word(it, "name"), word(it, "found")));
+        let verdict = string_field(reply, "verdict");
+        let checks = list(reply, "checks").iter().map(|it| {
+            format!(
+                "[{}: {}]",
+                string_field(it, "name"),
+                string_field(it, "found")
+            )
+        });
         let earlier = previous.and_then(|it| it.protected_since);
         Self {
             side,
             asked,
-            epoch: word(reply, "epoch"),
+            epoch: string_field(reply, "epoch"),
             protected_since: (verdict == "protected").then(|| earlier.unwrap_or_else(wait::now)),
-            role: word(reply, "role"),
+            role: string_field(reply, "role"),
             verdict,
             findings: checks.collect::<Vec<_>>().join(" "),
         }

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::{Context as _, Result};
 use integration::packages;
 use lab::Trunk;
-use lab::host::{Change, Host, Unknown, VethEnd};
+use lab::host::{Change, Host, UnknownUnicast, VethEnd};
 use lab::link::Switch;
 use lab::process::Process;
 use lab::topology::Side;
@@ -140,7 +140,7 @@ impl LanHosts {
             .map_or(LAN.to_owned(), |(trunk, vlan)| trunk.access_bridge(vlan));
         let host = |kind| new_host(switch, &format!("{kind}{}", lan.vlan.unwrap_or(0)), &bridge);
         let desk = host("desk")?;
-        desk.set(&format!("ipv6.conf.{DEVICE}.accept_ra"), "1")?;
+        desk.set_sysctl(&format!("ipv6.conf.{DEVICE}.accept_ra"), "1")?;
         run(
             &desk,
             &format!("ip address add {}/24 dev {DEVICE}", lan.address(DESK)),
@@ -170,7 +170,7 @@ impl Provider {
         let host = new_host(switch, uplink.device, uplink.device)?;
         let port = plug(switch, &host, "eth1", BACKBONE, None)?;
         switch.host().apply(&[Change::Up(&port)])?;
-        host.forward()?;
+        host.enable_forwarding()?;
         let [subnet, public, gateway] = [0, 1, 2].map(|it| uplink.address(it));
         run(&host, &format!("ip address add {gateway}/24 dev {DEVICE}"))?;
         run(
@@ -320,12 +320,12 @@ pub(super) fn plug(
     let index = Some(INDEX.fetch_add(1, Ordering::Relaxed));
     switch.host().apply(&[
         Change::Veth {
-            here: VethEnd {
+            local: VethEnd {
                 device: &port,
                 index,
                 mac: None,
             },
-            there: VethEnd {
+            peer: VethEnd {
                 device,
                 index: None,
                 mac,
@@ -335,10 +335,10 @@ pub(super) fn plug(
         Change::Join {
             device: &port,
             bridge,
-            unknown: Unknown::Flood,
+            unknown_unicast: UnknownUnicast::Flood,
         },
     ])?;
-    host.receive_in_batches(device)?;
+    host.enable_gro(device)?;
     host.apply(&[Change::Up(device)])?;
     Ok(port)
 }
@@ -346,8 +346,8 @@ pub(super) fn plug(
 fn new_host(switch: &Switch, name: &str, bridge: &str) -> Result<Host> {
     let host = Host::new(name)?;
     // TCP's backoff would otherwise add to each outage. The setting needs Linux 6.15.
-    if host.set("ipv4.tcp_rto_max_ms", "1000").is_ok() {
-        host.set("ipv4.tcp_retries2", "255")?;
+    if host.set_sysctl("ipv4.tcp_rto_max_ms", "1000").is_ok() {
+        host.set_sysctl("ipv4.tcp_retries2", "255")?;
     }
     let port = plug(switch, &host, DEVICE, bridge, None)?;
     switch.host().apply(&[Change::Up(&port)])?;

@@ -171,12 +171,12 @@ impl Supervisor<UdpSocket> {
         reply.options.remove(&SUBNET_SELECTION);
         // Free-form values bypass dnsmasq's configuration syntax.
         reply.options.extend(options.custom);
-        for (byte, letter) in reply
+        for (byte, message) in reply
             .sname
             .iter_mut()
             .zip(server.name.iter().flat_map(|it| it.as_str().bytes()))
         {
-            *byte = letter;
+            *byte = message;
         }
         reply.options.remove(&option::RELAY_AGENT);
         (reply.giaddr, reply.siaddr) = (Ipv4Addr::UNSPECIFIED, Ipv4Addr::UNSPECIFIED);

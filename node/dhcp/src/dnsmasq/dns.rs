@@ -230,7 +230,7 @@ async fn prepare(
         .run(|| Ok((if_nametoindex("dns")?, if_nametoindex("punt")?)))
         .await?;
     for end in [
-        LinkUnspec::new_with_index(inner).address(MacAddr::TWIN.0.to_vec()),
+        LinkUnspec::new_with_index(inner).address(MacAddr::PUNT_INTERFACE.0.to_vec()),
         LinkUnspec::new_with_index(outer),
     ] {
         namespace

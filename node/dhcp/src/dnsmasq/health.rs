@@ -53,8 +53,8 @@ impl Health {
         let answers = self.answers.take();
         if self.weight > 0 {
             self.restart_at = now + PAUSE;
-            let life = answers.map_or(Duration::ZERO, |(first, last)| last - first);
-            self.probation = self.probation.max(life * 2 + MIN_PROBATION);
+            let incarnation = answers.map_or(Duration::ZERO, |(first, last)| last - first);
+            self.probation = self.probation.max(incarnation * 2 + MIN_PROBATION);
         }
         if failure == Failure::Missing {
             self.probation = Duration::ZERO;
@@ -88,12 +88,16 @@ mod tests {
 
     #[test]
     fn a_crash_loop_is_one_fault_until_a_process_lasts() {
-        for life in 1..=10 {
+        for incarnation in 1..=10 {
             let mut health = Health::default();
-            for second in 1..=10 * life {
+            for second in 1..=10 * incarnation {
                 health.answered(at(second));
-                assert_eq!(health.fault.is_some(), second > 3 * life, "{life} {second}");
-                if second % life == 0 {
+                assert_eq!(
+                    health.fault.is_some(),
+                    second > 3 * incarnation,
+                    "{incarnation} {second}"
+                );
+                if second % incarnation == 0 {
                     health.failed(Failure::Exited, String::new(), at(second));
                 }
             }

@@ -9,7 +9,7 @@ use std::process::Stdio;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use rtnetlink::LinkUnspec;
-use runtime::mailbox::{Outlet, mailbox};
+use runtime::mailbox::{MailboxSender, mailbox};
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -20,7 +20,7 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// The namespaces, with a private `/run`. Dropping them ends their processes.
 pub(super) struct Namespace {
-    jobs: Outlet<Job>,
+    jobs: MailboxSender<Job>,
     pub(super) netlink: rtnetlink::Handle,
     /// Tasks that end with the namespaces.
     pub(super) tasks: JoinSet<()>,
@@ -69,7 +69,7 @@ impl Namespace {
 }
 
 async fn run<T: Send + 'static>(
-    jobs: &Outlet<Job>,
+    jobs: &MailboxSender<Job>,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (done, result) = oneshot::channel();

@@ -40,7 +40,7 @@ pub(super) async fn run<N: Network>(
     loop {
         let plan = context.plan();
         clients.poll(&plan).await;
-        // Cancel safe: all three only wait.
+        // Cancel safe: all three branches only wait.
         tokio::select! {
             Some((interface, reply)) = replies.next() => clients.receive(&plan, interface, &reply).await,
             () = context.store.merged.notified() => {}

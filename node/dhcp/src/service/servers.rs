@@ -26,12 +26,12 @@ const BATCH: usize = 128;
 const MAX_WAITING: usize = 2_048;
 /// A request that has waited this long is dropped; its client has sent another.
 const MAX_WAIT_MS: u64 = 5_000;
-/// How often the task looks for ARP replies while a request waits.
+/// How often the task checks for ARP replies while a request waits for a probe.
 const PROBE_POLL: Duration = Duration::from_millis(10);
-/// How long the fault of a pool that stays exhausted outlasts the last refusal.
-const EXHAUSTED_MS: u64 = 120_000;
-/// A later ACK would let the client's lease outlast the table's.
-const MAX_DELAY: Duration = Duration::from_millis(GRACE_MS / 2);
+/// How long an exhausted pool is still reported as a fault after its last refused request.
+const EXHAUSTED_HOLD_MS: u64 = 120_000;
+/// An ACK delayed longer than this is dropped, because the client's lease would outlast the stored one.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(GRACE_MS / 2);
 
 struct Servers<N> {
     context: Arc<Context<N>>,
@@ -81,7 +81,7 @@ pub(super) async fn run<N: Network>(
         context
             .status
             .send_modify(|status| status.dhcp_error = servers.daemon.fault());
-        // Cancel safe: all three only wait.
+        // Cancel safe: all three branches only wait.
         tokio::select! {
             Some(first) = requests.next() => batch.push(received(first)),
             () = tokio::time::sleep(PROBE_POLL), if !servers.waiting.is_empty() => {}
@@ -96,14 +96,14 @@ pub(super) async fn run<N: Network>(
 }
 
 impl<N: Network> Servers<N> {
-    /// Checks dnsmasq and the exhausted pools.
+    /// Checks that dnsmasq is healthy, and clears the faults of pools that are no longer exhausted.
     async fn check(&mut self, plan: &Plan) {
         self.daemon.check(plan).await;
         let (table, now_ms) = (self.context.store.table.lock().await, self.context.now().ms);
         self.probes.prune(now_ms);
         let mut exhausted_ms = self.context.status.borrow().exhausted_ms.clone();
         exhausted_ms.retain(|giid, at_ms| {
-            now_ms < *at_ms + EXHAUSTED_MS
+            now_ms < *at_ms + EXHAUSTED_HOLD_MS
                 && plan
                     .servers
                     .get(giid)
@@ -183,7 +183,7 @@ impl<N: Network> Servers<N> {
         if !held.is_empty() {
             context.store.commit(&*context.network).await;
         }
-        let may_send = context.clock.now() - started < MAX_DELAY;
+        let may_send = context.clock.now() - started < MAX_ACK_DELAY;
         for (interface, reply) in held {
             if may_send {
                 context.send(interface, &reply);

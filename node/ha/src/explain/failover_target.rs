@@ -4,55 +4,55 @@ use core::time::Duration;
 
 use types::Name;
 
-use super::{Consequence, Part, Site};
+use super::{Component, Consequence, ExplainInputs};
 use crate::readiness::NodeRole;
 use crate::verdict::NodeFacts;
 
-/// The kernel's word on a link may be late; its flags are read this often anyway.
-pub(super) const LINK_EVENT: Duration = Duration::from_millis(20);
-/// For both nodes to agree on whose link is used.
-pub(super) const FABRIC: Duration = Duration::from_millis(20);
+/// The time to detect a link loss. Netlink events may be late, but the link flags are polled at this interval.
+pub(super) const LINK_DETECTION_TIME: Duration = Duration::from_millis(20);
+/// The time that both nodes need to switch a failed link's traffic to the fabric.
+pub(super) const FABRIC_SWITCH_TIME: Duration = Duration::from_millis(20);
 
 /// The node that would take over.
 pub(super) struct FailoverTarget {
     name: String,
-    /// Whether it could forward.
-    pub(super) serves: bool,
-    /// What would not go on there.
-    pub(super) lost: Option<u64>,
-    /// Where it answers, when it is heard nowhere else.
-    answers_on: Option<Name>,
-    pub(super) lacks: Option<NodeRole>,
-    /// Interfaces that are down there.
-    without: Vec<Name>,
-    /// Tracked neighbours and networks that it alone does not reach.
+    /// Whether the node could forward after a takeover.
+    pub(super) can_forward: bool,
+    /// The number of sessions that a takeover would lose, if known.
+    pub(super) sessions_lost: Option<u64>,
+    /// The interface on which the node replies to probes, if its heartbeats are missing.
+    replies_on: Option<Name>,
+    pub(super) unready_role: Option<NodeRole>,
+    /// The interfaces that are down on this failover target.
+    interfaces_down: Vec<Name>,
+    /// The tracked neighbours and networks that only the failover target cannot reach.
     unreached: Vec<String>,
-    /// Who forwards now, and the interfaces that are down there.
-    before: (String, Vec<Name>),
+    /// The name of the active node, and the interfaces that are down on it.
+    active_node: (String, Vec<Name>),
 }
 
 impl FailoverTarget {
     pub(super) fn of(
         (name, standby): (&str, Option<&NodeFacts>),
-        site: &Site<'_>,
+        site: &ExplainInputs<'_>,
         (active_name, active): (&str, Option<&NodeFacts>),
     ) -> Self {
         let down = |node: Option<&NodeFacts>| {
             node.map_or_else(Vec::new, |node| node.interfaces_down.clone())
         };
-        let without = down(standby);
-        let has_link = without.len() < site.interfaces.len();
-        let holds_everything = standby.is_some_and(|standby| standby.holds_everything);
-        let answers_on = site.answers_on.filter(|_| standby.is_none());
-        // Of what has just changed the other node may not have heard.
+        let interfaces_down = down(standby);
+        let has_link = interfaces_down.len() < site.interfaces.len();
+        let holds_everything = standby.is_some_and(|standby| standby.has_all_state);
+        let answers_on = site.peer_replies_on.filter(|_| standby.is_none());
+        // The active node's pending changes may not have reached the standby.
         let pending = active.map_or(0, |active| active.pending);
-        let untold = site.sessions.map(|all| pending.min(all));
-        // Heartbeats are faster than reports: who has just given the role away has all that it had.
+        let unreplicated = site.sessions.map(|all| pending.min(all));
+        // Heartbeats are more recent than reports: a peer that has just released the role still has all sessions.
         let has_left = site
             .facts
             .peer
             .as_ref()
-            .is_some_and(|it| it.heard && it.active.is_none());
+            .is_some_and(|it| it.has_heartbeats && it.active.is_none());
         let role = standby.map(|standby| standby.role);
         let role = role.map(|it| {
             if has_left && it == NodeRole::Active {
@@ -61,11 +61,11 @@ impl FailoverTarget {
                 it
             }
         });
-        let (serves, lost) = match role {
-            Some(NodeRole::StandbyReady) => (true, untold),
-            Some(NodeRole::Failed) if has_link && holds_everything => (true, untold),
-            Some(NodeRole::StandbyNotReady) if holds_everything => (true, untold),
-            // Some of them will go on; which ones, nobody can say.
+        let (can_forward, sessions_lost) = match role {
+            Some(NodeRole::StandbyReady) => (true, unreplicated),
+            Some(NodeRole::Failed) if has_link && holds_everything => (true, unreplicated),
+            Some(NodeRole::StandbyNotReady) if holds_everything => (true, unreplicated),
+            // Some sessions will survive, but their number is unknown, so assume that all are lost.
             Some(NodeRole::StandbyNotReady | NodeRole::Syncing | NodeRole::Isolated) => {
                 (true, site.sessions)
             }
@@ -78,23 +78,24 @@ impl FailoverTarget {
         Self {
             unreached: standby.map(|it| unreached(it, active)).unwrap_or_default(),
             name: name.to_owned(),
-            serves,
-            lost,
-            answers_on: answers_on.cloned(),
-            lacks: role.filter(|role| *role != NodeRole::StandbyReady),
-            without,
-            before: (active_name.to_owned(), down(active)),
+            can_forward,
+            sessions_lost,
+            replies_on: answers_on.cloned(),
+            unready_role: role.filter(|role| *role != NodeRole::StandbyReady),
+            interfaces_down,
+            active_node: (active_name.to_owned(), down(active)),
         }
     }
 
-    /// Interfaces that are down on the active node alone.
-    pub(super) fn lent(&self) -> impl Iterator<Item = &Name> {
-        let (_, down) = &self.before;
-        down.iter().filter(|name| !self.without.contains(name))
+    /// The interfaces that are down only on the active node, which uses the standby's links for them.
+    pub(super) fn served_by_standby(&self) -> impl Iterator<Item = &Name> {
+        let (_, down) = &self.active_node;
+        down.iter()
+            .filter(|name| !self.interfaces_down.contains(name))
     }
 
-    pub(super) fn takes_over(&self) -> String {
-        let taken = self.takes_it();
+    pub(super) fn takeover_effect(&self) -> String {
+        let taken = self.takeover_summary();
         if self.unreached.is_empty() {
             return taken;
         }
@@ -102,19 +103,21 @@ impl FailoverTarget {
         format!("{taken}, and may not reach {unreached}")
     }
 
-    /// Without a way to what the site needs, packets pass to nobody.
+    /// Returns `gap`, or `None` if the target cannot reach some neighbour or network, so that the outage would persist.
     pub(super) fn gap(&self, gap: Duration) -> Option<Duration> {
         self.unreached.is_empty().then_some(gap)
     }
 
-    fn takes_it(&self) -> String {
-        let Self { name, lacks, .. } = self;
-        if let Some(interface) = &self.answers_on {
+    fn takeover_summary(&self) -> String {
+        let Self {
+            name, unready_role, ..
+        } = self;
+        if let Some(interface) = &self.replies_on {
             return format!(
                 "node {name} takes over: it is silent on every HA link, but answers on {interface}"
             );
         }
-        match (lacks, self.without.as_slice()) {
+        match (unready_role, self.interfaces_down.as_slice()) {
             (None, _) => format!("node {name} takes over"),
             (Some(NodeRole::Failed), down) if !down.is_empty() => {
                 let down: Vec<_> = down.iter().map(Name::as_str).collect();
@@ -127,10 +130,14 @@ impl FailoverTarget {
         }
     }
 
-    /// The role goes to whoever has more links then.
-    pub(super) fn takes_interface(&self, interface: &Name, site: &Site<'_>) -> Consequence {
-        let part = Part::Interface(interface.clone());
-        let (active, down) = &self.before;
+    /// Predicts the failure of one interface on the active node. The role goes to the node with more working links.
+    pub(super) fn interface_fails(
+        &self,
+        interface: &Name,
+        site: &ExplainInputs<'_>,
+    ) -> Consequence {
+        let part = Component::Interface(interface.clone());
+        let (active, down) = &self.active_node;
         if down.contains(interface) {
             return Consequence {
                 part,
@@ -140,29 +147,29 @@ impl FailoverTarget {
             };
         }
         let down = down.len() + 1;
-        let lends = self.answers_on.is_none() && !self.without.contains(interface);
-        if self.serves && self.without.len() < down {
+        let lends = self.replies_on.is_none() && !self.interfaces_down.contains(interface);
+        if self.can_forward && self.interfaces_down.len() < down {
             Consequence {
                 part,
-                effect: self.takes_over(),
+                effect: self.takeover_effect(),
                 gap: self.gap(
-                    if self.answers_on.is_some() {
-                        LINK_EVENT + site.timers.skew
+                    if self.replies_on.is_some() {
+                        LINK_DETECTION_TIME + site.timers.skew
                     } else {
-                        LINK_EVENT
+                        LINK_DETECTION_TIME
                     }
-                    .max(site.timers.held),
+                    .max(site.timers.probe_hold),
                 ),
-                sessions_lost: self.lost,
+                sessions_lost: self.sessions_lost,
             }
-        } else if self.serves && lends {
+        } else if self.can_forward && lends {
             Consequence {
                 part,
                 effect: format!(
                     "node {active} keeps forwarding through node {}'s link",
                     self.name
                 ),
-                gap: Some(FABRIC),
+                gap: Some(FABRIC_SWITCH_TIME),
                 sessions_lost: Some(0),
             }
         } else {
@@ -184,16 +191,16 @@ impl FailoverTarget {
 
 /// Tracked neighbours and networks that the `standby` alone seems not to reach.
 fn unreached(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<String> {
-    // The devices that lead there may have other names.
+    // Compare addresses only: the two nodes may have different device names.
     let address = |neighbor: &String| neighbor.split(" on ").next().map(str::to_owned);
     let lost_there = active.iter().flat_map(|node| &node.neighbors_lost);
     let lost_there: Vec<_> = lost_there.map(address).collect();
     let neighbors = standby.neighbors_lost.iter();
     let neighbors = neighbors.filter(|neighbor| !lost_there.contains(&address(neighbor)));
-    // Nobody hears an active node where it has no link; and where hosts answer, advertisements are all that is missing.
+    // Missing advertisements prove nothing if the active node has a link down, or if hosts on that network still reply.
     let has_links = active.is_none_or(|node| node.interfaces_down.is_empty());
-    let deaf = standby.interfaces_deaf.iter();
-    let deaf = deaf.filter(|device| has_links && !standby.interfaces_reached.contains(device));
+    let deaf = standby.missing_adverts_on.iter();
+    let deaf = deaf.filter(|device| has_links && !standby.filtered_adverts_on.contains(device));
     let networks = deaf.map(|device| format!("the network on {device}"));
     let vlans = standby
         .isolated()

@@ -4,11 +4,11 @@ use core::time::Duration;
 
 use types::Name;
 
-use super::{Consequence, Part, Site};
-use crate::placement::STRAY;
-use crate::verdict::{NodeFacts, Quorum, WITNESS_SILENT, WitnessFacts};
+use super::{Component, Consequence, ExplainInputs};
+use crate::placement::FABRIC_TIMEOUT;
+use crate::verdict::{NodeFacts, Quorum, WITNESS_UNREACHABLE_AFTER, WitnessFacts};
 
-impl Site<'_> {
+impl ExplainInputs<'_> {
     pub(super) fn witness_fails(&self, witness: &WitnessFacts) -> Consequence {
         let peer = self.facts.peer.as_ref();
         let reports = peer.and_then(|peer| peer.report.as_ref());
@@ -24,15 +24,18 @@ impl Site<'_> {
                 "commits are blocked because a Raft group has stopped on node {}; forwarding continues",
                 node.name
             )
-        } else if witness.heard_ago.is_none_or(|ago| ago > WITNESS_SILENT) {
+        } else if witness
+            .last_seen_ago
+            .is_none_or(|ago| ago > WITNESS_UNREACHABLE_AFTER)
+        {
             "no change: it is already unreachable"
-        } else if peer.is_some_and(|peer| peer.heard) {
+        } else if peer.is_some_and(|peer| peer.has_heartbeats) {
             "no immediate effect; a node failure would then lose the quorum"
         } else {
             "the configuration is read-only until it or the peer recovers; forwarding continues"
         };
         Consequence {
-            part: Part::Witness(witness.name.clone()),
+            part: Component::Witness(witness.name.clone()),
             effect: effect.to_owned(),
             gap: Some(Duration::ZERO),
             sessions_lost: Some(0),
@@ -43,11 +46,11 @@ impl Site<'_> {
         let (this, others): (Vec<_>, Vec<_>) =
             self.facts.links.iter().partition(|link| link.name == *name);
         let mut others = others.into_iter();
-        let is_last = !others.clone().any(|link| link.up && link.peer_hears_us);
-        if is_last && self.facts.are_apart() {
+        let is_last = !others.clone().any(|link| link.up && link.peer_receives);
+        if is_last && self.facts.are_groups_split() {
             return self.fabric_fails(name);
         }
-        let effect = match others.find(|link| link.up && link.peer_hears_us) {
+        let effect = match others.find(|link| link.up && link.peer_receives) {
             _ if this.iter().any(|link| !link.up) => "no change: it is already down".to_owned(),
             Some(other) => format!("no effect: {} carries the heartbeats", other.name),
             None => {
@@ -56,20 +59,20 @@ impl Site<'_> {
             }
         };
         Consequence {
-            part: Part::HaLink(name.clone()),
+            part: Component::HaLink(name.clone()),
             effect,
             gap: Some(Duration::ZERO),
             sessions_lost: Some(0),
         }
     }
 
-    /// The last HA link, while redundancy groups are apart.
+    /// Predicts the loss of the last HA link while the redundancy groups are active on different nodes.
     fn fabric_fails(&self, name: &Name) -> Consequence {
-        let Site { timers, .. } = self;
+        let ExplainInputs { timers, .. } = self;
         Consequence {
-            part: Part::HaLink(name.clone()),
+            part: Component::HaLink(name.clone()),
             effect: "traffic between groups stops until all groups move to the node that is active for the first group".to_owned(),
-            gap: Some(STRAY.max(timers.advertisement * 2) + timers.skew),
+            gap: Some(FABRIC_TIMEOUT.max(timers.advertisement * 2) + timers.skew),
             sessions_lost: None,
         }
     }

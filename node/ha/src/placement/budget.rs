@@ -4,15 +4,15 @@ use core::time::Duration;
 
 use types::Instant;
 
-/// Times that the role goes back, or is offered, within [`WINDOW`]: a node that fails again and again is left alone.
-pub(super) const BUDGET: usize = 3;
+/// Maximum number of reverts, or of offers, within [`WINDOW`], so that a flapping node does not keep getting the role.
+pub(super) const MAX_SWITCHOVERS: usize = 3;
 pub(super) const WINDOW: Duration = Duration::from_hours(1);
-/// The last moves of one kind, the oldest first.
+/// The times of the most recent reverts or offers, oldest first.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Budget([Option<Instant>; BUDGET]);
+pub(super) struct SwitchoverBudget([Option<Instant>; MAX_SWITCHOVERS]);
 
-impl Budget {
-    /// Takes one move; gives back how long there is none.
+impl SwitchoverBudget {
+    /// Records a switchover and returns `None`, or returns the time to wait if the limit is reached.
     pub(super) fn spend(&mut self, now: Instant) -> Option<Duration> {
         let Self(moves) = self;
         let [oldest, ..] = *moves;

@@ -5,26 +5,26 @@ use core::cmp::Ordering;
 /// A node's priority and its tracking penalties.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct EffectivePriority {
-    /// Its priority as configured.
+    /// The node's configured VRRP priority.
     pub priority: u8,
-    /// The weight of what it does not reach: tracked neighbours, and links that are down.
-    pub lost: u16,
-    /// How many virtual routers have no link there.
+    /// The total weight of unreachable tracked neighbours and of links that are down.
+    pub penalty: u16,
+    /// The number of the node's virtual routers whose link is down.
     pub links_down: u16,
 }
 
 impl EffectivePriority {
-    /// Below zero for a node that has lost more than its priority; of two such nodes one is still better.
+    /// The priority minus the penalty. It may be negative, so that two heavily penalized nodes can still be compared.
     pub(super) fn score(self) -> i32 {
-        i32::from(self.priority) - i32::from(self.lost)
+        i32::from(self.priority) - i32::from(self.penalty)
     }
 
-    /// Whether a node of this worth would get the role from one of `other` because it reaches more: links first. A weight that
-    /// does not make up for the difference of the priorities moves nothing.
+    /// Whether this node should get the role from `other` for better reachability. Fewer links down wins; otherwise the
+    /// lower penalty must outweigh the difference of priorities.
     pub fn reaches_more_than(self, other: Self) -> bool {
         match self.links_down.cmp(&other.links_down) {
             Ordering::Less => true,
-            Ordering::Equal => self.lost < other.lost && self.score() > other.score(),
+            Ordering::Equal => self.penalty < other.penalty && self.score() > other.score(),
             Ordering::Greater => false,
         }
     }

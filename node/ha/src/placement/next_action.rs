@@ -3,84 +3,84 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::BUDGET;
+use super::MAX_SWITCHOVERS;
 
 /// The next placement action.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum NextAction {
-    /// Nothing: the role is where it belongs, or not this node's.
+    /// No action: the role is on the right node, or this node is not active.
     #[default]
-    AtHome,
-    /// Nothing: the policy leaves it here.
-    Stays,
-    /// Nothing: an operator wants it here.
-    IsWantedHere,
-    /// Neighbours or links are missing here, and the other node is not fit.
-    IsCutOff,
-    /// The other node may still notice the same loss, or say that an operator wanted the role here.
-    Doubts,
-    /// The other node lacks something.
-    AwaitsReadiness,
-    /// It has to lack nothing for so much longer.
-    Holds(Duration),
-    /// The other node lacks nothing, and the policy leaves the way back to an operator.
-    AwaitsOrder,
-    /// It is the wrong time of the day.
-    AwaitsWindow,
-    /// The role has gone back too often; for so much longer it does not.
-    IsHeld(Duration),
-    /// The role goes to the other node now, because that reaches more.
-    Leaves,
-    /// The other node is not heard, and may have the role now if it wants it.
-    IsOffered,
-    /// The role goes to the other node now, because that has the first group and the fabric is lost.
-    Joins,
-    /// It should, and the other node does not take it.
-    IsStranded,
-    /// The role goes back to the other node now, because that has the higher priority.
-    GoesBack,
+    NoAction,
+    /// No action: the revert policy keeps the role on this node.
+    StayByPolicy,
+    /// No action: an operator has requested the role on this node.
+    StayByRequest,
+    /// This node lacks neighbours or links, but the peer is not ready to take over.
+    StayIsolated,
+    /// Wait: the peer may still detect the same loss, or report that an operator requested the switchover.
+    AwaitConfirmation,
+    /// Wait until the higher-priority peer is ready.
+    AwaitReadiness,
+    /// The peer is ready, and must stay so for this remaining hold time.
+    AwaitHoldTime(Duration),
+    /// The peer is ready, but the manual revert policy requires an operator's request.
+    AwaitOperator,
+    /// Wait until the revert window opens.
+    AwaitWindow,
+    /// The role has moved too often, and stays on this node for this remaining time.
+    RateLimited(Duration),
+    /// Switch over now, because the peer has better reachability.
+    SwitchOver,
+    /// Offer the role to the peer, whose heartbeats are missing.
+    Offer,
+    /// Switch over now, because the peer is active for the first group and the fabric is down.
+    JoinFirstGroup,
+    /// The group should move to the first group's node, but that node does not take it.
+    Stranded,
+    /// Return the role to the peer now, because it has the higher priority or a drill has ended.
+    Revert,
 }
 
 impl fmt::Display for NextAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AtHome => f.write_str("nothing to do"),
-            Self::Stays => {
+            Self::NoAction => f.write_str("nothing to do"),
+            Self::StayByPolicy => {
                 f.write_str("the peer has the higher priority; this node stays active")
             }
-            Self::IsWantedHere => f.write_str("this node is active by operator request"),
-            Self::IsCutOff => f.write_str(
+            Self::StayByRequest => f.write_str("this node is active by operator request"),
+            Self::StayIsolated => f.write_str(
                 "this node is partly isolated or in maintenance, but the peer is not ready to take over",
             ),
-            Self::Doubts => f.write_str("the peer may have better reachability"),
-            Self::Leaves => f.write_str("the peer has better reachability, or this node is in maintenance"),
-            Self::IsOffered => f.write_str(
+            Self::AwaitConfirmation => f.write_str("the peer may have better reachability"),
+            Self::SwitchOver => f.write_str("the peer has better reachability, or this node is in maintenance"),
+            Self::Offer => f.write_str(
                 "this node has lost reachability and offers the active role to the silent peer",
             ),
-            Self::AwaitsReadiness => {
+            Self::AwaitReadiness => {
                 f.write_str("the peer has the higher priority but is not ready")
             }
-            Self::Holds(rest) => write!(
+            Self::AwaitHoldTime(rest) => write!(
                 f,
                 "the peer has the higher priority and becomes active in {} s",
                 rest.as_secs() + 1
             ),
-            Self::AwaitsOrder => f.write_str(
+            Self::AwaitOperator => f.write_str(
                 "the peer has the higher priority and is ready: run 'tandem request ha switchover' to make it active",
             ),
-            Self::AwaitsWindow => {
+            Self::AwaitWindow => {
                 f.write_str("the peer becomes active when the revert window opens")
             }
-            Self::IsHeld(rest) => write!(
+            Self::RateLimited(rest) => write!(
                 f,
-                "switched over to the peer {BUDGET} times within an hour; this node stays active for {} min",
+                "switched over to the peer {MAX_SWITCHOVERS} times within an hour; this node stays active for {} min",
                 rest.as_secs() / 60 + 1
             ),
-            Self::Joins => f.write_str("the fabric is down: switching over to the node that is active for the first group"),
-            Self::IsStranded => f.write_str(
+            Self::JoinFirstGroup => f.write_str("the fabric is down: switching over to the node that is active for the first group"),
+            Self::Stranded => f.write_str(
                 "the fabric is down and the first group's active node cannot take over this group: no traffic passes between the groups",
             ),
-            Self::GoesBack => f.write_str("reverting now"),
+            Self::Revert => f.write_str("reverting now"),
         }
     }
 }

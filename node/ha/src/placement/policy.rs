@@ -2,39 +2,39 @@
 
 use core::fmt;
 
-/// When the role goes back to the node with the higher priority.
+/// When the active role returns to the node with the higher priority.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Policy {
-    /// Not by itself.
+pub enum FailbackPolicy {
+    /// Never revert automatically.
     #[default]
     Never,
-    /// When an operator says so; it is shown when that node lacks nothing.
+    /// Revert only on an operator's request. The status shows when the preferred node is ready.
     Manual,
-    /// As soon as that node could take it, whatever it still lacks.
+    /// Revert as soon as the preferred node can forward, even if it lacks sessions.
     Immediate,
-    /// When it has lacked nothing for the hold time.
+    /// Revert once the preferred node has been fully ready for the hold time.
     WhenReady,
-    /// The same, between two hours of the day.
-    AtWindow(Hours),
+    /// Like `WhenReady`, but only within these hours of the day.
+    AtWindow(HourWindow),
 }
 
-/// Hours of the day in UTC.
+/// A daily time window in whole UTC hours.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Hours {
-    /// The first one, 0 to 23.
+pub struct HourWindow {
+    /// The first hour of the window, 0 to 23.
     pub first: u8,
-    /// How many, 1 to 24; midnight may lie among them.
+    /// The length of the window in hours, 1 to 24. It may span midnight.
     pub count: u8,
 }
 
-impl Hours {
-    /// Whether `hour`, 0 to 23, is one of them.
-    pub(super) const fn contain(self, hour: u8) -> bool {
+impl HourWindow {
+    /// Whether `hour`, 0 to 23, lies in the window.
+    pub(super) const fn contains(self, hour: u8) -> bool {
         (hour + 24 - self.first) % 24 < self.count
     }
 }
 
-impl fmt::Display for Policy {
+impl fmt::Display for FailbackPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Never => "never",

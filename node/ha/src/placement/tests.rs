@@ -6,432 +6,482 @@ mod operator_requests;
 use super::*;
 
 const HOLD: Duration = Duration::from_mins(1);
-const DOUBT: Duration = Duration::from_millis(25);
+const DETECTION_SKEW: Duration = Duration::from_millis(25);
 
-/// This node has 100, the other one 110 and everything.
-fn facts() -> Facts {
-    Facts {
-        company: GroupAffinity::Kept,
+/// This node is active with priority 100. The peer has priority 110 and is fully ready.
+fn facts() -> PlacementFacts {
+    PlacementFacts {
+        affinity: GroupAffinity::Connected,
         active_since: Some(Instant::START),
-        ours: worth(100, 0),
-        theirs: Some(worth(110, 0)),
-        theirs_at_best: worth(110, 0),
-        successor: PeerReadiness::Whole,
-        doubt: DOUBT,
+        local: effective(100, 0),
+        peer: Some(effective(110, 0)),
+        peer_at_best: effective(110, 0),
+        peer_readiness: PeerReadiness::FullyReady,
+        detection_skew: DETECTION_SKEW,
         fault: None,
-        wish: PlacementRequest::Nothing,
-        reaches_all: true,
+        request: PlacementRequest::NoRequest,
+        peer_reaches_all: true,
         in_maintenance: false,
-        is_worked_on: false,
+        is_node_in_maintenance: false,
         hour: 12,
     }
 }
 
-const fn worth(priority: u8, lost: u16) -> EffectivePriority {
+const fn effective(priority: u8, penalty: u16) -> EffectivePriority {
     EffectivePriority {
         priority,
-        lost,
+        penalty,
         links_down: 0,
     }
 }
 
-/// Without a link.
-const fn cut_off(priority: u8) -> EffectivePriority {
+/// The effective priority of a node with one link down.
+const fn with_link_down(priority: u8) -> EffectivePriority {
     EffectivePriority {
         links_down: 1,
-        ..worth(priority, 1_024)
+        ..effective(priority, 1_024)
     }
 }
 
-/// So long after this node has got the role.
+/// The instant `millis` after this node became active and received the switchover reason.
 fn ms(millis: u64) -> Instant {
-    Instant::START + WORD + Duration::from_millis(millis)
+    Instant::START + SWITCHOVER_REASON_DELAY + Duration::from_millis(millis)
 }
 
-fn look(placement: &mut Placement, policy: Policy, facts: &Facts, millis: u64) -> NextAction {
-    placement.look((policy, HOLD), facts, ms(millis))
+fn evaluate(
+    placement: &mut Placement,
+    policy: FailbackPolicy,
+    facts: &PlacementFacts,
+    millis: u64,
+) -> NextAction {
+    placement.evaluate((policy, HOLD), facts, ms(millis))
 }
 
-/// After a minute of calm, this is so for a second.
-fn later(changed: Facts) -> NextAction {
+/// The action after a stable minute, followed by one second with the `changed` facts.
+fn action_after_change(changed: PlacementFacts) -> NextAction {
     let mut placement = Placement::default();
-    look(&mut placement, Policy::Never, &facts(), 60_000);
-    look(&mut placement, Policy::Never, &changed, 60_100);
-    look(&mut placement, Policy::Never, &changed, 61_100)
+    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 60_000);
+    evaluate(&mut placement, FailbackPolicy::Never, &changed, 60_100);
+    evaluate(&mut placement, FailbackPolicy::Never, &changed, 61_100)
 }
 
 #[test]
-fn whoever_reaches_more_gets_the_role_whatever_the_policy_says() {
-    let lost = |ours, theirs| Facts {
-        ours,
-        theirs: Some(theirs),
+fn node_with_better_reachability_gets_the_role_regardless_of_revert_policy() {
+    let lost = |local, theirs| PlacementFacts {
+        local,
+        peer: Some(theirs),
         ..facts()
     };
-    for (ours, theirs, expected) in [
-        (worth(100, 50), worth(110, 0), NextAction::Leaves),
-        (worth(110, 50), worth(100, 0), NextAction::Leaves),
-        // What both have lost says nothing, however much it is.
-        (worth(110, 100), worth(100, 100), NextAction::AtHome),
-        (worth(110, 200), worth(100, 100), NextAction::Leaves),
-        (worth(110, 3_000), worth(100, 2_900), NextAction::Leaves),
-        (worth(100, 200), worth(110, 200), NextAction::Stays),
-        // The weight does not make up for the difference of the priorities.
-        (worth(200, 50), worth(100, 0), NextAction::AtHome),
+    for (local, theirs, expected) in [
+        (
+            effective(100, 50),
+            effective(110, 0),
+            NextAction::SwitchOver,
+        ),
+        (
+            effective(110, 50),
+            effective(100, 0),
+            NextAction::SwitchOver,
+        ),
+        // A penalty that both nodes share does not count, however large.
+        (
+            effective(110, 100),
+            effective(100, 100),
+            NextAction::NoAction,
+        ),
+        (
+            effective(110, 200),
+            effective(100, 100),
+            NextAction::SwitchOver,
+        ),
+        (
+            effective(110, 3_000),
+            effective(100, 2_900),
+            NextAction::SwitchOver,
+        ),
+        (
+            effective(100, 200),
+            effective(110, 200),
+            NextAction::StayByPolicy,
+        ),
+        // The penalty is smaller than the difference of the priorities.
+        (effective(200, 50), effective(100, 0), NextAction::NoAction),
     ] {
-        assert_eq!(later(lost(ours, theirs)), expected, "{ours:?} {theirs:?}");
-    }
-}
-
-#[test]
-fn the_other_node_gets_the_time_to_notice_the_same_loss() {
-    let mut placement = Placement::default();
-    look(&mut placement, Policy::Never, &facts(), 10_000);
-    let lost = Facts {
-        ours: worth(100, 50),
-        ..facts()
-    };
-    assert_eq!(
-        look(&mut placement, Policy::Never, &lost, 10_100),
-        NextAction::Doubts
-    );
-    let both = Facts {
-        theirs: Some(worth(110, 50)),
-        ..lost
-    };
-    assert_eq!(
-        look(&mut placement, Policy::Never, &both, 10_110),
-        NextAction::Stays
-    );
-    assert_eq!(
-        look(&mut placement, Policy::Never, &lost, 10_120),
-        NextAction::Doubts
-    );
-    assert_eq!(
-        look(&mut placement, Policy::Never, &lost, 10_150),
-        NextAction::Leaves
-    );
-}
-
-#[test]
-fn without_heartbeats_the_role_is_offered_once_for_each_loss() {
-    let mut placement = Placement::default();
-    let unheard = |lost, active_since| Facts {
-        active_since: Some(active_since),
-        ours: worth(100, lost),
-        theirs: None,
-        successor: PeerReadiness::Nobody,
-        ..facts()
-    };
-    let mut at =
-        |lost, since, millis| look(&mut placement, Policy::Never, &unheard(lost, since), millis);
-    let first = Instant::START;
-    assert_eq!(at(0, first, 10_000), NextAction::AtHome);
-    assert_eq!(at(50, first, 10_100), NextAction::Doubts);
-    assert_eq!(at(0, first, 10_500), NextAction::AtHome, "it answers again");
-    assert_eq!(at(50, first, 10_700), NextAction::Doubts);
-    assert_eq!(at(50, first, 11_200), NextAction::IsOffered);
-    // Nobody wanted it.
-    let again = ms(12_000);
-    assert_eq!(at(50, again, 12_100), NextAction::AtHome);
-    assert_eq!(at(50, again, 60_000), NextAction::AtHome);
-    // Something else is lost.
-    assert_eq!(at(100, again, 61_000), NextAction::Doubts);
-    assert_eq!(at(100, again, 61_500), NextAction::IsOffered);
-    // A neighbour that comes and goes, each time while the other node has the role.
-    assert_eq!(at(0, ms(70_000), 70_100), NextAction::AtHome);
-    at(100, ms(70_000), 71_000);
-    assert_eq!(at(100, ms(70_000), 71_500), NextAction::IsOffered);
-    assert_eq!(at(0, ms(80_000), 80_100), NextAction::AtHome);
-    at(100, ms(80_000), 81_000);
-    assert!(matches!(at(100, ms(80_000), 81_500), NextAction::IsHeld(_)));
-}
-
-/// It could not have the role by heartbeats either.
-#[test]
-fn nothing_is_offered_for_less_than_the_difference_of_the_priorities() {
-    let mut placement = Placement::default();
-    let unheard = |lost| Facts {
-        ours: worth(200, lost),
-        theirs: None,
-        ..facts()
-    };
-    look(&mut placement, Policy::Never, &unheard(0), 10_000);
-    for millis in [11_000, 12_000, 60_000] {
         assert_eq!(
-            look(&mut placement, Policy::Never, &unheard(50), millis),
-            NextAction::AtHome
+            action_after_change(lost(local, theirs)),
+            expected,
+            "{local:?} {theirs:?}"
         );
     }
 }
 
 #[test]
-fn a_node_that_is_not_fit_does_not_get_it() {
-    for (successor, expected) in [
-        (PeerReadiness::Nobody, NextAction::IsCutOff),
-        (PeerReadiness::Able, NextAction::IsCutOff),
-        (PeerReadiness::Fit, NextAction::Leaves),
-    ] {
-        let lost = Facts {
-            ours: worth(100, 50),
-            successor,
-            ..facts()
-        };
-        assert_eq!(later(lost), expected, "{successor:?}");
+fn switchover_waits_for_the_peer_to_detect_the_same_loss() {
+    let mut placement = Placement::default();
+    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 10_000);
+    let lost = PlacementFacts {
+        local: effective(100, 50),
+        ..facts()
+    };
+    assert_eq!(
+        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_100),
+        NextAction::AwaitConfirmation
+    );
+    let both = PlacementFacts {
+        peer: Some(effective(110, 50)),
+        ..lost
+    };
+    assert_eq!(
+        evaluate(&mut placement, FailbackPolicy::Never, &both, 10_110),
+        NextAction::StayByPolicy
+    );
+    assert_eq!(
+        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_120),
+        NextAction::AwaitConfirmation
+    );
+    assert_eq!(
+        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_150),
+        NextAction::SwitchOver
+    );
+}
+
+#[test]
+fn without_heartbeats_the_role_is_offered_once_per_reachability_loss() {
+    let mut placement = Placement::default();
+    let unheard = |lost, active_since| PlacementFacts {
+        active_since: Some(active_since),
+        local: effective(100, lost),
+        peer: None,
+        peer_readiness: PeerReadiness::Unavailable,
+        ..facts()
+    };
+    let mut at = |lost, since, millis| {
+        evaluate(
+            &mut placement,
+            FailbackPolicy::Never,
+            &unheard(lost, since),
+            millis,
+        )
+    };
+    let first = Instant::START;
+    assert_eq!(at(0, first, 10_000), NextAction::NoAction);
+    assert_eq!(at(50, first, 10_100), NextAction::AwaitConfirmation);
+    assert_eq!(
+        at(0, first, 10_500),
+        NextAction::NoAction,
+        "it answers again"
+    );
+    assert_eq!(at(50, first, 10_700), NextAction::AwaitConfirmation);
+    assert_eq!(at(50, first, 11_200), NextAction::Offer);
+    // The peer did not take the role.
+    let again = ms(12_000);
+    assert_eq!(at(50, again, 12_100), NextAction::NoAction);
+    assert_eq!(at(50, again, 60_000), NextAction::NoAction);
+    // Another neighbour is lost.
+    assert_eq!(at(100, again, 61_000), NextAction::AwaitConfirmation);
+    assert_eq!(at(100, again, 61_500), NextAction::Offer);
+    // A flapping neighbour, which recovers each time while the peer is active.
+    assert_eq!(at(0, ms(70_000), 70_100), NextAction::NoAction);
+    at(100, ms(70_000), 71_000);
+    assert_eq!(at(100, ms(70_000), 71_500), NextAction::Offer);
+    assert_eq!(at(0, ms(80_000), 80_100), NextAction::NoAction);
+    at(100, ms(80_000), 81_000);
+    assert!(matches!(
+        at(100, ms(80_000), 81_500),
+        NextAction::RateLimited(_)
+    ));
+}
+
+/// The peer would not get the role with working heartbeats either.
+#[test]
+fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
+    let mut placement = Placement::default();
+    let unheard = |lost| PlacementFacts {
+        local: effective(200, lost),
+        peer: None,
+        ..facts()
+    };
+    evaluate(&mut placement, FailbackPolicy::Never, &unheard(0), 10_000);
+    for millis in [11_000, 12_000, 60_000] {
+        assert_eq!(
+            evaluate(&mut placement, FailbackPolicy::Never, &unheard(50), millis),
+            NextAction::NoAction
+        );
     }
 }
 
-/// Packets vanish until then, and nobody knows whether it will ever lack nothing.
 #[test]
-fn a_node_with_more_links_gets_it_after_a_moment_whatever_it_lacks() {
-    let mut placement = Placement::default();
-    look(&mut placement, Policy::Never, &facts(), 10_000);
-    for (successor, expected) in [
-        (PeerReadiness::Nobody, NextAction::IsCutOff),
-        (PeerReadiness::Able, NextAction::Leaves),
+fn lost_neighbour_causes_a_switchover_only_if_the_peer_is_in_sync() {
+    for (peer_readiness, expected) in [
+        (PeerReadiness::Unavailable, NextAction::StayIsolated),
+        (PeerReadiness::CanForward, NextAction::StayIsolated),
+        (PeerReadiness::InSync, NextAction::SwitchOver),
     ] {
-        let lost = Facts {
-            ours: EffectivePriority {
-                links_down: 1,
-                ..worth(110, 1_024)
-            },
-            successor,
+        let lost = PlacementFacts {
+            local: effective(100, 50),
+            peer_readiness,
             ..facts()
         };
-        let at = |millis| look(&mut placement.clone(), Policy::Never, &lost, millis);
-        assert_eq!(at(10_100), NextAction::Doubts);
-        look(&mut placement, Policy::Never, &lost, 10_100);
-        let at = |millis| look(&mut placement.clone(), Policy::Never, &lost, millis);
-        assert_eq!(at(20_000), NextAction::IsCutOff);
+        assert_eq!(action_after_change(lost), expected, "{peer_readiness:?}");
+    }
+}
+
+/// Packets are dropped meanwhile, and the peer may never get in sync.
+#[test]
+fn peer_with_more_links_gets_the_role_after_the_sync_timeout() {
+    let mut placement = Placement::default();
+    evaluate(&mut placement, FailbackPolicy::Never, &facts(), 10_000);
+    for (peer_readiness, expected) in [
+        (PeerReadiness::Unavailable, NextAction::StayIsolated),
+        (PeerReadiness::CanForward, NextAction::SwitchOver),
+    ] {
+        let lost = PlacementFacts {
+            local: EffectivePriority {
+                links_down: 1,
+                ..effective(110, 1_024)
+            },
+            peer_readiness,
+            ..facts()
+        };
+        let at = |millis| evaluate(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
+        assert_eq!(at(10_100), NextAction::AwaitConfirmation);
+        evaluate(&mut placement, FailbackPolicy::Never, &lost, 10_100);
+        let at = |millis| evaluate(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
+        assert_eq!(at(20_000), NextAction::StayIsolated);
         assert_eq!(at(20_100), expected);
     }
 }
 
 #[test]
-fn what_an_operator_has_forced_holds_until_something_else_is_lost() {
+fn forced_switchover_holds_until_more_reachability_is_lost() {
     let mut placement = Placement::default();
     let came = 60_000;
-    let forced = Facts {
+    let forced = PlacementFacts {
         active_since: Some(ms(came)),
-        ours: worth(100, 50),
+        local: effective(100, 50),
         ..facts()
     };
-    // That it was an order comes with the next heartbeat.
+    // The switchover reason arrives with the next heartbeat.
     assert_eq!(
-        look(&mut placement, Policy::Never, &forced, came),
-        NextAction::Doubts
+        evaluate(&mut placement, FailbackPolicy::Never, &forced, came),
+        NextAction::AwaitConfirmation
     );
     assert_eq!(
-        look(&mut placement, Policy::Never, &forced, came + 90),
-        NextAction::Doubts
+        evaluate(&mut placement, FailbackPolicy::Never, &forced, came + 90),
+        NextAction::AwaitConfirmation
     );
-    let ordered = Facts {
-        wish: PlacementRequest::Here,
+    let ordered = PlacementFacts {
+        request: PlacementRequest::Stay,
         ..forced
     };
     let later = came + 600_000;
     assert_eq!(
-        look(&mut placement, Policy::Never, &ordered, later),
-        NextAction::IsWantedHere
+        evaluate(&mut placement, FailbackPolicy::Never, &ordered, later),
+        NextAction::StayByRequest
     );
-    let more = Facts {
-        ours: worth(100, 80),
+    let more = PlacementFacts {
+        local: effective(100, 80),
         ..ordered
     };
     assert_eq!(
-        look(&mut placement, Policy::Never, &more, later + 100),
-        NextAction::Leaves
+        evaluate(&mut placement, FailbackPolicy::Never, &more, later + 100),
+        NextAction::SwitchOver
     );
-    // Who took over from a dead node gives way when that one is back.
+    // Without an operator's request, a node that took over from a failed peer hands the role back when that returns.
     let mut placement = Placement::default();
-    look(&mut placement, Policy::Never, &forced, came);
+    evaluate(&mut placement, FailbackPolicy::Never, &forced, came);
     assert_eq!(
-        look(&mut placement, Policy::Never, &forced, came + 100),
-        NextAction::Leaves
+        evaluate(&mut placement, FailbackPolicy::Never, &forced, came + 100),
+        NextAction::SwitchOver
     );
 }
 
 #[test]
-fn each_policy_has_its_own_patience() {
-    let not_ready = Facts {
-        successor: PeerReadiness::Fit,
+fn each_revert_policy_waits_for_its_own_condition() {
+    let not_ready = PlacementFacts {
+        peer_readiness: PeerReadiness::InSync,
         ..facts()
     };
     for (policy, early, late) in [
-        (Policy::Never, NextAction::Stays, NextAction::Stays),
         (
-            Policy::Manual,
-            NextAction::AwaitsReadiness,
-            NextAction::AwaitsOrder,
+            FailbackPolicy::Never,
+            NextAction::StayByPolicy,
+            NextAction::StayByPolicy,
         ),
         (
-            Policy::Immediate,
-            NextAction::GoesBack,
-            NextAction::GoesBack,
+            FailbackPolicy::Manual,
+            NextAction::AwaitReadiness,
+            NextAction::AwaitOperator,
         ),
         (
-            Policy::WhenReady,
-            NextAction::AwaitsReadiness,
-            NextAction::GoesBack,
+            FailbackPolicy::Immediate,
+            NextAction::Revert,
+            NextAction::Revert,
+        ),
+        (
+            FailbackPolicy::WhenReady,
+            NextAction::AwaitReadiness,
+            NextAction::Revert,
         ),
     ] {
         let mut placement = Placement::default();
         assert_eq!(
-            look(&mut placement, policy, &not_ready, 0),
+            evaluate(&mut placement, policy, &not_ready, 0),
             early,
             "{policy}"
         );
-        look(&mut placement, policy, &facts(), 10_000);
+        evaluate(&mut placement, policy, &facts(), 10_000);
         assert_eq!(
-            look(&mut placement, policy, &facts(), 70_000),
+            evaluate(&mut placement, policy, &facts(), 70_000),
             late,
             "{policy}"
         );
-        let given = Facts {
+        let given = PlacementFacts {
             active_since: None,
             ..facts()
         };
         assert_eq!(
-            look(&mut placement, policy, &given, 71_000),
-            NextAction::AtHome
+            evaluate(&mut placement, policy, &given, 71_000),
+            NextAction::NoAction
         );
     }
 }
 
 #[test]
-fn the_hold_time_is_one_of_readiness_without_a_gap() {
+fn hold_time_restarts_when_peer_readiness_is_interrupted() {
     let mut placement = Placement::default();
-    let policy = Policy::WhenReady;
-    let held = NextAction::Holds(HOLD);
-    assert_eq!(look(&mut placement, policy, &facts(), 0), held);
-    let rest = NextAction::Holds(Duration::from_secs(1));
-    assert_eq!(look(&mut placement, policy, &facts(), 59_000), rest);
-    let gap = Facts {
-        successor: PeerReadiness::Fit,
+    let policy = FailbackPolicy::WhenReady;
+    let held = NextAction::AwaitHoldTime(HOLD);
+    assert_eq!(evaluate(&mut placement, policy, &facts(), 0), held);
+    let rest = NextAction::AwaitHoldTime(Duration::from_secs(1));
+    assert_eq!(evaluate(&mut placement, policy, &facts(), 59_000), rest);
+    let gap = PlacementFacts {
+        peer_readiness: PeerReadiness::InSync,
         ..facts()
     };
     assert_eq!(
-        look(&mut placement, policy, &gap, 59_500),
-        NextAction::AwaitsReadiness
+        evaluate(&mut placement, policy, &gap, 59_500),
+        NextAction::AwaitReadiness
     );
-    assert_eq!(look(&mut placement, policy, &facts(), 60_000), held);
+    assert_eq!(evaluate(&mut placement, policy, &facts(), 60_000), held);
     assert_eq!(
-        look(&mut placement, policy, &facts(), 120_000),
-        NextAction::GoesBack
+        evaluate(&mut placement, policy, &facts(), 120_000),
+        NextAction::Revert
     );
 }
 
 #[test]
-fn a_window_may_lie_around_midnight() {
-    let hours = Hours {
+fn revert_window_may_span_midnight() {
+    let hours = HourWindow {
         first: 23,
         count: 3,
     };
-    let open: Vec<_> = (0..24).filter(|hour| hours.contain(*hour)).collect();
+    let open: Vec<_> = (0..24).filter(|hour| hours.contains(*hour)).collect();
     assert_eq!(open, [0, 1, 23]);
     let mut placement = Placement::default();
-    let policy = Policy::AtWindow(hours);
-    look(&mut placement, policy, &facts(), 0);
+    let policy = FailbackPolicy::AtWindow(hours);
+    evaluate(&mut placement, policy, &facts(), 0);
     assert_eq!(
-        look(&mut placement, policy, &facts(), 60_000),
-        NextAction::AwaitsWindow
+        evaluate(&mut placement, policy, &facts(), 60_000),
+        NextAction::AwaitWindow
     );
-    let night = Facts { hour: 0, ..facts() };
+    let night = PlacementFacts { hour: 0, ..facts() };
     assert_eq!(
-        look(&mut placement, policy, &night, 61_000),
-        NextAction::GoesBack
+        evaluate(&mut placement, policy, &night, 61_000),
+        NextAction::Revert
     );
 }
 
 #[test]
-fn what_an_operator_does_is_left_alone() {
-    for (wish, in_maintenance) in [
-        (PlacementRequest::Here, false),
-        (PlacementRequest::Nothing, true),
+fn operator_switchover_and_maintenance_suppress_the_revert() {
+    for (request, in_maintenance) in [
+        (PlacementRequest::Stay, false),
+        (PlacementRequest::NoRequest, true),
     ] {
-        let wanted = Facts {
-            wish,
+        let wanted = PlacementFacts {
+            request,
             in_maintenance,
             ..facts()
         };
-        for policy in [Policy::Immediate, Policy::WhenReady] {
+        for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
             let mut placement = Placement::default();
-            // The other node says it no longer when it has restarted.
-            let first = placement.look((policy, HOLD), &facts(), Instant::START);
-            assert_eq!(first, NextAction::Doubts);
+            // The request persists although a restarted peer no longer reports it.
+            let first = placement.evaluate((policy, HOLD), &facts(), Instant::START);
+            assert_eq!(first, NextAction::AwaitConfirmation);
             assert_eq!(
-                look(&mut placement, policy, &wanted, 0),
-                NextAction::IsWantedHere
+                evaluate(&mut placement, policy, &wanted, 0),
+                NextAction::StayByRequest
             );
-            let again = Facts {
-                wish: PlacementRequest::Nothing,
+            let again = PlacementFacts {
+                request: PlacementRequest::NoRequest,
                 ..wanted
             };
-            let later = look(&mut placement, policy, &again, 600_000);
-            assert_eq!(later, NextAction::IsWantedHere);
+            let later = evaluate(&mut placement, policy, &again, 600_000);
+            assert_eq!(later, NextAction::StayByRequest);
         }
     }
 }
 
 #[test]
-fn a_node_gets_the_role_back_when_it_relies_on_all_neighbours() {
-    let returning = Facts {
-        reaches_all: false,
+fn revert_waits_until_the_peer_reaches_all_neighbours() {
+    let returning = PlacementFacts {
+        peer_reaches_all: false,
         ..facts()
     };
-    for policy in [Policy::Immediate, Policy::WhenReady] {
+    for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
         let mut placement = Placement::default();
-        look(&mut placement, policy, &returning, 0);
-        let later = look(&mut placement, policy, &returning, 600_000);
-        assert_eq!(later, NextAction::AwaitsReadiness);
+        evaluate(&mut placement, policy, &returning, 0);
+        let later = evaluate(&mut placement, policy, &returning, 600_000);
+        assert_eq!(later, NextAction::AwaitReadiness);
     }
 }
 
 #[test]
-fn a_node_that_fails_again_and_again_is_left_alone_for_an_hour() {
+fn reverts_are_limited_to_three_per_hour() {
     let mut placement = Placement::default();
     let mut after = |minutes: u64| {
-        look(
+        evaluate(
             &mut placement,
-            Policy::Immediate,
+            FailbackPolicy::Immediate,
             &facts(),
             minutes * 60_000,
         )
     };
     for minute in [0, 1, 2] {
-        assert_eq!(after(minute), NextAction::GoesBack);
+        assert_eq!(after(minute), NextAction::Revert);
     }
-    assert_eq!(after(3), NextAction::IsHeld(Duration::from_mins(57)));
-    assert_eq!(after(60), NextAction::GoesBack);
+    assert_eq!(after(3), NextAction::RateLimited(Duration::from_mins(57)));
+    assert_eq!(after(60), NextAction::Revert);
 }
 
 #[test]
 fn only_an_essential_service_moves_the_role_to_a_peer_that_lacks_sessions() {
     for (impact, theirs, expected) in [
-        (Impact::Essential, 0, NextAction::Leaves),
-        (Impact::Auxiliary, 0, NextAction::IsCutOff),
-        (Impact::Essential, 300, NextAction::Stays),
+        (Impact::Essential, 0, NextAction::SwitchOver),
+        (Impact::Auxiliary, 0, NextAction::StayIsolated),
+        (Impact::Essential, 300, NextAction::StayByPolicy),
     ] {
         let mut placement = Placement::default();
         // The fault begins just after an operator's switchover to this node.
-        look(
+        evaluate(
             &mut placement,
-            Policy::Never,
-            &Facts {
-                wish: PlacementRequest::Here,
+            FailbackPolicy::Never,
+            &PlacementFacts {
+                request: PlacementRequest::Stay,
                 ..facts()
             },
             0,
         );
-        let failed = Facts {
-            ours: worth(100, 300),
-            theirs: Some(worth(110, theirs)),
+        let failed = PlacementFacts {
+            local: effective(100, 300),
+            peer: Some(effective(110, theirs)),
             fault: Some(impact),
-            successor: PeerReadiness::Able,
+            peer_readiness: PeerReadiness::CanForward,
             ..facts()
         };
-        look(&mut placement, Policy::Never, &failed, 1_000);
+        evaluate(&mut placement, FailbackPolicy::Never, &failed, 1_000);
         assert_eq!(
-            look(&mut placement, Policy::Never, &failed, 6_000),
+            evaluate(&mut placement, FailbackPolicy::Never, &failed, 6_000),
             expected
         );
     }

@@ -7,26 +7,26 @@ const HEALTHY: GroupFacts = GroupFacts {
     lag: Duration::ZERO,
 };
 
-fn standby() -> Facts {
-    Facts {
-        groups_elsewhere: 0,
+fn standby() -> ReadinessFacts {
+    ReadinessFacts {
+        standby_groups: 0,
         revision: Revision(3),
         running: Revision(3),
         active: None,
-        peer_heard: true,
+        is_peer_reachable: true,
         control: HEALTHY,
         state: HEALTHY,
-        peer_tells: false,
-        active_is_mute: false,
+        is_peer_republishing: false,
+        is_active_peer_unresponsive: false,
         start_hold: Duration::ZERO,
         interfaces_down: Vec::new(),
         unavailable: Vec::new(),
-        lacks_room: None,
-        agreed: TableProof {
+        storage_error: None,
+        committed: TableSummary {
             sessions: 2,
             checksum: 7,
         },
-        programmed: TableProof {
+        installed: TableSummary {
             sessions: 2,
             checksum: 7,
         },
@@ -43,27 +43,27 @@ fn a_standby_with_equal_tables_is_ready() {
 }
 
 #[test]
-fn equal_counts_with_another_checksum_are_not_ready() {
+fn standby_with_equal_session_count_but_different_checksum_is_not_ready() {
     let mut facts = standby();
-    facts.programmed.checksum = 8;
+    facts.installed.checksum = 8;
     let verdict = assess(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     assert_eq!(
         verdict.reasons,
-        [Reason::TablesDiffer {
-            agreed: 2,
+        [NotReadyReason::TablesDiffer {
+            committed: 2,
             programmed: 2
         }]
     );
 }
 
 #[test]
-fn equal_tables_prove_nothing_while_the_active_nodes_sessions_do_not_arrive() {
+fn standby_is_not_ready_while_the_active_nodes_sessions_do_not_arrive() {
     let mut facts = standby();
-    facts.active_is_mute = true;
+    facts.is_active_peer_unresponsive = true;
     let verdict = assess(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
-    assert_eq!(verdict.reasons, [Reason::SessionsUnheard]);
+    assert_eq!(verdict.reasons, [NotReadyReason::SessionsNotArriving]);
 }
 
 #[test]
@@ -74,12 +74,12 @@ fn a_returning_learner_is_syncing() {
 }
 
 #[test]
-fn a_standby_is_ready_when_the_other_node_has_told_everything_again() {
+fn standby_is_syncing_while_the_peer_republishes_its_sessions() {
     let mut facts = standby();
-    facts.peer_tells = true;
+    facts.is_peer_republishing = true;
     let verdict = assess(&facts);
     assert_eq!(verdict.role, NodeRole::Syncing);
-    assert_eq!(verdict.reasons, [Reason::ToldAgain]);
+    assert_eq!(verdict.reasons, [NotReadyReason::PeerRepublishing]);
     facts.active = Some(Epoch(0x101));
     assert!(assess(&facts).ready, "a standby's figures may be late");
 }
@@ -88,14 +88,14 @@ fn a_standby_is_ready_when_the_other_node_has_told_everything_again() {
 fn an_active_node_without_its_peer_is_active_and_not_ready() {
     let mut facts = standby();
     facts.active = Some(Epoch(0x101));
-    facts.peer_heard = false;
+    facts.is_peer_reachable = false;
     let verdict = assess(&facts);
     assert_eq!((verdict.role, verdict.ready), (NodeRole::Active, false));
-    assert_eq!(verdict.reasons, [Reason::PeerSilent]);
+    assert_eq!(verdict.reasons, [NotReadyReason::PeerSilent]);
 }
 
 #[test]
-fn a_group_that_has_stopped_is_named_with_its_reason_once() {
+fn stopped_raft_group_is_reported_once_with_its_cause() {
     let mut facts = standby();
     facts.control.has_leader = false;
     facts.control.stopped = Some("no room for the store".to_owned());
@@ -109,9 +109,9 @@ fn a_group_that_has_stopped_is_named_with_its_reason_once() {
 }
 
 #[test]
-fn a_store_without_room_makes_a_standby_not_ready_and_says_what_to_do() {
+fn full_disk_makes_the_node_not_ready_with_an_explanation() {
     let mut facts = standby();
-    facts.lacks_room = Some("no room for the store".to_owned());
+    facts.storage_error = Some("no room for the store".to_owned());
     let verdict = assess(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
@@ -125,15 +125,15 @@ fn a_store_without_room_makes_a_standby_not_ready_and_says_what_to_do() {
 }
 
 #[test]
-fn alone_without_a_leader_is_isolated() {
+fn node_without_peer_and_leader_is_isolated() {
     let mut facts = standby();
-    facts.peer_heard = false;
+    facts.is_peer_reachable = false;
     facts.state.has_leader = false;
     assert_eq!(assess(&facts).role, NodeRole::Isolated);
 }
 
 #[test]
-fn a_dead_interface_outranks_everything_but_the_configuration() {
+fn down_interface_gives_state_failed_unless_the_node_is_joining() {
     let mut facts = standby();
     facts.interfaces_down = vec![Name::from("wan")];
     assert_eq!(assess(&facts).role, NodeRole::Failed);

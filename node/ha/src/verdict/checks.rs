@@ -7,21 +7,22 @@ mod role;
 use core::time::Duration;
 
 use super::{
-    Check, Failed, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, Untried, Verdict,
+    Check, CheckFailure, Maintenance, NodeFacts, OverdueStandby, PairFacts, PeerFacts, Quorum,
+    Verdict,
 };
-use role::{lent, of_each_group, roles, standby};
+use role::{for_each_group, links_via_peer, roles, standby};
 use types::Name;
 
-/// An HA link that loses so many of a hundred heartbeats, with which it counts as up, is as good as missing.
-const LOSSY: u8 = 10;
-/// A witness that was silent for longer is gone; it is asked three times a second.
-pub(crate) const WITNESS_SILENT: Duration = Duration::from_secs(3);
-/// Tables that were not verified for longer are not trusted: three rounds of listing under full load.
-const VERIFICATION_HOLDS: Duration = Duration::from_mins(3);
-/// Below this a store may soon find no room for a snapshot.
+/// An HA link that is up but loses this percentage of heartbeats fails its check.
+const LINK_LOSS_LIMIT_PERCENT: u8 = 10;
+/// The witness is considered unreachable after this long without a reply. It gets a request three times a second.
+pub(crate) const WITNESS_UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
+/// The drift check fails if the tables have not been verified for this long, which is three full audits under load.
+const MAX_VERIFICATION_AGE: Duration = Duration::from_mins(3);
+/// The storage check fails below this percentage of free disk space, where a snapshot may soon not fit.
 pub const DISK_LOW_PERCENT: u8 = 5;
 
-pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
+pub(super) fn run_all(facts: &PairFacts) -> Vec<CheckFailure> {
     let mut failed = Vec::new();
     let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
     let nodes: Vec<_> = core::iter::once(&facts.here).chain(reports).collect();
@@ -31,17 +32,17 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     measured::services(&nodes, &mut failed);
     measured::links(facts, &nodes, &mut failed);
     failed.extend(facts.maintenance.iter().map(maintenance));
-    of_each_group(facts, &mut failed, roles);
+    for_each_group(facts, &mut failed, roles);
     quorum(facts, &mut failed);
     match &facts.peer {
         Some(peer) => {
-            heard(peer, &mut failed);
+            peer_reachability(peer, &mut failed);
             peer_revision(&facts.here, peer, &mut failed);
-            of_each_group(facts, &mut failed, standby);
+            for_each_group(facts, &mut failed, standby);
             failed.extend(node::clocks(&facts.here, peer));
         }
-        None => failed.push(Failed {
-            may_go: false,
+        None => failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
@@ -49,9 +50,9 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
             next_step: "add a second node for redundancy".to_owned(),
         }),
     }
-    if facts.agrees == Some(false) {
-        failed.push(Failed {
-            may_go: false,
+    if facts.state_matches == Some(false) {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Drift,
             verdict: Verdict::Unprotected,
@@ -64,25 +65,25 @@ pub(super) fn failed(facts: &PairFacts) -> Vec<Failed> {
     links(facts, &mut failed);
     witness(facts, &mut failed);
     candidates(facts, &mut failed);
-    failed.extend(facts.untried.as_ref().map(untried));
+    failed.extend(facts.overdue_standby.as_ref().map(overdue_drill));
     failed.extend(facts.failed_drills.iter().map(failed_drill));
 
     node::stopped(&nodes, &mut failed);
-    of_each_group(facts, &mut failed, lent);
+    for_each_group(facts, &mut failed, links_via_peer);
     for facts in &nodes {
         node::each_node(facts, &mut failed);
-        // Nobody hears an active node where it has no link; that has been said.
+        // Skip this if a link is down: that is already reported, and explains missing advertisements.
         if nodes
             .iter()
             .all(|node| node.interfaces_down.is_empty() && node.isolated().next().is_none())
         {
-            node::deaf(facts, &mut failed);
+            node::missing_advertisements(facts, &mut failed);
         }
     }
     failed
 }
 
-fn maintenance(work: &Maintenance) -> Failed {
+fn maintenance(work: &Maintenance) -> CheckFailure {
     let (found, next_step) = match work {
         Maintenance::Router => (
             "the router is in maintenance mode".to_owned(),
@@ -102,7 +103,7 @@ fn maintenance(work: &Maintenance) -> Failed {
             (
                 format!(
                     "node {name} is in maintenance for {} at most, by {by}{why}",
-                    in_words(*left)
+                    format_duration(*left)
                 ),
                 format!(
                     "'tandem request ha maintenance --end' on node {name} when the work is done"
@@ -110,8 +111,8 @@ fn maintenance(work: &Maintenance) -> Failed {
             )
         }
     };
-    Failed {
-        may_go: false,
+    CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Maintenance,
         verdict: Verdict::Maintenance,
@@ -120,7 +121,7 @@ fn maintenance(work: &Maintenance) -> Failed {
     }
 }
 
-fn in_words(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{} s", seconds + 1),
         seconds @ 120..7_200 => format!("{} min", seconds.div_ceil(60)),
@@ -128,15 +129,15 @@ fn in_words(time: Duration) -> String {
     }
 }
 
-fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
+fn quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     for (group, quorum) in [
         ("control", &facts.here.control),
         ("state", &facts.here.state),
     ] {
         let (found, next_step) = match quorum {
-            // Where it has ended is said of either node.
+            // A stopped group is reported by its own check, for either node.
             Quorum::Ok | Quorum::Stopped { .. } => continue,
-            Quorum::Lacking => (
+            Quorum::NoLeader => (
                 format!("the {group} group has no leader"),
                 if facts.witness.is_some() && facts.peer.is_none() {
                     "check the witness with 'tandem show cluster': its vote is needed. If it is reachable, its log \
@@ -146,14 +147,14 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
                 } else if facts.witness.is_some() {
                     "find unreachable or non-voting members with 'tandem show cluster': two votes of three are needed"
                 } else {
-                    // Whether there is a way on without the other one, and by which word, is known there.
+                    // `show cluster` knows whether and with which command this node can continue alone.
                     "see 'tandem show cluster' for the cause and next step: without a witness both nodes are needed"
                 }
                 .to_owned(),
             ),
         };
-        failed.push(Failed {
-            may_go: false,
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Quorum,
             verdict: Verdict::NoQuorum,
@@ -163,10 +164,10 @@ fn quorum(facts: &PairFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
-    if !peer.heard && peer.garbled {
-        failed.push(Failed {
-            may_go: false,
+fn peer_reachability(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+    if !peer.has_heartbeats && peer.has_invalid_datagrams {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
@@ -178,9 +179,9 @@ fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
              the first redundancy-group has changed since a node started, restart that node"
                 .to_owned(),
         });
-    } else if !peer.heard && peer.answers {
-        failed.push(Failed {
-            may_go: false,
+    } else if !peer.has_heartbeats && peer.responds_to_raft {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
@@ -189,9 +190,9 @@ fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
              Otherwise check the HA links and their addresses in each node.toml"
                 .to_owned(),
         });
-    } else if !peer.heard {
-        failed.push(Failed {
-            may_go: false,
+    } else if !peer.has_heartbeats {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Peer,
             verdict: Verdict::Unprotected,
@@ -202,8 +203,8 @@ fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
             ),
         });
     } else if peer.report.is_none() {
-        failed.push(Failed {
-            may_go: false,
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Peer,
             verdict: Verdict::Degraded,
@@ -219,11 +220,14 @@ fn heard(peer: &PeerFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
-    // Where it runs the committed one and this node does not, that is said of this node.
-    if let Some(other) = peer.runs_other.filter(|other| *other != here.revision) {
-        failed.push(Failed {
-            may_go: false,
+fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+    // If the peer runs the committed revision, the mismatch is reported for this node instead.
+    if let Some(other) = peer
+        .differing_revision
+        .filter(|other| *other != here.revision)
+    {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Configuration,
             verdict: Verdict::Degraded,
@@ -235,18 +239,18 @@ fn peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
-    // All of them silent is the peer's silence, which has been said.
+fn links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    // If all links are down, the peer check has already reported it.
     if !facts.links.iter().any(|link| link.up) {
         return;
     }
-    let passes = facts.links.iter().any(|link| link.up && link.peer_hears_us);
+    let passes = facts.links.iter().any(|link| link.up && link.peer_receives);
     if passes {
-        failed.extend(facts.groups.iter().filter_map(role::unheard));
+        failed.extend(facts.groups.iter().filter_map(role::blocked_heartbeats));
     }
-    if facts.lacks_fabric {
-        failed.push(Failed {
-            may_go: false,
+    if facts.is_fabric_down {
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
@@ -257,17 +261,17 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
         });
     }
     for link in &facts.links {
-        let found = match (link.up, link.peer_hears_us) {
-            (true, true) if link.loses_percent < LOSSY => continue,
+        let found = match (link.up, link.peer_receives) {
+            (true, true) if link.loss_percent < LINK_LOSS_LIMIT_PERCENT => continue,
             (true, true) => format!(
                 "HA link {} loses {} of 100 heartbeats",
-                link.name, link.loses_percent
+                link.name, link.loss_percent
             ),
             (false, _) => format!("no heartbeats arrive on HA link {}", link.name),
             (true, false) => format!("the peer receives no heartbeats on HA link {}", link.name),
         };
-        failed.push(Failed {
-            may_go: false,
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::HaLinks,
             verdict: Verdict::Degraded,
@@ -278,26 +282,28 @@ fn links(facts: &PairFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
+fn witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let Some(witness) = &facts.witness else {
         return;
     };
-    let (found, next_step) = match (witness.heard_ago, witness.too_far) {
-        (Some(ago), Some(time)) if ago <= WITNESS_SILENT => (
+    let (found, next_step) = match (witness.last_seen_ago, witness.excessive_rtt) {
+        (Some(ago), Some(time)) if ago <= WITNESS_UNREACHABLE_AFTER => (
             format!(
                 "answers after {} ms, too late for an election",
                 time.as_millis()
             ),
             "set rtt-ms in every member's node.toml to the worst round-trip time, then restart the members one at a time",
         ),
-        (Some(ago), None) if ago <= WITNESS_SILENT && witness.votes => match &witness.trouble {
-            None => return,
-            Some(why) => (
-                format!("cannot take part: {why}"),
-                "fix the fault on the witness host",
-            ),
-        },
-        (Some(ago), None) if ago <= WITNESS_SILENT => (
+        (Some(ago), None) if ago <= WITNESS_UNREACHABLE_AFTER && witness.votes => {
+            match &witness.fault {
+                None => return,
+                Some(why) => (
+                    format!("cannot take part: {why}"),
+                    "fix the fault on the witness host",
+                ),
+            }
+        }
+        (Some(ago), None) if ago <= WITNESS_UNREACHABLE_AFTER => (
             "is reachable but is not a voter in both groups".to_owned(),
             "check its roles with 'tandem show cluster', and its log for the cause",
         ),
@@ -310,8 +316,8 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
             "start it, or check the network path to it",
         ),
     };
-    failed.push(Failed {
-        may_go: false,
+    failed.push(CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Witness,
         verdict: Verdict::Degraded,
@@ -323,14 +329,14 @@ fn witness(facts: &PairFacts, failed: &mut Vec<Failed>) {
     });
 }
 
-/// Somebody was told that these are committed, and they do not run.
-fn candidates(facts: &PairFacts, failed: &mut Vec<Failed>) {
+/// Reports configurations that were committed during a partition and then superseded.
+fn candidates(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let names: Vec<_> = facts.candidates.iter().map(Name::as_str).collect();
     let [first, ..] = names.as_slice() else {
         return;
     };
-    failed.push(Failed {
-        may_go: false,
+    failed.push(CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Candidates,
         verdict: Verdict::Degraded,
@@ -345,10 +351,10 @@ fn candidates(facts: &PairFacts, failed: &mut Vec<Failed>) {
     });
 }
 
-fn untried(standby: &Untried) -> Failed {
-    let Untried { name, days, never } = standby;
-    Failed {
-        may_go: false,
+fn overdue_drill(standby: &OverdueStandby) -> CheckFailure {
+    let OverdueStandby { name, days, never } = standby;
+    CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Drill,
         verdict: Verdict::Degraded,
@@ -361,9 +367,9 @@ fn untried(standby: &Untried) -> Failed {
     }
 }
 
-fn failed_drill((name, finding): &(String, String)) -> Failed {
-    Failed {
-        may_go: false,
+fn failed_drill((name, finding): &(String, String)) -> CheckFailure {
+    CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Drill,
         verdict: Verdict::Degraded,

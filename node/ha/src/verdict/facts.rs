@@ -5,20 +5,20 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
-use super::{GroupFacts, Outdated, RoutingFault};
+use super::{GroupFacts, RestartReason, RoutingFault};
 use crate::measured::{LinkFault, LinkFaultKind, Measurements, ServiceFault};
 use crate::readiness::NodeRole;
 
 /// Whether a Raft group can commit, as one member sees it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Quorum {
-    /// It has a leader.
+    /// The group has a leader.
     Ok,
-    /// It has none.
-    Lacking,
-    /// It has ended on this node.
+    /// The group has no leader.
+    NoLeader,
+    /// The group has stopped on this node.
     Stopped {
-        /// Why, with the path if a disk is to blame.
+        /// Why the group stopped, with the path if the cause is a disk.
         why: String,
     },
 }
@@ -26,69 +26,70 @@ pub enum Quorum {
 /// The state that one node reports.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct NodeFacts {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// What it is, in one word.
+    /// The node's HA state.
     pub role: NodeRole,
-    /// The epoch under which it forwards.
+    /// The epoch in which the node is active; `None` on standby.
     pub active: Option<Epoch>,
-    /// The control group.
+    /// The control group's quorum, as this node sees it.
     pub control: Quorum,
-    /// The state group.
+    /// The state group's quorum, as this node sees it.
     pub state: Quorum,
-    /// The committed configuration.
+    /// The revision of the committed configuration.
     pub revision: Revision,
-    /// The running configuration.
+    /// The revision of the running configuration.
     pub running: Revision,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
-    /// Interfaces of it on which the active node's advertisements do not arrive, though its heartbeats do.
-    pub interfaces_deaf: Vec<Name>,
-    /// Those of them on which hosts or the other node answer it.
-    pub interfaces_reached: Vec<Name>,
-    /// Tracked neighbours that do not answer it, or not for long yet, each with the interface that leads there.
+    /// The devices on which the active node's advertisements do not arrive, although its heartbeats do.
+    pub missing_adverts_on: Vec<Name>,
+    /// The devices without advertisements on which hosts or the peer still reply to probes.
+    pub filtered_adverts_on: Vec<Name>,
+    /// The tracked neighbours that are unreachable or have only just recovered, each with its device.
     pub neighbors_lost: Vec<String>,
-    /// What else is tracked and not relied on, such as `process dnsmasq`.
+    /// The other tracked conditions that fail or have only just recovered, such as `process dnsmasq`.
     pub conditions_failed: Vec<String>,
-    /// Who else says that it has a virtual address, or the same virtual router: a sentence for each.
-    pub contested: Vec<String>,
-    /// Virtual addresses that the kernel of its machine has as well, with what to do about each.
+    /// One description for each other host or router that uses a virtual address or VRID.
+    pub address_conflicts: Vec<String>,
+    /// One description for each virtual address that is also configured in the node's kernel.
     pub kernel_addresses: Vec<String>,
-    /// Interfaces without a device that can be used, each with the reason.
+    /// The interfaces without a usable device, each with the reason.
     pub out_of_service: Vec<String>,
-    /// Its virtual routers are not all that the running configuration says.
-    pub needs_start: Option<Outdated>,
-    /// It has every session and the configuration, whatever links it lacks.
-    pub holds_everything: bool,
-    /// How late changes of either direction are now.
+    /// The configuration change that takes effect only after this node restarts, if any.
+    pub needs_restart: Option<RestartReason>,
+    /// Whether the node has all sessions and the configuration, regardless of its links.
+    pub has_all_state: bool,
+    /// The current replication lag, in whichever direction is slower.
     pub lag: Duration,
-    /// Session changes that wait to be agreed on.
+    /// The number of session changes waiting to be committed.
     pub pending: u64,
-    /// How many may wait.
+    /// The maximum number of pending session changes.
     pub capacity: u64,
-    /// Foundation of the state group that it takes part in.
+    /// The state group generation in which the node takes part.
     pub generation: u64,
-    /// Session changes that it has still to tell this one, because an earlier one agreed on them.
-    pub untold: u64,
-    /// Session changes that were given up in the last minute.
-    pub refused_lately: u64,
-    /// Shards whose tables are known to differ.
+    /// The number of session changes from an earlier state generation that the node has yet to republish.
+    pub republish_backlog: u64,
+    /// The number of session changes dropped in the last minute.
+    pub recently_refused: u64,
+    /// The number of shards whose installed and committed tables differ.
     pub shards_different: u32,
-    /// How long ago the tables were last verified as a whole.
+    /// The time since all shards were last verified as equal.
     pub verified_ago: Option<Duration>,
-    /// The disk under the store.
+    /// The state of the Raft store and its disk.
     pub storage: StorageFacts,
-    /// Configurations of a lineage that lost wait there because the cluster has no room for them.
-    pub keeps_candidates: bool,
-    /// What its routing lacks.
+    /// Whether configurations of a discarded cluster generation are waiting on the node because the candidate list is
+    /// full.
+    pub has_waiting_candidates: bool,
+    /// The node's routing faults.
     pub routing: Vec<RoutingFault>,
-    /// Sent as extensions of the status message.
+    /// The node's traffic faults, which are sent as extensions of the status message.
     #[serde(skip)]
     pub traffic: TrafficFaults,
 }
 
 impl NodeFacts {
-    /// Its failed services.
+    /// The faults of the node's services.
     pub fn service_faults(&self) -> impl Iterator<Item = &ServiceFault> {
         self.traffic.measured.iter().flat_map(|it| &it.services)
     }
@@ -111,9 +112,9 @@ impl NodeFacts {
 /// Faults that make a node drop traffic which policy allows.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TrafficFaults {
-    /// New sessions find no source NAT port.
+    /// New sessions are refused because no source NAT port is free.
     pub nat_exhausted: bool,
-    /// New sessions find no room in the table.
+    /// New sessions are refused because the session table is full.
     pub table_full: bool,
     /// The devices on which this standby's probes of the virtual MAC address are lost.
     pub virtual_mac_blocked: Option<String>,
@@ -125,121 +126,121 @@ pub struct TrafficFaults {
     pub measured: Option<Measurements>,
 }
 
-/// The disk under a node's store.
+/// The state of a node's Raft store and its disk.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct StorageFacts {
-    /// Space left on it; `None` when that is not known.
+    /// The free disk space in percent; `None` if unknown.
     pub free_percent: Option<u8>,
-    /// Why nothing can be written now, if so.
-    pub lacks_room: Option<String>,
-    /// Stores that were damaged, and are still beside the new one; the latest last.
+    /// Why the store cannot write, if it cannot.
+    pub write_error: Option<String>,
+    /// The paths of damaged stores that remain beside the current one, oldest first.
     pub damaged: Vec<String>,
 }
 
 /// One HA link, as this node sees it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LinkFacts {
-    /// Its name.
+    /// The HA link's name.
     pub name: Name,
-    /// The peer is heard.
+    /// Whether the peer's heartbeats arrive on this link.
     pub up: bool,
-    /// The peer says that it hears this node.
-    pub peer_hears_us: bool,
-    /// Of the peer's heartbeats that were sent while the link was up, how many in a hundred got lost lately.
-    pub loses_percent: u8,
+    /// Whether the peer reports that it receives this node's heartbeats on this link.
+    pub peer_receives: bool,
+    /// The percentage of the peer's recent heartbeats that were lost while the link was up.
+    pub loss_percent: u8,
 }
 
-/// The other node, as this one knows it.
+/// This node's view of its peer.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct PeerFacts {
-    /// Its name.
+    /// The peer's name.
     pub name: String,
-    /// It is heard on an HA link.
-    pub heard: bool,
-    /// It answers other members, heartbeats or not.
-    pub answers: bool,
-    /// Between its wall clock and this machine's, to a second or two.
-    pub apart: Duration,
-    /// Something arrives from where it is, and is no heartbeat of this pair.
-    pub garbled: bool,
-    /// The epoch that its heartbeats claim to forward under, while it is heard.
+    /// Whether the peer's heartbeats arrive on any HA link.
+    pub has_heartbeats: bool,
+    /// Whether the peer responds to Raft although its heartbeats have been missing for a while.
+    pub responds_to_raft: bool,
+    /// The offset between the two wall clocks, accurate to a second or two.
+    pub clock_offset: Duration,
+    /// Whether datagrams that are not valid heartbeats of this pair arrive from the peer's address.
+    pub has_invalid_datagrams: bool,
+    /// The peer's epoch, if its heartbeats report it as active.
     pub active: Option<Epoch>,
-    /// What it says of itself, unless that is too old.
+    /// The peer's latest status report, unless it is too old.
     pub report: Option<NodeFacts>,
-    /// The configuration that it runs, if that is another one than here, and has been for longer than a commit takes.
-    pub runs_other: Option<Revision>,
+    /// The peer's running revision, if it has differed from this node's for longer than a commit takes.
+    pub differing_revision: Option<Revision>,
 }
 
-/// The witness.
+/// This node's view of the witness.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct WitnessFacts {
-    /// Its name.
+    /// The witness's name.
     pub name: String,
-    /// How long ago it was heard; `None` for never.
-    pub heard_ago: Option<Duration>,
-    /// Its vote counts in both groups.
+    /// The time since the witness's last message; `None` if there was none.
+    pub last_seen_ago: Option<Duration>,
+    /// Whether the witness is a voter in both Raft groups.
     pub votes: bool,
-    /// Why it cannot take part.
-    pub trouble: Option<String>,
-    /// How long it needs for an answer, if that is too long for an election.
-    pub too_far: Option<Duration>,
+    /// The fault that keeps the witness from taking part, if any.
+    pub fault: Option<String>,
+    /// The witness's round-trip time, if it is too long for an election.
+    pub excessive_rtt: Option<Duration>,
 }
 
 /// A maintenance window announced by an operator.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Maintenance {
-    /// On the whole router, by its configuration.
+    /// The whole router is in maintenance mode, set in its configuration.
     Router,
-    /// On one node, for a while.
+    /// One node is in maintenance for a limited time.
     Node {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// How long it may still go on.
+        /// The remaining time of the maintenance window.
         left: Duration,
-        /// Who works there.
+        /// The operator who started the maintenance.
         by: String,
-        /// What for; may be empty.
+        /// The reason that the operator gave; may be empty.
         why: String,
     },
 }
 
 /// A standby that has not been active within the drill interval.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Untried {
-    /// Its name.
+pub struct OverdueStandby {
+    /// The standby node's name.
     pub name: String,
-    /// How many days ago it took the role last.
+    /// The days since the node last became active or, if `never`, since the oldest recorded role change.
     pub days: u64,
-    /// It never did since then, which is as far back as anybody knows.
+    /// Whether the node has never been active in the recorded history.
     pub never: bool,
 }
 
 /// Everything that the verdict depends on.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct PairFacts {
-    /// What somebody has said that they work on.
+    /// The maintenance windows currently in effect.
     pub maintenance: Vec<Maintenance>,
-    /// This node.
+    /// This node's own state.
     pub here: NodeFacts,
-    /// The other node; `None` on a router of one.
+    /// The peer's state; `None` on a single-node router.
     pub peer: Option<PeerFacts>,
     /// The witness; `None` without one.
     pub witness: Option<WitnessFacts>,
     /// The HA links.
     pub links: Vec<LinkFacts>,
-    /// Whether both nodes agree on the same at the same place of the log; `None` while no place was
-    /// seen on both.
-    pub agrees: Option<bool>,
-    /// Configurations that were committed in a generation that lost.
+    /// Whether both nodes' committed tables match at the same log index; `None` until they have been compared.
+    pub state_matches: Option<bool>,
+    /// The names of configurations that were committed in a discarded cluster generation.
     pub candidates: Vec<Name>,
-    /// The standby, if it has not had the role for too long.
-    pub untried: Option<Untried>,
-    /// Nodes whose last drill has failed, each with what was found.
+    /// The standby, if it has not been active within the drill interval.
+    pub overdue_standby: Option<OverdueStandby>,
+    /// The name of each node whose last drill failed, with the drill's finding.
     pub failed_drills: Vec<(String, String)>,
-    /// The redundancy groups, where there are several. Then a node counts as active in the rest if it is for any.
+    /// The redundancy groups, if there are several. In the other fields, a node then counts as active if it is active
+    /// for any group.
     pub groups: Vec<GroupFacts>,
-    /// Packets could not cross between the nodes, as they have to while such groups are apart.
-    pub lacks_fabric: bool,
-    /// A router that is not of this cluster is heard with the virtual addresses.
-    pub hears_other_router: bool,
+    /// Whether the fabric is down, which groups that are active on different nodes need.
+    pub is_fabric_down: bool,
+    /// Whether advertisements for the virtual addresses arrive from another VRRP router.
+    pub sees_other_router: bool,
 }

@@ -4,33 +4,33 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A routing fault.
+/// A fault of a node's routing stack.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum RoutingFault {
-    /// The program at this path.
-    Program(String),
-    /// A place to run FRR, for this reason.
+    /// The FRR executable at this path is missing.
+    MissingProgram(String),
+    /// FRR's network namespace cannot be created, for this reason.
     Namespace(String),
-    /// A daemon that runs, and has done so for a while: its name, and what became of the last one.
+    /// An FRR daemon has failed recently or does not respond. The text describes the failure.
     Daemon(String),
-    /// Convergence of a protocol, which waits for this.
+    /// A routing protocol has not converged.
     Convergence {
-        /// Its name.
+        /// The protocol's name.
         protocol: String,
-        /// In words.
+        /// A description of what the protocol is waiting for.
         awaited: String,
     },
-    /// A copy of its routes in the cluster.
-    Copy,
-    /// A neighbour of a protocol that has converged, in words.
+    /// The replicated copy of the node's learned routes is lagging.
+    ReplicaLag,
+    /// A neighbour of a converged protocol is missing. The text describes it.
     Neighbor(String),
 }
 
 impl RoutingFault {
-    /// What to do about it.
+    /// The advice to operators for this fault.
     pub const fn next_step(&self) -> &'static str {
         match self {
-            Self::Program(_) => {
+            Self::MissingProgram(_) => {
                 "install the package frr ('apt-get install frr'), or correct frr-directory in node.toml; connected and static \
                  routes work without it"
             }
@@ -42,7 +42,7 @@ impl RoutingFault {
                 "wait, or see 'tandem show routing convergence' there: neighbors may withdraw this router's \
                  routes if it restarts again meanwhile"
             }
-            Self::Copy => {
+            Self::ReplicaLag => {
                 "see 'tandem show cluster': after a takeover now, packets would follow older routes at first"
             }
             Self::Neighbor(_) => {
@@ -52,11 +52,11 @@ impl RoutingFault {
         }
     }
 
-    /// Whether the stack does not run as it should.
-    pub(super) const fn is_a_breakdown(&self) -> bool {
+    /// Whether FRR itself is missing or failing, as opposed to a protocol or replication problem.
+    pub(super) const fn is_stack_failure(&self) -> bool {
         match self {
-            Self::Program(_) | Self::Namespace(_) | Self::Daemon(_) => true,
-            Self::Convergence { .. } | Self::Copy | Self::Neighbor(_) => false,
+            Self::MissingProgram(_) | Self::Namespace(_) | Self::Daemon(_) => true,
+            Self::Convergence { .. } | Self::ReplicaLag | Self::Neighbor(_) => false,
         }
     }
 }
@@ -64,13 +64,15 @@ impl RoutingFault {
 impl fmt::Display for RoutingFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Program(path) => write!(f, "FRR is not installed: there is no {path}"),
+            Self::MissingProgram(path) => write!(f, "FRR is not installed: there is no {path}"),
             Self::Namespace(why) => write!(f, "FRR cannot run: {why}"),
             Self::Daemon(what) | Self::Neighbor(what) => f.write_str(what),
             Self::Convergence { protocol, awaited } => {
                 write!(f, "{protocol} has not converged: it waits for {awaited}")
             }
-            Self::Copy => f.write_str("the cluster's copy of its learnt routes is seconds behind"),
+            Self::ReplicaLag => {
+                f.write_str("the cluster's copy of its learnt routes is seconds behind")
+            }
         }
     }
 }

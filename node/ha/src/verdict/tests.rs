@@ -22,77 +22,77 @@ fn node(name: &str, role: NodeRole) -> NodeFacts {
         revision: Revision(3),
         running: Revision(3),
         interfaces_down: Vec::new(),
-        interfaces_deaf: Vec::new(),
-        interfaces_reached: Vec::new(),
+        missing_adverts_on: Vec::new(),
+        filtered_adverts_on: Vec::new(),
         neighbors_lost: Vec::new(),
         conditions_failed: Vec::new(),
-        contested: Vec::new(),
+        address_conflicts: Vec::new(),
         kernel_addresses: Vec::new(),
         out_of_service: Vec::new(),
-        needs_start: None,
-        holds_everything: true,
-        keeps_candidates: false,
+        needs_restart: None,
+        has_all_state: true,
+        has_waiting_candidates: false,
         routing: Vec::new(),
         lag: Duration::from_millis(5),
         pending: 10,
         capacity: 1_000,
         generation: 1,
-        untold: 0,
-        refused_lately: 0,
+        republish_backlog: 0,
+        recently_refused: 0,
         shards_different: 0,
         verified_ago: Some(Duration::from_secs(1)),
         storage: StorageFacts {
             free_percent: Some(50),
-            lacks_room: None,
+            write_error: None,
             damaged: Vec::new(),
         },
     }
 }
 
-/// The active node a, its ready standby b, a witness, two links.
+/// A healthy pair: active node a, ready standby b, a witness and two HA links.
 pub(crate) fn healthy() -> PairFacts {
     let link = |name: &str| LinkFacts {
         name: Name::from(name),
         up: true,
-        peer_hears_us: true,
-        loses_percent: 0,
+        peer_receives: true,
+        loss_percent: 0,
     };
     PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
-        lacks_fabric: false,
-        hears_other_router: false,
+        is_fabric_down: false,
+        sees_other_router: false,
         maintenance: Vec::new(),
         here: node("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
-            heard: true,
-            garbled: false,
-            runs_other: None,
-            answers: true,
-            apart: Duration::ZERO,
+            has_heartbeats: true,
+            has_invalid_datagrams: false,
+            differing_revision: None,
+            responds_to_raft: true,
+            clock_offset: Duration::ZERO,
             active: None,
             report: Some(node("b", NodeRole::StandbyReady)),
         }),
         witness: Some(WitnessFacts {
             name: "w".to_owned(),
-            heard_ago: Some(Duration::from_millis(300)),
+            last_seen_ago: Some(Duration::from_millis(300)),
             votes: true,
-            trouble: None,
-            too_far: None,
+            fault: None,
+            excessive_rtt: None,
         }),
         links: vec![link("ha0"), link("ha1")],
-        agrees: Some(true),
+        state_matches: Some(true),
         candidates: Vec::new(),
-        untried: None,
+        overdue_standby: None,
     }
 }
 
-/// What one change makes of a healthy pair.
-fn after(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
+/// The verdict and the failed checks after applying `change` to a healthy pair.
+fn verdict_after(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
     let mut facts = healthy();
     change(&mut facts);
-    let judgement = judge(&facts);
+    let judgement = evaluate(&facts);
     for failed in &judgement.failed {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
     }
@@ -109,20 +109,20 @@ pub(crate) fn report(facts: &mut PairFacts) -> &mut NodeFacts {
 }
 
 #[test]
-fn a_silent_node_whose_datagrams_arrive_has_another_key() {
+fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
     let mut facts = healthy();
     let peer = peer(&mut facts);
-    (peer.heard, peer.garbled) = (false, true);
-    let judgement = judge(&facts);
+    (peer.has_heartbeats, peer.has_invalid_datagrams) = (false, true);
+    let judgement = evaluate(&facts);
     assert_eq!(judgement.verdict, Verdict::Unprotected);
     let mut steps = judgement.failed.iter().map(|failed| &failed.next_step);
     assert!(steps.any(|step| step.contains("heartbeat.key")));
 }
 
 #[test]
-fn another_configuration_and_a_damaged_store_there_are_told() {
-    let checks = after(|facts| {
-        peer(facts).runs_other = Some(Revision(6));
+fn peer_with_a_different_revision_and_a_damaged_store_degrades_the_verdict() {
+    let checks = verdict_after(|facts| {
+        peer(facts).differing_revision = Some(Revision(6));
         report(facts).storage.damaged = vec!["/data/control.damaged".to_owned()];
     });
     let expected = vec![Check::Configuration, Check::Storage];
@@ -130,32 +130,39 @@ fn another_configuration_and_a_damaged_store_there_are_told() {
 }
 
 #[test]
-fn a_group_that_has_stopped_on_one_node_is_told_alike_on_both() {
+fn stopped_raft_group_gives_the_same_verdict_on_either_node() {
     let why = "the store has gone".to_owned();
     let stopped = || Quorum::Stopped { why: why.clone() };
-    let told = (Verdict::Degraded, vec![Check::Groups]);
-    assert_eq!(after(|facts| facts.here.control = stopped()), told);
-    assert_eq!(after(|facts| report(facts).control = stopped()), told);
-    let (verdict, _) = after(|facts| report(facts).state = stopped());
+    let reported = (Verdict::Degraded, vec![Check::Groups]);
+    assert_eq!(
+        verdict_after(|facts| facts.here.control = stopped()),
+        reported
+    );
+    assert_eq!(
+        verdict_after(|facts| report(facts).control = stopped()),
+        reported
+    );
+    let (verdict, _) = verdict_after(|facts| report(facts).state = stopped());
     assert_eq!(verdict, Verdict::Unprotected);
-    let (verdict, _) = after(|facts| {
+    let (verdict, _) = verdict_after(|facts| {
         facts.here.control = stopped();
-        report(facts).control = Quorum::Lacking;
+        report(facts).control = Quorum::NoLeader;
     });
     assert_eq!(verdict, Verdict::NoQuorum);
 }
 
 #[test]
-fn clocks_may_differ_by_what_a_message_takes() {
-    let told = |secs| after(|facts| peer(facts).apart = Duration::from_secs(secs));
-    assert_eq!(told(3), (Verdict::Protected, Vec::new()));
-    assert_eq!(told(10_000), (Verdict::Degraded, vec![Check::Clocks]));
+fn only_a_large_clock_offset_degrades_the_verdict() {
+    let reported =
+        |secs| verdict_after(|facts| peer(facts).clock_offset = Duration::from_secs(secs));
+    assert_eq!(reported(3), (Verdict::Protected, Vec::new()));
+    assert_eq!(reported(10_000), (Verdict::Degraded, vec![Check::Clocks]));
 }
 
 #[test]
 fn a_healthy_pair_is_protected_seen_from_either_node() {
-    assert_eq!(after(|_| {}), (Verdict::Protected, Vec::new()));
-    let from_the_standby = after(|facts| {
+    assert_eq!(verdict_after(|_| {}), (Verdict::Protected, Vec::new()));
+    let from_the_standby = verdict_after(|facts| {
         facts.here = node("b", NodeRole::StandbyReady);
         let peer = peer(facts);
         peer.active = Some(EPOCH);
@@ -165,55 +172,61 @@ fn a_healthy_pair_is_protected_seen_from_either_node() {
 }
 
 #[test]
-fn what_makes_a_pair_worse_than_degraded() {
+fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
     let silent = |facts: &mut PairFacts| {
         let peer = peer(facts);
-        (peer.heard, peer.report) = (false, None);
+        (peer.has_heartbeats, peer.report) = (false, None);
         facts.links.iter_mut().for_each(|link| link.up = false);
     };
-    assert_eq!(after(silent), (Verdict::Unprotected, vec![Check::Peer]));
+    assert_eq!(
+        verdict_after(silent),
+        (Verdict::Unprotected, vec![Check::Peer])
+    );
     for role in [NodeRole::Failed, NodeRole::Joining, NodeRole::Isolated] {
         assert_eq!(
-            after(|facts| report(facts).role = role),
+            verdict_after(|facts| report(facts).role = role),
             (Verdict::Unprotected, vec![Check::Standby])
         );
     }
     assert_eq!(
-        after(|facts| facts.here.control = Quorum::Lacking),
+        verdict_after(|facts| facts.here.control = Quorum::NoLeader),
         (Verdict::NoQuorum, vec![Check::Quorum])
     );
     assert_eq!(
-        after(|facts| peer(facts).active = Some(Epoch(0x202))).0,
+        verdict_after(|facts| peer(facts).active = Some(Epoch(0x202))).0,
         Verdict::SplitBrain
     );
     assert_eq!(
-        after(|facts| facts.here = node("a", NodeRole::StandbyReady)),
+        verdict_after(|facts| facts.here = node("a", NodeRole::StandbyReady)),
         (Verdict::Unprotected, vec![Check::Roles])
     );
-    // Carrier and HA links are up, and one of the two is cut off all the same.
+    // One node is isolated although its carrier and the HA links are up.
     assert_eq!(
-        after(|facts| report(facts).interfaces_deaf = vec![Name::from("lan0")]),
+        verdict_after(|facts| report(facts).missing_adverts_on = vec![Name::from("lan0")]),
         (Verdict::Unprotected, vec![Check::Interfaces])
     );
     assert_eq!(
-        after(|facts| facts.agrees = Some(false)),
+        verdict_after(|facts| facts.state_matches = Some(false)),
         (Verdict::Unprotected, vec![Check::Drift])
     );
     assert_eq!(
-        after(|facts| (facts.peer, facts.witness, facts.links) = (None, None, Vec::new())),
+        verdict_after(|facts| (facts.peer, facts.witness, facts.links) = (None, None, Vec::new())),
         (Verdict::Unprotected, vec![Check::Peer])
     );
 }
 
-fn any() -> Vec<String> {
+fn any_finding() -> Vec<String> {
     vec!["any".to_owned()]
 }
 
 #[test]
-fn what_only_degrades_a_pair() {
+fn each_minor_fault_fails_its_check_and_gives_degraded() {
     type Change = fn(&mut PairFacts);
     let table: [(Change, Check); 20] = [
-        (|facts| facts.here.contested = any(), Check::Addresses),
+        (
+            |facts| facts.here.address_conflicts = any_finding(),
+            Check::Addresses,
+        ),
         (
             |facts| report(facts).neighbors_lost = vec!["203.0.113.254 on wan0".to_owned()],
             Check::Neighbors,
@@ -228,14 +241,14 @@ fn what_only_degrades_a_pair() {
         ),
         (|facts| peer(facts).report = None, Check::Peer),
         (|facts| facts.links[1].up = false, Check::HaLinks),
-        (|facts| facts.links[0].peer_hears_us = false, Check::HaLinks),
-        (|facts| facts.links[0].loses_percent = 40, Check::HaLinks),
+        (|facts| facts.links[0].peer_receives = false, Check::HaLinks),
+        (|facts| facts.links[0].loss_percent = 40, Check::HaLinks),
         (
-            |facts| facts.witness.as_mut().unwrap().heard_ago = None,
+            |facts| facts.witness.as_mut().unwrap().last_seen_ago = None,
             Check::Witness,
         ),
         (
-            |facts| facts.witness.as_mut().unwrap().heard_ago = Some(Duration::from_secs(9)),
+            |facts| facts.witness.as_mut().unwrap().last_seen_ago = Some(Duration::from_secs(9)),
             Check::Witness,
         ),
         (
@@ -243,7 +256,7 @@ fn what_only_degrades_a_pair() {
             Check::Witness,
         ),
         (
-            |facts| report(facts).keeps_candidates = true,
+            |facts| report(facts).has_waiting_candidates = true,
             Check::Candidates,
         ),
         (
@@ -259,8 +272,8 @@ fn what_only_degrades_a_pair() {
             Check::Replication,
         ),
         (|facts| facts.here.pending = 501, Check::Replication),
-        (|facts| facts.here.untold = 1, Check::Replication),
-        (|facts| facts.here.refused_lately = 1, Check::Refusals),
+        (|facts| facts.here.republish_backlog = 1, Check::Replication),
+        (|facts| facts.here.recently_refused = 1, Check::Refusals),
         (|facts| report(facts).shards_different = 1, Check::Drift),
         (
             |facts| facts.here.verified_ago = Some(Duration::from_mins(4)),
@@ -268,23 +281,23 @@ fn what_only_degrades_a_pair() {
         ),
     ];
     for (change, check) in table {
-        assert_eq!(after(change), (Verdict::Degraded, vec![check]));
+        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
     }
 }
 
 #[test]
-fn a_disk_in_trouble_or_a_long_way_degrades_a_pair() {
+fn disk_fault_or_slow_witness_degrades_the_verdict() {
     type Change = fn(&mut PairFacts);
     let table: [(Change, Check); 4] = [
         (
             |facts| {
                 let witness = facts.witness.as_mut().unwrap();
-                (witness.too_far, witness.votes) = (Some(Duration::from_millis(100)), false);
+                (witness.excessive_rtt, witness.votes) = (Some(Duration::from_millis(100)), false);
             },
             Check::Witness,
         ),
         (
-            |facts| facts.witness.as_mut().unwrap().trouble = Some("full".to_owned()),
+            |facts| facts.witness.as_mut().unwrap().fault = Some("full".to_owned()),
             Check::Witness,
         ),
         (
@@ -292,41 +305,41 @@ fn a_disk_in_trouble_or_a_long_way_degrades_a_pair() {
             Check::Storage,
         ),
         (
-            |facts| report(facts).storage.lacks_room = Some("no room".to_owned()),
+            |facts| report(facts).storage.write_error = Some("no room".to_owned()),
             Check::Storage,
         ),
     ];
     for (change, check) in table {
-        assert_eq!(after(change), (Verdict::Degraded, vec![check]));
+        assert_eq!(verdict_after(change), (Verdict::Degraded, vec![check]));
     }
 }
 
 #[test]
-fn what_is_not_known_yet_is_not_held_against_the_pair() {
-    let unknown = after(|facts| {
+fn unknown_values_do_not_fail_any_check() {
+    let unknown = verdict_after(|facts| {
         facts.here.storage.free_percent = None;
         facts.here.verified_ago = None;
         facts.witness = None;
-        facts.agrees = None;
+        facts.state_matches = None;
     });
     assert_eq!(unknown, (Verdict::Protected, Vec::new()));
 }
 
 #[test]
-fn the_worst_comes_first_and_maintenance_hides_nothing_that_is_broken() {
-    let (verdict, checks) = after(|facts| {
+fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
+    let (verdict, checks) = verdict_after(|facts| {
         facts.links[0].up = false;
-        facts.here.state = Quorum::Lacking;
+        facts.here.state = Quorum::NoLeader;
     });
     assert_eq!(verdict, Verdict::NoQuorum);
     assert_eq!(checks, [Check::Quorum, Check::HaLinks]);
-    let (verdict, checks) = after(|facts| {
+    let (verdict, checks) = verdict_after(|facts| {
         facts.maintenance = vec![Maintenance::Router];
         facts.peer = None;
     });
     assert_eq!(verdict, Verdict::Maintenance);
     assert_eq!(checks.first(), Some(&Check::Maintenance));
-    let (verdict, checks) = after(|facts| {
+    let (verdict, checks) = verdict_after(|facts| {
         facts.maintenance = vec![Maintenance::Router];
         peer(facts).active = Some(Epoch(0x202));
     });
@@ -335,10 +348,10 @@ fn the_worst_comes_first_and_maintenance_hides_nothing_that_is_broken() {
 }
 
 #[test]
-fn a_configuration_that_lost_is_named_until_somebody_has_dropped_it() {
+fn superseded_configurations_are_reported_with_the_drop_command() {
     let mut facts = healthy();
     facts.candidates = vec![Name::from("a-r2"), Name::from("a-r3")];
-    let judgement = judge(&facts);
+    let judgement = evaluate(&facts);
     let [failed] = judgement.failed.as_slice() else {
         panic!("{judgement:?}");
     };
@@ -351,15 +364,15 @@ fn a_configuration_that_lost_is_named_until_somebody_has_dropped_it() {
 }
 
 #[test]
-fn a_standby_that_never_had_to_serve_is_named_with_the_way_to_try_it() {
+fn overdue_standby_is_reported_with_the_drill_command() {
     for (never, expected) in [(true, "has not been active"), (false, "40 days ago")] {
         let mut facts = healthy();
-        facts.untried = Some(Untried {
+        facts.overdue_standby = Some(OverdueStandby {
             name: "b".to_owned(),
             days: 40,
             never,
         });
-        let judgement = judge(&facts);
+        let judgement = evaluate(&facts);
         let [failed] = judgement.failed.as_slice() else {
             panic!("{judgement:?}");
         };
@@ -373,20 +386,20 @@ fn a_standby_that_never_had_to_serve_is_named_with_the_way_to_try_it() {
 }
 
 #[test]
-fn the_lack_of_a_quorum_says_who_is_needed_and_where_the_way_on_is_named() {
+fn no_quorum_advice_names_the_required_votes_and_refers_to_show_cluster() {
     let next_step = |with_witness: bool| {
         let mut facts = healthy();
         facts.witness = facts.witness.filter(|_| with_witness);
-        facts.here.control = Quorum::Lacking;
-        let judgement = judge(&facts);
+        facts.here.control = Quorum::NoLeader;
+        let judgement = evaluate(&facts);
         judgement.failed.into_iter().next().unwrap().next_step
     };
     assert!(next_step(false).contains("both nodes are needed"));
     assert!(next_step(true).contains("two votes of three are needed"));
     let mut facts = healthy();
-    facts.here.control = Quorum::Lacking;
+    facts.here.control = Quorum::NoLeader;
     facts.witness.as_mut().unwrap().votes = false;
-    let judgement = judge(&facts);
+    let judgement = evaluate(&facts);
     let lacking = judgement.failed.iter().find(|it| it.check == Check::Quorum);
     let found = &lacking.unwrap().next_step;
     assert!(found.contains("both nodes are needed"), "{found}");

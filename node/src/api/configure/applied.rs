@@ -11,28 +11,28 @@ use crate::api::Api;
 use crate::peer::rpc::Request;
 use crate::status::NodeView;
 
-/// A small commit is applied within milliseconds; after this long, something is wrong.
+/// Base time limit for a node to apply a commit. A small commit takes milliseconds.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The API reports an unknown outcome after 12 s, so the wait for a known one must end earlier.
 const REPLY_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The extra time that a busy node gets for processing `text`: half a second per megabyte.
-pub(super) fn allowance(text: &str) -> Duration {
+pub(super) fn processing_allowance(text: &str) -> Duration {
     Duration::from_nanos(500) * u32::try_from(text.len()).unwrap_or(u32::MAX)
 }
 
 fn apply_timeout(state: &ControlState) -> Duration {
-    APPLY_TIMEOUT + allowance(state.config().map_or("", |it| &it.text))
+    APPLY_TIMEOUT + processing_allowance(state.config().map_or("", |it| &it.text))
 }
 
 /// Adds to `reply` whether each node has applied `revision`.
-pub(super) async fn await_both(
+pub(super) async fn await_applied_on_both_nodes(
     ctx: &Api,
     revision: Revision,
-    begun: Instant,
+    started: Instant,
     reply: CommitConfigReply,
 ) -> CommitConfigReply {
-    let left = REPLY_DEADLINE.saturating_sub(ctx.view.clock.now() - begun);
+    let left = REPLY_DEADLINE.saturating_sub(ctx.view.clock.now() - started);
     let here = tokio::time::timeout(left, await_running(&ctx.view, revision));
     let on_peer = async {
         // A peer that has just missed the validation would only delay the reply.
@@ -54,25 +54,25 @@ pub(super) async fn await_both(
     }
 }
 
-/// Whether this node has applied `revision` or a later one.
+/// Waits until this node has applied `revision` or a later one. Returns `false` on timeout.
 pub(crate) async fn await_running(ctx: &NodeView, revision: Revision) -> bool {
     let mut running = ctx.running.clone();
     let known = await_revision(ctx, revision).await;
-    // Others commit as well: what runs may soon be later than what is known now.
+    // Further commits may follow, so compare with the current committed state.
     let control = &ctx.cluster.control;
-    let applied = running.wait_for(|running| running.has_come_to(revision, &control.state()));
+    let applied = running.wait_for(|running| running.has_reached(revision, &control.state()));
     matches!(
         tokio::time::timeout(apply_timeout(&known), applied).await,
         Ok(Ok(_))
     )
 }
 
-/// What this node knows to be agreed on, `revision` included if that comes in time.
+/// Waits up to `APPLY_TIMEOUT` for `revision` to be committed locally, and returns the control state either way.
 pub(crate) async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState> {
-    let mut agreed = ctx.cluster.control.watch();
-    let arrived = agreed.wait_for(|state| state.revision() >= revision);
-    // Late, there is less to tell. What has arrived is lent, and nobody may look again while it is: the next state
-    // would wait for both.
+    let mut committed = ctx.cluster.control.watch();
+    let arrived = committed.wait_for(|state| state.revision() >= revision);
+    // A timeout only makes the reply less detailed. Drop the watch guard before reading the state again, or a waiting
+    // writer would deadlock.
     drop(tokio::time::timeout(APPLY_TIMEOUT, arrived).await);
     ctx.cluster.control.state()
 }

@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::ha::Reason;
+use ::ha::NotReadyReason;
 use config::Valid;
 use config::secrets::HIDDEN;
 use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigReply};
 use raft::{MemberKind, ProposeError};
-use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, Remark, Trial};
+use raft_state::{
+    CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome,
+};
 use tracing::Instrument as _;
 use types::Revision;
 
-use super::applied::{allowance, await_both, await_revision};
-use super::history::kept_valid;
+use super::applied::{await_applied_on_both_nodes, await_revision, processing_allowance};
+use super::history::validated_revision;
 use super::impact::commit_impact;
 use super::proposal::Proposal;
 use super::session_impact::ending_sessions;
@@ -32,33 +34,36 @@ use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 use crate::telemetry::spans::{replicate_span, validate_span};
 
-/// For the other node to check a configuration.
+/// Base time limit for the peer to validate a configuration.
 const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Gets `commit` agreed on, and waits until both nodes run it.
+/// Validates `commit`, commits it through Raft, and waits until both nodes have applied it.
 pub(crate) async fn commit_config(
     ctx: &Api,
     commit: Commit,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
-    let (begun, validation) = (ctx.view.clock.now(), validate_span());
+    let (started, validation) = (ctx.view.clock.now(), validate_span());
     if let Some(base) = commit
         .base
         .filter(|_| commit.text.contains(HIDDEN) || !commit.edits.is_empty())
     {
-        // Its secrets are those of the base, which may have been read at the other node a moment ago.
+        // Hidden secrets and edits refer to the base revision, which the client may just have read from the peer.
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
     let cache = ctx.view.config_cache.clone();
-    let proposal = Arc::new(run_blocking(move || Proposal::of(commit, &by, known, cache)).await?);
-    let reply = examine(ctx, &proposal).instrument(validation).await?;
+    let proposal =
+        Arc::new(run_blocking(move || Proposal::resolve(commit, &by, known, cache)).await?);
+    let reply = validate_proposal(ctx, &proposal)
+        .instrument(validation)
+        .await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
     }
     let (base, replication) = (proposal.base, replicate_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
-    let confirm_by_unix_ms = remark(ctx, &proposal, &author, at_unix_ms)
+    let confirm_by_unix_ms = commit_annotation(ctx, &proposal, &author, at_unix_ms)
         .instrument(replication.clone())
         .await?;
     let command = ControlCommand::SetConfig {
@@ -74,15 +79,15 @@ pub(crate) async fn commit_config(
             revision: revision.0,
             cut_off: unreachable_peer(&ctx.view),
             confirm_by_unix_ms,
-            ..await_both(ctx, revision, begun, reply).await
+            ..await_applied_on_both_nodes(ctx, revision, started, reply).await
         }),
         Ok(ControlOutcome::ConfigStale { current, .. }) => {
             let known = await_revision(&ctx.view, current).await;
             if known.revision() < current {
-                let reason = is_behind(&ctx.view, known.revision(), current);
+                let reason = lagging_node_message(&ctx.view, known.revision(), current);
                 return Err(ApiError::Refused { reason });
             }
-            run_blocking(move || Ok(proposal.stale(&known))).await
+            run_blocking(move || Ok(proposal.stale_reply(&known))).await
         }
         Ok(refused) => Err(ApiError::Refused {
             reason: refused.to_string(),
@@ -94,14 +99,17 @@ pub(crate) async fn commit_config(
     }
 }
 
-/// All that both nodes can say of `proposal`. They validate it concurrently.
-async fn examine(ctx: &Api, proposal: &Arc<Proposal>) -> Result<CommitConfigReply, ApiError> {
+/// Validates `proposal` on both nodes concurrently, and returns a preview with its changes, warnings and impact.
+async fn validate_proposal(
+    ctx: &Api,
+    proposal: &Arc<Proposal>,
+) -> Result<CommitConfigReply, ApiError> {
     let (view, shared) = (ctx.view.clone(), Arc::clone(proposal));
     let (local, unchecked) = tokio::join!(
         run_blocking(move || {
             let checked = check_config(&view, &shared.text)?;
             let reply = if shared.is_stale() {
-                Ok(shared.stale(&shared.known))
+                Ok(shared.stale_reply(&shared.known))
             } else {
                 shared.preview()
             };
@@ -138,7 +146,7 @@ fn with_review(
     if proposal.is_stale() {
         return Ok(reply);
     }
-    let base = kept_valid(&proposal.known, proposal.base, &ctx.config_cache);
+    let base = validated_revision(&proposal.known, proposal.base, &ctx.config_cache);
     let Review { access, problems } = review(base.as_deref(), next, Some(&ctx.site.router));
     let errors = problems.iter().filter(|it| it.is_error());
     let errors: Vec<_> = errors.map(ToString::to_string).collect();
@@ -156,17 +164,18 @@ fn with_review(
     })
 }
 
-/// The newest configuration that is agreed on, whether it runs here or not.
+/// Returns the newest committed configuration, whether or not this node has applied it.
 pub(crate) fn answer_committed(ctx: &NodeView) -> Result<ConfigReply, ApiError> {
-    let agreed = ctx.cluster.control.state();
-    let record = agreed.config().ok_or(ApiError::NotYet {
+    let committed = ctx.cluster.control.state();
+    let record = committed.config().ok_or(ApiError::NotYetAvailable {
         missing: "committed configuration",
     })?;
-    Ok(shown(record, record.revision))
+    Ok(config_reply(record, record.revision))
 }
 
-/// Gets agreed on what is said about the commit, if anything is; gives when its trial ends.
-async fn remark(
+/// Commits the annotation of `proposal`, if it has a comment or needs confirmation. Returns the confirmation deadline
+/// in Unix milliseconds.
+async fn commit_annotation(
     ctx: &Api,
     proposal: &Proposal,
     author: &str,
@@ -181,40 +190,40 @@ async fn remark(
     if comment.is_empty() && until.is_none() {
         return Ok(None);
     }
-    let remark = Remark {
+    let annotation = CommitAnnotation {
         revision: Revision(proposal.base.0.saturating_add(1)),
         author: author.to_owned(),
         at_unix_ms,
         comment: comment.clone(),
-        trial: until.map(|until_unix_ms| Trial::Open { until_unix_ms }),
+        confirmation: until.map(|until_unix_ms| ConfirmationState::Pending { until_unix_ms }),
     };
     match ctx
         .view
         .cluster
         .control
-        .propose(ControlCommand::Remark(remark))
+        .propose(ControlCommand::AnnotateCommit(annotation))
         .await
     {
         Ok(_) => Ok(until),
-        // Whatever becomes of it, it is about nothing.
+        // Even if the annotation is committed later, it has no effect without its commit.
         Err(error) => Err(refused(&format!(
             "{error}; nothing was changed. See 'tandem show cluster'"
         ))),
     }
 }
 
-/// Refuses what the other node objects to. One that does not answer objects to nothing, for a configuration may be needed
-/// most when it is away: gives why it has not.
+/// Has the peer validate `proposal`, and fails if the peer rejects it. An unreachable peer does not block the commit,
+/// which may be urgent; the result is then a warning.
 async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<String>, ApiError> {
-    let is_asked = !proposal.commit.validate_local && !proposal.is_stale();
-    let Some(peer) = ctx.view.site.peer().filter(|_| is_asked) else {
+    let should_validate = !proposal.commit.validate_local && !proposal.is_stale();
+    let Some(peer) = ctx.view.site.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
     match ctx
         .peer
         .call(
-            Request::Objections(proposal.text.clone()),
-            PEER_CHECK_TIMEOUT + allowance(&proposal.text),
+            Request::ValidateConfig(proposal.text.clone()),
+            PEER_CHECK_TIMEOUT + processing_allowance(&proposal.text),
         )
         .await
     {
@@ -230,7 +239,8 @@ async fn validate_on_peer(ctx: &Api, proposal: &Proposal) -> Result<Option<Strin
     }
 }
 
-/// The operator's own check has said all this already; another caller's has not.
+/// Validates the configuration `text` for this node and its cluster. The CLI has already done so, but other API clients
+/// may not have.
 pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>, ApiError> {
     let refused = |reason| ApiError::Refused { reason };
     let checked = ctx.config_cache.check(text).map_err(|problems| {
@@ -240,8 +250,8 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>,
             list.join("\n")
         ))
     })?;
-    has_devices_of(ctx, &checked.valid)?;
-    // A node that is not in it could not run it.
+    check_devices(ctx, &checked.valid)?;
+    // Every node of the cluster must appear in the configuration.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {
             let located = plan::locate(&checked.valid, &ctx.site.router, member.name.as_str());
@@ -257,16 +267,17 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<Validated>,
     Ok(checked)
 }
 
-/// Refuses what would put an interface out of service. One that is so already is no reason to refuse the rest.
-fn has_devices_of(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
-    let mut obstacles = devices::obstacles(next, &ctx.site);
+/// Refuses a configuration that would put one of this node's interfaces out of service. Existing device problems do not
+/// block it.
+fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
+    let mut obstacles = devices::device_errors(next, &ctx.site);
     if obstacles.is_empty() {
         return Ok(());
     }
-    let committed = running::check_cached(&ctx.cluster.control.state(), &ctx.config_cache);
+    let committed = running::load_committed(&ctx.cluster.control.state(), &ctx.config_cache);
     let committed = committed.and_then(Result::ok);
-    let committed = committed.map(|committed| devices::obstacles(&committed.valid, &ctx.site));
-    let mut known = devices::obstacles(&ctx.running.borrow().valid, &ctx.site);
+    let committed = committed.map(|committed| devices::device_errors(&committed.valid, &ctx.site));
+    let mut known = devices::device_errors(&ctx.running.borrow().valid, &ctx.site);
     known.extend(committed.unwrap_or_default());
     let known: Vec<_> = known.iter().map(ToString::to_string).collect();
     obstacles.retain(|obstacle| !known.contains(&obstacle.to_string()));
@@ -276,27 +287,27 @@ fn has_devices_of(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
     let reason = format!(
         "the configuration cannot be applied on node {}: {}. See 'ip address' there. Nothing was changed",
         ctx.site.node,
-        devices::sentence(&obstacles)
+        devices::join_errors(&obstacles)
     );
     Err(ApiError::Refused { reason })
 }
 
-/// The other node, if it forwards and does not hear what is agreed on.
+/// The peer's name, if it is forwarding but does not receive committed changes.
 fn unreachable_peer(ctx: &NodeView) -> Option<String> {
     let verdict = ctx.verdict.borrow();
     let peer = ctx.site.peer()?;
-    let is_mute = verdict
+    let is_isolated = verdict
         .assessment
         .reasons
-        .contains(&Reason::SessionsUnheard);
-    is_mute.then(|| peer.name.to_string())
+        .contains(&NotReadyReason::SessionsNotArriving);
+    is_isolated.then(|| peer.name.to_string())
 }
 
-/// Why nothing can be based on what this node knows.
-fn is_behind(ctx: &NodeView, known: Revision, current: Revision) -> String {
+/// The error message for a commit on a node that has only revision `known` while `current` is committed.
+fn lagging_node_message(ctx: &NodeView, known: Revision, current: Revision) -> String {
     let storage = ctx.cluster.control.storage();
-    let (why, next) = match storage.trouble(ctx.clock.now()) {
-        Some(trouble) => (trouble, "free disk space, or commit on the other node"),
+    let (why, next) = match storage.fault(ctx.clock.now()) {
+        Some(fault) => (fault, "free disk space, or commit on the other node"),
         None => (
             "it has not caught up yet".to_owned(),
             "try again, or commit on the other node",
@@ -309,14 +320,14 @@ fn is_behind(ctx: &NodeView, known: Revision, current: Revision) -> String {
     )
 }
 
-/// What of `next` this node takes up only when it starts again.
+/// The settings in `next` that take effect only after this node restarts.
 fn restart_reasons(ctx: &NodeView, next: &Valid) -> Vec<String> {
     let needed = restart::needed(&ctx.started_with, next, &ctx.site);
     let what = needed.map(|_| restart::WHAT.to_owned());
     what.into_iter().collect()
 }
 
-/// `show config`: what runs, or a candidate.
+/// Serves `show config`: the running configuration, or the named candidate.
 pub(crate) fn answer_config(
     ctx: &NodeView,
     candidate: Option<&str>,
@@ -326,17 +337,17 @@ pub(crate) fn answer_config(
     if let Some(name) = candidate {
         let missing = "candidate of this name";
         let found = agreed.candidates().get(name);
-        let record = &found.ok_or(ApiError::NotYet { missing })?.record;
+        let record = &found.ok_or(ApiError::NotYetAvailable { missing })?.record;
         return Ok(ConfigReply {
             candidate: Some(name.to_owned()),
-            ..shown(record, committed)
+            ..config_reply(record, committed)
         });
     }
     let record = Arc::clone(&ctx.running.borrow().record);
-    Ok(shown(&record, committed))
+    Ok(config_reply(&record, committed))
 }
 
-/// Does `work` on a thread that may take its time: a configuration may have four megabytes.
+/// Runs `work` on the blocking thread pool, because processing a configuration of up to 4 MB takes a while.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
 ) -> Result<T, ApiError> {
@@ -346,7 +357,7 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     }))
 }
 
-fn shown(record: &ConfigRecord, committed: Revision) -> ConfigReply {
+fn config_reply(record: &ConfigRecord, committed: Revision) -> ConfigReply {
     ConfigReply {
         revision: record.revision.0,
         text: config::secrets::hide(&record.text),

@@ -8,7 +8,9 @@ use ops::ApiError;
 use proto::ops::{
     CompareConfigReply, ConfigChange, ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
 };
-use raft_state::{ConfigRecord, ControlCommand, ControlOutcome, ControlState, Remark, Trial};
+use raft_state::{
+    CommitAnnotation, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState,
+};
 use types::Revision;
 use types::access::Caller;
 
@@ -20,29 +22,37 @@ use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
 
 pub(crate) fn answer_config_history(ctx: &NodeView) -> ConfigHistoryReply {
-    let agreed = ctx.cluster.control.state();
+    let committed = ctx.cluster.control.state();
     let reverted = ctx.running.borrow().reverted;
     let row = |record: &ConfigRecord| {
-        let remark = agreed.remarks().about(record);
-        let trial = remark.and_then(|it| it.trial).map(|trial| match trial {
-            Trial::Open { .. } if reverted == Some(record.revision) => ("lapsed", None),
-            Trial::Open { until_unix_ms } if record.revision == agreed.revision() => {
-                ("open", Some(until_unix_ms))
-            }
-            Trial::Open { .. } | Trial::Confirmed => ("confirmed", None),
-            Trial::Lapsed => ("lapsed", None),
-        });
+        let annotation = committed.annotations().for_commit(record);
+        let trial = annotation
+            .and_then(|it| it.confirmation)
+            .map(|trial| match trial {
+                ConfirmationState::Pending { .. } if reverted == Some(record.revision) => {
+                    ("lapsed", None)
+                }
+                ConfirmationState::Pending { until_unix_ms }
+                    if record.revision == committed.revision() =>
+                {
+                    ("open", Some(until_unix_ms))
+                }
+                ConfirmationState::Pending { .. } | ConfirmationState::Confirmed => {
+                    ("confirmed", None)
+                }
+                ConfirmationState::Expired => ("lapsed", None),
+            });
         ConfigVersion {
             revision: record.revision.0,
             author: record.author.clone(),
             at_unix_ms: record.at_unix_ms,
-            comment: remark.map(|it| it.comment.clone()).unwrap_or_default(),
+            comment: annotation.map(|it| it.comment.clone()).unwrap_or_default(),
             trial: trial.map(|(word, _)| word.to_owned()),
             confirm_by_unix_ms: trial.and_then(|(_, until)| until),
         }
     };
     ConfigHistoryReply {
-        commits: agreed.history().iter().rev().map(row).collect(),
+        commits: committed.history().iter().rev().map(row).collect(),
         ..ConfigHistoryReply::default()
     }
 }
@@ -52,21 +62,21 @@ pub(crate) fn answer_compare(
     old: Option<Revision>,
     new: Option<Revision>,
 ) -> Result<CompareConfigReply, ApiError> {
-    let agreed = ctx.cluster.control.state();
-    let new = new.unwrap_or_else(|| agreed.revision());
+    let committed = ctx.cluster.control.state();
+    let new = new.unwrap_or_else(|| committed.revision());
     let old = old.unwrap_or(Revision(new.0.saturating_sub(1)));
-    // Before the first one there was nothing.
+    // Revision 0 is the empty configuration.
     let before = if old == Revision::default() {
         Candidate::default()
     } else {
-        tree(kept(&agreed, old)?)?
+        parse_record(history_record(&committed, old)?)?
     };
     Ok(CompareConfigReply {
         old: old.0,
         new: new.0,
-        changes: diff(&before, &tree(kept(&agreed, new)?)?)
+        changes: diff(&before, &parse_record(history_record(&committed, new)?)?)
             .iter()
-            .map(told)
+            .map(config_change_row)
             .collect(),
         ..CompareConfigReply::default()
     })
@@ -77,20 +87,24 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
         return Err(ApiError::Refused { reason });
     }
     let known = ctx.view.cluster.control.state();
-    check_trial(&known, &by.name, by.resources.is_some())?;
+    check_may_confirm(&known, &by.name, by.resources.is_some())?;
     let revision = known.revision();
-    let ending = ctx.view.cluster.control.propose(ControlCommand::EndTrial {
-        revision,
-        confirmed: true,
-    });
+    let ending = ctx
+        .view
+        .cluster
+        .control
+        .propose(ControlCommand::EndConfirmedCommit {
+            revision,
+            confirmed: true,
+        });
     let outcome = ending.await.map_err(|error| api_error(&error))?;
-    if outcome == ControlOutcome::Trial(Some(Trial::Confirmed)) {
+    if outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Confirmed)) {
         return Ok(ConfirmConfigReply {
             revision: revision.0,
             ..ConfirmConfigReply::default()
         });
     }
-    let is_late = outcome == ControlOutcome::Trial(Some(Trial::Lapsed));
+    let is_late = outcome == ControlOutcome::Confirmation(Some(ConfirmationState::Expired));
     let why = if is_late {
         "was not confirmed in time, and is rolled back"
     } else {
@@ -101,31 +115,38 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
     )))
 }
 
-/// The record of `revision`, or which ones there are.
-pub(crate) fn kept(agreed: &ControlState, revision: Revision) -> Result<&ConfigRecord, ApiError> {
-    agreed.history().get(revision).ok_or_else(|| {
-        let oldest = agreed.history().iter().next().map_or(0, |it| it.revision.0);
+/// The history record of `revision`, or an error that lists the available revisions.
+pub(crate) fn history_record(
+    committed: &ControlState,
+    revision: Revision,
+) -> Result<&ConfigRecord, ApiError> {
+    committed.history().get(revision).ok_or_else(|| {
+        let oldest = committed
+            .history()
+            .iter()
+            .next()
+            .map_or(0, |it| it.revision.0);
         refused(&format!(
             "revision {} is not in the history; available revisions: {oldest} to {}",
             revision.0,
-            agreed.revision().0
+            committed.revision().0
         ))
     })
 }
 
-/// `None` if `revision` has left the history, or is not valid for this build.
-pub(super) fn kept_valid(
-    agreed: &ControlState,
+/// The validated configuration of `revision`. `None` if it has left the history, or is not valid for this build.
+pub(super) fn validated_revision(
+    committed: &ControlState,
     revision: Revision,
     cache: &ConfigCache,
 ) -> Option<Arc<Valid>> {
-    let text = &agreed.history().get(revision)?.text;
+    let text = &committed.history().get(revision)?.text;
     // An old revision must not displace the running one from the cache.
     let cached = cache.get(text).map(|it| Arc::clone(&it.valid));
     cached.or_else(|| config::check(text).ok().map(Arc::new))
 }
 
-pub(crate) fn tree(record: &ConfigRecord) -> Result<Candidate, ApiError> {
+pub(crate) fn parse_record(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     let unreadable = |_| {
         refused(&format!(
             "configuration {} uses settings that this build does not support",
@@ -135,24 +156,28 @@ pub(crate) fn tree(record: &ConfigRecord) -> Result<Candidate, ApiError> {
     config::parse(&record.text).map_err(unreadable)
 }
 
-pub(crate) fn told(change: &Change) -> ConfigChange {
+pub(crate) fn config_change_row(change: &Change) -> ConfigChange {
     ConfigChange {
         line: change.edit.to_string(),
-        disturbs: change.disturbs.to_string(),
+        disturbs: change.impact.to_string(),
     }
 }
 
-/// Who `is_confined` to a part of the configuration does not end the trial of somebody else's, which may be about any part.
-pub(crate) fn check_trial(
+/// Denies a user who is restricted to part of the configuration (`is_confined`) from confirming another user's pending
+/// commit, which may affect any part.
+pub(crate) fn check_may_confirm(
     known: &ControlState,
     by: &str,
     is_confined: bool,
 ) -> Result<(), ApiError> {
-    let is_on_trial = matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed));
+    let awaits_confirmation = matches!(
+        known.confirmation_state(),
+        Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
+    );
     let name = |author: &str| author.split(' ').next().map(str::to_owned);
     match known
         .config()
-        .filter(|record| is_confined && is_on_trial && name(&record.author) != name(by))
+        .filter(|record| is_confined && awaits_confirmation && name(&record.author) != name(by))
     {
         Some(record) => Err(ApiError::Denied {
             reason: format!(
@@ -165,12 +190,14 @@ pub(crate) fn check_trial(
     }
 }
 
-/// Other operators' terminals will show it.
+/// Refuses a commit comment that is too long or has non-printing characters, because it is shown on other operators'
+/// terminals.
 pub(crate) fn check_comment(comment: &str) -> Result<(), ApiError> {
-    if comment.len() > Remark::MAX_COMMENT || comment.contains(ops::is_unseen) {
+    if comment.len() > CommitAnnotation::MAX_COMMENT_BYTES || comment.contains(ops::is_nonprinting)
+    {
         return Err(refused(&format!(
             "a comment is one plain line of {} bytes at most",
-            Remark::MAX_COMMENT
+            CommitAnnotation::MAX_COMMENT_BYTES
         )));
     }
     Ok(())

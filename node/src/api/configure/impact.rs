@@ -12,10 +12,10 @@ use wire::svr::Capabilities;
 use crate::status::NodeView;
 use crate::status::readings::all_readings;
 
-/// Most names in one sentence.
-const NAMED: usize = 8;
+/// Maximum number of names listed in one impact message.
+const MAX_LISTED_NAMES: usize = 8;
 
-/// Of `next` in the place of what runs. Nothing for what it leaves alone.
+/// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     let now = ctx.running.borrow().committed.clone();
     let Some((old, new)) = now
@@ -24,7 +24,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     else {
         return Vec::new();
     };
-    let mut sentences = sessions_disturbed(ctx, [&now, next], [old, new]);
+    let mut sentences = session_impact(ctx, [&now, next], [old, new]);
     let devices = [old, new].map(|it| {
         it.nodes.iter().flat_map(|node| {
             node.device_interfaces
@@ -32,21 +32,21 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
                 .map(move |it| (&node.name, it))
         })
     });
-    let interfaces = changed(devices, |(node, device)| format!("{node}:{}", device.name));
+    let interfaces = changed_names(devices, |(node, device)| format!("{node}:{}", device.name));
     if !interfaces.is_empty() {
         sentences.push(format!(
             "Interfaces: {} added, removed or changed.",
-            listed(&interfaces)
+            format_names(&interfaces)
         ));
     }
     sentences.extend(released_devices(ctx, old, new));
-    let routes = changed([old, new].map(|it| it.static_routes.iter()), |it| {
+    let routes = changed_names([old, new].map(|it| it.static_routes.iter()), |it| {
         it.prefix.to_string()
     });
     if !routes.is_empty() {
         sentences.push(format!(
             "Routes: static routes to {} added, removed or changed.",
-            listed(&routes)
+            format_names(&routes)
         ));
     }
     if old.protocols != new.protocols {
@@ -58,7 +58,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
     if (&old.monitoring.retention, &old.monitoring.profiles)
         != (&new.monitoring.retention, &new.monitoring.profiles)
     {
-        sentences.extend(disk(ctx, old, new));
+        sentences.extend(metric_disk_impact(ctx, old, new));
     }
     let checks = |it: &Valid| {
         matches!(
@@ -67,7 +67,7 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         )
     };
     if checks(next) && !checks(&now) {
-        sentences.extend(unchecked_peers(ctx, new));
+        sentences.extend(peers_without_health_check(ctx, new));
     }
     sentences
 }
@@ -97,33 +97,36 @@ fn released_devices(ctx: &NodeView, old: &Router, new: &Router) -> Option<String
     (!released.is_empty()).then(|| format!(
         "Warning: Linux takes back {}. While such a device is up, hosts on its link can reach the node's own \
          services, such as ssh. Set it down, or keep its device-interface with 'enabled false'.",
-        listed(&released)
+        format_names(&released)
     ))
 }
 
-/// Those of `router` that would be sent no health check.
-fn unchecked_peers(ctx: &NodeView, router: &Router) -> Option<String> {
+/// Warns about the SVR peers of `router` that have not announced support for session health checks.
+fn peers_without_health_check(ctx: &NodeView, router: &Router) -> Option<String> {
     let peers = ctx.data_plane.status().peers();
-    let knows = |peer: &Name| {
+    let supports_health_check = |peer: &Name| {
         let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
         paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
     };
-    let others = router.adjacencies.iter().filter(|it| !knows(&it.peer));
+    let others = router
+        .adjacencies
+        .iter()
+        .filter(|it| !supports_health_check(&it.peer));
     let others: BTreeSet<_> = others.map(|it| it.peer.to_string()).collect();
-    let next_step = match peers.spoken_since {
+    let next_step = match peers.active_since {
         Some(_) => "See 'tandem show peers', and upgrade those that are up",
         None => "This node is the standby and has no peer status: validate on the active node",
     };
     (!others.is_empty()).then(|| format!(
         "Warning: these peers have not announced support for session-health-check, and are sent none until \
          they do: {}. {next_step}.",
-        listed(&others)
+        format_names(&others)
     ))
 }
 
-/// As many as there were a second ago.
-fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
-    let shares = ctx.records.shares.borrow().clone();
+/// Describes how many sessions the changed services and tenants have, from counts up to a second old.
+fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
+    let shares = ctx.records.traffic.borrow().clone();
     let all = shares.all.sessions;
     let sessions_of = |family, names: &BTreeSet<String>| -> u64 {
         let named = shares
@@ -132,35 +135,36 @@ fn sessions_disturbed(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) 
         named.map(|(_, it)| it.sessions).sum()
     };
     let mut sentences = Vec::new();
-    let mut services = changed(both.map(|it| it.authority().services.iter()), |it| {
+    let mut services = changed_names(both.map(|it| it.authority().services.iter()), |it| {
         it.name.to_string()
     });
-    services.extend(changed(routers.map(|it| it.service_routes.iter()), |it| {
-        it.service.to_string()
-    }));
-    let theirs = sessions_of(Family::ByService, &services);
-    if theirs > 0 {
+    services.extend(changed_names(
+        routers.map(|it| it.service_routes.iter()),
+        |it| it.service.to_string(),
+    ));
+    let affected = sessions_of(Family::ByService, &services);
+    if affected > 0 {
         sentences.push(format!(
-            "Sessions: {theirs} of {all} belong to {}, and are re-evaluated.",
-            listed(&services)
+            "Sessions: {affected} of {all} belong to {}, and are re-evaluated.",
+            format_names(&services)
         ));
     }
-    let tenants = changed(both.map(|it| it.authority().tenants.iter()), |it| {
+    let tenants = changed_names(both.map(|it| it.authority().tenants.iter()), |it| {
         it.name.to_string()
     });
-    let theirs = sessions_of(Family::ByTenant, &tenants);
-    if theirs > 0 {
+    let affected = sessions_of(Family::ByTenant, &tenants);
+    if affected > 0 {
         sentences.push(format!(
-            "Sessions: {theirs} of {all} belong to the tenants {}, and are re-evaluated.",
-            listed(&tenants)
+            "Sessions: {affected} of {all} belong to the tenants {}, and are re-evaluated.",
+            format_names(&tenants)
         ));
     }
 
     sentences
 }
 
-/// The other node is taken to have as many series as this one.
-fn disk(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
+/// Describes the change in disk use of the metric history. Assumes that the peer has as many series as this node.
+fn metric_disk_impact(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let readings = all_readings(ctx);
     let [(before, _), (after, series)] = [old, new].map(|router| {
         let tiers: Vec<_> = readings
@@ -168,7 +172,7 @@ fn disk(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
             .filter_map(|(metric, it)| router.monitoring.tier_of(*metric, &it.series.labels))
             .collect();
         let each = router.monitoring.retention.iter().map(|kept| {
-            metrics::bytes_of(
+            metrics::estimated_disk_bytes(
                 *kept,
                 router.nodes.len() * tiers.iter().filter(|tier| **tier >= kept.tier).count(),
             )
@@ -180,8 +184,8 @@ fn disk(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     ))
 }
 
-/// The names under which the two have different things.
-fn changed<T: PartialEq>(
+/// The names of the items that were added, removed or changed between the old and the new list.
+fn changed_names<T: PartialEq>(
     both: [impl Iterator<Item = T>; 2],
     name: impl Fn(&T) -> String,
 ) -> BTreeSet<String> {
@@ -197,9 +201,13 @@ fn changed<T: PartialEq>(
         .collect()
 }
 
-fn listed(names: &BTreeSet<String>) -> String {
-    let first: Vec<_> = names.iter().take(NAMED).map(String::as_str).collect();
-    match names.len().saturating_sub(NAMED) {
+fn format_names(names: &BTreeSet<String>) -> String {
+    let first: Vec<_> = names
+        .iter()
+        .take(MAX_LISTED_NAMES)
+        .map(String::as_str)
+        .collect();
+    match names.len().saturating_sub(MAX_LISTED_NAMES) {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
     }

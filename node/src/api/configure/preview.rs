@@ -3,14 +3,14 @@
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
 use config::edit::{Side, diff, merge};
-use config::secrets::{hide, pretend};
+use config::secrets::{fill_placeholders, hide};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigConflict, ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
 use types::Revision;
 
-use super::history::{kept, kept_valid, told, tree};
-use super::proposal::{LISTED, edited};
+use super::history::{config_change_row, history_record, parse_record, validated_revision};
+use super::proposal::{MAX_LISTED_CHANGES, apply_edits};
 use crate::process::format::refused;
 use crate::review::review;
 use crate::status::NodeView;
@@ -22,8 +22,8 @@ pub(crate) fn preview_config(
     let state = &*ctx.cluster.control.state();
     let revision = state.revision();
     let base = request.base.map_or(revision, Revision);
-    let record = kept(state, base)?;
-    let mut original = tree(record)?.hidden();
+    let record = history_record(state, base)?;
+    let mut original = parse_record(record)?.hidden();
     let mut reply = PreviewConfigReply {
         base: base.0,
         revision: revision.0,
@@ -31,12 +31,12 @@ pub(crate) fn preview_config(
         ..PreviewConfigReply::default()
     };
     if !request.edits.is_empty() {
-        reply.text = edited(parse(&reply.text)?, &request.edits)?;
+        reply.text = apply_edits(parse(&reply.text)?, &request.edits)?;
     }
     if request.rebase && base != revision {
-        let newest = tree(kept(state, revision)?)?.hidden();
+        let newest = parse_record(history_record(state, revision)?)?.hidden();
         let merged = merge(&original, &parse(&reply.text)?, &newest, Side::Ours);
-        let conflicts = merged.conflicts.into_iter().take(LISTED);
+        let conflicts = merged.conflicts.into_iter().take(MAX_LISTED_CHANGES);
         reply.conflicts = conflicts
             .map(|it| ConfigConflict {
                 path: it.path,
@@ -51,13 +51,18 @@ pub(crate) fn preview_config(
     if let Ok(candidate) = config::parse(&reply.text) {
         let changes = diff(&original, &candidate);
         reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
-        reply.changes = changes.iter().take(LISTED).map(told).collect();
+        reply.changes = changes
+            .iter()
+            .take(MAX_LISTED_CHANGES)
+            .map(config_change_row)
+            .collect();
         reply.json = Some(config::json::write(&candidate).to_string());
     }
-    let (valid, mut problems) = config::examine(&pretend(&reply.text));
+    let (valid, mut problems) = config::examine(&fill_placeholders(&reply.text));
     if let Some(valid) = valid {
         let is_changed = reply.change_count > 0;
-        let old = is_changed.then(|| kept_valid(state, Revision(reply.base), &ctx.config_cache));
+        let old =
+            is_changed.then(|| validated_revision(state, Revision(reply.base), &ctx.config_cache));
         let found = review(old.flatten().as_deref(), &valid, Some(&ctx.site.router));
         (reply.access, problems) = (found.access, problems.with(found.problems));
     }

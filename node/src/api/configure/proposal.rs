@@ -8,53 +8,55 @@ use config::edit::{Change, Edit, conflicts, diff};
 use config::secrets::{HIDDEN, hide, restore};
 use ops::{ApiError, Commit};
 use proto::ops::{CommitConfigReply, ConfigCommit, ConfigConflict};
-use raft_state::{Checksum, ControlState, Trial};
+use raft_state::{Checksum, ConfirmationState, ControlState};
 use types::Revision;
 
-use super::history::{check_comment, check_trial, kept, told, tree};
+use super::history::{
+    check_comment, check_may_confirm, config_change_row, history_record, parse_record,
+};
 use crate::configuration::cache::ConfigCache;
 use crate::process::format::refused;
 
-/// Most changes and conflicts in a reply.
-pub(super) const LISTED: usize = 1_000;
-/// For how long a configuration may be on trial.
-const TRIALS: std::ops::RangeInclusive<Duration> =
+/// Maximum number of changes or conflicts in a reply, and of edits in a request.
+pub(super) const MAX_LISTED_CHANGES: usize = 1_000;
+/// The allowed range of a `commit confirmed` timeout.
+const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);
 
-/// A commit with nothing left open.
+/// A commit request resolved to its base revision and complete configuration text.
 pub(crate) struct Proposal {
-    /// What was asked for, without its text.
+    /// The original request, with its text moved out.
     pub(crate) commit: Commit,
     pub(crate) base: Revision,
-    /// With its secrets.
+    /// The complete configuration, with hidden secrets restored.
     pub(crate) text: String,
-    /// What was agreed on when it came.
+    /// The committed control state at the time of the request.
     pub(crate) known: Arc<ControlState>,
     cache: ConfigCache,
 }
 
 impl Proposal {
-    pub(crate) fn of(
+    pub(crate) fn resolve(
         mut commit: Commit,
         author: &str,
-        agreed: Arc<ControlState>,
+        committed: Arc<ControlState>,
         cache: ConfigCache,
     ) -> Result<Self, ApiError> {
-        let known = &*agreed;
+        let known = &*committed;
         check_comment(&commit.comment)?;
-        check_time_on_trial(&commit, known)?;
-        check_trial(known, author, commit.resources.is_some())?;
+        check_confirm_timeout(&commit, known)?;
+        check_may_confirm(known, author, commit.resources.is_some())?;
         check_base(&commit, known)?;
         let (base, typed) = (
             commit.base.unwrap_or_else(|| known.revision()),
             std::mem::take(&mut commit.text),
         );
-        let ways = [
+        let sources = [
             !typed.is_empty(),
             !commit.edits.is_empty(),
             commit.rollback.is_some(),
         ];
-        if ways.into_iter().filter(|is_taken| *is_taken).count() > 1 {
+        if sources.into_iter().filter(|is_taken| *is_taken).count() > 1 {
             return Err(refused(
                 "a commit takes a text, edits or a rollback, but only one of them",
             ));
@@ -67,15 +69,16 @@ impl Proposal {
                     base.0
                 ))
             };
-            let record = kept(known, Revision(earlier.ok_or_else(too_far)?))?;
+            let record = history_record(known, Revision(earlier.ok_or_else(too_far)?))?;
             if commit.comment.is_empty() {
                 commit.comment = format!("rollback to revision {}", record.revision.0);
             }
             record.text.clone()
         } else if !commit.edits.is_empty() {
-            edited(cached_tree(known, base, &cache)?, &commit.edits)?
+            apply_edits(cached_tree(known, base, &cache)?, &commit.edits)?
         } else {
-            // One whose base is forgotten will hear that it is stale, and not that it lacks secrets.
+            // If the base has left the history, use the running configuration: the commit should fail as stale, not for
+            // missing secrets.
             let from = known.history().get(base).or(known.config());
             restore(&typed, from.map_or("", |record| &record.text))
         };
@@ -83,18 +86,19 @@ impl Proposal {
             commit,
             base,
             text: config::storable(text, known.cluster_version()),
-            known: agreed,
+            known: committed,
             cache,
         })
     }
 
-    /// Whether it is known here already that somebody has come between.
+    /// Whether this node already has a commit later than the base. A dry run also counts as stale if its base is
+    /// unknown.
     pub(crate) fn is_stale(&self) -> bool {
         let known = self.known.revision();
         self.base < known || self.commit.dry_run && self.base != known
     }
 
-    /// What it changes of its base, if its author may change that.
+    /// Returns the changes relative to the base. Fails if the author lacks permission for one of them.
     pub(crate) fn preview(&self) -> Result<CommitConfigReply, ApiError> {
         let known = &self.known;
         let changes =
@@ -119,8 +123,8 @@ impl Proposal {
         Ok(self.reply("valid", known, &changes))
     }
 
-    /// What others have done since its base, and where that crosses it.
-    pub(crate) fn stale(&self, known: &ControlState) -> CommitConfigReply {
+    /// The reply to a stale commit: the changes committed since its base, and their conflicts with it.
+    pub(crate) fn stale_reply(&self, known: &ControlState) -> CommitConfigReply {
         let trees =
             [self.base, known.revision()].map(|revision| cached_tree(known, revision, &self.cache));
         let (changes, conflicts) = match trees {
@@ -130,7 +134,7 @@ impl Proposal {
             ),
             [Err(_), _] | [_, Err(_)] => Default::default(),
         };
-        let conflicts = conflicts.into_iter().take(LISTED);
+        let conflicts = conflicts.into_iter().take(MAX_LISTED_CHANGES);
         let conflicts = conflicts.map(|it| ConfigConflict {
             path: it.path,
             base: it.base,
@@ -138,7 +142,7 @@ impl Proposal {
             running: it.theirs,
         });
         CommitConfigReply {
-            since: since(known, self.base),
+            since: commits_since(known, self.base),
             conflicts: conflicts.collect(),
             ..self.reply("stale", known, &changes)
         }
@@ -149,13 +153,17 @@ impl Proposal {
             outcome: outcome.to_owned(),
             base: self.base.0,
             revision: known.revision().0,
-            changes: changes.iter().take(LISTED).map(told).collect(),
+            changes: changes
+                .iter()
+                .take(MAX_LISTED_CHANGES)
+                .map(config_change_row)
+                .collect(),
             change_count: changes.len().try_into().unwrap_or(u64::MAX),
             ..CommitConfigReply::default()
         }
     }
 
-    /// Empty for an invalid text.
+    /// The parsed configuration, or an empty one if the text is invalid.
     fn tree(&self) -> Candidate {
         self.cache
             .check(&self.text)
@@ -169,10 +177,10 @@ fn cached_tree(
     revision: Revision,
     cache: &ConfigCache,
 ) -> Result<Candidate, ApiError> {
-    let record = kept(known, revision)?;
+    let record = history_record(known, revision)?;
     cache
         .get(&record.text)
-        .map_or_else(|| tree(record), |it| Ok(it.tree.clone()))
+        .map_or_else(|| parse_record(record), |it| Ok(it.tree.clone()))
 }
 
 /// Refuses a commit that needs the text of a base which this node has not received.
@@ -191,17 +199,20 @@ fn check_base(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
     }
 }
 
-fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
+fn check_confirm_timeout(commit: &Commit, known: &ControlState) -> Result<(), ApiError> {
     if commit
         .confirm_within
-        .is_some_and(|time| !TRIALS.contains(&time))
+        .is_some_and(|time| !CONFIRM_TIMEOUT_RANGE.contains(&time))
     {
         return Err(refused(
             "the confirmation timeout must be between one second and one day",
         ));
     }
     if commit.confirm_within.is_some()
-        && matches!(known.trial(), Some(Trial::Open { .. } | Trial::Lapsed))
+        && matches!(
+            known.confirmation_state(),
+            Some(ConfirmationState::Pending { .. } | ConfirmationState::Expired)
+        )
     {
         return Err(refused(
             "the running configuration is itself unconfirmed: confirm it or roll it back first",
@@ -210,11 +221,12 @@ fn check_time_on_trial(commit: &Commit, known: &ControlState) -> Result<(), ApiE
     Ok(())
 }
 
-/// The text that `lines` make of `tree`. A line is named by its number: it may hold a secret.
-pub(crate) fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, ApiError> {
-    if lines.len() > LISTED {
+/// Applies the edit `lines` to `tree` and renders the result. Errors cite a line by number, because it may contain a
+/// secret.
+pub(crate) fn apply_edits(mut tree: Candidate, lines: &[String]) -> Result<String, ApiError> {
+    if lines.len() > MAX_LISTED_CHANGES {
         return Err(refused(&format!(
-            "more than {LISTED} edits are too many: send the whole text"
+            "more than {MAX_LISTED_CHANGES} edits are too many: send the whole text"
         )));
     }
     for (number, line) in (1..).zip(lines) {
@@ -226,8 +238,9 @@ pub(crate) fn edited(mut tree: Candidate, lines: &[String]) -> Result<String, Ap
     Ok(config::render(&tree))
 }
 
-/// The commits after `base` that are still kept. A checksum of a secret would give it away.
-fn since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
+/// The commits after `base` that are still in the history. Their checksums exclude secrets, which could otherwise be
+/// guessed.
+fn commits_since(state: &ControlState, base: Revision) -> Vec<ConfigCommit> {
     let later = state
         .history()
         .iter()

@@ -1,6 +1,6 @@
 //! Describes the configuration schema for clients that build forms from it.
 
-use config::schema::{Item, Kind, Leaf, Place, Presence, walk};
+use config::schema::{Item, Kind, Leaf, Presence, SchemaEntry, walk};
 use proto::ops::{ConfigSchemaReply, SchemaItem};
 
 pub(crate) fn config_schema() -> ConfigSchemaReply {
@@ -10,7 +10,7 @@ pub(crate) fn config_schema() -> ConfigSchemaReply {
     }
 }
 
-fn item(place: &Place) -> SchemaItem {
+fn item(place: &SchemaEntry) -> SchemaItem {
     let (kind, details) = match place.item {
         Item::Branch(branch) if branch.keys.is_empty() => ("container", SchemaItem::default()),
         Item::Branch(_) => ("list", SchemaItem::default()),

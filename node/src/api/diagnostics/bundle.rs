@@ -8,11 +8,11 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::future::{BoxFuture, join_all};
 use ops::{
-    Answer, ApiError, DropFilter, EventFilter, FibFilter, FlowsPort, Header, ManagementPort,
-    MembersPort, Node, RibFilter,
+    ApiError, DropFilter, EventFilter, FibFilter, FlowsPort, Header, ManagementPort, MembersPort,
+    Node, ReplyFuture, RibFilter,
 };
 use proto::ops::SupportBundleReply;
-use proto::{Stamp, Stamped};
+use proto::{HasReplyHeader, ReplyHeader};
 use serde::Serialize;
 use types::stat::Family;
 
@@ -75,7 +75,7 @@ pub(super) async fn create(api: &Api) -> Result<SupportBundleReply, ApiError> {
 }
 
 fn queries<'a>(api: &'a Api, header: &'a Header) -> Vec<BoxFuture<'a, File>> {
-    let stamp = Stamp {
+    let stamp = ReplyHeader {
         node: &header.node,
         router: &header.router,
         unix_ms: header.unix_ms,
@@ -132,10 +132,10 @@ fn queries<'a>(api: &'a Api, header: &'a Header) -> Vec<BoxFuture<'a, File>> {
     ]
 }
 
-fn json<'a, T: Serialize + Stamped + Send + 'a>(
+fn json<'a, T: Serialize + HasReplyHeader + Send + 'a>(
     name: &'a str,
-    stamp: Stamp<'a>,
-    query: Answer<'a, T>,
+    stamp: ReplyHeader<'a>,
+    query: ReplyFuture<'a, T>,
 ) -> BoxFuture<'a, File> {
     Box::pin(async move {
         let reply = tokio::time::timeout(QUERY_TIMEOUT, query)

@@ -193,7 +193,7 @@ fn source_of(view: &NodeView, tenant: &str, destination: IpAddr) -> Result<IpAdd
             address.is_ipv4() == destination.is_ipv4()
                 && *address != destination
                 && !matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local())
-                && topology.own(*address).is_none()
+                && topology.own_address(*address).is_none()
                 && topology
                     .plan
                     .policy

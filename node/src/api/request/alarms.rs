@@ -1,6 +1,6 @@
 //! Acknowledges alarms.
 
-use alarms::Fact;
+use alarms::EntryPayload;
 use ops::ApiError;
 use proto::ops::AcknowledgeAlarmsReply;
 
@@ -22,7 +22,7 @@ pub(crate) async fn acknowledge_alarms(
         .collect::<Result<Vec<_>, _>>()?;
     let mut reply = AcknowledgeAlarmsReply::default();
     for (key, alarm) in all.iter().filter(|it| meant.contains(it)) {
-        let fact = Fact::Acknowledged {
+        let fact = EntryPayload::Acknowledged {
             key: key.clone(),
             by: by.clone(),
             comment: comment.clone(),

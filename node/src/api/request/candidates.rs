@@ -8,7 +8,7 @@ use types::Name;
 
 use crate::api::Api;
 
-/// Forgets candidates, up to the first one that cannot be.
+/// Drops the named candidates in order, and stops at the first failure.
 pub(crate) async fn drop_candidates(
     ctx: &Api,
     names: Vec<String>,
@@ -17,7 +17,7 @@ pub(crate) async fn drop_candidates(
         if names.iter().take(done).any(|before| before == name) {
             continue;
         }
-        let (why, is_open) = match drop_candidate(ctx, name.as_str().into()).await {
+        let (why, is_outcome_unknown) = match drop_candidate(ctx, name.as_str().into()).await {
             Ok(ControlOutcome::CandidateDropped) => continue,
             Ok(other) => (other.to_string(), false),
             Err(error) => (
@@ -27,9 +27,9 @@ pub(crate) async fn drop_candidates(
         };
         let reason = match names.get(..done) {
             None | Some([]) => why,
-            Some(forgotten) => format!("{why}; already dropped: {}", forgotten.join(", ")),
+            Some(dropped) => format!("{why}; already dropped: {}", dropped.join(", ")),
         };
-        return Err(if is_open {
+        return Err(if is_outcome_unknown {
             ApiError::OutcomeUnknown { reason }
         } else {
             ApiError::Refused { reason }
@@ -44,7 +44,7 @@ pub(crate) async fn drop_candidates(
 async fn drop_candidate(ctx: &Api, name: Name) -> Result<ControlOutcome, ProposeError> {
     let control = &ctx.view.cluster.control;
     if control.state().candidates().get(name.as_str()).is_none() {
-        // Whatever was typed need not be written down on every disk.
+        // Do not write an arbitrary unknown name to every member's log.
         return Ok(ControlOutcome::CandidateUnknown { name });
     }
     let command = ControlCommand::DropCandidate { name };

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use ::ha::verdict::Check;
-use ::vrrp::{GroupStatus, REHEARSAL};
+use ::vrrp::{GroupStatus, SIMULATED_FAILURE_INTERVALS};
 use ops::{ApiError, Drill, DrillKind};
 use proto::ops::DrillReply;
 use tokio::sync::oneshot;
 
 use super::switchover::{
-    lock_role_change, may_stay_there, names, plan_switchover, selected_groups,
+    check_peer_keeps_role, group_names, lock_role_change, plan_switchover, selected_groups,
 };
 use crate::api::Api;
 use crate::process::format::micros;
@@ -20,72 +20,77 @@ use crate::status::NodeView;
 use crate::status::ha::await_role_status;
 use crate::status::redundancy::interfaces_of;
 
-/// For the other node to notice that this one says nothing.
-const LONGEST_SILENCE: Duration = Duration::from_secs(8);
+/// Maximum time that a simulated node failure may take for the peer to detect.
+const MAX_DETECTION_TIME: Duration = Duration::from_secs(8);
 
-/// Lends the role. The drill goes on when the future is dropped.
-pub(crate) async fn run_drill(ctx: &Api, order: Drill, by: String) -> Result<DrillReply, ApiError> {
-    let role = single_group(&ctx.view, order.group.as_deref())?;
-    if role.is_lent() {
+/// Runs a failover drill, which moves the active role to the peer and back. The drill continues if the future is
+/// dropped.
+pub(crate) async fn run_drill(
+    ctx: &Api,
+    request: Drill,
+    by: String,
+) -> Result<DrillReply, ApiError> {
+    let role = single_group(&ctx.view, request.group.as_deref())?;
+    if role.is_temporarily_active() {
         return Err(refused(
             "a drill started on the other node is in progress".to_owned(),
         ));
     }
-    let turn = lock_role_change(ctx)?;
-    let way = plan_switchover(&ctx.view, role, false).map_err(for_good)?;
+    let guard = lock_role_change(ctx)?;
+    let switchover = plan_switchover(&ctx.view, role, false).map_err(without_force_option)?;
     let status = role.redundancy.status();
-    may_stay_there(&status).map_err(for_good)?;
-    let rehearsal = drill_scenario(&ctx.view, &order.kind, &status)?;
+    check_peer_keeps_role(&status).map_err(without_force_option)?;
+    let scenario = drill_scenario(&ctx.view, &request.kind, &status)?;
     let sessions_before = ctx.view.data_plane.status().counts().sessions;
-    let order = DrillRequest {
-        role: way.role,
-        to: way.to,
-        rehearsal,
-        loss_limit_percent: order.loss_limit_percent,
+    let request = DrillRequest {
+        role: switchover.role,
+        to: switchover.to,
+        scenario,
+        loss_limit_percent: request.loss_limit_percent,
         by,
-        _turn: turn,
+        _role_change_guard: guard,
     };
     let (reply, ended) = oneshot::channel();
     let stopped = || ApiError::NotRunning { part: "drill" };
-    ctx.drills.offer((order, reply)).map_err(|_| stopped())?;
-    let figures = ended.await.map_err(|_| stopped())?;
-    let figures = figures.map_err(|setback| refused(setback.to_string()))?;
+    ctx.drills.offer((request, reply)).map_err(|_| stopped())?;
+    let metrics = ended.await.map_err(|_| stopped())?;
+    let metrics = metrics.map_err(|error| refused(error.to_string()))?;
     await_role_status(&ctx.view).await;
     Ok(DrillReply {
-        to: ctx.view.site.name(way.to),
-        taken_after_us: micros(figures.taken_after.unwrap_or_default()),
-        returned_after_us: micros(figures.returned_after),
-        away_ms: crate::process::format::millis(figures.away),
+        to: ctx.view.site.name(switchover.to),
+        taken_after_us: micros(metrics.taken_after.unwrap_or_default()),
+        returned_after_us: micros(metrics.returned_after),
+        away_ms: crate::process::format::millis(metrics.peer_active_for),
         sessions_before,
         sessions_after: ctx.view.data_plane.status().counts().sessions,
-        // What was to be said of earlier drills may be over by this one.
-        checks: way
+        // This drill may have resolved a warning about earlier drills, so omit that check.
+        checks: switchover
             .checks
             .into_iter()
             .filter(|it| it.name != Check::Drill.as_str())
             .collect(),
-        played_dead: rehearsal == Scenario::NodeFailure,
-        lost_link: match rehearsal {
+        played_dead: scenario == Scenario::NodeFailure,
+        lost_link: match scenario {
             Scenario::LinkFailure(interface) => Some(ctx.view.interface_name(interface)),
             Scenario::Switchover | Scenario::NodeFailure => None,
         },
-        loss_percent: figures.loss.map(|loss| loss.percent.into()),
+        loss_percent: metrics.loss.map(|loss| loss.percent.into()),
         ..DrillReply::default()
     })
 }
 
-/// A drill is of one group.
+/// Selects the one redundancy group for a drill. Fails if several are active and none is named.
 fn single_group<'a>(ctx: &'a NodeView, group: Option<&str>) -> Result<&'a Role, ApiError> {
     match selected_groups(ctx, group)?.as_slice() {
         [role] => Ok(role),
         several => Err(refused(format!(
             "this node is active for {}: name one of them with --group",
-            names(several.iter().copied())
+            group_names(several.iter().copied())
         ))),
     }
 }
 
-/// What is to be rehearsed, if this group can.
+/// The failure to simulate for `kind`. Fails if the group's settings or interfaces do not allow it.
 fn drill_scenario(
     ctx: &NodeView,
     kind: &DrillKind,
@@ -93,12 +98,14 @@ fn drill_scenario(
 ) -> Result<Scenario, ApiError> {
     match kind {
         DrillKind::Switchover => Ok(Scenario::Switchover),
-        DrillKind::NodeFailure if status.interval * REHEARSAL > LONGEST_SILENCE => {
+        DrillKind::NodeFailure
+            if status.interval * SIMULATED_FAILURE_INTERVALS > MAX_DETECTION_TIME =>
+        {
             Err(refused(format!(
                 "with an advertisement every {:?} failure detection takes too long: lower advertisement-interval to \
                  {:?}, or less, or try '--kind switchover'",
                 status.interval,
-                LONGEST_SILENCE / REHEARSAL
+                MAX_DETECTION_TIME / SIMULATED_FAILURE_INTERVALS
             )))
         }
         DrillKind::NodeFailure => Ok(Scenario::NodeFailure),
@@ -125,13 +132,13 @@ const fn refused(reason: String) -> ApiError {
     ApiError::Refused { reason }
 }
 
-/// A drill is not forced.
-fn for_good(error: ApiError) -> ApiError {
+/// Converts `NeedsForce` to `Refused`, because a drill cannot be forced.
+fn without_force_option(error: ApiError) -> ApiError {
     match error {
         ApiError::NeedsForce { reason } => ApiError::Refused { reason },
         other @ (ApiError::NotRunning { .. }
-        | ApiError::Late { .. }
-        | ApiError::NotYet { .. }
+        | ApiError::TimedOut { .. }
+        | ApiError::NotYetAvailable { .. }
         | ApiError::Refused { .. }
         | ApiError::Denied { .. }
         | ApiError::OutcomeUnknown { .. }) => other,

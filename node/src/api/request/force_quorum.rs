@@ -5,96 +5,99 @@ use std::time::Duration;
 use ha::verdict::Quorum;
 use ops::{ApiError, QuorumRecovery};
 use proto::ops::LineageReply;
-use raft_state::SurvivalReason;
+use raft_state::ForcedQuorumReason;
 use types::Name;
 
 use crate::api::Api;
-use crate::health::Verdict;
-use crate::quorum::View;
+use crate::health::HealthSnapshot;
+use crate::quorum::QuorumStatus;
 use crate::status::NodeView;
-use crate::status::quorum::{describe_missing_entries, has_quorum, silent_witness};
+use crate::status::quorum::{describe_missing_entries, has_quorum, unreachable_witness};
 
-/// For both groups to have a leader again, and for the next look at them.
-const SETTLING: Duration = Duration::from_secs(2);
+/// Maximum wait, after a forced quorum, for both Raft groups to have a leader and for the status to show that.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Goes on alone, unless something speaks against it that the operator has not overruled.
+/// Forces quorum on this node, unless a safety check fails that the operator has not overridden.
 pub(crate) async fn force_quorum(
     ctx: &Api,
-    order: QuorumRecovery,
+    request: QuorumRecovery,
     by: String,
 ) -> Result<LineageReply, ApiError> {
-    let reason = check_recovery(&ctx.view, order)?;
+    let reason = check_recovery(&ctx.view, request)?;
     let refused = |error: raft::ForceQuorumError| ApiError::Refused {
         reason: error.to_string(),
     };
     let mut verdict = ctx.view.verdict.clone();
     verdict.mark_unchanged();
-    let lineage = ctx.view.cluster.control.survive(reason, by).await;
-    let lineage = lineage.map_err(refused)?;
-    // Whoever looks next sees what has come of it, not what was wrong before.
-    let is_settled = |verdict: &Verdict| {
+    let cluster_generation = ctx.view.cluster.control.force_quorum(reason, by).await;
+    let cluster_generation = cluster_generation.map_err(refused)?;
+    // Wait for the status to update, so that the next query shows the result.
+    let is_settled = |verdict: &HealthSnapshot| {
         let pair = verdict.pair.as_ref();
         pair.is_some_and(|pair| [&pair.here.control, &pair.here.state] == [&Quorum::Ok; 2])
     };
     let settles = async {
         drop(verdict.changed().await);
         drop(verdict.wait_for(is_settled).await);
-        let goes_on = |view: &Option<View>| view.as_ref().is_none_or(|view| !view.stands_still());
-        drop(ctx.view.survivor.clone().wait_for(goes_on).await);
+        let has_resumed =
+            |view: &Option<QuorumStatus>| view.as_ref().is_none_or(|view| !view.is_stalled());
+        drop(ctx.view.quorum.clone().wait_for(has_resumed).await);
     };
-    let _or_later = tokio::time::timeout(SETTLING, settles).await;
+    let _or_later = tokio::time::timeout(SETTLE_TIMEOUT, settles).await;
     Ok(LineageReply {
-        generation: lineage.generation,
-        founder: ctx.view.site.name(lineage.founder),
+        generation: cluster_generation.generation,
+        founder: ctx.view.site.name(cluster_generation.bootstrap_node),
         config_revision: ctx.view.cluster.control.state().revision().0,
         ..LineageReply::default()
     })
 }
 
-fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReason, ApiError> {
-    let Some(view) = ctx.survivor.borrow().clone() else {
-        return check_recovery_without_peer(ctx, order);
+fn check_recovery(ctx: &NodeView, request: QuorumRecovery) -> Result<ForcedQuorumReason, ApiError> {
+    let Some(view) = ctx.quorum.borrow().clone() else {
+        return check_recovery_without_peer(ctx, request);
     };
-    let gives_up = order != QuorumRecovery::Thaw && ctx.cluster.control.is_outdone();
-    if has_quorum(ctx) && !gives_up {
-        let reason = match order {
-            QuorumRecovery::Survive | QuorumRecovery::SurviveForced => {
+    let discards_peer_commits =
+        request != QuorumRecovery::Unfreeze && ctx.cluster.control.peer_lost_later_generation();
+    if has_quorum(ctx) && !discards_peer_commits {
+        let reason = match request {
+            QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer => {
                 raft::ForceQuorumError::HasQuorum.to_string()
             }
-            QuorumRecovery::Thaw => {
+            QuorumRecovery::Unfreeze => {
                 "this node is not frozen: the control group has a quorum".to_owned()
             }
         };
         return Err(ApiError::Refused { reason });
     }
-    let heard: Vec<_> = view.heard_on.iter().map(Name::as_str).collect();
-    let heard = (!heard.is_empty()).then(|| format!("the peer is heard on {}", heard.join(", ")));
+    let peer_seen: Vec<_> = view.peer_seen_on.iter().map(Name::as_str).collect();
+    let peer_seen =
+        (!peer_seen.is_empty()).then(|| format!("the peer is heard on {}", peer_seen.join(", ")));
     let majority = commits_at_risk(ctx);
-    let is_on = heard.is_some();
-    let lost = gives_up.then(|| {
+    let is_on = peer_seen.is_some();
+    let lost = discards_peer_commits.then(|| {
         "the other node forced a quorum and then lost its store: its commits since then are lost permanently, \
          unless its data directory is restored from a backup"
             .to_owned()
     });
-    match (order, lost.or(heard).or(majority)) {
-        (QuorumRecovery::SurviveForced, _) | (QuorumRecovery::Survive, None) => {
-            Ok(SurvivalReason::Operator)
+    match (request, lost.or(peer_seen).or(majority)) {
+        (QuorumRecovery::ForceQuorumDespitePeer, _) | (QuorumRecovery::ForceQuorum, None) => {
+            Ok(ForcedQuorumReason::Operator)
         }
-        (QuorumRecovery::Survive, Some(reason)) => Err(ApiError::NeedsForce { reason }),
-        (QuorumRecovery::Thaw, Some(heard)) if is_on => Err(ApiError::Refused {
-            reason: format!("{heard}: it is still running"),
+        (QuorumRecovery::ForceQuorum, Some(reason)) => Err(ApiError::NeedsForce { reason }),
+        (QuorumRecovery::Unfreeze, Some(peer_seen)) if is_on => Err(ApiError::Refused {
+            reason: format!("{peer_seen}: it is still running"),
         }),
-        (QuorumRecovery::Thaw, Some(majority)) => Err(ApiError::Refused {
+        (QuorumRecovery::Unfreeze, Some(majority)) => Err(ApiError::Refused {
             reason: format!(
                 "{majority}. If you are sure that the others are down, run 'tandem request cluster force-quorum \
                  --force'"
             ),
         }),
-        (QuorumRecovery::Thaw, None) => match &view.verdict {
-            ha::survivor::Verdict::Frozen => Ok(SurvivalReason::Thaw),
-            other @ (ha::survivor::Verdict::Settled
-            | ha::survivor::Verdict::Waiting(_)
-            | ha::survivor::Verdict::Surviving) => Err(ApiError::Refused {
+        (QuorumRecovery::Unfreeze, None) => match &view.verdict {
+            ha::quorum_policy::QuorumDecision::Frozen => Ok(ForcedQuorumReason::Unfreeze),
+            other @ (ha::quorum_policy::QuorumDecision::HasQuorum
+            | ha::quorum_policy::QuorumDecision::Waiting(_)
+            | ha::quorum_policy::QuorumDecision::Forcing) => Err(ApiError::Refused {
                 reason: format!(
                     "this node is not frozen: it is {other}. If the other node is down, run 'tandem request cluster \
                      force-quorum'"
@@ -104,11 +107,11 @@ fn check_recovery(ctx: &NodeView, order: QuorumRecovery) -> Result<SurvivalReaso
     }
 }
 
-/// There is no other node that could be heard anywhere; perhaps a witness.
+/// The safety check for a router without a second node, whose only other member can be a witness.
 fn check_recovery_without_peer(
     ctx: &NodeView,
-    order: QuorumRecovery,
-) -> Result<SurvivalReason, ApiError> {
+    request: QuorumRecovery,
+) -> Result<ForcedQuorumReason, ApiError> {
     let (members, _) = ctx.cluster.control.roster();
     let has_others = members.iter().any(|member| member.id != ctx.site.id);
     let refused = |reason: &str| {
@@ -116,26 +119,26 @@ fn check_recovery_without_peer(
             reason: reason.to_owned(),
         })
     };
-    match order {
-        QuorumRecovery::Survive | QuorumRecovery::SurviveForced if has_others => {
-            Ok(SurvivalReason::Operator)
+    match request {
+        QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer if has_others => {
+            Ok(ForcedQuorumReason::Operator)
         }
-        QuorumRecovery::Survive | QuorumRecovery::SurviveForced => {
+        QuorumRecovery::ForceQuorum | QuorumRecovery::ForceQuorumDespitePeer => {
             refused("cannot force quorum: this node is the only member")
         }
-        QuorumRecovery::Thaw => refused("cannot unfreeze: a single-node router never freezes"),
+        QuorumRecovery::Unfreeze => refused("cannot unfreeze: a single-node router never freezes"),
     }
 }
 
 /// Describes the commits of other members that a forced quorum would override.
 fn commits_at_risk(ctx: &NodeView) -> Option<String> {
-    let majority = silent_witness(ctx).map(|witness| {
+    let majority = unreachable_witness(ctx).map(|witness| {
         format!(
             "the witness ({witness}) does not answer either: it and the other node may still have a quorum, and \
              their commits would become candidates"
         )
     });
-    let behind = ctx.cluster.control.knows_more();
+    let behind = ctx.cluster.control.member_with_newer_log();
     let behind = behind.map(|knowing| {
         let lacks = describe_missing_entries(ctx, knowing);
         format!("{lacks}: the missing configuration would become a candidate")

@@ -2,53 +2,53 @@
 
 use std::time::Duration;
 
-use ops::{ApiError, Maintain};
+use ops::{ApiError, MaintenanceAction};
 use proto::ops::MaintenanceReply;
-use raft_state::{ControlCommand, Maintenance, Maintenances};
+use raft_state::{ControlCommand, Maintenance, MaintenanceWindows};
 use tokio::sync::OwnedMutexGuard;
 use types::{Instant, SwitchoverReason};
 
 use super::switchover::{Switchover, hand_over, lock_role_change, plan_switchover};
 use crate::api::Api;
 use crate::api::error::api_error;
-use crate::roles::switchover::{Obstacle, successor};
+use crate::roles::switchover::{SwitchoverError, successor};
 use crate::status::NodeView;
 
-/// For what was agreed on to be known here.
-const KNOWN: Duration = Duration::from_secs(1);
+/// Maximum wait for a committed maintenance change to show in this node's state and status.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Begins or ends it, in the name of `by`. The node that has the role gives it away first.
+/// Starts or ends this node's maintenance for user `by`. On start, an active node hands its roles to the peer.
 pub(crate) async fn set_maintenance(
     ctx: &Api,
-    order: Maintain,
+    request: MaintenanceAction,
     by: String,
 ) -> Result<MaintenanceReply, ApiError> {
-    let Maintain::Begin { time, why, force } = order else {
-        announce(ctx, None).await?;
-        see_maintenance(&ctx.view, false).await;
+    let MaintenanceAction::Start { time, why, force } = request else {
+        commit_maintenance(ctx, None).await?;
+        await_maintenance_status(&ctx.view, false).await;
         return Ok(MaintenanceReply::default());
     };
     let time = crate::process::format::millis(time);
-    if !(1..=Maintenances::LONGEST_MS).contains(&time) {
+    if !(1..=MaintenanceWindows::MAX_DURATION_MS).contains(&time) {
         let reason = "maintenance lasts for seven days at most".to_owned();
         return Err(ApiError::Refused { reason });
     }
-    if why.len() > Maintenances::MAX_TEXT || why.contains(ops::is_unseen) {
-        // Others read it on their terminals.
+    if why.len() > MaintenanceWindows::MAX_TEXT_BYTES || why.contains(ops::is_nonprinting) {
+        // The reason is shown on other operators' terminals.
         let reason = format!(
             "the reason must be one line of at most {} bytes",
-            Maintenances::MAX_TEXT
+            MaintenanceWindows::MAX_TEXT_BYTES
         );
         return Err(ApiError::Refused { reason });
     }
-    let (ways, _turn) = plan_switchovers(ctx, force)?;
+    let (switchovers, _turn) = plan_switchovers(ctx, force)?;
     tracing::info!(by, why, time, "maintenance started");
     let now = ctx.view.clock.unix_millis();
-    let begun = ctx.view.clock.now();
-    announce(
+    let started = ctx.view.clock.now();
+    commit_maintenance(
         ctx,
         Some(Maintenance {
-            begun_unix_ms: now,
+            started_unix_ms: now,
             until_unix_ms: now + time,
             by,
             why,
@@ -59,28 +59,31 @@ pub(crate) async fn set_maintenance(
         until_unix_ms: Some(now + time),
         ..MaintenanceReply::default()
     };
-    for way in ways {
-        reply = leave(ctx, way, begun, reply).await?;
+    for switchover in switchovers {
+        reply = hand_over_for_maintenance(ctx, switchover, started, reply).await?;
     }
     if ctx.view.site.peer().is_none() {
-        await_another_router(ctx, begun, force).await?;
+        await_another_router(ctx, started, force).await?;
     }
     reply.still_active = ctx.view.roles.is_active();
-    see_maintenance(&ctx.view, true).await;
+    await_maintenance_status(&ctx.view, true).await;
     Ok(reply)
 }
 
-/// One that preempts takes over when it has not heard a better priority for three advertisements.
-async fn await_another_router(ctx: &Api, begun: Instant, force: bool) -> Result<(), ApiError> {
-    for role in ctx.view.roles.iter().filter(|role| role.is_ours()) {
-        let timeout = (role.redundancy.status().interval * 4 + KNOWN * 2).min(KNOWN * 6);
-        role.watch(begun, timeout, |_| role.is_ours()).await;
+/// Waits for another VRRP router to preempt this one, which takes three advertisement intervals. If none does, ends the
+/// maintenance and fails, unless `force` is set.
+async fn await_another_router(ctx: &Api, started: Instant, force: bool) -> Result<(), ApiError> {
+    for role in ctx.view.roles.iter().filter(|role| role.is_active()) {
+        let timeout = (role.redundancy.status().interval * 4 + PROPAGATION_TIMEOUT * 2)
+            .min(PROPAGATION_TIMEOUT * 6);
+        role.wait_for_outcome(started, timeout, |_| role.is_active())
+            .await;
     }
     if force || !ctx.view.roles.is_active() {
         return Ok(());
     }
-    announce(ctx, None).await?;
-    see_maintenance(&ctx.view, false).await;
+    commit_maintenance(ctx, None).await?;
+    await_maintenance_status(&ctx.view, false).await;
     let reason = "this router has no second node, and no other router has taken over: check that another VRRP router \
      is running and healthy";
     Err(ApiError::NeedsForce {
@@ -88,32 +91,35 @@ async fn await_another_router(ctx: &Api, begun: Instant, force: bool) -> Result<
     })
 }
 
-/// Until `show ha` says the same.
-async fn see_maintenance(ctx: &NodeView, goes_on: bool) {
+/// Waits briefly until the maintenance state in `show ha` equals `in_maintenance`.
+async fn await_maintenance_status(ctx: &NodeView, in_maintenance: bool) {
     let mut verdict = ctx.verdict.clone();
-    let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == goes_on);
-    let _in_time = tokio::time::timeout(KNOWN, is_seen).await.is_ok();
+    let is_seen = verdict.wait_for(|verdict| verdict.judgement.is_maintenance() == in_maintenance);
+    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_seen)
+        .await
+        .is_ok();
 }
 
-/// Gives the role away, if the other node has no fewer links: until this one stops, it serves more.
-async fn leave(
+/// Hands one active role to the peer for maintenance. Keeps the role if the peer is not ready or has fewer working
+/// links.
+async fn hand_over_for_maintenance(
     ctx: &Api,
-    way: Switchover,
-    begun: Instant,
+    switchover: Switchover,
+    started: Instant,
     reply: MaintenanceReply,
 ) -> Result<MaintenanceReply, ApiError> {
-    // Else the better node would take it back at once where `preempt` is on.
-    way.role.redundancy.maintain(true);
-    match successor(&way.role.redundancy.status()) {
-        // Perhaps the role has gone by itself, now that it had better be elsewhere.
-        Ok(_) | Err(Obstacle::NotActive) => {}
-        Err(Obstacle::Alone | Obstacle::NotReady(_)) => return Ok(reply),
+    // Lower the priority first, or with `preempt` this node would take the role straight back.
+    switchover.role.redundancy.set_maintenance(true);
+    match successor(&switchover.role.redundancy.status()) {
+        // The lower priority may already have moved the role.
+        Ok(_) | Err(SwitchoverError::NotActive) => {}
+        Err(SwitchoverError::PeerUnreachable | SwitchoverError::NotReady(_)) => return Ok(reply),
     }
-    match hand_over(ctx, &way, begun, SwitchoverReason::Maintenance).await {
+    match hand_over(ctx, &switchover, started, SwitchoverReason::Maintenance).await {
         Ok(taken) => Ok(MaintenanceReply {
-            to: Some(ctx.view.site.name(way.to)),
+            to: Some(ctx.view.site.name(switchover.to)),
             taken_after_us: reply.taken_after_us.max(Some(taken)),
-            checks: way.checks,
+            checks: switchover.checks,
             ..reply
         }),
         Err(error) => Err(ApiError::OutcomeUnknown {
@@ -122,7 +128,8 @@ async fn leave(
     }
 }
 
-/// How the roles leave this node that it has and somebody could take, and the turn to move them.
+/// Plans a switchover for each local active role that the peer can take. Also returns the role change lock, if this
+/// node is active.
 fn plan_switchovers(
     ctx: &Api,
     force: bool,
@@ -137,24 +144,24 @@ fn plan_switchovers(
     if !force {
         check_peer_not_in_maintenance(&ctx.view)?;
     }
-    let turn = ctx
+    let guard = ctx
         .view
         .roles
         .is_active()
         .then(|| lock_role_change(ctx))
         .transpose()?;
-    let mut ways = Vec::new();
-    // Another router takes the role by itself, when it hears of the lower priority.
+    let mut switchovers = Vec::new();
+    // Without a peer, another VRRP router preempts when it receives the lower priority.
     let has_peer = ctx.view.site.peer().is_some();
     for role in ctx
         .view
         .roles
         .iter()
-        .filter(|role| role.is_ours() && has_peer)
+        .filter(|role| role.is_active() && has_peer)
     {
         match plan_switchover(&ctx.view, role, force) {
-            Ok(way) => ways.push(way),
-            // The role stays until somebody can take it.
+            Ok(switchover) => switchovers.push(switchover),
+            // With `force`, the role stays here until the peer can take it.
             Err(ApiError::Refused { .. }) if force => {}
             Err(ApiError::Refused { reason }) => {
                 return Err(ApiError::NeedsForce { reason });
@@ -162,33 +169,47 @@ fn plan_switchovers(
             Err(other) => return Err(other),
         }
     }
-    Ok((ways, turn))
+    Ok((switchovers, guard))
 }
 
-/// On the other node.
+/// Returns `NeedsForce` if the peer is in maintenance.
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
     let now = ctx.site.maintenance_clock.now(&state, ctx.clock);
     let peer = ctx.site.peer();
-    let work = peer.and_then(|peer| Some((state.maintenances().of(peer.id, now)?, peer.name)));
-    let Some((work, name)) = work else {
+    let window = peer.and_then(|peer| {
+        Some((
+            state.maintenance_windows().active_for(peer.id, now)?,
+            peer.name,
+        ))
+    });
+    let Some((window, name)) = window else {
         return Ok(());
     };
-    let reason = format!("node {name} is in maintenance, by {}", work.by);
+    let reason = format!("node {name} is in maintenance, by {}", window.by);
     Err(ApiError::NeedsForce { reason })
 }
 
-async fn announce(ctx: &Api, work: Option<Maintenance>) -> Result<(), ApiError> {
+async fn commit_maintenance(ctx: &Api, window: Option<Maintenance>) -> Result<(), ApiError> {
     let node = ctx.view.site.id;
-    let told = ControlCommand::Maintain { node, work };
-    let begins = matches!(&told, ControlCommand::Maintain { work: Some(_), .. });
-    let told = ctx.view.cluster.control.propose(told).await;
-    told.map_err(|error| api_error(&error))?;
-    // Whoever looks next finds it.
-    let mut agreed = ctx.view.cluster.control.watch();
+    let proposal = ControlCommand::SetMaintenance { node, window };
+    let begins = matches!(
+        &proposal,
+        ControlCommand::SetMaintenance {
+            window: Some(_),
+            ..
+        }
+    );
+    let proposal = ctx.view.cluster.control.propose(proposal).await;
+    proposal.map_err(|error| api_error(&error))?;
+    // Wait until the local state has the change, so that the next query shows it.
+    let mut committed = ctx.view.cluster.control.watch();
     let now = ctx.view.clock.unix_millis();
-    let is_known = agreed.wait_for(|state| state.maintenances().of(node, now).is_some() == begins);
-    // What has arrived is lent: nobody may go on while it is.
-    let _in_time = tokio::time::timeout(KNOWN, is_known).await.is_ok();
+    let is_known = committed
+        .wait_for(|state| state.maintenance_windows().active_for(node, now).is_some() == begins);
+    // Drop the watch guard immediately: holding it blocks state updates.
+    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_known)
+        .await
+        .is_ok();
     Ok(())
 }

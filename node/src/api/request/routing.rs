@@ -6,7 +6,7 @@ use ops::ports::ApiError;
 use proto::ops::{ClearBgpReply, RestartRoutingReply};
 
 use crate::api::Api;
-use crate::routing::Order;
+use crate::routing::RoutingCommand;
 
 pub(crate) fn restart_routing(ctx: &Api, by: &str) -> Result<RestartRoutingReply, ApiError> {
     let view = ctx.view.routing.borrow().clone();
@@ -21,7 +21,7 @@ pub(crate) fn restart_routing(ctx: &Api, by: &str) -> Result<RestartRoutingReply
         ));
     }
     tracing::info!(by, "restarting the routing stack on request");
-    let _one_waits_already = ctx.routing_orders.offer(Order::Restart);
+    let _one_waits_already = ctx.routing_requests.offer(RoutingCommand::Restart);
     Ok(RestartRoutingReply {
         held: view.learnt.len() as u64,
         ..RestartRoutingReply::default()

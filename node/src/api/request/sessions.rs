@@ -26,7 +26,7 @@ pub(crate) async fn delete_sessions(
     let listed = view
         .data_plane
         .sessions()
-        .list(|it| pending.extend(filter.admits(&it.record).then_some(it.record.id)));
+        .list(|it| pending.extend(filter.matches(&it.record).then_some(it.record.id)));
     listed.await.map_err(stopped)?;
     // Sessions can outlive their service's name, so only an empty result is checked.
     if pending.is_empty()

@@ -19,7 +19,7 @@ pub(crate) async fn finalize(control: &Control) -> Result<UpgradeReply, ApiError
 pub(crate) fn reply(status: &UpgradeStatus) -> UpgradeReply {
     let member = |MemberBuild { name, kind, build }: &MemberBuild| UpgradeMember {
         name: name.to_string(),
-        kind: kind.word().to_owned(),
+        kind: kind.as_str().to_owned(),
         software: build.as_ref().map(|build| build.software.clone()),
         oldest_version: build.as_ref().map(|build| build.versions.start().0),
         newest_version: build.as_ref().map(|build| build.versions.end().0),

@@ -6,26 +6,26 @@ use std::time::Duration;
 use identity::files;
 use tokio::sync::watch;
 
-use super::Running;
+use super::RunningConfig;
 
-/// Its name in the data directory.
-pub(crate) const NAME: &str = "running.conf";
-/// Between two attempts at a file that cannot be written.
-const RETRY: Duration = Duration::from_secs(30);
+/// File name of the configuration copy in the data directory.
+pub(crate) const FILE_NAME: &str = "running.conf";
+/// Delay before retrying a failed write.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Writes it whenever another one is in force, until the node stops.
-pub(crate) async fn keep(data_directory: PathBuf, running: watch::Receiver<Running>) {
-    let file = (data_directory.join(NAME), files::Readers::Owner);
+/// Rewrites the copy whenever the running configuration changes, until the node stops.
+pub(crate) async fn sync_copy(data_directory: PathBuf, running: watch::Receiver<RunningConfig>) {
+    let file = (data_directory.join(FILE_NAME), files::Readers::Owner);
     let what = "the copy of the running configuration";
-    keep_file(file, what, running, |it| it.record.text.clone()).await;
+    sync_file(file, what, running, |it| it.record.text.clone()).await;
 }
 
-/// Keeps a file equal to what `render` makes of the running configuration. `what` names the file in the log.
-pub(crate) async fn keep_file(
+/// Keeps a file equal to the output of `render` for the running configuration. `what` names the file in log messages.
+pub(crate) async fn sync_file(
     (path, readers): (PathBuf, files::Readers),
     what: &str,
-    mut running: watch::Receiver<Running>,
-    render: impl Fn(&Running) -> String,
+    mut running: watch::Receiver<RunningConfig>,
+    render: impl Fn(&RunningConfig) -> String,
 ) {
     let mut has_failed = false;
     loop {
@@ -41,13 +41,13 @@ pub(crate) async fn keep_file(
         if let Err(error) = &written
             && !has_failed
         {
-            // Said once: it is tried again for ever.
+            // Log only the first failure: the write is retried indefinitely.
             tracing::warn!(%error, "cannot write {what}");
         }
         has_failed = written.is_err();
         let changed = running.changed();
         let ended = if has_failed {
-            let changed = tokio::time::timeout(RETRY, changed).await;
+            let changed = tokio::time::timeout(RETRY_INTERVAL, changed).await;
             changed.is_ok_and(|changed| changed.is_err())
         } else {
             changed.await.is_err()

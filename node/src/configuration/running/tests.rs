@@ -1,21 +1,21 @@
 //! Tests the choice of the running and the initial configuration.
 
-use raft_state::{Incarnation, Survival, SurvivalReason};
+use raft_state::{ForcedQuorum, ForcedQuorumReason, Incarnation};
 use types::NodeId;
 
 use super::*;
 
-/// What `founder` has agreed on with itself: so many configurations, each of them its own.
-fn alone(founder: u8, commits: u64) -> ControlState {
+/// The control state of node `founder` after it has forced a quorum and committed `commits` configurations.
+fn state_after_forced_quorum(bootstrap_node: u8, commits: u64) -> ControlState {
     let mut state = ControlState::default();
-    let lineage = ControlLineage {
+    let cluster_generation = ClusterGeneration {
         generation: 2,
-        life: Incarnation(9),
-        founder: NodeId(founder),
+        incarnation: Incarnation(9),
+        bootstrap_node: NodeId(bootstrap_node),
     };
-    state.apply(&ControlCommand::Survived(Survival {
-        lineage,
-        reason: SurvivalReason::Evidence,
+    state.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
+        cluster_generation,
+        reason: ForcedQuorumReason::Evidence,
         by: "policy".to_owned(),
         at_unix_ms: 0,
         revision: Revision::default(),
@@ -24,39 +24,39 @@ fn alone(founder: u8, commits: u64) -> ControlState {
         state.apply(&ControlCommand::SetConfig {
             base: Revision(base),
             text: include_str!("../../../../proto/config/examples/site.conf").to_owned(),
-            author: format!("node {founder}"),
+            author: format!("node {bootstrap_node}"),
             at_unix_ms: 0,
         });
     }
     state
 }
 
-fn runs(state: &ControlState) -> Running {
-    check_cached(state, &ConfigCache::default())
+fn running_config(state: &ControlState) -> RunningConfig {
+    load_committed(state, &ConfigCache::default())
         .unwrap()
         .unwrap()
 }
 
 #[test]
-fn until_a_node_has_caught_up_only_a_higher_number_of_its_foundation_counts() {
-    let running = runs(&alone(1, 2));
-    assert!(running.is_replaced_by(&alone(1, 3), false));
-    assert!(!running.is_replaced_by(&alone(1, 2), false));
+fn before_catch_up_only_a_higher_revision_of_the_same_generation_is_applied() {
+    let running = running_config(&state_after_forced_quorum(1, 2));
+    assert!(running.is_replaced_by(&state_after_forced_quorum(1, 3), false));
+    assert!(!running.is_replaced_by(&state_after_forced_quorum(1, 2), false));
     assert!(
-        !running.is_replaced_by(&alone(1, 1), false),
+        !running.is_replaced_by(&state_after_forced_quorum(1, 1), false),
         "an older state"
     );
     assert!(
-        !running.is_replaced_by(&alone(2, 3), false),
-        "another survivor's"
+        !running.is_replaced_by(&state_after_forced_quorum(2, 3), false),
+        "another cluster generation"
     );
 }
 
 #[test]
-fn then_whatever_the_others_agree_on_does() {
-    let running = runs(&alone(1, 4));
+fn after_catch_up_any_different_committed_configuration_is_applied() {
+    let running = running_config(&state_after_forced_quorum(1, 4));
     let elsewhere = |commits| {
-        let mut state = alone(1, 0);
+        let mut state = state_after_forced_quorum(1, 0);
         for base in 0..commits {
             state.apply(&ControlCommand::SetConfig {
                 base: Revision(base),
@@ -72,60 +72,68 @@ fn then_whatever_the_others_agree_on_does() {
             running.is_replaced_by(&elsewhere(commits), true),
             "{commits}"
         );
-        assert!(!running.has_come_to(Revision(1), &elsewhere(commits)));
+        assert!(!running.has_reached(Revision(1), &elsewhere(commits)));
     }
-    assert!(!running.is_replaced_by(&alone(1, 4), true));
+    assert!(!running.is_replaced_by(&state_after_forced_quorum(1, 4), true));
     for (revision, has_come) in [(3, true), (4, true), (5, false)] {
         assert_eq!(
-            running.has_come_to(Revision(revision), &alone(1, 5)),
+            running.has_reached(Revision(revision), &state_after_forced_quorum(1, 5)),
             has_come
         );
     }
 }
 
 #[test]
-fn another_survivors_configuration_replaces_this_ones_whatever_its_number() {
-    let running = runs(&alone(1, 2));
+fn configuration_from_another_forced_quorum_is_applied_regardless_of_revision() {
+    let running = running_config(&state_after_forced_quorum(1, 2));
     for commits in 1..4 {
         assert!(
-            running.is_replaced_by(&alone(2, commits), true),
+            running.is_replaced_by(&state_after_forced_quorum(2, commits), true),
             "{commits}"
         );
     }
-    assert!(!running.is_replaced_by(&alone(2, 0), true), "it has none");
-    let mut joined = alone(1, 2);
-    let lineage = ControlLineage {
+    assert!(
+        !running.is_replaced_by(&state_after_forced_quorum(2, 0), true),
+        "it has none"
+    );
+    let mut joined = state_after_forced_quorum(1, 2);
+    let cluster_generation = ClusterGeneration {
         generation: 3,
-        life: Incarnation(9),
-        founder: NodeId(2),
+        incarnation: Incarnation(9),
+        bootstrap_node: NodeId(2),
     };
-    let survival = alone(2, 0).survivals().iter().next().cloned().unwrap();
-    joined.apply(&ControlCommand::Survived(Survival {
-        lineage,
-        ..survival
+    let forced_quorum = state_after_forced_quorum(2, 0)
+        .forced_quorums()
+        .iter()
+        .next()
+        .cloned()
+        .unwrap();
+    joined.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
+        cluster_generation,
+        ..forced_quorum
     }));
     assert!(!running.is_replaced_by(&joined, true), "it is the same one");
 }
 
 #[test]
-fn a_file_is_another_configuration_when_it_means_something_else() {
+fn configuration_comparison_ignores_layout_and_comments() {
     let committed = "config\n    authority\n        name  site\n    exit\nexit\n";
-    assert!(means_the_same(
+    assert!(is_equivalent(
         "# our site\nconfig authority name site",
         committed
     ));
-    assert!(!means_the_same("config authority name other", committed));
-    assert!(!means_the_same("config authority nmae site", committed));
+    assert!(!is_equivalent("config authority name other", committed));
+    assert!(!is_equivalent("config authority nmae site", committed));
 }
 
 #[test]
-fn a_first_configuration_that_is_no_file_is_not_waited_for() {
+fn fifo_as_initial_configuration_is_rejected_without_blocking() {
     let name = format!("tandem-first-{}", std::process::id());
     let pipe = std::env::temp_dir().join(name);
     nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
-    let (told, answer) = std::sync::mpsc::sync_channel(1);
+    let (sender, answer) = std::sync::mpsc::sync_channel(1);
     let asked = pipe.clone();
-    std::thread::spawn(move || told.send(read_first(&asked).map(|(text, _)| text)));
+    std::thread::spawn(move || sender.send(read_initial_config(&asked).map(|(text, _)| text)));
     let answer = answer.recv_timeout(Duration::from_secs(10));
     std::fs::remove_file(&pipe).unwrap();
     let refused = answer.unwrap().unwrap_err();

@@ -4,7 +4,7 @@ use super::*;
 
 const WAN: &str = "router branch node a device-interface wan network-interface wan";
 
-/// With `lines` below the authority, and `path` below `block` of the branch's WAN.
+/// The peering example with `lines` added below the authority, and `path` below `block` of the branch's WAN interface.
 fn branch(lines: &str, block: &str, path: &str) -> Valid {
     let example = include_str!("../../../../proto/config/examples/peers.conf")
         .replace("replace-me", &"k".repeat(32));
@@ -21,7 +21,7 @@ fn plan_of(valid: &Valid, router: &str) -> svr::Plan {
 }
 
 #[test]
-fn a_path_has_the_timers_the_vector_and_the_cost_of_its_neighborhood_or_adjacency() {
+fn peer_path_takes_timers_vector_and_cost_from_its_neighborhood_or_adjacency() {
     let leaves = "vector lte
         cost 42
         bfd desired-tx-interval 111
@@ -57,7 +57,7 @@ fn a_path_has_the_timers_the_vector_and_the_cost_of_its_neighborhood_or_adjacenc
 }
 
 #[test]
-fn a_hub_finds_a_spoke_at_its_address_outside_of_the_nat_and_two_spokes_are_no_peers() {
+fn hub_uses_the_spokes_external_nat_address_and_spokes_do_not_peer() {
     let valid = branch("", "", "");
     let remotes = plan_of(&valid, "hub")
         .paths
@@ -74,7 +74,7 @@ fn a_hub_finds_a_spoke_at_its_address_outside_of_the_nat_and_two_spokes_are_no_p
 }
 
 #[test]
-fn a_security_signs_with_its_send_key_and_its_secret() {
+fn security_policy_signs_with_the_configured_send_key_and_secret() {
     let security = |secret: &str, lines: &str| {
         let lines = format!("security sites key 2 secret {}\n{lines}", secret.repeat(32));
         plan_of(&branch(&lines, "", ""), "branch").paths[0]
@@ -88,7 +88,7 @@ fn a_security_signs_with_its_send_key_and_its_secret() {
     let usual = security("y", "security sites send-key 1");
     let marks = [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts, it.is_time_based));
     assert_eq!(marks, [(2, false, false), (1, true, true)]);
-    let signature = |security: &svr::Security, id| {
+    let signature = |security: &svr::SecurityPolicy, id| {
         let (_, key) = security.keys.iter().find(|(its, _)| *its == id).unwrap();
         let mut signed = b"anything".to_vec();
         key.sign(&mut signed, None);
@@ -99,7 +99,7 @@ fn a_security_signs_with_its_send_key_and_its_secret() {
 }
 
 #[test]
-fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
+fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
     let lines = "session-recovery-detection mode inactivity-based
         session-recovery-detection inactivity-timeout 17
         P path-quality-filter true
@@ -130,7 +130,7 @@ fn a_service_policy_has_its_vectors_and_limits_and_recovery_its_timeout() {
 }
 
 #[test]
-fn a_neighborhood_limits_the_sessions_from_its_interface_and_the_ports_towards_it() {
+fn neighborhood_sets_the_local_waypoint_limit_and_the_remote_port_range() {
     let leaves = "max-way-points 70000\nport-range start-port 2000\nport-range end-port 3000";
     let valid = branch("", "neighborhood internet", leaves);
     let limits = ["branch", "hub"].map(|router| {

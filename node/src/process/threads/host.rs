@@ -1,21 +1,21 @@
 //! Reads host CPU and memory usage from `/proc` (proc(5)).
 
-/// What is not known is `None`: `/proc` may be hidden.
+/// CPU and memory usage of the machine. A value is `None` if `/proc` is not readable.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Host {
-    /// Percent of all cores since the look before.
+pub(crate) struct HostUsage {
+    /// CPU usage since the previous sample, in percent of all cores.
     pub(crate) cpu: Option<f64>,
-    /// Percent of the memory that the kernel cannot give to anybody.
+    /// Memory in use (total minus `MemAvailable`), in percent.
     pub(crate) memory: Option<f64>,
-    /// Bytes of this process.
+    /// The resident set size of this process, in bytes.
     pub(crate) resident: Option<f64>,
-    /// Ticks so far: idle, and all.
+    /// Cumulative CPU ticks: (idle, total).
     ticks: Option<(f64, f64)>,
 }
 
-impl Host {
-    /// The next look.
-    pub(super) fn look(self) -> Self {
+impl HostUsage {
+    /// Reads `/proc` and returns the next sample.
+    pub(super) fn sample(self) -> Self {
         let files = ["stat", "meminfo", "self/status"];
         let [stat, memory, status] =
             files.map(|name| std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default());
@@ -47,7 +47,7 @@ impl Host {
     }
 }
 
-/// Those behind `name`, in the first line that begins so.
+/// The numbers that follow `name` in the first line that starts with it.
 pub(crate) fn numbers(text: &str, name: &str) -> Vec<f64> {
     let line = text
         .lines()
@@ -63,8 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_look_knows_how_busy_the_cores_were() {
-        let first = Host::default().read("cpu  10 0 10 70 10 0 0 5\n", "", "");
+    fn host_cpu_usage_is_available_from_the_second_sample() {
+        let first = HostUsage::default().read("cpu  10 0 10 70 10 0 0 5\n", "", "");
         assert_eq!((first.cpu, first.memory), (None, None));
         let memory = "MemTotal: 800 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n";
         let second = first.read("cpu  60 0 30 90 15 0 5 99\n", memory, "VmRSS:\t 2 kB\n");

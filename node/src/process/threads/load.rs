@@ -1,45 +1,45 @@
 //! Detects sustained overload of the session processors, on average and for the busiest one.
 
-use alarms::Window;
+use alarms::Hysteresis;
 use config::valid::Monitoring;
 use types::Instant;
 
-use super::{Census, PROCESSOR};
+use super::{PROCESSOR_THREAD_PREFIX, ThreadStats};
 
-/// Both figures in percent of a core, each with its alarm's window.
+/// The average and the highest session processor utilization, in percent of a core, each with the window of its alarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Load {
     pub(crate) average: f64,
-    pub(crate) of_average: Window,
+    pub(crate) average_alarm: Hysteresis,
     pub(crate) busiest: f64,
-    pub(crate) of_busiest: Window,
+    pub(crate) busiest_alarm: Hysteresis,
 }
 
 impl Load {
-    /// Whether a window has run out since the last sample.
+    /// Whether an alarm window has expired since the last sample.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        [self.of_average, self.of_busiest]
+        [self.average_alarm, self.busiest_alarm]
             .iter()
-            .filter_map(Window::ends_at)
+            .filter_map(Hysteresis::ends_at)
             .any(|at| at <= now)
     }
 
-    /// Takes a sample.
-    pub(super) fn note(&mut self, census: &Census, limits: &Monitoring, now: Instant) {
-        let processors = census
+    /// Updates the utilization and both alarm windows from `census`.
+    pub(super) fn update(&mut self, stats: &ThreadStats, limits: &Monitoring, now: Instant) {
+        let processors = stats
             .threads
             .iter()
-            .filter(|(name, _)| name.starts_with(PROCESSOR));
+            .filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
         let busy: Vec<_> = processors.map(|(_, thread)| thread.utilization()).collect();
         let Ok(count @ 1..) = u32::try_from(busy.len()) else {
             return;
         };
         self.average = busy.iter().sum::<f64>() / f64::from(count);
         self.busiest = busy.into_iter().fold(0.0, f64::max);
-        self.of_average
+        self.average_alarm
             .measure(self.average, limits.session_processing, now);
-        // One alone is its own average.
-        self.of_busiest.measure(
+        // With a single processor, the alarm on the average already covers it.
+        self.busiest_alarm.measure(
             if count > 1 { self.busiest } else { 0.0 },
             limits.busiest_thread,
             now,
@@ -52,34 +52,34 @@ mod tests {
     use alarms::State;
 
     use super::*;
-    use crate::process::threads::{Cpu, Thread};
+    use crate::process::threads::{Cpu, ThreadUsage};
 
     #[test]
-    fn one_busy_processor_among_idle_ones_has_an_alarm_of_its_own() {
+    fn single_busy_processor_triggers_only_the_busiest_thread_alarm() {
         let valid =
             config::check(include_str!("../../../../proto/config/examples/site.conf")).unwrap();
         let states = |threads: &[(&str, f64)]| {
-            let thread = |user| Thread {
+            let thread = |user| ThreadUsage {
                 cpu: Cpu {
                     user,
                     ..Cpu::default()
                 },
-                ..Thread::default()
+                ..ThreadUsage::default()
             };
             let threads = threads
                 .iter()
                 .map(|(name, user)| ((*name).to_owned(), thread(*user)))
                 .collect();
             let mut load = Load::default();
-            load.note(
-                &Census {
+            load.update(
+                &ThreadStats {
                     threads,
-                    ..Census::default()
+                    ..ThreadStats::default()
                 },
                 &valid.routers()[0].monitoring,
                 Instant::START,
             );
-            [load.of_average.state(), load.of_busiest.state()]
+            [load.average_alarm.state(), load.busiest_alarm.state()]
         };
         let (pending, normal) = (State::PendingTrigger, State::Normal);
         assert_eq!(

@@ -8,16 +8,18 @@ use types::Instant;
 const HOUR: Duration = Duration::from_hours(1);
 const HOURS: usize = 24;
 
-/// The highest figure of each of the last hours.
+/// The maximum value of each of the last 24 hours, with the hour's start time.
 #[derive(Debug, Default)]
 pub(super) struct Peak(VecDeque<(Instant, f64)>);
 
 impl Peak {
-    /// Notes a figure; returns the highest of the last day.
-    pub(super) fn note(&mut self, figure: f64, now: Instant) -> f64 {
+    /// Records a value, and returns the maximum of the last 24 hours.
+    pub(super) fn record(&mut self, value: f64, now: Instant) -> f64 {
         match self.0.back_mut() {
-            Some((begun, highest)) if now - *begun < HOUR => *highest = highest.max(figure),
-            Some(_) | None => self.0.push_back((now, figure)),
+            Some((hour_start, highest)) if now - *hour_start < HOUR => {
+                *highest = highest.max(value)
+            }
+            Some(_) | None => self.0.push_back((now, value)),
         }
         while self.0.len() > HOURS {
             self.0.pop_front();
@@ -34,13 +36,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peak_is_remembered_for_a_day() {
+    fn peak_value_expires_after_24_hours() {
         let mut peak = Peak::default();
         let at = |hours: u32| Instant::START + HOUR * hours;
-        peak.note(90.0, at(0));
+        peak.record(90.0, at(0));
         for hour in 1..24 {
-            assert!((peak.note(10.0, at(hour)) - 90.0).abs() < 0.01, "{hour}");
+            assert!((peak.record(10.0, at(hour)) - 90.0).abs() < 0.01, "{hour}");
         }
-        assert!((peak.note(10.0, at(24)) - 10.0).abs() < 0.01);
+        assert!((peak.record(10.0, at(24)) - 10.0).abs() < 0.01);
     }
 }

@@ -5,40 +5,41 @@ use super::*;
 const STAT: &str = "77 (SessionProc-00 (x)) S 1 77 77 0 -1 4194368 9 0 0 0 250 50 0 0 20 0 9 0 5 6 7 8 9 0 0 0 0 0 0 0 0 0 0 0 17 1 0 0 25 0 0";
 
 #[test]
-fn a_line_of_the_kernel_is_read_whatever_the_name() {
-    let (name, cpu) = read(STAT).unwrap();
+fn proc_stat_line_is_parsed_with_parentheses_in_the_thread_name() {
+    let (name, cpu) = parse_stat(STAT).unwrap();
     assert_eq!(name, "SessionProc-00 (x)");
     assert_eq!((cpu.user, cpu.system, cpu.iowait), (250.0, 50.0, 25.0));
-    assert_eq!(read("77 (short) S 1"), None);
-    assert_eq!(read(""), None);
+    assert_eq!(parse_stat("77 (short) S 1"), None);
+    assert_eq!(parse_stat(""), None);
 }
 
 #[test]
-fn this_very_process_has_threads() {
-    assert!(!ticks(Path::new("/proc/self/task")).is_empty());
+fn thread_ticks_are_read_from_proc_self() {
+    assert!(!read_thread_ticks(Path::new("/proc/self/task")).is_empty());
 }
 
-/// A second of the processor's life: half a core, 1000 frames, each waits 200 µs and takes 400 µs.
-fn look(second: u32) -> Sample {
+/// The sample at `second` of a session processor that uses half a core for 1000 frames per second, each waiting 200 µs
+/// and taking 400 µs.
+fn sample_at(second: u32) -> Sample {
     let count = u64::from(second);
     let ticks = Cpu {
-        user: f64::from(second) * TICKS_A_SECOND * 0.4,
-        system: f64::from(second) * TICKS_A_SECOND * 0.1,
+        user: f64::from(second) * TICKS_PER_SECOND * 0.4,
+        system: f64::from(second) * TICKS_PER_SECOND * 0.1,
         iowait: 0.0,
     };
-    let work = Work {
+    let work = WorkerTotals {
         queued: count * 1000,
-        waited: Duration::from_micros(200) * 10 * second,
-        timed: count * 10,
+        total_wait: Duration::from_micros(200) * 10 * second,
+        wait_samples: count * 10,
         busy: Duration::from_millis(400) * second,
-        ..Work::default()
+        ..WorkerTotals::default()
     };
     Sample {
         at: Instant::START + Duration::from_secs(count),
         ticks: BTreeMap::from([("SessionProc-00".to_owned(), ticks)]),
         processors: vec![ProcessorStatus {
-            waits: types::Durations::NONE,
-            tasks: types::Durations::NONE,
+            queue_times: types::DurationHistogram::EMPTY,
+            processing_times: types::DurationHistogram::EMPTY,
             thread: "SessionProc-00",
             sessions: 0,
             packets: 0,
@@ -53,18 +54,18 @@ fn look(second: u32) -> Sample {
 }
 
 #[test]
-fn figures_are_means_of_the_last_seconds() {
-    let mut meter = Meter::default();
+fn thread_statistics_are_averaged_over_the_window() {
+    let mut meter = ThreadSampler::default();
     assert!(
-        meter.take(look(0)).threads.is_empty(),
-        "one look says nothing"
+        meter.add_sample(sample_at(0)).threads.is_empty(),
+        "one sample gives no average"
     );
-    let mut census = Census::default();
+    let mut stats = ThreadStats::default();
     for second in 1..20 {
-        census = meter.take(look(second));
+        stats = meter.add_sample(sample_at(second));
     }
     let near = |figure: f64, expected: f64| (figure - expected).abs() < 0.01;
-    let thread = census.threads["SessionProc-00"];
+    let thread = stats.threads["SessionProc-00"];
     let tasks = thread.tasks.unwrap();
     assert!(
         near(thread.cpu.usage(), 50.0) && near(thread.cpu.user, 40.0),
@@ -76,14 +77,14 @@ fn figures_are_means_of_the_last_seconds() {
         "{tasks:?}"
     );
     assert!(near(tasks.depth, 0.2), "{tasks:?}");
-    assert!(near(census.arrivals, 300.0));
-    assert!(meter.looks.len() <= 7, "{}", meter.looks.len());
+    assert!(near(stats.new_sessions_per_s, 300.0));
+    assert!(meter.samples.len() <= 7, "{}", meter.samples.len());
 }
 
 #[test]
-fn a_processor_that_always_has_work_is_fully_used_with_half_a_core() {
+fn saturated_processor_reports_full_utilization_at_half_a_core() {
     let starved = |second| {
-        let mut look = look(second);
+        let mut look = sample_at(second);
         look.processors[0].work.busy = Duration::from_secs(second.into());
         look
     };

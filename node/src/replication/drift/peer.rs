@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ha::drift::{Monitor, Precision};
+use ha::drift::{DriftMonitor, Precision};
 use types::Digest;
 
 use super::audit_state::AuditState;
@@ -10,45 +10,47 @@ use super::{Auditor, DriftStatus, PeerStatus};
 use crate::peer::status_message;
 
 impl Auditor {
-    /// Takes in what has come; `agreed` is the agreed table of this node in that `generation`. Says whether the other one's has
-    /// just turned out to be another.
-    pub(super) fn hear_peer(
+    /// Compares the peer's newest report with `agreed`, this node's committed table in `generation`. Returns whether
+    /// the tables have just been found to differ.
+    pub(super) fn compare_with_peer(
         &self,
         status: &mut DriftStatus,
-        memory: &mut AuditState,
-        agreed: &Digest,
+        audit_state: &mut AuditState,
+        committed: &Digest,
         generation: u64,
     ) -> bool {
         let peer = self.site.peer();
-        if status.of(peer.as_ref()).is_none() {
-            // There is none, or it is a newcomer: what another one said is nothing to go by.
+        if status.status_of(peer.as_ref()).is_none() {
+            // There is no peer, or a new one: discard the previous peer's status.
             status.peer = None;
-            memory.peers = Monitor::default();
+            audit_state.peers = DriftMonitor::default();
         }
         let Some(peer) = peer else {
             return false;
         };
         let known = status.peer.as_ref().map(|peer| peer.at);
-        let Some((report, at)) = status_message::news(&self.cluster.state, peer.id, known) else {
+        let Some((report, at)) = status_message::latest_if_new(&self.cluster.state, peer.id, known)
+        else {
             return false;
         };
-        let equality = memory
-            .peers
-            .look(agreed, &report.programmed, Precision::InMotion, at);
+        let equality =
+            audit_state
+                .peers
+                .sample(committed, &report.installed, Precision::InFlight, at);
         let known = status.peer.as_ref();
-        let before = known.and_then(|peer| peer.agrees);
-        let contradicted_at = known.and_then(|peer| peer.contradicted_at);
-        let then = self.cluster.state.checksum_at(report.agreed.applied);
+        let before = known.and_then(|peer| peer.state_matches);
+        let contradicted_at = known.and_then(|peer| peer.mismatch_at);
+        let then = self.cluster.state.checksum_at(report.committed.applied);
         let then = then.filter(|_| self.cluster.state.status().generation == generation);
         let compared = status
-            .agreed
-            .is_that_of(&report.agreed, then.map(|sum| sum.0));
+            .committed
+            .matches(&report.committed, then.map(|sum| sum.0));
         let is_contradicted = compared == Some(false);
         let same_table = compared.or(before);
         let is_news = is_contradicted && before != same_table;
         if is_news {
             tracing::error!(
-                applied = report.agreed.applied,
+                applied = report.committed.applied,
                 "the nodes' committed session tables differ at the same log index"
             );
         }
@@ -57,8 +59,8 @@ impl Auditor {
             report: Arc::new(report),
             at,
             equality,
-            agrees: same_table,
-            contradicted_at: is_contradicted.then_some(at).or(contradicted_at),
+            state_matches: same_table,
+            mismatch_at: is_contradicted.then_some(at).or(contradicted_at),
         });
         is_news
     }

@@ -13,8 +13,8 @@ use types::{Instant, Name, NodeId};
 
 use crate::process::format::micros;
 
-/// Between two looks at whether all is on record: a lineage that lost takes its records with it.
-const INTERVAL: Duration = Duration::from_secs(5);
+/// How often to check that all role changes are recorded. Records are lost if their cluster generation is discarded.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Commits role changes until all are recorded.
 pub(crate) struct RoleRecorder {
@@ -30,9 +30,14 @@ impl RoleRecorder {
     pub(crate) async fn run(mut self) {
         loop {
             let now = self.clock.now();
-            let mut next_look = now + INTERVAL;
-            for change in self.all_that_happened(now) {
-                if self.control.state().role_changes().knows(&change) {
+            let mut next_check = now + CHECK_INTERVAL;
+            for change in self.complete_role_changes(now) {
+                if self
+                    .control
+                    .state()
+                    .role_changes()
+                    .is_recorded_or_expired(&change)
+                {
                     continue;
                 }
                 let command = ControlCommand::RecordRoleChange(change);
@@ -42,11 +47,11 @@ impl RoleRecorder {
                 }
             }
             if self.awaits_first_packet(now) {
-                next_look = now + FIRST_PACKET_TIMEOUT;
+                next_check = now + FIRST_PACKET_TIMEOUT;
             }
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             tokio::select! {
-                () = self.clock.wait_until(Some(next_look)) => {}
+                () = self.clock.wait_until(Some(next_check)) => {}
                 news = self.timelines.changed() => {
                     if news.is_err() {
                         return;
@@ -58,30 +63,36 @@ impl RoleRecorder {
 
     fn awaits_first_packet(&self, now: Instant) -> bool {
         let timeline = self.timelines.borrow();
-        timeline.films().any(|takeover| !is_whole(takeover, now))
+        timeline
+            .failovers()
+            .any(|takeover| !is_complete(takeover, now))
     }
 
-    /// Everything that can be told by now.
-    fn all_that_happened(&mut self, now: Instant) -> Vec<RoleChange> {
+    /// All role changes in the timeline whose records are complete.
+    fn complete_role_changes(&mut self, now: Instant) -> Vec<RoleChange> {
         let timeline = self.timelines.borrow_and_update().clone();
-        let taken = timeline.films().filter(|takeover| is_whole(takeover, now));
-        let taken = taken.map(|takeover| self.taken(takeover));
-        let left = timeline.departures().map(|departure| self.left(departure));
+        let taken = timeline
+            .failovers()
+            .filter(|takeover| is_complete(takeover, now));
+        let taken = taken.map(|takeover| self.takeover_record(takeover));
+        let left = timeline
+            .departures()
+            .map(|departure| self.departure_record(departure));
         taken.chain(left).collect()
     }
 
-    fn taken(&self, takeover: &Failover) -> RoleChange {
+    fn takeover_record(&self, takeover: &Failover) -> RoleChange {
         let before = |at: Instant| micros(takeover.decided.saturating_since(at));
-        // A frame may be forwarded before the thread that decided has noted its own time.
+        // A frame may be forwarded before the heartbeat thread has recorded its decision time.
         let after = |at: Instant| micros(at.saturating_since(takeover.decided));
         RoleChange {
             group: self.group.clone(),
             epoch: takeover.epoch,
             node: self.node,
             at_unix_ms: self.unix_ms(takeover.decided),
-            cause: short(&takeover.cause),
+            cause: truncate_cause(&takeover.cause),
             takeover: Some(TakeoverPhases {
-                last_heard_us: takeover.last_heard.map(before),
+                last_seen_us: takeover.last_heard.map(before),
                 detected_us: before(takeover.detected),
                 programmed_us: after(takeover.programmed),
                 announced_us: takeover.announced.map(after),
@@ -91,13 +102,13 @@ impl RoleRecorder {
         }
     }
 
-    fn left(&self, departure: &Departure) -> RoleChange {
+    fn departure_record(&self, departure: &Departure) -> RoleChange {
         RoleChange {
             group: self.group.clone(),
             epoch: departure.epoch,
             node: self.node,
             at_unix_ms: self.unix_ms(departure.decided),
-            cause: short(&departure.cause),
+            cause: truncate_cause(&departure.cause),
             takeover: None,
         }
     }
@@ -107,13 +118,13 @@ impl RoleRecorder {
     }
 }
 
-/// Whether nothing more is to come, or not soon.
-fn is_whole(takeover: &Failover, now: Instant) -> bool {
+/// Whether a takeover's timeline is final: its first packet was forwarded, or the wait for one has timed out.
+fn is_complete(takeover: &Failover, now: Instant) -> bool {
     takeover.first_packet.is_some() || now - takeover.decided >= FIRST_PACKET_TIMEOUT
 }
 
-/// Longer causes are no records.
-fn short(cause: &str) -> String {
-    let end = cause.floor_char_boundary(RoleChanges::MAX_CAUSE);
+/// Truncates `cause` to the length that a role change record allows.
+fn truncate_cause(cause: &str) -> String {
+    let end = cause.floor_char_boundary(RoleChanges::MAX_CAUSE_BYTES);
     cause.get(..end).unwrap_or_default().to_owned()
 }

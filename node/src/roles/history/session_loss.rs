@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use forwarding::Counts;
+use forwarding::DataPlaneCounters;
 use raft::Cluster;
 use raft_state::{ControlCommand, FailoverImpact, LostSessions};
 use runtime::Clock;
@@ -12,14 +12,15 @@ use types::{Epoch, Instant};
 
 use crate::roles::switchover::Role;
 
-/// A connection that had something to say has tried five times by then, and sessions that were on their way have come.
-pub(crate) const WATCHED: Duration = Duration::from_secs(10);
-/// Between two attempts to have it agreed on.
+/// How long session loss is measured after a takeover. By then a TCP sender has tried five times, and sessions in
+/// flight have been replicated.
+pub(crate) const MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
+/// Delay between attempts to commit a measurement.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two readings of the counters on standby.
-const READ: Duration = Duration::from_secs(1);
-/// Takeovers that wait for that, at most: the oldest is given up.
-const WAITING: usize = 32;
+/// How often the counters are read on standby, as the baseline for the next takeover.
+const BASELINE_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of measurements that wait to be committed. Beyond it, the oldest is dropped.
+const MAX_UNRECORDED: usize = 32;
 
 /// Measures session loss after each takeover of one group.
 pub(crate) struct LossMonitor {
@@ -27,7 +28,7 @@ pub(crate) struct LossMonitor {
     pub(crate) clock: Clock,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    /// The epoch under which this node has the role.
+    /// The epoch in which this node is active; `None` on standby.
     pub(crate) role: watch::Receiver<Option<Epoch>>,
 }
 
@@ -35,30 +36,31 @@ pub(crate) struct LossMonitor {
 struct Measurement {
     epoch: Epoch,
     clock_ahead_us: Option<i64>,
-    counts: Counts,
+    counts: DataPlaneCounters,
     until: Instant,
 }
 
 impl LossMonitor {
-    /// Until the role is told no more.
+    /// Runs until the sender of the active epoch is dropped.
     pub(crate) async fn run(mut self) {
-        let mut begun: Option<Measurement> = None;
-        let mut untold = Vec::new();
-        // Packets pass before this task hears of the role, so what they count is measured from a reading before that.
-        let mut on_standby = Some(Counts::default());
+        let mut measurement: Option<Measurement> = None;
+        let mut unrecorded = Vec::new();
+        // Packets are forwarded before this task learns of the takeover, so the baseline is read while still on
+        // standby.
+        let mut on_standby = Some(DataPlaneCounters::default());
         loop {
             let counts = self.data_plane.status().counts();
-            if !self.group.is_ours() {
+            if !self.group.is_active() {
                 on_standby = Some(counts);
             }
-            let pause = if untold.is_empty() {
-                READ
+            let pause = if unrecorded.is_empty() {
+                BASELINE_INTERVAL
             } else {
                 RETRY_INTERVAL
             };
-            let due = begun.as_ref().map(|begun| begun.until);
+            let due = measurement.as_ref().map(|measurement| measurement.until);
             let due = due.or(Some(self.clock.now() + pause));
-            // Cancel safe: both only wait.
+            // Cancel safe: both branches only wait.
             let has_moved = tokio::select! {
                 changed = self.role.changed() => match changed {
                     Ok(()) => true,
@@ -66,57 +68,62 @@ impl LossMonitor {
                 },
                 () = self.clock.wait_until(due) => false,
             };
-            untold.extend(begun.take().map(|begun| self.end(&begun)));
-            untold.drain(..untold.len().saturating_sub(WAITING));
+            unrecorded.extend(
+                measurement
+                    .take()
+                    .map(|measurement| self.finish_measurement(&measurement)),
+            );
+            unrecorded.drain(..unrecorded.len().saturating_sub(MAX_UNRECORDED));
             if has_moved {
                 let epoch = *self.role.borrow_and_update();
-                begun = epoch.map(|epoch| self.begin(epoch, on_standby.take()));
+                measurement = epoch.map(|epoch| self.start_measurement(epoch, on_standby.take()));
             }
-            // A proposal may take long, and what begins meanwhile would be watched late.
-            if !has_moved || begun.is_none() {
-                self.tell(&mut untold).await;
+            // Do not propose at the start of a measurement: a slow proposal would delay it.
+            if !has_moved || measurement.is_none() {
+                self.record_pending(&mut unrecorded).await;
             }
         }
     }
 
-    /// `before` is missing where only the epoch is new.
-    fn begin(&self, epoch: Epoch, before: Option<Counts>) -> Measurement {
+    /// Starts a measurement from the baseline `before`, which is `None` if this node was already active and only the
+    /// epoch changed.
+    fn start_measurement(&self, epoch: Epoch, before: Option<DataPlaneCounters>) -> Measurement {
         Measurement {
             epoch,
             clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
             counts: before.unwrap_or_else(|| self.data_plane.status().counts()),
-            until: self.clock.now() + WATCHED,
+            until: self.clock.now() + MEASUREMENT_PERIOD,
         }
     }
 
-    fn end(&self, begun: &Measurement) -> FailoverImpact {
-        let (before, now) = (&begun.counts, self.data_plane.status().counts());
+    fn finish_measurement(&self, measurement: &Measurement) -> FailoverImpact {
+        let (before, now) = (&measurement.counts, self.data_plane.status().counts());
         let lacking = self
             .cluster
             .state
-            .total()
+            .total_digest()
             .sessions
             .saturating_sub(now.sessions);
         FailoverImpact {
             group: self.group.name.clone(),
-            epoch: begun.epoch,
-            clock_ahead_us: begun.clock_ahead_us,
+            epoch: measurement.epoch,
+            clock_ahead_us: measurement.clock_ahead_us,
             lost: LostSessions {
                 not_replicated: now.orphans.saturating_sub(before.orphans),
-                no_room: lacking.min(now.unheld),
-                port_collision: now.collisions.saturating_sub(before.collisions),
+                table_full: lacking.min(now.install_failures),
+                port_collision: now.nat_collisions.saturating_sub(before.nat_collisions),
             },
         }
     }
 
-    /// As far as there is a quorum.
-    async fn tell(&self, untold: &mut Vec<FailoverImpact>) {
-        while let Some(first) = untold.first() {
-            let command = ControlCommand::RecordAftermath(first.clone());
+    /// Commits the pending measurements in order, and stops at the first failure.
+    async fn record_pending(&self, unrecorded: &mut Vec<FailoverImpact>) {
+        while let Some(first) = unrecorded.first() {
+            let command = ControlCommand::RecordFailoverImpact(first.clone());
             if let Err(error) = self.cluster.control.propose(command).await {
                 return tracing::debug!(%error, "cannot record the failover loss; retrying");
             }
-            untold.remove(0);
+            unrecorded.remove(0);
         }
     }
 }

@@ -6,31 +6,32 @@ use runtime::Mailbox;
 use tokio::sync::watch;
 use types::{Epoch, Instant};
 
-/// Takeovers are rare and each is a few messages; losing one would be a wrong answer, so senders wait.
-pub(crate) const BOUND: usize = 64;
+/// Capacity of the timeline's event queue. Senders wait when it is full, because a lost event would falsify the
+/// timeline.
+pub(crate) const EVENT_QUEUE_CAPACITY: usize = 64;
 
 /// An update to the failover timeline.
 #[derive(Clone, Debug)]
 pub(crate) enum TimelineEvent {
-    /// This node took over.
+    /// This node became active.
     TookOver(Failover),
-    /// This node has the role no more.
+    /// This node left the active role.
     Left(Departure),
-    /// The first packet was forwarded under an epoch.
+    /// The first packet of an epoch was forwarded.
     FirstPacket {
-        /// The epoch.
+        /// The epoch in which the packet was forwarded.
         epoch: Epoch,
-        /// When.
+        /// When the packet was forwarded.
         at: Instant,
     },
 }
 
 /// Updates the timelines until all senders are dropped.
-pub(crate) async fn run(mut scenes: Mailbox<TimelineEvent>, timelines: watch::Sender<Timeline>) {
-    while let Some(scene) = scenes.next().await {
-        timelines.send_modify(|timeline| match scene {
-            TimelineEvent::TookOver(film) => timeline.took_over(film),
-            TimelineEvent::Left(departure) => timeline.left(departure),
+pub(crate) async fn run(mut events: Mailbox<TimelineEvent>, timelines: watch::Sender<Timeline>) {
+    while let Some(event) = events.next().await {
+        timelines.send_modify(|timeline| match event {
+            TimelineEvent::TookOver(failover) => timeline.record_takeover(failover),
+            TimelineEvent::Left(departure) => timeline.record_departure(departure),
             TimelineEvent::FirstPacket { epoch, at } => timeline.first_packet(epoch, at),
         });
     }

@@ -84,7 +84,7 @@ impl Group<'_> {
         let Some(running) = policy.service(&self.service.name) else {
             return Vec::new();
         };
-        let kind = if running.is_forward() {
+        let kind = if running.is_port_forward() {
             "port-forward"
         } else {
             "service"

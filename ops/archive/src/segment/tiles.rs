@@ -14,24 +14,24 @@ use std::os::unix::fs::FileExt as _;
 
 use metrics::cell_bytes;
 
-use super::{HEAD, MAGIC_OF_TILES, Segment, header, wide};
+use super::{FRAME_HEADER_LEN, Segment, TILED_MAGIC, header, to_u64};
 
-/// Series of a tile.
-const WIDTH: usize = 32;
-/// Series that are rewritten at once: 3 MB of a file of six days, so that no sample waits for long.
-const BAND: usize = 32 * WIDTH;
+/// The number of series in one tile (a block of adjacent series).
+const SERIES_PER_TILE: usize = 32;
+/// The number of series converted in one step: 3 MB of a six-day file, so that sampling is not delayed for long.
+const SERIES_PER_STEP: usize = 32 * SERIES_PER_TILE;
 
 /// Offsets within a tiled segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tiles {
+pub(super) struct TiledLayout {
     pub(super) frames: usize,
     series: usize,
-    /// Bytes of a cell.
+    /// The size of one cell (one series in one frame), in bytes.
     cell: usize,
 }
 
-impl Tiles {
-    /// Of the `file` of `segment`, which has so many bytes.
+impl TiledLayout {
+    /// Reads the layout from the `file` of `segment`, and checks that it fits in `length` bytes.
     pub(super) fn of_file(segment: &Segment, file: &File, length: u64) -> io::Result<Self> {
         let mut frames = [0; 4];
         file.read_exact_at(&mut frames, segment.offset(0))?;
@@ -42,30 +42,35 @@ impl Tiles {
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
-    /// Writes some series of `segment` in this form, from the `first` on, and says which is next. With the last of them the new
-    /// file takes the place of the old one.
-    pub(super) fn write_band(self, segment: &Segment, first: usize) -> io::Result<Option<usize>> {
+    /// Converts the next batch of series of `segment`, from index `first`, and returns the next index. After the last
+    /// batch, the tiled file replaces the old one.
+    pub(super) fn convert_batch(
+        self,
+        segment: &Segment,
+        first: usize,
+    ) -> io::Result<Option<usize>> {
         let old = File::open(&segment.path)?;
-        // The same bytes of each frame, one after the other.
+        // Concatenates the same byte range of every frame.
         let gather = |within: Range<usize>| -> io::Result<Vec<u8>> {
             let mut all = vec![0; self.frames * within.len()];
             for (index, part) in all.chunks_mut(within.len().max(1)).enumerate() {
-                old.read_exact_at(part, segment.offset(index) + wide(within.start))?;
+                old.read_exact_at(part, segment.offset(index) + to_u64(within.start))?;
             }
             Ok(all)
         };
         if first == 0 {
             let frames = u32::try_from(self.frames).map_err(io::Error::other)?;
             let top = [
-                header(MAGIC_OF_TILES, &segment.ids)?,
+                header(TILED_MAGIC, &segment.ids)?,
                 frames.to_le_bytes().into(),
-                gather(0..HEAD)?,
+                gather(0..FRAME_HEADER_LEN)?,
             ];
-            std::fs::write(segment.beside(), top.concat())?;
+            std::fs::write(segment.temporary_path(), top.concat())?;
         }
-        let next = (first + BAND).min(self.series);
-        let (row, width) = ((next - first) * self.cell, WIDTH * self.cell);
-        let band = gather(HEAD + first * self.cell..HEAD + next * self.cell)?;
+        let next = (first + SERIES_PER_STEP).min(self.series);
+        let (row, width) = ((next - first) * self.cell, SERIES_PER_TILE * self.cell);
+        let band =
+            gather(FRAME_HEADER_LEN + first * self.cell..FRAME_HEADER_LEN + next * self.cell)?;
         let mut turned = Vec::with_capacity(band.len());
         for tile in 0..row.div_ceil(width) {
             let parts = band
@@ -73,41 +78,43 @@ impl Tiles {
                 .filter_map(|frame| frame.chunks(width).nth(tile));
             parts.for_each(|part| turned.extend_from_slice(part));
         }
-        let mut new = File::options().append(true).open(segment.beside())?;
+        let mut new = File::options()
+            .append(true)
+            .open(segment.temporary_path())?;
         new.write_all(&turned)?;
         new.sync_data()?;
         if next < self.series {
             return Ok(Some(next));
         }
-        std::fs::rename(segment.beside(), &segment.path).map(|()| None)
+        std::fs::rename(segment.temporary_path(), &segment.path).map(|()| None)
     }
 
     /// The cells of one series, in the order of the frames.
     pub(super) fn column(self, file: &File, column: usize) -> io::Result<Vec<u8>> {
-        let (at, row) = self.tile(column / WIDTH);
+        let (at, row) = self.tile(column / SERIES_PER_TILE);
         let mut tile = vec![0; self.frames * row];
         file.read_exact_at(&mut tile, at)?;
         let cells = tile
             .chunks(row)
-            .filter_map(|frame| frame.chunks(self.cell).nth(column % WIDTH));
+            .filter_map(|frame| frame.chunks(self.cell).nth(column % SERIES_PER_TILE));
         Ok(cells.flatten().copied().collect())
     }
 
     /// Fills in the `cells` of one frame.
     pub(super) fn read_frame(self, file: &File, index: usize, cells: &mut [u8]) -> io::Result<()> {
-        for (tile, part) in cells.chunks_mut(WIDTH * self.cell).enumerate() {
+        for (tile, part) in cells.chunks_mut(SERIES_PER_TILE * self.cell).enumerate() {
             let (at, row) = self.tile(tile);
-            file.read_exact_at(part, at + wide(index * row))?;
+            file.read_exact_at(part, at + to_u64(index * row))?;
         }
         Ok(())
     }
 
     pub(super) fn head_at(self, index: usize) -> u64 {
-        wide(8 + 8 * self.series + 4) + wide(index) * wide(HEAD)
+        to_u64(8 + 8 * self.series + 4) + to_u64(index) * to_u64(FRAME_HEADER_LEN)
     }
 
     pub(super) fn end(self) -> u64 {
-        self.head_at(self.frames) + wide(self.frames) * wide(self.series * self.cell)
+        self.head_at(self.frames) + to_u64(self.frames) * to_u64(self.series * self.cell)
     }
 
     pub(super) fn new(segment: &Segment, frames: usize) -> Self {
@@ -118,12 +125,12 @@ impl Tiles {
         }
     }
 
-    /// Where a tile begins, and how many bytes it has of each frame.
+    /// The file offset of a tile, and the number of bytes that it holds per frame.
     fn tile(self, tile: usize) -> (u64, usize) {
-        let before = wide(self.frames) * wide(tile * WIDTH * self.cell);
+        let before = to_u64(self.frames) * to_u64(tile * SERIES_PER_TILE * self.cell);
         (
             self.head_at(self.frames) + before,
-            WIDTH.min(self.series - tile * WIDTH) * self.cell,
+            SERIES_PER_TILE.min(self.series - tile * SERIES_PER_TILE) * self.cell,
         )
     }
 }

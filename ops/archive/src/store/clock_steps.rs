@@ -18,7 +18,7 @@ const RECENT_S: u64 = 3_600;
 impl Store {
     /// The time to pass to [`Store::expire`]: `now` without the recent gaps, if the newest sample ends at `now`.
     pub fn expiry_time(&self, now: u64) -> u64 {
-        if self.shelf(Tier::Short).end() != now {
+        if self.segments_of(Tier::Short).end() != now {
             return now;
         }
         now.saturating_sub(self.recent_gaps().map(|gap| gap.end - gap.start).sum())
@@ -33,7 +33,7 @@ impl Store {
             return Ok(());
         }
         // The short tier is last, so that its gap remains after a failure.
-        for (retention, shelf) in tiers.iter().zip(&mut self.shelves).rev() {
+        for (retention, shelf) in tiers.iter().zip(&mut self.tier_segments).rev() {
             while let Some(segment) = shelf.segments.last().filter(|_| shelf.end() > now) {
                 let kept: Vec<_> = segment
                     .frames(0..now)
@@ -49,7 +49,7 @@ impl Store {
     }
 
     fn recent_gaps(&self) -> impl Iterator<Item = Range<u64>> {
-        let times = || self.shelf(Tier::Short).times().rev();
+        let times = || self.segments_of(Tier::Short).times().rev();
         let gaps = times()
             .zip(times().skip(1))
             .scan(0, |covered, (later, earlier)| {
@@ -100,18 +100,18 @@ mod tests {
                 store.record(&sample, std::iter::once(&series), &tiers, |_| Tier::Long);
             store.expire(store.expiry_time(now), &tiers);
         }
-        Tier::ALL.map(|tier| store.usage(tier).since.unwrap()..store.shelf(tier).end())
+        Tier::ALL.map(|tier| store.usage(tier).since.unwrap()..store.segments_of(tier).end())
     }
 
     #[test]
     fn history_survives_a_short_excursion_and_expires_after_a_long_outage() {
         for wrong in [0, NOW - 480, NOW + 86_400, NOW + YEAR] {
-            let folder = tempfile::tempdir().unwrap();
-            let mut store = Store::open(folder.path());
+            let directory = tempfile::tempdir().unwrap();
+            let mut store = Store::open(directory.path());
             record(&mut store, NOW, 12);
             record(&mut store, wrong, 12);
             record(&mut store, NOW + 24 * 60, 4);
-            let mut store = Store::open(folder.path());
+            let mut store = Store::open(directory.path());
             for time in record(&mut store, NOW + 28 * 60, 8) {
                 assert_eq!(time, NOW..NOW + 36 * 60, "{wrong}");
             }

@@ -65,7 +65,7 @@ Examples:
 }
 
 impl ConfigureCommand {
-    /// What all commands have in common.
+    /// The options common to all `configure` commands.
     pub(crate) const fn options(&self) -> &RequestOptions {
         match self {
             Self::Commit(CommitArgs { how, .. }) | Self::Rollback { how, .. } => &how.options,
@@ -76,7 +76,7 @@ impl ConfigureCommand {
     }
 }
 
-/// `tandem configure commit`.
+/// Arguments of `tandem configure commit`.
 #[derive(Args, Clone, Debug)]
 pub struct CommitArgs {
     /// Complete configuration file, parsed as JSON if its name ends in .json.
@@ -103,7 +103,7 @@ pub struct CommitOptions {
     )]
     pub comment: String,
     /// Roll back unless confirmed, or followed by another commit, within this many minutes (or 30s, 2h).
-    #[arg(long, value_name = "MINUTES", value_parser = minutes)]
+    #[arg(long, value_name = "MINUTES", value_parser = parse_minutes)]
     pub confirmed: Option<Duration>,
     /// Validate on both nodes and show the changes and their impact, without committing.
     #[arg(long)]
@@ -116,7 +116,7 @@ pub struct CommitOptions {
     pub options: RequestOptions,
 }
 
-fn minutes(text: &str) -> Result<Duration, String> {
+fn parse_minutes(text: &str) -> Result<Duration, String> {
     let span = types::retention::parse_span;
     let time = span(&format!("{text}m")).or_else(|| span(text));
     time.ok_or_else(|| {

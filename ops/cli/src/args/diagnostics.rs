@@ -59,7 +59,7 @@ impl DiagnosticCommand {
     }
 }
 
-/// `tandem save`.
+/// Subcommands of `tandem save`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SaveCommand {
     /// The same as support-bundle.
@@ -67,7 +67,7 @@ pub enum SaveCommand {
     TechSupportInfo(BundleArgs),
 }
 
-/// `tandem capture`.
+/// Arguments of `tandem capture`.
 #[derive(Args, Clone, Debug)]
 pub struct CaptureArgs {
     /// A pcap-filter(7) expression. The node needs tcpdump to compile it.
@@ -134,7 +134,7 @@ pub(crate) struct PathArgs {
     pub(crate) gateway_ip: Option<String>,
 }
 
-/// `tandem ping`.
+/// Arguments of `tandem ping`.
 #[derive(Args, Clone, Debug)]
 pub struct PingArgs {
     #[command(flatten)]
@@ -143,7 +143,7 @@ pub struct PingArgs {
     pub(crate) echo: EchoArgs,
 }
 
-/// `tandem service-ping`.
+/// Arguments of `tandem service-ping`.
 #[derive(Args, Clone, Debug)]
 pub struct ServicePingArgs {
     /// Address of the host.
@@ -161,7 +161,7 @@ pub struct ServicePingArgs {
     pub(crate) echo: EchoArgs,
 }
 
-/// `tandem traceroute`.
+/// Arguments of `tandem traceroute`.
 #[derive(Args, Clone, Debug)]
 pub struct TracerouteArgs {
     /// Destination address.
@@ -179,7 +179,7 @@ pub struct TracerouteArgs {
     pub(crate) options: RequestOptions,
 }
 
-/// `tandem support-bundle`.
+/// Arguments of `tandem support-bundle`.
 #[derive(Args, Clone, Debug)]
 pub struct BundleArgs {
     /// The archive to write (default tandem-support-ROUTER-NODE-TIME.tar.gz).
@@ -188,7 +188,7 @@ pub struct BundleArgs {
     pub(crate) options: RequestOptions,
 }
 
-/// `tandem clear arp`.
+/// Arguments of `tandem clear arp`.
 #[derive(Args, Clone, Debug)]
 pub struct ClearArpArgs {
     /// Only the entries of this address.
@@ -201,7 +201,7 @@ pub struct ClearArpArgs {
     pub(crate) options: RequestOptions,
 }
 
-/// Reads seconds, or a time with a unit.
+/// Parses a number of seconds, or a duration with a unit, into milliseconds.
 fn milliseconds(text: &str) -> Result<u32, &'static str> {
     let seconds = text
         .parse()

@@ -8,7 +8,7 @@ use types::Protocol;
 
 use super::request::RequestOptions;
 
-/// `tandem trace`.
+/// Arguments of `tandem trace`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "The exit status is 0 for any verdict.
 
@@ -46,7 +46,7 @@ pub struct TraceArgs {
     pub options: RequestOptions,
 }
 
-/// `tandem delete`.
+/// Subcommands of `tandem delete`.
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = "Examples:\n  tandem delete sessions --address 192.0.2.100")]
 pub enum DeleteCommand {
@@ -54,7 +54,7 @@ pub enum DeleteCommand {
     Sessions(DeleteSessionsArgs),
 }
 
-/// `tandem delete sessions`.
+/// Arguments of `tandem delete sessions`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   tandem delete sessions --service web --address 192.0.2.100
@@ -86,7 +86,7 @@ pub struct DeleteSessionsArgs {
     pub options: RequestOptions,
 }
 
-/// An address without a port gets port 0.
+/// Parses an address with an optional port, which defaults to 0.
 fn endpoint(text: &str) -> Result<SocketAddr, &'static str> {
     text.parse()
         .or_else(|_| text.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, 0)))

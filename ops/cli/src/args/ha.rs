@@ -4,7 +4,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::ShowOptions;
 
-/// `tandem show ha`.
+/// Arguments of `tandem show ha`.
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct HaArgs {
@@ -59,7 +59,7 @@ Examples:
     Links(ShowOptions),
 }
 
-/// `tandem show ha explain`.
+/// Arguments of `tandem show ha explain`.
 #[derive(Args, Clone, Debug)]
 pub struct ExplainArgs {
     /// Limit the output to one failure type.

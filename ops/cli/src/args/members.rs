@@ -107,7 +107,7 @@ Examples:
     Upgrade(UpgradeCommand),
 }
 
-/// `tandem cluster upgrade`.
+/// Subcommands of `tandem cluster upgrade`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UpgradeCommand {
     /// Show the cluster version, the versions that each member supports, and the next step.
@@ -154,7 +154,7 @@ pub struct MachineArgs {
     pub json: bool,
 }
 
-/// `tandem cluster init`.
+/// Arguments of `tandem cluster init`.
 #[derive(Args, Clone, Debug)]
 pub struct InitArgs {
     /// The cluster's name: lower-case letters, digits, '-' and '_'.
@@ -174,7 +174,7 @@ pub struct InitArgs {
     pub machine: MachineArgs,
 }
 
-/// `tandem cluster join`.
+/// Arguments of `tandem cluster join`.
 #[derive(Args, Clone, Debug)]
 pub struct JoinArgs {
     /// Join token.
@@ -196,7 +196,7 @@ pub struct JoinArgs {
     pub machine: MachineArgs,
 }
 
-/// `tandem cluster token`.
+/// Arguments of `tandem cluster token`.
 #[derive(Args, Clone, Debug)]
 pub struct TokenArgs {
     /// Type of the new member.
@@ -210,7 +210,7 @@ pub struct TokenArgs {
     pub options: MembersOptions,
 }
 
-/// `tandem cluster revoke`.
+/// Arguments of `tandem cluster revoke`.
 #[derive(Args, Clone, Debug)]
 pub struct RevokeArgs {
     /// IDs of the tokens to revoke.
@@ -224,7 +224,7 @@ pub struct RevokeArgs {
     pub options: MembersOptions,
 }
 
-/// `tandem cluster remove`.
+/// Arguments of `tandem cluster remove`.
 #[derive(Args, Clone, Debug)]
 pub struct RemoveArgs {
     /// The member's name.
@@ -238,7 +238,7 @@ pub struct RemoveArgs {
     pub options: MembersOptions,
 }
 
-/// `tandem cluster replace`.
+/// Arguments of `tandem cluster replace`.
 #[derive(Args, Clone, Debug)]
 pub struct ReplaceArgs {
     /// Name of the member to replace.
@@ -265,8 +265,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As the API says it.
-    pub(crate) const fn word(self) -> &'static str {
+    /// The member type's name in the API.
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::Witness => "witness",
@@ -294,22 +294,22 @@ impl FromStr for Ttl {
         };
         let number: u64 = number.parse().map_err(|_| help())?;
         let seconds = number.checked_mul(factor).ok_or_else(help)?;
-        let life = Duration::from_secs(seconds);
-        if life.is_zero() || life > types::MAX_TOKEN_LIFE {
+        let incarnation = Duration::from_secs(seconds);
+        if incarnation.is_zero() || incarnation > types::MAX_TOKEN_TTL {
             return Err(help());
         }
-        Ok(Self(life))
+        Ok(Self(incarnation))
     }
 }
 
 /// The value of `--ha-link`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct HaLinkArg {
-    /// Its name.
+    /// The HA link's name.
     pub name: String,
-    /// Our end.
+    /// The local address and port.
     pub local: SocketAddr,
-    /// The peer's end.
+    /// The peer's address and port.
     pub remote: SocketAddr,
     /// The device to send through.
     pub device: Option<String>,
@@ -342,10 +342,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_a_unit_and_end_at_a_week() {
-        let life = |text: &str| text.parse::<Ttl>().map(|life| life.0.as_secs());
-        assert_eq!(life("15m"), Ok(900));
-        assert_eq!(life("7d"), Ok(604_800));
+    fn ttl_needs_a_unit_and_is_at_most_a_week() {
+        let incarnation = |text: &str| {
+            text.parse::<Ttl>()
+                .map(|incarnation| incarnation.0.as_secs())
+        };
+        assert_eq!(incarnation("15m"), Ok(900));
+        assert_eq!(incarnation("7d"), Ok(604_800));
         for wrong in [
             "",
             "15",
@@ -356,12 +359,12 @@ mod tests {
             "99999999999999999d",
             "5ä",
         ] {
-            assert!(life(wrong).is_err(), "{wrong}");
+            assert!(incarnation(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn a_link_has_a_name_and_two_ends() {
+    fn ha_link_argument_needs_a_name_and_two_endpoints() {
         let link: HaLinkArg = "ha0=198.18.0.1:7401,[2001:db8::2]:7401,eth1"
             .parse()
             .unwrap();

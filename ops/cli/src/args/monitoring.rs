@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use super::{RequestOptions, ShowOptions, Since};
 
-/// `tandem show stats`.
+/// Arguments of `tandem show stats`.
 #[derive(Args, Clone, Debug)]
 pub struct StatsArgs {
     /// Metric path, optionally followed by label and value pairs to filter by.
@@ -25,7 +25,7 @@ pub struct StatsArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem show alarms`.
+/// Arguments of `tandem show alarms`.
 #[derive(Args, Clone, Debug)]
 pub struct AlarmsArgs {
     /// Show shelved alarms and why they are shelved.
@@ -39,7 +39,7 @@ pub struct AlarmsArgs {
     pub options: ShowOptions,
 }
 
-/// `tandem show events`.
+/// Arguments of `tandem show events`.
 #[derive(Args, Clone, Debug)]
 pub struct EventsArgs {
     /// Only events of this topic.
@@ -53,7 +53,7 @@ pub struct EventsArgs {
     pub options: ShowOptions,
 }
 
-/// Parts of `tandem show metrics`.
+/// Subcommands of `tandem show metrics`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum MetricsView {
     /// Show retention tiers per node, with resolution and disk usage.
@@ -61,7 +61,7 @@ pub enum MetricsView {
     Retention(ShowOptions),
 }
 
-/// `tandem request alarms`.
+/// Subcommands of `tandem request alarms`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum AlarmsRequest {
     /// Acknowledge alarms. An alarm stays active until its cause clears.
@@ -86,7 +86,7 @@ pub enum AlarmsRequest {
     },
 }
 
-/// `tandem request stats`.
+/// Subcommands of `tandem request stats`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum StatsRequest {
     /// Reset the counters in your own `show stats`. Other users and the history are unaffected.

@@ -35,7 +35,7 @@ pub enum RequestCommand {
     Stats(StatsRequest),
 }
 
-/// `tandem request ha`.
+/// Subcommands of `tandem request ha`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum HaRequest {
     /// Transfer the active role to the peer.
@@ -70,7 +70,7 @@ pub enum HaRequest {
     Drill(DrillArgs),
 }
 
-/// `tandem request cluster`.
+/// Subcommands of `tandem request cluster`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ClusterRequest {
     /// Force a quorum on this node without the peer.
@@ -101,7 +101,7 @@ Examples:
 }
 
 impl RequestCommand {
-    /// What all orders have in common.
+    /// The options common to all `request` commands.
     pub(crate) const fn options(&self) -> &RequestOptions {
         match self {
             Self::Ha(HaRequest::Switchover(args)) => &args.options,
@@ -133,7 +133,7 @@ pub struct RequestOptions {
     pub node: Option<String>,
 }
 
-/// `tandem request ha drill`.
+/// Arguments of `tandem request ha drill`.
 #[derive(Args, Clone, Debug)]
 pub struct DrillArgs {
     /// Event that triggers the failover.
@@ -164,7 +164,7 @@ pub enum DrillKind {
     Link,
 }
 
-/// `tandem request ha switchover`.
+/// Arguments of `tandem request ha switchover`.
 #[derive(Args, Clone, Debug)]
 pub struct SwitchoverArgs {
     /// Move only this redundancy group instead of all groups active on this node.
@@ -181,7 +181,7 @@ pub struct SwitchoverArgs {
     pub options: RequestOptions,
 }
 
-/// `tandem request ha maintenance`.
+/// Arguments of `tandem request ha maintenance`.
 #[derive(Args, Clone, Debug)]
 pub struct MaintenanceArgs {
     /// End maintenance automatically after this time.
@@ -206,7 +206,7 @@ pub struct MaintenanceArgs {
     pub options: RequestOptions,
 }
 
-/// `tandem request cluster force-quorum`, also spelled `survive`.
+/// Arguments of `tandem request cluster force-quorum`, whose alias is `survive`.
 #[derive(Args, Clone, Debug)]
 pub struct ForceQuorumArgs {
     /// Proceed even if the peer is reachable.
@@ -217,7 +217,7 @@ pub struct ForceQuorumArgs {
     pub options: RequestOptions,
 }
 
-/// `tandem request cluster drop-candidate`.
+/// Arguments of `tandem request cluster drop-candidate`.
 #[derive(Args, Clone, Debug)]
 pub struct CandidateArgs {
     /// Names of the candidates to delete.

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{RequestOptions, ShowOptions};
 
-/// `tandem show fib`.
+/// Arguments of `tandem show fib`.
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct FibArgs {
@@ -18,7 +18,7 @@ pub struct FibArgs {
     pub options: ShowOptions,
 }
 
-/// Parts of `tandem show fib`.
+/// Subcommands of `tandem show fib`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum FibView {
     /// Show the route to an address, with its origin, age and state.
@@ -41,7 +41,7 @@ impl FibArgs {
     }
 }
 
-/// `tandem show rib`.
+/// Arguments of `tandem show rib`.
 #[derive(Args, Clone, Debug)]
 pub struct RibArgs {
     /// Filter by origin, or show route counts.
@@ -52,7 +52,7 @@ pub struct RibArgs {
     pub options: ShowOptions,
 }
 
-/// Parts of `tandem show rib`.
+/// Views of `tandem show rib`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub enum RibPart {
     /// Connected routes.
@@ -67,7 +67,7 @@ pub enum RibPart {
     Summary,
 }
 
-/// Parts of `tandem show bgp`.
+/// Subcommands of `tandem show bgp`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BgpView {
     /// Show BGP neighbors: state, prefix counts and graceful restart.
@@ -75,7 +75,7 @@ pub enum BgpView {
     Summary(ShowOptions),
 }
 
-/// Parts of `tandem show ospf`.
+/// Subcommands of `tandem show ospf`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum OspfView {
     /// Show OSPF neighbors (versions 2 and 3).
@@ -83,7 +83,7 @@ pub enum OspfView {
     Neighbors(ShowOptions),
 }
 
-/// Parts of `tandem show routing`.
+/// Subcommands of `tandem show routing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingView {
     /// Show where FRR runs, convergence per protocol and stale route removals.
@@ -91,7 +91,7 @@ pub enum RoutingView {
     Convergence(ShowOptions),
 }
 
-/// `tandem request routing`.
+/// Subcommands of `tandem request routing`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum RoutingRequest {
     /// Restart FRR, as after a failover.
@@ -111,7 +111,7 @@ Examples:
     ClearArp(super::ClearArpArgs),
 }
 
-/// `tandem clear bgp`.
+/// Arguments of `tandem clear bgp`.
 #[derive(Args, Clone, Debug)]
 pub struct ClearBgpArgs {
     /// Address of the neighbor, or 'all'.

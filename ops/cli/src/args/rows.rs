@@ -7,16 +7,16 @@ use std::str::FromStr;
 pub enum Rows {
     /// Every row.
     All,
-    /// At most so many, at least one.
-    At(u32),
+    /// At most this many rows; at least one.
+    AtMost(u32),
 }
 
 impl Rows {
-    /// As the API says it: 0 means no limit of the client's own.
+    /// The row limit for the API, in which 0 means that the client sets no limit.
     pub(crate) const fn limit(self) -> u32 {
         match self {
             Self::All => 0,
-            Self::At(count) => count,
+            Self::AtMost(count) => count,
         }
     }
 }
@@ -27,7 +27,7 @@ impl FromStr for Rows {
     fn from_str(text: &str) -> Result<Self, String> {
         match text.parse() {
             _ if text.eq_ignore_ascii_case("all") => Ok(Self::All),
-            Ok(count) if count > 0 => Ok(Self::At(count)),
+            Ok(count) if count > 0 => Ok(Self::AtMost(count)),
             Ok(_) | Err(_) => Err("expected a positive number or 'all'".to_owned()),
         }
     }
@@ -37,7 +37,7 @@ impl core::fmt::Display for Rows {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::All => f.write_str("all"),
-            Self::At(count) => count.fmt(f),
+            Self::AtMost(count) => count.fmt(f),
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::render::millis;
 /// The value of `--since`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Since {
-    /// So long ago.
+    /// This long before now.
     Ago(Duration),
     /// Milliseconds of Unix time.
     At(u64),
@@ -17,7 +17,8 @@ pub enum Since {
 }
 
 impl Since {
-    /// How many milliseconds that is ago for a node whose clock says `unix_ms`, after `uptime_ms`; a second at least.
+    /// How many milliseconds ago this time is, for a node with the clock `unix_ms` and the uptime `uptime_ms`; at least
+    /// one second.
     pub(crate) fn ago_ms(self, unix_ms: u64, uptime_ms: u64) -> u64 {
         match self {
             Self::Ago(time) => millis(time),
@@ -49,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_a_moment_and_the_launch_go_by_the_clock_of_the_node() {
+    fn since_values_are_relative_to_the_clock_of_the_node() {
         // 2026-11-21 10:40:12
         let ago = |text: &str| {
             text.parse()

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 
 use super::ShowOptions;
 
-/// `tandem show system`.
+/// Arguments of `tandem show system`.
 #[derive(Args, Clone, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct SystemArgs {
@@ -17,7 +17,7 @@ pub struct SystemArgs {
     pub options: ShowOptions,
 }
 
-/// Parts of `tandem show system`.
+/// Subcommands of `tandem show system`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SystemView {
     /// Show connectivity to the peer node.
@@ -88,7 +88,7 @@ impl SystemArgs {
     }
 }
 
-/// `tandem show device-interface`.
+/// Arguments of `tandem show device-interface`.
 #[derive(Args, Clone, Debug)]
 pub struct DeviceInterfaceArgs {
     /// Show one row per interface.

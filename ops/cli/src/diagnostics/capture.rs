@@ -22,7 +22,7 @@ pub(super) async fn run(
     let path = args.write.as_deref().filter(|it| it.as_os_str() != "-");
     if path.is_none() && (output == Output::Page || args.options.json || io::stdout().is_terminal())
     {
-        return Err(Failure::Cannot(
+        return Err(Failure::CommandFailed(
             "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'"
                 .to_owned(),
         ));
@@ -40,7 +40,7 @@ pub(super) async fn run(
         .diagnose(|mut node| async move { node.start_capture(request).await })
         .await?;
     let copied = copy(client, &started, path, output).await;
-    if matches!(copied, Err(Failure::Output(_) | Failure::Cannot(_))) {
+    if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
         // Frees the node for the next capture.
         while read(client, &started.id, true)
             .await

@@ -47,7 +47,9 @@ pub(super) fn create(path: &Path) -> Result<File, Failure> {
         .truncate(true)
         .mode(0o600)
         .open(path);
-    file.map_err(|error| Failure::Cannot(format!("cannot write {}: {error}", path.display())))
+    file.map_err(|error| {
+        Failure::CommandFailed(format!("cannot write {}: {error}", path.display()))
+    })
 }
 
 pub(super) fn decode(data: &str) -> io::Result<Vec<u8>> {

@@ -7,7 +7,7 @@ use proto::ops::{PingReply, PingRequest, ServicePingRequest, TracerouteRequest};
 use super::Output;
 use crate::args::{EchoArgs, PathArgs, ServicePingArgs, TracerouteArgs};
 use crate::client::Client;
-use crate::configure::Committed;
+use crate::configure::CommandResult;
 use crate::failure::{EXIT_COMMAND, Failure};
 use crate::show::{Page, print};
 use crate::view::{ping_heading, ping_lines, ping_summary};
@@ -26,7 +26,7 @@ pub(super) async fn run(
     echo: &EchoArgs,
     sender: Sender<'_>,
     output: Output,
-) -> Result<Committed, Failure> {
+) -> Result<CommandResult, Failure> {
     let per_call = (CALL_MS / echo.interval.max(1)).clamp(1, 100);
     let mut total = call(client, echo, sender, echo.count.min(per_call)).await?;
     let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
@@ -52,7 +52,7 @@ pub(super) async fn run(
     } else {
         text + &ping_summary(&total)
     };
-    Ok(Committed {
+    Ok(CommandResult {
         exit: if total.received > 0 { 0 } else { EXIT_COMMAND },
         page: text.into(),
     })
@@ -105,7 +105,7 @@ async fn call(
 pub(super) async fn traceroute(
     client: &Client<'_>,
     args: &TracerouteArgs,
-) -> Result<Committed, Failure> {
+) -> Result<CommandResult, Failure> {
     let request = TracerouteRequest {
         destination: args.destination.clone(),
         max_hops: Some(args.max_hops),
@@ -117,8 +117,8 @@ pub(super) async fn traceroute(
     let reply = client
         .diagnose(|mut node| async move { node.traceroute(request).await })
         .await?;
-    Ok(Committed {
+    Ok(CommandResult {
         exit: if reply.reached { 0 } else { EXIT_COMMAND },
-        page: Page::of(&reply, args.options.json)?,
+        page: Page::from_reply(&reply, args.options.json)?,
     })
 }

@@ -1,7 +1,7 @@
 //! Formats one object as a titled list of properties.
 
-/// `lines` are names and values; the values stand below each other.
-pub(crate) fn block(title: &str, lines: &[(&str, String)]) -> String {
+/// Formats `lines`, which are pairs of name and value, under `title` with the values aligned.
+pub(crate) fn property_block(title: &str, lines: &[(&str, String)]) -> String {
     let rule = "=".repeat(title.chars().count() + 2);
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 3;
     let line =

@@ -3,8 +3,8 @@
 //! Line wrapping would separate values from their headings, so each row becomes a paragraph of heading and
 //! value pairs. This is the last output step: pipes, files and scripts get the table.
 
-/// `page` with its tables that are wider than `columns` as paragraphs.
-pub(crate) fn fit(page: &str, columns: usize) -> String {
+/// Returns `page` with every table wider than `columns` reformatted as one paragraph per row.
+pub(crate) fn fit_to_width(page: &str, columns: usize) -> String {
     let lines: Vec<_> = page.split_inclusive('\n').collect();
     let (mut rest, mut fitted) = (lines.as_slice(), String::new());
     loop {
@@ -14,7 +14,7 @@ pub(crate) fn fit(page: &str, columns: usize) -> String {
             {
                 let (rows, below) =
                     below.split_at(below.iter().take_while(|it| it.starts_with(' ')).count());
-                fitted += &paragraphs(rule, titles, rows, columns);
+                fitted += &rows_as_paragraphs(rule, titles, rows, columns);
                 below
             }
             [line, below @ ..] => {
@@ -26,14 +26,14 @@ pub(crate) fn fit(page: &str, columns: usize) -> String {
     }
 }
 
-fn paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) -> String {
-    let (titles, mut rows) = (cells(rule, titles), Vec::<Vec<String>>::new());
-    for line in lines.iter().map(|line| cells(rule, line)) {
+fn rows_as_paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) -> String {
+    let (titles, mut rows) = (split_cells(rule, titles), Vec::<Vec<String>>::new());
+    for line in lines.iter().map(|line| split_cells(rule, line)) {
         match rows
             .last_mut()
             .filter(|_| line.first().is_some_and(String::is_empty))
         {
-            // Further lines of its cells.
+            // A continuation line of the previous row's cells.
             Some(row) => row
                 .iter_mut()
                 .zip(line)
@@ -50,7 +50,7 @@ fn paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) -> Strin
             .iter()
             .zip(row)
             .filter(|(_, cell)| !cell.trim().is_empty());
-        flowed(
+        wrap_fields(
             known.map(|(title, cell)| format!("{title}: {}", cell.trim())),
             columns,
         )
@@ -58,8 +58,8 @@ fn paragraphs(rule: &str, titles: &str, lines: &[&str], columns: usize) -> Strin
     rule + &rows.iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
-/// What `line` has below each part of `rule`.
-fn cells(rule: &str, line: &str) -> Vec<String> {
+/// Splits a table `line` into cells, at the column widths of the separator line `rule`.
+fn split_cells(rule: &str, line: &str) -> Vec<String> {
     let mut letters = line.chars();
     let cell = |part: &str| {
         letters
@@ -72,13 +72,13 @@ fn cells(rule: &str, line: &str) -> Vec<String> {
     rule.split_whitespace().map(cell).collect()
 }
 
-/// `fields` side by side as far as there is room; one that is longer than a line is broken between its words.
-fn flowed(fields: impl Iterator<Item = String>, columns: usize) -> String {
+/// Joins `fields` and wraps them at `columns`. A field longer than a line is split between words.
+fn wrap_fields(fields: impl Iterator<Item = String>, columns: usize) -> String {
     let width = |text: &str| text.chars().count();
     let (mut text, mut line) = (String::new(), String::new());
     for field in fields {
         let is_long = width(&field) + 1 >= columns;
-        for (place, part) in field.split(|letter| is_long && letter == ' ').enumerate() {
+        for (place, part) in field.split(|message| is_long && message == ' ').enumerate() {
             let gap = if place == 0 { "   " } else { " " };
             if width(&line) + gap.len() + width(part) >= columns && !line.is_empty() {
                 text.extend([std::mem::take(&mut line).as_str(), "\n"]);
@@ -113,12 +113,12 @@ mod tests {
     }
 
     #[test]
-    fn a_table_that_has_room_stays() {
-        assert_eq!(fit(&page(), 80), page());
+    fn table_that_fits_the_terminal_is_unchanged() {
+        assert_eq!(fit_to_width(&page(), 80), page());
     }
 
     #[test]
-    fn one_that_has_none_is_a_paragraph_for_each_row() {
+    fn too_wide_table_becomes_one_paragraph_per_row() {
         let expected = "\
 Above
 =======================================
@@ -129,7 +129,7 @@ Above
  link is down, and has been so for long
 Below
 ";
-        assert_eq!(fit(&page(), 40), expected);
-        assert!(fit(&page(), 0).contains("\n 192.0.2.1/24\n"));
+        assert_eq!(fit_to_width(&page(), 40), expected);
+        assert!(fit_to_width(&page(), 0).contains("\n 192.0.2.1/24\n"));
     }
 }

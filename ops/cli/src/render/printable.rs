@@ -11,22 +11,22 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars().peekable());
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\r' if letters.peek() == Some(&'\n') => out.push(letter),
+    while let Some(message) = letters.next() {
+        match message {
+            '\r' if letters.peek() == Some(&'\n') => out.push(message),
             '\r' | '\u{b}' | '\u{c}' => out.push(' '),
-            _ if is_unsafe(letter) => {
-                let _infallible = write!(out, "\\u{:04x}", u32::from(letter));
+            _ if is_unsafe(message) => {
+                let _infallible = write!(out, "\\u{:04x}", u32::from(message));
             }
-            _ => out.push(letter),
+            _ => out.push(message),
         }
     }
     Cow::Owned(out)
 }
 
-fn is_unsafe(letter: char) -> bool {
-    letter.is_control() && !matches!(letter, '\t' | '\n')
-        || matches!(letter, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+fn is_unsafe(message: char) -> bool {
+    message.is_control() && !matches!(message, '\t' | '\n')
+        || matches!(message, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]
@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn json_keeps_its_values() {
-        for letter in ('\0'..='\u{a0}').chain(['\u{202e}']) {
-            let value = format!("\\{letter}");
+        for message in ('\0'..='\u{a0}').chain(['\u{202e}']) {
+            let value = format!("\\{message}");
             let json = serde_json::to_string(&value).unwrap();
             let shown = printable(&json);
             assert!(!shown.contains(char::is_control), "{shown:?}");

@@ -3,7 +3,7 @@
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// Rounded down, so that nothing seems to be enough that is not: `15.9 MiB`, `42.0 GiB`.
+/// Formats `bytes` as in `15.9 MiB` or `42.0 GiB`. Rounds down, so that a size is never overstated.
 pub(crate) fn size(bytes: u64) -> String {
     let (unit, word) = if bytes < 10 * GIB {
         (MIB, "MiB")
@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_choose_their_unit_and_never_seem_more_than_they_are() {
+    fn sizes_use_mib_or_gib_and_round_down() {
         let sizes = [0, 16 * MIB - 1, 16 * MIB, 10 * GIB - 1, 10 * GIB, u64::MAX].map(size);
         let expected = [
             "0.0 MiB",

@@ -33,18 +33,18 @@ impl<const N: usize> Table<N> {
         self.rows.push(row);
     }
 
-    /// The table as text, at most `rows` of it; what is left out is said below.
+    /// Formats the table, limited to `rows` rows. A footer reports omitted rows.
     pub(crate) fn render(&self, rows: Rows) -> String {
         let all: Vec<&[String]> = self.rows.iter().map(<[String; N]>::as_slice).collect();
         render(&self.titles, &all, rows)
     }
 }
 
-/// A table whose columns are known only when it is printed.
+/// Formats a table whose number of columns is known only at run time.
 pub(crate) fn render(titles: &[&str], all: &[&[String]], rows: Rows) -> String {
     let limit = match rows {
         Rows::All => usize::MAX,
-        Rows::At(count) => usize::try_from(count).unwrap_or(usize::MAX),
+        Rows::AtMost(count) => usize::try_from(count).unwrap_or(usize::MAX),
     };
     let shown = all.get(..limit).unwrap_or(all);
     let columns = columns(titles, shown);
@@ -102,7 +102,7 @@ fn columns<'a>(titles: &[&'a str], shown: &[&[String]]) -> Vec<Column<'a>> {
 struct Column<'a> {
     title: &'a str,
     width: usize,
-    /// Numbers stand at the right, so that the larger one is the longer one.
+    /// Whether the column holds only numbers, and is therefore right-aligned.
     is_number: bool,
 }
 
@@ -113,9 +113,9 @@ fn push_cells<'a>(
 ) {
     let mut line = String::new();
     for (index, column) in columns.iter().enumerate() {
-        let (cell, at_the_right) = cell(index, column);
+        let (cell, right_aligned) = cell(index, column);
         let width = column.width;
-        let _infallible = if at_the_right {
+        let _infallible = if right_aligned {
             write!(line, " {cell:>width$}  ")
         } else {
             write!(line, " {cell:<width$}  ")
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn titles_stand_between_rules_and_numbers_at_the_right() {
+    fn table_has_ruled_headings_and_right_aligned_numbers() {
         let expected = "\
 ======= ======= ==================
  Name    Count   Address
@@ -170,8 +170,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_out_is_said() {
-        let text = sample().render(Rows::At(2));
+    fn truncated_table_reports_omitted_rows() {
+        let text = sample().render(Rows::AtMost(2));
         assert!(!text.contains("spare"), "{text}");
         assert!(
             text.ends_with("2 of 3 rows are shown: use --rows all for the rest\n"),

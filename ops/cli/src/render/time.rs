@@ -9,27 +9,27 @@ const DAY_MS: u64 = 86_400_000;
 
 const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
-/// `Sat 2026-11-21 10:40:12 UTC`.
+/// Formats a Unix time with its weekday and time zone: `Sat 2026-11-21 10:40:12 UTC`.
 pub fn date_line(unix_ms: u64) -> String {
     // Day 0 of Unix time was a Thursday.
     let weekday = usize::try_from((unix_ms.min(MAX_UNIX_MS) / DAY_MS + 3) % 7).unwrap_or_default();
     let weekday = WEEKDAYS.get(weekday).copied().unwrap_or_default();
-    format!("{weekday} {} UTC", moment(unix_ms))
+    format!("{weekday} {} UTC", format_timestamp(unix_ms))
 }
 
-/// `2026-11-21 10:40:12`. Times after the year 9999 are clamped.
-pub(crate) fn moment(unix_ms: u64) -> String {
+/// Formats a Unix time as `2026-11-21 10:40:12`. Times after the year 9999 are clamped.
+pub(crate) fn format_timestamp(unix_ms: u64) -> String {
     let time = UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_UNIX_MS));
     let text = humantime::format_rfc3339_seconds(time).to_string();
     text.trim_end_matches('Z').replace('T', " ")
 }
 
-/// As the API has spans.
+/// Converts a duration to milliseconds, the API's unit, saturating at `u64::MAX`.
 pub(crate) fn millis(span: Duration) -> u64 {
     span.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
-/// `1 days 1:01:01`.
+/// Formats milliseconds as days, hours, minutes and seconds: `1 days 1:01:01`.
 pub(crate) fn uptime(ms: u64) -> String {
     let seconds = ms / 1_000;
     let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
@@ -40,8 +40,8 @@ pub(crate) fn uptime(ms: u64) -> String {
     )
 }
 
-/// A span with the unit that suits it: `12 ms`, `90.0 s`, `1 days 1:01:01`.
-pub(crate) fn span(ms: u64) -> String {
+/// Formats a duration in a unit that suits its length: `12 ms`, `90.0 s`, `1 days 1:01:01`.
+pub(crate) fn format_duration_ms(ms: u64) -> String {
     match ms {
         0..10_000 => format!("{ms} ms"),
         10_000..600_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
@@ -49,11 +49,11 @@ pub(crate) fn span(ms: u64) -> String {
     }
 }
 
-/// Milliseconds from one moment to another, both digits of Unix nanoseconds: `30.125 ms`. `None`
-/// when one of them is no number.
+/// Formats the time between two Unix timestamps, given as decimal nanoseconds: `30.125 ms`. Returns `None` if either is
+/// not a number.
 pub(crate) fn elapsed_ns(from: &str, to: &str) -> Option<String> {
     let (from, to): (u64, u64) = (from.parse().ok()?, to.parse().ok()?);
-    // A frame may be forwarded before the thread that decided has noted its own time.
+    // The difference can be negative: a frame may be forwarded before the deciding thread records its timestamp.
     let (sign, span) = if to < from {
         ("-", from - to)
     } else {
@@ -62,7 +62,7 @@ pub(crate) fn elapsed_ns(from: &str, to: &str) -> Option<String> {
     Some(format!("{sign}{}", micros(span / 1_000)))
 }
 
-/// `30.125 ms`.
+/// Formats microseconds as milliseconds with three decimals: `30.125 ms`.
 pub(crate) fn micros(us: u64) -> String {
     format!("{}.{:03} ms", us / 1_000, us % 1_000)
 }
@@ -88,8 +88,8 @@ mod tests {
     }
 
     #[test]
-    fn spans_choose_their_unit() {
-        let spans = [0, 9_999, 10_000, 599_999, 600_000].map(span);
+    fn duration_unit_depends_on_magnitude() {
+        let spans = [0, 9_999, 10_000, 599_999, 600_000].map(format_duration_ms);
         assert_eq!(
             spans,
             ["0 ms", "9999 ms", "10.0 s", "599.9 s", "0 days 0:10:00"]
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn phases_are_milliseconds_to_the_microsecond() {
+    fn elapsed_time_is_formatted_in_ms_with_three_decimals() {
         assert_eq!(
             elapsed_ns("1000000", "31125000").as_deref(),
             Some("30.125 ms")

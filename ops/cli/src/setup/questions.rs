@@ -94,7 +94,7 @@ impl Answers {
         let static_uplink = match prompt.ask(self.wan_address, WAN_ADDRESS, None, uplink)? {
             Uplink::Static(own) => Some((own, prompt.ask(self.gateway, GATEWAY, None, address)?)),
             Uplink::Dhcp if self.gateway.is_some() => {
-                return Err(Failure::Cannot(
+                return Err(Failure::CommandFailed(
                     "a DHCP uplink learns its gateway; remove --gateway".to_owned(),
                 ));
             }
@@ -168,7 +168,7 @@ impl Prompt<'_> {
                 Err(reason) => writeln!(self.output, "{reason}")?,
             }
         }
-        Err(Failure::Cannot(format!(
+        Err(Failure::CommandFailed(format!(
             "no valid answer, and nothing was written; pass --{option}"
         )))
     }

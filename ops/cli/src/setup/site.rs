@@ -57,7 +57,7 @@ impl Site {
             let errors: Vec<_> = errors
                 .map(|it| config::Problem { at: None, ..it }.to_string())
                 .collect();
-            Failure::Cannot(format!(
+            Failure::CommandFailed(format!(
                 "these settings are not valid, and nothing was written:\n{}",
                 errors.join("\n")
             ))

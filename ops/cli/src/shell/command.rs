@@ -9,19 +9,19 @@ use config::edit::PathError;
 
 use super::line::Line;
 use super::parse::ParsedLine;
-use super::{LineError, Outcome, Shell, cannot, said};
+use super::{LineError, Outcome, Shell, command_error, success_message};
 use crate::args::{
     ClearCommand, CommitOptions, ConfigureCommand, RequestCommand, RequestOptions, ShowCommand,
 };
-use crate::configure::{Committed, configure};
+use crate::configure::{CommandResult, configure};
 use crate::diagnostics::{Output, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
-use crate::show::show_each;
+use crate::show::show_with_status;
 
 /// A configuration path argument.
 #[derive(clap::Args, Debug)]
-pub(super) struct Words {
+pub(super) struct ConfigPathArgs {
     #[arg(value_name = "PATH", allow_hyphen_values = true)]
     words: Vec<String>,
 }
@@ -47,13 +47,13 @@ pub(super) enum Verb {
     Diagnostic(crate::args::DiagnosticCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
-    Config(Words),
+    Config(ConfigPathArgs),
     /// Delete a value or block from the candidate: delete tenant guest.
-    Delete(Words),
+    Delete(ConfigPathArgs),
     /// Copy a list entry: clone service web web2.
-    Clone(Words),
+    Clone(ConfigPathArgs),
     /// Reorder a list entry: move service web first|last|before NAME|after NAME.
-    Move(Words),
+    Move(ConfigPathArgs),
     /// Validate the candidate on both nodes and show its impact: validate.
     Validate(CommitOptions),
     /// Show what happens to a flow: trace 192.0.2.100 203.0.113.10 port 443 candidate.
@@ -121,7 +121,7 @@ pub(super) enum Verb {
         name: String,
     },
     /// Copy generated configuration into the candidate for editing: override-generated authority router hub.
-    OverrideGenerated(Words),
+    OverrideGenerated(ConfigPathArgs),
     /// Show the current configuration path: where.
     Where,
     /// Go to the parent block: up.
@@ -149,22 +149,22 @@ pub(super) enum Clear {
 }
 
 impl Shell {
-    /// Does what the words of `line` say.
-    pub(super) async fn follow(&mut self, line: &Line) -> Outcome {
+    /// Executes `line` as a configuration path or as a command.
+    pub(super) async fn dispatch(&mut self, line: &Line) -> Outcome {
         if line.words.is_empty() {
-            return said("");
+            return success_message("");
         }
-        if let Some(outcome) = self.follow_path(line).await {
+        if let Some(outcome) = self.dispatch_path(line).await {
             return outcome;
         }
-        match self.verb(line)? {
-            Ok(verb) => Box::pin(self.obey(verb, line)).await,
-            Err(help) => said(help),
+        match self.parse_verb(line)? {
+            Ok(verb) => Box::pin(self.run_verb(verb, line)).await,
+            Err(help) => success_message(help),
         }
     }
 
-    /// The command, or the help that was asked for.
-    fn verb(&self, line: &Line) -> Result<Result<Verb, String>, LineError> {
+    /// Parses `line` as a command. The inner `Err` is the help text, if the line requests help.
+    fn parse_verb(&self, line: &Line) -> Result<Result<Verb, String>, LineError> {
         let table = Verb::command();
         let mut words = line.words.clone();
         // In configuration mode, `delete sessions` removes a router's block of that name.
@@ -175,8 +175,8 @@ impl Shell {
         {
             "clear".clone_into(verb);
         }
-        let reading = ParsedLine::of(&table, &words);
-        if reading.command.get_name().is_empty() {
+        let parsed = ParsedLine::of(&table, &words);
+        if parsed.command.get_name().is_empty() {
             let items = self
                 .context
                 .last()
@@ -186,14 +186,14 @@ impl Shell {
             known.extend(table.get_subcommands().map(Command::get_name));
             return Err(PathError::unknown(&line.words, 0, known).into());
         }
-        let mut arguments: Vec<OsString> = reading.arguments.iter().map(Into::into).collect();
+        let mut arguments: Vec<OsString> = parsed.arguments.iter().map(Into::into).collect();
         let implied = [
             ("--socket", Some(self.socket.clone().into()), true),
             ("--json", None, line.wants_json()),
             ("--rows", Some("all".into()), line.needs_all_rows()),
         ];
-        for (option, value, is_meant) in implied {
-            if is_meant && !reading.has(option) && reading.awaits.is_none() {
+        for (option, value, applies) in implied {
+            if applies && !parsed.has_or_rejects_option(option) && parsed.pending_option.is_none() {
                 arguments.extend([option.into()].into_iter().chain(value));
             }
         }
@@ -206,26 +206,26 @@ impl Shell {
             Err(help) if help.kind() == ErrorKind::DisplayHelp => {
                 Ok(Err(help.render().to_string()))
             }
-            Err(error) => Err(reading.misread(&table, &words, &error).into()),
+            Err(error) => Err(parsed.locate_error(&table, &words, &error).into()),
         }
     }
 
     #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-    async fn obey(&mut self, verb: Verb, line: &Line) -> Outcome {
+    async fn run_verb(&mut self, verb: Verb, line: &Line) -> Outcome {
         match verb {
-            Verb::Show(command) => Ok(show_each(&command)
+            Verb::Show(command) => Ok(show_with_status(&command)
                 .await
-                .map(|(page, exit)| Committed { exit, page })?),
+                .map(|(page, exit)| CommandResult { exit, page })?),
             Verb::Request(command) => Ok(request(&command).await?.into()),
             Verb::Clear(Clear::Request(command)) => Ok(request(&command.into()).await?.into()),
             Verb::Diagnostic(command) => Ok(diagnose(&command, Output::Page).await?),
             Verb::Config(_) => {
-                self.enter(config::edit::Path::default(), &line.words, 1)
+                self.enter_or_set(config::edit::Path::default(), &line.words, 1)
                     .await
             }
             Verb::Delete(_) => self.delete(&line.words).await,
-            Verb::Clone(_) => self.copy(&line.words).await,
-            Verb::Move(_) => self.shift(&line.words).await,
+            Verb::Clone(_) => self.clone_entry(&line.words).await,
+            Verb::Move(_) => self.move_entry(&line.words).await,
             Verb::Validate(how) => {
                 self.commit(CommitOptions {
                     dry_run: true,
@@ -248,29 +248,29 @@ impl Shell {
             Verb::Update { winner } => self.update(winner.as_deref()).await,
             Verb::Restore { .. } => {
                 (self.draft, self.context) = (None, Vec::new());
-                said("The candidate was reset to the running configuration.\n")
+                success_message("The candidate was reset to the running configuration.\n")
             }
             Verb::Export { which, file, .. } => self.export(&which, &file).await,
             Verb::Import { file, .. } => self.import(&file).await,
             Verb::Set { user, .. } => self.set_password(user).await,
             Verb::Create { name, .. } => self.create_key(name).await,
             Verb::OverrideGenerated(_) => self.override_generated(&line.words).await,
-            Verb::Where => said(self.context.last().map_or_else(
+            Verb::Where => success_message(self.context.last().map_or_else(
                 || "not in configuration mode\n".to_owned(),
                 |it| format!("{it}\n"),
             )),
             Verb::Up => self.up(),
             Verb::Top => {
                 self.context.clear();
-                said("")
+                success_message("")
             }
-            Verb::Exit if self.context.pop().is_some() => said(""),
-            Verb::Exit | Verb::Quit { force: false } if self.is_modified() => Err(cannot(
+            Verb::Exit if self.context.pop().is_some() => success_message(""),
+            Verb::Exit | Verb::Quit { force: false } if self.is_modified() => Err(command_error(
                 "the candidate is not committed: 'commit' it, or discard it with 'quit force'",
             )),
             Verb::Exit | Verb::Quit { .. } => {
-                self.is_over = true;
-                said("")
+                self.should_exit = true;
+                success_message("")
             }
             Verb::Help => Ok(self.help(&Line::default()).await.into()),
         }

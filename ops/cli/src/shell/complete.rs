@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::CommandFactory as _;
 use config::Candidate;
-use config::edit::{End, Path, Reach};
+use config::edit::{Path, PathEnd, ResolvedPath};
 use config::schema::{Kind, Leaf, TermKind};
 use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
 use types::stat::{Family, Metric};
@@ -12,21 +12,21 @@ use types::stat::{Family, Metric};
 use super::Shell;
 use super::command::Verb;
 use super::draft::Draft;
-use super::edit::{WHITHER, reach};
-use super::line::{Line, PIPES, groups};
+use super::edit::{MOVE_POSITIONS, resolve_path};
+use super::line::{Line, PIPES, split_segments};
 use super::parse::ParsedLine;
 use crate::client::Client;
 use crate::failure::Failure;
-use crate::show::{ALL, Page};
+use crate::show::{ALL_NODES, Page};
 
-/// For the node to tell its values: a person waits with a finger on a key.
+/// Timeout for fetching completions from the node. It is short because the user is waiting.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The end of the placeholder for a value that may start with `!`.
-const NEGATES: &str = "! negates>";
+const NEGATABLE_PLACEHOLDER_SUFFIX: &str = "! negates>";
 
-/// A word and its help. One in angle brackets stands for what has to be typed.
-pub(super) type Offer = (String, String);
+/// A completion candidate and its help text. A candidate in angle brackets is a placeholder for a value to type.
+pub(super) type Completion = (String, String);
 
 /// The session state that completion needs.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ pub(super) struct CompletionContext {
 }
 
 impl Shell {
-    pub(super) fn advisor(&self) -> CompletionContext {
+    pub(super) fn completion_context(&self) -> CompletionContext {
         let kept = self
             .draft
             .as_ref()
@@ -51,7 +51,11 @@ impl Shell {
 
     /// The words that may complete `text`.
     pub async fn complete(&self, text: &str) -> Vec<String> {
-        let offers = self.advisor().offers(text).await.into_iter();
+        let offers = self
+            .completion_context()
+            .completions(text)
+            .await
+            .into_iter();
         offers
             .map(|(word, _)| word)
             .filter(|word| !word.starts_with('<'))
@@ -59,7 +63,7 @@ impl Shell {
     }
 
     pub(super) async fn help(&self, line: &Line) -> Page {
-        let offers = self.advisor().offers(&line.text).await;
+        let offers = self.completion_context().completions(&line.text).await;
         let width = offers
             .iter()
             .map(|(word, _)| word.chars().count())
@@ -77,9 +81,9 @@ impl Shell {
 }
 
 impl CompletionContext {
-    /// What may stand in the place of the last word of `text`, or behind it if a blank follows.
-    pub(super) async fn offers(&self, text: &str) -> Vec<Offer> {
-        let Ok(mut groups) = groups(text) else {
+    /// The completions for the last word of `text`, or for the next word if `text` ends in whitespace.
+    pub(super) async fn completions(&self, text: &str) -> Vec<Completion> {
+        let Ok(mut groups) = split_segments(text) else {
             return Vec::new();
         };
         let mut words: Vec<_> = groups
@@ -88,30 +92,34 @@ impl CompletionContext {
             .flatten()
             .map(|(word, _)| word)
             .collect();
-        let begun = if text.ends_with(char::is_whitespace) {
+        let prefix = if text.ends_with(char::is_whitespace) {
             None
         } else {
             words.pop()
         }
         .unwrap_or_default();
         let mut offers = match (groups.is_empty(), words.is_empty()) {
-            (true, _) => self.following(&words).await,
+            (true, _) => self.next_words(&words).await,
             (false, true) => PIPES
                 .map(|(name, help)| (name.to_owned(), help.to_owned()))
                 .into(),
             (false, false) => Vec::new(),
         };
-        if begun.starts_with('!') && offers.iter().any(|(word, _)| word.ends_with(NEGATES)) {
+        if prefix.starts_with('!')
+            && offers
+                .iter()
+                .any(|(word, _)| word.ends_with(NEGATABLE_PLACEHOLDER_SUFFIX))
+        {
             let values = offers
                 .iter_mut()
                 .filter(|(word, _)| !word.starts_with(['<', '!']));
             values.for_each(|(word, _)| word.insert(0, '!'));
         }
-        offers.retain(|(word, _)| word.starts_with(&begun) || word.starts_with('<'));
+        offers.retain(|(word, _)| word.starts_with(&prefix) || word.starts_with('<'));
         offers
     }
 
-    async fn following(&self, words: &[String]) -> Vec<Offer> {
+    async fn next_words(&self, words: &[String]) -> Vec<Completion> {
         let (top, here) = (Path::default(), self.context.clone().unwrap_or_default());
         let is_known =
             |word: &str| self.context.is_some() && here.branch().words().any(|known| known == word);
@@ -130,53 +138,57 @@ impl CompletionContext {
             _ => None,
         };
         if let Some((from, first)) = path {
-            let Some(found) = reach(from, words, first)
+            let Some(found) = resolve_path(from, words, first)
                 .ok()
                 .filter(|it| it.used == words.len())
             else {
                 return Vec::new();
             };
             let moves = plain.first() == Some(&"move")
-                && matches!(found.end, End::Block)
+                && matches!(found.end, PathEnd::Block)
                 && !found.path.branch().keys.is_empty();
-            let places = WHITHER
+            let places = MOVE_POSITIONS
                 .into_iter()
                 .filter(|_| moves)
                 .map(|it| (it.to_owned(), "New position.".to_owned()));
-            return places.chain(self.in_tree(&found).await).collect();
+            return places
+                .chain(self.config_completions(&found).await)
+                .collect();
         }
         let mut offers = match plain.as_slice() {
             [] | ["show"] if self.context.is_some() => items(&here),
-            ["show", "config"] => described(
+            ["show", "config"] => with_help(
                 ["running", "candidate", "generated"],
                 "Configuration to show, optionally followed by a path.",
             ),
             _ => Vec::new(),
         };
-        offers.extend(self.of_command(words).await);
+        offers.extend(self.command_completions(words).await);
         offers
     }
 
-    async fn of_command(&self, words: &[String]) -> Vec<Offer> {
+    async fn command_completions(&self, words: &[String]) -> Vec<Completion> {
         let table = Verb::command();
-        let reading = ParsedLine::of(&table, words);
+        let parsed = ParsedLine::of(&table, words);
         let is_stats = words
             .first()
             .is_some_and(|first| "show".starts_with(first.as_str()))
-            && reading.command.get_name() == "stats";
-        let live = match reading.awaits.and_then(clap::Arg::get_long) {
-            Some("node") => described(soon(self.nodes()).await, "A node."),
-            Some("id") => soon(self.alarms()).await,
+            && parsed.command.get_name() == "stats";
+        let live = match parsed.pending_option.and_then(clap::Arg::get_long) {
+            Some("node") => with_help(fetch_or_default(self.nodes()).await, "A node."),
+            Some("id") => fetch_or_default(self.alarms()).await,
             Some(list @ ("service" | "tenant")) => {
-                described(self.tree().await.names(list), "In the configuration.")
+                with_help(self.tree().await.names(list), "In the configuration.")
             }
-            Some("group") => described(
+            Some("group") => with_help(
                 self.tree().await.names("redundancy-group"),
                 "In the configuration.",
             ),
-            None if reading.command.get_name() == "acknowledge" => soon(self.alarms()).await,
+            None if parsed.command.get_name() == "acknowledge" => {
+                fetch_or_default(self.alarms()).await
+            }
             None if is_stats => {
-                let (offers, is_whole) = self.of_stats(&reading.operands).await;
+                let (offers, is_whole) = self.stats_completions(&parsed.operands).await;
                 if !is_whole {
                     return offers;
                 }
@@ -184,11 +196,12 @@ impl CompletionContext {
             }
             Some(_) | None => Vec::new(),
         };
-        live.into_iter().chain(reading.offers()).collect()
+        live.into_iter().chain(parsed.completions()).collect()
     }
 
-    /// The next words of a path, labels, or a label's values; and whether the words so far choose something.
-    async fn of_stats(&self, words: &[String]) -> (Vec<Offer>, bool) {
+    /// Completions for `show stats`: path segments, label names or label values. The flag is true if `words` are
+    /// already a complete selection.
+    async fn stats_completions(&self, words: &[String]) -> (Vec<Completion>, bool) {
         let typed: String = words.iter().flat_map(|word| [word, "/"]).collect();
         let next = |metric: Metric| {
             let table = metric.family.table();
@@ -220,29 +233,29 @@ impl CompletionContext {
             let request = ShowStatsRequest {
                 words: path.map(str::to_owned).collect(),
             };
-            let asked = async {
+            let call = async {
                 self.client()
                     .await?
-                    .ask(|mut node| async move { node.show_stats(request).await })
+                    .query(|mut node| async move { node.show_stats(request).await })
                     .await
             };
-            let stats = soon(asked).await.stats.into_iter();
+            let stats = fetch_or_default(call).await.stats.into_iter();
             let values: std::collections::BTreeSet<_> = stats
                 .filter_map(|it| it.labels.get(place).cloned())
                 .collect();
-            return (described(values, "Current value."), false);
+            return (with_help(values, "Current value."), false);
         }
-        offers.extend(described(
+        offers.extend(with_help(
             labels.iter().copied(),
             "Only the series with this value.",
         ));
         (offers, true)
     }
 
-    async fn in_tree(&self, found: &Reach) -> Vec<Offer> {
+    async fn config_completions(&self, found: &ResolvedPath) -> Vec<Completion> {
         match &found.end {
-            End::Block => items(&found.path),
-            End::Key(index) => described(
+            PathEnd::Block => items(&found.path),
+            PathEnd::Key(index) => with_help(
                 found
                     .path
                     .steps()
@@ -251,21 +264,21 @@ impl CompletionContext {
                     .cloned(),
                 "This entry.",
             ),
-            End::Leaf(leaf) => {
+            PathEnd::Leaf(leaf) => {
                 let tree = self.tree().await;
                 let typed = tree
                     .values(&found.path, leaf)
                     .into_iter()
                     .filter(|_| !leaf.kind.is_secret());
-                with_values(described(typed, "In the candidate."), leaf, &tree)
+                with_values(with_help(typed, "In the candidate."), leaf, &tree)
             }
-            End::List(list, typed) => {
+            PathEnd::List(list, typed) => {
                 let tree = self.tree().await;
                 let entries = tree
                     .keys(&found.path, list)
                     .into_iter()
                     .filter(|keys| keys.starts_with(typed));
-                let there = described(
+                let there = with_help(
                     entries.filter_map(|keys| keys.get(typed.len()).cloned()),
                     "In the candidate.",
                 );
@@ -280,7 +293,9 @@ impl CompletionContext {
     async fn tree(&self) -> Candidate {
         match &self.candidate {
             Some(candidate) => candidate.clone(),
-            None => soon(async { Ok(Draft::fetch(&self.socket).await?.candidate) }).await,
+            None => {
+                fetch_or_default(async { Ok(Draft::fetch(&self.socket).await?.candidate) }).await
+            }
         }
     }
 
@@ -288,21 +303,21 @@ impl CompletionContext {
         let ha = self
             .client()
             .await?
-            .ask(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
+            .query(|mut node| async move { node.show_ha(ShowHaRequest {}).await })
             .await?;
         Ok([ha.node]
             .into_iter()
             .chain(ha.peer.map(|peer| peer.name))
-            .chain([ALL.to_owned()])
+            .chain([ALL_NODES.to_owned()])
             .collect())
     }
 
-    async fn alarms(&self) -> Result<Vec<Offer>, Failure> {
-        let asked = self
+    async fn alarms(&self) -> Result<Vec<Completion>, Failure> {
+        let call = self
             .client()
             .await?
             .manage(|mut node| async move { node.show_alarms(ShowAlarmsRequest::default()).await });
-        Ok(asked
+        Ok(call
             .await?
             .alarms
             .into_iter()
@@ -315,23 +330,23 @@ impl CompletionContext {
     }
 }
 
-/// A node that does not answer in time offers nothing.
-async fn soon<T: Default>(asked: impl Future<Output = Result<T, Failure>>) -> T {
-    tokio::time::timeout(TIMEOUT, asked)
+/// Awaits a call to the node for at most `TIMEOUT`. Returns the default value on an error or timeout.
+async fn fetch_or_default<T: Default>(call: impl Future<Output = Result<T, Failure>>) -> T {
+    tokio::time::timeout(TIMEOUT, call)
         .await
         .ok()
         .and_then(Result::ok)
         .unwrap_or_default()
 }
 
-fn described(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> Vec<Offer> {
+fn with_help(words: impl IntoIterator<Item = impl Into<String>>, help: &str) -> Vec<Completion> {
     words
         .into_iter()
         .map(|word| (word.into(), help.to_owned()))
         .collect()
 }
 
-fn items(path: &Path) -> Vec<Offer> {
+fn items(path: &Path) -> Vec<Completion> {
     path.branch()
         .items
         .iter()
@@ -350,19 +365,19 @@ fn terms(kind: TermKind, tree: &Candidate) -> Vec<String> {
     all
 }
 
-/// `offers`, the other values that `leaf` may have as far as they can be listed, and what they are like.
+/// Extends `completions` with the enumerable values of `leaf`, and with a placeholder that describes its type.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "the values of all other kinds cannot be listed"
 )]
-fn with_values(mut offers: Vec<Offer>, leaf: &Leaf, tree: &Candidate) -> Vec<Offer> {
+fn with_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -> Vec<Completion> {
     let values = match leaf.kind {
-        Kind::Flag => described(["true", "false"], ""),
-        Kind::Choice(words) => described(words(), ""),
-        Kind::NumberOr { words, .. } => described(words.iter().copied(), ""),
-        Kind::Only(word) => described([word], ""),
-        Kind::Reference(list) => described(tree.names(list), ""),
-        Kind::Condition(kind) | Kind::Member(kind) => described(terms(kind, tree), ""),
+        Kind::Flag => with_help(["true", "false"], ""),
+        Kind::Choice(words) => with_help(words(), ""),
+        Kind::NumberOr { words, .. } => with_help(words.iter().copied(), ""),
+        Kind::Only(word) => with_help([word], ""),
+        Kind::Reference(list) => with_help(tree.names(list), ""),
+        Kind::Condition(kind) | Kind::Member(kind) => with_help(terms(kind, tree), ""),
         Kind::Metric => Metric::all()
             .map(|it| (it.id(), it.row.help.to_owned()))
             .collect(),

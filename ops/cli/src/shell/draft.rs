@@ -11,19 +11,20 @@ use proto::ops::{
 };
 use serde_json::json;
 
-use super::{Outcome, Shell, cannot, said};
+use super::{Outcome, Shell, command_error, success_message};
 use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, Rows};
 use crate::client::Client;
 use crate::configure::{
-    Committed, configure, invalid, other_warnings, preview_access, request, send, told, with_access,
+    CommandResult, base_request, commit_output, configure, other_warnings, preview_access,
+    send_commit, validation_failure_output, with_access,
 };
 use crate::failure::Failure;
-use crate::regular_file::{configuration_in, is_json};
+use crate::regular_file::{is_json, read_configuration};
 use crate::render::Table;
 use crate::validate;
 
-/// What problems call it.
-const NAME: &str = "the candidate";
+/// The name of the candidate in validation and commit messages.
+const CANDIDATE_NAME: &str = "the candidate";
 
 /// The candidate configuration and the revision it is based on.
 #[derive(Clone, Debug)]
@@ -34,7 +35,8 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// What is agreed on at `socket`, unchanged. A node that cannot run it needs a commit more than any.
+    /// Fetches the committed configuration as an unmodified draft. Not the running one: a node that cannot apply the
+    /// committed revision must still accept a fix.
     pub(super) async fn fetch(socket: &Path) -> Result<Self, Failure> {
         let client = Client::connect(socket, None).await?;
         let running = client
@@ -44,7 +46,7 @@ impl Draft {
             })
             .await?;
         let unreadable = |_| {
-            Failure::Cannot(
+            Failure::CommandFailed(
                 "the running configuration has settings that this version of the shell does not support"
                     .to_owned(),
             )
@@ -57,9 +59,9 @@ impl Draft {
         })
     }
 
-    /// The secrets that were typed here, and that others have changed until `revision`: both versions of those read the same
-    /// here, and only the node can tell.
-    async fn crossed_secrets(
+    /// The secrets that both this draft and a commit up to `revision` have changed. The node is queried, because
+    /// fetched configurations hide the values of secrets.
+    async fn conflicting_secrets(
         &self,
         socket: &Path,
         revision: u64,
@@ -87,7 +89,8 @@ impl Draft {
             .collect())
     }
 
-    /// The edits from the base to the candidate with their access difference, or only the edits back.
+    /// Lists the edits from the base to the candidate, and their access difference. With `is_reversed`, lists only the
+    /// reverse edits.
     async fn compare(&self, is_reversed: bool, options: &RequestOptions) -> Outcome {
         let changes = if is_reversed {
             diff(&self.candidate, &self.original)
@@ -96,7 +99,7 @@ impl Draft {
         };
         let out = if options.json {
             let changes = changes.iter().map(
-                |it| json!({ "line": it.edit.to_string(), "disturbs": it.disturbs.to_string() }),
+                |it| json!({ "line": it.edit.to_string(), "disturbs": it.impact.to_string() }),
             );
             let object = json!({ "base": self.base, "changes": changes.collect::<Vec<_>>() });
             format!("{object}\n")
@@ -107,7 +110,7 @@ impl Draft {
                 .collect()
         };
         if is_reversed {
-            return said(out);
+            return success_message(out);
         }
         let access = if changes.is_empty() {
             Ok(Vec::new())
@@ -120,7 +123,7 @@ impl Draft {
             Box::pin(preview_access(request, options)).await
         };
         let page = with_access(out.into(), access, options.json)?;
-        Ok(Committed { exit: 0, page })
+        Ok(CommandResult { exit: 0, page })
     }
 
     pub(super) fn is_modified(&self) -> bool {
@@ -129,7 +132,8 @@ impl Draft {
 }
 
 impl Shell {
-    /// One that has no changes follows what others commit.
+    /// Returns the draft. It is fetched again, to include other users' commits, unless it is modified or the shell is
+    /// in configuration mode.
     pub(super) async fn draft(&mut self) -> Result<&mut Draft, Failure> {
         let kept = self
             .draft
@@ -145,7 +149,7 @@ impl Shell {
     pub(super) async fn commit(&mut self, how: CommitOptions) -> Outcome {
         let draft = self.draft().await?;
         if !draft.is_modified() && !how.dry_run {
-            return said(
+            return success_message(
                 "There is nothing to commit. Use 'confirm' to keep an unconfirmed commit.\n",
             );
         }
@@ -154,27 +158,31 @@ impl Shell {
         let problems = checked
             .as_ref()
             .map_or_else(Vec::as_slice, config::Valid::warnings);
-        // Lines of a text that nobody has seen say nothing.
-        let placeless = problems.iter().map(|it| config::Problem {
+        // Drop the source positions: they refer to rendered text that the user has not seen.
+        let without_positions = problems.iter().map(|it| config::Problem {
             at: None,
             ..it.clone()
         });
-        let problems = config::Problems::from(placeless.collect::<Vec<_>>());
+        let problems = config::Problems::from(without_positions.collect::<Vec<_>>());
         if checked.is_err() {
-            return Ok(invalid(Path::new(NAME), &problems, how.options.json)?);
+            return Ok(validation_failure_output(
+                Path::new(CANDIDATE_NAME),
+                &problems,
+                how.options.json,
+            )?);
         }
-        let reply = send(
+        let reply = send_commit(
             CommitConfigRequest {
                 text,
                 base: Some(draft.base),
-                ..request(&how)
+                ..base_request(&how)
             },
             &how,
         )
         .await?;
-        let mut done = told(
+        let mut done = commit_output(
             &reply,
-            NAME,
+            CANDIDATE_NAME,
             &how,
             "Your changes are kept: run 'update' to merge them",
         )?;
@@ -187,7 +195,7 @@ impl Shell {
             };
         }
         if problems.warnings() > 0 {
-            done.page.err += &validate::people(Path::new(NAME), true, &problems);
+            done.page.err += &validate::text_report(Path::new(CANDIDATE_NAME), true, &problems);
         }
         done.page.err += &other_warnings(&reply, problems.listed());
         Ok(done)
@@ -196,7 +204,7 @@ impl Shell {
     pub(super) async fn update(&mut self, winner: Option<&str>) -> Outcome {
         let (socket, running) = (self.socket.clone(), Draft::fetch(&self.socket).await?);
         let draft = self.draft().await?;
-        let secrets = draft.crossed_secrets(&socket, running.base).await?;
+        let secrets = draft.conflicting_secrets(&socket, running.base).await?;
         let side = if winner == Some("mine") {
             Side::Ours
         } else {
@@ -216,7 +224,7 @@ impl Shell {
                 merged
                     .candidate
                     .apply(&Edit::Set(path, leaf, HIDDEN.to_owned()))
-                    .map_err(cannot)?;
+                    .map_err(command_error)?;
             }
         }
         if winner.is_none() && !merged.conflicts.is_empty() {
@@ -226,7 +234,7 @@ impl Shell {
                 .map(|it| [it.path, it.base, it.ours, it.theirs]);
             let table =
                 Table::with_rows(["Path", "Base", "Yours", "Running"], rows).render(Rows::All);
-            return Err(cannot(format!(
+            return Err(command_error(format!(
                 "conflicting changes: run 'update mine' or 'update theirs'\n{}",
                 table.trim_end()
             )));
@@ -236,7 +244,7 @@ impl Shell {
             ..running
         };
         let changes = diff(&draft.original, &draft.candidate).len();
-        said(format!(
+        success_message(format!(
             "The candidate is based on revision {} now. Uncommitted changes: {changes}; 'compare' shows them.\n",
             draft.base
         ))
@@ -251,7 +259,9 @@ impl Shell {
             .collect();
         let revision = |word: &str| {
             word.parse().map_err(|_| {
-                cannot("compare running with candidate, or two revisions of 'show config history'")
+                command_error(
+                    "compare running with candidate, or two revisions of 'show config history'",
+                )
             })
         };
         let (old, new) = match words.as_slice() {
@@ -283,25 +293,25 @@ impl Shell {
             config::render(&tree)
         };
         std::fs::write(file, text)
-            .map_err(|error| cannot(format!("cannot write {}: {error}", file.display())))?;
-        said(format!(
+            .map_err(|error| command_error(format!("cannot write {}: {error}", file.display())))?;
+        success_message(format!(
             "The {which} configuration was written to {}, without secrets.\n",
             file.display()
         ))
     }
 
     pub(super) async fn import(&mut self, file: &Path) -> Outcome {
-        // It may be an export of this candidate, which has secrets that the cluster lacks.
+        // The file may be an export of this candidate, so restore the secrets that are not committed yet.
         let typed = config::render(&self.draft().await?.candidate);
-        let tree = config::parse(&restore(&configuration_in(file)?, &typed));
+        let tree = config::parse(&restore(&read_configuration(file)?, &typed));
         let tree = tree.map_err(|problems| {
-            cannot(validate::people(file, false, &problems.into()).trim_end())
+            command_error(validate::text_report(file, false, &problems.into()).trim_end())
         })?;
         self.context.clear();
         let draft = self.draft().await?;
         draft.candidate = tree;
         let changes = diff(&draft.original, &draft.candidate).len();
-        said(format!(
+        success_message(format!(
             "The candidate was loaded from {}. Changes since revision {}: {changes}.\n",
             file.display(),
             draft.base

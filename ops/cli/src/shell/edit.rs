@@ -1,19 +1,20 @@
 //! Shell commands that navigate the configuration tree and edit the candidate.
 
-use config::edit::{Edit, End, MoveTarget, Path, PathError, Reach};
+use config::edit::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
 use config::schema::Leaf;
 use serde_json::json;
 
 use super::draft::Draft;
 use super::line::Line;
-use super::{LineError, Outcome, Shell, cannot, said};
+use super::{LineError, Outcome, Shell, command_error, success_message};
 
-/// Why `show config generated` and `override-generated` find nothing.
+/// The message for a path at which `show config generated` or `override-generated` finds nothing.
 const NOTHING_GENERATED: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
 
 impl Shell {
-    /// Follows a line that begins with a word of the block that was entered, or that shows a part of a configuration.
-    pub(super) async fn follow_path(&mut self, line: &Line) -> Option<Outcome> {
+    /// Executes a line that starts with a configuration path, or that shows part of a configuration. Returns `None` for
+    /// other commands.
+    pub(super) async fn dispatch_path(&mut self, line: &Line) -> Option<Outcome> {
         let (here, words) = (self.context.last().cloned(), &line.words);
         let is_known = |word: &str| {
             here.as_ref()
@@ -22,9 +23,11 @@ impl Shell {
         let keywords: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
         let plain: Vec<_> = keywords.iter().map(String::as_str).collect();
         let (from, first, which) = match plain.as_slice() {
-            [word, ..] if is_known(word) => return Some(self.enter(self.here(), words, 0).await),
+            [word, ..] if is_known(word) => {
+                return Some(self.enter_or_set(self.current_path(), words, 0).await);
+            }
             ["config" | "configure", ..] => {
-                return Some(self.enter(Path::default(), words, 1).await);
+                return Some(self.enter_or_set(Path::default(), words, 1).await);
             }
             [
                 "show",
@@ -33,24 +36,24 @@ impl Shell {
                 ..,
             ] => (Path::default(), 3, *which),
             ["show"] => (here?, 1, "candidate"),
-            ["show", word, ..] if is_known(word) => (self.here(), 1, "candidate"),
+            ["show", word, ..] if is_known(word) => (self.current_path(), 1, "candidate"),
             _ => return None,
         };
         Some(
-            self.show_part(which, reach(&from, words, first), line)
+            self.show_subtree(which, resolve_path(&from, words, first), line)
                 .await,
         )
     }
 
-    /// What `found` names in the configuration that is called `which`.
-    async fn show_part(
+    /// Prints the subtree at `found` of the configuration `which`: running, candidate or generated.
+    async fn show_subtree(
         &mut self,
         which: &str,
-        found: Result<Reach, PathError>,
+        found: Result<ResolvedPath, PathError>,
         line: &Line,
     ) -> Outcome {
-        let Reach { path, end, used } = found?;
-        nothing_behind(&path, &end, &line.words, used)?;
+        let ResolvedPath { path, end, used } = found?;
+        expect_no_more_words(&path, &end, &line.words, used)?;
         let tree = match which {
             "running" => Draft::fetch(&self.socket).await?.candidate,
             "generated" => self.draft().await?.candidate.generated(&path),
@@ -58,26 +61,30 @@ impl Shell {
         };
         match end {
             _ if which == "generated" && tree.is_empty() => {
-                said(format!("# {NOTHING_GENERATED}\n"))
+                success_message(format!("# {NOTHING_GENERATED}\n"))
             }
             _ if line.wants_json() => {
-                let block = config::json::write_at(&tree, &path).map_err(cannot)?;
+                let block = config::json::write_at(&tree, &path).map_err(command_error)?;
                 let part = |name: &str| json!({ name: block.get(name) });
                 let object = match end {
-                    End::Block | End::Key(_) => block.clone(),
-                    End::Leaf(leaf) => part(leaf.name),
-                    End::List(list, _) => part(list.name),
+                    PathEnd::Block | PathEnd::Key(_) => block.clone(),
+                    PathEnd::Leaf(leaf) => part(leaf.name),
+                    PathEnd::List(list, _) => part(list.name),
                 };
-                said(format!("{object}\n"))
+                success_message(format!("{object}\n"))
             }
-            End::Block | End::Key(_) => said(tree.render_at(&path).map_err(cannot)?),
-            End::Leaf(leaf) => said(values(leaf, &tree.values(&path, leaf))),
-            End::List(list, _) => {
+            PathEnd::Block | PathEnd::Key(_) => {
+                success_message(tree.render_at(&path).map_err(command_error)?)
+            }
+            PathEnd::Leaf(leaf) => {
+                success_message(format_leaf_values(leaf, &tree.values(&path, leaf)))
+            }
+            PathEnd::List(list, _) => {
                 let entries = tree
                     .keys(&path, list)
                     .into_iter()
                     .map(|keys| [vec![list.name.to_owned()], keys].concat());
-                said(
+                success_message(
                     entries
                         .filter_map(|words| tree.render_at(&path.follow(&words).ok()?.path).ok())
                         .collect::<String>(),
@@ -86,9 +93,14 @@ impl Shell {
         }
     }
 
-    /// Enters the block, or sets the value, that `words` name from their `first` on.
-    pub(super) async fn enter(&mut self, from: Path, words: &[String], first: usize) -> Outcome {
-        let Reach { path, end, used } = reach(&from, words, first)?;
+    /// Enters the block or sets the value that `words[first..]` name, relative to `from`.
+    pub(super) async fn enter_or_set(
+        &mut self,
+        from: Path,
+        words: &[String],
+        first: usize,
+    ) -> Outcome {
+        let ResolvedPath { path, end, used } = resolve_path(&from, words, first)?;
         let value = |what: &str| match words.get(used..).unwrap_or_default() {
             [value] => Ok(value.clone()),
             [] => Err(PathError {
@@ -101,20 +113,20 @@ impl Shell {
             }),
         };
         match end {
-            End::Leaf(leaf) => {
+            PathEnd::Leaf(leaf) => {
                 let value = match words.get(used..) {
                     Some([number, unit]) if let Some(value) = leaf.quantity(number, unit) => value,
                     _ => value(&leaf.kind.describe())?,
                 };
-                // A line of 'show config' that is pasted keeps the secret that is there.
+                // A hidden secret pasted from `show config` keeps the existing value.
                 if !(leaf.kind.is_secret() && value == config::secrets::HIDDEN) {
                     PathError::check(leaf, &value, used)?;
                 } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
-                    return said("");
+                    return success_message("");
                 }
                 self.apply(&Edit::Set(path, leaf, value)).await
             }
-            End::Key(index) => {
+            PathEnd::Key(index) => {
                 let own = path
                     .steps()
                     .last()
@@ -128,38 +140,39 @@ impl Shell {
                 }
                 self.apply(&Edit::Create(path)).await
             }
-            End::Block | End::List(..) => {
-                whole(&path, &end, words, used)?;
+            PathEnd::Block | PathEnd::List(..) => {
+                expect_block(&path, &end, words, used)?;
                 self.apply(&Edit::Create(path.clone())).await?;
                 self.context.push(path.without_values());
-                said("")
+                success_message("")
             }
         }
     }
 
     pub(super) async fn delete(&mut self, words: &[String]) -> Outcome {
-        let Reach { path, end, used } = self.operand(words)?;
-        if let End::Leaf(leaf) = end {
-            nothing_behind(&path, &end, words, used + 1)?;
+        let ResolvedPath { path, end, used } = self.resolve_operand(words)?;
+        if let PathEnd::Leaf(leaf) = end {
+            expect_no_more_words(&path, &end, words, used + 1)?;
             return self
                 .apply(&Edit::Unset(path, leaf, words.get(used).cloned()))
                 .await;
         }
-        whole(&path, &end, words, used)?;
+        expect_block(&path, &end, words, used)?;
         if used == 1 {
             return Err(PathError::unknown(words, used, path.branch().words()).into());
         }
         self.apply(&Edit::Delete(path.clone())).await?;
-        // Nobody stays in a block that has gone.
+        // Leave any entered block that was deleted.
         self.context.retain(|entered| !entered.is_within(&path));
-        said("")
+        success_message("")
     }
 
-    pub(super) async fn copy(&mut self, words: &[String]) -> Outcome {
-        // The new keys may be any words, also such as the entry has in it: the path is what leaves room for them.
-        let mut found = self.operand(words)?;
+    pub(super) async fn clone_entry(&mut self, words: &[String]) -> Outcome {
+        // A new key may equal a keyword of the entry, so prefer the path that leaves exactly the new keys at the end of
+        // the line.
+        let mut found = self.resolve_operand(words)?;
         for keys in 1..=2 {
-            let shorter = self.operand(
+            let shorter = self.resolve_operand(
                 words
                     .get(..words.len().saturating_sub(keys))
                     .unwrap_or_default(),
@@ -167,50 +180,50 @@ impl Shell {
             if let Some(reach) = shorter.ok().filter(|it| {
                 it.path.branch().keys.len() == keys
                     && it.used + keys == words.len()
-                    && matches!(it.end, End::Block)
+                    && matches!(it.end, PathEnd::Block)
             }) {
                 found = reach;
             }
         }
-        let keys = keys_at(&found, words, found.used)?;
+        let keys = parse_sibling_keys(&found, words, found.used)?;
         let candidate = &mut self.draft().await?.candidate;
-        candidate.copy(&found.path, keys).map_err(cannot)?;
+        candidate.copy(&found.path, keys).map_err(command_error)?;
         let has_secrets = candidate
             .render_at(&found.path)
             .is_ok_and(|it| it.contains(config::secrets::HIDDEN));
-        said(if has_secrets {
+        success_message(if has_secrets {
             "Secrets were not copied: set new ones.\n"
         } else {
             ""
         })
     }
 
-    pub(super) async fn shift(&mut self, words: &[String]) -> Outcome {
-        let found = self.operand(words)?;
+    pub(super) async fn move_entry(&mut self, words: &[String]) -> Outcome {
+        let found = self.resolve_operand(words)?;
         let (used, is_last) = (found.used, found.used + 1 == words.len());
-        let whither = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
+        let target = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("first") if is_last => MoveTarget::First,
             Some("last") if is_last => MoveTarget::Last,
-            Some("before") => MoveTarget::Before(keys_at(&found, words, used + 1)?),
-            Some("after") => MoveTarget::After(keys_at(&found, words, used + 1)?),
-            _ => return Err(PathError::unknown(words, used, WHITHER).into()),
+            Some("before") => MoveTarget::Before(parse_sibling_keys(&found, words, used + 1)?),
+            Some("after") => MoveTarget::After(parse_sibling_keys(&found, words, used + 1)?),
+            _ => return Err(PathError::unknown(words, used, MOVE_POSITIONS).into()),
         };
-        entry(&found)?;
-        self.apply(&Edit::Move(found.path, whither)).await
+        expect_list_entry(&found)?;
+        self.apply(&Edit::Move(found.path, target)).await
     }
 
     pub(super) async fn override_generated(&mut self, words: &[String]) -> Outcome {
-        let Reach { path, end, used } = self.operand(words)?;
-        whole(&path, &end, words, used)?;
+        let ResolvedPath { path, end, used } = self.resolve_operand(words)?;
+        expect_block(&path, &end, words, used)?;
         let typed = self.draft().await?.candidate.override_generated(&path);
         if typed.is_empty() {
-            return Err(cannot(NOTHING_GENERATED));
+            return Err(command_error(NOTHING_GENERATED));
         }
         let lines: String = typed
             .iter()
             .flat_map(|it| ["  ".to_owned(), it.to_string(), "\n".to_owned()])
             .collect();
-        said(format!(
+        success_message(format!(
             "Copied to the candidate. These entries override their neighborhoods until you delete them:\n{lines}"
         ))
     }
@@ -224,72 +237,91 @@ impl Shell {
             self.context.retain(|entered| entered.steps().len() < depth);
             self.context.push(here.up_to(depth));
         }
-        said("")
+        success_message("")
     }
 
     pub(super) async fn apply(&mut self, edit: &Edit) -> Outcome {
-        self.draft().await?.candidate.apply(edit).map_err(cannot)?;
-        said("")
+        self.draft()
+            .await?
+            .candidate
+            .apply(edit)
+            .map_err(command_error)?;
+        success_message("")
     }
 
-    /// What the words behind a command name: from the top if they begin with `config`.
-    pub(super) fn operand(&self, words: &[String]) -> Result<Reach, PathError> {
+    /// Resolves the path after a command word: from the root if it starts with `config`, otherwise from the current
+    /// block.
+    pub(super) fn resolve_operand(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
         match words.get(1).map(|it| it.to_ascii_lowercase()).as_deref() {
-            Some("config") => reach(&Path::default(), words, 2),
-            _ => reach(&self.here(), words, 1),
+            Some("config") => resolve_path(&Path::default(), words, 2),
+            _ => resolve_path(&self.current_path(), words, 1),
         }
     }
 }
 
-/// Where an entry can be moved.
-pub(super) const WHITHER: [&str; 4] = ["first", "last", "before", "after"];
+/// The position keywords of the `move` command.
+pub(super) const MOVE_POSITIONS: [&str; 4] = ["first", "last", "before", "after"];
 
-/// [`Path::follow`] from the `first` of `words` on, with indices into all of them.
-pub(super) fn reach(from: &Path, words: &[String], first: usize) -> Result<Reach, PathError> {
+/// Applies [`Path::follow`] to `words[first..]`. Word indices in the result are relative to all of `words`.
+pub(super) fn resolve_path(
+    from: &Path,
+    words: &[String],
+    first: usize,
+) -> Result<ResolvedPath, PathError> {
     match from.follow(words.get(first..).unwrap_or_default()) {
-        Ok(reach) => Ok(Reach {
+        Ok(reach) => Ok(ResolvedPath {
             used: reach.used + first,
             ..reach
         }),
-        Err(misread) => Err(PathError {
-            word: misread.word + first,
-            ..misread
+        Err(error) => Err(PathError {
+            word: error.word + first,
+            ..error
         }),
     }
 }
 
-fn nothing_behind(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), PathError> {
+fn expect_no_more_words(
+    path: &Path,
+    end: &PathEnd,
+    words: &[String],
+    used: usize,
+) -> Result<(), PathError> {
     if used >= words.len() {
         return Ok(());
     }
     let known: Vec<_> = path
         .branch()
         .words()
-        .filter(|_| matches!(end, End::Block))
+        .filter(|_| matches!(end, PathEnd::Block))
         .collect();
     Err(PathError::unknown(words, used, known))
 }
 
-/// The words name a block, and no more.
-fn whole(path: &Path, end: &End, words: &[String], used: usize) -> Result<(), PathError> {
+/// Fails unless `words` name exactly one block, with all its keys and no trailing words.
+fn expect_block(
+    path: &Path,
+    end: &PathEnd,
+    words: &[String],
+    used: usize,
+) -> Result<(), PathError> {
     match end {
-        End::Block => nothing_behind(path, end, words, used),
-        End::List(list, keys) => {
+        PathEnd::Block => expect_no_more_words(path, end, words, used),
+        PathEnd::List(list, keys) => {
             let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
             Err(PathError {
                 word: used,
                 reason: format!("the {key} of the {} is missing", list.name),
             })
         }
-        End::Leaf(_) | End::Key(_) => Err(PathError {
+        PathEnd::Leaf(_) | PathEnd::Key(_) => Err(PathError {
             word: used - 1,
             reason: "expected a list entry, not a setting inside it".to_owned(),
         }),
     }
 }
 
-fn entry(found: &Reach) -> Result<(), PathError> {
-    whole(&found.path, &found.end, &[], found.used)?;
+fn expect_list_entry(found: &ResolvedPath) -> Result<(), PathError> {
+    expect_block(&found.path, &found.end, &[], found.used)?;
     if found.path.branch().keys.is_empty() {
         return Err(PathError {
             word: found.used,
@@ -299,9 +331,13 @@ fn entry(found: &Reach) -> Result<(), PathError> {
     Ok(())
 }
 
-/// The keys of another entry of the list that `found` is in: all words from the `first` on.
-fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>, LineError> {
-    entry(found)?;
+/// Parses `words[first..]` as the keys of another entry in the same list as `found`.
+fn parse_sibling_keys(
+    found: &ResolvedPath,
+    words: &[String],
+    first: usize,
+) -> Result<Vec<String>, LineError> {
+    expect_list_entry(found)?;
     let (leaves, keys) = (
         found.path.branch().keys,
         words.get(first..).unwrap_or_default(),
@@ -324,7 +360,7 @@ fn keys_at(found: &Reach, words: &[String], first: usize) -> Result<Vec<String>,
         .collect())
 }
 
-fn values(leaf: &Leaf, typed: &[String]) -> String {
+fn format_leaf_values(leaf: &Leaf, typed: &[String]) -> String {
     match (typed, leaf.default_value()) {
         ([], Some(default)) => format!("{}  {default}  # by default\n", leaf.name),
         ([], None) => format!("# {} is not set\n", leaf.name),

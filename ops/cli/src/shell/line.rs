@@ -7,10 +7,10 @@ use config::edit::PathError;
 use regex_lite::RegexBuilder;
 use serde_json::json;
 
-use super::{Outcome, cannot};
-use crate::configure::Committed;
+use super::{Outcome, command_error};
+use crate::configure::CommandResult;
 
-/// What may follow a `|`, each with its help.
+/// The pipe commands that may follow `|`, each with its help text.
 pub(super) const PIPES: [(&str, &str); 11] = [
     (
         "grep",
@@ -28,23 +28,23 @@ pub(super) const PIPES: [(&str, &str); 11] = [
     ("refresh", "Alias of repeat"),
 ];
 
-/// One line, understood as far as it can be without knowing commands.
+/// A shell line, split into words and pipes but not yet matched against the commands.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// Those before the first pipe.
+    /// The words before the first pipe.
     pub(super) words: Vec<String>,
-    /// It ends in a question mark, which is not among the words.
-    pub(super) asks: bool,
-    /// The line up to that mark.
+    /// Whether the line ends in `?`, which requests help and is not part of `words`.
+    pub(super) wants_help: bool,
+    /// The text of the line, without a trailing `?`.
     pub(super) text: String,
-    /// Of each word, and of the end behind them.
+    /// The start column of each word, followed by the column after the end of the line.
     columns: Vec<usize>,
     pipes: Vec<Pipe>,
 }
 
 #[derive(Debug)]
 enum Pipe {
-    Keep(regex_lite::Regex, bool),
+    Filter(regex_lite::Regex, bool),
     Count,
     First(usize),
     Last(usize),
@@ -54,11 +54,11 @@ enum Pipe {
     Repeat(Duration),
 }
 
-/// Words with their columns, in groups between pipes.
-pub(super) type Groups = Vec<Vec<(String, usize)>>;
+/// The words of a line with their columns, grouped into the segments between pipes.
+pub(super) type Segments = Vec<Vec<(String, usize)>>;
 
-/// Takes `text` apart; an error has its column.
-pub(super) fn groups(text: &str) -> Result<Groups, (usize, String)> {
+/// Splits `text` into words and pipe segments. An error includes its column.
+pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
     let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
     let words = config::split(text).map_err(|it| {
         (
@@ -70,7 +70,7 @@ pub(super) fn groups(text: &str) -> Result<Groups, (usize, String)> {
     let (mut groups, mut group) = (Vec::new(), Vec::new());
     for (word, column) in words {
         let column = wide(column);
-        // One in quotes is a word like any other.
+        // A quoted `|` is an ordinary word.
         match word
             .strip_prefix('|')
             .filter(|_| letters.get(column - 1) == Some(&'|'))
@@ -87,17 +87,17 @@ pub(super) fn groups(text: &str) -> Result<Groups, (usize, String)> {
 }
 
 impl Line {
-    pub(super) fn read(text: &str) -> Result<Self, (usize, String)> {
+    pub(super) fn parse(text: &str) -> Result<Self, (usize, String)> {
         let text = without_prompt(text);
         let text = text.trim_end();
         if let Some(text) = text.strip_suffix('?').filter(|text| !text.contains('#')) {
             return Ok(Self {
-                asks: true,
+                wants_help: true,
                 text: text.to_owned(),
                 ..Self::default()
             });
         }
-        let mut groups = groups(text)?.into_iter();
+        let mut groups = split_segments(text)?.into_iter();
         let (mut words, mut columns): (Vec<_>, Vec<_>) =
             groups.next().into_iter().flatten().unzip();
         let end = text.chars().count() + 2;
@@ -105,7 +105,7 @@ impl Line {
         for group in groups {
             let (words, columns): (Vec<_>, Vec<_>) = group.into_iter().unzip();
             pipes.push(
-                Pipe::read(&words)
+                Pipe::parse(&words)
                     .map_err(|it| (columns.get(it.word).copied().unwrap_or(end), it.reason))?,
             );
         }
@@ -113,13 +113,13 @@ impl Line {
             && let (true, Some(pause)) = (
                 first.eq_ignore_ascii_case("show")
                     && ["watch", "--watch", "repeat"].contains(&word.to_ascii_lowercase().as_str()),
-                pause(seconds),
+                parse_interval(seconds),
             )
         {
             pipes.push(Pipe::Repeat(pause));
             words.truncate(words.len() - 2);
         }
-        // One in quotes is a value.
+        // A quoted `--json` is a value, not the option.
         let is_bare = columns
             .last()
             .is_some_and(|column| text.chars().nth(column - 1) == Some('-'));
@@ -140,14 +140,14 @@ impl Line {
         columns.push(end);
         Ok(Self {
             words,
-            asks: false,
+            wants_help: false,
             text: text.to_owned(),
             columns,
             pipes,
         })
     }
 
-    /// Where the word with this index begins, counted from 1.
+    /// The 1-based start column of the word at index `word`.
     pub(super) fn column(&self, word: usize) -> usize {
         self.columns
             .get(word)
@@ -160,14 +160,14 @@ impl Line {
         self.pipes.iter().any(|pipe| matches!(pipe, Pipe::Json))
     }
 
-    pub(super) fn pages(&self) -> bool {
+    pub(super) fn uses_pager(&self) -> bool {
         !self
             .pipes
             .iter()
             .any(|pipe| matches!(pipe, Pipe::NoMore | Pipe::Repeat(_)))
     }
 
-    pub(super) fn repeats(&self) -> Option<Duration> {
+    pub(super) fn repeat_interval(&self) -> Option<Duration> {
         self.pipes.iter().find_map(|pipe| {
             if let Pipe::Repeat(pause) = pipe {
                 Some(*pause)
@@ -177,19 +177,19 @@ impl Line {
         })
     }
 
-    /// Whether its page is searched or counted, so that no row may be missing from it.
+    /// Whether a pipe filters, counts, tails or saves the output, so that tables must not be truncated.
     pub(super) fn needs_all_rows(&self) -> bool {
         self.pipes.iter().any(|pipe| {
             matches!(
                 pipe,
-                Pipe::Keep(..) | Pipe::Count | Pipe::Last(_) | Pipe::Save(_)
+                Pipe::Filter(..) | Pipe::Count | Pipe::Last(_) | Pipe::Save(_)
             )
         })
     }
 
-    /// Sends the page through the pipes.
-    pub(super) fn pipe(&self, mut done: Committed) -> Outcome {
-        // What the shell says itself has no parts.
+    /// Applies the line's pipes to the output in `done`.
+    pub(super) fn apply_pipes(&self, mut done: CommandResult) -> Outcome {
+        // The shell's own messages are plain text, so wrap them in a JSON object.
         if self.wants_json() && !done.page.out.starts_with('{') {
             done.page.out = format!("{}\n", json!({ "text": done.page.out.trim_end() }));
         }
@@ -197,7 +197,7 @@ impl Line {
             let text = &done.page.out;
             let lines = || text.split_inclusive('\n');
             done.page.out = match pipe {
-                Pipe::Keep(pattern, wanted) => lines()
+                Pipe::Filter(pattern, wanted) => lines()
                     .filter(|line| pattern.is_match(line.trim_end()) == *wanted)
                     .collect(),
                 Pipe::Count => format!("Count: {} lines\n", lines().count()),
@@ -207,7 +207,7 @@ impl Line {
                     .collect(),
                 Pipe::Save(file) => {
                     std::fs::write(file, text).map_err(|error| {
-                        cannot(format!("cannot write {}: {error}", file.display()))
+                        command_error(format!("cannot write {}: {error}", file.display()))
                     })?;
                     format!("Wrote {} lines to {}\n", lines().count(), file.display())
                 }
@@ -230,7 +230,7 @@ fn without_prompt(text: &str) -> String {
     }
 }
 
-fn pause(seconds: &str) -> Option<Duration> {
+fn parse_interval(seconds: &str) -> Option<Duration> {
     seconds
         .parse()
         .ok()
@@ -239,7 +239,7 @@ fn pause(seconds: &str) -> Option<Duration> {
 }
 
 impl Pipe {
-    fn read(words: &[String]) -> Result<Self, PathError> {
+    fn parse(words: &[String]) -> Result<Self, PathError> {
         let wrong = |reason: &str| PathError {
             word: words.len().saturating_sub(1).max(1),
             reason: reason.to_owned(),
@@ -264,7 +264,7 @@ impl Pipe {
                     .build();
                 let pattern = pattern
                     .map_err(|error| wrong(&format!("invalid regular expression: {error}")))?;
-                Ok(Self::Keep(
+                Ok(Self::Filter(
                     pattern,
                     (*name == "except") == flags.contains(&"-v"),
                 ))
@@ -275,7 +275,7 @@ impl Pipe {
             ["first", count] => lines(count).map(Self::First),
             ["last", count] => lines(count).map(Self::Last),
             ["save", file] => Ok(Self::Save(file.into())),
-            ["repeat" | "refresh", seconds] => pause(seconds)
+            ["repeat" | "refresh", seconds] => parse_interval(seconds)
                 .map(Self::Repeat)
                 .ok_or_else(|| wrong("expected 1 to 86400 seconds")),
             [name @ ("count" | "json" | "no-more"), ..] => {

@@ -8,17 +8,17 @@ use types::stat::Family;
 
 /// A line parsed as far as it matches the command table.
 pub(super) struct ParsedLine<'a> {
-    /// The innermost command that they name.
+    /// The innermost subcommand that the words name.
     pub(super) command: &'a Command,
-    /// The option whose value has to come next.
-    pub(super) awaits: Option<&'a Arg>,
-    /// Its words that are no options.
+    /// The option that still needs its value.
+    pub(super) pending_option: Option<&'a Arg>,
+    /// The positional arguments.
     pub(super) operands: Vec<String>,
-    /// One for each word, as the table reads it.
+    /// The argument to pass to clap for each word.
     pub(super) arguments: Vec<String>,
 }
 
-/// `words` with two dashes before each that names an option of its command in `table`, as the shell reads them.
+/// Prefixes `--` to each of `words` that names an option of its command in `table`, as the shell does.
 pub fn with_dashes(table: &Command, words: &[String]) -> Vec<String> {
     ParsedLine::of(table, words).arguments
 }
@@ -27,7 +27,7 @@ impl<'a> ParsedLine<'a> {
     pub(super) fn of(table: &'a Command, words: &[String]) -> Self {
         let mut it = Self {
             command: table,
-            awaits: None,
+            pending_option: None,
             operands: Vec::new(),
             arguments: Vec::new(),
         };
@@ -38,14 +38,14 @@ impl<'a> ParsedLine<'a> {
                 .command
                 .get_arguments()
                 .find(|arg| arg.get_long() == Some(word.trim_start_matches("--")));
-            let inner = it.inner(word);
-            if it.awaits.take().is_some() {
-                // A value is what it is.
+            let inner = it.subcommand(word);
+            if it.pending_option.take().is_some() {
+                // An option's value is passed on as typed.
             } else if let Some(option) = option.filter(|_| {
                 !it.is_operand(word) && inner.is_none_or(|inner| inner.get_name() != word)
             }) {
                 argument = format!("--{}", word.trim_start_matches("--"));
-                it.awaits = option.get_action().takes_values().then_some(option);
+                it.pending_option = option.get_action().takes_values().then_some(option);
             } else if let Some(inner) = inner {
                 (it.command, argument) = (inner, inner.get_name().to_owned());
             } else {
@@ -56,7 +56,8 @@ impl<'a> ParsedLine<'a> {
         it
     }
 
-    /// `word` in lower case, if that is a keyword here. Where a name may stand, the word keeps its case.
+    /// Returns `word` in lower case if it is a keyword at this position. Where a name is allowed, the word keeps its
+    /// case.
     fn keyword(&self, word: &str) -> Option<String> {
         let lower = Some(word.to_ascii_lowercase()).filter(|it| it != word)?;
         let repeated = self
@@ -65,21 +66,22 @@ impl<'a> ParsedLine<'a> {
             .last()
             .filter(|it| matches!(it.get_action(), ArgAction::Append));
         let next = self
-            .awaits
+            .pending_option
             .or(self.command.get_positionals().nth(self.operands.len()))
             .or(repeated);
         let choices = next.map(Arg::get_possible_values);
         let is_choice = choices.iter().flatten().any(|it| it.get_name() == lower);
-        let may_be_name = self.awaits.is_some() || choices.is_some_and(|it| it.is_empty());
+        let may_be_name = self.pending_option.is_some() || choices.is_some_and(|it| it.is_empty());
         let is_option = self
             .command
             .get_arguments()
             .any(|it| it.get_long() == Some(lower.trim_start_matches("--")));
-        (is_choice || !may_be_name && (is_option || self.inner(&lower).is_some())).then_some(lower)
+        (is_choice || !may_be_name && (is_option || self.subcommand(&lower).is_some()))
+            .then_some(lower)
     }
 
     /// The subcommand that `word` names or uniquely abbreviates. Names take precedence over aliases.
-    fn inner(&self, word: &str) -> Option<&'a Command> {
+    fn subcommand(&self, word: &str) -> Option<&'a Command> {
         let all = || self.command.get_subcommands();
         let mut matches: Vec<_> = all()
             .filter(|it| it.get_name().starts_with(word) && it.get_name() != "help")
@@ -99,7 +101,7 @@ impl<'a> ParsedLine<'a> {
             .filter(|_| self.operands.is_empty())
     }
 
-    /// Whether `word` goes on with the operands although an option has its name, as `node` may.
+    /// Whether `word` is the next operand even if an option has the same name, as `node` does.
     fn is_operand(&self, word: &str) -> bool {
         if self.command.get_name() != "stats" {
             let next = self.command.get_positionals().nth(self.operands.len());
@@ -119,8 +121,8 @@ impl<'a> ParsedLine<'a> {
         is_value || is_family(&format!("{so_far}/{word}"))
     }
 
-    /// Whether `word` may be the next operand, as far as there is a list of them.
-    fn takes(&self, word: &str) -> bool {
+    /// Whether `word` is valid as the next operand: any word, unless the operand has a fixed list of values.
+    fn accepts_operand(&self, word: &str) -> bool {
         let several = self
             .command
             .get_positionals()
@@ -137,7 +139,7 @@ impl<'a> ParsedLine<'a> {
         })
     }
 
-    pub(super) fn has(&self, option: &str) -> bool {
+    pub(super) fn has_or_rejects_option(&self, option: &str) -> bool {
         let is_known = self
             .command
             .get_arguments()
@@ -145,21 +147,25 @@ impl<'a> ParsedLine<'a> {
         !is_known || self.arguments.iter().any(|argument| argument == option)
     }
 
-    /// The word that `table` does not take, and why.
-    pub(super) fn misread(
+    /// Converts a clap `error` to the index of the offending word and a reason.
+    pub(super) fn locate_error(
         &self,
         table: &Command,
         words: &[String],
         error: &clap::Error,
     ) -> PathError {
-        let unknown = |reading: &ParsedLine<'_>, index| {
-            let known: Vec<_> = reading.offers().into_iter().map(|(word, _)| word).collect();
+        let unknown = |parsed: &ParsedLine<'_>, index| {
+            let known: Vec<_> = parsed
+                .completions()
+                .into_iter()
+                .map(|(word, _)| word)
+                .collect();
             PathError::unknown(words, index, known.iter().map(String::as_str))
         };
         let unexpected = words.iter().enumerate().find_map(|(index, word)| {
             let [before, with] = [index, index + 1]
                 .map(|end| ParsedLine::of(table, words.get(..end).unwrap_or_default()));
-            (with.operands.len() > before.operands.len() && !before.takes(word))
+            (with.operands.len() > before.operands.len() && !before.accepts_operand(word))
                 .then(|| unknown(&before, index))
         });
         let is_missing = [
@@ -196,8 +202,8 @@ impl<'a> ParsedLine<'a> {
         }
     }
 
-    /// What the table says may follow, each with its help.
-    pub(super) fn offers(&self) -> Vec<(String, String)> {
+    /// The subcommands, values and options that may follow, each with its help text.
+    pub(super) fn completions(&self) -> Vec<(String, String)> {
         let help = |text: Option<&clap::builder::StyledStr>| {
             text.map(ToString::to_string).unwrap_or_default()
         };
@@ -221,7 +227,7 @@ impl<'a> ParsedLine<'a> {
                 values
             }
         };
-        if let Some(option) = self.awaits {
+        if let Some(option) = self.pending_option {
             return values(option);
         }
         let inner = self

@@ -7,15 +7,18 @@ use config::schema::Leaf;
 use config::schema::access::{KEY_HASH, KEY_USER, PASSWORD_HASH, SCOPE};
 use crossterm::event::{KeyCode, KeyModifiers};
 
-use super::terminal::{Raw, key};
-use super::{LineError, Outcome, Shell, said};
+use super::terminal::{RawModeGuard, read_key};
+use super::{LineError, Outcome, Shell, success_message};
 use crate::password;
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> Outcome {
-        let path = within(&["access-management", "user", &user])?;
-        let hash = password::hash(&password::read_new(&self.draft().await?.candidate, ask)?)?;
-        self.keep(
+        let path = authority_path(&["access-management", "user", &user])?;
+        let hash = password::hash(&password::read_new(
+            &self.draft().await?.candidate,
+            read_hidden_line,
+        )?)?;
+        self.store_hash(
             path,
             &PASSWORD_HASH,
             hash,
@@ -25,7 +28,7 @@ impl Shell {
     }
 
     pub(super) async fn create_key(&mut self, name: String) -> Outcome {
-        let path = within(&["access-management", "api-key", &name])?;
+        let path = authority_path(&["access-management", "api-key", &name])?;
         let (key, hash) = access::new_key(&rand::random());
         let candidate = &self.draft().await?.candidate;
         let missing = [&KEY_USER, &SCOPE]
@@ -38,10 +41,10 @@ impl Shell {
             format!("Set its {}, then commit:\n  {path}", missing.join(" and "))
         };
         let text = format!("{key}\nSave this key: it cannot be shown again. {next}\n");
-        self.keep(path, &KEY_HASH, hash, text).await
+        self.store_hash(path, &KEY_HASH, hash, text).await
     }
 
-    async fn keep(
+    async fn store_hash(
         &mut self,
         path: Path,
         leaf: &'static Leaf,
@@ -49,12 +52,12 @@ impl Shell {
         text: String,
     ) -> Outcome {
         self.apply(&Edit::Set(path, leaf, hash)).await?;
-        said(text)
+        success_message(text)
     }
 }
 
-/// The block at these words below the authority; the name among them is the third word of the line.
-fn within(words: &[&str]) -> Result<Path, LineError> {
+/// The path of the block `words` under `authority`. An error points to the third word of the line, which is the name.
+fn authority_path(words: &[&str]) -> Result<Path, LineError> {
     let words: Vec<_> = ["authority"]
         .iter()
         .chain(words)
@@ -66,25 +69,25 @@ fn within(words: &[&str]) -> Result<Path, LineError> {
         .path)
 }
 
-/// A line that is not shown while it is typed; from a script, its next line.
-#[expect(clippy::wildcard_enum_match_arm, reason = "a keyboard has many keys")]
-pub(crate) fn ask(question: &str) -> io::Result<String> {
+/// Prompts for a line without echo. If standard input is not a terminal, reads its next line.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other keys are ignored")]
+pub(crate) fn read_hidden_line(prompt: &str) -> io::Result<String> {
     if !io::stdin().is_terminal() {
         return io::stdin()
             .lines()
             .next()
             .unwrap_or_else(|| Err(io::Error::other("expected a password on the next line")));
     }
-    let (raw, mut typed) = (Raw::begin()?, String::new());
-    eprint!("{question}");
+    let (raw, mut typed) = (RawModeGuard::enable()?, String::new());
+    eprint!("{prompt}");
     let ended = loop {
-        let key = key()?;
+        let key = read_key()?;
         match key.code {
             KeyCode::Enter => break Ok(typed),
             KeyCode::Char(_) if key.modifiers.contains(KeyModifiers::CONTROL) => {
                 break Err(io::Error::other("no password was typed"));
             }
-            KeyCode::Char(letter) => typed.push(letter),
+            KeyCode::Char(message) => typed.push(message),
             KeyCode::Backspace => drop(typed.pop()),
             _ => {}
         }

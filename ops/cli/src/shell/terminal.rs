@@ -18,62 +18,65 @@ use super::Shell;
 use super::complete::CompletionContext;
 use super::line::Line;
 use crate::failure::Failure;
-use crate::render::{fit, printable};
+use crate::render::{fit_to_width, printable};
 use crate::show::{Page, clear_screen, print};
 
 const MENU: &str = "completions";
-/// Lines that are remembered from one session to the next.
-const HISTORY: usize = 1_000;
+/// Maximum number of lines kept in the history file.
+const MAX_HISTORY_LINES: usize = 1_000;
 
-/// Talks with a person until that one leaves.
+/// Runs the interactive read-and-execute loop until the user exits.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "Ctrl-C, and signals that the editor may have one day"
 )]
-pub(super) async fn converse(shell: &mut Shell) -> Result<(), Failure> {
+pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
     println!("Tab completes; a trailing ? lists the possible completions.");
     let (mut editor, mut history) = (editor(), History::load());
     for line in &history.lines {
-        let _or_forgotten = editor
+        let _best_effort = editor
             .history_mut()
             .save(HistoryItem::from_command_line(line));
     }
-    while !shell.is_over {
-        editor = editor.with_completer(Box::new(shell.advisor()));
-        let text = match editor.read_line(&Plain(shell.prompt()))? {
+    while !shell.should_exit {
+        editor = editor.with_completer(Box::new(shell.completion_context()));
+        let text = match editor.read_line(&PlainPrompt(shell.prompt()))? {
             Signal::Success(text) => text,
             Signal::CtrlD => "exit".to_owned(),
             _ => continue,
         };
         history.add(&text);
-        // Cancel safe: an edit is made without waiting, and of an order it is said.
+        // Cancel safe: edits do not await midway, and the user is warned that a sent request may still complete.
         tokio::select! {
-            shown = answer(shell, &text) => shown?,
+            shown = execute_and_print(shell, &text) => shown?,
             _ = tokio::signal::ctrl_c() => {
-                let is_look = text.trim_start().starts_with("show");
-                eprintln!("{}", if is_look { "" } else { "\nInterrupted. A request that was already sent may still complete." });
+                let is_show = text.trim_start().starts_with("show");
+                eprintln!("{}", if is_show { "" } else { "\nInterrupted. A request that was already sent may still complete." });
             }
         }
     }
     Ok(())
 }
 
-async fn answer(shell: &mut Shell, text: &str) -> Result<(), Failure> {
+async fn execute_and_print(shell: &mut Shell, text: &str) -> Result<(), Failure> {
     let (line, done) = (
-        Line::read(text).unwrap_or_default(),
+        Line::parse(text).unwrap_or_default(),
         shell.execute(text).await,
     );
-    if line.pages() {
-        return page(&done.page);
+    if line.uses_pager() {
+        return print_paged(&done.page);
     }
     print(&done.page)?;
-    match line.repeats().filter(|_| done.exit != super::EXIT_USAGE) {
+    match line
+        .repeat_interval()
+        .filter(|_| done.exit != super::EXIT_USAGE)
+    {
         Some(pause) => repeat(shell, text, pause).await,
         None => Ok(()),
     }
 }
 
-/// Follows `text` again and again, also while the node does not answer.
+/// Executes `text` at every `pause`, and continues while the node does not reply.
 pub(super) async fn repeat(shell: &mut Shell, text: &str, pause: Duration) -> Result<(), Failure> {
     loop {
         tokio::time::sleep(pause).await;
@@ -101,32 +104,32 @@ fn editor() -> Reedline {
         .with_ansi_colors(std::env::var_os("NO_COLOR").is_none())
 }
 
-/// Prints as much as the screen has room for, and more for each key.
-fn page(page: &Page) -> Result<(), Failure> {
+/// Prints `page` one screen at a time, and waits for a key between screens.
+fn print_paged(page: &Page) -> Result<(), Failure> {
     let (columns, rows) = terminal::size()
         .ok()
         .filter(|(columns, rows)| *columns > 0 && *rows > 1)
         .unwrap_or((80, 24));
     let screen = usize::from(rows) - 1;
-    let (mut room, mut out) = (screen, io::stdout());
-    for line in fit(&printable(&page.out), columns.into()).lines() {
+    let (mut rows_left, mut out) = (screen, io::stdout());
+    for line in fit_to_width(&printable(&page.out), columns.into()).lines() {
         let height = line.chars().count().div_ceil(columns.into()).max(1);
-        if height > room {
+        if height > rows_left {
             write!(out, "-- More: Space, Enter, or q --")?;
             out.flush()?;
-            let key = Raw::begin().and_then(|_raw| key())?;
+            let key = RawModeGuard::enable().and_then(|_raw| read_key())?;
             write!(out, "\r\x1b[K")?;
             if matches!(key.code, KeyCode::Char('q' | 'c') | KeyCode::Esc) {
                 break;
             }
-            room = if key.code == KeyCode::Enter {
+            rows_left = if key.code == KeyCode::Enter {
                 height
             } else {
                 screen
             };
         }
         writeln!(out, "{line}")?;
-        room = room.saturating_sub(height);
+        rows_left = rows_left.saturating_sub(height);
     }
     print(&Page {
         out: String::new(),
@@ -134,23 +137,23 @@ fn page(page: &Page) -> Result<(), Failure> {
     })
 }
 
-/// While it lives, keys come one by one and are not shown.
-pub(crate) struct Raw(());
+/// Guard that keeps the terminal in raw mode (unbuffered input, no echo) until it is dropped.
+pub(crate) struct RawModeGuard(());
 
-impl Raw {
-    pub(crate) fn begin() -> io::Result<Self> {
+impl RawModeGuard {
+    pub(crate) fn enable() -> io::Result<Self> {
         terminal::enable_raw_mode().map(Self)
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawModeGuard {
     fn drop(&mut self) {
         let _gone = terminal::disable_raw_mode();
     }
 }
 
 /// Waits for a key.
-pub(super) fn key() -> io::Result<KeyEvent> {
+pub(super) fn read_key() -> io::Result<KeyEvent> {
     loop {
         if let Event::Key(key) = event::read()? {
             return Ok(key);
@@ -161,22 +164,23 @@ pub(super) fn key() -> io::Result<KeyEvent> {
 impl Completer for CompletionContext {
     fn complete(&mut self, line: &str, position: usize) -> CompletionResult {
         let text = line.get(..position).unwrap_or(line);
-        // The editor calls in the middle of the runtime's own thread, which cannot wait twice.
-        let ask = || {
+        // The editor calls this on the runtime's thread, where `block_on` cannot be nested, so use a new thread and
+        // runtime.
+        let fetch = || {
             Some(
                 tokio::runtime::Builder::new_current_thread()
                     .enable_all()
                     .build()
                     .ok()?
-                    .block_on(self.offers(text)),
+                    .block_on(self.completions(text)),
             )
         };
-        let offers = std::thread::scope(|scope| scope.spawn(ask).join())
+        let offers = std::thread::scope(|scope| scope.spawn(fetch).join())
             .ok()
             .flatten()
             .unwrap_or_default();
         let start = text
-            .trim_end_matches(|letter: char| !letter.is_whitespace() && letter != '|')
+            .trim_end_matches(|message: char| !message.is_whitespace() && message != '|')
             .len();
         let suggestion = |(word, help): (String, String)| Suggestion {
             value: config::quote(&word),
@@ -192,9 +196,9 @@ impl Completer for CompletionContext {
     }
 }
 
-struct Plain(String);
+struct PlainPrompt(String);
 
-impl Prompt for Plain {
+impl Prompt for PlainPrompt {
     fn render_prompt_left(&self) -> Cow<'_, str> {
         self.0.as_str().into()
     }
@@ -216,7 +220,7 @@ impl Prompt for Plain {
     }
 }
 
-/// The lines of earlier sessions, without any that may have a secret in it.
+/// The persistent command history. Lines that may contain a secret are not stored.
 struct History {
     file: Option<PathBuf>,
     lines: Vec<String>,
@@ -236,11 +240,12 @@ impl History {
     }
 
     fn add(&mut self, line: &str) {
-        if line.trim().is_empty() || config::secrets::may_be_in(line) {
+        if line.trim().is_empty() || config::secrets::may_contain_secret(line) {
             return;
         }
         self.lines.push(line.to_owned());
-        self.lines.drain(..self.lines.len().saturating_sub(HISTORY));
+        self.lines
+            .drain(..self.lines.len().saturating_sub(MAX_HISTORY_LINES));
         let open = |file| {
             std::fs::File::options()
                 .write(true)
@@ -251,7 +256,7 @@ impl History {
                 .ok()
         };
         if let Some(mut file) = self.file.as_ref().and_then(open) {
-            let _or_forgotten = writeln!(file, "{}", self.lines.join("\n"));
+            let _best_effort = writeln!(file, "{}", self.lines.join("\n"));
         }
     }
 }

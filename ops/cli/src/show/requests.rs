@@ -5,7 +5,7 @@ use proto::ops::{
     ShowSessionsRequest, ShowVersionRequest,
 };
 
-use super::ALL;
+use super::ALL_NODES;
 use crate::args::{
     ConfigArgs, EventsArgs, FibArgs, FibView, RibArgs, RibPart, SessionsArgs, ShowOptions, Since,
     StatsArgs,
@@ -13,8 +13,8 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// Rows of `show sessions top bandwidth`.
-const TOP: u32 = 10;
+/// Maximum number of rows of `show sessions top bandwidth`.
+const MAX_TOP_SESSIONS: u32 = 10;
 
 pub(super) fn fib(args: &FibArgs) -> ShowFibRequest {
     let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
@@ -50,8 +50,8 @@ pub(super) fn sessions(args: &SessionsArgs) -> ShowSessionsRequest {
         args.options.rows.limit(),
     );
     ShowSessionsRequest {
-        limit: if top_bandwidth && !(1..TOP).contains(&limit) {
-            TOP
+        limit: if top_bandwidth && !(1..MAX_TOP_SESSIONS).contains(&limit) {
+            MAX_TOP_SESSIONS
         } else {
             limit
         },
@@ -72,7 +72,7 @@ pub(super) fn history(args: &StatsArgs, since_ms: Option<u64>) -> QueryStatsRequ
         since_ms: since_ms.unwrap_or(0),
         function: args.function.clone(),
         points: args.points,
-        of_node: args.options.node.clone().filter(|node| node != ALL),
+        of_node: args.options.node.clone().filter(|node| node != ALL_NODES),
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) fn events(args: &EventsArgs, since_ms: Option<u64>) -> ShowEventsRequ
     }
 }
 
-/// How long ago `since` is for the node that is going to be asked.
+/// Converts `since` to an age in milliseconds, using the clock of the node to be queried.
 pub(super) async fn ago_ms(
     since: Option<Since>,
     options: &ShowOptions,
@@ -95,7 +95,7 @@ pub(super) async fn ago_ms(
     };
     let client = Client::connect(&options.socket, node).await?;
     let clock = client
-        .ask(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
+        .query(|mut node| async move { node.show_version(ShowVersionRequest {}).await })
         .await?;
     Ok(Some(since.ago_ms(clock.unix_ms, clock.uptime_ms)))
 }

@@ -3,12 +3,13 @@
 use proto::ops::{Interface, Processor};
 
 use super::{NodeSample, Sample};
-use crate::render::{UNKNOWN, micros, moment, or_unknown};
-use crate::view::figure;
+use crate::render::{UNKNOWN, format_timestamp, micros, or_unknown};
+use crate::view::format_metric_value;
 
-/// The lines for a terminal of this size, with the `footer` last. What has no room is left out, the oldest events first.
+/// Renders the lines for a terminal of the given size, with `footer` last. Content that does not fit is omitted,
+/// starting with the oldest events.
 pub(super) fn draw(
-    look: &Sample,
+    sample: &Sample,
     before: Option<&Sample>,
     (columns, rows): (u16, u16),
     footer: &str,
@@ -18,16 +19,16 @@ pub(super) fn draw(
         usize::from(rows).saturating_sub(1),
     );
     let rule = |title: &str| format!("{:─<width$}", format!("── {title} "));
-    let mut lines = head(look, width);
+    let mut lines = header_lines(sample, width);
     let half = width / 2;
-    // Alarms keep a few rows however many threads there are.
+    // Limit the thread rows so that a few rows remain for alarms.
     let threads = height.saturating_sub(14).max(1);
-    let mut panes = look.nodes.iter().map(|node| {
+    let mut panes = sample.nodes.iter().map(|node| {
         let earlier =
             before.and_then(|before| before.nodes.iter().find(|it| it.ha.node == node.ha.node));
-        pane(node, earlier, half.saturating_sub(1), threads)
+        node_pane(node, earlier, half.saturating_sub(1), threads)
     });
-    let silent = look
+    let silent = sample
         .silent
         .iter()
         .map(|name| format!("── {name}: DOES NOT ANSWER"));
@@ -39,22 +40,23 @@ pub(super) fn draw(
         let [left, right] = [&left, &right].map(|pane| pane.get(row).map_or("", String::as_str));
         lines.push(format!(
             "{:<half$} {right}",
-            cut(left, half.saturating_sub(1))
+            truncate(left, half.saturating_sub(1))
         ));
     }
     lines.push(rule(&format!(
         "Alarms: {}, and {} shelved",
-        look.alarms.alarms.len(),
-        look.alarms.shelved
+        sample.alarms.alarms.len(),
+        sample.alarms.shelved
     )));
     lines.extend(
-        look.alarms
+        sample
+            .alarms
             .alarms
             .iter()
             .map(|it| format!("{:<8} {} {}", it.severity, it.source, it.message)),
     );
     lines.push(rule("Events, newest first"));
-    lines.extend(look.events.events.iter().rev().map(|it| {
+    lines.extend(sample.events.events.iter().rev().map(|it| {
         let words = [it.by.as_ref(), it.change.as_ref()]
             .into_iter()
             .flatten()
@@ -62,7 +64,9 @@ pub(super) fn draw(
             .collect::<String>();
         format!(
             "{} {} {words}{}",
-            moment(it.at_unix_ms).get(11..).unwrap_or_default(),
+            format_timestamp(it.at_unix_ms)
+                .get(11..)
+                .unwrap_or_default(),
             it.node,
             it.message
         )
@@ -71,14 +75,18 @@ pub(super) fn draw(
     lines.push(footer.to_owned());
     lines
         .iter()
-        .map(|line| cut(line.trim_end(), width))
+        .map(|line| truncate(line.trim_end(), width))
         .collect()
 }
 
-fn head(look: &Sample, width: usize) -> Vec<String> {
-    let verdict = format!("{}: {}", look.ha.router, look.ha.verdict.to_uppercase());
-    let clock = format!("{} UTC at {}", moment(look.ha.unix_ms), look.ha.node);
-    let ways = look.ha.links.iter().map(|it| {
+fn header_lines(sample: &Sample, width: usize) -> Vec<String> {
+    let verdict = format!("{}: {}", sample.ha.router, sample.ha.verdict.to_uppercase());
+    let clock = format!(
+        "{} UTC at {}",
+        format_timestamp(sample.ha.unix_ms),
+        sample.ha.node
+    );
+    let links = sample.ha.links.iter().map(|it| {
         format!(
             "{} {} {}",
             it.name,
@@ -88,15 +96,15 @@ fn head(look: &Sample, width: usize) -> Vec<String> {
     });
     vec![
         format!("{verdict}{clock:>0$}", width.saturating_sub(verdict.len())),
-        look.ha.checks.first().map_or_else(
+        sample.ha.checks.first().map_or_else(
             || "The pair can tolerate the failure of either node.".to_owned(),
             |worst| worst.found.clone(),
         ),
-        format!("HA links: {}", ways.collect::<Vec<_>>().join("   ")),
+        format!("HA links: {}", links.collect::<Vec<_>>().join("   ")),
     ]
 }
 
-fn pane(
+fn node_pane(
     node: &NodeSample,
     earlier: Option<&NodeSample>,
     width: usize,
@@ -108,7 +116,7 @@ fn pane(
                 .stats
                 .iter()
                 .find(|it| it.metric == name)
-                .map(|it| figure(it.value.round())),
+                .map(|it| format_metric_value(it.value.round())),
         )
     };
     let mut lines = vec![
@@ -124,7 +132,11 @@ fn pane(
         ),
     ];
     let all = &node.processors.processors;
-    lines.extend(all.iter().take(threads).map(|it| thread(it, width)));
+    lines.extend(
+        all.iter()
+            .take(threads)
+            .map(|it| thread_load_line(it, width)),
+    );
     lines.extend((all.len() > threads).then(|| {
         format!(
             "{} more; all average {:.0} %",
@@ -147,21 +159,22 @@ fn pane(
                 .checked_sub(bytes(then).parse().ok()?)?;
             more.saturating_mul(8_000)
                 .checked_div(node.interfaces.unix_ms.saturating_sub(earlier.unix_ms))
-                .map(short)
+                .map(abbreviate_count)
         };
         let [received, sent] = [rate(|it| &it.rx_bytes), rate(|it| &it.tx_bytes)].map(or_unknown);
         lines.push(format!(
             "{:<name$} {:<4} {received:>8} {sent:>8} {:>6}",
-            cut(&now.name, name),
+            truncate(&now.name, name),
             now.oper,
-            short(now.drops)
+            abbreviate_count(now.drops)
         ));
     }
     lines
 }
 
-/// `00 [#####    |  ]  41 %  queue 0`: the bar is one core, the mark the peak of the last day.
-fn thread(processor: &Processor, width: usize) -> String {
+/// Formats a thread's load as `00 [#####    |  ]  41 %  queue 0`. The full bar is one core, and `|` marks the peak of
+/// the last day.
+fn thread_load_line(processor: &Processor, width: usize) -> String {
     let cells = u32::try_from(width.saturating_sub(24)).unwrap_or_default();
     let usage = processor.utilization_percent.unwrap_or_default();
     let cell = |index: u32| {
@@ -182,12 +195,12 @@ fn thread(processor: &Processor, width: usize) -> String {
     format!(
         "{number} [{}] {percent:>3} %  queue {}",
         (0..cells).map(cell).collect::<String>(),
-        short(processor.queue_depth)
+        abbreviate_count(processor.queue_depth)
     )
 }
 
-/// `999`, `1.0k`, `12.3M`.
-fn short(count: u64) -> String {
+/// Abbreviates a count with an SI prefix: `999`, `1.0k`, `12.3M`.
+fn abbreviate_count(count: u64) -> String {
     let mut units = [(1_000_000_000, 'G'), (1_000_000, 'M'), (1_000, 'k')].into_iter();
     match units.find(|(unit, _)| count >= *unit) {
         Some((unit, mark)) => format!("{}.{}{mark}", count / unit, count % unit * 10 / unit),
@@ -195,7 +208,7 @@ fn short(count: u64) -> String {
     }
 }
 
-fn cut(line: &str, width: usize) -> String {
+fn truncate(line: &str, width: usize) -> String {
     if line.chars().count() <= width {
         return line.to_owned();
     }

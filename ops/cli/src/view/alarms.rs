@@ -3,13 +3,13 @@
 use proto::ops::{AcknowledgeAlarmsReply, Alarm, AlarmsReply, Event, EventsReply};
 
 use crate::args::Rows;
-use crate::render::{Table, moment, render};
+use crate::render::{Table, format_timestamp, render};
 use crate::view::{View, ViewOptions};
 
-/// Longest line of a message in a table.
-const MESSAGE: usize = 64;
+/// The width at which messages in tables are wrapped.
+const MESSAGE_WIDTH: usize = 64;
 
-pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
+pub(crate) fn alarms(reply: &AlarmsReply, options: ViewOptions) -> String {
     let row = |it: &Alarm| {
         let seen = it
             .acknowledged_by
@@ -23,11 +23,11 @@ pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
             .unwrap_or_default();
         let cells = [
             &it.id,
-            &moment(it.at_unix_ms),
+            &format_timestamp(it.at_unix_ms),
             &it.severity,
             &it.source,
             &it.category,
-            &(folded(&(cause + &it.message)) + &seen),
+            &(wrap_message(&(cause + &it.message)) + &seen),
         ];
         cells
             .into_iter()
@@ -58,7 +58,7 @@ pub(crate) fn alarms(reply: &AlarmsReply, look: ViewOptions) -> String {
     let table = render(
         &titles,
         &rows.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-        look.rows,
+        options.rows,
     );
     format!("{table}\nThere are {} shelved alarms\n", reply.shelved)
 }
@@ -67,7 +67,7 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
     let block = |it: &Alarm| {
         let lines = [
             ("ID", Some(it.id.clone())),
-            ("Since", Some(moment(it.at_unix_ms))),
+            ("Since", Some(format_timestamp(it.at_unix_ms))),
             (
                 "Alarm",
                 Some(format!("{} ({}, {})", it.kind, it.severity, it.category)),
@@ -96,7 +96,7 @@ pub(crate) fn one_alarm(reply: &AlarmsReply, _: ViewOptions) -> String {
         let line = |(name, text): (&str, Option<String>)| {
             Some(format!(
                 " {name:<14}{}\n",
-                folded(&text?).replace('\n', &format!("\n{:15}", ""))
+                wrap_message(&text?).replace('\n', &format!("\n{:15}", ""))
             ))
         };
         lines.into_iter().filter_map(line).collect::<String>()
@@ -116,10 +116,10 @@ pub(crate) fn events(reply: &EventsReply, _: ViewOptions) -> String {
             .as_ref()
             .map(|by| format!("{by}: "))
             .unwrap_or_default();
-        let message = folded(&format!("{by}{change}{}", it.message));
+        let message = wrap_message(&format!("{by}{change}{}", it.message));
         [
             it.sequence.to_string(),
-            moment(it.at_unix_ms),
+            format_timestamp(it.at_unix_ms),
             it.node.clone(),
             it.topic.clone(),
             it.severity.clone(),
@@ -127,7 +127,8 @@ pub(crate) fn events(reply: &EventsReply, _: ViewOptions) -> String {
         ]
     };
     let titles = ["Sequence", "Time", "Node", "Topic", "Severity", "Message"];
-    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All) + &older(reply)
+    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All)
+        + &truncation_note(reply)
 }
 
 pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
@@ -140,12 +141,12 @@ pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
             .as_ref()
             .map(|by| format!("\nby {by}"))
             .unwrap_or_default();
-        let message = folded(&it.message) + &by;
+        let message = wrap_message(&it.message) + &by;
         [
             reply.router.clone(),
             it.node.clone(),
             change,
-            moment(it.at_unix_ms),
+            format_timestamp(it.at_unix_ms),
             it.severity.clone(),
             source,
             category,
@@ -164,7 +165,8 @@ pub(crate) fn alarm_events(reply: &EventsReply, _: ViewOptions) -> String {
         "Message",
         "Shelved Status",
     ];
-    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All) + &older(reply)
+    Table::with_rows(titles, reply.events.iter().map(row)).render(Rows::All)
+        + &truncation_note(reply)
 }
 
 impl View for AcknowledgeAlarmsReply {
@@ -176,7 +178,7 @@ impl View for AcknowledgeAlarmsReply {
     }
 }
 
-fn older(reply: &EventsReply) -> String {
+fn truncation_note(reply: &EventsReply) -> String {
     let shown = u64::try_from(reply.events.len()).unwrap_or(u64::MAX);
     if shown >= reply.matched {
         return String::new();
@@ -187,13 +189,13 @@ fn older(reply: &EventsReply) -> String {
     )
 }
 
-/// `text` in lines that end between words.
-fn folded(text: &str) -> String {
+/// Wraps `text` between words at `MESSAGE_WIDTH` characters.
+fn wrap_message(text: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
         match lines
             .last_mut()
-            .filter(|line| line.chars().count() + word.chars().count() < MESSAGE)
+            .filter(|line| line.chars().count() + word.chars().count() < MESSAGE_WIDTH)
         {
             Some(line) => line.extend([" ", word]),
             None => lines.push(word.to_owned()),

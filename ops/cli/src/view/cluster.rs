@@ -3,7 +3,7 @@
 
 use proto::ops::{Candidate, ClusterReply, QuorumView, RaftGroup, RaftMember, Survival};
 
-use crate::render::{Table, date_line, or_unknown, span};
+use crate::render::{Table, date_line, format_duration_ms, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for ClusterReply {
@@ -88,7 +88,7 @@ fn member_row(group: &RaftGroup, member: &RaftMember) -> [String; 6] {
         format!("{} ({})", member.name, member.id),
         member.kind.clone(),
         member.vote.clone(),
-        or_unknown(member.last_heard_ms.map(span)),
+        or_unknown(member.last_heard_ms.map(format_duration_ms)),
         or_unknown(member.matched_index),
     ]
 }
@@ -104,19 +104,19 @@ fn quorum_lines(quorum: &QuorumView) -> String {
     lines
 }
 
-fn survival_row(survival: &Survival) -> [String; 7] {
-    let outcome = if survival.gave_way {
+fn survival_row(forced_quorum: &Survival) -> [String; 7] {
+    let outcome = if forced_quorum.gave_way {
         "superseded"
     } else {
         "retained"
     };
     [
-        survival.generation.to_string(),
-        survival.founder.clone(),
-        survival.reason.clone(),
-        survival.by.clone(),
-        date_line(survival.at_unix_ms),
-        survival.revision.to_string(),
+        forced_quorum.generation.to_string(),
+        forced_quorum.founder.clone(),
+        forced_quorum.reason.clone(),
+        forced_quorum.by.clone(),
+        date_line(forced_quorum.at_unix_ms),
+        forced_quorum.revision.to_string(),
         outcome.to_owned(),
     ]
 }

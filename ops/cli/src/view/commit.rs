@@ -7,16 +7,16 @@ use proto::ops::{
     ConfigHistoryReply, ConfigVersion, ConfirmConfigReply,
 };
 
-use crate::render::{Table, date_line, moment};
+use crate::render::{Table, date_line, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for CommitConfigReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         if self.outcome == "stale" {
             return [
-                committed_since(self, look),
+                committed_since(self, options),
                 changes(self, "Changes in those commits"),
-                conflicts(self, look),
+                conflicts(self, options),
             ]
             .concat();
         }
@@ -91,16 +91,16 @@ impl View for CompareConfigReply {
 }
 
 impl View for ConfigHistoryReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let row = |(back, it): (usize, &ConfigVersion)| {
             let until = it
                 .confirm_by_unix_ms
-                .map(|until| format!("until {}", moment(until)));
+                .map(|until| format!("until {}", format_timestamp(until)));
             let trial = until.or_else(|| it.trial.clone()).unwrap_or_default();
             [
                 back.to_string(),
                 it.revision.to_string(),
-                moment(it.at_unix_ms),
+                format_timestamp(it.at_unix_ms),
                 it.author.clone(),
                 trial,
                 it.comment.clone(),
@@ -114,11 +114,11 @@ impl View for ConfigHistoryReply {
             "Confirmation",
             "Comment",
         ];
-        Table::with_rows(titles, self.commits.iter().enumerate().map(row)).render(look.rows)
+        Table::with_rows(titles, self.commits.iter().enumerate().map(row)).render(options.rows)
     }
 }
 
-/// What it changes, what that disturbs, and who has not looked at it.
+/// Formats a commit's changes, access difference and impact, and the notes on nodes that did not validate it.
 fn preview(reply: &CommitConfigReply) -> String {
     let sentences = reply
         .impact
@@ -128,7 +128,7 @@ fn preview(reply: &CommitConfigReply) -> String {
     changes(reply, "Changes") + &access_changes(&reply.access, "") + &sentences.collect::<String>()
 }
 
-/// Who gains and who loses access. Each line starts with `prefix`.
+/// Formats the access that is granted and revoked. Each line starts with `prefix`.
 pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
     if sentences.is_empty() {
         return String::new();
@@ -138,8 +138,8 @@ pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
 }
 
 fn changes(reply: &CommitConfigReply, title: &str) -> String {
-    /// More are in `--json`, and all in `compare`.
-    const SHOWN: u8 = 20;
+    /// Maximum number of changes listed. `--json` has more, and `compare` has all.
+    const MAX_SHOWN_CHANGES: u8 = 20;
     if reply.changes.is_empty() {
         return String::new();
     }
@@ -149,18 +149,18 @@ fn changes(reply: &CommitConfigReply, title: &str) -> String {
     };
     let more = reply
         .change_count
-        .checked_sub(SHOWN.into())
+        .checked_sub(MAX_SHOWN_CHANGES.into())
         .filter(|more| *more > 0);
     let lines = reply
         .changes
         .iter()
-        .take(SHOWN.into())
+        .take(MAX_SHOWN_CHANGES.into())
         .map(line)
         .chain(more.map(|more| format!("  … and {more} more\n")));
     format!("{title}:\n{}", lines.collect::<String>())
 }
 
-fn conflicts(reply: &CommitConfigReply, look: ViewOptions) -> String {
+fn conflicts(reply: &CommitConfigReply, options: ViewOptions) -> String {
     if reply.conflicts.is_empty() {
         return String::new();
     }
@@ -169,16 +169,19 @@ fn conflicts(reply: &CommitConfigReply, look: ViewOptions) -> String {
         ["Path", "Base", "Yours", "Running"],
         reply.conflicts.iter().map(row),
     );
-    format!("Conflicts with your changes:\n{}", table.render(look.rows))
+    format!(
+        "Conflicts with your changes:\n{}",
+        table.render(options.rows)
+    )
 }
 
-/// Those whose work the refused text does not know.
-fn committed_since(reply: &CommitConfigReply, look: ViewOptions) -> String {
+/// Lists the commits made since the base revision of a stale commit.
+fn committed_since(reply: &CommitConfigReply, options: ViewOptions) -> String {
     let Some(first) = reply.since.first() else {
         return format!("There is no configuration {} yet.\n", reply.base);
     };
     let titles = ["Revision", "Author", "Committed"];
-    let table = Table::with_rows(titles, reply.since.iter().map(row)).render(look.rows);
+    let table = Table::with_rows(titles, reply.since.iter().map(row)).render(options.rows);
     let forgotten = first.revision.saturating_sub(reply.base).saturating_sub(1);
     let note = if forgotten > 0 {
         format!("{forgotten} earlier commits are no longer retained.\n")

@@ -10,7 +10,7 @@ use crate::view::{View, ViewOptions};
 impl View for ConfigReply {
     const LOADABLE: bool = true;
 
-    fn beside(&self) -> String {
+    fn stderr_notes(&self) -> String {
         let at = self.at_unix_ms.map(date_line).unwrap_or_default();
         if let Some(name) = &self.candidate {
             return format!(
@@ -43,5 +43,5 @@ impl View for ConfigReply {
 }
 
 pub(crate) fn config_version(reply: &ConfigReply, _: ViewOptions) -> String {
-    reply.beside()
+    reply.stderr_notes()
 }

@@ -2,7 +2,7 @@
 
 use proto::ops::{DhcpClient, DhcpInterface, DhcpLease, DhcpReply};
 
-use crate::render::{Table, moment};
+use crate::render::{Table, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for DhcpReply {
@@ -85,7 +85,7 @@ fn interface(it: &DhcpInterface) -> [String; 6] {
 }
 
 fn client(it: &DhcpClient) -> [String; 6] {
-    let expires = it.expires_unix_ms.map(moment).unwrap_or_default();
+    let expires = it.expires_unix_ms.map(format_timestamp).unwrap_or_default();
     [
         it.interface.as_str(),
         &it.state,
@@ -104,7 +104,7 @@ fn lease(it: &DhcpLease) -> [String; 6] {
         &it.mac,
         &it.host_name,
         &it.kind,
-        &moment(it.expires_unix_ms),
+        &format_timestamp(it.expires_unix_ms),
     ]
     .map(String::clone)
 }

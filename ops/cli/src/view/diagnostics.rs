@@ -1,13 +1,13 @@
 //! The output of ping, traceroute and `clear arp`.
 
-use proto::Stamped as _;
+use proto::HasReplyHeader as _;
 use proto::ops::{ClearNeighborsReply, EchoResult, PingReply, TracerouteHop, TracerouteReply};
 
 use super::{View, ViewOptions, heading};
 
 pub(crate) fn ping_heading(reply: &PingReply) -> String {
     let path = match &reply.decision {
-        Some(decision) => decision.body(ViewOptions::WHOLE),
+        Some(decision) => decision.body(ViewOptions::ALL_ROWS),
         None => format!(
             "Ping {} from {} via {} on {}",
             reply.destination, reply.source, reply.next_hop, reply.interface

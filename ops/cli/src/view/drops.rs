@@ -12,7 +12,7 @@ impl View for DropsReply {
         let listed: Vec<_> = self
             .drops
             .iter()
-            .filter(|line| look.in_full || line.count > 0)
+            .filter(|line| look.detailed || line.count > 0)
             .collect();
         let row = |line: &&DropLine| {
             [

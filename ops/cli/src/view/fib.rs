@@ -3,7 +3,7 @@
 use proto::ops::{FibReply, RibReply, Route, RouteSource};
 
 use crate::args::Rows;
-use crate::render::{Table, moment, or_unknown};
+use crate::render::{Table, format_timestamp, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for FibReply {
@@ -13,7 +13,7 @@ impl View for FibReply {
             (Some(_), routes) => table(routes),
             (None, routes) => {
                 let shown = routes.chunk_by(|one, next| one.prefix == next.prefix);
-                table(routes) + &rest(shown.count(), self.total)
+                table(routes) + &truncation_note(shown.count(), self.total)
             }
         }
     }
@@ -25,22 +25,23 @@ impl View for RibReply {
             (&one.prefix, &one.origin, one.distance) == (&next.prefix, &next.origin, next.distance)
         };
         let shown = self.routes.chunk_by(is_one).count();
-        table(&self.routes) + &rest(shown, self.total) + elsewhere(self)
+        table(&self.routes) + &truncation_note(shown, self.total) + remote_stack_note(self)
     }
 }
 
 /// `show rib summary`.
-pub(crate) fn rib_summary(reply: &RibReply, look: ViewOptions) -> String {
+pub(crate) fn rib_summary(reply: &RibReply, options: ViewOptions) -> String {
     let row = |source: &RouteSource| {
         let [routes, in_fib, stale] =
             [source.routes, source.in_fib, source.stale].map(|it| it.to_string());
         [source.origin.clone(), routes, in_fib, stale]
     };
     let titles = ["Route Source", "Routes", "FIB", "Stale"];
-    Table::with_rows(titles, reply.sources.iter().map(row)).render(look.rows) + elsewhere(reply)
+    Table::with_rows(titles, reply.sources.iter().map(row)).render(options.rows)
+        + remote_stack_note(reply)
 }
 
-const fn elsewhere(reply: &RibReply) -> &'static str {
+const fn remote_stack_note(reply: &RibReply) -> &'static str {
     if reply.is_elsewhere {
         "The routing stack runs on the active node; 'tandem show fib' shows this node's copy of the learnt routes.\n"
     } else {
@@ -48,7 +49,7 @@ const fn elsewhere(reply: &RibReply) -> &'static str {
     }
 }
 
-/// The node has cut it already.
+/// Formats all of `routes`; the node has already applied the row limit.
 fn table(routes: &[Route]) -> String {
     let row = |route: &Route| {
         let weight = if route.weight > 1 {
@@ -62,7 +63,7 @@ fn table(routes: &[Route]) -> String {
             or_unknown(route.interface.as_ref()),
             route.origin.clone(),
             route.distance.to_string(),
-            or_unknown(route.since_unix_ms.map(moment)),
+            or_unknown(route.since_unix_ms.map(format_timestamp)),
             route.state.clone(),
         ]
     };
@@ -78,7 +79,7 @@ fn table(routes: &[Route]) -> String {
     Table::with_rows(titles, routes.iter().map(row)).render(Rows::All)
 }
 
-fn rest(shown: usize, total: u64) -> String {
+fn truncation_note(shown: usize, total: u64) -> String {
     if shown as u64 >= total {
         return String::new();
     }

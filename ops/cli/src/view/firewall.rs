@@ -2,7 +2,7 @@
 
 use proto::ops::{FirewallEntry, FirewallReply, FirewallSet};
 
-use crate::render::{Table, moment, or_unknown};
+use crate::render::{Table, format_timestamp, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for FirewallReply {
@@ -121,7 +121,7 @@ fn set(set: &FirewallSet) -> [String; 7] {
         set.kind.clone(),
         values.join("\n"),
         or_unknown(set.fetched),
-        or_unknown(set.fetched_unix_ms.map(moment)),
+        or_unknown(set.fetched_unix_ms.map(format_timestamp)),
         or_unknown(set.checksum.as_ref()),
         or_unknown(set.error.as_ref()),
     ]

@@ -5,7 +5,7 @@ use proto::ops::{
     TraceReply,
 };
 
-use crate::render::{Table, block, moment, or_unknown};
+use crate::render::{Table, format_timestamp, or_unknown, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for TraceReply {
@@ -58,7 +58,11 @@ impl View for TraceReply {
             .iter()
             .flat_map(|it| ["Note: ", it.as_str(), "\n"])
             .collect();
-        format!("{}\n{}\n{notes}", block(&title, &steps), self.explanation)
+        format!(
+            "{}\n{}\n{notes}",
+            property_block(&title, &steps),
+            self.explanation
+        )
     }
 }
 
@@ -81,7 +85,7 @@ impl View for RecentDropsReply {
         ];
         let rows = self.drops.iter().map(|it| {
             [
-                moment(it.last_unix_ms),
+                format_timestamp(it.last_unix_ms),
                 it.packets.to_string(),
                 it.reason.clone(),
                 it.interface.clone(),

@@ -5,11 +5,13 @@ use core::fmt::Write as _;
 use proto::ops::{FailedCheck, Failover, HaGroup, HaLink, HaPeer, HaReply, HaStorage, Leaders};
 
 use crate::args::Rows;
-use crate::render::{Table, UNKNOWN, elapsed_ns, micros, moment, or_unknown, size, span};
+use crate::render::{
+    Table, UNKNOWN, elapsed_ns, format_duration_ms, format_timestamp, micros, or_unknown, size,
+};
 use crate::view::{View, ViewOptions};
 
 impl View for HaReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let mut text = verdict(self);
         text.push_str(&nodes(self));
         if !self.reasons.is_empty() {
@@ -30,17 +32,17 @@ impl View for HaReply {
         }
         if !self.links.is_empty() {
             text.push_str("\nHA links\n");
-            text.push_str(&links(&self.links, look.rows));
+            text.push_str(&links(&self.links, options.rows));
         }
         if !self.failovers.is_empty() {
             text.push_str("\nTakeovers by this node (times since the peer was last heard)\n");
-            text.push_str(&failovers(&self.failovers, look.rows));
+            text.push_str(&failovers(&self.failovers, options.rows));
         }
         text
     }
 }
 
-/// The word first: who reads no further has read the most important.
+/// Formats the overall HA state on the first line, followed by the failed checks grouped by root cause.
 fn verdict(reply: &HaReply) -> String {
     let state = match reply.verdict.as_str() {
         "maintenance" => "in maintenance",
@@ -93,7 +95,7 @@ fn nodes(reply: &HaReply) -> String {
         reply.epoch.clone(),
         leader_of(reply.leaders.as_ref(), &reply.node),
         reply.config_revision.to_string(),
-        span(reply.session_lag_ms),
+        format_duration_ms(reply.session_lag_ms),
         UNKNOWN.to_owned(),
         or_unknown(
             reply
@@ -109,7 +111,7 @@ fn nodes(reply: &HaReply) -> String {
     table.render(Rows::All)
 }
 
-/// What the peer has not told stays open: `--node` asks it.
+/// The peer's row. Values that the peer has not reported are shown as unknown; `--node` queries the peer directly.
 fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
     [
         reply.router.clone(),
@@ -118,9 +120,10 @@ fn peer_row(reply: &HaReply, peer: &HaPeer) -> [String; 10] {
         or_unknown(peer.epoch.as_ref()),
         leader_of(reply.leaders.as_ref(), &peer.name),
         or_unknown(peer.config_revision),
-        or_unknown(peer.session_lag_ms.map(span)),
-        peer.last_heard_ms.map_or_else(|| "never".to_owned(), span),
-        or_unknown(peer.last_takeover_unix_ms.map(moment)),
+        or_unknown(peer.session_lag_ms.map(format_duration_ms)),
+        peer.last_heard_ms
+            .map_or_else(|| "never".to_owned(), format_duration_ms),
+        or_unknown(peer.last_takeover_unix_ms.map(format_timestamp)),
         or_unknown(peer.ready.map(|ready| if ready { "yes" } else { "no" })),
     ]
 }
@@ -152,7 +155,8 @@ fn groups(groups: &[HaGroup]) -> String {
     Table::with_rows(titles, groups.iter().map(row)).render(Rows::All)
 }
 
-/// Under traffic the checksums often differ, so only the health checks can tell whether that is a fault.
+/// The suffix of the "Sessions" heading. Checksums often differ under traffic, so a difference is a fault only if a
+/// related health check fails.
 fn replication_state(reply: &HaReply) -> &'static str {
     let is_relevant = |it: &FailedCheck| {
         [
@@ -184,11 +188,11 @@ fn sessions(reply: &HaReply) -> String {
         reply.sessions.to_string(),
         reply.sessions_checksum.clone(),
     ]);
-    if let Some(agreed) = reply.sessions_agreed {
+    if let Some(committed) = reply.sessions_agreed {
         let checksum = or_unknown(reply.sessions_agreed_checksum.as_ref());
         table.push([
             "committed by cluster".to_owned(),
-            agreed.to_string(),
+            committed.to_string(),
             checksum,
         ]);
     }
@@ -201,7 +205,7 @@ fn disk(storage: &HaStorage) -> String {
         size(storage.free_bytes),
         size(storage.total_bytes),
         size(storage.needed_bytes),
-        or_unknown(storage.waiting_ms.map(span)),
+        or_unknown(storage.waiting_ms.map(format_duration_ms)),
     ]);
     table.render(Rows::All)
 }
@@ -225,15 +229,15 @@ fn links(links: &[HaLink], rows: Rows) -> String {
     Table::with_rows(titles, links.iter().map(row)).render(rows)
 }
 
-/// Newest first: the last one is what people come for.
-fn failovers(films: &[Failover], rows: Rows) -> String {
+/// Formats the failover timelines as a table, newest first.
+fn failovers(timelines: &[Failover], rows: Rows) -> String {
     let row = |takeover: &Failover| {
         let start = takeover
             .last_heard_unix_ns
             .as_ref()
             .unwrap_or(&takeover.detected_unix_ns);
         let since = |at: &str| or_unknown(elapsed_ns(start, at));
-        let perhaps = |at: &Option<String>| at.as_deref().map_or(UNKNOWN.to_owned(), since);
+        let since_optional = |at: &Option<String>| at.as_deref().map_or(UNKNOWN.to_owned(), since);
         [
             match &takeover.group {
                 Some(group) => format!("{} of {group}", takeover.epoch),
@@ -245,8 +249,8 @@ fn failovers(films: &[Failover], rows: Rows) -> String {
             since(&takeover.detected_unix_ns),
             since(&takeover.decided_unix_ns),
             since(&takeover.programmed_unix_ns),
-            perhaps(&takeover.announced_unix_ns),
-            perhaps(&takeover.first_packet_unix_ns),
+            since_optional(&takeover.announced_unix_ns),
+            since_optional(&takeover.first_packet_unix_ns),
             takeover.sessions.to_string(),
         ]
     };
@@ -262,14 +266,14 @@ fn failovers(films: &[Failover], rows: Rows) -> String {
         "First packet",
         "Sessions",
     ];
-    Table::with_rows(titles, films.iter().rev().map(row)).render(rows)
+    Table::with_rows(titles, timelines.iter().rev().map(row)).render(rows)
 }
 
 fn wall_time(unix_ns: &str) -> Option<String> {
     unix_ns
         .parse::<u64>()
         .ok()
-        .map(|nanos| moment(nanos / 1_000_000))
+        .map(|nanos| format_timestamp(nanos / 1_000_000))
 }
 
 #[cfg(test)]
@@ -277,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_group_is_shown_with_whoever_has_it() {
+    fn group_table_lists_the_active_nodes_of_each_group() {
         let group = |name: &str, active_on: &[&str]| HaGroup {
             name: name.to_owned(),
             active_on: active_on.iter().map(ToString::to_string).collect(),

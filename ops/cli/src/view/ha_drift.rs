@@ -2,7 +2,7 @@
 
 use proto::ops::{DriftRepairs, HaDriftReply, ReplicationDirection, TableComparison};
 
-use crate::render::{Table, moment, or_unknown, span};
+use crate::render::{Table, format_duration_ms, format_timestamp, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for HaDriftReply {
@@ -70,7 +70,7 @@ fn comparison(row: &TableComparison) -> [String; 8] {
         row.moving.to_string(),
         row.different.to_string(),
         or_unknown(row.sessions_differing),
-        or_unknown(row.verified_unix_ms.map(moment)),
+        or_unknown(row.verified_unix_ms.map(format_timestamp)),
     ]
 }
 
@@ -78,9 +78,9 @@ fn direction(row: &ReplicationDirection) -> [String; 8] {
     [
         row.node.clone(),
         row.way.clone(),
-        span(row.lag_ms),
-        span(row.lag_p99_ms),
-        span(row.lag_worst_ms),
+        format_duration_ms(row.lag_ms),
+        format_duration_ms(row.lag_p99_ms),
+        format_duration_ms(row.lag_worst_ms),
         row.pending.to_string(),
         row.refused.to_string(),
         row.resyncs.to_string(),

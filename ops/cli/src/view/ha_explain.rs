@@ -9,36 +9,40 @@ use crate::view::request::complaints;
 use crate::view::{View, ViewOptions};
 
 impl View for HaExplainReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let row = |told: &HaConsequence| {
-            let gap = match told.gap_ms {
+    fn body(&self, options: ViewOptions) -> String {
+        let row = |consequence: &HaConsequence| {
+            let gap = match consequence.gap_ms {
                 Some(0) => "none".to_owned(),
                 Some(ms) => format!("{ms} ms"),
                 None => "until repaired".to_owned(),
             };
             [
-                match &told.group {
-                    Some(group) => format!("{} {}, for {group}", told.kind, told.name),
-                    None => format!("{} {}", told.kind, told.name),
+                match &consequence.group {
+                    Some(group) => {
+                        format!("{} {}, for {group}", consequence.kind, consequence.name)
+                    }
+                    None => format!("{} {}", consequence.kind, consequence.name),
                 },
-                told.effect.clone(),
+                consequence.effect.clone(),
                 gap,
-                told.sessions_lost
+                consequence
+                    .sessions_lost
                     .map_or_else(|| "unknown".to_owned(), |lost| lost.to_string()),
             ]
         };
         let titles = ["Failure", "Effect", "Estimated outage", "Max sessions lost"];
         let table = Table::with_rows(titles, self.consequences.iter().map(row));
-        table.render(look.rows) + &complaints(&self.checks)
+        table.render(options.rows) + &complaints(&self.checks)
     }
 }
 
-/// Of `reply` what the operator asks about; an error names what there is, if that is not.
-pub(crate) fn explained(
+/// Keeps only the consequences of the failure that `args` selects. If the name matches none, the error lists the valid
+/// names.
+pub(crate) fn filter_consequences(
     mut reply: HaExplainReply,
-    asked: &ExplainArgs,
+    args: &ExplainArgs,
 ) -> Result<HaExplainReply, Failure> {
-    let Some(event) = asked.event else {
+    let Some(event) = args.event else {
         return Ok(reply);
     };
     let kinds = match event {
@@ -47,15 +51,20 @@ pub(crate) fn explained(
     };
     reply
         .consequences
-        .retain(|told| kinds.contains(&told.kind.as_str()));
-    let Some(name) = &asked.name else {
+        .retain(|consequence| kinds.contains(&consequence.kind.as_str()));
+    let Some(name) = &args.name else {
         return Ok(reply);
     };
-    let names = reply.consequences.iter().map(|told| told.name.as_str());
+    let names = reply
+        .consequences
+        .iter()
+        .map(|consequence| consequence.name.as_str());
     let known = names.collect::<Vec<_>>().join(", ");
-    reply.consequences.retain(|told| told.name == *name);
+    reply
+        .consequences
+        .retain(|consequence| consequence.name == *name);
     if reply.consequences.is_empty() {
-        return Err(Failure::NothingToFail {
+        return Err(Failure::UnknownFailureTarget {
             name: name.clone(),
             known,
         });

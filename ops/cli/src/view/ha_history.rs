@@ -2,7 +2,7 @@
 
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, RoleChange, Takeover};
 
-use crate::render::{Table, UNKNOWN, micros, moment, or_unknown};
+use crate::render::{Table, UNKNOWN, format_timestamp, micros, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for HaHistoryReply {
@@ -53,7 +53,7 @@ impl View for HaHistoryReply {
 
 fn drill(report: &DrillReport) -> [String; 7] {
     [
-        moment(report.at_unix_ms),
+        format_timestamp(report.at_unix_ms),
         format!("{} for {}", report.name, report.group),
         report.kind.clone(),
         report.by.clone(),
@@ -70,7 +70,7 @@ fn row(change: &RoleChange) -> [String; 12] {
     let takeover = change.takeover.as_ref();
     let phase = |of: fn(&Takeover) -> Option<u64>| or_unknown(takeover.and_then(of).map(micros));
     [
-        moment(change.at_unix_ms),
+        format_timestamp(change.at_unix_ms),
         change.name.clone(),
         format!("{} {}", change.change, change.group),
         change.epoch.clone(),

@@ -4,11 +4,11 @@
 use proto::ops::{Interface, InterfacesReply};
 
 use crate::failure::Failure;
-use crate::render::{Table, UNKNOWN, block};
+use crate::render::{Table, UNKNOWN, property_block};
 use crate::view::{View, ViewOptions};
 
 impl View for InterfacesReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let row = |interface: &Interface| {
             [
                 format!("{}:{}", self.node, interface.name),
@@ -45,14 +45,14 @@ impl View for InterfacesReply {
             "Tx Bytes",
             "Drops",
         ];
-        let table = Table::with_rows(titles, self.interfaces.iter().map(row)).render(look.rows);
+        let table = Table::with_rows(titles, self.interfaces.iter().map(row)).render(options.rows);
         let notes = self.interfaces.iter().flat_map(notes);
         [table].into_iter().chain(notes).collect()
     }
 }
 
-/// `reply` with the device-interface called `name` alone, if that is given.
-pub(crate) fn of_device(
+/// Keeps only the device-interface `name` in `reply`, if a name is given.
+pub(crate) fn filter_by_device(
     mut reply: InterfacesReply,
     name: Option<&String>,
 ) -> Result<InterfacesReply, Failure> {
@@ -65,7 +65,7 @@ pub(crate) fn of_device(
         .map(|it| it.device_interface.as_str())
         .collect();
     if !known.contains(&name.as_str()) {
-        return Err(Failure::Cannot(format!(
+        return Err(Failure::CommandFailed(format!(
             "there is no device-interface {name}; available: {}",
             known.join(", ")
         )));
@@ -74,7 +74,7 @@ pub(crate) fn of_device(
     Ok(reply)
 }
 
-pub(crate) fn device_summary(reply: &InterfacesReply, look: ViewOptions) -> String {
+pub(crate) fn device_summary(reply: &InterfacesReply, options: ViewOptions) -> String {
     let row = |it: &Interface| {
         let name = format!("{}:{}", reply.node, it.device_interface);
         [&name, &it.admin, &it.oper, &it.redundancy, &it.mac].map(String::clone)
@@ -86,7 +86,7 @@ pub(crate) fn device_summary(reply: &InterfacesReply, look: ViewOptions) -> Stri
         "Redundancy Status",
         "MAC Address",
     ];
-    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
+    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(options.rows)
 }
 
 fn device_type(interface: &Interface) -> &'static str {
@@ -117,7 +117,7 @@ pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
             ("out-pkts", it.tx_packets.to_string()),
             ("out-errors", it.tx_errors.to_string()),
         ];
-        block(&format!("{}:{}", reply.node, it.device_interface), &lines)
+        property_block(&format!("{}:{}", reply.node, it.device_interface), &lines)
     };
     reply
         .interfaces
@@ -127,8 +127,8 @@ pub(crate) fn devices(reply: &InterfacesReply, _: ViewOptions) -> String {
         .join("\n")
 }
 
-/// The columns that have one value are those of leaves that may have no other.
-pub(crate) fn network_interfaces(reply: &InterfacesReply, look: ViewOptions) -> String {
+/// Renders `show network-interface`. The constant columns are SSR settings of which Tandem supports only one value.
+pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) -> String {
     let row = |it: &Interface| {
         let gateways = Some(it.gateways.join("\n")).filter(|it| !it.is_empty());
         [
@@ -167,10 +167,10 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, look: ViewOptions) -> 
         "Oper Status",
         "GIID",
     ];
-    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(look.rows)
+    Table::with_rows(titles, reply.interfaces.iter().map(row)).render(options.rows)
 }
 
-/// The level, and the share of received packets that it forwarded.
+/// Formats the fast path level and the percentage of received packets that the fast path forwarded.
 fn fast_path(interface: &Interface) -> String {
     let level = &interface.fast_path;
     match interface
@@ -183,7 +183,7 @@ fn fast_path(interface: &Interface) -> String {
     }
 }
 
-/// Why packets of an interface do not go the shortest way, or none at all.
+/// Explains why an interface is out of service, or lacks the fast path, XDP or `AF_XDP`.
 fn notes(interface: &Interface) -> Vec<String> {
     let Interface {
         name,
@@ -202,7 +202,7 @@ fn notes(interface: &Interface) -> Vec<String> {
         ("af-xdp", port_reason),
     ];
     let mut why: Vec<_> = why.into_iter().filter(|(_, why)| !why.is_empty()).collect();
-    // One reason may be that of both.
+    // Print a shared reason only once.
     why.dedup_by_key(|(_, why)| *why);
     why.iter()
         .map(|(what, why)| format!("{name}: no {what}: {why}\n"))

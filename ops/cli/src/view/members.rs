@@ -5,7 +5,7 @@ use proto::ops::{
     RotatedReply,
 };
 
-use crate::render::{Table, date_line, or_unknown, span};
+use crate::render::{Table, date_line, format_duration_ms, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for InvitationReply {
@@ -36,15 +36,15 @@ impl View for RevokedReply {
             format!(
                 "Token {} is revoked: it was for {}.\n",
                 token.id,
-                holder(token)
+                token_purpose(token)
             )
         };
         self.tokens.iter().map(line).collect()
     }
 }
 
-/// What the holder of a token becomes.
-fn holder(token: &OpenToken) -> String {
+/// Describes the member that `token` admits: its kind, and the member it replaces.
+fn token_purpose(token: &OpenToken) -> String {
     match &token.replaces {
         Some(name) => format!("a {} to replace {name}", token.kind),
         None => format!("a {}", token.kind),
@@ -74,7 +74,7 @@ impl View for RotatedReply {
 }
 
 impl View for MembersReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let titles = [
             "Id",
             "Member",
@@ -88,7 +88,7 @@ impl View for MembersReply {
             "Addresses",
         ];
         let rows = self.members.iter().map(row);
-        let table = Table::with_rows(titles, rows).render(look.rows);
+        let table = Table::with_rows(titles, rows).render(options.rows);
         let how = if self.managed {
             ""
         } else {
@@ -98,10 +98,10 @@ impl View for MembersReply {
         if !self.tokens.is_empty() {
             let row = |token: &OpenToken| {
                 let until = date_line(token.expires_unix_ms);
-                [token.id.clone(), holder(token), until]
+                [token.id.clone(), token_purpose(token), until]
             };
             let rows = self.tokens.iter().map(row);
-            let table = Table::with_rows(["Token", "For", "Expires"], rows).render(look.rows);
+            let table = Table::with_rows(["Token", "For", "Expires"], rows).render(options.rows);
             body = body + "\nUnused tokens\n" + &table;
         }
         body
@@ -118,7 +118,7 @@ fn row(member: &ClusterMember) -> [String; 10] {
         format!("{}{leads}", member.control),
         member.state.clone(),
         or_unknown(member.software.as_ref()),
-        or_unknown(member.heard_ms.map(span)),
+        or_unknown(member.heard_ms.map(format_duration_ms)),
         or_unknown(member.valid_until_unix_ms.map(date_line)),
         member.addresses.join("\n"),
     ]

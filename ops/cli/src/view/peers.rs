@@ -4,7 +4,7 @@ use proto::ops::{PathQuality, PeerPath, PeersReply, Session, SessionsReply};
 
 use crate::args::Rows;
 use crate::render::{Table, micros, or_unknown, uptime};
-use crate::view::sessions::sum;
+use crate::view::sessions::count_footer;
 use crate::view::{View, ViewOptions};
 
 impl View for PeersReply {
@@ -77,5 +77,5 @@ pub(crate) fn recovery(reply: &SessionsReply, _: ViewOptions) -> String {
         "Encryption",
     ];
     let rows = reply.sessions.iter().filter_map(row);
-    Table::with_rows(titles, rows).render(Rows::All) + &sum(reply)
+    Table::with_rows(titles, rows).render(Rows::All) + &count_footer(reply)
 }

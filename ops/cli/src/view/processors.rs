@@ -8,7 +8,7 @@ use crate::render::{Table, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for ProcessorsReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let row = |processor: &Processor| {
             [
                 self.node.clone(),
@@ -31,7 +31,8 @@ impl View for ProcessorsReply {
             "Handed over",
             "Queue",
         ];
-        let mut text = Table::with_rows(titles, self.processors.iter().map(row)).render(look.rows);
+        let mut text =
+            Table::with_rows(titles, self.processors.iter().map(row)).render(options.rows);
         if let Some(average) = average(&self.processors) {
             let _infallible = writeln!(text, "Average utilization {}", percent(average));
         }
@@ -39,7 +40,7 @@ impl View for ProcessorsReply {
     }
 }
 
-/// `None` when no processor knows its own utilization.
+/// The mean utilization of the processors that report one, or `None` if none does.
 fn average(processors: &[Processor]) -> Option<f64> {
     let known = || {
         processors

@@ -5,11 +5,11 @@ use core::fmt::Write as _;
 use proto::ops::{GroupMember, RedundancyGroup, RedundancyGroupsReply, TrackedNeighbor};
 
 use crate::args::Rows;
-use crate::render::{Table, moment, or_unknown};
+use crate::render::{Table, format_timestamp, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for RedundancyGroupsReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let mut text = Table::with_rows(
             [
                 "Group",
@@ -25,7 +25,7 @@ impl View for RedundancyGroupsReply {
             ],
             self.groups.iter().flat_map(nodes),
         )
-        .render(look.rows);
+        .render(options.rows);
         text.push('\n');
         for group in &self.groups {
             let RedundancyGroup {
@@ -41,13 +41,13 @@ impl View for RedundancyGroupsReply {
         }
         if self.groups.iter().any(|group| !group.tracked.is_empty()) {
             text.push_str("\nTracked neighbors\n");
-            text.push_str(&tracked(&self.groups, look.rows));
+            text.push_str(&tracked(&self.groups, options.rows));
         }
         if self.groups.iter().any(|group| !group.conditions.is_empty()) {
             text.push_str("\nTracked local conditions\n");
             let rows = self.groups.iter().flat_map(conditions);
             let table = Table::with_rows(["Group", "Condition", "Weight", "State"], rows);
-            text.push_str(&table.render(look.rows));
+            text.push_str(&table.render(options.rows));
         }
         text
     }
@@ -76,15 +76,15 @@ fn nodes(group: &RedundancyGroup) -> impl Iterator<Item = [String; 10]> {
             if group.preempt { "yes" } else { "no" }.to_owned(),
             group.interfaces.join(", "),
             or_unknown(node.transitions),
-            or_unknown(node.last_change_unix_ms.map(moment)),
+            or_unknown(node.last_change_unix_ms.map(format_timestamp)),
             or_unknown(node.last_cause.as_ref()),
         ]
     };
     group.nodes.iter().map(row)
 }
 
-/// Who is asked, and for what.
-fn who(neighbor: &TrackedNeighbor) -> String {
+/// Describes the probe target of a tracked neighbor: address, TCP port, HTTP path and last HTTP status.
+fn probe_target(neighbor: &TrackedNeighbor) -> String {
     let words = [
         Some(neighbor.address.clone()),
         neighbor.tcp_port.map(|port| format!("tcp {port}")),
@@ -102,14 +102,14 @@ fn tracked(groups: &[RedundancyGroup], rows: Rows) -> String {
         let detection = bfd.and_then(|bfd| bfd.detection_time_us);
         [
             group.name.clone(),
-            who(neighbor),
+            probe_target(neighbor),
             or_unknown(neighbor.gateway.as_ref()),
             neighbor.device.clone(),
             neighbor.weight.to_string(),
             neighbor.state.clone(),
             neighbor.asked.to_string(),
             neighbor.answered.to_string(),
-            or_unknown(neighbor.last_answer_unix_ms.map(moment)),
+            or_unknown(neighbor.last_answer_unix_ms.map(format_timestamp)),
             or_unknown(bfd.map(|bfd| &bfd.state)),
             or_unknown(detection.map(|us| format!("{} ms", us / 1_000))),
         ]

@@ -4,7 +4,7 @@ use proto::ops::{
     DrillReply, DropCandidatesReply, FailedCheck, LineageReply, MaintenanceReply, SwitchoverReply,
 };
 
-use crate::render::{micros, moment};
+use crate::render::{format_timestamp, micros};
 use crate::view::{View, ViewOptions};
 
 impl View for LineageReply {
@@ -66,7 +66,7 @@ impl View for MaintenanceReply {
             "Node {node} is in maintenance until {} UTC at the latest.\n\
              {role}Run 'tandem request ha maintenance --end' when the work is done.\n\
              {}",
-            moment(until),
+            format_timestamp(until),
             complaints(&self.checks)
         )
     }

@@ -5,19 +5,19 @@ use std::time::Duration;
 use proto::ops::{
     KeptMetric, RetentionReply, RetentionTier, SeriesHistory, StatPoint, StatsHistoryReply,
 };
-use types::retention::span_words;
+use types::retention::format_span;
 
-use super::stats::{capital, figure, titled};
-use crate::render::{Table, moment, or_unknown, render, size};
+use super::stats::{capitalize, format_metric_value, titled};
+use crate::render::{Table, format_timestamp, or_unknown, render, size};
 use crate::view::{View, ViewOptions};
 
-/// From nothing to the highest value.
+/// Sparkline characters, from zero to the highest value.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Most gaps that are told of one node.
-const GAPS: usize = 5;
+/// Maximum number of history gaps listed per node.
+const MAX_SHOWN_GAPS: usize = 5;
 
 impl View for StatsHistoryReply {
-    fn body(&self, look: ViewOptions) -> String {
+    fn body(&self, options: ViewOptions) -> String {
         let row = |it: &SeriesHistory| {
             let whole = it.whole.unwrap_or_default();
             let figures = [
@@ -25,11 +25,11 @@ impl View for StatsHistoryReply {
                 whole.sum / f64::from(whole.count.max(1)),
                 whole.max,
             ]
-            .map(figure);
+            .map(format_metric_value);
             let value = self
                 .function
                 .as_ref()
-                .map(|_| or_unknown(it.value.map(figure)));
+                .map(|_| or_unknown(it.value.map(format_metric_value)));
             let names = [&it.metric, &it.node]
                 .into_iter()
                 .chain(&it.labels)
@@ -42,7 +42,7 @@ impl View for StatsHistoryReply {
                 .collect::<Vec<_>>()
         };
         let rows: Vec<_> = self.series.iter().map(row).collect();
-        let labels: Vec<_> = self.labels.iter().map(|label| capital(label)).collect();
+        let labels: Vec<_> = self.labels.iter().map(|label| capitalize(label)).collect();
         let titles = ["Metric", "Node"]
             .into_iter()
             .chain(labels.iter().map(String::as_str));
@@ -54,11 +54,11 @@ impl View for StatsHistoryReply {
         let table = render(
             &titles,
             &rows.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-            look.rows,
+            options.rows,
         );
         let since = format!(
             "Since {}, from the {} tier.\n",
-            moment(self.from_unix_ms),
+            format_timestamp(self.from_unix_ms),
             self.tier
         );
         let lacking = if self.series.is_empty() {
@@ -71,7 +71,7 @@ impl View for StatsHistoryReply {
     }
 }
 
-/// A bar for the highest value of each point, and a blank for each gap between two.
+/// Draws a sparkline with one bar for the maximum of each point, and a space for each gap.
 fn trend(series: &SeriesHistory) -> String {
     let highest = series.whole.unwrap_or_default().max;
     let bar = |point: &StatPoint| {
@@ -89,7 +89,7 @@ fn trend(series: &SeriesHistory) -> String {
         .join(" ")
 }
 
-/// Of each node, the gaps of the series that lacks least: the others have those too.
+/// Lists the history gaps of each node. Uses the node's most complete series, whose gaps all its series share.
 fn gaps(all: &[SeriesHistory]) -> String {
     let mut nodes: Vec<_> = all.iter().map(|it| &it.node).collect();
     nodes.sort();
@@ -105,13 +105,16 @@ fn gaps(all: &[SeriesHistory]) -> String {
         .into_iter()
         .filter_map(|node| all.iter().filter(|it| it.node == *node).min_by_key(lacking))
     {
-        let (node, earlier) = (&series.node, series.gaps.len().saturating_sub(GAPS));
+        let (node, earlier) = (
+            &series.node,
+            series.gaps.len().saturating_sub(MAX_SHOWN_GAPS),
+        );
         lines.extend((earlier > 0).then(|| format!("Node {node} has {earlier} earlier gaps.\n")));
         for gap in series.gaps.iter().skip(earlier) {
             lines.push(format!(
                 "Gap: no data for node {node} from {} to {}.\n",
-                moment(gap.from_unix_ms),
-                moment(gap.to_unix_ms)
+                format_timestamp(gap.from_unix_ms),
+                format_timestamp(gap.to_unix_ms)
             ));
         }
     }
@@ -119,12 +122,13 @@ fn gaps(all: &[SeriesHistory]) -> String {
 }
 
 impl View for RetentionReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let span = |ms: Option<u64>| or_unknown(ms.map(|ms| span_words(Duration::from_millis(ms))));
+    fn body(&self, options: ViewOptions) -> String {
+        let span =
+            |ms: Option<u64>| or_unknown(ms.map(|ms| format_span(Duration::from_millis(ms))));
         let tier = |it: &RetentionTier| {
             let (enabled, since) = (
                 it.interval_ms.is_some().to_string(),
-                or_unknown(it.since_unix_ms.map(moment)),
+                or_unknown(it.since_unix_ms.map(format_timestamp)),
             );
             [
                 it.tier.clone(),
@@ -140,7 +144,7 @@ impl View for RetentionReply {
         let titles = [
             "Tier", "Node", "Enabled", "Interval", "Duration", "Series", "Disk", "Oldest",
         ];
-        let tiers = Table::with_rows(titles, self.tiers.iter().map(tier)).render(look.rows);
+        let tiers = Table::with_rows(titles, self.tiers.iter().map(tier)).render(options.rows);
         let kept = |it: &KeptMetric| {
             [&it.profile, &it.retention, &it.metric, &it.description].map(Clone::clone)
         };
@@ -151,7 +155,7 @@ impl View for RetentionReply {
                 ["Profile", "Retention", "Metric", "Description"],
                 self.kept.iter().map(kept),
             )
-            .render(look.rows)
+            .render(options.rows)
         };
         format!(
             "{tiers}Limit: {} series per node.\n\n{kept}",

@@ -7,12 +7,12 @@ use proto::ops::{
     RoutingProtocol, RoutingReply,
 };
 
-use crate::render::{Table, UNKNOWN, moment, or_unknown, span, uptime};
+use crate::render::{Table, UNKNOWN, format_duration_ms, format_timestamp, or_unknown, uptime};
 use crate::view::{View, ViewOptions};
 
 impl View for RoutingReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let mut text = place(self);
+    fn body(&self, options: ViewOptions) -> String {
+        let mut text = placement_summary(self);
         if self.is_here {
             let titles = [
                 "Protocol",
@@ -24,14 +24,14 @@ impl View for RoutingReply {
                 "Waits For",
             ];
             text +=
-                &Table::with_rows(titles, self.protocols.iter().map(protocol)).render(look.rows);
+                &Table::with_rows(titles, self.protocols.iter().map(protocol)).render(options.rows);
             let titles = ["Daemon", "Process", "Up", "Failures", "Last Failure"];
             text.push('\n');
-            text += &Table::with_rows(titles, self.daemons.iter().map(daemon)).render(look.rows);
+            text += &Table::with_rows(titles, self.daemons.iter().map(daemon)).render(options.rows);
         }
         if !self.sweeps.is_empty() {
             text.push('\n');
-            text += &sweeps(&self.sweeps, look);
+            text += &sweeps(&self.sweeps, options);
         }
         text
     }
@@ -59,9 +59,9 @@ impl View for RestartRoutingReply {
 }
 
 /// `show bgp summary`.
-pub(crate) fn bgp_summary(reply: &RoutingReply, look: ViewOptions) -> String {
+pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String {
     let row = |neighbor: &BgpNeighbor| {
-        let said = |is_so| match neighbor.uptime_ms {
+        let yes_no = |is_so| match neighbor.uptime_ms {
             None => UNKNOWN,
             Some(_) if is_so => "yes",
             Some(_) => "no",
@@ -73,8 +73,8 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, look: ViewOptions) -> String {
             or_unknown(neighbor.uptime_ms.map(uptime)),
             neighbor.prefixes_accepted.to_string(),
             neighbor.prefixes_sent.to_string(),
-            said(neighbor.graceful_restart).to_owned(),
-            said(neighbor.end_of_rib).to_owned(),
+            yes_no(neighbor.graceful_restart).to_owned(),
+            yes_no(neighbor.end_of_rib).to_owned(),
             or_unknown(
                 neighbor
                     .last_reset
@@ -95,11 +95,11 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, look: ViewOptions) -> String {
         "Last Reset",
     ];
     let table = Table::with_rows(titles, reply.bgp_neighbors.iter().map(row));
-    where_it_runs(reply, || table.render(look.rows))
+    table_if_local(reply, || table.render(options.rows))
 }
 
 /// `show ospf neighbors`.
-pub(crate) fn ospf_neighbors(reply: &RoutingReply, look: ViewOptions) -> String {
+pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> String {
     let row = |neighbor: &OspfNeighbor| {
         [
             neighbor.router_id.clone(),
@@ -110,20 +110,20 @@ pub(crate) fn ospf_neighbors(reply: &RoutingReply, look: ViewOptions) -> String 
     };
     let titles = ["Neighbor", "Protocol", "Interface", "State"];
     let table = Table::with_rows(titles, reply.ospf_neighbors.iter().map(row));
-    where_it_runs(reply, || table.render(look.rows))
+    table_if_local(reply, || table.render(options.rows))
 }
 
-fn where_it_runs(reply: &RoutingReply, table: impl FnOnce() -> String) -> String {
+fn table_if_local(reply: &RoutingReply, table: impl FnOnce() -> String) -> String {
     if reply.is_here && reply.troubles.is_empty() {
         table()
     } else if reply.is_here {
-        place(reply) + &table()
+        placement_summary(reply) + &table()
     } else {
-        place(reply)
+        placement_summary(reply)
     }
 }
 
-fn place(reply: &RoutingReply) -> String {
+fn placement_summary(reply: &RoutingReply) -> String {
     let Some(placement) = &reply.placement else {
         return "The configuration has no routing protocol.\n".to_owned();
     };
@@ -138,8 +138,8 @@ fn place(reply: &RoutingReply) -> String {
             )
         }
     };
-    for trouble in &reply.troubles {
-        let _infallible = writeln!(text, "Warning: {trouble}.");
+    for fault in &reply.troubles {
+        let _infallible = writeln!(text, "Warning: {fault}.");
     }
     if reply.is_here {
         text.push('\n');
@@ -151,10 +151,10 @@ fn protocol(protocol: &RoutingProtocol) -> [String; 7] {
     [
         protocol.name.clone(),
         protocol.state.clone(),
-        moment(protocol.since_unix_ms),
+        format_timestamp(protocol.since_unix_ms),
         protocol.routes.to_string(),
         protocol.stale.to_string(),
-        or_unknown(protocol.hold_left_ms.map(span)),
+        or_unknown(protocol.hold_left_ms.map(format_duration_ms)),
         or_unknown(Some(protocol.awaits.join("\n")).filter(|it| !it.is_empty())),
     ]
 }
@@ -169,13 +169,13 @@ fn daemon(daemon: &RoutingDaemon) -> [String; 5] {
     ]
 }
 
-/// The ends of holds, in their order.
+/// Formats the sweeps of stale routes as a table, in the given order.
 pub(super) fn sweeps<'a>(
     all: impl IntoIterator<Item = &'a RouteSweep>,
-    look: ViewOptions,
+    options: ViewOptions,
 ) -> String {
     let titles = ["Swept At", "Protocol", "Held", "Swept", "Kept", "Reason"];
-    Table::with_rows(titles, all.into_iter().map(sweep)).render(look.rows)
+    Table::with_rows(titles, all.into_iter().map(sweep)).render(options.rows)
 }
 
 fn sweep(sweep: &RouteSweep) -> [String; 6] {
@@ -185,7 +185,7 @@ fn sweep(sweep: &RouteSweep) -> [String; 6] {
         format!(
             "{} lacked our routes for {}: no graceful restart",
             it.neighbor,
-            span(it.away_ms)
+            format_duration_ms(it.away_ms)
         )
     });
     let why: Vec<_> = [sweep.cause.clone()]
@@ -194,9 +194,9 @@ fn sweep(sweep: &RouteSweep) -> [String; 6] {
         .chain(lost)
         .collect();
     [
-        moment(sweep.unix_ms),
+        format_timestamp(sweep.unix_ms),
         sweep.protocol.clone(),
-        span(sweep.held_ms),
+        format_duration_ms(sweep.held_ms),
         sweep.swept.to_string(),
         sweep.kept.to_string(),
         why.join("\n"),

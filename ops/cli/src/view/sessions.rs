@@ -4,16 +4,16 @@ use proto::ops::{Flow, Session, SessionsReply};
 
 use crate::args::Rows;
 use crate::failure::Failure;
-use crate::render::{Table, UNKNOWN, block, or_unknown, uptime};
+use crate::render::{Table, UNKNOWN, or_unknown, property_block, uptime};
 use crate::view::{View, ViewOptions};
 
 impl View for SessionsReply {
-    /// The request was limited already, and it counts sessions, not lines.
+    /// Ignores the row limit: the node has already applied it, to sessions rather than rows.
     fn body(&self, _: ViewOptions) -> String {
         let lines = self.sessions.iter().flat_map(|session| {
             [
-                line(session, "fwd", session.forward.as_ref()),
-                line(session, "rev", session.reverse.as_ref()),
+                flow_row(session, "fwd", session.forward.as_ref()),
+                flow_row(session, "rev", session.reverse.as_ref()),
             ]
         });
         let titles = [
@@ -35,7 +35,7 @@ impl View for SessionsReply {
             "Packets",
             "Bytes",
         ];
-        Table::with_rows(titles, lines).render(Rows::All) + &sum(self)
+        Table::with_rows(titles, lines).render(Rows::All) + &count_footer(self)
     }
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
             .forward
             .as_ref()
             .map(|it| (end(&it.src_ip, it.src_port), end(&it.dst_ip, it.dst_port)));
-        // Between waypoints, packets have other addresses.
+        // An SVR session's packets carry waypoint addresses, so show the original endpoints.
         let (source, destination) = it
             .peer
             .as_ref()
@@ -83,7 +83,7 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
     )
 }
 
-/// `640.0 kbit/s`.
+/// Formats bits per second with an SI prefix: `640.0 kbit/s`.
 fn bit_rate(bits: u64) -> String {
     let units = [
         (1_000_000_000, "Gbit/s"),
@@ -96,10 +96,10 @@ fn bit_rate(bits: u64) -> String {
     }
 }
 
-/// `reply`, if it has the session that was asked for by its `id`.
-pub(crate) fn found(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
+/// Returns `reply` if it contains a session, and otherwise an error that session `id` does not exist.
+pub(crate) fn require_session(reply: SessionsReply, id: &str) -> Result<SessionsReply, Failure> {
     if reply.sessions.is_empty() {
-        return Err(Failure::Cannot(format!(
+        return Err(Failure::CommandFailed(format!(
             "node {} has no session {id}: it may have ended",
             reply.node
         )));
@@ -139,7 +139,7 @@ pub(crate) fn one_session(reply: &SessionsReply, _: ViewOptions) -> String {
             ("Forward Flow", or_unknown(it.forward.as_ref().map(flow))),
             ("Reverse Flow", or_unknown(it.reverse.as_ref().map(flow))),
         ];
-        block(&format!("Session {}", it.id), &lines)
+        property_block(&format!("Session {}", it.id), &lines)
     };
     reply.sessions.iter().map(one).collect()
 }
@@ -166,13 +166,13 @@ fn flow(it: &Flow) -> String {
     )
 }
 
-/// The line below a table of sessions.
-pub(super) fn sum(reply: &SessionsReply) -> String {
+/// The footer of the session table, with the numbers of shown, matching and total sessions.
+pub(super) fn count_footer(reply: &SessionsReply) -> String {
     let (shown, matched, total) = (reply.sessions.len(), reply.matched, reply.total);
     format!("{shown} of {matched} matching sessions are shown, {total} are in the table\n")
 }
 
-fn line(session: &Session, direction: &str, flow: Option<&Flow>) -> [String; 17] {
+fn flow_row(session: &Session, direction: &str, flow: Option<&Flow>) -> [String; 17] {
     let text = |value: fn(&Flow) -> String| flow.map_or_else(|| UNKNOWN.to_owned(), value);
     let volume = flow.and_then(|flow| flow.volume.as_ref());
     [

@@ -5,12 +5,16 @@ use serde_json::json;
 use types::stat::{Family, Metric};
 
 use crate::args::Rows;
-use crate::render::{Table, moment, render};
+use crate::render::{Table, format_timestamp, render};
 use crate::view::{View, ViewOptions};
 
 impl View for StatsReply {
-    fn body(&self, look: ViewOptions) -> String {
-        let values: Vec<_> = self.stats.iter().map(|stat| figure(stat.value)).collect();
+    fn body(&self, options: ViewOptions) -> String {
+        let values: Vec<_> = self
+            .stats
+            .iter()
+            .map(|stat| format_metric_value(stat.value))
+            .collect();
         let width = values.iter().map(String::len).max().unwrap_or(0);
         let cells = |(stat, value): (&Stat, &String)| {
             let metric = [stat.metric.clone(), self.node.clone()];
@@ -24,16 +28,19 @@ impl View for StatsReply {
         let rows = self.stats.iter().zip(&values).map(cells);
         let rows: Vec<_> = rows.collect();
         let rows: Vec<_> = rows.iter().map(Vec::as_slice).collect();
-        let labels: Vec<_> = self.labels.iter().map(|label| capital(label)).collect();
+        let labels: Vec<_> = self.labels.iter().map(|label| capitalize(label)).collect();
         let labels = labels.iter().map(String::as_str);
         let titles = ["Metric", "Node"]
             .into_iter()
             .chain(labels)
             .chain(["Value"]);
-        let table = render(&titles.collect::<Vec<_>>(), &rows, look.rows);
-        let cleared = self
-            .cleared_unix_ms
-            .map(|at| format!("You last cleared these counters at {}.\n", moment(at)));
+        let table = render(&titles.collect::<Vec<_>>(), &rows, options.rows);
+        let cleared = self.cleared_unix_ms.map(|at| {
+            format!(
+                "You last cleared these counters at {}.\n",
+                format_timestamp(at)
+            )
+        });
         titled(&self.title, &(table + &cleared.unwrap_or_default()))
     }
 }
@@ -47,7 +54,7 @@ impl View for ClearStatsReply {
     }
 }
 
-/// `show stats` alone: the registry, which needs no node.
+/// Renders `show stats` without a path: the catalog of all metrics, which needs no node.
 pub(crate) fn catalog(json: bool) -> String {
     if json {
         let object = |it: Metric| {
@@ -85,13 +92,13 @@ pub(super) fn titled(title: &str, body: &str) -> String {
     format!("{title}\n{}\n\n{body}", "-".repeat(title.len()))
 }
 
-/// Counters whole, means with one digit behind the point.
-pub(crate) fn figure(value: f64) -> String {
+/// Formats a metric value with one decimal, which is omitted if it is zero.
+pub(crate) fn format_metric_value(value: f64) -> String {
     let text = format!("{value:.1}");
     text.strip_suffix(".0").map_or(text.clone(), str::to_owned)
 }
 
-pub(super) fn capital(label: &str) -> String {
+pub(super) fn capitalize(label: &str) -> String {
     let mut letters = label.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()

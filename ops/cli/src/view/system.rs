@@ -2,7 +2,7 @@
 
 use proto::ops::{HaReply, RoutingDaemon, RoutingReply, VersionReply};
 
-use crate::render::{Table, block, uptime};
+use crate::render::{Table, property_block, uptime};
 use crate::view::ViewOptions;
 
 const ROLE: &str = "combo";
@@ -15,11 +15,11 @@ pub(crate) fn system(reply: &VersionReply, _: ViewOptions) -> String {
         ("Role", ROLE.to_owned()),
         ("Alarm Count", reply.alarms.to_string()),
     ];
-    block(&format!("{}.{}", reply.node, reply.router), &lines)
+    property_block(&format!("{}.{}", reply.node, reply.router), &lines)
 }
 
-/// This node and the other one, as `node.router`.
-fn ends(reply: &HaReply) -> [String; 2] {
+/// The names of the local node and its peer, as `node.router`.
+fn node_names(reply: &HaReply) -> [String; 2] {
     let peer = reply.peer.as_ref();
     let name = |node: &str| format!("{node}.{}", reply.router);
     [
@@ -28,20 +28,20 @@ fn ends(reply: &HaReply) -> [String; 2] {
     ]
 }
 
-pub(crate) fn connectivity(reply: &HaReply, look: ViewOptions) -> String {
+pub(crate) fn connectivity(reply: &HaReply, options: ViewOptions) -> String {
     let state = match &reply.peer {
         None => "unconfigured",
         Some(_) if reply.links.iter().any(|it| it.state == "up") => "connected",
         Some(_) => "disconnected",
     };
-    let [local, remote] = ends(reply);
+    let [local, remote] = node_names(reply);
     let row = [local, remote, state.to_owned()];
-    Table::with_rows(["Local Node", "Remote Node", "State"], [row]).render(look.rows)
+    Table::with_rows(["Local Node", "Remote Node", "State"], [row]).render(options.rows)
 }
 
-pub(crate) fn internal_connectivity(reply: &HaReply, look: ViewOptions) -> String {
+pub(crate) fn internal_connectivity(reply: &HaReply, options: ViewOptions) -> String {
     let rows = reply.links.iter().map(|link| {
-        let [local, remote] = ends(reply);
+        let [local, remote] = node_names(reply);
         let service = format!("heartbeats on {}", link.name);
         [
             local,
@@ -52,11 +52,11 @@ pub(crate) fn internal_connectivity(reply: &HaReply, look: ViewOptions) -> Strin
         ]
     });
     let titles = ["Local Node", "Remote Node", "Service", "Address", "Message"];
-    Table::with_rows(titles, rows).render(look.rows)
+    Table::with_rows(titles, rows).render(options.rows)
 }
 
-/// Only the routing stack has a place that is decided between the nodes.
-pub(crate) fn processes(reply: &RoutingReply, look: ViewOptions) -> String {
+/// Renders `show system processes`. Only the routing daemons have a primary node.
+pub(crate) fn processes(reply: &RoutingReply, options: ViewOptions) -> String {
     let row = |process: &str, status: &str, primary: &str| {
         [&reply.node, process, status, primary, ROLE].map(str::to_owned)
     };
@@ -66,5 +66,5 @@ pub(crate) fn processes(reply: &RoutingReply, look: ViewOptions) -> String {
     };
     let rows = [row("highway", "running", "")].into_iter();
     let titles = ["Node", "Process", "Status", "Primary", "Role"];
-    Table::with_rows(titles, rows.chain(reply.daemons.iter().map(daemon))).render(look.rows)
+    Table::with_rows(titles, rows.chain(reply.daemons.iter().map(daemon))).render(options.rows)
 }

@@ -8,7 +8,7 @@ use proto::ops::{Processor, ProcessorsReply};
 use crate::render::{Table, UNKNOWN, or_unknown};
 use crate::view::ViewOptions;
 
-pub(crate) fn utilization(reply: &ProcessorsReply, look: ViewOptions) -> String {
+pub(crate) fn utilization(reply: &ProcessorsReply, options: ViewOptions) -> String {
     let row = |processor: &Processor| {
         [
             format!("{}.{}", reply.node, reply.router),
@@ -20,7 +20,7 @@ pub(crate) fn utilization(reply: &ProcessorsReply, look: ViewOptions) -> String 
     let average = percent(reply.average_percent);
     let last = ["Average", "-", &average, "-"].map(str::to_owned);
     let rows = reply.processors.iter().map(row).chain([last]);
-    Table::with_rows(["Node", "Thread", "Utilization", "peakUsage"], rows).render(look.rows)
+    Table::with_rows(["Node", "Thread", "Utilization", "peakUsage"], rows).render(options.rows)
 }
 
 pub(crate) fn utilization_detail(reply: &ProcessorsReply, _: ViewOptions) -> String {

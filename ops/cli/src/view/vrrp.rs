@@ -4,13 +4,13 @@ use core::fmt::Write as _;
 
 use proto::ops::{InvalidAdverts, VirtualRouter, VrrpReply};
 
-use crate::render::{Table, micros, moment, or_unknown, span};
+use crate::render::{Table, format_duration_ms, format_timestamp, micros, or_unknown};
 use crate::view::{View, ViewOptions};
 
 impl View for VrrpReply {
-    fn body(&self, look: ViewOptions) -> String {
-        if look.in_full {
-            let blocks: Vec<_> = self.virtual_routers.iter().map(block).collect();
+    fn body(&self, options: ViewOptions) -> String {
+        if options.detailed {
+            let blocks: Vec<_> = self.virtual_routers.iter().map(detail_block).collect();
             return blocks.join("\n");
         }
         let row = |virtual_router: &VirtualRouter| {
@@ -29,7 +29,7 @@ impl View for VrrpReply {
                 format!("{} ms", virtual_router.interval_ms),
                 or_unknown(virtual_router.active_router.as_ref()),
                 virtual_router.transitions.to_string(),
-                or_unknown(virtual_router.last_change_unix_ms.map(moment)),
+                or_unknown(virtual_router.last_change_unix_ms.map(format_timestamp)),
                 virtual_router.adverts_sent.to_string(),
                 virtual_router.adverts_received.to_string(),
                 virtual_router.adverts_invalid.to_string(),
@@ -52,12 +52,12 @@ impl View for VrrpReply {
             "Invalid",
             "GARPs sent",
         ];
-        Table::with_rows(titles, self.virtual_routers.iter().map(row)).render(look.rows)
+        Table::with_rows(titles, self.virtual_routers.iter().map(row)).render(options.rows)
     }
 }
 
-/// All that this node knows of a virtual router, in the order in which it is asked for when something is wrong.
-fn block(router: &VirtualRouter) -> String {
+/// Formats the details of one virtual router, in the order useful for troubleshooting.
+fn detail_block(router: &VirtualRouter) -> String {
     let VirtualRouter {
         interface,
         vrid,
@@ -65,14 +65,17 @@ fn block(router: &VirtualRouter) -> String {
         ..
     } = router;
     let mut text = format!("{interface}: virtual router {vrid}, {family}\n");
-    for (name, value) in what_it_is(router).into_iter().chain(what_it_heard(router)) {
+    for (name, value) in state_properties(router)
+        .into_iter()
+        .chain(advertisement_properties(router))
+    {
         // Writing to a String cannot fail.
         let _infallible = writeln!(text, "  {:<30}{value}", format!("{name}:"));
     }
     text
 }
 
-fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
+fn state_properties(router: &VirtualRouter) -> [(&'static str, String); 7] {
     let VirtualRouter {
         state,
         transitions,
@@ -81,7 +84,7 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
         interval_ms,
         ..
     } = router;
-    let since = or_unknown(router.last_change_unix_ms.map(moment));
+    let since = or_unknown(router.last_change_unix_ms.map(format_timestamp));
     let link = if router.link_up { "up" } else { "down" };
     let time_limit = micros(router.down_interval_us);
     let taken = match transitions {
@@ -106,11 +109,15 @@ fn what_it_is(router: &VirtualRouter) -> [(&'static str, String); 7] {
     ]
 }
 
-fn what_it_heard(router: &VirtualRouter) -> [(&'static str, String); 7] {
+fn advertisement_properties(router: &VirtualRouter) -> [(&'static str, String); 7] {
     let active = match &router.active_router {
         Some(active) if *active == router.source => "this node".to_owned(),
         active => {
-            let ago = or_unknown(router.heard_ms.map(|ms| format!("heard {} ago", span(ms))));
+            let ago = or_unknown(
+                router
+                    .heard_ms
+                    .map(|ms| format!("heard {} ago", format_duration_ms(ms))),
+            );
             format!("{}, {ago}", or_unknown(active.as_ref()))
         }
     };

@@ -7,11 +7,11 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::TestRunner;
 
-use crate::sample::Sample;
-use crate::site::{Site, assert_file};
+use crate::sample::SampleNode;
+use crate::site::{TestNode, assert_file};
 
 #[tokio::test]
-async fn alarms_events_and_histories_have_their_pages() {
+async fn alarm_event_and_history_commands_match_transcript() {
     let lines = "
         show alarms
         show alarms id 41
@@ -34,7 +34,7 @@ async fn alarms_events_and_histories_have_their_pages() {
 }
 
 #[tokio::test]
-async fn flows_are_traced_counted_and_deleted() {
+async fn trace_and_session_commands_match_transcript() {
     let lines = "
         trace 192.0.2.100 203.0.113.10 port 443
         trace 192.0.2.100:5353 203.0.113.10:53 protocol udp candidate
@@ -48,7 +48,7 @@ async fn flows_are_traced_counted_and_deleted() {
 }
 
 #[tokio::test]
-async fn diagnostics_and_multicast_have_their_pages() {
+async fn diagnostic_and_multicast_commands_match_transcript() {
     let lines = "
         ping 203.0.113.10 count 1
         service-ping 203.0.113.10 tenant staff count 1
@@ -66,7 +66,7 @@ async fn diagnostics_and_multicast_have_their_pages() {
 }
 
 #[tokio::test]
-async fn a_candidate_is_walked_edited_and_compared() {
+async fn candidate_navigation_edits_and_compare_match_transcript() {
     let lines = "
         config
         authority
@@ -98,7 +98,7 @@ async fn a_candidate_is_walked_edited_and_compared() {
 }
 
 #[tokio::test]
-async fn what_is_generated_is_shown_and_overridden() {
+async fn generated_configuration_can_be_shown_and_overridden() {
     let lines = "
         import config ../../proto/config/examples/peers.conf
         config authority router hub node a device-interface wan network-interface wan
@@ -116,7 +116,7 @@ async fn what_is_generated_is_shown_and_overridden() {
 }
 
 #[tokio::test]
-async fn the_commands_of_a_session_smart_router_have_its_shapes() {
+async fn ssr_compatible_commands_match_transcript() {
     let lines = "
         show system
         show system version
@@ -138,7 +138,7 @@ async fn the_commands_of_a_session_smart_router_have_its_shapes() {
 }
 
 #[tokio::test]
-async fn orders_and_the_shell_s_own_commands_say_what_they_did() {
+async fn request_and_builtin_commands_match_transcript() {
     let lines = "
         request ha switchover dry-run
         request ha maintenance for 2h why fan
@@ -164,7 +164,7 @@ async fn orders_and_the_shell_s_own_commands_say_what_they_did() {
     assert_transcript("shell_orders", lines).await;
 }
 
-/// The words of each command that `command` is or has in it, with the first line of its examples.
+/// Lists `command` and its subcommands recursively, each as its full name with its first example from the help.
 fn commands(words: &str, command: &clap::Command) -> Vec<(String, Option<String>)> {
     let help = command
         .get_after_help()
@@ -184,11 +184,11 @@ fn commands(words: &str, command: &clap::Command) -> Vec<(String, Option<String>
 }
 
 #[tokio::test]
-async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json() {
-    let site = Site::open(Sample::default()).await;
+async fn every_command_has_an_output_snapshot_and_an_example_that_gives_json() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut shell = Shell::open(site.socket()).await.unwrap();
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pages");
-    let pages = std::fs::read_dir(&folder).unwrap();
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pages");
+    let pages = std::fs::read_dir(&directory).unwrap();
     let pages: String = pages
         .map(|it| std::fs::read_to_string(it.unwrap().path()).unwrap())
         .collect();
@@ -197,9 +197,9 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
         let is_typed = [" ", "\n"]
             .iter()
             .any(|end| pages.contains(&format!("# {words}{end}")));
-        is_typed || folder.join(name + ".txt").exists()
+        is_typed || directory.join(name + ".txt").exists()
     };
-    // A password is read from standard input: the lab's test of users has that one.
+    // `set` reads a password from standard input, so the lab's user test covers it instead.
     for verb in shell.complete("").await.iter().filter(|it| *it != "set") {
         assert!(has_page(verb), "{verb}");
     }
@@ -225,7 +225,7 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
         });
         let done = shell.execute(&format!("{line} --json")).await;
         assert!(
-            // The sample node refuses some orders.
+            // The sample node rejects some requests.
             (done.exit == 0 || done.exit != 2 && words.starts_with("request"))
                 && done.page.out.starts_with('{'),
             "{line}: {done:?}"
@@ -242,7 +242,7 @@ async fn every_command_has_a_page_that_was_read_and_an_example_that_gives_json()
 }
 
 #[test]
-fn an_option_may_follow_the_path_of_any_statistics() {
+fn option_is_recognized_after_every_stats_path() {
     let show = cli::ShowCommand::augment_subcommands(clap::Command::new(""));
     for family in types::stat::Family::ALL {
         let line = format!("stats {} rows 3", family.table().path.replace('/', " "));
@@ -255,7 +255,7 @@ fn an_option_may_follow_the_path_of_any_statistics() {
 }
 
 #[tokio::test]
-async fn a_mistake_is_pointed_at_and_a_question_mark_is_answered() {
+async fn syntax_errors_show_a_caret_and_question_mark_lists_completions() {
     let lines = "
         shwo ha
         show sesions
@@ -281,8 +281,8 @@ async fn a_mistake_is_pointed_at_and_a_question_mark_is_answered() {
 }
 
 #[tokio::test]
-async fn completion_knows_commands_the_schema_the_candidate_and_the_node() {
-    let site = Site::open(Sample::default()).await;
+async fn completion_uses_commands_schema_candidate_and_node_state() {
+    let site = TestNode::open(SampleNode::default()).await;
     let mut shell = Shell::open(site.socket()).await.unwrap();
     for line in [
         "config authority service-policy gold",
@@ -323,14 +323,14 @@ async fn completion_knows_commands_the_schema_the_candidate_and_the_node() {
 
 /// A random word can become a file name, so the test runs itself again in a temporary directory.
 #[test]
-fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
+fn random_shell_lines_never_panic_and_usage_errors_change_nothing() {
     const IS_CHILD: &str = "TANDEM_RANDOM_SHELL_LINES";
     if std::env::var_os(IS_CHILD).is_some() {
         return execute_random_lines();
     }
     let scratch = tempfile::tempdir().unwrap();
     let output = std::process::Command::new(std::env::current_exe().unwrap())
-        .arg("no_line_makes_it_panic")
+        .arg("random_shell_lines_never_panic")
         .env(IS_CHILD, "1")
         .current_dir(scratch.path())
         .output()
@@ -344,10 +344,10 @@ fn no_line_makes_it_panic_and_a_mistake_changes_nothing() {
 
 /// Executes lines of completions and random words. No word contains a slash.
 fn execute_random_lines() {
-    /// These write files, read the terminal or wait.
-    const SPARED: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
+    /// Keywords to skip, because their commands write files, read the terminal or block.
+    const SKIPPED_KEYWORDS: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let site = runtime.block_on(Site::open(Sample::default()));
+    let site = runtime.block_on(TestNode::open(SampleNode::default()));
     let odd = prop_oneof![
         Just("x".to_owned()),
         Just("1".to_owned()),
@@ -363,7 +363,7 @@ fn execute_random_lines() {
             let mut line = String::new();
             for (choice, odd) in words {
                 let mut offers = shell.complete(&line).await;
-                offers.retain(|word| !SPARED.contains(&word.as_str()));
+                offers.retain(|word| !SKIPPED_KEYWORDS.contains(&word.as_str()));
                 offers.push("x".to_owned());
                 line.extend([odd.as_ref().unwrap_or(choice.get(&offers)), " "]);
             }
@@ -386,7 +386,7 @@ fn execute_random_lines() {
 
 #[tokio::test]
 async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
-    let site = Site::open(Sample::default()).await;
+    let site = TestNode::open(SampleNode::default()).await;
     let args = TopArgs {
         socket: site.socket(),
         interval: 0,
@@ -408,14 +408,14 @@ async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
 }
 
 async fn assert_transcript(name: &str, lines: &str) {
-    let site = Site::open(Sample::default()).await;
+    let site = TestNode::open(SampleNode::default()).await;
     let mut shell = Shell::open(site.socket()).await.unwrap();
-    let folder = site.socket().parent().unwrap().display().to_string();
+    let directory = site.socket().parent().unwrap().display().to_string();
     let mut transcript = String::new();
     for line in lines.trim().lines().map(str::trim) {
         let prompt = shell.prompt();
         let (user, place) = prompt.split_once('@').unwrap();
-        let done = shell.execute(&line.replace("FOLDER", &folder)).await;
+        let done = shell.execute(&line.replace("FOLDER", &directory)).await;
         let pages = [done.page.out, done.page.err].concat();
         let pages = pages
             .split_inclusive('\n')
@@ -434,7 +434,7 @@ async fn assert_transcript(name: &str, lines: &str) {
         name,
         &transcript
             .replace(site.socket().to_str().unwrap(), "SOCKET")
-            .replace(&folder, "FOLDER"),
+            .replace(&directory, "FOLDER"),
     );
     site.close().await;
 }

@@ -3,27 +3,27 @@
 use cli::EXIT_COMMAND;
 use serde_json::Value;
 
-use crate::sample::Sample;
-use crate::site::{Site, assert_page};
+use crate::sample::SampleNode;
+use crate::site::{TestNode, assert_page};
 
 #[tokio::test]
-async fn ha_shows_the_verdict_the_reasons_the_links_and_the_film() {
+async fn show_ha_lists_state_reasons_links_and_failover_timeline() {
     assert_page("ha", "ha").await;
 }
 
 #[tokio::test]
-async fn ha_drift_shows_equality_lateness_and_repairs() {
+async fn show_ha_drift_lists_consistency_lag_and_repairs() {
     assert_page("ha drift", "ha_drift").await;
 }
 
 #[tokio::test]
-async fn ha_explain_says_what_would_come_of_each_failure() {
+async fn show_ha_explain_lists_the_effect_of_each_failure() {
     assert_page("ha explain", "ha_explain").await;
 }
 
 #[tokio::test]
-async fn one_failure_is_explained_alone() {
-    let site = Site::open(Sample::default()).await;
+async fn show_ha_explain_what_if_selects_the_named_failure() {
+    let site = TestNode::open(SampleNode::default()).await;
     let failures = async |words: &str| {
         let page = site.show(&format!("ha explain {words} --json")).await;
         let reply: Value = serde_json::from_str(&page.unwrap().out).unwrap();
@@ -46,7 +46,7 @@ async fn one_failure_is_explained_alone() {
 }
 
 #[tokio::test]
-async fn ha_history_shows_both_nodes_the_newest_change_first() {
+async fn show_ha_history_lists_role_changes_of_both_nodes_newest_first() {
     assert_page("ha history", "ha_history").await;
 }
 
@@ -56,28 +56,28 @@ async fn ha_links_show_a_line_for_each_link() {
 }
 
 #[tokio::test]
-async fn vrrp_shows_a_line_or_a_block_for_each_virtual_router() {
+async fn show_vrrp_lists_each_virtual_router_in_summary_and_detail() {
     assert_page("vrrp", "vrrp").await;
     assert_page("vrrp detail", "vrrp_detail").await;
 }
 
 #[tokio::test]
-async fn redundancy_groups_show_both_nodes_and_the_neighbours() {
+async fn show_redundancy_groups_lists_both_nodes_and_tracked_neighbours() {
     assert_page("redundancy-groups", "redundancy_groups").await;
 }
 
 #[tokio::test]
-async fn interfaces_show_one_address_below_the_other() {
+async fn show_interfaces_prints_one_address_per_line() {
     assert_page("interfaces", "interfaces").await;
 }
 
 #[tokio::test]
-async fn sessions_show_both_directions() {
+async fn show_sessions_prints_a_row_for_each_direction() {
     assert_page("sessions", "sessions").await;
 }
 
 #[tokio::test]
-async fn sessions_are_chosen_by_the_node() {
+async fn show_sessions_filters_by_port_and_protocol() {
     assert_page(
         "sessions --port 40002 --protocol tcp --rows 1",
         "sessions_of_a_port",
@@ -86,19 +86,19 @@ async fn sessions_are_chosen_by_the_node() {
 }
 
 #[tokio::test]
-async fn cluster_shows_groups_and_members() {
+async fn show_cluster_lists_raft_groups_and_members() {
     assert_page("cluster", "cluster").await;
 }
 
 #[tokio::test]
-async fn fib_shows_where_packets_go() {
+async fn show_fib_lists_routes_and_looks_up_addresses() {
     assert_page("fib", "fib").await;
     assert_page("fib lookup 198.18.0.1", "fib_lookup").await;
     assert_page("fib lookup 2001:db8::1", "fib_nowhere").await;
 }
 
 #[tokio::test]
-async fn routing_shows_what_is_known_and_what_is_waited_for() {
+async fn rib_bgp_ospf_and_convergence_views_match_snapshots() {
     assert_page("rib", "rib").await;
     assert_page("rib summary", "rib_summary").await;
     assert_page("bgp summary", "bgp_summary").await;
@@ -107,41 +107,41 @@ async fn routing_shows_what_is_known_and_what_is_waited_for() {
 }
 
 #[tokio::test]
-async fn tables_are_cut_and_say_so() {
+async fn rows_option_truncates_the_table_and_adds_a_note() {
     assert_page("fib --rows 1", "fib_cut").await;
 }
 
 #[tokio::test]
-async fn drops_hide_what_never_happened() {
+async fn show_drops_omits_reasons_with_zero_count() {
     assert_page("drops", "drops").await;
 }
 
 #[tokio::test]
-async fn drops_list_every_reason_when_asked() {
+async fn show_drops_all_lists_every_reason() {
     assert_page("drops --all", "drops_all").await;
 }
 
 #[tokio::test]
-async fn neighbors_show_who_answers() {
+async fn show_neighbors_lists_the_neighbor_table() {
     assert_page("neighbors", "neighbors").await;
 }
 
 #[tokio::test]
-async fn processors_end_with_their_average() {
+async fn show_processors_ends_with_average_utilization() {
     assert_page("processors", "processors").await;
 }
 
 #[tokio::test]
-async fn stats_are_chosen_by_path_and_labels() {
+async fn show_stats_selects_metrics_by_path_and_labels() {
     assert_page("stats process thread", "stats_threads").await;
     let words = "stats traffic-eng internal-application";
     assert_page(words, "stats_application").await;
 }
 
 #[tokio::test]
-async fn utilization_ends_with_the_average() {
+async fn show_utilization_prints_per_thread_and_average_load() {
     assert_page("system utilization session-processors", "utilization").await;
-    let site = Site::open(Sample::default()).await;
+    let site = TestNode::open(SampleNode::default()).await;
     let page = site
         .show("system utilization session-processors detail")
         .await
@@ -163,17 +163,17 @@ async fn dhcp_lists_interfaces_clients_and_leases() {
 }
 
 #[tokio::test]
-async fn platform_shows_the_machine_and_what_is_made_of_it() {
+async fn show_platform_output_matches_snapshot() {
     assert_page("platform", "platform").await;
 }
 
 #[tokio::test]
-async fn version_shows_since_when() {
+async fn show_version_output_matches_snapshot() {
     assert_page("version", "version").await;
 }
 
 #[tokio::test]
-async fn peers_show_each_path_and_the_sessions_on_them() {
+async fn svr_peer_views_list_paths_and_their_sessions() {
     assert_page("peers", "peers").await;
     assert_page("sessions recovery", "sessions_recovery").await;
 }

@@ -9,11 +9,11 @@ use clap::Parser;
 use cli::{Failure, Page, ShowCommand};
 use runtime::Subsystem;
 
-use crate::sample::Sample;
+use crate::sample::SampleNode;
 
 /// Compares the output of `show WORDS`, without its elapsed time, with a snapshot.
 pub(crate) async fn assert_page(words: &str, name: &str) {
-    let site = Site::open(Sample::default()).await;
+    let site = TestNode::open(SampleNode::default()).await;
     let page = site.show(words).await.unwrap();
     let (page, took) = page.out.rsplit_once("Completed in ").unwrap();
     assert!(took.ends_with(" seconds\n"), "{took}");
@@ -21,20 +21,23 @@ pub(crate) async fn assert_page(words: &str, name: &str) {
     site.close().await;
 }
 
-/// A node that answers at a socket of its own.
-pub(crate) struct Site {
-    parts: Subsystem,
-    folder: tempfile::TempDir,
+/// An API server for a sample node, listening on a socket in a temporary directory.
+pub(crate) struct TestNode {
+    subsystem: Subsystem,
+    directory: tempfile::TempDir,
 }
 
-impl Site {
-    pub(crate) async fn open(node: Sample) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let mut parts = Subsystem::default();
-        ops::serve(&folder.path().join("tandem.sock"), node, &mut parts)
+impl TestNode {
+    pub(crate) async fn open(node: SampleNode) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let mut subsystem = Subsystem::default();
+        ops::serve(&directory.path().join("tandem.sock"), node, &mut subsystem)
             .await
             .unwrap();
-        Self { parts, folder }
+        Self {
+            subsystem,
+            directory,
+        }
     }
 
     pub(crate) async fn show(&self, words: &str) -> Result<Page, Failure> {
@@ -42,22 +45,22 @@ impl Site {
     }
 
     pub(crate) fn socket(&self) -> std::path::PathBuf {
-        self.folder.path().join("tandem.sock")
+        self.directory.path().join("tandem.sock")
     }
 
     pub(crate) async fn close(self) {
-        self.parts.stop(Duration::from_secs(5)).await;
+        self.subsystem.stop(Duration::from_secs(5)).await;
     }
 }
 
-/// The words after `tandem`.
+/// Parser for the arguments of `tandem show`.
 #[derive(Parser)]
 pub(crate) struct Line {
     #[command(subcommand)]
     show: ShowCommand,
 }
 
-/// What `tandem show` prints of the node at `socket`.
+/// Runs `tandem show WORDS` against the node at `socket` and returns its output.
 pub(crate) async fn show(socket: &Path, words: &str) -> Result<Page, Failure> {
     let words = ["show"].into_iter().chain(words.split(' ')).map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];

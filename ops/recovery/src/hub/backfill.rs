@@ -10,50 +10,52 @@ use crate::{Action, Backfill, Channel};
 /// Sessions waiting for a backfill.
 #[derive(Debug, Default)]
 pub(super) struct Backfills {
-    turns: VecDeque<SessionId>,
-    /// The subscription that is asked for.
-    under_way: Option<(SessionId, String)>,
+    queue: VecDeque<SessionId>,
+    /// The session and subscription ID of the query in progress.
+    in_flight: Option<(SessionId, String)>,
 }
 
 impl Backfills {
-    /// A subscription of this session may want it.
-    pub(super) fn enlist(&mut self, id: &SessionId) {
-        if !self.turns.contains(id) {
-            self.turns.push_back(id.clone());
+    /// Queues session `id`, one of whose subscriptions may need a backfill.
+    pub(super) fn enqueue(&mut self, id: &SessionId) {
+        if !self.queue.contains(id) {
+            self.queue.push_back(id.clone());
         }
     }
 }
 
 impl Hub {
-    /// Asks for the next one. How fine it is to be depends on how many series there are.
-    pub(super) fn recall(&mut self) {
-        let Backfills { turns, under_way } = &mut self.backfills;
+    /// Starts the next backfill query, unless one is in progress. Needs the metrics table, because the resolution
+    /// depends on the number of series.
+    pub(super) fn start_next_backfill(&mut self) {
+        let Backfills { queue, in_flight } = &mut self.backfills;
         let table = self.feeds.tables.get(&Channel::Metrics);
-        while under_way.is_none()
-            && let Some(id) = turns.pop_front()
+        while in_flight.is_none()
+            && let Some(id) = queue.pop_front()
         {
             let all = self.sessions.get(&id).map(|it| &it.record.subscriptions);
             let Some(next) = all.into_iter().flatten().find(|it| it.wants_past) else {
                 continue;
             };
             let Some(table) = table else {
-                return turns.push_front(id);
+                return queue.push_front(id);
             };
-            self.actions.push(Action::Recall(next.topic.recall(table)));
-            *under_way = Some((id, next.id.clone()));
+            self.actions
+                .push(Action::QueryBackfill(next.topic.backfill_query(table)));
+            *in_flight = Some((id, next.id.clone()));
         }
     }
 
-    pub(super) fn recalled(&mut self, past: Option<&Backfill>) {
-        let Some((id, name)) = self.backfills.under_way.take() else {
+    pub(super) fn finish_backfill(&mut self, history: Option<&Backfill>) {
+        let Some((id, name)) = self.backfills.in_flight.take() else {
             return;
         };
         if let Some(session) = self.sessions.get_mut(&id) {
-            let (all, mut out) = session.parts(&mut self.press);
+            let (all, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
             if let Some(subscription) = all.iter_mut().find(|it| it.id == name) {
-                subscription.begin_with(past, &self.feeds, &mut out);
+                subscription.emit_snapshot_with_backfill(history, &self.feeds, &mut out);
             }
-            self.backfills.enlist(&id);
+            self.backfills.enqueue(&id);
             self.touched.insert(id);
         }
     }

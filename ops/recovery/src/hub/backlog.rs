@@ -12,34 +12,34 @@ use super::Hub;
 use crate::budget::Budget;
 use crate::session::{Session, SessionId};
 
-/// After a turn that was used up.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The pause after a round that spent its whole budget.
+const ROUND_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// Each session once at most.
+    /// The sessions with pending work, each at most once.
     queue: VecDeque<SessionId>,
-    rest: Pause,
+    pause: Pause,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 enum Pause {
     #[default]
     Over,
-    /// It begins with the next event, since the hub does not know how long its turn takes.
+    /// The pause starts at the next event, because the hub cannot measure how long the round took.
     Due,
     Until(Instant),
 }
 
 impl Backlog {
-    pub(super) fn enlist(&mut self, session: &mut Session) {
-        if !std::mem::replace(&mut session.awaits_turn, true) {
+    pub(super) fn enqueue(&mut self, session: &mut Session) {
+        if !std::mem::replace(&mut session.is_backlogged, true) {
             self.queue.push_back(session.record.id.clone());
         }
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        match self.rest {
+        match self.pause {
             Pause::Over | Pause::Due => self.queue.front().map(|_| now),
             Pause::Until(end) => Some(end),
         }
@@ -47,28 +47,29 @@ impl Backlog {
 }
 
 impl Hub {
-    /// Lets those who wait go on, unless it is too soon; they are touched by that.
-    pub(super) fn take_turn(&mut self) {
-        let (backlog, now) = (&mut self.backlog, self.press.now.at);
-        backlog.rest = match backlog.rest {
-            Pause::Due => Pause::Until(now + PAUSE),
+    /// Runs one round over the backlogged sessions and marks them as touched. Does nothing during the pause between
+    /// rounds.
+    pub(super) fn run_backlog_round(&mut self) {
+        let (backlog, now) = (&mut self.backlog, self.encoder.now.at);
+        backlog.pause = match backlog.pause {
+            Pause::Due => Pause::Until(now + ROUND_PAUSE),
             Pause::Until(end) if now < end => Pause::Until(end),
             Pause::Until(_) | Pause::Over => Pause::Over,
         };
-        let mut allowance = Budget::TURN;
-        while matches!(backlog.rest, Pause::Over)
+        let mut budget = Budget::PER_ROUND;
+        while matches!(backlog.pause, Pause::Over)
             && let Some(id) = backlog.queue.pop_front()
         {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
-            session.awaits_turn = false;
-            session.pump(&self.feeds, &mut self.press, &mut allowance);
-            if allowance.is_exceeded() {
-                backlog.enlist(session);
+            session.is_backlogged = false;
+            session.pump(&self.feeds, &mut self.encoder, &mut budget);
+            if budget.is_exceeded() {
+                backlog.enqueue(session);
             }
-            if allowance.is_spent() {
-                backlog.rest = Pause::Due;
+            if budget.is_spent() {
+                backlog.pause = Pause::Due;
             }
             self.touched.insert(id);
         }

@@ -5,29 +5,29 @@ use std::net::IpAddr;
 use types::Instant;
 
 use super::Hub;
-use crate::limits::{Bucket, Window, network_of};
+use crate::limits::{RateLimiter, SlidingWindow, network_of};
 use crate::session::SessionId;
 use crate::{Action, Close, ConnectionId};
 
-/// Connections of one address.
+/// Maximum number of connections from one untrusted address.
 const MAX_PER_ADDRESS: usize = 50;
 
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) address: IpAddr,
     pub(super) session: Option<SessionId>,
-    /// It has said something.
+    /// Whether the client has sent a request.
     pub(super) is_used: bool,
     pub(super) opened_at: Instant,
-    pub(super) heard_at: Instant,
+    pub(super) last_seen: Instant,
     pub(super) pinged_at: Instant,
-    /// When its credential ends, and whether it has been told.
+    /// When the credential expires, and whether the client has been warned.
     pub(super) expiry: Option<(Instant, bool)>,
-    /// When it is sent to the other node.
+    /// When to redirect the client to the peer after a switchover.
     pub(super) moves_at: Option<Instant>,
-    pub(super) commands: Bucket,
-    pub(super) errors: Window<20, 60>,
-    pub(super) limited: Window<100, 10>,
+    pub(super) commands: RateLimiter,
+    pub(super) errors: SlidingWindow<20, 60>,
+    pub(super) limited: SlidingWindow<100, 10>,
 }
 
 impl Hub {
@@ -36,48 +36,52 @@ impl Hub {
             .connections
             .values()
             .filter(|it| network_of(it.address) == network_of(address));
-        let is_crowded = !self.site.limits.trusts(address) && same.count() >= MAX_PER_ADDRESS;
-        if !is_crowded && self.connections.len() >= self.site.limits.connections {
-            // Strangers cannot keep out who has a key: the one that has been here longest makes room.
-            let is_known = |it: &Connection| {
+        let is_over_address_limit =
+            !self.config.limits.trusts(address) && same.count() >= MAX_PER_ADDRESS;
+        if !is_over_address_limit && self.connections.len() >= self.config.limits.connections {
+            // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
+            let is_authenticated = |it: &Connection| {
                 it.session
                     .as_ref()
                     .and_then(|id| self.sessions.get(id))
                     .is_some_and(|it| it.record.principal.is_some())
             };
-            if let Some((stranger, _)) = self
+            if let Some((unauthenticated, _)) = self
                 .connections
                 .iter()
-                .find(|(id, it)| !is_known(it) && !self.claims.contains_key(id))
+                .find(|(id, it)| !is_authenticated(it) && !self.claims.contains_key(id))
             {
-                self.close(*stranger, Close::FULL);
+                self.close(*unauthenticated, Close::FULL);
             }
         }
-        if is_crowded || self.has_left || self.connections.len() >= self.site.limits.connections {
+        if is_over_address_limit
+            || self.is_shut_down
+            || self.connections.len() >= self.config.limits.connections
+        {
             return self.actions.push(Action::Close(id, Close::FULL));
         }
-        let now = self.press.now.at;
+        let now = self.encoder.now.at;
         let connection = Connection {
             address,
             session: None,
             is_used: false,
             opened_at: now,
-            heard_at: now,
+            last_seen: now,
             pinged_at: now,
             expiry: None,
             moves_at: None,
-            commands: Bucket::default(),
-            errors: Window::default(),
-            limited: Window::default(),
+            commands: RateLimiter::default(),
+            errors: SlidingWindow::default(),
+            limited: SlidingWindow::default(),
         };
         self.connections.insert(id, connection);
     }
 
-    /// The client has said something, or answered a ping that was sent when so much was flushed. If that is after the end of a
-    /// replay, it has its new token.
-    pub(super) fn lives(&mut self, id: ConnectionId, pinged_at: Option<u64>) {
+    /// Records a request or a pong from the client; `pinged_at` is the flushed sequence number at the time of the ping.
+    /// Activity after the end of a replay shows that the client has its new token, so the previous token is dropped.
+    pub(super) fn record_activity(&mut self, id: ConnectionId, pinged_at: Option<u64>) {
         if let Some(connection) = self.connections.get_mut(&id) {
-            connection.heard_at = self.press.now.at;
+            connection.last_seen = self.encoder.now.at;
         }
         if let Some((session, _)) = self.session_of(id)
             && session
@@ -86,7 +90,7 @@ impl Hub {
             && session.record.previous.take().is_some()
         {
             let id = session.record.id.clone();
-            self.mirror.due.insert(id);
+            self.replicas.dirty.insert(id);
         }
     }
 }

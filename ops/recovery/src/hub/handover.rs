@@ -2,37 +2,42 @@
 
 use super::Hub;
 use super::recover::Origin;
-use super::replica::{Copy, parcel};
-use super::replicate::ROSTER;
+use super::replica::{SessionReplica, session_update};
+use super::replicate::SESSION_LIST_INTERVAL;
 use crate::error::RequestError;
-use crate::peer_message::{RequestKind, Verdict};
+use crate::peer_message::{ReplyKind, RequestKind};
 use crate::request::Resumption;
 use crate::session::{Presence, Session, SessionId, check_gap};
-use crate::{Action, Answer, Close, ConnectionId, Peer, PeerRequest};
+use crate::{Action, Close, ConnectionId, HubReply, PeerLiveness, PeerRequest};
 
 impl Hub {
-    /// The time of a dead node's sessions counts from the decision that it is dead.
-    pub(super) fn peer_is(&mut self, peer: Peer) {
-        if std::mem::replace(&mut self.mirror.peer, peer) != peer && peer != Peer::Heard {
-            self.mirror.silent_since = self.press.now.at;
-            self.orphan(|_| true, peer == Peer::Dead);
-            self.set_in_step(false);
-            self.pursue_all();
+    /// Updates the peer's liveness. The TTL of a dead peer's sessions starts when the peer is declared dead.
+    pub(super) fn set_peer_liveness(&mut self, peer: PeerLiveness) {
+        if std::mem::replace(&mut self.replicas.peer, peer) != peer
+            && peer != PeerLiveness::Reachable
+        {
+            self.replicas.unreachable_since = self.encoder.now.at;
+            self.mark_orphaned(|_| true, peer == PeerLiveness::Dead);
+            self.set_in_sync(false);
+            self.try_complete_claims();
         }
     }
 
-    pub(super) fn answer(&mut self, number: u64, letter: PeerRequest) {
-        let is_late =
-            self.mirror.their_last.0 == letter.life && self.mirror.their_last.1 > letter.number;
-        let receipt = Verdict::Receipt {
+    pub(super) fn handle_peer_request(&mut self, number: u64, request: PeerRequest) {
+        let is_late = self.replicas.last_peer_batch.0 == request.life
+            && self.replicas.last_peer_batch.1 > request.number;
+        let receipt = ReplyKind::Receipt {
             lacking: Vec::new(),
             taken: Vec::new(),
         };
-        let verdict = match letter.matter {
-            RequestKind::Claim { asked, principal } => {
-                self.set_peer_incarnation(Some(letter.life));
-                self.grant(&asked, &principal, letter.life)
-                    .unwrap_or_else(Verdict::Refused)
+        let verdict = match request.matter {
+            RequestKind::Claim {
+                asked: resumption,
+                principal,
+            } => {
+                self.set_peer_incarnation(Some(request.life));
+                self.grant_handover(&resumption, &principal, request.life)
+                    .unwrap_or_else(ReplyKind::Refused)
             }
             RequestKind::Shipment { .. } if is_late => receipt,
             RequestKind::Shipment {
@@ -40,193 +45,204 @@ impl Hub {
                 ended,
                 roster,
             } => {
-                self.mirror.their_last = (letter.life, letter.number);
-                self.set_peer_incarnation(Some(letter.life));
-                self.receive(parcels, &ended, roster, letter.life)
+                self.replicas.last_peer_batch = (request.life, request.number);
+                self.set_peer_incarnation(Some(request.life));
+                self.receive_batch(parcels, &ended, roster, request.life)
             }
             RequestKind::Farewell => {
-                self.mirror.their_last = (letter.life, letter.number);
+                self.replicas.last_peer_batch = (request.life, request.number);
                 self.set_peer_incarnation(None);
                 receipt
             }
         };
-        self.actions.push(Action::Answer(
+        self.actions.push(Action::SendPeerReply(
             number,
-            Answer {
-                life: self.mirror.life,
+            HubReply {
+                life: self.replicas.incarnation,
                 verdict,
             },
         ));
     }
 
-    pub(super) fn answered(&mut self, number: u64, answer: Option<Answer>) {
-        let (life, verdict) = answer.map(|it| (it.life, it.verdict)).unzip();
-        let claim = self
-            .claims
-            .iter_mut()
-            .find_map(|(id, claim)| claim.letter.take_if(|it| *it == number).map(|_| *id));
-        let shipment = self.mirror.under_way.take_if(|it| it.number == number);
+    pub(super) fn handle_peer_reply(&mut self, number: u64, answer: Option<HubReply>) {
+        let (incarnation, verdict) = answer.map(|it| (it.life, it.verdict)).unzip();
+        let claim = self.claims.iter_mut().find_map(|(id, claim)| {
+            claim
+                .request_number
+                .take_if(|it| *it == number)
+                .map(|_| *id)
+        });
+        let shipment = self.replicas.in_flight.take_if(|it| it.number == number);
         match (verdict, shipment) {
-            (Some(Verdict::Receipt { lacking, taken }), Some(shipment)) => {
-                self.receipt(shipment, &lacking, &taken);
+            (Some(ReplyKind::Receipt { lacking, taken }), Some(shipment)) => {
+                self.handle_batch_ack(shipment, &lacking, &taken);
             }
             (_, Some(shipment)) => {
-                self.mirror
-                    .due
+                self.replicas
+                    .dirty
                     .extend(shipment.sessions.into_iter().map(|(id, _)| id));
-                self.mirror.ended.extend(shipment.ended);
-                self.mirror.rests_until = self.press.now.at + ROSTER;
-                self.set_in_step(false);
+                self.replicas.ended.extend(shipment.ended);
+                self.replicas.retry_at = self.encoder.now.at + SESSION_LIST_INTERVAL;
+                self.set_in_sync(false);
             }
-            // Its client may have gone meanwhile: then it waits here.
-            (Some(Verdict::Granted(parcel)), None)
-                if !self.sessions.contains_key(&parcel.record.id) =>
+            // If the client has disconnected meanwhile, the session stays here, detached.
+            (Some(ReplyKind::Granted(queued)), None)
+                if !self.sessions.contains_key(&queued.record.id) =>
             {
-                let id = parcel.record.id.clone();
-                self.mirror.copies.remove(&id);
-                let owner = self.install(Copy::of(*parcel, 0), true);
+                let id = queued.record.id.clone();
+                self.replicas.copies.remove(&id);
+                let owner = self.install(SessionReplica::of(*queued, 0), true);
                 if let Some(claim) = claim {
-                    self.conclude(
+                    self.complete_claim(
                         claim,
                         Ok((
                             id,
                             Some(Origin {
                                 owner,
-                                is_last_word: true,
+                                owner_stopped: true,
                             }),
                         )),
                     );
                 }
             }
-            (Some(Verdict::Refused(refusal)), None) => {
-                // A node that has started again knows no token, and the copy is good.
-                if life != self.mirror.their_life && life != Some(self.mirror.their_last.0) {
-                    self.set_peer_incarnation(life);
+            (Some(ReplyKind::Refused(refusal)), None) => {
+                // A restarted peer has lost all tokens, so the local replica remains valid.
+                if incarnation != self.replicas.peer_incarnation
+                    && incarnation != Some(self.replicas.last_peer_batch.0)
+                {
+                    self.set_peer_incarnation(incarnation);
                 }
                 if let Some(claim) = claim {
-                    self.conclude(claim, Err(refusal));
+                    self.complete_claim(claim, Err(refusal));
                 }
             }
-            (Some(Verdict::Yours), None) => self.take_back(claim),
-            (Some(Verdict::Granted(_) | Verdict::Receipt { .. }) | None, None) => {
+            (Some(ReplyKind::Yours), None) => self.reclaim_session(claim),
+            (Some(ReplyKind::Granted(_) | ReplyKind::Receipt { .. }) | None, None) => {
                 if let Some(claim) = claim {
-                    self.pursue(claim);
+                    self.try_complete_claim(claim);
                 }
             }
         }
     }
 
-    /// A session that was given to the other node has never got there, or has ended here.
-    fn take_back(&mut self, connection: Option<ConnectionId>) {
+    /// Reclaims a session from its replica after a handover that never reached the peer, or after the session ended
+    /// here.
+    fn reclaim_session(&mut self, connection: Option<ConnectionId>) {
         let Some((connection, claim)) = connection.and_then(|id| Some((id, self.claims.get(&id)?)))
         else {
             return;
         };
-        let copy = self
-            .mirror
-            .find(&claim.asked.token, &claim.principal.id, self.press.now.at);
+        let copy = self.replicas.find(
+            &claim.resumption.token,
+            &claim.principal.id,
+            self.encoder.now.at,
+        );
         if let Some(id) = copy
-            .filter(|it| it.owner == self.site.node)
+            .filter(|it| it.owner == self.config.node)
             .map(|it| it.record.id.clone())
         {
-            self.take_copy(&id);
+            self.promote_replica(&id);
         }
-        self.pursue(connection);
+        self.try_complete_claim(connection);
     }
 
-    /// Makes a session of this node of a copy; gives whose it was.
-    pub(super) fn take_copy(&mut self, id: &SessionId) -> Option<String> {
-        let mut copy = self.mirror.copies.remove(id)?;
+    /// Promotes the replica `id` to a local session and returns the name of its previous owner.
+    pub(super) fn promote_replica(&mut self, id: &SessionId) -> Option<String> {
+        let mut copy = self.replicas.copies.remove(id)?;
         copy.record.generation += 1;
         Some(self.install(copy, false))
     }
 
-    /// Gives a session away. One that was given before is given again: that answer may have been lost.
-    fn grant(
+    /// Hands a session over to the peer. A repeated claim is granted again, because the first reply may have been lost.
+    fn grant_handover(
         &mut self,
-        asked: &Resumption,
+        resumption: &Resumption,
         principal: &str,
-        life: u64,
-    ) -> Result<Verdict, RequestError> {
-        let now = self.press.now.at;
-        if self.has_left || self.is_claimed(asked, principal) {
+        incarnation: u64,
+    ) -> Result<ReplyKind, RequestError> {
+        let now = self.encoder.now.at;
+        if self.is_shut_down || self.is_claimed(resumption, principal) {
             return Err(RequestError::TokenInUse);
         }
-        let given = if let Some(session) = self.own(asked, principal) {
-            session.check(asked, now)?;
+        let given = if let Some(session) = self.find_local_session(resumption, principal) {
+            session.check(resumption, now)?;
             let mut session = self
-                .give_up(&session.record.id.clone())
+                .release_session(&session.record.id.clone())
                 .ok_or(RequestError::TokenUnknown)?;
             session.record.generation += 1;
-            parcel(&session.record, &session.cache, None, &self.site.node)
+            session_update(&session.record, &session.cache, None, &self.config.node)
         } else {
             let copy = self
-                .mirror
-                .find(&asked.token, principal, now)
+                .replicas
+                .find(&resumption.token, principal, now)
                 .ok_or(RequestError::TokenUnknown)?;
-            if copy.owner != self.site.node && copy.life == life {
-                return Ok(Verdict::Yours);
+            if copy.owner != self.config.node && copy.incarnation == incarnation {
+                return Ok(ReplyKind::Yours);
             }
-            if !asked.may_resync {
-                check_gap(&copy.cache, asked.last_seq)?;
+            if !resumption.may_resync {
+                check_gap(&copy.cache, resumption.last_seq)?;
             }
-            parcel(&copy.record, &copy.cache, None, &self.site.node)
+            session_update(&copy.record, &copy.cache, None, &self.config.node)
         };
-        self.mirror.keep(given.clone(), life);
-        Ok(Verdict::Granted(Box::new(given)))
+        self.replicas.apply_update(given.clone(), incarnation);
+        Ok(ReplyKind::Granted(Box::new(given)))
     }
 
-    fn set_peer_incarnation(&mut self, life: Option<u64>) {
-        if std::mem::replace(&mut self.mirror.their_life, life) != life {
-            self.orphan(|copy| Some(copy.life) != life, false);
-            self.pursue_all();
+    fn set_peer_incarnation(&mut self, incarnation: Option<u64>) {
+        if std::mem::replace(&mut self.replicas.peer_incarnation, incarnation) != incarnation {
+            self.mark_orphaned(|copy| Some(copy.incarnation) != incarnation, false);
+            self.try_complete_claims();
         }
     }
 
     fn install(
         &mut self,
-        Copy {
+        SessionReplica {
             mut record,
             cache,
             owner,
             ..
-        }: Copy,
+        }: SessionReplica,
         is_copied: bool,
     ) -> String {
-        let now = self.press.now.at;
+        let now = self.encoder.now.at;
         record.subscriptions = std::mem::take(&mut record.subscriptions)
             .into_iter()
-            .map(|it| it.moved(&self.feeds))
+            .map(|it| it.after_move(&self.feeds))
             .collect();
         let mut session = Session::new(
             record,
             cache,
             Presence::Detached {
                 since: now,
-                until: now + self.site.limits.ttl,
+                until: now + self.config.limits.ttl,
             },
         );
-        session.copied = is_copied.then_some(session.cache.last());
-        self.backfills.enlist(&session.record.id);
+        session.replicated = is_copied.then_some(session.cache.last());
+        self.backfills.enqueue(&session.record.id);
         self.sessions.insert(session.record.id.clone(), session);
         owner
     }
 
-    /// The other node serves it from now on.
-    pub(super) fn give_up(&mut self, id: &SessionId) -> Option<Session> {
+    /// Closes and removes the local session `id`, because the peer serves it from now on.
+    pub(super) fn release_session(&mut self, id: &SessionId) -> Option<Session> {
         self.detach(id, Close::TAKEN_OVER);
         self.sessions.remove(id)
     }
 
-    pub(super) fn orphan(&mut self, is_meant: impl Fn(&Copy) -> bool, anew: bool) {
-        let now = self.press.now.at;
+    pub(super) fn mark_orphaned(
+        &mut self,
+        is_selected: impl Fn(&SessionReplica) -> bool,
+        restart_ttl: bool,
+    ) {
+        let now = self.encoder.now.at;
         for copy in self
-            .mirror
+            .replicas
             .copies
             .values_mut()
-            .filter(|it| is_meant(it) && (anew || it.orphaned.is_none()))
+            .filter(|it| is_selected(it) && (restart_ttl || it.orphaned.is_none()))
         {
-            copy.orphaned = Some((now, now + self.site.limits.ttl));
+            copy.orphaned = Some((now, now + self.config.limits.ttl));
         }
     }
 }

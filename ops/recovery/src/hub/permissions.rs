@@ -7,24 +7,25 @@ use crate::session::Session;
 use crate::{Close, Principal};
 
 impl Hub {
-    /// A detached session loses its subscriptions when it is recovered, where the response says so.
-    pub(super) fn rights(&mut self, principal: &str, now: Option<&Principal>) {
-        let is_theirs = |session: &&Session| {
+    /// Applies a principal's new role, or its revocation if `now` is `None`. A detached session loses forbidden
+    /// subscriptions only on recovery, whose response lists them.
+    pub(super) fn update_principal(&mut self, principal: &str, now: Option<&Principal>) {
+        let is_affected = |session: &&Session| {
             session
                 .record
                 .principal
                 .as_ref()
                 .is_some_and(|it| it.id == principal)
         };
-        let theirs: Vec<_> = self
+        let affected: Vec<_> = self
             .sessions
             .values()
-            .filter(is_theirs)
+            .filter(is_affected)
             .map(|it| it.record.id.clone())
             .collect();
         let Some(now) = now else {
-            self.mirror.forget(principal);
-            for id in theirs {
+            self.replicas.remove_for_principal(principal);
+            for id in affected {
                 let connection = self
                     .sessions
                     .get(&id)
@@ -41,11 +42,11 @@ impl Hub {
                         Close::REVOKED
                     },
                 );
-                self.end(&id);
+                self.end_session(&id);
             }
             return;
         };
-        for id in theirs {
+        for id in affected {
             if let Some(session) = self
                 .sessions
                 .get_mut(&id)
@@ -53,7 +54,7 @@ impl Hub {
             {
                 session.record.principal = Some(now.clone());
                 let dropped = session.drop_forbidden();
-                self.announce(
+                self.send_session_event(
                     &id,
                     "session.role",
                     &json!({ "role": now.role, "dropped_subscriptions": dropped }),

@@ -12,35 +12,35 @@ use super::Hub;
 use crate::error::RequestError;
 use crate::limits::network_of;
 use crate::peer_message::RequestKind;
-use crate::request::{Body, Head, LAST_SEQ, Resumption};
+use crate::request::{Body, MAX_SEQ, RequestHeader, Resumption};
 use crate::session::{Presence, Session, SessionId, check_gap};
-use crate::{Action, Attempt, ConnectionId, Peer, Principal, Request};
+use crate::{Action, ConnectionId, PeerLiveness, Principal, RecoveryAttempt, Request};
 
-/// For so long after the owner has fallen silent a quorum may still be forming, and clients are told to come back.
-const ELECTION: Duration = Duration::from_secs(5);
-/// Most that a session waits beyond its time for a client that is told to wait.
-const EXTENSION: Duration = Duration::from_mins(2);
-/// Requests that wait behind a recovery.
-const DEFERRED: usize = 16;
+/// For this long after the owner becomes unreachable, a quorum may still be forming, so clients get a retryable error.
+const ELECTION_GRACE: Duration = Duration::from_secs(5);
+/// Maximum extension of a session's TTL while its client is rate-limited.
+const MAX_TTL_EXTENSION: Duration = Duration::from_mins(2);
+/// Maximum number of requests queued while a recovery is pending.
+const MAX_DEFERRED_REQUESTS: usize = 16;
 
-/// A recovery that has passed the checks of its connection.
+/// A pending `recover_session` request that has passed the connection-level checks.
 #[derive(Debug)]
 pub(super) struct Claim {
-    pub(super) head: Head,
-    pub(super) asked: Resumption,
+    pub(super) head: RequestHeader,
+    pub(super) resumption: Resumption,
     pub(super) principal: Principal,
     since: Instant,
     pub(super) until: Instant,
-    /// The number of the letter to the owner, while that is not answered.
-    pub(super) letter: Option<u64>,
+    /// The number of the handover request to the owner, until its reply arrives.
+    pub(super) request_number: Option<u64>,
     deferred: Vec<(Request, Option<Principal>)>,
 }
 
 impl Claim {
-    /// Whether there was room.
+    /// Queues `request` until the recovery completes. Returns `false` if the queue limit is exceeded.
     pub(super) fn defer(&mut self, request: Request, principal: Option<Principal>) -> bool {
         self.deferred.push((request, principal));
-        self.deferred.len() <= DEFERRED
+        self.deferred.len() <= MAX_DEFERRED_REQUESTS
     }
 }
 
@@ -48,49 +48,55 @@ impl Hub {
     pub(super) fn recover(
         &mut self,
         id: ConnectionId,
-        head: Head,
+        head: RequestHeader,
         body: Result<Body, RequestError>,
         principal: Option<Principal>,
         was_used: bool,
     ) {
         let by = principal.as_ref().map(|it| it.name.clone());
-        let (asked, principal) = match self.check_connection(id, body, principal, was_used) {
+        let (resumption, principal) = match self.check_connection(id, body, principal, was_used) {
             Ok(checked) => checked,
             Err(refusal) => {
-                self.record(id, by, Err(&refusal), (false, Duration::ZERO));
+                self.record_attempt(id, by, Err(&refusal), (false, Duration::ZERO));
                 return self.refuse(id, &head, &refusal);
             }
         };
-        let (obstacle, since) = (self.obstacle(&asked, &principal), self.press.now.at);
+        let (obstacle, since) = (
+            self.precondition_error(&resumption, &principal),
+            self.encoder.now.at,
+        );
         let claim = Claim {
             head,
-            asked,
+            resumption,
             principal,
             since,
-            until: since + self.site.limits.claim_wait,
-            letter: None,
+            until: since + self.config.limits.claim_wait,
+            request_number: None,
             deferred: Vec::new(),
         };
-        let must_ask = self.own(&claim.asked, &claim.principal.id).is_none()
-            && self.mirror.peer == Peer::Heard;
+        let must_ask = self
+            .find_local_session(&claim.resumption, &claim.principal.id)
+            .is_none()
+            && self.replicas.peer == PeerLiveness::Reachable;
         let matter = RequestKind::Claim {
-            asked: claim.asked.clone(),
+            asked: claim.resumption.clone(),
             principal: claim.principal.id.clone(),
         };
         self.claims.insert(id, claim);
         if let Some(refusal) = obstacle {
-            return self.conclude(id, Err(refusal));
+            return self.complete_claim(id, Err(refusal));
         }
         if must_ask {
-            let letter = self.write(matter);
+            let request_number = self.send_to_peer(matter);
             self.claims
                 .entry(id)
-                .and_modify(|claim| claim.letter = Some(letter));
+                .and_modify(|claim| claim.request_number = Some(request_number));
         }
-        self.pursue(id);
+        self.try_complete_claim(id);
     }
 
-    /// Checks 1 to 6.
+    /// Runs the protocol's recovery checks 1 to 6: rate limit, no prior authentication, subscriptions or requests,
+    /// valid payload and valid credential.
     fn check_connection(
         &mut self,
         id: ConnectionId,
@@ -98,9 +104,9 @@ impl Hub {
         principal: Option<Principal>,
         was_used: bool,
     ) -> Result<(Resumption, Principal), RequestError> {
-        let asked = body.and_then(|body| {
-            if let Body::Recover(asked) = body {
-                Ok(asked)
+        let resumption = body.and_then(|body| {
+            if let Body::Recover(resumption) = body {
+                Ok(resumption)
             } else {
                 Err(RequestError::NotPristine)
             }
@@ -109,15 +115,15 @@ impl Hub {
             .connections
             .get(&id)
             .map(|it| it.address)
-            .filter(|it| !self.site.limits.trusts(*it))
+            .filter(|it| !self.config.limits.trusts(*it))
             && let Err(wait) = self
                 .attempts
                 .entry(network_of(address))
                 .or_default()
-                .admit(self.site.limits.recoveries, self.press.now.at)
+                .admit(self.config.limits.recoveries, self.encoder.now.at)
         {
-            if let (Ok(asked), Some(principal)) = (&asked, &principal) {
-                self.keep_waiting(asked, &principal.id, wait);
+            if let (Ok(resumption), Some(principal)) = (&resumption, &principal) {
+                self.extend_ttl(resumption, &principal.id, wait);
             }
             return Err(RequestError::RateLimited(wait));
         }
@@ -125,102 +131,126 @@ impl Hub {
             Some(record) if record.principal.is_some() => Err(RequestError::AlreadyAuthorized),
             Some(record) if !record.subscriptions.is_empty() => Err(RequestError::HasSubscriptions),
             Some(_) | None if was_used => Err(RequestError::NotPristine),
-            Some(_) | None => Ok((asked?, principal.ok_or(RequestError::KeyNotVerified)?)),
+            Some(_) | None => Ok((resumption?, principal.ok_or(RequestError::KeyNotVerified)?)),
         }
     }
 
-    /// What speaks against a recovery wherever the session is, and so before anything is taken from anybody.
-    fn obstacle(&self, asked: &Resumption, principal: &Principal) -> Option<RequestError> {
-        let own = self.own(asked, &principal.id).map(|it| &it.record.id);
-        if self.is_claimed(asked, &principal.id) {
+    /// The error that rules out a recovery regardless of which node owns the session. Checked before any session is
+    /// moved or detached.
+    fn precondition_error(
+        &self,
+        resumption: &Resumption,
+        principal: &Principal,
+    ) -> Option<RequestError> {
+        let own = self
+            .find_local_session(resumption, &principal.id)
+            .map(|it| &it.record.id);
+        if self.is_claimed(resumption, &principal.id) {
             Some(RequestError::TokenInUse)
-        } else if self.is_used_up(principal, own) {
+        } else if self.is_at_connection_limit(principal, own) {
             Some(RequestError::KeyUsage)
         } else {
-            // A resync must not jump so far that the session outgrows JavaScript's numbers.
-            (asked.may_resync && asked.last_seq > LAST_SEQ / 2).then_some(RequestError::SeqAhead)
+            // A resync must not push sequence numbers beyond JavaScript's safe integer range.
+            (resumption.may_resync && resumption.last_seq > MAX_SEQ / 2)
+                .then_some(RequestError::SeqAhead)
         }
     }
 
-    /// The limit of an address must not cost its clients their sessions.
-    fn keep_waiting(&mut self, asked: &Resumption, principal: &str, wait: Duration) {
-        let (now, ttl) = (self.press.now.at, self.site.limits.ttl);
+    /// Extends a session's TTL by `wait`, so that the per-address rate limit does not make it expire.
+    fn extend_ttl(&mut self, resumption: &Resumption, principal: &str, wait: Duration) {
+        let (now, ttl) = (self.encoder.now.at, self.config.limits.ttl);
         let own = self
             .sessions
             .values_mut()
-            .filter(|it| it.record.answers_to(&asked.token, principal));
+            .filter(|it| it.record.matches_token(&resumption.token, principal));
         let detached = own.filter_map(|session| match &mut session.presence {
             Presence::Detached { since, until } => Some((*since, until)),
             Presence::Attached(_) => None,
         });
         for (since, until) in detached
-            .chain(self.mirror.deadline(&asked.token, principal))
+            .chain(self.replicas.deadline(&resumption.token, principal))
             .filter(|(_, until)| **until > now)
         {
-            *until = (now + wait + ttl).min(since + ttl + EXTENSION).max(*until);
+            *until = (now + wait + ttl)
+                .min(since + ttl + MAX_TTL_EXTENSION)
+                .max(*until);
         }
     }
 
-    pub(super) fn own(&self, asked: &Resumption, principal: &str) -> Option<&Session> {
+    pub(super) fn find_local_session(
+        &self,
+        resumption: &Resumption,
+        principal: &str,
+    ) -> Option<&Session> {
         self.sessions
             .values()
-            .find(|it| it.record.answers_to(&asked.token, principal))
+            .find(|it| it.record.matches_token(&resumption.token, principal))
     }
 
-    /// Whether a recovery with this token waits here.
-    pub(super) fn is_claimed(&self, asked: &Resumption, principal: &str) -> bool {
+    /// Whether a recovery with this token is pending on this node.
+    pub(super) fn is_claimed(&self, resumption: &Resumption, principal: &str) -> bool {
         self.claims
             .values()
-            .any(|it| it.asked.token == asked.token && it.principal.id == principal)
+            .any(|it| it.resumption.token == resumption.token && it.principal.id == principal)
     }
 
-    pub(super) fn pursue_all(&mut self) {
+    pub(super) fn try_complete_claims(&mut self) {
         for id in self.claims.keys().copied().collect::<Vec<_>>() {
-            self.pursue(id);
+            self.try_complete_claim(id);
         }
     }
 
-    /// Concludes the claim of a connection, if that can be done now.
-    pub(super) fn pursue(&mut self, id: ConnectionId) {
-        let (Some(claim), now) = (self.claims.get(&id), self.press.now.at) else {
+    /// Completes the pending recovery of connection `id`, if its outcome can be decided now.
+    pub(super) fn try_complete_claim(&mut self, id: ConnectionId) {
+        let (Some(claim), now) = (self.claims.get(&id), self.encoder.now.at) else {
             return;
         };
-        let (asked, is_late) = (&claim.asked, now >= claim.until);
-        if let Some(session) = self.own(asked, &claim.principal.id) {
+        let (resumption, is_late) = (&claim.resumption, now >= claim.until);
+        if let Some(session) = self.find_local_session(resumption, &claim.principal.id) {
             let found = session
-                .check(asked, now)
+                .check(resumption, now)
                 .map(|()| (session.record.id.clone(), None));
-            return self.conclude(id, found);
+            return self.complete_claim(id, found);
         }
-        let found = match self.mirror.find(&asked.token, &claim.principal.id, now) {
-            Some(copy) if self.mirror.may_take(copy) => {
-                match check_gap(&copy.cache, asked.last_seq) {
-                    Err(refusal) if !asked.may_resync => Err(refusal),
+        let found = match self
+            .replicas
+            .find(&resumption.token, &claim.principal.id, now)
+        {
+            Some(copy) if self.replicas.may_promote(copy) => {
+                match check_gap(&copy.cache, resumption.last_seq) {
+                    Err(refusal) if !resumption.may_resync => Err(refusal),
                     Ok(()) | Err(_) => Ok((copy.record.id.clone(), true)),
                 }
             }
-            None if claim.letter.is_none() || is_late => Err(RequestError::TokenUnknown),
+            None if claim.request_number.is_none() || is_late => Err(RequestError::TokenUnknown),
             Some(_) | None if !is_late => return,
-            Some(_) | None if self.mirror.peer == Peer::Heard => Err(RequestError::TokenInUse),
-            Some(_) if now < self.mirror.silent_since + ELECTION => Err(RequestError::TokenInUse),
-            Some(copy) if asked.may_resync => Ok((copy.record.id.clone(), false)),
+            Some(_) | None if self.replicas.peer == PeerLiveness::Reachable => {
+                Err(RequestError::TokenInUse)
+            }
+            Some(_) if now < self.replicas.unreachable_since + ELECTION_GRACE => {
+                Err(RequestError::TokenInUse)
+            }
+            Some(copy) if resumption.may_resync => Ok((copy.record.id.clone(), false)),
             Some(_) | None => Err(RequestError::TokenUnknown),
         };
-        let taken = found.and_then(|(session, is_last_word)| {
-            let owner = self.take_copy(&session).ok_or(RequestError::TokenUnknown)?;
+        let taken = found.and_then(|(session, owner_stopped)| {
+            let owner = self
+                .promote_replica(&session)
+                .ok_or(RequestError::TokenUnknown)?;
             Ok((
                 session,
                 Some(Origin {
                     owner,
-                    is_last_word,
+                    owner_stopped,
                 }),
             ))
         });
-        self.conclude(id, taken);
+        self.complete_claim(id, taken);
     }
 
-    /// Answers the claim of a connection with a session of this node or with an error, and goes on with what has waited behind it.
-    pub(super) fn conclude(
+    /// Completes the pending recovery of connection `id` with a local session or an error, then processes its deferred
+    /// requests.
+    pub(super) fn complete_claim(
         &mut self,
         id: ConnectionId,
         found: Result<(SessionId, Option<Origin>), RequestError>,
@@ -232,22 +262,22 @@ impl Hub {
             Some(claim.principal.name.clone()),
             std::mem::take(&mut claim.deferred),
         );
-        let way = (
+        let moved_and_duration = (
             matches!(found, Ok((_, Some(_)))),
-            self.press.now.at - claim.since,
+            self.encoder.now.at - claim.since,
         );
         let outcome =
             found.and_then(|(session, origin)| self.resume(id, &claim, &session, origin.as_ref()));
-        self.record(id, by, outcome.as_ref().copied(), way);
+        self.record_attempt(id, by, outcome.as_ref().copied(), moved_and_duration);
         if let Err(refusal) = outcome {
             self.refuse(id, &claim.head, &refusal);
         }
         for (request, principal) in deferred {
-            self.hear(id, request, principal);
+            self.handle_request(id, request, principal);
         }
     }
 
-    fn record(
+    fn record_attempt(
         &mut self,
         id: ConnectionId,
         by: Option<String>,
@@ -257,11 +287,11 @@ impl Hub {
         let Some(address) = self.connections.get(&id).map(|it| it.address) else {
             return;
         };
-        let counts = &mut self.press.counts;
+        let counts = &mut self.encoder.counts;
         match outcome {
             Ok(_) if has_moved => counts.recovered_moved += 1,
             Ok(_) => counts.recovered_here += 1,
-            // Who is limited already must not fill the audit trail.
+            // Do not audit rate-limited attempts, which could flood the audit log.
             Err(RequestError::RateLimited(_)) => {
                 counts.limited += 1;
                 return counts.refused += 1;
@@ -271,11 +301,11 @@ impl Hub {
                 counts.refused += 1;
                 self.attempts
                     .entry(network_of(address))
-                    .and_modify(|it| it.fail(self.press.now.at));
+                    .and_modify(|it| it.fail(self.encoder.now.at));
             }
         }
-        let outcome = outcome.map_err(|refusal| refusal.words().0);
-        self.actions.push(Action::Record(Attempt {
+        let outcome = outcome.map_err(|refusal| refusal.code_and_message().0);
+        self.actions.push(Action::AuditRecovery(RecoveryAttempt {
             address,
             by,
             outcome,
@@ -285,10 +315,10 @@ impl Hub {
     }
 }
 
-/// Where a session has come from just now.
+/// The previous owner of a session that has just moved to this node.
 #[derive(Debug)]
 pub(super) struct Origin {
     pub(super) owner: String,
-    /// That node goes on with it no more.
-    pub(super) is_last_word: bool,
+    /// Whether the previous owner is certain to have stopped serving the session.
+    pub(super) owner_stopped: bool,
 }

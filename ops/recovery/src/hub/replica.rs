@@ -7,77 +7,77 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::Instant;
 
-use crate::Peer;
-use crate::cache::Cache;
-use crate::encoder::Digest;
+use crate::PeerLiveness;
+use crate::cache::ResendCache;
+use crate::encoder::TokenDigest;
 use crate::peer_message::SessionUpdate;
-use crate::session::{Record, SessionId};
+use crate::session::{SessionId, SessionRecord};
 
 #[derive(Debug)]
 pub(super) struct Replicas {
-    pub(super) life: u64,
-    pub(super) peer: Peer,
-    pub(super) silent_since: Instant,
-    /// The life of the other node's hub, unless that has said farewell.
-    pub(super) their_life: Option<u64>,
-    /// The life and the number of its last shipment: one that was given up may still come.
-    pub(super) their_last: (u64, u64),
-    pub(super) copies: BTreeMap<SessionId, Copy>,
-    /// The other node has taken all that it was to have, and answers in time.
-    pub(super) is_in_step: bool,
-    /// Sessions that have changed since they were shipped.
-    pub(super) due: BTreeSet<SessionId>,
+    pub(super) incarnation: u64,
+    pub(super) peer: PeerLiveness,
+    pub(super) unreachable_since: Instant,
+    /// The incarnation of the peer's hub, unless it has announced its shutdown.
+    pub(super) peer_incarnation: Option<u64>,
+    /// The incarnation and number of the peer's last batch, to detect a timed-out batch that arrives late.
+    pub(super) last_peer_batch: (u64, u64),
+    pub(super) copies: BTreeMap<SessionId, SessionReplica>,
+    /// Whether the peer has a replica of every recoverable session and acknowledges batches in time.
+    pub(super) is_in_sync: bool,
+    /// Sessions that have changed since they were last replicated.
+    pub(super) dirty: BTreeSet<SessionId>,
     pub(super) ended: Vec<SessionId>,
-    pub(super) under_way: Option<Batch>,
-    /// The first session that the last shipment had no room for.
-    pub(super) next_due: SessionId,
+    pub(super) in_flight: Option<Batch>,
+    /// The first session that did not fit in the last batch.
+    pub(super) next_dirty: SessionId,
     pub(super) roster_at: Instant,
-    /// Nothing is shipped before this.
-    pub(super) rests_until: Instant,
-    pub(super) letters: u64,
+    /// No batch is sent before this time.
+    pub(super) retry_at: Instant,
+    pub(super) requests_sent: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) number: u64,
     pub(super) sent_at: Instant,
-    /// Each session in it, with its last number.
+    /// The sessions in the batch, each with its last sequence number.
     pub(super) sessions: Vec<(SessionId, u64)>,
     pub(super) ended: Vec<SessionId>,
-    /// Nothing was left for the next one.
-    pub(super) is_all: bool,
+    /// Whether the batch has the full session list and left no changes for the next batch.
+    pub(super) is_complete: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct Copy {
-    pub(super) record: Record,
-    pub(super) cache: Cache,
+pub(super) struct SessionReplica {
+    pub(super) record: SessionRecord,
+    pub(super) cache: ResendCache,
     pub(super) owner: String,
-    pub(super) life: u64,
-    /// Since when nobody is known to serve it, and when it ends for that.
+    pub(super) incarnation: u64,
+    /// If no node is known to serve the session: since when, and when the replica expires.
     pub(super) orphaned: Option<(Instant, Instant)>,
 }
 
-impl Copy {
-    pub(super) fn of(parcel: SessionUpdate, life: u64) -> Self {
-        let mut cache = Cache::behind(parcel.floor);
-        parcel
+impl SessionReplica {
+    pub(super) fn of(queued: SessionUpdate, incarnation: u64) -> Self {
+        let mut cache = ResendCache::starting_after(queued.floor);
+        queued
             .messages
             .into_iter()
             .for_each(|message| cache.push(message));
         Self {
-            record: parcel.record,
+            record: queued.record,
             cache,
-            owner: parcel.owner,
-            life,
+            owner: queued.owner,
+            incarnation,
             orphaned: None,
         }
     }
 }
 
-pub(super) fn parcel(
-    record: &Record,
-    cache: &Cache,
+pub(super) fn session_update(
+    record: &SessionRecord,
+    cache: &ResendCache,
     copied: Option<u64>,
     owner: &str,
 ) -> SessionUpdate {
@@ -92,26 +92,26 @@ pub(super) fn parcel(
 }
 
 impl Replicas {
-    pub(super) fn new(life: u64) -> Self {
+    pub(super) fn new(incarnation: u64) -> Self {
         Self {
-            life,
-            peer: Peer::Silent,
-            silent_since: Instant::START,
-            their_life: None,
-            their_last: (0, 0),
+            incarnation,
+            peer: PeerLiveness::Unreachable,
+            unreachable_since: Instant::START,
+            peer_incarnation: None,
+            last_peer_batch: (0, 0),
             copies: BTreeMap::new(),
-            is_in_step: false,
-            due: BTreeSet::new(),
+            is_in_sync: false,
+            dirty: BTreeSet::new(),
             ended: Vec::new(),
-            under_way: None,
-            next_due: SessionId::default(),
+            in_flight: None,
+            next_dirty: SessionId::default(),
             roster_at: Instant::START,
-            rests_until: Instant::START,
-            letters: 0,
+            retry_at: Instant::START,
+            requests_sent: 0,
         }
     }
 
-    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
+    pub(super) fn records(&self) -> impl Iterator<Item = &SessionRecord> {
         self.copies.values().map(|copy| &copy.record)
     }
 
@@ -119,32 +119,37 @@ impl Replicas {
         self.copies.values().map(|copy| copy.cache.bytes()).sum()
     }
 
-    pub(super) fn find(&self, token: &Digest, principal: &str, now: Instant) -> Option<&Copy> {
+    pub(super) fn find(
+        &self,
+        token: &TokenDigest,
+        principal: &str,
+        now: Instant,
+    ) -> Option<&SessionReplica> {
         let mut living = self
             .copies
             .values()
             .filter(|it| it.orphaned.is_none_or(|(_, until)| now < until));
-        living.find(|it| it.record.answers_to(token, principal))
+        living.find(|it| it.record.matches_token(token, principal))
     }
 
     pub(super) fn deadline(
         &mut self,
-        token: &Digest,
+        token: &TokenDigest,
         principal: &str,
     ) -> Option<(Instant, &mut Instant)> {
         let copy = self
             .copies
             .values_mut()
-            .find(|it| it.record.answers_to(token, principal))?;
+            .find(|it| it.record.matches_token(token, principal))?;
         copy.orphaned.as_mut().map(|(since, until)| (*since, until))
     }
 
-    /// Whether its owner is no more.
-    pub(super) fn may_take(&self, copy: &Copy) -> bool {
-        self.peer == Peer::Dead || self.their_life != Some(copy.life)
+    /// Whether the replica may be promoted: its owner is dead, has restarted or has shut down.
+    pub(super) fn may_promote(&self, copy: &SessionReplica) -> bool {
+        self.peer == PeerLiveness::Dead || self.peer_incarnation != Some(copy.incarnation)
     }
 
-    pub(super) fn forget(&mut self, principal: &str) {
+    pub(super) fn remove_for_principal(&mut self, principal: &str) {
         self.copies.retain(|_, it| {
             it.record
                 .principal
@@ -158,28 +163,31 @@ impl Replicas {
             .retain(|_, it| it.orphaned.is_none_or(|(_, until)| now < until));
     }
 
-    /// Whether the parcel could be kept.
-    pub(super) fn keep(&mut self, parcel: SessionUpdate, life: u64) -> bool {
-        let Some(after) = parcel.after else {
-            self.copies
-                .insert(parcel.record.id.clone(), Copy::of(parcel, life));
+    /// Applies a session update from the peer. Returns `false` if it is incremental and does not continue an existing
+    /// replica.
+    pub(super) fn apply_update(&mut self, queued: SessionUpdate, incarnation: u64) -> bool {
+        let Some(after) = queued.after else {
+            self.copies.insert(
+                queued.record.id.clone(),
+                SessionReplica::of(queued, incarnation),
+            );
             return true;
         };
-        let copy = self.copies.get_mut(&parcel.record.id);
+        let copy = self.copies.get_mut(&queued.record.id);
         let Some(copy) = copy.filter(|it| {
-            (it.life, it.record.generation) == (life, parcel.record.generation)
+            (it.incarnation, it.record.generation) == (incarnation, queued.record.generation)
                 && it.cache.last() >= after
         }) else {
             return false;
         };
         let known = usize::try_from(copy.cache.last() - after).unwrap_or(usize::MAX);
-        parcel
+        queued
             .messages
             .into_iter()
             .skip(known)
             .for_each(|message| copy.cache.push(message));
-        copy.cache.forget(parcel.floor);
-        (copy.record, copy.owner, copy.orphaned) = (parcel.record, parcel.owner, None);
+        copy.cache.evict_through(queued.floor);
+        (copy.record, copy.owner, copy.orphaned) = (queued.record, queued.owner, None);
         true
     }
 }

@@ -10,26 +10,26 @@ use serde_json::json;
 use types::Instant;
 
 use super::Hub;
-use super::replica::{Batch, parcel};
-use crate::peer_message::{RequestKind, SessionUpdate, Verdict};
+use super::replica::{Batch, session_update};
+use crate::peer_message::{ReplyKind, RequestKind, SessionUpdate};
 use crate::session::SessionId;
-use crate::{Action, Peer, PeerRequest, Replication};
+use crate::{Action, PeerLiveness, PeerRequest, Replication};
 
-/// Between two rosters, and after a shipment that was lost.
-pub(super) const ROSTER: Duration = Duration::from_secs(1);
+/// Interval between two full session lists sent to the peer, and the retry delay after a lost batch.
+pub(super) const SESSION_LIST_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes after which a shipment takes no more sessions: heartbeats share the link.
+/// Size in bytes after which no more sessions are added to a batch, because heartbeats share the link.
 const BATCH_LIMIT: usize = 1 << 20;
 
 impl Hub {
-    /// Gives the letter's number.
-    pub(super) fn write(&mut self, matter: RequestKind) -> u64 {
-        self.mirror.letters += 1;
-        let number = self.mirror.letters;
-        self.actions.push(Action::Ask(
+    /// Sends a request to the peer's hub and returns its number.
+    pub(super) fn send_to_peer(&mut self, matter: RequestKind) -> u64 {
+        self.replicas.requests_sent += 1;
+        let number = self.replicas.requests_sent;
+        self.actions.push(Action::SendPeerRequest(
             number,
             PeerRequest {
-                life: self.mirror.life,
+                life: self.replicas.incarnation,
                 number,
                 matter,
             },
@@ -37,59 +37,60 @@ impl Hub {
         number
     }
 
-    pub(super) fn ship(&mut self) {
-        let (mirror, now) = (&mut self.mirror, self.press.now.at);
-        if mirror.peer != Peer::Heard || self.has_left {
-            // Its copies of them end by themselves.
-            return mirror.ended.clear();
+    pub(super) fn send_batch(&mut self) {
+        let (replicas, now) = (&mut self.replicas, self.encoder.now.at);
+        if replicas.peer != PeerLiveness::Reachable || self.is_shut_down {
+            // The peer's replicas of the ended sessions expire on their own.
+            return replicas.ended.clear();
         }
-        // An empty roster ends the copies that there are.
-        let is_wanted = self.site.limits.replication != Replication::Off;
+        // With replication off, an empty session list lets the peer's existing replicas expire.
+        let is_wanted = self.config.limits.replication != Replication::Off;
         if !is_wanted {
-            mirror.due.clear();
+            replicas.dirty.clear();
         }
-        let has_roster = now >= mirror.roster_at || !mirror.is_in_step;
-        if mirror.under_way.is_some()
-            || now < mirror.rests_until
-            || mirror.due.is_empty() && mirror.ended.is_empty() && !has_roster
+        let has_roster = now >= replicas.roster_at || !replicas.is_in_sync;
+        if replicas.in_flight.is_some()
+            || now < replicas.retry_at
+            || replicas.dirty.is_empty() && replicas.ended.is_empty() && !has_roster
         {
             return;
         }
-        let (parcels, sessions) = self.pack();
-        let mirror = &mut self.mirror;
+        let (parcels, sessions) = self.build_batch();
+        let replicas = &mut self.replicas;
         let recoverable = self
             .sessions
             .values()
             .filter(|it| is_wanted && it.is_recoverable());
         let roster = has_roster.then(|| recoverable.map(|it| it.record.id.clone()).collect());
         if has_roster {
-            mirror.roster_at = now + ROSTER;
+            replicas.roster_at = now + SESSION_LIST_INTERVAL;
         }
-        let (ended, is_all) = (
-            std::mem::take(&mut mirror.ended),
-            mirror.due.is_empty() && has_roster,
+        let (ended, is_complete) = (
+            std::mem::take(&mut replicas.ended),
+            replicas.dirty.is_empty() && has_roster,
         );
-        let number = self.write(RequestKind::Shipment {
+        let number = self.send_to_peer(RequestKind::Shipment {
             parcels,
             ended: ended.clone(),
             roster,
         });
-        self.mirror.under_way = Some(Batch {
+        self.replicas.in_flight = Some(Batch {
             number,
             sent_at: now,
             sessions,
             ended,
-            is_all,
+            is_complete,
         });
     }
 
-    /// What is due, as far as there is room; and each session in it with its last number.
-    fn pack(&mut self) -> (Vec<SessionUpdate>, Vec<(SessionId, u64)>) {
-        let mirror = &mut self.mirror;
+    /// Builds updates for as many changed sessions as fit in a batch. Also returns each included session with its last
+    /// sequence number.
+    fn build_batch(&mut self) -> (Vec<SessionUpdate>, Vec<(SessionId, u64)>) {
+        let replicas = &mut self.replicas;
         let (mut parcels, mut sessions, mut bytes) = (Vec::new(), Vec::new(), 0);
-        // Those that were left last time come first: nobody starves.
-        let mut rest = std::mem::take(&mut mirror.due);
-        let first = rest.split_off(&mirror.next_due);
+        // Start with the sessions left over from the last batch, so that none starves.
+        let mut rest = std::mem::take(&mut replicas.dirty);
+        let first = rest.split_off(&replicas.next_dirty);
         for session in first
             .iter()
             .chain(&rest)
@@ -97,20 +98,20 @@ impl Hub {
             .filter(|it| it.is_recoverable())
         {
             if bytes >= BATCH_LIMIT {
-                if mirror.due.is_empty() {
-                    mirror.next_due = session.record.id.clone();
+                if replicas.dirty.is_empty() {
+                    replicas.next_dirty = session.record.id.clone();
                 }
-                mirror.due.insert(session.record.id.clone());
+                replicas.dirty.insert(session.record.id.clone());
                 continue;
             }
-            let parcel = parcels.push_mut(parcel(
+            let queued = parcels.push_mut(session_update(
                 &session.record,
                 &session.cache,
-                session.copied,
-                &self.site.node,
+                session.replicated,
+                &self.config.node,
             ));
             bytes += session.record.weight()
-                + parcel
+                + queued
                     .messages
                     .iter()
                     .map(|it| it.text.len())
@@ -120,51 +121,51 @@ impl Hub {
         (parcels, sessions)
     }
 
-    /// When the messages that wait for the other node are sent without.
-    pub(super) fn receipt_deadline(&self) -> Option<Instant> {
-        let shipment = self
-            .mirror
-            .under_way
+    /// The deadline for the peer's acknowledgement, after which held messages are sent to clients without it.
+    pub(super) fn ack_deadline(&self) -> Option<Instant> {
+        let batch = self
+            .replicas
+            .in_flight
             .as_ref()
-            .filter(|_| self.mirror.is_in_step)?;
-        Some(shipment.sent_at + self.site.limits.peer_ack_timeout)
+            .filter(|_| self.replicas.is_in_sync)?;
+        Some(batch.sent_at + self.config.limits.peer_ack_timeout)
     }
 
-    pub(super) fn waits_for_copy(&self) -> bool {
-        self.mirror.is_in_step && self.site.limits.replication == Replication::BeforeSend
+    pub(super) fn replicates_before_send(&self) -> bool {
+        self.replicas.is_in_sync && self.config.limits.replication == Replication::BeforeSend
     }
 
     pub(super) fn durability(&self) -> &'static str {
-        if self.waits_for_copy() {
+        if self.replicates_before_send() {
             "cluster"
         } else {
             "node"
         }
     }
 
-    pub(super) fn set_in_step(&mut self, is_in_step: bool) {
-        self.keeping_clients_told(|hub| hub.mirror.is_in_step = is_in_step);
+    pub(super) fn set_in_sync(&mut self, is_in_sync: bool) {
+        self.with_durability_notice(|hub| hub.replicas.is_in_sync = is_in_sync);
     }
 
-    /// Makes a `change` that may be one of their durability.
-    pub(super) fn keeping_clients_told(&mut self, change: impl FnOnce(&mut Self)) {
-        let before = self.waits_for_copy();
+    /// Applies `change`, and notifies all recoverable sessions if it changes their durability.
+    pub(super) fn with_durability_notice(&mut self, change: impl FnOnce(&mut Self)) {
+        let before = self.replicates_before_send();
         change(self);
-        if self.waits_for_copy() != before {
+        if self.replicates_before_send() != before {
             let recoverable = self.sessions.values().filter(|it| it.is_recoverable());
             let data = json!({ "durability": self.durability() });
             for id in recoverable
                 .map(|it| it.record.id.clone())
                 .collect::<Vec<_>>()
             {
-                self.announce(&id, "session.durability", &data);
+                self.send_session_event(&id, "session.durability", &data);
             }
         }
     }
 
-    pub(super) fn receipt(
+    pub(super) fn handle_batch_ack(
         &mut self,
-        shipment: Batch,
+        batch: Batch,
         lacking: &[SessionId],
         taken: &[(SessionId, u64)],
     ) {
@@ -174,68 +175,77 @@ impl Hub {
                 .get(id)
                 .is_some_and(|it| it.record.generation <= *generation)
             {
-                self.give_up(id);
+                self.release_session(id);
             }
         }
-        for (id, last) in shipment.sessions {
+        for (id, last) in batch.sessions {
             if let Some(session) = self
                 .sessions
                 .get_mut(&id)
                 .filter(|it| it.is_recoverable() && !lacking.contains(&id))
             {
-                (session.copied, session.safe) = (Some(last), session.safe.max(last));
+                (session.replicated, session.safe) = (Some(last), session.safe.max(last));
                 self.touched.insert(id);
             }
         }
         for id in lacking {
             if let Some(session) = self.sessions.get_mut(id) {
-                session.copied = None;
+                session.replicated = None;
                 self.touched.insert(id.clone());
             }
         }
-        let is_in_time = self.press.now.at < shipment.sent_at + self.site.limits.peer_ack_timeout;
-        if shipment.is_all && lacking.is_empty() && is_in_time && self.mirror.peer == Peer::Heard {
-            self.set_in_step(true);
+        let is_in_time = self.encoder.now.at < batch.sent_at + self.config.limits.peer_ack_timeout;
+        if batch.is_complete
+            && lacking.is_empty()
+            && is_in_time
+            && self.replicas.peer == PeerLiveness::Reachable
+        {
+            self.set_in_sync(true);
         }
     }
 
-    pub(super) fn receive(
+    pub(super) fn receive_batch(
         &mut self,
         parcels: Vec<SessionUpdate>,
         ended: &[SessionId],
         roster: Option<Vec<SessionId>>,
-        life: u64,
-    ) -> Verdict {
+        incarnation: u64,
+    ) -> ReplyKind {
         let (mut lacking, mut taken) = (Vec::new(), Vec::new());
         for id in ended {
-            self.mirror.copies.remove(id);
+            self.replicas.copies.remove(id);
         }
-        for parcel in parcels {
-            let id = parcel.record.id.clone();
-            // Of two that have taken it from each other, the name decides.
+        for queued in parcels {
+            let id = queued.record.id.clone();
+            // If both nodes took the session over in the same generation, the node name breaks the tie.
             let own = self
                 .sessions
                 .get(&id)
-                .map(|it| (it.record.generation, &self.site.node));
+                .map(|it| (it.record.generation, &self.config.node));
             if let Some((generation, _)) =
-                own.filter(|own| *own > (parcel.record.generation, &parcel.owner))
+                own.filter(|own| *own > (queued.record.generation, &queued.owner))
             {
                 taken.push((id, generation));
             } else {
-                self.give_up(&id);
-                lacking.extend((!self.mirror.keep(parcel, life)).then_some(id));
+                self.release_session(&id);
+                lacking.extend((!self.replicas.apply_update(queued, incarnation)).then_some(id));
             }
         }
         if let Some(roster) = roster {
             let roster: BTreeSet<_> = roster.into_iter().collect();
-            self.orphan(|copy| !roster.contains(&copy.record.id), false);
+            self.mark_orphaned(|copy| !roster.contains(&copy.record.id), false);
             for id in roster {
-                match self.mirror.copies.get_mut(&id).filter(|it| it.life == life) {
+                match self
+                    .replicas
+                    .copies
+                    .get_mut(&id)
+                    .filter(|it| it.incarnation == incarnation)
+                {
                     Some(copy) => copy.orphaned = None,
                     None => lacking.push(id),
                 }
             }
         }
-        Verdict::Receipt { lacking, taken }
+        ReplyKind::Receipt { lacking, taken }
     }
 }

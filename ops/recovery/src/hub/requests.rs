@@ -3,21 +3,21 @@
 use serde_json::{Value, json};
 
 use super::Hub;
-use super::subscribe::{SUBSCRIPTIONS, listed};
-use crate::cache::Cache;
-use crate::encoder::{join, response};
+use super::subscribe::{MAX_SUBSCRIPTIONS, subscriptions_json};
+use crate::cache::ResendCache;
+use crate::encoder::{merge_objects, response};
 use crate::error::RequestError;
-use crate::request::{Body, Head, RECOVER, SubscriptionRequest};
-use crate::session::{Attachment, Presence, Record, Session, SessionId};
+use crate::request::{Body, RECOVER, RequestHeader, SubscriptionRequest};
+use crate::session::{Attachment, Presence, Session, SessionId, SessionRecord};
 use crate::{Channel, Close, ConnectionId, PROTOCOL, Principal, Request, Role};
 
 const COMMANDS_PER_SECOND: u32 = 20;
 
-/// The fields of the response; `None` where there is none, or it is sent.
+/// The result of a request: the fields of its response, or `None` if no response remains to be sent.
 pub(super) type Outcome = Result<Option<Value>, RequestError>;
 
 impl Hub {
-    pub(super) fn hear(
+    pub(super) fn handle_request(
         &mut self,
         id: ConnectionId,
         request: Request,
@@ -29,7 +29,7 @@ impl Hub {
             }
             return;
         }
-        self.lives(id, None);
+        self.record_activity(id, None);
         let (Some(connection), Request { head, body, .. }) =
             (self.connections.get_mut(&id), request)
         else {
@@ -38,19 +38,19 @@ impl Hub {
         let was_used = std::mem::replace(&mut connection.is_used, true);
         if let Err(wait) = connection
             .commands
-            .take(COMMANDS_PER_SECOND, self.press.now.at)
+            .take(COMMANDS_PER_SECOND, self.encoder.now.at)
         {
             return self.refuse(id, &head, &RequestError::RateLimited(wait));
         }
         if head.kind == RECOVER {
             return self.recover(id, head, body, principal, was_used);
         }
-        let outcome = match (body, self.repetition(id, &head)) {
+        let outcome = match (body, self.duplicate_response(id, &head)) {
             (Ok(Body::Ping), _) => {
-                return self.say(id, &response(&head, json!({ "type": "pong" })));
+                return self.send_unsequenced(id, &response(&head, json!({ "type": "pong" })));
             }
             (Ok(body @ Body::Ack(_)), _) | (Ok(body), None) => {
-                self.follow(id, &head, body, principal)
+                self.execute_request(id, &head, body, principal)
             }
             (_, Some(fields)) => return self.respond(id, &head, fields),
             (Err(refusal), None) => Err(refusal),
@@ -61,11 +61,11 @@ impl Hub {
         if let (Some(number), Some(fields), Some((session, _))) =
             (head.client_seq, fields, self.session_of(id))
         {
-            // What may be tried again has not been done.
+            // A request with a retryable error was not executed, so its response is not stored.
             if fields.get("retryable") != Some(&Value::Bool(true))
                 && number > session.record.last_client_seq()
             {
-                session.record.remember(number, &fields);
+                session.record.store_response(number, &fields);
             }
         }
         match outcome {
@@ -75,10 +75,15 @@ impl Hub {
         }
     }
 
-    /// Answers with an error, and closes a connection that has had too many.
-    pub(super) fn refuse(&mut self, id: ConnectionId, head: &Head, refusal: &RequestError) {
+    /// Sends an error response, and closes the connection if it has caused too many errors.
+    pub(super) fn refuse(
+        &mut self,
+        id: ConnectionId,
+        head: &RequestHeader,
+        refusal: &RequestError,
+    ) {
         self.respond(id, head, refusal.fields());
-        let (Some(connection), now) = (self.connections.get_mut(&id), self.press.now.at) else {
+        let (Some(connection), now) = (self.connections.get_mut(&id), self.encoder.now.at) else {
             return;
         };
         if matches!(refusal, RequestError::RateLimited(_)) {
@@ -90,22 +95,28 @@ impl Hub {
         }
     }
 
-    /// A response has a number if its connection has a session.
-    pub(super) fn respond(&mut self, id: ConnectionId, head: &Head, fields: Value) {
+    /// Sends the response to the request `head`. It gets a sequence number if the connection has a session.
+    pub(super) fn respond(&mut self, id: ConnectionId, head: &RequestHeader, fields: Value) {
         let body = response(head, fields);
         match self.session_of(id) {
-            Some((session, press)) if body.get("recovery_token").is_some() => {
-                session.parts(press).1.number_secret(&body);
+            Some((session, encoder)) if body.get("recovery_token").is_some() => {
+                session
+                    .subscriptions_and_outbox(encoder)
+                    .1
+                    .enqueue_secret(&body);
             }
-            Some((session, press)) => {
-                session.parts(press).1.number(&body, Role::Anonymous);
+            Some((session, encoder)) => {
+                session
+                    .subscriptions_and_outbox(encoder)
+                    .1
+                    .enqueue(&body, Role::Anonymous);
             }
-            None => self.say(id, &body),
+            None => self.send_unsequenced(id, &body),
         }
     }
 
-    /// What to answer if the request has been followed before.
-    fn repetition(&mut self, id: ConnectionId, head: &Head) -> Option<Value> {
+    /// The stored response, if the request's `client_seq` marks it as a duplicate.
+    fn duplicate_response(&mut self, id: ConnectionId, head: &RequestHeader) -> Option<Value> {
         let (session, _) = self.session_of(id)?;
         let number = head
             .client_seq
@@ -126,45 +137,49 @@ impl Hub {
             || RequestError::Forgotten.fields(),
             |(_, fields)| fields.clone(),
         );
-        Some(join(join(json!({ "duplicate": true }), fields), token))
+        Some(merge_objects(
+            merge_objects(json!({ "duplicate": true }), fields),
+            token,
+        ))
     }
 
-    fn follow(
+    fn execute_request(
         &mut self,
         id: ConnectionId,
-        head: &Head,
+        head: &RequestHeader,
         body: Body,
         principal: Option<Principal>,
     ) -> Outcome {
         let role = self
             .session_of(id)
             .map_or(Role::Anonymous, |(session, _)| session.record.role());
-        let is_public = |wishes: &[SubscriptionRequest]| matches!(wishes, [only] if only.topic.channel == Channel::System);
+        let is_public = |requests: &[SubscriptionRequest]| matches!(requests, [only] if only.topic.channel == Channel::System);
         match body {
             Body::Auth if role > Role::Anonymous => Err(RequestError::SecondAuth),
             Body::Auth => self.authorize(id, principal.ok_or(RequestError::BadKey)?),
-            Body::Subscribe(wishes) if role > Role::Anonymous || is_public(&wishes) => {
-                self.subscribe(id, wishes, role)
+            Body::Subscribe(requests) if role > Role::Anonymous || is_public(&requests) => {
+                self.subscribe(id, requests, role)
             }
-            Body::Unsubscribe(wishes)
-                if role > Role::Anonymous || wishes.as_deref().is_none_or(is_public) =>
+            Body::Unsubscribe(requests)
+                if role > Role::Anonymous || requests.as_deref().is_none_or(is_public) =>
             {
-                Ok(Some(self.unsubscribe(id, wishes.as_deref())))
+                Ok(Some(self.unsubscribe(id, requests.as_deref())))
             }
             Body::Enable if role == Role::Anonymous => Err(RequestError::Unauthenticated),
             _ if role == Role::Anonymous => Err(RequestError::NotAuthorized),
-            Body::Enable => self.enable(id),
-            Body::Disable => Ok(Some(self.disable(id, false))),
-            Body::Logout => Ok(Some(self.disable(id, true))),
+            Body::Enable => self.enable_recovery(id),
+            Body::Disable => Ok(Some(self.disable_recovery(id, false))),
+            Body::Logout => Ok(Some(self.disable_recovery(id, true))),
             Body::List => Ok(self.session_of(id).map(
-                |(session, _)| json!({ "subscriptions": listed(&session.record.subscriptions) }),
+                |(session, _)| json!({ "subscriptions": subscriptions_json(&session.record.subscriptions) }),
             )),
             Body::Snapshot(topic) => self.snapshot(id, &topic),
             Body::Ack(seq) => {
                 if let Some((session, _)) = self.session_of(id) {
-                    // The socket has taken what the client has, whether the shell has said so yet or not.
+                    // Evict only up to the flushed position: the client's ack can arrive before the driver reports the
+                    // flush.
                     let flushed = session.attachment().map_or(0, |it| it.flushed);
-                    session.cache.forget(seq.min(flushed));
+                    session.cache.evict_through(seq.min(flushed));
                 }
                 Ok(None)
             }
@@ -174,62 +189,67 @@ impl Hub {
         }
     }
 
-    /// Gives the connection a session, unless it has one.
-    pub(super) fn begin(&mut self, id: ConnectionId) {
+    /// Creates a session for connection `id`, unless it has one.
+    pub(super) fn ensure_session(&mut self, id: ConnectionId) {
         if let Some(connection) = self
             .connections
             .get_mut(&id)
             .filter(|it| it.session.is_none())
         {
-            let name: SessionId = format!("ws-{:016x}", self.press.draw() >> 64).into();
-            let (mut record, cache) = (Record::default(), Cache::default());
+            let name: SessionId = format!("ws-{:016x}", self.encoder.next_random() >> 64).into();
+            let (mut record, cache) = (SessionRecord::default(), ResendCache::default());
             record.id = name.clone();
-            let presence = Presence::Attached(Attachment::new(id, &cache, 0, self.press.now.at));
+            let presence = Presence::Attached(Attachment::new(id, &cache, 0, self.encoder.now.at));
             self.sessions
                 .insert(name.clone(), Session::new(record, cache, presence));
             connection.session = Some(name);
         }
     }
 
-    /// Whether `principal` has as many connections as it may, beside that of the session `but`.
-    pub(super) fn is_used_up(&self, principal: &Principal, but: Option<&SessionId>) -> bool {
+    /// Whether `principal` has reached its connection limit, not counting the session `except`.
+    pub(super) fn is_at_connection_limit(
+        &self,
+        principal: &Principal,
+        except: Option<&SessionId>,
+    ) -> bool {
         let others = self
             .sessions
             .values()
-            .filter(|it| it.attachment().is_some() && Some(&it.record.id) != but);
+            .filter(|it| it.attachment().is_some() && Some(&it.record.id) != except);
         let theirs = others.filter(|it| {
             it.record
                 .principal
                 .as_ref()
                 .is_some_and(|it| it.id == principal.id)
         });
-        theirs.count() >= self.site.limits.connections_per_key
+        theirs.count() >= self.config.limits.connections_per_key
     }
 
     fn authorize(&mut self, id: ConnectionId, principal: Principal) -> Outcome {
-        if self.is_used_up(&principal, None) {
+        if self.is_at_connection_limit(&principal, None) {
             return Err(RequestError::KeyUsage);
         }
-        self.begin(id);
+        self.ensure_session(id);
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.expiry = principal
                 .ends_in
-                .map(|time| (self.press.now.at + time, false));
+                .map(|time| (self.encoder.now.at + time, false));
         }
         let fields = json!({
-            "node": self.site.node, "router": self.site.router, "role": principal.role, "protocol": PROTOCOL,
-            "limits": { "subscriptions": SUBSCRIPTIONS, "commands_per_second": COMMANDS_PER_SECOND },
-            // Who gets no token has to find the other node too.
-            "recovery_endpoints": self.site.endpoints,
+            "node": self.config.node, "router": self.config.router, "role": principal.role, "protocol": PROTOCOL,
+            "limits": { "subscriptions": MAX_SUBSCRIPTIONS, "commands_per_second": COMMANDS_PER_SECOND },
+            // A client without a recovery token also needs the peer's URL.
+            "recovery_endpoints": self.config.endpoints,
         });
         Ok(self.session_of(id).map(|(session, _)| {
             session.record.principal = Some(principal);
-            join(fields, json!({ "session_id": session.record.id }))
+            merge_objects(fields, json!({ "session_id": session.record.id }))
         }))
     }
 
-    /// Whether no more sessions can be recoverable, of `principal` or of anybody: as many may be detached as attached.
-    fn has_too_many(&self, principal: &Principal) -> bool {
+    /// Whether the limit on recoverable sessions is reached, in total or for `principal`. It is twice the connection
+    /// limit, to allow for detached sessions.
+    fn is_at_session_limit(&self, principal: &Principal) -> bool {
         let all = || self.sessions.values().filter(|it| it.is_recoverable());
         let theirs = all().filter(|it| {
             it.record
@@ -237,43 +257,49 @@ impl Hub {
                 .as_ref()
                 .is_some_and(|it| it.id == principal.id)
         });
-        all().count() >= 2 * self.site.limits.connections
-            || theirs.count() >= 2 * self.site.limits.connections_per_key
+        all().count() >= 2 * self.config.limits.connections
+            || theirs.count() >= 2 * self.config.limits.connections_per_key
     }
 
-    fn enable(&mut self, id: ConnectionId) -> Outcome {
+    fn enable_recovery(&mut self, id: ConnectionId) -> Outcome {
         let is_full = self
             .session_of(id)
             .and_then(|(it, _)| it.record.principal.clone())
-            .is_some_and(|it| self.has_too_many(&it));
-        let (terms, is_offered) = (self.terms(), self.site.limits.offers_recovery);
-        let (session, press) = self.session_of(id).ok_or(RequestError::Unauthenticated)?;
-        if let Some(wait) = session.enablings.wait(press.now.at) {
+            .is_some_and(|it| self.is_at_session_limit(&it));
+        let (terms, is_offered) = (
+            self.recovery_parameters(),
+            self.config.limits.offers_recovery,
+        );
+        let (session, encoder) = self.session_of(id).ok_or(RequestError::Unauthenticated)?;
+        if let Some(wait) = session.enable_limiter.wait(encoder.now.at) {
             return Err(RequestError::RateLimited(wait));
         }
-        session.enablings.count(press.now.at);
+        session.enable_limiter.count(encoder.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
             None if !is_offered => return Err(RequestError::Disabled),
             None if is_full => return Err(RequestError::Full),
-            None => session.new_token(press),
+            None => session.new_token(encoder),
         };
-        Ok(Some(join(terms, json!({ "recovery_token": token }))))
+        Ok(Some(merge_objects(
+            terms,
+            json!({ "recovery_token": token }),
+        )))
     }
 
-    /// What a client is told with each token.
-    pub(super) fn terms(&self) -> Value {
+    /// The recovery parameters that are sent to the client with each token.
+    pub(super) fn recovery_parameters(&self) -> Value {
         json!({
-            "ttl_seconds": self.site.limits.ttl.as_secs(), "durability": self.durability(),
-            "max_buffered_messages": self.site.limits.room.messages, "recovery_endpoints": self.site.endpoints,
+            "ttl_seconds": self.config.limits.ttl.as_secs(), "durability": self.durability(),
+            "max_buffered_messages": self.config.limits.buffers.messages, "recovery_endpoints": self.config.endpoints,
         })
     }
 
-    fn disable(&mut self, id: ConnectionId, is_logout: bool) -> Value {
+    fn disable_recovery(&mut self, id: ConnectionId, is_logout: bool) -> Value {
         if let Some((session, _)) = self.session_of(id) {
-            (session.token, session.record.previous, session.copied) = (None, None, None);
+            (session.token, session.record.previous, session.replicated) = (None, None, None);
             if let (true, Presence::Attached(attachment)) = (is_logout, &mut session.presence) {
-                attachment.is_leaving = true;
+                attachment.close_after_flush = true;
                 session.record.subscriptions.clear();
             }
             let ended = session
@@ -281,7 +307,7 @@ impl Hub {
                 .token
                 .take()
                 .map(|_| session.record.id.clone());
-            self.mirror.ended.extend(ended);
+            self.replicas.ended.extend(ended);
         }
         json!({})
     }

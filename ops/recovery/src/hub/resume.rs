@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use super::Hub;
 use super::recover::{Claim, Origin};
 use crate::budget::Budget;
-use crate::cache::Cache;
-use crate::encoder::{Encoder, join};
+use crate::cache::ResendCache;
+use crate::encoder::{Encoder, merge_objects};
 use crate::error::RequestError;
 use crate::feed::Feeds;
 use crate::session::{Attachment, Presence, Session, SessionId, check_gap};
@@ -22,11 +22,11 @@ impl Hub {
         name: &SessionId,
         origin: Option<&Origin>,
     ) -> Result<u64, RequestError> {
-        let (asked, now) = (&claim.asked, self.press.now.at);
+        let (resumption, now) = (&claim.resumption, self.encoder.now.at);
         self.detach(name, Close::TAKEN_OVER);
-        let fields = join(
-            self.terms(),
-            json!({ "node": self.site.node, "previous_node": origin.map_or(&self.site.node, |it| &it.owner) }),
+        let fields = merge_objects(
+            self.recovery_parameters(),
+            json!({ "node": self.config.node, "previous_node": origin.map_or(&self.config.node, |it| &it.owner) }),
         );
         let (Some(session), Some(connection)) =
             (self.sessions.get_mut(name), self.connections.get_mut(&id))
@@ -39,19 +39,19 @@ impl Hub {
         let dropped = session.drop_forbidden();
         let gap = resync(
             session,
-            asked.last_seq,
-            origin.is_none_or(|it| it.is_last_word),
+            resumption.last_seq,
+            origin.is_none_or(|it| it.owner_stopped),
         );
         let from = if gap.is_some() {
             session.cache.last()
         } else {
-            asked.last_seq
+            resumption.last_seq
         };
         session.presence = Presence::Attached(Attachment::new(id, &session.cache, from, now));
         let (replayed, barrier) = if gap.is_some() {
             (0, from + 1)
         } else {
-            catch_up(session, from, &self.feeds, &mut self.press)
+            catch_up(session, from, &self.feeds, &mut self.encoder)
         };
         if let Presence::Attached(attachment) = &mut session.presence {
             attachment.barrier = barrier;
@@ -62,53 +62,55 @@ impl Hub {
             .iter()
             .map(|it| json!(it.topic))
             .collect();
-        session.record.previous = Some(asked.token.clone());
+        session.record.previous = Some(resumption.token.clone());
         let outcome = json!({
-            "recovery_token": session.new_token(&mut self.press), "recovered": gap.is_none(), "session_id": name,
+            "recovery_token": session.new_token(&mut self.encoder), "recovered": gap.is_none(), "session_id": name,
             "recovered_subscriptions": topics, "dropped_subscriptions": dropped, "last_client_seq": session.record.last_client_seq(),
             "last_seq_id": barrier, "buffered_messages_count": replayed, "resent_snapshot_messages_count": barrier - 1 - from - replayed,
         });
         self.respond(
             id,
             &claim.head,
-            join(join(fields, outcome), gap.unwrap_or_default()),
+            merge_objects(merge_objects(fields, outcome), gap.unwrap_or_default()),
         );
         Ok(replayed)
     }
 }
 
-/// Numbers what belongs before the response of a client that has all up to `from`: what the log has got since the session last
-/// read it, then the snapshots that the client lacks. Gives how many messages are replayed, and the response's number.
-fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, press: &mut Encoder) -> (u64, u64) {
-    let (subscriptions, mut out) = session.parts(press);
-    let mut allowance = Budget::RECOVERY;
+/// Sequences the messages that precede the recovery response, for a client that has received up to `from`: unread log
+/// entries, then missing snapshots. Returns the number of replayed messages and the response's sequence number.
+fn catch_up(session: &mut Session, from: u64, feeds: &Feeds, encoder: &mut Encoder) -> (u64, u64) {
+    let (subscriptions, mut out) = session.subscriptions_and_outbox(encoder);
+    let mut budget = Budget::RECOVERY;
     for it in subscriptions.iter_mut() {
         it.is_owed |= it.snapshot_end > from;
         if it.is_owed {
-            it.read(feeds, &mut out, &mut allowance);
+            it.read_log(feeds, &mut out, &mut budget);
         } else {
-            it.pump(feeds, &mut out, &mut allowance);
+            it.pump(feeds, &mut out, &mut budget);
         }
     }
     let replayed = out.next() - 1 - from;
     for it in subscriptions {
-        it.settle(feeds, &mut out, &mut allowance);
+        it.emit_pending_snapshot(feeds, &mut out, &mut budget);
     }
     (replayed, out.next())
 }
 
-/// Where continuity cannot be proved: empties the cache, lets the numbers jump up, and gives the field that says so.
-fn resync(session: &mut Session, last_seq: u64, is_last_word: bool) -> Option<Value> {
+/// If a gapless replay cannot be guaranteed, clears the cache, advances the sequence number and returns the response's
+/// `gap` field.
+fn resync(session: &mut Session, last_seq: u64, owner_stopped: bool) -> Option<Value> {
     let reason = match check_gap(&session.cache, last_seq) {
-        Ok(()) if is_last_word => return None,
+        Ok(()) if owner_stopped => return None,
         Ok(()) => "owner_unreachable",
         Err(RequestError::Gap) => "cache_overflow",
         Err(_) => "client_ahead",
     };
     for subscription in &mut session.record.subscriptions {
-        subscription.break_off();
+        subscription.mark_gap();
     }
     let last = session.cache.last().max(last_seq);
-    (session.cache, session.copied, session.safe) = (Cache::behind(last), None, last);
+    (session.cache, session.replicated, session.safe) =
+        (ResendCache::starting_after(last), None, last);
     Some(json!({ "gap": { "from_seq_id": last_seq + 1, "to_seq_id": last, "reason": reason } }))
 }

@@ -7,31 +7,31 @@ use serde_json::{Value, json};
 use super::Hub;
 use super::requests::Outcome;
 use crate::channel::Topic;
-use crate::encoder::join;
+use crate::encoder::merge_objects;
 use crate::error::RequestError;
 use crate::request::SubscriptionRequest;
 use crate::subscription::Subscription;
 use crate::{ConnectionId, Cursor, Role};
 
-/// Of one session.
-pub(super) const SUBSCRIPTIONS: usize = 100;
+/// Maximum number of subscriptions per session.
+pub(super) const MAX_SUBSCRIPTIONS: usize = 100;
 
-/// Bytes of all its queries: they go to the other node with each of its messages.
-const WEIGHT: usize = 16 << 10;
-/// Between two snapshots that a client asks for.
-const SNAPSHOTS: Duration = Duration::from_secs(5);
+/// Maximum total size of a session's queries, which are replicated to the peer with each of its updates.
+const MAX_TOTAL_QUERY_BYTES: usize = 16 << 10;
+/// Minimum interval between two snapshot requests for one subscription.
+const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Hub {
-    /// Whether a session may have `wishes` beside what it has.
+    /// Checks that `role` permits the `requests`, and that they fit within the session's subscription limits.
     fn check_subscriptions(
         &mut self,
         id: ConnectionId,
-        wishes: &[SubscriptionRequest],
+        requests: &[SubscriptionRequest],
         role: Role,
     ) -> Result<(), RequestError> {
-        if let Some(index) = wishes
+        if let Some(index) = requests
             .iter()
-            .position(|wish| wish.topic.least_role() > role)
+            .position(|request| request.topic.least_role() > role)
         {
             return Err(RequestError::Forbidden(index));
         }
@@ -39,35 +39,36 @@ impl Hub {
             .session_of(id)
             .map(|(session, _)| session.record.subscriptions.as_slice())
             .unwrap_or_default();
-        let new = wishes
+        let new = requests
             .iter()
-            .filter(|wish| had.iter().all(|it| it.topic != wish.topic));
+            .filter(|request| had.iter().all(|it| it.topic != request.topic));
         let weights: Vec<_> = new
-            .map(|wish| wish.topic.weight())
+            .map(|request| request.topic.weight())
             .chain(had.iter().map(|it| it.weight))
             .collect();
-        if wishes.len().max(weights.len()) > SUBSCRIPTIONS || weights.iter().sum::<usize>() > WEIGHT
+        if requests.len().max(weights.len()) > MAX_SUBSCRIPTIONS
+            || weights.iter().sum::<usize>() > MAX_TOTAL_QUERY_BYTES
         {
             return Err(RequestError::TooManySubscriptions);
         }
         Ok(())
     }
 
-    /// All of them or none.
+    /// Adds all requested subscriptions, or none if any of them is rejected.
     pub(super) fn subscribe(
         &mut self,
         id: ConnectionId,
-        wishes: Vec<SubscriptionRequest>,
+        requests: Vec<SubscriptionRequest>,
         role: Role,
     ) -> Outcome {
-        self.check_subscriptions(id, &wishes, role)?;
-        self.begin(id);
-        let mut told = Vec::new();
+        self.check_subscriptions(id, &requests, role)?;
+        self.ensure_session(id);
+        let mut results = Vec::new();
         for SubscriptionRequest {
             topic,
             skips_snapshot,
             since,
-        } in wishes
+        } in requests
         {
             let (cursor, is_found) = match &since {
                 Some(bookmark) => self.feeds.resume(bookmark),
@@ -78,10 +79,10 @@ impl Hub {
             };
             let (session, _) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
             let (all, channel) = (&mut session.record.subscriptions, topic.channel);
-            told.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
+            results.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
                 json!({ "channel": channel, "subscription_id": old.id, "already": true })
             } else {
-                let name = format!("{}-{}", session.cache.last() + 1, told.len());
+                let name = format!("{}-{}", session.cache.last() + 1, results.len());
                 let found = if since.is_none() {
                     Value::Null
                 } else {
@@ -93,38 +94,38 @@ impl Hub {
                     cursor,
                     skips_snapshot || is_found,
                 ));
-                join(
+                merge_objects(
                     json!({ "channel": channel, "subscription_id": name }),
                     found,
                 )
             });
         }
         if let Some(session) = self.connections.get(&id).and_then(|it| it.session.as_ref()) {
-            self.backfills.enlist(session);
+            self.backfills.enqueue(session);
         }
-        Ok(Some(json!({ "subscribed": told })))
+        Ok(Some(json!({ "subscribed": results })))
     }
 
     pub(super) fn unsubscribe(
         &mut self,
         id: ConnectionId,
-        wishes: Option<&[SubscriptionRequest]>,
+        requests: Option<&[SubscriptionRequest]>,
     ) -> Value {
-        let is_meant = |it: &mut Subscription| {
-            wishes.is_none_or(|wishes| wishes.iter().any(|wish| wish.topic == it.topic))
+        let is_selected = |it: &mut Subscription| {
+            requests.is_none_or(|requests| requests.iter().any(|request| request.topic == it.topic))
         };
         let ended = self.session_of(id).map(|(session, _)| {
             session
                 .record
                 .subscriptions
-                .extract_if(.., is_meant)
+                .extract_if(.., is_selected)
                 .collect::<Vec<_>>()
         });
-        json!({ "unsubscribed": listed(&ended.unwrap_or_default()) })
+        json!({ "unsubscribed": subscriptions_json(&ended.unwrap_or_default()) })
     }
 
     pub(super) fn snapshot(&mut self, id: ConnectionId, topic: &Topic) -> Outcome {
-        let (session, press) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
+        let (session, encoder) = self.session_of(id).ok_or(RequestError::NotAuthorized)?;
         let found = session
             .record
             .subscriptions
@@ -138,19 +139,19 @@ impl Hub {
         })?;
         if let Some(next) = subscription
             .asked_at
-            .map(|at| at + SNAPSHOTS)
-            .filter(|next| *next > press.now.at)
+            .map(|at| at + MIN_SNAPSHOT_INTERVAL)
+            .filter(|next| *next > encoder.now.at)
         {
-            return Err(RequestError::RateLimited(next - press.now.at));
+            return Err(RequestError::RateLimited(next - encoder.now.at));
         }
-        (subscription.asked_at, subscription.is_owed) = (Some(press.now.at), true);
+        (subscription.asked_at, subscription.is_owed) = (Some(encoder.now.at), true);
         Ok(Some(json!({})))
     }
 }
 
-pub(super) fn listed(subscriptions: &[Subscription]) -> Vec<Value> {
+pub(super) fn subscriptions_json(subscriptions: &[Subscription]) -> Vec<Value> {
     subscriptions
         .iter()
-        .map(|it| join(json!(it.topic), json!({ "subscription_id": it.id })))
+        .map(|it| merge_objects(json!(it.topic), json!({ "subscription_id": it.id })))
         .collect()
 }

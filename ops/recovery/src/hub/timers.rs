@@ -6,38 +6,39 @@ use std::time::Duration;
 use serde_json::json;
 use types::Instant;
 
-use super::{Hub, SWEEP};
+use super::{Hub, SWEEP_INTERVAL};
 use crate::limits::network_of;
 use crate::peer_message::RequestKind;
 use crate::session::{Presence, Session};
-use crate::{Action, Close, ConnectionId, Peer};
+use crate::{Action, Close, ConnectionId, PeerLiveness};
 
-/// For the first message, and for a session.
+/// Time allowed for a new connection to send its first message. `SESSION_SETUP_TIMEOUT` is the time allowed to obtain a
+/// session.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
-const FIRST_SESSION: Duration = Duration::from_mins(1);
-/// So long before its credential ends a client is told.
-const WARNING: Duration = Duration::from_mins(1);
-/// Most bytes in the caches of a node's own sessions.
-const BYTES: usize = 256 << 20;
-/// Over so long clients are sent to the other node after a switchover.
-const DRAIN: Duration = Duration::from_secs(2);
-/// So many of one address go in so long: the other node lets three recover in ten seconds, and one may need a second try.
-const WAVE: (u32, Duration) = (2, Duration::from_secs(11));
+const SESSION_SETUP_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long before its credential expires a client is warned.
+const EXPIRY_WARNING_LEAD: Duration = Duration::from_mins(1);
+/// Maximum total size of the resend caches of all local sessions.
+const MAX_TOTAL_CACHE_BYTES: usize = 256 << 20;
+/// The period over which clients are redirected to the peer after a switchover.
+const REDIRECT_SPREAD: Duration = Duration::from_secs(2);
+/// The number of clients of one address that are redirected per period, and that period. The peer allows three
+/// recoveries in ten seconds, and one may need a retry.
+const REDIRECT_RATE_PER_ADDRESS: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
-    /// The longest time between two clients that are sent to the other node after a switchover.
-    pub const LULL: Duration = WAVE.1.saturating_add(DRAIN.saturating_mul(2));
+    /// The longest time between two redirects of clients to the peer after a switchover.
+    pub const MAX_REDIRECT_GAP: Duration = REDIRECT_RATE_PER_ADDRESS
+        .1
+        .saturating_add(REDIRECT_SPREAD.saturating_mul(2));
 
     pub(super) fn tick(&mut self) {
-        let now = self.press.now.at;
-        if self
-            .receipt_deadline()
-            .is_some_and(|deadline| deadline <= now)
-        {
-            self.set_in_step(false);
+        let now = self.encoder.now.at;
+        if self.ack_deadline().is_some_and(|deadline| deadline <= now) {
+            self.set_in_sync(false);
         }
-        self.pursue_all();
-        if now < self.swept_at + SWEEP {
+        self.try_complete_claims();
+        if now < self.swept_at + SWEEP_INTERVAL {
             return;
         }
         self.swept_at = now;
@@ -55,66 +56,68 @@ impl Hub {
             .map(|it| it.record.id.clone())
             .collect::<Vec<_>>()
         {
-            self.end(&id);
+            self.end_session(&id);
         }
-        self.make_room();
-        self.mirror.expire(now);
-        self.mirror.due.retain(|id| self.sessions.contains_key(id));
+        self.enforce_cache_limit();
+        self.replicas.expire(now);
+        self.replicas
+            .dirty
+            .retain(|id| self.sessions.contains_key(id));
         self.attempts.retain(|_, attempts| !attempts.is_idle(now));
-        let wanted = self.wanted();
+        let wanted = self.required_channels();
         self.feeds
             .tables
             .retain(|channel, _| wanted.channels.contains_key(channel));
     }
 
     fn check_deadlines(&mut self, id: ConnectionId) -> Result<(), Close> {
-        let (Some(connection), now) = (self.connections.get_mut(&id), self.press.now.at) else {
+        let (Some(connection), now) = (self.connections.get_mut(&id), self.encoder.now.at) else {
             return Ok(());
         };
         let attachment = connection
             .session
             .as_ref()
             .and_then(|id| self.sessions.get(id)?.attachment());
-        let patience = if connection.is_used {
-            FIRST_SESSION
+        let timeout = if connection.is_used {
+            SESSION_SETUP_TIMEOUT
         } else {
             FIRST_MESSAGE_TIMEOUT
         };
-        if attachment.is_none() && now - connection.opened_at >= patience {
+        if attachment.is_none() && now - connection.opened_at >= timeout {
             return Err(Close::AUTH_TIMEOUT);
         }
         if attachment.is_some_and(|it| it.is_stuck(now)) {
             return Err(Close::SLOW);
         }
-        if now - connection.heard_at >= self.site.limits.dead_after {
-            return Err(Close::SILENT);
+        if now - connection.last_seen >= self.config.limits.dead_after {
+            return Err(Close::PING_TIMEOUT);
         }
-        // Who could not go on there loses less by staying.
-        if connection.moves_at.take_if(|at| *at <= now).is_some() && self.mirror.is_in_step {
-            self.go_away(id, "switchover", 0);
+        // Redirect only while the peer is in sync; otherwise the client could not recover its session there.
+        if connection.moves_at.take_if(|at| *at <= now).is_some() && self.replicas.is_in_sync {
+            self.send_goaway(id, "switchover", 0);
             return Err(Close::RESTART);
         }
-        if now - connection.pinged_at >= self.site.limits.ping_interval {
+        if now - connection.pinged_at >= self.config.limits.ping_interval {
             connection.pinged_at = now;
             self.actions
                 .push(Action::Ping(id, attachment.map_or(0, |it| it.flushed)));
         }
         match &mut connection.expiry {
             Some((end, _)) if *end <= now => return Err(Close::EXPIRED),
-            Some((end, was_warned @ false)) if *end <= now + WARNING => {
+            Some((end, was_warned @ false)) if *end <= now + EXPIRY_WARNING_LEAD => {
                 *was_warned = true;
-                self.go_away(id, "credential_expiry", 0);
+                self.send_goaway(id, "credential_expiry", 0);
             }
             Some(_) | None => {}
         }
         Ok(())
     }
 
-    /// The largest detached session goes first; then the largest attached ones lose what their clients have got, and at last
-    /// their connections.
-    fn make_room(&mut self) {
+    /// Frees cache memory until it is within the total limit. Ends the largest detached sessions first, then evicts the
+    /// flushed messages of the largest attached ones, and finally closes them.
+    fn enforce_cache_limit(&mut self) {
         let mut bytes: usize = self.sessions.values().map(|it| it.cache.bytes()).sum();
-        while bytes > BYTES
+        while bytes > MAX_TOTAL_CACHE_BYTES
             && let Some(largest) = self
                 .sessions
                 .values_mut()
@@ -126,21 +129,22 @@ impl Hub {
                 .map(|it| it.flushed)
                 .filter(|flushed| *flushed > largest.cache.floor());
             if let Some(flushed) = flushed {
-                largest.cache.forget(flushed);
+                largest.cache.evict_through(flushed);
                 bytes -= before - largest.cache.bytes();
             } else {
                 self.detach(&id, Close::SLOW);
-                self.end(&id);
+                self.end_session(&id);
                 bytes -= before;
             }
         }
     }
 
-    /// Clients that can recover follow the role, one after the other. Who has come since `at` has chosen this node.
-    pub(super) fn give_way(&mut self, at: Option<Instant>) {
-        let (now, mut crowds) = (self.press.now.at, BTreeMap::<_, u32>::new());
-        // An old order is not why the last role has gone now.
-        let at = at.filter(|at| now.saturating_since(*at) < DRAIN);
+    /// Schedules staggered redirects of recoverable clients to the peer after a switchover at `at`. Clients that
+    /// connected later chose this node, and stay.
+    pub(super) fn schedule_redirects(&mut self, at: Option<Instant>) {
+        let (now, mut clients_per_address) = (self.encoder.now.at, BTreeMap::<_, u32>::new());
+        // Ignore an old switchover request: it did not cause this loss of the active role.
+        let at = at.filter(|at| now.saturating_since(*at) < REDIRECT_SPREAD);
         for connection in self.connections.values_mut() {
             let session = connection
                 .session
@@ -149,40 +153,45 @@ impl Hub {
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
             connection.moves_at = follows.then(|| {
-                let before = crowds.entry(network_of(connection.address)).or_default();
-                let waves = *before / WAVE.0;
-                *before += u32::from(!self.site.limits.trusts(connection.address));
-                let wait = u64::try_from(self.press.draw() % DRAIN.as_millis()).unwrap_or_default();
-                now + (WAVE.1 + DRAIN) * waves + Duration::from_millis(wait)
+                let before = clients_per_address
+                    .entry(network_of(connection.address))
+                    .or_default();
+                let waves = *before / REDIRECT_RATE_PER_ADDRESS.0;
+                *before += u32::from(!self.config.limits.trusts(connection.address));
+                let wait = u64::try_from(self.encoder.next_random() % REDIRECT_SPREAD.as_millis())
+                    .unwrap_or_default();
+                now + (REDIRECT_RATE_PER_ADDRESS.1 + REDIRECT_SPREAD) * waves
+                    + Duration::from_millis(wait)
             });
         }
     }
 
-    /// While messages wait for it, the other node has all that clients have seen: it only has to hear that it may go on.
-    pub(super) fn leave(&mut self) {
-        self.has_left = true;
-        if self.mirror.peer == Peer::Heard {
-            self.write(RequestKind::Farewell);
+    /// Closes all connections and notifies the peer that it may take the sessions over. With replication before send,
+    /// the peer already has every message that clients have seen.
+    pub(super) fn shut_down(&mut self) {
+        self.is_shut_down = true;
+        if self.replicas.peer == PeerLiveness::Reachable {
+            self.send_to_peer(RequestKind::Farewell);
         }
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
-            let spread = self.press.draw() % 250;
-            self.go_away(id, "shutdown", spread);
+            let spread = self.encoder.next_random() % 250;
+            self.send_goaway(id, "shutdown", spread);
             self.close(id, Close::RESTART);
         }
         self.sessions.clear();
     }
 
-    fn go_away(&mut self, id: ConnectionId, reason: &str, reconnect_in_ms: u128) {
+    fn send_goaway(&mut self, id: ConnectionId, reason: &str, reconnect_in_ms: u128) {
         let others = self
-            .site
+            .config
             .endpoints
             .iter()
             .skip(1)
-            .chain(self.site.endpoints.first());
+            .chain(self.config.endpoints.first());
         let notice = json!({
             "kind": "notice", "type": "goaway", "reason": reason, "reconnect_in_ms": reconnect_in_ms,
             "recovery_endpoints": others.collect::<Vec<_>>(),
         });
-        self.say(id, &notice);
+        self.send_unsequenced(id, &notice);
     }
 }

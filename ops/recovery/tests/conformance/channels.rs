@@ -1,6 +1,6 @@
 //! Tests snapshot positions, backfill and query filters.
 
-use recovery::{Backfill, Channel, ConnectionId, Cursor, Event, Names, Peer, Row};
+use recovery::{Backfill, Channel, ConnectionId, Cursor, Event, PeerLiveness, Row, RowEventTypes};
 use serde_json::{Value, json};
 
 use crate::harness::{A, B, Harness, row};
@@ -9,25 +9,25 @@ const ID: &str = "/stats/vrrp/active";
 
 fn subscribe(world: &mut Harness, subscription: &Value) -> (ConnectionId, Value) {
     let (id, token) = world.session("system");
-    world.say(
+    world.send(
         id,
         &json!({ "type": "subscribe", "subscriptions": [subscription] }),
     );
     (id, token)
 }
 
-/// Of what has come behind the response to [`subscribe`].
-fn each(world: &Harness, id: ConnectionId, pointer: &str) -> Vec<Value> {
-    let got = world.got(id).into_iter().skip(4);
+/// The values at the JSON `pointer` in all messages received after the response to [`subscribe`].
+fn values_at(world: &Harness, id: ConnectionId, pointer: &str) -> Vec<Value> {
+    let got = world.received(id).into_iter().skip(4);
     got.filter_map(|it| it.pointer(pointer).cloned()).collect()
 }
 
-/// Logs a transition of the virtual router `vrid`, and gives the cursor behind it.
+/// Logs a transition of the virtual router `vrid`, and returns the cursor after it.
 fn transition(world: &mut Harness, vrid: u8) -> Cursor {
-    let (mut entry, mut cursor) = (world.write(A), Cursor::default());
+    let (mut entry, mut cursor) = (world.new_log_entry(A), Cursor::default());
     entry.types = vec![(Channel::Vrrp, "vrrp.transition".to_owned())];
     entry.data["virtual_routers"] = json!([{ "vrid": 99 }, { "vrid": vrid }]);
-    cursor.pass(&entry.position);
+    cursor.advance(&entry.position);
     world.handle(A, Event::Logged(vec![entry]));
     cursor
 }
@@ -35,13 +35,13 @@ fn transition(world: &mut Harness, vrid: u8) -> Cursor {
 fn series(world: &mut Harness, node: usize, count: usize) {
     let row = |n: usize| Row {
         key: n.to_string(),
-        names: Names::default(),
+        names: RowEventTypes::default(),
         data: json!({ "id": ID, "value": 1 }),
     };
     let rows = (0..count).map(row).collect();
     world.handle(
         node,
-        Event::Looked(Channel::Metrics, rows, Cursor::default()),
+        Event::ChannelState(Channel::Metrics, rows, Cursor::default()),
     );
 }
 
@@ -50,75 +50,78 @@ fn backfill() -> Value {
 }
 
 #[test]
-fn what_was_logged_behind_the_last_look_follows_its_snapshot_and_its_position() {
+fn log_entries_newer_than_a_snapshot_are_sent_after_it_and_on_resume() {
     let mut world = Harness::new();
     world.session("vrrp");
     let as_of = transition(&mut world, 1);
     world.handle(
         A,
-        Event::Looked(Channel::Vrrp, vec![row("state", 1, false)], as_of),
+        Event::ChannelState(Channel::Vrrp, vec![row("state", 1, false)], as_of),
     );
     transition(&mut world, 1);
     let (id, _) = subscribe(&mut world, &json!({ "channel": "vrrp" }));
     assert_eq!(
-        each(&world, id, "/type"),
+        values_at(&world, id, "/type"),
         ["vrrp.snapshot", "vrrp.transition"]
     );
 
     transition(&mut world, 2);
-    let since = each(&world, id, "/snapshot/as_of").remove(0);
+    let since = values_at(&world, id, "/snapshot/as_of").remove(0);
     let (all, _) = subscribe(&mut world, &json!({ "channel": "vrrp", "since": since }));
     let (one, _) = subscribe(
         &mut world,
         &json!({ "channel": "vrrp", "query": { "vrid": 2 }, "since": since }),
     );
-    assert_eq!(each(&world, all, "/data/n"), [2, 3]);
-    assert_eq!(each(&world, one, "/data/n"), [3]);
+    assert_eq!(values_at(&world, all, "/data/n"), [2, 3]);
+    assert_eq!(values_at(&world, one, "/data/n"), [3]);
 }
 
 #[test]
-fn a_first_snapshot_waits_for_the_past_and_one_question_is_under_way_at_a_time() {
+fn first_snapshot_waits_for_backfill_and_queries_run_one_at_a_time() {
     let mut world = Harness::new();
     let [(first, _), (second, _)] = [(); 2].map(|()| subscribe(&mut world, &backfill()));
     series(&mut world, A, 2);
-    assert!(each(&world, first, "/type").is_empty());
-    assert!(matches!(&world.recalls[..], [it] if it.ids == [ID] && it.points == 720));
+    assert!(values_at(&world, first, "/type").is_empty());
+    assert!(matches!(&world.backfill_queries[..], [it] if it.ids == [ID] && it.points == 720));
 
     let past = Backfill::from([("1".to_owned(), vec![(5_000, 0.5)])]);
-    world.handle(A, Event::Recalled(Some(past)));
-    world.handle(A, Event::Recalled(None));
+    world.handle(A, Event::BackfillResult(Some(past)));
+    world.handle(A, Event::BackfillResult(None));
     assert_eq!(
-        each(&world, first, "/data/items/1/points"),
+        values_at(&world, first, "/data/items/1/points"),
         [json!([[5_000, 0.5]])]
     );
-    assert_eq!(each(&world, first, "/snapshot/backfill"), ["complete"]);
-    assert_eq!(each(&world, second, "/snapshot/backfill"), ["unavailable"]);
-    assert_eq!(world.recalls.len(), 2);
+    assert_eq!(values_at(&world, first, "/snapshot/backfill"), ["complete"]);
+    assert_eq!(
+        values_at(&world, second, "/snapshot/backfill"),
+        ["unavailable"]
+    );
+    assert_eq!(world.backfill_queries.len(), 2);
 }
 
 #[test]
-fn many_series_get_fewer_points_also_at_the_node_that_goes_on_with_the_session() {
+fn backfill_of_many_series_is_downsampled_after_failover() {
     let mut world = Harness::pair();
     let (_, token) = subscribe(&mut world, &backfill());
     world.kill(A);
-    world.handle(B, Event::Peer(Peer::Dead));
+    world.handle(B, Event::Peer(PeerLiveness::Dead));
     series(&mut world, B, 100);
     let (id, _) = world.recover(B, &token, 4);
-    world.handle(B, Event::Recalled(Some(Backfill::new())));
-    assert_eq!(world.recalls[0].points, 200);
+    world.handle(B, Event::BackfillResult(Some(Backfill::new())));
+    assert_eq!(world.backfill_queries[0].points, 200);
     assert_eq!(world.last(id)["snapshot"]["backfill"], "thinned");
 }
 
 #[test]
-fn the_busiest_sessions_are_ranked_only_for_who_asks() {
+fn top_session_ranking_is_sent_only_to_subscriptions_that_request_it() {
     let mut world = Harness::new();
     let (plain, _) = subscribe(&mut world, &json!({ "channel": "sessions" }));
-    assert!(!world.hubs[A].wanted().has_top);
+    assert!(!world.hubs[A].required_channels().has_top);
     let (two, _) = subscribe(
         &mut world,
         &json!({ "channel": "sessions", "query": { "top": 2, "summary": false } }),
     );
-    assert!(world.hubs[A].wanted().has_top);
+    assert!(world.hubs[A].required_channels().has_top);
     let data = [
         json!({ "rank": 1 }),
         json!({ "rank": 2 }),
@@ -127,12 +130,12 @@ fn the_busiest_sessions_are_ranked_only_for_who_asks() {
     ];
     let rows = data.map(|data| Row {
         key: data.to_string(),
-        names: Names::default(),
+        names: RowEventTypes::default(),
         data,
     });
     world.handle(
         A,
-        Event::Looked(Channel::Sessions, rows.into(), Cursor::default()),
+        Event::ChannelState(Channel::Sessions, rows.into(), Cursor::default()),
     );
     let count = |id| world.last(id)["data"]["items"].as_array().unwrap().len();
     assert_eq!([count(plain), count(two)], [1, 2]);
@@ -146,7 +149,7 @@ fn a_row_that_leaves_a_query_is_removed_and_one_that_enters_it_is_added() {
         row.data["service"] = json!(service);
         world.handle(
             A,
-            Event::Looked(Channel::Sessions, vec![row], Cursor::default()),
+            Event::ChannelState(Channel::Sessions, vec![row], Cursor::default()),
         );
     };
     let (id, _) = subscribe(
@@ -157,29 +160,33 @@ fn a_row_that_leaves_a_query_is_removed_and_one_that_enters_it_is_added() {
         look(&mut world, service, value);
     }
     assert_eq!(
-        each(&world, id, "/type"),
+        values_at(&world, id, "/type"),
         ["sessions.snapshot", "removed", "added", "changed"]
     );
-    assert_eq!(each(&world, id, "/data/removed"), [true]);
-    assert_eq!(each(&world, id, "/data/value"), [1, 4, 5]);
+    assert_eq!(values_at(&world, id, "/data/removed"), [true]);
+    assert_eq!(values_at(&world, id, "/data/value"), [1, 4, 5]);
 }
 
 #[test]
-fn what_was_logged_during_a_failover_comes_before_the_fresh_snapshot_and_the_response() {
+fn events_logged_during_failover_precede_the_snapshot_and_recovery_response() {
     let mut world = Harness::pair();
     let (id, token) = world.session("vrrp");
-    let look = || Event::Looked(Channel::Vrrp, vec![row("1", 1, false)], Cursor::default());
+    let look = || Event::ChannelState(Channel::Vrrp, vec![row("1", 1, false)], Cursor::default());
     world.handle(A, look());
     world.handle(B, look());
     let last_seq = world.last(id)["seq_id"].as_u64().unwrap();
     world.kill(A);
-    let mut entry = world.write(B);
+    let mut entry = world.new_log_entry(B);
     entry.types = vec![(Channel::Vrrp, "vrrp.transition".to_owned())];
     world.handle(B, Event::Logged(vec![entry]));
-    world.handle(B, Event::Peer(Peer::Dead));
+    world.handle(B, Event::Peer(PeerLiveness::Dead));
 
     let (id, response) = world.recover(B, &token, last_seq);
-    let types: Vec<_> = world.got(id).iter().map(|it| it["type"].clone()).collect();
+    let types: Vec<_> = world
+        .received(id)
+        .iter()
+        .map(|it| it["type"].clone())
+        .collect();
     assert_eq!(
         types,
         ["vrrp.transition", "vrrp.snapshot", "recover_session"]

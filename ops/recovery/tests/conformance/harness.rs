@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use recovery::{
-    Action, Answer, BackfillQuery, Channel, ConnectionId, Entry, Event, Hub, Limits, Moment, Names,
-    Peer, PeerRequest, Position, Principal, Request, Role, Row, Site,
+    Action, BackfillQuery, Channel, ClockReading, ConnectionId, Entry, Event, Hub, HubConfig,
+    HubReply, Limits, PeerLiveness, PeerRequest, Position, Principal, Request, Role, Row,
+    RowEventTypes,
 };
 use serde_json::{Value, json};
 use types::Instant;
@@ -18,54 +19,54 @@ pub(crate) const GAP: &str = "Recovery gap expired from resend cache";
 #[derive(Default)]
 pub(crate) struct Socket {
     pub(crate) node: usize,
-    /// What the server has written.
+    /// The text frames that the server has written.
     pub(crate) texts: Vec<String>,
     pub(crate) closed: Option<u16>,
-    /// It takes nothing; up to which number it would have.
+    /// `Some` while the socket is stalled, with the last sequence number written to it.
     pub(crate) stuck: Option<u64>,
-    /// It answers no pings.
-    pub(crate) is_deaf: bool,
+    /// Whether the client ignores pings.
+    pub(crate) ignores_pings: bool,
 }
 
 /// An encoded message in transit to a node.
 enum InTransit {
-    Letter(usize, u64, String),
-    Answer(usize, u64, Option<String>),
+    Request(usize, u64, String),
+    Reply(usize, u64, Option<String>),
 }
 
 pub(crate) struct Harness {
     pub(crate) hubs: [Hub; 2],
-    pub(crate) now: Moment,
+    pub(crate) now: ClockReading,
     pub(crate) sockets: BTreeMap<ConnectionId, Socket>,
-    mail: VecDeque<InTransit>,
-    /// Mail waits for [`Harness::carry`].
-    pub(crate) is_slow: bool,
-    /// What the link does to a letter.
+    in_transit: VecDeque<InTransit>,
+    /// Whether peer messages stay queued until the test calls [`Harness::deliver_next`].
+    pub(crate) manual_delivery: bool,
+    /// Modifies each peer request in transit.
     pub(crate) tamper: fn(String) -> String,
     pub(crate) log: Vec<Entry>,
-    pub(crate) recalls: Vec<BackfillQuery>,
-    lives: u8,
+    pub(crate) backfill_queries: Vec<BackfillQuery>,
+    last_incarnation: u8,
 }
 
-fn site(node: usize) -> Site {
+fn hub_config(node: usize) -> HubConfig {
     let limits = Limits {
         connections_per_key: 1_000,
         trusted: vec!["192.0.2.1/32".parse().unwrap()],
         ..Limits::default()
     };
-    Site {
+    HubConfig {
         node: ["a", "b"][node].to_owned(),
         limits,
-        ..Site::default()
+        ..HubConfig::default()
     }
 }
 
-fn hub(node: usize, life: u8, now: Moment) -> Hub {
-    Hub::new(site(node), &[life; 32], now)
+fn hub(node: usize, incarnation: u8, now: ClockReading) -> Hub {
+    Hub::new(hub_config(node), &[incarnation; 32], now)
 }
 
 pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row {
-    let names = Names {
+    let names = RowEventTypes {
         added: "added",
         changed: "changed",
         removed: "removed",
@@ -79,9 +80,9 @@ pub(crate) fn row(key: &str, value: impl Into<Value>, is_conflated: bool) -> Row
 }
 
 impl Harness {
-    /// Node a alone.
+    /// Creates two hubs that are not connected, for tests of node a alone.
     pub(crate) fn new() -> Self {
-        let now = Moment {
+        let now = ClockReading {
             at: Instant::START,
             unix_ms: 1_000_000,
         };
@@ -90,33 +91,33 @@ impl Harness {
             hubs,
             now,
             sockets: BTreeMap::new(),
-            mail: VecDeque::new(),
-            is_slow: false,
+            in_transit: VecDeque::new(),
+            manual_delivery: false,
             tamper: |it| it,
             log: Vec::new(),
-            recalls: Vec::new(),
-            lives: 2,
+            backfill_queries: Vec::new(),
+            last_incarnation: 2,
         }
     }
 
     pub(crate) fn pair() -> Self {
         let mut world = Self::new();
-        world.meet();
+        world.connect_peers();
         world
     }
 
-    /// Both nodes get the usual limits with this `change`.
+    /// Configures both nodes with the default test limits, modified by `change`.
     pub(crate) fn configure(&mut self, change: impl Fn(&mut Limits)) {
         for node in [A, B] {
-            let mut site = site(node);
+            let mut site = hub_config(node);
             change(&mut site.limits);
             self.handle(node, Event::Configured(site));
         }
     }
 
-    pub(crate) fn meet(&mut self) {
-        self.handle(A, Event::Peer(Peer::Heard));
-        self.handle(B, Event::Peer(Peer::Heard));
+    pub(crate) fn connect_peers(&mut self) {
+        self.handle(A, Event::Peer(PeerLiveness::Reachable));
+        self.handle(B, Event::Peer(PeerLiveness::Reachable));
     }
 
     pub(crate) fn handle(&mut self, node: usize, event: Event) {
@@ -126,7 +127,7 @@ impl Harness {
                 events.extend(self.perform(node, action));
             }
         }
-        while !self.is_slow && self.carry(true) {}
+        while !self.manual_delivery && self.deliver_next(true) {}
     }
 
     fn perform(&mut self, node: usize, action: Action) -> Option<Event> {
@@ -140,68 +141,66 @@ impl Harness {
                     .map(|seq| Event::Flushed(id, seq));
             }
             Action::Ping(id, number) => {
-                return (!self.sockets[&id].is_deaf).then_some(Event::Pong(id, number));
+                return (!self.sockets[&id].ignores_pings).then_some(Event::Pong(id, number));
             }
             Action::Close(id, close) => {
                 self.sockets.get_mut(&id).unwrap().closed = Some(close.code);
             }
-            Action::Ask(number, letter) => self.mail.push_back(InTransit::Letter(
-                1 - node,
-                number,
-                serde_json::to_string(&letter).unwrap(),
-            )),
-            Action::Answer(number, answer) => self.mail.push_back(InTransit::Answer(
+            Action::SendPeerRequest(number, request) => self.in_transit.push_back(
+                InTransit::Request(1 - node, number, serde_json::to_string(&request).unwrap()),
+            ),
+            Action::SendPeerReply(number, answer) => self.in_transit.push_back(InTransit::Reply(
                 1 - node,
                 number,
                 serde_json::to_string(&answer).ok(),
             )),
-            Action::Recall(recall) => self.recalls.push(recall),
-            Action::Record(_) => {}
+            Action::QueryBackfill(recall) => self.backfill_queries.push(recall),
+            Action::AuditRecovery(_) => {}
         }
         None
     }
 
-    /// Delivers or loses the oldest mail; whether there was any.
-    pub(crate) fn carry(&mut self, arrives: bool) -> bool {
-        match self.mail.pop_front() {
-            Some(InTransit::Letter(to, number, text)) if arrives => {
+    /// Delivers the oldest peer message, or drops it unless `arrives`. Returns whether there was one.
+    pub(crate) fn deliver_next(&mut self, arrives: bool) -> bool {
+        match self.in_transit.pop_front() {
+            Some(InTransit::Request(to, number, text)) if arrives => {
                 self.handle(
                     to,
-                    Event::Asked(
+                    Event::PeerRequestReceived(
                         number,
                         serde_json::from_str::<PeerRequest>(&(self.tamper)(text)).unwrap(),
                     ),
                 );
             }
-            Some(InTransit::Letter(to, number, _)) => {
-                self.handle(1 - to, Event::Answered(number, None));
+            Some(InTransit::Request(to, number, _)) => {
+                self.handle(1 - to, Event::PeerReplyReceived(number, None));
             }
-            Some(InTransit::Answer(to, number, text)) => {
+            Some(InTransit::Reply(to, number, text)) => {
                 let answer = text
                     .filter(|_| arrives)
-                    .map(|text| serde_json::from_str::<Answer>(&text).unwrap());
-                self.handle(to, Event::Answered(number, answer));
+                    .map(|text| serde_json::from_str::<HubReply>(&text).unwrap());
+                self.handle(to, Event::PeerReplyReceived(number, answer));
             }
             None => return false,
         }
         true
     }
 
-    /// The node starts anew, with the log and without anything else; the other one is not told.
+    /// Restarts `node` with only its event log. The peer is not notified.
     pub(crate) fn kill(&mut self, node: usize) {
-        self.lives = self.lives.wrapping_add(1);
-        self.hubs[node] = hub(node, self.lives, self.now);
+        self.last_incarnation = self.last_incarnation.wrapping_add(1);
+        self.hubs[node] = hub(node, self.last_incarnation, self.now);
         self.hubs[node].handle(Event::Logged(self.log.clone()), self.now);
-        let unanswered = |mail| match mail {
-            InTransit::Letter(to, number, _) if to == node => {
-                Some(InTransit::Answer(1 - node, number, None))
+        let unanswered = |in_transit| match in_transit {
+            InTransit::Request(to, number, _) if to == node => {
+                Some(InTransit::Reply(1 - node, number, None))
             }
-            InTransit::Answer(to, number, _) if to != node => {
-                Some(InTransit::Answer(to, number, None))
+            InTransit::Reply(to, number, _) if to != node => {
+                Some(InTransit::Reply(to, number, None))
             }
-            InTransit::Letter(..) | InTransit::Answer(..) => None,
+            InTransit::Request(..) | InTransit::Reply(..) => None,
         };
-        self.mail = std::mem::take(&mut self.mail)
+        self.in_transit = std::mem::take(&mut self.in_transit)
             .into_iter()
             .filter_map(unanswered)
             .collect();
@@ -211,7 +210,7 @@ impl Harness {
             .for_each(|it| it.closed = Some(1006));
     }
 
-    pub(crate) fn pass(&mut self, time: Duration) {
+    pub(crate) fn advance_time(&mut self, time: Duration) {
         let end = self.now.at + time;
         while self.now.at < end {
             self.now.at = (self.now.at + Duration::from_secs(1)).min(end);
@@ -220,26 +219,26 @@ impl Harness {
         }
     }
 
-    /// Follows the deadlines of node a for so long, and gives how many messages each one has brought.
-    pub(crate) fn take_turns(&mut self, time: Duration) -> Vec<u64> {
+    /// Runs the timers of node a for `time`, and returns the number of messages produced at each deadline.
+    pub(crate) fn run_deadlines(&mut self, time: Duration) -> Vec<u64> {
         let (end, mut made) = (self.now.at + time, Vec::new());
         while let Some(at) = self.hubs[A].next_deadline().filter(|at| *at < end) {
             let before = self.messages();
             self.now.at = at;
             self.handle(A, Event::Tick);
             made.push(self.messages() - before);
-            assert!(made.len() < 10_000, "it does not rest");
+            assert!(made.len() < 10_000, "the hub never becomes idle");
         }
         made
     }
 
-    /// That node a has numbered.
+    /// The number of messages that node a has sequenced.
     pub(crate) fn messages(&self) -> u64 {
-        self.hubs[A].census().counts.messages
+        self.hubs[A].stats().counts.messages
     }
 
-    /// One more entry of the log, written by `author`, which no node has heard of yet.
-    pub(crate) fn write(&mut self, author: usize) -> Entry {
+    /// Creates the next log entry of node `author`, without delivering it to either hub.
+    pub(crate) fn new_log_entry(&mut self, author: usize) -> Entry {
         let offset = self.log.len() as u64 + 1;
         let position = Position {
             epoch: author.to_string(),
@@ -256,14 +255,14 @@ impl Harness {
             .clone()
     }
 
-    /// So many things happen, and both nodes hear of them.
-    pub(crate) fn happen(&mut self, count: usize) {
-        let entries: Vec<_> = (0..count).map(|_| self.write(A)).collect();
+    /// Logs `count` events and delivers them to both hubs.
+    pub(crate) fn log_events(&mut self, count: usize) {
+        let entries: Vec<_> = (0..count).map(|_| self.new_log_entry(A)).collect();
         self.handle(A, Event::Logged(entries.clone()));
         self.handle(B, Event::Logged(entries));
     }
 
-    /// From 192.0.2.`host`; the first is trusted.
+    /// Opens a connection to `node` from 192.0.2.`host`. Host 1 is a trusted address.
     pub(crate) fn open(&mut self, node: usize, host: u8) -> ConnectionId {
         let id = ConnectionId(self.sockets.len() as u64);
         self.sockets.insert(
@@ -277,8 +276,9 @@ impl Harness {
         id
     }
 
-    /// Any key is good but "revoked". Gives the last message that the connection has got.
-    pub(crate) fn say(&mut self, id: ConnectionId, request: &Value) -> Value {
+    /// Sends `request` and returns the last message that the connection has received. Every API key except "revoked" is
+    /// valid.
+    pub(crate) fn send(&mut self, id: ConnectionId, request: &Value) -> Value {
         let key = request["api_key"].as_str().filter(|key| *key != "revoked");
         let ends_in = key
             .filter(|key| *key == "brief")
@@ -291,7 +291,7 @@ impl Harness {
         });
         self.handle(
             self.sockets[&id].node,
-            Event::Said(id, Request::read(&request.to_string()), principal),
+            Event::ClientRequest(id, Request::read(&request.to_string()), principal),
         );
         self.last(id)
     }
@@ -304,7 +304,7 @@ impl Harness {
             .unwrap_or_default()
     }
 
-    pub(crate) fn got(&self, id: ConnectionId) -> Vec<Value> {
+    pub(crate) fn received(&self, id: ConnectionId) -> Vec<Value> {
         self.sockets[&id]
             .texts
             .iter()
@@ -312,25 +312,26 @@ impl Harness {
             .collect()
     }
 
-    /// A recoverable session at node a with `channel`, and its token. Its last message is number 3, before any snapshot.
+    /// Opens a recoverable session at node a, subscribed to `channel`, and returns its connection and token. Its last
+    /// message before any snapshot has sequence number 3.
     pub(crate) fn session(&mut self, channel: &str) -> (ConnectionId, Value) {
         let id = self.open(A, 1);
-        self.say(id, &json!({ "type": "auth", "api_key": "key" }));
+        self.send(id, &json!({ "type": "auth", "api_key": "key" }));
         let token =
-            self.say(id, &json!({ "type": "enable_session_recovery" }))["recovery_token"].clone();
-        self.say(
+            self.send(id, &json!({ "type": "enable_session_recovery" }))["recovery_token"].clone();
+        self.send(
             id,
             &json!({ "type": "subscribe", "subscriptions": [{ "channel": channel }] }),
         );
         (id, token)
     }
 
-    pub(crate) fn cut(&mut self, id: ConnectionId) {
+    pub(crate) fn disconnect(&mut self, id: ConnectionId) {
         self.handle(self.sockets[&id].node, Event::Closed(id, None));
     }
 
     pub(crate) fn recover_on(&mut self, id: ConnectionId, token: &Value, last_seq: u64) -> Value {
-        self.say(id, &json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": last_seq, "api_key": "key" }))
+        self.send(id, &json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": last_seq, "api_key": "key" }))
     }
 
     pub(crate) fn recover(
@@ -343,7 +344,7 @@ impl Harness {
         (id, self.recover_on(id, token, last_seq))
     }
 
-    /// Makes the socket take nothing, or all again.
+    /// Stalls the socket so that it accepts no data, or resumes it.
     pub(crate) fn stall(&mut self, id: ConnectionId, is_stuck: bool) {
         let socket = self.sockets.get_mut(&id).unwrap();
         if let (node, Some(seq)) = (

@@ -3,25 +3,26 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
-use recovery::{ConnectionId, Entry, Event, Peer, Request};
+use recovery::{ConnectionId, Entry, Event, PeerLiveness, Request};
 use serde_json::{Value, json};
 
 use crate::harness::{A, B, Harness};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// That node writes entries, which the other one hears of later.
-    Happen(usize, usize),
-    /// The nodes exchange their entries.
+    /// The node logs this many entries, which its peer receives later.
+    LogEvents(usize, usize),
+    /// The nodes exchange their log entries.
     Exchange,
-    Carry,
+    DeliverPeerMessage,
     Read(usize),
     Stall(bool),
-    /// The client says something, and so shows that it has its token.
-    Speak,
-    /// It loses its connection and what is unread in it, and goes to that node; whether the old one notices.
+    /// The client sends a request, which confirms that it has its new token.
+    SendPing,
+    /// The client loses its connection with any unread messages, and reconnects to this node. The flag is whether the
+    /// old node detects the loss.
     Move(usize, bool),
-    /// The node that has it dies; whether a quorum says so before it is back.
+    /// The node that owns the session dies. The flag is whether a quorum declares it dead before it restarts.
     Kill(bool),
 }
 
@@ -32,25 +33,25 @@ struct Scenario {
     read: usize,
     token: Value,
     last_seq: u64,
-    /// What its `recover_session` has said.
-    asked: u64,
+    /// The `last_seq_id` of the client's latest `recover_session` request.
+    resumed_from: u64,
     events: Vec<(String, u64)>,
-    unheard: [Vec<Entry>; 2],
+    undelivered: [Vec<Entry>; 2],
 }
 
 impl Scenario {
     fn new(mut world: Harness) -> Self {
         let (connection, token) = world.session("events");
-        world.is_slow = true;
+        world.manual_delivery = true;
         Self {
             world,
             connection,
             read: 3,
             token,
             last_seq: 3,
-            asked: 0,
+            resumed_from: 0,
             events: Vec::new(),
-            unheard: Default::default(),
+            undelivered: Default::default(),
         }
     }
 
@@ -60,38 +61,41 @@ impl Scenario {
 
     fn step(&mut self, step: Step) {
         match step {
-            Step::Happen(node, count) => {
-                let entries: Vec<_> = (0..count).map(|_| self.world.write(node)).collect();
-                self.unheard[1 - node].extend(entries.clone());
+            Step::LogEvents(node, count) => {
+                let entries: Vec<_> = (0..count).map(|_| self.world.new_log_entry(node)).collect();
+                self.undelivered[1 - node].extend(entries.clone());
                 self.world.handle(node, Event::Logged(entries));
             }
             Step::Exchange => [A, B].into_iter().for_each(|node| {
-                self.world
-                    .handle(node, Event::Logged(std::mem::take(&mut self.unheard[node])));
+                self.world.handle(
+                    node,
+                    Event::Logged(std::mem::take(&mut self.undelivered[node])),
+                );
             }),
-            Step::Carry => drop(self.world.carry(true)),
-            Step::Read(most) => self.read(most),
+            Step::DeliverPeerMessage => drop(self.world.deliver_next(true)),
+            Step::Read(max_count) => self.read(max_count),
             Step::Stall(is_stuck) => self.world.stall(self.connection, is_stuck),
-            Step::Speak => {
+            Step::SendPing => {
                 self.catch_up();
                 self.world.now.at += Duration::from_millis(50);
-                self.world.say(self.connection, &json!({ "type": "ping" }));
+                self.world.send(self.connection, &json!({ "type": "ping" }));
             }
             Step::Move(node, is_noticed) => {
-                // One that is cut off unnoticed in the middle of a recovery has to wait for the pings to fail.
+                // Catch up first: a client that is silently disconnected during a recovery must wait for the ping
+                // timeout.
                 if is_noticed {
-                    self.world.cut(self.connection);
+                    self.world.disconnect(self.connection);
                 } else {
                     self.catch_up();
                 }
                 self.connect(node);
             }
             Step::Kill(is_noticed) => {
-                // One failure at a time: the last one is mended.
+                // Only one failure at a time: let the previous one be repaired first.
                 self.catch_up();
                 let node = self.node();
-                self.step(Step::Happen(node, 3));
-                (0..self.world.log.len() % 4).for_each(|_| self.step(Step::Carry));
+                self.step(Step::LogEvents(node, 3));
+                (0..self.world.log.len() % 4).for_each(|_| self.step(Step::DeliverPeerMessage));
                 self.read(self.world.log.len() % 3);
                 self.kill(is_noticed);
             }
@@ -101,29 +105,30 @@ impl Scenario {
     fn kill(&mut self, is_noticed: bool) {
         let node = self.node();
         self.world.kill(node);
-        self.unheard[node].clear();
+        self.undelivered[node].clear();
         if is_noticed {
-            self.world.handle(1 - node, Event::Peer(Peer::Dead));
+            self.world.handle(1 - node, Event::Peer(PeerLiveness::Dead));
         }
         self.connect(1 - node);
-        self.world.meet();
+        self.world.connect_peers();
     }
 
     fn connect(&mut self, node: usize) {
-        (self.connection, self.read, self.asked) = (self.world.open(node, 1), 0, self.last_seq);
+        (self.connection, self.read, self.resumed_from) =
+            (self.world.open(node, 1), 0, self.last_seq);
         self.world
             .recover_on(self.connection, &self.token, self.last_seq);
     }
 
-    fn read(&mut self, most: usize) {
-        for _ in 0..most {
+    fn read(&mut self, max_count: usize) {
+        for _ in 0..max_count {
             let Some(text) = self.world.sockets[&self.connection].texts.get(self.read) else {
                 return;
             };
             let message: Value = text.parse().unwrap();
             self.read += 1;
             if message["retryable"] == true {
-                self.world.cut(self.connection);
+                self.world.disconnect(self.connection);
                 return self.connect(self.node());
             }
             assert_ne!(message["success"], false, "{message}");
@@ -131,7 +136,7 @@ impl Scenario {
                 assert_eq!(seq, std::mem::replace(&mut self.last_seq, seq) + 1);
             }
             if let Some(replayed) = message["buffered_messages_count"].as_u64() {
-                assert_eq!(message["last_seq_id"], self.asked + replayed + 1);
+                assert_eq!(message["last_seq_id"], self.resumed_from + replayed + 1);
                 self.token = message["recovery_token"].clone();
             }
             self.events.extend(
@@ -143,20 +148,20 @@ impl Scenario {
         }
     }
 
-    /// Until nothing is under way, and the client has read all.
+    /// Runs until no message is in transit and the client has read everything.
     fn catch_up(&mut self) {
         for _ in 0..3 {
             self.world.stall(self.connection, false);
-            while self.world.carry(true) {}
+            while self.world.deliver_next(true) {}
             self.read(usize::MAX);
-            while self.world.carry(true) {}
-            self.world.pass(Duration::from_secs(1));
+            while self.world.deliver_next(true) {}
+            self.world.advance_time(Duration::from_secs(1));
         }
-        while self.world.carry(true) {}
+        while self.world.deliver_next(true) {}
         self.read(usize::MAX);
     }
 
-    /// Each entry has come once, and each node's in their order.
+    /// Asserts that the client received each entry exactly once, and each node's entries in order.
     fn check(mut self) {
         self.step(Step::Exchange);
         self.catch_up();
@@ -173,27 +178,27 @@ impl Scenario {
             self.world
                 .hubs
                 .iter()
-                .map(|hub| hub.census().attached + hub.census().detached)
+                .map(|hub| hub.stats().attached + hub.stats().detached)
                 .sum::<usize>(),
             1
         );
     }
 }
 
-fn step(nodes: usize, most: usize) -> impl Strategy<Value = Step> {
+fn step(nodes: usize, max_count: usize) -> impl Strategy<Value = Step> {
     prop_oneof![
-        3 => (0..2_usize, 1..most).prop_map(|(node, count)| Step::Happen(node, count)),
+        3 => (0..2_usize, 1..max_count).prop_map(|(node, count)| Step::LogEvents(node, count)),
         1 => Just(Step::Exchange),
-        4 => Just(Step::Carry),
-        3 => (1..most).prop_map(Step::Read),
+        4 => Just(Step::DeliverPeerMessage),
+        3 => (1..max_count).prop_map(Step::Read),
         1 => any::<bool>().prop_map(Step::Stall),
-        1 => Just(Step::Speak),
+        1 => Just(Step::SendPing),
         2 => (0..nodes, any::<bool>()).prop_map(|(node, is_noticed)| Step::Move(node, is_noticed)),
         1 => any::<bool>().prop_map(move |is_noticed| if nodes > 1 { Step::Kill(is_noticed) } else { Step::Exchange }),
     ]
 }
 
-/// Any JSON that looks a little like a request.
+/// A strategy for JSON objects that resemble requests, with random fields and values.
 fn request() -> impl Strategy<Value = Value> {
     let kinds = "auth enable_session_recovery disable_session_recovery recover_session subscribe unsubscribe list_subscriptions snapshot ping ack logout";
     let names = [
@@ -224,12 +229,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(10_000))]
 
     #[test]
-    fn c30_the_numbers_of_every_recovery_add_up(steps in proptest::collection::vec(step(1, 4), 0..8)) {
-        let mut story = Scenario::new(Harness::new());
+    fn c30_sequence_numbers_and_replay_count_are_consistent_in_every_recovery(steps in proptest::collection::vec(step(1, 4), 0..8)) {
+        let mut scenario = Scenario::new(Harness::new());
         for step in steps {
-            story.step(step);
+            scenario.step(step);
         }
-        story.check();
+        scenario.check();
     }
 }
 
@@ -237,24 +242,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn c54_wherever_the_owner_dies_the_client_has_each_event_once(steps in proptest::collection::vec(step(2, 30), 0..50)) {
-        let mut story = Scenario::new(Harness::pair());
+    fn c54_client_gets_each_event_once_whenever_the_owner_node_dies(steps in proptest::collection::vec(step(2, 30), 0..50)) {
+        let mut scenario = Scenario::new(Harness::pair());
         for step in steps {
-            story.step(step);
+            scenario.step(step);
         }
-        story.check();
+        scenario.check();
     }
 
     #[test]
-    fn c64_no_sequence_of_requests_makes_a_hole_or_recovers_a_used_connection(requests in proptest::collection::vec(request(), 0..40), text in ".*") {
+    fn c64_random_requests_cause_no_sequence_gap_and_no_recovery_on_a_used_connection(requests in proptest::collection::vec(request(), 0..40), text in ".*") {
         let mut world = Harness::pair();
         let id = world.open(A, 1);
-        world.handle(A, Event::Said(id, Request::read(&text), None));
+        world.handle(A, Event::ClientRequest(id, Request::read(&text), None));
         for request in &requests {
-            world.say(id, request);
-            world.happen(1);
+            world.send(id, request);
+            world.log_events(1);
         }
-        let got = world.got(id);
+        let got = world.received(id);
         let numbers: Vec<_> = got.iter().filter_map(|it| it["seq_id"].as_u64()).collect();
         prop_assert!(numbers.iter().zip(1..).all(|(seq, due)| *seq == due));
         let mut recoveries = got.iter().filter(|it| it["type"] == "recover_session");
@@ -263,35 +268,36 @@ proptest! {
 }
 
 proptest! {
-    // `.ci/run nightly` has 500.
+    // `.ci/run nightly` runs 500 cases.
     #![proptest_config(ProptestConfig::with_cases(std::env::var("TANDEM_STREAMS").map_or(4, |it| it.parse().unwrap())))]
 
     #[test]
-    fn c54_the_owner_dies_anywhere_in_ten_thousand_messages(
+    fn c54_owner_failure_anywhere_in_ten_thousand_messages_loses_no_event(
         bursts in proptest::collection::vec((0..2_usize, 0..6, 0..60_usize), 200),
         (fatal, is_noticed) in (0..200_usize, any::<bool>()),
     ) {
-        let mut story = Scenario::new(Harness::pair());
-        for (number, (node, letters, read)) in bursts.into_iter().enumerate() {
-            story.step(Step::Happen(node, 50));
-            story.step(Step::Exchange);
-            (0..letters).for_each(|_| story.step(Step::Carry));
-            story.read(read);
+        let mut scenario = Scenario::new(Harness::pair());
+        for (number, (node, deliveries, read)) in bursts.into_iter().enumerate() {
+            scenario.step(Step::LogEvents(node, 50));
+            scenario.step(Step::Exchange);
+            (0..deliveries).for_each(|_| scenario.step(Step::DeliverPeerMessage));
+            scenario.read(read);
             if number == fatal {
-                story.kill(is_noticed);
+                scenario.kill(is_noticed);
             }
-            // Else the client would soon be further behind than a cache is long.
+            // Otherwise the client would soon lag by more than the cache holds.
             if number % 8 == 7 {
-                story.catch_up();
+                scenario.catch_up();
             }
         }
-        story.check();
+        scenario.check();
     }
 }
 
-/// Each check from 2 on is made to fail or not, in every combination: the first that fails gives the error.
+/// Tries every combination of failing recovery checks, from check 2 on. The first failing check must determine the
+/// error.
 #[test]
-fn c64_the_checks_have_their_order() {
+fn c64_first_failing_recovery_check_determines_the_error() {
     let codes = [
         "RECOVERY_ALREADY_AUTHORIZED",
         "RECOVERY_HAS_SUBSCRIPTIONS",
@@ -306,7 +312,7 @@ fn c64_the_checks_have_their_order() {
     for failing in 1..1_u32 << codes.len() {
         let (mut world, fails) = (Harness::new(), |check: u32| failing >> check & 1 == 1);
         let (old, token) = world.session("events");
-        world.say(old, &json!({ "type": "ack", "last_seq_id": 2 }));
+        world.send(old, &json!({ "type": "ack", "last_seq_id": 2 }));
         if fails(6) {
             let other = world.open(A, 1);
             world.stall(other, true);
@@ -319,7 +325,7 @@ fn c64_the_checks_have_their_order() {
             json!({ "type": "ping" }),
         ];
         for (request, _) in before.iter().zip(0..).filter(|(_, check)| fails(*check)) {
-            world.say(id, request);
+            world.send(id, request);
         }
         let request = json!({
             "type": "recover_session", "recovery_token": token, "on_gap": if fails(3) { "guess" } else { "error" },
@@ -327,7 +333,7 @@ fn c64_the_checks_have_their_order() {
             "last_seq_id": if fails(7) { 99 } else if fails(8) { 1 } else { 3 },
         });
         assert_eq!(
-            world.say(id, &request)["code"],
+            world.send(id, &request)["code"],
             codes[failing.trailing_zeros() as usize],
             "{failing:b}"
         );

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use recovery::{Channel, Cursor, Event, Peer, Replication};
+use recovery::{Channel, Cursor, Event, PeerLiveness, Replication};
 use serde_json::json;
 
 use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
@@ -10,26 +10,26 @@ use crate::harness::{A, B, GAP, Harness, UNKNOWN, row};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn without_recovery_no_token_is_given_and_those_that_were_are_good() {
+fn disabling_recovery_stops_new_tokens_but_keeps_existing_ones_valid() {
     let mut world = Harness::new();
     let (old, token) = world.session("events");
     world.configure(|it| it.offers_recovery = false);
     let (new, _) = world.session("events");
-    assert_eq!(world.got(new)[1]["code"], "RECOVERY_DISABLED");
-    world.cut(old);
+    assert_eq!(world.received(new)[1]["code"], "RECOVERY_DISABLED");
+    world.disconnect(old);
     assert_eq!(world.recover(A, &token, 3).1["success"], true);
 }
 
 #[test]
-fn the_cache_has_as_many_messages_and_bytes_as_are_set() {
+fn resend_cache_respects_the_configured_message_and_byte_limits() {
     for (messages, bytes, kept) in [(100, 1 << 20, 100), (2_000, 1 << 20, 2_000), (1_000, 1, 0)] {
         let mut world = Harness::new();
-        world.configure(|it| (it.room.messages, it.room.bytes) = (messages, bytes));
+        world.configure(|it| (it.buffers.messages, it.buffers.bytes) = (messages, bytes));
         let (id, token) = world.session("events");
-        assert_eq!(world.got(id)[1]["max_buffered_messages"], messages);
-        world.cut(id);
-        world.happen(kept + 1);
-        world.take_turns(Duration::from_millis(20));
+        assert_eq!(world.received(id)[1]["max_buffered_messages"], messages);
+        world.disconnect(id);
+        world.log_events(kept + 1);
+        world.run_deadlines(Duration::from_millis(20));
         assert_eq!(world.recover(A, &token, 3).1["error"], GAP);
         assert_eq!(
             world.recover(A, &token, 4).1["buffered_messages_count"],
@@ -39,56 +39,56 @@ fn the_cache_has_as_many_messages_and_bytes_as_are_set() {
 }
 
 #[test]
-fn asynchronous_messages_do_not_wait_and_are_copied_all_the_same() {
+fn async_replication_sends_immediately_and_still_replicates() {
     let mut world = Harness::pair();
     let (id, token) = world.session("events");
     world.configure(|it| it.replication = Replication::Async);
     assert_eq!(world.last(id)["data"], json!({ "durability": "node" }));
-    world.is_slow = true;
-    world.happen(1);
+    world.manual_delivery = true;
+    world.log_events(1);
     assert_eq!(world.last(id)["seq_id"], 5);
-    while world.carry(true) {}
+    while world.deliver_next(true) {}
     world.kill(A);
-    world.handle(B, Event::Peer(Peer::Dead));
+    world.handle(B, Event::Peer(PeerLiveness::Dead));
     assert_eq!(world.recover(B, &token, 5).1["recovered"], true);
 }
 
 #[test]
-fn without_replication_copies_end_and_a_living_owner_still_gives_its_session() {
+fn with_replication_off_replicas_expire_but_handover_still_works() {
     let mut world = Harness::pair();
     let (_, token) = world.session("events");
     world.configure(|it| it.replication = Replication::Off);
-    world.pass(32 * SECOND);
-    assert_eq!(world.hubs[B].census().copies, 0);
-    assert_eq!(world.hubs[A].census().unreplicated, 1);
+    world.advance_time(32 * SECOND);
+    assert_eq!(world.hubs[B].stats().copies, 0);
+    assert_eq!(world.hubs[A].stats().unreplicated, 1);
     let (id, response) = world.recover(B, &token, 4);
     assert_eq!(
         (&response["previous_node"], &response["durability"]),
         (&json!("a"), &json!("node"))
     );
-    world.pass(32 * SECOND);
-    assert_eq!(world.hubs[A].census().copies, 0);
+    world.advance_time(32 * SECOND);
+    assert_eq!(world.hubs[A].stats().copies, 0);
     world.configure(|_| {});
-    world.pass(2 * SECOND);
+    world.advance_time(2 * SECOND);
     assert_eq!(world.last(id)["data"], json!({ "durability": "cluster" }));
-    assert_eq!(world.hubs[A].census().copies, 1);
+    assert_eq!(world.hubs[A].stats().copies, 1);
 }
 
 #[test]
-fn a_claim_waits_as_long_as_is_set() {
+fn recovery_waits_for_the_owner_for_the_configured_time() {
     let mut world = Harness::pair();
     world.configure(|it| it.claim_wait = 3 * SECOND);
     let (_, token) = world.session("events");
-    world.is_slow = true;
+    world.manual_delivery = true;
     let (id, _) = world.recover(B, &token, 3);
-    world.pass(2 * SECOND);
-    assert!(world.got(id).is_empty());
-    world.pass(SECOND);
+    world.advance_time(2 * SECOND);
+    assert!(world.received(id).is_empty());
+    world.advance_time(SECOND);
     assert_eq!(world.last(id)["code"], "RECOVERY_IN_USE");
 }
 
 #[test]
-fn an_address_has_as_many_recoveries_as_are_set() {
+fn recoveries_per_address_are_limited_to_the_configured_number() {
     let mut world = Harness::new();
     world.configure(|it| it.recoveries = 5);
     let guess = json!("1f0c7c5e-90bb-4d0e-9d37-0e6f1c2a4b55");
@@ -99,21 +99,21 @@ fn an_address_has_as_many_recoveries_as_are_set() {
 }
 
 #[test]
-fn who_answers_no_ping_is_closed_as_soon_as_is_set() {
+fn client_that_ignores_pings_is_closed_after_the_configured_timeout() {
     let mut world = Harness::new();
-    let [deaf, good] = [(); 2].map(|()| world.session("events").0);
-    world.pass(14 * SECOND);
+    let [unresponsive, good] = [(); 2].map(|()| world.session("events").0);
+    world.advance_time(14 * SECOND);
     world.configure(|it| (it.ping_interval, it.dead_after) = (SECOND, 3 * SECOND));
-    world.sockets.get_mut(&deaf).unwrap().is_deaf = true;
-    world.pass(4 * SECOND);
+    world.sockets.get_mut(&unresponsive).unwrap().ignores_pings = true;
+    world.advance_time(4 * SECOND);
     assert_eq!(
-        [deaf, good].map(|id| world.sockets[&id].closed),
+        [unresponsive, good].map(|id| world.sockets[&id].closed),
         [Some(1001), None]
     );
 }
 
 #[test]
-fn a_client_is_behind_and_given_up_with_as_much_as_is_set() {
+fn soft_buffer_limit_conflates_and_hard_limit_disconnects() {
     for (soft, hard, is_conflated, closed) in [
         (1 << 20, 1 << 20, false, None),
         (1, 1 << 20, true, None),
@@ -121,17 +121,18 @@ fn a_client_is_behind_and_given_up_with_as_much_as_is_set() {
     ] {
         let mut world = Harness::new();
         let (id, _) = world.session("routes");
-        let look = |value| {
-            Event::Looked(
+        let table_update = |value| {
+            Event::ChannelState(
                 Channel::Routes,
                 vec![row("route", value, true)],
                 Cursor::default(),
             )
         };
-        world.handle(A, look(0));
-        world.configure(|it| (it.room.soft, it.room.hard, it.room.bytes) = (soft, hard, 1));
+        world.handle(A, table_update(0));
+        world
+            .configure(|it| (it.buffers.soft, it.buffers.hard, it.buffers.bytes) = (soft, hard, 1));
         world.stall(id, true);
-        (1..20).for_each(|value| world.handle(A, look(value)));
+        (1..20).for_each(|value| world.handle(A, table_update(value)));
         world.stall(id, false);
         assert_eq!(world.last(id)["conflated"].is_u64(), is_conflated);
         assert_eq!(world.sockets[&id].closed, closed);

@@ -6,13 +6,13 @@ use ipnet::IpNet;
 use proto::ops::{ShowFibRequest, ShowRibRequest, ShowSessionsRequest};
 use types::{Name, Protocol, SessionId, SessionRecord};
 
-/// Most sessions or routes in one reply, about 30 MB of it. A table of a million is for `total`, not for reading.
-const LIMIT: usize = 100_000;
+/// Maximum number of sessions or routes in one reply, about 30 MB. A larger table is still counted in `total`.
+const MAX_ROWS: usize = 100_000;
 
 /// Selects sessions. An absent field matches everything.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct SessionFilter {
-    /// Most sessions to list.
+    /// Maximum number of sessions to list.
     pub limit: usize,
     /// Name of the service.
     pub service: Option<Name>,
@@ -20,15 +20,15 @@ pub struct SessionFilter {
     pub tenant: Option<Name>,
     /// IP protocol.
     pub protocol: Option<Protocol>,
-    /// A prefix that holds an address of either direction.
+    /// A prefix that must contain an address of either direction.
     pub address: Option<IpNet>,
     /// A port or ICMP identifier that either direction carries.
     pub port: Option<u16>,
-    /// Only those that go by a peer.
+    /// Whether to select only sessions that use an SVR peer.
     pub by_peer: bool,
-    /// Only this one.
+    /// Selects only the session with this ID.
     pub id: Option<SessionId>,
-    /// Those that carry most instead of the oldest.
+    /// Whether to list the sessions with the highest bandwidth instead of the oldest.
     pub top_bandwidth: bool,
 }
 
@@ -38,22 +38,22 @@ pub enum InvalidFilter {
     /// Not an IPv4 or IPv6 address.
     #[error("address '{text}' is not an IPv4 or IPv6 address")]
     Address {
-        /// What was given.
+        /// The invalid input.
         text: String,
-        /// What the parser said.
+        /// The parse error.
         #[source]
         cause: AddrParseError,
     },
     /// Not an address with a prefix length.
     #[error("'{0}' is not an IP prefix, such as 192.0.2.0/24")]
     Prefix(String),
-    /// Not 32 hexadecimal digits.
+    /// The session ID is not 32 hexadecimal digits.
     #[error("invalid session id '{0}': see the first column of 'tandem show sessions'")]
     Id(String),
-    /// Beyond 65535.
+    /// The port is above 65535.
     #[error("port {0} is not between 0 and 65535")]
     Port(u32),
-    /// Beyond 255.
+    /// The IP protocol number is above 255.
     #[error("protocol {0} is not between 0 and 255")]
     Protocol(u32),
 }
@@ -61,18 +61,18 @@ pub enum InvalidFilter {
 /// Selects FIB routes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FibFilter {
-    /// So many prefixes.
+    /// The first routes, up to this number of prefixes.
     First(usize),
-    /// The one that packets to this address follow.
+    /// The route that packets to this address take.
     Lookup(IpAddr),
 }
 
 /// Selects RIB routes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RibFilter {
-    /// Most routes to list.
+    /// Maximum number of routes to list.
     pub limit: usize,
-    /// Name of their origin.
+    /// Selects only routes of this origin, such as `bgp`.
     pub origin: Option<String>,
 }
 
@@ -80,8 +80,8 @@ impl TryFrom<ShowFibRequest> for FibFilter {
     type Error = InvalidFilter;
 
     fn try_from(request: ShowFibRequest) -> Result<Self, InvalidFilter> {
-        let asked = request.address.map(address).transpose()?;
-        Ok(asked.map_or(Self::First(limit(request.limit)), Self::Lookup))
+        let lookup = request.address.map(address).transpose()?;
+        Ok(lookup.map_or(Self::First(limit(request.limit)), Self::Lookup))
     }
 }
 
@@ -96,8 +96,8 @@ impl From<ShowRibRequest> for RibFilter {
 
 fn limit(wanted: u32) -> usize {
     match usize::try_from(wanted) {
-        Ok(0) | Err(_) => LIMIT,
-        Ok(limit) => limit.min(LIMIT),
+        Ok(0) | Err(_) => MAX_ROWS,
+        Ok(limit) => limit.min(MAX_ROWS),
     }
 }
 
@@ -147,8 +147,8 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
 }
 
 impl SessionFilter {
-    /// Whether the operator wants to see this session.
-    pub fn admits(&self, record: &SessionRecord) -> bool {
+    /// Whether `record` matches the filter.
+    pub fn matches(&self, record: &SessionRecord) -> bool {
         let context = record.context();
         let ends = [
             context.src,
@@ -189,9 +189,9 @@ mod tests {
     }
 
     #[test]
-    fn each_filter_must_agree_and_translated_ends_count_too() {
+    fn session_must_match_all_filters_and_nat_endpoints_count() {
         let given = record(1, 5000);
-        let admitted = |request| filter(request).admits(&given);
+        let admitted = |request| filter(request).matches(&given);
         let request = ShowSessionsRequest::default;
         assert!(admitted(request()));
         for (address, port, expected) in [
@@ -202,12 +202,12 @@ mod tests {
             ("192.0.2.128/25", 5000, false),
             ("192.0.2.10", 5001, false),
         ] {
-            let asked = ShowSessionsRequest {
+            let lookup = ShowSessionsRequest {
                 address: Some(address.to_owned()),
                 port: Some(port),
                 ..request()
             };
-            assert_eq!(admitted(asked), expected, "{address} {port}");
+            assert_eq!(admitted(lookup), expected, "{address} {port}");
         }
         assert!(!admitted(ShowSessionsRequest {
             service: Some("dns".to_owned()),
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_means_nothing_is_refused_by_name() {
+    fn invalid_filter_error_names_the_field_and_value() {
         let refused = |request: ShowSessionsRequest| {
             SessionFilter::try_from(request).unwrap_err().to_string()
         };

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use proto::ops::{Flow, Session, SessionPeer, SessionsReply};
 use types::{
-    Direction, End, Endpoint, FlowKey, Giid, Name, Peering, SessionId, SessionRecord, TcpState,
+    Direction, Endpoint, FlowKey, Giid, Name, Peering, SessionId, SessionRecord, SvrRole, TcpState,
     Volume,
 };
 
 use super::filter::SessionFilter;
 
-/// The oldest or the busiest sessions that a filter admits, while a table is read in pieces.
+/// Collects the oldest or the busiest sessions that match a filter, while the session table is read in chunks.
 #[derive(Debug)]
 pub struct Selection {
     filter: SessionFilter,
-    /// By rank, each with its bandwidth.
+    /// The selected sessions in rank order, each with its bandwidth.
     first: BTreeMap<(u64, SessionId), (SessionRecord, u64)>,
     total: u64,
     matched: u64,
 }
 
 impl Selection {
-    /// None so far.
+    /// Creates an empty selection for `filter`.
     pub const fn new(filter: SessionFilter) -> Self {
         Self {
             filter,
@@ -31,10 +31,10 @@ impl Selection {
         }
     }
 
-    /// Looks at one more session of the table, which carries `bandwidth` bits a second.
+    /// Considers one more session of the table, with its `bandwidth` in bits per second.
     pub fn offer(&mut self, record: SessionRecord, bandwidth: u64) {
         self.total += 1;
-        if !self.filter.admits(&record) || (self.filter.top_bandwidth && bandwidth == 0) {
+        if !self.filter.matches(&record) || (self.filter.top_bandwidth && bandwidth == 0) {
             return;
         }
         self.matched += 1;
@@ -58,12 +58,13 @@ impl Selection {
         }
     }
 
-    /// Which ones they are, in order.
+    /// The IDs of the selected sessions, in rank order.
     pub fn ids(&self) -> Vec<SessionId> {
         self.first.keys().map(|(_, id)| *id).collect()
     }
 
-    /// Says so. `name` gives an interface's operator name, `volume` what has gone by of a direction, if that is known.
+    /// Builds the reply. `name` returns an interface's configured name, and `volume` the packet and byte counts of a
+    /// direction, if known.
     pub fn reply(
         self,
         now_unix_ms: u64,
@@ -129,8 +130,8 @@ fn session(
 
 fn peer(record: &SessionRecord, peering: &Peering) -> SessionPeer {
     let arriving = match peering.end {
-        End::Initiator => record.reverse,
-        End::Responder => record.forward,
+        SvrRole::Initiator => record.reverse,
+        SvrRole::Responder => record.forward,
     };
     SessionPeer {
         name: peering.peer.to_string(),
@@ -164,7 +165,7 @@ fn flow(key: &FlowKey, interface: String, nat: Option<Endpoint>) -> Flow {
     }
 }
 
-/// The TCP state in RFC 9293's words; for other protocols whether both sides have spoken.
+/// The name of the TCP state, as in RFC 9293. Other protocols are `established` once both sides have sent a packet.
 const fn state(record: &SessionRecord) -> &'static str {
     match record.tcp {
         Some(TcpState::SynSent) => "syn-sent",
@@ -250,7 +251,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_session_shows_both_directions_as_they_arrive_and_its_translation_once() {
+    fn session_reply_shows_both_ingress_flows_and_nat_only_on_the_forward_flow() {
         let everything = filter(ShowSessionsRequest::default());
         let reply = reply([record(1, 5000)], everything, 66_000);
         let [session] = reply.sessions.as_slice() else {
@@ -274,11 +275,11 @@ pub(super) mod tests {
         assert_eq!(reverse.dst_port, 25_000);
         let counted = forward.volume.as_ref().unwrap();
         assert_eq!((counted.packets, counted.bytes.as_str()), (3, "180"));
-        assert_eq!(reverse.volume, None, "nobody knows");
+        assert_eq!(reverse.volume, None, "the reverse volume is unknown");
     }
 
     #[test]
-    fn the_oldest_come_first_and_the_limit_hides_no_count() {
+    fn oldest_sessions_are_listed_first_and_counts_ignore_the_limit() {
         let asked = filter(ShowSessionsRequest {
             limit: 2,
             service: Some("web".to_owned()),
@@ -298,7 +299,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_busiest_come_first_and_idle_ones_not_at_all() {
+    fn top_bandwidth_lists_busiest_sessions_first_and_omits_idle_ones() {
         let mut selection = Selection::new(filter(ShowSessionsRequest {
             limit: 2,
             top_bandwidth: true,

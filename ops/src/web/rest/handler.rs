@@ -16,46 +16,48 @@ use types::access::Caller;
 
 use super::json;
 use super::routes::{self, BASE, Route, RouteKind};
-use crate::rpc::operator::LARGEST_REQUEST;
-use crate::web::port::Served;
+use crate::rpc::operator::MAX_REQUEST_BYTES;
+use crate::web::port::CompletedCall;
 use crate::web::problem::Problem;
-use crate::web::state::{HttpState, text};
+use crate::web::state::{HttpState, header_text};
 
-/// Rows of a page, unless `limit` says otherwise; the most that it may say; the most that may be skipped.
-pub(in crate::web) const PAGE: u64 = 100;
+/// Number of rows per page if the request has no `limit`.
+pub(in crate::web) const DEFAULT_PAGE_ROWS: u64 = 100;
 pub(in crate::web) const MAX_PAGE_ROWS: u64 = 1_000;
 pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
-/// For the body of a request to come.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// Before a far page. All rows up to it are read, on the thread of all clients: the others get that back between two such.
-const PAUSE: Duration = Duration::from_millis(10);
+/// Timeout for reading a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Delay before serving a page at a large offset. Such a page reads all preceding rows on the shared server thread, so
+/// other clients need time in between.
+const DEEP_PAGE_DELAY: Duration = Duration::from_millis(10);
 
-pub(in crate::web) async fn answer(
+pub(in crate::web) async fn handle(
     state: Arc<HttpState>,
     route: &'static Route,
     request: Request,
 ) -> Response {
-    let begun = state.context.clock.now();
+    let started = state.context.clock.now();
     let _counted = state.context.calls.subscribe();
     let caller = match state.caller(&request) {
         Ok(caller) => caller,
-        // Strangers leave no trace: they would fill the collector.
+        // Unauthenticated requests get no span, because they could flood the collector.
         Err(problem) => return problem.into_response(),
     };
     let path = [BASE, route.path].concat();
-    let span = TraceContext::from_header(text(request.headers(), "traceparent")).child(|| {
-        tracing::info_span!(
-            target: TARGET,
-            "http",
-            otel.name = format!("{} {path}", route.method),
-            otel.kind = "server",
-            otel.status_code = Empty,
-            http.request.method = route.method.as_str(),
-            http.route = path.as_str(),
-            http.response.status_code = Empty,
-            url.scheme = "https",
-        )
-    });
+    let span =
+        TraceContext::from_header(header_text(request.headers(), "traceparent")).child(|| {
+            tracing::info_span!(
+                target: TARGET,
+                "http",
+                otel.name = format!("{} {path}", route.method),
+                otel.kind = "server",
+                otel.status_code = Empty,
+                http.request.method = route.method.as_str(),
+                http.route = path.as_str(),
+                http.response.status_code = Empty,
+                url.scheme = "https",
+            )
+        });
     let response = execute_once(&state, route, caller, request)
         .instrument(span.clone())
         .await
@@ -67,11 +69,11 @@ pub(in crate::web) async fn answer(
     if response.status().is_server_error() {
         span.record("otel.status_code", "error");
     }
-    state.context.port.served(Served {
+    state.context.port.record_call(CompletedCall {
         method: route.method.as_str(),
         route: &path,
         status: response.status().as_u16(),
-        took: state.context.clock.now() - begun,
+        took: state.context.clock.now() - started,
     });
     response
 }
@@ -82,31 +84,36 @@ async fn execute_once(
     caller: Caller,
     request: Request,
 ) -> Result<Response, Problem> {
-    let Some(key) = text(request.headers(), "idempotency-key").filter(|_| route.is_executed_once())
+    let Some(key) =
+        header_text(request.headers(), "idempotency-key").filter(|_| route.is_executed_once())
     else {
-        return follow(state, route, caller, request).await;
+        return execute(state, route, caller, request).await;
     };
     let holder = state.holder(&request)?;
-    // The user's other logins can neither have it followed again nor read its reply.
+    // The key is per user and the digest per login, so the user's other logins can neither repeat the request nor read
+    // its reply.
     let key = (holder.caller.name, key.to_owned());
     let (head, body) = request.into_parts();
     let (body, base) = (
-        bytes(body, LARGEST_REQUEST).await?,
-        text(&head.headers, "if-match"),
+        bytes(body, MAX_REQUEST_BYTES).await?,
+        header_text(&head.headers, "if-match"),
     );
     let all = [
         format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri).as_bytes(),
         &body,
     ]
     .concat();
-    if let Some(reply) = state.orders.begin(&key, &all, state.context.clock.now()) {
+    if let Some(reply) = state
+        .idempotency
+        .begin(&key, &all, state.context.clock.now())
+    {
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
-    let followed = state.orders.run_to_completion(
+    let followed = state.idempotency.run_to_completion(
         async move {
-            let reply = follow(&own, route, caller, request).await.into_response();
-            own.orders.end(&key, reply).await
+            let reply = execute(&own, route, caller, request).await.into_response();
+            own.idempotency.end(&key, reply).await
         }
         .in_current_span(),
     );
@@ -115,7 +122,7 @@ async fn execute_once(
         .map_err(|_| tonic::Status::internal("the request failed").into())
 }
 
-async fn follow(
+async fn execute(
     state: &HttpState,
     route: &Route,
     caller: Caller,
@@ -129,16 +136,16 @@ async fn follow(
         offset,
     } = QueryParams::read(route, query).map_err(|why| Problem::invalid(&why))?;
     if route.method != Method::GET {
-        fields = object(body, LARGEST_REQUEST).await?;
+        fields = read_json_object(body, MAX_REQUEST_BYTES).await?;
     }
-    let mut limit = PAGE;
-    match route.manner {
+    let mut limit = DEFAULT_PAGE_ROWS;
+    match route.kind {
         RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
-            limit = turn_page(state, offset, &mut fields).await?;
+            limit = prepare_page(state, offset, &mut fields).await?;
         }
-        RouteKind::Conditional => name_base(&head.headers, &mut fields)?,
+        RouteKind::Conditional => require_base(&head.headers, &mut fields)?,
         RouteKind::ToActive if node.is_none() => {
-            node = active(state, &caller, fields.get("group")).await;
+            node = active_peer(state, &caller, fields.get("group")).await;
         }
         RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
@@ -147,19 +154,19 @@ async fn follow(
         .get("revision")
         .map(|revision| format!("\"{revision}\""))
         .unwrap_or_default();
-    let more: Option<(HeaderName, String)> = match route.manner {
+    let more: Option<(HeaderName, String)> = match route.kind {
         RouteKind::Plain | RouteKind::ToActive => None,
         RouteKind::Pages(list) | RouteKind::PagesBack(list) => {
-            let has_more = cut(
+            let has_more = cut_to_page(
                 &mut reply,
                 list,
-                route.manner == RouteKind::PagesBack(list),
+                route.kind == RouteKind::PagesBack(list),
                 (offset, limit),
             );
             (has_more && offset + limit <= MAX_OFFSET)
-                .then(|| (header::LINK, next_page(route, query, offset + limit)))
+                .then(|| (header::LINK, next_page_link(route, query, offset + limit)))
         }
-        RouteKind::Tagged if is_held(&head.headers, &tag) => {
+        RouteKind::Tagged if matches_if_none_match(&head.headers, &tag) => {
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
         RouteKind::Conditional
@@ -174,32 +181,32 @@ async fn follow(
     Ok((AppendHeaders(more), reply_with(&reply)).into_response())
 }
 
-/// Gives the rows of a page, and makes `fields` ask for all up to its end.
-async fn turn_page(
+/// Returns the page size, and raises the `limit` in `fields` to cover all rows up to the end of the page.
+async fn prepare_page(
     state: &HttpState,
     offset: u64,
     fields: &mut Map<String, Value>,
 ) -> Result<u64, Problem> {
-    let asked = fields
+    let requested = fields
         .get("limit")
-        .map_or(Some(PAGE), Value::as_u64)
+        .map_or(Some(DEFAULT_PAGE_ROWS), Value::as_u64)
         .filter(|it| (1..=MAX_PAGE_ROWS).contains(it));
-    let limit = asked.ok_or_else(|| {
+    let limit = requested.ok_or_else(|| {
         Problem::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
     })?;
     if offset + limit > MAX_PAGE_ROWS {
-        let _next = state.far_pages.lock().await;
-        tokio::time::sleep(PAUSE).await;
+        let _next = state.deep_pages.lock().await;
+        tokio::time::sleep(DEEP_PAGE_DELAY).await;
     }
-    // One more tells whether there is another page.
+    // One extra row shows whether there is another page.
     fields.insert("limit".to_owned(), (offset + limit + 1).into());
     Ok(limit)
 }
 
-/// The other node, if that has the role of `group` and this one has not. Whatever else is the case, this one says it.
-async fn active(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Option<String> {
+/// The peer's name if only the peer is active for `group`. Otherwise `None`, and this node handles the request.
+async fn active_peer(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Option<String> {
     let ha = routes::call(
-        &state.context.place,
+        &state.context.slot,
         (caller.clone(), None),
         "ShowHa",
         &Map::new(),
@@ -217,25 +224,26 @@ async fn active(state: &HttpState, caller: &Caller, group: Option<&Value>) -> Op
     peer.as_str().filter(|_| is_there).map(str::to_owned)
 }
 
-/// A commit's base that the node has never had, or keeps no longer, matches as little as a stale one (RFC 9110 §13.1.1).
+/// Makes the RPC of `route`. A commit whose base is unknown or no longer retained fails like a stale one (RFC 9110
+/// §13.1.1).
 async fn call(
     state: &HttpState,
     route: &Route,
-    who: (Caller, Option<String>),
+    caller_and_node: (Caller, Option<String>),
     fields: &Map<String, Value>,
 ) -> Result<Value, Problem> {
-    let place = &state.context.place;
-    let refusal = match routes::call(place, who.clone(), route.call, fields).await {
+    let slot = &state.context.slot;
+    let refusal = match routes::call(slot, caller_and_node.clone(), route.call, fields).await {
         Err(it)
-            if (route.manner, it.code()) == (RouteKind::Conditional, Code::FailedPrecondition) =>
+            if (route.kind, it.code()) == (RouteKind::Conditional, Code::FailedPrecondition) =>
         {
             it
         }
         reply => return Ok(reply?),
     };
-    // Only now: who may not commit is told that first.
-    has_a_change(fields)?;
-    if let Ok(now) = routes::call(place, who, "ShowConfigCommitted", &Map::new()).await
+    // Checked after the call, so that an authorization error takes precedence.
+    require_change(fields)?;
+    if let Ok(now) = routes::call(slot, caller_and_node, "ShowConfigCommitted", &Map::new()).await
         && let Some(revision) = now
             .get("revision")
             .filter(|it| Some(*it) != fields.get("base"))
@@ -268,27 +276,25 @@ struct QueryParams {
 
 impl QueryParams {
     fn read(route: &Route, query: &str) -> Result<Self, String> {
-        let shape = routes::described(route.call)
+        let shape = routes::method_descriptor(route.call)
             .map_err(|error| error.message().to_owned())?
             .input();
-        let mut asked = Self {
+        let mut requested = Self {
             fields: Map::new(),
             node: None,
             offset: 0,
         };
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*name {
-                "node" => asked.node = Some(value.into_owned()),
-                "offset"
-                    if matches!(route.manner, RouteKind::Pages(_) | RouteKind::PagesBack(_)) =>
-                {
+                "node" => requested.node = Some(value.into_owned()),
+                "offset" if matches!(route.kind, RouteKind::Pages(_) | RouteKind::PagesBack(_)) => {
                     let offset = value.parse().ok().filter(|offset| *offset <= MAX_OFFSET);
-                    asked.offset = offset.ok_or_else(|| {
+                    requested.offset = offset.ok_or_else(|| {
                         format!("offset must be a number up to {MAX_OFFSET}: use a narrower filter")
                     })?;
                 }
                 _ if route.method == Method::GET => {
-                    json::parameter(&shape, (&name, &value), &mut asked.fields)?;
+                    json::parameter(&shape, (&name, &value), &mut requested.fields)?;
                 }
                 _ => {
                     return Err(format!(
@@ -297,19 +303,19 @@ impl QueryParams {
                 }
             }
         }
-        Ok(asked)
+        Ok(requested)
     }
 }
 
-/// Whether `If-None-Match` names `tag`: in a list, weakly, or as any (RFC 9110 §13.1.2).
-fn is_held(headers: &HeaderMap, tag: &str) -> bool {
-    let held = text(headers, "if-none-match").into_iter();
+/// Whether `If-None-Match` matches `tag`: in a list, as a weak tag, or by `*` (RFC 9110 §13.1.2).
+fn matches_if_none_match(headers: &HeaderMap, tag: &str) -> bool {
+    let held = header_text(headers, "if-none-match").into_iter();
     held.flat_map(|list| list.split(','))
         .map(|it| it.trim().trim_start_matches("W/"))
         .any(|it| it == tag || it == "*")
 }
 
-fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
+fn require_change(fields: &Map<String, Value>) -> Result<(), Problem> {
     let is_empty = |it: &Value| it.is_null() || it.as_array().is_some_and(Vec::is_empty);
     let is_there = |name: &&str| !fields.get(*name).is_none_or(is_empty);
     let found = ["text", "edits", "rollback"].into_iter().find(is_there);
@@ -318,10 +324,10 @@ fn has_a_change(fields: &Map<String, Value>) -> Result<(), Problem> {
     })
 }
 
-/// No commit without its base: a lost update is impossible.
-fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
+/// Sets a commit's `base` from `If-Match`. A base is required, which prevents lost updates.
+fn require_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(), Problem> {
     let in_body = fields.get("base").filter(|base| !base.is_null());
-    let Some(tag) = text(headers, "if-match") else {
+    let Some(tag) = header_text(headers, "if-match") else {
         let detail =
             "the base revision is missing: send the ETag of GET /api/v1/config as If-Match";
         return in_body
@@ -332,7 +338,7 @@ fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(),
         .trim_matches('"')
         .parse::<u64>()
         .ok()
-        .filter(|base| in_body.is_none_or(|said| said == base));
+        .filter(|base| in_body.is_none_or(|given| given == base));
     let base = base.ok_or_else(|| {
         Problem::invalid("If-Match must be the ETag of GET /api/v1/config, and agree with 'base'")
     })?;
@@ -340,8 +346,13 @@ fn name_base(headers: &HeaderMap, fields: &mut Map<String, Value>) -> Result<(),
     Ok(())
 }
 
-/// Leaves one page of `list` in `reply`; whether there was more behind it.
-fn cut(reply: &mut Value, list: &str, is_from_end: bool, (offset, limit): (u64, u64)) -> bool {
+/// Reduces the array `list` in `reply` to one page. Returns whether more rows follow.
+fn cut_to_page(
+    reply: &mut Value,
+    list: &str,
+    is_from_end: bool,
+    (offset, limit): (u64, u64),
+) -> bool {
     let Some(rows) = reply.get_mut(list).and_then(Value::as_array_mut) else {
         return false;
     };
@@ -358,8 +369,8 @@ fn cut(reply: &mut Value, list: &str, is_from_end: bool, (offset, limit): (u64, 
     end < all
 }
 
-/// RFC 8288.
-fn next_page(route: &Route, query: &str, offset: u64) -> String {
+/// The `Link` header value that points to the next page (RFC 8288).
+fn next_page_link(route: &Route, query: &str, offset: u64) -> String {
     let others = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name != "offset");
     let query = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(others)
@@ -368,16 +379,16 @@ fn next_page(route: &Route, query: &str, offset: u64) -> String {
     format!("<{BASE}{}?{query}>; rel=\"next\"", route.path)
 }
 
-/// The JSON object in a body of `most` bytes; an empty body is an empty one.
-pub(in crate::web) async fn object(
+/// Reads a body of at most `max_bytes` as a JSON object. An empty body gives an empty object.
+pub(in crate::web) async fn read_json_object(
     body: axum::body::Body,
-    most: usize,
+    max_bytes: usize,
 ) -> Result<Map<String, Value>, Problem> {
-    let bytes = bytes(body, most).await?;
+    let bytes = bytes(body, max_bytes).await?;
     if bytes.is_empty() {
         return Ok(Map::new());
     }
-    // What the parser has found there may be a secret.
+    // Omit the parser's message, which may quote a secret.
     serde_json::from_slice(&bytes).map_err(|error| {
         Problem::invalid(&format!(
             "the body is not a JSON object: see line {}, column {}",
@@ -387,19 +398,19 @@ pub(in crate::web) async fn object(
     })
 }
 
-async fn bytes(body: axum::body::Body, most: usize) -> Result<axum::body::Bytes, Problem> {
+async fn bytes(body: axum::body::Body, max_bytes: usize) -> Result<axum::body::Bytes, Problem> {
     let too_large = || {
         Problem::new(
             StatusCode::PAYLOAD_TOO_LARGE,
             "too-large",
-            format!("the request body is limited to {most} bytes"),
+            format!("the request body is limited to {max_bytes} bytes"),
         )
     };
     // Check Content-Length first, because reading the body sends "100 Continue".
-    if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > most {
+    if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > max_bytes {
         return Err(too_large());
     }
-    let bytes = tokio::time::timeout(TIMEOUT, axum::body::to_bytes(body, most)).await;
+    let bytes = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, max_bytes)).await;
     let bytes = bytes.map_err(|_| {
         Problem::new(
             StatusCode::REQUEST_TIMEOUT,

@@ -32,17 +32,18 @@ fn plain(field: &Field) -> Value {
         Field::String(it) => it.as_str().into(),
         Field::Message(it) => write(it),
         Field::List(all) => all.iter().map(plain).collect(),
-        // The operators' schema has neither.
+        // The operator API schema has no bytes or map fields.
         Field::Bytes(_) | Field::Map(_) => Value::Null,
     }
 }
 
-/// A request. A field that it does not have is an error: a misspelt `dry_run` must not be a real one.
+/// Converts JSON `fields` to a request message. An unknown field is an error, so that a misspelt `dry_run` does not
+/// cause a real run.
 pub(super) fn read(
-    shape: MessageDescriptor,
+    descriptor: MessageDescriptor,
     fields: &Map<String, Value>,
 ) -> Result<DynamicMessage, String> {
-    let mut message = DynamicMessage::new(shape);
+    let mut message = DynamicMessage::new(descriptor);
     for (name, value) in fields {
         let field = field(&message.descriptor(), name)?;
         let read = match value {
@@ -73,13 +74,13 @@ pub(super) fn read(
     Ok(message)
 }
 
-/// Adds one parameter of a URL to `fields`, as the JSON that it stands for.
+/// Adds one URL query parameter to `fields`, converted to the JSON type of its field.
 pub(super) fn parameter(
-    shape: &MessageDescriptor,
+    descriptor: &MessageDescriptor,
     (name, text): (&str, &str),
     fields: &mut Map<String, Value>,
 ) -> Result<(), String> {
-    let field = field(shape, name)?;
+    let field = field(descriptor, name)?;
     let typed = serde_json::from_str(text)
         .ok()
         .filter(|it: &Value| field.kind() != Kind::String && !it.is_null());
@@ -99,9 +100,9 @@ pub(super) fn parameter(
     Ok(())
 }
 
-fn field(shape: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
-    shape.get_field_by_name(name).ok_or_else(|| {
-        let known: Vec<_> = shape
+fn field(descriptor: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, String> {
+    descriptor.get_field_by_name(name).ok_or_else(|| {
+        let known: Vec<_> = descriptor
             .fields()
             .map(|field| field.name().to_owned())
             .collect();
@@ -116,7 +117,7 @@ fn field(shape: &MessageDescriptor, name: &str) -> Result<FieldDescriptor, Strin
     })
 }
 
-/// Requests have these kinds only.
+/// Converts a JSON scalar to a field value. Requests have only booleans, strings and unsigned integers.
 fn scalar(field: &FieldDescriptor, value: &Value) -> Option<Field> {
     let kind = field.kind();
     match value {

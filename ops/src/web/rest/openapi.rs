@@ -6,12 +6,12 @@ use axum::http::Method;
 use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor};
 use serde_json::{Map, Value, json};
 
-use super::handler::{MAX_OFFSET, MAX_PAGE_ROWS, PAGE};
+use super::handler::{DEFAULT_PAGE_ROWS, MAX_OFFSET, MAX_PAGE_ROWS};
 use super::routes::{self, BASE, ROUTES, Route, RouteKind};
 use crate::auth::authorize::Requirement;
-use crate::web::idempotency::LONGEST_KEY;
+use crate::web::idempotency::MAX_KEY_LEN;
 
-/// What `/api/v1/openapi.json` has.
+/// The OpenAPI document served at `/api/v1/openapi.json`.
 pub fn openapi() -> &'static Value {
     static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
     &DOCUMENT
@@ -20,7 +20,7 @@ pub fn openapi() -> &'static Value {
 fn document() -> Value {
     let mut schemas = Map::new();
     schemas.insert("Problem".to_owned(), problem());
-    let mut paths = sessions();
+    let mut paths = auth_paths();
     for route in ROUTES {
         let path = paths
             .entry([BASE, route.path].concat())
@@ -47,7 +47,7 @@ fn document() -> Value {
 }
 
 fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
-    let call = routes::described(route.call).ok()?;
+    let call = routes::method_descriptor(route.call).ok()?;
     let mut parameters = vec![parameter(
         "node",
         "query",
@@ -59,10 +59,10 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
         "description": format!("{} Requires {}.", comment(&call.parent_file(), call.path()), Requirement::of(route.call).as_str()),
     });
     let mut responses = responses(&reference(&call.output(), schemas));
-    match route.manner {
+    match route.kind {
         RouteKind::Plain | RouteKind::ToActive => {}
         RouteKind::Pages(_) | RouteKind::PagesBack(_) => {
-            let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": PAGE, "description": "Rows per page. The Link header points to the next page." });
+            let limit = json!({ "type": "integer", "minimum": 1, "maximum": MAX_PAGE_ROWS, "default": DEFAULT_PAGE_ROWS, "description": "Rows per page. The Link header points to the next page." });
             let offset = json!({ "type": "integer", "minimum": 0, "maximum": MAX_OFFSET, "description": "Rows to skip. Events are counted from the newest." });
             parameters.extend([
                 parameter("limit", "query", &limit),
@@ -110,12 +110,12 @@ fn operation(route: &Route, schemas: &mut Map<String, Value>) -> Option<Value> {
 }
 
 fn idempotency_key() -> Value {
-    let key = json!({ "type": "string", "minLength": 1, "maxLength": LONGEST_KEY, "description": "If the request is repeated within ten minutes, this node returns the same reply without executing it again." });
+    let key = json!({ "type": "string", "minLength": 1, "maxLength": MAX_KEY_LEN, "description": "If the request is repeated within ten minutes, this node returns the same reply without executing it again." });
     parameter("Idempotency-Key", "header", &key)
 }
 
-fn parameter(name: &str, place: &str, schema: &Value) -> Value {
-    json!({ "name": name, "in": place, "schema": schema })
+fn parameter(name: &str, location: &str, schema: &Value) -> Value {
+    json!({ "name": name, "in": location, "schema": schema })
 }
 
 fn responses(schema: &Value) -> Map<String, Value> {
@@ -135,14 +135,14 @@ fn responses(schema: &Value) -> Map<String, Value> {
     ])
 }
 
-/// Adds `message` and all that it holds to `schemas`.
+/// Adds `message` and its nested message types to `schemas`, and returns a `$ref` to it.
 fn reference(message: &MessageDescriptor, schemas: &mut Map<String, Value>) -> Value {
     let name = message.name();
     if !schemas.contains_key(name) {
         let is_request = name.ends_with("Request");
         let property = |field: FieldDescriptor| {
             let schema = value(&field, schemas);
-            // Arithmetic that has no result is null in JSON.
+            // NaN and infinity are `null` in JSON.
             let may_be_null = field.supports_presence() || field.kind() == Kind::Double;
             (
                 field.name().to_owned(),
@@ -196,7 +196,7 @@ fn value(field: &FieldDescriptor, schemas: &mut Map<String, Value>) -> Value {
     schema
 }
 
-/// What stands above the item at `path` in the schema's text.
+/// The leading comment of the item at `path` in the protobuf source.
 fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     let mut places = file
         .file_descriptor_proto()
@@ -204,8 +204,8 @@ fn comment(file: &FileDescriptor, path: &[i32]) -> String {
         .iter()
         .flat_map(|source| &source.location);
     let above = places
-        .find(|place| place.path == path)
-        .and_then(|place| place.leading_comments.as_deref());
+        .find(|location| location.path == path)
+        .and_then(|location| location.leading_comments.as_deref());
     above
         .unwrap_or_default()
         .split_whitespace()
@@ -224,8 +224,8 @@ fn problem() -> Value {
     })
 }
 
-/// The paths that are no calls of the socket.
-fn sessions() -> Map<String, Value> {
+/// The OpenAPI paths for login and WebSocket tickets, which have no gRPC method.
+fn auth_paths() -> Map<String, Value> {
     let object = |properties: Value| {
         let required: Vec<_> = properties
             .as_object()

@@ -14,10 +14,10 @@ use types::access::{Caller, Capability};
 use super::json;
 use crate::auth::authorize::Requirement;
 use crate::backend::slot::NodeSlot;
-use crate::rpc::relay::{LARGEST_REPLY, whole};
+use crate::rpc::relay::{MAX_REPLY_BYTES, collect_body};
 use crate::rpc::{dispatch, error};
 
-/// What all routes begin with.
+/// The path prefix of all REST routes.
 pub(in crate::web) const BASE: &str = "/api/v1";
 
 /// A REST route and its gRPC method.
@@ -26,11 +26,12 @@ pub(in crate::web) struct Route {
     pub(in crate::web) method: Method,
     pub(in crate::web) path: &'static str,
     pub(in crate::web) call: &'static str,
-    pub(in crate::web) manner: RouteKind,
+    pub(in crate::web) kind: RouteKind,
 }
 
 impl Route {
-    /// Whether an `Idempotency-Key` counts. What anybody may do is harmless twice, and is not to take the room of orders.
+    /// Whether the route honours `Idempotency-Key`. Unprivileged and read-only calls are safe to repeat, and must not
+    /// fill the cache.
     pub(in crate::web) fn is_executed_once(&self) -> bool {
         self.method != Method::GET
             && !matches!(
@@ -44,24 +45,24 @@ impl Route {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(in crate::web) enum RouteKind {
     Plain,
-    /// This list of the reply comes in pages.
+    /// The named list in the reply is paginated.
     Pages(&'static str),
-    /// The same, from its end.
+    /// The named list in the reply is paginated, starting from its end.
     PagesBack(&'static str),
-    /// The reply's revision is its entity tag.
+    /// The reply's revision is sent as its `ETag`.
     Tagged,
-    /// It changes what has such a tag, and has to name it.
+    /// The request changes the configuration, and must name its base revision in `If-Match` or `base`.
     Conditional,
-    /// It is about the role: unless a node is named, it goes to the one that has it.
+    /// The request concerns the active role, so it goes to the active node unless it names a node.
     ToActive,
 }
 
-const fn route(method: Method, path: &'static str, call: &'static str, manner: RouteKind) -> Route {
+const fn route(method: Method, path: &'static str, call: &'static str, kind: RouteKind) -> Route {
     Route {
         method,
         path,
         call,
-        manner,
+        kind,
     }
 }
 
@@ -146,7 +147,7 @@ pub(in crate::web) static ROUTES: &[Route] = &[
     get("/system/version", "ShowVersion"),
 ];
 
-/// The calls of the operators' socket.
+/// The descriptors of all gRPC methods of the operator API.
 static CALLS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     let schema = DescriptorPool::decode(proto::DESCRIPTORS).unwrap_or_default();
     let services = schema
@@ -157,22 +158,22 @@ static CALLS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What the schema says of the call `name`.
-pub(in crate::web) fn described(name: &str) -> Result<&'static MethodDescriptor, Status> {
+/// The descriptor of the gRPC method `name`.
+pub(in crate::web) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor, Status> {
     let found = CALLS.iter().find(|call| call.name() == name);
     found.ok_or_else(|| Status::internal(format!("the schema has no call {name}")))
 }
 
-/// Makes the call `name` with these `fields` for `caller`, here or at `node`.
+/// Calls the gRPC method `name` with the JSON `fields` as `caller`, locally or at `node`.
 pub(in crate::web) async fn call(
-    place: &NodeSlot,
+    slot: &NodeSlot,
     (caller, node): (Caller, Option<String>),
     name: &str,
     fields: &Map<String, Value>,
 ) -> Result<Value, Status> {
-    /// Before each message of gRPC: whether it is compressed, and its length.
-    const PREFIX: usize = 5;
-    let call = described(name)?;
+    /// Length of the gRPC message prefix: a compression flag and the message length.
+    const GRPC_PREFIX_BYTES: usize = 5;
+    let call = method_descriptor(name)?;
     let message = json::read(call.input(), fields)
         .map_err(|why| error::invalid(&why))?
         .encode_to_vec();
@@ -183,12 +184,15 @@ pub(in crate::web) async fn call(
     let request = request
         .body(Body::new(Full::from(body)))
         .map_err(|error| Status::internal(error.to_string()))?;
-    let response = dispatch::follow(place, caller, node, request).await?;
+    let response = dispatch::authorize_and_route(slot, caller, node, request).await?;
     if let Some(status) = Status::from_header_map(response.headers()) {
         return Err(status);
     }
-    let reply = whole(response.into_body(), LARGEST_REPLY).await?;
-    let reply = DynamicMessage::decode(call.output(), reply.get(PREFIX..).unwrap_or_default());
+    let reply = collect_body(response.into_body(), MAX_REPLY_BYTES).await?;
+    let reply = DynamicMessage::decode(
+        call.output(),
+        reply.get(GRPC_PREFIX_BYTES..).unwrap_or_default(),
+    );
     reply
         .map(|reply| json::write(&reply))
         .map_err(|error| Status::internal(error.to_string()))
@@ -203,13 +207,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rest_can_do_all_that_the_shell_can() {
+    fn every_grpc_method_has_a_rest_route() {
         let routed: BTreeSet<_> = ROUTES.iter().map(|route| route.call).collect();
         assert_eq!(routed, CALLS.iter().map(MethodDescriptor::name).collect());
     }
 
     #[test]
-    fn every_field_of_a_request_can_be_said_and_none_is_taken_by_a_parameter_of_ours() {
+    fn request_fields_have_supported_types_and_no_reserved_parameter_names() {
         for field in CALLS
             .iter()
             .flat_map(|call| call.input().fields().collect::<Vec<_>>())
@@ -225,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_is_the_json_that_the_shell_prints() {
+    fn rest_reply_equals_the_cli_json_output() {
         let reply = proto::ops::HaReply {
             reasons: vec!["late".into()],
             peer: Some(proto::ops::HaPeer::default()),
@@ -237,7 +241,7 @@ mod tests {
             ..Default::default()
         };
         let reflected = DynamicMessage::decode(
-            described("ShowHa").unwrap().output(),
+            method_descriptor("ShowHa").unwrap().output(),
             &*reply.encode_to_vec(),
         )
         .unwrap();

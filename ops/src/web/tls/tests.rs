@@ -26,7 +26,7 @@ fn the_pinned_certificate_returns_with_the_right_date() {
     }
     assert_eq!(boot(NOW).leaf, pinned);
     let mut running = boot(NOW + 2 * YEAR);
-    running.follow_date(NOW, Instant::START).unwrap();
+    running.renew_if_invalid(NOW, Instant::START).unwrap();
     assert_eq!(running.leaf, pinned);
 }
 
@@ -35,10 +35,10 @@ fn a_certificate_from_1970_is_replaced_once_the_new_date_has_lasted() {
     let directory = tempfile::tempdir().unwrap();
     let mut running = boot(directory.path(), 0);
     let first = running.leaf.clone();
-    running.follow_date(NOW, Instant::START).unwrap();
+    running.renew_if_invalid(NOW, Instant::START).unwrap();
     assert_eq!(running.leaf, first);
     running
-        .follow_date(NOW, Instant::START + REPLACEMENT_DELAY)
+        .renew_if_invalid(NOW, Instant::START + REPLACEMENT_DELAY)
         .unwrap();
     assert_ne!(running.leaf, first);
     assert_eq!(running.leaf, boot(directory.path(), NOW).leaf);
@@ -56,11 +56,11 @@ fn deleting_the_key_file_discards_the_replaced_keys_too() {
 #[test]
 fn the_operators_key_is_restricted_to_its_owner() {
     let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join(GIVEN);
+    let file = directory.path().join(OPERATOR_PEM_FILE);
     std::fs::write(&file, "a key").unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
     let mut running = boot(directory.path(), NOW);
-    running.given.0.clone_from(&file);
-    running.follow_file();
+    running.operator_pem.0.clone_from(&file);
+    running.reload_if_changed();
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }

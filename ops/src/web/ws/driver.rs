@@ -9,23 +9,24 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use recovery::{Action, ConnectionId, Event, Hub, Moment, Principal, Role, Wanted};
-use runtime::{Clock, Mailbox, Outlet};
+use recovery::{Action, ClockReading, ConnectionId, Event, Hub, Principal, RequiredChannels, Role};
+use runtime::{Clock, Mailbox, MailboxSender};
 use tokio::sync::{oneshot, watch};
 use tokio::time::MissedTickBehavior;
 use types::Instant;
-use types::access::{Capability, Holder};
+use types::access::{AuthenticatedClient, Capability};
 
 use super::snapshots::SnapshotSource;
 use crate::web::context::{Context, DriverMessage, Frame, SocketHandle, Status};
 use crate::web::port::Settings;
 
-/// Posts that wait for the driver. Who has one more waits: for a client, that is TCP's back pressure.
+/// Capacity of the driver's mailbox. When it is full, senders wait, which clients see as TCP backpressure.
 const MAILBOX_CAPACITY: usize = 256;
-/// Between two looks at the other node and at what is wanted, and at who may still do what.
+/// Interval for polling the peer's liveness and the required channels. Permissions are checked every
+/// `POLLS_PER_ACCESS_CHECK` polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLLS_PER_ACCESS_CHECK: u32 = 10;
-/// For the other node to hear the farewell, and for clients to be told.
+/// Time allowed at shutdown to notify the peer and the clients.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(in crate::web) struct Driver {
@@ -33,19 +34,19 @@ pub(in crate::web) struct Driver {
     status: watch::Sender<Status>,
     hub: Hub,
     settings: Arc<Settings>,
-    lines: BTreeMap<ConnectionId, SocketHandle>,
-    /// Connections and letters that have come.
+    sockets: BTreeMap<ConnectionId, SocketHandle>,
+    /// Counter that numbers the connections and the peer's requests.
     count: u64,
-    /// Letters and questions for the past, each until what has come of it.
-    errands: FuturesUnordered<BoxFuture<'static, Event>>,
-    answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
-    wanted: watch::Sender<Wanted>,
-    glances: u32,
-    /// What the hub has last heard of that.
-    given_way: Option<Instant>,
+    /// Peer requests and backfill queries in progress. Each yields its result as a hub event.
+    pending: FuturesUnordered<BoxFuture<'static, Event>>,
+    peer_replies: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
+    wanted: watch::Sender<RequiredChannels>,
+    polls: u32,
+    /// The switchover time last reported to the hub.
+    switched_over_at: Option<Instant>,
 }
 
-pub(in crate::web) fn mailbox() -> (Outlet<DriverMessage>, Mailbox<DriverMessage>) {
+pub(in crate::web) fn mailbox() -> (MailboxSender<DriverMessage>, Mailbox<DriverMessage>) {
     runtime::mailbox::mailbox(MAILBOX_CAPACITY)
 }
 
@@ -55,7 +56,7 @@ pub(in crate::web) fn random() -> Option<[u8; 32]> {
         .map(ring::rand::Random::expose)
 }
 
-pub(in crate::web) fn principal(holder: Holder, clock: Clock) -> Principal {
+pub(in crate::web) fn principal(holder: AuthenticatedClient, clock: Clock) -> Principal {
     let role = if holder.caller.is_administrator() {
         Role::Admin
     } else if holder.caller.may(Capability::ConfigRead) {
@@ -74,8 +75,8 @@ pub(in crate::web) fn principal(holder: Holder, clock: Clock) -> Principal {
     }
 }
 
-fn moment(clock: Clock) -> Moment {
-    Moment {
+fn read_clock(clock: Clock) -> ClockReading {
+    ClockReading {
         at: clock.now(),
         unix_ms: clock.unix_millis(),
     }
@@ -85,82 +86,85 @@ impl Driver {
     pub(in crate::web) fn new(
         context: &Arc<Context>,
         status: watch::Sender<Status>,
-    ) -> Result<(Self, watch::Receiver<Wanted>), String> {
-        let (settings, (wanted, receiver)) =
-            (context.settings(), watch::channel(Wanted::default()));
+    ) -> Result<(Self, watch::Receiver<RequiredChannels>), String> {
+        let (settings, (wanted, receiver)) = (
+            context.settings(),
+            watch::channel(RequiredChannels::default()),
+        );
         let driver = Self {
             context: Arc::clone(context),
             status,
             hub: Hub::new(
-                settings.site.clone(),
+                settings.hub.clone(),
                 &random().ok_or("the system random number generator failed")?,
-                moment(context.clock),
+                read_clock(context.clock),
             ),
             settings,
-            lines: BTreeMap::new(),
+            sockets: BTreeMap::new(),
             count: 0,
-            errands: FuturesUnordered::new(),
-            answers: BTreeMap::new(),
+            pending: FuturesUnordered::new(),
+            peer_replies: BTreeMap::new(),
             wanted,
-            glances: 0,
-            given_way: None,
+            polls: 0,
+            switched_over_at: None,
         };
         Ok((driver, receiver))
     }
 
-    /// Until it is told to leave.
-    pub(in crate::web) async fn run(mut self, mut posts: Mailbox<DriverMessage>) {
-        let (clock, mut glance) = (self.context.clock, tokio::time::interval(POLL_INTERVAL));
-        glance.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    /// Runs the event loop until the driver receives the shutdown message.
+    pub(in crate::web) async fn run(mut self, mut messages: Mailbox<DriverMessage>) {
+        let (clock, mut poll_timer) = (self.context.clock, tokio::time::interval(POLL_INTERVAL));
+        poll_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            // Cancel safe: nothing is taken until one of them wins. A receipt that is here counts before its deadline does.
+            // Cancel safe: no branch consumes anything until it completes. Biased, so that a received acknowledgement
+            // is handled before its deadline.
             tokio::select! {
                 biased;
-                Some(event) = self.errands.next() => self.handle(event),
+                Some(event) = self.pending.next() => self.handle(event),
                 () = clock.wait_until(self.hub.next_deadline()) => self.handle(Event::Tick),
-                _ = glance.tick() => self.poll_node(),
-                post = posts.next() => match post {
+                _ = poll_timer.tick() => self.poll_node(),
+                message = messages.next() => match message {
                     Some(DriverMessage::Event(event)) => self.handle(event),
-                    Some(DriverMessage::Opened(address, line, name)) => self.open(address, line, name),
-                    Some(DriverMessage::Letter(letter, answer)) => self.read(&letter, answer),
-                    Some(DriverMessage::Leave) | None => break,
+                    Some(DriverMessage::Opened(address, socket, name)) => self.open(address, socket, name),
+                    Some(DriverMessage::PeerRequest(request, answer)) => self.handle_peer_request(&request, answer),
+                    Some(DriverMessage::Shutdown) | None => break,
                 },
             }
         }
-        self.handle(Event::Leave);
-        drop(posts);
-        let heard = futures::future::join(self.errands.count(), self.context.sockets.closed());
-        let _or_late = tokio::time::timeout(SHUTDOWN_GRACE, heard).await;
+        self.handle(Event::Shutdown);
+        drop(messages);
+        let drained = futures::future::join(self.pending.count(), self.context.sockets.closed());
+        let _timed_out = tokio::time::timeout(SHUTDOWN_GRACE, drained).await;
     }
 
-    fn open(&mut self, address: IpAddr, line: SocketHandle, name: oneshot::Sender<ConnectionId>) {
+    fn open(&mut self, address: IpAddr, socket: SocketHandle, name: oneshot::Sender<ConnectionId>) {
         self.count += 1;
         let id = ConnectionId(self.count);
         if name.send(id).is_ok() {
-            self.lines.insert(id, line);
+            self.sockets.insert(id, socket);
             self.handle(Event::Opened(id, address));
         }
     }
 
-    fn read(&mut self, letter: &[u8], answer: oneshot::Sender<Vec<u8>>) {
-        if let Ok(letter) = serde_json::from_slice(letter) {
+    fn handle_peer_request(&mut self, request: &[u8], answer: oneshot::Sender<Vec<u8>>) {
+        if let Ok(request) = serde_json::from_slice(request) {
             self.count += 1;
-            self.answers.insert(self.count, answer);
-            self.handle(Event::Asked(self.count, letter));
+            self.peer_replies.insert(self.count, answer);
+            self.handle(Event::PeerRequestReceived(self.count, request));
         }
     }
 
     fn poll_node(&mut self) {
         self.handle(Event::Peer(self.context.port.peer()));
-        let given_way = self.context.port.given_way();
-        if std::mem::replace(&mut self.given_way, given_way) != given_way {
-            self.handle(Event::GivenWay(given_way));
+        let switched_over_at = self.context.port.switched_over_at();
+        if std::mem::replace(&mut self.switched_over_at, switched_over_at) != switched_over_at {
+            self.handle(Event::SwitchedOver(switched_over_at));
         }
-        let wanted = self.hub.wanted();
+        let wanted = self.hub.required_channels();
         self.wanted
             .send_if_modified(|before| std::mem::replace(before, wanted) != *before);
-        self.glances = self.glances.wrapping_add(1);
-        if !self.glances.is_multiple_of(POLLS_PER_ACCESS_CHECK) {
+        self.polls = self.polls.wrapping_add(1);
+        if !self.polls.is_multiple_of(POLLS_PER_ACCESS_CHECK) {
             return;
         }
         for id in self.hub.principals() {
@@ -169,73 +173,77 @@ impl Driver {
                 .port
                 .holder(&id)
                 .map(|holder| principal(holder, self.context.clock));
-            self.handle(Event::Rights(id, now));
+            self.handle(Event::PrincipalUpdated(id, now));
         }
         let settings = self.context.settings();
         if std::mem::replace(&mut self.settings, Arc::clone(&settings)) != settings {
-            self.handle(Event::Configured(settings.site.clone()));
+            self.handle(Event::Configured(settings.hub.clone()));
         }
         self.status
-            .send_modify(|status| status.census = self.hub.census());
+            .send_modify(|status| status.hub_stats = self.hub.stats());
     }
 
     fn handle(&mut self, event: Event) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
             if let Event::Closed(id, _) = &event {
-                self.lines.remove(id);
+                self.sockets.remove(id);
             }
-            for action in self.hub.handle(event, moment(self.context.clock)) {
+            for action in self.hub.handle(event, read_clock(self.context.clock)) {
                 events.extend(
                     self.perform(action)
-                        .map(|cut_off| Event::Closed(cut_off, None)),
+                        .map(|overflowed| Event::Closed(overflowed, None)),
                 );
             }
         }
     }
 
-    /// Gives the connection that had no room for its frame. It gets none behind that one: a hole is worse than an end.
+    /// Performs `action`. Returns the ID of a connection whose frame queue is full. That connection is dropped, because
+    /// skipping a frame would leave a gap.
     fn perform(&mut self, action: Action) -> Option<ConnectionId> {
         let (id, frame) = match action {
             Action::Send(id, seq, text) => (id, Frame::Text(seq, text)),
             Action::Ping(id, number) => (id, Frame::Ping(number)),
             Action::Close(id, close) => {
-                let _or_cut_off = self.lines.remove(&id)?.frames.offer(Frame::Close(close));
+                let _queue_full = self.sockets.remove(&id)?.frames.offer(Frame::Close(close));
                 return None;
             }
-            Action::Ask(number, letter) => {
+            Action::SendPeerRequest(number, request) => {
                 let port = Arc::clone(&self.context.port);
                 let asked = async move {
                     serde_json::from_slice(
-                        &port.post(serde_json::to_vec(&letter).ok()?).await.ok()?,
+                        &port
+                            .send_to_peer(serde_json::to_vec(&request).ok()?)
+                            .await
+                            .ok()?,
                     )
                     .ok()
                 };
-                self.errands.push(Box::pin(
-                    async move { Event::Answered(number, asked.await) },
-                ));
-                return None;
-            }
-            Action::Recall(recall) => {
-                let context = Arc::clone(&self.context);
-                self.errands.push(Box::pin(async move {
-                    Event::Recalled(SnapshotSource(&context).past(&recall).await)
+                self.pending.push(Box::pin(async move {
+                    Event::PeerReplyReceived(number, asked.await)
                 }));
                 return None;
             }
-            Action::Answer(number, answer) => {
-                let _or_gone = self
-                    .answers
+            Action::QueryBackfill(query) => {
+                let context = Arc::clone(&self.context);
+                self.pending.push(Box::pin(async move {
+                    Event::BackfillResult(SnapshotSource(&context).backfill(&query).await)
+                }));
+                return None;
+            }
+            Action::SendPeerReply(number, answer) => {
+                let _receiver_gone = self
+                    .peer_replies
                     .remove(&number)?
                     .send(serde_json::to_vec(&answer).ok()?);
                 return None;
             }
-            Action::Record(attempt) => {
-                self.context.port.recovered(&attempt);
+            Action::AuditRecovery(attempt) => {
+                self.context.port.record_recovery(&attempt);
                 return None;
             }
         };
-        self.lines.get(&id)?.frames.offer(frame).err()?;
-        self.lines.remove(&id).map(|_| id)
+        self.sockets.get(&id)?.frames.offer(frame).err()?;
+        self.sockets.remove(&id).map(|_| id)
     }
 }

@@ -5,30 +5,32 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::BoxStream;
-use recovery::{Channel, Cursor, Entry, Event, Row, Wanted};
+use recovery::{Channel, Cursor, Entry, Event, RequiredChannels, Row};
 use tokio::sync::watch;
 
 use super::snapshots::SnapshotSource;
 use crate::web::context::{Context, DriverMessage};
 
-/// Between two looks; at metrics, each fifth.
+/// Interval for polling channel state. Metrics are read on every fifth poll.
 const POLL_MS: u64 = 1_000;
-/// Between two rankings of the sessions; or so many times what the last one took. For each the processors walk their tables.
-const RANKING: (Duration, u32) = (Duration::from_secs(5), 50);
+/// The minimum interval between session rankings, and the minimum as a multiple of the last ranking's duration. Each
+/// ranking makes the processors scan their tables.
+const RANKING_INTERVAL: (Duration, u32) = (Duration::from_secs(5), 50);
 
 type Log = BoxStream<'static, Vec<Entry>>;
 
 pub(in crate::web) struct Feeder<'a> {
     context: &'a Context,
-    /// How far the hub has been given the log.
+    /// The position up to which the log has been passed to the hub.
     logged: watch::Sender<Cursor>,
     /// The busiest sessions at the last ranking.
     top: watch::Sender<Vec<Row>>,
 }
 
 impl<'a> Feeder<'a> {
-    /// Gives the hub the log as it is, so that no client takes the past for news; the rest of it is for [`Feeder::run`].
-    pub(in crate::web) async fn begin(context: &'a Context) -> (Self, Log) {
+    /// Passes the existing log to the hub, so that clients do not receive old entries as new. Returns the rest of the
+    /// stream for [`Feeder::run`].
+    pub(in crate::web) async fn start(context: &'a Context) -> (Self, Log) {
         let feeder = Self {
             context,
             logged: watch::Sender::default(),
@@ -39,10 +41,10 @@ impl<'a> Feeder<'a> {
         (feeder, log)
     }
 
-    pub(in crate::web) async fn run(&self, log: Log, wanted: watch::Receiver<Wanted>) {
+    pub(in crate::web) async fn run(&self, log: Log, wanted: watch::Receiver<RequiredChannels>) {
         tokio::join!(
             self.follow_log(log),
-            self.follow_states(wanted.clone()),
+            self.poll_channels(wanted.clone()),
             self.rank(wanted)
         );
     }
@@ -52,19 +54,19 @@ impl<'a> Feeder<'a> {
             let mut types = entries.iter().flat_map(|entry| &entry.types);
             let has_alarms = types.any(|(channel, _)| *channel == Channel::Alarms);
             self.log(entries).await;
-            // Alarms are not to wait for the next look.
+            // Refresh the alarm table at once, without waiting for the next poll.
             if has_alarms {
-                self.look(Channel::Alarms).await;
+                self.refresh_channel(Channel::Alarms).await;
             }
         }
     }
 
-    async fn follow_states(&self, mut wanted: watch::Receiver<Wanted>) {
+    async fn poll_channels(&self, mut wanted: watch::Receiver<RequiredChannels>) {
         let clock = self.context.clock;
         let mut last = clock.unix_millis() / POLL_MS;
         loop {
             let rest = Duration::from_millis(POLL_MS - clock.unix_millis() % POLL_MS);
-            let _or_time = tokio::time::timeout(rest, wanted.changed()).await;
+            let _timed_out = tokio::time::timeout(rest, wanted.changed()).await;
             let second = clock.unix_millis() / POLL_MS;
             let is_due = |(channel, is_known): &(Channel, bool)| {
                 let every = if *channel == Channel::Metrics { 5 } else { 1 };
@@ -72,21 +74,21 @@ impl<'a> Feeder<'a> {
             };
             let channels = wanted.borrow_and_update().channels.clone();
             let due = channels.into_iter().filter(is_due);
-            join_all(due.map(|(channel, _)| self.look(channel))).await;
+            join_all(due.map(|(channel, _)| self.refresh_channel(channel))).await;
             last = second;
         }
     }
 
-    async fn rank(&self, mut wanted: watch::Receiver<Wanted>) {
+    async fn rank(&self, mut wanted: watch::Receiver<RequiredChannels>) {
         let clock = self.context.clock;
         while wanted.wait_for(|it| it.has_top).await.is_ok() {
-            let begun = clock.now();
+            let started = clock.now();
             self.top
                 .send_replace(SnapshotSource(self.context).top().await);
             tokio::time::sleep(
-                RANKING
+                RANKING_INTERVAL
                     .0
-                    .max((clock.now() - begun).saturating_mul(RANKING.1)),
+                    .max((clock.now() - started).saturating_mul(RANKING_INTERVAL.1)),
             )
             .await;
             if !wanted.borrow().has_top {
@@ -98,24 +100,26 @@ impl<'a> Feeder<'a> {
     async fn log(&self, entries: Vec<Entry>) {
         let mut logged = self.logged.borrow().clone();
         for entry in &entries {
-            logged.pass(&entry.position);
+            logged.advance(&entry.position);
         }
-        self.post(Event::Logged(entries)).await;
+        self.send_event(Event::Logged(entries)).await;
         self.logged.send_replace(logged);
     }
 
-    /// What is in the log has happened before: so a look that begins now sees all of it.
-    async fn look(&self, channel: Channel) {
+    /// Reads the state of `channel` and passes it to the hub. The state reflects every entry logged before the read
+    /// starts.
+    async fn refresh_channel(&self, channel: Channel) {
         let as_of = self.logged.borrow().clone();
         if let Some(mut rows) = SnapshotSource(self.context).rows(channel).await {
             if channel == Channel::Sessions {
                 rows.extend_from_slice(&self.top.borrow());
             }
-            self.post(Event::Looked(channel, rows, as_of)).await;
+            self.send_event(Event::ChannelState(channel, rows, as_of))
+                .await;
         }
     }
 
-    async fn post(&self, event: Event) {
-        let _or_gone = self.context.driver.send(DriverMessage::Event(event)).await;
+    async fn send_event(&self, event: Event) {
+        let _driver_stopped = self.context.driver.send(DriverMessage::Event(event)).await;
     }
 }

@@ -9,19 +9,20 @@ mod metrics;
 use std::time::Duration;
 
 use futures::future::join_all;
-use recovery::{Channel, Names, Peer, Row};
+use recovery::{Channel, PeerLiveness, Row, RowEventTypes};
 use serde_json::{Map, Value, json};
 use types::access::Caller;
 
 use crate::web::context::Context;
 use crate::web::rest::routes;
 
-/// For an answer, and how often that much for a node that is still heard: one that is only late must not lose its rows.
+/// The timeout of a call, and how many times it is extended while the node is reachable, so that a slow node keeps its
+/// rows.
 const TIMEOUT: (Duration, u32) = (Duration::from_millis(250), 20);
 
-/// Every change is told, or the last one is enough.
-const fn each(name: &'static str) -> Names {
-    Names {
+/// Event types for a row whose every change is sent. `latest_only` is the conflated variant.
+const fn every_change(name: &'static str) -> RowEventTypes {
+    RowEventTypes {
         added: name,
         changed: name,
         removed: name,
@@ -29,14 +30,14 @@ const fn each(name: &'static str) -> Names {
     }
 }
 
-const fn latest(name: &'static str) -> Names {
-    Names {
+const fn latest_only(name: &'static str) -> RowEventTypes {
+    RowEventTypes {
         is_conflated: true,
-        ..each(name)
+        ..every_change(name)
     }
 }
 
-/// Reads channel state. A node that does not answer has no rows; a channel of the local node alone then keeps
+/// Reads channel state. A node that does not reply contributes no rows; a channel that has only local data then keeps
 /// its previous state.
 pub(super) struct SnapshotSource<'a>(pub(super) &'a Context);
 
@@ -56,38 +57,38 @@ impl SnapshotSource<'_> {
         }
     }
 
-    async fn ask(&self, node: Option<String>, call: &str, fields: &Value) -> Option<Value> {
+    async fn call_node(&self, node: Option<String>, call: &str, fields: &Value) -> Option<Value> {
         let is_elsewhere = node.is_some() && node == self.0.settings().peer;
         let (caller, empty) = (
             Caller::administrator("the API's channels".to_owned()),
             Map::new(),
         );
-        let asked = routes::call(
-            &self.0.place,
+        let pending = routes::call(
+            &self.0.slot,
             (caller, node),
             call,
             fields.as_object().unwrap_or(&empty),
         );
-        let mut asked = std::pin::pin!(asked);
+        let mut pending = std::pin::pin!(pending);
         for _ in 0..TIMEOUT.1 {
-            if let Ok(answer) = tokio::time::timeout(TIMEOUT.0, &mut asked).await {
+            if let Ok(answer) = tokio::time::timeout(TIMEOUT.0, &mut pending).await {
                 return answer.ok();
             }
-            if is_elsewhere && self.0.port.peer() != Peer::Heard {
+            if is_elsewhere && self.0.port.peer() != PeerLiveness::Reachable {
                 break;
             }
         }
         None
     }
 
-    /// Each node's name, and its answer.
-    async fn both(&self, call: &str, fields: &Value) -> Vec<(String, Option<Value>)> {
+    /// Makes the call on both nodes, and returns each node's name and reply.
+    async fn call_both_nodes(&self, call: &str, fields: &Value) -> Vec<(String, Option<Value>)> {
         let settings = self.0.settings();
-        let nodes = [&settings.site.node].into_iter().chain(&settings.peer);
+        let nodes = [&settings.hub.node].into_iter().chain(&settings.peer);
         join_all(nodes.map(async |node| {
             (
                 node.clone(),
-                self.ask(Some(node.clone()), call, fields).await,
+                self.call_node(Some(node.clone()), call, fields).await,
             )
         }))
         .await
@@ -97,13 +98,13 @@ impl SnapshotSource<'_> {
         let mut rows = Vec::new();
         for shelved in [false, true] {
             let reply = self
-                .ask(None, "ShowAlarms", &json!({ "shelved": shelved }))
+                .call_node(None, "ShowAlarms", &json!({ "shelved": shelved }))
                 .await?;
-            let names = each("alarm.updated");
+            let names = every_change("alarm.updated");
             let row = |it: &Value| Row {
-                key: word(it, "id"),
+                key: string_field(it, "id"),
                 names,
-                data: with(it.clone(), "node", word(it, "source")),
+                data: with_field(it.clone(), "node", string_field(it, "source")),
             };
             rows.extend(list(&reply, "alarms").map(row));
         }
@@ -111,14 +112,14 @@ impl SnapshotSource<'_> {
     }
 
     async fn cluster(&self) -> Option<Vec<Row>> {
-        const UPDATED: Names = each("cluster.updated");
+        const UPDATED: RowEventTypes = every_change("cluster.updated");
         let mut rows = Vec::new();
-        for (node, reply) in self.both("ShowHa", &Value::Null).await {
+        for (node, reply) in self.call_both_nodes("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, names, data| {
                 rows.push(Row {
                     key: format!("{kind}/{node}"),
                     names,
-                    data: with(data, "node", &*node),
+                    data: with_field(data, "node", &*node),
                 });
             };
             let Some(ha) = reply else {
@@ -136,31 +137,35 @@ impl SnapshotSource<'_> {
                     "groups",
                 ],
             );
-            add("node", UPDATED, with(state, "answers", true));
+            add("node", UPDATED, with_field(state, "answers", true));
             add("verdict", UPDATED, pick(&ha, &["verdict", "checks"]));
             add("leader", UPDATED, pick(&ha, &["leaders"]));
             add(
                 "replication",
-                latest("cluster.replication"),
+                latest_only("cluster.replication"),
                 pick(&ha, &["sessions", "session_lag_ms", "links"]),
             );
         }
-        let history = self.ask(None, "ShowHaHistory", &Value::Null).await?;
-        let names = Names {
+        let history = self.call_node(None, "ShowHaHistory", &Value::Null).await?;
+        let names = RowEventTypes {
             added: "failover.phase",
             changed: "failover.phase",
-            ..Names::default()
+            ..RowEventTypes::default()
         };
-        let film = |it: &Value| Row {
-            key: format!("failover/{}/{}", word(it, "group"), word(it, "epoch")),
+        let failover_row = |it: &Value| Row {
+            key: format!(
+                "failover/{}/{}",
+                string_field(it, "group"),
+                string_field(it, "epoch")
+            ),
             names,
             data: it.clone(),
         };
         rows.extend(
             list(&history, "changes")
-                .filter(|it| word(it, "change") == "took")
+                .filter(|it| string_field(it, "change") == "took")
                 .take(10)
-                .map(film),
+                .map(failover_row),
         );
         Some(rows)
     }
@@ -170,12 +175,12 @@ impl SnapshotSource<'_> {
             let data = pick(&reply?, &["node", "config_revision"]);
             Some(Row {
                 key: node,
-                names: each("config.running"),
+                names: every_change("config.running"),
                 data,
             })
         };
         Some(
-            self.both("ShowHa", &Value::Null)
+            self.call_both_nodes("ShowHa", &Value::Null)
                 .await
                 .into_iter()
                 .filter_map(row)
@@ -186,12 +191,12 @@ impl SnapshotSource<'_> {
 
     async fn system(&self) -> Option<Vec<Row>> {
         let data = pick(
-            &self.ask(None, "ShowVersion", &Value::Null).await?,
+            &self.call_node(None, "ShowVersion", &Value::Null).await?,
             &["node", "router", "version"],
         );
         Some(vec![Row {
             key: "node".to_owned(),
-            names: each("system.notice"),
+            names: every_change("system.notice"),
             data,
         }])
     }
@@ -205,7 +210,7 @@ fn list<'a>(object: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> + 
         .flatten()
 }
 
-fn word(object: &Value, name: &str) -> String {
+fn string_field(object: &Value, name: &str) -> String {
     object
         .get(name)
         .and_then(Value::as_str)
@@ -220,7 +225,7 @@ fn pick(object: &Value, names: &[&str]) -> Value {
         .collect()
 }
 
-fn with(mut object: Value, name: &str, value: impl Into<Value>) -> Value {
+fn with_field(mut object: Value, name: &str, value: impl Into<Value>) -> Value {
     if let Some(fields) = object.as_object_mut() {
         fields.insert(name.to_owned(), value.into());
     }

@@ -10,7 +10,7 @@ use axum::extract::{FromRequestParts as _, Request, State};
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt as _, StreamExt as _};
-use recovery::{Bucket, Close, ConnectionId, Event, LARGEST_REQUEST, PROTOCOL};
+use recovery::{Close, ConnectionId, Event, MAX_REQUEST_BYTES, PROTOCOL, RateLimiter};
 use runtime::Mailbox;
 use runtime::mailbox::mailbox;
 use tokio::sync::oneshot;
@@ -21,14 +21,16 @@ use crate::web::context::{Context, DriverMessage, Frame, SocketHandle};
 use crate::web::problem::Problem;
 use crate::web::state::{HttpState, address};
 
-/// Frames that wait for the socket. The hub has 64 numbered ones under way at most; a client that lets pongs and errors pile up
-/// beyond the rest is cut off.
-const FRAMES: usize = 256;
-/// Well above the hub's limit of commands, which answers before this holds back.
+/// Capacity of a socket's outgoing frame queue. The hub has at most 64 sequenced messages in flight; a client that lets
+/// pongs and errors fill the rest is disconnected.
+const FRAME_QUEUE_CAPACITY: usize = 256;
+/// Rate limit on received frames. It is well above the hub's command limit, so that the hub returns an error before
+/// reads are throttled.
 const FRAMES_PER_SECOND: u32 = 100;
-/// For a client that has stopped reading to get as far as the close frame, and for the answer to that.
-const LAST_FRAMES: Duration = Duration::from_secs(20);
-const ANSWER: Duration = Duration::from_secs(1);
+/// Time allowed for a client that has stopped reading to reach the close frame. `CLOSE_REPLY_TIMEOUT` is the time
+/// allowed for its reply to that frame.
+const CLOSE_SEND_TIMEOUT: Duration = Duration::from_secs(20);
+const CLOSE_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(in crate::web) async fn upgrade(
     State(state): State<Arc<HttpState>>,
@@ -47,8 +49,8 @@ pub(in crate::web) async fn upgrade(
         )));
     }
     let upgrade = upgrade
-        .max_message_size(LARGEST_REQUEST)
-        .max_frame_size(LARGEST_REQUEST);
+        .max_message_size(MAX_REQUEST_BYTES)
+        .max_frame_size(MAX_REQUEST_BYTES);
     let upgrade = upgrade
         .read_buffer_size(4 << 10)
         .write_buffer_size(16 << 10)
@@ -60,8 +62,11 @@ pub(in crate::web) async fn upgrade(
 async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
     let context = &*state.context;
     let _counted = context.sockets.subscribe();
-    let ((frames, queued), (open, closed), (name, named)) =
-        (mailbox(FRAMES), oneshot::channel(), oneshot::channel());
+    let ((frames, queued), (open, closed), (name, named)) = (
+        mailbox(FRAME_QUEUE_CAPACITY),
+        oneshot::channel(),
+        oneshot::channel(),
+    );
     context
         .driver
         .send(DriverMessage::Opened(
@@ -75,17 +80,17 @@ async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()
         .await
         .ok()?;
     let (id, (mut sink, mut stream)) = (named.await.ok()?, socket.split());
-    let given_up = async {
+    let close_timeout = async {
         let _dropped = closed.await;
-        tokio::time::sleep(LAST_FRAMES).await;
+        tokio::time::sleep(CLOSE_SEND_TIMEOUT).await;
     };
-    // Cancel safe: the connection ends with any of them.
+    // Cancel safe: the connection ends when any branch completes.
     let (code, close) = tokio::select! {
         end = read(state, id, &mut stream) => end,
         close = write(context, id, queued, &mut sink) => (None, close),
-        () = given_up => (None, None),
+        () = close_timeout => (None, None),
     };
-    let _or_gone = context
+    let _driver_stopped = context
         .driver
         .send(DriverMessage::Event(Event::Closed(id, code)))
         .await;
@@ -94,37 +99,38 @@ async fn run(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()
             code,
             reason: reason.into(),
         }));
-        tokio::time::timeout(LAST_FRAMES, sink.send(frame))
+        tokio::time::timeout(CLOSE_SEND_TIMEOUT, sink.send(frame))
             .await
             .ok()?
             .ok()?;
     }
-    // A socket that is closed with something unread is reset, and its last frames may be lost with that.
-    tokio::time::timeout(ANSWER, async {
+    // Drain the socket: closing it with unread data sends a reset, which can discard the last frames.
+    tokio::time::timeout(CLOSE_REPLY_TIMEOUT, async {
         while let Some(Ok(_)) = stream.next().await {}
     })
     .await
     .ok()
 }
 
-/// Ends with the code that counts for the session, and with what the client is still to be told.
+/// Forwards received frames to the hub. Returns the close code to report to the hub, and the close frame still to be
+/// sent to the client.
 async fn read(
     state: &HttpState,
     id: ConnectionId,
     stream: &mut SplitStream<WebSocket>,
 ) -> (Option<u16>, Option<Close>) {
     let fault = |close: Close| (Some(close.code), Some(close));
-    let mut pace = Bucket::default();
+    let mut limiter = RateLimiter::default();
     loop {
-        // Control frames too cost the hub its time: who sends more than any client needs is read more slowly.
-        while let Err(wait) = pace.take(FRAMES_PER_SECOND, state.context.clock.now()) {
+        // Control frames also cost hub time, so throttle a client that sends too many frames of any type.
+        while let Err(wait) = limiter.take(FRAMES_PER_SECOND, state.context.clock.now()) {
             tokio::time::sleep(wait).await;
         }
         let event = match stream.next().await {
             Some(Ok(Message::Text(text))) => {
                 let request = recovery::Request::read(&text);
                 let holder = request.credential().and_then(|shown| state.redeem(shown));
-                Event::Said(
+                Event::ClientRequest(
                     id,
                     request,
                     holder.map(|holder| principal(holder, state.context.clock)),
@@ -133,11 +139,12 @@ async fn read(
             Some(Ok(Message::Pong(number))) => {
                 Event::Pong(id, (*number).try_into().map_or(0, u64::from_be_bytes))
             }
-            // It is answered below; to the hub it is a sign of life that proves nothing.
+            // The WebSocket library sends the pong. For the hub, a ping only shows activity and acknowledges no
+            // message.
             Some(Ok(Message::Ping(_))) => Event::Pong(id, 0),
             Some(Ok(Message::Binary(_))) => return fault(Close::BINARY),
             Some(Ok(Message::Close(frame))) => return (frame.map(|frame| frame.code), None),
-            Some(Err(error)) => return blame(&error).map_or((None, None), fault),
+            Some(Err(error)) => return close_for_error(&error).map_or((None, None), fault),
             None => return (None, None),
         };
         if state
@@ -147,14 +154,14 @@ async fn read(
             .await
             .is_err()
         {
-            // What the driver has said last is still to be written.
+            // The driver has stopped. Let the writer finish the queued frames.
             return std::future::pending().await;
         }
     }
 }
 
-/// What the client has done wrong, if the network has not.
-fn blame(error: &axum::Error) -> Option<Close> {
+/// The close code for an error caused by the client; `None` for a network error.
+fn close_for_error(error: &axum::Error) -> Option<Close> {
     use tokio_tungstenite::tungstenite::error::ProtocolError::ResetWithoutClosingHandshake;
     let error = error.source()?.downcast_ref::<Error>()?;
     if matches!(error, Error::Capacity(_)) {
@@ -167,7 +174,7 @@ fn blame(error: &axum::Error) -> Option<Close> {
     }
 }
 
-/// Ends with the close frame that is due, if one is.
+/// Writes queued frames to the socket. Returns the close frame to send, if the hub requested one.
 async fn write(
     context: &Context,
     id: ConnectionId,
@@ -190,7 +197,7 @@ async fn write(
         }
         sink.flush().await.ok()?;
         if let Some(seq) = flushed {
-            let _or_gone = context
+            let _driver_stopped = context
                 .driver
                 .send(DriverMessage::Event(Event::Flushed(id, seq)))
                 .await;

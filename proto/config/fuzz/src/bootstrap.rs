@@ -9,7 +9,7 @@ use config::check;
 const EXAMPLE: &str = include_str!("../../examples/node.toml");
 const SITE: &str = include_str!("../../examples/site.conf");
 
-/// One input.
+/// Runs the `node.toml` fuzz target on one input.
 pub fn run(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else {
         return;
@@ -17,7 +17,7 @@ pub fn run(data: &[u8]) {
     let text = if choice & 1 == 0 {
         String::from_utf8_lossy(data).into_owned()
     } else {
-        changed_example(data)
+        mutate_example(data)
     };
     match read(&text) {
         Ok(bootstrap) => {
@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
                 bootstrap.is_witness() || bootstrap.peer().is_none()
             );
             if let Ok(site) = check(SITE) {
-                let _said = bootstrap.check_against(&site);
+                let _problems = bootstrap.check_against(&site);
             }
         }
         Err(problems) => {
@@ -54,8 +54,9 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The example with some of its bytes replaced by the input: where, how many, and by what.
-fn changed_example(data: &[u8]) -> String {
+/// Replaces part of the example file. `data` gives a 16-bit offset, the number of bytes to remove, and the bytes to
+/// insert.
+fn mutate_example(data: &[u8]) -> String {
     let Some(([from_high, from_low, count], with)) = data.split_first_chunk() else {
         return EXAMPLE.to_owned();
     };

@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 use config::schema::walk;
 use config::{Problem, examine, parse, render};
 
-/// Longest path and value of a problem: every word in them is cut.
-const MOST_CHARACTERS: usize = 1_000;
+/// The maximum length of a problem's path, which is bounded because each of its tokens is truncated.
+const MAX_PATH_CHARS: usize = 1_000;
 
-/// Values that mean something somewhere, and what ends a word, a line or a block.
+/// Typical leaf values, and the delimiters of tokens, lines and blocks.
 const VALUES: &[&str] = &[
     "\n",
     "\n",
@@ -34,7 +34,7 @@ const VALUES: &[&str] = &[
     "lan",
 ];
 
-/// One input.
+/// Runs the configuration fuzz target on one input.
 pub fn run(data: &[u8]) {
     let Some((choice, data)) = data.split_first() else {
         return;
@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
     let text = if choice & 1 == 0 {
         String::from_utf8_lossy(data).into_owned()
     } else {
-        words(data)
+        tokens_from_bytes(data)
     };
     let (valid, problems) = examine(&text);
     assert_eq!(valid.is_none(), problems.errors() > 0);
@@ -61,12 +61,12 @@ pub fn run(data: &[u8]) {
 
 fn is_short(problem: &Problem) -> bool {
     let value = problem.value.as_deref().unwrap_or_default();
-    let said = !problem.reason.is_empty() && !problem.next_step.is_empty();
-    said && value.chars().count() <= 81 && problem.path.chars().count() <= MOST_CHARACTERS
+    let is_explained = !problem.reason.is_empty() && !problem.next_step.is_empty();
+    is_explained && value.chars().count() <= 81 && problem.path.chars().count() <= MAX_PATH_CHARS
 }
 
-/// A byte is a word of the schema or one of the values.
-fn words(data: &[u8]) -> String {
+/// Builds a configuration text in which each byte of `data` selects a schema keyword or one of `VALUES`.
+fn tokens_from_bytes(data: &[u8]) -> String {
     let mut text = String::new();
     for byte in data {
         let byte = usize::from(*byte);
@@ -77,6 +77,6 @@ fn words(data: &[u8]) -> String {
     text
 }
 
-/// Every word of the schema, in its order.
+/// Every keyword of the schema, in schema order.
 static NAMES: LazyLock<Vec<&str>> =
     LazyLock::new(|| walk().map(|place| place.item.name()).collect());

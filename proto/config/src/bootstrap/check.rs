@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 
 use toml::de::DeTable;
 
-use super::file::{File, Given, Table};
+use super::file::{Located, SourceFile, Table};
 use super::{
     Bootstrap, FastPathChoice, HaLink, Member, MemberKind, PortChoice, StoreChoice, part, policy,
 };
 use crate::problem::Problem;
-use crate::schema::Fault;
-use crate::text::{excerpt, without_mark};
+use crate::schema::InvalidValue;
+use crate::text::{excerpt, strip_bom};
 
-/// Longest path of a Unix socket: `sun_path` without its closing zero.
+/// The maximum length of a Unix socket path: `sun_path` without its terminating NUL.
 const MAX_SOCKET_PATH: usize = 107;
 
-/// Where Debian's package has the daemons.
-const DEBIANS_FRR: &str = "/usr/lib/frr";
-const DEBIANS_DNSMASQ: &str = "/usr/sbin/dnsmasq";
+/// The default directory of FRR's daemons, as in Debian's package.
+const DEFAULT_FRR_DIRECTORY: &str = "/usr/lib/frr";
+const DEFAULT_DNSMASQ_PROGRAM: &str = "/usr/sbin/dnsmasq";
 
 const OPTIONAL_PATHS: [&str; 4] = [
     "configuration",
@@ -28,13 +28,13 @@ const OPTIONAL_PATHS: [&str; 4] = [
     "dnsmasq-program",
 ];
 
-/// Reads a file's text. Relative paths stay so: [`Bootstrap::rooted_in`] completes them.
+/// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::rooted_in`] resolves them.
 pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
-    let text = without_mark(text);
-    let mut file = File::new(text);
+    let text = strip_bom(text);
+    let mut file = SourceFile::new(text);
     let (document, errors) = DeTable::parse_recoverable(text);
     for error in &errors {
-        file.not_toml(error);
+        file.report_syntax_error(error);
     }
     if !file.is_clean() {
         return Err(file.into_problems());
@@ -46,14 +46,14 @@ pub fn read(text: &str) -> Result<Bootstrap, Vec<Problem>> {
     }
 }
 
-fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<Bootstrap> {
+fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> Option<Bootstrap> {
     let mut root = Table::root(document);
     let cluster = part::name(&mut root, file, "cluster");
     let router = part::name(&mut root, file, "router");
     let node = part::name(&mut root, file, "node");
     let data_directory = part::path(&mut root, file, "data-directory");
     if data_directory.is_none() {
-        root.missing_unless_given(file, "data-directory", "write data-directory = \"PATH\"");
+        root.report_if_missing(file, "data-directory", "write data-directory = \"PATH\"");
     }
     let [configuration, api_socket, frr_directory, dnsmasq] =
         OPTIONAL_PATHS.map(|key| part::path(&mut root, file, key));
@@ -65,7 +65,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     let rtt_ms = part::rtt_ms(&mut root, file);
     let election_timeout = part::election_timeout(&mut root, file);
     let security = part::security(&mut root, file);
-    let edition = part::edition(&mut root, file);
+    let membership_version = part::membership_version(&mut root, file);
     let tables = root.tables(file, "member").into_iter();
     let members: Vec<_> = tables.filter_map(|it| part::member(it, file)).collect();
     let hooks = super::hook::all(&mut root, file);
@@ -89,11 +89,12 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
         api_socket: socket_path(api_socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
         configuration: configuration.map(|path| path.value),
-        frr_directory: frr_directory.map_or_else(|| DEBIANS_FRR.into(), |path| path.value),
-        dnsmasq_program: dnsmasq.map_or_else(|| DEBIANS_DNSMASQ.into(), |path| path.value),
+        frr_directory: frr_directory
+            .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
+        dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
         unchecked_devices: unchecked.iter().map(|it| it.value.to_owned()).collect(),
-        members: ordered(members),
-        edition: edition.unwrap_or_default(),
+        members: sorted_by_id(members),
+        membership_version: membership_version.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),
         hooks,
         without_quorum,
@@ -107,23 +108,23 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut File<'_>) -> Option<
     })
 }
 
-fn ordered(members: Vec<Given<Member>>) -> Vec<Member> {
+fn sorted_by_id(members: Vec<Located<Member>>) -> Vec<Member> {
     let mut members: Vec<_> = members.into_iter().map(|member| member.value).collect();
     members.sort_by_key(|member| member.id);
     members
 }
 
 fn socket_path(
-    given: Option<Given<PathBuf>>,
+    given: Option<Located<PathBuf>>,
     data_directory: &Path,
-    file: &mut File<'_>,
+    file: &mut SourceFile<'_>,
 ) -> PathBuf {
     let path = match &given {
         Some(given) => given.value.clone(),
         None => data_directory.join("tandem.sock"),
     };
     if path.as_os_str().len() > MAX_SOCKET_PATH {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             format!("a Unix socket's path has {MAX_SOCKET_PATH} bytes at most"),
             "write a shorter api-socket",
         );
@@ -133,10 +134,10 @@ fn socket_path(
     path
 }
 
-/// Numbers, names and addresses are each one member's.
-fn check_members(root: &Table<'_>, members: &[Given<Member>], file: &mut File<'_>) {
+/// Checks the number of nodes and witnesses, and that member IDs, names and addresses are unique.
+fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut SourceFile<'_>) {
     if members.is_empty() {
-        root.missing_unless_given(
+        root.report_if_missing(
             file,
             "member",
             "add [[member]] for each node and the witness",
@@ -148,49 +149,52 @@ fn check_members(root: &Table<'_>, members: &[Given<Member>], file: &mut File<'_
     ] {
         let of_kind = members.iter().filter(|member| member.value.kind == kind);
         for extra in of_kind.skip(limit) {
-            let fault = Fault::new(format!("a cluster has {noun} at most"), "remove the member");
-            file.object(&extra.clone().map(|member| member.name), fault);
+            let fault =
+                InvalidValue::new(format!("a cluster has {noun} at most"), "remove the member");
+            file.report_value(&extra.clone().map(|member| member.name), fault);
         }
     }
     let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
     let mut addresses: BTreeSet<SocketAddr> = BTreeSet::new();
     for member in members {
         if !ids.insert(member.value.id) {
-            let fault = Fault::new("another member has this id", "give each member a unique id");
-            file.object(&member.clone().map(|member| member.id), fault);
+            let fault =
+                InvalidValue::new("another member has this id", "give each member a unique id");
+            file.report_value(&member.clone().map(|member| member.id), fault);
         }
         if !names.insert(&member.value.name) {
-            let fault = Fault::new("another member has this name", "use a unique value");
-            file.object(&member.clone().map(|member| member.name), fault);
+            let fault = InvalidValue::new("another member has this name", "use a unique value");
+            file.report_value(&member.clone().map(|member| member.name), fault);
         }
         for address in &member.value.addresses {
             if !addresses.insert(*address) {
-                let fault = Fault::new("this address is listed twice", "use a unique value");
-                file.object(&member.clone().map(|_| *address), fault);
+                let fault = InvalidValue::new("this address is listed twice", "use a unique value");
+                file.report_value(&member.clone().map(|_| *address), fault);
             }
         }
     }
 }
 
-fn check_links(links: &[Given<HaLink>], file: &mut File<'_>) {
+fn check_links(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     part::check_link_count(links, file);
     let (mut names, mut ends) = (BTreeSet::new(), BTreeSet::new());
     for link in links {
         if !names.insert(&link.value.name) {
-            let fault = Fault::new("another HA link has this name", "use a unique value");
-            file.object(&link.clone().map(|link| link.name), fault);
+            let fault = InvalidValue::new("another HA link has this name", "use a unique value");
+            file.report_value(&link.clone().map(|link| link.name), fault);
         }
         if !ends.insert(link.value.local) {
-            let fault = Fault::new("another HA link has this local end", "use a unique value");
-            file.object(&link.clone().map(|link| link.local), fault);
+            let fault =
+                InvalidValue::new("another HA link has this local end", "use a unique value");
+            file.report_value(&link.clone().map(|link| link.local), fault);
         }
     }
 }
 
 fn local_member(
-    node: &Given<types::Name>,
-    members: &[Given<Member>],
-    file: &mut File<'_>,
+    node: &Located<types::Name>,
+    members: &[Located<Member>],
+    file: &mut SourceFile<'_>,
 ) -> Option<Member> {
     let local = members
         .iter()
@@ -200,32 +204,37 @@ fn local_member(
             .iter()
             .map(|member| member.value.name.as_str())
             .collect();
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             "no member has this name",
             format!("write one of {}", excerpt(&names.join(", "))),
         );
-        file.object(node, fault);
+        file.report_value(node, fault);
     }
     local.map(|member| member.value.clone())
 }
 
-/// What a node of a pair needs, and what has no effect elsewhere.
-fn check_role(root: &Table<'_>, local: &Member, members: &[Given<Member>], file: &mut File<'_>) {
+/// Checks that a paired node has the keys it needs, and that the witness has none that apply only to nodes.
+fn check_role(
+    root: &Table<'_>,
+    local: &Member,
+    members: &[Located<Member>],
+    file: &mut SourceFile<'_>,
+) {
     let is_node = local.kind == MemberKind::Node;
-    let is_peer = |member: &Given<Member>| {
+    let is_peer = |member: &Located<Member>| {
         member.value.kind == MemberKind::Node && member.value.name != local.name
     };
     let paired = is_node && members.iter().any(is_peer);
     if paired {
         let next_step = "add [[ha-link]] with name, local and remote";
-        root.missing_unless_given(file, "ha-link", next_step);
+        root.report_if_missing(file, "ha-link", next_step);
     }
     if paired && root.has("tls") {
         let next_step = "write heartbeat-key-file = \"FILE\"; both nodes have the same key";
-        root.missing_unless_given(file, "heartbeat-key-file", next_step);
+        root.report_if_missing(file, "heartbeat-key-file", next_step);
     }
     for (key, useful) in [
-        // Also before there is a peer: a cluster grows from one node.
+        // These are allowed before there is a peer, because a cluster grows from one node.
         ("ha-link", is_node),
         ("heartbeat-key-file", is_node),
         ("ha", is_node),
@@ -236,11 +245,11 @@ fn check_role(root: &Table<'_>, local: &Member, members: &[Given<Member>], file:
         ("replication-queue", is_node),
     ] {
         if root.has(key) && !useful {
-            let fault = Fault::new(
+            let fault = InvalidValue::new(
                 "it has no effect on this member",
                 "remove it: the witness only votes",
             );
-            file.report(root.place_of(file, key), key, None, fault);
+            file.report(root.position_of(file, key), key, None, fault);
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::problem::{Problem, Severity};
 use crate::valid::Valid;
 
 impl Bootstrap {
-    /// What keeps this process from finding itself in `valid`; nothing when all is well.
+    /// Compares this `node.toml` with the configuration `valid`, and returns the mismatches.
     ///
     /// Member names and node names must agree, since roles, routes and sessions refer to both.
     pub fn check_against(&self, valid: &Valid) -> Vec<Problem> {

@@ -4,27 +4,27 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use crate::problem::{Position, Problem, Severity};
-use crate::schema::Fault;
+use crate::schema::InvalidValue;
 use crate::text::{excerpt, nearest};
 
-/// The document's text and what was found wrong with it.
-pub(super) struct File<'a> {
+/// The text of a `node.toml`, and the problems found in it.
+pub(super) struct SourceFile<'a> {
     text: &'a str,
     problems: Vec<Problem>,
 }
 
-/// A value with its place.
+/// A parsed value with its key path and its position in the file.
 #[derive(Clone, Debug)]
-pub(super) struct Given<T> {
+pub(super) struct Located<T> {
     pub(super) value: T,
     pub(super) path: String,
     pub(super) at: Position,
 }
 
-impl<T> Given<T> {
-    /// Another value of the same place.
-    pub(super) fn map<U>(self, to: impl FnOnce(T) -> U) -> Given<U> {
-        Given {
+impl<T> Located<T> {
+    /// Converts the value, keeping its path and position.
+    pub(super) fn map<U>(self, to: impl FnOnce(T) -> U) -> Located<U> {
+        Located {
             value: to(self.value),
             path: self.path,
             at: self.at,
@@ -32,7 +32,7 @@ impl<T> Given<T> {
     }
 }
 
-/// A table of the document, and the keys that it was asked for.
+/// A TOML table, and the keys that have been looked up in it.
 pub(super) struct Table<'a> {
     entries: &'a DeTable<'a>,
     path: String,
@@ -40,7 +40,7 @@ pub(super) struct Table<'a> {
     known: Vec<&'static str>,
 }
 
-impl<'a> File<'a> {
+impl<'a> SourceFile<'a> {
     pub(super) const fn new(text: &'a str) -> Self {
         Self {
             text,
@@ -48,8 +48,8 @@ impl<'a> File<'a> {
         }
     }
 
-    /// What TOML itself objects to.
-    pub(super) fn not_toml(&mut self, error: &toml::de::Error) {
+    /// Reports a TOML syntax error.
+    pub(super) fn report_syntax_error(&mut self, error: &toml::de::Error) {
         let at = error.span().map(|span| self.position(span.start));
         let line = at.and_then(|at| {
             self.text
@@ -64,7 +64,7 @@ impl<'a> File<'a> {
             }
             Some(_) | None => "use TOML syntax: key = \"value\", [table], [[list]]",
         };
-        let fault = Fault::new(error.message().to_owned(), next_step);
+        let fault = InvalidValue::new(error.message().to_owned(), next_step);
         self.report(at, "node.toml", None, fault);
     }
 
@@ -73,7 +73,7 @@ impl<'a> File<'a> {
         at: Option<Position>,
         path: &str,
         value: Option<String>,
-        fault: Fault,
+        fault: InvalidValue,
     ) {
         self.problems.push(Problem {
             severity: Severity::Error,
@@ -85,13 +85,13 @@ impl<'a> File<'a> {
         });
     }
 
-    /// A problem with a value that is there.
-    pub(super) fn object<T: ToString>(&mut self, given: &Given<T>, fault: Fault) {
+    /// Reports a problem with the value `locate`.
+    pub(super) fn report_value<T: ToString>(&mut self, given: &Located<T>, fault: InvalidValue) {
         let value = Some(given.value.to_string());
         self.report(Some(given.at), &given.path, value, fault);
     }
 
-    /// Everything that was found, in the order of the file.
+    /// All reported problems, ordered by position.
     pub(super) fn into_problems(mut self) -> Vec<Problem> {
         self.problems.sort_by_key(|problem| problem.at);
         self.problems
@@ -101,7 +101,7 @@ impl<'a> File<'a> {
         self.problems.is_empty()
     }
 
-    /// Line and column of a byte.
+    /// The line and column of a byte offset.
     fn position(&self, offset: usize) -> Position {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
@@ -117,10 +117,10 @@ impl<'a> File<'a> {
         }
     }
 
-    fn wrong_type(&mut self, path: &str, value: &Spanned<DeValue<'_>>, wanted: &str) {
+    fn report_wrong_type(&mut self, path: &str, value: &Spanned<DeValue<'_>>, wanted: &str) {
         let at = self.position(value.span().start);
         let found = value.get_ref().type_str();
-        let fault = Fault::new(format!("it is of type {found}"), format!("write {wanted}"));
+        let fault = InvalidValue::new(format!("it is of type {found}"), format!("write {wanted}"));
         self.report(Some(at), path, None, fault);
     }
 }
@@ -143,23 +143,23 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Whether the key is there, right or wrong.
+    /// Whether the table has `key`, whether or not its value is valid.
     pub(super) fn has(&self, key: &str) -> bool {
         self.entries.contains_key(key)
     }
 
-    /// Where a key's value stands.
-    pub(super) fn place_of(&self, file: &File<'_>, key: &str) -> Option<Position> {
+    /// The position of `key`'s value in the file.
+    pub(super) fn position_of(&self, file: &SourceFile<'_>, key: &str) -> Option<Position> {
         let value = self.entries.get(key)?;
         Some(file.position(value.span().start))
     }
 
-    /// A problem with a key that should be there. If it is, it was wrong, and that has been said.
-    pub(super) fn missing_unless_given(&self, file: &mut File<'_>, key: &str, next_step: &str) {
+    /// Reports a required `key` as missing. If it is present, its value was invalid, which has been reported already.
+    pub(super) fn report_if_missing(&self, file: &mut SourceFile<'_>, key: &str, next_step: &str) {
         if self.has(key) {
             return;
         }
-        let fault = Fault::new("it is required and missing", next_step);
+        let fault = InvalidValue::new("it is required and missing", next_step);
         file.report(Some(self.at), &self.path_of(key), None, fault);
     }
 
@@ -170,45 +170,57 @@ impl<'a> Table<'a> {
 
     pub(super) fn text(
         &mut self,
-        file: &mut File<'_>,
+        file: &mut SourceFile<'_>,
         key: &'static str,
-    ) -> Option<Given<&'a str>> {
+    ) -> Option<Located<&'a str>> {
         let value = self.value(key)?;
         let path = self.path_of(key);
-        given_text(file, value, path)
+        located_text(file, value, path)
     }
 
-    pub(super) fn flag(&mut self, file: &mut File<'_>, key: &'static str) -> Option<Given<bool>> {
+    pub(super) fn flag(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Option<Located<bool>> {
         let value = self.value(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let Some(value) = value.get_ref().as_bool() else {
-            file.wrong_type(&path, value, "true or false");
+            file.report_wrong_type(&path, value, "true or false");
             return None;
         };
-        Some(Given { value, path, at })
+        Some(Located { value, path, at })
     }
 
-    /// A whole number that fits into one byte.
-    pub(super) fn byte(&mut self, file: &mut File<'_>, key: &'static str) -> Option<Given<u8>> {
+    /// Reads `key` as an integer that fits into one byte.
+    pub(super) fn byte(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Option<Located<u8>> {
         let value = self.value(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
         let Some(integer) = value.get_ref().as_integer() else {
-            file.wrong_type(&path, value, "a whole number");
+            file.report_wrong_type(&path, value, "a whole number");
             return None;
         };
         let digits = integer.as_str();
         let Ok(value) = u8::from_str_radix(digits, integer.radix()) else {
-            let fault = Fault::new("it is outside 1–255", "write a number from 1 to 255");
+            let fault = InvalidValue::new("it is outside 1–255", "write a number from 1 to 255");
             file.report(Some(at), &path, Some(digits.to_owned()), fault);
             return None;
         };
-        Some(Given { value, path, at })
+        Some(Located { value, path, at })
     }
 
-    /// A whole number.
-    pub(super) fn integer(&mut self, file: &mut File<'_>, key: &'static str) -> Option<Given<i64>> {
+    /// Reads `key` as an integer.
+    pub(super) fn integer(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Option<Located<i64>> {
         let value = self.value(key)?;
         let path = self.path_of(key);
         let at = file.position(value.span().start);
@@ -220,42 +232,46 @@ impl<'a> Table<'a> {
                 Some(at),
                 &path,
                 None,
-                Fault::new("it is not a whole number", "write digits without quotes"),
+                InvalidValue::new("it is not a whole number", "write digits without quotes"),
             );
             return None;
         };
-        Some(Given { value, path, at })
+        Some(Located { value, path, at })
     }
 
-    pub(super) fn texts(&mut self, file: &mut File<'_>, key: &'static str) -> Vec<Given<&'a str>> {
+    pub(super) fn texts(
+        &mut self,
+        file: &mut SourceFile<'_>,
+        key: &'static str,
+    ) -> Vec<Located<&'a str>> {
         let Some(value) = self.value(key) else {
             return Vec::new();
         };
         let path = self.path_of(key);
         let Some(array) = value.get_ref().as_array() else {
-            file.wrong_type(&path, value, "a list such as [\"…\", \"…\"]");
+            file.report_wrong_type(&path, value, "a list such as [\"…\", \"…\"]");
             return Vec::new();
         };
         (1..)
             .zip(array.iter())
-            .filter_map(|(number, item)| given_text(file, item, format!("{path}[{number}]")))
+            .filter_map(|(number, item)| located_text(file, item, format!("{path}[{number}]")))
             .collect()
     }
 
-    pub(super) fn table(&mut self, file: &mut File<'_>, key: &'static str) -> Option<Self> {
+    pub(super) fn table(&mut self, file: &mut SourceFile<'_>, key: &'static str) -> Option<Self> {
         let value = self.value(key)?;
         let path = self.path_of(key);
         Self::inner(file, value, path, &format!("a table: [{key}]"))
     }
 
-    pub(super) fn tables(&mut self, file: &mut File<'_>, key: &'static str) -> Vec<Self> {
+    pub(super) fn tables(&mut self, file: &mut SourceFile<'_>, key: &'static str) -> Vec<Self> {
         let Some(value) = self.value(key) else {
             return Vec::new();
         };
         let path = self.path_of(key);
         let wanted = format!("a list of tables: [[{key}]]");
         let Some(array) = value.get_ref().as_array() else {
-            file.wrong_type(&path, value, &wanted);
+            file.report_wrong_type(&path, value, &wanted);
             return Vec::new();
         };
         (1..)
@@ -267,13 +283,13 @@ impl<'a> Table<'a> {
     }
 
     fn inner(
-        file: &mut File<'_>,
+        file: &mut SourceFile<'_>,
         value: &'a Spanned<DeValue<'a>>,
         path: String,
         wanted: &str,
     ) -> Option<Self> {
         let Some(table) = value.get_ref().as_table() else {
-            file.wrong_type(&path, value, wanted);
+            file.report_wrong_type(&path, value, wanted);
             return None;
         };
         Some(Self {
@@ -284,8 +300,8 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// Reports every key that nobody asked for.
-    pub(super) fn finish(&self, file: &mut File<'_>) {
+    /// Reports every key that has not been looked up as unknown.
+    pub(super) fn finish(&self, file: &mut SourceFile<'_>) {
         for (key, _) in self.entries {
             let name = key.get_ref().as_ref();
             if self.known.contains(&name) {
@@ -296,14 +312,14 @@ impl<'a> Table<'a> {
                 None => format!("known here: {}", self.known.join(", ")),
             };
             let at = file.position(key.span().start);
-            let fault = Fault::new("there is no such key here", next_step);
+            let fault = InvalidValue::new("there is no such key here", next_step);
             file.report(Some(at), &self.path_of(name), None, fault);
         }
     }
 
-    /// The table as a whole, to object to.
-    pub(super) fn given<T>(&self, value: T) -> Given<T> {
-        Given {
+    /// Attaches the table's own path and position to `value`, for reporting problems with the whole table.
+    pub(super) fn locate<T>(&self, value: T) -> Located<T> {
+        Located {
             value,
             path: self.path.clone(),
             at: self.at,
@@ -311,15 +327,15 @@ impl<'a> Table<'a> {
     }
 }
 
-fn given_text<'a>(
-    file: &mut File<'_>,
+fn located_text<'a>(
+    file: &mut SourceFile<'_>,
     value: &'a Spanned<DeValue<'a>>,
     path: String,
-) -> Option<Given<&'a str>> {
+) -> Option<Located<&'a str>> {
     let at = file.position(value.span().start);
     let Some(value) = value.get_ref().as_str() else {
-        file.wrong_type(&path, value, "text in quotes");
+        file.report_wrong_type(&path, value, "text in quotes");
         return None;
     };
-    Some(Given { value, path, at })
+    Some(Located { value, path, at })
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use types::Name;
 
-use super::file::{File, Table};
+use super::file::{SourceFile, Table};
 use super::part;
 use crate::keyword::Keyword;
-use crate::schema::Fault;
+use crate::schema::InvalidValue;
 
 const DEFAULT_TIMEOUT_MS: u64 = 10_000;
 
@@ -56,12 +56,12 @@ impl Keyword for HookRole {
     ];
 }
 
-pub(super) fn all(root: &mut Table<'_>, file: &mut File<'_>) -> Vec<Hook> {
+pub(super) fn all(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Vec<Hook> {
     let tables = root.tables(file, "hook").into_iter();
     tables.filter_map(|table| hook(table, file)).collect()
 }
 
-fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
+fn hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
     let command = table.texts(file, "command");
     let role = part::choice(&mut table, file, "role");
     let group = table
@@ -75,9 +75,9 @@ fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
         .as_ref()
         .filter(|it| !(100..=300_000).contains(&it.value))
     {
-        file.object(
+        file.report_value(
             given,
-            Fault::new(
+            InvalidValue::new(
                 "it is outside 100–300000",
                 "write a number from 100 to 300000",
             ),
@@ -86,22 +86,25 @@ fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
     let example = "write command = [\"/path/to/program\", \"argument\"]";
     let Some((program, arguments)) = command.split_first() else {
         file.report(
-            Some(table.given(()).at),
+            Some(table.locate(()).at),
             &table.path_of("command"),
             None,
-            Fault::new("it names no program", example),
+            InvalidValue::new("it names no program", example),
         );
         return None;
     };
     if !program.value.starts_with('/') {
-        file.object(program, Fault::new("it is not an absolute path", example));
+        file.report_value(
+            program,
+            InvalidValue::new("it is not an absolute path", example),
+        );
     }
     for word in command.iter().filter(|it| it.value.contains('\0')) {
         file.report(
             Some(word.at),
             &word.path,
             None,
-            Fault::new("it contains a NUL character", "remove the character"),
+            InvalidValue::new("it contains a NUL character", "remove the character"),
         );
     }
     Some(Hook {
@@ -117,12 +120,12 @@ fn hook(mut table: Table<'_>, file: &mut File<'_>) -> Option<Hook> {
 }
 
 /// Checks only the form of the name. The node looks the account up when the hook runs.
-fn user(table: &mut Table<'_>, file: &mut File<'_>) -> Option<String> {
+fn user(table: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<String> {
     let given = table.text(file, "user")?;
     let is_separator = |it: char| it.is_control() || it.is_whitespace() || it == ':';
     if !(1..=255).contains(&given.value.len()) || given.value.contains(is_separator) {
         let next = "write the name of a local account, such as user = \"nobody\"";
-        file.object(&given, Fault::new("it is not a user name", next));
+        file.report_value(&given, InvalidValue::new("it is not a user name", next));
     }
     Some(given.value.to_owned())
 }

@@ -4,64 +4,64 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use types::{Edition, MAX_MEMBER_ADDRESSES, Name, NodeId};
+use types::{MAX_MEMBER_ADDRESSES, MembershipVersion, Name, NodeId};
 
-use super::file::{File, Given, Table};
+use super::file::{Located, SourceFile, Table};
 use super::{HaLink, Member, MemberKind, Security};
 use crate::keyword::{self, Keyword};
-use crate::schema::{Fault, Kind};
+use crate::schema::{InvalidValue, Kind};
 
-/// Most HA links.
+/// The maximum number of HA links.
 const MAX_LINKS: usize = 4;
 
-/// A name that must be there.
+/// Reads the required `key` as a name.
 pub(super) fn name(
     table: &mut Table<'_>,
-    file: &mut File<'_>,
+    file: &mut SourceFile<'_>,
     key: &'static str,
-) -> Option<Given<Name>> {
+) -> Option<Located<Name>> {
     let Some(given) = table.text(file, key) else {
-        table.missing_unless_given(file, key, &format!("write {key} = \"…\""));
+        table.report_if_missing(file, key, &format!("write {key} = \"…\""));
         return None;
     };
     match Kind::Name.check(given.value) {
         Ok(()) => Some(given.map(Name::from)),
         Err(fault) => {
-            file.object(&given, fault);
+            file.report_value(&given, fault);
             None
         }
     }
 }
 
-/// One of a few words.
+/// Reads `key` as one of the keywords of `K`.
 pub(super) fn choice<K: Keyword>(
     table: &mut Table<'_>,
-    file: &mut File<'_>,
+    file: &mut SourceFile<'_>,
     key: &'static str,
 ) -> Option<K> {
     let given = table.text(file, key)?;
     if let Err(fault) = Kind::Choice(keyword::words::<K>).check(given.value) {
-        file.object(&given, fault);
+        file.report_value(&given, fault);
     }
     keyword::value(given.value)
 }
 
-/// A path as it is written.
+/// Reads `key` as a non-empty path, without resolving it.
 pub(super) fn path(
     table: &mut Table<'_>,
-    file: &mut File<'_>,
+    file: &mut SourceFile<'_>,
     key: &'static str,
-) -> Option<Given<PathBuf>> {
+) -> Option<Located<PathBuf>> {
     let given = table.text(file, key)?;
     if given.value.is_empty() {
-        let fault = Fault::new("it is empty", "write a path");
-        file.object(&given, fault);
+        let fault = InvalidValue::new("it is empty", "write a path");
+        file.report_value(&given, fault);
         return None;
     }
     Some(given.map(PathBuf::from))
 }
 
-fn endpoint(file: &mut File<'_>, given: &Given<&str>) -> Option<SocketAddr> {
+fn endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<SocketAddr> {
     let next_step = "write address and port, such as 198.18.0.1:7400 or [2001:db8::1]:7400";
     let reason = match given.value.parse::<SocketAddr>() {
         Err(_) => "it is not an address with a port",
@@ -70,43 +70,47 @@ fn endpoint(file: &mut File<'_>, given: &Given<&str>) -> Option<SocketAddr> {
         Ok(address) if address.ip().is_multicast() => "it is a multicast address",
         Ok(address) => return Some(address),
     };
-    file.object(given, Fault::new(reason, next_step));
+    file.report_value(given, InvalidValue::new(reason, next_step));
     None
 }
 
-/// Where in the cluster's log the members were agreed on; `tandem` writes it.
-pub(super) fn edition(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Edition> {
+/// Reads the membership version: the position in the cluster's log at which the member list was committed. `tandem`
+/// writes it.
+pub(super) fn membership_version(
+    root: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<MembershipVersion> {
     let mut table = root.table(file, "membership")?;
     let given = table.text(file, "edition");
     table.finish(file);
     let given = given?;
-    let edition = given.value.parse().ok();
-    if edition.is_none() {
-        let fault = Fault::new(
+    let membership_version = given.value.parse().ok();
+    if membership_version.is_none() {
+        let fault = InvalidValue::new(
             "it is not a membership version",
             "leave it as `tandem` wrote it, or remove the table [membership]",
         );
-        file.object(&given, fault);
+        file.report_value(&given, fault);
     }
-    edition
+    membership_version
 }
 
-pub(super) fn member(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given<Member>> {
+pub(super) fn member(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Located<Member>> {
     let id = table.byte(file, "id");
     if id.is_none() {
-        table.missing_unless_given(file, "id", "write id = and a number from 1 to 255");
+        table.report_if_missing(file, "id", "write id = and a number from 1 to 255");
     }
     let id = id.filter(|id| {
         if id.value == 0 {
-            let fault = Fault::new("id 0 is reserved", "write a number from 1 to 255");
-            file.object(id, fault);
+            let fault = InvalidValue::new("id 0 is reserved", "write a number from 1 to 255");
+            file.report_value(id, fault);
         }
         id.value != 0
     });
     let name = name(&mut table, file, "name");
     let kind: Option<MemberKind> = choice(&mut table, file, "kind");
     if kind.is_none() {
-        table.missing_unless_given(file, "kind", "write kind = \"node\" or \"witness\"");
+        table.report_if_missing(file, "kind", "write kind = \"node\" or \"witness\"");
     }
     let texts = table.texts(file, "addresses");
     let addresses: Vec<_> = texts
@@ -114,11 +118,11 @@ pub(super) fn member(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given<
         .filter_map(|text| endpoint(file, text))
         .collect();
     if texts.is_empty() {
-        table.missing_unless_given(file, "addresses", "write addresses = [\"198.18.0.1:7400\"]");
+        table.report_if_missing(file, "addresses", "write addresses = [\"198.18.0.1:7400\"]");
     }
     if let Some(extra) = texts.get(MAX_MEMBER_ADDRESSES) {
         let reason = format!("a member has {MAX_MEMBER_ADDRESSES} addresses at most");
-        file.object(extra, Fault::new(reason, "keep the best ones"));
+        file.report_value(extra, InvalidValue::new(reason, "keep the best ones"));
     }
     let member = id.zip(name).zip(kind).map(|((id, name), kind)| Member {
         id: NodeId(id.value),
@@ -126,17 +130,17 @@ pub(super) fn member(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given<
         kind,
         addresses,
     });
-    let given = member.map(|member| table.given(member));
+    let given = member.map(|member| table.locate(member));
     table.finish(file);
     given
 }
 
-pub(super) fn ha_link(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given<HaLink>> {
+pub(super) fn ha_link(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Located<HaLink>> {
     let name = name(&mut table, file, "name");
     let mut end = |table: &mut Table<'_>, key| {
         let text = table.text(file, key);
         if text.is_none() {
-            table.missing_unless_given(file, key, &format!("write {key} = \"198.18.0.1:7401\""));
+            table.report_if_missing(file, key, &format!("write {key} = \"198.18.0.1:7401\""));
         }
         text.and_then(|text| endpoint(file, &text))
     };
@@ -146,7 +150,7 @@ pub(super) fn ha_link(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given
     if let Some(device) = &device
         && let Err(fault) = Kind::Device.check(device.value)
     {
-        file.object(device, fault);
+        file.report_value(device, fault);
     }
     let link = name
         .zip(local)
@@ -157,92 +161,96 @@ pub(super) fn ha_link(mut table: Table<'_>, file: &mut File<'_>) -> Option<Given
             remote,
             device: device.map(|device| device.value.to_owned()),
         });
-    let link = link.map(|link| table.given(link)).filter(|given| {
+    let link = link.map(|link| table.locate(link)).filter(|given| {
         let link = &given.value;
-        let at_odds = link.local.is_ipv4() != link.remote.is_ipv4();
-        if at_odds || link.local == link.remote {
-            let fault = Fault::new(
+        let is_mixed_family = link.local.is_ipv4() != link.remote.is_ipv4();
+        if is_mixed_family || link.local == link.remote {
+            let fault = InvalidValue::new(
                 "local and remote are not two ends of one link",
                 "write two different addresses of the same IP version",
             );
-            file.object(&given.clone().map(|link| link.name), fault);
+            file.report_value(&given.clone().map(|link| link.name), fault);
         }
-        !at_odds
+        !is_mixed_family
     });
     table.finish(file);
     link
 }
 
-/// At most so many links.
-pub(super) fn check_link_count(links: &[Given<HaLink>], file: &mut File<'_>) {
+/// Reports an error if there are more than `MAX_LINKS` HA links.
+pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     if let Some(extra) = links.get(MAX_LINKS) {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             format!("two nodes have {MAX_LINKS} HA links at most"),
             "keep the most independent ones",
         );
-        file.object(&extra.clone().map(|link| link.name), fault);
+        file.report_value(&extra.clone().map(|link| link.name), fault);
     }
 }
 
-/// How many session changes may wait. Fewer than a hundred are one burst of packets, and ten million
-/// are some gigabytes.
-pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut File<'_>) -> Option<u32> {
+/// Reads the capacity of the session replication queue. Fewer than 100 entries hold only one burst of packets, and ten
+/// million take some gigabytes.
+pub(super) fn replication_queue(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
     let given = root.integer(file, "replication-queue")?;
     if !(100..=10_000_000).contains(&given.value) {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             "it is outside 100–10000000",
             "write a number from 100 to 10000000, or remove it for 200000",
         );
-        file.object(&given, fault);
+        file.report_value(&given, fault);
         return None;
     }
     u32::try_from(given.value).ok()
 }
 
-/// How far the farthest member is. Half a second is a satellite's way, and an election beyond it takes
-/// longer than an operator waits.
-pub(super) fn rtt_ms(root: &mut Table<'_>, file: &mut File<'_>) -> Option<u32> {
+/// Reads the round-trip time to the most distant member. The limit of 500 ms covers a satellite link; beyond it,
+/// elections would take too long.
+pub(super) fn rtt_ms(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
     let given = root.integer(file, "rtt-ms")?;
     if !(0..=500).contains(&given.value) {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             "it is outside 0–500",
             "write the round-trip time to the farthest member in milliseconds, the same on all members",
         );
-        file.object(&given, fault);
+        file.report_value(&given, fault);
         return None;
     }
     u32::try_from(given.value).ok()
 }
 
-/// The measure of all patience with a leader, in milliseconds.
-pub(super) fn election_timeout(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Duration> {
+/// Reads the Raft election timeout, which is given in milliseconds.
+pub(super) fn election_timeout(
+    root: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<Duration> {
     let given = root.integer(file, "election-timeout-ms")?;
     if !(100..=10_000).contains(&given.value) {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             "it is outside 100–10000",
             "write a number from 100 to 10000, the same for every member, or remove it for 400",
         );
-        file.object(&given, fault);
+        file.report_value(&given, fault);
         return None;
     }
     u64::try_from(given.value).ok().map(Duration::from_millis)
 }
 
-/// Either TLS or nothing at all, and that in so many words.
-pub(super) fn security(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Security> {
+/// Reads the security settings: either a `[tls]` table, or an explicit `insecure-lab = true`.
+pub(super) fn security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<Security> {
     let lab = root.flag(file, "insecure-lab").filter(|lab| lab.value);
     let heartbeat_key = path(root, file, "heartbeat-key-file");
     let tls = root.table(file, "tls");
     match (tls, lab) {
         (Some(mut tls), lab) => {
             if let Some(lab) = lab {
-                let fault = Fault::new("there is a [tls] table as well", "keep one of the two");
-                file.object(&lab, fault);
+                let fault =
+                    InvalidValue::new("there is a [tls] table as well", "keep one of the two");
+                file.report_value(&lab, fault);
             }
             let mut needed = |key| {
                 let path = path(&mut tls, file, key);
                 if path.is_none() {
-                    tls.missing_unless_given(file, key, &format!("write {key} = \"FILE.pem\""));
+                    tls.report_if_missing(file, key, &format!("write {key} = \"FILE.pem\""));
                 }
                 path.map(|path| path.value)
             };
@@ -259,16 +267,16 @@ pub(super) fn security(root: &mut Table<'_>, file: &mut File<'_>) -> Option<Secu
         }
         (None, Some(_)) => {
             if let Some(key) = heartbeat_key {
-                let fault = Fault::new(
+                let fault = InvalidValue::new(
                     "it has no effect with insecure-lab",
                     "remove one of the two",
                 );
-                file.object(&key.map(|path| path.display().to_string()), fault);
+                file.report_value(&key.map(|path| path.display().to_string()), fault);
             }
             Some(Security::InsecureLab)
         }
         (None, None) => {
-            root.missing_unless_given(
+            root.report_if_missing(
                 file,
                 "tls",
                 "add [tls] with ca, certificate and key, or insecure-lab = true in a lab",

@@ -1,91 +1,91 @@
-//! `[ha]` of `node.toml`: what the cluster does without a quorum.
+//! Parses the `[ha]` table of `node.toml`: the cluster's policy without a quorum.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::file::{File, Given, Table};
+use super::file::{Located, SourceFile, Table};
 use super::{HaLink, Member, WithoutQuorum, part};
 use crate::keyword::Keyword;
-use crate::schema::{Fault, Kind};
+use crate::schema::{InvalidValue, Kind};
 
-/// Unless the file says otherwise: longer than the slowest takeover and any reload of a switch port.
-const HOLD_TIME: Duration = Duration::from_secs(3);
-/// An election may take that long; a shorter silence proves nothing.
-const SHORTEST_HOLD: Duration = Duration::from_secs(2);
-const LONGEST_HOLD: Duration = Duration::from_hours(1);
-/// Each is asked every second.
+/// The default hold time, which is longer than the slowest takeover and any reset of a switch port.
+const DEFAULT_HOLD_TIME: Duration = Duration::from_secs(3);
+/// The minimum hold time. An election may take this long, so a shorter outage does not show that the peer is down.
+const MIN_HOLD_TIME: Duration = Duration::from_secs(2);
+const MAX_HOLD_TIME: Duration = Duration::from_hours(1);
+/// The maximum number of tie-breaker hosts (`anchors`), each of which is probed every second.
 const MAX_ANCHORS: usize = 8;
 
-/// The words of `without-quorum`.
+/// The values of `without-quorum`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Choice {
+enum QuorumPolicyKeyword {
     Freeze,
     Survive,
 }
 
-impl Keyword for Choice {
+impl Keyword for QuorumPolicyKeyword {
     const WORDS: &'static [(&'static str, Self)] =
         &[("freeze", Self::Freeze), ("survive", Self::Survive)];
 }
 
-/// Reads the table, which may be absent. It may stand beside a witness, who comes and goes while members run: as
-/// long as there is one, it decides.
+/// Reads the optional `[ha]` table. It is allowed together with a witness, which may be added or removed at runtime;
+/// while there is one, the witness decides.
 pub(super) fn without_quorum(
     root: &mut Table<'_>,
-    members: &[Given<Member>],
-    links: &[Given<HaLink>],
-    file: &mut File<'_>,
+    members: &[Located<Member>],
+    links: &[Located<HaLink>],
+    file: &mut SourceFile<'_>,
 ) -> WithoutQuorum {
     let Some(mut table) = root.table(file, "ha") else {
         return WithoutQuorum::Freeze;
     };
-    let choice: Option<Choice> = part::choice(&mut table, file, "without-quorum");
+    let choice: Option<QuorumPolicyKeyword> = part::choice(&mut table, file, "without-quorum");
     let hold_time = table.text(file, "hold-time");
     let hold = hold_time.as_ref().and_then(|text| duration(text, file));
     let texts = table.texts(file, "anchors");
     let anchors = anchors(&texts, members, links, file);
     let wanted = match choice {
-        None | Some(Choice::Freeze) => WithoutQuorum::Freeze,
-        Some(Choice::Survive) => {
+        None | Some(QuorumPolicyKeyword::Freeze) => WithoutQuorum::Freeze,
+        Some(QuorumPolicyKeyword::Survive) => {
             if texts.is_empty() {
                 let next_step = "write anchors = [\"192.0.2.254\"]: neighbours that answer to ping";
-                table.missing_unless_given(file, "anchors", next_step);
+                table.report_if_missing(file, "anchors", next_step);
             }
             WithoutQuorum::Survive {
-                hold_time: hold.unwrap_or(HOLD_TIME),
+                hold_time: hold.unwrap_or(DEFAULT_HOLD_TIME),
                 anchors,
             }
         }
     };
-    if choice != Some(Choice::Survive) {
+    if choice != Some(QuorumPolicyKeyword::Survive) {
         let why = "it has no effect without without-quorum = \"survive\"";
-        useless(&table, "hold-time", why, file);
-        useless(&table, "anchors", why, file);
+        report_if_present(&table, "hold-time", why, file);
+        report_if_present(&table, "anchors", why, file);
     }
     table.finish(file);
     wanted
 }
 
-fn useless(table: &Table<'_>, key: &str, why: &str, file: &mut File<'_>) {
+fn report_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceFile<'_>) {
     if table.has(key) {
-        let at = table.place_of(file, key);
-        let fault = Fault::new(why, "remove it");
+        let at = table.position_of(file, key);
+        let fault = InvalidValue::new(why, "remove it");
         file.report(at, &table.path_of(key), None, fault);
     }
 }
 
-fn duration(given: &Given<&str>, file: &mut File<'_>) -> Option<Duration> {
+fn duration(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
     let next_step = "write a time from 2s to 1h, such as \"3s\"";
     match parse_duration(given.value) {
-        Some(duration) if (SHORTEST_HOLD..=LONGEST_HOLD).contains(&duration) => Some(duration),
+        Some(duration) if (MIN_HOLD_TIME..=MAX_HOLD_TIME).contains(&duration) => Some(duration),
         Some(_) => {
-            file.object(given, Fault::new("it is outside 2s–1h", next_step));
+            file.report_value(given, InvalidValue::new("it is outside 2s–1h", next_step));
             None
         }
         None => {
-            let fault = Fault::new("it is not a number followed by s, m or h", next_step);
-            file.object(given, fault);
+            let fault = InvalidValue::new("it is not a number followed by s, m or h", next_step);
+            file.report_value(given, fault);
             None
         }
     }
@@ -104,12 +104,13 @@ fn parse_duration(text: &str) -> Option<Duration> {
     Some(Duration::from_secs(number.saturating_mul(seconds)))
 }
 
-/// Neighbours that are neither of the two nodes: if one answers, this node is not the one cut off.
+/// Validates the tie-breaker hosts, which must not be cluster members: a reply from one shows that this node is not the
+/// isolated one.
 fn anchors(
-    texts: &[Given<&str>],
-    members: &[Given<Member>],
-    links: &[Given<HaLink>],
-    file: &mut File<'_>,
+    texts: &[Located<&str>],
+    members: &[Located<Member>],
+    links: &[Located<HaLink>],
+    file: &mut SourceFile<'_>,
 ) -> Vec<IpAddr> {
     let of_members = members.iter().flat_map(|member| &member.value.addresses);
     let of_links = links
@@ -119,27 +120,34 @@ fn anchors(
         .chain(of_links)
         .map(std::net::SocketAddr::ip)
         .collect();
-    let mut anchors = Vec::new();
+    let mut tie_breakers = Vec::new();
     for text in texts {
         let fault = match text.value.parse::<IpAddr>() {
             Err(_) => Kind::Address.check(text.value).err(),
-            Ok(address) => objection(address, &ours, &anchors).or_else(|| {
-                anchors.push(address);
+            Ok(address) => tie_breaker_fault(address, &ours, &tie_breakers).or_else(|| {
+                tie_breakers.push(address);
                 None
             }),
         };
         if let Some(fault) = fault {
-            file.object(text, fault);
+            file.report_value(text, fault);
         }
     }
     if let Some(extra) = texts.get(MAX_ANCHORS) {
         let reason = format!("at most {MAX_ANCHORS} anchors are allowed");
-        file.object(extra, Fault::new(reason, "keep the most independent ones"));
+        file.report_value(
+            extra,
+            InvalidValue::new(reason, "keep the most independent ones"),
+        );
     }
-    anchors
+    tie_breakers
 }
 
-fn objection(address: IpAddr, ours: &BTreeSet<IpAddr>, known: &[IpAddr]) -> Option<Fault> {
+fn tie_breaker_fault(
+    address: IpAddr,
+    ours: &BTreeSet<IpAddr>,
+    known: &[IpAddr],
+) -> Option<InvalidValue> {
     let reason = if ours.contains(&address) {
         "it is a member of the cluster, which proves nothing about the network"
     } else if address.is_unspecified() || address.is_multicast() || address.is_loopback() {
@@ -149,7 +157,7 @@ fn objection(address: IpAddr, ours: &BTreeSet<IpAddr>, known: &[IpAddr]) -> Opti
     } else {
         return None;
     };
-    Some(Fault::new(
+    Some(InvalidValue::new(
         reason,
         "write the address of a gateway or a server that answers to ping",
     ))

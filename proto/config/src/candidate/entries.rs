@@ -4,19 +4,19 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Block, UNINDEXED, Word};
+use super::{Block, MAX_UNINDEXED_LEN, Word};
 use crate::schema::Branch;
 use crate::schema::firewall::RULE;
 
-/// The blocks of one branch, in the order of typing, or of their numbers for firewall rules; a container has at most one.
+/// The blocks of one branch, in input order, or in numeric order for firewall rules; a container has at most one.
 ///
 /// Clones share each block until one of them changes it, so copying and comparing a tree is cheap.
 #[derive(Clone, Debug)]
 pub(super) struct Entries {
     branch: &'static Branch,
     blocks: Vec<Arc<Block>>,
-    /// Positions by key, once the list is longer than [`UNINDEXED`].
-    places: Option<Arc<HashMap<Vec<Word>, usize>>>,
+    /// Positions by key, once the list is longer than [`MAX_UNINDEXED_LEN`].
+    positions: Option<Arc<HashMap<Vec<Word>, usize>>>,
 }
 
 impl PartialEq for Entries {
@@ -32,7 +32,7 @@ impl Entries {
         Self {
             branch,
             blocks: Vec::new(),
-            places: None,
+            positions: None,
         }
     }
 
@@ -52,21 +52,22 @@ impl Entries {
         self.blocks.iter_mut().map(Arc::make_mut)
     }
 
-    fn place(&self, keys: &[Word]) -> Option<usize> {
-        match &self.places {
+    fn position(&self, keys: &[Word]) -> Option<usize> {
+        match &self.positions {
             Some(places) => places.get(keys).copied(),
             None => self.blocks.iter().position(|it| it.keys == keys),
         }
     }
 
     pub(super) fn get(&self, keys: &[Word]) -> Option<&Block> {
-        self.blocks.get(self.place(keys)?).map(Arc::as_ref)
+        self.blocks.get(self.position(keys)?).map(Arc::as_ref)
     }
 
-    /// Takes the block with these keys out. No key is hashed anew: a merge may do this for each of them.
+    /// Removes and returns the block with these keys. The other keys are not rehashed, because a merge may remove every
+    /// entry.
     pub(super) fn take(&mut self, keys: &[Word]) -> Option<Arc<Block>> {
-        let place = self.place(keys)?;
-        if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+        let place = self.position(keys)?;
+        if let Some(places) = self.positions.as_mut().map(Arc::make_mut) {
             places.remove(keys);
             places
                 .values_mut()
@@ -76,8 +77,9 @@ impl Entries {
         Some(self.blocks.remove(place))
     }
 
-    /// Moves the block with these keys to what `place` makes of where the one with the keys `beside` is among the others.
-    pub(super) fn shift(
+    /// Moves the block with `keys`. `position` computes its new index from that of the block with the keys `beside`,
+    /// among the remaining ones.
+    pub(super) fn move_entry(
         &mut self,
         keys: &[Word],
         beside: &[Word],
@@ -85,12 +87,12 @@ impl Entries {
     ) {
         let is_movable = keys != beside && !self.is_of(&RULE);
         if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
-            self.insert(place(self.place(beside)).min(self.blocks.len()), block);
+            self.insert(place(self.position(beside)).min(self.blocks.len()), block);
         }
     }
 
     fn insert(&mut self, place: usize, block: Arc<Block>) -> &mut Arc<Block> {
-        if let Some(places) = self.places.as_mut().map(Arc::make_mut) {
+        if let Some(places) = self.positions.as_mut().map(Arc::make_mut) {
             if place < self.blocks.len() {
                 places
                     .values_mut()
@@ -102,21 +104,21 @@ impl Entries {
         self.blocks.insert_mut(place, block)
     }
 
-    /// The block with these keys: the one that is there, or one that `make` makes.
+    /// Returns the block with these keys, and creates it with `make` if it is missing.
     #[expect(
         clippy::indexing_slicing,
-        reason = "places are indices of blocks, and move with them"
+        reason = "positions are kept in step with blocks"
     )]
     pub(super) fn enter(
         &mut self,
         keys: &[Word],
         make: impl FnOnce(&'static Branch, &[Word]) -> Block,
     ) -> &mut Block {
-        if let Some(place) = self.place(keys) {
+        if let Some(place) = self.position(keys) {
             return Arc::make_mut(&mut self.blocks[place]);
         }
-        if self.places.is_none() && self.blocks.len() >= UNINDEXED {
-            self.places = Some(Arc::new(
+        if self.positions.is_none() && self.blocks.len() >= MAX_UNINDEXED_LEN {
+            self.positions = Some(Arc::new(
                 self.iter().map(|it| it.keys.clone()).zip(0..).collect(),
             ));
         }

@@ -2,26 +2,26 @@
 
 use super::{Edit, MoveTarget, Path};
 use crate::candidate::{Block, Candidate, Word};
-use crate::schema::{Branch, Disturbs, Item, Leaf};
+use crate::schema::{Branch, ChangeImpact, Item, Leaf};
 
-/// One difference.
+/// One difference between two candidates, with its impact.
 #[derive(Clone, Debug)]
 pub struct Change {
-    /// What makes it.
+    /// The edit that makes the change.
     pub edit: Edit,
-    /// The worst that the schema says of what it touches.
-    pub disturbs: Disturbs,
+    /// The most severe impact that the schema lists for anything that the edit touches.
+    pub impact: ChangeImpact,
 }
 
-/// What makes `new` of `old` if it is applied in this order; nothing for equal ones.
+/// The changes that turn `old` into `new` when applied in order; empty if both are equal.
 pub fn diff(old: &Candidate, new: &Candidate) -> Vec<Change> {
     let mut changes = Changes(Vec::new());
     changes.block(Some(&old.config), &new.config, &Path::default());
     changes.0
 }
 
-/// What makes a block like `block` at `path`, where there is none.
-pub(super) fn making(block: &Block, path: &Path) -> Vec<Change> {
+/// The changes that create a copy of `block` at `path`, where no block exists.
+pub(super) fn changes_to_create(block: &Block, path: &Path) -> Vec<Change> {
     let mut changes = Changes(Vec::new());
     changes.block(None, block, path);
     changes.0
@@ -30,8 +30,8 @@ pub(super) fn making(block: &Block, path: &Path) -> Vec<Change> {
 struct Changes(Vec<Change>);
 
 impl Changes {
-    fn push(&mut self, edit: Edit, disturbs: Disturbs) {
-        self.0.push(Change { edit, disturbs });
+    fn push(&mut self, edit: Edit, impact: ChangeImpact) {
+        self.0.push(Change { edit, impact });
     }
 
     fn block(&mut self, old: Option<&Block>, new: &Block, path: &Path) {
@@ -43,7 +43,7 @@ impl Changes {
             }
         }
         if old.is_none() && self.0.len() == before {
-            self.push(Edit::Create(path.clone()), disturbs(new));
+            self.push(Edit::Create(path.clone()), worst_impact(new));
         }
     }
 
@@ -53,7 +53,7 @@ impl Changes {
         if old == new {
             return;
         }
-        // Values are only ever added at the end: those stay that are its beginning in the same order.
+        // Values can only be appended, so the old values that form a prefix of the new list are kept.
         let mut wanted = new.iter().peekable();
         let leaving: Vec<&Word> = old
             .into_iter()
@@ -83,16 +83,17 @@ impl Changes {
         for entry in old.into_iter().flat_map(|old| old.blocks(branch)) {
             match new.entry(branch, &entry.keys) {
                 Some(_) => staying.push(entry),
-                None => self.push(Edit::Delete(path.below(entry)), disturbs(entry)),
+                None => self.push(Edit::Delete(path.child(entry)), worst_impact(entry)),
             }
         }
         for entry in new
             .blocks(branch)
             .filter(|entry| former(entry) != Some(entry))
         {
-            self.block(former(entry), entry, &path.below(entry));
+            self.block(former(entry), entry, &path.child(entry));
         }
-        // The new ones are at the end now. As much of the wanted order as is in that stays; the rest goes behind it.
+        // New entries are now at the end. Keep the longest prefix of the wanted order that is already in sequence, and
+        // move the rest to the end.
         let mut wanted = new.blocks(branch).peekable();
         for entry in staying
             .into_iter()
@@ -103,15 +104,15 @@ impl Changes {
         for entry in wanted {
             let worst = branch.keys.iter().map(|key| key.disturbs).max();
             self.push(
-                Edit::Move(path.below(entry), MoveTarget::Last),
-                worst.unwrap_or(Disturbs::None),
+                Edit::Move(path.child(entry), MoveTarget::Last),
+                worst.unwrap_or(ChangeImpact::None),
             );
         }
     }
 }
 
-/// The worst that anything in `block` can disturb by coming or going.
-fn disturbs(block: &Block) -> Disturbs {
+/// The most severe impact of adding or removing anything in `block`.
+fn worst_impact(block: &Block) -> ChangeImpact {
     let typed = block.branch.items.iter().filter_map(|item| match item {
         Item::Leaf(leaf) => block.words(leaf).next().map(|_| *leaf),
         Item::Branch(_) => None,
@@ -119,7 +120,7 @@ fn disturbs(block: &Block) -> Disturbs {
     let own = typed
         .chain(block.branch.keys.iter().copied())
         .map(|leaf| leaf.disturbs);
-    own.chain(block.inner().map(disturbs))
+    own.chain(block.children().map(worst_impact))
         .max()
-        .unwrap_or(Disturbs::None)
+        .unwrap_or(ChangeImpact::None)
 }

@@ -1,10 +1,11 @@
 //! Parses edit lines, so that the output of `compare` can be applied.
 
-use super::{Edit, End, MoveTarget, Path, PathError, Reach};
+use super::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
 use crate::grammar::split;
 
 impl Edit {
-    /// Reads `authority …`, which makes a block or sets a leaf, `move authority …` or `delete authority …`; `config` may stand before the path.
+    /// Parses an edit line: `authority …`, which creates a block or sets a leaf, `move authority …` or `delete
+    /// authority …`. The path may start with `config`.
     pub fn read(line: &str) -> Result<Self, PathError> {
         let misread = |word, reason: &str| PathError {
             word,
@@ -21,13 +22,13 @@ impl Edit {
                 .is_some();
         words.next_if(|it| it.eq_ignore_ascii_case("config"));
         let words: Vec<_> = words.collect();
-        let Reach { path, end, used } = Path::default().follow(&words)?;
+        let ResolvedPath { path, end, used } = Path::default().follow(&words)?;
         if moves {
             let target = move_target(
                 words.get(used..).unwrap_or_default(),
                 path.branch().keys.len(),
             );
-            let target = target.filter(|_| matches!(end, End::Block));
+            let target = target.filter(|_| matches!(end, PathEnd::Block));
             return target
                 .map(|target| Self::Move(path, target))
                 .ok_or_else(|| {
@@ -38,28 +39,28 @@ impl Edit {
                 });
         }
         match (end, words.get(used..).unwrap_or_default(), deletes) {
-            (End::Block, [], false) if used > 0 => Ok(Self::Create(path)),
-            (End::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
-            (End::Block, ..) => Err(PathError::unknown(&words, used, path.branch().words())),
-            (End::Leaf(leaf), [value], false) => {
+            (PathEnd::Block, [], false) if used > 0 => Ok(Self::Create(path)),
+            (PathEnd::Block, [], true) if used > 0 => Ok(Self::Delete(path)),
+            (PathEnd::Block, ..) => Err(PathError::unknown(&words, used, path.branch().words())),
+            (PathEnd::Leaf(leaf), [value], false) => {
                 PathError::check(leaf, value, used)?;
                 Ok(Self::Set(path, leaf, value.clone()))
             }
-            (End::Leaf(leaf), [number, unit], false)
+            (PathEnd::Leaf(leaf), [number, unit], false)
                 if let Some(value) = leaf.quantity(number, unit) =>
             {
                 PathError::check(leaf, &value, used)?;
                 Ok(Self::Set(path, leaf, value))
             }
-            (End::Leaf(leaf), rest @ ([] | [_]), true) => {
+            (PathEnd::Leaf(leaf), rest @ ([] | [_]), true) => {
                 Ok(Self::Unset(path, leaf, rest.first().cloned()))
             }
-            (End::Leaf(_), ..) => Err(misread(
+            (PathEnd::Leaf(_), ..) => Err(misread(
                 used,
                 "it takes one value; quote one that has blanks",
             )),
-            (End::Key(_), ..) => Err(misread(used, "the key of an entry cannot be changed")),
-            (End::List(..), ..) => Err(misread(used, "the key of the entry is missing")),
+            (PathEnd::Key(_), ..) => Err(misread(used, "the key of an entry cannot be changed")),
+            (PathEnd::List(..), ..) => Err(misread(used, "the key of the entry is missing")),
         }
     }
 }
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_read_as_the_edit_that_prints_it() {
+    fn edit_lines_round_trip_through_parse_and_display() {
         for line in [
             "config authority tenant guest",
             "delete config authority tenant guest",
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_line_is_no_edit() {
+    fn incomplete_or_malformed_edit_lines_are_rejected() {
         for line in [
             "",
             "delete",

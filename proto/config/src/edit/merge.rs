@@ -14,44 +14,46 @@ use crate::schema::Leaf;
 pub enum Side {
     /// The candidate that is to be committed.
     Ours,
-    /// What has been committed meanwhile.
+    /// The configuration that has been committed since the base.
     Theirs,
 }
 
 /// The result of a merge.
 #[derive(Clone, Debug)]
 pub struct Merged {
-    /// Theirs, with our changes.
+    /// The committed configuration (theirs) with the candidate's changes (ours) applied.
     pub candidate: Candidate,
-    /// Where one of them had to give way.
+    /// The conflicts, in each of which one side's change was discarded.
     pub conflicts: Vec<Conflict>,
 }
 
-/// One place that both have changed, and what each of the three has there, as far as it may be shown.
+/// A leaf, block or list order that both sides of a merge changed, with its content in all three versions. Secrets are
+/// hidden.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Conflict {
-    /// The leaf or the block.
+    /// The path of the conflicting leaf, block or list.
     pub path: String,
-    /// Before either changed it.
+    /// The content in the common base.
     pub base: String,
-    /// In ours.
+    /// The content in the candidate to be committed.
     pub ours: String,
-    /// In theirs.
+    /// The content in the configuration committed since the base.
     pub theirs: String,
 }
 
-/// Where `ours` and `theirs` have changed the same of `base`.
+/// The conflicts between the changes that `ours` and `theirs` have made to `base`.
 pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<Conflict> {
     let their_edits = edits(base, theirs);
-    let marks = Marks::of(&their_edits);
+    let marks = EditIndex::of(&their_edits);
     let crossed = edits(base, ours)
         .into_iter()
-        .filter_map(|edit| marks.against(&edit));
+        .filter_map(|edit| marks.conflict_with(&edit));
     let places: BTreeMap<_, _> = crossed
-        .map(|(path, leaf)| (place(&path, leaf), (path, leaf)))
+        .map(|(path, leaf)| (display_path(&path, leaf), (path, leaf)))
         .collect();
     let conflict = |(name, (path, leaf))| {
-        let [base, ours, theirs] = [base, ours, theirs].map(|side| found(side, base, &path, leaf));
+        let [base, ours, theirs] =
+            [base, ours, theirs].map(|side| describe_content(side, base, &path, leaf));
         Conflict {
             path: name,
             base,
@@ -59,7 +61,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
             theirs,
         }
     };
-    let orders = crossed_orders(base, ours, theirs).into_iter();
+    let orders = conflicting_orders(base, ours, theirs).into_iter();
     let orders = orders.map(|(path, entry)| {
         let [base, ours, theirs] = [base, ours, theirs].map(|side| {
             let entries = siblings(side, &entry)
@@ -77,8 +79,8 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
     places.into_iter().map(conflict).chain(orders).collect()
 }
 
-/// The lists that both have put in another order, and not in the same: by name, with an entry of each.
-fn crossed_orders(
+/// The lists that both sides have reordered differently, by name, each with the path of one of its entries.
+fn conflicting_orders(
     base: &Candidate,
     ours: &Candidate,
     theirs: &Candidate,
@@ -102,46 +104,47 @@ fn crossed_orders(
 }
 
 fn list_of(entry: &Path) -> String {
-    format!("{} {} (order)", above(entry), entry.branch().name)
+    format!("{} {} (order)", parent_path(entry), entry.branch().name)
 }
 
 /// The keys of all entries in the list of `entry`, in their order.
 fn siblings(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
-    side.keys(&above(entry), entry.branch())
+    side.keys(&parent_path(entry), entry.branch())
 }
 
-fn above(path: &Path) -> Path {
+fn parent_path(path: &Path) -> Path {
     path.up_to(path.steps().len().saturating_sub(1))
 }
 
-/// Brings what `ours` has changed of `base` into `theirs`.
+/// Applies the changes from `base` to `ours` to a copy of `theirs`. `winner` decides conflicts.
 pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Side) -> Merged {
     let their_edits = edits(base, theirs);
-    let marks = Marks::of(&their_edits);
+    let marks = EditIndex::of(&their_edits);
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
-    let orders = crossed_orders(base, ours, theirs);
+    let orders = conflicting_orders(base, ours, theirs);
     for edit in edits(base, ours) {
         if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_of(entry))) {
             continue;
         }
-        let crossed = marks.against(&edit);
-        let is_restored = and_above(edit.path()).any(|path| restored.contains(&path.to_string()));
+        let crossed = marks.conflict_with(&edit);
+        let is_restored =
+            path_and_ancestors(edit.path()).any(|path| restored.contains(&path.to_string()));
         if is_restored || crossed.is_some() && winner == Side::Theirs {
             continue;
         }
-        // A block that they have deleted comes back whole, not with our changes alone.
+        // A block that `theirs` has deleted is restored whole, not just with the changes of `ours`.
         let gone = crossed.and_then(|(path, leaf)| {
             Some((ours.find(&path).ok().filter(|_| leaf.is_none())?, path))
         });
         let changes = gone.map(|(block, path)| {
             restored.insert(path.to_string());
-            diff::making(block, &path)
+            diff::changes_to_create(block, &path)
                 .into_iter()
                 .map(|change| change.edit)
                 .collect()
         });
         for edit in changes.unwrap_or_else(|| vec![edit]) {
-            // What is to go may have gone already.
+            // The target of a removal may be gone already.
             let _done_or_needless = candidate.apply(&edit);
         }
     }
@@ -164,34 +167,34 @@ fn edits(base: &Candidate, side: &Candidate) -> Vec<Edit> {
         .collect()
 }
 
-/// What the other side has done, for looking it up.
+/// An index of one side's edits, for finding conflicts with the other side's.
 #[derive(Default)]
-struct Marks<'a> {
-    /// Leaves of one value, with the one that they have now.
+struct EditIndex<'a> {
+    /// The changed single-valued leaves by path, each with its new value.
     values: BTreeMap<String, Option<&'a str>>,
     deleted: BTreeSet<String>,
-    /// Blocks in which something was put, however deep.
-    built_in: BTreeSet<String>,
+    /// The blocks in which something was created or set, at any depth.
+    added_to: BTreeSet<String>,
 }
 
-impl<'a> Marks<'a> {
+impl<'a> EditIndex<'a> {
     fn of(edits: &'a [Edit]) -> Self {
         let mut marks = Self::default();
         for edit in edits {
             marks.values.extend(single_value(edit));
             if let Edit::Delete(path) = edit {
                 marks.deleted.insert(path.to_string());
-            } else if builds(edit) {
+            } else if adds_content(edit) {
                 marks
-                    .built_in
-                    .extend(and_above(edit.path()).map(|path| path.to_string()));
+                    .added_to
+                    .extend(path_and_ancestors(edit.path()).map(|path| path.to_string()));
             }
         }
         marks
     }
 
-    /// Where `edit` and what is marked cannot both hold.
-    fn against(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
+    /// The block or leaf at which `edit` conflicts with the indexed edits, if any.
+    fn conflict_with(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
         let path = edit.path();
         if let Some((leaf, value)) = single_value(edit)
             && self
@@ -201,11 +204,11 @@ impl<'a> Marks<'a> {
         {
             return Some((path.clone(), edit.leaf()));
         }
-        if matches!(edit, Edit::Delete(_)) && self.built_in.contains(&path.to_string()) {
+        if matches!(edit, Edit::Delete(_)) && self.added_to.contains(&path.to_string()) {
             return Some((path.clone(), None));
         }
-        let gone = and_above(path).find(|path| self.deleted.contains(&path.to_string()));
-        gone.filter(|_| builds(edit)).map(|path| (path, None))
+        let gone = path_and_ancestors(path).find(|path| self.deleted.contains(&path.to_string()));
+        gone.filter(|_| adds_content(edit)).map(|path| (path, None))
     }
 }
 
@@ -216,23 +219,28 @@ fn single_value(edit: &Edit) -> Option<(String, Option<&str>)> {
     } else {
         None
     };
-    Some((place(edit.path(), Some(leaf)), value))
+    Some((display_path(edit.path(), Some(leaf)), value))
 }
 
-const fn builds(edit: &Edit) -> bool {
+const fn adds_content(edit: &Edit) -> bool {
     matches!(edit, Edit::Create(_) | Edit::Set(..))
 }
 
-fn and_above(path: &Path) -> impl Iterator<Item = Path> {
+fn path_and_ancestors(path: &Path) -> impl Iterator<Item = Path> {
     (1..=path.steps().len()).map(|depth| path.up_to(depth))
 }
 
-fn place(path: &Path, leaf: Option<&Leaf>) -> String {
+fn display_path(path: &Path, leaf: Option<&Leaf>) -> String {
     leaf.map_or_else(|| path.to_string(), |leaf| format!("{path} {}", leaf.name))
 }
 
-/// What `side` has at a place, in a word.
-fn found(side: &Candidate, base: &Candidate, path: &Path, leaf: Option<&'static Leaf>) -> String {
+/// A short description of what `side` has at `path`: the leaf's value, or the block's state relative to `base`.
+fn describe_content(
+    side: &Candidate,
+    base: &Candidate,
+    path: &Path,
+    leaf: Option<&'static Leaf>,
+) -> String {
     let word = match (leaf, side.find(path)) {
         (Some(leaf), _) => {
             return side

@@ -8,21 +8,21 @@ use crate::schema::{Branch, CONFIG, Item, Leaf};
 use crate::spelling::KeySuffix;
 use crate::text::{excerpt, nearest};
 
-/// The way from `config` to a block, which need not be there.
+/// The path from `config` to a block, which need not exist.
 #[derive(Clone, Debug, Default)]
-pub struct Path(Vec<Step>);
+pub struct Path(Vec<PathStep>);
 
-/// Into a container, or into one entry of a list.
+/// One step of a configuration path: into a container, or into one entry of a list.
 #[derive(Clone, Debug)]
-pub struct Step {
-    /// Which.
+pub struct PathStep {
+    /// The schema branch of the container or list.
     pub branch: &'static Branch,
-    /// One for each key of the branch.
+    /// The entry's key values, one for each key of the branch.
     pub keys: Vec<String>,
     pub(crate) suffix: Option<KeySuffix>,
 }
 
-impl Step {
+impl PathStep {
     pub(crate) fn of(block: &Block) -> Self {
         Self {
             branch: block.branch,
@@ -38,8 +38,8 @@ impl Step {
         self.suffix.as_ref().is_none_or(has).then_some(block)
     }
 
-    /// Creates that block if necessary.
-    pub(super) fn make<'a>(&self, parent: &'a mut Block) -> &'a mut Block {
+    /// Returns the block that this step names in `parent`, and creates it if it is missing.
+    pub(super) fn find_or_create<'a>(&self, parent: &'a mut Block) -> &'a mut Block {
         let block = parent.enter(self.branch, &self.key_words(), None);
         if let Some(suffix) = &self.suffix {
             block.unset(suffix.leaf, |_| true);
@@ -53,42 +53,42 @@ impl Step {
     }
 }
 
-/// The result of resolving a path.
+/// The result of resolving a sequence of tokens as a configuration path.
 #[derive(Clone, Debug)]
-pub struct Reach {
-    /// The last block that they name wholly.
+pub struct ResolvedPath {
+    /// The last block that the tokens name completely.
     pub path: Path,
-    /// What they name in it.
-    pub end: End,
-    /// How many of the words that took; the others are values, or a command's.
+    /// The item that the tokens name within that block.
+    pub end: PathEnd,
+    /// The number of tokens consumed; the rest are values or command arguments.
     pub used: usize,
 }
 
 /// The part of a path after its last block.
 #[derive(Clone, Debug)]
-pub enum End {
-    /// Nothing: they end there, or go on with a word that the block does not know.
+pub enum PathEnd {
+    /// The tokens end at the block, or continue with one that is not a keyword of the block.
     Block,
-    /// A leaf.
+    /// The tokens name this leaf of the block.
     Leaf(&'static Leaf),
-    /// The key of the block with this index, as `name` in a `tenant`.
+    /// The tokens name the block's key with this index, such as `name` in a `tenant`.
     Key(usize),
-    /// A list, and fewer keys than it has.
+    /// The tokens name this list, but give fewer keys than it has.
     List(&'static Branch, Vec<String>),
 }
 
-/// A word that is invalid at its position in a path.
+/// A token that is invalid at its position in a configuration path.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{reason}")]
 pub struct PathError {
-    /// Its index; that of the end of the line for a word that is missing.
+    /// The index of the invalid token; the number of tokens if one is missing at the end.
     pub word: usize,
-    /// Why, and what to type instead.
+    /// Why the token is invalid, and what to type instead.
     pub reason: String,
 }
 
 impl PathError {
-    /// The word at `index` of `words` is none of `known`.
+    /// The error for the token at `index` of `words`, which is missing or is none of the keywords `known`.
     pub fn unknown<'a>(
         words: &[String],
         index: usize,
@@ -117,7 +117,7 @@ impl PathError {
         }
     }
 
-    /// The word at `index` is no value of `leaf`, if that is so.
+    /// Checks that `value`, the token at `index`, is a valid value of `leaf`.
     pub fn check(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
         leaf.check(&leaf.standard(value)).map_err(|fault| Self {
             word: index,
@@ -127,23 +127,23 @@ impl PathError {
 }
 
 impl Path {
-    /// From the top down.
-    pub fn steps(&self) -> &[Step] {
+    /// The path's steps, from the root down.
+    pub fn steps(&self) -> &[PathStep] {
         &self.0
     }
 
-    /// What the block is.
+    /// The schema branch of the block that the path names.
     pub fn branch(&self) -> &'static Branch {
         self.0.last().map_or(&CONFIG, |step| step.branch)
     }
 
-    /// The first `depth` steps of it.
+    /// The path's first `depth` steps.
     #[must_use]
     pub fn up_to(&self, depth: usize) -> Self {
         Self(self.0.iter().take(depth).cloned().collect())
     }
 
-    /// The same block, without the values that keys such as `80-90` set in it.
+    /// The same path, without the leaf values that keys such as `80-90` imply.
     #[must_use]
     pub fn without_values(mut self) -> Self {
         for step in &mut self.0 {
@@ -152,7 +152,7 @@ impl Path {
         self
     }
 
-    /// Its words behind `config`.
+    /// The path's branch names and keys, without the leading `config`.
     pub fn words(&self) -> impl Iterator<Item = &str> {
         self.0.iter().flat_map(|step| {
             [step.branch.name]
@@ -161,12 +161,12 @@ impl Path {
         })
     }
 
-    /// Follows `words` from here for as long as they name blocks. Fails for a key that is no value.
-    pub fn follow(&self, words: &[String]) -> Result<Reach, PathError> {
+    /// Resolves `words` relative to this path, for as long as they name blocks. Fails if a list key is invalid.
+    pub fn follow(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
         let (mut path, mut used) = (self.clone(), 0);
         let end = loop {
             let (here, Some(word)) = (path.branch(), words.get(used)) else {
-                break End::Block;
+                break PathEnd::Block;
             };
             let key = here
                 .keys
@@ -174,12 +174,12 @@ impl Path {
                 .position(|key| key.name.eq_ignore_ascii_case(word));
             used += 1;
             let branch = match (key, here.item(word)) {
-                (Some(index), _) => break End::Key(index),
-                (None, Some(Item::Leaf(leaf))) => break End::Leaf(leaf),
+                (Some(index), _) => break PathEnd::Key(index),
+                (None, Some(Item::Leaf(leaf))) => break PathEnd::Leaf(leaf),
                 (None, Some(Item::Branch(branch))) => branch,
                 (None, None) => {
                     used -= 1;
-                    break End::Block;
+                    break PathEnd::Block;
                 }
             };
             let (mut keys, mut suffix) = (Vec::new(), None);
@@ -194,35 +194,35 @@ impl Path {
             }
             used += keys.len();
             if keys.len() < branch.keys.len() {
-                break End::List(branch, keys);
+                break PathEnd::List(branch, keys);
             }
-            path.0.push(Step {
+            path.0.push(PathStep {
                 branch,
                 keys,
                 suffix,
             });
         };
-        Ok(Reach { path, end, used })
+        Ok(ResolvedPath { path, end, used })
     }
 
-    /// The path of `inner`, a block in the one here.
-    pub(crate) fn below(&self, inner: &Block) -> Self {
-        self.clone().then(Step::of(inner))
+    /// The path of `inner`, a child of the block at this path.
+    pub(crate) fn child(&self, inner: &Block) -> Self {
+        self.clone().then(PathStep::of(inner))
     }
 
-    /// One step further.
-    pub(crate) fn then(mut self, step: Step) -> Self {
+    /// Appends `step` to the path.
+    pub(crate) fn then(mut self, step: PathStep) -> Self {
         self.0.push(step);
         self
     }
 
-    /// Whether it is `outer`, or leads through that.
+    /// Whether this path equals `outer` or lies below it.
     pub fn is_within(&self, outer: &Self) -> bool {
         let mut words = self.words();
         outer.words().all(|word| words.next() == Some(word))
     }
 
-    /// Another entry of the same list.
+    /// The path of the entry with `keys` in the same list.
     pub(super) fn with_keys(&self, keys: Vec<String>) -> Self {
         let mut path = self.clone();
         if let Some(last) = path.0.last_mut() {
@@ -232,7 +232,7 @@ impl Path {
     }
 }
 
-/// `config authority tenant lan`.
+/// Formats the path as in the shell, such as `config authority tenant lan`.
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(CONFIG.name)?;

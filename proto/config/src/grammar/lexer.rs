@@ -7,11 +7,11 @@ use crate::candidate::Word;
 use crate::problem::{Position, Problem, Severity};
 use crate::text::excerpt;
 
-/// Longest word, in characters; no value of the schema is half as long. Names stand in the paths of
-/// everything below them and in what is said about it, so one long word would be repeated at will.
-const LONGEST_WORD: usize = 255;
+/// The maximum token length in characters; no schema value is half as long. A name is repeated in the paths and
+/// messages of everything below it, so an unlimited one could inflate the output without bound.
+const MAX_TOKEN_CHARS: usize = 255;
 
-/// A word of the input. Only quoted words are copied.
+/// A token of the input, with its position. Only quoted tokens are copied.
 #[derive(Clone, Debug)]
 pub(super) struct Token<'a> {
     pub(super) text: Cow<'a, str>,
@@ -23,7 +23,7 @@ impl Token<'_> {
         self.text.eq_ignore_ascii_case(keyword)
     }
 
-    /// A word for the tree, at this token's position.
+    /// Creates a key or value for the configuration tree, at this token's position.
     pub(super) fn word(&self, text: impl Into<String>) -> Word {
         Word {
             text: text.into(),
@@ -32,19 +32,19 @@ impl Token<'_> {
     }
 }
 
-/// One line that says something.
+/// An input line that has at least one token.
 #[derive(Clone, Debug)]
 pub(super) struct Line<'a> {
     pub(super) words: Vec<Token<'a>>,
-    /// Columns before its first word: what people mean by nesting.
+    /// The number of columns before the first token, which shows the intended nesting.
     pub(super) indent: u32,
 }
 
-/// Every line that says something, or the error of its first broken word.
+/// Tokenizes each line that is not blank or a comment, or yields the error of its first invalid token.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem>> {
     (1..)
         .zip(text.lines())
-        .filter_map(|(number, text)| match words(text, number) {
+        .filter_map(|(number, text)| match tokenize(text, number) {
             Ok(words) => {
                 let indent = words.first()?.at?.column - 1;
                 Some(Ok(Line { words, indent }))
@@ -53,16 +53,16 @@ pub(super) fn lines(text: &str) -> impl Iterator<Item = Result<Line<'_>, Problem
         })
 }
 
-/// The words of one line, each with the column at which it begins, counted in characters from 1.
+/// Splits one line into tokens, each with its starting column, counted in characters from 1.
 pub fn split(line: &str) -> Result<Vec<(String, u32)>, Problem> {
     let column = |word: &Token<'_>| word.at.map_or(1, |at| at.column);
-    let words = words(line, 1)?.into_iter();
+    let words = tokenize(line, 1)?.into_iter();
     Ok(words
         .map(|word| (word.text.to_string(), column(&word)))
         .collect())
 }
 
-fn words(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
+fn tokenize(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
     let (mut words, mut rest, mut column) = (Vec::new(), text, 1_u32);
     // `rest` starts at the previous word, which has `length` bytes.
     let mut length = 0;
@@ -77,17 +77,17 @@ fn words(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
         let at = Position { line, column };
         let word = if let Some(inside) = rest.strip_prefix('"') {
             let (mut letters, mut word) = (inside.chars(), String::new());
-            quoted(&mut letters, &mut word).map_err(|fault| broken(at, fault))?;
+            read_quoted(&mut letters, &mut word).map_err(|fault| quote_problem(at, fault))?;
             length = rest.len() - letters.as_str().len();
             if letters.next().is_some_and(|next| !next.is_whitespace()) {
-                return Err(broken(at, Broken::Glued));
+                return Err(quote_problem(at, QuoteError::TextAfterQuote));
             }
             Cow::Owned(word)
         } else {
             length = rest.find(char::is_whitespace).unwrap_or(rest.len());
             Cow::Borrowed(rest.split_at(length).0)
         };
-        if word.len() > LONGEST_WORD && word.chars().nth(LONGEST_WORD).is_some() {
+        if word.len() > MAX_TOKEN_CHARS && word.chars().nth(MAX_TOKEN_CHARS).is_some() {
             return Err(too_long(at, &word));
         }
         words.push(Token {
@@ -97,28 +97,28 @@ fn words(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
     }
 }
 
-/// What can be wrong with a quoted word.
+/// A syntax error in a quoted token.
 #[derive(Clone, Copy)]
-enum Broken {
-    Open,
-    Escape(char),
-    Glued,
+enum QuoteError {
+    Unterminated,
+    UnknownEscape(char),
+    TextAfterQuote,
 }
 
 /// Reads up to the closing quote.
-fn quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Result<(), Broken> {
+fn read_quoted(rest: &mut impl Iterator<Item = char>, word: &mut String) -> Result<(), QuoteError> {
     loop {
-        let c = rest.next().ok_or(Broken::Open)?;
+        let c = rest.next().ok_or(QuoteError::Unterminated)?;
         match c {
             '"' => return Ok(()),
             '\\' => {
-                let escape = rest.next().ok_or(Broken::Open)?;
+                let escape = rest.next().ok_or(QuoteError::Unterminated)?;
                 word.push(match escape {
                     '"' | '\\' => escape,
                     'n' => '\n',
                     'r' => '\r',
                     't' => '\t',
-                    unknown => return Err(Broken::Escape(unknown)),
+                    unknown => return Err(QuoteError::UnknownEscape(unknown)),
                 });
             }
             c => word.push(c),
@@ -132,22 +132,22 @@ fn too_long(at: Position, word: &str) -> Problem {
         at: Some(at),
         path: "word".to_owned(),
         value: Some(excerpt(word).into_owned()),
-        reason: format!("a word has {LONGEST_WORD} characters at most"),
+        reason: format!("a word has {MAX_TOKEN_CHARS} characters at most"),
         next_step: "shorten it; is a quote or a line break missing?".to_owned(),
     }
 }
 
-fn broken(at: Position, fault: Broken) -> Problem {
+fn quote_problem(at: Position, fault: QuoteError) -> Problem {
     let (reason, next_step) = match fault {
-        Broken::Open => (
+        QuoteError::Unterminated => (
             "the quoted word has no closing quote on this line".to_owned(),
             "end it with \"".to_owned(),
         ),
-        Broken::Escape(c) => (
+        QuoteError::UnknownEscape(c) => (
             format!("{c:?} cannot follow a backslash in a quoted word"),
             r#"type \\ for a backslash, \" for a quote, \n, \r or \t"#.to_owned(),
         ),
-        Broken::Glued => (
+        QuoteError::TextAfterQuote => (
             "text directly follows the closing quote".to_owned(),
             "put a space between".to_owned(),
         ),

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::lexer::{self, Line, Token};
-use crate::candidate::{Block, Candidate, Put, Word, path_of};
+use crate::candidate::{Block, Candidate, PutOutcome, Word, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem, Severity};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
-use crate::secrets::shown;
-use crate::text::{excerpt, nearest, without_mark};
+use crate::secrets::mask_if_secret;
+use crate::text::{excerpt, nearest, strip_bom};
 
 /// Reads a configuration. Values get their standard spelling; [`Candidate::validate`] checks them.
 pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
@@ -20,16 +20,16 @@ pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
     }
 }
 
-/// What of the text makes sense, and everything in it that does not.
+/// Parses `text` leniently. Returns the valid part as a candidate, and all syntax errors.
 pub(crate) fn read(text: &str) -> (Candidate, Findings) {
     let (candidate, findings, _) = read_with_spelling(text);
     (candidate, findings)
 }
 
-/// [`read`], and whether the text has a keyword or value in an alternative spelling.
+/// Like [`read`], and also returns whether the text has a keyword or value in an alternative spelling.
 pub(crate) fn read_with_spelling(text: &str) -> (Candidate, Findings, bool) {
     let mut parser = Parser {
-        rest: lexer::lines(without_mark(text)).peekable(),
+        rest: lexer::lines(strip_bom(text)).peekable(),
         findings: Findings::default(),
         is_respelled: false,
     };
@@ -38,14 +38,14 @@ pub(crate) fn read_with_spelling(text: &str) -> (Candidate, Findings, bool) {
         let at = Some(Position { line: 1, column: 1 });
         let problem = candidate
             .config
-            .complain("its lines end with CR only", "use LF or CR LF");
+            .block_problem("its lines end with CR only", "use LF or CR LF");
         parser.findings.error(Problem {
             at,
-            path: display(""),
+            path: display_path(""),
             ..problem
         });
     } else {
-        parser.top(&mut candidate.config);
+        parser.parse_top_level(&mut candidate.config);
     }
     (candidate, parser.findings, parser.is_respelled)
 }
@@ -56,13 +56,13 @@ struct Parser<I: Iterator> {
     is_respelled: bool,
 }
 
-/// A block that is open: where it was opened, and by how deep a line.
-struct Opened {
+/// A block whose `exit` has not been read yet, with the position at which it was opened.
+struct OpenBlock {
     at: Option<Position>,
 }
 
 impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
-    /// The next line. Those with a broken word are reported and skipped.
+    /// Peeks at the next line. Lines with a lexer error are reported and skipped.
     fn peek(&mut self) -> Option<&Line<'t>> {
         while let Some(Err(problem)) = self.rest.next_if(Result::is_err) {
             self.findings.error(problem);
@@ -75,26 +75,26 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.rest.next()?.ok()
     }
 
-    fn note_keyword(&mut self, keyword: &Token<'_>) {
+    fn check_keyword_case(&mut self, keyword: &Token<'_>) {
         self.is_respelled |= keyword.text.bytes().any(|it| it.is_ascii_uppercase());
     }
 
     /// The value `token` of `leaf` in its standard spelling.
-    fn standard(&mut self, leaf: &Leaf, token: &Token<'_>) -> Word {
+    fn standard_spelling(&mut self, leaf: &Leaf, token: &Token<'_>) -> Word {
         let text = leaf.standard(&token.text);
         self.is_respelled |= text != token.text;
         token.word(text)
     }
 
-    /// Outside of everything: each line starts with `config`, or `configure` as in the shell.
-    fn top(&mut self, config: &mut Block) {
+    /// Parses the top level, where each line starts with `config`, or `configure` as in the shell.
+    fn parse_top_level(&mut self, config: &mut Block) {
         while let Some(line) = self.next_if(|_| true) {
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
             };
-            self.note_keyword(first);
+            self.check_keyword_case(first);
             match first.text.to_ascii_lowercase().as_str() {
-                "config" | "configure" => self.line(config, &line, first, rest),
+                "config" | "configure" => self.parse_line(config, &line, first, rest),
                 "exit" => self.report(
                     first,
                     "",
@@ -114,14 +114,14 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         }
     }
 
-    /// Inside an open block, up to its exit.
-    fn block(&mut self, block: &mut Block, opened: &Opened) {
+    /// Parses the lines of an open block, up to its `exit`.
+    fn parse_block(&mut self, block: &mut Block, opened: &OpenBlock) {
         while let Some(line) = self.next_if(|_| true) {
             let Some((first, rest)) = line.words.split_first() else {
                 continue;
             };
             if first.is("exit") {
-                self.note_keyword(first);
+                self.check_keyword_case(first);
                 if let Some(extra) = rest.first() {
                     self.report(
                         extra,
@@ -132,20 +132,20 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 }
                 return;
             }
-            self.line(block, &line, first, &line.words);
+            self.parse_line(block, &line, first, &line.words);
         }
         self.findings.error(Problem {
             severity: Severity::Error,
             at: opened.at,
-            path: display(&block.path),
+            path: display_path(&block.path),
             value: None,
             reason: "the file ends before its exit".to_owned(),
             next_step: "add the missing exit; is the file complete?".to_owned(),
         });
     }
 
-    /// Follows the words of a line from `block` down, to a value or to a block that stays open.
-    fn line(
+    /// Parses one line: descends from `parse_block` along its keywords, to a value or to a block that stays open.
+    fn parse_line(
         &mut self,
         mut block: &mut Block,
         line: &Line<'_>,
@@ -155,22 +155,23 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         let mut last = last;
         loop {
             let Some((word, rest)) = words.split_first() else {
-                let is_entry = !block.path.is_empty() && begins_at_the_top(line);
-                // `config authority tenant lan` among lines that all begin with config: an entry without more.
-                if is_entry && self.peek().is_none_or(begins_at_the_top) {
+                let is_entry = !block.path.is_empty() && starts_with_config(line);
+                // Among lines that all start with `config`, `config authority tenant lan` is an empty entry and opens
+                // no block.
+                if is_entry && self.peek().is_none_or(starts_with_config) {
                     return;
                 }
-                return self.block(block, &Opened { at: last.at });
+                return self.parse_block(block, &OpenBlock { at: last.at });
             };
-            self.note_keyword(word);
+            self.check_keyword_case(word);
             if let Some(key) = block.branch.keys.iter().position(|key| word.is(key.name)) {
-                return self.repeated_key(block, key, word, rest);
+                return self.check_repeated_key(block, key, word, rest);
             }
             match block.branch.item(&word.text) {
-                Some(Item::Leaf(leaf)) => return self.value(block, leaf, word, rest),
+                Some(Item::Leaf(leaf)) => return self.parse_value(block, leaf, word, rest),
                 Some(Item::Branch(branch)) => {
                     let Some((keys, rest)) = rest.split_at_checked(branch.keys.len()) else {
-                        self.missing_keys(block, branch, word, rest.len());
+                        self.report_missing_keys(block, branch, word, rest.len());
                         return self.skip_below(line);
                     };
                     block = self.enter(block, branch, keys, word.at);
@@ -178,7 +179,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                     last = word;
                 }
                 None => {
-                    self.unknown(block, word);
+                    self.report_unknown_keyword(block, word);
                     return self.skip_below(line);
                 }
             }
@@ -198,28 +199,35 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         {
             self.is_respelled = true;
             let block = parent.enter(branch, &[token.word(key)], at);
-            self.put(block, suffix.leaf, token.word(suffix.value), token);
+            self.set_leaf(block, suffix.leaf, token.word(suffix.value), token);
             return block;
         }
         let keys: Vec<_> = branch
             .keys
             .iter()
             .zip(keys)
-            .map(|(leaf, key)| self.standard(leaf, key))
+            .map(|(leaf, key)| self.standard_spelling(leaf, key))
             .collect();
         parent.enter(branch, &keys, at)
     }
 
-    /// `name lan` inside `tenant lan`: allowed, since that is how it is shown, but it must agree.
-    fn repeated_key(&mut self, block: &Block, key: usize, word: &Token<'_>, rest: &[Token<'t>]) {
-        let Some(value) = self.single(&block.path, word, rest) else {
+    /// Checks a key that is repeated as a leaf, such as `name lan` inside `tenant lan`. `show config` prints this form;
+    /// the two values must match.
+    fn check_repeated_key(
+        &mut self,
+        block: &Block,
+        key: usize,
+        word: &Token<'_>,
+        rest: &[Token<'t>],
+    ) {
+        let Some(value) = self.single_value(&block.path, word, rest) else {
             return;
         };
         let typed = block
             .branch
             .keys
             .get(key)
-            .map(|leaf| self.standard(leaf, value));
+            .map(|leaf| self.standard_spelling(leaf, value));
         let Some(own) = block
             .keys
             .get(key)
@@ -239,7 +247,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         );
     }
 
-    fn value(
+    fn parse_value(
         &mut self,
         block: &mut Block,
         leaf: &'static Leaf,
@@ -248,38 +256,38 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     ) {
         match rest {
             [token] => {
-                let value = self.standard(leaf, token);
-                self.put(block, leaf, value, token);
+                let value = self.standard_spelling(leaf, token);
+                self.set_leaf(block, leaf, value, token);
             }
             [number, unit] if let Some(value) = leaf.quantity(&number.text, &unit.text) => {
                 self.is_respelled = true;
-                self.put(block, leaf, number.word(value), number);
+                self.set_leaf(block, leaf, number.word(value), number);
             }
             _ => {
-                // What follows a secret may be the rest of it.
+                // The tokens after a secret may be part of the secret, so mask them too.
                 let hidden: Vec<_> = rest.iter().take(2).map(|it| masked(leaf, it)).collect();
-                self.single(&block.path, word, &hidden);
+                self.single_value(&block.path, word, &hidden);
             }
         }
     }
 
-    fn put(&mut self, block: &mut Block, leaf: &'static Leaf, value: Word, typed: &Token<'_>) {
-        if let Put::Taken(first) = block.put(leaf, value) {
+    fn set_leaf(&mut self, block: &mut Block, leaf: &'static Leaf, value: Word, typed: &Token<'_>) {
+        if let PutOutcome::Conflict(first) = block.put(leaf, value) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
             self.report(
                 &masked(leaf, typed),
                 &join(&block.path, leaf.name),
                 format!(
                     "it is already {}{place}, and takes one value",
-                    excerpt(shown(leaf, &first.text))
+                    excerpt(mask_if_secret(leaf, &first.text))
                 ),
                 "keep one of the two lines".to_owned(),
             );
         }
     }
 
-    /// The one value that must follow `word`.
-    fn single<'w>(
+    /// Returns the single value after the keyword `word`. Reports an error if there is none or more than one.
+    fn single_value<'w>(
         &mut self,
         path: &str,
         word: &Token<'_>,
@@ -291,7 +299,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 self.findings.error(Problem {
                     severity: Severity::Error,
                     at: word.at,
-                    path: display(&join(path, &word.text)),
+                    path: display_path(&join(path, &word.text)),
                     value: None,
                     reason: "no value follows it".to_owned(),
                     next_step: "type its value on the same line".to_owned(),
@@ -310,7 +318,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         }
     }
 
-    fn missing_keys(
+    fn report_missing_keys(
         &mut self,
         block: &Block,
         branch: &'static Branch,
@@ -322,26 +330,25 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.findings.error(Problem {
             severity: Severity::Error,
             at: word.at,
-            path: display(&path_of(&block.path, branch, &[])),
+            path: display_path(&path_of(&block.path, branch, &[])),
             value: None,
             reason: format!("its {missing} is missing"),
             next_step: format!("type {} <{}>", branch.name, keys.join("> <")),
         });
     }
 
-    fn unknown(&mut self, block: &Block, word: &Token<'_>) {
+    fn report_unknown_keyword(&mut self, block: &Block, word: &Token<'_>) {
         self.findings.error_with(|| Problem {
             severity: Severity::Error,
             at: word.at,
-            path: display(&block.path),
+            path: display_path(&block.path),
             value: Some(excerpt(&word.text).into_owned()),
             reason: "unknown keyword".to_owned(),
-            next_step: instead_of(word, block),
+            next_step: suggest_keyword(word, block),
         });
     }
 
-    /// Passes over what is indented deeper than a line that made no sense, and over its exit: one
-    /// wrong word is one problem, not one for each line below it.
+    /// Skips the lines indented below an invalid line, and its `exit`, so that one wrong keyword causes only one error.
     fn skip_below(&mut self, line: &Line<'_>) {
         let deeper = |next: &Line<'_>| next.indent > line.indent;
         if self.next_if(deeper).is_none() {
@@ -359,7 +366,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         self.findings.error(Problem {
             severity: Severity::Error,
             at: word.at,
-            path: display(path),
+            path: display_path(path),
             value: Some(excerpt(&word.text).into_owned()),
             reason,
             next_step,
@@ -367,7 +374,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 }
 
-fn begins_at_the_top(line: &Line<'_>) -> bool {
+fn starts_with_config(line: &Line<'_>) -> bool {
     line.words
         .first()
         .is_some_and(|it| it.is("config") || it.is("configure"))
@@ -375,17 +382,17 @@ fn begins_at_the_top(line: &Line<'_>) -> bool {
 
 fn masked(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
     Token {
-        text: shown(leaf, &token.text).to_owned().into(),
+        text: mask_if_secret(leaf, &token.text).to_owned().into(),
         at: token.at,
     }
 }
 
-/// What to type instead of a word that is not known in `block`.
-fn instead_of(word: &Token<'_>, block: &Block) -> String {
+/// Suggests a fix for a keyword that is not valid in `parse_block`.
+fn suggest_keyword(word: &Token<'_>, block: &Block) -> String {
     if let Some(near) = nearest(&word.text, block.branch.words()) {
         return format!("did you mean {near}?");
     }
-    if let Some(home) = home_of(&word.text) {
+    if let Some(home) = keyword_parent(&word.text) {
         return format!("it belongs in {home}; is an exit missing or too many?");
     }
     match block.branch.words().collect::<Vec<_>>().as_slice() {
@@ -402,8 +409,8 @@ fn join(path: &str, word: &str) -> String {
     }
 }
 
-/// The top has no path of its own, and still a name.
-fn display(path: &str) -> String {
+/// Formats a configuration path for messages. The empty path of the root is shown as `config`.
+fn display_path(path: &str) -> String {
     if path.is_empty() {
         CONFIG.name.to_owned()
     } else {
@@ -411,13 +418,13 @@ fn display(path: &str) -> String {
     }
 }
 
-/// The only branch that knows `word`, when there is just one.
-fn home_of(word: &str) -> Option<&'static str> {
-    HOMES.get(word)?.as_deref()
+/// The path of the branch that contains the keyword `word`, if exactly one branch does.
+fn keyword_parent(word: &str) -> Option<&'static str> {
+    KEYWORD_PARENTS.get(word)?.as_deref()
 }
 
-/// Where each word of the schema is at home; `None` when in several branches.
-static HOMES: LazyLock<HashMap<&str, Option<String>>> = LazyLock::new(|| {
+/// Maps each schema keyword to the path of its branch, or to `None` if it occurs in several branches.
+static KEYWORD_PARENTS: LazyLock<HashMap<&str, Option<String>>> = LazyLock::new(|| {
     let mut homes = HashMap::new();
     for place in walk() {
         let Item::Branch(branch) = place.item else {

@@ -3,7 +3,7 @@
 use crate::candidate::{Block, Candidate};
 use crate::schema::Item;
 
-/// The block form. Parsing it gives back an equal candidate.
+/// Renders `candidate` as indented blocks. Parsing the text yields an equal candidate.
 ///
 /// Text that would exceed the size limit is written in the shortest form instead.
 pub fn render(candidate: &Candidate) -> String {
@@ -15,7 +15,8 @@ pub fn render(candidate: &Candidate) -> String {
     text
 }
 
-/// Writes no indentation or repeated keys, and continues the line if the block has one statement.
+/// Writes a block in its shortest form: without indentation or repeated keys, and on one line if it has only one
+/// statement.
 fn compact(out: &mut String, from: &Block) {
     let leaves = from.branch.items.iter().filter_map(|item| match item {
         Item::Leaf(leaf) => Some(*leaf),
@@ -29,14 +30,14 @@ fn compact(out: &mut String, from: &Block) {
         out.push(' ');
         push_word(out, &key.text);
     }
-    let is_single = values.len() + from.inner().count() == 1;
+    let is_single = values.len() + from.children().count() == 1;
     out.push(if is_single { ' ' } else { '\n' });
     for (leaf, word) in values {
         out.extend([leaf.name, " "]);
         push_word(out, &word.text);
         out.push('\n');
     }
-    for inner in from.inner() {
+    for inner in from.children() {
         compact(out, inner);
     }
     if !is_single {
@@ -44,45 +45,50 @@ fn compact(out: &mut String, from: &Block) {
     }
 }
 
-/// The same for one block.
+/// Renders one block and its children as indented text.
 pub(crate) fn render_block(from: &Block) -> String {
     let mut out = String::new();
-    block(&mut out, from, 0);
+    write_block(&mut out, from, 0);
     out
 }
 
-/// A word as it has to be typed to be one word.
+/// Quotes and escapes `word` if that is needed for the lexer to read it as one token.
 pub fn quote(word: &str) -> String {
     let mut out = String::new();
     push_word(&mut out, word);
     out
 }
 
-fn block(out: &mut String, from: &Block, depth: usize) {
+fn write_block(out: &mut String, from: &Block, depth: usize) {
     let keys = from.keys.iter().map(|key| key.text.as_str());
-    line(out, depth, from.branch.name, keys);
+    write_line(out, depth, from.branch.name, keys);
     for (leaf, word) in from.branch.keys.iter().zip(&from.keys) {
-        line(out, depth + 1, leaf.name, [word.text.as_str()]);
+        write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
     }
     for item in from.branch.items {
         match item {
             Item::Leaf(leaf) => {
                 for word in from.words(leaf) {
-                    line(out, depth + 1, leaf.name, [word.text.as_str()]);
+                    write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
                 }
             }
             Item::Branch(branch) => {
                 for inner in from.blocks(branch) {
                     out.push('\n');
-                    block(out, inner, depth + 1);
+                    write_block(out, inner, depth + 1);
                 }
             }
         }
     }
-    line(out, depth, "exit", []);
+    write_line(out, depth, "exit", []);
 }
 
-fn line<'a>(out: &mut String, depth: usize, name: &str, values: impl IntoIterator<Item = &'a str>) {
+fn write_line<'a>(
+    out: &mut String,
+    depth: usize,
+    name: &str,
+    values: impl IntoIterator<Item = &'a str>,
+) {
     out.extend(core::iter::repeat_n("    ", depth));
     out.push_str(name);
     for (index, value) in values.into_iter().enumerate() {
@@ -92,7 +98,7 @@ fn line<'a>(out: &mut String, depth: usize, name: &str, values: impl IntoIterato
     out.push('\n');
 }
 
-/// Writes a word so that the lexer reads the same word.
+/// Appends `word` to `out`, quoted and escaped if the lexer would otherwise misread it.
 fn push_word(out: &mut String, word: &str) {
     let plain = !word.is_empty()
         && !word.starts_with(['#', '"'])

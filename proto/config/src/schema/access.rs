@@ -7,7 +7,7 @@ use super::authority::NAME;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
 
-/// What a role may do.
+/// A permission that a role grants.
 pub static CAPABILITY: Leaf = Leaf::new(
     "capability",
     Kind::Choice(words::<Capability>),
@@ -15,14 +15,14 @@ pub static CAPABILITY: Leaf = Leaf::new(
 )
 .at_least_one();
 
-/// Key of a resource.
+/// Key of a `resource` entry: a configuration path.
 pub static RESOURCE_ID: Leaf = Leaf::new(
     "id",
     Kind::Path,
     "A path of the configuration with slashes between its words, such as /authority/tenant, and all below it.",
 );
 
-/// Where it may write.
+/// A configuration subtree to which a role's write access is limited.
 pub static RESOURCE: Branch = Branch {
     name: "resource",
     keys: &[&RESOURCE_ID],
@@ -31,7 +31,7 @@ pub static RESOURCE: Branch = Branch {
     help: "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
 };
 
-/// Rights under one name.
+/// A named set of permissions.
 pub static ROLE: Branch = Branch {
     name: "role",
     keys: &[&NAME],
@@ -44,11 +44,11 @@ pub static ROLE: Branch = Branch {
     help: "A named set of permissions.",
 };
 
-/// Key of a user's role.
+/// Key of a user's `role` entry: the role name.
 pub static USER_ROLE_NAME: Leaf =
     Leaf::new("name", Kind::Reference("role"), "The name of the role.");
 
-/// A role of a user.
+/// A role assigned to a user.
 pub static USER_ROLE: Branch = Branch {
     name: "role",
     keys: &[&USER_ROLE_NAME],
@@ -57,21 +57,21 @@ pub static USER_ROLE: Branch = Branch {
     help: "A role that the user has; without any, the user may only read state.",
 };
 
-/// Which account is this user.
+/// The Unix account that authenticates as this user.
 pub static UID: Leaf = Leaf::new(
     "uid",
     Kind::number(0, 4_294_967_294),
     "The Unix account on the nodes that authenticates as this user without a password.",
 );
 
-/// What is kept of the password.
+/// The Argon2id hash of a user's password.
 pub static PASSWORD_HASH: Leaf = Leaf::new(
     "password-hash",
     Kind::Hash("$argon2id$"),
     "Made by 'set password USER' in the shell.",
 );
 
-/// A person.
+/// An operator account.
 pub static USER: Branch = Branch {
     name: "user",
     keys: &[&NAME],
@@ -85,7 +85,7 @@ pub static USER: Branch = Branch {
     help: "An operator. Once a user exists, only configured users, root and the account that runs the node have access.",
 };
 
-/// What a key may do.
+/// A permission of an API key.
 pub static SCOPE: Leaf = Leaf::new(
     "scope",
     Kind::Choice(words::<Capability>),
@@ -93,7 +93,7 @@ pub static SCOPE: Leaf = Leaf::new(
 )
 .at_least_one();
 
-/// Whose key it is.
+/// The user on whose behalf an API key acts.
 pub static KEY_USER: Leaf = Leaf::new(
     "user",
     Kind::Reference("user"),
@@ -101,7 +101,7 @@ pub static KEY_USER: Leaf = Leaf::new(
 )
 .required();
 
-/// What is kept of the key.
+/// The SHA-256 hash of an API key.
 pub static KEY_HASH: Leaf = Leaf::new(
     "key-hash",
     Kind::Hash("sha256:"),
@@ -109,7 +109,7 @@ pub static KEY_HASH: Leaf = Leaf::new(
 )
 .required();
 
-/// A program.
+/// An API key, with which programs authenticate.
 pub static API_KEY: Branch = Branch {
     name: "api-key",
     keys: &[&NAME],
@@ -123,7 +123,7 @@ pub static API_KEY: Branch = Branch {
     help: "A credential for programs.",
 };
 
-/// All of them.
+/// The `access-management` container: roles, users and API keys.
 pub static ACCESS: Branch = Branch {
     name: "access-management",
     keys: &[],
@@ -136,7 +136,7 @@ pub static ACCESS: Branch = Branch {
     help: "Access control.",
 };
 
-/// How often a password may be wrong.
+/// The number of consecutive wrong passwords that locks a user out.
 pub static DENY: Leaf = Leaf::new(
     "deny",
     Kind::number(1, 65_535),
@@ -144,7 +144,7 @@ pub static DENY: Leaf = Leaf::new(
 )
 .default("6");
 
-/// For how long.
+/// How long a user stays locked out.
 pub static UNLOCK_TIME: Leaf = Leaf::new(
     "unlock-time",
     Kind::number(1, 86_400),
@@ -153,7 +153,7 @@ pub static UNLOCK_TIME: Leaf = Leaf::new(
 .default("1800")
 .unit("s");
 
-/// How short it may be.
+/// The minimum password length.
 pub static MINIMUM_LENGTH: Leaf = Leaf::new(
     "minimum-length",
     Kind::number(8, 1_024),
@@ -161,7 +161,7 @@ pub static MINIMUM_LENGTH: Leaf = Leaf::new(
 )
 .default("9");
 
-/// Rules for passwords.
+/// Password length and lockout rules.
 pub static PASSWORD_POLICY: Branch = Branch {
     name: "password-policy",
     keys: &[],

@@ -14,7 +14,7 @@ const WINDOW: Kind = Kind::Number {
     step: 5,
 };
 
-/// From where it is too much.
+/// The CPU utilization at which the overload alarm is raised.
 pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
     "alarm-trigger-threshold",
     Kind::number(0, 100),
@@ -23,7 +23,7 @@ pub static TRIGGER_THRESHOLD: Leaf = Leaf::new(
 .default("85")
 .unit("%");
 
-/// For how long.
+/// How long utilization must stay high before the overload alarm is raised.
 pub static TRIGGER_WINDOW: Leaf = Leaf::new(
     "alarm-trigger-waiting-window",
     WINDOW,
@@ -32,7 +32,7 @@ pub static TRIGGER_WINDOW: Leaf = Leaf::new(
 .default("180")
 .unit("s");
 
-/// From where it is little enough.
+/// The CPU utilization at which the overload alarm clears.
 pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
     "alarm-clear-threshold",
     Kind::number(0, 100),
@@ -41,7 +41,7 @@ pub static CLEAR_THRESHOLD: Leaf = Leaf::new(
 .default("70")
 .unit("%");
 
-/// For how long.
+/// How long utilization must stay low before the overload alarm clears.
 pub static CLEAR_WINDOW: Leaf = Leaf::new(
     "alarm-clear-waiting-window",
     WINDOW,
@@ -50,10 +50,10 @@ pub static CLEAR_WINDOW: Leaf = Leaf::new(
 .default("180")
 .unit("s");
 
-/// The same for one of several.
+/// The CPU utilization at which a single session processor raises an overload alarm.
 pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default("95").unit("%");
 
-/// When session processors are too busy.
+/// Thresholds of the session processor overload alarms.
 pub static THRESHOLD_PROFILE: Branch = Branch {
     name: "service-area-alarm-threshold-profile",
     keys: &[],
@@ -68,49 +68,49 @@ pub static THRESHOLD_PROFILE: Branch = Branch {
     help: "Thresholds of the session processor overload alarms.",
 };
 
-/// What a shelved alarm is about.
+/// Shelves alarms by category.
 pub static CATEGORY: Leaf = Leaf::new(
     "category",
     Kind::Choice(words::<Category>),
     "Alarms of this category.",
 );
 
-/// How urgent it is.
+/// Shelves alarms by severity.
 pub static SEVERITY: Leaf = Leaf::new(
     "severity",
     Kind::Choice(words::<Severity>),
     "Alarms of this severity.",
 );
 
-/// Whose it is.
+/// Shelves the alarms of one node.
 pub static NODE_NAME: Leaf =
     Leaf::new("node-name", Kind::Name, "Alarms whose source is this node.");
 
-/// Where it is.
+/// Shelves the alarms of one router.
 pub static ROUTER_NAME: Leaf = Leaf::new("router-name", Kind::Name, "Alarms of this router.");
 
-/// The same for several.
+/// Shelves alarms whose node name matches a regular expression.
 pub static NODE_NAME_REGEX: Leaf = Leaf::new(
     "node-name-regex",
     Kind::Pattern,
     "Alarms whose node name matches.",
 );
 
-/// And for several routers.
+/// Shelves alarms whose router name matches a regular expression.
 pub static ROUTER_NAME_REGEX: Leaf = Leaf::new(
     "router-name-regex",
     Kind::Pattern,
     "Alarms whose router name matches.",
 );
 
-/// What it says.
+/// Shelves alarms whose message matches a regular expression.
 pub static MESSAGE_REGEX: Leaf = Leaf::new(
     "message-regex",
     Kind::Pattern,
     "Alarms whose message matches.",
 );
 
-/// How these combine.
+/// Whether an alarm must match all criteria of a shelf or any of them.
 pub static MATCH_TYPE: Leaf = Leaf::new(
     "match-type",
     Kind::Choice(words::<MatchType>),
@@ -118,7 +118,7 @@ pub static MATCH_TYPE: Leaf = Leaf::new(
 )
 .default("all");
 
-/// Alarms that are put aside.
+/// A named set of criteria for alarms to hide from the default view.
 pub static SHELF: Branch = Branch {
     name: "shelf",
     keys: &[&NAME],
@@ -137,7 +137,7 @@ pub static SHELF: Branch = Branch {
     help: "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
 };
 
-/// All of those.
+/// The `alarm-shelving` container, which holds all shelves.
 pub static SHELVING: Branch = Branch {
     name: "alarm-shelving",
     keys: &[],

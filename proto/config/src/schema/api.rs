@@ -7,14 +7,14 @@ use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::Replication;
 
-/// Where a node listens.
+/// The address on which a node serves the HTTPS API.
 pub static API_ADDRESS: Leaf = Leaf::new(
     "api-address",
     Kind::Address,
     "One of the kernel's addresses on this machine, where it serves the API and the web page; without it, it serves neither.",
 );
 
-/// The port there.
+/// The TCP port of the HTTPS API.
 pub static PORT: Leaf = Leaf::new(
     "port",
     Kind::number(1, 65_535),
@@ -22,7 +22,7 @@ pub static PORT: Leaf = Leaf::new(
 )
 .default("443");
 
-/// How fast a client may ask.
+/// The REST request rate limit per client address.
 pub static REQUESTS: Leaf = Leaf::new(
     "requests-per-second",
     Kind::number(1, 10_000),
@@ -30,7 +30,7 @@ pub static REQUESTS: Leaf = Leaf::new(
 )
 .default("50");
 
-/// How many clients there may be.
+/// The maximum number of WebSocket connections per node.
 pub static CONNECTIONS: Leaf = Leaf::new(
     "max-connections",
     Kind::number(1, 10_000),
@@ -38,7 +38,7 @@ pub static CONNECTIONS: Leaf = Leaf::new(
 )
 .default("500");
 
-/// How many of them may have one key.
+/// The maximum number of WebSocket connections per API key or login.
 pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
     "max-connections-per-key",
     Kind::number(1, 10_000),
@@ -46,7 +46,7 @@ pub static CONNECTIONS_PER_KEY: Leaf = Leaf::new(
 )
 .default("20");
 
-/// Whether sessions can be recovered.
+/// Whether WebSocket sessions can be recovered after a disconnect.
 pub static RECOVERY: Leaf = Leaf::new(
     "session-recovery",
     Kind::Flag,
@@ -54,7 +54,7 @@ pub static RECOVERY: Leaf = Leaf::new(
 )
 .default("true");
 
-/// How many messages a session keeps.
+/// How many messages a recoverable WebSocket session keeps for replay.
 pub static RECOVERY_MESSAGES: Leaf = Leaf::new(
     "recovery-messages",
     Kind::number(100, 10_000),
@@ -62,7 +62,7 @@ pub static RECOVERY_MESSAGES: Leaf = Leaf::new(
 )
 .default("1000");
 
-/// How large they may be.
+/// The maximum total size of the messages that a WebSocket session keeps for replay.
 pub static RECOVERY_SIZE: Leaf = Leaf::new(
     "recovery-size",
     Kind::number(1_024, 4_096),
@@ -71,7 +71,7 @@ pub static RECOVERY_SIZE: Leaf = Leaf::new(
 .default("4096")
 .unit("KiB");
 
-/// When the other node gets them.
+/// When WebSocket messages are replicated to the peer node.
 pub static REPLICATION: Leaf = Leaf::new(
     "recovery-replication",
     Kind::Choice(words::<Replication>),
@@ -79,10 +79,10 @@ pub static REPLICATION: Leaf = Leaf::new(
 )
 .default("before-send");
 
-/// How long a recovery waits for the other node.
+/// How long a WebSocket session recovery waits for the node that owns the session.
 pub static CLAIM_WAIT: Leaf = Leaf::new("claim-wait", Kind::number(100, 2_500), "For how long a recovery waits for the node that has the session, or for a quorum to do without it.").default("1500").unit("ms");
 
-/// How often an address may recover.
+/// The rate limit for WebSocket session recoveries per client address.
 pub static RECOVERIES: Leaf = Leaf::new(
     "recoveries-per-address",
     Kind::number(3, 100),
@@ -90,7 +90,7 @@ pub static RECOVERIES: Leaf = Leaf::new(
 )
 .default("3");
 
-/// How often a client is pinged.
+/// The interval between pings to a WebSocket client.
 pub static PING_INTERVAL: Leaf = Leaf::new(
     "ping-interval",
     Kind::number(1, 300),
@@ -99,7 +99,7 @@ pub static PING_INTERVAL: Leaf = Leaf::new(
 .default("15")
 .unit("s");
 
-/// How long it has for its answer.
+/// How long a WebSocket client may take to answer a ping.
 pub static PONG_TIMEOUT: Leaf = Leaf::new(
     "pong-timeout",
     Kind::number(2, 300),
@@ -108,7 +108,7 @@ pub static PONG_TIMEOUT: Leaf = Leaf::new(
 .default("20")
 .unit("s");
 
-/// When a client is behind.
+/// The send queue size above which updates to a WebSocket client are coalesced.
 pub static QUEUE_SOFT: Leaf = Leaf::new(
     "queue-soft-limit",
     Kind::number(32, 1_024),
@@ -117,7 +117,7 @@ pub static QUEUE_SOFT: Leaf = Leaf::new(
 .default("512")
 .unit("KiB");
 
-/// When it is given up.
+/// The send queue size above which a WebSocket client is disconnected.
 pub static QUEUE_HARD: Leaf = Leaf::new(
     "queue-hard-limit",
     Kind::number(512, 2_048),
@@ -126,7 +126,7 @@ pub static QUEUE_HARD: Leaf = Leaf::new(
 .default("2048")
 .unit("KiB");
 
-/// How long a session waits for its client.
+/// How long a WebSocket session stays recoverable after a disconnect.
 pub static RECOVERY_TTL: Leaf = Leaf::new(
     "recovery-ttl",
     Kind::number(5, 600),
@@ -135,11 +135,11 @@ pub static RECOVERY_TTL: Leaf = Leaf::new(
 .default("30")
 .unit("s");
 
-/// How long a message waits for the other node.
+/// How long a WebSocket message waits for the peer node's acknowledgement.
 pub static PEER_ACK_TIMEOUT: Leaf = Leaf::new("peer-ack-timeout", Kind::number(10, 5_000),
     "How long a message of a recoverable session waits for the other node's acknowledgement before it is sent unreplicated.").default("250").unit("ms");
 
-/// Whether there is `/metrics`.
+/// Whether the Prometheus endpoint `/metrics` is enabled.
 pub static PROMETHEUS: Leaf = Leaf::new(
     "prometheus",
     Kind::Flag,
@@ -150,7 +150,7 @@ pub static PROMETHEUS: Leaf = Leaf::new(
 /// Key of a trusted prefix.
 pub static PREFIX: Leaf = Leaf::new("prefix", Kind::Prefix, "The clients' addresses.");
 
-/// Clients without limits by address.
+/// A prefix whose clients are exempt from per-address limits.
 pub static TRUSTED_PREFIX: Branch = Branch {
     name: "trusted-prefix",
     keys: &[&PREFIX],
@@ -159,14 +159,14 @@ pub static TRUSTED_PREFIX: Branch = Branch {
     help: "Addresses that many clients share, such as a NOC's: per-address limits do not apply.",
 };
 
-/// Key of an origin.
+/// Key of an `allowed-origin` entry: the origin's URL.
 pub static ORIGIN: Leaf = Leaf::new(
     "url",
     Kind::Origin,
     "Scheme, host and port, as a browser sends them.",
 );
 
-/// Pages that may call the API.
+/// A web origin that may call the API.
 pub static ALLOWED_ORIGIN: Branch = Branch {
     name: "allowed-origin",
     keys: &[&ORIGIN],
@@ -204,7 +204,7 @@ pub static API: Branch = Branch {
     help: "REST, WebSocket and the web page, on the nodes that have an api-address.",
 };
 
-/// What a graph shows.
+/// The metric that a report graph shows.
 pub static GRAPH_METRIC: Leaf = Leaf::new(
     "metric",
     Kind::Metric,
@@ -212,10 +212,10 @@ pub static GRAPH_METRIC: Leaf = Leaf::new(
 )
 .required();
 
-/// Of which node.
+/// Limits a report graph to the series of one node.
 pub static GRAPH_NODE: Leaf = Leaf::new("node-name", Kind::Name, "Only the series of this node.");
 
-/// Which series.
+/// Limits a report graph to the series with a matching label.
 pub static GRAPH_SERIES: Leaf = Leaf::new(
     "series",
     Kind::Text,

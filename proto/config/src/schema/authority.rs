@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::router::ROUTER;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use super::{access, alarm, firewall, metrics, peer};
 use crate::keyword::words;
 use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
@@ -15,24 +15,24 @@ pub static TENANT_NAME: Leaf = Leaf::new(
     "Name of the tenant; staff.corp is a child of corp and inherits its access.",
 );
 
-/// Key of a tenant's member.
+/// Key of a tenant's `member` entry: a neighborhood.
 pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::new(
     "neighborhood",
     Kind::Reference("neighborhood"),
     "The neighborhood in which the senders are: the network-interfaces that list it.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Senders of a tenant.
+/// Source prefixes that belong to a tenant.
 pub static MEMBER_ADDRESS: Leaf = Leaf::new(
     "address",
     Kind::Prefix,
     "Prefix of the senders; repeat the line for several. The longest prefix decides among tenants.",
 )
 .at_least_one()
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Senders that belong to a tenant.
+/// Assigns source addresses in a neighborhood to a tenant.
 pub static TENANT_MEMBER: Branch = Branch {
     name: "member",
     keys: &[&MEMBER_NEIGHBORHOOD],
@@ -41,7 +41,7 @@ pub static TENANT_MEMBER: Branch = Branch {
     help: "Senders that belong to the tenant where the network-interface itself names no tenant.",
 };
 
-/// A population of users.
+/// A tenant: a group of traffic sources that access policies refer to.
 pub static TENANT: Branch = Branch {
     name: "tenant",
     keys: &[&TENANT_NAME],
@@ -53,38 +53,38 @@ pub static TENANT: Branch = Branch {
     help: "A population of users; network-interfaces say whose traffic they receive.",
 };
 
-/// Key of most lists.
+/// The `name` leaf, which is the key of most lists.
 pub static NAME: Leaf = Leaf::new("name", Kind::Name, "Name of the entry, unique in its list.");
 
 /// The authority's own name.
 pub static AUTHORITY_NAME: Leaf =
     Leaf::new("name", Kind::Name, "Name of the administrative domain.").required();
 
-/// Key of a transport.
+/// Key of a `transport` entry: TCP, UDP or ICMP.
 pub static PROTOCOL: Leaf = Leaf::new(
     "protocol",
     Kind::Choice(words::<TransportProtocol>),
     "The protocol; icmp means ICMPv6 too where addresses are IPv6.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of a port-range.
+/// Key of a `port-range` entry: its first port.
 pub static START_PORT: Leaf = Leaf::new(
     "start-port",
     Kind::number(1, 65535),
     "First destination port of the range.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// End of a port-range.
+/// The last port of a `port-range`.
 pub static END_PORT: Leaf = Leaf::new(
     "end-port",
     Kind::number(1, 65535),
     "Last destination port of the range; if omitted, the range is one port.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Ports of a transport.
+/// A range of destination ports of a `transport`.
 pub static PORT_RANGE: Branch = Branch {
     name: "port-range",
     keys: &[&START_PORT],
@@ -93,7 +93,7 @@ pub static PORT_RANGE: Branch = Branch {
     help: "Destination ports; without any, all ports. ICMP has none.",
 };
 
-/// A protocol with ports.
+/// A transport protocol and its destination ports, for matching traffic.
 pub static TRANSPORT: Branch = Branch {
     name: "transport",
     keys: &[&PROTOCOL],
@@ -102,16 +102,16 @@ pub static TRANSPORT: Branch = Branch {
     help: "A protocol with its ports; a service with no transport and no ip-protocol takes all traffic to its addresses.",
 };
 
-/// Key of an ip-protocol.
+/// Key of an `ip-protocol` entry: the IP protocol number.
 pub static PROTOCOL_NUMBER: Leaf = Leaf::new(
     "number",
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
 )
 .since(ClusterVersion::V15)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A protocol without ports.
+/// An IP protocol other than TCP, UDP and ICMP, for matching traffic.
 pub static IP_PROTOCOL: Branch = Branch {
     name: "ip-protocol",
     keys: &[&PROTOCOL_NUMBER],
@@ -120,7 +120,7 @@ pub static IP_PROTOCOL: Branch = Branch {
     help: "An IP protocol other than TCP, UDP and ICMP.",
 };
 
-/// How long established sessions stay.
+/// The idle timeout of established sessions.
 pub static TIMEOUT: Leaf = Leaf::new(
     "timeout",
     Kind::number(1_000, 604_800_000),
@@ -129,7 +129,7 @@ pub static TIMEOUT: Leaf = Leaf::new(
 .default("180000")
 .unit("ms");
 
-/// How long sessions stay until they are established.
+/// The idle timeout of sessions that are not yet established.
 pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
     "initial-timeout",
     Kind::number(1_000, 604_800_000),
@@ -138,7 +138,7 @@ pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
 .default("10000")
 .unit("ms");
 
-/// Idle timeouts of chosen traffic.
+/// Idle timeouts for the listed protocols and ports.
 pub static SESSION_TYPE: Branch = Branch {
     name: "session-type",
     keys: &[&NAME],
@@ -153,47 +153,47 @@ pub static SESSION_TYPE: Branch = Branch {
     help: "Idle timeouts for the transports it lists, instead of the protocol's own.",
 };
 
-/// Whether a service is offered.
+/// Whether a service is enabled.
 pub static SERVICE_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
     "Whether the service is offered; its sessions end with it.",
 )
 .default("true")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Who may use a service without being named.
+/// Whether a service allows or denies sources that match no access-policy.
 pub static SCOPE: Leaf = Leaf::new(
     "scope",
     Kind::Choice(words::<Scope>),
     "Default when no access-policy matches: deny (private) or allow (public).",
 )
 .default("private")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Where a service is.
+/// The destination prefixes of a service.
 pub static SERVICE_ADDRESS: Leaf = Leaf::new(
     "address",
     Kind::Prefix,
     "Destination prefix of the service; repeat the line for several. Required without interface-address.").list()
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of an access-policy.
+/// Key of an `access-policy` entry: the tenant or prefix to match.
 pub static SOURCE: Leaf = Leaf::new(
     "source",
     Kind::Source,
     "The source to match: a tenant with its children, a prefix, or tenant@prefix.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// What an access-policy grants.
+/// Whether an access-policy allows or denies its source.
 pub static PERMISSION: Leaf = Leaf::new(
     "permission",
     Kind::Choice(words::<Permission>),
     "Whether the source may use the service.",
 )
 .default("allow")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// One line of a service's access list.
 pub static ACCESS_POLICY: Branch = Branch {
@@ -211,7 +211,7 @@ pub static SERVICE_SOURCE_NAT: Leaf = Leaf::new(
     "Whether its sessions get the egress network-interface's address, if that has source-nat, or never.",
 )
 .default("network-interface")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The policy of a service.
 pub static SERVICE_POLICY_REF: Leaf = Leaf::new(
@@ -219,9 +219,9 @@ pub static SERVICE_POLICY_REF: Leaf = Leaf::new(
     Kind::Reference("service-policy"),
     "The service-policy that its sessions follow; if omitted, that policy's defaults.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A destination on offer.
+/// A service: destination prefixes and ports that tenants may be allowed to reach.
 pub static SERVICE: Branch = Branch {
     name: "service",
     keys: &[&NAME],
@@ -244,16 +244,16 @@ pub static SERVICE: Branch = Branch {
     help: "A destination that tenants may reach; the longest prefix decides among services.",
 };
 
-/// TCP in mid-flow.
+/// How to handle mid-stream TCP packets that match no session.
 pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::new(
     "transport-state-enforcement",
     Kind::Choice(words::<TransportStateEnforcement>),
     "TCP in mid-flow without a session: answer with RST (reset), drop (block), or create a session (allow).",
 )
 .default("reset")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A named behaviour of services.
+/// Named session handling and path selection settings that services refer to.
 pub static SERVICE_POLICY: Branch = Branch {
     name: "service-policy",
     keys: &[&NAME],

@@ -4,33 +4,33 @@ use types::ClusterVersion;
 
 use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
 use super::routing::REDISTRIBUTE;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::RestartMode;
 
-/// Key of a routing protocol.
+/// Key of a `routing-protocol` entry; always `bgp`.
 pub static PROTOCOL: Leaf =
-    Leaf::new("type", Kind::Only("bgp"), "The protocol.").disturbs(Disturbs::Flow);
+    Leaf::new("type", Kind::Only("bgp"), "The protocol.").disturbs(ChangeImpact::Flow);
 
-/// Who we are.
+/// The local autonomous system number.
 pub static LOCAL_AS: Leaf = Leaf::new(
     "local-as",
     Kind::number(1, 4_294_967_294),
     "The number of this autonomous system.",
 )
 .required()
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Equal-cost multipath.
+/// The maximum number of equal-cost BGP paths.
 pub static MAXIMUM_PATHS: Leaf = Leaf::new(
     "maximum-paths",
     Kind::number(1, 64),
     "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
 )
 .default("1")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §10.
+/// The BGP hold time (RFC 4271 §10).
 pub static HOLD_TIME: Leaf = Leaf::new(
     "hold-time",
     Kind::number(3, 65_535),
@@ -38,9 +38,9 @@ pub static HOLD_TIME: Leaf = Leaf::new(
 )
 .default("90")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §10.
+/// The interval between BGP connection attempts (RFC 4271 §10).
 pub static CONNECT_RETRY: Leaf = Leaf::new(
     "connect-retry",
     Kind::number(1, 65_535),
@@ -48,9 +48,9 @@ pub static CONNECT_RETRY: Leaf = Leaf::new(
 )
 .default("2")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §10.
+/// The interval between BGP keepalives (RFC 4271 §10).
 pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new(
     "keepalive-interval",
     Kind::number(1, 21_845),
@@ -58,9 +58,9 @@ pub static KEEPALIVE_INTERVAL: Leaf = Leaf::new(
 )
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Overrides [`HOLD_TIME`].
+/// Overrides [`HOLD_TIME`] for one neighbour.
 pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new(
     "hold-time",
     Kind::number(3, 65_535),
@@ -68,9 +68,9 @@ pub static NEIGHBOR_HOLD_TIME: Leaf = Leaf::new(
 )
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Overrides [`CONNECT_RETRY`].
+/// Overrides [`CONNECT_RETRY`] for one neighbour.
 pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new(
     "connect-retry",
     Kind::number(1, 65_535),
@@ -78,7 +78,7 @@ pub static NEIGHBOR_CONNECT_RETRY: Leaf = Leaf::new(
 )
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// One neighbour's timers.
 pub static NEIGHBOR_TIMERS: Branch = Branch {
@@ -93,7 +93,7 @@ pub static NEIGHBOR_TIMERS: Branch = Branch {
     help: "Overrides the protocol's timers, from the next session on.",
 };
 
-/// The default timers.
+/// The default BGP timers of all neighbours.
 pub static TIMERS: Branch = Branch {
     name: "timers",
     keys: &[],
@@ -106,11 +106,11 @@ pub static TIMERS: Branch = Branch {
     help: "Timers of all neighbors.",
 };
 
-/// RFC 4724 §4.
+/// The BGP graceful restart mode (RFC 4724 §4).
 pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
-     (enabled), which a takeover without loss needs.").default("helper").disturbs(Disturbs::Flow);
+     (enabled), which a takeover without loss needs.").default("helper").disturbs(ChangeImpact::Flow);
 
-/// RFC 4724 §3.
+/// The restart time advertised to BGP neighbours (RFC 4724 §3).
 pub static RESTART_TIME: Leaf = Leaf::new(
     "restart-time",
     Kind::number(1, 4_095),
@@ -118,9 +118,9 @@ pub static RESTART_TIME: Leaf = Leaf::new(
 )
 .default("120")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4724 §4.2.
+/// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
 pub static STALE_ROUTES_TIME: Leaf = Leaf::new(
     "stale-routes-time",
     Kind::number(1, 4_095),
@@ -128,7 +128,7 @@ pub static STALE_ROUTES_TIME: Leaf = Leaf::new(
 )
 .default("360")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Graceful restart.
 pub static GRACEFUL_RESTART: Branch = Branch {
@@ -143,7 +143,7 @@ pub static GRACEFUL_RESTART: Branch = Branch {
     help: "Keeps forwarding while BGP restarts (RFC 4724).",
 };
 
-/// A prefix of our own.
+/// A prefix that this router originates in BGP.
 pub static NETWORK: Branch = Branch {
     name: "network",
     keys: &[&PREFIX],
@@ -152,7 +152,7 @@ pub static NETWORK: Branch = Branch {
     help: "Announce this prefix, whether a route leads there or not.",
 };
 
-/// Attributes by role.
+/// BGP path attributes that a node announces while it is not active.
 pub static STANDBY: Branch = Branch {
     name: "standby",
     keys: &[],
@@ -166,49 +166,49 @@ pub static STANDBY: Branch = Branch {
 };
 
 /// Key of a neighbour.
-pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new("neighbor-address", Kind::Address, "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.").disturbs(Disturbs::Flow);
+pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new("neighbor-address", Kind::Address, "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.").disturbs(ChangeImpact::Flow);
 
-/// Who it is.
+/// The neighbour's autonomous system number.
 pub static NEIGHBOR_AS: Leaf = Leaf::new(
     "neighbor-as",
     Kind::number(1, 4_294_967_294),
     "The number of its autonomous system.",
 )
 .required()
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A neighbour that rests.
+/// Administratively disables the session with a neighbour.
 pub static SHUTDOWN: Leaf = Leaf::new(
     "shutdown",
     Kind::Flag,
     "Administratively disables the session.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2385.
+/// The TCP MD5 password of a BGP session (RFC 2385).
 pub static PASSWORD: Leaf = Leaf::new(
     "auth-password",
     Kind::Password,
     "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A neighbour behind others.
+/// The TTL for a BGP neighbour that is not directly connected.
 pub static MULTIHOP: Leaf = Leaf::new(
     "multihop-ttl",
     Kind::number(2, 255),
     "Maximum hop count to a neighbor that is not on a connected subnet.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4486 §4.
+/// The maximum number of prefixes accepted from a neighbour (RFC 4486 §4).
 pub static MAXIMUM_PREFIXES: Leaf = Leaf::new(
     "maximum-prefixes",
     Kind::number(1, 4_294_967_295),
     "The session ends when it announces more.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The warning threshold of the prefix limit.
 pub static PREFIXES_WARNING: Leaf = Leaf::new(
@@ -219,15 +219,15 @@ pub static PREFIXES_WARNING: Leaf = Leaf::new(
 .default("75")
 .unit("%")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Recovery from the prefix limit.
-pub static PREFIXES_RESTART: Leaf = Leaf::new("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+/// The delay before reconnecting after the prefix limit ended the session.
+pub static PREFIXES_RESTART: Leaf = Leaf::new("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §5.1.3.
-pub static NEXT_HOP_SELF: Leaf = Leaf::new("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+/// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
+pub static NEXT_HOP_SELF: Leaf = Leaf::new("next-hop-self", Kind::Flag, "Advertises this router as the next hop of all routes. The default is true for internal neighbors and false for external ones.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §8.1.1.
+/// Whether to wait for the neighbour to open the connection (RFC 4271 §8.1.1).
 pub static PASSIVE_MODE: Leaf = Leaf::new(
     "passive-mode",
     Kind::Flag,
@@ -235,18 +235,18 @@ pub static PASSIVE_MODE: Leaf = Leaf::new(
 )
 .default("false")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The loopback that a session uses.
+/// The loopback interface that provides the source address of a BGP session.
 pub static ROUTING_INTERFACE: Leaf = Leaf::new(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The source of a session.
+/// The source address of a BGP session.
 pub static LOCAL_ADDRESS: Branch = Branch {
     name: "local-address",
     keys: &[],
@@ -255,7 +255,7 @@ pub static LOCAL_ADDRESS: Branch = Branch {
     help: "The local end of the session; by default the address of the interface towards the neighbor.",
 };
 
-/// TCP settings.
+/// The TCP settings of a BGP session.
 pub static TRANSPORT: Branch = Branch {
     name: "transport",
     keys: &[],
@@ -264,18 +264,18 @@ pub static TRANSPORT: Branch = Branch {
     help: "The TCP connection of the session.",
 };
 
-/// What is taken.
+/// The policy that filters routes received from a neighbour.
 pub static INBOUND_POLICY: Leaf = Leaf::new(
     "inbound-policy",
     Kind::Reference("policy"),
     "Filters received routes; by default all are accepted.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// What is given.
-pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.").disturbs(Disturbs::Flow);
+/// The policy that filters routes advertised to a neighbour.
+pub static OUTBOUND_POLICY: Leaf = Leaf::new("outbound-policy", Kind::Reference("policy"), "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.").disturbs(ChangeImpact::Flow);
 
-/// RFC 5880 §6.8.2.
+/// The BFD transmit and receive interval (RFC 5880 §6.8.2).
 pub static BFD_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::number(50, 60_000),
@@ -283,10 +283,10 @@ pub static BFD_INTERVAL: Leaf = Leaf::new(
 )
 .default("1000")
 .unit("ms")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 5880 §6.8.4.
-pub static BFD_MULTIPLIER: Leaf = Leaf::new("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8").disturbs(Disturbs::Flow);
+/// The BFD detection time multiplier (RFC 5880 §6.8.4).
+pub static BFD_MULTIPLIER: Leaf = Leaf::new("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8").disturbs(ChangeImpact::Flow);
 
 /// BFD for a BGP session.
 pub static BFD: Branch = Branch {
@@ -297,7 +297,7 @@ pub static BFD: Branch = Branch {
     help: "The session ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
 };
 
-/// A neighbour.
+/// A BGP neighbour.
 pub static NEIGHBOR: Branch = Branch {
     name: "neighbor",
     keys: &[&NEIGHBOR_ADDRESS],
@@ -321,7 +321,7 @@ pub static NEIGHBOR: Branch = Branch {
     help: "A BGP peer.",
 };
 
-/// BGP.
+/// The `routing-protocol bgp` block.
 pub static BGP: Branch = Branch {
     name: "routing-protocol",
     keys: &[&PROTOCOL],

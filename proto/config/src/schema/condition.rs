@@ -2,18 +2,18 @@
 
 use types::ClusterVersion;
 
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 
-/// What a condition is worth.
+/// The priority penalty while a tracked interface or process is down.
 pub static WEIGHT: Leaf = Leaf::new(
     "weight",
     Kind::number(1, 253),
     "Subtracted from the node's priority while the tracked object is down.",
 )
 .default("100")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// What routing is worth.
+/// The priority penalty while a node lacks FRR or BGP routes.
 pub static ROUTING_WEIGHT: Leaf = Leaf::new(
     "routing-weight",
     Kind::number(0, 253),
@@ -21,9 +21,9 @@ pub static ROUTING_WEIGHT: Leaf = Leaf::new(
      'prefer both', has the routes of no BGP neighbor.",
 )
 .default("100")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// What sessions are worth.
+/// The priority penalty until the standby has all sessions.
 pub static SESSIONS_WEIGHT: Leaf = Leaf::new(
     "sessions-weight",
     Kind::number(0, 253),
@@ -31,7 +31,7 @@ pub static SESSIONS_WEIGHT: Leaf = Leaf::new(
      preemption until then.",
 )
 .default("0")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// Key of a tracked interface: the node.
 pub static TRACKED_NODE: Leaf = Leaf::new(
@@ -39,7 +39,7 @@ pub static TRACKED_NODE: Leaf = Leaf::new(
     Kind::Reference("node"),
     "The node that has the device-interface.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// Key of a tracked interface: the device-interface.
 pub static TRACKED_DEVICE: Leaf = Leaf::new(
@@ -47,9 +47,9 @@ pub static TRACKED_DEVICE: Leaf = Leaf::new(
     Kind::Reference("device-interface"),
     "The device-interface on that node, which is not shared.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// A link of one node alone.
+/// A tracked interface that belongs to only one node.
 pub static TRACK_INTERFACE: Branch = Branch {
     name: "track-interface",
     keys: &[&TRACKED_NODE, &TRACKED_DEVICE],
@@ -64,9 +64,9 @@ pub static PROCESS_NAME: Leaf = Leaf::new(
     Kind::DottedName,
     "As 'ps -e' prints it; the first 15 characters count.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// A program that belongs to the gateway.
+/// A tracked process, whose absence lowers the node's priority.
 pub static TRACK_PROCESS: Branch = Branch {
     name: "track-process",
     keys: &[&PROCESS_NAME],

@@ -2,7 +2,7 @@
 
 use types::ClusterVersion;
 
-use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 
 const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help).since(ClusterVersion::V16)
@@ -15,7 +15,7 @@ pub static DHCP: Leaf = leaf(
     "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
 )
 .default("disabled")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// The relay agent.
 pub static DHCP_RELAY: Leaf = leaf(

@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf, TermKind};
+use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf, TermKind};
 use crate::keyword::{Keyword, words};
 use crate::valid::{RateScope, Reaches, RuleAction};
 
@@ -37,7 +37,7 @@ impl Keyword for Reaches {
 const fn setting(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help)
         .since(ClusterVersion::V17)
-        .disturbs(Disturbs::Flow)
+        .disturbs(ChangeImpact::Flow)
 }
 
 const fn condition(name: &'static str, kind: TermKind, help: &'static str) -> Leaf {

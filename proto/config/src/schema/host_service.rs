@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::{ACCESS_POLICY, TRANSPORT};
-use super::{Branch, DESCRIPTION, Disturbs, Item, Kind, Leaf, dhcp};
+use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf, dhcp};
 use crate::keyword::{Keyword, words};
 use crate::valid::HostServiceType;
 
@@ -29,7 +29,7 @@ pub static SERVICE_TYPE: Leaf = Leaf::new(
 pub static HOST_SERVICE_ENABLED: Leaf =
     Leaf::new("enabled", Kind::Flag, "Whether the service is offered.")
         .default("true")
-        .disturbs(Disturbs::Flow)
+        .disturbs(ChangeImpact::Flow)
         .since(ClusterVersion::V16);
 
 /// A service on all addresses of a network-interface.

@@ -7,28 +7,28 @@ use super::dhcp::{DHCP, DHCP_RELAY, DNS_FORWARDER};
 use super::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
 use super::peer::{
     ADJACENCY, COST, EXTERNAL_NAT_ADDRESS, INTER_ROUTER_SECURITY, MAX_WAYPOINTS, PATH_BFD,
-    TOPOLOGY, VECTOR, WAYPORTS,
+    TOPOLOGY, VECTOR, WAYPOINT_PORTS,
 };
 use super::router_advertisement::{RA_OPTIONS, ROUTER_ADVERTISEMENT};
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 
-/// What the port is.
+/// The type of a device-interface: `ethernet` or `host`.
 pub static DEVICE_TYPE: Leaf = Leaf::new(
     "type",
     Kind::Choice(|| vec!["ethernet", "host"]),
     "An existing Ethernet device, or a link to the node's Linux that Tandem creates.",
 )
 .default("ethernet")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// Where the port is.
+/// The name of the port's Linux network device.
 pub static INTERFACE_NAME: Leaf = Leaf::new(
     "interface-name",
     Kind::Device,
     "The Linux network device behind the port; it may differ between the nodes.",
 )
 .required()
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// Whether the port is used.
 pub static DEVICE_ENABLED: Leaf = Leaf::new(
@@ -37,7 +37,7 @@ pub static DEVICE_ENABLED: Leaf = Leaf::new(
     "Whether the port is used. A disabled port stays closed to the node's Linux. Disable a shared port on both nodes.",
 )
 .default("true")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// Whether the port carries sessions.
 pub static FORWARDING: Leaf = Leaf::new(
@@ -46,24 +46,24 @@ pub static FORWARDING: Leaf = Leaf::new(
     "Whether the port carries sessions.",
 )
 .default("true")
-.disturbs(Disturbs::Restart);
+.disturbs(ChangeImpact::Restart);
 
-/// The virtual MAC.
+/// A virtual MAC address that replaces the standard VRRP one.
 pub static SHARED_PHYS_ADDRESS: Leaf = Leaf::new(
     "shared-phys-address",
     Kind::Mac,
     "Virtual MAC in place of VRRP's own 00:00:5e:00:01:<vrid>; same on both nodes, unique otherwise.",
 )
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// Whether a virtual router speaks here.
+/// Whether VRRP runs on the port.
 pub static VRRP_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
     "Whether the port's addresses are virtual: owned by the active node only.",
 )
 .default("false")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// The virtual router's identifier.
 pub static VRID: Leaf = Leaf::new(
@@ -71,14 +71,14 @@ pub static VRID: Leaf = Leaf::new(
     Kind::number(1, 255),
     "Virtual router identifier; required when enabled, same on both nodes. Ports on different links may use the same one.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// The VLAN of the election.
+/// The VLAN that carries the VRRP advertisements of a trunk.
 pub static VRRP_VLAN: Leaf = Leaf::new("vlan", Kind::number(0, 4_094),
 "The VLAN that carries the advertisements of a trunk; by default the lowest one with a utility-ip-address. Same on both nodes.")
-.disturbs(Disturbs::Failover).since(ClusterVersion::V16);
+.disturbs(ChangeImpact::Failover).since(ClusterVersion::V16);
 
-/// Election weight.
+/// The VRRP priority; the higher one wins.
 pub static PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::number(1, 255),
@@ -86,7 +86,7 @@ pub static PRIORITY: Leaf = Leaf::new(
      owner of its addresses, which takes them from any other as soon as it runs.",
 )
 .default("100")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// Time between advertisements.
 pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
@@ -100,16 +100,16 @@ pub static ADVERTISEMENT_INTERVAL: Leaf = Leaf::new(
 )
 .default("1000")
 .unit("ms")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// Whether the better node takes over.
+/// Whether a node with a higher VRRP priority takes over from a healthy active node.
 pub static PREEMPT: Leaf = Leaf::new(
     "preempt",
     Kind::Flag,
     "Whether a node of higher priority takes over from a healthy one. Same on both nodes.",
 )
 .default("false")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// Whether neighbours learn the node's own MAC address.
 pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::new(
@@ -119,9 +119,9 @@ pub static USE_PHYSICAL_ADDRESS: Leaf = Leaf::new(
      learn the new one. Same on both nodes.",
 )
 .default("false")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How rare announcements become.
+/// The longest interval between gratuitous ARP and unsolicited NA announcements.
 pub static MAX_GARP_INTERVAL: Leaf = Leaf::new(
     "max-garp-interval",
     Kind::number(1, 86_400),
@@ -130,9 +130,9 @@ pub static MAX_GARP_INTERVAL: Leaf = Leaf::new(
 )
 .default("300")
 .unit("s")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// Who keeps the role of two that have it.
+/// Whether the longer uptime decides between two active nodes of equal priority.
 pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new(
     "use-uptime-tiebreaker",
     Kind::Flag,
@@ -140,9 +140,9 @@ pub static USE_UPTIME_TIEBREAKER: Leaf = Leaf::new(
      that took the role last. Same for all members of a group.",
 )
 .default("false")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// RFC 9568's `Accept_Mode`.
+/// Whether the active node accepts packets for the virtual addresses (`Accept_Mode` in RFC 9568).
 pub static ACCEPT_MODE: Leaf = Leaf::new(
     "accept-mode",
     Kind::Flag,
@@ -150,7 +150,7 @@ pub static ACCEPT_MODE: Leaf = Leaf::new(
      and sessions are not affected. Same on both nodes.",
 )
 .default("true")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// Key of a unicast peer.
 pub static PEER_ADDRESS: Leaf = Leaf::new(
@@ -159,9 +159,9 @@ pub static PEER_ADDRESS: Leaf = Leaf::new(
     "The other router's own address on this link; of the other node, its utility-ip-address.",
 )
 .required()
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// A router that gets advertisements of its own.
+/// A router that receives VRRP advertisements by unicast.
 pub static UNICAST_PEER: Branch = Branch {
     name: "unicast-peer",
     keys: &[&PEER_ADDRESS],
@@ -192,15 +192,15 @@ pub static VRRP: Branch = Branch {
     help: "The virtual router (RFC 9568) that owns the port's addresses, IPv4 and IPv6 alike.",
 };
 
-/// Key of an address.
+/// Key of an `address` entry: the IP address.
 pub static IP_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
     "The address that neighbours know; on a shared interface it moves with the active role.",
 )
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// Size of the subnet.
+/// The prefix length of the address's subnet.
 pub static PREFIX_LENGTH: Leaf = Leaf::new(
     "prefix-length",
     Kind::number(1, 128),
@@ -208,23 +208,23 @@ pub static PREFIX_LENGTH: Leaf = Leaf::new(
 )
 .required()
 .unit("bits")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// The way out of the subnet.
+/// The default gateway in the address's subnet.
 pub static GATEWAY: Leaf = Leaf::new(
     "gateway",
     Kind::Address,
     "The neighbour for service-routes that leave here without a gateway-ip.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The node's own address.
+/// The node's own, non-virtual address on a shared interface.
 pub static UTILITY_IP_ADDRESS: Leaf = Leaf::new(
     "utility-ip-address",
     Kind::Address,
     "This node's own address in the subnet of a shared interface; the source of advertisements and probes. One interface of each redundancy-group needs one.",
 )
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// An address of a network-interface.
 pub static ADDRESS: Branch = Branch {
@@ -241,33 +241,33 @@ pub static ADDRESS: Branch = Branch {
     help: "An address with its subnet; a network-interface without dhcp v4 needs at least one.",
 };
 
-/// The interface's number.
+/// The global interface ID (GIID), which is the same on both nodes for a shared interface.
 pub static GLOBAL_ID: Leaf = Leaf::new(
     "global-id",
     Kind::number(1, 65_535),
     "Number of the interface (GIID): same on both halves of a shared one, unique otherwise. By default derived from the device-interface's name and the VLAN.",
 )
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// What the interface is for.
+/// The type of a network-interface; only `external` is supported.
 pub static NETWORK_TYPE: Leaf = Leaf::new(
     "type",
     Kind::Only("external"),
     "What the interface is for; links between the nodes are set in node.toml.",
 )
 .default("external")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// The VLAN.
+/// The 802.1Q VLAN ID of a network-interface; 0 means untagged.
 pub static VLAN: Leaf = Leaf::new(
     "vlan",
     Kind::number(0, 4_094),
     "IEEE 802.1Q VLAN tag; 0 is untagged.",
 )
 .default("0")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
-/// Largest packet.
+/// The IP MTU of a network-interface.
 pub static MTU: Leaf = Leaf::new(
     "mtu",
     Kind::number(1_280, 9_216),
@@ -275,33 +275,33 @@ pub static MTU: Leaf = Leaf::new(
 )
 .default("1500")
 .unit("bytes")
-.disturbs(Disturbs::Interface);
+.disturbs(ChangeImpact::Interface);
 
 /// The limit for the TCP MSS option.
 pub static ENFORCED_MSS: Leaf = Leaf::new(
     "enforced-mss",
     Kind::NumberOr { min: 64, max: 8_960, words: &["disabled", "automatic"] },
     "Upper bound for the MSS option of TCP connections through this interface; automatic derives it from the MTU.",
-).default("disabled").unit("bytes").disturbs(Disturbs::Flow).since(ClusterVersion::V16);
+).default("disabled").unit("bytes").disturbs(ChangeImpact::Flow).since(ClusterVersion::V16);
 
-/// Whose traffic arrives.
+/// The tenant of traffic received on a network-interface.
 pub static INTERFACE_TENANT: Leaf = Leaf::new(
     "tenant",
     Kind::Reference("tenant"),
     "The tenant of traffic that arrives here; by default the global tenant.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Whether sessions are translated.
+/// Whether source NAT applies to sessions that leave through the interface.
 pub static SOURCE_NAT: Leaf = Leaf::new(
     "source-nat",
     Kind::Flag,
     "Whether sessions that leave here get this interface's address as their source.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A part of the network in which the interface is.
+/// A named network segment that the interface belongs to, used for tenant membership and adjacencies.
 pub static NEIGHBORHOOD: Branch = Branch {
     name: "neighborhood",
     keys: &[&NAME],
@@ -313,7 +313,7 @@ pub static NEIGHBORHOOD: Branch = Branch {
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),
         Item::Leaf(&super::peer::NAT_KEEPALIVE),
-        Item::Branch(&WAYPORTS),
+        Item::Branch(&WAYPOINT_PORTS),
         Item::Branch(&PATH_BFD),
     ],
     since: ClusterVersion::V13,
@@ -351,7 +351,7 @@ pub static NETWORK_INTERFACE: Branch = Branch {
     help: "A logical interface on the port; both halves of a shared one are configured identically.",
 };
 
-/// A port.
+/// A network port of a node.
 pub static DEVICE_INTERFACE: Branch = Branch {
     name: "device-interface",
     keys: &[&NAME],

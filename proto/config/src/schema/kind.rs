@@ -11,18 +11,18 @@ use types::MacAddr;
 use crate::text;
 use term::TermKind;
 
-/// Which values are values.
+/// The value type of a configuration leaf.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// `true` or `false`.
     Flag,
     /// A whole number.
     Number {
-        /// Smallest.
+        /// The smallest allowed value.
         min: u64,
-        /// Largest.
+        /// The largest allowed value.
         max: u64,
-        /// Only whole multiples of this.
+        /// The value must be a multiple of this step.
         step: u64,
     },
     /// A whole number or a keyword.
@@ -34,19 +34,19 @@ pub enum Kind {
         /// The keywords.
         words: &'static [&'static str],
     },
-    /// One of a few words. A function, so that the words stand beside the type that they mean.
+    /// One of a fixed set of keywords. A function returns them, so that they can be defined with their Rust enum.
     Choice(fn() -> Vec<&'static str>),
-    /// The only value that this release knows.
+    /// A fixed keyword: the only value that this release supports.
     Only(&'static str),
-    /// Letters, digits, `_` and `-`; 1 to 63 of them.
+    /// A name of 1 to 63 letters, digits, `_` and `-`.
     Name,
-    /// The same and dots, which separate the levels of a hierarchy.
+    /// A name that may also contain dots, which separate the levels of a hierarchy.
     DottedName,
-    /// The name of something else in the tree.
+    /// The name of an entry of the given configuration list.
     Reference(&'static str),
     /// The name of a Linux network device.
     Device,
-    /// An IPv4 or IPv6 prefix without host bits; an address alone is a host's prefix.
+    /// An IPv4 or IPv6 prefix without host bits; a bare address is a host prefix.
     Prefix,
     /// An IPv4 or IPv6 address.
     Address,
@@ -54,49 +54,49 @@ pub enum Kind {
     Mac,
     /// A tenant, a prefix, or `tenant@prefix`.
     Source,
-    /// A member of a set.
+    /// A member of an address-set or port-set.
     Member(TermKind),
     /// A value of a firewall condition, which a leading `!` negates.
     Condition(TermKind),
     /// A DNS name.
     HostName,
-    /// What follows the host in a URL (RFC 9112 §3.2.1).
+    /// The part of a URL after the host (RFC 9112 §3.2.1).
     Path,
-    /// The beginning of a URL, up to its port (RFC 6454 §6.2).
+    /// A web origin: scheme, host and optional port (RFC 6454 §6.2).
     Origin,
     /// An origin with an optional path.
     Url,
-    /// The same with an optional query.
+    /// An origin with an optional path and query.
     UrlWithQuery,
     /// A secret value of an HTTP header.
     Credential,
-    /// A word that both ends of a connection know.
+    /// A shared secret, such as a BGP password or a pre-shared key.
     Password,
-    /// From 0 to 100, with up to two decimals.
+    /// A percentage from 0 to 100, with up to two decimals.
     Percentage,
     /// A whole number of seconds, minutes, hours or days, such as `5m`.
-    Span,
+    Duration,
     /// The path of a metric in the registry.
     Metric,
-    /// Words for people, on one line.
+    /// One line of free text.
     Text,
     /// A regular expression.
     Pattern,
-    /// What is kept of a password or a key; it begins with the name of its method.
+    /// The hash of a password or API key, which must start with the given algorithm prefix.
     Hash(&'static str),
 }
 
-/// Why a text is not a value of its kind, and what would be one.
+/// Why a value is invalid for its type, with a suggested fix.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Fault {
-    /// Why.
+pub struct InvalidValue {
+    /// Why the value is invalid.
     pub reason: String,
-    /// What to type instead.
+    /// The suggested fix.
     pub next_step: String,
 }
 
-impl Fault {
-    /// A fault in two half sentences.
+impl InvalidValue {
+    /// Creates the error from a reason and a suggested fix.
     pub fn new(reason: impl Into<String>, next_step: impl Into<String>) -> Self {
         Self {
             reason: reason.into(),
@@ -106,17 +106,17 @@ impl Fault {
 }
 
 impl Kind {
-    /// Every whole number from `min` to `max`.
+    /// The type of all integers in `min..=max`.
     pub(crate) const fn number(min: u64, max: u64) -> Self {
         Self::Number { min, max, step: 1 }
     }
 
-    /// Whether `text` is a value.
-    pub fn check(&self, text: &str) -> Result<(), Fault> {
+    /// Checks that `text` is a valid value of this type.
+    pub fn check(&self, text: &str) -> Result<(), InvalidValue> {
         match *self {
             Self::Flag => match text {
                 "true" | "false" => Ok(()),
-                _ => Err(Fault::new(
+                _ => Err(InvalidValue::new(
                     "it is neither true nor false",
                     "type one of the two",
                 )),
@@ -125,7 +125,7 @@ impl Kind {
             Self::NumberOr { words, .. } if words.contains(&text) => Ok(()),
             Self::NumberOr { min, max, words } => {
                 check_number(text, min, max, 1).map_err(|fault| {
-                    Fault::new(
+                    InvalidValue::new(
                         fault.reason,
                         format!("{}, or {}", fault.next_step, words.join(" or ")),
                     )
@@ -133,7 +133,7 @@ impl Kind {
             }
             Self::Choice(words) => check_choice(text, &words()),
             Self::Only(word) if text == word => Ok(()),
-            Self::Only(word) => Err(Fault::new(
+            Self::Only(word) => Err(InvalidValue::new(
                 "not supported in this release",
                 format!("leave it out, or type {word}"),
             )),
@@ -144,11 +144,11 @@ impl Kind {
             Self::Address => check_address(text),
             Self::Mac => check_mac(text),
             Self::Source => check_source(text),
-            Self::Member(kind) => kind.spell(text).map(drop),
-            Self::Condition(kind) => kind.spell_negatable(text).map(drop),
+            Self::Member(kind) => kind.normalize(text).map(drop),
+            Self::Condition(kind) => kind.normalize_negatable(text).map(drop),
             Self::HostName => term::check_host_name(text),
             Self::Path => check_path(text),
-            _ if self.is_secret() && text == crate::secrets::HIDDEN => Err(Fault::new(
+            _ if self.is_secret() && text == crate::secrets::HIDDEN => Err(InvalidValue::new(
                 "it is a placeholder for a secret, but the cluster has none at this path",
                 "type the secret itself",
             )),
@@ -158,12 +158,12 @@ impl Kind {
             Self::UrlWithQuery => management::check_url_with_query(text),
             Self::Credential => management::check_credential(text),
             Self::Origin => management::check_origin(text),
-            Self::Span => management::check_span(text),
+            Self::Duration => management::check_duration(text),
             Self::Metric => management::check_metric(text),
             Self::Text => management::check_text(text),
             Self::Pattern => management::check_pattern(text),
             Self::Percentage => text::percentage(text).map(drop).ok_or_else(|| {
-                Fault::new(
+                InvalidValue::new(
                     "it is not a percentage",
                     "type a number from 0 to 100, such as 0.5",
                 )
@@ -171,7 +171,7 @@ impl Kind {
         }
     }
 
-    /// The values in a few words, for manuals and help.
+    /// A short description of the accepted values, for manuals and help.
     pub fn describe(&self) -> String {
         match *self {
             Self::Flag => "true, false".to_owned(),
@@ -197,7 +197,7 @@ impl Kind {
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
-            Self::Span => "time: 5s, 10m, 24h, 180d".to_owned(),
+            Self::Duration => "time: 5s, 10m, 24h, 180d".to_owned(),
             Self::Metric => "path of a metric".to_owned(),
             Self::Text => "text".to_owned(),
             Self::Pattern => "regular expression".to_owned(),
@@ -205,37 +205,38 @@ impl Kind {
         }
     }
 
-    /// Whether its values are never shown.
+    /// Whether values of this type are secrets, which are never displayed.
     pub const fn is_secret(&self) -> bool {
         matches!(self, Self::Password | Self::Credential | Self::Hash(_))
     }
 }
 
-/// With 255 characters a request fits the smallest segment that a TCP has to take.
-fn check_path(text: &str) -> Result<(), Fault> {
+/// Checks a URL path. The limit of 255 characters keeps an HTTP request within the minimum TCP segment size.
+fn check_path(text: &str) -> Result<(), InvalidValue> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
     if text.starts_with('/') && text.len() <= 255 && is_plain {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it is not the path of a URL",
         "type one such as /health: up to 255 characters of ASCII, with %20 for a space",
     ))
 }
 
-/// The kernel takes 80 bytes; FRR's command line has no quotes, and other plans for some characters.
-fn check_password(text: &str) -> Result<(), Fault> {
+/// Checks a password. The kernel accepts up to 80 bytes; FRR's command line has no quoting and treats `?` and `|`
+/// specially.
+fn check_password(text: &str) -> Result<(), InvalidValue> {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?|".contains(&byte);
     if (1..=80).contains(&text.len()) && text.bytes().all(is_plain) {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it cannot be a password",
         "type up to 80 characters of ASCII, without space, '?' and '|'",
     ))
 }
 
-fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), Fault> {
+fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), InvalidValue> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let range = || {
         if step == 1 {
@@ -245,20 +246,24 @@ fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), Fault> 
         }
     };
     match text.parse::<u64>() {
-        _ if !digits => Err(Fault::new("it is not a whole number", range())),
-        Ok(number) if number < min || number > max => {
-            Err(Fault::new(format!("it is outside {min}–{max}"), range()))
-        }
-        Ok(number) if number % step != 0 => Err(Fault::new(
+        _ if !digits => Err(InvalidValue::new("it is not a whole number", range())),
+        Ok(number) if number < min || number > max => Err(InvalidValue::new(
+            format!("it is outside {min}–{max}"),
+            range(),
+        )),
+        Ok(number) if number % step != 0 => Err(InvalidValue::new(
             format!("it is not a multiple of {step}"),
             range(),
         )),
         Ok(_) => Ok(()),
-        Err(_) => Err(Fault::new(format!("it is outside {min}–{max}"), range())),
+        Err(_) => Err(InvalidValue::new(
+            format!("it is outside {min}–{max}"),
+            range(),
+        )),
     }
 }
 
-fn check_choice(text: &str, words: &[&str]) -> Result<(), Fault> {
+fn check_choice(text: &str, words: &[&str]) -> Result<(), InvalidValue> {
     if words.contains(&text) {
         return Ok(());
     }
@@ -267,21 +272,24 @@ fn check_choice(text: &str, words: &[&str]) -> Result<(), Fault> {
         Some(near) => format!("did you mean {near}? It takes {all}"),
         None => format!("type one of {all}"),
     };
-    Err(Fault::new("it is not a valid choice", next_step))
+    Err(InvalidValue::new("it is not a valid choice", next_step))
 }
 
-fn check_name(text: &str, extra: &str) -> Result<(), Fault> {
+fn check_name(text: &str, extra: &str) -> Result<(), InvalidValue> {
     let good = |c: char| c.is_ascii_alphanumeric() || extra.contains(c);
     let next_step = "type 1 to 63 letters, digits, '_' or '-'";
     if text.is_empty() || text.len() > 63 {
-        return Err(Fault::new("a name has 1 to 63 characters", next_step));
+        return Err(InvalidValue::new(
+            "a name has 1 to 63 characters",
+            next_step,
+        ));
     }
     if let Some(bad) = text.chars().find(|c| !good(*c)) {
         let reason = format!("{bad:?} is not allowed in a name");
-        return Err(Fault::new(reason, next_step));
+        return Err(InvalidValue::new(reason, next_step));
     }
     if text.split('.').any(str::is_empty) {
-        return Err(Fault::new(
+        return Err(InvalidValue::new(
             "each level between dots needs a name",
             "type levels such as staff.corp",
         ));
@@ -289,7 +297,7 @@ fn check_name(text: &str, extra: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-fn check_device(text: &str) -> Result<(), Fault> {
+fn check_device(text: &str) -> Result<(), InvalidValue> {
     // The kernel's own rule (IFNAMSIZ leaves 15 bytes; no slash, no white space, not a dot or two).
     let good = (1..=15).contains(&text.len())
         && text
@@ -300,16 +308,16 @@ fn check_device(text: &str) -> Result<(), Fault> {
     if good {
         Ok(())
     } else {
-        Err(Fault::new(
+        Err(InvalidValue::new(
             "Linux cannot have a network device of this name",
             "type a name of 1 to 15 characters as `ip link` shows it",
         ))
     }
 }
 
-fn check_prefix(text: &str) -> Result<(), Fault> {
+fn check_prefix(text: &str) -> Result<(), InvalidValue> {
     let Some(prefix) = text::prefix(text) else {
-        return Err(Fault::new(
+        return Err(InvalidValue::new(
             "it is not an IP prefix",
             "type one such as 192.0.2.0/24 or 2001:db8::/32",
         ));
@@ -317,33 +325,36 @@ fn check_prefix(text: &str) -> Result<(), Fault> {
     if prefix == prefix.trunc() {
         Ok(())
     } else {
-        Err(Fault::new(
+        Err(InvalidValue::new(
             "its host bits are not zero",
             format!("did you mean {}?", prefix.trunc()),
         ))
     }
 }
 
-fn check_address(text: &str) -> Result<(), Fault> {
+fn check_address(text: &str) -> Result<(), InvalidValue> {
     text.parse::<IpAddr>().map(drop).map_err(|_| {
-        Fault::new(
+        InvalidValue::new(
             "it is not an IP address",
             "type one such as 192.0.2.1 or 2001:db8::1",
         )
     })
 }
 
-fn check_mac(text: &str) -> Result<(), Fault> {
+fn check_mac(text: &str) -> Result<(), InvalidValue> {
     let next_step = "type one such as 02:00:00:00:00:0a";
     match text.parse::<MacAddr>() {
-        Ok(mac) if mac.is_group() => Err(Fault::new("it is a group address", next_step)),
-        Ok(MacAddr::ZERO) => Err(Fault::new("it is not a valid station address", next_step)),
+        Ok(mac) if mac.is_group() => Err(InvalidValue::new("it is a group address", next_step)),
+        Ok(MacAddr::ZERO) => Err(InvalidValue::new(
+            "it is not a valid station address",
+            next_step,
+        )),
         Ok(_) => Ok(()),
-        Err(_) => Err(Fault::new("it is not a MAC address", next_step)),
+        Err(_) => Err(InvalidValue::new("it is not a MAC address", next_step)),
     }
 }
 
-fn check_source(text: &str) -> Result<(), Fault> {
+fn check_source(text: &str) -> Result<(), InvalidValue> {
     if text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok() {
         return check_prefix(text);
     }

@@ -9,14 +9,14 @@ use super::telemetry::OPENTELEMETRY;
 use super::{Branch, Item, Kind, Leaf};
 use crate::keyword::words;
 
-/// Key of a metric.
+/// Key of a `metric` entry: the metric's path.
 pub static METRIC_ID: Leaf = Leaf::new(
     "id",
     Kind::Metric,
     "Its path, such as /stats/process/thread/cpu/usage; 'tandem show stats' lists them.",
 );
 
-/// What it is kept for.
+/// The operator's description of a metric in a profile.
 pub static DESCRIPTION: Leaf = Leaf::new(
     "description",
     Kind::Text,
@@ -32,14 +32,14 @@ pub static METRIC: Branch = Branch {
     help: "A metric of the profile.",
 };
 
-/// Key of a filter.
+/// Key of a `filter` entry: a label name.
 pub static PARAMETER: Leaf = Leaf::new(
     "parameter",
     Kind::Name,
     "A label that all metrics of the profile have, such as thread-name.",
 );
 
-/// What passes it.
+/// The label values that a filter selects.
 pub static FILTER_VALUE: Leaf = Leaf::new(
     "value",
     Kind::Text,
@@ -47,7 +47,7 @@ pub static FILTER_VALUE: Leaf = Leaf::new(
 )
 .at_least_one();
 
-/// Which series of them.
+/// Limits a metrics profile to the series with certain label values.
 pub static FILTER: Branch = Branch {
     name: "filter",
     keys: &[&PARAMETER],
@@ -56,7 +56,7 @@ pub static FILTER: Branch = Branch {
     help: "Only series with one of these values; without any filter, all series.",
 };
 
-/// Metrics under one name.
+/// A named set of metrics that can be retained for longer.
 pub static METRICS_PROFILE: Branch = Branch {
     name: "metrics-profile",
     keys: &[&NAME],
@@ -69,17 +69,17 @@ pub static METRICS_PROFILE: Branch = Branch {
     help: "Metrics that routers may keep for longer than the others.",
 };
 
-/// Key of a router's profile.
+/// Key of a router's `profile` entry: the name of a metrics-profile.
 pub static PROFILE_NAME: Leaf = Leaf::new(
     "name",
     Kind::Reference("metrics-profile"),
     "The metrics-profile.",
 );
 
-/// How long its metrics stay.
+/// The coarsest retention tier that stores a profile's metrics.
 pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(words::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
 
-/// A profile in use.
+/// Applies a metrics-profile to a router.
 pub static PROFILE: Branch = Branch {
     name: "profile",
     keys: &[&PROFILE_NAME],
@@ -91,7 +91,7 @@ pub static PROFILE: Branch = Branch {
     help: "A metrics-profile that this router keeps.",
 };
 
-/// Whether a tier is kept.
+/// Whether a retention tier is enabled.
 pub static ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
@@ -99,23 +99,23 @@ pub static ENABLED: Leaf = Leaf::new(
 )
 .default("true");
 
-/// How fine the short tier is.
+/// The sampling interval of the short retention tier.
 pub static SHORT_INTERVAL: Leaf = Leaf::new(
     "interval",
-    Kind::Span,
+    Kind::Duration,
     "Time between two samples, at most a minute.",
 )
 .default("5s");
 
-/// How far back it goes.
+/// How long the short retention tier keeps samples.
 pub static SHORT_DURATION: Leaf = Leaf::new(
     "duration",
-    Kind::Span,
+    Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
 )
 .default("1h");
 
-/// The short tier.
+/// The short retention tier, which stores the raw samples of all metrics.
 pub static SHORT: Branch = Branch {
     name: "short",
     keys: &[],
@@ -128,23 +128,23 @@ pub static SHORT: Branch = Branch {
     help: "The samples themselves, of all metrics.",
 };
 
-/// How fine the intermediate tier is.
+/// The aggregation interval of the intermediate retention tier.
 pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
     "interval",
-    Kind::Span,
+    Kind::Duration,
     "Time covered by one point: a multiple of the interval of the short tier.",
 )
 .default("5m");
 
-/// How far back it goes.
+/// How long the intermediate retention tier keeps points.
 pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
     "duration",
-    Kind::Span,
+    Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
 )
 .default("1d");
 
-/// The intermediate tier.
+/// The intermediate retention tier, aggregated from the short one.
 pub static INTERMEDIATE: Branch = Branch {
     name: "intermediate",
     keys: &[],
@@ -157,23 +157,23 @@ pub static INTERMEDIATE: Branch = Branch {
     help: "Minimum, maximum, sum, count and last value, made from the short tier.",
 };
 
-/// How fine the long tier is.
+/// The aggregation interval of the long retention tier.
 pub static LONG_INTERVAL: Leaf = Leaf::new(
     "interval",
-    Kind::Span,
+    Kind::Duration,
     "Time covered by one point: a multiple of the interval of the intermediate tier.",
 )
 .default("1h");
 
-/// How far back it goes.
+/// How long the long retention tier keeps points.
 pub static LONG_DURATION: Leaf = Leaf::new(
     "duration",
-    Kind::Span,
+    Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
 )
 .default("180d");
 
-/// The long tier.
+/// The long retention tier, aggregated from the intermediate one.
 pub static LONG: Branch = Branch {
     name: "long",
     keys: &[],
@@ -198,7 +198,7 @@ pub static TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
     (Tier::Long, &LONG, &LONG_INTERVAL, &LONG_DURATION),
 ];
 
-/// The tiers.
+/// The `retention` container, which holds the three metric retention tiers.
 pub static RETENTION: Branch = Branch {
     name: "retention",
     keys: &[],
@@ -211,7 +211,7 @@ pub static RETENTION: Branch = Branch {
     help: "How finely and for how long metrics are kept, on both nodes.",
 };
 
-/// A router's metrics.
+/// A router's metric history settings.
 pub static METRICS: Branch = Branch {
     name: "metrics",
     keys: &[],
@@ -220,7 +220,7 @@ pub static METRICS: Branch = Branch {
     help: "The history of metrics.",
 };
 
-/// What a router does beside routing.
+/// A router's monitoring and management settings.
 pub static SYSTEM: Branch = Branch {
     name: "system",
     keys: &[],

@@ -5,15 +5,15 @@ use types::ClusterVersion;
 use super::authority::{PERMISSION, SOURCE};
 use super::router::HOP_INTERFACE;
 use super::routing::HOP_INTERFACE_NODE;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 
 const fn leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
     Leaf::new(name, kind, help)
-        .disturbs(Disturbs::Flow)
+        .disturbs(ChangeImpact::Flow)
         .since(ClusterVersion::V16)
 }
 
-/// One line of a service's sender list.
+/// An access rule for senders to a service's multicast groups.
 pub static SENDER_POLICY: Branch = Branch {
     name: "multicast-sender-policy",
     keys: &[&SOURCE],
@@ -22,7 +22,7 @@ pub static SENDER_POLICY: Branch = Branch {
     help: "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
 };
 
-/// RFC 2236 or RFC 3376.
+/// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
 pub static IGMP_VERSION: Leaf = leaf(
     "version",
     Kind::number(2, 3),
@@ -30,7 +30,7 @@ pub static IGMP_VERSION: Leaf = leaf(
 )
 .default("3");
 
-/// RFC 2710 or RFC 3810.
+/// The MLD version: 1 (RFC 2710) or 2 (RFC 3810).
 pub static MLD_VERSION: Leaf = leaf(
     "version",
     Kind::number(1, 2),
@@ -38,7 +38,7 @@ pub static MLD_VERSION: Leaf = leaf(
 )
 .default("2");
 
-/// The proxy's host interface (RFC 4605).
+/// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
 pub static UPSTREAM: Leaf = leaf(
     "upstream",
     Kind::Flag,
@@ -46,7 +46,7 @@ pub static UPSTREAM: Leaf = leaf(
 )
 .default("false");
 
-/// RFC 3376 §8.2.
+/// The interval between general queries (RFC 3376 §8.2).
 pub static QUERY_INTERVAL: Leaf = leaf(
     "query-interval",
     Kind::number(2, 3_600),
@@ -69,7 +69,7 @@ pub static IGMP_INTERFACE: Branch = Branch {
     help: "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
 };
 
-/// IGMP.
+/// The `igmp` container: the IPv4 multicast querier and proxy.
 pub static IGMP: Branch = Branch {
     name: "igmp",
     keys: &[],
@@ -92,7 +92,7 @@ pub static MLD_INTERFACE: Branch = Branch {
     help: "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
 };
 
-/// MLD.
+/// The `mld` container: the IPv6 multicast querier and proxy.
 pub static MLD: Branch = Branch {
     name: "mld",
     keys: &[],
@@ -101,7 +101,7 @@ pub static MLD: Branch = Branch {
     help: "The querier and proxy for IPv6 multicast.",
 };
 
-/// A link without other routers.
+/// Whether the interface routes multicast without exchanging PIM messages.
 pub static PASSIVE: Leaf = leaf(
     "passive",
     Kind::Flag,
@@ -109,7 +109,7 @@ pub static PASSIVE: Leaf = leaf(
 )
 .default("false");
 
-/// RFC 7761 §4.11.
+/// The interval between PIM hellos (RFC 7761 §4.11).
 pub static HELLO_INTERVAL: Leaf = leaf(
     "hello-interval",
     Kind::number(1, 180),
@@ -118,7 +118,7 @@ pub static HELLO_INTERVAL: Leaf = leaf(
 .default("30")
 .unit("s");
 
-/// RFC 7761 §4.3.2.
+/// The priority in the PIM designated router election (RFC 7761 §4.3.2).
 pub static DR_PRIORITY: Leaf = leaf(
     "dr-priority",
     Kind::number(1, 4_294_967_295),
@@ -140,10 +140,10 @@ pub static PIM_INTERFACE: Branch = Branch {
     help: "A network-interface that PIM routes on; of a shared one, name either half.",
 };
 
-/// Key of an rp or an ssm-range.
+/// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
 pub static GROUP_RANGE: Leaf = leaf("group-range", Kind::Prefix, "A prefix within 224.0.0.0/4.");
 
-/// The address of an rp.
+/// The address of a rendezvous point.
 pub static RP_ADDRESS: Leaf = leaf(
     "address",
     Kind::Address,
@@ -160,7 +160,7 @@ pub static RP: Branch = Branch {
     help: "The rendezvous point of a range of groups; the longest prefix decides.",
 };
 
-/// Source-specific groups.
+/// An additional range of source-specific multicast groups.
 pub static SSM_RANGE: Branch = Branch {
     name: "ssm-range",
     keys: &[&GROUP_RANGE],
@@ -169,7 +169,7 @@ pub static SSM_RANGE: Branch = Branch {
     help: "Groups that are source-specific, besides 232.0.0.0/8.",
 };
 
-/// How long stale routes forward.
+/// How long stale multicast routes are kept after a takeover or a restart of pimd.
 pub static RESTART_TIME: Leaf = leaf(
     "restart-time",
     Kind::number(0, 1_800),
@@ -178,7 +178,7 @@ pub static RESTART_TIME: Leaf = leaf(
 .default("120")
 .unit("s");
 
-/// PIM.
+/// The `pim` container: PIM-SM and SSM for IPv4.
 pub static PIM: Branch = Branch {
     name: "pim",
     keys: &[],

@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::{Keyword, words};
 use crate::valid::PoolType;
 
@@ -13,10 +13,10 @@ impl Keyword for PoolType {
 }
 
 /// The interface whose addresses a port forward uses.
-pub static INTERFACE_ADDRESS: Leaf = Leaf::new("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static INTERFACE_ADDRESS: Leaf = Leaf::new("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// The server of a port forward.
-pub static NAT_TARGET: Leaf = Leaf::new("nat-target", Kind::Address, "Translate the destination to this address. Without a next-hop, the FIB provides the route to it.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static NAT_TARGET: Leaf = Leaf::new("nat-target", Kind::Address, "Translate the destination to this address. Without a next-hop, the FIB provides the route to it.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// The server's port.
 pub static PORT_TARGET: Leaf = Leaf::new(
@@ -25,15 +25,15 @@ pub static PORT_TARGET: Leaf = Leaf::new(
     "Translate every destination port of the service to this one; needs nat-target.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Key of a pool entry.
 pub static POOL_PREFIX: Leaf = Leaf::new("address", Kind::Prefix, "The source addresses.")
     .since(ClusterVersion::V16)
-    .disturbs(Disturbs::Flow);
+    .disturbs(ChangeImpact::Flow);
 
 /// How a pool entry assigns ports.
-pub static POOL_TYPE: Leaf = Leaf::new("pool-type", Kind::Choice(words::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static POOL_TYPE: Leaf = Leaf::new("pool-type", Kind::Choice(words::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// The users of a pool entry.
 pub static POOL_TENANT: Leaf = Leaf::new(
@@ -43,7 +43,7 @@ pub static POOL_TENANT: Leaf = Leaf::new(
 )
 .list()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// One prefix of a pool.
 pub static ADDRESS_POOL: Branch = Branch {
@@ -74,7 +74,7 @@ pub static EGRESS_POOL: Leaf = Leaf::new(
     "Sessions that leave here get an address of this pool; an alternative to source-nat.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The pool of a next-hop.
 pub static HOP_POOL: Leaf = Leaf::new(
@@ -83,12 +83,12 @@ pub static HOP_POOL: Leaf = Leaf::new(
     "Sessions get an address of this pool, in place of the interface's source NAT.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Key of a 1:1 mapping.
 pub static LOCAL_IP: Leaf = Leaf::new("local-ip", Kind::Prefix, "The hosts behind this interface.")
     .since(ClusterVersion::V16)
-    .disturbs(Disturbs::Flow);
+    .disturbs(ChangeImpact::Flow);
 
 /// The public side of a 1:1 mapping.
 pub static REMOTE_IP: Leaf = Leaf::new(
@@ -98,10 +98,10 @@ pub static REMOTE_IP: Leaf = Leaf::new(
 )
 .required()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Where a 1:1 mapping translates sources.
-pub static MAPPING_EGRESS: Leaf = Leaf::new("egress-interface", Kind::Reference("network-interface"), "Translate only sessions that leave by this interface; if omitted, the one whose subnet holds remote-ip, or else any.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static MAPPING_EGRESS: Leaf = Leaf::new("egress-interface", Kind::Reference("network-interface"), "Translate only sessions that leave by this interface; if omitted, the one whose subnet holds remote-ip, or else any.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// A 1:1 mapping.
 pub static BIDIRECTIONAL_NAT: Branch = Branch {

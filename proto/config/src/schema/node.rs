@@ -4,19 +4,19 @@ use types::ClusterVersion;
 
 use super::authority::NAME;
 use super::interface::DEVICE_INTERFACE;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::{ProcessorMode, words};
 
-/// What the machine does.
+/// The node's role; only `combo` (control and forwarding) is supported.
 pub static ROLE: Leaf = Leaf::new(
     "role",
     Kind::Only("combo"),
     "What the node does: combo controls and forwards.",
 )
 .default("combo")
-.disturbs(Disturbs::Restart);
+.disturbs(ChangeImpact::Restart);
 
-/// Whether sessions spread over processors.
+/// Whether sessions are distributed over several session processors.
 pub static SESSION_SETUP_SCALING: Leaf = Leaf::new(
     "session-setup-scaling",
     Kind::Flag,
@@ -24,7 +24,7 @@ pub static SESSION_SETUP_SCALING: Leaf = Leaf::new(
 )
 .default("true");
 
-/// Who says how many processors.
+/// Whether the number of session processors is automatic or configured.
 pub static SESSION_PROCESSOR_MODE: Leaf = Leaf::new(
     "session-processor-mode",
     Kind::Choice(words::<ProcessorMode>),
@@ -32,7 +32,7 @@ pub static SESSION_PROCESSOR_MODE: Leaf = Leaf::new(
 )
 .default("automatic");
 
-/// How many processors.
+/// The number of session processors in manual mode.
 pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
     "session-processor-count",
     Kind::number(1, 64),
@@ -44,9 +44,9 @@ pub static MIRROR: Leaf = Leaf::new(
     "mirror",
     Kind::Reference("node"),
     "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
-).disturbs(Disturbs::Interface).since(ClusterVersion::V16);
+).disturbs(ChangeImpact::Interface).since(ClusterVersion::V16);
 
-/// One machine.
+/// One machine of a router.
 pub static NODE: Branch = Branch {
     name: "node",
     keys: &[&NAME],

@@ -4,45 +4,45 @@ use types::ClusterVersion;
 
 use super::router::HOP_INTERFACE;
 use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::{OspfAuthenticationType, words};
 use crate::valid::{NetworkType, OspfVersion, RestartMode};
 
-/// Key of an instance.
+/// Key of an `ospf` instance: the OSPF version.
 pub static VERSION: Leaf = Leaf::new(
     "version",
     Kind::Choice(words::<OspfVersion>),
     "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// This router is the way out.
+/// Whether OSPF always originates a default route.
 pub static ADVERTISE_DEFAULT: Leaf = Leaf::new(
     "advertise-default",
     Kind::Flag,
     "Announce a default route, whether this router has one or not.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of an area.
+/// Key of an `area` entry: the area ID.
 pub static AREA_ID: Leaf = Leaf::new(
     "id",
     Kind::Address,
     "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §9.
+/// The OSPF output cost of an interface (RFC 2328 §9).
 pub static COST: Leaf = Leaf::new(
     "cost",
     Kind::number(1, 65_535),
     "The interface's output cost.",
 )
 .default("10")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §9.
+/// The interval between OSPF hellos (RFC 2328 §9).
 pub static HELLO_INTERVAL: Leaf = Leaf::new(
     "hello-interval",
     Kind::number(1, 65_535),
@@ -50,9 +50,9 @@ pub static HELLO_INTERVAL: Leaf = Leaf::new(
 )
 .default("10")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §9.
+/// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
 pub static DEAD_INTERVAL: Leaf = Leaf::new(
     "dead-interval",
     Kind::number(2, 65_535),
@@ -60,62 +60,62 @@ pub static DEAD_INTERVAL: Leaf = Leaf::new(
 )
 .default("40")
 .unit("s")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §9.
+/// The priority in the OSPF designated router election (RFC 2328 §9).
 pub static PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::number(0, 255),
     "Priority in the designated router election; 0 makes this router ineligible.",
 )
 .default("1")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §1.2.
+/// The OSPF network type: broadcast or point-to-point (RFC 2328 §1.2).
 pub static NETWORK_TYPE: Leaf = Leaf::new(
     "network-type",
     Kind::Choice(words::<NetworkType>),
     "Whether there may be several other routers on the link, or one.",
 )
 .default("broadcast")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A link without other routers.
+/// Whether OSPF announces the interface's subnets without forming adjacencies.
 pub static PASSIVE: Leaf = Leaf::new(
     "passive",
     Kind::Flag,
     "Announce its subnets without forming adjacencies.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 appendix D.
-pub static AUTHENTICATION_TYPE: Leaf = Leaf::new("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+/// The OSPFv2 authentication type (RFC 2328 appendix D).
+pub static AUTHENTICATION_TYPE: Leaf = Leaf::new("authentication-type", Kind::Choice(words::<OspfAuthenticationType>), "Authenticates OSPFv2 packets with a clear-text password (simple) or a message-digest-key (md5).").default("none").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §D.2.
+/// The password for OSPF simple authentication (RFC 2328 §D.2).
 pub static PASSWORD: Leaf = Leaf::new(
     "auth-password",
     Kind::Password,
     "The password of simple authentication, up to 8 characters.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §D.3.
+/// The ID of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_ID: Leaf = Leaf::new(
     "id",
     Kind::number(1, 255),
     "The key ID; the same on all routers on the link.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 2328 §D.3.
+/// The secret of an OSPF MD5 key (RFC 2328 §D.3).
 pub static KEY_VALUE: Leaf =
     Leaf::new("secret", Kind::Password, "The secret, up to 16 characters.")
         .required()
         .since(ClusterVersion::V16)
-        .disturbs(Disturbs::Flow);
+        .disturbs(ChangeImpact::Flow);
 
 /// An MD5 key.
 pub static MESSAGE_DIGEST_KEY: Branch = Branch {
@@ -126,10 +126,10 @@ pub static MESSAGE_DIGEST_KEY: Branch = Branch {
     help: "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
 };
 
-/// RFC 3623 §B.
-pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+/// The OSPF graceful restart mode (RFC 3623 §B).
+pub static RESTART_MODE: Leaf = Leaf::new("mode", Kind::Choice(words::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
-/// RFC 3623 §B.1.
+/// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
 pub static RESTART_TIME: Leaf = Leaf::new(
     "restart-time",
     Kind::number(10, 1_800),
@@ -138,7 +138,7 @@ pub static RESTART_TIME: Leaf = Leaf::new(
 .default("100")
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Graceful restart.
 pub static GRACEFUL_RESTART: Branch = Branch {
@@ -149,16 +149,16 @@ pub static GRACEFUL_RESTART: Branch = Branch {
     help: "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
 };
 
-/// A filter between OSPF and the FIB.
+/// The policy that selects which OSPF routes are installed in the FIB.
 pub static INBOUND_POLICY: Leaf = Leaf::new(
     "inbound-policy",
     Kind::Reference("policy"),
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// An interface that OSPF knows.
+/// An interface in an OSPF area.
 pub static INTERFACE: Branch = Branch {
     name: "interface",
     keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
@@ -178,7 +178,7 @@ pub static INTERFACE: Branch = Branch {
     help: "A network-interface in the area; of a shared one, name either half.",
 };
 
-/// An area.
+/// An OSPF area.
 pub static AREA: Branch = Branch {
     name: "area",
     keys: &[&AREA_ID],
@@ -187,7 +187,7 @@ pub static AREA: Branch = Branch {
     help: "An OSPF area.",
 };
 
-/// OSPF.
+/// An OSPFv2 or OSPFv3 instance.
 pub static OSPF: Branch = Branch {
     name: "ospf",
     keys: &[&VERSION],

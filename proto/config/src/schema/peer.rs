@@ -3,43 +3,43 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::{HmacMode, RecoveryMode, Topology, words};
 use crate::valid::Resiliency;
 
-/// Whether attributes are encrypted.
+/// Whether SVR metadata is encrypted.
 pub static ENCRYPT: Leaf = Leaf::new(
     "encrypt",
     Kind::Flag,
     "Whether metadata is encrypted (AES-256-CBC); same at both ends. The payload of a service that names this policy always is.",
 )
 .default("true")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// How long a signature is good.
+/// Whether the HMAC of SVR metadata includes the time, and so expires.
 pub static HMAC_MODE: Leaf = Leaf::new(
     "hmac-mode",
     Kind::Choice(words::<HmacMode>),
     "Whether a signature covers the time of day (time-based: clocks must agree within two seconds) or not (regular); same at both ends.",
 )
 .default("time-based")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The key that signs.
+/// The ID of the key with which this router signs.
 pub static SEND_KEY: Leaf = Leaf::new(
     "send-key",
     Kind::number(1, 4_294_967_295),
     "The id of the key with which this router signs; if omitted, the lowest. It accepts all of them.",
 );
 
-/// Key of a key.
+/// The ID of a pre-shared key.
 pub static KEY_ID: Leaf = Leaf::new(
     "id",
     Kind::number(1, 4_294_967_295),
     "Its number, the same at both ends.",
 );
 
-/// The key itself.
+/// The secret of a pre-shared key.
 pub static SECRET: Leaf = Leaf::new(
     "secret",
     Kind::Password,
@@ -47,7 +47,7 @@ pub static SECRET: Leaf = Leaf::new(
 )
 .required();
 
-/// One version of the secret.
+/// A pre-shared key. A policy can have several, for key rotation.
 pub static KEY: Branch = Branch {
     name: "key",
     keys: &[&KEY_ID],
@@ -56,7 +56,7 @@ pub static KEY: Branch = Branch {
     help: "A pre-shared key. To rotate it without loss: add the new key everywhere, make it the send-key everywhere, then remove the old one.",
 };
 
-/// What peers have in common.
+/// A security policy: the keys and cryptographic settings shared by peer routers.
 pub static SECURITY: Branch = Branch {
     name: "security",
     keys: &[&NAME],
@@ -73,13 +73,13 @@ pub static SECURITY: Branch = Branch {
 
 /// Payload encryption of a service.
 pub static SERVICE_SECURITY: Leaf = Leaf::new("security", Kind::Reference("security"),
-"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+"Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.").since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// The interval of session keepalives.
 pub static NAT_KEEPALIVE: Leaf = Leaf::new("nat-keepalive-interval", Kind::number(0, 3_600),
 "Seconds between the keepalives of each encrypted session, and of each UDP session behind a NAT; 0 sends none.").default("20").since(ClusterVersion::V16);
 
-/// How loss is found out.
+/// When a router requests the metadata of an unknown session from its peer.
 pub static RECOVERY_MODE: Leaf = Leaf::new(
     "mode",
     Kind::Choice(words::<RecoveryMode>),
@@ -88,7 +88,7 @@ pub static RECOVERY_MODE: Leaf = Leaf::new(
 )
 .default("packet-based");
 
-/// The silence.
+/// How long a session may receive nothing from the peer before a health check is sent.
 pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
     "inactivity-timeout",
     Kind::number(1, 30),
@@ -97,7 +97,7 @@ pub static INACTIVITY_TIMEOUT: Leaf = Leaf::new(
 .default("5")
 .unit("s");
 
-/// Session recovery.
+/// How a router recovers lost sessions from its peers.
 pub static SESSION_RECOVERY: Branch = Branch {
     name: "session-recovery-detection",
     keys: &[],
@@ -106,7 +106,7 @@ pub static SESSION_RECOVERY: Branch = Branch {
     help: "How a router that has lost sessions gets them back from its peers; same on all of them.",
 };
 
-/// When sessions move.
+/// When sessions move to another peer path.
 pub static SESSION_RESILIENCY: Leaf = Leaf::new(
     "session-resiliency",
     Kind::Choice(words::<Resiliency>),
@@ -114,18 +114,18 @@ pub static SESSION_RESILIENCY: Leaf = Leaf::new(
      (revertible-failover). packet-duplication is failover, and UDP and pings of up to 1000 bytes take two paths at once.",
 )
 .default("none")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Whether quality counts.
+/// Whether peer paths that exceed the latency, jitter or loss limits are avoided.
 pub static PATH_QUALITY_FILTER: Leaf = Leaf::new(
     "path-quality-filter",
     Kind::Flag,
     "Whether a peer path beyond max-latency, max-jitter or max-loss is avoided.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Limit of latency.
+/// The maximum latency of a peer path.
 pub static MAX_LATENCY: Leaf = Leaf::new(
     "max-latency",
     Kind::number(0, 60_000),
@@ -133,9 +133,9 @@ pub static MAX_LATENCY: Leaf = Leaf::new(
 )
 .default("250")
 .unit("ms")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Limit of jitter.
+/// The maximum jitter of a peer path.
 pub static MAX_JITTER: Leaf = Leaf::new(
     "max-jitter",
     Kind::number(0, 60_000),
@@ -143,9 +143,9 @@ pub static MAX_JITTER: Leaf = Leaf::new(
 )
 .default("100")
 .unit("ms")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Limit of loss.
+/// The maximum packet loss of a peer path.
 pub static MAX_LOSS: Leaf = Leaf::new(
     "max-loss",
     Kind::Percentage,
@@ -153,44 +153,44 @@ pub static MAX_LOSS: Leaf = Leaf::new(
 )
 .default("0.5")
 .unit("%")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Whether a poor path is better than none.
+/// Whether a peer path that exceeds the quality limits is used as a last resort.
 pub static BEST_EFFORT: Leaf = Leaf::new(
     "best-effort",
     Kind::Flag,
     "Whether a peer path beyond the limits is used while there is no other.",
 )
 .default("true")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of a vector.
+/// Key of a `vector` entry: the name of a vector, which is a label on peer paths.
 pub static VECTOR_NAME: Leaf = Leaf::new(
     "name",
     Kind::DottedName,
     "The vector, as adjacencies and neighborhoods name it.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// What a vector costs.
+/// The cost of the paths labelled with a vector; the lowest wins.
 pub static VECTOR_PRIORITY: Leaf = Leaf::new(
     "priority",
     Kind::number(1, 999_999),
     "Its cost; the lowest wins, and paths of equal cost share the sessions.",
 )
 .default("100")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A vector that is not for this service.
+/// Whether the paths labelled with a vector are excluded.
 pub static VECTOR_NEVER: Leaf = Leaf::new(
     "never",
     Kind::Flag,
     "Its paths are not used, even if there is no other.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A cost of a service-policy.
+/// The cost that a service-policy assigns to the paths labelled with a vector.
 pub static VECTOR_COST: Branch = Branch {
     name: "vector",
     keys: &[&VECTOR_NAME],
@@ -203,23 +203,23 @@ pub static VECTOR_COST: Branch = Branch {
     help: "What peer paths with this vector cost; all others cost more.",
 };
 
-/// The name for peers.
+/// The name by which peer routers refer to this router.
 pub static PEERING_NAME: Leaf = Leaf::new(
     "peering-name",
     Kind::Name,
     "The name by which peers know this router; if omitted, its own. Two routers with the same virtual addresses have the same.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of what names a peer.
+/// Key of a `peer` or `adjacency` entry: the peer router's name.
 pub static PEER_NAME: Leaf = Leaf::new(
     "peer",
     Kind::Reference("router"),
     "The other router, by its peering-name; it need not be in this configuration.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Delivery by a peer.
+/// A peer router to which a service-route sends its sessions.
 pub static ROUTE_PEER: Branch = Branch {
     name: "peer",
     keys: &[&PEER_NAME],
@@ -228,15 +228,15 @@ pub static ROUTE_PEER: Branch = Branch {
     help: "Deliver by this peer, between waypoints; where vectors cost the same, the one that is typed first is preferred.",
 };
 
-/// The policy of an interface.
+/// The security policy of an interface's peer paths.
 pub static INTER_ROUTER_SECURITY: Leaf = Leaf::new(
     "inter-router-security",
     Kind::Reference("security"),
     "The security of its peer paths; without one it has none.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// How often we send.
+/// The desired BFD transmit interval on a peer path.
 pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
     "desired-tx-interval",
     Kind::number(50, 600_000),
@@ -245,7 +245,7 @@ pub static PATH_TX_INTERVAL: Leaf = Leaf::new(
 .default("1000")
 .unit("ms");
 
-/// How often we hear.
+/// The minimum BFD receive interval on a peer path.
 pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
     "required-min-rx-interval",
     Kind::number(50, 600_000),
@@ -254,7 +254,7 @@ pub static PATH_RX_INTERVAL: Leaf = Leaf::new(
 .default("1000")
 .unit("ms");
 
-/// How patient the peer is.
+/// The BFD detection time multiplier on a peer path.
 pub static PATH_MULTIPLIER: Leaf = Leaf::new(
     "multiplier",
     Kind::number(3, 20),
@@ -262,7 +262,7 @@ pub static PATH_MULTIPLIER: Leaf = Leaf::new(
 )
 .default("3");
 
-/// Between two link tests.
+/// The interval between measurements of a peer path's latency, jitter and loss.
 pub static LINK_TEST_INTERVAL: Leaf = Leaf::new(
     "link-test-interval",
     Kind::number(1, 86_400),
@@ -271,7 +271,7 @@ pub static LINK_TEST_INTERVAL: Leaf = Leaf::new(
 .default("10")
 .unit("s");
 
-/// Of a link test.
+/// The number of probes in one measurement of a peer path.
 pub static LINK_TEST_LENGTH: Leaf = Leaf::new(
     "link-test-length",
     Kind::number(0, 255),
@@ -279,7 +279,7 @@ pub static LINK_TEST_LENGTH: Leaf = Leaf::new(
 )
 .default("10");
 
-/// After a failure.
+/// How long a recovered peer path is used only as a last resort.
 pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
     "hold-down-time",
     Kind::number(1, 300),
@@ -288,7 +288,7 @@ pub static HOLD_DOWN_TIME: Leaf = Leaf::new(
 .default("5")
 .unit("s");
 
-/// BFD of a path.
+/// The BFD and link test settings of a peer path.
 pub static PATH_BFD: Branch = Branch {
     name: "bfd",
     keys: &[],
@@ -304,68 +304,71 @@ pub static PATH_BFD: Branch = Branch {
     help: "BFD monitoring of a peer path, on UDP port 1280. A change restarts the BFD session.",
 };
 
-/// The label of a path.
+/// The label of a peer path, to which service-policies assign a cost.
 pub static VECTOR: Leaf = Leaf::new(
     "vector",
     Kind::DottedName,
     "A label of the paths, to which service-policies give a cost.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Among equal vectors.
+/// The cost that breaks ties between peer paths whose vectors have equal priority.
 pub static COST: Leaf = Leaf::new(
     "cost",
     Kind::number(0, 999_999),
     "Decides between paths to one peer whose vectors cost the same; the lowest wins.",
 )
 .default("0")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Lower end of a range.
-pub static FIRST_WAYPORT: Leaf = Leaf::new(
+/// The first port of the waypoint port range.
+pub static FIRST_WAYPOINT_PORT: Leaf = Leaf::new(
     "start-port",
     Kind::number(1_025, 65_024),
     "First port of the range.",
 )
 .default("16384")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Upper end of a range.
-pub static LAST_WAYPORT: Leaf = Leaf::new(
+/// The last port of the waypoint port range.
+pub static LAST_WAYPOINT_PORT: Leaf = Leaf::new(
     "end-port",
     Kind::number(1_536, 65_535),
     "Last port of the range, which must have at least 512 ports.",
 )
 .default("65535")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// For a firewall in front of a responder.
-pub static WAYPORTS: Branch = Branch {
+/// The destination ports of new sessions on a peer path; can be narrowed to suit a firewall in front of the responder.
+pub static WAYPOINT_PORTS: Branch = Branch {
     name: "port-range",
     keys: &[],
-    items: &[Item::Leaf(&FIRST_WAYPORT), Item::Leaf(&LAST_WAYPORT)],
+    items: &[
+        Item::Leaf(&FIRST_WAYPOINT_PORT),
+        Item::Leaf(&LAST_WAYPOINT_PORT),
+    ],
     since: ClusterVersion::V13,
     help: "The ports that new sessions are sent to: in an adjacency the peer's, in a neighborhood this interface's own.",
 };
 
-/// Limit of a path.
+/// The maximum number of sessions that this router opens on one peer path.
 pub static MAX_WAYPOINTS: Leaf = Leaf::new(
     "max-way-points",
     Kind::number(50_000, 1_000_000),
     "Maximum sessions of this router on one path; further ones use the next best. Sessions moved from a failed path are exempt.",
 )
 .default("50000")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of an adjacency.
+/// Key of an `adjacency` entry: the peer's waypoint address.
 pub static ADJACENCY_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
     "The peer's waypoint; of one behind a NAT, the NAT's address.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A path typed by hand.
+/// An explicitly configured path to a peer router.
 pub static ADJACENCY: Branch = Branch {
     name: "adjacency",
     keys: &[&ADJACENCY_ADDRESS, &PEER_NAME],
@@ -375,26 +378,26 @@ pub static ADJACENCY: Branch = Branch {
         Item::Leaf(&COST),
         Item::Leaf(&MAX_WAYPOINTS),
         Item::Leaf(&NAT_KEEPALIVE),
-        Item::Branch(&WAYPORTS),
+        Item::Branch(&WAYPOINT_PORTS),
         Item::Branch(&PATH_BFD),
     ],
     since: ClusterVersion::V13,
     help: "A peer path from this interface; the peer needs one back. It is reached on link, by the address's gateway, or by the FIB.",
 };
 
-/// Who peers with whom.
+/// The interface's role in a neighborhood (mesh, hub or spoke), which determines its peer paths.
 pub static TOPOLOGY: Leaf = Leaf::new(
     "topology",
     Kind::Choice(words::<Topology>),
     "A mesh interface has a path to all others in the neighborhood; a hub has none to hubs, and a spoke none to spokes.",
 )
 .default("mesh")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Behind a NAT.
+/// The public address of an interface behind a NAT, as its peers see it.
 pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::new(
     "external-nat-address",
     Kind::Address,
     "The address at which the others of the neighborhood see this interface.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);

@@ -3,40 +3,40 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::Permission;
 
-/// Key of a statement.
+/// Key of a policy `statement`: its sequence number.
 pub static SEQUENCE: Leaf = Leaf::new(
     "sequence",
     Kind::number(1, 9_999),
     "Statements are evaluated in ascending order.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// What a statement says.
+/// Whether a policy statement accepts or rejects matching routes.
 pub static ACTION: Leaf = Leaf::new(
     "permission",
     Kind::Choice(words::<Permission>),
     "Whether matching routes are accepted.",
 )
 .default("allow")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of a condition.
+/// Key of a `match` entry: a route prefix.
 pub static PREFIX: Leaf =
-    Leaf::new("prefix", Kind::Prefix, "The destination of a route.").disturbs(Disturbs::Flow);
+    Leaf::new("prefix", Kind::Prefix, "The destination of a route.").disturbs(ChangeImpact::Flow);
 
-/// How far a condition reaches.
+/// The maximum length of more specific prefixes that also match.
 pub static UP_TO: Leaf = Leaf::new(
     "up-to",
     Kind::number(0, 128),
     "And all longer prefixes within it, up to this length.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A condition.
+/// A prefix that a policy statement matches.
 pub static MATCH: Branch = Branch {
     name: "match",
     keys: &[&PREFIX],
@@ -45,32 +45,32 @@ pub static MATCH: Branch = Branch {
     help: "The routes that the statement matches; without any match, all routes.",
 };
 
-/// RFC 4271 §5.1.5.
+/// The BGP `LOCAL_PREF` to set (RFC 4271 §5.1.5).
 pub static LOCAL_PREFERENCE: Leaf = Leaf::new(
     "local-preference",
     Kind::number(0, 4_294_967_295),
     "Within the autonomous system the path with the higher one wins; BGP assumes 100.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 4271 §5.1.4.
-pub static MED: Leaf = Leaf::new("med", Kind::number(0, 4_294_967_295), "Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.").disturbs(Disturbs::Flow);
+/// The BGP multi-exit discriminator to set (RFC 4271 §5.1.4).
+pub static MED: Leaf = Leaf::new("med", Kind::number(0, 4_294_967_295), "Multi-exit discriminator: of the paths from one autonomous system the one with the lower value wins.").disturbs(ChangeImpact::Flow);
 
-/// A longer AS path.
+/// How many extra times the local AS number is prepended to the AS path.
 pub static PREPEND: Leaf = Leaf::new(
     "prepend",
     Kind::number(1, 10),
     "Number of extra times that local-as is prepended to the AS path.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// RFC 1997.
-pub static MATCH_COMMUNITY: Leaf = Leaf::new("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+/// BGP communities (RFC 1997) of which a route must have one to match.
+pub static MATCH_COMMUNITY: Leaf = Leaf::new("match-community", Kind::Text, "Matches only routes with one of these communities: AS:NUMBER, no-export, no-advertise, local-AS, blackhole or graceful-shutdown.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// A condition on `AS_PATH`.
-pub static MATCH_AS_PATH: Leaf = Leaf::new("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static MATCH_AS_PATH: Leaf = Leaf::new("match-as-path", Kind::Pattern, "Matches only routes whose AS path matches one of these expressions. An underscore matches the boundary of an AS number.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
-/// RFC 1997.
+/// BGP communities (RFC 1997) to add to a route.
 pub static ADD_COMMUNITY: Leaf = Leaf::new(
     "community",
     Kind::Text,
@@ -78,9 +78,9 @@ pub static ADD_COMMUNITY: Leaf = Leaf::new(
 )
 .list()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// What a statement changes.
+/// The BGP attributes that a policy statement sets.
 pub static SET: Branch = Branch {
     name: "set",
     keys: &[],
@@ -94,7 +94,7 @@ pub static SET: Branch = Branch {
     help: "Attributes that the routes get.",
 };
 
-/// One rule.
+/// One rule of a route policy.
 pub static STATEMENT: Branch = Branch {
     name: "statement",
     keys: &[&SEQUENCE],

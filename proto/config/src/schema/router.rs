@@ -1,4 +1,4 @@
-//! `authority router`: redundancy, delivery of services.
+//! Schema of `authority router`: redundancy groups and service routes.
 
 use types::ClusterVersion;
 
@@ -10,7 +10,7 @@ use super::metrics::SYSTEM;
 use super::node::NODE;
 use super::peer::{PEERING_NAME, ROUTE_PEER};
 use super::routing::{HA, ROUTING};
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::RevertPolicy;
 
@@ -20,7 +20,7 @@ pub static MEMBER_NODE: Leaf = Leaf::new(
     Kind::Reference("node"),
     "The node that has the device-interface.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// Key of a group's member: the device-interface.
 pub static MEMBER_DEVICE: Leaf = Leaf::new(
@@ -28,7 +28,7 @@ pub static MEMBER_DEVICE: Leaf = Leaf::new(
     Kind::Reference("device-interface"),
     "The device-interface on that node; vrrp must be enabled on it.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// A device-interface in a group.
 pub static MEMBER: Branch = Branch {
@@ -39,42 +39,42 @@ pub static MEMBER: Branch = Branch {
     help: "A device-interface in the group; its half on the other node must be a member as well.",
 };
 
-/// Key of a tracked neighbour.
+/// Key of a `track` entry: the address to probe.
 pub static TRACK_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
     "The neighbour, in a subnet of a shared interface of the group; both nodes probe it by ARP or \
      Neighbor Discovery. With gateway-ip any host.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// The way to a tracked host that is no neighbour.
+/// The gateway to a tracked host that is not directly connected.
 pub static TRACK_GATEWAY: Leaf = Leaf::new(
     "gateway-ip",
     Kind::Address,
     "The neighbour behind which the host is. Both nodes ping the host through it once a second, each from its own address.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// The service that has to answer.
+/// The TCP port on which a tracked host must accept connections.
 pub static TRACK_TCP_PORT: Leaf = Leaf::new(
     "tcp-port",
     Kind::number(1, 65_535),
     "A service of the tracked address: both nodes open a connection to it once a second, each from \
      its own address, and close it at once. It counts as reached while connections are accepted.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// The page that has to be served.
+/// The HTTP path that a tracked host must serve.
 pub static TRACK_HTTP_PATH: Leaf = Leaf::new(
     "http-path",
     Kind::Path,
     "A page that is asked for on that connection, by GET and without TLS. The service counts as reached while the status is 200 \
      to 399.",
 )
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// What a neighbour is worth.
+/// The priority penalty while a tracked host is unreachable.
 pub static TRACK_WEIGHT: Leaf = Leaf::new(
     "weight",
     Kind::number(1, 253),
@@ -82,9 +82,9 @@ pub static TRACK_WEIGHT: Leaf = Leaf::new(
      active, regardless of preempt, if it then has better reachability and the higher priority.",
 )
 .default("100")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// Whether a neighbour is the other one of two routers.
+/// Whether the tracked neighbour is the other VRRP router for the same virtual addresses.
 pub static TRACK_OTHER_ROUTER: Leaf = Leaf::new(
     "other-router",
     Kind::Flag,
@@ -92,18 +92,18 @@ pub static TRACK_OTHER_ROUTER: Leaf = Leaf::new(
      this one takes over without waiting for advertisements.",
 )
 .default("false")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// Whether BFD is spoken.
+/// Whether BFD is enabled.
 pub static BFD_ENABLED: Leaf = Leaf::new(
     "enabled",
     Kind::Flag,
     "Whether both nodes speak BFD. A tracked neighbour has to know both.",
 )
 .default("true")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How often we send.
+/// The desired BFD transmit interval.
 pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new(
     "desired-tx-interval",
     Kind::number(10, 5_000),
@@ -111,9 +111,9 @@ pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new(
 )
 .default("100")
 .unit("ms")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How often we hear.
+/// The minimum BFD receive interval.
 pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new(
     "required-min-rx-interval",
     Kind::number(10, 5_000),
@@ -121,16 +121,16 @@ pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new(
 )
 .default("100")
 .unit("ms")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How patient the neighbour is.
+/// The BFD detection time multiplier.
 pub static MULTIPLIER: Leaf = Leaf::new(
     "multiplier",
     Kind::number(2, 20),
     "Consecutive packets that the neighbour may miss; the neighbour sets the multiplier for the other direction.",
 )
 .default("3")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
 /// BFD with a tracked neighbour.
 pub static BFD: Branch = Branch {
@@ -147,12 +147,12 @@ pub static BFD: Branch = Branch {
 };
 
 /// BFD between the nodes of a pair.
-pub static BETWEEN_NODES: Branch = Branch {
+pub static INTER_NODE_BFD: Branch = Branch {
     help: "Both nodes speak BFD with each other on the group's interfaces, between their utility addresses, and their heartbeats use the same timers: a dead node is replaced after the detection time, however slow advertisements are, and also without HA links.",
     ..BFD
 };
 
-/// A neighbour without which a node is worth less.
+/// A tracked host; a node's priority is reduced while it is unreachable.
 pub static TRACK: Branch = Branch {
     name: "track",
     keys: &[&TRACK_ADDRESS],
@@ -169,7 +169,7 @@ pub static TRACK: Branch = Branch {
     help: "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
 };
 
-/// When the role goes back.
+/// When the active role reverts to the node with the higher priority.
 pub static REVERT_POLICY: Leaf = Leaf::new(
     "policy",
     Kind::Choice(words::<RevertPolicy>),
@@ -178,9 +178,9 @@ pub static REVERT_POLICY: Leaf = Leaf::new(
      (when-ready), or the same within a daily window (at-window).",
 )
 .default("never")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How long the better node must have been ready.
+/// How long the higher-priority node must have been ready before the active role reverts to it.
 pub static HOLD_TIME: Leaf = Leaf::new(
     "hold-time",
     Kind::number(0, 86_400),
@@ -188,18 +188,18 @@ pub static HOLD_TIME: Leaf = Leaf::new(
 )
 .default("60")
 .unit("s")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// When the window opens.
+/// The hour (UTC) at which the daily revert window opens.
 pub static WINDOW_START: Leaf = Leaf::new(
     "window-start",
     Kind::number(0, 23),
     "The first hour of the day, in UTC, for at-window.",
 )
 .default("2")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// How long it is open.
+/// The length of the daily revert window, in hours.
 pub static WINDOW_HOURS: Leaf = Leaf::new(
     "window-hours",
     Kind::number(1, 24),
@@ -207,9 +207,9 @@ pub static WINDOW_HOURS: Leaf = Leaf::new(
 )
 .default("2")
 .unit("h")
-.disturbs(Disturbs::Failover);
+.disturbs(ChangeImpact::Failover);
 
-/// The way back.
+/// Settings for returning the active role to the higher-priority node after a takeover.
 pub static REVERT: Branch = Branch {
     name: "revert",
     keys: &[],
@@ -223,7 +223,7 @@ pub static REVERT: Branch = Branch {
     help: "Whether and when the node with the higher priority gets the role back after a takeover.",
 };
 
-/// How long a takeover may go untried.
+/// The number of days without a takeover after which a failover drill is recommended.
 pub static DRILL_INTERVAL: Leaf = Leaf::new(
     "drill-interval",
     Kind::number(1, 365),
@@ -239,9 +239,9 @@ pub static FORWARD_FLOODED: Leaf = Leaf::new(
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
-.default("never").disturbs(Disturbs::Failover).since(ClusterVersion::V16);
+.default("never").disturbs(ChangeImpact::Failover).since(ClusterVersion::V16);
 
-/// What shares fate.
+/// A group of shared interfaces that fail over together.
 pub static REDUNDANCY_GROUP: Branch = Branch {
     name: "redundancy-group",
     keys: &[&NAME],
@@ -252,7 +252,7 @@ pub static REDUNDANCY_GROUP: Branch = Branch {
         Item::Leaf(&ROUTING_WEIGHT),
         Item::Leaf(&SESSIONS_WEIGHT),
         Item::Branch(&MEMBER),
-        Item::Branch(&BETWEEN_NODES),
+        Item::Branch(&INTER_NODE_BFD),
         Item::Branch(&TRACK),
         Item::Branch(&TRACK_INTERFACE),
         Item::Branch(&TRACK_PROCESS),
@@ -269,16 +269,16 @@ pub static SERVICE_NAME: Leaf = Leaf::new(
     "The service that the route delivers.",
 )
 .required()
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Delivery by the FIB.
+/// Whether the service-route forwards according to the FIB.
 pub static USE_LEARNED_ROUTES: Leaf = Leaf::new(
     "use-learned-routes",
     Kind::Flag,
     "Deliver as the FIB says: connected, static and learnt routes.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Key of a next-hop: the node.
 pub static HOP_NODE: Leaf = Leaf::new(
@@ -286,7 +286,7 @@ pub static HOP_NODE: Leaf = Leaf::new(
     Kind::Reference("node"),
     "The node that has the network-interface.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Key of a next-hop: the network-interface.
 pub static HOP_INTERFACE: Leaf = Leaf::new(
@@ -294,17 +294,17 @@ pub static HOP_INTERFACE: Leaf = Leaf::new(
     Kind::Reference("network-interface"),
     "The network-interface to leave by.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The neighbour of a next-hop.
+/// The gateway address of a next-hop.
 pub static GATEWAY_IP: Leaf = Leaf::new(
     "gateway-ip",
     Kind::Address,
     "The neighbour that gets the packets; if omitted, the interface's gateway or the destination itself.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// One way out for a service.
+/// An egress interface and gateway of a service-route.
 pub static NEXT_HOP: Branch = Branch {
     name: "next-hop",
     keys: &[&HOP_NODE, &HOP_INTERFACE],
@@ -317,7 +317,7 @@ pub static NEXT_HOP: Branch = Branch {
     help: "Deliver through a network-interface; one half of a shared one implies the other. New sessions use the first live next-hop.",
 };
 
-/// How a service is delivered.
+/// Specifies where the router forwards a service's sessions.
 pub static SERVICE_ROUTE: Branch = Branch {
     name: "service-route",
     keys: &[&NAME],
@@ -339,7 +339,7 @@ pub static SERVICE_ROUTE: Branch = Branch {
     help: "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
 };
 
-/// Somebody works on the router.
+/// Whether the router is under maintenance, which shelves its alarms.
 pub static MAINTENANCE_MODE: Leaf = Leaf::new(
     "maintenance-mode",
     Kind::Flag,

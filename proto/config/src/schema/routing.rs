@@ -6,7 +6,7 @@ use super::bgp::BGP;
 use super::ospf::OSPF;
 use super::policy::POLICY;
 use super::router::HOP_INTERFACE;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::words;
 use crate::valid::{Placement, RouteSource};
 
@@ -16,7 +16,7 @@ pub static DESTINATION_PREFIX: Leaf = Leaf::new(
     Kind::Prefix,
     "The destination prefix.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Key of a static route: the distance.
 pub static DISTANCE: Leaf = Leaf::new(
@@ -24,17 +24,17 @@ pub static DISTANCE: Leaf = Leaf::new(
     Kind::number(1, 255),
     "Administrative distance; of several routes to one prefix the lowest wins.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The neighbour of a static route.
+/// The gateway address of a static route.
 pub static STATIC_NEXT_HOP: Leaf = Leaf::new(
     "next-hop",
     Kind::Address,
     "The neighbour that gets the packets; it must be in the subnet of an interface, unless the route is recursive.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A static route by way of another one.
+/// Whether a static route's next hop is resolved through other routes.
 pub static RECURSIVE: Leaf = Leaf::new(
     "recursive",
     Kind::Flag,
@@ -42,15 +42,15 @@ pub static RECURSIVE: Leaf = Leaf::new(
  does not resolve, the route is not installed.",
 )
 .default("false")
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A static route that goes with its neighbour.
-pub static TRACKED: Leaf = Leaf::new("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false").disturbs(Disturbs::Flow);
+/// Whether a static route is withdrawn while its tracked next hop is unreachable.
+pub static TRACKED: Leaf = Leaf::new("tracked", Kind::Flag, "The route holds only while the next-hop answers, as a redundancy-group tracks it: by ARP, ping or BFD.").default("false").disturbs(ChangeImpact::Flow);
 
-/// A static route that ends here.
+/// Whether a static route drops its packets.
 pub static BLACKHOLE: Leaf = Leaf::new("blackhole", Kind::Flag, "Drop the packets and count them.")
     .default("false")
-    .disturbs(Disturbs::Flow);
+    .disturbs(ChangeImpact::Flow);
 
 /// Key of a next-hop-interface: the node.
 pub static HOP_INTERFACE_NODE: Leaf = Leaf::new(
@@ -58,9 +58,9 @@ pub static HOP_INTERFACE_NODE: Leaf = Leaf::new(
     Kind::Reference("node"),
     "The node that has the network-interface.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A static route onto a link.
+/// The egress interface of a static route whose destinations are on-link.
 pub static NEXT_HOP_INTERFACE: Branch = Branch {
     name: "next-hop-interface",
     keys: &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
@@ -69,7 +69,7 @@ pub static NEXT_HOP_INTERFACE: Branch = Branch {
     help: "The destinations are neighbours on this interface's link; one entry for each node.",
 };
 
-/// A route typed by hand.
+/// A static route.
 pub static STATIC_ROUTE: Branch = Branch {
     name: "static-route",
     keys: &[&DESTINATION_PREFIX, &DISTANCE],
@@ -91,25 +91,25 @@ pub static ROUTING_TYPE: Leaf = Leaf::new(
     Kind::Only("default-instance"),
     "The routing instance; there is one.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The name of the router in routing protocols.
+/// The BGP and OSPF router ID.
 pub static ROUTER_ID: Leaf = Leaf::new(
     "router-id",
     Kind::Address,
     "The BGP and OSPF router ID: an IPv4 address, the same on both nodes. Required with either.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Key of what is redistributed.
+/// Key of a `redistribute` entry: the source of the routes.
 pub static SOURCE: Leaf = Leaf::new(
     "protocol",
     Kind::Choice(words::<RouteSource>),
     "The source of the routes to announce.",
 )
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// The address of a loopback.
+/// The address of a loopback interface.
 pub static LOOPBACK_ADDRESS: Leaf = Leaf::new(
     "ip-address",
     Kind::Address,
@@ -117,9 +117,9 @@ pub static LOOPBACK_ADDRESS: Leaf = Leaf::new(
 )
 .required()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// A loopback.
+/// A loopback interface for BGP sessions.
 pub static LOOPBACK: Branch = Branch {
     name: "interface",
     keys: &[&super::authority::NAME],
@@ -138,9 +138,9 @@ pub static REDISTRIBUTE_POLICY: Leaf = Leaf::new(
     "Selects the routes to announce; by default all.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
-/// Routes from one protocol into another.
+/// Redistributes the routes of another source into a protocol.
 pub static REDISTRIBUTE: Branch = Branch {
     name: "redistribute",
     keys: &[&SOURCE],
@@ -172,15 +172,15 @@ pub static ROUTING: Branch = Branch {
     help: "Routes beside those of the connected subnets. BGP and OSPF need FRR on both nodes, which they start themselves.",
 };
 
-/// Where the routing stack runs.
+/// Which nodes run the routing stack: the active one or both.
 pub static PREFER: Leaf = Leaf::new("prefer", Kind::Choice(words::<Placement>), "Which node runs the routing stack: the node that is active for the first redundancy-group, from \
  the virtual addresses, while the other one holds a copy of its FIB (active); or each node its \
- own, from its utility addresses (both).").default("active").disturbs(Disturbs::Flow);
+ own, from its utility addresses (both).").default("active").disturbs(ChangeImpact::Flow);
 
-/// How long stale routes forward.
+/// How long stale learned routes stay in the FIB while their protocol converges.
 pub static HOLD_FIB_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges.").default("120").unit("s");
 
-/// Routing in a pair.
+/// How routing protocols behave when a node fails.
 pub static HA_ROUTING: Branch = Branch {
     name: "routing",
     keys: &[],
@@ -189,7 +189,7 @@ pub static HA_ROUTING: Branch = Branch {
     help: "Behaviour of routing protocols when a node fails.",
 };
 
-/// What the pair does as a whole.
+/// The `ha` container: high availability settings outside the redundancy groups.
 pub static HA: Branch = Branch {
     name: "ha",
     keys: &[],

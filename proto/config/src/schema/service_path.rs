@@ -3,7 +3,7 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, Disturbs, Item, Kind, Leaf};
+use super::{Branch, ChangeImpact, Item, Kind, Leaf};
 use crate::keyword::{Keyword, words};
 use crate::valid::FailureTrigger;
 
@@ -19,7 +19,7 @@ pub static ROUTE_PRIORITY: Leaf = Leaf::new(
 )
 .default("100")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The label of a route.
 pub static ROUTE_VECTOR: Leaf = Leaf::new(
@@ -28,7 +28,7 @@ pub static ROUTE_VECTOR: Leaf = Leaf::new(
     "Take the priority from this vector of the service's service-policy.",
 )
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The share of a route.
 pub static ROUTE_WEIGHT: Leaf = Leaf::new(
@@ -38,10 +38,10 @@ pub static ROUTE_WEIGHT: Leaf = Leaf::new(
 )
 .default("1")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The users of a route.
-pub static ROUTE_TENANT: Leaf = Leaf::new("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list().since(ClusterVersion::V16).disturbs(Disturbs::Flow);
+pub static ROUTE_TENANT: Leaf = Leaf::new("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list().since(ClusterVersion::V16).disturbs(ChangeImpact::Flow);
 
 /// The unit of load sharing.
 pub static SOURCE_AFFINITY: Leaf = Leaf::new(
@@ -51,7 +51,7 @@ pub static SOURCE_AFFINITY: Leaf = Leaf::new(
 )
 .default("false")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// What a profile pings.
 pub static PROBE_ADDRESS: Leaf = Leaf::new(
@@ -61,7 +61,7 @@ pub static PROBE_ADDRESS: Leaf = Leaf::new(
 )
 .at_least_one()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// How often a profile pings.
 pub static PROBE_INTERVAL: Leaf = Leaf::new(
@@ -72,7 +72,7 @@ pub static PROBE_INTERVAL: Leaf = Leaf::new(
 .default("1")
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// When an address is lost.
 pub static ATTEMPTS: Leaf = Leaf::new(
@@ -82,7 +82,7 @@ pub static ATTEMPTS: Leaf = Leaf::new(
 )
 .default("3")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// When a probe fails.
 pub static FAILURE_TRIGGER: Leaf = Leaf::new(
@@ -92,7 +92,7 @@ pub static FAILURE_TRIGGER: Leaf = Leaf::new(
 )
 .default("all")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Settings of a probe.
 pub static PROBE_PROFILE: Branch = Branch {
@@ -117,13 +117,13 @@ pub static PROFILE_NAME: Leaf = Leaf::new(
 )
 .required()
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// Whether probes run.
 pub static PROBING_ENABLED: Leaf = Leaf::new("enabled", Kind::Flag, "Whether probes are sent.")
     .default("true")
     .since(ClusterVersion::V16)
-    .disturbs(Disturbs::Flow);
+    .disturbs(ChangeImpact::Flow);
 
 /// One probe of a route.
 pub static PROBE: Branch = Branch {
@@ -146,7 +146,7 @@ pub static ENFORCEMENT: Leaf = Leaf::new(
 )
 .default("true")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// When a path returns.
 pub static HOLD_DOWN: Leaf = Leaf::new(
@@ -157,7 +157,7 @@ pub static HOLD_DOWN: Leaf = Leaf::new(
 .default("5")
 .unit("s")
 .since(ClusterVersion::V16)
-.disturbs(Disturbs::Flow);
+.disturbs(ChangeImpact::Flow);
 
 /// The probes of a route.
 pub static REACHABILITY: Branch = Branch {

@@ -9,7 +9,7 @@ use crate::valid::{OtlpCompression, OtlpProtocol};
 /// The collector's base URL.
 pub static ENDPOINT: Leaf = Leaf::new("endpoint", Kind::Url, "The collector, such as http://192.0.2.50:4318; HTTP appends /v1/metrics, /v1/traces or /v1/logs.").required();
 
-/// HTTP or gRPC.
+/// The OTLP transport: HTTP or gRPC.
 pub static PROTOCOL: Leaf = Leaf::new(
     "protocol",
     Kind::Choice(words::<OtlpProtocol>),
@@ -36,11 +36,11 @@ pub static TIMEOUT: Leaf = Leaf::new(
 .unit("s")
 .since(ClusterVersion::V16);
 
-/// The signals to export.
+/// Whether metrics are exported.
 pub static EXPORT_METRICS: Leaf = signal("export-metrics", "Whether to send metrics.");
-/// See [`EXPORT_METRICS`].
+/// Whether traces are exported.
 pub static EXPORT_TRACES: Leaf = signal("export-traces", "Whether to send traces.");
-/// See [`EXPORT_METRICS`].
+/// Whether events and session records are exported as logs.
 pub static EXPORT_LOGS: Leaf = signal("export-logs", "Whether to send events and session records.");
 
 const fn signal(name: &'static str, help: &'static str) -> Leaf {
@@ -82,7 +82,7 @@ pub static KEY_FILE: Leaf = Leaf::new(
 )
 .since(ClusterVersion::V16);
 
-/// Key of a header.
+/// Key of a `header` entry: the header name.
 pub static HEADER_NAME: Leaf = Leaf::new(
     "name",
     Kind::Name,
@@ -106,7 +106,7 @@ pub static HEADER: Branch = Branch {
     help: "An HTTP header or gRPC metadata entry of every request.",
 };
 
-/// Key of a resource attribute.
+/// Key of a `resource-attribute` entry: the attribute name.
 pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
     "name",
     Kind::DottedName,
@@ -129,7 +129,7 @@ pub static ATTRIBUTE: Branch = Branch {
     help: "An attribute of all telemetry. It replaces a built-in one of the same name.",
 };
 
-/// The export.
+/// The `opentelemetry` container: export to an OTLP collector.
 pub static OPENTELEMETRY: Branch = Branch {
     name: "opentelemetry",
     keys: &[],

@@ -11,11 +11,11 @@ use super::Secret;
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Access {
-    /// Without any, whoever can open a node's socket may do everything.
+    /// The configured users. If there are none, any client that can open a node's Unix socket has full access.
     pub users: Vec<User>,
-    /// Each is of one of them.
+    /// The API keys; each belongs to one of `users`.
     pub api_keys: Vec<ApiKey>,
-    /// The rules.
+    /// The lockout rules for wrong passwords.
     pub password_policy: PasswordPolicy,
 }
 
@@ -23,46 +23,46 @@ pub struct Access {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct User {
-    /// Stands in the audit trail.
+    /// The user name, as recorded in the audit log.
     pub name: Name,
-    /// The account that is this user without a password.
+    /// The Unix account that authenticates as this user without a password.
     pub uid: Option<u32>,
-    /// Argon2id, as a PHC string.
+    /// The Argon2id hash of the password, as a PHC string.
     pub password_hash: Option<Secret>,
-    /// The user may do what any of them may.
+    /// The user's roles, whose permissions add up.
     pub roles: Vec<Role>,
 }
 
-/// Rights under one name.
+/// A set of permissions that can be assigned to users.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Role {
-    /// What it may do.
+    /// The permissions that the role grants.
     pub capabilities: Vec<Capability>,
-    /// Where it may write, such as `/authority/tenant`; empty for everywhere.
+    /// The configuration paths that the role may write, such as `/authority/tenant`; empty means all.
     pub resources: Vec<String>,
 }
 
-/// What a program shows instead of a password.
+/// An API key, with which a program authenticates instead of a password.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ApiKey {
-    /// Stands in the audit trail.
+    /// The key's name, as recorded in the audit log.
     pub name: Name,
-    /// For whom it acts.
+    /// The user on whose behalf the key acts.
     pub user: Name,
-    /// What of that user's rights it has.
+    /// The subset of the user's permissions that the key may use.
     pub scopes: Vec<Capability>,
     /// `sha256:` and the key's digest in hexadecimal.
     pub hash: Secret,
 }
 
-/// What keeps passwords from being guessed.
+/// Lockout rules against password guessing.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PasswordPolicy {
-    /// So many wrong ones in a row …
-    pub deny: u16,
-    /// … lock the user out for so long.
+    /// The number of consecutive wrong passwords that locks a user out.
+    pub max_failures: u16,
+    /// How long the user stays locked out.
     pub unlock_time: Duration,
 }

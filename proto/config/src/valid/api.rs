@@ -6,81 +6,81 @@ use ipnet::IpNet;
 use types::Name;
 use types::stat::Metric;
 
-/// The API over HTTPS, the same on both nodes.
+/// Settings of the HTTPS API, which are the same on both nodes.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Api {
-    /// At each node's address.
+    /// The TCP port at each node's API address.
     pub port: u16,
-    /// REST calls of one address.
+    /// The REST request rate limit per client address.
     pub requests_per_second: u16,
-    /// WebSocket connections of one node.
+    /// The maximum number of WebSocket connections per node.
     pub connections: u16,
-    /// Those of them with one key.
+    /// The maximum number of WebSocket connections per API key or login.
     pub connections_per_key: u16,
     /// Whether clients get recovery tokens.
     pub recovery: bool,
-    /// Most messages that a session keeps.
+    /// The maximum number of messages that a WebSocket session keeps for replay.
     pub recovery_messages: u16,
-    /// Their most KiB.
+    /// The maximum total size of the messages kept for replay, in KiB.
     pub recovery_kib: u16,
-    /// When the other node gets them.
+    /// When WebSocket messages are replicated to the peer node.
     pub replication: Replication,
-    /// For how long a recovery waits for the other node.
+    /// How long a session recovery waits for the node that owns the session.
     pub claim_wait: Duration,
-    /// Of one address in ten seconds.
+    /// The maximum number of session recoveries per client address in ten seconds.
     pub recoveries_per_address: u16,
-    /// Between two pings.
+    /// The interval between WebSocket pings.
     pub ping_interval: Duration,
-    /// For the answer to one.
+    /// How long a client may take to answer a ping.
     pub pong_timeout: Duration,
-    /// Unsent KiB with which a client is behind.
+    /// The send queue size in KiB above which a client receives only the latest state of each object.
     pub queue_soft_kib: u16,
-    /// Those with which it is given up, beside a replay.
+    /// The send queue size in KiB, excluding a replay, above which a client is disconnected.
     pub queue_hard_kib: u16,
-    /// For how long a session outlives its connection.
+    /// How long a WebSocket session stays recoverable after a disconnect.
     pub recovery_ttl: Duration,
-    /// For how long a message waits for the other node.
+    /// How long a message waits for the peer node's acknowledgement before it is sent unreplicated.
     pub peer_ack_timeout: Duration,
     /// Whether `/metrics` is served.
     pub prometheus: bool,
-    /// Addresses without limits of their own.
+    /// Client prefixes that are exempt from per-address limits.
     pub trusted: Vec<IpNet>,
-    /// Origins of pages that may call, beside the nodes'.
+    /// Web origins that may call the API, in addition to the nodes' own.
     pub origins: Vec<String>,
 }
 
-/// When the other node gets the messages of a recoverable session.
+/// When the messages of a recoverable WebSocket session are replicated to the peer node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Replication {
-    /// Before the client does.
+    /// The peer node receives each message before it is sent to the client.
     BeforeSend,
-    /// When it does.
+    /// Messages are sent to the client without waiting for the peer node.
     Async,
-    /// Not at all.
+    /// Messages are not replicated.
     Off,
 }
 
-/// Graphs under one name.
+/// A named set of graphs on the web page.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Report {
-    /// That name.
+    /// The report's name.
     pub name: Name,
-    /// In the order in which they are shown.
+    /// The graphs, in display order.
     pub graphs: Vec<Graph>,
 }
 
-/// One metric over time.
+/// A graph of one metric over time.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Graph {
     /// Its title.
     pub name: Name,
-    /// What it shows.
+    /// The metric to plot.
     pub metric: Metric,
-    /// Only this node's series.
+    /// If set, only this node's series are shown.
     pub node: Option<Name>,
-    /// Only series with a label like this, where `*` stands for anything.
+    /// If set, only series with a label that matches this pattern are shown; `*` is a wildcard.
     pub series: Option<String>,
 }

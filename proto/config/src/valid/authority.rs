@@ -7,53 +7,53 @@ use types::Name;
 
 use super::{Access, PathPolicy, Security, SessionRecovery, Shelf};
 
-/// What holds on every router: who may reach what, and how long idle sessions live.
+/// The settings common to all routers: tenants, services, policies, timeouts and management access.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Authority {
     /// Name of the administrative domain.
     pub name: Name,
-    /// Populations of users, by name.
+    /// The tenants: named groups of traffic sources.
     pub tenants: Vec<Tenant>,
-    /// Destinations on offer; those with `enabled false` are left out.
+    /// The services; those with `enabled false` are left out.
     pub services: Vec<Service>,
     /// Ordered rules, which decide before the access policies of services.
     pub firewall: super::Firewall,
     /// Idle timeouts.
     pub session_types: SessionTypes,
-    /// Named behaviours that services refer to.
+    /// The service-policies, which services refer to by name.
     pub service_policies: Vec<ServicePolicy>,
-    /// What peers have in common.
+    /// The security policies for peer routers.
     pub securities: Vec<Security>,
-    /// How they get lost sessions back.
+    /// How routers recover lost sessions from their peers.
     pub session_recovery: SessionRecovery,
-    /// Alarms that nobody has to act on.
+    /// Rules for shelving (hiding) alarms.
     pub shelves: Vec<Shelf>,
     /// What the web page shows under "Reports".
     pub reports: Vec<super::Report>,
     /// The export of session records.
     pub session_records: super::SessionRecords,
-    /// Who may do what.
+    /// Users, roles and API keys.
     pub access: Access,
 }
 
-/// A population of users. `staff.corp` is a child of `corp`: a policy on the parent covers it.
+/// A named group of traffic sources. `staff.corp` is a child of `corp`: a policy on the parent covers it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Tenant {
-    /// The tenant's name; dots separate the levels, the parent stands last.
+    /// The tenant's name; dots separate the levels, and the parent comes last.
     pub name: Name,
-    /// Senders that belong to it where the network-interface names no tenant.
+    /// Source prefixes that map to this tenant on network-interfaces without a tenant of their own.
     pub members: Vec<TenantMember>,
 }
 
-/// Senders of a neighborhood that belong to a tenant.
+/// Source prefixes in a neighborhood that belong to a tenant.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct TenantMember {
-    /// The network-interfaces it is about: those that are in this neighborhood.
+    /// The neighborhood whose network-interfaces this entry applies to.
     pub neighborhood: Name,
-    /// The senders; at least one prefix.
+    /// The source prefixes; at least one.
     pub prefixes: Vec<IpNet>,
 }
 
@@ -63,7 +63,7 @@ pub struct TenantMember {
 pub struct Service {
     /// The service's name.
     pub name: Name,
-    /// Who may use it when no access-policy speaks of them.
+    /// Whether sources that match no access-policy are allowed.
     pub scope: Scope,
     /// Destination prefixes.
     pub addresses: Vec<IpNet>,
@@ -73,26 +73,26 @@ pub struct Service {
     pub source_affinity: bool,
     /// Protocols and ports; empty means all of them.
     pub transports: Vec<Transport>,
-    /// Who is let in and who is not. The entry with the most specific source decides.
+    /// The access rules. The entry with the most specific source decides.
     pub access: Vec<AccessPolicy>,
-    /// Who may send to its multicast groups.
+    /// The access rules for senders to the service's multicast groups.
     pub multicast_senders: Vec<AccessPolicy>,
     /// Whether sessions of this service may be translated.
     pub source_nat: SourceNat,
     /// The security policy whose keys encrypt it between peers.
     pub security: Option<Name>,
-    /// The service-policy it names.
+    /// The name of the service's service-policy, if any.
     pub policy: Option<Name>,
-    /// What to do with TCP that belongs to no session: the policy's answer, resolved.
+    /// How to handle TCP packets without a session, resolved from the service-policy.
     pub transport_state_enforcement: TransportStateEnforcement,
 }
 
-/// Who may use a service when no access-policy speaks of them.
+/// Whether a service allows sources that match no access-policy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Scope {
-    /// Nobody.
+    /// Such sources are denied.
     Private,
-    /// Everybody.
+    /// Such sources are allowed.
     Public,
 }
 
@@ -133,13 +133,13 @@ pub struct PortRange {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct AccessPolicy {
-    /// Whom it is about.
+    /// The tenant or prefix to match.
     pub source: Source,
-    /// Let in or kept out.
+    /// Whether the source is allowed or denied.
     pub permission: Permission,
 }
 
-/// Whom an access-policy is about: a tenant (with its children), a prefix, or both at once.
+/// The traffic source that an access-policy matches: a tenant (with its children), a prefix, or both.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Source {
@@ -149,25 +149,25 @@ pub struct Source {
     pub prefix: Option<IpNet>,
 }
 
-/// What an access-policy grants.
+/// The action of an access-policy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Permission {
     /// The source may use the service.
     Allow,
-    /// The source may not.
+    /// The source may not use the service.
     Deny,
 }
 
 /// Whether a service's sessions are translated.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SourceNat {
-    /// As the egress network-interface says.
+    /// The `source-nat` setting of the egress network-interface decides.
     NetworkInterface,
-    /// Never, whatever the interface says.
+    /// Sessions are never translated, regardless of the interface.
     Disabled,
 }
 
-/// A named behaviour of services.
+/// Named session handling and path selection settings that services refer to.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ServicePolicy {
@@ -175,32 +175,32 @@ pub struct ServicePolicy {
     pub name: Name,
     /// What to do with TCP that belongs to no session.
     pub transport_state_enforcement: TransportStateEnforcement,
-    /// Which peer path its sessions take.
+    /// How a peer path is selected for the service's sessions.
     pub paths: PathPolicy,
 }
 
-/// What happens to a TCP packet in mid-flow whose session nobody knows.
+/// How to handle a mid-stream TCP packet that matches no session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TransportStateEnforcement {
     /// Answer with RST, so that the sender starts again.
     Reset,
     /// Drop silently.
     Block,
-    /// Build a session from it.
+    /// Create a session from the packet.
     Allow,
 }
 
-/// Idle timeouts of every session: what the protocol says, unless a session-type matches.
+/// The idle timeouts of sessions: a default per protocol, and overrides by session-type.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct SessionTypes {
-    /// TCP that no session-type matches.
+    /// The timeouts of TCP sessions that match no session-type.
     pub tcp: Timeouts,
-    /// UDP that no session-type matches.
+    /// The timeouts of UDP sessions that match no session-type.
     pub udp: Timeouts,
-    /// ICMP and ICMPv6 that no session-type matches.
+    /// The timeouts of ICMP and ICMPv6 sessions that match no session-type.
     pub icmp: Timeouts,
-    /// The operator's exceptions; of two that cover a port the one with the narrower range counts.
+    /// The configured session-types; if two cover a port, the one with the narrower range applies.
     pub overrides: Vec<SessionType>,
 }
 
@@ -210,18 +210,18 @@ pub struct SessionTypes {
 pub struct SessionType {
     /// The session-type's name.
     pub name: Name,
-    /// How long its sessions live without a packet.
+    /// The idle timeouts of matching sessions.
     pub timeouts: Timeouts,
-    /// The traffic it is about; at least one.
+    /// The protocols and ports to match; at least one.
     pub transports: Vec<Transport>,
 }
 
-/// How long a session lives without a packet.
+/// The idle timeouts of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Timeouts {
-    /// Once it is established.
+    /// The idle timeout once the session is established.
     pub idle: Duration,
-    /// Until it is established.
+    /// The idle timeout until the session is established.
     pub initial: Duration,
 }

@@ -10,9 +10,10 @@ use types::{MacAddr, Name};
 /// The DHCP role of a network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Dhcp {
-    /// None.
+    /// DHCP is not used.
     Disabled,
-    /// It has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases) adds one.
+    /// A DHCP client. The interface has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases) adds
+    /// one.
     Client,
     /// A relay agent.
     Relay(DhcpRelay),
@@ -35,7 +36,7 @@ impl Dhcp {
 pub struct DhcpRelay {
     /// `giaddr`: the interface's first IPv4 address.
     pub address: Ipv4Addr,
-    /// Each server gets every request.
+    /// The DHCP servers; each request is relayed to all of them.
     pub servers: Vec<Ipv4Addr>,
 }
 
@@ -77,9 +78,9 @@ pub struct DhcpAssignment {
 /// How a static assignment recognises its host.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DhcpHost {
-    /// By `chaddr`.
+    /// By hardware address (`chaddr`).
     Mac(MacAddr),
-    /// By option 61.
+    /// By client identifier (option 61).
     Identifier(Vec<u8>),
 }
 
@@ -88,9 +89,9 @@ pub enum DhcpHost {
 pub struct DhcpOptions {
     /// Lists of routers and servers, by option code.
     pub servers: BTreeMap<u8, Vec<Ipv4Addr>>,
-    /// Option 15.
+    /// The domain name (option 15).
     pub domain_name: Option<Name>,
-    /// Option 26.
+    /// The interface MTU (option 26).
     pub mtu: Option<u16>,
     /// Option 121: the gateway for each prefix.
     pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
@@ -137,7 +138,7 @@ impl DhcpServer {
         }
     }
 
-    /// Every result of [`DhcpServer::scope`].
+    /// All distinct results of [`DhcpServer::scope`]: one for each pool, each assignment and the subnet.
     pub fn scopes(&self) -> impl Iterator<Item = (String, DhcpOptions)> {
         let pools = self.pools.iter().filter_map(|pool| {
             pool.range

@@ -12,13 +12,13 @@ use super::{AccessPolicy, Transport};
 pub struct HostService {
     /// The service.
     pub kind: HostServiceType,
-    /// The address that it is limited to, together with that address's utility address.
+    /// If set, the service is offered only on this address and its utility address.
     pub address: Option<IpAddr>,
-    /// A disabled entry has no `access`, and closes what an entry of the interface opens.
+    /// A disabled entry has no `access`, and overrides an enabled entry of the whole interface.
     pub is_enabled: bool,
     /// The TCP and UDP ports of a custom service.
     pub transports: Vec<Transport>,
-    /// The most specific source decides. A sender that matches none is denied.
+    /// The access rules. The most specific source decides, and a sender that matches none is denied.
     pub access: Vec<AccessPolicy>,
 }
 

@@ -1,4 +1,4 @@
-//! Ports, virtual routers, addresses.
+//! Validated device-interfaces, VRRP settings and addresses.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -17,19 +17,19 @@ pub struct DeviceInterface {
     pub host_device: Option<String>,
     /// The virtual MAC that replaces VRRP's own; the same on both nodes.
     pub shared_phys_address: Option<MacAddr>,
-    /// The virtual router that answers for its addresses; `None` when it is not shared.
+    /// The VRRP virtual router that owns the port's addresses; `None` if the port is not shared.
     pub vrrp: Option<Vrrp>,
-    /// Routers on its link that get advertisements of their own, in place of their family's multicast group.
+    /// Routers that receive VRRP advertisements by unicast, instead of by their address family's multicast group.
     pub unicast_peers: Vec<IpAddr>,
     /// Its logical interfaces.
     pub network_interfaces: Vec<NetworkInterface>,
 }
 
 impl DeviceInterface {
-    /// Followed by the global ID, names the data plane's end of a host interface.
+    /// The name prefix of the data plane's end of a host interface; the global ID follows it.
     pub const HOST_PREFIX: &str = "tandem-h";
 
-    /// Whether its addresses move between two machines.
+    /// Whether the port's addresses are virtual and fail over between the nodes.
     pub const fn is_shared(&self) -> bool {
         self.vrrp.is_some()
     }
@@ -71,29 +71,29 @@ impl DeviceInterface {
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "each is a leaf of its own")]
 pub struct Vrrp {
-    /// Its identifier on the link.
+    /// The virtual router identifier.
     pub vrid: Vrid,
     /// The VLAN that carries advertisements, if the configuration names one.
     pub vlan: Option<VlanId>,
-    /// Election weight, 1 to 255; the higher one wins. Only a router of one node has [`Vrrp::OWNER`].
+    /// The VRRP priority, 1 to 255; the higher one wins. Only a single-node router may have [`Vrrp::OWNER_PRIORITY`].
     pub priority: u8,
     /// Time between two advertisements, 10 ms to 40.95 s in steps of 10 ms.
     pub interval: Duration,
-    /// Whether a better node takes over from a healthy one.
+    /// Whether a node with a higher priority takes over from a healthy active node.
     pub preempt: bool,
-    /// Neighbours learn the active node's own MAC address instead of one that moves.
+    /// Whether neighbours learn the active node's own MAC address instead of a virtual one.
     pub use_physical_address: bool,
-    /// The longest time between two announcements of the addresses.
+    /// The longest interval between gratuitous ARP and unsolicited NA announcements.
     pub max_garp_interval: Duration,
-    /// Of two active nodes with one priority, the one stays that has run for longer.
+    /// Whether the longer uptime decides between two active nodes of equal priority.
     pub use_uptime_tiebreaker: bool,
     /// Packets to the virtual addresses themselves are answered.
     pub accept_mode: bool,
 }
 
 impl Vrrp {
-    /// The priority of the router that the addresses belong to (RFC 9568 §5.2.4).
-    pub const OWNER: u8 = 255;
+    /// The priority of the VRRP address owner (RFC 9568 §5.2.4).
+    pub const OWNER_PRIORITY: u8 = 255;
 }
 
 /// A logical interface.
@@ -102,21 +102,21 @@ impl Vrrp {
 pub struct NetworkInterface {
     /// The network-interface's name, unique on its node.
     pub name: Name,
-    /// Its global id: the same on both halves of a shared interface, unique otherwise.
+    /// The global interface ID: the same on both nodes for a shared interface, unique otherwise.
     pub giid: Giid,
     /// Its VLAN, unique on the device.
     pub vlan: VlanId,
     /// The limit for the MSS option of TCP connections.
     pub enforced_mss: EnforcedMss,
-    /// Largest IP packet that leaves in one piece.
+    /// The largest IP packet that is sent without fragmentation.
     pub mtu: u16,
     /// Its DHCP role.
     pub dhcp: super::Dhcp,
     /// Whether the DNS forwarder answers here.
     pub dns_forwarder: bool,
-    /// Whose traffic arrives here; `None` is the global tenant.
+    /// The tenant of traffic received here; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// The neighborhoods it is in, for tenants that are known by their senders' addresses.
+    /// The neighborhoods of the interface, in which tenants are identified by source address.
     pub neighborhoods: Vec<Name>,
     /// Services of the node's Linux. The first one that matches a packet's address and port decides.
     pub host_services: Vec<super::HostService>,
@@ -124,9 +124,9 @@ pub struct NetworkInterface {
     pub router_advertisement: Option<super::RouterAdvertisement>,
     /// Whether sessions that leave here get this interface's address.
     pub source_nat: bool,
-    /// The pool from which they get an address instead.
+    /// The NAT pool that provides source addresses instead of the interface's address.
     pub egress_pool: Option<Name>,
-    /// 1:1 mappings of hosts behind it.
+    /// 1:1 NAT mappings of hosts behind the interface.
     pub bidirectional_nat: Vec<super::BidirectionalNat>,
     /// Its addresses. Only a DHCP client may have none.
     pub addresses: Vec<Address>,
@@ -138,6 +138,6 @@ pub struct NetworkInterface {
 pub struct Address {
     /// Address, subnet and, on a shared interface, this node's own address.
     pub interface: InterfaceAddress,
-    /// The neighbour for sessions that leave here without a route of their own.
+    /// The gateway for sessions that leave here without a next hop of their own.
     pub gateway: Option<IpAddr>,
 }

@@ -5,29 +5,29 @@ use types::alarm::{Category, Severity, Thresholds};
 use types::retention::{Retention, Tier};
 use types::stat::Metric;
 
-/// A router's thresholds and retention.
+/// A router's alarm thresholds and metric retention.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Monitoring {
-    /// For the average of a node's session processors.
+    /// Alarm thresholds for the average utilization of a node's session processors.
     pub session_processing: Thresholds,
-    /// For the busiest of them.
+    /// Alarm thresholds for the utilization of the busiest session processor.
     pub busiest_thread: Thresholds,
     /// The tiers that are enabled, the finest first.
     pub retention: Vec<Retention>,
-    /// What is kept beyond the short one.
-    pub profiles: Vec<KeptProfile>,
+    /// Profiles of metrics that are retained beyond the short tier.
+    pub profiles: Vec<RetainedProfile>,
 }
 
 impl Monitoring {
-    /// The coarsest tier that is to have the series of `metric` with these values of its labels; `None` for a detail
-    /// that no profile names.
+    /// The coarsest tier that stores the series of `metric` with the label values `values`; `None` for a detail metric
+    /// that no profile selects.
     pub fn tier_of(&self, metric: Metric, values: &[String]) -> Option<Tier> {
         let labels = || metric.family.table().labels.iter().zip(values);
         let passes = |(parameter, wanted): &(Name, Vec<String>)| {
             labels().any(|(label, value)| *label == parameter.as_str() && wanted.contains(value))
         };
-        let names = |profile: &&KeptProfile| {
+        let names = |profile: &&RetainedProfile| {
             profile.metrics.iter().any(|(named, _)| *named == metric)
                 && profile.filters.iter().all(passes)
         };
@@ -38,49 +38,49 @@ impl Monitoring {
     }
 }
 
-/// A metrics-profile as a router uses it.
+/// A metrics-profile with the retention that a router assigns to it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct KeptProfile {
+pub struct RetainedProfile {
     /// Its name.
     pub name: Name,
     /// The coarsest tier that has its metrics.
     pub retention: Tier,
-    /// Each with what the operator has said about it.
+    /// The profile's metrics, each with its configured description.
     pub metrics: Vec<(Metric, Option<String>)>,
-    /// Labels, each with the values that are wanted.
+    /// Label names, each with the values to retain.
     pub filters: Vec<(Name, Vec<String>)>,
 }
 
-/// Alarms that are put aside; it names at least one thing about them.
+/// A rule that shelves (hides) matching alarms. It has at least one criterion.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Shelf {
-    /// The reason that operators read.
+    /// The shelf's name, shown to operators as the reason.
     pub name: Name,
-    /// What they are about.
+    /// Matches alarms of this category.
     pub category: Option<Category>,
-    /// How urgent they are.
+    /// Matches alarms of this severity.
     pub severity: Option<Severity>,
-    /// Their source.
+    /// Matches alarms from this node.
     pub node: Option<Name>,
-    /// Their router.
+    /// Matches alarms of this router.
     pub router: Option<Name>,
-    /// A regular expression that is found in the name of their source, which is a node.
+    /// A regular expression to search for in the name of the alarm's node.
     pub node_pattern: Option<String>,
-    /// One that is found in the name of their router.
+    /// A regular expression to search for in the name of the alarm's router.
     pub router_pattern: Option<String>,
-    /// One that is found in their message.
+    /// A regular expression to search for in the alarm's message.
     pub message: Option<String>,
-    /// How these combine.
+    /// Whether all criteria must match, or any.
     pub match_type: MatchType,
 }
 
-/// How the things that a shelf names combine.
+/// How the criteria of an alarm shelf are combined.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MatchType {
-    /// All must be true.
+    /// All criteria must match.
     All,
-    /// One is enough.
+    /// At least one criterion must match.
     Any,
 }

@@ -12,11 +12,11 @@ use types::Giid;
 pub struct MembershipInterface {
     /// The network-interface.
     pub giid: Giid,
-    /// MLD instead of IGMP.
+    /// Whether the protocol is MLD rather than IGMP.
     pub is_ipv6: bool,
-    /// IGMP version 2 or MLD version 1.
+    /// Whether IGMPv2 or MLDv1 is used.
     pub is_legacy: bool,
-    /// The proxy reports here.
+    /// Whether this is the proxy's upstream interface, on which it sends membership reports.
     pub is_upstream: bool,
     /// The time between general queries.
     pub query_interval: Duration,

@@ -17,11 +17,11 @@ pub struct NatPool {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PoolEntry {
-    /// Its addresses.
+    /// The translated addresses.
     pub prefix: IpNet,
     /// How it assigns ports.
     pub kind: PoolType,
-    /// Its tenants; empty for all that no entry names.
+    /// The tenants that use this entry; empty means all tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
 
@@ -40,7 +40,7 @@ pub enum PoolType {
 pub struct BidirectionalNat {
     /// The hosts' own addresses.
     pub local: IpNet,
-    /// Their public addresses, as many.
+    /// The hosts' public addresses; the same size as `local`.
     pub remote: IpNet,
     /// The network-interface on which sources are translated, if one is named.
     pub egress: Option<Name>,

@@ -9,21 +9,21 @@ use types::Name;
 
 use super::NodeInterface;
 
-/// How metadata is protected.
+/// A security policy: how SVR metadata between peer routers is signed and encrypted.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Security {
     /// The policy's name.
     pub name: Name,
-    /// The attributes are encrypted.
+    /// Whether the metadata attributes are encrypted.
     pub encrypt: bool,
-    /// A signature is good for seconds only.
+    /// Whether signatures include the time, and so expire after a few seconds.
     pub is_time_based: bool,
-    /// The keys by their ids; at least one, and the one that signs first.
+    /// The keys with their IDs; at least one. The first is the signing key.
     pub keys: Vec<(u32, Secret)>,
 }
 
-/// What no log is to show.
+/// A secret string, which `Debug` output omits.
 #[derive(Clone, Eq, PartialEq)]
 pub struct Secret(pub String);
 
@@ -33,62 +33,62 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// How a peer that has lost sessions is found out.
+/// How a peer router's loss of sessions is detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum SessionRecovery {
-    /// Not at all.
+    /// Lost sessions are not detected.
     Disabled,
-    /// By any packet of one of them.
+    /// Any packet of a lost session triggers recovery.
     PacketBased,
-    /// By a health check after this silence.
+    /// A health check is sent after a session has been inactive for this long.
     InactivityBased(Duration),
 }
 
-/// A peer path, typed or following from a neighborhood.
+/// A path to a peer router, configured explicitly or derived from a neighborhood.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Adjacency {
-    /// Where it leaves.
+    /// The egress interface.
     pub via: NodeInterface,
-    /// The router at its end.
+    /// The peer router's name.
     pub peer: Name,
-    /// Our waypoint.
+    /// The local waypoint address.
     pub local: IpAddr,
-    /// The peer's, of the same family.
+    /// The peer's waypoint address, of the same family as `local`.
     pub remote: IpAddr,
-    /// The gateway of our waypoint's address.
+    /// The gateway configured on the local waypoint address.
     pub gateway: Option<IpAddr>,
     /// The interface's `inter-router-security`.
     pub security: Name,
-    /// Its label.
+    /// The path's label, to which service-policies assign a cost.
     pub vector: Option<Name>,
-    /// Among equal vectors.
+    /// Breaks ties between paths whose vectors have equal priority; the lowest wins.
     pub cost: u32,
-    /// The peer's ports that sessions are opened to; 512 at least.
+    /// The peer's destination ports for new sessions; at least 512.
     pub ports: RangeInclusive<u16>,
-    /// Sessions that this router opens on it at most.
+    /// The maximum number of sessions that this router opens on the path.
     pub max_waypoints: u32,
     /// The interval of session keepalives; zero for none.
     pub nat_keepalive: Duration,
-    /// Its BFD.
+    /// The path's BFD timers.
     pub bfd: super::Bfd,
-    /// How long it must be up again before it is trusted.
+    /// How long a recovered path is used only as a last resort.
     pub hold_down: Duration,
-    /// From one link test to the next.
+    /// The interval between link tests.
     pub link_test_interval: Duration,
-    /// Probes of one; 0 for no tests.
+    /// The number of probes per link test; 0 disables the tests.
     pub link_test_length: u8,
 }
 
-/// What a service-policy says of peer paths.
+/// The peer path selection settings of a service-policy.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PathPolicy {
-    /// When sessions move.
+    /// When sessions move to another path.
     pub resiliency: Resiliency,
-    /// What a path has to be like; `None` if that does not count.
+    /// The quality limits for paths; `None` if quality is ignored.
     pub limits: Option<PathLimits>,
-    /// What vectors cost; `None` for never.
+    /// The cost of each vector; `None` excludes its paths.
     pub vectors: Vec<(Name, Option<u32>)>,
 }
 
@@ -96,25 +96,25 @@ pub struct PathPolicy {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct PathLimits {
-    /// One way.
+    /// The maximum one-way latency.
     pub latency: Duration,
-    /// Between two round trips.
+    /// The maximum variation between consecutive round-trip times.
     pub jitter: Duration,
-    /// In hundredths of a percent.
+    /// The maximum packet loss, in hundredths of a percent.
     pub loss: u16,
-    /// A path beyond them is better than none.
+    /// Whether a path that exceeds the limits is used as a last resort.
     pub best_effort: bool,
 }
 
-/// When a session leaves its path.
+/// When a session moves to another peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Resiliency {
-    /// Never.
+    /// The session stays on its path.
     None,
-    /// When that fails.
+    /// The session moves when its path fails.
     Failover,
-    /// Also when there is a better one.
+    /// The session moves when its path fails, and also when a better path is available.
     RevertibleFailover,
-    /// When that fails; and its datagrams take a second one as well.
+    /// Like `Failover`, and datagrams are also duplicated on a second path.
     PacketDuplication,
 }

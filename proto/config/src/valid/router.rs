@@ -17,11 +17,11 @@ use super::routing::Protocols;
 pub struct Router {
     /// The router's name.
     pub name: Name,
-    /// The one by which its peers know it.
+    /// The name by which peer routers refer to this router.
     pub peering_name: Name,
-    /// The paths to them, of all its nodes.
+    /// The paths to peer routers, of all nodes.
     pub adjacencies: Vec<Adjacency>,
-    /// Somebody works on it.
+    /// Whether the router is marked as under maintenance.
     pub maintenance_mode: bool,
     /// Limits of the session table.
     pub session_limits: types::SessionLimits,
@@ -29,52 +29,52 @@ pub struct Router {
     pub dns_timeout: core::time::Duration,
     /// Upstream DNS resolvers.
     pub resolvers: Vec<IpAddr>,
-    /// What shares fate; at most one in this release, and every shared device-interface is in it.
+    /// The groups of interfaces that fail over together. Every shared device-interface is in one of them.
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// How services are delivered; those of disabled services are left out.
     pub service_routes: Vec<ServiceRoute>,
     /// Source NAT pools.
     pub nat_pools: Vec<super::NatPool>,
-    /// Routes typed by hand.
+    /// The static routes.
     pub static_routes: Vec<StaticRoute>,
-    /// The routing protocols; `None` if it speaks none.
+    /// The routing protocols; `None` if none is configured.
     pub protocols: Option<Protocols>,
     /// The IGMP and MLD interfaces.
     pub membership_interfaces: Vec<super::MembershipInterface>,
-    /// What it keeps about itself, and when it complains.
+    /// Alarm thresholds and metric retention.
     pub monitoring: Monitoring,
-    /// How it is looked at over HTTPS.
+    /// The HTTPS API settings.
     pub api: super::Api,
-    /// Where its telemetry goes.
+    /// The OpenTelemetry collector, if one is configured.
     pub collector: Option<super::Collector>,
     /// One or two nodes.
     pub nodes: Vec<Node>,
 }
 
 impl Router {
-    /// The node that `node.toml` names.
+    /// Finds a node by name, as given in `node.toml`.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|node| node.name.as_str() == name)
     }
 }
 
-/// Device-interfaces of both nodes that move together.
+/// Device-interfaces of both nodes that fail over together.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RedundancyGroup {
     /// The group's name.
     pub name: Name,
-    /// Its device-interfaces, each with its half on the other node.
+    /// The group's device-interfaces, on both nodes.
     pub members: Vec<Member>,
-    /// The neighbours that its active node should reach.
-    pub tracked: Vec<Tracked>,
-    /// How its two nodes speak BFD with each other; `None` for not at all.
+    /// The hosts that the group's active node should be able to reach.
+    pub tracked: Vec<TrackedHost>,
+    /// The timers of BFD between the two nodes; `None` if it is disabled.
     pub bfd: Option<Bfd>,
-    /// What else a node is worth less without, each with its weight: 1 to 253.
+    /// Tracked local conditions, each with the priority penalty (1 to 253) that applies while it is not met.
     pub conditions: Vec<(Condition, u8)>,
-    /// Whether and when the better node gets the role back; `None` for never.
+    /// When the active role reverts to the higher-priority node; `None` for never.
     pub revert: Option<Revert>,
-    /// After so many days without a takeover by the standby somebody is asked to try one.
+    /// The number of days without a takeover after which a failover drill is recommended.
     pub drill_interval: Option<u16>,
     /// When the standby forwards flooded frames.
     pub forward_flooded: ForwardFlooded,
@@ -83,22 +83,22 @@ pub struct RedundancyGroup {
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ForwardFlooded {
-    /// It drops them (RFC 9568 §6.4.2).
+    /// The standby drops such frames (RFC 9568 §6.4.2).
     Never,
-    /// While the active node's heartbeat is overdue.
+    /// The standby forwards them while the active node's heartbeat is overdue.
     Suspect,
-    /// Whenever they arrive.
+    /// The standby always forwards them.
     Always,
 }
 
-/// What is tracked of a node itself.
+/// A tracked local condition; the node's priority is reduced while it is not met.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Condition {
-    /// Its routing stack can run, and has routes where it should; of no concern without protocols.
+    /// The node's routing stack can run and has the expected routes. Ignored if no routing protocol is configured.
     Routing,
-    /// It has all sessions.
+    /// The node has all replicated sessions.
     Sessions,
-    /// This interface has a link; of no concern to the other node.
+    /// The link of this interface is up. Applies only to the interface's node.
     Interface(Member),
     /// A process of this name runs.
     Process(Name),
@@ -108,48 +108,50 @@ pub enum Condition {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Revert {
-    /// When.
+    /// When the active role reverts.
     pub policy: RevertPolicy,
-    /// How long it must have been ready.
+    /// How long the higher-priority node must have been ready.
     pub hold_time: Duration,
     /// The window's first hour of the day in UTC, 0 to 23.
     pub window_start: u8,
-    /// How many hours it is open, 1 to 24.
+    /// The length of the window in hours, 1 to 24.
     pub window_hours: u8,
 }
 
-/// When the role goes back.
+/// When the active role reverts to the node with the higher priority.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RevertPolicy {
-    /// Not by itself.
+    /// Never automatically.
     Never,
-    /// When an operator says so.
+    /// Only on an operator's request.
     Manual,
-    /// As soon as the better node could take it.
+    /// As soon as the higher-priority node can become active.
     Immediate,
-    /// When it has lacked nothing for the hold time.
+    /// When the higher-priority node has been ready for the hold time.
     WhenReady,
-    /// The same, in a window of the day.
+    /// Like `WhenReady`, but only within a daily time window.
     AtWindow,
 }
 
-/// A neighbour on a shared interface, or a host behind one, which a node must reach to be worth its whole priority.
+/// A tracked neighbour on a shared interface, or a host behind one. A node's priority is reduced while it cannot reach
+/// the host.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Tracked {
-    /// Its address, in a subnet of a member unless there is a gateway.
+pub struct TrackedHost {
+    /// The host's address; in a subnet of a member interface unless `gateway` is set.
     pub address: IpAddr,
-    /// The neighbour behind which it is; in a subnet of a member.
+    /// The gateway to the host, in a subnet of a member interface.
     pub gateway: Option<IpAddr>,
-    /// The service that has to accept connections there.
+    /// The TCP port on which the host must accept connections.
     pub tcp_port: Option<u16>,
-    /// The page that it has to serve.
+    /// The HTTP path that the host must serve.
     pub http_path: Option<String>,
-    /// What is taken from the priority without it, 1 to 253.
+    /// The priority penalty while the host is unreachable, 1 to 253.
     pub weight: u8,
-    /// How BFD is spoken with it; `None` for not at all.
+    /// The timers of BFD with the host; `None` if BFD is not used.
     pub bfd: Option<Bfd>,
-    /// It is the other router of the same virtual addresses, and its weight does not count; there is BFD then.
+    /// Whether the host is the other VRRP router for the same virtual addresses. If so, `weight` is ignored and `bfd`
+    /// is set.
     pub is_other_router: bool,
 }
 
@@ -157,11 +159,11 @@ pub struct Tracked {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Bfd {
-    /// Time between two packets of ours, if the neighbour can take them so often.
+    /// The desired interval between packets sent to the neighbour.
     pub desired_tx_interval: Duration,
-    /// Time between two packets of the neighbour, if it is willing.
+    /// The minimum interval between packets received from the neighbour.
     pub required_min_rx_interval: Duration,
-    /// Packets of ours that the neighbour may miss in a row.
+    /// How many consecutive packets the neighbour may miss before it declares the session down.
     pub multiplier: u8,
 }
 
@@ -185,31 +187,30 @@ pub struct ServiceRoute {
     pub service: Name,
     /// Where its sessions go.
     pub delivery: Delivery,
-    /// Its rank, NAT target and probes.
+    /// The route's priority, weight, NAT target and probes.
     pub options: super::RouteOptions,
 }
 
-/// The one way in which a service-route delivers.
+/// Where a service-route forwards its sessions.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Delivery {
-    /// Where the FIB says.
+    /// According to the FIB.
     LearnedRoutes,
     /// Through these interfaces; each node uses the entries that carry its name, in order.
     NextHops(Vec<NextHop>),
-    /// By these routers, in order.
+    /// To these peer routers, in order of preference.
     Peers(Vec<Name>),
 }
 
-/// One way out for a service.
+/// An egress interface and gateway of a service-route.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct NextHop {
-    /// The interface to leave by.
+    /// The egress interface.
     pub via: NodeInterface,
-    /// Who gets IPv4 packets: `gateway-ip`, else the interface's gateway; `None` means the
-    /// destination itself is on link.
+    /// The IPv4 gateway: `gateway-ip`, or else the interface's gateway. `None` means that the destination is on-link.
     pub gateway_v4: Option<Ipv4Addr>,
-    /// The same for IPv6.
+    /// The IPv6 gateway, chosen like `gateway_v4`.
     pub gateway_v6: Option<Ipv6Addr>,
     /// The pool that replaces the interface's source NAT.
     pub pool: Option<Name>,
@@ -223,11 +224,11 @@ pub struct NodeInterface {
     pub node: Name,
     /// The network-interface on it.
     pub interface: Name,
-    /// Its global id.
+    /// The global interface ID.
     pub giid: Giid,
 }
 
-/// A route typed by hand.
+/// A static route.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct StaticRoute {
@@ -237,7 +238,7 @@ pub struct StaticRoute {
     pub distance: u8,
     /// Where its packets go.
     pub target: StaticTarget,
-    /// It holds only while its gateway, which a redundancy-group tracks, answers.
+    /// Whether the route is withdrawn while its gateway, which a redundancy-group tracks, is unreachable.
     pub is_tracked: bool,
 }
 
@@ -248,14 +249,14 @@ pub enum StaticTarget {
     Gateway {
         /// The neighbour.
         gateway: IpAddr,
-        /// The interface whose subnet it is in, one for each node that has one.
+        /// The interface whose subnet contains the gateway, for each node that has one.
         via: Vec<NodeInterface>,
     },
-    /// To where another route to this host leads.
+    /// To this next hop, which is resolved through another route.
     Recursive(IpAddr),
-    /// To the destination itself, on this interface's link, one for each node.
+    /// Directly to the destination, on these interfaces; one per node.
     OnLink(Vec<NodeInterface>),
-    /// Nowhere.
+    /// The packets are dropped.
     Blackhole,
 }
 

@@ -9,36 +9,36 @@ use types::Giid;
 
 use super::authority::Permission;
 
-/// At least one of BGP and OSPF, and where they are spoken.
+/// The dynamic routing protocols of a router, and which nodes run them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Protocols {
-    /// What they call this router.
+    /// The BGP and OSPF router ID.
     pub router_id: Ipv4Addr,
     /// The addresses of the loopback interfaces.
     pub loopbacks: Vec<IpAddr>,
-    /// Who speaks them.
+    /// Which nodes run the protocols.
     pub placement: Placement,
     /// How long stale routes are held at most.
     pub hold_fib_time: Duration,
-    /// BGP.
+    /// The BGP settings, if it is configured.
     pub bgp: Option<Bgp>,
-    /// OSPF, each version once at most.
+    /// The OSPF instances; at most one per version.
     pub ospf: Vec<Ospf>,
-    /// PIM.
+    /// The PIM settings, if it is configured.
     pub pim: Option<super::Pim>,
 }
 
-/// Who runs the routing stack.
+/// Which nodes run the routing stack.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Placement {
     /// The node that is active for the first redundancy group, from the virtual addresses; any node if there is no group.
     Active,
-    /// Each node its own, from addresses of its own.
+    /// Each node runs its own stack, from its own addresses.
     Both,
 }
 
-/// Where routes come from that a protocol announces.
+/// A source of routes for redistribution.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RouteSource {
     /// The subnets of the interfaces.
@@ -65,63 +65,63 @@ pub struct Redistribution {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Bgp {
-    /// This autonomous system.
+    /// The local autonomous system number.
     pub local_as: u32,
-    /// Equal paths that are used together.
+    /// The maximum number of equal-cost paths.
     pub maximum_paths: u8,
-    /// In seconds, from 3.
+    /// The hold time in seconds; at least 3.
     pub hold_time_s: u16,
 
-    /// Which part it takes in graceful restart.
+    /// The graceful restart mode.
     pub restart: RestartMode,
-    /// How long neighbours are to wait for it, in seconds.
+    /// The restart time advertised to neighbours, in seconds.
     pub restart_time_s: u16,
-    /// How long it waits for their End-of-RIB, in seconds.
+    /// How long a restarted neighbour's stale routes are kept without its End-of-RIB, in seconds.
     pub stale_routes_time_s: u16,
-    /// Prefixes that are announced in any case.
+    /// Prefixes that are announced even without a route to them.
     pub networks: Vec<IpNet>,
-    /// Whose routes are announced as well.
+    /// The route sources that are redistributed into BGP.
     pub redistribute: Vec<Redistribution>,
-    /// What a node that is not active announces everything with.
+    /// The attributes set on all routes that a node announces while it is not active.
     pub standby: Attributes,
-    /// Those that are shut down as well.
+    /// All neighbours, including those that are shut down.
     pub neighbors: Vec<BgpNeighbor>,
 }
 
-/// Parts in graceful restart (RFC 4724 §4).
+/// The graceful restart mode (RFC 4724 §4).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RestartMode {
-    /// Neither.
+    /// Graceful restart is off.
     Disabled,
-    /// The Receiving Speaker's.
+    /// Acts only as Receiving Speaker: keeps the routes of a restarting neighbour.
     Helper,
-    /// The Restarting Speaker's as well.
+    /// Acts as both Receiving and Restarting Speaker.
     Enabled,
 }
 
-/// A router that BGP is spoken with.
+/// A BGP neighbour.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct BgpNeighbor {
-    /// On a connected subnet of some node, unless it is multihop.
+    /// The neighbour's address; in a connected subnet of a node, unless the session is multihop.
     pub address: IpAddr,
     /// Its autonomous system.
     pub remote_as: u32,
-    /// There is to be no session.
+    /// Whether the session is administratively disabled.
     pub is_shut_down: bool,
-    /// For TCP MD5.
+    /// The TCP MD5 password.
     pub password: Option<String>,
-    /// How many hops away it may be; `None` if it is on link.
+    /// The maximum hop count to the neighbour; `None` if it is directly connected.
     pub multihop_ttl: Option<u8>,
-    /// The session ends beyond this.
+    /// The session is closed if the neighbour announces more prefixes than this.
     pub maximum_prefixes: Option<u32>,
-    /// The share of that limit at which FRR warns.
+    /// The percentage of `maximum_prefixes` at which FRR logs a warning.
     pub prefixes_warning_percent: u8,
-    /// How long the session stays down after exceeding the limit; `None` until it is cleared.
+    /// Minutes that the session stays down after exceeding the prefix limit; `None` means until it is cleared.
     pub prefixes_restart_min: Option<u16>,
-    /// Its own hold time, or the protocol's.
+    /// The hold time in seconds: the neighbour's setting, or else the protocol's.
     pub hold_time_s: u16,
-    /// At most a third of the hold time.
+    /// The keepalive interval in seconds; at most a third of the hold time.
     pub keepalive_s: u16,
     /// The time between attempts to connect.
     pub connect_retry_s: u16,
@@ -131,35 +131,36 @@ pub struct BgpNeighbor {
     pub is_passive: bool,
     /// The loopback address that the session uses.
     pub local_address: Option<IpAddr>,
-    /// Which of its routes are taken; `None` for all.
+    /// The import policy; `None` accepts all routes.
     pub inbound: Option<Vec<Statement>>,
-    /// Which routes it is given; `None` for those of this autonomous system.
+    /// The export policy; `None` advertises only routes of the local autonomous system.
     pub outbound: Option<Vec<Statement>>,
-    /// Interval and multiplier of BFD with it.
+    /// The BFD interval and multiplier, if BFD is used with this neighbour.
     pub bfd: Option<(Duration, u8)>,
 }
 
-/// One rule of a policy, which has them by rising sequence.
+/// One rule of a route policy. Rules are evaluated in ascending `sequence`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Statement {
-    /// From 1.
+    /// The sequence number, from 1.
     pub sequence: u16,
-    /// What becomes of the routes.
+    /// Whether matching routes are accepted or rejected.
     pub permission: Permission,
-    /// Each prefix with the longest length within it that is meant too; none for all routes.
+    /// The prefixes to match, each with the maximum length of more specific prefixes that also match. Empty matches all
+    /// routes.
     pub prefixes: Vec<(IpNet, u8)>,
     /// A route must have one of these communities, if any are listed.
     pub communities: Vec<String>,
-    /// Its AS path must match one of these expressions, if any are listed.
+    /// A route's AS path must match one of these expressions, if any are listed.
     pub as_paths: Vec<String>,
     /// The communities to add.
     pub added_communities: Vec<String>,
-    /// What they get.
+    /// The attributes to set on matching routes.
     pub set: Attributes,
 }
 
-/// Path attributes that are changed (RFC 4271 §5.1).
+/// BGP path attributes to set on routes (RFC 4271 §5.1).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Attributes {
@@ -167,15 +168,15 @@ pub struct Attributes {
     pub local_preference: Option<u32>,
     /// `MULTI_EXIT_DISC`.
     pub med: Option<u32>,
-    /// How often the own number is put before `AS_PATH` in addition.
+    /// How many extra times the local AS number is prepended to `AS_PATH`.
     pub prepend: u8,
 }
 
-/// One version of OSPF.
+/// An OSPFv2 or OSPFv3 instance.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Ospf {
-    /// Which.
+    /// The OSPF version.
     pub version: OspfVersion,
     /// A default route is announced.
     pub advertises_default: bool,
@@ -185,9 +186,9 @@ pub struct Ospf {
     pub restart: RestartMode,
     /// The grace period.
     pub restart_time_s: u16,
-    /// Whose routes are announced as well.
+    /// The route sources that are redistributed into OSPF.
     pub redistribute: Vec<Redistribution>,
-    /// Of all nodes, each once.
+    /// The OSPF interfaces of all nodes, without duplicates.
     pub interfaces: Vec<OspfInterface>,
 }
 
@@ -200,27 +201,27 @@ pub enum OspfVersion {
     V3,
 }
 
-/// An interface that OSPF knows (RFC 2328 §9).
+/// The OSPF settings of an interface (RFC 2328 §9).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct OspfInterface {
-    /// Which.
+    /// The global ID of the interface.
     pub giid: Giid,
     /// Its area.
     pub area: Ipv4Addr,
-    /// What it costs to leave by it.
+    /// The output cost.
     pub cost: u16,
-    /// In seconds.
+    /// The interval between hellos, in seconds.
     pub hello_interval_s: u16,
-    /// In seconds; longer.
+    /// The router dead interval, in seconds; longer than the hello interval.
     pub dead_interval_s: u16,
-    /// In the election of the designated router.
+    /// The priority in the designated router election.
     pub priority: u8,
     /// What kind of link it is on.
     pub network_type: NetworkType,
-    /// Always `None` in OSPFv3.
+    /// The authentication method; always `None` in OSPFv3.
     pub authentication: OspfAuthentication,
-    /// OSPF is not spoken there.
+    /// Whether the subnets are announced without forming adjacencies.
     pub is_passive: bool,
 }
 
@@ -235,11 +236,11 @@ pub enum OspfAuthentication {
     Md5(BTreeMap<u8, String>),
 }
 
-/// Kinds of links (RFC 2328 §1.2).
+/// The OSPF network type (RFC 2328 §1.2).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum NetworkType {
-    /// With a designated router.
+    /// A broadcast link, with a designated router.
     Broadcast,
-    /// Between two routers.
+    /// A link between exactly two routers.
     PointToPoint,
 }

@@ -1,4 +1,4 @@
-//! Validated ranks, NAT targets and probes of service-routes.
+//! Validated priorities, NAT targets and probes of service-routes.
 
 use core::time::Duration;
 use std::net::IpAddr;
@@ -13,13 +13,13 @@ pub struct RouteOptions {
     pub nat_target: Option<IpAddr>,
     /// The translated destination port.
     pub port_target: Option<u16>,
-    /// The lowest value wins.
+    /// The route's priority; the lowest value wins.
     pub priority: u32,
-    /// The vector of the service-policy whose priority applies instead.
+    /// If set, the priority of this vector in the service-policy replaces `priority`.
     pub vector: Option<Name>,
     /// Its share among routes of equal priority.
     pub weight: u16,
-    /// Its tenants; empty for all that no route of the service names.
+    /// The tenants that use this route; empty means all tenants that no other route of the service names.
     pub tenants: Vec<Name>,
     /// Its probes, if they are enabled.
     pub reachability: Option<Reachability>,
@@ -29,15 +29,15 @@ pub struct RouteOptions {
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct Reachability {
-    /// A path that fails is taken out of use.
+    /// Whether a path that fails its probes is taken out of use.
     pub is_enforced: bool,
     /// How long a failed path must pass before it is used again.
     pub hold_down: Duration,
-    /// All must pass.
+    /// The probes, all of which must pass.
     pub probes: Vec<ProbeProfile>,
 }
 
-/// What one probe pings.
+/// The targets and timing of one ping probe.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct ProbeProfile {
@@ -51,11 +51,11 @@ pub struct ProbeProfile {
     pub trigger: FailureTrigger,
 }
 
-/// How many lost hosts fail a probe.
+/// How many hosts must be unreachable for a probe to fail.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FailureTrigger {
-    /// All of them.
+    /// The probe fails when all hosts are unreachable.
     All,
-    /// One.
+    /// The probe fails when any host is unreachable.
     Any,
 }

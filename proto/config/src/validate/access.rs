@@ -26,13 +26,17 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
             .blocks(&USER_ROLE)
             .filter(|it| !roles.contains(it.key()))
         {
-            findings.error(role.unknown(&USER_ROLE_NAME, "role", roles.iter().copied()));
+            findings.error(role.unknown_reference(&USER_ROLE_NAME, "role", roles.iter().copied()));
         }
         if user
             .peek::<u32>(&UID)
             .is_some_and(|uid| !accounts.insert(uid))
         {
-            findings.error(user.blame(&UID, "another user has this uid", "give it to one of them"));
+            findings.error(user.leaf_problem(
+                &UID,
+                "another user has this uid",
+                "give it to one of them",
+            ));
         }
     }
     for key in access.blocks(&API_KEY) {
@@ -40,7 +44,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
             .words(&KEY_USER)
             .any(|user| !users.contains(user.text.as_str()))
         {
-            findings.error(key.unknown(&KEY_USER, "user", users.iter().copied()));
+            findings.error(key.unknown_reference(&KEY_USER, "user", users.iter().copied()));
         }
     }
     for resource in access.blocks(&ROLE).flat_map(|role| role.blocks(&RESOURCE)) {
@@ -55,7 +59,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
             .is_ok_and(|reach| reach.used == words.len());
         if !is_path {
             let next_step = "type one such as /authority/tenant or /authority/router/west";
-            findings.error(resource.blame(
+            findings.error(resource.leaf_problem(
                 &RESOURCE_ID,
                 "it is not a configuration path",
                 next_step,

@@ -19,7 +19,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             findings.error(
                 interface
                     .block
-                    .complain("it has no address", "add an address with its prefix-length"),
+                    .block_problem("it has no address", "add an address with its prefix-length"),
             );
         }
         for address in &interface.addresses {
@@ -41,14 +41,14 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
             .peek::<u8>(&PREFIX_LENGTH)
             .is_some_and(|length| length > 32)
     {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             &PREFIX_LENGTH,
             "an IPv4 prefix has 32 bits at most",
             "type a number from 1 to 32",
         ));
     }
-    if let Some(reason) = unusable(ip) {
-        findings.error(block.blame(&IP_ADDRESS, reason, "type a unicast address"));
+    if let Some(reason) = unusable_reason(ip) {
+        findings.error(block.leaf_problem(&IP_ADDRESS, reason, "type a unicast address"));
         return;
     }
     let Some(subnet) = address.subnet else { return };
@@ -56,7 +56,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     if let Some(gateway) = address.gateway {
         check_host(block, &GATEWAY, gateway, subnet, findings);
         if interface.owns(gateway) {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 &GATEWAY,
                 "it is an address of this interface itself",
                 "type the neighbour's address",
@@ -67,7 +67,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
         if interface.shared {
             check_host(block, &UTILITY_IP_ADDRESS, utility, subnet, findings);
         } else {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 &UTILITY_IP_ADDRESS,
                 "the interface is not shared, so its address never leaves the node",
                 "enable vrrp on the device-interface, or leave the utility address out",
@@ -76,7 +76,7 @@ fn check_address(interface: &Interface<'_>, address: &Address<'_>, findings: &mu
     }
 }
 
-/// `ip` must be a host's address of `subnet`.
+/// Checks that `ip` is a usable host address in `subnet`.
 pub(super) fn check_host(
     block: &Block,
     leaf: &'static Leaf,
@@ -85,24 +85,24 @@ pub(super) fn check_host(
     findings: &mut Findings,
 ) {
     let next_step = format!("type a host's address of {subnet}");
-    // Point-to-point subnets (RFC 3021, RFC 6164) and single hosts have neither of the two.
+    // Point-to-point subnets (RFC 3021, RFC 6164) and single hosts have no network or broadcast address.
     let small = subnet.max_prefix_len() - subnet.prefix_len() <= 1;
     if ip.is_ipv4() != subnet.addr().is_ipv4() || !subnet.contains(&ip) {
-        findings.error(block.blame(leaf, format!("it is not in {subnet}"), next_step));
+        findings.error(block.leaf_problem(leaf, format!("it is not in {subnet}"), next_step));
     } else if !small && ip == subnet.network() {
         let reason = match ip {
             IpAddr::V4(_) => format!("it is the network address of {subnet}"),
             IpAddr::V6(_) => format!("it is the anycast address of all routers in {subnet}"),
         };
-        findings.error(block.blame(leaf, reason, next_step));
+        findings.error(block.leaf_problem(leaf, reason, next_step));
     } else if !small && ip.is_ipv4() && ip == subnet.broadcast() {
         let reason = format!("it is the broadcast address of {subnet}");
-        findings.error(block.blame(leaf, reason, next_step));
+        findings.error(block.leaf_problem(leaf, reason, next_step));
     }
 }
 
-/// Why an interface cannot have this address.
-pub(super) fn unusable(ip: IpAddr) -> Option<&'static str> {
+/// Returns the reason why `ip` cannot be an interface address, if there is one.
+pub(super) fn unusable_reason(ip: IpAddr) -> Option<&'static str> {
     if ip.is_unspecified() {
         Some("it is the unspecified address")
     } else if ip.is_loopback() {
@@ -155,7 +155,7 @@ fn check_utility_addresses(
         };
         findings.requires(ClusterVersion::V16, address.block, "no utility-ip-address");
         if of_other_half.contains(&subnet) {
-            findings.error(address.block.blame(
+            findings.error(address.block.leaf_problem(
                 &UTILITY_IP_ADDRESS,
                 format!(
                     "vrrp needs an address of this node in {subnet}, because the other node has one"
@@ -166,7 +166,7 @@ fn check_utility_addresses(
     }
 }
 
-/// One subnet of a node is on one interface, and no subnet is inside another.
+/// Checks that each subnet of a node is on only one interface, and that no subnet contains another.
 fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
     let mut earlier: BTreeMap<IpNet, &Interface<'_>> = BTreeMap::new();
     for interface in node.interfaces() {
@@ -175,7 +175,7 @@ fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
                 continue;
             };
             if let Some((other, holder)) = overlapping(&earlier, subnet, interface) {
-                findings.error(address.block.complain(
+                findings.error(address.block.block_problem(
                     format!(
                         "{subnet} overlaps {other} of network-interface {}",
                         holder.name
@@ -188,8 +188,8 @@ fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// A subnet that lies around `subnet` or inside it. The same one on the same interface is none: it has
-/// several addresses there.
+/// Finds a subnet in `earlier` that overlaps `subnet`. The same subnet on the same interface is allowed, since an
+/// interface may have several addresses in it.
 fn overlapping<'a, 'b>(
     earlier: &BTreeMap<IpNet, &'b Interface<'a>>,
     subnet: IpNet,
@@ -204,8 +204,7 @@ fn overlapping<'a, 'b>(
             .filter_map(|wider| earlier.get_key_value(&wider))
             .last()
     };
-    // Subnets are ordered by their first address, and of one address the wider comes first: what lies
-    // inside this one follows it.
+    // Subnets sort by first address and then by prefix length, so those inside `subnet` directly follow it.
     let inside = || {
         let mut after = earlier.range((Bound::Excluded(subnet), Bound::Unbounded));
         after.next().filter(|(other, _)| subnet.contains(*other))
@@ -214,15 +213,15 @@ fn overlapping<'a, 'b>(
     found.map(|(other, holder)| (*other, *holder))
 }
 
-/// An address is one node's, or the virtual address of both halves of a shared interface.
+/// Checks that each address is used only once, except for a virtual address that both nodes have on a shared interface.
 fn check_used_once(router: &Router<'_>, findings: &mut Findings) {
-    let mut seen: BTreeMap<IpAddr, Use<'_>> = BTreeMap::new();
+    let mut seen: BTreeMap<IpAddr, AddressUse<'_>> = BTreeMap::new();
     for interface in router.interfaces() {
         for address in &interface.addresses {
             let virtual_ip = address.ip.map(|ip| (ip, &IP_ADDRESS));
             let utility = address.utility.map(|ip| (ip, &UTILITY_IP_ADDRESS));
             for (ip, leaf) in virtual_ip.into_iter().chain(utility) {
-                let this = Use { interface, leaf };
+                let this = AddressUse { interface, leaf };
                 let Some(first) = seen.get(&ip) else {
                     seen.insert(ip, this);
                     continue;
@@ -233,19 +232,19 @@ fn check_used_once(router: &Router<'_>, findings: &mut Findings) {
                         first.interface.name, first.interface.node, first.leaf.name
                     );
                     let next_step = "give each an address of its own; only vrrp shares addresses";
-                    findings.error(address.block.blame(leaf, reason, next_step));
+                    findings.error(address.block.leaf_problem(leaf, reason, next_step));
                 }
             }
         }
     }
 }
 
-struct Use<'a> {
+struct AddressUse<'a> {
     interface: &'a Interface<'a>,
     leaf: &'static Leaf,
 }
 
-impl Use<'_> {
+impl AddressUse<'_> {
     fn is_other_half_of(&self, other: &Self) -> bool {
         let both_virtual = core::ptr::eq(self.leaf, &raw const IP_ADDRESS)
             && core::ptr::eq(other.leaf, &raw const IP_ADDRESS);

@@ -25,7 +25,7 @@ use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::valid::Valid;
 
-/// Builds everything; `warnings` go along.
+/// Builds the typed configuration, and stores `warnings` in it.
 pub(super) fn valid(
     authority: &Block,
     routers: &[view::Router<'_>],

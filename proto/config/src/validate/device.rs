@@ -24,15 +24,15 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 
 fn check_device(device: &Device<'_>, findings: &mut Findings) {
     match (device.interfaces.as_slice(), device.vrrp) {
-        ([], Some(vrrp)) => findings.error(vrrp.complain(
+        ([], Some(vrrp)) => findings.error(vrrp.block_problem(
             "the port has no network-interface, so vrrp has no address to own",
             "add a network-interface with an address",
         )),
-        ([], None) => findings.warning(device.block.complain(
+        ([], None) => findings.warning(device.block.block_problem(
             "it has no network-interface, so it carries nothing",
             "add a network-interface, or remove the port",
         )),
-        _ => check_tags(device, findings),
+        _ => check_vlan_tags(device, findings),
     }
     match device.vrrp {
         Some(vrrp) if vrrp.words(&VRID).next().is_none() => findings.error(vrrp.missing(&VRID)),
@@ -40,14 +40,14 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
             if vrrp.peek(&USE_PHYSICAL_ADDRESS) == Some(true)
                 && device.block.words(&SHARED_PHYS_ADDRESS).next().is_some() =>
         {
-            findings.error(vrrp.blame(
+            findings.error(vrrp.leaf_problem(
                 &USE_PHYSICAL_ADDRESS,
                 "the port has a shared-phys-address, which would not be used",
                 "leave one of the two out",
             ));
         }
         None if device.block.words(&SHARED_PHYS_ADDRESS).next().is_some() => {
-            findings.error(device.block.blame(
+            findings.error(device.block.leaf_problem(
                 &SHARED_PHYS_ADDRESS,
                 "nothing decides which node has the virtual MAC",
                 "set vrrp enabled true and a vrid, or leave the address out",
@@ -57,7 +57,8 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
     }
 }
 
-/// Names, Linux devices and virtual routers of one node.
+/// Checks that Linux devices and network-interface names are unique on a node. A repeated VRID requires cluster version
+/// 16.
 fn check_names(node: &Node<'_>, findings: &mut Findings) {
     let mut linux: BTreeMap<&str, &str> = BTreeMap::new();
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();
@@ -65,7 +66,7 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
         if let Some(word) = device.block.words(&INTERFACE_NAME).next()
             && let Some(first) = linux.insert(&word.text, device.name)
         {
-            findings.error(device.block.blame(
+            findings.error(device.block.leaf_problem(
                 &INTERFACE_NAME,
                 format!("device-interface {first} has this Linux device"),
                 "name another device",
@@ -80,7 +81,7 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
-                findings.error(interface.block.blame(
+                findings.error(interface.block.leaf_problem(
                     &NAME,
                     format!("device-interface {first} has a network-interface of this name"),
                     "give each network-interface of a node a name of its own",
@@ -90,8 +91,8 @@ fn check_names(node: &Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// Each VLAN of a device has one network-interface.
-fn check_tags(device: &Device<'_>, findings: &mut Findings) {
+/// Checks that each VLAN of a device has only one network-interface.
+fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<u16, &Interface<'_>> = BTreeMap::new();
     for interface in &device.interfaces {
         let Some(vlan) = interface.vlan else { continue };
@@ -101,7 +102,7 @@ fn check_tags(device: &Device<'_>, findings: &mut Findings) {
             } else {
                 "this tag"
             };
-            findings.error(interface.block.blame(
+            findings.error(interface.block.leaf_problem(
                 &VLAN,
                 format!(
                     "network-interface {} has {what}{}",
@@ -117,7 +118,7 @@ fn check_tags(device: &Device<'_>, findings: &mut Findings) {
     }
 }
 
-/// Older builds accept only the literal `vlan 0`, even on a disabled device.
+/// Requires cluster version 16 for VLAN tags: older builds accept only the literal `vlan 0`, even on a disabled device.
 fn check_version(node: &Node<'_>, findings: &mut Findings) {
     for interface in node
         .block
@@ -130,7 +131,7 @@ fn check_version(node: &Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// A virtual MAC stands for one shared interface in the whole authority.
+/// Checks that each virtual MAC address belongs to only one shared interface in the authority.
 pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
     let mut seen: BTreeMap<MacAddr, &Device<'_>> = BTreeMap::new();
     for router in routers {
@@ -143,7 +144,7 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
             let other_half = router.other_half(device);
             let halves = other_half.is_some_and(|other| core::ptr::eq(other.block, first.block));
             if !itself && !halves {
-                findings.error(device.block.blame(
+                findings.error(device.block.leaf_problem(
                     &SHARED_PHYS_ADDRESS,
                     format!("{} has this MAC address", first.block.path),
                     "give each shared interface a MAC address of its own",

@@ -5,7 +5,7 @@ mod server;
 
 use std::net::IpAddr;
 
-use super::address::unusable;
+use super::address::unusable_reason;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -70,14 +70,14 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             continue;
         }
         if !has_resolvers {
-            findings.warning(block.blame(
+            findings.warning(block.leaf_problem(
                 &DNS_FORWARDER,
                 "the router has no upstream resolver",
                 "add dns server to the router",
             ));
         }
         if is_client(block) || block.peek(&SOURCE_NAT) == Some(true) {
-            findings.warning(block.blame(
+            findings.warning(block.leaf_problem(
                 &DNS_FORWARDER,
                 "on an uplink it is an open resolver",
                 "enable it on internal interfaces only",
@@ -94,21 +94,21 @@ fn check_role(interface: &Interface<'_>, findings: &mut Findings) {
         .iter()
         .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()));
     if is_client(block) && has_ipv4 {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             &DHCP,
             "the interface also has an IPv4 address",
             "remove one of the two",
         ));
     }
     if block.has(&DHCP_RELAY) && !has_ipv4 {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             &DHCP_RELAY,
             "the interface has no fixed IPv4 address",
             "add an address",
         ));
     }
     for (_, entry) in servers(block).skip(usize::from(!block.has(&DHCP_RELAY))) {
-        findings.error(entry.complain(
+        findings.error(entry.block_problem(
             "the interface already has a DHCP server or relay",
             "keep one per network-interface",
         ));
@@ -129,8 +129,11 @@ fn check_remote_servers(
         .take(MAX_SERVERS)
     {
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if unusable(ip).is_some() || is_link_local || router.interfaces().any(|it| it.owns(ip)) {
-            findings.error(block.blame(
+        if unusable_reason(ip).is_some()
+            || is_link_local
+            || router.interfaces().any(|it| it.owns(ip))
+        {
+            findings.error(block.leaf_problem(
                 leaf,
                 format!("{ip} is not a routable address of another host"),
                 "type the server's address",
@@ -151,7 +154,7 @@ fn check_host_services(interface: &Block, findings: &mut Findings) {
             Item::Branch(branch) => entry.block(branch).is_some(),
         };
         for item in foreign.iter().filter(is_set) {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 format!("{} does not apply to {}", item.name(), entry.key()),
                 "remove it",
             ));
@@ -160,7 +163,7 @@ fn check_host_services(interface: &Block, findings: &mut Findings) {
             && entry.peek(&HOST_SERVICE_ENABLED) == Some(true)
             && interface.peek(&DNS_FORWARDER) == Some(true)
         {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 "dns-forwarder already answers on port 53",
                 "keep one of the two",
             ));

@@ -65,11 +65,11 @@ fn mirror_node(router: &mut Block, findings: &mut Findings) -> bool {
             .blocks(&NODE)
             .map(Block::key)
             .filter(|it| *it != written.key());
-        findings.error(written.unknown(&MIRROR, "node", others));
+        findings.error(written.unknown_reference(&MIRROR, "node", others));
         return false;
     };
     if original.has(&MIRROR) {
-        findings.error(written.blame(
+        findings.error(written.leaf_problem(
             &MIRROR,
             "that node is a mirror itself",
             "configure one node in full, and name it on the other",
@@ -209,7 +209,7 @@ fn add_other_halves(
         let copy = parent.enter(list, other, entry.at);
         overlay(copy, &entry, |_| true);
         findings.copied(&entry, copy);
-        parent.shift(list, [other, &entry.keys], |original| {
+        parent.move_entry(list, [other, &entry.keys], |original| {
             original.map_or(0, |it| it + 1)
         });
     }

@@ -17,7 +17,7 @@ use crate::schema::firewall::{
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{Parse, set_name};
-use crate::schema::{Branch, Fault, Leaf, authority};
+use crate::schema::{Branch, InvalidValue, Leaf, authority};
 use crate::valid::{Addresses, IpProtocol, Ports, Reaches, RuleAction, Term};
 
 /// The names that conditions may refer to.
@@ -61,7 +61,7 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
     check_rules(firewall, findings);
     for assertion in firewall.blocks(&ASSERTION) {
         if assertion.peek(&REACHES) == Some(Reaches::Always) && assertion.has(&EGRESS_INTERFACE) {
-            findings.error(assertion.blame(
+            findings.error(assertion.leaf_problem(
                 &EGRESS_INTERFACE,
                 "a flow without a route has no egress interface, so 'reaches always' could not detect it",
                 "name the destination instead",
@@ -134,7 +134,7 @@ fn require(
             None => format!("correct the name, or add the {what}"),
         };
         let reason = format!("there is no {what} of this name");
-        block.wrong(leaf, word, Fault::new(reason, next_step))
+        block.invalid_value(leaf, word, InvalidValue::new(reason, next_step))
     });
 }
 
@@ -151,14 +151,14 @@ fn check_sets(
         pending.retain(|_, set| set.words(leaf).any(|it| names.contains(it.text.as_str())));
     }
     for set in pending.values() {
-        findings.error(set.complain(
+        findings.error(set.block_problem(
             format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep"),
             "remove one of the references",
         ));
     }
     for set in authority.blocks(list) {
         if set_name(set.key()).is_none() || set.key().eq_ignore_ascii_case("router") {
-            findings.error(set.complain(
+            findings.error(set.block_problem(
                 "a set's name must start with a letter, and cannot be 'router'",
                 "rename the set",
             ));
@@ -175,7 +175,7 @@ fn check_fetched(authority: &Block, findings: &mut Findings) {
         sets += 1;
         names += set.words(&HOST_NAME).count();
         if sets > MAX_FETCHED_SETS || names > MAX_HOST_NAMES {
-            return findings.error(set.complain(
+            return findings.error(set.block_problem(
                 format!(
                     "at most {MAX_FETCHED_SETS} sets may have a url or host names, with \
                      {MAX_HOST_NAMES} host names in all"
@@ -191,7 +191,7 @@ fn check_transport(block: &Block, findings: &mut Findings) {
     let has_ports = block.has(&SOURCE_PORT) || block.has(&DESTINATION_PORT);
     let has_types = block.has(&ICMP_TYPE);
     if has_ports && has_types {
-        return findings.error(block.complain(
+        return findings.error(block.block_problem(
             "no protocol has both ports and an icmp-type",
             "use one entry for each protocol",
         ));
@@ -212,36 +212,36 @@ fn check_transport(block: &Block, findings: &mut Findings) {
         } else {
             continue;
         };
-        let fault = Fault::new(reason, "use one entry for each protocol");
-        findings.error(block.wrong(&PROTOCOL, word, fault));
+        let fault = InvalidValue::new(reason, "use one entry for each protocol");
+        findings.error(block.invalid_value(&PROTOCOL, word, fault));
     }
 }
 
 fn check_rules(firewall: &Block, findings: &mut Findings) {
     let is_enabled = |rule: &&Block| rule.peek(&RULE_ENABLED) == Some(true);
     if let Some(rule) = firewall.blocks(&RULE).filter(is_enabled).nth(MAX_RULES) {
-        findings.error(rule.complain(
+        findings.error(rule.block_problem(
             format!("there are more than {MAX_RULES} rules"),
             "combine rules with an address-set or a port-set",
         ));
     }
     for rule in firewall.blocks(&RULE) {
         if rule.key().len() > 1 && rule.key().starts_with('0') {
-            findings.error(rule.complain("its number has a leading zero", "remove the zero"));
+            findings.error(rule.block_problem("its number has a leading zero", "remove the zero"));
         }
         let refuses = matches!(
             rule.peek(&ACTION),
             Some(RuleAction::Drop | RuleAction::Reject)
         );
         if refuses && rule.has(&RATE_LIMIT) {
-            findings.error(rule.blame(
+            findings.error(rule.leaf_problem(
                 &RATE_LIMIT,
                 "only an allow rule opens sessions",
                 "use action allow, which drops the flows above the limit",
             ));
         }
         if rule.has(&RATE_LIMIT_PER) && !rule.has(&RATE_LIMIT) {
-            findings.warning(rule.blame(
+            findings.warning(rule.leaf_problem(
                 &RATE_LIMIT_PER,
                 "it has no effect without rate-limit",
                 "add rate-limit",

@@ -6,60 +6,66 @@
 use super::view::{self, Interface, Router};
 use super::{expand, peer};
 use crate::candidate::{Block, Candidate};
-use crate::edit::{Path, Step};
+use crate::edit::{Path, PathStep};
 use crate::findings::Findings;
 use crate::schema::Item;
 use crate::schema::authority::AUTHORITY;
 use crate::schema::node::MIRROR;
-use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPORTS};
+use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPOINT_PORTS};
 
-/// One adjacency of a neighborhood.
-struct Generated {
-    /// Where it would be typed; and where on the other node, if the interface is shared.
-    places: Vec<Path>,
+/// An adjacency derived from a neighborhood.
+struct GeneratedAdjacency {
+    /// The configuration paths of the adjacency: one, or one per node if the interface is shared.
+    config_paths: Vec<Path>,
     neighborhood: Block,
-    /// The peer's entry of it.
-    far: Block,
-    /// Something is typed there, and counts instead.
-    typed: Option<Block>,
+    /// The peer's `neighborhood` block.
+    remote_block: Block,
+    /// The explicitly configured adjacency that overrides this one, if any.
+    configured: Option<Block>,
 }
 
 impl Candidate {
-    /// A tree of only what is generated at or below `scope`, and not overridden.
+    /// Returns a tree with only the generated adjacencies at or below `scope` that are not overridden.
     #[must_use]
     pub fn generated(&self, scope: &Path) -> Self {
         let mut tree = Self::default();
         for it in self
             .adjacencies(scope)
             .iter()
-            .filter(|it| it.typed.is_none())
+            .filter(|it| it.configured.is_none())
         {
-            if let Some(place) = it.places.first() {
-                fill(tree.make(place.steps()), &it.neighborhood, &it.far);
+            if let Some(place) = it.config_paths.first() {
+                fill(
+                    tree.find_or_create(place.steps()),
+                    &it.neighborhood,
+                    &it.remote_block,
+                );
             }
         }
         tree
     }
 
-    /// Types what is generated at or below `scope`, so that it can be changed and follows its neighborhood no more; returns where.
-    /// The two halves of a shared interface have to be the same, so both get it. To enter an adjacency types it: so one that
-    /// is `scope` itself, and has nothing in it, gets what would be generated.
+    /// Makes the generated adjacencies at or below `scope` explicit, so that they can be edited and no longer follow
+    /// their neighborhood. Returns their paths.
+    ///
+    /// A shared interface gets them on both nodes. If `scope` is itself an empty adjacency, as after entering it in the
+    /// shell, it is filled with the generated values.
     pub fn override_generated(&mut self, scope: &Path) -> Vec<Path> {
         let mut overridden = Vec::new();
         for it in self.adjacencies(scope) {
-            let is_entered = |typed: &Block| {
-                typed.is_empty() && core::ptr::eq(scope.branch(), &raw const ADJACENCY)
+            let is_entered = |configured: &Block| {
+                configured.is_empty() && core::ptr::eq(scope.branch(), &raw const ADJACENCY)
             };
-            if !it.typed.as_ref().is_none_or(is_entered) {
+            if !it.configured.as_ref().is_none_or(is_entered) {
                 continue;
             }
-            for place in it.places {
+            for place in it.config_paths {
                 let is_done = overridden
                     .iter()
                     .any(|done: &Path| done.words().eq(place.words()));
-                let block = self.make(place.steps());
+                let block = self.find_or_create(place.steps());
                 if block.is_empty() && !is_done {
-                    fill(block, &it.neighborhood, &it.far);
+                    fill(block, &it.neighborhood, &it.remote_block);
                     overridden.push(place);
                 }
             }
@@ -67,7 +73,7 @@ impl Candidate {
         overridden
     }
 
-    fn adjacencies(&self, scope: &Path) -> Vec<Generated> {
+    fn adjacencies(&self, scope: &Path) -> Vec<GeneratedAdjacency> {
         let config = expand::expanded(&self.config, &mut Findings::default());
         let Some(authority) = config.block(&AUTHORITY) else {
             return Vec::new();
@@ -75,19 +81,19 @@ impl Candidate {
         let (routers, mut all) = (view::routers(authority), Vec::new());
         for router in &routers {
             for interface in router.interfaces() {
-                for path in peer::generated(&routers, router, interface) {
+                for path in peer::generated_paths(&routers, router, interface) {
                     let is_it = |it: &&Block| {
                         it.peek(&ADJACENCY_ADDRESS) == Some(path.remote)
                             && it.words(&PEER_NAME).any(|it| it.text == path.peer)
                     };
-                    let typed = interface.block.blocks(&ADJACENCY).find(is_it);
-                    let step = typed.map_or_else(
-                        || Step {
+                    let configured = interface.block.blocks(&ADJACENCY).find(is_it);
+                    let step = configured.map_or_else(
+                        || PathStep {
                             branch: &ADJACENCY,
                             suffix: None,
                             keys: vec![path.remote.to_string(), path.peer.to_owned()],
                         },
-                        Step::of,
+                        PathStep::of,
                     );
                     let halves = [interface]
                         .into_iter()
@@ -98,16 +104,18 @@ impl Candidate {
                             .is_some_and(|node| node.block.has(&MIRROR))
                     };
                     // A mirror inherits the override.
-                    let places: Vec<_> = halves
+                    let config_paths: Vec<_> = halves
                         .filter(|it| !(it.shared && is_mirror(it)))
-                        .filter_map(|it| Some(place(authority, router, it)?.then(step.clone())))
+                        .filter_map(|it| {
+                            Some(interface_path(authority, router, it)?.then(step.clone()))
+                        })
                         .collect();
-                    if places.first().is_some_and(|it| it.is_within(scope)) {
-                        all.push(Generated {
-                            places,
+                    if config_paths.first().is_some_and(|it| it.is_within(scope)) {
+                        all.push(GeneratedAdjacency {
+                            config_paths,
                             neighborhood: path.block.clone(),
-                            far: path.far.clone(),
-                            typed: typed.cloned(),
+                            remote_block: path.remote_block.clone(),
+                            configured: configured.cloned(),
                         });
                     }
                 }
@@ -117,7 +125,11 @@ impl Candidate {
     }
 }
 
-fn place(authority: &Block, router: &Router<'_>, interface: &Interface<'_>) -> Option<Path> {
+fn interface_path(
+    authority: &Block,
+    router: &Router<'_>,
+    interface: &Interface<'_>,
+) -> Option<Path> {
     let node = router.node(interface.node)?;
     let has_it = |device: &&view::Device<'_>| {
         device
@@ -136,12 +148,13 @@ fn place(authority: &Block, router: &Router<'_>, interface: &Interface<'_>) -> O
     Some(
         blocks
             .into_iter()
-            .fold(Path::default(), |path, block| path.below(block)),
+            .fold(Path::default(), |path, block| path.child(block)),
     )
 }
 
-/// Gives `block` all that its branch has in common with that of `model`, but the ports of `far`.
-fn fill(block: &mut Block, model: &Block, far: &Block) {
+/// Copies into `block` the settings that its branch shares with `model`, except the port range, which comes from the
+/// peer's `remote_block`.
+fn fill(block: &mut Block, model: &Block, remote_block: &Block) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) => {
@@ -150,10 +163,10 @@ fn fill(block: &mut Block, model: &Block, far: &Block) {
                 }
             }
             Item::Branch(branch) => {
-                let is_far = core::ptr::eq(branch, &raw const WAYPORTS);
-                let model = if is_far { far } else { model };
+                let is_far = core::ptr::eq(branch, &raw const WAYPOINT_PORTS);
+                let model = if is_far { remote_block } else { model };
                 for inner in model.blocks(branch) {
-                    fill(block.enter(branch, &inner.keys, None), inner, far);
+                    fill(block.enter(branch, &inner.keys, None), inner, remote_block);
                 }
             }
         }

@@ -71,7 +71,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             // A tag that is used twice has its own error.
             let same_vlan = core::ptr::eq(device, first_device) && first.vlan == interface.vlan;
             if !same_vlan && !other_half.is_some_and(|other| core::ptr::eq(other, first_device)) {
-                findings.error(interface.block.blame(
+                findings.error(interface.block.leaf_problem(
                     &GLOBAL_ID,
                     format!(
                         "{} of node {} has this id{}",

@@ -9,17 +9,17 @@ use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::interface::{ADVERTISEMENT_INTERVAL, PREEMPT, PRIORITY, USE_UPTIME_TIEBREAKER};
 use crate::schema::router::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT};
-use crate::value::same;
+use crate::value::has_same_value;
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     let groups: Vec<&Block> = router.block.blocks(&REDUNDANCY_GROUP).collect();
-    check_several(router, &groups, findings);
+    check_multiple_groups(router, &groups, findings);
     let mut grouped: Vec<&Device<'_>> = Vec::new();
     for group in groups {
         let members = members(router, group, findings);
-        check_once(&members, &grouped, findings);
-        check_whole(router, group, &members, findings);
-        check_agreement(&members, findings);
+        check_single_membership(&members, &grouped, findings);
+        check_both_halves_are_members(router, group, &members, findings);
+        check_consistent_settings(&members, findings);
         check_advertises(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
         tracking::check(
@@ -40,7 +40,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         if let Some(vrrp) = device.vrrp
             && !in_group
         {
-            findings.error(vrrp.complain(
+            findings.error(vrrp.block_problem(
                 "this shared interface is in no redundancy-group",
                 format!(
                     "add member {} {} to a redundancy-group",
@@ -51,55 +51,59 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     }
 }
 
-/// Groups that may be active on different nodes: packets cross to the node that owns their session, which has to have every
-/// interface that they may have come in by.
-fn check_several(router: &Router<'_>, groups: &[&Block], findings: &mut Findings) {
+/// Checks the rules for several redundancy-groups. They may be active on different nodes, so the node that owns a
+/// session needs every interface on which its packets may arrive.
+fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut Findings) {
     let Some(second) = groups.get(1) else {
         return;
     };
     for group in groups.iter().skip(MAX_GROUPS) {
-        findings.error(group.complain(
+        findings.error(group.block_problem(
             format!("a router has {MAX_GROUPS} redundancy-groups at most"),
             "put its members into another group: two are enough to use both nodes",
         ));
     }
     if router.nodes.len() < 2 {
-        findings.error(second.complain(
+        findings.error(second.block_problem(
             "a router of one node has one redundancy-group",
             "put its members into the first group, or add the other node",
         ));
     }
     let unshared = router.devices().filter(|device| device.vrrp.is_none());
     for device in unshared.filter(|device| !device.interfaces.is_empty()) {
-        findings.error(device.block.complain(
+        findings.error(device.block.block_problem(
             "it is not shared, and with several redundancy-groups every interface has to be in one",
             "enable vrrp on it and its other half and make them members, or keep to one group",
         ));
     }
 }
 
-/// Members without a source address follow the group's election, which another member must hold.
+/// Checks that some member has a source address for VRRP advertisements; members without one follow its election.
 fn check_advertises(group: &Block, members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
     if !members.is_empty()
         && members
             .iter()
             .all(|(_, it)| it.advertising_interface().is_none())
     {
-        findings.error(group.complain(
+        findings.error(group.block_problem(
             "no member has a source address for VRRP advertisements",
             "give one shared address, such as the LAN's, a utility-ip-address on each node",
         ));
     }
 }
 
-/// An interface moves with one group.
-fn check_once(members: &[(&Block, &Device<'_>)], grouped: &[&Device<'_>], findings: &mut Findings) {
+/// Checks that no member already belongs to another group.
+fn check_single_membership(
+    members: &[(&Block, &Device<'_>)],
+    grouped: &[&Device<'_>],
+    findings: &mut Findings,
+) {
     for (member, device) in members {
         if grouped
             .iter()
             .any(|other| core::ptr::eq(other.block, device.block))
         {
-            findings.error(member.complain(
+            findings.error(member.block_problem(
                 "it is a member of another redundancy-group already",
                 "remove it from one of the two",
             ));
@@ -107,7 +111,7 @@ fn check_once(members: &[(&Block, &Device<'_>)], grouped: &[&Device<'_>], findin
     }
 }
 
-/// The members that exist and are shared, each with the line that names it.
+/// Resolves the group's `member` entries to shared devices, each with its entry. Reports the invalid ones.
 fn members<'r, 'a>(
     router: &'r Router<'a>,
     group: &'a Block,
@@ -117,7 +121,7 @@ fn members<'r, 'a>(
     for member in group.blocks(&MEMBER) {
         match named_device(router, member, (&MEMBER_NODE, &MEMBER_DEVICE)) {
             Ok(device) if device.vrrp.is_some() => members.push((member, device)),
-            Ok(device) => findings.error(member.blame(
+            Ok(device) => findings.error(member.leaf_problem(
                 &MEMBER_DEVICE,
                 format!("vrrp is not enabled on {}, so it cannot move", device.name),
                 "enable vrrp on it, or remove the member",
@@ -126,7 +130,7 @@ fn members<'r, 'a>(
         }
     }
     if group.block(&MEMBER).is_none() {
-        findings.error(group.complain(
+        findings.error(group.block_problem(
             "it has no member",
             "add member with a node and a device-interface, or remove the group",
         ));
@@ -144,12 +148,12 @@ pub(super) fn named_device<'r, 'a>(
     name.and_then(|name| node.device(&name.text))
         .ok_or_else(|| {
             let known = node.devices.iter().map(|device| device.name);
-            block.unknown(device, "device-interface that is enabled", known)
+            block.unknown_reference(device, "device-interface that is enabled", known)
         })
 }
 
-/// Whoever moves, moves on both nodes.
-fn check_whole(
+/// Checks that each member's counterpart on the other node is also in the group.
+fn check_both_halves_are_members(
     router: &Router<'_>,
     group: &Block,
     members: &[(&Block, &Device<'_>)],
@@ -163,7 +167,7 @@ fn check_whole(
             .iter()
             .any(|(_, other)| core::ptr::eq(other.block, half.block));
         if !is_member {
-            findings.error(member.complain(
+            findings.error(member.block_problem(
                 format!(
                     "its other half, {} {}, is not in the group",
                     half.node, half.name
@@ -174,8 +178,8 @@ fn check_whole(
     }
 }
 
-/// Members that would be elected apart cannot move together.
-fn check_agreement(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
+/// Checks that a node's members have the same VRRP election settings, so that they fail over together.
+fn check_consistent_settings(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
     for (index, (_, device)) in members.iter().enumerate() {
         let earlier = members.get(..index).unwrap_or_default();
         let on_node = earlier.iter().find(|(_, other)| other.node == device.node);
@@ -188,13 +192,14 @@ fn check_agreement(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
     }
 }
 
-/// Configurations of earlier releases may have two, of which one never counted.
+/// Warns if two members have different advertisement intervals. This is no error, because earlier releases accepted it
+/// and ignored one value.
 fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
-        && !same(first_vrrp, vrrp, &ADVERTISEMENT_INTERVAL)
+        && !has_same_value(first_vrrp, vrrp, &ADVERTISEMENT_INTERVAL)
         && (vrrp.has(&ADVERTISEMENT_INTERVAL) || device.advertising_interface().is_some())
     {
-        findings.warning(vrrp.blame(
+        findings.warning(vrrp.leaf_problem(
             &ADVERTISEMENT_INTERVAL,
             format!(
                 "{} of the same group and node has a different value, which applies to both",
@@ -207,9 +212,9 @@ fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Fin
 
 fn compare(leaf: &'static Leaf, first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
-        && !same(first_vrrp, vrrp, leaf)
+        && !has_same_value(first_vrrp, vrrp, leaf)
     {
-        findings.error(vrrp.blame(
+        findings.error(vrrp.leaf_problem(
             leaf,
             format!(
                 "{} of the same group and node has a different value",

@@ -22,7 +22,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 
 fn check_device(device: &Device<'_>, findings: &mut Findings) {
     if let Some(vrrp) = device.vrrp {
-        findings.error(vrrp.complain(
+        findings.error(vrrp.block_problem(
             "a host interface has no link to the other node",
             "remove vrrp",
         ));
@@ -32,7 +32,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
         || name.contains('%')
         || ["all", "default", "lo"].contains(&name.as_str())
     {
-        findings.error(device.block.blame(
+        findings.error(device.block.leaf_problem(
             &INTERFACE_NAME,
             "Tandem or Linux reserves this name",
             "use a name such as host0",
@@ -40,7 +40,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
     }
     for interface in &device.interfaces {
         if interface.vlan.is_some_and(|vlan| vlan != 0) {
-            findings.error(interface.block.blame(
+            findings.error(interface.block.leaf_problem(
                 &VLAN,
                 "a host interface is untagged",
                 "remove vlan",
@@ -51,7 +51,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
             .iter()
             .filter(|it| !it.block.has(&GATEWAY))
         {
-            findings.error(address.block.blame(
+            findings.error(address.block.leaf_problem(
                 &GATEWAY,
                 "Linux needs an address in this subnet",
                 "set gateway to the address for Linux",

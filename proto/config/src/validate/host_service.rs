@@ -38,13 +38,13 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
                 continue;
             }
             if !is_open {
-                findings.warning(entry.complain(
+                findings.warning(entry.block_problem(
                     "no access-policy allows any source, so the service is closed",
                     "add an access-policy with a tenant or prefix",
                 ));
             }
             if kind == HostServiceType::Web && !node.block.has(&API_ADDRESS) {
-                findings.error(entry.complain(
+                findings.error(entry.block_problem(
                     format!(
                         "node {} has no api-address, so its web server is off",
                         node.name
@@ -60,20 +60,20 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
     check_transports(entry, findings);
     let is_custom = kind == HostServiceType::Custom;
     if is_custom && entry.block(&TRANSPORT).is_none() {
-        findings.error(entry.complain(
+        findings.error(entry.block_problem(
             "it has no transport",
             "add transport tcp or udp with a port-range",
         ));
     }
     for transport in entry.blocks(&TRANSPORT) {
         if !is_custom {
-            findings.error(transport.complain(
+            findings.error(transport.block_problem(
                 format!("the ports of {} are fixed", entry.key()),
                 "use host-service custom for other ports",
             ));
         } else if transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp) {
             findings.error(
-                transport.complain("the router answers ICMP itself", "remove the transport"),
+                transport.block_problem("the router answers ICMP itself", "remove the transport"),
             );
         }
     }
@@ -90,7 +90,7 @@ fn check_internal_prefixes(node: &Node<'_>, findings: &mut Findings) {
                 .subnet
                 .is_some_and(|net| net.contains(&prefix) || prefix.contains(&net))
             {
-                findings.error(address.block.complain(
+                findings.error(address.block.block_problem(
                     format!("its subnet overlaps {prefix}, which host services use internally"),
                     "use another subnet",
                 ));

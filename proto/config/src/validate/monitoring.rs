@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use types::retention::{MAX_POINTS, Tier, span_words};
+use types::retention::{MAX_POINTS, Tier, format_span};
 use types::stat::Metric;
 
 use crate::candidate::Block;
@@ -18,16 +18,16 @@ use crate::schema::metrics::{
     PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
 };
 
-/// Fewer points are no history.
+/// The minimum number of points in a retention tier.
 const MIN_POINTS: u64 = 12;
-/// Longest time between two samples.
-const SLOWEST: Duration = Duration::from_mins(1);
+/// The maximum sampling interval of the short tier.
+const MAX_SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
     for profile in authority.blocks(&METRICS_PROFILE) {
         if profile.block(&METRIC).is_none() {
             findings.error(
-                profile.complain("it has no metric", "add one that 'tandem show stats' lists"),
+                profile.block_problem("it has no metric", "add one that 'tandem show stats' lists"),
             );
         }
         for filter in profile.blocks(&FILTER) {
@@ -41,7 +41,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
                     "{} has no such label, so nothing of it would be kept",
                     metric.id()
                 );
-                findings.error(filter.blame(
+                findings.error(filter.leaf_problem(
                     &PARAMETER,
                     reason,
                     "give that metric a profile of its own",
@@ -62,7 +62,7 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
         if marks.iter().all(|leaf| shelf.words(leaf).next().is_none()) {
             let next_step =
                 "add a category, a severity, a node-name, a router-name or a message-regex";
-            findings.error(shelf.complain("it has no match criteria", next_step));
+            findings.error(shelf.block_problem("it has no match criteria", next_step));
         }
     }
 }
@@ -76,7 +76,7 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
         ) && clear >= trigger
         {
             let reason = format!("it is not below {}, {trigger}", leaf.name);
-            findings.error(profile.blame(
+            findings.error(profile.leaf_problem(
                 &CLEAR_THRESHOLD,
                 reason,
                 "leave room between them, or the alarm flaps",
@@ -89,11 +89,11 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
     for used in metrics.blocks(&PROFILE) {
         let names = || authority.blocks(&METRICS_PROFILE).map(Block::key);
         if !names().any(|name| name == used.key()) {
-            findings.error(used.unknown(&PROFILE_NAME, "metrics-profile", names()));
+            findings.error(used.unknown_reference(&PROFILE_NAME, "metrics-profile", names()));
         }
         if used.peek(&PROFILE_RETENTION) > coarsest {
             let reason = "that tier is not enabled, or a finer one is not";
-            findings.warning(used.blame(
+            findings.warning(used.leaf_problem(
                 &PROFILE_RETENTION,
                 reason,
                 "enable it, or name a finer one",
@@ -102,16 +102,16 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
     }
 }
 
-/// A tier as it was typed.
+/// The configured interval and duration of a retention tier.
 #[derive(Clone, Copy)]
-struct Typed<'a> {
+struct TierSettings<'a> {
     block: &'a Block,
     tier: Tier,
     interval: (&'static Leaf, Duration),
     duration: (&'static Leaf, Duration),
 }
 
-/// Gives the coarsest tier that is enabled.
+/// Checks the enabled retention tiers, and returns the coarsest one.
 fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     let mut finer = None;
     for (tier, branch, interval, duration) in TIERS {
@@ -124,7 +124,7 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
         let (Some(true), Some(step), Some(kept)) = typed else {
             break;
         };
-        let typed = Typed {
+        let typed = TierSettings {
             block,
             tier,
             interval: (interval, step),
@@ -138,11 +138,11 @@ fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     finer.map(|coarsest| coarsest.tier)
 }
 
-impl Typed<'_> {
+impl TierSettings<'_> {
     fn check(self, findings: &mut Findings) {
         let (name, step) = (self.tier.as_str(), self.interval.1);
-        if self.tier == Tier::Short && step > SLOWEST {
-            findings.error(self.block.blame(
+        if self.tier == Tier::Short && step > MAX_SAMPLE_INTERVAL {
+            findings.error(self.block.leaf_problem(
                 self.interval.0,
                 "samples are a minute apart at most",
                 "type 1s to 60s",
@@ -152,11 +152,11 @@ impl Typed<'_> {
         if !(MIN_POINTS..=MAX_POINTS).contains(&points) {
             let reason = format!(
                 "the {name} tier would have {points} points of {}",
-                span_words(step)
+                format_span(step)
             );
             let next_step =
                 format!("choose interval and duration for {MIN_POINTS} to {MAX_POINTS} points");
-            findings.error(self.block.blame(self.duration.0, reason, next_step));
+            findings.error(self.block.leaf_problem(self.duration.0, reason, next_step));
         }
     }
 
@@ -167,11 +167,11 @@ impl Typed<'_> {
         if whole <= part || !whole.is_multiple_of(part) || step > Duration::from_hours(18) {
             let reason = format!(
                 "points of the {name} tier, {}, are not made of several whole points of the {} tier, {}, within 18h",
-                span_words(step),
+                format_span(step),
                 finer.tier.as_str(),
-                span_words(finer.interval.1)
+                format_span(finer.interval.1)
             );
-            findings.error(self.block.blame(
+            findings.error(self.block.leaf_problem(
                 self.interval.0,
                 reason,
                 "make the one interval a multiple of the other",
@@ -181,8 +181,12 @@ impl Typed<'_> {
             let reason = format!(
                 "its points would expire before those of the {name} tier are computed from them"
             );
-            let next_step = format!("type at least {}", span_words(step * 2));
-            findings.error(finer.block.blame(finer.duration.0, reason, next_step));
+            let next_step = format!("type at least {}", format_span(step * 2));
+            findings.error(
+                finer
+                    .block
+                    .leaf_problem(finer.duration.0, reason, next_step),
+            );
         }
     }
 }

@@ -54,10 +54,12 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
                 .and_then(|it| it.tenant)
                 .is_some_and(|it| !tenants.contains(it.as_str()))
             {
-                findings.error_with(|| rule.unknown(&SOURCE, "tenant", tenants.iter().copied()));
+                findings.error_with(|| {
+                    rule.unknown_reference(&SOURCE, "tenant", tenants.iter().copied())
+                });
             }
             if group_ranges(service).next().is_none() {
-                findings.error(rule.complain(
+                findings.error(rule.block_problem(
                     "the service has no multicast address",
                     "add a prefix within 224.0.0.0/4 or ff00::/8, or use access-policy",
                 ));
@@ -83,7 +85,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 .insert(range, service.key())
                 .filter(|it| *it != service.key())
             {
-                findings.error(service.complain(
+                findings.error(service.block_problem(
                     format!(
                         "service {other} also has the groups {range}, and a join names no port"
                     ),
@@ -96,7 +98,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 .blocks(&SENDER_POLICY)
                 .any(|it| it.peek(&PERMISSION) == Some(Permission::Allow))
         {
-            findings.warning(service.complain(
+            findings.warning(service.block_problem(
                 "it is private and allows no multicast sender",
                 "add a multicast-sender-policy",
             ));
@@ -106,7 +108,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 && prefix.prefix_len() > 0
                 && !prefix.addr().is_unicast_link_local()
             {
-                findings.warning(rule.complain(
+                findings.warning(rule.block_problem(
                     "it matches no receiver, because MLD reports come from link-local addresses",
                     "name the tenant of the receivers' interface",
                 ));
@@ -131,7 +133,7 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
             .iter()
             .any(|it| it.ip.is_some_and(|ip| ip.is_ipv4()))
         {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 "the interface has no static IPv4 address",
                 "add an address to the network-interface",
             ));
@@ -141,20 +143,20 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
         return;
     };
     if !routing.has(&ROUTER_ID) {
-        findings.error(block.complain(
+        findings.error(block.block_problem(
             "FRR needs a router ID",
             "set router-id in the routing instance",
         ));
     }
     for (entry, interface) in &igmp {
         if is_upstream(entry) {
-            findings.error(entry.blame(
+            findings.error(entry.leaf_problem(
                 &UPSTREAM,
                 "the IGMP proxy cannot be combined with PIM",
                 "remove this entry, or pim",
             ));
         } else if !pim.iter().any(|(_, it)| it.giid == interface.giid) {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 "it is not a PIM interface, so it would get no routes",
                 "add it under pim, with passive true if it has no other router",
             ));
@@ -173,7 +175,7 @@ fn resolve<'a>(
     for entry in blocks {
         match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
             Ok(interface) if seen.insert(interface.giid) => entries.push((entry, interface)),
-            Ok(_) => findings.error(entry.complain(
+            Ok(_) => findings.error(entry.block_problem(
                 "the other node's half of this interface is listed already",
                 "keep one entry",
             )),
@@ -197,7 +199,7 @@ fn check_upstreams(router: &Router<'_>, entries: &[Entry<'_>], findings: &mut Fi
             .nth(1)
     });
     if let Some((entry, _)) = second {
-        findings.error(entry.blame(
+        findings.error(entry.leaf_problem(
             &UPSTREAM,
             "a node can have only one upstream interface",
             "keep one, or use PIM",
@@ -212,13 +214,13 @@ fn check_pim_interfaces(
     findings: &mut Findings,
 ) {
     if router.block.within(&HA).within(&HA_ROUTING).peek(&PREFER) == Some(Placement::Both) {
-        findings.error(pim.complain(
+        findings.error(pim.block_problem(
             "PIM runs only on the active node",
             "set ha routing prefer active",
         ));
     }
     if entries.len() > MAX_PIM_INTERFACES {
-        findings.error(pim.complain(
+        findings.error(pim.block_problem(
             format!("Linux supports at most {MAX_PIM_INTERFACES} PIM interfaces"),
             "remove some, or use the IGMP proxy",
         ));
@@ -241,7 +243,7 @@ fn check_pim_interfaces(
         .iter()
         .filter(|(_, it)| elsewhere.contains(&it.giid))
     {
-        findings.error(entry.complain(
+        findings.error(entry.block_problem(
             "PIM moves with the first redundancy-group, and this interface with another",
             "move its device to the first group",
         ));
@@ -254,7 +256,7 @@ fn check_ranges(pim: &Block, findings: &mut Findings) {
             .peek(&GROUP_RANGE)
             .is_some_and(|it: IpNet| it.addr().is_ipv6() || !is_group_range(&it))
         {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 "it is not a range of IPv4 groups",
                 "type a prefix within 224.0.0.0/4",
             ));
@@ -266,7 +268,7 @@ fn check_ranges(pim: &Block, findings: &mut Findings) {
         .blocks(&RP)
         .filter(|it| !it.peek(&RP_ADDRESS).is_none_or(is_unicast))
     {
-        findings.error(entry.blame(
+        findings.error(entry.leaf_problem(
             &RP_ADDRESS,
             "it is not an IPv4 unicast address",
             "type the address of the rendezvous point",

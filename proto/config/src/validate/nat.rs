@@ -34,12 +34,12 @@ impl<'a> Prefixes<'a> {
 
     fn claim(&mut self, prefix: IpNet, block: &'a Block, findings: &mut Findings) {
         if !is_unicast(prefix) {
-            findings.error(block.complain(
+            findings.error(block.block_problem(
                 format!("{prefix} is not routable unicast"),
                 "type addresses that hosts can have",
             ));
         } else if let Some((theirs, other)) = self.overlapping(prefix) {
-            findings.error(block.complain(
+            findings.error(block.block_problem(
                 format!("{prefix} overlaps {theirs} of {}", cite(other)),
                 "use each address in one NAT rule",
             ));
@@ -69,7 +69,7 @@ pub(super) fn check<'a>(
             if is_dynamic {
                 dynamic += 1 << (prefix.max_prefix_len() - prefix.prefix_len()).min(16);
                 if dynamic > MAX_DYNAMIC_ADDRESSES {
-                    findings.error(entry.complain(
+                    findings.error(entry.block_problem(
                         format!(
                             "dynamic pools have more than {MAX_DYNAMIC_ADDRESSES} addresses in all"
                         ),
@@ -182,7 +182,7 @@ fn check_free(
             }
             Use::Utility | Use::Gateway | Use::Broadcast => "use other addresses",
         };
-        findings.error(block.complain(
+        findings.error(block.block_problem(
             format!(
                 "{prefix} includes {ip}, which is {}: see {}",
                 usage.as_str(),
@@ -200,7 +200,7 @@ fn check_mapping(
     findings: &mut Findings,
 ) {
     if local.hostmask() != remote.hostmask() {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             &REMOTE_IP,
             format!("it differs from {local} in length or address family"),
             "type two prefixes of the same size",
@@ -211,7 +211,7 @@ fn check_mapping(
         .any(|it| node.interface(&it.text).is_none())
     {
         findings.error_with(|| {
-            block.unknown(
+            block.unknown_reference(
                 &MAPPING_EGRESS,
                 "network-interface",
                 node.interfaces().map(|it| it.name),
@@ -223,7 +223,7 @@ fn check_mapping(
 /// A tenant has one entry per address family.
 fn check_tenants(authority: &Block, pool: &Block, findings: &mut Findings) {
     if pool.block(&ADDRESS_POOL).is_none() {
-        findings.error(pool.complain("it has no addresses", "add an address-pool"));
+        findings.error(pool.block_problem("it has no addresses", "add an address-pool"));
     }
     let mut served = BTreeMap::new();
     for entry in pool.blocks(&ADDRESS_POOL) {
@@ -237,7 +237,7 @@ fn check_tenants(authority: &Block, pool: &Block, findings: &mut Findings) {
         for users in named.chain((!entry.has(&POOL_TENANT)).then(|| "all other tenants".to_owned()))
         {
             if let Some(other) = served.insert((users.clone(), prefix.addr().is_ipv4()), entry) {
-                findings.error(entry.complain(
+                findings.error(entry.block_problem(
                     format!("{} serves {users} already", cite(other)),
                     "give each entry its own tenant-name",
                 ));
@@ -253,7 +253,7 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
         references::check(block, leaf, (router.block, &NAT_POOL), findings);
         used.extend(block.words(leaf).map(|it| it.text.as_str()));
         if block.has(&EGRESS_POOL) && block.peek(&SOURCE_NAT) == Some(true) {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 leaf,
                 "the interface has source-nat already",
                 "keep one of the two; a dynamic pool may include the interface's address",
@@ -265,7 +265,7 @@ fn check_pool_users(router: &Router<'_>, findings: &mut Findings) {
         .blocks(&NAT_POOL)
         .filter(|it| !used.contains(it.key()))
     {
-        findings.warning(pool.complain(
+        findings.warning(pool.block_problem(
             "it has no effect: no network-interface or next-hop names it",
             "name it in egress-source-nat-pool or source-nat-pool, or remove it",
         ));

@@ -4,17 +4,17 @@ use super::view::{Node, Router};
 use crate::findings::Findings;
 use crate::keyword::ProcessorMode;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
-use crate::value::same;
+use crate::value::has_same_value;
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     if router.nodes.is_empty() {
-        findings.error(router.block.complain(
+        findings.error(router.block.block_problem(
             "it has no node",
             "add a node with the name that its node.toml has",
         ));
     }
     for node in router.nodes.iter().skip(2) {
-        findings.error(node.block.complain(
+        findings.error(node.block.block_problem(
             "a router has two nodes at most",
             "remove it, or move it to a router of its own",
         ));
@@ -30,8 +30,8 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         &SESSION_PROCESSOR_MODE,
         &SESSION_PROCESSOR_COUNT,
     ] {
-        if !same(first.block, second.block, leaf) {
-            findings.error(second.block.blame(
+        if !has_same_value(first.block, second.block, leaf) {
+            findings.error(second.block.leaf_problem(
                 leaf,
                 format!("it differs from node {}", first.name),
                 "type the same on both nodes",
@@ -46,7 +46,7 @@ fn check_processors(node: &Node<'_>, findings: &mut Findings) {
     let counted = node.block.words(&SESSION_PROCESSOR_COUNT).next().is_some();
     match mode {
         Some(ProcessorMode::Manual) if scaling == Some(false) => {
-            findings.error(node.block.blame(
+            findings.error(node.block.leaf_problem(
                 &SESSION_PROCESSOR_MODE,
                 "session-setup-scaling is false, so there is one session processor",
                 "set session-setup-scaling true, or leave the mode automatic",
@@ -56,7 +56,7 @@ fn check_processors(node: &Node<'_>, findings: &mut Findings) {
             findings.error(node.block.missing(&SESSION_PROCESSOR_COUNT));
         }
         Some(ProcessorMode::Automatic) if counted => {
-            findings.error(node.block.blame(
+            findings.error(node.block.leaf_problem(
                 &SESSION_PROCESSOR_COUNT,
                 "it applies in manual mode only",
                 "set session-processor-mode manual, or leave the count out",

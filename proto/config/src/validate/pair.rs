@@ -10,7 +10,7 @@ use crate::schema::interface::{
     USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID, VRRP_VLAN,
 };
 use crate::schema::{DESCRIPTION, Item, Leaf};
-use crate::value::{canonical_keys, same};
+use crate::value::{canonical_keys, has_same_value};
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     let [first, second, ..] = router.nodes.as_slice() else {
@@ -27,7 +27,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                 .vrid()
                 .is_some_and(|vrid| first.repeats_vrid(vrid) || second.repeats_vrid(vrid))
             {
-                findings.error(device.block.complain(
+                findings.error(device.block.block_problem(
                     format!(
                         "several ports use its vrid, and node {} has none with this name and vrid",
                         other.name
@@ -35,7 +35,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                     "give both halves the same name and vrid",
                 ));
             } else {
-                report_lone_half(device, other.name, other.device(device.name), findings);
+                report_missing_half(device, other.name, other.device(device.name), findings);
             }
         }
     }
@@ -46,7 +46,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     }
 }
 
-fn report_lone_half(
+fn report_missing_half(
     device: &Device<'_>,
     other_node: &str,
     namesake: Option<&Device<'_>>,
@@ -59,7 +59,7 @@ fn report_lone_half(
         Some((false, _)) => format!("; vrrp is not enabled on {} there", device.name),
         None => String::new(),
     };
-    findings.error(vrrp.blame(
+    findings.error(vrrp.leaf_problem(
         &VRID,
         format!("node {other_node} has no device-interface with this vrid{hint}"),
         format!("enable vrrp with the same vrid on a device-interface of node {other_node}"),
@@ -86,14 +86,14 @@ fn compare(device: &Device<'_>, other: &Device<'_>, findings: &mut Findings) {
 }
 
 fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-    if !same(ours, theirs, leaf) {
+    if !has_same_value(ours, theirs, leaf) {
         let first = ours.words(leaf).map(|word| word.text.as_str());
         let first: Vec<_> = first.chain(leaf.default_value()).take(1).collect();
         let reason = match first.as_slice() {
             [value, ..] => format!("it is {value} in the other half ({})", ours.path),
             [] => format!("the other half has none ({})", ours.path),
         };
-        findings.error(theirs.blame(leaf, reason, "type the same in both halves"));
+        findings.error(theirs.leaf_problem(leaf, reason, "type the same in both halves"));
     }
 }
 
@@ -113,7 +113,7 @@ fn compare_blocks(ours: &Block, theirs: &Block, findings: &mut Findings) {
     }
 }
 
-/// Entries belong together by their keys; what only one half has is missing in the other.
+/// Compares the list entries of two halves by key, and reports entries that only one half has.
 fn compare_lists<'a>(
     holder: &Block,
     ours: Vec<&'a Block>,
@@ -132,7 +132,7 @@ fn compare_lists<'a>(
         .iter()
         .filter(|other| !of_ours.contains_key(&canonical_keys(other)))
     {
-        findings.error(extra.complain(
+        findings.error(extra.block_problem(
             "the other half does not have it",
             "type the same in both halves",
         ));
@@ -140,7 +140,7 @@ fn compare_lists<'a>(
     for block in ours {
         match of_theirs.get(&canonical_keys(block)) {
             Some(other) => compare_blocks(block, other, findings),
-            None => findings.error(holder.complain(
+            None => findings.error(holder.block_problem(
                 format!("it lacks what the other half has ({})", block.path),
                 "type the same in both halves",
             )),

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use types::peering::FEWEST_WAYPORTS;
+use types::peering::MIN_WAYPOINT_PORTS;
 
 use super::view::{Address, Interface, Router};
 use crate::candidate::Block;
@@ -10,23 +10,23 @@ use crate::findings::Findings;
 use crate::keyword::Topology;
 use crate::schema::interface::NEIGHBORHOOD;
 use crate::schema::peer::{
-    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPORT, INTER_ROUTER_SECURITY, KEY,
-    KEY_ID, LAST_WAYPORT, PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY, SEND_KEY,
-    SERVICE_SECURITY, TOPOLOGY, WAYPORTS,
+    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPOINT_PORT, INTER_ROUTER_SECURITY,
+    KEY, KEY_ID, LAST_WAYPOINT_PORT, PEER_NAME, PEERING_NAME, ROUTE_PEER, SECRET, SECURITY,
+    SEND_KEY, SERVICE_SECURITY, TOPOLOGY, WAYPOINT_PORTS,
 };
 use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
 
-/// Characters of a secret: nothing slows down who guesses at it with a captured packet.
-const SHORTEST_SECRET: usize = 24;
+/// The minimum length of a pre-shared key, which must withstand offline guessing from a captured packet.
+const MIN_SECRET_LEN: usize = 24;
 
 /// A path to a peer.
 pub(super) struct Path<'a> {
     pub(super) peer: &'a str,
     pub(super) remote: IpAddr,
-    /// The adjacency or the neighborhood.
+    /// The `adjacency` or `neighborhood` block that defines the path.
     pub(super) block: &'a Block,
-    /// What has the peer's ports: the adjacency, or its own entry of the neighborhood.
-    pub(super) far: &'a Block,
+    /// The block with the peer's port range: the adjacency, or the peer's own `neighborhood` entry.
+    pub(super) remote_block: &'a Block,
 }
 
 impl Path<'_> {
@@ -35,7 +35,7 @@ impl Path<'_> {
     }
 }
 
-/// Those of one interface; what is typed goes before what follows from a neighborhood.
+/// All peer paths of an interface. A configured adjacency takes precedence over one derived from a neighborhood.
 pub(super) fn paths<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
@@ -46,11 +46,11 @@ pub(super) fn paths<'a>(
             peer: &block.words(&PEER_NAME).next()?.text,
             remote: block.peek(&ADJACENCY_ADDRESS)?,
             block,
-            far: block,
+            remote_block: block,
         })
     });
     let mut paths: Vec<_> = typed.collect();
-    for path in generated(routers, router, interface) {
+    for path in generated_paths(routers, router, interface) {
         if !paths.iter().any(|it| it.is_the_same_as(&path)) {
             paths.push(path);
         }
@@ -58,22 +58,28 @@ pub(super) fn paths<'a>(
     paths
 }
 
-/// Those that follow from its neighborhoods, the first one of which counts where several lead to the same.
-pub(super) fn generated<'a>(
+/// The peer paths derived from an interface's neighborhoods. If several lead to the same peer address, the first is
+/// kept.
+pub(super) fn generated_paths<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
     interface: &Interface<'a>,
 ) -> Vec<Path<'a>> {
     let mut paths: Vec<Path<'a>> = Vec::new();
     for block in neighborhoods(interface) {
-        for other in routers.iter().filter(|it| name(it) != name(router)) {
+        for other in routers
+            .iter()
+            .filter(|it| peering_name(it) != peering_name(router))
+        {
             let remotes = other.interfaces().flat_map(|it| waypoints(it, block));
-            for (remote, far) in remotes.filter(|(remote, _)| local(interface, *remote).is_some()) {
+            for (remote, remote_block) in
+                remotes.filter(|(remote, _)| local_waypoint(interface, *remote).is_some())
+            {
                 let path = Path {
-                    peer: name(other),
+                    peer: peering_name(other),
                     remote,
                     block,
-                    far,
+                    remote_block,
                 };
                 if !paths.iter().any(|it| it.is_the_same_as(&path)) {
                     paths.push(path);
@@ -84,14 +90,15 @@ pub(super) fn generated<'a>(
     paths
 }
 
-/// The name by which peers know a router.
-pub(super) fn name<'a>(router: &Router<'a>) -> &'a str {
+/// The router's `peering-name`, or else its own name.
+pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
     let typed = router.block.words(&PEERING_NAME).next();
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
-/// The address of `interface` from which `remote` is spoken to: its first of that family, so that the peer knows it too.
-pub(super) fn local<'i, 'a>(
+/// The local waypoint towards `remote`: the interface's first routable address of that family, which the peer can
+/// derive too.
+pub(super) fn local_waypoint<'i, 'a>(
     interface: &'i Interface<'a>,
     remote: IpAddr,
 ) -> Option<&'i Address<'a>> {
@@ -103,7 +110,7 @@ pub(super) fn local<'i, 'a>(
         .find(|it| it.ip.is_some_and(suits))
 }
 
-/// Those in which an interface has peers.
+/// The neighborhoods in which an interface can have peers; none unless it has `inter-router-security`.
 fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Block> {
     let has_security = interface
         .block
@@ -116,7 +123,8 @@ fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Bloc
         .filter(move |_| has_security)
 }
 
-/// Where `interface` is to be found by one that has the neighborhood `ours`, with its own entry of that.
+/// The waypoint addresses at which a member of the neighborhood `ours` reaches `interface`, each with the matching
+/// `neighborhood` entry of `interface`.
 fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Block)> {
     let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
         return Vec::new();
@@ -127,7 +135,7 @@ fn waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Bl
     }
     let external: Option<IpAddr> = theirs.peek(&EXTERNAL_NAT_ADDRESS);
     let of_family = |family: IpAddr| {
-        let own = local(interface, family)?.ip;
+        let own = local_waypoint(interface, family)?.ip;
         external
             .filter(|it| it.is_ipv4() == family.is_ipv4())
             .or(own)
@@ -144,7 +152,7 @@ pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
             .words(&SERVICE_SECURITY)
             .any(|word| !names().any(|name| name == word.text))
         {
-            findings.error(service.unknown(&SERVICE_SECURITY, "security", names()));
+            findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
         }
     }
     for security in authority.blocks(&SECURITY) {
@@ -153,21 +161,25 @@ pub(super) fn check_securities(authority: &Block, findings: &mut Findings) {
             .filter_map(|key| key.peek(&KEY_ID))
             .collect();
         if security.block(&KEY).is_none() {
-            findings.error(security.complain("it has no key", "add key 1 with a secret"));
+            findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
         } else if security
             .peek(&SEND_KEY)
             .is_some_and(|id| !ids.contains(&id))
         {
             let next_step = "add the key, or type the id of one that is there";
-            findings.error(security.blame(&SEND_KEY, "there is no key with this id", next_step));
+            findings.error(security.leaf_problem(
+                &SEND_KEY,
+                "there is no key with this id",
+                next_step,
+            ));
         }
         for key in security.blocks(&KEY) {
             if key
                 .words(&SECRET)
-                .any(|word| word.text.len() < SHORTEST_SECRET)
+                .any(|word| word.text.len() < MIN_SECRET_LEN)
             {
-                findings.error(key.complain(
-                    format!("its secret has fewer than {SHORTEST_SECRET} characters"),
+                findings.error(key.block_problem(
+                    format!("its secret has fewer than {MIN_SECRET_LEN} characters"),
                     "take one from: openssl rand -hex 32",
                 ));
             }
@@ -187,13 +199,13 @@ pub(super) fn check(
         let securities = || authority.blocks(&SECURITY).map(Block::key);
         match interface.block.words(&INTER_ROUTER_SECURITY).next() {
             Some(word) if !securities().any(|name| name == word.text) => {
-                findings.error(interface.block.unknown(
+                findings.error(interface.block.unknown_reference(
                     &INTER_ROUTER_SECURITY,
                     "security",
                     securities(),
                 ));
             }
-            None if !paths.is_empty() => findings.error(interface.block.complain(
+            None if !paths.is_empty() => findings.error(interface.block.block_problem(
                 "it has an adjacency and no inter-router-security",
                 "name the security that the peer has too",
             )),
@@ -204,7 +216,7 @@ pub(super) fn check(
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
-                check_ports(block.within(&WAYPORTS), findings);
+                check_ports(block.within(&WAYPOINT_PORTS), findings);
             }
         }
         peers.extend(paths.iter().map(|path| path.peer));
@@ -212,7 +224,7 @@ pub(super) fn check(
     peers.sort_unstable();
     peers.dedup();
     if !peers.is_empty() && router.block.blocks(&REDUNDANCY_GROUP).count() > 1 {
-        findings.error(router.block.complain(
+        findings.error(router.block.block_problem(
             "it has peers and several redundancy-groups, and in this release one node has all peer paths",
             "put all shared device-interfaces into one redundancy-group",
         ));
@@ -220,7 +232,7 @@ pub(super) fn check(
     let deliveries = router.block.blocks(&SERVICE_ROUTE);
     for named in deliveries.flat_map(|route| route.blocks(&ROUTE_PEER)) {
         if !peers.contains(&named.key()) {
-            findings.error(named.complain(
+            findings.error(named.block_problem(
                 "no network-interface of this router has a path to this peer",
                 "add an adjacency to it, or a neighborhood that both routers are in",
             ));
@@ -229,12 +241,12 @@ pub(super) fn check(
 }
 
 fn check_ports(range: &Block, findings: &mut Findings) {
-    let [first, last] = [&FIRST_WAYPORT, &LAST_WAYPORT].map(|it| range.peek::<u16>(it));
+    let [first, last] = [&FIRST_WAYPOINT_PORT, &LAST_WAYPOINT_PORT].map(|it| range.peek::<u16>(it));
     if let Some((first, last)) = first.zip(last)
-        && (first..=last).len() < FEWEST_WAYPORTS.into()
+        && (first..=last).len() < MIN_WAYPOINT_PORTS.into()
     {
-        findings.error(range.complain(
-            format!("from {first} to {last} there are fewer than {FEWEST_WAYPORTS} ports"),
+        findings.error(range.block_problem(
+            format!("from {first} to {last} there are fewer than {MIN_WAYPOINT_PORTS} ports"),
             "type a lower start-port or a higher end-port",
         ));
     }
@@ -247,7 +259,7 @@ fn check_path(
     findings: &mut Findings,
 ) {
     let remote = path.remote;
-    let (reason, next_step) = if path.peer == name(router) {
+    let (reason, next_step) = if path.peer == peering_name(router) {
         (
             "it names this router itself",
             "type the other router's name",
@@ -262,7 +274,7 @@ fn check_path(
             "no router can have this address",
             "type the other router's address",
         )
-    } else if local(interface, remote).is_none() {
+    } else if local_waypoint(interface, remote).is_none() {
         (
             "the interface has no address of the peer's family",
             "add one, or take the peer's other address",
@@ -270,5 +282,5 @@ fn check_path(
     } else {
         return;
     };
-    findings.error(path.block.complain(reason, next_step));
+    findings.error(path.block.block_problem(reason, next_step));
 }

@@ -7,12 +7,12 @@ use ipnet::IpNet;
 
 use super::nat::{Prefixes, Taken, Use, is_unicast, taken_addresses};
 use super::references::{cite, resolve};
-use super::service::{Claim, claims};
+use super::service::{ProtocolPorts, matched_ports};
 use super::service_route::has_family;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::Fault;
+use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
 use crate::schema::nat::{INTERFACE_ADDRESS, NAT_TARGET, PORT_TARGET};
 use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
@@ -53,7 +53,7 @@ pub(super) fn check(
         let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
         check_unmapped(service, is_forward, mapped, findings);
         if is_forward {
-            let transports = claims(service);
+            let transports = matched_ports(service);
             for public in public_sides(router, service, routes, findings) {
                 forwarded.extend(transports.iter().map(|claim| (public, *claim, *service)));
                 if let Public::Prefix(prefix) = public
@@ -61,7 +61,7 @@ pub(super) fn check(
                     && let Some((usage @ (Use::Utility | Use::Broadcast), _)) =
                         taken.get(&prefix.addr())
                 {
-                    findings.error(service.complain(
+                    findings.error(service.block_problem(
                         format!("{} is {}", prefix.addr(), usage.as_str()),
                         "forward ports of an address that moves with the active role",
                     ));
@@ -74,7 +74,7 @@ pub(super) fn check(
 
 fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mut Findings) {
     if !route.has(&NAT_TARGET) && (route.has(&PORT_TARGET) || service.has(&INTERFACE_ADDRESS)) {
-        findings.error(route.complain(
+        findings.error(route.block_problem(
             "port-target and interface-address need a nat-target",
             "add nat-target with the server's address",
         ));
@@ -85,20 +85,20 @@ fn check_target(route: &Block, service: &Block, taken: &Taken<'_>, findings: &mu
                 .get(&target)
                 .is_some_and(|(usage, _)| *usage != Use::Gateway))
     {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &NAT_TARGET,
             "it is not the address of another host",
             "type the server's address",
         ));
     }
-    let has_ports = |claim: &Option<Claim>| {
+    let has_ports = |claim: &Option<ProtocolPorts>| {
         matches!(
             claim,
             Some((TransportProtocol::Tcp | TransportProtocol::Udp, ..))
         )
     };
-    if route.has(&PORT_TARGET) && !claims(service).iter().all(has_ports) {
-        findings.error(route.blame(
+    if route.has(&PORT_TARGET) && !matched_ports(service).iter().all(has_ports) {
+        findings.error(route.leaf_problem(
             &PORT_TARGET,
             format!("{} includes protocols without ports", cite(service)),
             "limit the service to transport tcp or udp",
@@ -118,7 +118,7 @@ fn check_unmapped(
             .overlapping(prefix)
             .filter(|(remote, _)| remote.contains(&prefix))
         {
-            let problem = service.complain(
+            let problem = service.block_problem(
                 format!(
                     "{} translates {prefix} before any service matches",
                     cite(other)
@@ -152,7 +152,7 @@ fn public_sides<'a>(
     for prefix in service.all::<IpNet>(&SERVICE_ADDRESS).unwrap_or_default() {
         all.insert(Public::Prefix(prefix));
         if !is_served(prefix.addr().is_ipv4()) {
-            findings.error(service.complain(
+            findings.error(service.block_problem(
                 format!("no nat-target has the address family of {prefix}"),
                 "add a service-route for it, or remove the address",
             ));
@@ -165,14 +165,14 @@ fn public_sides<'a>(
             .filter_map(|node| node.interface(&word.text))
             .collect();
         if halves.is_empty() {
-            let fault = Fault::new(
+            let fault = InvalidValue::new(
                 format!(
                     "router {} has no network-interface of this name",
                     router.block.key()
                 ),
                 "type the name of the uplink",
             );
-            findings.error(service.wrong(&INTERFACE_ADDRESS, word, fault));
+            findings.error(service.invalid_value(&INTERFACE_ADDRESS, word, fault));
             return all;
         }
         for interface in halves {
@@ -185,7 +185,7 @@ fn public_sides<'a>(
     all.retain(|it| is_served(is_ipv4(it)));
     for route in deliveries {
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
-            findings.error(route.blame(
+            findings.error(route.leaf_problem(
                 &NAT_TARGET,
                 format!("{} has no address of this family", cite(service)),
                 "NAT does not translate between IPv4 and IPv6",
@@ -196,7 +196,10 @@ fn public_sides<'a>(
 }
 
 /// Port ranges on one address must be disjoint. A forward of all ports gets those that no other one names.
-fn check_overlaps(mut all: Vec<(Public<'_>, Option<Claim>, &Block)>, findings: &mut Findings) {
+fn check_overlaps(
+    mut all: Vec<(Public<'_>, Option<ProtocolPorts>, &Block)>,
+    findings: &mut Findings,
+) {
     all.sort_by_key(|(public, claim, service)| (*public, *claim, service.at));
     let mut highest: BTreeMap<_, (u16, &Block)> = BTreeMap::new();
     for (public, claim, service) in all {
@@ -213,7 +216,7 @@ fn check_overlaps(mut all: Vec<(Public<'_>, Option<Claim>, &Block)>, findings: &
                 Public::Prefix(prefix) => prefix.to_string(),
                 Public::Lease(name) => name.to_owned(),
             };
-            findings.error(service.complain(
+            findings.error(service.block_problem(
                 format!("{} forwards {ports} of {address} already", cite(other)),
                 "give the two forwards different ports or addresses",
             ));

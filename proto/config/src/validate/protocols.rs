@@ -35,7 +35,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         placement: placement.unwrap_or(Placement::Active),
     };
     for block in routing.blocks(&policy::POLICY) {
-        check_once(block, &policy::STATEMENT, findings);
+        check_unique_keys(block, &policy::STATEMENT, findings);
     }
     route_policy::check(routing, findings);
     loopback::check(router, routing, rules.placement, findings);
@@ -43,9 +43,9 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     if protocols.next().is_some() && routing.words(&ROUTER_ID).next().is_none() {
         findings.error(routing.missing(&ROUTER_ID));
     }
-    check_dotted(routing, &ROUTER_ID, findings);
+    check_dotted_quad(routing, &ROUTER_ID, findings);
     if routing.peek(&ROUTER_ID) == Some(IpAddr::from([0; 4])) {
-        findings.error(routing.blame(
+        findings.error(routing.leaf_problem(
             &ROUTER_ID,
             "it is not a valid router ID",
             "type an IPv4 address of this router",
@@ -62,7 +62,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
 impl Rules<'_> {
     fn check_bgp(&self, block: &Block, findings: &mut Findings) {
         check_sources(block, RouteSource::Bgp, findings);
-        check_once(block, &bgp::NEIGHBOR, findings);
+        check_unique_keys(block, &bgp::NEIGHBOR, findings);
         for neighbor in block.blocks(&bgp::NEIGHBOR) {
             self.check_neighbor(neighbor, findings);
         }
@@ -71,7 +71,7 @@ impl Rules<'_> {
             .peek(&bgp::RESTART_MODE);
         let moves = self.placement == Placement::Active && self.router.nodes.len() > 1;
         if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
-            findings.warning(block.complain(
+            findings.warning(block.block_problem(
                 "at a takeover its neighbors would withdraw all that it has announced",
                 "add graceful-restart mode enabled",
             ));
@@ -81,7 +81,7 @@ impl Rules<'_> {
     fn check_neighbor(&self, neighbor: &Block, findings: &mut Findings) {
         for leaf in [&bgp::PREFIXES_WARNING, &bgp::PREFIXES_RESTART] {
             if neighbor.has(leaf) && !neighbor.has(&bgp::MAXIMUM_PREFIXES) {
-                findings.warning(neighbor.blame(
+                findings.warning(neighbor.leaf_problem(
                     leaf,
                     "it has no effect without a limit",
                     "add maximum-prefixes",
@@ -94,7 +94,7 @@ impl Rules<'_> {
         let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
         let is_own = self.router.interfaces().any(|it| it.owns(address));
         if is_own || is_link_local || address.is_multicast() || address.is_unspecified() {
-            return findings.error(neighbor.complain(
+            return findings.error(neighbor.block_problem(
                 "it is this router's own address, a link-local one or not a host address",
                 "type the neighbor's address",
             ));
@@ -104,7 +104,7 @@ impl Rules<'_> {
             .filter(|it| it.subnet_of(address).is_some())
             .peekable();
         if near.peek().is_none() && neighbor.words(&bgp::MULTIHOP).next().is_none() {
-            findings.error(neighbor.complain(
+            findings.error(neighbor.block_problem(
                 "it is in no subnet of any interface",
                 "type the address of a neighbour on a connected subnet, or add multihop-ttl",
             ));
@@ -112,8 +112,8 @@ impl Rules<'_> {
         for interface in near {
             if self.placement == Placement::Active {
                 self.check_group(neighbor, interface, findings);
-            } else if interface.shared && interface.lacks_own_address(address) {
-                findings.error(neighbor.complain(
+            } else if interface.shared && interface.lacks_utility_address(address) {
+                findings.error(neighbor.block_problem(
                     format!(
                         "node {} has no address of its own on {}",
                         interface.node, interface.name
@@ -130,16 +130,16 @@ impl Rules<'_> {
         let is_v6 = block.peek(&ospf::VERSION) == Some(OspfVersion::V3);
         let mut seen = BTreeSet::new();
         for area in block.blocks(&ospf::AREA) {
-            check_dotted(area, &ospf::AREA_ID, findings);
+            check_dotted_quad(area, &ospf::AREA_ID, findings);
             for entry in area.blocks(&ospf::INTERFACE) {
-                check_once(entry, &ospf::MESSAGE_DIGEST_KEY, findings);
+                check_unique_keys(entry, &ospf::MESSAGE_DIGEST_KEY, findings);
                 ospf_options::check_authentication(entry, is_v6, findings);
                 match self
                     .router
                     .named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)
                 {
                     Ok(interface) if !seen.insert(interface.giid) => {
-                        findings.error(entry.complain(
+                        findings.error(entry.block_problem(
                             "it is in an area already, itself or by its other half",
                             "keep one entry",
                         ));
@@ -160,7 +160,7 @@ impl Rules<'_> {
     ) {
         let mut addresses = interface.addresses.iter().filter_map(|it| it.ip);
         if !addresses.any(|ip| ip.is_ipv6() == is_v6) {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 "it has no address of the IP version that this OSPF is for",
                 "give it one, or take the other version",
             ));
@@ -168,19 +168,19 @@ impl Rules<'_> {
         let [hello, dead] =
             [&ospf::HELLO_INTERVAL, &ospf::DEAD_INTERVAL].map(|it| entry.peek::<u16>(it));
         if hello.zip(dead).is_some_and(|(hello, dead)| dead <= hello) {
-            findings.error(entry.blame(
+            findings.error(entry.leaf_problem(
                 &ospf::DEAD_INTERVAL,
                 "it expires before the next hello",
                 "type four times the hello-interval",
             ));
         }
         match self.placement {
-            Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.complain(
+            Placement::Both if self.router.nodes.len() > 1 => findings.error(entry.block_problem(
                 "both nodes would speak OSPF under one router-id",
                 "set ha routing prefer active",
             )),
             _ if entry.peek(&ospf::PASSIVE) == Some(true) => {}
-            Placement::Both if interface.shared => findings.error(entry.complain(
+            Placement::Both if interface.shared => findings.error(entry.block_problem(
                 "neighbors would send packets to this router while it stands by",
                 "add passive true, or set ha routing prefer active",
             )),
@@ -189,7 +189,7 @@ impl Rules<'_> {
         }
     }
 
-    /// The routing stack is where the first group is, and has no say on the interfaces of another one.
+    /// Checks that `interface` is not in a later redundancy-group, because the routing stack follows the first group.
     fn check_group(&self, block: &Block, interface: &Interface<'_>, findings: &mut Findings) {
         let mut devices = self.router.devices();
         let Some(device) = devices.find(|it| {
@@ -205,7 +205,7 @@ impl Rules<'_> {
         };
         let mut later = self.router.block.blocks(&REDUNDANCY_GROUP).skip(1);
         if let Some(group) = later.find(|group| group.blocks(&MEMBER).any(is_its)) {
-            findings.error(block.complain(
+            findings.error(block.block_problem(
                 format!(
                     "{} of node {} moves with redundancy-group {}, and the routing stack with the first one",
                     interface.name,
@@ -221,27 +221,31 @@ impl Rules<'_> {
 fn check_sources(block: &Block, own: RouteSource, findings: &mut Findings) {
     let sources = block.blocks(&REDISTRIBUTE);
     for source in sources.filter(|source| source.peek(&SOURCE) == Some(own)) {
-        findings.error(source.complain("it is this protocol itself", "leave it out"));
+        findings.error(source.block_problem("it is this protocol itself", "leave it out"));
     }
 }
 
-/// Two spellings of one key are one entry to FRR.
-fn check_once(block: &Block, list: &'static Branch, findings: &mut Findings) {
+/// Reports list entries whose keys differ only in notation, which FRR would treat as one entry.
+fn check_unique_keys(block: &Block, list: &'static Branch, findings: &mut Findings) {
     let mut seen = BTreeSet::new();
     for entry in block
         .blocks(list)
         .filter(|it| !seen.insert(canonical_keys(it)))
     {
-        findings.error(entry.complain(
+        findings.error(entry.block_problem(
             "it duplicates an entry in another notation",
             "keep one of the two",
         ));
     }
 }
 
-/// Thirty-two bits that are written as an IPv4 address.
-fn check_dotted(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+/// Checks that `leaf` is a 32-bit ID in IPv4 notation, and not an IPv6 address.
+fn check_dotted_quad(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if block.peek(leaf).is_some_and(|id: IpAddr| id.is_ipv6()) {
-        findings.error(block.blame(leaf, "it has more than 32 bits", "type an IPv4 address"));
+        findings.error(block.leaf_problem(
+            leaf,
+            "it has more than 32 bits",
+            "type an IPv4 address",
+        ));
     }
 }

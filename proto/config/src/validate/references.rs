@@ -2,7 +2,7 @@
 
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::{Branch, Fault, Leaf};
+use crate::schema::{Branch, InvalidValue, Leaf};
 
 /// The entry of `list` in `parent` that `block` names by `leaf`.
 pub(super) fn resolve<'a>(
@@ -22,11 +22,11 @@ pub(super) fn check(
 ) {
     for word in block.words(leaf) {
         if parent.entry(list, core::slice::from_ref(word)).is_none() {
-            let fault = Fault::new(
+            let fault = InvalidValue::new(
                 format!("there is no {} of this name", list.name),
                 "correct the name, or add the entry",
             );
-            findings.error(block.wrong(leaf, word, fault));
+            findings.error(block.invalid_value(leaf, word, fault));
         }
     }
 }

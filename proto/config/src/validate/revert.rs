@@ -25,7 +25,7 @@ pub(super) fn check<'a>(
     };
     for leaf in unread {
         if revert.words(leaf).next().is_some() {
-            findings.error(revert.blame(
+            findings.error(revert.leaf_problem(
                 leaf,
                 "the policy does not use it",
                 "remove it, or choose when-ready or at-window",
@@ -38,7 +38,7 @@ pub(super) fn check<'a>(
         && policy != RevertPolicy::Never
         && priorities.all(|priority| priority == first)
     {
-        findings.warning(revert.blame(
+        findings.warning(revert.leaf_problem(
             &REVERT_POLICY,
             "both nodes have the same priority, so neither is preferred",
             "give the preferred node a higher priority",
@@ -49,7 +49,7 @@ pub(super) fn check<'a>(
         preempt == Some(true)
     };
     if policy != RevertPolicy::Never && members.any(preempts) {
-        findings.error(revert.blame(
+        findings.error(revert.leaf_problem(
             &REVERT_POLICY,
             "preempt is on in the group, which takes the role back at once",
             "set preempt false, or remove the policy",

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::Fault;
+use crate::schema::InvalidValue;
 use crate::schema::interface::PREFIX_LENGTH;
 use crate::schema::router_advertisement::{
     RA_DNS_SERVER, RA_MAX_INTERVAL, RA_OPTIONS, RA_PREFERRED_LIFETIME, RA_ROUTER_LIFETIME,
@@ -26,7 +26,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         check_lifetimes(options, findings);
         check_dns(options, findings);
         if !is_enabled {
-            findings.warning(options.complain(
+            findings.warning(options.block_problem(
                 "the interface sends no router advertisements",
                 "set router-advertisement true",
             ));
@@ -41,14 +41,14 @@ fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
         .filter(|it| it.ip.is_some_and(|ip| ip.is_ipv6()))
         .peekable();
     let Some(&first) = addresses.peek() else {
-        return findings.error(interface.block.blame(
+        return findings.error(interface.block.leaf_problem(
             &ROUTER_ADVERTISEMENT,
             "the interface has no IPv6 address",
             "add an IPv6 address with prefix-length 64",
         ));
     };
     if addresses.all(|it| it.subnet.is_some_and(|net| net.prefix_len() != 64)) {
-        findings.warning(first.block.blame(
+        findings.warning(first.block.leaf_problem(
             &PREFIX_LENGTH,
             "SLAAC needs a /64, so hosts will not configure an address",
             "use prefix-length 64",
@@ -65,7 +65,7 @@ fn check_lifetimes(options: &Block, findings: &mut Findings) {
         &RA_PREFERRED_LIFETIME,
     ] {
         if seconds(leaf).is_some_and(|lifetime| (1..interval).contains(&lifetime)) {
-            findings.error(options.blame(
+            findings.error(options.leaf_problem(
                 leaf,
                 "it would expire between two advertisements",
                 format!("use at least max-interval ({interval})"),
@@ -75,7 +75,7 @@ fn check_lifetimes(options: &Block, findings: &mut Findings) {
     if let Some(valid) = seconds(&RA_VALID_LIFETIME)
         && seconds(&RA_PREFERRED_LIFETIME) > Some(valid)
     {
-        findings.error(options.blame(
+        findings.error(options.leaf_problem(
             &RA_PREFERRED_LIFETIME,
             "it exceeds valid-lifetime, so hosts would ignore the prefix",
             format!("use at most {valid}"),
@@ -91,19 +91,19 @@ fn check_dns(options: &Block, findings: &mut Findings) {
         .words(&RA_DNS_SERVER)
         .filter(|it| it.text.parse().is_ok_and(is_unusable))
     {
-        let fault = Fault::new(
+        let fault = InvalidValue::new(
             "it is not an IPv6 unicast address",
             "use the resolver's IPv6 address",
         );
-        findings.error(options.wrong(&RA_DNS_SERVER, word, fault));
+        findings.error(options.invalid_value(&RA_DNS_SERVER, word, fault));
     }
     for leaf in [&RA_DNS_SERVER, &RA_SEARCH_DOMAIN] {
         if let Some(extra) = options.words(leaf).nth(MAX_DNS_ENTRIES) {
-            let fault = Fault::new(
+            let fault = InvalidValue::new(
                 format!("the list has more than {MAX_DNS_ENTRIES} entries"),
                 "remove one",
             );
-            findings.error(options.wrong(leaf, extra, fault));
+            findings.error(options.invalid_value(leaf, extra, fault));
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
             findings.error_with(|| {
                 let known = policies.iter().copied();
-                service.unknown(&SERVICE_POLICY_REF, "service-policy", known)
+                service.unknown_reference(&SERVICE_POLICY_REF, "service-policy", known)
             });
         }
     }
@@ -37,26 +37,26 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         .collect();
     for policy in authority.blocks(&SERVICE_POLICY) {
         if !named.contains(policy.key()) {
-            findings.warning(policy.complain(
+            findings.warning(policy.block_problem(
                 "it has no effect: no service names it",
                 "name it in a service, or remove it",
             ));
         }
     }
-    check_service_claims(authority, findings);
+    check_duplicate_services(authority, findings);
     for kind in authority.blocks(&SESSION_TYPE) {
         check_transports(kind, findings);
-        if names_no_protocol(kind) {
-            findings.error(kind.complain(
+        if has_no_protocol(kind) {
+            findings.error(kind.block_problem(
                 "it has no transport, so it covers nothing",
                 "add a transport such as tcp, with or without port-range",
             ));
         }
     }
-    check_type_claims(authority, findings);
+    check_duplicate_session_types(authority, findings);
 }
 
-fn names_no_protocol(block: &Block) -> bool {
+fn has_no_protocol(block: &Block) -> bool {
     block.block(&TRANSPORT).is_none() && block.block(&IP_PROTOCOL).is_none()
 }
 
@@ -73,18 +73,18 @@ pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
             Some(112) => ("VRRP is never forwarded", "remove the entry"),
             Some(_) | None => continue,
         };
-        findings.error(entry.complain(problem, fix));
+        findings.error(entry.block_problem(problem, fix));
     }
     for transport in block.blocks(&TRANSPORT) {
         let icmp = transport.peek(&PROTOCOL) == Some(TransportProtocol::Icmp);
         for range in transport.blocks(&PORT_RANGE) {
             if icmp {
-                findings.error(range.complain("ICMP has no ports", "remove the port-range"));
+                findings.error(range.block_problem("ICMP has no ports", "remove the port-range"));
             }
             let first: Option<u16> = range.peek(&START_PORT);
             let last: Option<u16> = range.peek(&END_PORT);
             if first.zip(last).is_some_and(|(first, last)| last < first) {
-                findings.error(range.blame(
+                findings.error(range.leaf_problem(
                     &END_PORT,
                     "the range ends before it starts",
                     "type an end-port that is not below start-port",
@@ -110,10 +110,12 @@ pub(super) fn check_sources(
         if let Some(tenant) = &source.tenant
             && !tenants.contains(tenant.as_str())
         {
-            findings.error_with(|| access.unknown(&SOURCE, "tenant", tenants.iter().copied()));
+            findings.error_with(|| {
+                access.unknown_reference(&SOURCE, "tenant", tenants.iter().copied())
+            });
         }
         if let Some(first) = sources.insert((source.tenant, source.prefix), access.key()) {
-            findings.error(access.blame(
+            findings.error(access.leaf_problem(
                 &SOURCE,
                 format!("the access-policy {first} has the same source"),
                 "keep one of the two",
@@ -140,7 +142,7 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
         && !is_deny_rule(service)
         && service.peek(&SERVICE_ENABLED) == Some(true)
     {
-        findings.warning(service.complain(
+        findings.warning(service.block_problem(
             "it is private and no access-policy allows any source, so it is unusable",
             "add an access-policy with a tenant, or set scope public",
         ));
@@ -148,10 +150,10 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
 }
 
 /// A protocol with its first and last port.
-pub(super) type Claim = (TransportProtocol, u16, u16);
+pub(super) type ProtocolPorts = (TransportProtocol, u16, u16);
 
-/// What the transports of a block cover; `None` is all traffic.
-pub(super) fn claims(block: &Block) -> Vec<Option<Claim>> {
+/// The protocols and port ranges that a block matches; `None` stands for all traffic.
+pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
     let mut claims = Vec::new();
     for transport in block.blocks(&TRANSPORT) {
         let Some(protocol) = transport.peek(&PROTOCOL) else {
@@ -171,29 +173,30 @@ pub(super) fn claims(block: &Block) -> Vec<Option<Claim>> {
         .blocks(&IP_PROTOCOL)
         .filter_map(|it| it.peek(&PROTOCOL_NUMBER));
     claims.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
-    if names_no_protocol(block) {
+    if has_no_protocol(block) {
         claims.push(None);
     }
     claims
 }
 
-/// Of services on one prefix the narrower range wins; with the same range one would never be used.
-fn check_service_claims(authority: &Block, findings: &mut Findings) {
-    let mut taken: BTreeMap<(IpNet, Option<Claim>), &str> = BTreeMap::new();
+/// Reports services with the same prefix, protocol and port range, since one would never match. Of overlapping ranges,
+/// the narrower wins.
+fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
+    let mut taken: BTreeMap<(IpNet, Option<ProtocolPorts>), &str> = BTreeMap::new();
     let enabled = |service: &&Block| service.peek(&SERVICE_ENABLED) == Some(true);
     for service in authority.blocks(&SERVICE).filter(enabled) {
         let prefixes: BTreeSet<IpNet> = service
             .words(&SERVICE_ADDRESS)
             .filter_map(|word| crate::text::prefix(&word.text))
             .collect();
-        let all = claims(service);
+        let all = matched_ports(service);
         for prefix in prefixes {
             let other = all.iter().find_map(|claim| {
                 let first = *taken.entry((prefix, *claim)).or_insert(service.key());
                 (first != service.key()).then_some(first)
             });
             if let Some(other) = other {
-                findings.error(service.complain(
+                findings.error(service.block_problem(
                     format!("service {other} offers {prefix} for the same transport already"),
                     "merge the two, or give one of them other addresses or ports",
                 ));
@@ -202,13 +205,13 @@ fn check_service_claims(authority: &Block, findings: &mut Findings) {
     }
 }
 
-fn check_type_claims(authority: &Block, findings: &mut Findings) {
-    let mut taken: BTreeMap<Claim, &str> = BTreeMap::new();
+fn check_duplicate_session_types(authority: &Block, findings: &mut Findings) {
+    let mut taken: BTreeMap<ProtocolPorts, &str> = BTreeMap::new();
     for kind in authority.blocks(&SESSION_TYPE) {
-        for claim in claims(kind).into_iter().flatten() {
+        for claim in matched_ports(kind).into_iter().flatten() {
             let first = *taken.entry(claim).or_insert(kind.key());
             if first != kind.key() {
-                findings.error(kind.complain(
+                findings.error(kind.block_problem(
                     format!("session-type {first} covers the same ports already"),
                     "remove the transport from one of the two",
                 ));

@@ -11,7 +11,7 @@ use super::service_route::has_paths;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::Fault;
+use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, TENANT};
 use crate::schema::nat::NAT_TARGET;
 use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
@@ -34,14 +34,15 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
         };
         count += 1;
         if count == MAX_PROBED_ROUTES + 1 {
-            findings.error(detection.complain(
+            findings.error(detection.block_problem(
                 format!("a router probes at most {MAX_PROBED_ROUTES} service-routes"),
                 "merge services that use the same uplinks",
             ));
         }
         if detection.block(&PROBE).is_none() {
             findings.error(
-                detection.complain("it has no probe", "add a probe with an icmp-probe-profile"),
+                detection
+                    .block_problem("it has no probe", "add a probe with an icmp-probe-profile"),
             );
         }
         for probe in detection.blocks(&PROBE) {
@@ -57,7 +58,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             };
             used.insert(profile.key());
             if shares_family(authority, route, profile) == Some(false) {
-                findings.error(probe.blame(
+                findings.error(probe.leaf_problem(
                     &PROFILE_NAME,
                     "it has no probe-address of the route's address family",
                     "add one to the profile",
@@ -68,7 +69,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
     for profile in router.block.blocks(&PROBE_PROFILE) {
         check_addresses(router, profile, findings);
         if !used.contains(profile.key()) {
-            findings.warning(profile.complain(
+            findings.warning(profile.block_problem(
                 "it has no effect: no service-route names it",
                 "name it in reachability-detection, or remove it",
             ));
@@ -78,7 +79,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
 
 fn check_rank(route: &Block, findings: &mut Findings) {
     if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_VECTOR) {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &ROUTE_VECTOR,
             "the route has a priority already",
             "keep one of the two",
@@ -93,11 +94,11 @@ fn check_rank(route: &Block, findings: &mut Findings) {
     );
     for leaf in [&ROUTE_PRIORITY, &ROUTE_VECTOR, &ROUTE_WEIGHT, &ROUTE_TENANT] {
         if route.has(leaf) {
-            findings.error(route.blame(leaf, reason, fix));
+            findings.error(route.leaf_problem(leaf, reason, fix));
         }
     }
     if let Some(detection) = route.block(&REACHABILITY) {
-        findings.error(detection.complain(reason, fix));
+        findings.error(detection.block_problem(reason, fix));
     }
 }
 
@@ -119,7 +120,7 @@ fn shares_family(authority: &Block, route: &Block, profile: &Block) -> Option<bo
 
 fn check_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings) {
     if profile.words(&PROBE_ADDRESS).count() > MAX_PROBE_ADDRESSES {
-        findings.error(profile.complain(
+        findings.error(profile.block_problem(
             format!("it has more than {MAX_PROBE_ADDRESSES} addresses"),
             "remove some",
         ));
@@ -129,11 +130,11 @@ fn check_addresses(router: &Router<'_>, profile: &Block, findings: &mut Findings
         if word.text.parse().is_ok_and(|ip: IpAddr| {
             !is_unicast(ip.into()) || router.interfaces().any(|it| it.owns(ip))
         }) {
-            let fault = Fault::new(
+            let fault = InvalidValue::new(
                 "it is not the address of another host",
                 "type a host that answers pings",
             );
-            findings.error(profile.wrong(&PROBE_ADDRESS, word, fault));
+            findings.error(profile.invalid_value(&PROBE_ADDRESS, word, fault));
         }
     }
 }

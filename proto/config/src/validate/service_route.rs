@@ -23,7 +23,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
         .map(|service| (service.key(), service))
         .collect();
     let mut delivered: BTreeMap<&str, Vec<&Block>> = BTreeMap::new();
-    let mut left_by: Vec<&Block> = Vec::new();
+    let mut egress_interfaces: Vec<&Block> = Vec::new();
     for route in router.block.blocks(&SERVICE_ROUTE) {
         check_delivery(route, findings);
         let mut service = None;
@@ -32,12 +32,12 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             if service.is_none() {
                 findings.error_with(|| {
                     let known = services.keys().copied();
-                    route.unknown(&SERVICE_NAME, "service", known)
+                    route.unknown_reference(&SERVICE_NAME, "service", known)
                 });
             }
             delivered.entry(&word.text).or_default().push(route);
         }
-        left_by.extend(check_hops(router, route, service, findings));
+        egress_interfaces.extend(check_hops(router, route, service, findings));
     }
     for (name, service) in services {
         if let Some(routes) = delivered.get(name) {
@@ -50,7 +50,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             && !super::service::is_deny_rule(service)
             && !super::multicast::delivers(router, service)
         {
-            findings.warning(router.block.complain(
+            findings.warning(router.block.block_problem(
                 format!(
                     "no service-route delivers service {name}, so its packets are dropped here"
                 ),
@@ -58,7 +58,7 @@ pub(super) fn check(authority: &Block, router: &Router<'_>, findings: &mut Findi
             ));
         }
     }
-    warn_of_idle_gateways(router, &left_by, findings);
+    warn_of_unused_gateways(router, &egress_interfaces, findings);
 }
 
 /// Several routes of one service must each have next-hops or a NAT target.
@@ -71,7 +71,7 @@ fn check_combination(routes: &[&Block], findings: &mut Findings) {
             "several routes for one service",
         );
         if !(has_paths(first) && has_paths(route)) {
-            findings.error(route.blame(
+            findings.error(route.leaf_problem(
                 &SERVICE_NAME,
                 format!(
                     "service-route {} delivers this service already",
@@ -100,11 +100,11 @@ fn check_delivery(route: &Block, findings: &mut Findings) {
     ];
     let mut ways = ways.into_iter().filter_map(|(is, way)| is.then_some(way));
     match (ways.next(), ways.next()) {
-        (Some(one), Some(other)) => findings.error(route.complain(
+        (Some(one), Some(other)) => findings.error(route.block_problem(
             format!("it has two delivery methods: {one} and {other}"),
             "keep one of the two",
         )),
-        (None, _) => findings.error(route.complain(
+        (None, _) => findings.error(route.block_problem(
             "it has no delivery method",
             "add next-hop with a node and an interface, a nat-target or a peer, or set use-learned-routes true",
         )),
@@ -112,14 +112,14 @@ fn check_delivery(route: &Block, findings: &mut Findings) {
     }
 }
 
-/// Checks each next-hop; returns the interfaces whose own gateway counts.
+/// Checks each next-hop of `route`, and returns the blocks of their egress interfaces.
 fn check_hops<'a>(
     router: &Router<'a>,
     route: &Block,
     service: Option<&Block>,
     findings: &mut Findings,
 ) -> Vec<&'a Block> {
-    let mut left_by = Vec::new();
+    let mut egress_interfaces = Vec::new();
     let hops: Vec<&Block> = route.blocks(&NEXT_HOP).collect();
     for hop in &hops {
         let interface = match router.named_interface(hop, &HOP_NODE, &HOP_INTERFACE) {
@@ -137,9 +137,9 @@ fn check_hops<'a>(
         if let Some(half) = router.other_half_of(interface) {
             check_other_half(hop, half, &hops, findings);
         }
-        left_by.push(interface.block);
+        egress_interfaces.push(interface.block);
     }
-    left_by
+    egress_interfaces
 }
 
 fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings) {
@@ -147,13 +147,13 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
         return;
     };
     if interface.owns(gateway) {
-        findings.error(hop.blame(
+        findings.error(hop.leaf_problem(
             &GATEWAY_IP,
             "it is an address of the interface itself",
             "type the neighbour's address",
         ));
     } else if interface.subnet_of(gateway).is_none() {
-        findings.error(hop.blame(
+        findings.error(hop.leaf_problem(
             &GATEWAY_IP,
             format!("it is in no subnet of {}", interface.name),
             "type the address of a neighbour on this interface's link",
@@ -161,7 +161,7 @@ fn check_gateway(hop: &Block, interface: &Interface<'_>, findings: &mut Findings
     }
 }
 
-/// Without a gateway, a next-hop reaches only the hosts on its link.
+/// Warns if a next-hop has no gateway although the service has destinations beyond its link.
 fn warn_of_missing_gateway(
     route: &Block,
     hop: &Block,
@@ -192,7 +192,7 @@ fn warn_of_missing_gateway(
             && !subnets.any(|it| it.contains(*prefix))
     };
     if let Some(prefix) = destinations.iter().find(is_unreachable) {
-        findings.warning(hop.complain(
+        findings.warning(hop.block_problem(
             format!(
                 "{} has no gateway for {prefix}, so service {} reaches only hosts on that link",
                 interface.name,
@@ -233,7 +233,7 @@ fn check_families(
         for (route, hop, interface) in &hops {
             let is_single_stack = has_route && offers(route, !v4) && has_family(interface, !v4);
             if offers(route, v4) && !has_family(interface, v4) && !is_single_stack {
-                findings.error(hop.complain(
+                findings.error(hop.block_problem(
                     format!(
                         "service {} offers {family}, and {} has no {family} address",
                         service.key(),
@@ -265,7 +265,7 @@ fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
             .all(|it| it.addr().is_ipv4() != gateway.is_ipv4())
     {
         let family = if gateway.is_ipv4() { "IPv4" } else { "IPv6" };
-        findings.error(hop.blame(
+        findings.error(hop.leaf_problem(
             &GATEWAY_IP,
             format!("service {} offers no {family}", service.key()),
             "type a gateway of the service's family, or leave it out",
@@ -273,21 +273,21 @@ fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
     }
 }
 
-/// After a failover the other node needs the same way out.
+/// Checks that the other node has an equivalent next-hop, which it needs after a failover.
 fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings: &mut Findings) {
     let names_half = |other: &&&Block| {
         let is = |leaf, name: &str| other.words(leaf).any(|word| word.text == name);
         is(&HOP_NODE, half.node) && is(&HOP_INTERFACE, half.name)
     };
     match hops.iter().find(names_half) {
-        None => findings.error(hop.complain(
+        None => findings.error(hop.block_problem(
             format!("after a failover node {} would have no next-hop", half.node),
             format!("add next-hop {} {}", half.node, half.name),
         )),
         Some(other) => {
             for leaf in [&GATEWAY_IP, &HOP_POOL] {
-                if !crate::value::same(hop, other, leaf) {
-                    findings.error(hop.blame(
+                if !crate::value::has_same_value(hop, other, leaf) {
+                    findings.error(hop.leaf_problem(
                         leaf,
                         format!("the next-hop of node {} has a different value", half.node),
                         "type the same for both halves of a shared interface",
@@ -298,8 +298,15 @@ fn check_other_half(hop: &Block, half: &Interface<'_>, hops: &[&Block], findings
     }
 }
 
-fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut Findings) {
-    let left_by: BTreeSet<_> = left_by.iter().map(|it| it.path.as_str()).collect();
+fn warn_of_unused_gateways(
+    router: &Router<'_>,
+    egress_interfaces: &[&Block],
+    findings: &mut Findings,
+) {
+    let egress_interfaces: BTreeSet<_> = egress_interfaces
+        .iter()
+        .map(|it| it.path.as_str())
+        .collect();
     // Replies of inbound sessions use the gateway.
     let has_inbound_nat = router
         .block
@@ -322,14 +329,14 @@ fn warn_of_idle_gateways(router: &Router<'_>, left_by: &[&Block], findings: &mut
                 .addresses
                 .iter()
                 .any(|it| it.block.block(&ADDRESS_HOST_SERVICE).is_some())
-            || left_by.contains(interface.block.path.as_str());
+            || egress_interfaces.contains(interface.block.path.as_str());
         for address in interface
             .addresses
             .iter()
             .filter(|address| address.gateway.is_some())
         {
             if !used {
-                findings.warning(address.block.blame(
+                findings.warning(address.block.leaf_problem(
                     &GATEWAY,
                     "it has no effect: no service-route has a next-hop through this interface",
                     "add a next-hop or a static-route, or remove the gateway",

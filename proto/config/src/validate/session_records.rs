@@ -15,7 +15,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         .chain(authority.blocks(&SYSLOG_COLLECTOR));
     for (index, collector) in collectors.enumerate() {
         if index == MAX_COLLECTORS {
-            findings.error(collector.complain(
+            findings.error(collector.block_problem(
                 format!("there are more than {MAX_COLLECTORS} collectors of session records"),
                 "delete an ipfix-collector or a syslog-collector",
             ));
@@ -24,7 +24,7 @@ pub(super) fn check(authority: &Block, findings: &mut Findings) {
         if address
             .is_some_and(|it| it.is_unspecified() || it.is_multicast() || it == Ipv4Addr::BROADCAST)
         {
-            findings.error(collector.complain(
+            findings.error(collector.block_problem(
                 "its ip-address is not a unicast address",
                 "type the address of one host",
             ));

@@ -1,4 +1,4 @@
-//! Static routes: one target each, and one that the nodes can reach.
+//! Validates that each static route has exactly one target, which the nodes can reach.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
         let mut seen: BTreeSet<Vec<String>> = BTreeSet::new();
         for route in routing.blocks(&STATIC_ROUTE) {
             if !seen.insert(canonical_keys(route)) {
-                findings.error(route.complain(
+                findings.error(route.block_problem(
                     "another static-route has the same prefix and distance",
                     "keep one of the two, or give them different distances",
                 ));
@@ -39,12 +39,12 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
         .filter(|given| **given)
         .count()
     {
-        0 => findings.error(route.complain(
+        0 => findings.error(route.block_problem(
             "it has no target",
             "add next-hop, next-hop-interface or blackhole true",
         )),
         1 => {}
-        _ => findings.error(route.complain(
+        _ => findings.error(route.block_problem(
             "it has more than one target",
             "keep one of next-hop, next-hop-interface and blackhole",
         )),
@@ -54,7 +54,11 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     }
     for leaf in [&RECURSIVE, &TRACKED] {
         if !gateway && route.peek(leaf) == Some(true) {
-            findings.error(route.blame(leaf, "there is no next-hop", "add one, or leave this out"));
+            findings.error(route.leaf_problem(
+                leaf,
+                "there is no next-hop",
+                "add one, or leave this out",
+            ));
         }
     }
     check_tracked(router, route, findings);
@@ -69,7 +73,7 @@ fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let groups = router.block.blocks(&REDUNDANCY_GROUP);
     let mut tracked = groups.flat_map(|group| group.blocks(&TRACK));
     if !tracked.any(|track| track.peek(&TRACK_ADDRESS) == Some(next_hop)) {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &TRACKED,
             format!("{next_hop} is not tracked"),
             format!("add track {next_hop} to the redundancy-group of its interface"),
@@ -80,7 +84,7 @@ fn check_tracked(router: &Router<'_>, route: &Block, findings: &mut Findings) {
 fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings: &mut Findings) {
     let prefix: Option<IpNet> = route.peek(&DESTINATION_PREFIX);
     if prefix.is_some_and(|prefix| prefix.addr().is_ipv4() != next_hop.is_ipv4()) {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &STATIC_NEXT_HOP,
             "prefix and next-hop are of different IP versions",
             "type a next-hop of the prefix's version",
@@ -91,7 +95,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         .interfaces()
         .find(|interface| interface.owns(next_hop))
     {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &STATIC_NEXT_HOP,
             format!("it is an address of {} on node {}", owner.name, owner.node),
             "type the neighbour's address",
@@ -106,7 +110,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         interfaces.any(|interface| interface.subnet_of(next_hop).is_some())
     });
     if able.is_empty() {
-        findings.error(route.blame(
+        findings.error(route.leaf_problem(
             &STATIC_NEXT_HOP,
             "it is in no subnet of any interface",
             "type the address of a neighbour on a connected subnet, or add recursive true",
@@ -114,7 +118,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         return;
     }
     for node in unable {
-        findings.warning(route.blame(
+        findings.warning(route.leaf_problem(
             &STATIC_NEXT_HOP,
             format!(
                 "node {} has no interface in its subnet, so it lacks this route",
@@ -130,7 +134,7 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     for hop in route.blocks(&NEXT_HOP_INTERFACE) {
         let found = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE);
         match found {
-            Ok(interface) if nodes.contains(&interface.node) => findings.error(hop.complain(
+            Ok(interface) if nodes.contains(&interface.node) => findings.error(hop.block_problem(
                 format!(
                     "node {} has an interface for this route already",
                     interface.node
@@ -149,7 +153,7 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
         .iter()
         .filter(|node| !nodes.contains(&node.name))
     {
-        findings.warning(route.complain(
+        findings.warning(route.block_problem(
             format!(
                 "node {} has no interface for it, so it lacks this route",
                 node.name

@@ -23,7 +23,7 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
         check_endpoint(block, &endpoint, findings);
     }
     if block.has(&KEY_FILE) && !block.has(&CERTIFICATE_FILE) {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             &KEY_FILE,
             "the key has no certificate",
             "add client-certificate-file",
@@ -31,7 +31,7 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
     }
     for list in [&HEADER, &ATTRIBUTE] {
         if let Some(entry) = block.blocks(list).nth(MAX_ENTRIES) {
-            findings.error(entry.complain(
+            findings.error(entry.block_problem(
                 format!("the list has more than {MAX_ENTRIES} entries"),
                 "delete some",
             ));
@@ -40,9 +40,9 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
     let mut names = BTreeSet::new();
     for header in block.blocks(&HEADER) {
         if types::otlp::is_reserved_header(header.key()) {
-            findings.error(header.complain("the exporter controls this header", "delete it"));
+            findings.error(header.block_problem("the exporter controls this header", "delete it"));
         } else if !names.insert(header.key().to_ascii_lowercase()) {
-            findings.error(header.complain(
+            findings.error(header.block_problem(
                 "another header differs only in letter case",
                 "delete one of them",
             ));
@@ -50,7 +50,7 @@ pub(super) fn check(router: &Block, findings: &mut Findings) {
     }
     for attribute in block.blocks(&ATTRIBUTE) {
         if attribute.key().starts_with("tandem.") || attribute.key() == "service.instance.id" {
-            findings.error(attribute.complain(
+            findings.error(attribute.block_problem(
                 "the name is reserved for identifying the node",
                 "choose another name",
             ));
@@ -64,7 +64,7 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
     }
     for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
         if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 &ENDPOINT,
                 format!("the exporter appends {suffix}"),
                 format!("type {base}"),
@@ -73,9 +73,13 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
     }
     if endpoint.starts_with("http://") {
         if block.has(&CERTIFICATE_FILE) {
-            findings.error(block.blame(&ENDPOINT, "a client certificate needs TLS", "use https"));
+            findings.error(block.leaf_problem(
+                &ENDPOINT,
+                "a client certificate needs TLS",
+                "use https",
+            ));
         } else if block.block(&HEADER).is_some() {
-            findings.warning(block.blame(
+            findings.warning(block.leaf_problem(
                 &ENDPOINT,
                 "the headers are sent unencrypted",
                 "use https",

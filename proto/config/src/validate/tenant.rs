@@ -27,27 +27,27 @@ pub(super) fn check(authority: &Block, routers: &[Router<'_>], findings: &mut Fi
         .collect();
 
     for member in members().filter(|member| !offered.contains(member.key())) {
-        findings.error(member.blame(
+        findings.error(member.leaf_problem(
             &MEMBER_NEIGHBORHOOD,
             "no network-interface is in this neighborhood, so the member matches no traffic",
             "add neighborhood to the relevant network-interfaces",
         ));
     }
-    check_claims(authority, findings);
+    check_duplicate_members(authority, findings);
     for interface in interfaces() {
         check_interface(interface, &tenants, &wanted, findings);
     }
 }
 
-/// One sender belongs to one tenant: no prefix of a neighborhood may be in two of them.
-fn check_claims(authority: &Block, findings: &mut Findings) {
+/// Checks that no prefix of a neighborhood is assigned to two tenants.
+fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
     let mut claims: BTreeMap<(&str, IpNet), &str> = BTreeMap::new();
     for tenant in authority.blocks(&TENANT) {
         for member in tenant.blocks(&TENANT_MEMBER) {
             for prefix in member.all::<IpNet>(&MEMBER_ADDRESS).unwrap_or_default() {
                 let first = *claims.entry((member.key(), prefix)).or_insert(tenant.key());
                 if first != tenant.key() {
-                    findings.error(member.complain(
+                    findings.error(member.block_problem(
                         format!("{prefix} is a member of tenant {first} already"),
                         "remove it from one of the two tenants",
                     ));
@@ -69,7 +69,9 @@ fn check_interface(
     {
         findings.error_with(|| {
             let known = tenants.iter().copied();
-            interface.block.unknown(&INTERFACE_TENANT, "tenant", known)
+            interface
+                .block
+                .unknown_reference(&INTERFACE_TENANT, "tenant", known)
         });
     }
     let has_peers = interface
@@ -79,12 +81,12 @@ fn check_interface(
         .is_some();
     for neighborhood in interface.block.blocks(&NEIGHBORHOOD).filter(|_| !has_peers) {
         if tenant.is_some() {
-            findings.warning(neighborhood.complain(
+            findings.warning(neighborhood.block_problem(
                 "it has no effect: the network-interface names its tenant itself",
                 "remove the neighborhood or the tenant",
             ));
         } else if !wanted.contains(neighborhood.key()) {
-            findings.warning(neighborhood.complain(
+            findings.warning(neighborhood.block_problem(
                 "it has no effect: no tenant has a member in this neighborhood",
                 "add a member to a tenant, or remove the neighborhood",
             ));

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::address::{check_host, unusable};
+use super::address::{check_host, unusable_reason};
 use super::group::named_device;
 use super::view::{Device, Router};
 use crate::candidate::Block;
@@ -15,23 +15,23 @@ use crate::schema::condition::{
 };
 use crate::schema::interface::{PREEMPT, PRIORITY};
 use crate::schema::router::{
-    BETWEEN_NODES, BFD, BFD_ENABLED, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
+    BFD, BFD_ENABLED, INTER_NODE_BFD, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH,
     TRACK_OTHER_ROUTER, TRACK_TCP_PORT, TRACK_WEIGHT,
 };
 
-/// Each one is asked several times a second by both nodes.
-const MOST: usize = 16;
+/// The maximum number of tracked hosts per group; both nodes probe each one several times a second.
+const MAX_TRACKED_HOSTS: usize = 16;
 
-/// Checks what `group` tracks beside its `members`.
+/// Checks the hosts, interfaces and processes that `group` tracks.
 pub(super) fn check(
     router: &Router<'_>,
     group: &Block,
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    for tracked in group.blocks(&TRACK).skip(MOST) {
-        findings.error(tracked.complain(
-            format!("a redundancy-group tracks {MOST} neighbours at most"),
+    for tracked in group.blocks(&TRACK).skip(MAX_TRACKED_HOSTS) {
+        findings.error(tracked.block_problem(
+            format!("a redundancy-group tracks {MAX_TRACKED_HOSTS} neighbours at most"),
             "keep those without which the site has no connection",
         ));
     }
@@ -40,34 +40,41 @@ pub(super) fn check(
         let Some(address) = tracked.peek(&TRACK_ADDRESS) else {
             continue;
         };
-        check_method(tracked, findings);
+        check_probe_method(tracked, findings);
         check_other_router(router, tracked, findings);
         if seen.insert(address) {
             match tracked.peek(&TRACK_GATEWAY) {
                 None => {
                     let asked = (&TRACK_ADDRESS, address);
                     check_neighbour(router, tracked, asked, members, findings);
-                    check_service(tracked, address, members, findings);
+                    check_tcp_probe(tracked, address, members, findings);
                 }
                 Some(gateway) => {
-                    check_behind(router, tracked, (address, gateway), members, findings);
+                    check_host_behind_gateway(
+                        router,
+                        tracked,
+                        (address, gateway),
+                        members,
+                        findings,
+                    );
                 }
             }
         } else {
-            findings.error(tracked.blame(
+            findings.error(tracked.leaf_problem(
                 &TRACK_ADDRESS,
                 "it is tracked already, written in another way",
                 "remove one of the two",
             ));
         }
     }
-    check_between_nodes(router, group, members, findings);
+    check_inter_node_bfd(router, group, members, findings);
     check_interfaces(router, group, findings);
     check_preemption(router, group, members, findings);
     check_weights(group, members, findings);
 }
 
-/// Routers that share addresses are usually set up alike.
+/// Warns if a single-node router tracks objects without `preempt`. Its VRRP partner probably lacks it too, and would
+/// never take over.
 fn check_preemption(
     router: &Router<'_>,
     group: &Block,
@@ -81,7 +88,7 @@ fn check_preemption(
         .or_else(|| group.block(&TRACK_PROCESS));
     if let Some(first) = first.filter(|_| router.nodes.len() == 1 && !members.iter().any(preempts))
     {
-        findings.warning(first.complain(
+        findings.warning(first.block_problem(
             "between two routers a lower priority moves the role only to one that preempts",
             "set preempt true, on both",
         ));
@@ -91,12 +98,12 @@ fn check_preemption(
 fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings) {
     for tracked in group.blocks(&TRACK_INTERFACE) {
         match named_device(router, tracked, (&TRACKED_NODE, &TRACKED_DEVICE)) {
-            Ok(device) if device.vrrp.is_some() => findings.error(tracked.blame(
+            Ok(device) if device.vrrp.is_some() => findings.error(tracked.leaf_problem(
                 &TRACKED_DEVICE,
                 "it is shared, and its link counts for its own group already",
                 "remove this entry",
             )),
-            Ok(device) if device.interfaces.is_empty() => findings.error(tracked.blame(
+            Ok(device) if device.interfaces.is_empty() => findings.error(tracked.leaf_problem(
                 &TRACKED_DEVICE,
                 "it has no network-interface, so its link is not monitored",
                 "give it one, or remove this entry",
@@ -107,8 +114,8 @@ fn check_interfaces(router: &Router<'_>, group: &Block, findings: &mut Findings)
     }
 }
 
-/// Whatever `group` names as tracked for a weight, each with the leaf that has its weight.
-pub(super) fn entries(group: &Block) -> impl Iterator<Item = (&Block, &'static Leaf)> {
+/// The entries of `group` that carry a priority penalty, each with its weight leaf.
+pub(super) fn weighted_entries(group: &Block) -> impl Iterator<Item = (&Block, &'static Leaf)> {
     let own = group
         .blocks(&TRACK_INTERFACE)
         .chain(group.blocks(&TRACK_PROCESS));
@@ -121,13 +128,13 @@ fn is_other_router(tracked: &Block) -> bool {
     tracked.peek(&TRACK_OTHER_ROUTER) == Some(true)
 }
 
-fn check_between_nodes(
+fn check_inter_node_bfd(
     router: &Router<'_>,
     group: &Block,
     members: &[&Device<'_>],
     findings: &mut Findings,
 ) {
-    let bfd = group.block(&BETWEEN_NODES);
+    let bfd = group.block(&INTER_NODE_BFD);
     let Some(bfd) = bfd.filter(|bfd| bfd.peek(&BFD_ENABLED) != Some(false)) else {
         return;
     };
@@ -136,12 +143,12 @@ fn check_between_nodes(
         addresses.any(|address| address.utility.is_some())
     };
     if router.nodes.len() < 2 {
-        findings.error(bfd.complain(
+        findings.error(bfd.block_problem(
             "this router has no second node",
             "track the other router's own address instead, with other-router true and bfd",
         ));
     } else if !members.iter().all(has_own_address) {
-        findings.error(bfd.complain(
+        findings.error(bfd.block_problem(
             "a member has no address of its own to send from",
             "give each one a utility-ip-address",
         ));
@@ -170,21 +177,21 @@ fn check_other_router(router: &Router<'_>, tracked: &Block, findings: &mut Findi
     } else {
         return;
     };
-    findings.error(tracked.blame(&TRACK_OTHER_ROUTER, reason, next_step));
+    findings.error(tracked.leaf_problem(&TRACK_OTHER_ROUTER, reason, next_step));
 }
 
-/// One way to ask, and a whole one.
-fn check_method(tracked: &Block, findings: &mut Findings) {
+/// Checks that a tracked host has only one probe method, and that its settings are complete.
+fn check_probe_method(tracked: &Block, findings: &mut Findings) {
     let has = |leaf| tracked.words(leaf).next().is_some();
     if has(&TRACK_TCP_PORT) && tracked.block(&BFD).is_some() {
-        findings.error(tracked.blame(
+        findings.error(tracked.leaf_problem(
             &TRACK_TCP_PORT,
             "with BFD, only BFD determines reachability",
             "remove one of the two",
         ));
     }
     if has(&TRACK_HTTP_PATH) && !has(&TRACK_TCP_PORT) {
-        findings.error(tracked.blame(
+        findings.error(tracked.leaf_problem(
             &TRACK_HTTP_PATH,
             "the port of the HTTP probe is missing",
             "add tcp-port, which is usually 80",
@@ -192,8 +199,9 @@ fn check_method(tracked: &Block, findings: &mut Findings) {
     }
 }
 
-/// A host behind a neighbour: somebody else's, on no network of ours, and able to answer.
-fn check_behind(
+/// Checks a tracked host behind a gateway: it must be a unicast address outside the router's subnets, and able to reply
+/// to each node.
+fn check_host_behind_gateway(
     router: &Router<'_>,
     tracked: &Block,
     (host, gateway): (IpAddr, IpAddr),
@@ -201,26 +209,26 @@ fn check_behind(
     findings: &mut Findings,
 ) {
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);
-    if let Some(reason) = unusable(host) {
+    if let Some(reason) = unusable_reason(host) {
         let next_step = "type the address of a host that answers pings";
-        findings.error(tracked.blame(&TRACK_ADDRESS, reason, next_step));
+        findings.error(tracked.leaf_problem(&TRACK_ADDRESS, reason, next_step));
     } else if router
         .interfaces()
         .any(|interface| interface.subnet_of(host).is_some())
     {
-        findings.error(tracked.blame(
+        findings.error(tracked.leaf_problem(
             &TRACK_ADDRESS,
             "it is on a network of this router and needs no gateway",
             "remove gateway-ip: neighbours are probed by ARP or Neighbor Discovery",
         ));
     } else if host.is_ipv4() != gateway.is_ipv4() {
-        findings.error(tracked.blame(
+        findings.error(tracked.leaf_problem(
             &TRACK_GATEWAY,
             "it is of another address family than the host",
             "type the gateway's address of the same family",
         ));
-    } else if interfaces.any(|interface| interface.lacks_own_address(gateway)) {
-        findings.error(tracked.blame(
+    } else if interfaces.any(|interface| interface.lacks_utility_address(gateway)) {
+        findings.error(tracked.leaf_problem(
             &TRACK_GATEWAY,
             "a node has no address of its own there, to which the host could answer",
             "give the shared address of that subnet a utility-ip-address on both nodes",
@@ -231,8 +239,8 @@ fn check_behind(
     }
 }
 
-/// A service of a neighbour, which answers only somebody.
-fn check_service(
+/// Checks that each node has its own source address for TCP probes of a tracked neighbour.
+fn check_tcp_probe(
     tracked: &Block,
     neighbour: IpAddr,
     members: &[&Device<'_>],
@@ -242,8 +250,8 @@ fn check_service(
         return;
     }
     let mut interfaces = members.iter().flat_map(|device| &device.interfaces);
-    if interfaces.any(|interface| interface.lacks_own_address(neighbour)) {
-        findings.error(tracked.blame(
+    if interfaces.any(|interface| interface.lacks_utility_address(neighbour)) {
+        findings.error(tracked.leaf_problem(
             &TRACK_TCP_PORT,
             "a node has no address of its own there, to which the service could answer",
             "give the shared address of that subnet a utility-ip-address on both nodes",
@@ -251,7 +259,7 @@ fn check_service(
     }
 }
 
-/// The address in `leaf`, of somebody on a link of the group.
+/// Checks that the address in `leaf` is another host in a subnet of the group's interfaces.
 fn check_neighbour(
     router: &Router<'_>,
     tracked: &Block,
@@ -260,7 +268,7 @@ fn check_neighbour(
     findings: &mut Findings,
 ) {
     if router.interfaces().any(|interface| interface.owns(address)) {
-        findings.error(tracked.blame(
+        findings.error(tracked.leaf_problem(
             leaf,
             "it is an address of this router itself",
             "type that of a neighbour, such as the provider's gateway",
@@ -272,12 +280,12 @@ fn check_neighbour(
     let is_link_local = matches!(address, IpAddr::V6(ip) if ip.is_unicast_link_local());
     match subnet {
         Some(subnet) => check_host(tracked, leaf, address, subnet, findings),
-        None if is_link_local => findings.error(tracked.blame(
+        None if is_link_local => findings.error(tracked.leaf_problem(
             leaf,
             "a link-local address does not say on which interface it is",
             "type another address of that neighbour, in the subnet of a shared interface",
         )),
-        None => findings.error(tracked.blame(
+        None => findings.error(tracked.leaf_problem(
             leaf,
             "no shared interface of the group has a subnet with it",
             "type the address of a neighbour there: others cannot be probed by ARP or Neighbor Discovery",
@@ -285,11 +293,11 @@ fn check_neighbour(
     }
 }
 
-/// The node with the higher priority keeps the role as long as it is still the better one.
+/// Warns if all tracking weights together are too small to overcome the nodes' priority difference.
 fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings) {
     let weight = |(block, leaf): (&Block, _)| block.peek(leaf).map(|weight: u8| u32::from(weight));
-    // What cannot be read has been reported.
-    let Some(sum) = entries(group).map(weight).sum::<Option<u32>>() else {
+    // An invalid weight has already been reported.
+    let Some(sum) = weighted_entries(group).map(weight).sum::<Option<u32>>() else {
         return;
     };
     let priorities = members
@@ -299,10 +307,10 @@ fn check_weights(group: &Block, members: &[&Device<'_>], findings: &mut Findings
         (lowest.min(one), highest.max(one))
     });
     let difference = u32::from(highest.saturating_sub(lowest));
-    if let Some((first, _)) = entries(group).next()
+    if let Some((first, _)) = weighted_entries(group).next()
         && sum <= difference
     {
-        findings.warning(first.complain(
+        findings.warning(first.block_problem(
             format!(
                 "all weights together are {sum}, and the priorities of the nodes differ by {difference}: \
                  tracking can never cause a switchover"

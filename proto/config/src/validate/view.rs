@@ -20,22 +20,22 @@ use crate::schema::node::NODE;
 use crate::schema::router::ROUTER;
 use crate::valid::NodeInterface;
 
-/// A router.
+/// A `router` block with its parsed nodes.
 pub(super) struct Router<'a> {
     pub(super) block: &'a Block,
     pub(super) nodes: Vec<Node<'a>>,
 }
 
-/// A node.
+/// A `node` block with its parsed devices.
 pub(super) struct Node<'a> {
     pub(super) block: &'a Block,
     pub(super) name: &'a str,
-    /// Those that are enabled.
+    /// The enabled device-interfaces.
     pub(super) devices: Vec<Device<'a>>,
     index: Index<'a>,
 }
 
-/// Positions in [`Node::devices`] and [`Device::interfaces`].
+/// Maps names and VRIDs to indices in [`Node::devices`] and [`Device::interfaces`].
 #[derive(Default)]
 struct Index<'a> {
     devices: BTreeMap<&'a str, usize>,
@@ -48,7 +48,7 @@ pub(super) struct Device<'a> {
     pub(super) block: &'a Block,
     pub(super) node: &'a str,
     pub(super) name: &'a str,
-    /// The vrrp block, when it is enabled: the device is shared.
+    /// The `vrrp` block if VRRP is enabled, which makes the device shared.
     pub(super) vrrp: Option<&'a Block>,
     pub(super) interfaces: Vec<Interface<'a>>,
 }
@@ -248,14 +248,14 @@ impl Interface<'_> {
         self.shared && other.shared || self.is_host && other.is_host
     }
 
-    /// Its subnets that hold `ip`.
+    /// The first subnet of this interface that contains `ip`.
     pub(super) fn subnet_of(&self, ip: IpAddr) -> Option<IpNet> {
         let mut subnets = self.addresses.iter().filter_map(|address| address.subnet);
         subnets.find(|subnet| subnet.contains(&ip))
     }
 
-    /// Whether it is on the subnet of `neighbour` with a shared address alone, which the other node may have.
-    pub(super) fn lacks_own_address(&self, neighbour: IpAddr) -> bool {
+    /// Whether an address of this interface in the subnet of `neighbour` is only virtual, without a utility address.
+    pub(super) fn lacks_utility_address(&self, neighbour: IpAddr) -> bool {
         let mut here = self.addresses.iter().filter(|address| {
             let subnet = address.subnet;
             subnet.is_some_and(|subnet| subnet.contains(&neighbour))
@@ -263,14 +263,14 @@ impl Interface<'_> {
         here.any(|address| address.utility.is_none())
     }
 
-    /// Whether `ip` is one of its own.
+    /// Whether `ip` is an address or utility address of this interface.
     pub(super) fn owns(&self, ip: IpAddr) -> bool {
         self.addresses
             .iter()
             .any(|address| address.ip == Some(ip) || address.utility == Some(ip))
     }
 
-    /// What the checked tree calls it.
+    /// The reference to this interface in the validated configuration.
     pub(super) fn reference(&self) -> Option<NodeInterface> {
         Some(NodeInterface {
             node: self.node.into(),
@@ -281,18 +281,19 @@ impl Interface<'_> {
 }
 
 impl<'a> Router<'a> {
-    /// The node that `block` names by `leaf`.
+    /// Resolves the node name in the `leaf` of `block`.
     pub(super) fn named_node(
         &self,
         block: &Block,
         leaf: &'static Leaf,
     ) -> Result<&Node<'a>, Problem> {
         let name = block.words(leaf).next();
-        name.and_then(|name| self.node(&name.text))
-            .ok_or_else(|| block.unknown(leaf, "node", self.nodes.iter().map(|node| node.name)))
+        name.and_then(|name| self.node(&name.text)).ok_or_else(|| {
+            block.unknown_reference(leaf, "node", self.nodes.iter().map(|node| node.name))
+        })
     }
 
-    /// The network-interface that `block` names by node and interface.
+    /// Resolves the network-interface that `block` refers to by its `node` and `interface` leaves.
     pub(super) fn named_interface(
         &self,
         block: &Block,
@@ -304,11 +305,11 @@ impl<'a> Router<'a> {
         name.and_then(|name| node.interface(&name.text))
             .ok_or_else(|| {
                 let known = node.interfaces().map(|interface| interface.name);
-                block.unknown(interface, "network-interface on an enabled port", known)
+                block.unknown_reference(interface, "network-interface on an enabled port", known)
             })
     }
 
-    /// The other half of a shared network-interface.
+    /// The counterpart of a shared network-interface on the other node.
     pub(super) fn other_half_of(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
         let other = self.other_node(interface.node)?.interface(interface.name)?;
         (interface.can_pair_with(other) && other.giid == interface.giid).then_some(other)

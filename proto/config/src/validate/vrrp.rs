@@ -13,27 +13,27 @@ use crate::schema::node::MIRROR;
 use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
 
-/// Each one gets every advertisement, and is looked for once a second.
-const MOST_PEERS: usize = 8;
+/// The maximum number of VRRP unicast peers; each gets every advertisement and is resolved once a second.
+const MAX_UNICAST_PEERS: usize = 8;
 
 pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
     for device in router.devices() {
         let Some(vrrp) = device.vrrp else { continue };
-        if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER) {
+        if vrrp.peek(&PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
             check_owner(router, vrrp, findings);
         }
         check_vlan(device, vrrp, findings);
         for peer in vrrp.blocks(&UNICAST_PEER) {
             check_peer(device, peer, findings);
         }
-        if let Some(peer) = vrrp.blocks(&UNICAST_PEER).nth(MOST_PEERS) {
-            findings.error(peer.complain(
-                format!("a virtual router has {MOST_PEERS} unicast peers at most"),
+        if let Some(peer) = vrrp.blocks(&UNICAST_PEER).nth(MAX_UNICAST_PEERS) {
+            findings.error(peer.block_problem(
+                format!("a virtual router has {MAX_UNICAST_PEERS} unicast peers at most"),
                 "keep those that can take its addresses over",
             ));
         }
         if let Some(half) = router.other_half(device) {
-            check_half_hears(vrrp, half, findings);
+            check_other_node_is_peer(vrrp, half, findings);
             check_halves_agree(router, device, half, findings);
         }
     }
@@ -44,24 +44,26 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
         return;
     };
     match device.interfaces.iter().find(|it| it.vlan == Some(vlan)) {
-        None => findings.error(vrrp.blame(
+        None => findings.error(vrrp.leaf_problem(
             &VRRP_VLAN,
             "no network-interface of the port has this vlan",
             "name one of the port's VLANs",
         )),
-        Some(interface) if device.advertising_interface().is_none() => findings.error(vrrp.blame(
-            &VRRP_VLAN,
-            format!(
-                "network-interface {} has no source address for advertisements",
-                interface.name
-            ),
-            "give it a utility-ip-address on each node, or remove this setting",
-        )),
+        Some(interface) if device.advertising_interface().is_none() => {
+            findings.error(vrrp.leaf_problem(
+                &VRRP_VLAN,
+                format!(
+                    "network-interface {} has no source address for advertisements",
+                    interface.name
+                ),
+                "give it a utility-ip-address on each node, or remove this setting",
+            ))
+        }
         Some(_) => {}
     }
 }
 
-/// Both halves advertise in one VLAN, and a mirror does not fall back to multicast unnoticed.
+/// Checks that both nodes advertise in the same VLAN, and that a mirror node has unicast peers if the other node does.
 fn check_halves_agree(
     router: &Router<'_>,
     device: &Device<'_>,
@@ -77,7 +79,7 @@ fn check_halves_agree(
         && !vrrp.has(&VRRP_VLAN)
         && !other.has(&VRRP_VLAN)
     {
-        findings.error(vrrp.complain(
+        findings.error(vrrp.block_problem(
             format!(
                 "it would advertise on {}, and node {} on {}",
                 ours.name, half.node, theirs.name
@@ -89,7 +91,7 @@ fn check_halves_agree(
         .node(device.node)
         .is_some_and(|node| node.block.has(&MIRROR));
     if is_mirror && other.block(&UNICAST_PEER).is_some() && vrrp.block(&UNICAST_PEER).is_none() {
-        findings.error(vrrp.complain(
+        findings.error(vrrp.block_problem(
             "mirror does not copy unicast peers",
             format!(
                 "add unicast-peer with the utility-ip-address of node {}",
@@ -103,19 +105,19 @@ fn check_halves_agree(
 fn check_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
     let mut groups = router.block.blocks(&REDUNDANCY_GROUP);
     if router.nodes.len() > 1 {
-        findings.error(vrrp.blame(
+        findings.error(vrrp.leaf_problem(
             &PRIORITY,
             "an owner takes the role as soon as it runs, before it has the other node's sessions",
             "type 254 or less, and give the group a revert policy",
         ));
-    } else if groups.any(|group| super::tracking::entries(group).next().is_some()) {
-        findings.error(vrrp.blame(
+    } else if groups.any(|group| super::tracking::weighted_entries(group).next().is_some()) {
+        findings.error(vrrp.leaf_problem(
             &PRIORITY,
             "nothing that is tracked may lower an owner's priority",
             "type 254 or less with preempt true, or track nothing",
         ));
     } else if vrrp.peek(&ACCEPT_MODE) == Some(false) {
-        findings.error(vrrp.blame(
+        findings.error(vrrp.leaf_problem(
             &ACCEPT_MODE,
             "an owner always answers for its addresses",
             "remove it, or type a priority of 254 or less",
@@ -149,17 +151,17 @@ fn check_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
             "it is an address of this port itself",
             "type the other router's own address",
         ),
-        Some(_) if interface.lacks_own_address(address) => (
+        Some(_) if interface.lacks_utility_address(address) => (
             "this node has no address of its own there, to which the peer could send",
             "give the shared address of that subnet a utility-ip-address",
         ),
         Some(subnet) => return check_host(peer, &PEER_ADDRESS, address, subnet, findings),
     };
-    findings.error(peer.blame(&PEER_ADDRESS, reason, next_step));
+    findings.error(peer.leaf_problem(&PEER_ADDRESS, reason, next_step));
 }
 
-/// A family with peers has no multicast, so the other node has to be one of them.
-fn check_half_hears(vrrp: &Block, half: &Device<'_>, findings: &mut Findings) {
+/// Checks that the other node is a unicast peer in each address family that has any, since multicast is then not used.
+fn check_other_node_is_peer(vrrp: &Block, half: &Device<'_>, findings: &mut Findings) {
     let peers = vrrp
         .blocks(&UNICAST_PEER)
         .filter_map(|peer| peer.peek(&PEER_ADDRESS));
@@ -171,7 +173,7 @@ fn check_half_hears(vrrp: &Block, half: &Device<'_>, findings: &mut Findings) {
             .flat_map(|interface| &interface.addresses);
         let mut own = addresses.filter_map(|address| address.utility);
         if !peers.is_empty() && !own.any(|own| peers.contains(&own)) {
-            findings.error(vrrp.complain(
+            findings.error(vrrp.block_problem(
                 format!(
                     "node {} is none of its {family} unicast peers, and would not hear it",
                     half.node

@@ -4,7 +4,7 @@ use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::{Item, Leaf, Presence};
 
-/// Checks `block` and everything inside; `found` takes what is wrong.
+/// Checks `block` and its descendants, and passes each problem to `found`.
 pub(super) fn check(block: &Block, found: &mut impl FnMut(Problem)) {
     for leaf in block.branch.keys {
         check_leaf(block, leaf, found);
@@ -26,7 +26,7 @@ fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem
     for word in block.words(leaf) {
         typed = true;
         if let Err(fault) = leaf.check(&word.text) {
-            found(block.wrong(leaf, word, fault));
+            found(block.invalid_value(leaf, word, fault));
         }
     }
     match leaf.presence {

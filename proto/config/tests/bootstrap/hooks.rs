@@ -1,12 +1,12 @@
 //! Role-change hooks.
 
-use super::sample::{SAMPLE, fails, good, witness};
+use super::sample::{SAMPLE, assert_problems, read_valid, witness};
 
 #[test]
 fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
     let hook = |keys: &str| format!("{SAMPLE}\n[[hook]]\n{keys}\n");
     assert_eq!(
-        good(&hook("command = ['/bin/echo', '$HOME; x']")).hooks[0].arguments,
+        read_valid(&hook("command = ['/bin/echo', '$HOME; x']")).hooks[0].arguments,
         ["$HOME; x"]
     );
     for (keys, path, reason) in [
@@ -29,9 +29,9 @@ fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
             "not a valid choice",
         ),
     ] {
-        fails(&hook(keys), &[(path, reason)]);
+        assert_problems(&hook(keys), &[(path, reason)]);
     }
-    fails(
+    assert_problems(
         &format!("{}[[hook]]\ncommand = ['/x']", witness()),
         &[("hook", "no effect")],
     );

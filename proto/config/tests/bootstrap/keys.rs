@@ -5,11 +5,11 @@ use std::path::Path;
 use config::Problem;
 use config::bootstrap::{Security, read};
 
-use crate::bootstrap::sample::{LAB, TLS, fails, good, with};
+use crate::bootstrap::sample::{LAB, TLS, assert_problems, read_valid, sample_with};
 
 #[test]
-fn what_is_missing_is_named_all_at_once() {
-    fails(
+fn all_missing_keys_are_reported_together() {
+    assert_problems(
         "",
         &[
             ("cluster", "required and missing"),
@@ -20,8 +20,8 @@ fn what_is_missing_is_named_all_at_once() {
             ("member", "required and missing"),
         ],
     );
-    fails(
-        &with(
+    assert_problems(
+        &sample_with(
             "id = 1\nname = \"a\"\nkind = \"node\"\naddresses = [\"198.18.0.1:7400\"]\n",
             "",
         ),
@@ -36,25 +36,25 @@ fn what_is_missing_is_named_all_at_once() {
 }
 
 #[test]
-fn unknown_keys_get_the_nearest_known_one() {
-    let found = read(&with("router =", "ruoter =")).unwrap_err();
+fn unknown_key_is_rejected_with_a_spelling_suggestion() {
+    let found = read(&sample_with("router =", "ruoter =")).unwrap_err();
     let unknown = found
         .iter()
         .find(|problem| problem.path == "ruoter")
         .unwrap();
     assert_eq!(unknown.next_step, "did you mean router?");
     assert_eq!(unknown.at.unwrap().to_string(), "3:1");
-    fails(
-        &with("id = 1", "id = 1\nweight = 5"),
+    assert_problems(
+        &sample_with("id = 1", "id = 1\nweight = 5"),
         &[("member[1].weight", "no such key")],
     );
-    fails(
-        &with("name = \"ha0\"", "name = \"ha0\"\nmtu = 9000"),
+    assert_problems(
+        &sample_with("name = \"ha0\"", "name = \"ha0\"\nmtu = 9000"),
         &[("ha-link[1].mtu", "no such key")],
     );
 }
 
-/// What is replaced by what, which path objects, and why.
+/// Invalid edits of the sample: original text, replacement, path of the error, and part of its reason.
 const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
     (
         "cluster = \"example\"",
@@ -142,15 +142,15 @@ const WRONG_VALUES: &[(&str, &str, &str, &str)] = &[
 #[test]
 fn values_of_the_wrong_type_or_range_are_refused() {
     for (from, to, path, reason) in WRONG_VALUES {
-        let found = read(&with(from, to)).unwrap_err();
+        let found = read(&sample_with(from, to)).unwrap_err();
         let hit = |problem: &Problem| problem.path == *path && problem.reason.contains(reason);
         assert!(found.iter().any(hit), "{to}: {found:#?}");
     }
 }
 
 #[test]
-fn what_is_not_toml_is_refused_with_its_place() {
-    let found = read(&with("port = \"raw\"", "port = raw")).unwrap_err();
+fn toml_syntax_error_is_reported_with_its_position() {
+    let found = read(&sample_with("port = \"raw\"", "port = raw")).unwrap_err();
     assert_eq!(
         (found[0].path.as_str(), found[0].at.unwrap().line),
         ("node.toml", 8)
@@ -158,19 +158,22 @@ fn what_is_not_toml_is_refused_with_its_place() {
 }
 
 #[test]
-fn a_socket_s_path_fits_into_its_address() {
+fn overlong_unix_socket_path_is_rejected() {
     let long = format!("/{}", "d".repeat(100));
-    fails(
-        &with("/var/lib/tandem", &long),
+    assert_problems(
+        &sample_with("/var/lib/tandem", &long),
         &[("api-socket", "107 bytes at most")],
     );
 }
 
 #[test]
-fn relative_paths_start_where_the_file_lies() {
-    let text = format!("{}{TLS}", with(LAB, "heartbeat-key-file = \"h.key\"\n"));
+fn relative_paths_are_resolved_against_the_config_directory() {
+    let text = format!(
+        "{}{TLS}",
+        sample_with(LAB, "heartbeat-key-file = \"h.key\"\n")
+    );
     let text = text.replace("/var/lib/tandem", "data");
-    let rooted = good(&text).rooted_in(Path::new("/etc/tandem"));
+    let rooted = read_valid(&text).rooted_in(Path::new("/etc/tandem"));
     assert_eq!(rooted.data_directory, Path::new("/etc/tandem/data"));
     assert_eq!(rooted.api_socket, Path::new("/etc/tandem/data/tandem.sock"));
     assert_eq!(

@@ -3,10 +3,12 @@
 use config::bootstrap::PortChoice;
 use config::parse;
 
-use crate::bootstrap::sample::{LAB, SAMPLE, TLS, fails, good, with, witness};
+use crate::bootstrap::sample::{
+    LAB, SAMPLE, TLS, assert_problems, read_valid, sample_with, witness,
+};
 
 #[test]
-fn members_are_told_apart() {
+fn duplicate_or_excess_members_are_rejected() {
     for (from, to, path, reason) in [
         (
             "id = 2",
@@ -33,33 +35,33 @@ fn members_are_told_apart() {
             "two nodes at most",
         ),
     ] {
-        fails(&with(from, to), &[(path, reason)]);
+        assert_problems(&sample_with(from, to), &[(path, reason)]);
     }
     let second = "\n[[member]]\nid = 4\nname = \"v\"\nkind = \"witness\"\naddresses = [\"198.18.0.4:7400\"]\n";
-    fails(
+    assert_problems(
         &format!("{SAMPLE}{second}"),
         &[("member[4]", "one witness at most")],
     );
     let nine: Vec<_> = (1..=9).map(|port| format!("198.18.0.1:{port}")).collect();
-    fails(
-        &with("[\"198.18.0.1:7400\"]", &format!("{nine:?}")),
+    assert_problems(
+        &sample_with("[\"198.18.0.1:7400\"]", &format!("{nine:?}")),
         &[("member[1].addresses[9]", "8 addresses at most")],
     );
 }
 
 #[test]
-fn a_process_is_one_of_the_members() {
-    fails(
-        &with("node = \"a\"", "node = \"c\""),
+fn local_node_must_be_a_listed_member() {
+    assert_problems(
+        &sample_with("node = \"a\"", "node = \"c\""),
         &[("node", "no member has this name")],
     );
 }
 
 #[test]
-fn a_pair_hears_each_other_on_one_to_four_links() {
+fn pair_needs_one_to_four_distinct_ha_links() {
     let start = SAMPLE.find("[[ha-link]]").unwrap();
     let (without, link) = SAMPLE.split_at(start);
-    fails(without, &[("ha-link", "required and missing")]);
+    assert_problems(without, &[("ha-link", "required and missing")]);
     let links = |count: u8| -> String {
         (0..count)
             .map(|number| {
@@ -68,12 +70,15 @@ fn a_pair_hears_each_other_on_one_to_four_links() {
             })
             .collect()
     };
-    assert_eq!(good(&format!("{without}{}", links(4))).ha_links.len(), 4);
-    fails(
+    assert_eq!(
+        read_valid(&format!("{without}{}", links(4))).ha_links.len(),
+        4
+    );
+    assert_problems(
         &format!("{without}{}", links(5)),
         &[("ha-link[5]", "4 HA links at most")],
     );
-    fails(
+    assert_problems(
         &format!("{without}{link}{link}"),
         &[
             ("ha-link[2]", "has this name"),
@@ -83,43 +88,43 @@ fn a_pair_hears_each_other_on_one_to_four_links() {
 }
 
 #[test]
-fn members_prove_who_they_are_in_exactly_one_way() {
-    fails(&with(LAB, ""), &[("tls", "required and missing")]);
-    fails(
-        &with("insecure-lab = true", "insecure-lab = false"),
+fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
+    assert_problems(&sample_with(LAB, ""), &[("tls", "required and missing")]);
+    assert_problems(
+        &sample_with("insecure-lab = true", "insecure-lab = false"),
         &[("tls", "required and missing")],
     );
-    fails(
+    assert_problems(
         &format!(
             "{}{TLS}",
-            with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n")
+            sample_with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n")
         ),
         &[("insecure-lab", "there is a [tls] table as well")],
     );
-    fails(
-        &format!("{}{TLS}", with(LAB, "")),
+    assert_problems(
+        &format!("{}{TLS}", sample_with(LAB, "")),
         &[("heartbeat-key-file", "required and missing")],
     );
-    fails(
-        &with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n"),
+    assert_problems(
+        &sample_with(LAB, "insecure-lab = true\nheartbeat-key-file = \"h\"\n"),
         &[("heartbeat-key-file", "no effect with insecure-lab")],
     );
-    fails(
+    assert_problems(
         &format!(
             "{}\n[tls]\nca = \"ca.pem\"\n",
-            with(LAB, "heartbeat-key-file = \"h\"\n")
+            sample_with(LAB, "heartbeat-key-file = \"h\"\n")
         ),
         &[("tls.certificate", "required"), ("tls.key", "required")],
     );
 }
 
 #[test]
-fn the_witness_needs_neither_links_nor_configuration_nor_port() {
-    let bootstrap = good(&witness());
+fn witness_rejects_ha_link_configuration_and_port_keys() {
+    let bootstrap = read_valid(&witness());
     assert!(bootstrap.is_witness());
     assert_eq!(bootstrap.port, PortChoice::Raw);
-    fails(
-        &with("node = \"a\"", "node = \"w\""),
+    assert_problems(
+        &sample_with("node = \"a\"", "node = \"w\""),
         &[
             ("ha-link", "no effect on this member"),
             ("configuration", "no effect on this member"),
@@ -129,12 +134,12 @@ fn the_witness_needs_neither_links_nor_configuration_nor_port() {
 }
 
 #[test]
-fn members_and_nodes_of_the_tree_are_the_same_machines() {
+fn node_toml_members_must_match_the_configured_nodes() {
     let site = |text: &str| parse(text).unwrap().validate().unwrap();
     let site_text = include_str!("../../examples/site.conf");
     let valid = site(site_text);
     let against = |text: &str| -> Vec<(String, String)> {
-        let problems = good(text).check_against(&valid);
+        let problems = read_valid(text).check_against(&valid);
         problems
             .into_iter()
             .map(|problem| (problem.path, problem.value.unwrap()))
@@ -142,11 +147,11 @@ fn members_and_nodes_of_the_tree_are_the_same_machines() {
     };
     assert_eq!(against(SAMPLE), []);
     assert_eq!(
-        against(&with("\"pair\"", "\"pear\"")),
+        against(&sample_with("\"pair\"", "\"pear\"")),
         [("router".to_owned(), "pear".to_owned())]
     );
     assert_eq!(
-        against(&with("name = \"b\"", "name = \"c\"")),
+        against(&sample_with("name = \"b\"", "name = \"c\"")),
         [
             ("member[2].name".to_owned(), "c".to_owned()),
             ("member".to_owned(), "b".to_owned())

@@ -1,4 +1,4 @@
-//! `node.toml`: every rule, by breaking the sample in one place.
+//! Tests each rule of `node.toml` by making one invalid change to the sample file.
 
 #![expect(clippy::unwrap_used, reason = "a test may fail where it stands")]
 

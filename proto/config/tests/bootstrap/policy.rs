@@ -2,35 +2,38 @@
 
 use config::bootstrap::WithoutQuorum;
 
-use crate::bootstrap::sample::{SAMPLE, fails, good, pair, witness};
+use crate::bootstrap::sample::{SAMPLE, assert_problems, pair, read_valid, witness};
 
 #[test]
-fn a_pair_freezes_unless_it_is_told_to_survive_whether_or_not_there_is_a_witness_now() {
-    assert_eq!(good(SAMPLE).without_quorum, WithoutQuorum::Freeze);
-    assert_eq!(good(&pair("")).without_quorum, WithoutQuorum::Freeze);
+fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() {
+    assert_eq!(read_valid(SAMPLE).without_quorum, WithoutQuorum::Freeze);
+    assert_eq!(read_valid(&pair("")).without_quorum, WithoutQuorum::Freeze);
     let freeze = "[ha]\nwithout-quorum = \"freeze\"";
-    assert_eq!(good(&pair(freeze)).without_quorum, WithoutQuorum::Freeze);
+    assert_eq!(
+        read_valid(&pair(freeze)).without_quorum,
+        WithoutQuorum::Freeze
+    );
     let survive =
         "[ha]\nwithout-quorum = \"survive\"\nanchors = [\"192.0.2.254\", \"2001:db8::1\"]";
-    let anchors: Vec<_> = ["192.0.2.254", "2001:db8::1"]
+    let tie_breakers: Vec<_> = ["192.0.2.254", "2001:db8::1"]
         .map(|address| address.parse().unwrap())
         .into();
     let survives = |seconds| WithoutQuorum::Survive {
         hold_time: std::time::Duration::from_secs(seconds),
-        anchors: anchors.clone(),
+        anchors: tie_breakers.clone(),
     };
-    assert_eq!(good(&pair(survive)).without_quorum, survives(3));
+    assert_eq!(read_valid(&pair(survive)).without_quorum, survives(3));
     let patient = format!("{survive}\nhold-time = \"2m\"");
-    assert_eq!(good(&pair(&patient)).without_quorum, survives(120));
+    assert_eq!(read_valid(&pair(&patient)).without_quorum, survives(120));
     let with_witness = format!("{SAMPLE}\n{survive}\n");
-    assert_eq!(good(&with_witness).without_quorum, survives(3));
+    assert_eq!(read_valid(&with_witness).without_quorum, survives(3));
 }
 
 #[test]
-fn a_survivor_s_evidence_must_be_somebody_else_s_answer() {
+fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
     let survive = |rest: &str| pair(&format!("[ha]\nwithout-quorum = \"survive\"\n{rest}"));
-    fails(&survive(""), &[("ha.anchors", "required and missing")]);
-    for (anchor, reason) in [
+    assert_problems(&survive(""), &[("ha.anchors", "required and missing")]);
+    for (tie_breaker, reason) in [
         ("192.0.2", "not an IP address"),
         ("198.18.0.2", "a member of the cluster"),
         ("127.0.0.1", "not a valid neighbour address"),
@@ -38,11 +41,11 @@ fn a_survivor_s_evidence_must_be_somebody_else_s_answer() {
         ("224.0.0.18", "not a valid neighbour address"),
         ("192.0.2.1", "is listed twice"),
     ] {
-        let anchors = format!("anchors = [\"192.0.2.1\", \"{anchor}\"]");
-        fails(&survive(&anchors), &[("ha.anchors[2]", reason)]);
+        let tie_breakers = format!("anchors = [\"192.0.2.1\", \"{tie_breaker}\"]");
+        assert_problems(&survive(&tie_breakers), &[("ha.anchors[2]", reason)]);
     }
     let many: Vec<_> = (1..=9).map(|last| format!("\"192.0.2.{last}\"")).collect();
-    fails(
+    assert_problems(
         &survive(&format!("anchors = [{}]", many.join(", "))),
         &[("ha.anchors[9]", "at most 8 anchors are allowed")],
     );
@@ -52,24 +55,24 @@ fn a_survivor_s_evidence_must_be_somebody_else_s_answer() {
         ("3", "not a number followed by"),
     ] {
         let rest = format!("anchors = [\"192.0.2.1\"]\nhold-time = \"{hold}\"");
-        fails(&survive(&rest), &[("ha.hold-time", reason)]);
+        assert_problems(&survive(&rest), &[("ha.hold-time", reason)]);
     }
-    fails(
+    assert_problems(
         &pair("[ha]\nwithout-quorum = \"panic\""),
         &[("ha.without-quorum", "not a valid choice")],
     );
 }
 
 #[test]
-fn a_policy_without_effect_is_refused() {
-    fails(
+fn ha_settings_without_effect_are_rejected() {
+    assert_problems(
         &pair("[ha]\nhold-time = \"3s\"\nanchors = [\"192.0.2.1\"]"),
         &[
             ("ha.hold-time", "no effect without"),
             ("ha.anchors", "no effect without"),
         ],
     );
-    fails(
+    assert_problems(
         &format!("{}\n[ha]\n", witness()),
         &[("ha", "no effect on this member")],
     );

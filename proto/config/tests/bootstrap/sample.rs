@@ -1,4 +1,4 @@
-//! The sample, and what is expected of it once it was changed.
+//! The sample `node.toml`, and helpers that modify it and check the result.
 
 use config::Problem;
 use config::bootstrap::{Bootstrap, read};
@@ -9,14 +9,14 @@ pub(crate) const TLS: &str = "\n[tls]\nca = \"ca.pem\"\ncertificate = \"a.pem\"\
 pub(crate) const LAB: &str =
     "insecure-lab = true               # no TLS, no heartbeat key: for an isolated lab only\n";
 
-/// The sample with a text replaced, which must stand in it.
-pub(crate) fn with(from: &str, to: &str) -> String {
+/// The sample with the first `from` replaced by `to`. Panics if it does not contain `from`.
+pub(crate) fn sample_with(from: &str, to: &str) -> String {
     assert!(SAMPLE.contains(from), "{from:?} is not in the sample");
     SAMPLE.replacen(from, to, 1)
 }
 
-/// Exactly these problems, each by path and a part of its reason.
-pub(crate) fn fails(text: &str, expected: &[(&str, &str)]) {
+/// Asserts that `text` has exactly the `expected` problems, each given by its path and part of its reason.
+pub(crate) fn assert_problems(text: &str, expected: &[(&str, &str)]) {
     let found = read(text).unwrap_err();
     let shown: Vec<_> = found.iter().map(Problem::to_string).collect();
     assert_eq!(found.len(), expected.len(), "{shown:#?}");
@@ -26,11 +26,11 @@ pub(crate) fn fails(text: &str, expected: &[(&str, &str)]) {
     }
 }
 
-pub(crate) fn good(text: &str) -> Bootstrap {
+pub(crate) fn read_valid(text: &str) -> Bootstrap {
     read(text).unwrap()
 }
 
-/// The same file as the witness has it.
+/// The sample `node.toml`, adapted for the witness.
 pub(crate) fn witness() -> String {
     let start = SAMPLE.find("[[ha-link]]").unwrap();
     let (text, _) = SAMPLE.split_at(start);
@@ -39,7 +39,7 @@ pub(crate) fn witness() -> String {
         .replace("port = \"raw\"\n", "")
 }
 
-/// The sample of a pair without a witness, with a table `[ha]`.
+/// The sample without its witness, and with `ha` appended as the `[ha]` table.
 pub(crate) fn pair(ha: &str) -> String {
     let start = SAMPLE.find("[[member]]\nid = 3").unwrap();
     let end = SAMPLE.find("[[ha-link]]").unwrap();

@@ -6,23 +6,24 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use config::schema::{
-    Branch, CONFIG, ICMP_TIMEOUTS, Item, Leaf, Place, Presence, TCP_TIMEOUTS, UDP_TIMEOUTS, walk,
+    Branch, CONFIG, ICMP_TIMEOUTS, Item, Leaf, Presence, SchemaEntry, TCP_TIMEOUTS, UDP_TIMEOUTS,
+    walk,
 };
 
-/// Set to write the page instead of comparing it.
-const UPDATE: &str = "TANDEM_UPDATE_MANUAL";
+/// The environment variable that makes the test rewrite the manual page instead of comparing it.
+const UPDATE_ENV_VAR: &str = "TANDEM_UPDATE_MANUAL";
 
 #[test]
-fn the_committed_manual_is_the_schema_s() {
+fn committed_manual_matches_the_schema() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/configuration.md");
     let page = page();
-    if std::env::var_os(UPDATE).is_some() {
+    if std::env::var_os(UPDATE_ENV_VAR).is_some() {
         std::fs::write(&path, &page).unwrap();
     }
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         committed == page,
-        "docs/operate/configuration.md differs from the schema; regenerate it with {UPDATE}=1"
+        "docs/operate/configuration.md differs from the schema; regenerate it with {UPDATE_ENV_VAR}=1"
     );
 }
 
@@ -69,7 +70,7 @@ fn tree(out: &mut String, branch: &Branch, depth: usize) {
     }
 }
 
-fn section(out: &mut String, place: &Place, branch: &Branch) {
+fn section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     writeln!(
         out,
         "### {}\n\n{}",

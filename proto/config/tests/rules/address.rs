@@ -4,7 +4,7 @@ use super::support::Site;
 
 /// A port of node a with one address.
 fn spare(address: &str, length: &str) -> Site {
-    Site::good()
+    Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .with(&format!(
@@ -17,15 +17,15 @@ fn path(rest: &str) -> String {
 }
 
 #[test]
-fn an_interface_has_an_address() {
-    Site::good()
+fn interface_without_an_address_is_rejected() {
+    Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
-        .fails(&[(&path("").trim_end().replace("  ", " "), "it has no address")]);
+        .assert_errors(&[(&path("").trim_end().replace("  ", " "), "it has no address")]);
 }
 
 #[test]
-fn an_address_is_a_host_of_its_subnet() {
+fn interface_address_must_be_a_unicast_host_address() {
     for (address, length, reason) in [
         ("198.51.100.0", "24", "network address"),
         ("198.51.100.255", "24", "broadcast address"),
@@ -41,7 +41,7 @@ fn an_address_is_a_host_of_its_subnet() {
         ("::ffff:192.0.2.9", "128", "IPv4-mapped"),
     ] {
         let expected = path(&format!("address {address} ip-address"));
-        spare(address, length).fails(&[(&expected, reason)]);
+        spare(address, length).assert_errors(&[(&expected, reason)]);
     }
     for (address, length) in [
         ("198.51.100.0", "31"),
@@ -49,19 +49,19 @@ fn an_address_is_a_host_of_its_subnet() {
         ("2001:db8:3::", "127"),
         ("2001:db8:3::ff", "64"),
     ] {
-        spare(address, length).is_good();
+        spare(address, length).assert_valid();
     }
 }
 
 #[test]
 fn an_ipv4_prefix_has_32_bits_at_most() {
     let expected = path("address 198.51.100.1 prefix-length");
-    spare("198.51.100.1", "33").fails(&[(&expected, "32 bits at most")]);
-    spare("2001:db8:3::1", "128").is_good();
+    spare("198.51.100.1", "33").assert_errors(&[(&expected, "32 bits at most")]);
+    spare("2001:db8:3::1", "128").assert_valid();
 }
 
 #[test]
-fn a_gateway_is_a_neighbour() {
+fn gateway_must_be_another_host_in_the_subnet() {
     for (gateway, reason) in [
         ("192.0.2.9", "it is not in 198.51.100.0/24"),
         ("2001:db8::9", "it is not in 198.51.100.0/24"),
@@ -74,63 +74,63 @@ fn a_gateway_is_a_neighbour() {
         let expected = path("address 198.51.100.1 gateway");
         spare("198.51.100.1", "24")
             .with(&line)
-            .fails(&[(&expected, reason)]);
+            .assert_errors(&[(&expected, reason)]);
     }
 }
 
 #[test]
-fn a_utility_address_belongs_to_shared_interfaces_and_their_subnet() {
+fn utility_address_requires_a_shared_interface_and_must_be_in_its_subnet() {
     spare("198.51.100.1", "24")
         .with("A device-interface spare network-interface spare address 198.51.100.1 utility-ip-address 198.51.100.2")
-        .fails(&[(&path("address 198.51.100.1 utility-ip-address"), "the interface is not shared")]);
+        .assert_errors(&[(&path("address 198.51.100.1 utility-ip-address"), "the interface is not shared")]);
     let lan = "device-interface lan network-interface lan address 192.0.2.1 utility-ip-address";
-    Site::good()
-        .instead(&format!("A {lan}"), &format!("A {lan} 198.51.100.2"))
-        .fails(&[(&format!(" node a {lan}"), "it is not in 192.0.2.0/24")]);
+    Site::baseline()
+        .replacing(&format!("A {lan}"), &format!("A {lan} 198.51.100.2"))
+        .assert_errors(&[(&format!(" node a {lan}"), "it is not in 192.0.2.0/24")]);
 }
 
 #[test]
-fn each_shared_ipv4_subnet_has_an_address_to_advertise_from() {
+fn ipv4_utility_address_on_only_one_node_is_rejected() {
     let lan = "device-interface lan network-interface lan address";
-    Site::good()
+    Site::baseline()
         .without(&format!("B {lan} 192.0.2.1 utility-ip-address"))
-        .fails(&[(
+        .assert_errors(&[(
             &format!(" node b {lan} 192.0.2.1 utility-ip-address"),
             "vrrp needs an address of this node in 192.0.2.0/24",
         )]);
     // IPv6 advertises from link-local addresses, and a second address shares the subnet's.
     ["A", "B"]
         .iter()
-        .fold(Site::good(), |site, node| {
+        .fold(Site::baseline(), |site, node| {
             site.with(&format!("{node} {lan} 2001:db8:1::1 prefix-length 64"))
                 .with(&format!("{node} {lan} 192.0.2.9 prefix-length 24"))
         })
-        .is_good();
+        .assert_valid();
 }
 
 #[test]
 fn subnets_of_a_node_do_not_overlap() {
-    spare("192.0.2.129", "25").fails(&[(
+    spare("192.0.2.129", "25").assert_errors(&[(
         &path("address 192.0.2.129"),
         "192.0.2.128/25 overlaps 192.0.2.0/24 of network-interface lan",
     )]);
 }
 
 #[test]
-fn an_address_stands_once_unless_vrrp_shares_it() {
+fn duplicate_address_is_rejected_unless_shared_by_vrrp() {
     let spare_b = spare("198.51.100.1", "24")
         .with("B device-interface spare interface-name spare0")
         .with("B device-interface spare network-interface spare global-id 4")
         .with("B device-interface spare network-interface spare address 198.51.100.1 prefix-length 24");
-    spare_b.fails(&[(
+    spare_b.assert_errors(&[(
         " node b device-interface spare network-interface spare address 198.51.100.1 ip-address",
         "network-interface spare of node a has it as ip-address",
     )]);
     let lan = "device-interface lan network-interface lan address 192.0.2.1 utility-ip-address";
-    Site::good()
-        .instead(&format!("B {lan}"), &format!("B {lan} 192.0.2.2"))
-        .fails(&[(&format!(" node b {lan}"), "has it as utility-ip-address")]);
-    Site::good()
-        .instead(&format!("A {lan}"), &format!("A {lan} 192.0.2.1"))
-        .fails(&[(&format!(" node a {lan}"), "has it as ip-address")]);
+    Site::baseline()
+        .replacing(&format!("B {lan}"), &format!("B {lan} 192.0.2.2"))
+        .assert_errors(&[(&format!(" node b {lan}"), "has it as utility-ip-address")]);
+    Site::baseline()
+        .replacing(&format!("A {lan}"), &format!("A {lan} 192.0.2.1"))
+        .assert_errors(&[(&format!(" node a {lan}"), "has it as ip-address")]);
 }

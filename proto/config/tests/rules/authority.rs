@@ -3,22 +3,22 @@
 use super::support::Site;
 
 #[test]
-fn references_must_lead_somewhere() {
-    Site::good()
+fn undefined_tenant_or_service_policy_is_rejected() {
+    Site::baseline()
         .with("authority service internet access-policy lam permission deny")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet access-policy lam source",
             "there is no tenant",
         )]);
-    Site::good()
+    Site::baseline()
         .with("authority service internet access-policy guest@192.0.2.0/24 permission deny")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet access-policy guest@192.0.2.0/24 source",
             "there is no tenant",
         )]);
-    Site::good()
+    Site::baseline()
         .with("authority service internet service-policy strict")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet service-policy",
             "there is no service-policy",
         )]);
@@ -26,109 +26,113 @@ fn references_must_lead_somewhere() {
 
 #[test]
 fn the_nearest_known_name_is_suggested() {
-    let site = Site::good().with("authority service internet access-policy lam permission deny");
+    let site =
+        Site::baseline().with("authority service internet access-policy lam permission deny");
     let found = site.validate().unwrap_err();
     assert_eq!(found[0].next_step, "did you mean lan?");
 }
 
 #[test]
-fn a_service_policy_decides_about_tcp_in_mid_flow() {
+fn service_inherits_transport_state_enforcement_from_its_policy() {
     use config::valid::TransportStateEnforcement::{Block, Reset};
     let enforcement = |site: Site| {
-        let valid = site.is_good();
+        let valid = site.assert_valid();
         valid.authority().services[0].transport_state_enforcement
     };
-    assert_eq!(enforcement(Site::good()), Reset);
-    let strict = Site::good()
+    assert_eq!(enforcement(Site::baseline()), Reset);
+    let strict = Site::baseline()
         .with("authority service internet service-policy strict")
         .with("authority service-policy strict transport-state-enforcement block");
     assert_eq!(enforcement(strict), Block);
 }
 
 #[test]
-fn one_source_stands_once_in_an_access_list() {
-    Site::good()
+fn duplicate_access_policy_source_is_rejected() {
+    Site::baseline()
         .with("authority service internet access-policy 2001:db8::/32 permission allow")
         .with("authority service internet access-policy 2001:0db8::/32 permission deny")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet access-policy 2001:0db8::/32 source",
             "has the same source",
         )]);
 }
 
 #[test]
-fn a_private_service_that_admits_nobody_is_doubted() {
+fn private_service_without_an_allowed_source_causes_a_warning() {
     let nobody = "it is private and no access-policy allows any source";
-    let site = || Site::good().without("authority service internet access-policy");
-    site().warns(&[("authority service internet", nobody)]);
+    let site = || Site::baseline().without("authority service internet access-policy");
+    site().assert_warnings(&[("authority service internet", nobody)]);
     site()
         .with("authority service internet scope public")
-        .is_good();
+        .assert_valid();
 }
 
 #[test]
 fn a_deny_rule_needs_no_route_and_causes_no_warning() {
-    let valid = Site::good()
+    let valid = Site::baseline()
         .with("authority service blocked address 198.51.100.0/24")
         .with("authority service blocked access-policy lan permission deny")
-        .is_good();
+        .assert_valid();
     assert_eq!(valid.warnings(), []);
 }
 
 #[test]
 fn services_on_one_prefix_need_different_transports() {
-    let twin = || {
-        Site::good()
+    let punt_interface = || {
+        Site::baseline()
             .with("authority service web address 0.0.0.0/0")
             .with("authority service web access-policy lan permission allow")
             .with("R service-route web service-name web")
             .with("R service-route web use-learned-routes true")
     };
-    twin().fails(&[("authority service web", "service internet offers 0.0.0.0/0")]);
-    twin()
+    punt_interface()
+        .assert_errors(&[("authority service web", "service internet offers 0.0.0.0/0")]);
+    punt_interface()
         .with("authority service web transport tcp port-range 443 start-port 443")
-        .is_good();
-    twin().with("authority service web enabled false").is_good();
-    twin()
+        .assert_valid();
+    punt_interface()
+        .with("authority service web enabled false")
+        .assert_valid();
+    punt_interface()
         .with("authority service internet transport tcp port-range 443 end-port 443")
         .with("authority service web transport tcp port-range 443 start-port 443")
-        .fails(&[("authority service web", "service internet offers 0.0.0.0/0")]);
+        .assert_errors(&[("authority service web", "service internet offers 0.0.0.0/0")]);
 }
 
 #[test]
-fn a_service_that_is_switched_off_is_not_offered() {
-    let valid = Site::good()
+fn disabled_service_and_its_routes_are_omitted() {
+    let valid = Site::baseline()
         .with("authority service internet enabled false")
-        .is_good();
+        .assert_valid();
     assert!(valid.authority().services.is_empty());
     assert!(valid.router("pair").unwrap().service_routes.is_empty());
 }
 
 #[test]
-fn port_ranges_have_a_first_port_before_the_last() {
-    Site::good()
+fn descending_or_icmp_port_range_is_rejected() {
+    Site::baseline()
         .with("authority service internet transport tcp port-range 443 end-port 80")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet transport tcp port-range 443 end-port",
             "ends before it starts",
         )]);
-    Site::good()
+    Site::baseline()
         .with("authority service internet transport icmp port-range 8 start-port 8")
-        .fails(&[(
+        .assert_errors(&[(
             "authority service internet transport icmp port-range 8",
             "ICMP has no ports",
         )]);
 }
 
 #[test]
-fn session_types_cover_something_that_no_other_covers() {
-    Site::good()
+fn empty_or_duplicate_session_type_is_rejected() {
+    Site::baseline()
         .with("authority session-type dns timeout 5000")
-        .fails(&[("authority session-type dns", "it has no transport")]);
-    Site::good()
+        .assert_errors(&[("authority session-type dns", "it has no transport")]);
+    Site::baseline()
         .with("authority session-type dns transport udp port-range 53 start-port 53")
         .with("authority session-type names transport udp port-range 53 end-port 53")
-        .fails(&[(
+        .assert_errors(&[(
             "authority session-type names",
             "session-type dns covers the same ports",
         )]);
@@ -136,10 +140,10 @@ fn session_types_cover_something_that_no_other_covers() {
 
 #[test]
 fn session_types_have_the_defaults_of_the_schema() {
-    let valid = Site::good()
+    let valid = Site::baseline()
         .with("authority session-type dns timeout 5000")
         .with("authority session-type dns transport udp port-range 53 start-port 53")
-        .is_good();
+        .assert_valid();
     let dns = &valid.authority().session_types.overrides[0];
     assert_eq!(
         (dns.timeouts.idle.as_secs(), dns.timeouts.initial.as_secs()),
@@ -155,9 +159,10 @@ fn session_types_have_the_defaults_of_the_schema() {
 }
 
 #[test]
-fn members_of_a_tenant_are_in_a_neighborhood_that_exists() {
-    let staff = || Site::good().with("authority tenant staff member office address 192.0.2.0/25");
-    staff().fails(&[(
+fn tenant_member_needs_an_existing_neighborhood_and_a_unique_prefix() {
+    let staff =
+        || Site::baseline().with("authority tenant staff member office address 192.0.2.0/25");
+    staff().assert_errors(&[(
         "authority tenant staff member office neighborhood",
         "no network-interface is in this neighborhood",
     )]);
@@ -168,7 +173,7 @@ fn members_of_a_tenant_are_in_a_neighborhood_that_exists() {
         })
     };
     let ignored = "the network-interface names its tenant itself";
-    halves(staff()).warns(&[
+    halves(staff()).assert_warnings(&[
         (
             " node a device-interface lan network-interface lan neighborhood office",
             ignored,
@@ -183,32 +188,32 @@ fn members_of_a_tenant_are_in_a_neighborhood_that_exists() {
             .without("A device-interface lan network-interface lan tenant")
             .without("B device-interface lan network-interface lan tenant")
     };
-    let valid = by_address().is_good();
+    let valid = by_address().assert_valid();
     assert_eq!(
         valid.authority().tenants[1].members[0].prefixes[0].to_string(),
         "192.0.2.0/25"
     );
     by_address()
         .with("authority tenant lan member office address 192.0.2.0/25")
-        .fails(&[(
+        .assert_errors(&[(
             "authority tenant staff member office",
             "is a member of tenant lan already",
         )]);
 }
 
 #[test]
-fn a_neighborhood_without_members_is_doubted() {
+fn neighborhood_without_tenant_members_causes_a_warning() {
     let unused = "no tenant has a member in this neighborhood";
-    Site::good()
-        .instead(
+    Site::baseline()
+        .replacing(
             "A device-interface lan network-interface lan tenant",
             "A device-interface lan network-interface lan neighborhood office name office",
         )
-        .instead(
+        .replacing(
             "B device-interface lan network-interface lan tenant",
             "B device-interface lan network-interface lan neighborhood office name office",
         )
-        .warns(&[
+        .assert_warnings(&[
             (
                 " node a device-interface lan network-interface lan neighborhood office",
                 unused,
@@ -221,11 +226,11 @@ fn a_neighborhood_without_members_is_doubted() {
 }
 
 #[test]
-fn an_interface_names_a_tenant_that_exists() {
-    Site::good()
+fn interface_with_an_undefined_tenant_is_rejected() {
+    Site::baseline()
         .without("authority tenant lan")
         .with("authority tenant lab name lab")
-        .fails(&[
+        .assert_errors(&[
             (
                 "authority service internet access-policy lan source",
                 "there is no tenant",
@@ -242,8 +247,8 @@ fn an_interface_names_a_tenant_that_exists() {
 }
 
 #[test]
-fn a_policy_that_no_service_names_is_doubted() {
-    Site::good()
+fn unused_service_policy_causes_a_warning() {
+    Site::baseline()
         .with("authority service-policy strict transport-state-enforcement block")
-        .warns(&[("authority service-policy strict", "no service names it")]);
+        .assert_warnings(&[("authority service-policy strict", "no service names it")]);
 }

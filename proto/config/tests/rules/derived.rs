@@ -9,7 +9,7 @@ const PAIR: &str = include_str!("../../examples/pair.conf");
 const ROUTER: &str = "config authority router pair";
 
 fn mirrored() -> Site {
-    Site::good().without("B ").with("B mirror a")
+    Site::baseline().without("B ").with("B mirror a")
 .with("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
 .with("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
 }
@@ -45,19 +45,19 @@ fn ids(text: &str) -> BTreeMap<String, u16> {
 
 #[test]
 fn short_forms_equal_the_long_form() {
-    let long = Site::good().is_good();
+    let long = Site::baseline().assert_valid();
     assert_eq!(mirrored().needs_v16("mirror"), long);
-    let ungrouped = Site::good().without("R redundancy-group");
+    let ungrouped = Site::baseline().without("R redundancy-group");
     assert_eq!(ungrouped.needs_v16("derived redundancy-group"), long);
     assert_eq!(
         ungrouped
             .with("R redundancy-group pair name pair")
-            .is_good(),
+            .assert_valid(),
         long
     );
     let valid = mirrored()
         .without("R redundancy-group pair member b")
-        .is_good();
+        .assert_valid();
     assert_eq!(valid.routers()[0].redundancy_groups[0].members.len(), 4);
     assert_eq!(config::check(PAIR).unwrap().warnings(), []);
 }
@@ -65,12 +65,12 @@ fn short_forms_equal_the_long_form() {
 #[test]
 fn omissions_need_version_16() {
     let id = "device-interface lan network-interface lan global-id";
-    Site::good()
+    Site::baseline()
         .without(&format!("A {id}"))
         .without(&format!("B {id}"))
         .needs_v16("derived global-id");
-    Site::good()
-        .instead(
+    Site::baseline()
+        .replacing(
             "R service-route internet use",
             "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
         )
@@ -85,14 +85,14 @@ fn a_mirror_keeps_its_own_settings() {
         .with("A device-interface own interface-name own0")
         .with("A device-interface own network-interface own address 198.18.0.1 prefix-length 24")
         .with("B device-interface lan interface-name eth7")
-        .is_good();
+        .assert_valid();
     let devices = &valid.routers()[0].nodes[1].device_interfaces;
     assert_eq!(devices.len(), 2);
     assert_eq!(devices[0].interface_name, "eth7");
     assert_eq!(devices[0].vrrp.unwrap().priority, 100);
     mirrored()
         .with("A device-interface lan vrrp unicast-peer 192.0.2.3")
-        .fails(&[(
+        .assert_errors(&[(
             " node b device-interface lan vrrp",
             "does not copy unicast peers",
         )]);
@@ -101,9 +101,9 @@ fn a_mirror_keeps_its_own_settings() {
 #[test]
 fn a_mirror_names_the_other_node() {
     for (name, reason) in [("b", "a mirror itself"), ("c", "no node of this name")] {
-        Site::good()
+        Site::baseline()
             .with(&format!("B mirror {name}"))
-            .fails(&[(" node b mirror", reason)]);
+            .assert_errors(&[(" node b mirror", reason)]);
     }
 }
 

@@ -7,23 +7,23 @@ const SPARE: &str =
 
 /// A port of node a that is not shared.
 fn with_spare(line: &str) -> Site {
-    Site::good()
+    Site::baseline()
         .with(&format!("A {SPARE}"))
         .with("A device-interface spare network-interface spare global-id 3")
         .with(&format!("A device-interface spare {line}"))
 }
 
 #[test]
-fn a_port_of_its_own_is_fine() {
-    let valid = with_spare("interface-name spare0").is_good();
+fn unshared_port_is_valid_and_has_no_virtual_mac() {
+    let valid = with_spare("interface-name spare0").assert_valid();
     let spare = &valid.router("pair").unwrap().nodes[0].device_interfaces[2];
     assert!(!spare.is_shared());
     assert_eq!(spare.virtual_mac_v4(), None);
 }
 
 #[test]
-fn a_linux_device_is_behind_one_port() {
-    with_spare("interface-name lan0").fails(&[(
+fn two_ports_on_one_linux_device_are_rejected() {
+    with_spare("interface-name lan0").assert_errors(&[(
         " node a device-interface spare interface-name",
         "device-interface lan has this Linux device",
     )]);
@@ -31,7 +31,7 @@ fn a_linux_device_is_behind_one_port() {
 
 #[test]
 fn vrrp_needs_a_vrid() {
-    Site::good()
+    Site::baseline()
         .without("A device-interface lan vrrp vrid")
         .without("B device-interface lan vrrp vrid")
         .validate()
@@ -45,28 +45,28 @@ fn vrrp_needs_a_vrid() {
 }
 
 #[test]
-fn a_port_has_one_untagged_network_interface() {
+fn second_untagged_interface_on_a_port_is_rejected() {
     with_spare("interface-name spare0")
         .with("A device-interface spare network-interface more global-id 4")
         .with("A device-interface spare network-interface more address 198.18.0.1 prefix-length 24")
-        .fails(&[(
+        .assert_errors(&[(
             " node a device-interface spare network-interface more vlan",
             "network-interface spare has the port's untagged traffic",
         )]);
 }
 
 #[test]
-fn a_port_without_network_interface_is_doubted() {
-    Site::good()
+fn port_without_a_network_interface_causes_a_warning() {
+    Site::baseline()
         .with("A device-interface spare interface-name spare0")
-        .warns(&[(" node a device-interface spare", "it carries nothing")]);
+        .assert_warnings(&[(" node a device-interface spare", "it carries nothing")]);
 }
 
 #[test]
-fn a_port_that_is_switched_off_does_not_exist() {
+fn disabled_port_is_omitted_from_the_validated_configuration() {
     let valid = with_spare("interface-name spare0")
         .with("A device-interface spare enabled false")
-        .is_good();
+        .assert_valid();
     assert_eq!(
         valid.router("pair").unwrap().nodes[0]
             .device_interfaces
@@ -76,21 +76,21 @@ fn a_port_that_is_switched_off_does_not_exist() {
 }
 
 #[test]
-fn vrrp_without_an_address_has_nothing_to_own() {
-    Site::good()
+fn vrrp_without_an_address_is_rejected() {
+    Site::baseline()
         .without("A device-interface wan network-interface")
         .without("B device-interface wan network-interface")
-        .fails(&[
+        .assert_errors(&[
             (" node a device-interface wan vrrp", "no address to own"),
             (" node b device-interface wan vrrp", "no address to own"),
         ]);
 }
 
 #[test]
-fn a_virtual_mac_needs_vrrp_and_is_one_shared_interface_s() {
+fn virtual_mac_requires_vrrp_and_must_be_unique() {
     with_spare("interface-name spare0")
         .with("A device-interface spare shared-phys-address 02:00:00:00:00:01")
-        .fails(&[(
+        .assert_errors(&[(
             " node a device-interface spare shared-phys-address",
             "nothing decides which node has the virtual MAC",
         )]);
@@ -100,8 +100,8 @@ fn a_virtual_mac_needs_vrrp_and_is_one_shared_interface_s() {
             site.with(&format!("{port} shared-phys-address 02:00:00:00:00:01"))
         })
     };
-    let lan = || both(Site::good(), "lan");
-    let valid = lan().is_good();
+    let lan = || both(Site::baseline(), "lan");
+    let valid = lan().assert_valid();
     let device = &valid.router("pair").unwrap().nodes[1].device_interfaces[0];
     assert_eq!(
         device.virtual_mac_v6().unwrap().to_string(),
@@ -114,14 +114,14 @@ fn a_virtual_mac_needs_vrrp_and_is_one_shared_interface_s() {
             ))
         })
     };
-    let valid = physical(Site::good()).is_good();
+    let valid = physical(Site::baseline()).assert_valid();
     let device = &valid.router("pair").unwrap().nodes[1].device_interfaces[0];
     assert_eq!(
         (device.virtual_mac_v4(), device.virtual_mac_v6()),
         (None, None)
     );
     let unused = "the port has a shared-phys-address, which would not be used";
-    physical(lan()).fails(&[
+    physical(lan()).assert_errors(&[
         (
             " node a device-interface lan vrrp use-physical-address",
             unused,
@@ -132,33 +132,33 @@ fn a_virtual_mac_needs_vrrp_and_is_one_shared_interface_s() {
         ),
     ]);
     let taken = "node a device-interface lan has this MAC address";
-    both(lan(), "wan").fails(&[
+    both(lan(), "wan").assert_errors(&[
         (" node a device-interface wan shared-phys-address", taken),
         (" node b device-interface wan shared-phys-address", taken),
     ]);
 }
 
 #[test]
-fn a_global_id_is_one_interface_s() {
-    Site::good()
+fn duplicate_global_interface_id_is_rejected() {
+    Site::baseline()
         .with(&format!("A {SPARE}"))
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 1")
-        .fails(&[(
+        .assert_errors(&[(
             " node a device-interface spare network-interface spare global-id",
             "lan of node a has this id",
         )]);
 }
 
 #[test]
-fn network_interfaces_of_a_node_have_names_of_their_own() {
-    Site::good()
+fn network_interface_names_must_be_unique_per_node() {
+    Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface lan global-id 3")
         .with(
             "A device-interface spare network-interface lan address 198.51.100.1 prefix-length 24",
         )
-        .fails(&[(
+        .assert_errors(&[(
             " node a device-interface spare network-interface lan name",
             "device-interface lan has a network-interface of this name",
         )]);

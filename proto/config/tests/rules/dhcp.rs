@@ -9,7 +9,7 @@ use super::support::Site;
 
 /// A site with a pool, and these lines on both halves of the LAN. `S` stands for the server.
 fn lan(lines: &str) -> Site {
-    let mut site = Site::good();
+    let mut site = Site::baseline();
     for line in lines
         .split("; ")
         .chain(["S address-pool 192.0.2.100 end-address 192.0.2.199"])
@@ -83,14 +83,14 @@ fn conflicts_are_refused_with_their_lines() {
             "{lines}: {problems:?}"
         );
     }
-    Site::good()
+    Site::baseline()
         .with("R dns server 192.0.2.1")
-        .fails(&[(" dns server", "another host")]);
+        .assert_errors(&[(" dns server", "another host")]);
 }
 
 #[test]
 fn an_assignment_inherits_from_its_pool_and_server() {
-    let valid = lan("S domain-name all; S interface-mtu 1400; S address-pool 192.0.2.100 domain-name pool; S address-pool 192.0.2.100 static-assignment 192.0.2.9 client-identifier a").is_good();
+    let valid = lan("S domain-name all; S interface-mtu 1400; S address-pool 192.0.2.100 domain-name pool; S address-pool 192.0.2.100 static-assignment 192.0.2.9 client-identifier a").assert_valid();
     let server = valid.routers()[0]
         .all_interfaces()
         .find_map(|it| it.dhcp.server())
@@ -104,15 +104,15 @@ fn an_assignment_inherits_from_its_pool_and_server() {
 
 #[test]
 fn a_lease_supplies_address_routes_and_resolvers_unless_it_collides() {
-    let mut site = Site::good().instead(
+    let mut site = Site::baseline().replacing(
         "R service-route internet use-learned-routes",
         "R service-route internet next-hop a wan interface wan",
     );
     for node in ["A", "B"] {
         let wan = format!("{node} device-interface wan network-interface wan");
-        site = site.instead(&format!("{wan} address"), &format!("{wan} dhcp v4"));
+        site = site.replacing(&format!("{wan} address"), &format!("{wan} dhcp v4"));
     }
-    let (valid, gateway) = (site.is_good(), [203, 0, 113, 10].into());
+    let (valid, gateway) = (site.assert_valid(), [203, 0, 113, 10].into());
     let with = |address: &str| {
         let lease = LeasedAddress {
             address: address.parse().unwrap(),

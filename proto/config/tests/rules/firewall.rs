@@ -7,7 +7,7 @@ use super::support::Site;
 
 fn site(lines: &[&str]) -> Site {
     let add = |site: Site, line: &&str| site.with(&format!("authority {line}"));
-    lines.iter().fold(Site::good(), add)
+    lines.iter().fold(Site::baseline(), add)
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn rules_are_kept_in_the_order_of_their_numbers() {
         "firewall rule 15 action drop",
         "firewall rule 15 enabled false",
     ]);
-    let valid = site.is_good();
+    let valid = site.assert_valid();
     let rules = valid.authority().firewall.rules.iter();
     assert_eq!(
         rules.map(|it| (it.number, it.action)).collect::<Vec<_>>(),
@@ -47,7 +47,7 @@ fn a_rule_number_has_one_spelling() {
         "firewall rule 10 action drop",
         "firewall rule 010 action allow",
     ])
-    .fails(&[("authority firewall rule 010", "leading zero")]);
+    .assert_errors(&[("authority firewall rule 010", "leading zero")]);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn unknown_names_are_errors() {
     ] {
         let line = format!("firewall rule 1 {leaf} {value}");
         site(&["firewall rule 1 action drop", &line])
-            .fails(&[(&format!("authority firewall rule 1 {leaf}"), what)]);
+            .assert_errors(&[(&format!("authority firewall rule 1 {leaf}"), what)]);
     }
 }
 
@@ -74,17 +74,19 @@ fn sets_nest_but_not_in_a_cycle() {
         "address-set two address subnet:lan",
         "port-set web port 8000-8080",
     ];
-    site(&nested).is_good();
+    site(&nested).assert_valid();
     site(&nested)
         .with("authority address-set two address one")
-        .fails(&[
+        .assert_errors(&[
             ("authority address-set one", "contain each other"),
             ("authority address-set two", "contain each other"),
         ]);
-    site(&["port-set web port web"]).fails(&[("authority port-set web", "contain each other")]);
-    site(&["port-set 80 port 443"]).fails(&[("authority port-set 80", "start with a letter")]);
+    site(&["port-set web port web"])
+        .assert_errors(&[("authority port-set web", "contain each other")]);
+    site(&["port-set 80 port 443"])
+        .assert_errors(&[("authority port-set 80", "start with a letter")]);
     site(&["address-set one address !192.0.2.1"])
-        .fails(&[("authority address-set one address", "not an address")]);
+        .assert_errors(&[("authority address-set one address", "not an address")]);
 }
 
 #[test]
@@ -97,10 +99,10 @@ fn contradictory_settings_are_errors() {
     };
     let path = "authority firewall rule 1";
     rule(&["protocol tcp", "protocol icmp", "destination-port 22"])
-        .fails(&[(&format!("{path} protocol"), "by port")]);
+        .assert_errors(&[(&format!("{path} protocol"), "by port")]);
     rule(&["protocol udp", "icmp-type echo-request"])
-        .fails(&[(&format!("{path} protocol"), "icmp-type")]);
-    rule(&["source-port 53", "icmp-type 8"]).fails(&[(path, "no protocol has both")]);
-    rule(&["rate-limit 5"]).fails(&[(&format!("{path} rate-limit"), "only an allow rule")]);
-    rule(&["protocol !udp", "destination-port !22"]).is_good();
+        .assert_errors(&[(&format!("{path} protocol"), "icmp-type")]);
+    rule(&["source-port 53", "icmp-type 8"]).assert_errors(&[(path, "no protocol has both")]);
+    rule(&["rate-limit 5"]).assert_errors(&[(&format!("{path} rate-limit"), "only an allow rule")]);
+    rule(&["protocol !udp", "destination-port !22"]).assert_valid();
 }

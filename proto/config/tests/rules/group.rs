@@ -4,10 +4,10 @@ use super::support::Site;
 use config::valid::Condition;
 
 #[test]
-fn a_member_brings_its_other_half() {
-    Site::good()
+fn group_must_contain_a_shared_interface_on_both_nodes() {
+    Site::baseline()
         .without("R redundancy-group pair member b wan")
-        .fails(&[
+        .assert_errors(&[
             (
                 " redundancy-group pair member a wan",
                 "its other half, b wan, is not in the group",
@@ -20,55 +20,55 @@ fn a_member_brings_its_other_half() {
 }
 
 #[test]
-fn every_shared_interface_is_in_the_group() {
+fn shared_interface_outside_any_redundancy_group_is_rejected() {
     let apart = "this shared interface is in no redundancy-group";
-    Site::good()
+    Site::baseline()
         .without("R redundancy-group pair member a wan")
         .without("R redundancy-group pair member b wan")
-        .fails(&[
+        .assert_errors(&[
             (" node a device-interface wan vrrp", apart),
             (" node b device-interface wan vrrp", apart),
         ]);
 }
 
 #[test]
-fn members_exist_and_can_move() {
-    Site::good()
+fn group_members_must_exist_and_have_vrrp_enabled() {
+    Site::baseline()
         .with("R redundancy-group pair member c lan node c")
-        .fails(&[(
+        .assert_errors(&[(
             " redundancy-group pair member c lan node",
             "there is no node of this name",
         )]);
-    Site::good()
+    Site::baseline()
         .with("R redundancy-group pair member a dmz node a")
-        .fails(&[(
+        .assert_errors(&[(
             " redundancy-group pair member a dmz device-id",
             "there is no device-interface that is enabled of this name",
         )]);
     let fixed = "vrrp is not enabled on wan, so it cannot move";
-    Site::good()
+    Site::baseline()
         .without("A device-interface wan vrrp")
         .without("B device-interface wan vrrp")
         .without("A device-interface wan network-interface wan address 203.0.113.1 utility")
         .without("B device-interface wan network-interface")
         .with("B device-interface wan network-interface wan global-id 3")
         .with("B device-interface wan network-interface wan address 198.51.100.1 prefix-length 24")
-        .fails(&[
+        .assert_errors(&[
             (" redundancy-group pair member a wan device-id", fixed),
             (" redundancy-group pair member b wan device-id", fixed),
         ]);
 }
 
 #[test]
-fn a_group_has_members() {
-    Site::good()
+fn redundancy_group_without_members_is_rejected() {
+    Site::baseline()
         .with("R redundancy-group empty name empty")
-        .fails(&[(" redundancy-group empty", "it has no member")]);
+        .assert_errors(&[(" redundancy-group empty", "it has no member")]);
 }
 
-/// The WAN in a group of its own.
-fn apart() -> Site {
-    Site::good()
+/// The test site with the WAN interfaces in a second redundancy-group.
+fn two_group_site() -> Site {
+    Site::baseline()
         .without("R redundancy-group pair member a wan")
         .without("R redundancy-group pair member b wan")
         .with("R redundancy-group west member a wan node a")
@@ -76,46 +76,46 @@ fn apart() -> Site {
 }
 
 #[test]
-fn each_group_has_priorities_of_its_own() {
-    apart()
+fn vrrp_priorities_may_differ_between_groups() {
+    two_group_site()
         .with("A device-interface lan vrrp priority 110")
         .with("B device-interface wan vrrp priority 110")
-        .is_good();
+        .assert_valid();
 }
 
 #[test]
 fn with_several_groups_every_interface_is_in_exactly_one() {
     let twice = "it is a member of another redundancy-group already";
-    apart()
+    two_group_site()
         .with("R redundancy-group west member a lan node a")
         .with("R redundancy-group west member b lan node b")
-        .fails(&[
+        .assert_errors(&[
             (" redundancy-group west member a lan", twice),
             (" redundancy-group west member b lan", twice),
         ]);
-    apart()
+    two_group_site()
         .with("A device-interface dmz interface-name dmz0")
         .with("A device-interface dmz network-interface dmz global-id 3")
         .with("A device-interface dmz network-interface dmz address 198.51.100.1 prefix-length 24")
-        .fails(&[(" node a device-interface dmz", "it is not shared")]);
+        .assert_errors(&[(" node a device-interface dmz", "it is not shared")]);
 }
 
 #[test]
-fn members_of_a_node_are_elected_together() {
-    Site::good()
+fn group_members_on_one_node_need_the_same_vrrp_settings() {
+    Site::baseline()
         .with("A device-interface lan vrrp priority 110")
-        .fails(&[(
+        .assert_errors(&[(
             " node a device-interface wan vrrp priority",
             "lan of the same group and node has a different value",
         )]);
-    Site::good()
+    Site::baseline()
         .with("A device-interface lan vrrp priority 110")
         .with("A device-interface wan vrrp priority 110")
-        .is_good();
-    Site::good()
+        .assert_valid();
+    Site::baseline()
         .with("A device-interface lan vrrp advertisement-interval 20")
         .with("B device-interface lan vrrp advertisement-interval 20")
-        .warns(&[
+        .assert_warnings(&[
             (
                 " node a device-interface wan vrrp advertisement-interval",
                 "lan of the same group and node has a different value",
@@ -128,11 +128,11 @@ fn members_of_a_node_are_elected_together() {
 }
 
 #[test]
-fn tracked_neighbours_are_on_a_shared_interface_and_somebody_else() {
-    let site = Site::good()
+fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
+    let site = Site::baseline()
         .with("R redundancy-group pair track 203.0.113.254 weight 50")
         .with("R redundancy-group pair track 192.0.2.250 ip-address 192.0.2.250")
-        .is_good();
+        .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked;
     let tracked: Vec<_> = tracked
         .iter()
@@ -143,10 +143,10 @@ fn tracked_neighbours_are_on_a_shared_interface_and_somebody_else() {
         tracked,
         expected.map(|(text, weight)| (text.parse().unwrap(), weight))
     );
-    Site::good()
+    Site::baseline()
         .with("R redundancy-group pair track 198.51.100.9 weight 50")
         .with("R redundancy-group pair track 203.0.113.3 weight 50")
-        .fails(&[
+        .assert_errors(&[
             (
                 " redundancy-group pair track 198.51.100.9 ip-address",
                 "no shared interface of the group has a subnet with it",
@@ -159,95 +159,95 @@ fn tracked_neighbours_are_on_a_shared_interface_and_somebody_else() {
 }
 
 #[test]
-fn a_service_is_tracked_where_it_can_answer_and_without_bfd() {
+fn tcp_port_tracking_cannot_be_combined_with_bfd() {
     let track = "R redundancy-group pair track 203.0.113.254";
-    let site = Site::good()
+    let site = Site::baseline()
         .with(&format!("{track} tcp-port 443"))
-        .is_good();
+        .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
     assert_eq!((tracked.tcp_port, tracked.gateway), (Some(443), None));
-    Site::good()
+    Site::baseline()
         .with(&format!("{track} tcp-port 443"))
         .with(&format!("{track} bfd multiplier 3"))
-        .fails(&[(
+        .assert_errors(&[(
             " redundancy-group pair track 203.0.113.254 tcp-port",
             "only BFD determines",
         )]);
 }
 
 #[test]
-fn of_the_node_itself_routing_counts_unasked_and_no_shared_link_twice() {
+fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
     let group = "R redundancy-group pair";
     let conditions = |site: Site| {
-        site.is_good().routers()[0].redundancy_groups[0]
+        site.assert_valid().routers()[0].redundancy_groups[0]
             .conditions
             .clone()
     };
-    assert_eq!(conditions(Site::good()), [(Condition::Routing, 100)]);
-    let site = Site::good()
+    assert_eq!(conditions(Site::baseline()), [(Condition::Routing, 100)]);
+    let site = Site::baseline()
         .with(&format!("{group} routing-weight 0"))
         .with(&format!("{group} sessions-weight 30"))
         .with(&format!("{group} track-process dnsmasq weight 20"));
     let process = Condition::Process("dnsmasq".into());
     assert_eq!(conditions(site), [(Condition::Sessions, 30), (process, 20)]);
-    Site::good()
+    Site::baseline()
         .with(&format!("{group} track-interface a wan weight 20"))
-        .fails(&[(
+        .assert_errors(&[(
             " redundancy-group pair track-interface a wan device-id",
             "it is shared",
         )]);
 }
 
 #[test]
-fn the_nodes_of_a_pair_may_speak_bfd() {
-    Site::good()
+fn bfd_between_the_nodes_of_a_pair_is_valid() {
+    Site::baseline()
         .with("R redundancy-group pair bfd multiplier 4")
-        .is_good();
+        .assert_valid();
 }
 
 #[test]
-fn a_pair_has_no_other_router() {
+fn other_router_tracking_is_rejected_on_a_two_node_router() {
     let track = " redundancy-group pair track 192.0.2.9";
-    Site::good()
+    Site::baseline()
         .with(&format!("R{track} other-router true"))
-        .fails(&[(&format!("{track} other-router"), "two nodes")]);
+        .assert_errors(&[(&format!("{track} other-router"), "two nodes")]);
 }
 
 #[test]
-fn a_page_is_tracked_on_a_port_and_by_a_path() {
+fn http_tracking_requires_a_tcp_port_and_a_valid_path() {
     let track = "R redundancy-group pair track 203.0.113.254";
-    let page = |path| Site::good().with(&format!("{track} http-path {path}"));
+    let page = |path| Site::baseline().with(&format!("{track} http-path {path}"));
     let port = format!("{track} tcp-port 80");
     let leaf = " redundancy-group pair track 203.0.113.254 http-path";
-    page("/health?full=1").with(&port).is_good();
-    page("/").fails(&[(leaf, "port of the HTTP probe")]);
+    page("/health?full=1").with(&port).assert_valid();
+    page("/").assert_errors(&[(leaf, "port of the HTTP probe")]);
     for wrong in ["health", "\"/a b\""] {
         page(wrong)
             .with(&port)
-            .fails(&[(leaf, "not the path of a URL")]);
+            .assert_errors(&[(leaf, "not the path of a URL")]);
     }
 }
 
 #[test]
-fn a_host_behind_a_neighbour_is_tracked_where_it_can_answer() {
+fn tracking_via_a_gateway_requires_a_remote_host_and_an_on_link_gateway() {
     let track = "R redundancy-group pair track";
-    let site = Site::good()
+    let site = Site::baseline()
         .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
-        .is_good();
+        .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
     assert_eq!(tracked.gateway, Some("203.0.113.254".parse().unwrap()));
-    let site = Site::good()
+    let site = Site::baseline()
         .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
         .with(&format!("{track} 198.51.100.7 bfd multiplier 5"))
-        .is_good();
+        .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked[0];
     assert_eq!(tracked.bfd.map(|bfd| bfd.multiplier), Some(5));
 
     let fails = |host: &str, more: &[&str], leaf: &str, reason: &str| {
         let lines = more.iter().map(|line| format!("{track} {host} {line}"));
         let path = format!(" redundancy-group pair track {host} {leaf}");
-        let site = lines.fold(Site::good(), |site, line| site.with(&line));
-        site.fails(&[(&path, reason)]);
+        let site = lines.fold(Site::baseline(), |site, line| site.with(&line));
+        site.assert_errors(&[(&path, reason)]);
     };
     for (host, reason) in [
         ("127.0.0.1", "it is a loopback address"),
@@ -293,79 +293,79 @@ fn a_host_behind_a_neighbour_is_tracked_where_it_can_answer() {
 }
 
 #[test]
-fn what_no_neighbour_can_have_is_not_tracked() {
+fn broadcast_network_and_link_local_addresses_cannot_be_tracked() {
     for (address, reason) in [
         ("203.0.113.255", "it is the broadcast address"),
         ("203.0.113.0", "it is the network address"),
         ("fe80::1", "does not say on which interface it is"),
     ] {
         let path = format!(" redundancy-group pair track {address} ip-address");
-        Site::good()
+        Site::baseline()
             .with(&format!(
                 "R redundancy-group pair track {address} weight 50"
             ))
-            .fails(&[(&path, reason)]);
+            .assert_errors(&[(&path, reason)]);
     }
 }
 
 #[test]
-fn a_group_tracks_sixteen_neighbours() {
-    let many = (10..27).fold(Site::good(), |site, host| {
+fn group_tracks_at_most_sixteen_neighbours() {
+    let many = (10..27).fold(Site::baseline(), |site, host| {
         site.with(&format!(
             "R redundancy-group pair track 203.0.113.{host} weight 9"
         ))
     });
-    many.fails(&[(
+    many.assert_errors(&[(
         " redundancy-group pair track 203.0.113.26",
         "tracks 16 neighbours at most",
     )]);
 }
 
 #[test]
-fn a_weight_that_moves_nothing_is_a_warning() {
+fn tracking_weight_too_small_for_a_switchover_causes_a_warning() {
     let better = |weight| {
-        Site::good()
+        Site::baseline()
             .with("A device-interface lan vrrp priority 150")
             .with("A device-interface wan vrrp priority 150")
             .with(&format!(
                 "R redundancy-group pair track 203.0.113.254 weight {weight}"
             ))
     };
-    better(50).warns(&[(
+    better(50).assert_warnings(&[(
         " redundancy-group pair track 203.0.113.254",
         "all weights together are 50, and the priorities of the nodes differ by 50",
     )]);
-    better(51).is_good();
-    // One complaint about a weight that is none.
-    better(254).fails(&[(
+    better(51).assert_valid();
+    // An out-of-range weight causes only one error.
+    better(254).assert_errors(&[(
         " redundancy-group pair track 203.0.113.254 weight",
         "it is outside 1–253",
     )]);
 }
 
 #[test]
-fn the_role_has_one_way_back() {
+fn revert_policy_is_checked_against_priorities_window_and_preempt() {
     let policy = |policy: &str| format!("R redundancy-group pair revert policy {policy}");
     let better = || {
-        Site::good()
+        Site::baseline()
             .with("A device-interface lan vrrp priority 110")
             .with("A device-interface wan vrrp priority 110")
     };
-    Site::good().with(&policy("manual")).warns(&[(
+    Site::baseline().with(&policy("manual")).assert_warnings(&[(
         " redundancy-group pair revert policy",
         "both nodes have the same priority",
     )]);
     let valid = better()
         .with(&policy("at-window"))
         .with("R redundancy-group pair revert window-start 23")
-        .is_good();
+        .assert_valid();
     let revert = valid.routers()[0].redundancy_groups[0].revert.unwrap();
     assert_eq!((revert.window_start, revert.window_hours), (23, 2));
     assert_eq!(revert.hold_time.as_secs(), 60);
     better()
         .with(&policy("when-ready"))
         .with("R redundancy-group pair revert window-start 23")
-        .fails(&[(
+        .assert_errors(&[(
             " redundancy-group pair revert window-start",
             "the policy does not use it",
         )]);
@@ -373,7 +373,7 @@ fn the_role_has_one_way_back() {
         site.with(&format!("{node} device-interface lan vrrp preempt true"))
             .with(&format!("{node} device-interface wan vrrp preempt true"))
     });
-    preempting.with(&policy("when-ready")).fails(&[(
+    preempting.with(&policy("when-ready")).assert_errors(&[(
         " redundancy-group pair revert policy",
         "preempt is on in the group",
     )]);

@@ -6,7 +6,7 @@ const LAN: &str = "device-interface lan network-interface lan";
 const HOST_ADDRESS: &str = "device-interface linux network-interface linux address 198.18.9.1";
 
 fn lan(lines: &[&str]) -> Site {
-    lines.iter().fold(Site::good(), |site, line| {
+    lines.iter().fold(Site::baseline(), |site, line| {
         site.on_both(&format!("{LAN} {line}"))
     })
 }
@@ -89,7 +89,7 @@ fn unusable_router_advertisements_are_refused() {
 #[test]
 fn host_interfaces_of_one_name_are_halves() {
     let bare = || {
-        Site::good()
+        Site::baseline()
             .on_both("device-interface linux type host")
             .on_both("device-interface linux interface-name host0")
             .on_both(&format!("{HOST_ADDRESS} prefix-length 30"))

@@ -1,7 +1,7 @@
-//! Every rule of validation, by breaking a good configuration in one place.
+//! Tests each validation rule by making one invalid change to a valid configuration.
 //!
-//! Each case takes lines away, adds lines, and names exactly the problems that must come out: a rule
-//! that fires too often fails here as well as one that does not fire.
+//! Each case removes and adds lines, and lists exactly the expected problems, so that both false positives and false
+//! negatives fail.
 
 #![expect(
     clippy::unwrap_used,
@@ -30,30 +30,30 @@ mod trunk;
 mod value;
 mod vrrp;
 
-use support::{Site, errors};
+use support::{Site, assert_exact_errors};
 
 #[test]
-fn the_site_that_the_cases_break_is_good() {
-    let valid = Site::good().validate().unwrap();
+fn baseline_configuration_is_valid_without_warnings() {
+    let valid = Site::baseline().validate().unwrap();
     assert_eq!(valid.warnings(), []);
 }
 
 #[test]
-fn nothing_is_not_a_configuration() {
+fn empty_configuration_is_rejected() {
     let found = config::Candidate::default().validate().unwrap_err();
-    errors(&found, &[("", "it holds no authority")]);
+    assert_exact_errors(&found, &[("", "it holds no authority")]);
 }
 
 #[test]
-fn every_error_comes_out_at_once_in_the_order_of_the_file() {
-    let site = Site::good()
+fn all_errors_are_reported_together_in_file_order() {
+    let site = Site::baseline()
         .without("authority name")
         .with("A device-interface lan network-interface lan mtu 100000")
         .with("B device-interface lan network-interface lan mtu 100000")
         .with("B device-interface wan vrrp priority 256")
         .with("R service-route other service-name nothing")
         .with("R service-route other use-learned-routes true");
-    errors(
+    assert_exact_errors(
         &site.validate().unwrap_err(),
         &[
             ("authority name", "it is required and missing"),
@@ -78,8 +78,8 @@ fn every_error_comes_out_at_once_in_the_order_of_the_file() {
 }
 
 #[test]
-fn a_problem_says_where_what_why_and_what_next() {
-    let site = Site::good().with("A device-interface lan vrrp priority 0");
+fn error_message_has_position_path_value_reason_and_fix() {
+    let site = Site::baseline().with("A device-interface lan vrrp priority 0");
     let found = site.validate().unwrap_err();
     let text = found[0].to_string();
     let line = found[0].at.unwrap().line;

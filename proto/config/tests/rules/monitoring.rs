@@ -13,16 +13,16 @@ const TIERS: &str = "system metrics retention";
 const USAGE: &str = "/stats/process/thread/cpu/usage";
 
 fn threshold(words: &str) -> Site {
-    Site::good().with(&format!("R {THRESHOLDS} {words}"))
+    Site::baseline().with(&format!("R {THRESHOLDS} {words}"))
 }
 
 fn tier(words: &str) -> Site {
-    Site::good().with(&format!("R {TIERS} {words}"))
+    Site::baseline().with(&format!("R {TIERS} {words}"))
 }
 
 #[test]
-fn the_defaults_are_those_of_the_seed() {
-    let valid = Site::good().is_good();
+fn alarm_thresholds_and_retention_have_the_specified_defaults() {
+    let valid = Site::baseline().assert_valid();
     let monitoring = &valid.routers()[0].monitoring;
     let it = monitoring.session_processing;
     assert_eq!((it.trigger_percent, it.clear_percent), (85, 70));
@@ -41,54 +41,58 @@ fn the_defaults_are_those_of_the_seed() {
 }
 
 #[test]
-fn thresholds_leave_room_between_them_and_windows_go_in_steps() {
+fn clear_threshold_must_be_below_trigger_and_windows_multiples_of_five() {
     let clear = format!(" {THRESHOLDS} alarm-clear-threshold");
     threshold("alarm-clear-threshold 85")
-        .fails(&[(&clear, "not below alarm-trigger-threshold, 85")]);
-    threshold("max-thread-trigger-threshold 60").fails(&[(&clear, "not below max-thread")]);
+        .assert_errors(&[(&clear, "not below alarm-trigger-threshold, 85")]);
+    threshold("max-thread-trigger-threshold 60").assert_errors(&[(&clear, "not below max-thread")]);
     let window = format!(" {THRESHOLDS} alarm-clear-waiting-window");
-    threshold("alarm-clear-waiting-window 7").fails(&[(&window, "not a multiple of 5")]);
-    threshold("alarm-clear-threshold 0").is_good();
-    threshold("alarm-trigger-threshold 100").is_good();
+    threshold("alarm-clear-waiting-window 7").assert_errors(&[(&window, "not a multiple of 5")]);
+    threshold("alarm-clear-threshold 0").assert_valid();
+    threshold("alarm-trigger-threshold 100").assert_valid();
 }
 
-/// O-10.
+/// Covers requirement O-10.
 #[test]
-fn each_tier_is_made_of_whole_points_of_the_one_before_while_those_are_there() {
+fn retention_tiers_need_compatible_intervals_and_durations() {
     let at = |words: &str| format!(" {TIERS} {words}");
-    tier("intermediate interval 301s").fails(&[
+    tier("intermediate interval 301s").assert_errors(&[
         (
             &at("intermediate interval"),
             "whole points of the short tier",
         ),
         (&at("interval"), "whole points of the intermediate tier"),
     ]);
-    tier("short duration 5m").fails(&[(&at("short duration"), "would expire before")]);
-    tier("long duration 5h").fails(&[(&at("long duration"), "would have 5 points")]);
-    tier("short duration 30d").fails(&[(&at("short duration"), "would have 518400 points")]);
-    tier("short interval 100s").fails(&[(&at("short interval"), "a minute apart at most")]);
+    tier("short duration 5m").assert_errors(&[(&at("short duration"), "would expire before")]);
+    tier("long duration 5h").assert_errors(&[(&at("long duration"), "would have 5 points")]);
+    tier("short duration 30d")
+        .assert_errors(&[(&at("short duration"), "would have 518400 points")]);
+    tier("short interval 100s").assert_errors(&[(&at("short interval"), "a minute apart at most")]);
 }
 
-/// O-09.
+/// Covers requirement O-09.
 #[test]
-fn a_tier_that_is_disabled_takes_the_coarser_ones_along() {
+fn disabling_a_retention_tier_disables_the_coarser_ones() {
     let site = tier("intermediate enabled false");
-    assert_eq!(site.is_good().routers()[0].monitoring.retention.len(), 1);
+    assert_eq!(
+        site.assert_valid().routers()[0].monitoring.retention.len(),
+        1
+    );
     site.with(&format!("authority metrics-profile p metric {USAGE}"))
         .with("R system metrics profile p retention long")
-        .warns(&[(" system metrics profile p retention", "not enabled")]);
+        .assert_warnings(&[(" system metrics profile p retention", "not enabled")]);
 }
 
 #[test]
-fn a_profile_keeps_the_series_that_pass_its_filters() {
+fn metrics_profile_retains_the_series_that_match_its_filters() {
     const DETAIL: &str = "/stats/aggregate-session/by-service/bandwidth-tcp";
-    let valid = Site::good()
+    let valid = Site::baseline()
         .with(&format!("authority metrics-profile tcp metric {DETAIL}"))
         .with("R system metrics profile tcp retention short")
         .with(&format!("authority metrics-profile p metric {USAGE}"))
         .with("authority metrics-profile p filter thread-name value SessionProc-00")
         .with("R system metrics profile p retention intermediate")
-        .is_good();
+        .assert_valid();
     let tier = |id, thread: &str| {
         let labels = ["highway".to_owned(), thread.to_owned()];
         valid.routers()[0]
@@ -105,11 +109,11 @@ fn a_profile_keeps_the_series_that_pass_its_filters() {
     assert_eq!(tier("aggregate-session/by-service/bandwidth-udp", ""), None);
 }
 
-/// O-05: the seed's own slip.
+/// Covers requirement O-05, with a wrong metric path that occurs in the specification itself.
 #[test]
-fn a_metric_that_is_not_there_is_answered_with_the_one_that_was_meant() {
+fn unknown_metric_error_suggests_the_closest_path() {
     let site =
-        Site::good().with("authority metrics-profile p metric /stats/process/thread/cpu/depth");
+        Site::baseline().with("authority metrics-profile p metric /stats/process/thread/cpu/depth");
     let found = site.validate().unwrap_err();
     assert_eq!(
         found[0].next_step,
@@ -118,15 +122,15 @@ fn a_metric_that_is_not_there_is_answered_with_the_one_that_was_meant() {
 }
 
 #[test]
-fn what_would_do_nothing_is_refused() {
-    Site::good()
+fn ineffective_metrics_profiles_and_alarm_shelves_are_rejected() {
+    Site::baseline()
         .with("authority metrics-profile empty")
         .with(&format!("authority metrics-profile p metric {USAGE}"))
         .with("authority metrics-profile p filter peer value x")
         .with("authority alarm-shelving shelf all match-type any")
         .with("authority alarm-shelving shelf odd message-regex (")
         .with("R system metrics profile q retention long")
-        .fails(&[
+        .assert_errors(&[
             ("authority metrics-profile empty", "no metric"),
             (
                 "authority metrics-profile p filter peer parameter",
@@ -145,7 +149,7 @@ fn what_would_do_nothing_is_refused() {
 }
 
 #[test]
-fn users_have_the_roles_that_they_name_and_an_account_is_one_of_them() {
+fn user_roles_are_resolved_and_invalid_access_settings_are_rejected() {
     let with = |site: Site, words: &str| site.with(&format!("authority access-management {words}"));
     let lines = [
         "role r capability config-write",
@@ -153,18 +157,19 @@ fn users_have_the_roles_that_they_name_and_an_account_is_one_of_them() {
         "user u uid 7",
         "user u role r",
     ];
-    let site = || lines.into_iter().fold(Site::good(), with);
-    let valid = site().is_good();
+    let site = || lines.into_iter().fold(Site::baseline(), with);
+    let valid = site().assert_valid();
     let role = &valid.authority().access.users[0].roles[0];
     assert_eq!(role.capabilities, [Capability::ConfigWrite]);
     assert_eq!(role.resources, ["/authority/tenant"]);
 
     let at = |words: &str| format!("authority access-management {words}");
-    with(site(), "user v uid 7").fails(&[(&at("user v uid"), "another user")]);
-    with(site(), "user u role s").fails(&[(&at("user u role s name"), "no role of this name")]);
+    with(site(), "user v uid 7").assert_errors(&[(&at("user v uid"), "another user")]);
+    with(site(), "user u role s")
+        .assert_errors(&[(&at("user u role s name"), "no role of this name")]);
     with(site(), "user u password-hash plain")
-        .fails(&[(&at("user u password-hash"), "not a hash")]);
-    with(site(), "role r resource /authority/tenants").fails(&[(
+        .assert_errors(&[(&at("user u password-hash"), "not a hash")]);
+    with(site(), "role r resource /authority/tenants").assert_errors(&[(
         &at("role r resource /authority/tenants id"),
         "not a configuration path",
     )]);

@@ -3,7 +3,7 @@
 use super::support::Site;
 
 fn site(lines: &str) -> Site {
-    let site = Site::good()
+    let site = Site::baseline()
         .with("authority service tv address 233.252.0.0/24")
         .with("authority service tv scope public")
         .with("R routing default-instance router-id 192.0.2.1")

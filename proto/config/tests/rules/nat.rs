@@ -19,11 +19,13 @@ fn site(more: &str) -> Site {
         .chain(more.split(';'))
         .map(str::trim)
         .filter(|it| !it.is_empty());
-    lines.fold(Site::good(), |site, line| match line.strip_prefix("LAN ") {
-        Some(rest) => site.on_both(&format!(
-            "device-interface lan network-interface lan {rest}"
-        )),
-        None => site.with(line),
+    lines.fold(Site::baseline(), |site, line| {
+        match line.strip_prefix("LAN ") {
+            Some(rest) => site.on_both(&format!(
+                "device-interface lan network-interface lan {rest}"
+            )),
+            None => site.with(line),
+        }
     })
 }
 
@@ -56,7 +58,7 @@ fn a_thousand_disjoint_forwards_and_a_default_server_are_valid() {
             )
         })
         .collect();
-    site(&(many + &forward("rest", "address 203.0.113.1", ""))).is_good();
+    site(&(many + &forward("rest", "address 203.0.113.1", ""))).assert_valid();
 }
 
 #[test]
@@ -177,7 +179,7 @@ fn ranks_and_probes_are_refused_where_they_would_have_no_effect() {
 
 #[test]
 fn a_second_route_needs_version_16() {
-    let mut site = Site::good().without("R service-route internet");
+    let mut site = Site::baseline().without("R service-route internet");
     for name in ["one", "two"] {
         for line in [
             "service-name internet",

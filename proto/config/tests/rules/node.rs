@@ -6,35 +6,35 @@ use super::support::Site;
 
 #[test]
 fn a_router_has_one_or_two_nodes() {
-    Site::good()
+    Site::baseline()
         .with("R node c role combo")
-        .fails(&[(" node c", "a router has two nodes at most")]);
-    Site::good()
+        .assert_errors(&[(" node c", "a router has two nodes at most")]);
+    Site::baseline()
         .with("authority router empty name empty")
-        .fails(&[("authority router empty", "it has no node")]);
+        .assert_errors(&[("authority router empty", "it has no node")]);
 }
 
 #[test]
-fn both_nodes_process_sessions_alike() {
-    Site::good()
+fn session_processor_settings_must_match_on_both_nodes() {
+    Site::baseline()
         .with("A session-setup-scaling false")
-        .fails(&[(" node b session-setup-scaling", "it differs from node a")]);
-    Site::good()
+        .assert_errors(&[(" node b session-setup-scaling", "it differs from node a")]);
+    Site::baseline()
         .with("A session-processor-mode manual")
         .with("A session-processor-count 4")
         .with("B session-processor-mode manual")
         .with("B session-processor-count 2")
-        .fails(&[(" node b session-processor-count", "it differs from node a")]);
+        .assert_errors(&[(" node b session-processor-count", "it differs from node a")]);
 }
 
 #[test]
-fn manual_mode_and_a_count_belong_together() {
+fn processor_count_is_required_in_manual_mode_and_rejected_otherwise() {
     let both = |line: &str| {
-        Site::good()
+        Site::baseline()
             .with(&format!("A {line}"))
             .with(&format!("B {line}"))
     };
-    both("session-processor-mode manual").fails(&[
+    both("session-processor-mode manual").assert_errors(&[
         (
             " node a session-processor-count",
             "it is required and missing",
@@ -44,7 +44,7 @@ fn manual_mode_and_a_count_belong_together() {
             "it is required and missing",
         ),
     ]);
-    both("session-processor-count 2").fails(&[
+    both("session-processor-count 2").assert_errors(&[
         (
             " node a session-processor-count",
             "it applies in manual mode only",
@@ -58,16 +58,16 @@ fn manual_mode_and_a_count_belong_together() {
 }
 
 #[test]
-fn scaling_switched_off_means_one_processor() {
-    let off = Site::good()
+fn disabling_session_setup_scaling_gives_one_processor() {
+    let off = Site::baseline()
         .with("A session-setup-scaling false")
         .with("B session-setup-scaling false");
-    let valid = off.is_good();
+    let valid = off.assert_valid();
     let node = &valid.router("pair").unwrap().nodes[0];
     assert_eq!(node.session_processors, SessionProcessors::Manual(1));
     off.with("A session-processor-mode manual")
         .with("B session-processor-mode manual")
-        .fails(&[
+        .assert_errors(&[
             (
                 " node a session-processor-mode",
                 "there is one session processor",

@@ -1,10 +1,10 @@
-//! Both halves of a shared interface.
+//! Tests that a shared interface is configured consistently on both nodes.
 
 use super::support::Site;
 
 #[test]
-fn a_shared_interface_has_two_halves() {
-    let site = Site::good().instead(
+fn shared_interface_needs_the_same_vrid_on_both_nodes() {
+    let site = Site::baseline().replacing(
         "B device-interface lan vrrp vrid",
         "B device-interface lan vrrp vrid 11",
     );
@@ -24,8 +24,8 @@ fn a_shared_interface_has_two_halves() {
 }
 
 #[test]
-fn a_half_that_is_switched_off_is_missing() {
-    let site = Site::good().with("B device-interface lan enabled false");
+fn shared_interface_disabled_on_only_one_node_is_rejected() {
+    let site = Site::baseline().with("B device-interface lan enabled false");
     let found = site.validate().unwrap_err();
     assert!(found.iter().any(|problem| {
         problem.path == "authority router pair node a device-interface lan vrrp vrid"
@@ -34,35 +34,35 @@ fn a_half_that_is_switched_off_is_missing() {
 }
 
 #[test]
-fn a_single_node_shares_with_another_router() {
-    let valid = Site::good()
+fn single_node_router_may_enable_vrrp() {
+    let valid = Site::baseline()
         .without("B ")
         .without("R redundancy-group pair member b")
-        .is_good();
+        .assert_valid();
     assert_eq!(valid.router("pair").unwrap().nodes.len(), 1);
 }
 
 #[test]
-fn a_single_node_has_nobody_to_speak_bfd_with() {
-    Site::good()
+fn inter_node_bfd_is_rejected_on_a_single_node_router() {
+    Site::baseline()
         .without("B ")
         .without("R redundancy-group pair member b")
         .with("R redundancy-group pair bfd multiplier 4")
-        .fails(&[(" redundancy-group pair bfd", "no second node")]);
+        .assert_errors(&[(" redundancy-group pair bfd", "no second node")]);
 }
 
 #[test]
-fn timers_are_the_same_on_both_halves() {
+fn advertisement_interval_must_match_on_both_nodes() {
     for (node, interval, reason) in [
         ("A", 10, "it is 10 in the other half"),
         ("B", 100, "it is 1000 in the other half"),
     ] {
-        let site = ["lan", "wan"].iter().fold(Site::good(), |site, port| {
+        let site = ["lan", "wan"].iter().fold(Site::baseline(), |site, port| {
             site.with(&format!(
                 "{node} device-interface {port} vrrp advertisement-interval {interval}"
             ))
         });
-        site.fails(&[
+        site.assert_errors(&[
             (
                 " node b device-interface lan vrrp advertisement-interval",
                 reason,
@@ -76,14 +76,16 @@ fn timers_are_the_same_on_both_halves() {
 }
 
 #[test]
-fn preempt_and_the_virtual_mac_are_the_same_on_both_halves() {
-    let preempt = ["A lan", "A wan"].iter().fold(Site::good(), |site, port| {
-        let (node, device) = port.split_once(' ').unwrap();
-        site.with(&format!(
-            "{node} device-interface {device} vrrp preempt true"
-        ))
-    });
-    preempt.fails(&[
+fn preempt_and_virtual_mac_must_match_on_both_nodes() {
+    let preempt = ["A lan", "A wan"]
+        .iter()
+        .fold(Site::baseline(), |site, port| {
+            let (node, device) = port.split_once(' ').unwrap();
+            site.with(&format!(
+                "{node} device-interface {device} vrrp preempt true"
+            ))
+        });
+    preempt.assert_errors(&[
         (
             " node b device-interface lan vrrp preempt",
             "it is true in the other half",
@@ -93,16 +95,16 @@ fn preempt_and_the_virtual_mac_are_the_same_on_both_halves() {
             "it is true in the other half",
         ),
     ]);
-    Site::good()
+    Site::baseline()
         .with("A device-interface lan shared-phys-address 02:00:00:00:00:01")
-        .fails(&[(
+        .assert_errors(&[(
             " node b device-interface lan shared-phys-address",
             "it is 02:00:00:00:00:01 in the other half",
         )]);
 }
 
 #[test]
-fn network_interfaces_of_both_halves_are_typed_alike() {
+fn shared_network_interface_settings_must_match_on_both_nodes() {
     let lan = "device-interface lan network-interface lan";
     for (line, path, reason) in [
         (
@@ -131,36 +133,38 @@ fn network_interfaces_of_both_halves_are_typed_alike() {
             "it lacks what the other half has",
         ),
     ] {
-        Site::good().with(&line).fails(&[(&path, reason)]);
+        Site::baseline()
+            .with(&line)
+            .assert_errors(&[(&path, reason)]);
     }
-    Site::good()
-        .instead(
+    Site::baseline()
+        .replacing(
             &format!("B {lan} tenant"),
             "authority tenant other name other",
         )
-        .fails(&[(
+        .assert_errors(&[(
             &format!(" node b {lan} tenant"),
             "it is lan in the other half",
         )]);
-    Site::good()
-        .instead(
+    Site::baseline()
+        .replacing(
             &format!("B {lan} global-id"),
             &format!("B {lan} global-id 7"),
         )
-        .fails(&[(
+        .assert_errors(&[(
             &format!(" node b {lan} global-id"),
             "it is 1 in the other half",
         )]);
 }
 
 #[test]
-fn values_spelt_in_two_ways_are_the_same() {
+fn equal_values_in_different_notation_match_across_nodes() {
     let lan = "device-interface lan network-interface lan";
-    Site::good()
+    Site::baseline()
         .with(&format!("A {lan} address 2001:db8:1::1 prefix-length 64"))
         .with(&format!(
             "B {lan} address 2001:DB8:1:0::1 prefix-length 064"
         ))
         .with(&format!("A {lan} mtu 1500"))
-        .is_good();
+        .assert_valid();
 }

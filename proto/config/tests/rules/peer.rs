@@ -1,4 +1,4 @@
-//! Securities, adjacencies and neighborhoods.
+//! Tests of security policies, adjacencies and neighborhoods.
 
 use config::edit::{Edit, Path, diff};
 use config::valid::{Delivery, SessionRecovery};
@@ -14,20 +14,20 @@ fn on_both(site: Site, line: &str) -> Site {
 }
 
 fn secured() -> Site {
-    let site = Site::good().with(&format!("authority security lab key 1 {SECRET}"));
+    let site = Site::baseline().with(&format!("authority security lab key 1 {SECRET}"));
     on_both(site, "inter-router-security lab")
 }
 
 fn with_hub(site: Site) -> Site {
-    on_both(site, "adjacency 203.0.113.9 hub cost 5").instead(
+    on_both(site, "adjacency 203.0.113.9 hub cost 5").replacing(
         "R service-route internet use-learned",
         "R service-route internet peer hub peer hub",
     )
 }
 
 #[test]
-fn a_peer_needs_a_path_and_a_path_a_security() {
-    let valid = with_hub(secured()).is_good();
+fn peer_route_needs_an_adjacency_with_a_security_policy() {
+    let valid = with_hub(secured()).assert_valid();
     let router = &valid.routers()[0];
     assert_eq!(
         router.service_routes[0].delivery,
@@ -48,23 +48,23 @@ fn a_peer_needs_a_path_and_a_path_a_security() {
     assert!(!format!("{valid:?}").contains("abcdefgh"));
 
     let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN}"));
-    with_hub(Site::good()).fails(&[
+    with_hub(Site::baseline()).assert_errors(&[
         (&a, "no inter-router-security"),
         (&b, "no inter-router-security"),
     ]);
     with_hub(secured())
         .with("R service-route internet peer other peer other")
-        .fails(&[(
+        .assert_errors(&[(
             " service-route internet peer other",
             "has a path to this peer",
         )]);
     with_hub(secured())
         .with("R service-route internet use-learned-routes true")
-        .fails(&[(" service-route internet", "use-learned-routes and peer")]);
+        .assert_errors(&[(" service-route internet", "use-learned-routes and peer")]);
 }
 
 #[test]
-fn an_adjacency_leads_to_somebody_else_who_can_be_reached() {
+fn adjacency_must_name_another_router_at_a_usable_address() {
     for (key, reason) in [
         ("203.0.113.9 pair", "this router itself"),
         ("192.0.2.1 hub", "one of this router"),
@@ -72,20 +72,21 @@ fn an_adjacency_leads_to_somebody_else_who_can_be_reached() {
         ("2001:db8::1 hub", "no address of the peer's family"),
     ] {
         let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} adjacency {key}"));
-        on_both(secured(), &format!("adjacency {key} cost 1")).fails(&[(&a, reason), (&b, reason)]);
+        on_both(secured(), &format!("adjacency {key} cost 1"))
+            .assert_errors(&[(&a, reason), (&b, reason)]);
     }
 }
 
 #[test]
-fn a_security_has_keys_that_nobody_guesses_and_signs_with_one_of_them() {
+fn security_policy_needs_long_keys_and_an_existing_send_key() {
     let security = "authority security lab";
     let with = |line: &str| secured().with(&format!("{security} {line}"));
-    with("key 2 secret short").fails(&[(&format!("{security} key 2"), "fewer than 24")]);
-    with("send-key 2").fails(&[(&format!("{security} send-key"), "no key with this id")]);
-    Site::good()
+    with("key 2 secret short").assert_errors(&[(&format!("{security} key 2"), "fewer than 24")]);
+    with("send-key 2").assert_errors(&[(&format!("{security} send-key"), "no key with this id")]);
+    Site::baseline()
         .with(&format!("{security} encrypt false"))
-        .fails(&[(security, "no key")]);
-    let signs = |site: Site| site.is_good().authority().securities[0].keys[0].0;
+        .assert_errors(&[(security, "no key")]);
+    let signs = |site: Site| site.assert_valid().authority().securities[0].keys[0].0;
     let two = || with(&format!("key 7 {SECRET}"));
     assert_eq!(
         [
@@ -97,16 +98,16 @@ fn a_security_has_keys_that_nobody_guesses_and_signs_with_one_of_them() {
 }
 
 #[test]
-fn loss_is_a_percentage_with_two_decimals() {
+fn max_loss_is_a_percentage_with_up_to_two_decimals() {
     let policy = "authority service-policy voice";
     let site = |loss| {
-        Site::good()
+        Site::baseline()
             .with("authority service internet service-policy voice")
             .with(&format!("{policy} path-quality-filter true"))
             .with(&format!("{policy} max-loss {loss}"))
     };
     let hundredths = |loss| {
-        site(loss).is_good().authority().service_policies[0]
+        site(loss).assert_valid().authority().service_policies[0]
             .paths
             .limits
             .unwrap()
@@ -117,7 +118,7 @@ fn loss_is_a_percentage_with_two_decimals() {
         [50, 5, 200, 10_000]
     );
     for wrong in ["100.01", "0.005", ".5", "1.", "+1", "700"] {
-        site(wrong).fails(&[(&format!("{policy} max-loss"), "not a percentage")]);
+        site(wrong).assert_errors(&[(&format!("{policy} max-loss"), "not a percentage")]);
     }
 }
 
@@ -147,7 +148,7 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
 }
 
 #[test]
-fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_no_more() {
+fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes() {
     const HUB: &str = "authority router hub node h device-interface wan";
     let site = on_both(
         on_both(secured(), "neighborhood net cost 7"),
@@ -208,15 +209,15 @@ fn what_is_overridden_means_the_same_on_both_nodes_and_follows_its_neighborhood_
 }
 
 #[test]
-fn a_port_range_has_512_ports_at_least() {
+fn waypoint_port_range_needs_at_least_512_ports() {
     const RANGE: &str = "adjacency 203.0.113.9 hub port-range";
     let site = |last: u16| on_both(with_hub(secured()), &format!("{RANGE} end-port {last}"));
     assert_eq!(
-        site(16_895).is_good().routers()[0].adjacencies[0].ports,
+        site(16_895).assert_valid().routers()[0].adjacencies[0].ports,
         16_384..=16_895
     );
     let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN} {RANGE}"));
     for last in [16_894, 2_000] {
-        site(last).fails(&[(&a, "fewer than 512"), (&b, "fewer than 512")]);
+        site(last).assert_errors(&[(&a, "fewer than 512"), (&b, "fewer than 512")]);
     }
 }

@@ -1,4 +1,4 @@
-//! Routing protocols, and static routes that depend on something.
+//! Tests of routing protocols, and of recursive and tracked static routes.
 
 use std::time::Duration;
 
@@ -10,27 +10,28 @@ const I: &str = " routing default-instance";
 const BGP: &str = " routing default-instance routing-protocol bgp";
 const WAN: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
 
-fn speaking() -> Site {
-    Site::good()
+fn bgp_site() -> Site {
+    Site::baseline()
         .with(&format!("R{I} router-id 203.0.113.1"))
         .with(&format!("R{BGP} local-as 64500"))
         .with(&format!("R{BGP} graceful-restart mode enabled"))
         .with(&format!("R{BGP} neighbor 203.0.113.10 neighbor-as 64510"))
 }
 
-/// Each of these lines of the routing instance makes this one error there.
+/// For each `(line, path, reason)` case, asserts that adding the line to the routing instance causes exactly that
+/// error.
 fn each_fails(site: impl Fn() -> Site, cases: &[(&str, &str, &str)]) {
     for (line, path, reason) in cases {
         site()
             .with(&format!("R{I} {line}"))
-            .fails(&[(&format!("{I} {path}"), reason)]);
+            .assert_errors(&[(&format!("{I} {path}"), reason)]);
     }
 }
 
 #[test]
-fn what_is_left_out_has_its_default_also_where_its_container_is() {
-    assert_eq!(Site::good().is_good().routers()[0].protocols, None);
-    let valid = speaking().is_good();
+fn leaves_of_omitted_containers_get_their_defaults() {
+    assert_eq!(Site::baseline().assert_valid().routers()[0].protocols, None);
+    let valid = bgp_site().assert_valid();
     let protocols = valid.routers()[0].protocols.as_ref().unwrap();
     assert_eq!(
         (protocols.placement, protocols.hold_fib_time),
@@ -40,16 +41,16 @@ fn what_is_left_out_has_its_default_also_where_its_container_is() {
 }
 
 #[test]
-fn a_pair_is_warned_whose_takeover_would_end_its_announcements() {
-    let site = speaking().without(&format!("R{BGP} graceful-restart"));
-    site.warns(&[(BGP, "would withdraw")]);
-    site.with("R ha routing prefer both").is_good();
+fn bgp_without_graceful_restart_on_a_pair_causes_a_warning() {
+    let site = bgp_site().without(&format!("R{BGP} graceful-restart"));
+    site.assert_warnings(&[(BGP, "would withdraw")]);
+    site.with("R ha routing prefer both").assert_valid();
 }
 
 #[test]
-fn a_router_that_speaks_has_a_name_of_32_bits() {
-    let nameless = || speaking().without(&format!("R{I} router-id"));
-    nameless().fails(&[(&format!("{I} router-id"), "required")]);
+fn bgp_requires_a_nonzero_ipv4_router_id() {
+    let nameless = || bgp_site().without(&format!("R{I} router-id"));
+    nameless().assert_errors(&[(&format!("{I} router-id"), "required")]);
     let cases = [
         ("router-id 2001:db8::1", "router-id", "32 bits"),
         ("router-id 0.0.0.0", "router-id", "not a valid router ID"),
@@ -58,35 +59,35 @@ fn a_router_that_speaks_has_a_name_of_32_bits() {
 }
 
 #[test]
-fn neighbours_are_other_hosts_that_can_be_reached() {
+fn bgp_neighbour_must_be_another_reachable_host() {
     for (address, reason) in [
         ("203.0.113.2", "own address"),
         ("fe80::1", "link-local"),
         ("198.51.100.1", "in no subnet"),
     ] {
         let neighbor = format!("{BGP} neighbor {address}");
-        speaking()
+        bgp_site()
             .with(&format!("R{neighbor} neighbor-as 1"))
-            .fails(&[(&neighbor, reason)]);
+            .assert_errors(&[(&neighbor, reason)]);
     }
     let far = format!("R{BGP} neighbor 198.51.100.1");
-    speaking()
+    bgp_site()
         .with(&format!("{far} neighbor-as 1"))
         .with(&format!("{far} multihop-ttl 3"))
-        .is_good();
+        .assert_valid();
     let neighbor = format!("{BGP} neighbor 2001:db8:2::10");
     let address = "device-interface wan network-interface wan address 2001:db8:2::1";
-    speaking()
+    bgp_site()
         .with("R ha routing prefer both")
         .with(&format!("R{neighbor} neighbor-as 1"))
         .with(&format!("A {address} prefix-length 64"))
         .with(&format!("A {address} utility-ip-address 2001:db8:2::2"))
         .with(&format!("B {address} prefix-length 64"))
-        .fails(&[(&neighbor, "node b has no address of its own")]);
+        .assert_errors(&[(&neighbor, "node b has no address of its own")]);
 }
 
 #[test]
-fn nothing_reaches_frr_that_it_would_read_otherwise() {
+fn values_that_frr_would_misinterpret_are_rejected() {
     let neighbor = "routing-protocol bgp neighbor 203.0.113.10";
     let (policy, password) = (
         format!("{neighbor} inbound-policy"),
@@ -105,13 +106,13 @@ fn nothing_reaches_frr_that_it_would_read_otherwise() {
         (&*format!("{matched} 33"), matched, "no prefix within"),
         (&*format!("{itself} protocol bgp"), itself, "itself"),
     ];
-    each_fails(speaking, &cases);
+    each_fails(bgp_site, &cases);
 }
 
 #[test]
-fn ospf_is_spoken_once_on_an_interface_that_has_its_family() {
-    let site = || speaking().with(&format!("R{I} {WAN} cost 5"));
-    site().is_good();
+fn ospf_interface_must_be_unique_with_a_matching_address_family() {
+    let site = || bgp_site().with(&format!("R{I} {WAN} cost 5"));
+    site().assert_valid();
     let (other_half, v3) = (WAN.replace(" a ", " b "), WAN.replace("v2", "v3"));
     let dead = format!("{WAN} dead-interval");
     let cases = [
@@ -130,35 +131,38 @@ fn ospf_is_spoken_once_on_an_interface_that_has_its_family() {
     each_fails(site, &cases);
     site()
         .with("R ha routing prefer both")
-        .fails(&[(&format!("{I} {WAN}"), "one router-id")]);
+        .assert_errors(&[(&format!("{I} {WAN}"), "one router-id")]);
 }
 
 #[test]
-fn the_stack_has_no_say_on_the_interfaces_of_a_later_group() {
-    let mut site = speaking();
+fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
+    let mut site = bgp_site();
     for node in ["a", "b"] {
         let member = format!("member {node} wan node {node}");
-        site = site.instead(
+        site = site.replacing(
             &format!("R redundancy-group pair {member}"),
             &format!("R redundancy-group west {member}"),
         );
     }
     let neighbor = format!("{BGP} neighbor 203.0.113.10");
-    site.fails(&[
+    site.assert_errors(&[
         (&neighbor, "of node a moves with"),
         (&neighbor, "of node b moves with"),
     ]);
 }
 
 #[test]
-fn a_recursive_gateway_may_be_anywhere_and_a_tracked_one_has_to_be_asked() {
+fn recursive_next_hop_may_be_off_link_and_tracked_route_needs_a_track_entry() {
     let route = "static-route 198.18.0.0/15 1";
-    let far = Site::good()
+    let far = Site::baseline()
         .with(&format!("R{I} {route} next-hop 198.51.100.1"))
         .with(&format!("R{I} {route} recursive true"));
     let target = StaticTarget::Recursive([198, 51, 100, 1].into());
-    assert_eq!(far.is_good().routers()[0].static_routes[0].target, target);
-    let near = || Site::good().with(&format!("R{I} {route} next-hop 203.0.113.10"));
+    assert_eq!(
+        far.assert_valid().routers()[0].static_routes[0].target,
+        target
+    );
+    let near = || Site::baseline().with(&format!("R{I} {route} next-hop 203.0.113.10"));
     let tracked = format!("{route} tracked");
     each_fails(
         near,
@@ -187,18 +191,18 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
     ] {
         let path = format!("{I} policy p statement 1 {leaf}");
         for (good, bad) in good.into_iter().zip(bad) {
-            speaking().with(&format!("R{path} {good}")).is_good();
-            speaking()
+            bgp_site().with(&format!("R{path} {good}")).assert_valid();
+            bgp_site()
                 .with(&format!("R{path} {bad}"))
-                .fails(&[(&path, "it is not a")]);
+                .assert_errors(&[(&path, "it is not a")]);
         }
     }
 }
 
 #[test]
-fn loopbacks_filters_and_secrets_must_fit_their_use() {
+fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
     let site = || {
-        speaking()
+        bgp_site()
             .with(&format!("R{I} interface six ip-address 2001:db8:9::1"))
             .with(&format!("R{I} policy p statement 1 match-community 1:1"))
     };

@@ -5,38 +5,40 @@ use config::valid::{Delivery, StaticTarget};
 use super::support::Site;
 
 #[test]
-fn a_service_route_delivers_in_exactly_one_way() {
-    Site::good()
+fn service_route_needs_exactly_one_delivery_method() {
+    Site::baseline()
         .without("R service-route internet use-learned-routes")
-        .fails(&[(" service-route internet", "it has no delivery method")]);
-    Site::good()
+        .assert_errors(&[(" service-route internet", "it has no delivery method")]);
+    Site::baseline()
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
-        .fails(&[(" service-route internet", "it has two delivery methods")]);
+        .assert_errors(&[(" service-route internet", "it has two delivery methods")]);
 }
 
 #[test]
-fn a_service_is_delivered_by_one_route() {
-    Site::good()
+fn second_learned_routes_service_route_for_a_service_is_rejected() {
+    Site::baseline()
         .with("R service-route again service-name internet")
         .with("R service-route again use-learned-routes true")
-        .fails(&[(
+        .assert_errors(&[(
             " service-route again service-name",
             "service-route internet delivers this service already",
         )]);
 }
 
 #[test]
-fn a_service_that_no_route_delivers_is_doubted() {
-    Site::good().without("R service-route internet").warns(&[(
-        "authority router pair",
-        "no service-route delivers service internet",
-    )]);
+fn service_without_a_service_route_causes_a_warning() {
+    Site::baseline()
+        .without("R service-route internet")
+        .assert_warnings(&[(
+            "authority router pair",
+            "no service-route delivers service internet",
+        )]);
 }
 
-/// Delivery by the WAN interface of both nodes.
+/// The test site with a service-route whose next-hops are the WAN interfaces of both nodes.
 fn hops() -> Site {
-    Site::good()
+    Site::baseline()
         .without("R service-route internet use-learned-routes")
         .with("R service-route internet next-hop a wan node-name a")
         .with("R service-route internet next-hop b wan node-name b")
@@ -51,7 +53,7 @@ fn on_link() -> Site {
 
 #[test]
 fn a_next_hop_without_a_gateway_warns_of_destinations_beyond_its_link() {
-    hops().warns(&[
+    hops().assert_warnings(&[
         (
             " service-route internet next-hop a wan",
             "wan has no gateway for 0.0.0.0/0",
@@ -64,9 +66,9 @@ fn a_next_hop_without_a_gateway_warns_of_destinations_beyond_its_link() {
 }
 
 #[test]
-fn next_hops_get_their_gateway_or_the_interface_s() {
+fn next_hop_gateway_defaults_to_the_interface_gateway() {
     let gateways = |site: Site| {
-        let valid = site.is_good();
+        let valid = site.assert_valid();
         match &valid.router("pair").unwrap().service_routes[0].delivery {
             Delivery::NextHops(hops) => hops
                 .iter()
@@ -88,28 +90,28 @@ fn next_hops_get_their_gateway_or_the_interface_s() {
 }
 
 #[test]
-fn a_gateway_that_no_next_hop_uses_is_doubted() {
+fn unused_interface_gateway_causes_a_warning() {
     let wan = "device-interface wan network-interface wan address 203.0.113.1 gateway";
-    Site::good()
+    Site::baseline()
         .with(&format!("A {wan} 203.0.113.254"))
         .with(&format!("B {wan} 203.0.113.254"))
-        .warns(&[
+        .assert_warnings(&[
             (&format!(" node a {wan}"), "it has no effect"),
             (&format!(" node b {wan}"), "it has no effect"),
         ]);
 }
 
 #[test]
-fn both_halves_of_a_shared_interface_are_next_hops_alike() {
+fn next_hop_on_a_shared_interface_applies_equally_to_both_nodes() {
     assert_eq!(
         on_link()
             .without("R service-route internet next-hop b")
-            .is_good(),
-        on_link().is_good()
+            .assert_valid(),
+        on_link().assert_valid()
     );
     hops()
         .with("R service-route internet next-hop a wan gateway-ip 203.0.113.254")
-        .fails(&[
+        .assert_errors(&[
             (
                 " service-route internet next-hop a wan gateway-ip",
                 "the next-hop of node b has a different value",
@@ -122,16 +124,16 @@ fn both_halves_of_a_shared_interface_are_next_hops_alike() {
 }
 
 #[test]
-fn next_hops_exist_and_reach_their_gateway() {
+fn next_hop_needs_an_existing_interface_and_an_on_link_gateway() {
     hops()
         .with("R service-route internet next-hop c wan node-name c")
-        .fails(&[(
+        .assert_errors(&[(
             " service-route internet next-hop c wan node-name",
             "there is no node",
         )]);
     hops()
         .with("R service-route internet next-hop a dmz node-name a")
-        .fails(&[(
+        .assert_errors(&[(
             " service-route internet next-hop a dmz interface",
             "there is no network-interface",
         )]);
@@ -153,11 +155,11 @@ fn next_hops_exist_and_reach_their_gateway() {
 }
 
 #[test]
-fn a_next_hop_speaks_the_service_s_ip_version() {
+fn next_hop_must_match_the_address_family_of_its_service() {
     let no_v6 = "service internet offers IPv6, and wan has no IPv6 address";
     hops()
         .with("authority service internet address ::/0")
-        .fails(&[
+        .assert_errors(&[
             (" service-route internet next-hop a wan", no_v6),
             (" service-route internet next-hop b wan", no_v6),
         ]);
@@ -168,7 +170,7 @@ fn a_next_hop_speaks_the_service_s_ip_version() {
                 "R service-route internet next-hop {node} wan gateway-ip 2001:db8:2::9"
             ))
     });
-    site.fails(&[
+    site.assert_errors(&[
         (
             " service-route internet next-hop a wan gateway-ip",
             "service internet offers no IPv6",
@@ -185,18 +187,18 @@ const STATIC: &str = "R routing default-instance static-route";
 #[test]
 fn a_static_route_has_exactly_one_target() {
     let path = " routing default-instance static-route 198.51.100.0/24 1";
-    Site::good()
+    Site::baseline()
         .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole false"))
-        .fails(&[(path, "it has no target")]);
-    Site::good()
+        .assert_errors(&[(path, "it has no target")]);
+    Site::baseline()
         .with(&format!("{STATIC} 198.51.100.0/24 1 blackhole true"))
         .with(&format!("{STATIC} 198.51.100.0/24 1 next-hop 203.0.113.9"))
-        .fails(&[(path, "it has more than one target")]);
+        .assert_errors(&[(path, "it has more than one target")]);
 }
 
 #[test]
-fn static_routes_come_out_with_the_interfaces_that_reach_them() {
-    let valid = Site::good()
+fn static_routes_are_resolved_to_their_egress_interfaces() {
+    let valid = Site::baseline()
         .with(&format!("{STATIC} 0.0.0.0/0 1 next-hop 203.0.113.9"))
         .with(&format!("{STATIC} 198.51.100.0/24 5 blackhole true"))
         .with(&format!(
@@ -205,7 +207,7 @@ fn static_routes_come_out_with_the_interfaces_that_reach_them() {
         .with(&format!(
             "{STATIC} 198.18.0.0/24 1 next-hop-interface b lan node b"
         ))
-        .is_good();
+        .assert_valid();
     let routes = &valid.router("pair").unwrap().static_routes;
     let StaticTarget::Gateway { gateway, via } = &routes[0].target else {
         panic!("{:?}", routes[0]);
@@ -226,15 +228,15 @@ fn static_routes_come_out_with_the_interfaces_that_reach_them() {
 }
 
 #[test]
-fn a_static_next_hop_is_a_neighbour() {
+fn static_next_hop_must_be_another_host_on_a_connected_subnet() {
     for (next_hop, reason) in [
         ("198.51.100.9", "it is in no subnet of any interface"),
         ("203.0.113.3", "it is an address of wan on node b"),
         ("2001:db8::1", "different IP versions"),
     ] {
-        Site::good()
+        Site::baseline()
             .with(&format!("{STATIC} 0.0.0.0/0 1 next-hop {next_hop}"))
-            .fails(&[(
+            .assert_errors(&[(
                 " routing default-instance static-route 0.0.0.0/0 1 next-hop",
                 reason,
             )]);
@@ -242,25 +244,25 @@ fn a_static_next_hop_is_a_neighbour() {
 }
 
 #[test]
-fn a_prefix_has_one_static_route_of_a_distance() {
-    Site::good()
+fn static_routes_with_the_same_prefix_and_distance_are_rejected() {
+    Site::baseline()
         .with(&format!("{STATIC} 2001:db8:9::/48 1 blackhole true"))
         .with(&format!("{STATIC} 2001:DB8:9::/48 1 blackhole true"))
-        .fails(&[(
+        .assert_errors(&[(
             " routing default-instance static-route 2001:DB8:9::/48 1",
             "another static-route has the same prefix and distance",
         )]);
 }
 
 #[test]
-fn a_static_route_that_one_node_lacks_is_doubted() {
-    let spare = Site::good()
+fn static_route_usable_on_only_one_node_causes_a_warning() {
+    let spare = Site::baseline()
         .with("A device-interface spare interface-name spare0")
         .with("A device-interface spare network-interface spare global-id 3")
         .with("A device-interface spare network-interface spare address 198.51.100.1 prefix-length 24")
         .with(&format!("{STATIC} 198.18.0.0/24 1 next-hop 198.51.100.9"))
         .with(&format!("{STATIC} 198.18.1.0/24 1 next-hop-interface a spare node a"));
-    spare.warns(&[
+    spare.assert_warnings(&[
         (
             " routing default-instance static-route 198.18.0.0/24 1 next-hop",
             "node b has no interface in its subnet",
@@ -273,8 +275,8 @@ fn a_static_route_that_one_node_lacks_is_doubted() {
 }
 
 #[test]
-fn an_on_link_route_has_one_interface_a_node() {
-    Site::good()
+fn on_link_route_allows_one_interface_per_node() {
+    Site::baseline()
         .with(&format!(
             "{STATIC} 198.18.0.0/24 1 next-hop-interface a lan node a"
         ))
@@ -284,7 +286,7 @@ fn an_on_link_route_has_one_interface_a_node() {
         .with(&format!(
             "{STATIC} 198.18.0.0/24 1 next-hop-interface b lan node b"
         ))
-        .fails(&[(
+        .assert_errors(&[(
             " routing default-instance static-route 198.18.0.0/24 1 next-hop-interface a wan",
             "node a has an interface for this route already",
         )]);

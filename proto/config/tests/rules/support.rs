@@ -1,9 +1,9 @@
-//! A good site in lines that can be taken away and added, and the comparison of problems.
+//! A valid baseline configuration that tests edit line by line, and assertions on the resulting problems.
 
 use config::{Candidate, Problem, Valid, parse};
 
 /// Two nodes with two shared interfaces. `R` is the router, `A` and `B` its nodes.
-const GOOD: &str = "
+const BASELINE: &str = "
 authority name example
 authority tenant lan name lan
 authority service internet address 0.0.0.0/0
@@ -44,20 +44,21 @@ B device-interface wan network-interface wan address 203.0.113.1 prefix-length 2
 B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3
 ";
 
-/// A site under test.
+/// A test configuration, stored as lines in one-line form.
 pub(crate) struct Site(Vec<String>);
 
 impl Site {
-    pub(crate) fn good() -> Self {
+    pub(crate) fn baseline() -> Self {
         Self(
-            GOOD.lines()
+            BASELINE
+                .lines()
                 .filter(|line| !line.is_empty())
                 .map(str::to_owned)
                 .collect(),
         )
     }
 
-    /// Takes away every line that starts so; there must be one.
+    /// Removes every line that begins with `start`. Panics if there is none.
     pub(crate) fn without(mut self, start: &str) -> Self {
         let before = self.0.len();
         self.0.retain(|line| !line.starts_with(start));
@@ -83,11 +84,11 @@ impl Site {
             .unwrap();
         assert!(setting.contains(feature), "{setting}");
         assert_eq!(version, types::ClusterVersion::V16);
-        self.is_good()
+        self.assert_valid()
     }
 
-    /// Takes a line away and puts another in.
-    pub(crate) fn instead(self, start: &str, line: &str) -> Self {
+    /// Replaces the lines that begin with `start` by `line`.
+    pub(crate) fn replacing(self, start: &str, line: &str) -> Self {
         self.without(start).with(line)
     }
 
@@ -110,26 +111,26 @@ impl Site {
         parse(&text).unwrap()
     }
 
-    /// Exactly these errors, each with its whole path (below `authority router pair` when it starts
-    /// with a blank) and a part of its reason.
-    pub(crate) fn fails(&self, expected: &[(&str, &str)]) {
-        errors(&self.validate().unwrap_err(), expected);
+    /// Asserts exactly these errors, each given by its path and part of its reason. A path with a leading space is
+    /// relative to `authority router pair`.
+    pub(crate) fn assert_errors(&self, expected: &[(&str, &str)]) {
+        assert_exact_errors(&self.validate().unwrap_err(), expected);
     }
 
-    /// Good, with exactly these warnings.
-    pub(crate) fn warns(&self, expected: &[(&str, &str)]) {
+    /// Asserts that the site is valid and has exactly these warnings.
+    pub(crate) fn assert_warnings(&self, expected: &[(&str, &str)]) {
         compare(self.validate().unwrap().warnings(), expected);
     }
 
-    pub(crate) fn is_good(&self) -> Valid {
+    pub(crate) fn assert_valid(&self) -> Valid {
         let valid = self.validate().unwrap();
         assert_eq!(valid.warnings(), []);
         valid
     }
 }
 
-/// Exactly these errors, whatever the warnings.
-pub(crate) fn errors(found: &[Problem], expected: &[(&str, &str)]) {
+/// Asserts that `found` has exactly the `expected` errors, ignoring warnings.
+pub(crate) fn assert_exact_errors(found: &[Problem], expected: &[(&str, &str)]) {
     let errors: Vec<_> = found
         .iter()
         .filter(|problem| problem.is_error())
@@ -153,7 +154,7 @@ fn compare(found: &[Problem], expected: &[(&str, &str)]) {
     assert!(found.is_empty(), "more than expected: {all:#?}");
 }
 
-/// A path below `authority router pair` when it starts with a blank.
+/// Prefixes `path` with `authority router pair` if it starts with a space.
 pub(crate) fn full_path(path: &str) -> String {
     match path.strip_prefix(' ') {
         Some(rest) => format!("authority router pair {rest}"),

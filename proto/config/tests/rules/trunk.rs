@@ -7,7 +7,7 @@ use super::support::Site;
 const GUEST: &str = "device-interface lan network-interface guest";
 
 fn guest() -> Site {
-    Site::good()
+    Site::baseline()
         .on_both(&format!("{GUEST} global-id 3"))
         .on_both(&format!("{GUEST} address 198.18.0.1 prefix-length 24"))
 }
@@ -23,7 +23,7 @@ fn without_utility(site: Site, name: &str, ip: &str) -> Site {
 }
 
 fn fails_on_both(site: &Site, path: &str, reason: &str) {
-    site.fails(&[
+    site.assert_errors(&[
         (&format!(" node a {path}"), reason),
         (&format!(" node b {path}"), reason),
     ]);
@@ -66,7 +66,7 @@ fn advertisements_use_the_named_or_lowest_usable_vlan() {
 fn a_tag_conflict_names_both_lines() {
     trunk()
         .on_both("device-interface lan network-interface lan vlan 30")
-        .fails(&[
+        .assert_errors(&[
             (
                 &format!(" node a {GUEST} vlan"),
                 "lan has this tag (line 45)",
@@ -83,50 +83,52 @@ fn halves_have_the_same_tags() {
     guest()
         .with(&format!("A {GUEST} vlan 30"))
         .with(&format!("B {GUEST} vlan 31"))
-        .fails(&[(&format!(" node b {GUEST} vlan"), "30 in the other half")]);
-    trunk().with("A device-interface lan vrrp vlan 0").fails(&[(
-        " node b device-interface lan vrrp vlan",
-        "0 in the other half",
-    )]);
+        .assert_errors(&[(&format!(" node b {GUEST} vlan"), "30 in the other half")]);
+    trunk()
+        .with("A device-interface lan vrrp vlan 0")
+        .assert_errors(&[(
+            " node b device-interface lan vrrp vlan",
+            "0 in the other half",
+        )]);
 }
 
 #[test]
 fn one_advertising_member_is_enough() {
-    let site = without_utility(Site::good(), "wan", "203.0.113.1");
+    let site = without_utility(Site::baseline(), "wan", "203.0.113.1");
     let valid = site.needs_v16("no utility-ip-address");
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[1].advertising_interface(),
         None
     );
     without_utility(site, "lan", "192.0.2.1")
-        .fails(&[(" redundancy-group pair", "no member has a source address")]);
+        .assert_errors(&[(" redundancy-group pair", "no member has a source address")]);
 }
 
 #[test]
 fn a_virtual_address_may_be_outside_the_subnet() {
     for length in [24, 30, 31, 32] {
-        Site::good().on_both(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).needs_v16("no utility-ip-address");
+        Site::baseline().on_both(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).needs_v16("no utility-ip-address");
     }
 }
 
 #[test]
 fn halves_with_a_repeated_vrid_pair_by_name() {
     let vrid = "device-interface wan vrrp vrid";
-    let half = Site::good().instead(&format!("A {vrid}"), &format!("A {vrid} 10"));
+    let half = Site::baseline().replacing(&format!("A {vrid}"), &format!("A {vrid} 10"));
     assert!(
         half.validate()
             .unwrap_err()
             .iter()
             .any(|it| it.reason.contains("none with this name and vrid"))
     );
-    half.instead(&format!("B {vrid}"), &format!("B {vrid} 10"))
+    half.replacing(&format!("B {vrid}"), &format!("B {vrid} 10"))
         .needs_v16("one vrid on several ports");
 }
 
 #[test]
 fn enforced_mss_is_a_number_or_a_keyword() {
     let path = "device-interface wan network-interface wan enforced-mss";
-    let site = |value| Site::good().on_both(&format!("{path} {value}"));
+    let site = |value| Site::baseline().on_both(&format!("{path} {value}"));
     for (value, mss) in [
         ("1400", EnforcedMss::Bytes(1400)),
         ("automatic", EnforcedMss::Automatic),

@@ -1,8 +1,8 @@
-//! Values alone: type, range, presence.
+//! Tests of individual values: type, range and presence.
 
 use super::support::{Site, full_path};
 
-/// A line with a wrong value, the path that objects, and why.
+/// Lines with an invalid value, each with the path of the error and part of its reason.
 const WRONG_VALUES: &[(&str, &str, &str)] = &[
     (
         "A role conductor",
@@ -92,9 +92,9 @@ const WRONG_VALUES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn values_that_are_none_are_refused_with_their_path() {
+fn invalid_values_are_rejected_with_their_path() {
     for (line, path, reason) in WRONG_VALUES {
-        let found = Site::good().with(line).validate().unwrap_err();
+        let found = Site::baseline().with(line).validate().unwrap_err();
         let hit = found.iter().any(|problem| {
             let right_path = problem.path == full_path(path);
             right_path && problem.reason.contains(reason) && !problem.next_step.is_empty()
@@ -115,7 +115,7 @@ fn intervals_are_whole_centiseconds_from_10_ms_to_40950_ms() {
         ("99999999999999999999999", false),
     ] {
         let ports = ["A lan", "A wan", "B lan", "B wan"];
-        let site = ports.iter().fold(Site::good(), |site, port| {
+        let site = ports.iter().fold(Site::baseline(), |site, port| {
             let (node, device) = port.split_once(' ').unwrap();
             site.with(&format!(
                 "{node} device-interface {device} vrrp advertisement-interval {interval}"
@@ -126,7 +126,7 @@ fn intervals_are_whole_centiseconds_from_10_ms_to_40950_ms() {
 }
 
 #[test]
-fn what_is_required_must_be_there() {
+fn missing_required_leaves_are_rejected() {
     for (line, path) in [
         ("authority name", "authority name"),
         (
@@ -142,19 +142,19 @@ fn what_is_required_must_be_there() {
             " node a device-interface lan interface-name",
         ),
     ] {
-        Site::good()
+        Site::baseline()
             .without(line)
-            .fails(&[(path, "it is required and missing")]);
+            .assert_errors(&[(path, "it is required and missing")]);
     }
 }
 
 #[test]
 fn an_address_needs_its_prefix_length() {
     let path = "device-interface lan network-interface lan address 192.0.2.1 prefix-length";
-    Site::good()
+    Site::baseline()
         .without(&format!("A {path}"))
         .without(&format!("B {path}"))
-        .fails(&[
+        .assert_errors(&[
             (&format!(" node a {path}"), "it is required and missing"),
             (&format!(" node b {path}"), "it is required and missing"),
         ]);

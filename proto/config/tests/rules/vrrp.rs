@@ -1,13 +1,13 @@
-//! Owners, unicast peers, and what both halves of a virtual router have to agree on.
+//! Tests of VRRP address owners, unicast peers, and settings that must match on both nodes.
 
 use crate::rules::support::Site;
 
 const LAN: &str = " node a device-interface lan vrrp";
 
 #[test]
-fn only_a_router_of_one_node_owns_addresses() {
+fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
     let owner = || {
-        Site::good()
+        Site::baseline()
             .with("A device-interface lan vrrp priority 255")
             .with("A device-interface wan vrrp priority 255")
     };
@@ -17,26 +17,26 @@ fn only_a_router_of_one_node_owns_addresses() {
             (" node a device-interface wan vrrp priority", reason),
         ]
     };
-    owner().fails(&both("before it has the other node's sessions"));
+    owner().assert_errors(&both("before it has the other node's sessions"));
     let alone = || {
         owner()
             .without("B ")
             .without("R redundancy-group pair member b")
     };
-    alone().is_good();
+    alone().assert_valid();
     alone()
         .with("R redundancy-group pair track 203.0.113.254 weight 50")
-        .fails(&both("nothing that is tracked"));
+        .assert_errors(&both("nothing that is tracked"));
     alone()
         .with("A device-interface lan vrrp accept-mode false")
-        .fails(&[(&format!("{LAN} accept-mode"), "always answers")]);
+        .assert_errors(&[(&format!("{LAN} accept-mode"), "always answers")]);
 }
 
 #[test]
-fn unicast_peers_are_others_on_the_link_and_the_other_node_is_one() {
+fn unicast_peers_must_be_on_link_and_include_the_other_node() {
     let line = |peer| format!("A device-interface lan vrrp unicast-peer {peer} ip-address {peer}");
-    let pair = || Site::good().with(&line("192.0.2.3"));
-    let valid = pair().with(&line("192.0.2.9")).is_good();
+    let pair = || Site::baseline().with(&line("192.0.2.3"));
+    let valid = pair().with(&line("192.0.2.9")).assert_valid();
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[0]
             .unicast_peers
@@ -49,18 +49,18 @@ fn unicast_peers_are_others_on_the_link_and_the_other_node_is_one() {
         ("192.0.2.1", "of this port itself"),
     ] {
         let path = format!("{LAN} unicast-peer {peer} ip-address");
-        pair().with(&line(peer)).fails(&[(&path, reason)]);
+        pair().with(&line(peer)).assert_errors(&[(&path, reason)]);
     }
-    Site::good()
+    Site::baseline()
         .with(&line("192.0.2.9"))
-        .fails(&[(LAN, "node b is none of its IPv4 unicast peers")]);
+        .assert_errors(&[(LAN, "node b is none of its IPv4 unicast peers")]);
 }
 
 #[test]
-fn both_halves_accept_or_neither_does() {
-    Site::good()
+fn accept_mode_must_match_on_both_nodes() {
+    Site::baseline()
         .with("A device-interface lan vrrp accept-mode false")
-        .fails(&[(
+        .assert_errors(&[(
             " node b device-interface lan vrrp accept-mode",
             "in the other half",
         )]);

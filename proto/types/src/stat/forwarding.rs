@@ -1,9 +1,9 @@
 //! Session, packet, peer and route metrics.
 
-use super::{Row, Table, counter, detail, gauge};
+use super::{FamilyInfo, MetricInfo, counter, detail, gauge};
 
 #[rustfmt::skip]
-pub(super) static THREADS: Table = Table {
+pub(super) static THREADS: FamilyInfo = FamilyInfo {
     path: "process/thread",
     title: "Process Thread Metrics",
     labels: &["process-name", "thread-name"],
@@ -22,7 +22,7 @@ pub(super) static THREADS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static INTERNAL_APPLICATION: Table = Table {
+pub(super) static INTERNAL_APPLICATION: FamilyInfo = FamilyInfo {
     path: "traffic-eng/internal-application",
     title: "Internal Application Traffic Engineering Stats",
     labels: &["internal-application"],
@@ -43,7 +43,7 @@ pub(super) static INTERNAL_APPLICATION: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSIONS: Table = Table {
+pub(super) static SESSIONS: FamilyInfo = FamilyInfo {
     path: "aggregate-session/node",
     title: "Aggregate Session Stats",
     labels: &[],
@@ -65,7 +65,7 @@ pub(super) static SESSIONS: Table = Table {
 };
 
 #[rustfmt::skip]
-const SHARE: &[Row] = &[
+const SHARE: &[MetricInfo] = &[
     gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
     detail("bandwidth-received", "bit/s", "Bandwidth received."),
     detail("bandwidth-received-tcp", "bit/s", "TCP bandwidth."),
@@ -82,7 +82,7 @@ const SHARE: &[Row] = &[
 ];
 
 #[rustfmt::skip]
-pub(super) static BY_SERVICE: Table = Table {
+pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service",
     title: "Aggregate Session Stats by Service",
     labels: &["service"],
@@ -90,7 +90,7 @@ pub(super) static BY_SERVICE: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static BY_TENANT: Table = Table {
+pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
     labels: &["tenant"],
@@ -98,7 +98,7 @@ pub(super) static BY_TENANT: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static BY_SERVICE_ROUTE: Table = Table {
+pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-service-route",
     title: "Aggregate Session Stats by Service Route",
     labels: &["service-route"],
@@ -106,7 +106,7 @@ pub(super) static BY_SERVICE_ROUTE: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static BY_DEVICE_INTERFACE: Table = Table {
+pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-device-interface",
     title: "Aggregate Session Stats by Device Interface",
     labels: &["device-interface"],
@@ -114,7 +114,7 @@ pub(super) static BY_DEVICE_INTERFACE: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static BY_NETWORK_INTERFACE: Table = Table {
+pub(super) static BY_NETWORK_INTERFACE: FamilyInfo = FamilyInfo {
     path: "aggregate-session/by-network-interface",
     title: "Aggregate Session Stats by Network Interface",
     labels: &["network-interface"],
@@ -122,7 +122,7 @@ pub(super) static BY_NETWORK_INTERFACE: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static METADATA: Table = Table {
+pub(super) static METADATA: FamilyInfo = FamilyInfo {
     path: "metadata",
     title: "Metadata Stats",
     labels: &["peer"],
@@ -140,7 +140,7 @@ pub(super) static METADATA: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSION_RECOVERY: Table = Table {
+pub(super) static SESSION_RECOVERY: FamilyInfo = FamilyInfo {
     path: "session-recovery",
     title: "Session Recovery Stats",
     labels: &["peer"],
@@ -163,7 +163,7 @@ pub(super) static SESSION_RECOVERY: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static PEER_PATHS: Table = Table {
+pub(super) static PEER_PATHS: FamilyInfo = FamilyInfo {
     path: "bfd/by-peer-path",
     title: "Peer Path Stats",
     labels: &["peer", "path"],
@@ -176,7 +176,7 @@ pub(super) static PEER_PATHS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static INTERFACES: Table = Table {
+pub(super) static INTERFACES: FamilyInfo = FamilyInfo {
     path: "interface",
     title: "Interface Stats",
     labels: &["interface"],
@@ -191,7 +191,7 @@ pub(super) static INTERFACES: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static DROPS: Table = Table {
+pub(super) static DROPS: FamilyInfo = FamilyInfo {
     path: "packet-processing",
     title: "Packet Processing Stats",
     labels: &["reason"],
@@ -201,7 +201,7 @@ pub(super) static DROPS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static FIB: Table = Table {
+pub(super) static FIB: FamilyInfo = FamilyInfo {
     path: "fib",
     title: "FIB Stats",
     labels: &["origin"],
@@ -213,7 +213,7 @@ pub(super) static FIB: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static RIB: Table = Table {
+pub(super) static RIB: FamilyInfo = FamilyInfo {
     path: "rib",
     title: "RIB Stats",
     labels: &["origin"],
@@ -224,7 +224,7 @@ pub(super) static RIB: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static ROUTE_UPDATES: Table = Table {
+pub(super) static ROUTE_UPDATES: FamilyInfo = FamilyInfo {
     path: "routing/route-updates",
     title: "Route Update Stats",
     labels: &[],

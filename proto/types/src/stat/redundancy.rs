@@ -1,9 +1,9 @@
 //! Role, consensus, HA link and replication metrics.
 
-use super::{Table, counter, gauge};
+use super::{FamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static WHAT_IF: Table = Table {
+pub(super) static WHAT_IF: FamilyInfo = FamilyInfo {
     path: "ha/what-if",
     title: "Cost of a Failure",
     labels: &["part", "name"],
@@ -15,7 +15,7 @@ pub(super) static WHAT_IF: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static PAIR: Table = Table {
+pub(super) static PAIR: FamilyInfo = FamilyInfo {
     path: "ha/node",
     title: "High Availability Stats",
     labels: &[],
@@ -28,7 +28,7 @@ pub(super) static PAIR: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static FAILOVERS: Table = Table {
+pub(super) static FAILOVERS: FamilyInfo = FamilyInfo {
     path: "ha/failover",
     title: "Failover Stats",
     labels: &["redundancy-group"],
@@ -42,7 +42,7 @@ pub(super) static FAILOVERS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static RAFT: Table = Table {
+pub(super) static RAFT: FamilyInfo = FamilyInfo {
     path: "ha/raft",
     title: "Consensus Stats",
     labels: &["group"],
@@ -61,7 +61,7 @@ pub(super) static RAFT: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static LINKS: Table = Table {
+pub(super) static LINKS: FamilyInfo = FamilyInfo {
     path: "ha/link",
     title: "HA Link Stats",
     labels: &["link"],
@@ -78,7 +78,7 @@ pub(super) static LINKS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSION_SYNC: Table = Table {
+pub(super) static SESSION_SYNC: FamilyInfo = FamilyInfo {
     path: "session-sync",
     title: "Session Replication Stats",
     labels: &[],
@@ -93,7 +93,7 @@ pub(super) static SESSION_SYNC: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static VRRP: Table = Table {
+pub(super) static VRRP: FamilyInfo = FamilyInfo {
     path: "vrrp",
     title: "VRRP Stats",
     labels: &["interface", "family"],

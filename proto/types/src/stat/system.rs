@@ -1,9 +1,9 @@
 //! Host and management metrics.
 
-use super::{Table, counter, gauge};
+use super::{FamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static TABLES: Table = Table {
+pub(super) static TABLES: FamilyInfo = FamilyInfo {
     path: "platform/table",
     title: "Table Stats",
     labels: &["table"],
@@ -15,7 +15,7 @@ pub(super) static TABLES: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static HOST: Table = Table {
+pub(super) static HOST: FamilyInfo = FamilyInfo {
     path: "system",
     title: "System Stats",
     labels: &[],
@@ -28,7 +28,7 @@ pub(super) static HOST: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static ALARMS: Table = Table {
+pub(super) static ALARMS: FamilyInfo = FamilyInfo {
     path: "alarm",
     title: "Alarm Stats",
     labels: &["severity"],
@@ -38,7 +38,7 @@ pub(super) static ALARMS: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static AUDIT: Table = Table {
+pub(super) static AUDIT: FamilyInfo = FamilyInfo {
     path: "audit",
     title: "Audit Stats",
     labels: &[],
@@ -48,7 +48,7 @@ pub(super) static AUDIT: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static CONFIG: Table = Table {
+pub(super) static CONFIG: FamilyInfo = FamilyInfo {
     path: "config",
     title: "Configuration Stats",
     labels: &[],
@@ -59,7 +59,7 @@ pub(super) static CONFIG: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static STORE: Table = Table {
+pub(super) static STORE: FamilyInfo = FamilyInfo {
     path: "metrics-store",
     title: "Metrics Store Stats",
     labels: &[],
@@ -72,7 +72,7 @@ pub(super) static STORE: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static WEBSOCKET: Table = Table {
+pub(super) static WEBSOCKET: FamilyInfo = FamilyInfo {
     path: "websocket",
     title: "WebSocket Stats",
     labels: &[],
@@ -94,7 +94,7 @@ pub(super) static WEBSOCKET: Table = Table {
 };
 
 #[rustfmt::skip]
-pub(super) static TELEMETRY: Table = Table {
+pub(super) static TELEMETRY: FamilyInfo = FamilyInfo {
     path: "telemetry",
     title: "OpenTelemetry Export Stats",
     labels: &["signal"],

@@ -2,7 +2,7 @@
 
 use wire::arp::{PACKET_LEN, Packet};
 
-/// One input.
+/// Fuzzes the ARP parser with one input.
 pub fn run(data: &[u8]) {
     if let Some(packet) = Packet::parse(data) {
         let mut out = Vec::new();

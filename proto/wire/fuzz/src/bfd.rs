@@ -2,13 +2,13 @@
 
 use wire::bfd::{LEN, parse, read, write};
 
-/// One input.
+/// Fuzzes the BFD codec with one input.
 pub fn run(data: &[u8]) {
     let _verdict = parse(data);
     if let Ok(control) = read(data) {
         let again = write(&control);
         assert_eq!(read(&again), Ok(control));
-        // The bit for an independent control plane and the echo's interval are not kept, nor is what follows.
+        // The Control Plane Independent bit, the echo interval and trailing bytes are not preserved.
         assert_eq!(again[0], data[0]);
         assert_eq!(again[1], data[1] & 0xf7);
         assert_eq!(again[4..20], data[4..20]);

@@ -2,7 +2,7 @@
 
 use wire::dhcp::Message;
 
-/// One input.
+/// Fuzzes the DHCP codec with one input.
 pub fn run(data: &[u8]) {
     if let Some(message) = Message::parse(data) {
         let again = message.encode();

@@ -2,7 +2,7 @@
 
 use types::extensions::{Extensions, put};
 
-/// One input.
+/// Fuzzes the extension field codec with one input.
 pub fn run(data: &[u8]) {
     let Some(parsed) = Extensions::parse(data) else {
         return;

@@ -3,10 +3,10 @@
 use types::NodeId;
 use wire::fabric::{Codec, Message};
 
-/// Kind and node stand before the cluster's number.
-const BEFORE_CLUSTER: usize = 2;
+/// The offset of the cluster ID, which follows the message type and node ID.
+const CLUSTER_ID_OFFSET: usize = 2;
 
-/// One input.
+/// Fuzzes the fabric message codec with one input.
 pub fn run(data: &[u8]) {
     let open = Codec::new("cluster", "group", None, (NodeId(1), 1));
     let signed = Codec::new("cluster", "group", Some([9; 32]), (NodeId(1), 1));
@@ -14,27 +14,30 @@ pub fn run(data: &[u8]) {
     // A fuzzer cannot guess a signature: no input at all may pass as signed.
     assert!(signed.decode(data).is_err());
 
-    // The cluster's number, or nothing behind it would be reached.
+    // Insert the right cluster ID, or parsing would stop there.
     let mut sample = Vec::new();
-    open.encode_terms(&wire::fabric::Terms::default(), false, &mut sample);
+    open.encode_terms(&wire::fabric::LinkSharing::default(), false, &mut sample);
     let mut bytes = data.to_vec();
-    let number = BEFORE_CLUSTER..BEFORE_CLUSTER + 8;
+    let number = CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8;
     if let (Some(there), Some(ours)) = (bytes.get_mut(number.clone()), sample.get(number)) {
         there.copy_from_slice(ours);
     }
-    let Ok((_, heard)) = open.decode(&bytes) else {
+    let Ok((_, received)) = open.decode(&bytes) else {
         return;
     };
     let mut again = Vec::new();
-    match &heard {
+    match &received {
         Message::Frame {
-            errand,
+            reason,
             interface,
             offload,
             frame,
-        } => sender.encode_frame((*errand, *interface), *offload, frame, &mut again),
-        Message::Terms { terms, hears_us } => sender.encode_terms(terms, *hears_us, &mut again),
+        } => sender.encode_frame((*reason, *interface), *offload, frame, &mut again),
+        Message::LinkSharing {
+            terms,
+            receives_peer,
+        } => sender.encode_terms(terms, *receives_peer, &mut again),
     }
     let read = signed.decode(&again).map(|(_, message)| message);
-    assert_eq!(read.as_ref(), Ok(&heard));
+    assert_eq!(read.as_ref(), Ok(&received));
 }

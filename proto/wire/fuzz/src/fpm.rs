@@ -2,7 +2,7 @@
 
 use wire::fpm::{read, write};
 
-/// One input.
+/// Fuzzes the FPM codec with one input.
 pub fn run(data: &[u8]) {
     // Longer frames may hold more next hops than are written.
     let data = &data[..data.len().min(8_000)];

@@ -6,10 +6,10 @@ use super::shared::take;
 use types::{Epoch, NodeId, PeerState};
 use wire::heartbeat::{Codec, Datagram, VERSION};
 
-/// The version, node, state, priority and interval stand before the cluster's number.
-const BEFORE_CLUSTER: usize = 8;
+/// The offset of the cluster ID, which follows version, node, state, priority and interval.
+const CLUSTER_ID_OFFSET: usize = 8;
 
-/// One input.
+/// Fuzzes the heartbeat codec with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
     let Some([choice]) = take(&mut data) else {
@@ -21,36 +21,36 @@ pub fn run(data: &[u8]) {
     // A fuzzer cannot guess a signature: no input at all may pass as signed.
     assert!(signed.decode(data).is_err());
 
-    // The version and the cluster's number, or nothing behind them would be reached.
+    // Insert the right version and cluster ID, or parsing would stop there.
     let mut bytes = data.to_vec();
     let mut sample = Vec::new();
     open.encode(&example(), &mut sample);
     if let (Some(version), Some(sample)) = (
         bytes.first_mut(),
-        sample.get(BEFORE_CLUSTER..BEFORE_CLUSTER + 8),
+        sample.get(CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8),
     ) {
         *version = VERSION;
-        if let Some(cluster) = bytes.get_mut(BEFORE_CLUSTER..BEFORE_CLUSTER + 8) {
+        if let Some(cluster) = bytes.get_mut(CLUSTER_ID_OFFSET..CLUSTER_ID_OFFSET + 8) {
             cluster.copy_from_slice(sample);
         }
     }
-    if let Ok(heard) = open.decode(&bytes) {
+    if let Ok(received) = open.decode(&bytes) {
         let mut again = Vec::new();
-        signed.encode(&heard, &mut again);
-        assert_eq!(signed.decode(&again).as_ref(), Ok(&heard));
-        open.encode(&heard, &mut again);
-        assert_eq!(open.decode(&again), Ok(heard));
+        signed.encode(&received, &mut again);
+        assert_eq!(signed.decode(&again).as_ref(), Ok(&received));
+        open.encode(&received, &mut again);
+        assert_eq!(open.decode(&again), Ok(received));
     }
 }
 
-/// Only its cluster's number is used.
+/// A heartbeat that is encoded only to obtain the cluster ID.
 fn example() -> Datagram {
     Datagram {
         node: NodeId(1),
         state: PeerState::Backup,
         priority: 100,
-        lost: 0,
-        parting: None,
+        penalty: 0,
+        switchover_reason: None,
         epoch: Epoch(1),
         interval: Duration::from_millis(1),
         boot: 1,

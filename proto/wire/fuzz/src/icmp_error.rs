@@ -7,7 +7,7 @@ use types::{Endpoint, FlowKey};
 use wire::packet::{IcmpError, IpPacket, Payload, parse};
 use wire::{Frame, rewrite};
 
-/// One input.
+/// Fuzzes ICMP error translation with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
     let Some(frame) = error_frame(&mut data) else {
@@ -45,7 +45,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(sum, 0);
     let outer = (packet.src, packet.dst);
     rewrite::translate_icmp_error(&mut changed, &translated, outer, (old.src, old.dst)).unwrap();
-    // Quoted checksums may have arrived as the other zero; everything else is as it was.
+    // A quoted checksum may change between 0x0000 and 0xffff; everything else is restored.
     let Some((_, about)) = parse_error(&changed) else {
         panic!("the restored error is refused");
     };
@@ -74,7 +74,7 @@ fn expected(error: &IcmpError, mut key: FlowKey) -> FlowKey {
     key
 }
 
-/// A frame with right checksums around the fuzzer's type, code and quotation.
+/// Builds an ICMP error frame with valid checksums from the fuzzer's type, code and quoted packet.
 fn error_frame(data: &mut &[u8]) -> Option<Vec<u8>> {
     let [family, kind, code] = take(data)?;
     let rest: [u8; 4] = take(data)?;

@@ -7,7 +7,7 @@ use types::{DropReason, MacAddr};
 use wire::membership::{Message, Sender};
 use wire::packet::{Frame, parse};
 
-/// One input.
+/// Fuzzes the IGMP and MLD codec with one input.
 pub fn run(data: &[u8]) {
     let Some(message) = Message::decode(data).filter(|_| data.len() < 9000) else {
         return;

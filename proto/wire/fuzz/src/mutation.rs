@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-/// Runs a target's body on its committed seeds and on `count` changed copies of them. The seeds are those of
-/// the crate whose test this is.
+/// Runs a fuzz target on its committed seeds and on `count` mutations of them. The seeds come from the crate under
+/// test.
 pub fn on_changed_seeds(target: &str, count: usize, run: fn(&[u8])) {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
-    let mut seeds: Vec<_> = std::fs::read_dir(folder.join(target))
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/seeds");
+    let mut seeds: Vec<_> = std::fs::read_dir(directory.join(target))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
@@ -23,7 +23,7 @@ pub fn on_changed_seeds(target: &str, count: usize, run: fn(&[u8])) {
     }
 }
 
-/// Inputs made of `corpus`, as many as asked for.
+/// Generates `count` mutations of the inputs in `corpus`.
 fn mutations(corpus: &[Vec<u8>], seed: u64, count: usize) -> impl Iterator<Item = Vec<u8>> {
     let mut random = Random(seed);
     (0..count).map(move |_| {
@@ -48,7 +48,7 @@ fn change(input: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
             input.drain(at..end);
         }
         3 => {
-            // The front of one and the tail of another.
+            // Splice with the tail of another input.
             let other = corpus
                 .get(random.below(corpus.len()))
                 .map_or(&[][..], Vec::as_slice);
@@ -62,7 +62,7 @@ fn change(input: &mut Vec<u8>, corpus: &[Vec<u8>], random: &mut Random) {
         }
         _ => {
             if let Some(byte) = input.get_mut(at) {
-                // Edges are where parsers slip.
+                // Boundary values are the most likely to expose parser bugs.
                 let edges = [0, 1, 0x7f, 0x80, 0xfe, 0xff, random.byte()];
                 *byte = edges.get(random.below(edges.len())).copied().unwrap_or(0);
             }

@@ -5,10 +5,10 @@ use std::net::Ipv6Addr;
 use super::shared::{sums, take};
 use types::DropReason;
 use wire::Frame;
-use wire::ndp::{Carrier, Message, NdpError};
+use wire::ndp::{IpHeaderFields, Message, NdpError};
 use wire::packet::{Payload, parse};
 
-/// One input.
+/// Fuzzes the Neighbor Discovery parser with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
     let Some([choice, hop_limit]) = take(&mut data) else {
@@ -19,7 +19,7 @@ pub fn run(data: &[u8]) {
     };
     let src = if choice & 1 == 0 { [0; 16] } else { [0x20; 16] };
     let hop_limit = if hop_limit < 250 { 255 } else { hop_limit };
-    let carrier = Carrier {
+    let carrier = IpHeaderFields {
         src: src.into(),
         dst: Ipv6Addr::from(dst),
         hop_limit,

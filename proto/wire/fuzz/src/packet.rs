@@ -4,10 +4,10 @@
 use super::shared::{endpoint, repair_ipv4, sums};
 use types::{FlowKey, MacAddr, Protocol};
 use wire::packet::{IpPacket, Payload, parse};
-use wire::presence::{CALLERS, Page};
+use wire::presence::{HttpProbe, PROBE_SOURCE_PORTS};
 use wire::{Frame, build, icmp, probe, rewrite};
 
-/// One input.
+/// Fuzzes frame parsing and rewriting with one input.
 pub fn run(data: &[u8]) {
     vlan_tags(data);
     if let Some((macs, rest)) = data.split_at_checked(12) {
@@ -60,7 +60,7 @@ fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     if packet.fragment.is_none() {
         assert_intact(&frame);
         rewrite::translate(&mut frame, &translated, old.src, old.dst).unwrap();
-        // A checksum that was not computed here may come back as the other zero.
+        // A checksum from the input may change between 0x0000 and 0xffff.
         assert!(frame == original || packet.protocol == Protocol(33));
     }
     if rewrite::decrement_ttl(&mut frame, &packet).is_ok() {
@@ -75,7 +75,7 @@ fn rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     }
 }
 
-/// An echo's key has the identifier in one place alone.
+/// The expected flow key after translation: no ports for portless protocols, and only the identifier for an ICMP echo.
 fn expected(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
     if key.protocol.is_portless() {
         (key.src.port, key.dst.port) = (0, 0);
@@ -90,7 +90,7 @@ fn expected(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
     key
 }
 
-/// Everything that is written about the packet can be read.
+/// Checks that the ICMP error, TCP reset and fragments built from `packet` can be parsed.
 fn answers(frame: &[u8], packet: &IpPacket) {
     let mut out = Vec::new();
     if build::icmp_error(
@@ -111,7 +111,7 @@ fn answers(frame: &[u8], packet: &IpPacket) {
     let mut total = 0;
     let each = |piece: &[u8]| match parse(piece) {
         Ok(Frame::Ip(part)) => total += part.l4(piece).len(),
-        // A transport header that is longer than a fragment's room cannot stay whole.
+        // A transport header is split if it does not fit into the first fragment.
         other => assert!(packet.layout.l4 - packet.layout.l3 + 64 > 100, "{other:?}"),
     };
     if build::fragments(&mut out, frame, packet, 100, each).is_ok_and(|count| count == 1) {
@@ -119,7 +119,7 @@ fn answers(frame: &[u8], packet: &IpPacket) {
     }
 }
 
-/// A whole datagram's checksum, taken from scratch.
+/// Asserts that the transport checksum of an unfragmented packet is valid, by recomputing it.
 fn assert_intact(frame: &[u8]) {
     let Ok(Frame::Ip(packet)) = parse(frame) else {
         panic!("the frame is refused");
@@ -135,23 +135,24 @@ fn assert_intact(frame: &[u8]) {
     assert_eq!(sums(packet.src, packet.dst, protocol, message), 0);
 }
 
-/// The segment as a tracked web server's first one, after it has accepted the connection: what goes back is a frame.
+/// Feeds a TCP segment to the HTTP probe as the server's first data after the handshake, and checks that any reply
+/// parses.
 fn as_page(frame: &[u8], packet: &IpPacket) {
     let Payload::Tcp { src_port, seq, .. } = packet.payload else {
         return;
     };
     let l4 = packet.layout.l4;
     let mut answer = frame.to_vec();
-    answer[l4 + 2..l4 + 4].copy_from_slice(&CALLERS.start().to_be_bytes());
+    answer[l4 + 2..l4 + 4].copy_from_slice(&PROBE_SOURCE_PORTS.start().to_be_bytes());
     let mut accepted = answer.clone();
     accepted[l4 + 4..l4 + 8].copy_from_slice(&seq.wrapping_sub(1).to_be_bytes());
     accepted[l4 + 8..l4 + 12].copy_from_slice(&1_u32.to_be_bytes());
     accepted[l4 + 13] = 0x12;
-    let mut page = Page::new(packet.dst, (packet.src, src_port).into(), "/");
+    let mut page = HttpProbe::new(packet.dst, (packet.src, src_port).into(), "/");
     let mut reply = Vec::new();
-    page.awaits(0);
+    page.expect_connection(0);
     for frame in [accepted, answer] {
-        page.hear(&frame, &mut reply);
+        page.receive(&frame, &mut reply);
         assert!(reply.is_empty() || parse(&reply).is_ok());
     }
 }
@@ -186,9 +187,9 @@ fn control_messages(frame: &[u8]) {
         let again = hellos.write(MacAddr::BROADCAST, src, &hello);
         assert_eq!(hellos.parse(&again), Some((src, hello)));
     }
-    if let Some((address, said)) = probe::parse(frame) {
+    if let Some((address, text)) = probe::parse(frame) {
         let mut again = Vec::new();
-        probe::write(&mut again, MacAddr::ZERO, address, said);
-        assert_eq!(probe::parse(&again), Some((address, said)));
+        probe::write(&mut again, MacAddr::ZERO, address, text);
+        assert_eq!(probe::parse(&again), Some((address, text)));
     }
 }

@@ -12,7 +12,7 @@ pub fn take<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-/// An endpoint of the family.
+/// Takes an endpoint of the same address family as `like` from the input.
 pub fn endpoint(data: &mut &[u8], like: IpAddr) -> Option<Endpoint> {
     let ip = match like {
         IpAddr::V4(_) => IpAddr::from(take::<4>(data)?),
@@ -21,7 +21,7 @@ pub fn endpoint(data: &mut &[u8], like: IpAddr) -> Option<Endpoint> {
     Some(Endpoint::new(ip, u16::from_be_bytes(take(data)?)))
 }
 
-/// The Internet checksum, pair by pair.
+/// A naive reference implementation of the Internet checksum.
 pub fn checksum(bytes: &[u8]) -> u16 {
     let mut sum: u32 = 0;
     for pair in bytes.chunks(2) {
@@ -31,7 +31,7 @@ pub fn checksum(bytes: &[u8]) -> u16 {
     !u16::try_from(sum).unwrap_or(0)
 }
 
-/// Makes an IPv4 header's checksum right, if there is a header.
+/// Recomputes the IPv4 header checksum of `frame`, if it has an IPv4 header.
 pub fn repair_ipv4(frame: &mut [u8]) {
     let Some(packet) = frame.get_mut(14..) else {
         return;
@@ -47,8 +47,7 @@ pub fn repair_ipv4(frame: &mut [u8]) {
     }
 }
 
-/// The IPv4 or IPv6 header's checksum and, with `protocol`'s pseudo-header, the message's sum; both
-/// are zero when right.
+/// The Internet checksum of `message` with the pseudo-header that `protocol` needs; zero if the message is intact.
 pub fn sums(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let length = u32::try_from(message.len()).unwrap_or(0).to_be_bytes();
     let pseudo = match (src, dst) {

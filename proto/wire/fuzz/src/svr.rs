@@ -3,7 +3,7 @@
 use wire::svr::payload::{Header, Secret};
 use wire::svr::{Attributes, Block, Key, write};
 
-/// One input.
+/// Fuzzes the SVR metadata codec with one input.
 pub fn run(data: &[u8]) {
     encrypted(data);
     let Ok(block) = Block::read(data) else { return };
@@ -37,11 +37,11 @@ pub fn run(data: &[u8]) {
     assert_eq!(key.decrypt(sealed, &mut buffer), Ok(again.attributes));
 }
 
-/// The input is no authentic packet, and survives encryption.
+/// Checks that the input fails authentication as an encrypted packet, and that it round-trips as a payload.
 fn encrypted(data: &[u8]) {
     let salt = Header::read(data).map_or([0; 12], |it| it.salt);
     let key = Secret::new("fuzz")
-        .key(1, types::End::Initiator, salt)
+        .key(1, types::SvrRole::Initiator, salt)
         .unwrap();
     let (mut sealed, mut opened) = (Vec::new(), Vec::new());
     assert_eq!(key.open(data, &mut opened), None);

@@ -7,7 +7,7 @@ use types::MacAddr;
 use crate::arp::{Operation, Packet, Station};
 use crate::ethernet::{EtherType, Header};
 
-/// Asks everybody on the link who has `target`.
+/// Builds a broadcast ARP request for `target`.
 pub fn arp_request(out: &mut Vec<u8>, sender: Station, target: Ipv4Addr) {
     let target = Station {
         mac: MacAddr::ZERO,
@@ -24,7 +24,7 @@ pub fn arp_request(out: &mut Vec<u8>, sender: Station, target: Ipv4Addr) {
     );
 }
 
-/// Asks a known neighbour whether it is still there (RFC 1122 §2.3.2.1), disturbing nobody else.
+/// Builds a unicast ARP request that checks whether a known neighbour is still reachable (RFC 1122 §2.3.2.1).
 pub fn arp_request_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
     let target = Station {
         mac: MacAddr::ZERO,
@@ -41,7 +41,7 @@ pub fn arp_request_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
     );
 }
 
-/// Asks as nobody whether the address of `target` is taken (RFC 5227 §2.1.1).
+/// Builds an ARP probe, with an unspecified sender address, for the address of `target` (RFC 5227 §2.1.1).
 pub(crate) fn arp_probe(out: &mut Vec<u8>, mac: MacAddr, target: Station) {
     let ip = Ipv4Addr::UNSPECIFIED;
     let packet = Packet {
@@ -52,14 +52,14 @@ pub(crate) fn arp_probe(out: &mut Vec<u8>, mac: MacAddr, target: Station) {
     frame(out, MacAddr::BROADCAST, packet);
 }
 
-/// Answers `asker`: `owner` has its address.
-pub fn arp_reply(out: &mut Vec<u8>, owner: Station, asker: Station) {
+/// Builds an ARP reply from `owner` to `requester`.
+pub fn arp_reply(out: &mut Vec<u8>, owner: Station, requester: Station) {
     let packet = Packet {
         operation: Operation::Reply,
         sender: owner,
-        target: asker,
+        target: requester,
     };
-    frame(out, asker.mac, packet);
+    frame(out, requester.mac, packet);
 }
 
 /// Announces a virtual address to the link: a broadcast request for the address itself, with the

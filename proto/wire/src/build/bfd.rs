@@ -5,27 +5,27 @@ use std::net::IpAddr;
 use types::bfd::Control;
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
 use crate::bfd::{self, Hops, TTL};
 use crate::bytes::{be16, put16};
 use crate::udp;
 
-/// Between whom a control packet goes.
+/// The addresses and source port of an outgoing BFD control packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Ends {
+pub struct BfdEndpoints {
     /// The sender's MAC address and IP address.
     pub from: (MacAddr, IpAddr),
-    /// The receiver's.
+    /// The receiver's MAC address and IP address.
     pub to: (MacAddr, IpAddr),
-    /// From [`bfd::FIRST_SOURCE_PORT`] on, the same for all packets of a session.
+    /// The UDP source port: at least [`bfd::FIRST_SOURCE_PORT`], and the same for all packets of a session.
     pub src_port: u16,
-    /// How far the receiver is.
+    /// Whether the session is single-hop or multihop.
     pub hops: Hops,
 }
 
 /// Writes a control packet into `out`; `false`, and an empty frame, when the addresses are of two families.
 #[must_use]
-pub fn bfd_control(out: &mut Vec<u8>, ends: &Ends, control: &Control) -> bool {
+pub fn bfd_control(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &Control) -> bool {
     let written = write(out, ends, control).is_some();
     if !written {
         out.clear();
@@ -33,8 +33,8 @@ pub fn bfd_control(out: &mut Vec<u8>, ends: &Ends, control: &Control) -> bool {
     written
 }
 
-fn write(out: &mut Vec<u8>, ends: &Ends, control: &Control) -> Option<()> {
-    let envelope = Envelope {
+fn write(out: &mut Vec<u8>, ends: &BfdEndpoints, control: &Control) -> Option<()> {
+    let envelope = OuterHeaders {
         dst_mac: ends.to.0,
         src_mac: ends.from.0,
         src: ends.from.1,
@@ -49,9 +49,9 @@ fn write(out: &mut Vec<u8>, ends: &Ends, control: &Control) -> Option<()> {
         out.extend(word.to_be_bytes());
     }
     out.extend(bfd::write(control));
-    envelope.seal(udp::CHECKSUM, Covers::PseudoHeader, out)?;
-    // A sum of 0 would say that there is none (RFC 768).
-    let at = envelope.message_at() + udp::CHECKSUM;
+    envelope.write_checksum(udp::CHECKSUM, ChecksumScope::PseudoHeader, out)?;
+    // A UDP checksum of 0 would mean that there is none (RFC 768).
+    let at = envelope.message_offset() + udp::CHECKSUM;
     if be16(out, at)? == 0 {
         put16(out, at, 0xffff)?;
     }
@@ -89,7 +89,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(
+        fn bfd_frame_round_trips_with_a_valid_checksum(
             state in prop_oneof![
                 Just(State::AdminDown), Just(State::Down), Just(State::Init), Just(State::Up)
             ],
@@ -105,7 +105,7 @@ mod tests {
             } else {
                 ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap())
             };
-            let ends = Ends {
+            let ends = BfdEndpoints {
                 from: (MacAddr([2, 0, 0, 0, 0, 1]), src),
                 to: (MacAddr([2, 0, 0, 0, 0, 2]), dst),
                 src_port: 50_000,
@@ -113,23 +113,23 @@ mod tests {
             };
             let mut frame = Vec::new();
             prop_assert!(bfd_control(&mut frame, &ends, &control));
-            prop_assert_eq!(bfd::parse(&frame), Ok(bfd::Heard { src, dst, hops, control }));
+            prop_assert_eq!(bfd::parse(&frame), Ok(bfd::ReceivedControl { src, dst, hops, control }));
             // The receiver's kernel would verify the sum; so do we.
-            let message = &frame[ends_of_ip(is_v6)..];
+            let message = &frame[udp_offset(is_v6)..];
             let sum = crate::checksum::pseudo(src, dst, Protocol::UDP, message.len()).unwrap();
             prop_assert_eq!(sum.bytes(message).checksum(), 0);
         }
     }
 
-    const fn ends_of_ip(is_v6: bool) -> usize {
+    const fn udp_offset(is_v6: bool) -> usize {
         if is_v6 { 54 } else { 34 }
     }
 
-    /// RFC 5881 §5; there is no such rule in RFC 5883.
+    /// The TTL check is from RFC 5881 §5; RFC 5883 has none for multihop sessions.
     #[test]
-    fn only_a_neighbour_s_packets_must_not_have_been_passed_on() {
-        for (hops, heard) in [(Hops::One, false), (Hops::Many, true)] {
-            let ends = Ends {
+    fn only_single_hop_bfd_requires_ttl_255() {
+        for (hops, received) in [(Hops::One, false), (Hops::Many, true)] {
+            let ends = BfdEndpoints {
                 from: (MacAddr::ZERO, "192.0.2.1".parse().unwrap()),
                 to: (MacAddr::ZERO, "198.51.100.7".parse().unwrap()),
                 src_port: 50_000,
@@ -143,13 +143,13 @@ mod tests {
                 panic!("it is an IP packet");
             };
             decrement_ttl(&mut frame, &packet).unwrap();
-            assert_eq!(bfd::parse(&frame).is_ok(), heard, "{hops:?}");
+            assert_eq!(bfd::parse(&frame).is_ok(), received, "{hops:?}");
         }
     }
 
     #[test]
-    fn ends_of_two_families_have_no_frame() {
-        let ends = Ends {
+    fn mixed_address_families_yield_no_bfd_frame() {
+        let ends = BfdEndpoints {
             from: (MacAddr::ZERO, "192.0.2.1".parse().unwrap()),
             to: (MacAddr::ZERO, "2001:db8::2".parse().unwrap()),
             src_port: 50_000,

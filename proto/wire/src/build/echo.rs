@@ -4,22 +4,22 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TTL};
+use super::{ChecksumScope, OuterHeaders, TTL};
 use crate::bytes::{array, byte, put};
 use crate::checksum::Change;
 use crate::packet::{IpPacket, Payload};
 use crate::rewrite::{self, RewriteError};
 use crate::{ethernet, icmp, ipv4, ipv6};
 
-/// Writes an echo request into `out`, between a sender and a receiver, whose MAC address may be that of the way to it. `None`
-/// when the addresses are of two families.
+/// Writes an echo request into `out`. The MAC address in `to` is that of the next hop. `None` if the addresses are of
+/// different families.
 pub fn echo_request(
     out: &mut Vec<u8>,
     from: (MacAddr, IpAddr),
     to: (MacAddr, IpAddr),
     (id, sequence): (u16, u16),
 ) -> Option<()> {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: to.0,
         src_mac: from.0,
         src: from.1,
@@ -35,20 +35,20 @@ pub fn echo_request(
     envelope.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend(message);
     match to.1 {
-        // It covers the message alone, and is in it.
+        // The ICMPv4 checksum has no pseudo-header and is already filled in.
         IpAddr::V4(_) => Some(()),
-        IpAddr::V6(_) => envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, out),
+        IpAddr::V6(_) => envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, out),
     }
 }
 
-/// Turns an echo request into its reply: addresses swapped, TTL fresh, data and damage kept.
+/// Turns an echo request into its reply in place: swaps the addresses, resets the TTL, and keeps the data and any
+/// checksum error.
 ///
-/// Swapped addresses sum up as before, so only type and TTL change checksums. IPv4 options stay in
-/// place, as RFC 1122 §3.2.2.6 allows for all but source routes, which are refused on arrival.
+/// Swapping addresses does not affect checksums, so only the type and TTL do. IPv4 options are kept, as RFC 1122
+/// §3.2.2.6 allows for all but source routes, which are dropped on arrival.
 ///
 /// # Errors
-/// `Payload` when it is no echo request, is fragmented, or was sent to a group, whose address cannot
-/// be a source.
+/// `Payload` if the packet is not an echo request, is fragmented, or was sent to a multicast or broadcast address.
 pub fn echo_reply_in_place(frame: &mut [u8], packet: &IpPacket) -> Result<(), RewriteError> {
     let unicast = !packet.dst_mac.is_group() && !packet.dst.is_multicast();
     let answerable = matches!(packet.payload, Payload::Echo { request: true, .. });

@@ -7,30 +7,30 @@ use crate::checksum::Sum;
 use crate::ipv4;
 use crate::packet::IpPacket;
 
-/// Every link of IPv4 carries this much (RFC 791 §3.2).
+/// The minimum MTU of an IPv4 link (RFC 791 §3.2).
 const MIN_MTU: u16 = 68;
 const MORE_FRAGMENTS: u16 = 0x2000;
-/// Options with this bit stand in every fragment, the others in the first alone (RFC 791 §3.1).
+/// The copied flag: such options appear in every fragment, others only in the first (RFC 791 §3.1).
 const COPIED: u8 = 0x80;
 
 /// Why a packet was not fragmented.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum FragmentError {
-    /// Its sender forbids it, as IPv6 always does: it is to be told "too big".
+    /// The packet has the DF bit or is IPv6; the sender should get a "too big" ICMP error.
     #[error("the packet must not be fragmented")]
     Forbidden,
-    /// No room for a header with all options and eight bytes.
+    /// The MTU cannot hold a header with all options and eight bytes of data.
     #[error("an MTU of {0} is below IPv4's minimum of 68")]
     MtuTooSmall(u16),
-    /// It is not the frame that the packet was parsed from.
+    /// The frame is not the one that the packet was parsed from.
     #[error("the frame is shorter than its packet")]
     Frame,
 }
 
-/// Cuts an IPv4 packet into fragments that `mtu` carries and gives each, as a whole frame in
-/// `scratch`, to `each`; says how many there were. A packet that fits is given as it is.
+/// Splits an IPv4 packet into fragments that fit `mtu`, and passes each to `each` as a whole frame built in `scratch`.
+/// Returns their number. A packet that fits is passed unchanged.
 ///
-/// A fragment may be cut further. Its transport checksum must be complete, see
+/// The packet may itself be a fragment. Its transport checksum must be complete; see
 /// [`crate::rewrite::complete_l4_checksum`].
 pub fn fragments(
     scratch: &mut Vec<u8>,
@@ -56,7 +56,7 @@ pub fn fragments(
     let mut header = HeaderTemplate::first(header, packet.layout.l3).ok_or(FragmentError::Frame)?;
     let mut count = 0;
     while !rest.is_empty() {
-        let (data, following) = rest.split_at(rest.len().min(header.room(mtu)));
+        let (data, following) = rest.split_at(rest.len().min(header.max_data_len(mtu)));
         header
             .write(scratch, data, !following.is_empty())
             .ok_or(FragmentError::Frame)?;
@@ -74,7 +74,7 @@ struct HeaderTemplate {
     bytes: [u8; 74],
     len: usize,
     l3: usize,
-    /// Where the next fragment's data belongs, in bytes.
+    /// The fragment offset of the next fragment, in bytes.
     offset: usize,
     /// The packet was itself a fragment, but not the last.
     more_follow: bool,
@@ -94,8 +94,8 @@ impl HeaderTemplate {
         })
     }
 
-    /// How much data fits: a multiple of 8, so that the next offset can say where it goes on.
-    fn room(&self, mtu: u16) -> usize {
+    /// The maximum data length of a fragment, rounded down to a multiple of 8 as fragment offsets require.
+    fn max_data_len(&self, mtu: u16) -> usize {
         usize::from(mtu).saturating_sub(self.len - self.l3) & !7
     }
 
@@ -117,8 +117,7 @@ impl HeaderTemplate {
         Some(())
     }
 
-    /// Makes this the header of the fragment behind `length` bytes more; options that only the first
-    /// fragment has are gone.
+    /// Advances the offset by `length` bytes, and removes the options that only the first fragment carries.
     fn advance(&mut self, length: usize) -> Option<()> {
         self.offset += length;
         let before = self.bytes;
@@ -133,7 +132,7 @@ impl HeaderTemplate {
                 len += option.len();
             }
         }
-        // "End of options" fills the last word up.
+        // Pad the last word with End of Option List bytes.
         self.bytes.get_mut(len..)?.fill(0);
         self.len = self.l3 + (len - self.l3).next_multiple_of(4);
         let [first] = array(&self.bytes, self.l3)?;

@@ -4,33 +4,33 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use types::Protocol;
 
-use super::{Covers, Envelope, TOS_CONTROL, TTL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
 use crate::bytes::byte;
 use crate::icmp::{self, Cause};
 use crate::packet::IpPacket;
 use crate::{ipv4, ipv6};
 
-/// The whole error packet's limit in IPv4 (RFC 1812 §4.3.2.3).
-const LIMIT_V4: usize = 576;
-/// The whole error packet's limit in IPv6: the minimum MTU (RFC 4443 §2.4 c).
-const LIMIT_V6: usize = 1280;
+/// The maximum length of an IPv4 ICMP error packet (RFC 1812 §4.3.2.3).
+const MAX_ERROR_LEN_V4: usize = 576;
+/// The maximum length of an ICMPv6 error packet: the minimum MTU (RFC 4443 §2.4 c).
+const MAX_ERROR_LEN_V6: usize = 1280;
 
 /// Why a packet is never answered with an ICMP error (RFC 1812 §4.3.2.7, RFC 4443 §2.4 e).
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum Refusal {
-    /// Errors about errors would feed on themselves.
+    /// The packet is itself an ICMP error; answering it could cause a loop.
     #[error("the packet is itself an ICMP error")]
-    AnswersError,
-    /// Many would answer at once.
+    IsIcmpError,
+    /// The packet was sent to a multicast or broadcast address.
     #[error("the packet was sent to a group")]
     Group,
-    /// The first fragment has been answered.
+    /// The packet is a non-first fragment; only the first gets an error.
     #[error("the packet is a later fragment")]
     LaterFragment,
-    /// Nobody in particular would be told.
+    /// The source address does not identify a single host.
     #[error("the packet's source is no single host")]
     NoSender,
-    /// Our address is of the other family.
+    /// The source address for the error is of another family than the packet.
     #[error("the packet and the answering address are of different families")]
     Family,
 }
@@ -51,10 +51,10 @@ pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), Refusal
     }
     match (packet.protocol, packet.src) {
         (Protocol::ICMP, IpAddr::V4(_)) | (Protocol::ICMPV6, IpAddr::V6(_)) => {
-            // Without a type nobody knows, so silence is the safe side.
-            let kind = byte(packet.l4(frame), 0).ok_or(Refusal::AnswersError)?;
+            // Without a type byte, assume that it is an error.
+            let kind = byte(packet.l4(frame), 0).ok_or(Refusal::IsIcmpError)?;
             if icmp::is_error(packet.src, kind) {
-                return Err(Refusal::AnswersError);
+                return Err(Refusal::IsIcmpError);
             }
             Ok(())
         }
@@ -75,9 +75,8 @@ fn is_single_host(address: IpAddr) -> bool {
     }
 }
 
-/// Writes the error that tells `packet`'s sender about `cause`, from our address `source`, back to
-/// the neighbour that the frame came from. `frame` must be as it arrived: the sender looks for what
-/// it sent.
+/// Writes an ICMP error for `cause` from the local address `source` to the sender of `packet`, via the neighbour that
+/// the frame came from. `frame` must be unmodified, because the error quotes it.
 ///
 /// # Errors
 /// Those of [`icmp_error_allowed`]; `out` is then empty.
@@ -92,15 +91,20 @@ pub fn icmp_error(
     icmp_error_allowed(frame, packet)?;
     let (protocol, limit, covers, (kind, code, rest)) = match packet.src {
         IpAddr::V4(_) => {
-            let limit = LIMIT_V4 - ipv4::HEADER_LEN;
-            (Protocol::ICMP, limit, Covers::Message, cause.to_v4())
+            let limit = MAX_ERROR_LEN_V4 - ipv4::HEADER_LEN;
+            (Protocol::ICMP, limit, ChecksumScope::Message, cause.to_v4())
         }
         IpAddr::V6(_) => {
-            let limit = LIMIT_V6 - ipv6::HEADER_LEN;
-            (Protocol::ICMPV6, limit, Covers::PseudoHeader, cause.to_v6())
+            let limit = MAX_ERROR_LEN_V6 - ipv6::HEADER_LEN;
+            (
+                Protocol::ICMPV6,
+                limit,
+                ChecksumScope::PseudoHeader,
+                cause.to_v6(),
+            )
         }
     };
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: packet.src_mac,
         src_mac: packet.dst_mac,
         src: source,
@@ -119,6 +123,6 @@ pub fn icmp_error(
     out.extend_from_slice(&rest);
     out.extend_from_slice(quoted);
     envelope
-        .seal(icmp::CHECKSUM, covers, out)
+        .write_checksum(icmp::CHECKSUM, covers, out)
         .ok_or(Refusal::Family)
 }

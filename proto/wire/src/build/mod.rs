@@ -7,7 +7,7 @@ mod fragments;
 mod icmp_error;
 mod ndp;
 mod ping;
-mod remake;
+mod rebuild;
 mod router_advertisement;
 mod tcp;
 mod udp;
@@ -23,7 +23,7 @@ use crate::{ipv4, ipv6};
 
 pub(crate) use arp::arp_probe;
 pub use arp::{arp_reply, arp_request, arp_request_to, gratuitous_arp};
-pub use bfd::{Ends, bfd_control};
+pub use bfd::{BfdEndpoints, bfd_control};
 pub use echo::echo_reply_in_place;
 pub use echo::echo_request;
 pub use fragments::{FragmentError, fragments};
@@ -33,20 +33,20 @@ pub use ndp::{
     neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
 };
 pub use ping::{PingOptions, ping};
-pub use remake::{Remade, Segment, remake};
+pub use rebuild::{FrameParts, Segment, remake};
 pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_advertisement};
 pub(crate) use tcp::tcp_request;
 pub use tcp::{tcp_reset, tcp_syn};
 pub use udp::udp_v4;
 pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
 
-/// TTL of what we originate (RFC 1812 §5.3.1's recommendation for hosts, as everybody uses it).
+/// The TTL of locally originated packets: the common default for hosts (RFC 1812 §5.3.1).
 const TTL: u8 = 64;
-/// Internetwork control, for errors and routing alike (RFC 1812 §4.3.2.5).
+/// The type of service Internetwork Control, for ICMP errors and routing protocols (RFC 1812 §4.3.2.5).
 const TOS_CONTROL: u8 = 0xc0;
 
-/// The headers below a message, of one family.
-struct Envelope {
+/// The Ethernet and IP header fields of a locally originated packet.
+struct OuterHeaders {
     dst_mac: MacAddr,
     src_mac: MacAddr,
     src: IpAddr,
@@ -56,7 +56,7 @@ struct Envelope {
     ttl: u8,
 }
 
-impl Envelope {
+impl OuterHeaders {
     /// Clears `out` and writes Ethernet and IP headers for a message of `length` bytes. `None` when
     /// the addresses are of two families.
     fn write(&self, length: u16, out: &mut Vec<u8>) -> Option<()> {
@@ -97,8 +97,8 @@ impl Envelope {
         Some(())
     }
 
-    /// Where the message begins.
-    const fn message_at(&self) -> usize {
+    /// The offset of the transport message in the frame.
+    const fn message_offset(&self) -> usize {
         ethernet::HEADER_LEN
             + match self.src {
                 IpAddr::V4(_) => ipv4::HEADER_LEN,
@@ -106,12 +106,14 @@ impl Envelope {
             }
     }
 
-    /// Fills in the checksum that stands `at` bytes into the message and is zero as yet.
-    fn seal(&self, at: usize, covers: Covers, out: &mut [u8]) -> Option<()> {
-        let message = out.get_mut(self.message_at()..)?;
+    /// Computes the checksum and writes it at offset `at` of the message, where the field must be zero.
+    fn write_checksum(&self, at: usize, covers: ChecksumScope, out: &mut [u8]) -> Option<()> {
+        let message = out.get_mut(self.message_offset()..)?;
         let start = match covers {
-            Covers::Message => crate::checksum::Sum::new(),
-            Covers::PseudoHeader => pseudo(self.src, self.dst, self.protocol, message.len())?,
+            ChecksumScope::Message => crate::checksum::Sum::new(),
+            ChecksumScope::PseudoHeader => {
+                pseudo(self.src, self.dst, self.protocol, message.len())?
+            }
         };
         let checksum = start.bytes(message).checksum();
         crate::bytes::put16(message, at, checksum)
@@ -120,9 +122,9 @@ impl Envelope {
 
 /// What a checksum covers.
 #[derive(Clone, Copy)]
-enum Covers {
+enum ChecksumScope {
     /// The message alone.
     Message,
-    /// The pseudo-header too.
+    /// The message and the pseudo-header.
     PseudoHeader,
 }

@@ -5,15 +5,15 @@ use std::net::{IpAddr, Ipv6Addr};
 use types::net::solicited_node;
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
 use crate::icmp;
 use crate::ndp::{
     ALL_NODES, FLAG_OVERRIDE, FLAG_ROUTER, FLAG_SOLICITED, NEIGHBOR_ADVERTISEMENT,
     NEIGHBOR_SOLICITATION, NONCE, SOURCE_LINK_LAYER, Station, TARGET_LINK_LAYER,
 };
 
-/// Asks the group of `target` who has it. With an unspecified sender address it is a probe for
-/// duplicates and carries no MAC address (RFC 4861 §4.3).
+/// Builds a neighbour solicitation for `target` to its solicited-node group. With an unspecified sender address, it is
+/// a duplicate address probe and carries no MAC address (RFC 4861 §4.3).
 pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: Station, target: Ipv6Addr) {
     let ip = solicited_node(target);
     solicit(
@@ -27,12 +27,12 @@ pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: Station, target: Ipv6Add
     );
 }
 
-/// Asks a known neighbour whether it is still there (RFC 4861 §7.3.3).
+/// Builds a unicast neighbour solicitation that checks whether a known neighbour is still reachable (RFC 4861 §7.3.3).
 pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: Station, neighbor: Station) {
     solicit(out, sender, neighbor, neighbor.ip);
 }
 
-/// Asks as nobody, in a broadcast frame, whether `target` is taken. The nonce has 6 bytes, or 14 (RFC 7527 §4.1).
+/// Builds a duplicate address probe for `target` in a broadcast frame. The nonce has 6 or 14 bytes (RFC 7527 §4.1).
 pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr, nonce: &[u8]) {
     let ip = Ipv6Addr::UNSPECIFIED;
     let to = Station {
@@ -48,15 +48,14 @@ pub(crate) fn duplicate_probe(out: &mut Vec<u8>, mac: MacAddr, target: Ipv6Addr,
     message(out, Station { mac, ip }, to, &probe);
 }
 
-/// Answers `asker`: `owner`, a router, has its address.
+/// Builds a solicited neighbour advertisement from the router `owner` to `requester`.
 ///
-/// A probe for duplicates has no asker to answer: its answer is [`unsolicited_na`] (RFC 4861
-/// §7.2.4).
-pub fn neighbor_advertisement(out: &mut Vec<u8>, owner: Station, asker: Station) {
+/// A duplicate address probe has no source address, so answer it with [`unsolicited_na`] (RFC 4861 §7.2.4).
+pub fn neighbor_advertisement(out: &mut Vec<u8>, owner: Station, requester: Station) {
     advertise(
         out,
         owner,
-        asker,
+        requester,
         FLAG_ROUTER | FLAG_SOLICITED | FLAG_OVERRIDE,
     );
 }
@@ -105,12 +104,12 @@ struct Message<'a> {
     kind: u8,
     flags: u8,
     target: Ipv6Addr,
-    /// Its kind, and what fills it to a multiple of eight bytes.
+    /// The option's type and content, which together with the length byte must be a multiple of eight bytes.
     option: Option<(u8, &'a [u8])>,
 }
 
 fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>) {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: to.mac,
         src_mac: from.mac,
         src: IpAddr::V6(from.ip),
@@ -124,7 +123,7 @@ fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>)
         .option
         .map_or(0, |(_, content)| (2 + content.len()) / 8);
     let units = u8::try_from(units).unwrap_or_default();
-    // Both addresses are IPv6 and the message is as long as its checksum's place: neither fails.
+    // This cannot fail: both addresses are IPv6, and the message includes the checksum field.
     let written = envelope
         .write(24 + 8 * u16::from(units), out)
         .and_then(|()| {
@@ -134,7 +133,7 @@ fn message(out: &mut Vec<u8>, from: Station, to: Station, message: &Message<'_>)
                 out.extend_from_slice(&[kind, units]);
                 out.extend_from_slice(content);
             }
-            envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, out)
+            envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, out)
         });
     debug_assert!(written.is_some());
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope};
+use super::{ChecksumScope, OuterHeaders};
 use crate::bytes::put16;
 use crate::checksum::Sum;
 use crate::{ethernet, icmp, ipv4};
@@ -33,14 +33,18 @@ pub fn ping(
     options: PingOptions,
 ) -> Option<()> {
     let (protocol, kind, covers) = match dst {
-        IpAddr::V4(_) => (Protocol::ICMP, icmp::v4::ECHO_REQUEST, Covers::Message),
+        IpAddr::V4(_) => (
+            Protocol::ICMP,
+            icmp::v4::ECHO_REQUEST,
+            ChecksumScope::Message,
+        ),
         IpAddr::V6(_) => (
             Protocol::ICMPV6,
             icmp::v6::ECHO_REQUEST,
-            Covers::PseudoHeader,
+            ChecksumScope::PseudoHeader,
         ),
     };
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac,
         src_mac,
         src,
@@ -70,5 +74,5 @@ pub fn ping(
     out.extend(id.to_be_bytes());
     out.extend(sequence.to_be_bytes());
     out.extend((0..=u8::MAX).cycle().take(options.size.into()));
-    envelope.seal(icmp::CHECKSUM, covers, out)
+    envelope.write_checksum(icmp::CHECKSUM, covers, out)
 }

@@ -5,7 +5,7 @@ use std::net::Ipv6Addr;
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TOS_CONTROL, TTL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
 use crate::icmp;
 use crate::ndp::{SOURCE_LINK_LAYER, Station};
 
@@ -60,7 +60,7 @@ pub fn router_advertisement(
     advertisement: &RouterAdvertisement,
     mut each: impl FnMut(&[u8]),
 ) {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: to.mac,
         src_mac: from.mac,
         src: from.ip.into(),
@@ -73,7 +73,7 @@ pub fn router_advertisement(
         let mut frame = Vec::new();
         envelope.write(u16::try_from(message.len()).ok()?, &mut frame)?;
         frame.extend_from_slice(message);
-        envelope.seal(icmp::CHECKSUM, Covers::PseudoHeader, &mut frame)?;
+        envelope.write_checksum(icmp::CHECKSUM, ChecksumScope::PseudoHeader, &mut frame)?;
         each(&frame);
         Some(())
     };

@@ -4,16 +4,16 @@ use std::net::IpAddr;
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TTL};
+use super::{ChecksumScope, OuterHeaders, TTL};
 use crate::packet::{IpPacket, Payload};
 use crate::tcp::{self, TcpFlags};
 
-/// Enough for the beginning of an answer: the segment that every TCP may send (RFC 9293 §3.7.1).
+/// The advertised receive window: the default MSS, enough for the start of a response (RFC 9293 §3.7.1).
 const WINDOW: u16 = 536;
 
-/// Writes the reset that answers a segment of no known connection (RFC 9293 §3.10.7.1), back to the
-/// neighbour that the frame came from. Says whether there is one: a reset, a fragment, a segment to
-/// a group and anything but TCP are not answered.
+/// Writes the TCP reset for a segment of an unknown connection (RFC 9293 §3.10.7.1), addressed to the neighbour that
+/// the frame came from. Returns `false` for a reset, a fragment, multicast, broadcast and anything but TCP, which get
+/// none.
 #[must_use]
 pub fn tcp_reset(out: &mut Vec<u8>, packet: &IpPacket) -> bool {
     out.clear();
@@ -48,7 +48,7 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
         )
     };
     segment(
-        &back_to(packet),
+        &reply_headers(packet),
         (dst_port, src_port),
         (seq, ack, flags),
         &[],
@@ -56,7 +56,7 @@ fn answer(out: &mut Vec<u8>, packet: &IpPacket) -> Option<()> {
     )
 }
 
-/// Writes what ends the handshake that `accepted` is the second step of, and carries `data`.
+/// Writes the ACK that completes the handshake after the SYN-ACK `accepted`, with `data` as its payload.
 pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -> Option<()> {
     let Payload::Tcp {
         src_port,
@@ -69,11 +69,17 @@ pub(crate) fn tcp_request(out: &mut Vec<u8>, accepted: &IpPacket, data: &[u8]) -
         return None;
     };
     let numbers = (ack, seq.wrapping_add(1), TcpFlags::ACK.with(TcpFlags::PSH));
-    segment(&back_to(accepted), (dst_port, src_port), numbers, data, out)
+    segment(
+        &reply_headers(accepted),
+        (dst_port, src_port),
+        numbers,
+        data,
+        out,
+    )
 }
 
-const fn back_to(packet: &IpPacket) -> Envelope {
-    Envelope {
+const fn reply_headers(packet: &IpPacket) -> OuterHeaders {
+    OuterHeaders {
         dst_mac: packet.src_mac,
         src_mac: packet.dst_mac,
         src: packet.dst,
@@ -84,7 +90,7 @@ const fn back_to(packet: &IpPacket) -> Envelope {
     }
 }
 
-/// Writes what asks `to` for a connection, whose MAC address may be that of the way to it. `None` when the addresses are of two
+/// Writes a TCP SYN to `to`, whose MAC address is that of the next hop. `None` if the addresses are of different
 /// families.
 pub fn tcp_syn(
     out: &mut Vec<u8>,
@@ -93,7 +99,7 @@ pub fn tcp_syn(
     ports: (u16, u16),
     seq: u32,
 ) -> Option<()> {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: to.0,
         src_mac: from.0,
         src: from.1,
@@ -106,7 +112,7 @@ pub fn tcp_syn(
 }
 
 fn segment(
-    envelope: &Envelope,
+    envelope: &OuterHeaders,
     (src_port, dst_port): (u16, u16),
     (seq, ack, flags): (u32, u32, TcpFlags),
     data: &[u8],
@@ -121,5 +127,5 @@ fn segment(
     let [high, low] = if flags.rst() { 0 } else { WINDOW }.to_be_bytes();
     out.extend_from_slice(&[0x50, flags.0, high, low, 0, 0, 0, 0]);
     out.extend_from_slice(data);
-    envelope.seal(tcp::CHECKSUM, Covers::PseudoHeader, out)
+    envelope.write_checksum(tcp::CHECKSUM, ChecksumScope::PseudoHeader, out)
 }

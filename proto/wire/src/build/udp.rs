@@ -4,7 +4,7 @@ use core::net::SocketAddrV4;
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TOS_CONTROL, TTL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL, TTL};
 use crate::udp;
 
 /// Writes a frame with one datagram. Returns `None` if `payload` is too long.
@@ -14,7 +14,7 @@ pub fn udp_v4(
     (dst_mac, dst): (MacAddr, SocketAddrV4),
     payload: &[u8],
 ) -> Option<()> {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac,
         src_mac,
         src: (*src.ip()).into(),
@@ -31,5 +31,5 @@ pub fn udp_v4(
             .flat_map(u16::to_be_bytes),
     );
     out.extend(payload);
-    envelope.seal(udp::CHECKSUM, Covers::PseudoHeader, out)
+    envelope.write_checksum(udp::CHECKSUM, ChecksumScope::PseudoHeader, out)
 }

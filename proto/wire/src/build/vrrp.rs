@@ -4,12 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use types::{MacAddr, Protocol};
 
-use super::{Covers, Envelope, TOS_CONTROL};
+use super::{ChecksumScope, OuterHeaders, TOS_CONTROL};
 use crate::bytes::put16;
 use crate::packet::{self, Frame, Payload};
 use crate::vrrp::{self, CHECKSUM, ChecksumForm, GROUP_V4, GROUP_V6, HEADER_LEN, Header, TTL};
 
-/// More addresses than the count's eight bits can say.
+/// There are more addresses than the 8-bit count field of an advertisement allows.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{0} addresses, but an advertisement carries at most 255")]
 pub struct TooManyAddresses(pub usize);
@@ -25,7 +25,7 @@ pub fn vrrp_advertisement_v4(
     addresses: &[Ipv4Addr],
     form: ChecksumForm,
 ) -> Result<(), TooManyAddresses> {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: MacAddr::multicast_v4(GROUP_V4),
         src_mac: MacAddr::virtual_v4(header.vrid),
         src: IpAddr::V4(src),
@@ -50,7 +50,7 @@ pub fn vrrp_advertisement_v6(
     header: Header,
     addresses: &[Ipv6Addr],
 ) -> Result<(), TooManyAddresses> {
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac: MacAddr::multicast_v6(GROUP_V6),
         src_mac: MacAddr::virtual_v6(header.vrid),
         src: IpAddr::V6(src),
@@ -60,11 +60,11 @@ pub fn vrrp_advertisement_v6(
         ttl: TTL,
     };
     let octets = addresses.iter().map(Ipv6Addr::octets);
-    frame(out, &envelope, header, octets, Covers::PseudoHeader)
+    frame(out, &envelope, header, octets, ChecksumScope::PseudoHeader)
 }
 
-/// The same `advertisement` for one router instead of the group, as keepalived's `unicast_peer` sends and expects it: nothing
-/// differs but the destination, also in the pseudo-header. `None` if it is no advertisement, or of the other family.
+/// Rewrites a multicast `advertisement` for one unicast peer, as keepalived's `unicast_peer` expects: only the
+/// destination and the checksum change. `None` if the frame is not an advertisement or is of another family.
 pub fn vrrp_unicast(
     out: &mut Vec<u8>,
     advertisement: &[u8],
@@ -76,7 +76,7 @@ pub fn vrrp_unicast(
     };
     let message = advertisement.get(packet.layout.l4..packet.layout.end);
     let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
-    let envelope = Envelope {
+    let envelope = OuterHeaders {
         dst_mac,
         src_mac: packet.src_mac,
         src: packet.src,
@@ -87,31 +87,33 @@ pub fn vrrp_unicast(
     };
     envelope.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
-    put16(out, envelope.message_at() + CHECKSUM, 0)?;
-    envelope.seal(CHECKSUM, covers(dst, form), out)
+    put16(out, envelope.message_offset() + CHECKSUM, 0)?;
+    envelope.write_checksum(CHECKSUM, covers(dst, form), out)
 }
 
-/// RFC 9568 §5.2.8; routers differ over IPv4 alone.
-const fn covers(family: IpAddr, form: ChecksumForm) -> Covers {
+/// What the VRRP checksum covers (RFC 9568 §5.2.8). Implementations differ only for IPv4.
+const fn covers(family: IpAddr, form: ChecksumForm) -> ChecksumScope {
     match (family, form) {
-        (IpAddr::V4(_), ChecksumForm::Message) => Covers::Message,
-        (IpAddr::V4(_), ChecksumForm::PseudoHeader) | (IpAddr::V6(_), _) => Covers::PseudoHeader,
+        (IpAddr::V4(_), ChecksumForm::Message) => ChecksumScope::Message,
+        (IpAddr::V4(_), ChecksumForm::PseudoHeader) | (IpAddr::V6(_), _) => {
+            ChecksumScope::PseudoHeader
+        }
     }
 }
 
 fn frame<const N: usize>(
     out: &mut Vec<u8>,
-    envelope: &Envelope,
+    envelope: &OuterHeaders,
     header: Header,
     addresses: impl ExactSizeIterator<Item = [u8; N]>,
-    covers: Covers,
+    covers: ChecksumScope,
 ) -> Result<(), TooManyAddresses> {
     let count = addresses.len();
     let written = u8::try_from(count).ok().and_then(|count| {
         let length = u16::try_from(HEADER_LEN + usize::from(count) * N).ok()?;
         envelope.write(length, out)?;
         vrrp::write(header, count, addresses, out);
-        envelope.seal(CHECKSUM, covers, out)
+        envelope.write_checksum(CHECKSUM, covers, out)
     });
     written.ok_or_else(|| {
         out.clear();

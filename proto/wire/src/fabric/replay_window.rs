@@ -1,75 +1,82 @@
 //! An anti-replay window over message sequence numbers, as in RFC 6479.
 
-/// Numbers in one word.
-const WORD: u64 = u64::BITS as u64;
-/// Words in the ring. Several threads number what they send, and one that has to wait is overtaken by thousands.
-const WORDS: usize = 128;
+/// The number of sequence numbers that one bitmap word covers.
+const WORD_BITS: u64 = u64::BITS as u64;
+/// The size of the bitmap ring in words. Several threads assign sequence numbers, so a delayed one may be overtaken by
+/// thousands of messages.
+const RING_WORDS: usize = 128;
 
-/// Which message of its sender one is.
+/// Identifies a fabric message by its sender's incarnation and sequence number.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Mark {
-    /// The life in which it was sent.
-    pub life: u32,
-    /// Its number in that life; the first one is 1.
+pub struct MessageId {
+    /// The incarnation (process run) of the sender.
+    pub incarnation: u32,
+    /// The sequence number within the incarnation, from 1.
     pub number: u64,
 }
 
-/// The messages of one sender that have come.
+/// An anti-replay window that records which messages of one sender have arrived.
 #[derive(Debug)]
-pub struct Seen {
-    newest: Mark,
-    /// A bit for each number of the last words, the one of `newest` included.
-    ring: [u64; WORDS],
+pub struct ReplayWindow {
+    newest: MessageId,
+    /// A ring of bitmap words with one bit per recent sequence number, up to `newest`.
+    ring: [u64; RING_WORDS],
 }
 
-impl Default for Seen {
+impl Default for ReplayWindow {
     fn default() -> Self {
-        Self::since(0)
+        Self::for_incarnation(0)
     }
 }
 
-impl Seen {
-    /// Nothing yet in `life`.
-    const fn since(life: u32) -> Self {
+impl ReplayWindow {
+    /// Creates an empty window for `incarnation`.
+    const fn for_incarnation(incarnation: u32) -> Self {
         Self {
-            newest: Mark { life, number: 0 },
-            ring: [0; WORDS],
+            newest: MessageId {
+                incarnation,
+                number: 0,
+            },
+            ring: [0; RING_WORDS],
         }
     }
 
-    /// Takes note of a message; `false` if it has come before, or is so old that nobody can tell.
-    pub fn is_new(&mut self, mark: Mark) -> bool {
-        if mark.life > self.newest.life {
-            *self = Self::since(mark.life);
+    /// Records a message. Returns `false` if it is a duplicate or older than the window.
+    pub fn is_new(&mut self, mark: MessageId) -> bool {
+        if mark.incarnation > self.newest.incarnation {
+            *self = Self::for_incarnation(mark.incarnation);
         }
-        let (newest, this) = (self.newest.number / WORD, mark.number / WORD);
-        if mark.life < self.newest.life || this + WORDS as u64 <= newest {
+        let (newest, this) = (self.newest.number / WORD_BITS, mark.number / WORD_BITS);
+        if mark.incarnation < self.newest.incarnation || this + RING_WORDS as u64 <= newest {
             return false;
         }
-        // Words that come into the window have been used for others.
-        for word in (newest + 1..=this).take(WORDS) {
+        // Clear the ring words that are reused as the window advances.
+        for word in (newest + 1..=this).take(RING_WORDS) {
             self.put(word, 0);
         }
         self.newest = self.newest.max(mark);
-        let (word, bit) = (self.word(this), 1 << (mark.number % WORD));
+        let (word, bit) = (self.word(this), 1 << (mark.number % WORD_BITS));
         self.put(this, word | bit);
         word & bit == 0
     }
 
     fn word(&self, number: u64) -> u64 {
-        self.ring.get(place(number)).copied().unwrap_or_default()
+        self.ring
+            .get(ring_index(number))
+            .copied()
+            .unwrap_or_default()
     }
 
     fn put(&mut self, number: u64, word: u64) {
-        if let Some(there) = self.ring.get_mut(place(number)) {
+        if let Some(there) = self.ring.get_mut(ring_index(number)) {
             *there = word;
         }
     }
 }
 
-/// Where in the ring a word is.
-fn place(number: u64) -> usize {
-    usize::try_from(number % WORDS as u64).unwrap_or_default()
+/// The index in the ring of the bitmap word `number`.
+fn ring_index(number: u64) -> usize {
+    usize::try_from(number % RING_WORDS as u64).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -80,21 +87,21 @@ mod tests {
 
     use super::*;
 
-    /// What is nearer than this to the newest number is always told apart.
-    const CERTAIN: u64 = WORD * (WORDS as u64 - 1);
+    /// A sequence number within this distance of the newest is always inside the window.
+    const MIN_WINDOW: u64 = WORD_BITS * (RING_WORDS as u64 - 1);
 
     proptest! {
         #[test]
-        fn each_message_counts_once(steps in proptest::collection::vec((1_u32..4, 1_u64..20_000), 0..600)) {
-            let mut seen = Seen::default();
+        fn replay_window_accepts_each_message_once(steps in proptest::collection::vec((1_u32..4, 1_u64..20_000), 0..600)) {
+            let mut seen = ReplayWindow::default();
             let mut known = BTreeSet::new();
-            let mut newest = Mark { life: 0, number: 0 };
-            for (life, number) in steps {
-                let mark = Mark { life, number };
+            let mut newest = MessageId { incarnation: 0, number: 0 };
+            for (incarnation, number) in steps {
+                let mark = MessageId { incarnation, number };
                 let is_new = seen.is_new(mark);
-                if life < newest.life || known.contains(&mark) {
+                if incarnation < newest.incarnation || known.contains(&mark) {
                     prop_assert!(!is_new, "{mark:?}");
-                } else if life > newest.life || number + CERTAIN > newest.number {
+                } else if incarnation > newest.incarnation || number + MIN_WINDOW > newest.number {
                     prop_assert!(is_new, "{mark:?} after {newest:?}");
                 }
                 known.insert(mark);
@@ -104,14 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_of_any_length_forgets_what_it_must_and_no_more() {
-        let mut seen = Seen::default();
-        let mark = |number| Mark { life: 1, number };
+    fn replay_window_handles_arbitrarily_large_sequence_jumps() {
+        let mut seen = ReplayWindow::default();
+        let mark = |number| MessageId {
+            incarnation: 1,
+            number,
+        };
         for number in [1, 2, 1 << 40, u64::MAX, u64::MAX - 1] {
             assert!(seen.is_new(mark(number)), "{number}");
             assert!(!seen.is_new(mark(number)), "{number}");
         }
         assert!(!seen.is_new(mark(3)), "too old to tell");
-        assert!(seen.is_new(Mark { life: 2, number: 1 }));
+        assert!(seen.is_new(MessageId {
+            incarnation: 2,
+            number: 1
+        }));
     }
 }

@@ -41,8 +41,8 @@ pub(super) const NHA_OIF: u16 = 5;
 pub(super) const NHA_GATEWAY: u16 = 6;
 pub(super) const NHA_ENCAP: u16 = 8;
 
-/// The high bits of an attribute's type are flags.
-const TYPE: u16 = 0x3fff;
+/// Masks out the flag bits of an attribute's type.
+const ATTRIBUTE_TYPE_MASK: u16 = 0x3fff;
 
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
     array(bytes, at).map(u16::from_ne_bytes)
@@ -52,8 +52,7 @@ pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     array(bytes, at).map(u32::from_ne_bytes)
 }
 
-/// Takes something of `length` bytes from the front of `rest`, and the padding behind it. Gives its header, and what follows
-/// that.
+/// Removes an element of `length` bytes and its padding from the front of `rest`. Returns its header and its payload.
 pub(super) fn take<'a, const HEADER: usize>(
     rest: &mut &'a [u8],
     length: Option<usize>,
@@ -75,10 +74,9 @@ impl<'a> Attributes<'a> {
             let length = u16_at(rest, 0).map(usize::from);
             let (&[_, _, a, b], value) =
                 take::<ATTRIBUTE_HEADER>(&mut rest, length, "an attribute")?;
-            if let Some(known) = all
-                .0
-                .get_mut(usize::from(u16::from_ne_bytes([a, b]) & TYPE))
-            {
+            if let Some(known) = all.0.get_mut(usize::from(
+                u16::from_ne_bytes([a, b]) & ATTRIBUTE_TYPE_MASK,
+            )) {
                 *known = Some(value);
             }
         }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::netlink::{self as nl, Attributes, take, u16_at, u32_at};
-use super::{Hop, Malformed, Message, Object, Protocol, Via};
+use super::{Hop, Malformed, Message, NextHopObject, Protocol, Via};
 
-/// Appends what the frame at the front of `bytes` says, and gives its length; `None` while it is not all there.
+/// Decodes the FPM frame at the start of `bytes` into `messages`, and returns its length; `None` if it is incomplete.
 ///
-/// A frame counts as a whole: nothing is appended of one that is malformed, and a route that it withdraws and gives again is
-/// never missing.
+/// A frame is atomic: a malformed one appends nothing, and a withdrawal directly followed by a route for the same
+/// prefix yields only the route.
 pub fn read(bytes: &[u8], messages: &mut Vec<Message>) -> Result<Option<usize>, Malformed> {
     let Some(&[version, encoding, high, low]) = bytes.first_chunk() else {
         return Ok(None);
@@ -112,7 +112,7 @@ fn hops(attributes: &Attributes<'_>) -> Result<Vec<Hop>, Malformed> {
 }
 
 fn hop(attributes: &Attributes<'_>, device: u32, weight: u16) -> Result<Option<Hop>, Malformed> {
-    // Behind the number of its family.
+    // In `RTA_VIA`, the address follows a two-byte address family.
     let other_family = attributes.get(nl::RTA_VIA);
     let other_family = other_family.map(|via| via.get(2..).unwrap_or_default());
     let gateway = address(attributes.get(nl::RTA_GATEWAY).or(other_family))?;
@@ -141,11 +141,11 @@ fn object(kind: u16, body: &[u8]) -> Result<Message, Malformed> {
             let weight = u16::from_le_bytes([low, high]).saturating_add(1);
             (u32::from_ne_bytes([a, b, c, d]), weight)
         };
-        Some(Object::Group(members.iter().map(member).collect()))
+        Some(NextHopObject::Group(members.iter().map(member).collect()))
     } else if attributes.get(nl::NHA_BLACKHOLE).is_some() {
-        Some(Object::Blackhole)
+        Some(NextHopObject::Blackhole)
     } else {
-        Some(Object::Hop(Hop {
+        Some(NextHopObject::Hop(Hop {
             device: attributes.number(nl::NHA_OIF)?.unwrap_or_default(),
             gateway: address(attributes.get(nl::NHA_GATEWAY))?,
             weight: 1,

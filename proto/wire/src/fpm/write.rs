@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::netlink as nl;
-use super::{Hop, Message, Object, Protocol, Via};
+use super::{Hop, Message, NextHopObject, Protocol, Via};
 use crate::bytes::put;
 
-/// `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, with which a kernel takes the message as well.
+/// `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, so that the kernel would also accept the message.
 const FLAGS: u16 = 0x501;
 
-/// Appends a frame with `message`, which has at most a thousand next hops. Gives the netlink message in it.
+/// Appends an FPM frame for `message`, which may have at most a thousand next hops. Returns the netlink message inside
+/// it.
 pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
     let frame = out.len();
     out.extend([nl::VERSION, nl::NETLINK, 0, 0]);
@@ -37,7 +38,10 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
                 .map_or(nl::RTM_DELNEXTHOP, |_| nl::RTM_NEWNEXTHOP)
         }
     };
-    let (whole, inner) = (since(out, frame), u32::from(since(out, start)));
+    let (whole, inner) = (
+        length_since(out, frame),
+        u32::from(length_since(out, start)),
+    );
     put(out, frame + 2, whole.to_be_bytes());
     put(out, start, inner.to_ne_bytes());
     put(out, start + 4, kind.to_ne_bytes());
@@ -75,21 +79,21 @@ fn next_hop(out: &mut Vec<u8>, hop: &Hop) {
     out.extend([0, 0, 0, weight]);
     out.extend(hop.device.to_ne_bytes());
     address(out, nl::RTA_GATEWAY, hop.gateway);
-    let length = since(out, start);
+    let length = length_since(out, start);
     put(out, start, length.to_ne_bytes());
 }
 
-fn object(out: &mut Vec<u8>, id: u32, object: Option<&Object>) {
+fn object(out: &mut Vec<u8>, id: u32, object: Option<&NextHopObject>) {
     out.extend([0; nl::OBJECT_HEADER]);
     number(out, nl::NHA_ID, id);
     match object {
         None => {}
-        Some(Object::Blackhole) => attribute(out, nl::NHA_BLACKHOLE, |_| {}),
-        Some(Object::Hop(hop)) => {
+        Some(NextHopObject::Blackhole) => attribute(out, nl::NHA_BLACKHOLE, |_| {}),
+        Some(NextHopObject::Hop(hop)) => {
             number(out, nl::NHA_OIF, hop.device);
             address(out, nl::NHA_GATEWAY, hop.gateway);
         }
-        Some(Object::Group(members)) => attribute(out, nl::NHA_GROUP, |out| {
+        Some(NextHopObject::Group(members)) => attribute(out, nl::NHA_GROUP, |out| {
             for (id, weight) in members {
                 out.extend(id.to_ne_bytes());
                 out.extend(weight.saturating_sub(1).to_le_bytes());
@@ -111,17 +115,17 @@ fn number(out: &mut Vec<u8>, kind: u16, number: u32) {
     attribute(out, kind, |out| out.extend(number.to_ne_bytes()));
 }
 
-/// All values here are whole words: there is no padding.
+/// Appends a netlink attribute. All values used here are multiples of four bytes, so no padding is needed.
 fn attribute(out: &mut Vec<u8>, kind: u16, value: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend([0; 2]);
     out.extend(kind.to_ne_bytes());
     value(out);
-    let length = since(out, start);
+    let length = length_since(out, start);
     put(out, start, length.to_ne_bytes());
 }
 
-fn since(out: &[u8], start: usize) -> u16 {
+fn length_since(out: &[u8], start: usize) -> u16 {
     u16::try_from(out.len() - start).unwrap_or(u16::MAX)
 }
 

@@ -6,14 +6,14 @@ use super::*;
 
 const KEY: [u8; 32] = [7; 32];
 
-/// Both versions of a pair that is upgraded one node after the other understand each other.
+/// Omitting the field keeps heartbeats compatible during a rolling upgrade.
 #[test]
-fn who_reaches_all_neighbours_says_nothing_about_them() {
+fn zero_priority_penalty_is_omitted_from_the_heartbeat() {
     let codec = Codec::new("c", "g", None);
     let (mut whole, mut handicapped) = (Vec::new(), Vec::new());
     codec.encode(&datagram(), &mut whole);
     let lost = Datagram {
-        lost: 0x0132,
+        penalty: 0x0132,
         ..datagram()
     };
     codec.encode(&lost, &mut handicapped);
@@ -56,8 +56,8 @@ fn datagram() -> Datagram {
         node: NodeId(1),
         state: PeerState::Active,
         priority: 200,
-        lost: 0,
-        parting: None,
+        penalty: 0,
+        switchover_reason: None,
         epoch: Epoch(0x0301),
         interval: Duration::from_millis(5),
         boot: 77,
@@ -68,7 +68,7 @@ fn datagram() -> Datagram {
     }
 }
 
-fn any_parting() -> impl Strategy<Value = Option<SwitchoverReason>> {
+fn any_switchover_reason() -> impl Strategy<Value = Option<SwitchoverReason>> {
     proptest::option::of(prop_oneof![
         Just(SwitchoverReason::Order),
         Just(SwitchoverReason::Stop),
@@ -94,14 +94,14 @@ fn any_datagram() -> impl Strategy<Value = Datagram> {
     (
         (1_u8..=255, state, 1_u8..=255, any::<u64>(), 1..=u32::MAX),
         (1..=u64::MAX, any::<u64>(), any::<u64>(), echo, sources),
-        (any::<u16>(), any_parting()),
+        (any::<u16>(), any_switchover_reason()),
     )
-        .prop_map(|(who, run, (lost, parting))| Datagram {
+        .prop_map(|(who, run, (penalty, switchover_reason))| Datagram {
             node: NodeId(who.0),
             state: who.1,
             priority: who.2,
-            lost,
-            parting,
+            penalty,
+            switchover_reason,
             epoch: Epoch(who.3),
             interval: Duration::from_micros(who.4.into()),
             boot: run.0,
@@ -118,7 +118,7 @@ fn any_datagram() -> impl Strategy<Value = Datagram> {
 
 proptest! {
     #[test]
-    fn what_was_written_is_read(datagram in any_datagram(), signed in any::<bool>()) {
+    fn heartbeat_round_trips(datagram in any_datagram(), signed in any::<bool>()) {
         let codec = Codec::new("cluster", "group", signed.then_some(KEY));
         let mut bytes = Vec::new();
         codec.encode(&datagram, &mut bytes);
@@ -132,7 +132,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_or_cut_datagram_is_refused(
+    fn modified_or_truncated_heartbeat_is_rejected(
         datagram in any_datagram(),
         place in any::<prop::sample::Index>(),
         change in 1_u8..=255,
@@ -151,8 +151,8 @@ proptest! {
 fn unknown_extensions_are_skipped() {
     let codec = Codec::new("c", "g", None);
     let sent = Datagram {
-        lost: 0,
-        parting: None,
+        penalty: 0,
+        switchover_reason: None,
         ..datagram()
     };
     let mut bytes = Vec::new();

@@ -6,7 +6,7 @@ use super::{v4, v6};
 use crate::checksum::Sum;
 use crate::ipv4;
 
-/// The messages of one family, for one identifier.
+/// Builds and matches the ICMP echo messages of one address family and identifier.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Echo {
     family: Icmp,
@@ -20,7 +20,7 @@ enum Icmp {
 }
 
 impl Echo {
-    /// For the family of `remote`; `id` tells our replies from other programs'.
+    /// Uses the address family of `remote`. `id` distinguishes the replies from those for other programs.
     pub const fn new(remote: IpAddr, id: u16) -> Self {
         let family = match remote {
             IpAddr::V4(_) => Icmp::V4,
@@ -77,7 +77,7 @@ mod tests {
     const ID: u16 = 0x1234;
 
     #[test]
-    fn an_ipv4_request_has_a_checksum_of_its_own() {
+    fn ipv4_echo_request_has_a_valid_checksum() {
         let echo = Echo::new("198.51.100.2".parse().unwrap(), ID);
         let request = echo.request(7);
         assert_eq!((request[0], &request[4..]), (8, &[0x12, 0x34, 0, 7][..]));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_reply_to_the_last_request_of_ours_counts() {
+    fn echo_reply_must_match_identifier_and_sequence() {
         let echo = Echo::new("2001:db8::2".parse().unwrap(), ID);
         let reply = [129, 0, 0xab, 0xcd, 0x12, 0x34, 0, 7];
         assert!(echo.is_reply(&reply, 7));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv4_reply_is_found_behind_its_header() {
+    fn ipv4_echo_reply_is_parsed_after_its_ip_header() {
         let echo = Echo::new("198.51.100.2".parse().unwrap(), ID);
         let mut packet = vec![0x45, 0, 0, 28, 0, 0, 0x40, 0, 64, 1, 0, 0];
         packet.extend([198, 51, 100, 2, 198, 51, 100, 1]);

@@ -164,7 +164,7 @@ fn octets(address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// RFC 3376 §4.1.7.
+/// Decodes the Querier's Query Interval Code (RFC 3376 §4.1.7).
 fn decode_interval(code: u8) -> Duration {
     let code = u64::from(code);
     Duration::from_secs(if code < 128 {
@@ -178,7 +178,7 @@ fn saturating_be16(value: impl TryInto<u16>) -> [u8; 2] {
     value.try_into().unwrap_or(u16::MAX).to_be_bytes()
 }
 
-/// The source of messages. Groups and sources must be in the family of `ip`.
+/// Builds IGMP or MLD messages from these source addresses. Groups and sources must be in the family of `ip`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Sender {
     /// The source MAC address.

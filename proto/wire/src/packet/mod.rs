@@ -17,7 +17,7 @@ use crate::tcp::TcpFlags;
 use crate::{arp, icmp, ndp, udp};
 pub use parse::parse;
 
-/// What a frame carries.
+/// A parsed Ethernet frame: ARP or IP.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Frame {
     /// ARP for IPv4.
@@ -26,7 +26,7 @@ pub enum Frame {
     Ip(IpPacket),
 }
 
-/// Where the parts of a packet stand in its frame.
+/// The offsets of a packet's headers in its frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Layout {
     /// First byte of the IP header.
@@ -37,12 +37,12 @@ pub struct Layout {
     pub end: usize,
 }
 
-/// An IP packet: verified, and as much of it as forwarding decides upon.
+/// A parsed and validated IP packet, with the fields that forwarding needs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IpPacket {
-    /// Who sent the frame on this link.
+    /// The source MAC address.
     pub src_mac: MacAddr,
-    /// Whom the frame is for.
+    /// The destination MAC address.
     pub dst_mac: MacAddr,
     /// Source address.
     pub src: IpAddr,
@@ -52,24 +52,24 @@ pub struct IpPacket {
     pub tos: u8,
     /// TTL or hop limit, as it arrived.
     pub ttl: u8,
-    /// What the payload is; behind extension headers in IPv6.
+    /// The protocol of the payload; in IPv6, the one after the extension headers.
     pub protocol: Protocol,
     /// Present in a fragment of a datagram. An atomic IPv6 fragment is a whole datagram and has none
     /// (RFC 6946).
     pub fragment: Option<Fragment>,
     /// Routers must not fragment it: the bit of IPv4, always in IPv6.
     pub dont_fragment: bool,
-    /// Where its parts stand.
+    /// The offsets of the packet's headers in the frame.
     pub layout: Layout,
-    /// What it carries.
+    /// The parsed transport header.
     pub payload: Payload,
 }
 
-/// What an IP packet carries.
+/// The parsed transport header of an IP packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Payload {
-    /// A TCP segment, or the first fragment of one with its whole header. Whether its flags go
-    /// together is for the session ([`types::DropReason::InvalidTcp`]).
+    /// A TCP segment, or its first fragment with the whole header. The session checks the flag combination
+    /// ([`types::DropReason::InvalidTcp`]).
     Tcp {
         /// Source port.
         src_port: u16,
@@ -110,35 +110,34 @@ pub enum Payload {
     OtherIcmp,
     /// VRRP: see [`crate::vrrp`].
     Vrrp,
-    /// A fragment other than the first: its flow is known by its [`Fragment::id`] alone.
+    /// A non-first fragment; only its [`Fragment::id`] links it to a flow.
     LaterFragment,
     /// Another protocol.
     Other,
 }
 
-/// An ICMP error and whom it is about.
+/// A parsed ICMP error and the packet that it quotes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IcmpError {
-    /// What it says.
+    /// The type of the error.
     pub kind: icmp::ErrorKind,
-    /// The packet that it is about.
+    /// The quoted packet that caused the error.
     pub embedded: Embedded,
 }
 
 /// The beginning of a packet that an ICMP error quotes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Embedded {
-    /// Its flow key as it stands in the quotation: the direction in which that packet travelled,
-    /// opposite to the error's.
+    /// The quoted packet's flow key, whose direction is opposite to the error's.
     pub key: FlowKey,
-    /// Where its parts stand in the frame that carries the error; `end` is where the quotation ends.
+    /// The offsets of the quoted headers in the error's frame; `end` is the end of the quotation.
     pub layout: Layout,
-    /// Of an echo: request or reply. `None` for other protocols.
+    /// For an ICMP echo, whether it is a request; `None` for other protocols.
     pub echo_request: Option<bool>,
 }
 
 impl IpPacket {
-    /// The five-tuple that sessions are found by; `None` when this packet has none of its own.
+    /// The five-tuple for session lookup; `None` if the packet has none of its own.
     #[inline]
     pub fn flow_key(&self) -> Option<FlowKey> {
         let (src_port, dst_port) = match self.payload {
@@ -170,13 +169,14 @@ impl IpPacket {
         self.layout.end.saturating_sub(self.layout.l3)
     }
 
-    /// What stands behind the IP header and its extensions in `frame`, the frame that was parsed.
+    /// The transport header and data of this packet in `frame`, from which it was parsed.
     #[inline]
     pub fn l4<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
         frame.get(self.layout.l4..self.layout.end).unwrap_or(&[])
     }
 
-    /// The header of TCP or UDP in `frame`, and the data behind it; of any other message nothing, and all of it.
+    /// Splits the transport message in `frame` into the TCP or UDP header and its data. For other protocols, the header
+    /// is empty.
     #[inline]
     pub fn split<'a>(&self, frame: &'a [u8]) -> (&'a [u8], &'a [u8]) {
         let message = self.l4(frame);

@@ -41,7 +41,7 @@ fn parse_v4(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         offset: header.fragment_offset,
         more: header.more_fragments,
     });
-    let upper = Upper {
+    let upper = TransportBytes {
         src: IpAddr::V4(header.src),
         dst: IpAddr::V4(header.dst),
         ttl: header.ttl,
@@ -77,9 +77,9 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
     let extended = packet
         .get(ipv6::HEADER_LEN..total_len)
         .ok_or(DropReason::Malformed)?;
-    let found = ipv6::upper(header.next_header, extended)?;
+    let found = ipv6::find_upper_layer(header.next_header, extended)?;
     let message = extended.get(found.offset..).ok_or(DropReason::Malformed)?;
-    let upper = Upper {
+    let upper = TransportBytes {
         src: IpAddr::V6(header.src),
         dst: IpAddr::V6(header.dst),
         ttl: header.hop_limit,
@@ -110,8 +110,8 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
     })
 }
 
-/// What stands behind the IP header, with what its meaning depends on.
-struct Upper<'a> {
+/// The bytes after the IP header, with the IP fields needed to parse them.
+struct TransportBytes<'a> {
     src: IpAddr,
     dst: IpAddr,
     ttl: u8,
@@ -122,7 +122,7 @@ struct Upper<'a> {
     message: &'a [u8],
 }
 
-impl Upper<'_> {
+impl TransportBytes<'_> {
     #[inline]
     fn payload(&self) -> Result<Payload, DropReason> {
         if let Some(fragment) = self.fragment {
@@ -141,7 +141,7 @@ impl Upper<'_> {
         }
     }
 
-    /// Fragments that no sender makes and no receiver should put together.
+    /// Rejects fragments that are empty, misaligned, too long, or overlap the TCP flags.
     #[cold]
     fn check_fragment(&self, fragment: Fragment) -> Result<(), DropReason> {
         let length = self.message.len();
@@ -219,7 +219,7 @@ impl Upper<'_> {
     }
 
     fn icmp_error(&self, kind: icmp::ErrorKind) -> Result<Payload, DropReason> {
-        self.check_sum()?;
+        self.verify_checksum()?;
         let quotation = self.message.get(icmp::HEADER_LEN..).unwrap_or(&[]);
         let at = self.at + icmp::HEADER_LEN;
         let embedded = match self.src {
@@ -235,20 +235,20 @@ impl Upper<'_> {
         let (IpAddr::V6(src), IpAddr::V6(dst)) = (self.src, self.dst) else {
             return Err(DropReason::Malformed);
         };
-        let carrier = ndp::Carrier {
+        let carrier = ndp::IpHeaderFields {
             src,
             dst,
             hop_limit: self.ttl,
         };
         match ndp::Message::parse(carrier, self.message) {
-            Ok(message) => self.check_sum().map(|()| Payload::Ndp(message)),
+            Ok(message) => self.verify_checksum().map(|()| Payload::Ndp(message)),
             Err(ndp::NdpError::OtherType(_)) => Ok(Payload::OtherIcmp),
             Err(ndp::NdpError::Invalid) => Err(DropReason::Malformed),
         }
     }
 
-    /// ICMP has no pseudo-header, ICMPv6 has one.
-    fn check_sum(&self) -> Result<(), DropReason> {
+    /// Verifies the ICMP checksum, which covers a pseudo-header only in ICMPv6.
+    fn verify_checksum(&self) -> Result<(), DropReason> {
         let start = match self.src {
             IpAddr::V4(_) => Some(checksum::Sum::new()),
             IpAddr::V6(_) => {

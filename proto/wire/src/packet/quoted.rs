@@ -17,8 +17,8 @@ pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, 
     if header.fragment_offset > 0 {
         return Ok(None);
     }
-    // What an extension (RFC 4884) or padding adds lies behind the quoted packet's own length. Some
-    // routers quote a length that they have already changed: so it never cuts the ports off.
+    // Exclude extensions (RFC 4884) and padding after the quoted packet's length. Some routers quote a modified length,
+    // so always keep the ports.
     let end = header
         .total_len
         .max(header.header_len + 8)
@@ -42,8 +42,8 @@ pub(super) fn parse_v6(quotation: &[u8], l3: usize) -> Result<Option<Embedded>, 
     let extended = quotation
         .get(ipv6::HEADER_LEN..end)
         .ok_or(DropReason::Malformed)?;
-    // A chain that we would not forward, or that the quotation cuts off, belongs to no session.
-    let Ok(upper) = ipv6::upper(header.next_header, extended) else {
+    // An unsupported or truncated extension header chain matches no session.
+    let Ok(upper) = ipv6::find_upper_layer(header.next_header, extended) else {
         return Ok(None);
     };
     if upper.fragment.is_some_and(|fragment| fragment.offset > 0) {

@@ -9,39 +9,39 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::{beginning, is_ours};
+use super::{is_probe_reply, port_and_sequence};
 use crate::build;
 use crate::packet::{self, Frame, IpPacket, Payload};
 
-/// Asks one server for one page, on each connection that [`connect`](super::connect) opens.
+/// An HTTP probe that requests one path from one server, on each connection that [`connect`](super::connect) opens.
 #[derive(Clone, Debug)]
-pub struct Page {
-    asker: IpAddr,
+pub struct HttpProbe {
+    local: IpAddr,
     server: SocketAddr,
     request: String,
-    /// The port of the latest question, and what has to be acknowledged there.
+    /// The source port of the latest SYN, and the acknowledgment number expected in its SYN-ACK.
     awaited: Option<(u16, u32)>,
     open: Option<Connection>,
 }
 
-/// A connection on which the page has been asked for.
+/// A connection on which the HTTP request has been sent.
 #[derive(Clone, Copy, Debug)]
 struct Connection {
     port: u16,
-    /// Sequence number of the answer's first byte.
+    /// The sequence number of the response's first byte.
     first: u32,
-    /// The server's last segment, which says what a reset has to be like.
+    /// The server's last segment, from which a valid reset can be built.
     last: IpPacket,
 }
 
-impl Page {
+impl HttpProbe {
     /// `path` is in origin form, and short enough for the request to fit one segment.
-    pub fn new(asker: IpAddr, server: SocketAddr, path: &str) -> Self {
+    pub fn new(local: IpAddr, server: SocketAddr, path: &str) -> Self {
         let request = format!(
             "GET {path} HTTP/1.1\r\nHost: {server}\r\nUser-Agent: tandem\r\nConnection: close\r\n\r\n"
         );
         Self {
-            asker,
+            local,
             server,
             request,
             awaited: None,
@@ -49,14 +49,15 @@ impl Page {
         }
     }
 
-    /// The connection counts that the question with this `number` asks for, and no other.
-    pub fn awaits(&mut self, number: u64) {
-        let (port, sequence) = beginning(number);
+    /// Accepts only the connection that the probe with this `number` opens.
+    pub fn expect_connection(&mut self, number: u64) {
+        let (port, sequence) = port_and_sequence(number);
         self.awaited = Some((port, sequence.wrapping_add(1)));
     }
 
-    /// Takes any frame; returns the status if the answer begins in it. What is in `reply` afterwards has to be sent.
-    pub fn hear(&mut self, frame: &[u8], reply: &mut Vec<u8>) -> Option<u16> {
+    /// Processes a received frame, and returns the HTTP status if the response starts in it. The caller must send any
+    /// frame left in `reply`.
+    pub fn receive(&mut self, frame: &[u8], reply: &mut Vec<u8>) -> Option<u16> {
         reply.clear();
         let Frame::Ip(packet) = packet::parse(frame).ok()? else {
             return None;
@@ -73,7 +74,7 @@ impl Page {
             return None;
         };
         let ends = (SocketAddr::new(packet.src, src_port), packet.dst);
-        if ends != (self.server, self.asker) || !is_ours(&packet) || flags.rst() {
+        if ends != (self.server, self.local) || !is_probe_reply(&packet) || flags.rst() {
             return None;
         }
         match &mut self.open {
@@ -89,7 +90,7 @@ impl Page {
             Some(open) if open.port == dst_port => {
                 open.last = packet;
                 if payload_len > 0 && seq == open.first {
-                    self.give_up(reply);
+                    self.abort(reply);
                     let end = packet.layout.end;
                     return status(frame.get(end.checked_sub(payload_len.into())?..end)?);
                 }
@@ -101,8 +102,8 @@ impl Page {
         None
     }
 
-    /// No answer counts any more. What is in `reply` afterwards has to be sent.
-    pub fn give_up(&mut self, reply: &mut Vec<u8>) {
+    /// Aborts the open connection, so that a late response is ignored. The caller must send any frame left in `reply`.
+    pub fn abort(&mut self, reply: &mut Vec<u8>) {
         reply.clear();
         if let Some(open) = self.open.take() {
             let _is_written = build::tcp_reset(reply, &open.last);
@@ -131,41 +132,41 @@ mod tests {
     use crate::presence::connect;
     use crate::tcp::TcpFlags;
 
-    const ASKER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+    const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
     const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 9));
-    /// Where the sequence number and the control bits are in these frames.
+    /// The offsets of the TCP sequence number and flags in the test frames.
     const SEQ: usize = 38;
     const FLAGS: usize = 47;
 
     #[test]
-    fn the_first_line_of_the_answer_counts_and_nothing_that_looks_like_it() {
-        let (mut page, mut reply) = asked();
+    fn http_status_is_read_only_from_the_start_of_the_response() {
+        let (mut page, mut reply) = connected_probe();
         assert!(reply[54..].starts_with(b"GET /health HTTP/1.1\r\nHost: 192.0.2.9:80\r\n"));
         let (first, later) = (
-            says(0, b"HTTP/1.1 503 Busy\r\n"),
-            says(19, b"HTTP/1.1 200 OK\r\n"),
+            server_segment(0, b"HTTP/1.1 503 Busy\r\n"),
+            server_segment(19, b"HTTP/1.1 200 OK\r\n"),
         );
-        for early in [&says(0, b""), &later] {
-            assert_eq!((page.hear(early, &mut reply), reply.len()), (None, 0));
+        for early in [&server_segment(0, b""), &later] {
+            assert_eq!((page.receive(early, &mut reply), reply.len()), (None, 0));
         }
-        assert_eq!(page.hear(&first, &mut reply), Some(503));
+        assert_eq!(page.receive(&first, &mut reply), Some(503));
         assert_eq!(reply[FLAGS], TcpFlags::RST.0);
-        assert_eq!(page.hear(&first, &mut reply), None, "once");
+        assert_eq!(page.receive(&first, &mut reply), None, "once");
     }
 
     #[test]
-    fn a_server_that_hangs_is_hung_up_on_and_its_late_answer_is_none() {
-        let (mut page, mut reply) = asked();
-        page.give_up(&mut reply);
+    fn aborted_http_probe_sends_a_reset_and_ignores_a_late_response() {
+        let (mut page, mut reply) = connected_probe();
+        page.abort(&mut reply);
         assert_eq!(reply[FLAGS], TcpFlags::RST.0);
         assert_eq!(
-            page.hear(&says(0, b"HTTP/1.1 200 OK\r\n"), &mut reply),
+            page.receive(&server_segment(0, b"HTTP/1.1 200 OK\r\n"), &mut reply),
             None
         );
     }
 
     #[test]
-    fn a_status_has_three_digits() {
+    fn http_status_code_must_have_three_digits() {
         assert_eq!(status(b"HTTP/1.0 204\r\n"), Some(204));
         for other in [
             "HTTP/1.1 2000 ",
@@ -179,38 +180,41 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_answer_gets_a_reset_or_nothing(at in 0_usize..71, byte: u8, length in 0_usize..142) {
-            let (mut page, mut reply) = asked();
-            let mut frame = says(0, b"HTTP/1.1 200 OK\r\n");
+        fn corrupt_http_response_causes_a_reset_or_no_reply(at in 0_usize..71, byte: u8, length in 0_usize..142) {
+            let (mut page, mut reply) = connected_probe();
+            let mut frame = server_segment(0, b"HTTP/1.1 200 OK\r\n");
             frame[at] = byte;
             frame.truncate(length);
-            page.hear(&frame, &mut reply);
+            page.receive(&frame, &mut reply);
             prop_assert!(reply.is_empty() || reply[FLAGS] == TcpFlags::RST.0);
         }
     }
 
-    /// A page whose connection was accepted, and what was sent on it.
-    fn asked() -> (Page, Vec<u8>) {
-        let (mut page, mut reply) = (Page::new(ASKER, (SERVER, 80).into(), "/health"), Vec::new());
-        let mut accepted = says(u32::MAX, b"");
+    /// Returns an HTTP probe that has completed the handshake, and the request that it sent.
+    fn connected_probe() -> (HttpProbe, Vec<u8>) {
+        let (mut page, mut reply) = (
+            HttpProbe::new(LOCAL, (SERVER, 80).into(), "/health"),
+            Vec::new(),
+        );
+        let mut accepted = server_segment(u32::MAX, b"");
         accepted[FLAGS] |= TcpFlags::SYN.0;
         // The same port, and another connection.
-        page.awaits(65);
-        page.hear(&accepted, &mut reply);
+        page.expect_connection(65);
+        page.receive(&accepted, &mut reply);
         assert_eq!(reply[FLAGS], TcpFlags::RST.0);
-        page.awaits(1);
-        assert_eq!(page.hear(&accepted, &mut reply), None);
+        page.expect_connection(1);
+        assert_eq!(page.receive(&accepted, &mut reply), None);
         (page, reply)
     }
 
-    /// A segment of the server.
-    fn says(seq: u32, data: &[u8]) -> Vec<u8> {
+    /// Builds a TCP segment from the server.
+    fn server_segment(seq: u32, data: &[u8]) -> Vec<u8> {
         let (mac, mut frame) = (MacAddr([2, 0, 0, 0, 0, 1]), Vec::new());
-        connect(&mut frame, (mac, ASKER), (mac, SERVER), (80, 1)).unwrap();
-        let Ok(Frame::Ip(question)) = packet::parse(&frame) else {
+        connect(&mut frame, (mac, LOCAL), (mac, SERVER), (80, 1)).unwrap();
+        let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
             panic!("{frame:02x?}");
         };
-        build::tcp_request(&mut frame, &question, data).unwrap();
+        build::tcp_request(&mut frame, &request, data).unwrap();
         frame[SEQ..][..4].copy_from_slice(&seq.to_be_bytes());
         frame
     }

@@ -81,7 +81,7 @@ fn quoted_ports(
     } else if quoted.len() >= l4 + tcp::CHECKSUM + 2 {
         update(quoted, l4 + tcp::CHECKSUM, |sum| change.apply(sum))
     } else {
-        // Routers that quote the least leave TCP's checksum out.
+        // A minimal quotation ends before the TCP checksum.
         Ok(())
     }
 }

@@ -20,25 +20,26 @@ pub use icmp_error::translate_icmp_error;
 pub use mss::clamp_mss;
 pub(crate) use network::set_ttl as set_ttl_v4;
 
-/// Their checksums cover the addresses and have the offset of UDP's (RFC 4340 §9.1, RFC 3828 §3.1).
+/// The checksums of DCCP and UDP-Lite cover the addresses and are at the same offset as UDP's (RFC 4340 §9.1, RFC 3828
+/// §3.1).
 const DCCP: Protocol = Protocol(33);
 const UDP_LITE: Protocol = Protocol(136);
 
 /// Why a frame was not rewritten.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum RewriteError {
-    /// IPv4 cannot become IPv6, nor the other way round.
+    /// The new address is of another family than the packet.
     #[error("the packet and its new address are of different families")]
     Family,
-    /// Its checksum covers the addresses in a way that is not known here.
+    /// The payload type does not support this rewrite.
     #[error("a packet with this payload cannot be rewritten so")]
     Payload,
-    /// It is not the frame that the packet was parsed from.
+    /// The frame is not the one that the packet was parsed from.
     #[error("the frame is shorter than its packet")]
     Frame,
 }
 
-/// What a caller without better knowledge drops the packet for.
+/// The default drop reason for a failed rewrite.
 impl From<RewriteError> for DropReason {
     fn from(error: RewriteError) -> Self {
         match error {
@@ -163,7 +164,7 @@ pub fn set_macs(frame: &mut [u8], dst: MacAddr, src: MacAddr) {
     }
 }
 
-/// Says that the frame comes from `src`. One shorter than two addresses stays as it is.
+/// Sets the source MAC address. A frame shorter than two MAC addresses is left unchanged.
 #[inline]
 pub fn set_source_mac(frame: &mut [u8], src: MacAddr) {
     if let Some([_, _, _, _, _, _, source @ ..]) = frame.first_chunk_mut::<12>() {
@@ -190,7 +191,7 @@ pub fn complete_l4_checksum(frame: &mut [u8], packet: &IpPacket) -> Result<(), R
     complete(frame, packet, at).ok_or(RewriteError::Frame)
 }
 
-/// Computes the checksum that stands `at` bytes into the message.
+/// Computes the transport checksum from scratch, and writes it at offset `at` of the message.
 fn complete(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<()> {
     let message = frame.get_mut(packet.layout.l4..packet.layout.end)?;
     // What stands behind a datagram's own length is not covered.
@@ -218,7 +219,7 @@ fn complete(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<()> {
     put16(message, at, checksum)
 }
 
-/// ICMPv6 is covered by a pseudo-header, ICMP for IPv4 is not.
+/// The effect of an address change on the ICMP checksum: only ICMPv6 has a pseudo-header.
 fn pseudo_change(family: IpAddr, addresses: Change) -> Change {
     match family {
         IpAddr::V4(_) => Change::none(),

@@ -7,8 +7,8 @@ use crate::bytes::{array, be16, put, put16};
 use crate::checksum::Change;
 use crate::{ipv4, ipv6};
 
-/// Writes both addresses of the IP header at `l3`, with IPv4's header checksum, and says what that
-/// does to a checksum over a pseudo-header.
+/// Rewrites both addresses of the IP header at `l3`, and the IPv4 header checksum. Returns the update for checksums
+/// that cover a pseudo-header.
 #[inline]
 pub(super) fn addresses(
     frame: &mut [u8],
@@ -48,7 +48,7 @@ fn v6(header: &mut [u8], src: Ipv6Addr, dst: Ipv6Addr) -> Option<Change> {
     Some(Change::none().v6(old_src, src).v6(old_dst, dst))
 }
 
-/// Sets the TTL of the IPv4 header at `l3`, whose neighbour in its checksum word is the protocol.
+/// Sets the TTL of the IPv4 header at `l3`, and updates the header checksum.
 #[inline]
 pub(crate) fn set_ttl(frame: &mut [u8], l3: usize, ttl: u8) -> Option<()> {
     let header = frame

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use types::peering::PathId;
 use types::{Endpoint, FlowKey, Protocol};
 
-pub use types::peering::View;
+pub use types::peering::WaypointPair;
 
 use super::Invalid;
 use super::header::DISABLE_FORWARD;
-use super::tlv::{Value, keep, put, walk};
+use super::tlv::{Value, keep_first, put, walk};
 use crate::bytes::{be16, byte};
 
 const FORWARD_V4: u16 = 2;
@@ -23,52 +23,52 @@ const SOURCE_ROUTER: u16 = 14;
 const SECURITY_POLICY: u16 = 15;
 const PATHWAY: u16 = 19;
 const REMAINING: u16 = 42;
-// Ours.
+// Tandem's private attribute types.
 const MOVES: u16 = 0x8003;
 const MY_VIEW: u16 = 0x8007;
 const YOUR_VIEW: u16 = 0x8008;
 const TRANSLATED: u16 = 0x8009;
-const SECOND: u16 = 0x800b;
+const DUPLICATE_PATH: u16 = 0x800b;
 /// Replaces `UUID`, so that a router without payload encryption refuses the session.
 const ENCRYPTED_UUID: u16 = 0x800c;
 const SYN: u16 = 0x800d;
 
-/// Each field is one attribute; what is `None` is not sent.
+/// The SVR metadata attributes that identify a session. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Attributes<'a> {
-    /// The key of the opener's packets, said by the initiator. Of an echo it is the request's.
+    /// The original forward flow key, sent by the initiator. For an ICMP echo, it is the request's key.
     pub forward: Option<FlowKey>,
-    /// The key of the answers, said by the responder.
+    /// The reverse flow key, sent by the responder.
     pub reverse: Option<FlowKey>,
-    /// The session's name between the two routers.
+    /// The session's ID between the two routers.
     pub uuid: Option<u128>,
-    /// Who has asked.
+    /// The session's tenant.
     pub tenant: Option<&'a str>,
-    /// For what.
+    /// The session's service.
     pub service: Option<&'a str>,
-    /// The sender.
+    /// The name of the sending router.
     pub source_router: Option<&'a str>,
-    /// The sender's name of the keys.
+    /// The sender's name for the security policy.
     pub security_policy: Option<&'a str>,
-    /// The sender's name of the path.
+    /// The sender's name for the peer path.
     pub pathway: Option<&'a str>,
-    /// The flag of the header, where some senders have it.
+    /// The header's `disable_forward` flag, which some senders put in this section.
     pub disable_forward: Option<()>,
-    /// Seconds that the session may be idle. Only in metadata of a session that both routers have known before.
+    /// The session's remaining idle time in seconds. Sent only for a session that both routers have known before.
     pub remaining_s: Option<u32>,
-    /// How often it has changed its waypoints.
+    /// How many times the session has changed its waypoints.
     pub moves: Option<u32>,
-    /// Its waypoints as the sender sees them.
-    pub my_view: Option<View>,
-    /// As the receiver has once said that it sees them.
-    pub your_view: Option<View>,
-    /// What the responder has translated the opener's endpoint to.
+    /// The session's waypoints as the sender sees them.
+    pub my_view: Option<WaypointPair>,
+    /// The session's waypoints as the receiver last reported seeing them.
+    pub your_view: Option<WaypointPair>,
+    /// The endpoint to which the responder has translated the session's source.
     pub translated: Option<Endpoint>,
-    /// The path on which its packets go once more.
-    pub second: Option<PathId>,
+    /// The path that carries duplicates of the session's packets.
+    pub duplicate_path: Option<PathId>,
     /// The session of `uuid` is encrypted.
     pub encrypted: bool,
-    /// Its TCP connection is opening, which the UDP packets between its waypoints do not show.
+    /// The session's TCP connection is opening, which the UDP packets between its waypoints do not show.
     pub syn: Option<()>,
 }
 
@@ -78,41 +78,42 @@ impl<'a> Attributes<'a> {
         let mut it = Self::default();
         let (mut forward, mut reverse) = (None, None);
         walk(section, |kind, value| match (kind, value.len()) {
-            (FORWARD_V4, 13) | (FORWARD_V6, 37) => keep(&mut forward, value),
-            (REVERSE_V4, 13) | (REVERSE_V6, 37) => keep(&mut reverse, value),
+            (FORWARD_V4, 13) | (FORWARD_V6, 37) => keep_first(&mut forward, value),
+            (REVERSE_V4, 13) | (REVERSE_V6, 37) => keep_first(&mut reverse, value),
             (FORWARD_V4..=REVERSE_V6, _) => None,
-            (UUID, _) => keep(&mut it.uuid, value),
+            (UUID, _) => keep_first(&mut it.uuid, value),
             (ENCRYPTED_UUID, _) => {
                 it.encrypted = true;
-                keep(&mut it.uuid, value)
+                keep_first(&mut it.uuid, value)
             }
-            (SYN, _) => keep(&mut it.syn, value),
-            (TENANT, _) => keep(&mut it.tenant, value),
-            (SERVICE, _) => keep(&mut it.service, value),
-            (SOURCE_ROUTER, _) => keep(&mut it.source_router, value),
-            (SECURITY_POLICY, _) => keep(&mut it.security_policy, value),
-            (PATHWAY, _) => keep(&mut it.pathway, value),
-            (DISABLE_FORWARD, _) => keep(&mut it.disable_forward, value),
-            (REMAINING, _) => keep(&mut it.remaining_s, value),
-            (MOVES, _) => keep(&mut it.moves, value),
-            (MY_VIEW, _) => keep(&mut it.my_view, value),
-            (YOUR_VIEW, _) => keep(&mut it.your_view, value),
-            (TRANSLATED, _) => keep(&mut it.translated, value),
-            (SECOND, _) => keep(&mut it.second, value),
+            (SYN, _) => keep_first(&mut it.syn, value),
+            (TENANT, _) => keep_first(&mut it.tenant, value),
+            (SERVICE, _) => keep_first(&mut it.service, value),
+            (SOURCE_ROUTER, _) => keep_first(&mut it.source_router, value),
+            (SECURITY_POLICY, _) => keep_first(&mut it.security_policy, value),
+            (PATHWAY, _) => keep_first(&mut it.pathway, value),
+            (DISABLE_FORWARD, _) => keep_first(&mut it.disable_forward, value),
+            (REMAINING, _) => keep_first(&mut it.remaining_s, value),
+            (MOVES, _) => keep_first(&mut it.moves, value),
+            (MY_VIEW, _) => keep_first(&mut it.my_view, value),
+            (YOUR_VIEW, _) => keep_first(&mut it.your_view, value),
+            (TRANSLATED, _) => keep_first(&mut it.translated, value),
+            (DUPLICATE_PATH, _) => keep_first(&mut it.duplicate_path, value),
             _ => Some(()),
         })?;
-        it.forward = forward.map(Context::key);
-        it.reverse = reverse.map(|context: Context| Context(context.0.reversed()).key().reversed());
+        it.forward = forward.map(WireFlowKey::key);
+        it.reverse =
+            reverse.map(|context: WireFlowKey| WireFlowKey(context.0.reversed()).key().reversed());
         Ok(it)
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), Invalid> {
         let is_v6 = |key: Option<FlowKey>| u16::from(key.is_some_and(|key| key.src.ip.is_ipv6()));
-        let reverse = |key: FlowKey| Context(Context::of(key.reversed()).0.reversed());
+        let reverse = |key: FlowKey| WireFlowKey(WireFlowKey::of(key.reversed()).0.reversed());
         put(
             out,
             FORWARD_V4 + is_v6(self.forward),
-            self.forward.map(Context::of),
+            self.forward.map(WireFlowKey::of),
         )?;
         put(
             out,
@@ -136,14 +137,14 @@ impl<'a> Attributes<'a> {
         put(out, MY_VIEW, self.my_view)?;
         put(out, YOUR_VIEW, self.your_view)?;
         put(out, TRANSLATED, self.translated)?;
-        put(out, SECOND, self.second)
+        put(out, DUPLICATE_PATH, self.duplicate_path)
     }
 }
 
-/// A key as the wire has it: with an echo's identifier for both ports.
-struct Context(FlowKey);
+/// A flow key in SVR wire format, in which both ports of an ICMP echo hold its identifier.
+struct WireFlowKey(FlowKey);
 
-impl Context {
+impl WireFlowKey {
     fn of(mut key: FlowKey) -> Self {
         if key.protocol.is_icmp() {
             key.dst.port = key.src.port;
@@ -159,7 +160,7 @@ impl Context {
     }
 }
 
-impl Value<'_> for Context {
+impl Value<'_> for WireFlowKey {
     fn read(bytes: &[u8]) -> Option<Self> {
         let (addresses, rest) = bytes.split_last_chunk::<5>()?;
         let (src, dst) = addresses.split_at(addresses.len() / 2);
@@ -181,7 +182,7 @@ impl Value<'_> for Context {
     }
 }
 
-impl Value<'_> for View {
+impl Value<'_> for WaypointPair {
     fn read(bytes: &[u8]) -> Option<Self> {
         let (own, peer) = bytes.split_at(bytes.len() / 2);
         Some(Self {

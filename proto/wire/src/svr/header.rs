@@ -3,79 +3,81 @@
 use types::Endpoint;
 
 use super::Invalid;
-use super::tlv::{Value, keep, put, walk};
+use super::tlv::{Value, keep_first, put, walk};
 use crate::bytes::{be32, byte};
 
 const SECURITY_ID: u16 = 16;
 pub(super) const DISABLE_FORWARD: u16 = 18;
 const CONTROL: u16 = 24;
 const HEALTH_CHECK: u16 = 46;
-// Ours.
+// Tandem's private attribute types.
 const CAPABILITIES: u16 = 0x8004;
-const WAYPORT: u16 = 0x8005;
-const NUMBERS: u16 = 0x8006;
+const RESPONDER_PORT: u16 = 0x8005;
+const TCP_NUMBERS: u16 = 0x8006;
 const SEQUENCE: u16 = 0x800a;
 const ROUTER: u16 = 0x8010;
 const SENT: u16 = 0x8011;
 const OBSERVED: u16 = 0x8012;
 const TTL: u16 = 0x8013;
-const SPEAKER: u16 = 0x8014;
+const SENDER_ID: u16 = 0x8014;
 const PROBE: u16 = 0x8015;
 const PROBE_REPLY: u16 = 0x8016;
 const RECEIVER: u16 = 0x8019;
-const ANEW: u16 = 0x801a;
+const RESTARTED: u16 = 0x801a;
 
-/// Each field is one attribute; what is `None` is not sent.
+/// The cleartext SVR metadata attributes. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Header<'a> {
-    /// The key that has signed.
+    /// The ID of the key that signed the packet.
     pub security_id: Option<u32>,
-    /// "Stop sending forward metadata."
+    /// Requests the receiver to stop sending forward metadata.
     pub disable_forward: Option<()>,
-    /// The packet was made by a router, and is delivered to nobody.
+    /// Marks a control packet, which a router generated and which is not delivered to a host.
     pub control: Option<Control>,
-    /// "Do you know this session?"
+    /// Requests confirmation that the receiver has the session.
     pub health_check: Option<HealthCheck>,
-    /// What the sender understands.
+    /// The features that the sender supports.
     pub capabilities: Option<Capabilities>,
-    /// The responder's port of the session that this is about: the signature does not cover the ports of the packet.
-    pub wayport: Option<u16>,
-    /// Where that session's TCP stands.
-    pub numbers: Option<Numbers>,
-    /// The packet goes two ways, and this is the number of both.
+    /// The responder's waypoint port of the session. It is repeated here because the signature does not cover the
+    /// packet's ports.
+    pub responder_port: Option<u16>,
+    /// The session's current TCP sequence and acknowledgment numbers.
+    pub numbers: Option<TcpNumbers>,
+    /// The sequence number of a duplicated packet, which is the same on both paths.
     pub sequence: Option<u64>,
-    /// The sender, as its peers know it.
+    /// The sending router's peering name.
     pub router: Option<&'a str>,
-    /// Whom it is for: others may have the same key.
+    /// The receiving router's name, since other routers may have the same key.
     pub receiver: Option<&'a str>,
     /// When it was sent, in microseconds of Unix time; higher each time.
     pub sent_us: Option<u64>,
-    /// From where the receiver's last word about this path came.
+    /// The source endpoint of the receiver's last message on this path, as the sender observed it.
     pub observed: Option<Endpoint>,
     /// The TTL that the packet would have without metadata.
     pub ttl: Option<u8>,
-    /// Which process speaks for the router.
-    pub speaker: Option<Speaker>,
-    /// That one has taken over none of the receiver's sessions, and has had the role for so many milliseconds.
-    pub anew_ms: Option<u32>,
-    /// To be sent back at once.
+    /// The node and process that sent the packet on the router's behalf.
+    pub speaker: Option<SenderId>,
+    /// Set if the sending process took over none of the receiver's sessions: how long it has been active, in
+    /// milliseconds.
+    pub restarted_ms: Option<u32>,
+    /// A link test probe, to be echoed at once.
     pub probe: Option<Probe>,
-    /// Sent back.
+    /// The echo of a link test probe.
     pub probe_reply: Option<Probe>,
 }
 
-/// Why a router has made a packet.
+/// The type of a router-generated SVR control packet.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Control {
-    /// For nothing but the metadata that it has.
+    /// The packet only carries its metadata.
     KeepAlive,
-    /// "I do not know this flow: send metadata."
+    /// The sender does not know the flow and requests metadata.
     EnableMetadata,
-    /// "I know it: send none."
+    /// The sender knows the flow and needs no more metadata.
     DisableMetadata,
     /// The answer to a health check.
     SessionExists,
-    /// None of these; never 1, 2, 3 or 8.
+    /// Any other control code; never 1, 2, 3 or 8.
     Other(u8),
 }
 
@@ -84,16 +86,16 @@ impl Control {
     pub const INVENTORY: Self = Self::Other(128);
 }
 
-/// Which question it is.
+/// Whether a session health check is the first attempt or a retry.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HealthCheck {
-    /// The first.
+    /// The first attempt.
     Request,
-    /// One after another that had no answer.
+    /// A retry after an unanswered health check.
     Retry,
 }
 
-/// What a router understands, a bit each.
+/// A bit set of the SVR features that a router supports.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Capabilities(pub u32);
 
@@ -102,14 +104,14 @@ impl Capabilities {
     pub const CBC_HMAC: Self = Self(1);
     /// The session health check.
     pub const HEALTH_CHECK: Self = Self(1 << 4);
-    /// Packets that come two ways.
+    /// Packet duplication over two paths.
     pub const DUPLICATION: Self = Self(1 << 5);
     /// Encrypted sessions.
     pub const ENCRYPTION: Self = Self(1 << 6);
     /// Lists of sessions after a takeover.
     pub const INVENTORY: Self = Self(1 << 7);
-    /// What this release does.
-    pub const OURS: Self = Self(
+    /// The features that this release supports.
+    pub const SUPPORTED: Self = Self(
         Self::CBC_HMAC.0
             | Self::HEALTH_CHECK.0
             | Self::DUPLICATION.0
@@ -117,25 +119,25 @@ impl Capabilities {
             | Self::INVENTORY.0,
     );
 
-    /// Whether all of `other` are among them.
+    /// Whether this set includes every capability in `other`.
     pub const fn has(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
 }
 
-/// The two numbers of a TCP segment.
+/// The sequence and acknowledgment numbers of a TCP segment.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Numbers {
+pub struct TcpNumbers {
     /// Sequence number.
     pub seq: u32,
     /// Acknowledgment number.
     pub ack: u32,
 }
 
-impl Numbers {
-    /// Those of a segment that goes the other way now.
+impl TcpNumbers {
+    /// The numbers of a segment in the opposite direction.
     #[must_use]
-    pub const fn back(self) -> Self {
+    pub const fn reversed(self) -> Self {
         Self {
             seq: self.ack,
             ack: self.seq,
@@ -143,14 +145,14 @@ impl Numbers {
     }
 }
 
-/// One run of one node.
+/// Identifies the sender of SVR messages: one incarnation of one node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Speaker {
-    /// The same for nodes that share their sessions.
+pub struct SenderId {
+    /// The cluster ID, which is the same for nodes that share their sessions.
     pub cluster: u32,
-    /// Its number there.
+    /// The node's ID in its cluster.
     pub node: u8,
-    /// Another one after each start.
+    /// Identifies the process run; it changes with each start.
     pub boot: u64,
 }
 
@@ -167,23 +169,23 @@ impl<'a> Header<'a> {
     pub(super) fn read(section: &'a [u8]) -> Result<Self, Invalid> {
         let mut it = Self::default();
         walk(section, |kind, value| match kind {
-            SECURITY_ID => keep(&mut it.security_id, value),
-            DISABLE_FORWARD => keep(&mut it.disable_forward, value),
-            CONTROL => keep(&mut it.control, value),
-            HEALTH_CHECK => keep(&mut it.health_check, value),
-            CAPABILITIES => keep(&mut it.capabilities, value),
-            WAYPORT => keep(&mut it.wayport, value),
-            NUMBERS => keep(&mut it.numbers, value),
-            SEQUENCE => keep(&mut it.sequence, value),
-            ROUTER => keep(&mut it.router, value),
-            RECEIVER => keep(&mut it.receiver, value),
-            SENT => keep(&mut it.sent_us, value),
-            OBSERVED => keep(&mut it.observed, value),
-            TTL => keep(&mut it.ttl, value),
-            SPEAKER => keep(&mut it.speaker, value),
-            ANEW => keep(&mut it.anew_ms, value),
-            PROBE => keep(&mut it.probe, value),
-            PROBE_REPLY => keep(&mut it.probe_reply, value),
+            SECURITY_ID => keep_first(&mut it.security_id, value),
+            DISABLE_FORWARD => keep_first(&mut it.disable_forward, value),
+            CONTROL => keep_first(&mut it.control, value),
+            HEALTH_CHECK => keep_first(&mut it.health_check, value),
+            CAPABILITIES => keep_first(&mut it.capabilities, value),
+            RESPONDER_PORT => keep_first(&mut it.responder_port, value),
+            TCP_NUMBERS => keep_first(&mut it.numbers, value),
+            SEQUENCE => keep_first(&mut it.sequence, value),
+            ROUTER => keep_first(&mut it.router, value),
+            RECEIVER => keep_first(&mut it.receiver, value),
+            SENT => keep_first(&mut it.sent_us, value),
+            OBSERVED => keep_first(&mut it.observed, value),
+            TTL => keep_first(&mut it.ttl, value),
+            SENDER_ID => keep_first(&mut it.speaker, value),
+            RESTARTED => keep_first(&mut it.restarted_ms, value),
+            PROBE => keep_first(&mut it.probe, value),
+            PROBE_REPLY => keep_first(&mut it.probe_reply, value),
             _ => Some(()),
         })?;
         Ok(it)
@@ -195,16 +197,16 @@ impl<'a> Header<'a> {
         put(out, CONTROL, self.control)?;
         put(out, HEALTH_CHECK, self.health_check)?;
         put(out, CAPABILITIES, self.capabilities)?;
-        put(out, WAYPORT, self.wayport)?;
-        put(out, NUMBERS, self.numbers)?;
+        put(out, RESPONDER_PORT, self.responder_port)?;
+        put(out, TCP_NUMBERS, self.numbers)?;
         put(out, SEQUENCE, self.sequence)?;
         put(out, ROUTER, self.router)?;
         put(out, RECEIVER, self.receiver)?;
         put(out, SENT, self.sent_us)?;
         put(out, OBSERVED, self.observed)?;
         put(out, TTL, self.ttl)?;
-        put(out, SPEAKER, self.speaker)?;
-        put(out, ANEW, self.anew_ms)?;
+        put(out, SENDER_ID, self.speaker)?;
+        put(out, RESTARTED, self.restarted_ms)?;
         put(out, PROBE, self.probe)?;
         put(out, PROBE_REPLY, self.probe_reply)
     }
@@ -261,7 +263,7 @@ impl Value<'_> for Capabilities {
     }
 }
 
-impl Value<'_> for Numbers {
+impl Value<'_> for TcpNumbers {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             seq: be32(bytes, 0)?,
@@ -275,7 +277,7 @@ impl Value<'_> for Numbers {
     }
 }
 
-impl Value<'_> for Speaker {
+impl Value<'_> for SenderId {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             cluster: be32(bytes, 0)?,

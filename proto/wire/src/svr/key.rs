@@ -10,39 +10,39 @@ use aes::cipher::{BlockModeDecrypt as _, BlockModeEncrypt as _, InnerIvInit as _
 use ring::hmac;
 
 use super::Invalid;
-use crate::auth::same;
+use crate::auth::constant_time_eq;
 
 /// How many bytes of the HMAC are sent.
 pub const TAG_LEN: usize = 16;
-/// Of the initialisation vector, and of a block.
+/// The length of the AES initialisation vector and block, in bytes.
 pub const IV_LEN: usize = 16;
 
-/// Two seconds of Unix time. It is signed and not sent, so that a packet is worth nothing a few seconds later.
+/// A two-second window of Unix time. It is signed but not sent, so a packet cannot be replayed a few seconds later.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Period(u64);
+pub struct TimeWindow(u64);
 
-impl Period {
-    /// The one that has this millisecond of Unix time.
+impl TimeWindow {
+    /// The window that contains `unix_ms`.
     pub const fn of(unix_ms: u64) -> Self {
         Self(unix_ms / 2_000)
     }
 
-    /// Those in which a peer's clock may be, the likeliest first.
+    /// This window and its two neighbours, to tolerate clock skew; the most likely comes first.
     pub const fn around(self) -> [Self; 3] {
         [self, Self(self.0.wrapping_sub(1)), Self(self.0 + 1)]
     }
 }
 
-/// One version of what two peers know.
+/// The signing and encryption keys derived from one pre-shared secret.
 #[derive(Clone)]
 pub struct Key {
     signing: hmac::Key,
-    /// Expanded once: that takes as long as all the blocks of a packet.
+    /// The expanded AES key. It is cached because expansion costs as much as encrypting a packet's attributes.
     cipher: Aes256,
 }
 
 impl Key {
-    /// Of its two halves.
+    /// Creates a key from its HMAC and AES parts.
     pub fn new(signing: &[u8; 32], cipher: [u8; 32]) -> Self {
         Self {
             signing: hmac::Key::new(hmac::HMAC_SHA256, signing),
@@ -50,7 +50,7 @@ impl Key {
         }
     }
 
-    /// Of a text that nobody can guess, by HKDF-SHA-256 (RFC 5869).
+    /// Derives the keys from a high-entropy secret with HKDF-SHA-256 (RFC 5869).
     pub fn derive(secret: &str) -> Self {
         let salt = hmac::Key::new(hmac::HMAC_SHA256, b"tandem svr 1");
         let extracted = hmac::sign(&salt, secret.as_bytes());
@@ -62,26 +62,26 @@ impl Key {
         Self::new(&expand(b"signing"), expand(b"cipher"))
     }
 
-    /// Appends the tag of all that is in `payload`.
-    pub fn sign(&self, payload: &mut Vec<u8>, period: Option<Period>) {
+    /// Appends the HMAC tag over `payload` and, if given, `period`.
+    pub fn sign(&self, payload: &mut Vec<u8>, period: Option<TimeWindow>) {
         let tag = tag(self.digest(payload), period);
         payload.extend(tag);
     }
 
-    /// Whether `payload` ends in its own tag, of about `period` if there is one.
-    pub fn verify(&self, payload: &[u8], period: Option<Period>) -> bool {
+    /// Whether `payload` ends with a valid tag. If `period` is given, that window and its neighbours are accepted.
+    pub fn verify(&self, payload: &[u8], period: Option<TimeWindow>) -> bool {
         let Some((body, sent)) = payload.split_last_chunk::<TAG_LEN>() else {
             return false;
         };
         let digest = self.digest(body);
-        let is_of = |period| same(&tag(digest.clone(), period), sent);
+        let is_of = |period| constant_time_eq(&tag(digest.clone(), period), sent);
         match period {
             Some(period) => period.around().into_iter().map(Some).any(is_of),
             None => is_of(None),
         }
     }
 
-    /// The attributes of verified metadata in clear; `buffer` holds them.
+    /// Decrypts the attributes of verified metadata into `buffer`, and returns the plaintext.
     pub fn decrypt<'b>(&self, sealed: &[u8], buffer: &'b mut Vec<u8>) -> Result<&'b [u8], Invalid> {
         buffer.clear();
         if sealed.is_empty() {
@@ -96,7 +96,7 @@ impl Key {
             .map_err(|_| Invalid::Cipher)
     }
 
-    /// Puts the vector and the cipher text in the place of what `out` has from `begin` on.
+    /// Replaces the bytes of `out` from `begin` on with the IV and their ciphertext.
     pub(super) fn encrypt(
         &self,
         out: &mut Vec<u8>,
@@ -126,8 +126,8 @@ impl fmt::Debug for Key {
     }
 }
 
-fn tag(mut digest: hmac::Context, period: Option<Period>) -> [u8; TAG_LEN] {
-    if let Some(Period(period)) = period {
+fn tag(mut digest: hmac::Context, period: Option<TimeWindow>) -> [u8; TAG_LEN] {
+    if let Some(TimeWindow(period)) = period {
         digest.update(&period.to_be_bytes());
     }
     crate::bytes::array(digest.sign().as_ref(), 0).unwrap_or_default()

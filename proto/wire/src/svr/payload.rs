@@ -9,7 +9,7 @@ use core::fmt;
 
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::{hkdf, hmac};
-use types::End;
+use types::SvrRole;
 
 use crate::bytes::array;
 
@@ -67,8 +67,8 @@ impl Secret {
     }
 
     /// Derives a key for the packets that `sender` sends in the session `uuid`.
-    pub fn key(&self, uuid: u128, sender: End, salt: Salt) -> Option<TrafficKey> {
-        let (uuid, sender) = (uuid.to_be_bytes(), [u8::from(sender == End::Responder)]);
+    pub fn key(&self, uuid: u128, sender: SvrRole, salt: Salt) -> Option<TrafficKey> {
+        let (uuid, sender) = (uuid.to_be_bytes(), [u8::from(sender == SvrRole::Responder)]);
         let info: [&[u8]; 3] = [&uuid, &sender, &salt];
         let material = self.extracted.expand(&info, &AES_256_GCM).ok()?;
         Some(TrafficKey {

@@ -1,4 +1,4 @@
-//! Type, length, value, without padding; and the values that several attributes have.
+//! Unpadded type-length-value encoding of SVR attributes, and the value types that several attributes share.
 
 use std::net::IpAddr;
 
@@ -7,23 +7,23 @@ use types::Endpoint;
 use super::Invalid;
 use crate::bytes::be16;
 
-/// Of the attributes in one section.
-const MOST: usize = 64;
+/// The maximum number of attributes in one metadata section.
+const MAX_ATTRIBUTES: usize = 64;
 
-/// What can stand behind a type and a length.
+/// A type that can be the value of a TLV attribute.
 pub(super) trait Value<'a>: Sized {
-    /// `None` for bytes that no sender writes.
+    /// Decodes the value; `None` if the bytes are invalid.
     fn read(bytes: &'a [u8]) -> Option<Self>;
-    /// `None` for a value that no reader takes.
+    /// Appends the encoded value; `None` if it cannot be represented.
     fn write(&self, out: &mut Vec<u8>) -> Option<()>;
 }
 
-/// Gives each attribute of a section to `take`, which says `None` of an impossible value.
+/// Passes the type and value of each attribute in `section` to `take`, which returns `None` for an invalid value.
 pub(super) fn walk<'a>(
     mut section: &'a [u8],
     mut take: impl FnMut(u16, &'a [u8]) -> Option<()>,
 ) -> Result<(), Invalid> {
-    for _ in 0..MOST {
+    for _ in 0..MAX_ATTRIBUTES {
         if section.is_empty() {
             break;
         }
@@ -38,8 +38,8 @@ pub(super) fn walk<'a>(
     section.is_empty().then_some(()).ok_or(Invalid::Length)
 }
 
-/// Of two attributes of one type the first counts.
-pub(super) fn keep<'a, V: Value<'a>>(field: &mut Option<V>, bytes: &'a [u8]) -> Option<()> {
+/// Decodes an attribute into `field`, unless an earlier attribute of the same type has set it.
+pub(super) fn keep_first<'a, V: Value<'a>>(field: &mut Option<V>, bytes: &'a [u8]) -> Option<()> {
     let value = V::read(bytes)?;
     field.get_or_insert(value);
     Some(())
@@ -79,7 +79,7 @@ macro_rules! numbers {
 
 numbers!(u8 u16 u32 u64 u128);
 
-/// A flag.
+/// A flag attribute, which has an empty value.
 impl Value<'_> for () {
     fn read(bytes: &[u8]) -> Option<Self> {
         bytes.is_empty().then_some(())
@@ -90,7 +90,7 @@ impl Value<'_> for () {
     }
 }
 
-/// A name.
+/// A name attribute: 1 to 255 bytes of UTF-8.
 impl<'a> Value<'a> for &'a str {
     fn read(bytes: &'a [u8]) -> Option<Self> {
         let text = core::str::from_utf8(bytes).ok();

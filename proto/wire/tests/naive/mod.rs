@@ -23,7 +23,7 @@ use types::{Endpoint, FlowKey, MacAddr, Protocol};
 pub const SRC_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0, 0x0a]);
 pub const DST_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0, 0x0b]);
 
-/// The transport of a packet whose endpoints stand elsewhere.
+/// The transport protocol and header fields of a test packet, without its ports.
 #[derive(Clone, Debug)]
 pub enum Transport {
     Tcp {
@@ -39,9 +39,9 @@ pub enum Transport {
     EchoReply,
 }
 
-/// A packet as a person would describe it.
+/// A high-level description of a test packet, from which the model builds its bytes.
 #[derive(Clone, Debug)]
-pub struct Spec {
+pub struct PacketSpec {
     pub src: Endpoint,
     pub dst: Endpoint,
     pub ttl: u8,
@@ -86,7 +86,7 @@ pub fn pseudo_header(src: IpAddr, dst: IpAddr, protocol: u8, length: usize) -> V
 }
 
 /// The checksum of a message whose checksum field is zero.
-pub fn sealed(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
+pub fn transport_checksum(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     if protocol == 1 {
         return checksum(message);
     }
@@ -94,7 +94,7 @@ pub fn sealed(src: IpAddr, dst: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     checksum(&[&pseudo[..], message].concat())
 }
 
-impl Spec {
+impl PacketSpec {
     pub fn protocol(&self) -> u8 {
         match (&self.transport, self.src.ip) {
             (Transport::Tcp { .. }, _) => 6,
@@ -104,7 +104,7 @@ impl Spec {
         }
     }
 
-    /// The flow key, by the words of its definition.
+    /// The packet's expected flow key, computed independently of the crate.
     pub fn key(&self) -> FlowKey {
         let (src_port, dst_port) = match self.transport {
             Transport::Tcp { .. } | Transport::Udp { .. } => (self.src.port, self.dst.port),
@@ -156,12 +156,12 @@ impl Spec {
         let sum = match self.transport {
             Transport::Udp { checksum: false } => 0,
             Transport::Udp { checksum: true } => {
-                match sealed(self.src.ip, self.dst.ip, 17, &bytes) {
+                match transport_checksum(self.src.ip, self.dst.ip, 17, &bytes) {
                     0 => 0xffff,
                     sum => sum,
                 }
             }
-            _ => sealed(self.src.ip, self.dst.ip, self.protocol(), &bytes),
+            _ => transport_checksum(self.src.ip, self.dst.ip, self.protocol(), &bytes),
         };
         bytes[at..at + 2].copy_from_slice(&sum.to_be_bytes());
         bytes
@@ -183,7 +183,7 @@ impl Spec {
         framed(&self.packet())
     }
 
-    /// The same packet between other endpoints.
+    /// A copy of this packet with other endpoints.
     pub fn between(&self, src: Endpoint, dst: Endpoint) -> Self {
         Self {
             src,
@@ -271,7 +271,7 @@ pub fn framed(packet: &[u8]) -> Vec<u8> {
 pub fn error_frame(src: IpAddr, dst: IpAddr, quoted: &[u8]) -> Vec<u8> {
     let (protocol, kind) = if src.is_ipv4() { (1, 11) } else { (58, 3) };
     let mut message = [&[kind, 0, 0, 0, 0, 0, 0, 0], quoted].concat();
-    let sum = sealed(src, dst, protocol, &message).to_be_bytes();
+    let sum = transport_checksum(src, dst, protocol, &message).to_be_bytes();
     message[2..4].copy_from_slice(&sum);
     framed(&ip(src, dst, protocol, 60, 0, &message))
 }
@@ -298,7 +298,7 @@ pub fn assert_intact(frame: &[u8]) {
         (address(8), address(24), packet[6], &packet[40..])
     };
     assert_eq!(
-        sealed(src, dst, protocol, message),
+        transport_checksum(src, dst, protocol, message),
         0,
         "checksum of protocol {protocol}"
     );
@@ -341,7 +341,7 @@ pub fn data() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-pub fn spec_of(v6: bool) -> impl Strategy<Value = Spec> {
+pub fn spec_of(v6: bool) -> impl Strategy<Value = PacketSpec> {
     let extra = if v6 { 0..=4_usize } else { 0..=10_usize };
     (
         endpoint(v6),
@@ -351,7 +351,7 @@ pub fn spec_of(v6: bool) -> impl Strategy<Value = Spec> {
         extra,
         data(),
     )
-        .prop_map(|(src, dst, ttl, transport, extra, data)| Spec {
+        .prop_map(|(src, dst, ttl, transport, extra, data)| PacketSpec {
             src,
             dst,
             ttl,
@@ -361,11 +361,11 @@ pub fn spec_of(v6: bool) -> impl Strategy<Value = Spec> {
         })
 }
 
-pub fn spec() -> impl Strategy<Value = Spec> {
+pub fn spec() -> impl Strategy<Value = PacketSpec> {
     any::<bool>().prop_flat_map(spec_of)
 }
 
 /// A packet and two other endpoints of its family.
-pub fn spec_and_endpoints() -> impl Strategy<Value = (Spec, Endpoint, Endpoint)> {
+pub fn spec_and_endpoints() -> impl Strategy<Value = (PacketSpec, Endpoint, Endpoint)> {
     any::<bool>().prop_flat_map(|v6| (spec_of(v6), endpoint(v6), endpoint(v6)))
 }

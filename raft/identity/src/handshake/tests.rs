@@ -8,19 +8,19 @@ use types::MemberKind;
 use super::*;
 use crate::{Authority, Credentials, Label, MemberKey, Presented, Secret, Subject};
 
-/// Certificates are checked against the real clock, so they are made valid for all of its time.
+/// Issue time of the test certificates. rustls checks them against the real clock, so they need a long lifetime.
 const NOW: u64 = 1_700_000_000;
-const LONG: u64 = 50 * 365 * 86_400;
+const LONG_LIFETIME_SECS: u64 = 50 * 365 * 86_400;
 
 fn label(text: &str) -> Label {
     Label::new(text).unwrap()
 }
 
 fn member(authority: &Authority, name: &str, lifetime: u64) -> Credentials {
-    member_of((authority, MemberKind::Node), name, lifetime)
+    member_of_kind((authority, MemberKind::Node), name, lifetime)
 }
 
-fn member_of(
+fn member_of_kind(
     (authority, kind): (&Authority, MemberKind),
     name: &str,
     lifetime: u64,
@@ -51,7 +51,7 @@ fn token(authority: &Authority) -> Token {
     }
 }
 
-fn name_of(cluster: &str, member: &str) -> ServerName<'static> {
+fn server_name_of(cluster: &str, member: &str) -> ServerName<'static> {
     Subject {
         cluster: label(cluster),
         member: label(member),
@@ -60,17 +60,17 @@ fn name_of(cluster: &str, member: &str) -> ServerName<'static> {
     .unwrap()
 }
 
-/// Runs both sides until neither has anything to say; the certificate that the server saw, if all
-/// went well.
-fn shake(
+/// Runs a TLS handshake in memory. On success, returns the fingerprint of the client certificate that the server
+/// received, if any.
+fn run_handshake(
     (client, name): (Arc<ClientConfig>, ServerName<'static>),
     server: &Credentials,
 ) -> Result<Option<Fingerprint>, String> {
     let mut client: Connection = ClientConnection::new(client, name).unwrap().into();
     let mut server: Connection = ServerConnection::new(server.server()).unwrap().into();
     for _ in 0..10 {
-        carry(&mut client, &mut server)?;
-        carry(&mut server, &mut client)?;
+        transfer_tls_records(&mut client, &mut server)?;
+        transfer_tls_records(&mut server, &mut client)?;
     }
     assert!(!client.is_handshaking() && !server.is_handshaking());
     let shown = server.peer_certificates();
@@ -79,7 +79,7 @@ fn shake(
         .map(|it| it.certificate.fingerprint()))
 }
 
-fn carry(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
+fn transfer_tls_records(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
     let mut bytes = Vec::new();
     while from.wants_write() {
         from.write_tls(&mut bytes).unwrap();
@@ -93,83 +93,92 @@ fn carry(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
 }
 
 #[test]
-fn members_of_one_cluster_reach_each_other_by_name() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let (a, b) = (member(&west, "a", LONG), member(&west, "b", LONG));
-    let seen = shake((a.client(), name_of("west", "b")), &b);
+fn handshake_between_members_verifies_the_server_name() {
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let (a, b) = (
+        member(&west, "a", LONG_LIFETIME_SECS),
+        member(&west, "b", LONG_LIFETIME_SECS),
+    );
+    let seen = run_handshake((a.client(), server_name_of("west", "b")), &b);
     assert_eq!(seen, Ok(Some(a.certificate().fingerprint())));
-    let refused = shake((a.client(), name_of("west", "c")), &b).unwrap_err();
+    let refused = run_handshake((a.client(), server_name_of("west", "c")), &b).unwrap_err();
     assert!(refused.contains("not valid for name"), "{refused}");
 }
 
 #[test]
 fn a_member_of_another_cluster_is_refused_even_with_the_same_names() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let twin = Authority::found(label("west"), NOW).unwrap();
-    let (a, b) = (member(&west, "a", LONG), member(&twin, "b", LONG));
-    assert!(shake((a.client(), name_of("west", "b")), &b).is_err());
-    assert!(shake((b.client(), name_of("west", "a")), &a).is_err());
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let other_ca = Authority::generate(label("west"), NOW).unwrap();
+    let (a, b) = (
+        member(&west, "a", LONG_LIFETIME_SECS),
+        member(&other_ca, "b", LONG_LIFETIME_SECS),
+    );
+    assert!(run_handshake((a.client(), server_name_of("west", "b")), &b).is_err());
+    assert!(run_handshake((b.client(), server_name_of("west", "a")), &a).is_err());
 }
 
 #[test]
-fn a_certificate_past_its_date_is_refused() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let (a, old) = (member(&west, "a", LONG), member(&west, "b", 60));
-    let refused = shake((old.client(), name_of("west", "a")), &a).unwrap_err();
+fn expired_certificate_is_refused() {
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let (a, old) = (
+        member(&west, "a", LONG_LIFETIME_SECS),
+        member(&west, "b", 60),
+    );
+    let refused = run_handshake((old.client(), server_name_of("west", "a")), &a).unwrap_err();
     assert!(refused.contains("expired"), "{refused}");
-    let refused = shake((a.client(), name_of("west", "b")), &old).unwrap_err();
+    let refused = run_handshake((a.client(), server_name_of("west", "b")), &old).unwrap_err();
     assert!(refused.contains("expired"), "{refused}");
 }
 
 #[test]
-fn a_newcomer_gets_through_without_a_certificate() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let a = member(&west, "a", LONG);
-    let client = client_of_token(&token(&west)).unwrap();
-    assert_eq!(shake(client, &a), Ok(None));
+fn joining_node_connects_without_a_client_certificate() {
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let a = member(&west, "a", LONG_LIFETIME_SECS);
+    let client = join_client_config(&token(&west)).unwrap();
+    assert_eq!(run_handshake(client, &a), Ok(None));
 }
 
 #[test]
-fn a_newcomer_notices_that_it_talks_to_another_cluster() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let twin = Authority::found(label("west"), NOW).unwrap();
-    let impostor = member(&twin, "a", LONG);
-    let client = client_of_token(&token(&west)).unwrap();
-    let refused = shake(client, &impostor).unwrap_err();
+fn joining_node_rejects_a_server_of_another_cluster() {
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let other_ca = Authority::generate(label("west"), NOW).unwrap();
+    let impostor = member(&other_ca, "a", LONG_LIFETIME_SECS);
+    let client = join_client_config(&token(&west)).unwrap();
+    let refused = run_handshake(client, &impostor).unwrap_err();
     assert!(
         refused.contains("not from the CA in the token"),
         "{refused}"
     );
 
-    // Whoever shows the right authority beside a certificate of its own gets no further.
+    // Presenting the pinned CA with a certificate that it did not sign also fails.
     let key = MemberKey::generate().unwrap();
     let subject = Subject {
         cluster: label("west"),
         member: label("a"),
     };
-    let forged = twin
+    let forged = other_ca
         .sign(
             (&label("a"), MemberKind::Node),
             &key.request(&subject).unwrap(),
             NOW,
-            LONG,
+            LONG_LIFETIME_SECS,
         )
         .unwrap();
     let both = forged.to_pem() + &key.to_pem();
     let shown = west.certificate().to_pem();
     let impostor =
         Credentials::from_pem(shown.as_bytes(), both.as_bytes(), both.as_bytes()).unwrap();
-    let client = client_of_token(&token(&west)).unwrap();
-    assert!(shake(client, &impostor).is_err());
+    let client = join_client_config(&token(&west)).unwrap();
+    assert!(run_handshake(client, &impostor).is_err());
 }
 
 #[test]
-fn a_newcomer_tells_its_token_to_nodes_alone() {
-    let west = Authority::found(label("west"), NOW).unwrap();
-    let witness = member_of((&west, MemberKind::Witness), "w", LONG);
-    let client = client_of_token(&token(&west)).unwrap();
-    let refused = shake(client, &witness).unwrap_err();
+fn joining_node_rejects_a_witness_as_server() {
+    let west = Authority::generate(label("west"), NOW).unwrap();
+    let witness = member_of_kind((&west, MemberKind::Witness), "w", LONG_LIFETIME_SECS);
+    let client = join_client_config(&token(&west)).unwrap();
+    let refused = run_handshake(client, &witness).unwrap_err();
     assert!(refused.contains("not valid for name"), "{refused}");
-    let a = member(&west, "a", LONG);
-    assert!(shake((a.client(), name_of("west", "w")), &witness).is_ok());
+    let a = member(&west, "a", LONG_LIFETIME_SECS);
+    assert!(run_handshake((a.client(), server_name_of("west", "w")), &witness).is_ok());
 }

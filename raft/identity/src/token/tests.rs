@@ -22,7 +22,7 @@ fn example() -> Token {
 }
 
 #[test]
-fn a_token_is_recognised_and_read_back() {
+fn token_text_has_the_prefix_and_round_trips() {
     let text = example().to_text().unwrap();
     assert!(text.starts_with("tandem1"), "{text}");
     assert!(text.len() < 240, "{} characters", text.len());
@@ -30,7 +30,7 @@ fn a_token_is_recognised_and_read_back() {
 }
 
 #[test]
-fn line_breaks_and_capitals_do_not_matter() {
+fn token_parsing_ignores_white_space_and_case() {
     let text = example().to_text().unwrap().to_uppercase();
     let (first, second) = text.split_at(60);
     let pasted = format!("  {first}\r\n {second}\n");
@@ -38,7 +38,7 @@ fn line_breaks_and_capitals_do_not_matter() {
 }
 
 #[test]
-fn what_is_no_token_is_told_why() {
+fn malformed_tokens_are_rejected_with_a_specific_error() {
     let text = example().to_text().unwrap();
     assert_eq!(Token::parse(""), Err(TokenError::NotAToken));
     assert_eq!(Token::parse("tandem"), Err(TokenError::NotAToken));
@@ -73,7 +73,7 @@ fn what_is_no_token_is_told_why() {
 }
 
 #[test]
-fn a_token_without_an_address_or_with_too_many_is_not_made() {
+fn token_with_no_or_too_many_addresses_cannot_be_encoded() {
     for count in [0, 9] {
         let address = "198.51.100.1:7400".parse().unwrap();
         let token = Token {
@@ -85,7 +85,7 @@ fn a_token_without_an_address_or_with_too_many_is_not_made() {
 }
 
 #[test]
-fn the_secret_is_in_no_log() {
+fn token_debug_output_omits_the_secret() {
     let token = example();
     let shown = format!("{token:?}");
     assert!(shown.contains("Secret(…)"), "{shown}");
@@ -93,7 +93,7 @@ fn the_secret_is_in_no_log() {
 }
 
 #[test]
-fn it_expires_at_its_second() {
+fn token_expires_exactly_at_its_expiry_time() {
     let token = example();
     assert!(!token.is_expired(token.expires_unix_s - 1));
     assert!(token.is_expired(token.expires_unix_s));
@@ -130,26 +130,26 @@ fn tokens() -> impl Strategy<Value = Token> {
 
 proptest! {
     #[test]
-    fn every_token_is_read_back(token in tokens()) {
+    fn arbitrary_tokens_round_trip(token in tokens()) {
         let text = token.to_text().unwrap();
         prop_assert_eq!(Token::parse(&text), Ok(token));
     }
 
     #[test]
-    fn one_wrong_character_is_noticed(token in tokens(), place in any::<prop::sample::Index>(), to in "[a-z2-7]") {
+    fn token_checksum_detects_one_wrong_character(token in tokens(), place in any::<prop::sample::Index>(), to in "[a-z2-7]") {
         let text = token.to_text().unwrap();
         let body = text.get(7..).unwrap();
         let place = 7 + place.index(body.len());
         let mut wrong = text.clone();
         wrong.replace_range(place..=place, &to);
         if wrong != text {
-            // The last character of base32 may have bits that mean nothing; those must be zero.
+            // The last base32 character may contain padding bits, which must be zero.
             prop_assert_eq!(Token::parse(&wrong), Err(TokenError::Checksum));
         }
     }
 
     #[test]
-    fn no_text_makes_the_reader_fall(text in "\\PC{0,300}", body in "[a-z2-7]{0,300}") {
+    fn token_parser_never_panics(text in "\\PC{0,300}", body in "[a-z2-7]{0,300}") {
         let _any_answer_will_do = Token::parse(&text);
         let _any_answer_will_do = Token::parse(&format!("tandem1{body}"));
     }

@@ -5,38 +5,41 @@ use std::sync::atomic::Ordering;
 use openraft::errors::{ClientWriteError, RaftError};
 use runtime::trace::TraceContext;
 
-use crate::consensus::instance::Running;
+use crate::consensus::instance::RaftInstance;
 use crate::group::Group;
 use crate::network::requests::ProposeReply;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// How many commits no other node has, if there are as many as there may be.
-fn lacks_elsewhere<G: Group>(local: &Local, running: &Running<G>) -> Option<u64> {
-    let limit = local.limits.unshared;
-    running.log.is_full_beyond(limit)?;
-    // Many may have been made since somebody looked.
-    running.note_shared(local);
-    running.log.is_full_beyond(limit)
+/// The number of configuration commits that no other node has, if they have reached the size limit.
+fn unreplicated_commits_at_limit<G: Group>(
+    local: &LocalState,
+    running: &RaftInstance<G>,
+) -> Option<u64> {
+    let limit = local.limits.unreplicated_config_bytes;
+    running.log.unreplicated_count_at_limit(limit)?;
+    // The recorded replication index may be stale: refresh it and check again.
+    running.update_replicated_index(local);
+    running.log.unreplicated_count_at_limit(limit)
 }
 
-/// Proposes on this member, which may or may not lead.
-pub(crate) async fn propose_here<G: Group>(
-    local: &Local,
-    running: &Running<G>,
+/// Proposes `command` on the local instance. Returns `NotLeader` if that is not the leader.
+pub(crate) async fn propose_locally<G: Group>(
+    local: &LocalState,
+    running: &RaftInstance<G>,
     command: G::Command,
 ) -> ProposeReply<G::Outcome> {
     let Some(_entered) = running.gate.enter() else {
         return ProposeReply::Frozen;
     };
-    // Whoever was cut off asked for it, and its question comes when it is heard again.
-    if G::ends_state(&command) && local.state_is_well.load(Ordering::Relaxed) {
+    // Reject a late request for a new state generation from a node that was isolated: the group is healthy.
+    if G::ends_state_generation(&command) && local.state_group_healthy.load(Ordering::Relaxed) {
         return ProposeReply::Frozen;
     }
-    if G::commits(&command).is_some()
+    if G::config_size(&command).is_some()
         && running.raft.is_leader()
-        && let Some(count) = lacks_elsewhere(local, running)
+        && let Some(count) = unreplicated_commits_at_limit(local, running)
     {
-        return ProposeReply::Done(G::full(count));
+        return ProposeReply::Done(G::history_full_outcome(count));
     }
     if let Some(key) = G::commit_key(&command)
         && let Some(context) = TraceContext::current()

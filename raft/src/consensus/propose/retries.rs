@@ -8,16 +8,16 @@ use crate::group::Group;
 #[derive(Default)]
 pub(super) struct UnansweredAttempts(pub(super) BTreeSet<u64>);
 
-/// What the last attempt's outcome implies for all attempts.
+/// What the outcome of the last attempt proves about earlier attempts of the same proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conclusion {
-    /// What became of them.
-    All,
-    /// What the log of this generation says of them; another node may still have them in its own, which the group has
-    /// gone on without.
-    WhatThisLogHas,
-    /// An earlier one may have been agreed on.
-    Nothing,
+    /// The outcome holds for all attempts.
+    Final,
+    /// The outcome holds for this generation's log. Another node may still hold an earlier attempt as an uncommitted
+    /// entry.
+    FinalInThisLog,
+    /// An earlier attempt may have been committed.
+    Inconclusive,
 }
 
 impl UnansweredAttempts {
@@ -25,24 +25,27 @@ impl UnansweredAttempts {
         !self.0.is_empty()
     }
 
-    /// What is known of `command` when a leader in `generation` answers with `outcome`.
+    /// Determines what `outcome`, returned by a leader in `generation`, proves about all attempts of `command`.
     ///
-    /// A generation has one log, whoever leads: in it the first try was applied before this one, comes too late to change
-    /// anything, or is nowhere. Another generation may have gone on with it.
-    pub(super) fn about<G: Group>(
+    /// A generation has one log. In it, an earlier attempt was applied before this one, follows it without effect, or
+    /// is absent. Another generation may have committed that attempt.
+    pub(super) fn conclude<G: Group>(
         &self,
         generation: u64,
         command: &G::Command,
         outcome: &G::Outcome,
     ) -> Conclusion {
         if !self.exists() || G::is_conclusive(outcome) {
-            return Conclusion::All;
+            return Conclusion::Final;
         }
-        let here = self.0.iter().all(|heard| *heard == generation);
-        if here && G::is_conclusive_there(command, outcome) {
-            Conclusion::WhatThisLogHas
+        let is_same_generation = self
+            .0
+            .iter()
+            .all(|attempted_in| *attempted_in == generation);
+        if is_same_generation && G::is_conclusive_in_same_log(command, outcome) {
+            Conclusion::FinalInThisLog
         } else {
-            Conclusion::Nothing
+            Conclusion::Inconclusive
         }
     }
 }
@@ -55,9 +58,9 @@ mod tests {
     use super::*;
     use crate::group::ControlGroup;
 
-    /// What is known of a commit on revision 5 that was `heard` in some generations when a leader of generation 7 says
-    /// that revision `current` runs and that its history goes back to `oldest`.
-    fn about(heard: &[u64], current: u64, oldest: u64) -> Conclusion {
+    /// The conclusion for a commit based on revision 5, with unanswered attempts in the generations `attempted_in`. The
+    /// leader of generation 7 rejects it as stale, with revisions `oldest` to `current` in its history.
+    fn conclusion_for(attempted_in: &[u64], current: u64, oldest: u64) -> Conclusion {
         let command = ControlCommand::SetConfig {
             base: Revision(5),
             text: String::new(),
@@ -68,28 +71,36 @@ mod tests {
             current: Revision(current),
             oldest: Revision(oldest),
         };
-        UnansweredAttempts(heard.iter().copied().collect())
-            .about::<ControlGroup>(7, &command, &outcome)
+        UnansweredAttempts(attempted_in.iter().copied().collect())
+            .conclude::<ControlGroup>(7, &command, &outcome)
     }
 
     #[test]
-    fn one_log_knows_what_became_of_all_tries_and_two_do_not() {
-        assert_eq!(about(&[], 6, 1), Conclusion::All, "there was one try");
-        assert_eq!(about(&[7], 6, 1), Conclusion::WhatThisLogHas);
-        assert_eq!(about(&[7, 7], 60, 6), Conclusion::WhatThisLogHas);
-        assert_eq!(about(&[6], 6, 1), Conclusion::Nothing);
-        assert_eq!(about(&[6, 7], 6, 1), Conclusion::Nothing);
-    }
-
-    #[test]
-    fn what_the_history_has_forgotten_or_does_not_have_yet_stays_in_doubt() {
+    fn stale_outcome_is_conclusive_only_if_all_attempts_were_in_one_generation() {
         assert_eq!(
-            about(&[7], 60, 7),
-            Conclusion::Nothing,
+            conclusion_for(&[], 6, 1),
+            Conclusion::Final,
+            "there was only one attempt"
+        );
+        assert_eq!(conclusion_for(&[7], 6, 1), Conclusion::FinalInThisLog);
+        assert_eq!(conclusion_for(&[7, 7], 60, 6), Conclusion::FinalInThisLog);
+        assert_eq!(conclusion_for(&[6], 6, 1), Conclusion::Inconclusive);
+        assert_eq!(conclusion_for(&[6, 7], 6, 1), Conclusion::Inconclusive);
+    }
+
+    #[test]
+    fn stale_outcome_is_inconclusive_if_the_history_lacks_the_next_revision() {
+        assert_eq!(
+            conclusion_for(&[7], 60, 7),
+            Conclusion::Inconclusive,
             "revision 6 was forgotten"
         );
         for current in [0, 4, 5] {
-            assert_eq!(about(&[7], current, 0), Conclusion::Nothing, "{current}");
+            assert_eq!(
+                conclusion_for(&[7], current, 0),
+                Conclusion::Inconclusive,
+                "{current}"
+            );
         }
     }
 }

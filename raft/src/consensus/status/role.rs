@@ -1,21 +1,21 @@
 //! A member's role in a group.
 
-/// A member's part in a group.
+/// A member's role in a Raft group.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum MemberRole {
-    /// Its vote counts.
+    /// The member is a voter.
     Voter,
-    /// Its vote would count, and the group has ended there.
+    /// The member is a voter, but reports that the group has stopped on it.
     Stopped,
-    /// It catches up.
+    /// The member receives the log but does not vote yet.
     Learner,
-    /// It does not take part (yet, or any more).
+    /// The member is not in the Raft membership, or only under a superseded incarnation.
     Absent,
 }
 
 impl MemberRole {
-    /// The word for it.
-    pub const fn word(self) -> &'static str {
+    /// The role's name in lower case, for display.
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Voter => "voter",
             Self::Stopped => "stopped",

@@ -29,7 +29,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> = tokio::time::Timeout<T>;
     type ThreadLocalRng = rng::ThreadRng;
     type Mpsc = TokioMpsc;
-    type Watch = watch::Fair;
+    type Watch = watch::FifoWatch;
     type Oneshot = TokioOneshot;
     type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
 
@@ -83,9 +83,9 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Does work that takes long beside what else runs. Where there is but one thread, there is no beside:
-/// then it is done at once, at the same place of every repetition.
-pub(crate) async fn aside<T: Send + 'static>(
+/// Runs CPU-heavy `work` on the blocking thread pool. A single-threaded runtime runs it inline, which keeps simulations
+/// deterministic.
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
     use tokio::runtime::{Handle, RuntimeFlavor};
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_runtime_passes_the_consensus_librarys_suite() {
+    fn runtime_passes_the_openraft_test_suite() {
         openraft::rt::testing::Suite::<Runtime>::test_all();
     }
 }

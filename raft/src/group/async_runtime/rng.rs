@@ -9,13 +9,12 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// From now on, what the consensus draws on this thread follows from `seed`; without one it is the
-/// operating system's again. For simulations: in the product nobody calls this.
+/// Seeds openraft's random numbers on this thread; `None` restores the system generator. Only simulations call this.
 pub fn seed(seed: Option<u64>) {
     SEED.set(seed);
 }
 
-/// Draws from this thread's seed, or from the system's generator.
+/// A random number generator that uses this thread's seed if set, and the system generator otherwise.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ThreadRng;
 
@@ -23,7 +22,7 @@ impl TryRng for ThreadRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        // The upper half of the word is the better mixed one.
+        // The upper 32 bits are better mixed.
         let high = self.try_next_u64()? >> 32;
         Ok(u32::try_from(high).unwrap_or(u32::MAX))
     }
@@ -50,7 +49,7 @@ impl TryRng for ThreadRng {
     }
 }
 
-/// `SplitMix64`: the next state and what is drawn from it.
+/// One step of `SplitMix64`. Returns the next state and the random output.
 const fn split_mix(state: u64) -> (u64, u64) {
     let next = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (next ^ (next >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_repeats_what_was_drawn_and_its_absence_does_not() {
+    fn random_numbers_are_reproducible_only_with_a_seed() {
         let draw = || [0; 4].map(|_: u32| ThreadRng.next_u64());
         seed(Some(7));
         let first = draw();

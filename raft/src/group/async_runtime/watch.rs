@@ -9,10 +9,10 @@ use openraft::async_runtime::{Watch, WatchReceiver, WatchSender, watch};
 use openraft::rt::OptionalSync;
 use tokio::sync::{Notify, watch as channel};
 
-/// The channel's kind.
-pub(crate) struct Fair;
+/// openraft's `Watch` implementation for a channel that wakes its receivers in FIFO order.
+pub(crate) struct FifoWatch;
 
-/// The writing end; clones share it.
+/// The sending half of the watch channel. Clones share one writer.
 pub(crate) struct Sender<T>(Arc<Writer<T>>);
 
 impl<T> Clone for Sender<T> {
@@ -23,8 +23,8 @@ impl<T> Clone for Sender<T> {
 
 struct Writer<T> {
     value: channel::Sender<T>,
-    /// Told last of all, when the channel above is closed already.
-    news: NotifyOnDrop,
+    /// Wakes the receivers. Declared last, so that it is dropped after `value` has closed the channel.
+    notify: NotifyOnDrop,
 }
 
 struct NotifyOnDrop(Arc<Notify>);
@@ -35,44 +35,44 @@ impl Drop for NotifyOnDrop {
     }
 }
 
-/// A reading end.
+/// A receiving half of the watch channel.
 pub(crate) struct Receiver<T> {
     value: channel::Receiver<T>,
-    news: Arc<Notify>,
+    notify: Arc<Notify>,
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
         Self {
             value: self.value.clone(),
-            news: Arc::clone(&self.news),
+            notify: Arc::clone(&self.notify),
         }
     }
 }
 
-impl Watch for Fair {
+impl Watch for FifoWatch {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
     type Ref<'a, T: OptionalSend + 'a> = channel::Ref<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
         let (sender, value) = channel::channel(init);
-        let news = Arc::<Notify>::default();
+        let notify = Arc::<Notify>::default();
         let writer = Writer {
             value: sender,
-            news: NotifyOnDrop(Arc::clone(&news)),
+            notify: NotifyOnDrop(Arc::clone(&notify)),
         };
-        (Sender(Arc::new(writer)), Receiver { value, news })
+        (Sender(Arc::new(writer)), Receiver { value, notify })
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchSender<Fair, T> for Sender<T> {
+impl<T: OptionalSend + OptionalSync> WatchSender<FifoWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), watch::SendError<T>> {
         self.0
             .value
             .send(value)
             .map_err(|refused| watch::SendError(refused.0))?;
-        self.0.news.0.notify_waiters();
+        self.0.notify.0.notify_waiters();
         Ok(())
     }
 
@@ -82,7 +82,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Fair, T> for Sender<T> {
     {
         let modified = self.0.value.send_if_modified(modify);
         if modified {
-            self.0.news.0.notify_waiters();
+            self.0.notify.0.notify_waiters();
         }
         modified
     }
@@ -94,22 +94,22 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Fair, T> for Sender<T> {
     fn subscribe(&self) -> Receiver<T> {
         Receiver {
             value: self.0.value.subscribe(),
-            news: Arc::clone(&self.0.news.0),
+            notify: Arc::clone(&self.0.notify.0),
         }
     }
 }
 
-impl<T: OptionalSend + OptionalSync> WatchReceiver<Fair, T> for Receiver<T> {
-    /// Cancel safe: the value is marked as seen without waiting after that.
+impl<T: OptionalSend + OptionalSync> WatchReceiver<FifoWatch, T> for Receiver<T> {
+    /// Cancel safe: there is no await point after the value is marked as seen.
     async fn changed(&mut self) -> Result<(), watch::RecvError> {
         loop {
-            // Waiting begins before the look, so that no news falls between the two.
-            let mut notified = std::pin::pin!(self.news.notified());
+            // Register for the notification before checking, so that no update is missed in between.
+            let mut notified = std::pin::pin!(self.notify.notified());
             notified.as_mut().enable();
             match self.value.has_changed() {
                 Ok(true) => break,
                 Ok(false) => notified.await,
-                // Closed: what came before the end is still to be told.
+                // The channel is closed, but an unseen last value must still be reported.
                 Err(_) if self.value.borrow_and_update().has_changed() => break,
                 Err(_) => return Err(watch::RecvError(())),
             }
@@ -134,15 +134,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_waits_first_wakes_first() {
-        let (sender, receiver) = Fair::channel(0);
+    async fn watch_receivers_wake_in_fifo_order() {
+        let (sender, receiver) = FifoWatch::channel(0);
         let woken = Arc::<Mutex<Vec<u32>>>::default();
         let mut waiting = tokio::task::JoinSet::new();
-        for place in 0..16 {
+        for position in 0..16 {
             let (mut receiver, woken) = (receiver.clone(), Arc::clone(&woken));
             waiting.spawn(async move {
                 receiver.changed().await.unwrap();
-                woken.lock().push(place);
+                woken.lock().push(position);
             });
         }
         tokio::task::yield_now().await;
@@ -152,12 +152,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_value_counts_and_then_the_end() {
-        let (sender, mut receiver) = Fair::channel(0);
+    async fn closed_watch_channel_yields_its_last_value_and_then_an_error() {
+        let (sender, mut receiver) = FifoWatch::channel(0);
         sender.send(1).unwrap();
         sender.send(2).unwrap();
         drop(sender);
-        // As with tokio's: news that came before the end are still told.
+        // As in tokio, a value sent before the channel closed is still delivered.
         assert!(receiver.changed().await.is_ok());
         assert_eq!(*receiver.borrow_watched(), 2);
         assert!(receiver.changed().await.is_err());

@@ -4,78 +4,78 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use identity::{
-    Certificate, Credentials, Label, MemberKey, Subject, Token, client_of_token, fingerprint,
+    Certificate, Credentials, Label, MemberKey, Subject, Token, fingerprint, join_client_config,
 };
 use proto::raft::{JoinReply, JoinRequest, JoinedMember};
-use types::{Edition, MemberKind, Name, NodeId};
+use types::{MemberKind, MembershipVersion, Name, NodeId};
 
-use crate::network::grpc::ask_to_join;
-use crate::plan::{Member, Pace};
-use crate::protocol::transport::Failure;
+use crate::network::grpc::send_join_request;
+use crate::plan::{Member, TimerSettings};
+use crate::protocol::transport::RpcFailure;
 use crate::protocol::version;
 
-/// For one member to answer: it has to agree with the others twice.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// Rounds over all addresses while nobody can be reached or has a quorum.
-const ROUNDS: u32 = 3;
+/// The timeout of one join request, for which the receiving node commits two entries.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of passes over the token's addresses while no node is reachable or has a quorum.
+const MAX_JOIN_ROUNDS: u32 = 3;
 
-/// What a machine has once it is a member.
+/// The identity, credentials and cluster settings that a machine receives when it joins.
 #[derive(Debug)]
 pub struct Joined {
-    /// The cluster's id.
+    /// The cluster ID.
     pub cluster: String,
-    /// Its number.
+    /// The node ID assigned to the new member.
     pub id: NodeId,
-    /// What it is.
+    /// Whether the new member is a node or a witness.
     pub kind: MemberKind,
-    /// The router that the cluster is.
+    /// The name of the router that the cluster implements.
     pub router: Name,
-    /// Everybody, itself included.
+    /// All members, including the new one.
     pub members: Vec<Member>,
-    /// Of which list they are.
-    pub edition: Edition,
-    /// What its node.toml has to say of the timers.
-    pub pace: Pace,
-    /// Its certificate and its key, PEM.
+    /// The membership version of `members`.
+    pub membership_version: MembershipVersion,
+    /// The timer settings to write to the new member's `node.toml`.
+    pub timers: TimerSettings,
+    /// The new member's certificate and private key, in PEM.
     pub identity: String,
-    /// The authority's certificate, PEM.
+    /// The CA certificate, in PEM.
     pub authority: String,
-    /// The authority's key, PEM; nodes have it.
+    /// The CA's private key, in PEM; `None` for a witness.
     pub authority_key: Option<String>,
-    /// The key of the heartbeats, as its file holds it; nodes have it.
+    /// The content of the HA heartbeat key file; `None` for a witness.
     pub heartbeat_key: Option<String>,
 }
 
-/// Why a machine did not become a member.
+/// The reason why a machine failed to join the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// The token is for another name.
+    /// The token is bound to a different member name.
     #[error("the token is for the member {wanted}: join as {wanted}")]
     OtherName {
         /// The name in the token.
         wanted: Label,
     },
-    /// No key.
+    /// The key or the certificate request could not be generated.
     #[error("cannot generate a key")]
     Key(#[from] identity::KeyError),
     /// TLS cannot be set up.
     #[error("TLS cannot be set up")]
     Tls(#[source] rustls::Error),
-    /// A member said no.
+    /// A node rejected the join request, for the given reason.
     #[error("the cluster refused: {0}")]
     Refused(String),
-    /// No member answered.
-    #[error("no member of the cluster answered:\n{}", list(tried))]
+    /// No address in the token gave a usable reply.
+    #[error("no member of the cluster answered:\n{}", format_attempts(tried))]
     Unreachable {
-        /// Each address with what happened there.
+        /// Each address that was tried, with its error.
         tried: Vec<(SocketAddr, String)>,
     },
-    /// What came back is not what was asked for.
+    /// The join reply is malformed, or does not match the token or the request.
     #[error("the answer cannot be used: {0}")]
-    Answer(String),
+    InvalidReply(String),
 }
 
-fn list(tried: &[(SocketAddr, String)]) -> String {
+fn format_attempts(tried: &[(SocketAddr, String)]) -> String {
     let lines: Vec<_> = tried
         .iter()
         .map(|(address, reason)| format!("  {address}: {reason}"))
@@ -83,8 +83,8 @@ fn list(tried: &[(SocketAddr, String)]) -> String {
     lines.join("\n")
 }
 
-/// Becomes the member `name`, reached at `addresses`, with `token`. Whoever asks again has to have the same
-/// `key`: by it the cluster knows that the token is still in the same hands.
+/// Joins the cluster with `token`, as the member `name` at `addresses`. A retry must use the same `key`, which proves
+/// that the same machine is reusing the token.
 pub async fn join(
     token: &Token,
     name: &Label,
@@ -103,7 +103,7 @@ pub async fn join(
         member: name.clone(),
     };
     let request = key.request(&subject)?;
-    let question = JoinRequest {
+    let join_request = JoinRequest {
         cluster_id: token.cluster.to_string(),
         protocol: version::PROTOCOL,
         software: version::SOFTWARE.to_owned(),
@@ -113,26 +113,29 @@ pub async fn join(
         public_key: request.public_key.into(),
         signature: request.signature.into(),
     };
-    let reply = ask_everybody(token, &question).await?;
-    accept(token, &subject, key, reply).map_err(JoinError::Answer)
+    let reply = try_all_addresses(token, &join_request).await?;
+    validate_reply(token, &subject, key, reply).map_err(JoinError::InvalidReply)
 }
 
-async fn ask_everybody(token: &Token, question: &JoinRequest) -> Result<JoinReply, JoinError> {
+async fn try_all_addresses(
+    token: &Token,
+    join_request: &JoinRequest,
+) -> Result<JoinReply, JoinError> {
     let mut tried = Vec::new();
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_JOIN_ROUNDS {
         tried.clear();
         for address in &token.addresses {
-            let client = client_of_token(token).map_err(JoinError::Tls)?;
-            match ask_to_join(*address, client, question.clone(), TIMEOUT).await {
+            let client = join_client_config(token).map_err(JoinError::Tls)?;
+            match send_join_request(*address, client, join_request.clone(), JOIN_TIMEOUT).await {
                 Ok(reply) => return Ok(reply),
-                Err(Failure::Refused(reason) | Failure::Invalid(reason)) => {
+                Err(RpcFailure::Refused(reason) | RpcFailure::Invalid(reason)) => {
                     return Err(JoinError::Refused(reason));
                 }
                 Err(
-                    Failure::Unsent(reason)
-                    | Failure::Untrusted(reason)
-                    | Failure::Late(reason)
-                    | Failure::Broken(reason),
+                    RpcFailure::NotSent(reason)
+                    | RpcFailure::Unauthenticated(reason)
+                    | RpcFailure::TimedOut(reason)
+                    | RpcFailure::Broken(reason),
                 ) => tried.push((*address, reason)),
             }
         }
@@ -141,8 +144,8 @@ async fn ask_everybody(token: &Token, question: &JoinRequest) -> Result<JoinRepl
     Err(JoinError::Unreachable { tried })
 }
 
-/// Checks the answer as if nobody had checked the connection.
-fn accept(
+/// Validates a join reply against the token and the key, without relying on the TLS checks of the connection.
+fn validate_reply(
     token: &Token,
     subject: &Subject,
     key: &MemberKey,
@@ -154,7 +157,7 @@ fn accept(
     let certificate =
         |der: &[u8]| Certificate::from_der(der.to_vec()).map_err(|error| error.to_string());
     let own = certificate(&reply.certificate)?;
-    if !own.is_of(subject) {
+    if !own.is_issued_to(subject) {
         return Err("the certificate is for another name".to_owned());
     }
     let authority = certificate(&reply.authority)?.to_pem();
@@ -168,16 +171,16 @@ fn accept(
     let given = |text: String| (!text.is_empty()).then_some(text);
     Ok(Joined {
         cluster: token.cluster.to_string(),
-        id: number(reply.id)?,
+        id: parse_node_id(reply.id)?,
         kind: kind(&reply.kind)?,
         router: Name::from(reply.router),
         members: reply
             .members
             .into_iter()
-            .map(member)
+            .map(parse_member)
             .collect::<Result<_, _>>()?,
-        edition: edition(&reply.edition)?,
-        pace: Pace {
+        membership_version: membership_version(&reply.edition)?,
+        timers: TimerSettings {
             rtt_ms: reply.rtt_ms,
             election_timeout_ms: reply.election_timeout_ms,
         },
@@ -188,32 +191,32 @@ fn accept(
     })
 }
 
-fn member(from: JoinedMember) -> Result<Member, String> {
+fn parse_member(from: JoinedMember) -> Result<Member, String> {
     let addresses: Result<Vec<SocketAddr>, _> =
         from.addresses.iter().map(|text| text.parse()).collect();
     Ok(Member {
-        id: number(from.id)?,
+        id: parse_node_id(from.id)?,
         name: Name::from(from.name),
         kind: kind(&from.kind)?,
         addresses: addresses.map_err(|_| "an address cannot be read".to_owned())?,
     })
 }
 
-fn edition(text: &str) -> Result<Edition, String> {
+fn membership_version(text: &str) -> Result<MembershipVersion, String> {
     let read = text.parse();
     read.map_err(|_| "it has no membership version".to_owned())
 }
 
-fn number(id: u32) -> Result<NodeId, String> {
+fn parse_node_id(id: u32) -> Result<NodeId, String> {
     match u8::try_from(id) {
         Ok(id) if id != 0 => Ok(NodeId(id)),
         Ok(_) | Err(_) => Err(format!("{id} is not a valid member ID")),
     }
 }
 
-fn kind(word: &str) -> Result<MemberKind, String> {
+fn kind(label: &str) -> Result<MemberKind, String> {
     [MemberKind::Node, MemberKind::Witness]
         .into_iter()
-        .find(|kind| kind.word() == word)
-        .ok_or_else(|| format!("{word:?} is not a valid member kind"))
+        .find(|kind| kind.as_str() == label)
+        .ok_or_else(|| format!("{label:?} is not a valid member kind"))
 }

@@ -10,11 +10,11 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use identity::{Authority, Certificate, Label, Request};
+use identity::{Authority, Certificate, CertificateRequest, Label};
 use proto::raft::{JoinReply, JoinRequest, JoinedMember, RenewReply, RenewRequest};
 use raft_state::{
-    CertificateRecord, Certificates, ControlState, JoiningMember, MemberRecord, MemberStanding,
-    MembersCommand, MembersOutcome, TokenRefusal,
+    CertificateRecord, CertificateUpdate, ControlState, JoiningMember, MemberRecord,
+    MembersCommand, MembersOutcome, MembershipState, TokenRefusal,
 };
 use types::{Fingerprint, MemberKind, Name, NodeId};
 
@@ -23,27 +23,27 @@ use crate::handle::Control;
 use crate::membership::signer::Signer;
 use crate::membership::update::{propose, set_member};
 use crate::network::grpc::tls::record_of;
-use crate::plan::{Applicant, Member, Pace};
-use crate::protocol::transport::Failure;
+use crate::plan::{Applicant, Member, TimerSettings};
+use crate::protocol::transport::RpcFailure;
 use heartbeat_key::HeartbeatKey;
 
-/// For a node that was just started to write itself down.
-const BEGINNING: Duration = Duration::from_secs(5);
-/// For what was agreed on to arrive here, too.
-const ARRIVAL: Duration = Duration::from_secs(2);
+/// The time to wait for a newly started node to appear in the committed member list.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time to wait for a committed change to be applied locally.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Makes members and renews their certificates.
+/// Admits new members, and issues and renews member certificates.
 pub struct Issuer {
     control: Control,
     signer: Signer,
-    /// Newcomers that were turned away.
-    turned_away: AtomicU64,
+    /// The number of rejected join requests.
+    rejected_joins: AtomicU64,
     heartbeat_key: HeartbeatKey,
 }
 
 impl fmt::Debug for Issuer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Issuer on node {}", self.control.local.me.id)
+        write!(f, "Issuer on node {}", self.control.local.member.id)
     }
 }
 
@@ -53,36 +53,37 @@ impl Issuer {
             control,
             heartbeat_key: HeartbeatKey::new(signer.heartbeat_key.clone()),
             signer,
-            turned_away: AtomicU64::new(0),
+            rejected_joins: AtomicU64::new(0),
         }
     }
 
-    /// One that signs with `authority` for a member in whose surroundings nothing is real; everybody has
-    /// a place there.
-    pub fn with(control: &Control, authority: Authority, router: Name) -> Self {
+    /// Creates an issuer for simulations. It signs with `authority`, has no heartbeat key and skips the configuration
+    /// check of joining members.
+    pub fn for_simulation(control: &Control, authority: Authority, router: Name) -> Self {
         let signer = Signer {
             authority,
             router,
             heartbeat_key: None,
-            has_place: |_| Ok(()),
-            pace: Pace::default(),
+            check_applicant: |_| Ok(()),
+            timers: TimerSettings::default(),
         };
         Self::new(control.clone(), signer)
     }
 
-    /// Fingerprint of the authority.
+    /// The fingerprint of the CA certificate.
     pub(crate) fn authority(&self) -> Fingerprint {
         self.signer.authority.certificate().fingerprint()
     }
 
-    /// Returns when this member stands in the list: before that, a newcomer would get its number.
-    pub(crate) async fn listed(&self) -> Result<(), Failure> {
-        let me = self.control.local.me.id;
-        let mut agreed = self.control.watch();
-        let begun = agreed.wait_for(|state| state.members().get(me).is_some());
-        match tokio::time::timeout(BEGINNING, begun).await {
+    /// Waits until this member is in the committed member list. Before that, a joining member could be assigned its
+    /// node ID.
+    pub(crate) async fn wait_until_listed(&self) -> Result<(), RpcFailure> {
+        let local_id = self.control.local.member.id;
+        let mut committed = self.control.watch();
+        let listed = committed.wait_for(|state| state.members().get(local_id).is_some());
+        match tokio::time::timeout(LISTING_TIMEOUT, listed).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Failure::Late(
+            Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(
                 "this node is not in the member list yet: retry when 'tandem show cluster' \
                  shows a leader"
                     .to_owned(),
@@ -90,195 +91,203 @@ impl Issuer {
         }
     }
 
-    /// Answers somebody who comes with a token.
-    pub async fn join(&self, question: JoinRequest) -> Result<JoinReply, Failure> {
-        let answer = self.take_in(question).await;
-        if let Err(failure) = &answer {
-            self.note_refusal(failure);
+    /// Handles a join request: redeems its token, and returns the new member's certificate and settings.
+    pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
+        let reply = self.admit(request).await;
+        if let Err(failure) = &reply {
+            self.record_rejection(failure);
         }
-        answer
+        reply
     }
 
-    async fn take_in(&self, question: JoinRequest) -> Result<JoinReply, Failure> {
-        let (local, protocol) = (&self.control.local, question.protocol);
-        let stranger = ValidatedJoin::read(&local.cluster_id, question)?;
+    async fn admit(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
+        let (local, protocol) = (&self.control.local, request.protocol);
+        let validated = ValidatedJoin::validate(&local.cluster_id, request)?;
         local
             .check_protocol(protocol)
             .map_err(|old| refused(old.to_string()))?;
-        self.listed().await?;
-        let kind = self
-            .expect_token(stranger.token, &stranger.newcomer)
-            .await?;
-        self.check_place(&stranger.name, kind)?;
+        self.wait_until_listed().await?;
+        let kind = self.check_token(validated.token, &validated.joiner).await?;
+        self.check_configuration(&validated.name, kind)?;
         if kind == MemberKind::Node {
-            // Before the token is used.
-            self.heartbeat_key.read(&self.control.local.me.name)?;
+            // Fail before the token is consumed if the key is unavailable.
+            self.heartbeat_key.read(&self.control.local.member.name)?;
         }
-        let certificate = self.sign((&stranger.name, kind), &stranger.request)?;
-        let newcomer = stranger.newcomer;
+        let certificate = self.sign((&validated.name, kind), &validated.request)?;
+        let joiner = validated.joiner;
         let before = self.control.state();
-        let (kind, id, mode) = self.redeem(stranger.token, &newcomer).await?;
-        // Whoever asks again may be replaced meanwhile: then what it had is not in the list any more.
+        let (kind, id, mode) = self.redeem(validated.token, &joiner).await?;
+        // On a retry, keep the certificate issued earlier. It may have left the list if the member was replaced
+        // meanwhile.
         let earlier = before
             .members()
             .get(id)
-            .filter(|_| mode == Certificates::Add);
+            .filter(|_| mode == CertificateUpdate::Add);
         let earlier = earlier.and_then(|record| record.certificates.first().copied());
         let record = MemberRecord {
             id,
-            name: newcomer.name,
+            name: joiner.name,
             kind,
-            addresses: newcomer.addresses,
+            addresses: joiner.addresses,
             certificates: core::iter::once(record_of(&certificate))
                 .chain(earlier)
                 .collect(),
-            software: stranger.software,
+            software: validated.software,
             since_unix_s: self.now(),
-            standing: MemberStanding::Member,
+            membership_state: MembershipState::Member,
         };
-        self.agree(record, mode).await?;
-        // Not before: whoever was there may stay after all.
-        let heartbeat_key = self.key_for((id, kind), stranger.token)?;
-        tracing::info!(node = %id, name = %stranger.name, %kind, "member joined the cluster");
-        Ok(self.welcome((id, kind), &certificate, heartbeat_key))
+        self.commit_member(record, mode).await?;
+        // Rotate the key only after the commit; until then the previous peer may remain a member.
+        let heartbeat_key = self.heartbeat_key_for((id, kind), validated.token)?;
+        tracing::info!(node = %id, name = %validated.name, %kind, "member joined the cluster");
+        Ok(self.join_reply((id, kind), &certificate, heartbeat_key))
     }
 
-    /// What a newcomer gets of the heartbeats' key.
-    fn key_for(
+    /// The heartbeat key for a joining member: empty for a witness, and newly generated if this is the only other node.
+    fn heartbeat_key_for(
         &self,
         (id, kind): (NodeId, MemberKind),
         token: Fingerprint,
-    ) -> Result<String, Failure> {
-        let me = &self.control.local.me.name;
+    ) -> Result<String, RpcFailure> {
+        let local_name = &self.control.local.member.name;
         match kind {
             MemberKind::Witness => Ok(String::new()),
-            MemberKind::Node if self.is_alone_with(id) => self.heartbeat_key.renew(me, token),
-            MemberKind::Node => self.heartbeat_key.read(me),
+            MemberKind::Node if self.is_only_node_besides(id) => {
+                self.heartbeat_key.rotate(local_name, token)
+            }
+            MemberKind::Node => self.heartbeat_key.read(local_name),
         }
     }
 
-    /// Whether this node and the member `id` are the only nodes that stay.
-    fn is_alone_with(&self, id: NodeId) -> bool {
-        let me = self.control.local.me.id;
+    /// Whether this node is the only one, apart from `id`, that is not being removed.
+    fn is_only_node_besides(&self, id: NodeId) -> bool {
+        let local_id = self.control.local.member.id;
         let state = self.control.state();
         let stays = |record: &&MemberRecord| {
-            record.kind == MemberKind::Node && record.standing == MemberStanding::Member
+            record.kind == MemberKind::Node && record.membership_state == MembershipState::Member
         };
         let stay = state.members().iter().filter(stays);
         let mut stay = stay.map(|record| record.id).filter(|node| *node != id);
-        stay.next() == Some(me) && stay.next().is_none()
+        stay.next() == Some(local_id) && stay.next().is_none()
     }
 
-    /// Returns when this node has put another key of the heartbeats into its file. Cancel safe, for one who waits.
-    pub(crate) async fn rekeyed(&self) {
-        self.heartbeat_key.renewed().await;
+    /// Waits until this node has written a new heartbeat key. Cancel safe; supports one waiter.
+    pub(crate) async fn heartbeat_key_rotated(&self) {
+        self.heartbeat_key.rotated().await;
     }
 
-    /// Says so the first time and then at every power of two: whoever can reach the port can ask.
-    fn note_refusal(&self, failure: &Failure) {
-        let times = self.turned_away.fetch_add(1, Ordering::Relaxed) + 1;
+    /// Counts a rejected join request, and logs it if the count is a power of two, because any host that reaches the
+    /// port can send one.
+    fn record_rejection(&self, failure: &RpcFailure) {
+        let times = self.rejected_joins.fetch_add(1, Ordering::Relaxed) + 1;
         if times.is_power_of_two() {
             tracing::warn!(times, %failure, "join request rejected");
         }
     }
 
-    /// A new certificate for the member `id`, which has `shown` its old one.
+    /// Issues a new certificate for the member `id`, which authenticated with the certificate `presented`.
     pub async fn renew(
         &self,
-        (id, shown): (NodeId, Option<CertificateRecord>),
-        question: RenewRequest,
-    ) -> Result<RenewReply, Failure> {
-        if question.cluster_id != self.control.local.cluster_id {
+        (id, presented): (NodeId, Option<CertificateRecord>),
+        renewal: RenewRequest,
+    ) -> Result<RenewReply, RpcFailure> {
+        if renewal.cluster_id != self.control.local.cluster_id {
             return Err(refused("the request is for another cluster".to_owned()));
         }
-        let request = Request {
-            public_key: question.public_key.to_vec(),
-            signature: question.signature.to_vec(),
+        let request = CertificateRequest {
+            public_key: renewal.public_key.to_vec(),
+            signature: renewal.signature.to_vec(),
         };
-        let is_its_own = |shown| self.control.state().members().is_shown_by(id, shown);
-        if !shown.is_none_or(is_its_own) {
+        let is_its_own = |presented| {
+            self.control
+                .state()
+                .members()
+                .accepts_certificate(id, presented)
+        };
+        if !presented.is_none_or(is_its_own) {
             return Err(refused(format!(
                 "node {id} was replaced by another machine"
             )));
         }
-        let certificate = self.certify((id, shown), &request).await?;
+        let certificate = self.certify((id, presented), &request).await?;
         Ok(RenewReply {
             certificate: certificate.der().to_vec().into(),
         })
     }
 
-    /// Signs a certificate for a member and has it agreed on, beside the one that is `in_use`. Whoever does not hear of it
-    /// asks again, and each takes a place in the list: that one keeps its own, however often it is.
+    /// Signs a certificate for a member, and commits it to the member list together with the one that is `in_use`. Each
+    /// retry after a lost reply adds a certificate, so the one in use is listed again to prevent its eviction.
     pub(crate) async fn certify(
         &self,
         (id, in_use): (NodeId, Option<CertificateRecord>),
-        request: &Request,
-    ) -> Result<Certificate, Failure> {
+        request: &CertificateRequest,
+    ) -> Result<Certificate, RpcFailure> {
         let state = self.control.state();
         let record = state.members().get(id).cloned();
         let mut record = record.ok_or_else(|| refused(format!("node {id} is not a member")))?;
         let name = Label::new(record.name.as_str()).map_err(|error| refused(error.to_string()))?;
         let certificate = self.sign((&name, record.kind), request)?;
-        let in_use = in_use.filter(|shown| state.members().is_shown_by(id, *shown));
+        let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
         record.certificates = core::iter::once(record_of(&certificate))
             .chain(in_use)
             .collect();
-        self.agree(record, Certificates::Add).await?;
+        self.commit_member(record, CertificateUpdate::Add).await?;
         Ok(certificate)
     }
 
     fn sign(
         &self,
         member: (&Label, MemberKind),
-        request: &Request,
-    ) -> Result<Certificate, Failure> {
+        request: &CertificateRequest,
+    ) -> Result<Certificate, RpcFailure> {
         let local = &self.control.local;
         local.check_clocks().map_err(refused)?;
         self.signer
             .authority
             .sign(member, request, self.now(), Authority::MEMBER_LIFETIME)
-            .map_err(|error| invalid(&deepest(&error)))
+            .map_err(|error| invalid(&root_cause(&error)))
     }
 
     fn now(&self) -> u64 {
         self.control.local.clock.unix_millis() / 1_000
     }
 
-    /// Turns away whoever would be refused before anything is proposed: nobody fills the log from
-    /// outside, not even with a token that was good once. One that was given out on another node a
-    /// moment ago may still be on its way here, and a name or a place may become free.
-    /// Says what the token's holder will be.
-    async fn expect_token(
+    /// Checks a join token against the committed state before anything is proposed, so that outsiders cannot fill the
+    /// log, even with a used token. Waits briefly, because a token created on the other node may not be applied here
+    /// yet, and a name or slot may become free. Returns the kind of member that the token admits.
+    async fn check_token(
         &self,
         hash: Fingerprint,
-        newcomer: &JoiningMember,
-    ) -> Result<MemberKind, Failure> {
-        let mut agreed = self.control.watch();
-        let verdict = |state: &ControlState| state.members().would_take(hash, newcomer, self.now());
-        let settled = agreed.wait_for(|state| match verdict(state) {
+        joiner: &JoiningMember,
+    ) -> Result<MemberKind, RpcFailure> {
+        let mut committed = self.control.watch();
+        let verdict =
+            |state: &ControlState| state.members().check_redemption(hash, joiner, self.now());
+        let settled = committed.wait_for(|state| match verdict(state) {
             Ok(_) => true,
             Err(refusal) => is_final(&refusal),
         });
-        // Perhaps in vain. What has arrived is lent, and nobody may look again while it is: the next state would wait
-        // for both.
-        drop(tokio::time::timeout(ARRIVAL, settled).await);
+        // A timeout is not an error. Release the borrowed state before reading it again: a second borrow could deadlock
+        // with a pending update.
+        drop(tokio::time::timeout(APPLY_TIMEOUT, settled).await);
         let state = self.control.state();
         let id = verdict(&state).map_err(|refusal| refused(refusal.to_string()))?;
         let record = state.members().get(id);
-        if record.is_some_and(|record| record.standing == MemberStanding::Leaving) {
+        if record.is_some_and(|record| record.membership_state == MembershipState::Leaving) {
             let reason = format!("member {id} is being removed: retry when that is complete");
             return Err(refused(reason));
         }
         let mut tokens = state.members().tokens();
         let open = tokens.find(|(open, _)| **open == hash);
         let kind = open.map(|(_, token)| token.kind);
-        // Whoever asks again with a token that it has used is a member already.
+        // A machine that retries with its used token is already a member.
         kind.or_else(|| record.map(|record| record.kind))
             .ok_or_else(|| refused(TokenRefusal::Unknown.to_string()))
     }
 
-    /// A newcomer that cannot run takes a vote all the same, and with it the quorum.
-    fn check_place(&self, name: &Label, kind: MemberKind) -> Result<(), Failure> {
+    /// Checks that the running configuration allows the joining member. A member that cannot run would still count as a
+    /// voter, and could cost the quorum.
+    fn check_configuration(&self, name: &Label, kind: MemberKind) -> Result<(), RpcFailure> {
         let state = self.control.state();
         let applicant = Applicant {
             name: name.as_str(),
@@ -286,17 +295,17 @@ impl Issuer {
             router: self.signer.router.as_str(),
             configuration: state.config().map(|config| config.text.as_str()),
         };
-        (self.signer.has_place)(&applicant).map_err(refused)
+        (self.signer.check_applicant)(&applicant).map_err(refused)
     }
 
     async fn redeem(
         &self,
         hash: Fingerprint,
-        newcomer: &JoiningMember,
-    ) -> Result<(MemberKind, NodeId, Certificates), Failure> {
+        joiner: &JoiningMember,
+    ) -> Result<(MemberKind, NodeId, CertificateUpdate), RpcFailure> {
         let command = MembersCommand::RedeemToken {
             hash,
-            newcomer: newcomer.clone(),
+            joining: joiner.clone(),
             now_unix_s: self.now(),
         };
         match propose(&self.control, command).await? {
@@ -310,69 +319,73 @@ impl Issuer {
             | MembersOutcome::TokensRevoked { .. }
             | MembersOutcome::MemberSet
             | MembersOutcome::NameTaken { .. }
-            | MembersOutcome::Retiring
+            | MembersOutcome::Leaving
             | MembersOutcome::Removed
             | MembersOutcome::NotAMember
             | MembersOutcome::LastNode) => Err(refused(other.to_string())),
         }
     }
 
-    /// Has `record` agreed on, and waits until that is known here, too.
-    async fn agree(&self, record: MemberRecord, certificates: Certificates) -> Result<(), Failure> {
+    /// Commits `record` to the member list, and waits until it is applied locally.
+    async fn commit_member(
+        &self,
+        record: MemberRecord,
+        certificates: CertificateUpdate,
+    ) -> Result<(), RpcFailure> {
         let (id, newest) = (record.id, record.certificates.first().copied());
         set_member(&self.control, record, certificates).await?;
-        let mut agreed = self.control.watch();
-        let arrived = agreed.wait_for(|state| {
+        let mut committed = self.control.watch();
+        let arrived = committed.wait_for(|state| {
             let record = state.members().get(id);
             record.is_some_and(|record| record.certificates.first().copied() == newest)
         });
-        match tokio::time::timeout(ARRIVAL, arrived).await {
+        match tokio::time::timeout(APPLY_TIMEOUT, arrived).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Failure::Late(
+            Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(
                 "the change is committed but not yet applied on this node: retry".to_owned(),
             )),
         }
     }
 
-    fn welcome(
+    fn join_reply(
         &self,
         (id, kind): (NodeId, MemberKind),
         certificate: &Certificate,
         heartbeat_key: String,
     ) -> JoinReply {
         let signer = &self.signer;
-        // In force here before anybody was told of it, so the newcomer is in it.
-        let view = self.control.local.roster.now();
+        // The roster is updated before the committed state is published, so it includes the new member.
+        let view = self.control.local.roster.current();
         let authority_key = match kind {
             MemberKind::Node => signer.authority.key_pem(),
             MemberKind::Witness => String::new(),
         };
         JoinReply {
             id: u32::from(id.0),
-            kind: kind.word().to_owned(),
+            kind: kind.as_str().to_owned(),
             router: signer.router.to_string(),
             certificate: certificate.der().to_vec().into(),
             authority: signer.authority.certificate().der().to_vec().into(),
             authority_key,
             heartbeat_key,
-            members: view.members().iter().map(joined).collect(),
-            edition: view.edition().to_string(),
-            rtt_ms: signer.pace.rtt_ms,
-            election_timeout_ms: signer.pace.election_timeout_ms,
+            members: view.members().iter().map(to_joined_member).collect(),
+            edition: view.version().to_string(),
+            rtt_ms: signer.timers.rtt_ms,
+            election_timeout_ms: signer.timers.election_timeout_ms,
         }
     }
 }
 
-fn joined(member: &Member) -> JoinedMember {
+fn to_joined_member(member: &Member) -> JoinedMember {
     JoinedMember {
         id: u32::from(member.id.0),
         name: member.name.to_string(),
-        kind: member.kind.word().to_owned(),
+        kind: member.kind.as_str().to_owned(),
         addresses: member.addresses.iter().map(ToString::to_string).collect(),
     }
 }
 
-/// Whether waiting cannot help: a token that was used stays used, and time does not go back.
+/// Whether `refusal` is permanent, as it is for a used or expired token.
 const fn is_final(refusal: &TokenRefusal) -> bool {
     match refusal {
         TokenRefusal::Expired { .. } | TokenRefusal::Used { .. } => true,
@@ -381,23 +394,23 @@ const fn is_final(refusal: &TokenRefusal) -> bool {
         | TokenRefusal::OtherName { .. }
         | TokenRefusal::AddressTaken { .. }
         | TokenRefusal::Addresses { .. }
-        | TokenRefusal::NobodyToReplace { .. }
+        | TokenRefusal::NoMemberToReplace { .. }
         | TokenRefusal::Full { .. }
-        | TokenRefusal::NoNumber
+        | TokenRefusal::IdsExhausted
         | TokenRefusal::TooMany { .. } => false,
     }
 }
 
-fn refused(reason: String) -> Failure {
-    Failure::Refused(reason)
+fn refused(reason: String) -> RpcFailure {
+    RpcFailure::Refused(reason)
 }
 
-fn invalid(reason: &str) -> Failure {
-    Failure::Invalid(reason.to_owned())
+fn invalid(reason: &str) -> RpcFailure {
+    RpcFailure::Invalid(reason.to_owned())
 }
 
-/// The innermost cause is the one that says something.
-fn deepest(error: &dyn std::error::Error) -> String {
+/// The message of the innermost source of `error`, which is the most specific one.
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;

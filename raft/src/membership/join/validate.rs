@@ -8,23 +8,23 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use identity::{Label, LabelError, Request, Secret, fingerprint};
+use identity::{CertificateRequest, Label, LabelError, Secret, fingerprint};
 use proto::raft::JoinRequest;
 use raft_state::JoiningMember;
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES};
 
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 use crate::protocol::version;
-use crate::protocol::version::TooOld;
+use crate::protocol::version::ProtocolTooOld;
 
-/// No address is longer in text: eight groups, a scope, a port.
-const ADDRESS_CHARACTERS: usize = 80;
-/// A name is one label of a DNS name.
+/// The length limit of a socket address in text form. It covers an IPv6 address with scope and port.
+const MAX_ADDRESS_LEN: usize = 80;
+/// The length limit of a member name, which is one DNS label.
 const NAME_CHARACTERS: usize = 63;
-/// "1.2.3-rc.4+build" and some.
-const SOFTWARE_CHARACTERS: usize = 64;
-/// Of what a stranger said, so much is repeated to it and to the log.
-const REPEATED_CHARACTERS: usize = 40;
+/// The length limit of a software version such as "1.2.3-rc.4+build".
+const MAX_SOFTWARE_VERSION_LEN: usize = 64;
+/// The maximum number of characters of untrusted input that are echoed in an error or log message.
+const MAX_ECHOED_CHARS: usize = 40;
 
 /// The reason why a join request is rejected.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
@@ -32,7 +32,7 @@ pub(crate) enum InvalidJoin {
     #[error("this is cluster {ours}, but the token is for cluster {theirs}")]
     OtherCluster { ours: String, theirs: Quoted },
     #[error(transparent)]
-    TooOld(#[from] TooOld),
+    TooOld(#[from] ProtocolTooOld),
     #[error("the name has {0} characters; it may have 1 to {NAME_CHARACTERS}")]
     LongName(usize),
     #[error(transparent)]
@@ -44,17 +44,17 @@ pub(crate) enum InvalidJoin {
     #[error("{0} is not an address and port")]
     NotAnAddress(Quoted),
     #[error("{0} is not a usable member address: it {1}")]
-    NoPlace(SocketAddr, &'static str),
+    UnusableAddress(SocketAddr, &'static str),
     #[error("{0} is named twice")]
-    Twice(SocketAddr),
+    DuplicateAddress(SocketAddr),
     #[error("{0} is not a valid software version")]
     Software(Quoted),
 }
 
-impl From<InvalidJoin> for Failure {
-    fn from(unwelcome: InvalidJoin) -> Self {
-        let reason = unwelcome.to_string();
-        match unwelcome {
+impl From<InvalidJoin> for RpcFailure {
+    fn from(invalid: InvalidJoin) -> Self {
+        let reason = invalid.to_string();
+        match invalid {
             InvalidJoin::OtherCluster { .. }
             | InvalidJoin::TooOld(_)
             | InvalidJoin::LongName(_)
@@ -62,21 +62,21 @@ impl From<InvalidJoin> for Failure {
             InvalidJoin::Secret(_)
             | InvalidJoin::Addresses(_)
             | InvalidJoin::NotAnAddress(_)
-            | InvalidJoin::NoPlace(..)
-            | InvalidJoin::Twice(_)
+            | InvalidJoin::UnusableAddress(..)
+            | InvalidJoin::DuplicateAddress(_)
             | InvalidJoin::Software(_) => Self::Invalid(reason),
         }
     }
 }
 
-/// The beginning of a stranger's text, in one line of printable characters.
+/// Untrusted text, truncated and escaped to one printable line.
 #[derive(Clone, Eq, PartialEq)]
 pub(crate) struct Quoted(String);
 
 impl Quoted {
     fn new(text: &str) -> Self {
         let mut characters = text.chars();
-        let begin: String = characters.by_ref().take(REPEATED_CHARACTERS).collect();
+        let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
         let more = if characters.next().is_some() {
             "…"
         } else {
@@ -101,50 +101,52 @@ impl fmt::Debug for Quoted {
 /// A join request whose fields are all well-formed.
 #[derive(Debug)]
 pub(crate) struct ValidatedJoin {
-    /// Hash of the token's secret.
+    /// The hash of the token's secret.
     pub(crate) token: Fingerprint,
     pub(crate) name: Label,
-    pub(crate) newcomer: JoiningMember,
-    /// For a certificate; whether it was made by the key's owner is the authority's to check.
-    pub(crate) request: Request,
+    pub(crate) joiner: JoiningMember,
+    /// The certificate signing request. The CA verifies its signature later.
+    pub(crate) request: CertificateRequest,
     pub(crate) software: String,
 }
 
 impl ValidatedJoin {
-    /// Reads a `question` to a member of `cluster`.
-    pub(crate) fn read(cluster: &str, question: JoinRequest) -> Result<Self, InvalidJoin> {
-        if question.cluster_id != cluster {
+    /// Validates a join request received by a member of `cluster`.
+    pub(crate) fn validate(cluster: &str, join_request: JoinRequest) -> Result<Self, InvalidJoin> {
+        if join_request.cluster_id != cluster {
             return Err(InvalidJoin::OtherCluster {
                 ours: cluster.to_owned(),
-                theirs: Quoted::new(&question.cluster_id),
+                theirs: Quoted::new(&join_request.cluster_id),
             });
         }
-        version::check(question.protocol, types::ClusterVersion::OLDEST)?;
-        if question.name.len() > NAME_CHARACTERS {
-            return Err(InvalidJoin::LongName(question.name.len()));
+        version::check(join_request.protocol, types::ClusterVersion::OLDEST)?;
+        if join_request.name.len() > NAME_CHARACTERS {
+            return Err(InvalidJoin::LongName(join_request.name.len()));
         }
-        let name = Label::new(&question.name)?;
-        let secret = Secret::from_bytes(&question.secret)
-            .ok_or(InvalidJoin::Secret(question.secret.len()))?;
-        let addresses = addresses(&question.addresses)?;
+        let name = Label::new(&join_request.name)?;
+        let secret = Secret::from_bytes(&join_request.secret)
+            .ok_or(InvalidJoin::Secret(join_request.secret.len()))?;
+        let addresses = addresses(&join_request.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
-        if question.software.len() > SOFTWARE_CHARACTERS || !printable(&question.software) {
-            return Err(InvalidJoin::Software(Quoted::new(&question.software)));
+        if join_request.software.len() > MAX_SOFTWARE_VERSION_LEN
+            || !printable(&join_request.software)
+        {
+            return Err(InvalidJoin::Software(Quoted::new(&join_request.software)));
         }
-        let request = Request {
-            public_key: question.public_key.to_vec(),
-            signature: question.signature.to_vec(),
+        let request = CertificateRequest {
+            public_key: join_request.public_key.to_vec(),
+            signature: join_request.signature.to_vec(),
         };
         Ok(Self {
             token: secret.hash(),
-            newcomer: JoiningMember {
+            joiner: JoiningMember {
                 name: name.to_name(),
                 key: fingerprint(&request.public_key),
                 addresses,
             },
             name,
             request,
-            software: question.software,
+            software: join_request.software,
         })
     }
 }
@@ -157,20 +159,20 @@ fn addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
     texts
         .iter()
         .map(|text| {
-            let parsed = (text.len() <= ADDRESS_CHARACTERS).then(|| text.parse::<SocketAddr>());
+            let parsed = (text.len() <= MAX_ADDRESS_LEN).then(|| text.parse::<SocketAddr>());
             let address = parsed
                 .and_then(Result::ok)
                 .ok_or_else(|| InvalidJoin::NotAnAddress(Quoted::new(text)))?;
-            check_address(address).map_err(|why| InvalidJoin::NoPlace(address, why))?;
+            check_address(address).map_err(|why| InvalidJoin::UnusableAddress(address, why))?;
             if !known.insert(address) {
-                return Err(InvalidJoin::Twice(address));
+                return Err(InvalidJoin::DuplicateAddress(address));
             }
             Ok(address)
         })
         .collect()
 }
 
-/// What is wrong with an address where a member is to be reached.
+/// Checks that other members could connect to `address`. The error describes the problem.
 pub fn check_address(address: SocketAddr) -> Result<(), &'static str> {
     let ip = address.ip().to_canonical();
     if address.port() == 0 {
@@ -188,7 +190,7 @@ pub fn check_address(address: SocketAddr) -> Result<(), &'static str> {
 mod tests {
     use super::*;
 
-    fn honest() -> JoinRequest {
+    fn valid_request() -> JoinRequest {
         JoinRequest {
             cluster_id: "west".to_owned(),
             protocol: version::PROTOCOL,
@@ -201,61 +203,81 @@ mod tests {
         }
     }
 
-    fn said(change: impl FnOnce(&mut JoinRequest)) -> Failure {
-        let mut question = honest();
-        change(&mut question);
-        ValidatedJoin::read("west", question).unwrap_err().into()
+    fn rejection_of(change: impl FnOnce(&mut JoinRequest)) -> RpcFailure {
+        let mut join_request = valid_request();
+        change(&mut join_request);
+        ValidatedJoin::validate("west", join_request)
+            .unwrap_err()
+            .into()
     }
 
     #[test]
-    fn an_honest_question_is_read_as_it_was_meant() {
-        let stranger = ValidatedJoin::read("west", honest()).unwrap();
-        assert_eq!(stranger.name.as_str(), "b");
-        assert_eq!(stranger.newcomer.addresses.len(), 2);
-        assert_eq!(stranger.newcomer.key, fingerprint(&[4; 65]));
+    fn valid_join_request_is_accepted_with_its_fields_intact() {
+        let validated = ValidatedJoin::validate("west", valid_request()).unwrap();
+        assert_eq!(validated.name.as_str(), "b");
+        assert_eq!(validated.joiner.addresses.len(), 2);
+        assert_eq!(validated.joiner.key, fingerprint(&[4; 65]));
     }
 
     #[test]
-    fn each_absurdity_has_a_name() {
-        let places = |texts: &[&str]| {
+    fn each_invalid_join_field_is_rejected_with_a_specific_reason() {
+        let with_addresses = |texts: &[&str]| {
             let texts: Vec<_> = texts.iter().map(|text| (*text).to_owned()).collect();
-            said(|question| question.addresses = texts)
+            rejection_of(|join_request| join_request.addresses = texts)
         };
         let cases = [
             (
-                said(|q| q.cluster_id = "east".to_owned()),
+                rejection_of(|q| q.cluster_id = "east".to_owned()),
                 "cluster \"east\"",
             ),
-            (said(|q| q.protocol = 0), "protocol 0"),
-            (said(|q| q.name = "a".repeat(16_000)), "16000 characters"),
-            (said(|q| q.name = "A".to_owned()), "'A'"),
-            (said(|q| q.name.clear()), "0 characters"),
-            (said(|q| q.secret = vec![7; 19].into()), "19 bytes"),
+            (rejection_of(|q| q.protocol = 0), "protocol 0"),
             (
-                said(|q| q.software = "x".repeat(65)),
+                rejection_of(|q| q.name = "a".repeat(16_000)),
+                "16000 characters",
+            ),
+            (rejection_of(|q| q.name = "A".to_owned()), "'A'"),
+            (rejection_of(|q| q.name.clear()), "0 characters"),
+            (rejection_of(|q| q.secret = vec![7; 19].into()), "19 bytes"),
+            (
+                rejection_of(|q| q.software = "x".repeat(65)),
                 "not a valid software version",
             ),
             (
-                said(|q| q.software = "\u{1b}[2J".to_owned()),
+                rejection_of(|q| q.software = "\u{1b}[2J".to_owned()),
                 "not a valid software version",
             ),
-            (places(&[]), "not 0"),
-            (places(&["192.0.2.1:1"; 9]), "not 9"),
-            (places(&["192.0.2.1"]), "not an address and port"),
-            (places(&["192.0.2.1:1", "192.0.2.1:1"]), "named twice"),
-            (places(&["0.0.0.0:1"]), "not a usable member address"),
-            (places(&["192.0.2.1:0"]), "not a usable member address"),
-            (places(&["224.0.0.18:1"]), "not a usable member address"),
+            (with_addresses(&[]), "not 0"),
+            (with_addresses(&["192.0.2.1:1"; 9]), "not 9"),
+            (with_addresses(&["192.0.2.1"]), "not an address and port"),
             (
-                places(&["255.255.255.255:1"]),
+                with_addresses(&["192.0.2.1:1", "192.0.2.1:1"]),
+                "named twice",
+            ),
+            (
+                with_addresses(&["0.0.0.0:1"]),
                 "not a usable member address",
             ),
-            (places(&["[::]:1"]), "not a usable member address"),
             (
-                places(&["[::ffff:0.0.0.0]:1"]),
+                with_addresses(&["192.0.2.1:0"]),
                 "not a usable member address",
             ),
-            (places(&["[ff02::1]:1"]), "not a usable member address"),
+            (
+                with_addresses(&["224.0.0.18:1"]),
+                "not a usable member address",
+            ),
+            (
+                with_addresses(&["255.255.255.255:1"]),
+                "not a usable member address",
+            ),
+            (with_addresses(&["[::]:1"]), "not a usable member address"),
+            (
+                with_addresses(&["[::ffff:0.0.0.0]:1"]),
+                "not a usable member address",
+            ),
+            (
+                with_addresses(&["[ff02::1]:1"]),
+                "not a usable member address",
+            ),
         ];
         for (failure, reason) in cases {
             assert!(failure.to_string().contains(reason), "{failure}: {reason}");
@@ -263,13 +285,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stranger_said_is_repeated_in_one_short_line() {
+    fn untrusted_text_in_join_errors_is_truncated_and_escaped() {
         let long = "line\r\n\u{1b}[31m".repeat(1_000);
         for failure in [
-            said(|question| question.cluster_id.clone_from(&long)),
-            said(|question| question.name.clone_from(&long)),
-            said(|question| question.software.clone_from(&long)),
-            said(|question| question.addresses = vec![long.clone()]),
+            rejection_of(|join_request| join_request.cluster_id.clone_from(&long)),
+            rejection_of(|join_request| join_request.name.clone_from(&long)),
+            rejection_of(|join_request| join_request.software.clone_from(&long)),
+            rejection_of(|join_request| join_request.addresses = vec![long.clone()]),
         ] {
             let text = failure.to_string();
             assert!(text.len() < 400, "{} bytes", text.len());

@@ -15,20 +15,20 @@ use tonic::transport::server::Connected;
 /// because HTTP/2 does not read while its writes are blocked.
 pub(crate) struct Cancellable<S> {
     stream: S,
-    ends: BoxFuture<'static, ()>,
-    has_ended: bool,
+    cancel: BoxFuture<'static, ()>,
+    is_cancelled: bool,
 }
 
 impl<S> Cancellable<S> {
-    pub(crate) fn new(stream: S, ends: impl Future<Output = ()> + Send + 'static) -> Self {
+    pub(crate) fn new(stream: S, cancel: impl Future<Output = ()> + Send + 'static) -> Self {
         Self {
             stream,
-            ends: ends.boxed(),
-            has_ended: false,
+            cancel: cancel.boxed(),
+            is_cancelled: false,
         }
     }
 
-    /// The connection itself.
+    /// The wrapped stream.
     pub(crate) const fn inner(&self) -> &S {
         &self.stream
     }
@@ -36,8 +36,8 @@ impl<S> Cancellable<S> {
 
 impl<S> Cancellable<S> {
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        self.has_ended = self.has_ended || self.ends.poll_unpin(context).is_ready();
-        if self.has_ended {
+        self.is_cancelled = self.is_cancelled || self.cancel.poll_unpin(context).is_ready();
+        if self.is_cancelled {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
         Ok(())
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn who_never_reads_is_cut_off_as_well() {
+    async fn blocked_write_is_aborted_when_the_connection_is_cancelled() {
         let (stream, _never_reads) = tokio::io::duplex(64);
         let hour = Duration::from_hours(1);
         let mut stream = Cancellable::new(stream, tokio::time::sleep(hour));

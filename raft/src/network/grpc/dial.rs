@@ -18,51 +18,57 @@ use tonic::transport::{Channel, Endpoint};
 use types::NodeId;
 
 use super::cancellable::Cancellable;
-use super::link_failure::dies;
+use super::link_failure::link_failed;
 use super::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use super::tls::Tls;
 use crate::network::tls_files;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::{Member, MemberKind};
 
-/// A connection that is not up by then is tried at the next address.
-const CONNECT: Duration = Duration::from_millis(150);
-/// A connection without an answer for that long is dead: a link may fail without a word.
-const KEEP_ALIVE: Duration = Duration::from_millis(300);
-/// Between two pings on a connection to a node: where its way died between a question and the answer, there is nothing else
-/// on it that could go unacknowledged.
-const PING: Duration = Duration::from_millis(100);
-/// The same, where a witness is at one end: it has to be cheap, and nobody's packets wait for it.
-const PING_QUIETLY: Duration = Duration::from_secs(2);
-/// On one of several ways, what the other kernel has not acknowledged is sent again (after some 200 ms); if that is not
-/// acknowledged for so long either, the way is dead, and the connection with it. Heartbeats notice it far sooner, but there are
-/// none before the first configuration. A member that takes nothing in for as long loses its connection too, which pings would
-/// end no later.
-const UNACKNOWLEDGED: Duration = Duration::from_millis(100);
+/// The TCP connect timeout, after which the next address is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(150);
+/// A connection is closed if an HTTP/2 ping gets no reply for this long, because a link can fail silently.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(300);
+/// The HTTP/2 ping interval between nodes. If the link fails while a reply is pending, pings are the only traffic that
+/// can reveal it.
+const PING_INTERVAL: Duration = Duration::from_millis(100);
+/// The HTTP/2 ping interval to or from a witness. It is longer, to save resources, and forwarding does not depend on
+/// it.
+const WITNESS_PING_INTERVAL: Duration = Duration::from_secs(2);
+/// `TCP_USER_TIMEOUT` for a member with several addresses. The kernel retransmits after about 200 ms, and closes the
+/// connection if that stays unacknowledged for this long. HA heartbeats detect a failed link much sooner, but do not
+/// run before the first configuration. A member that stops reading for this long also loses its connection, as it would
+/// through pings.
+const TCP_USER_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Connects to `member` at `address`.
 pub(super) async fn dial(
-    local: &Arc<Local>,
+    local: &Arc<LocalState>,
     member: &Member,
     address: SocketAddr,
     tls: Option<&Tls>,
 ) -> Result<Channel, Status> {
-    let connect = CONNECT + 2 * local.timing.rtt;
+    let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
     let quiet = local.is_witness() || member.kind == MemberKind::Witness;
     let endpoint = endpoint(address)?
         .connect_timeout(2 * connect)
-        .keep_alive_timeout(KEEP_ALIVE + 2 * local.timing.rtt)
-        .http2_keep_alive_interval(if quiet { PING_QUIETLY } else { PING });
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT + 2 * local.timing.rtt)
+        .http2_keep_alive_interval(if quiet {
+            WITNESS_PING_INTERVAL
+        } else {
+            PING_INTERVAL
+        });
     let connecting = async {
         let local = Arc::clone(local);
-        let ways: Vec<_> = member.addresses.iter().map(SocketAddr::ip).collect();
+        let member_ips: Vec<_> = member.addresses.iter().map(SocketAddr::ip).collect();
         match tls {
             None => {
                 let connector = tower::service_fn(move |_uri| {
-                    let (local, ways) = (Arc::clone(&local), ways.clone());
+                    let (local, member_ips) = (Arc::clone(&local), member_ips.clone());
                     async move {
-                        let stream = reach(&local, address, ways.len()).await?;
-                        let stream = Cancellable::new(stream, dies(address.ip(), ways, &local));
+                        let stream = connect_tcp(&local, address, member_ips.len()).await?;
+                        let stream =
+                            Cancellable::new(stream, link_failed(address.ip(), member_ips, &local));
                         Ok::<_, io::Error>(TokioIo::new(stream))
                     }
                 });
@@ -72,10 +78,11 @@ pub(super) async fn dial(
                 let (member, tls) = (member.clone(), tls.clone());
                 let connector = tower::service_fn(move |_uri| {
                     let (local, member, tls) = (Arc::clone(&local), member.clone(), tls.clone());
-                    let ways = ways.clone();
+                    let member_ips = member_ips.clone();
                     async move {
-                        let stream = secured(&local, &member, address, &tls).await?;
-                        let stream = Cancellable::new(stream, dies(address.ip(), ways, &local));
+                        let stream = connect_tls(&local, &member, address, &tls).await?;
+                        let stream =
+                            Cancellable::new(stream, link_failed(address.ip(), member_ips, &local));
                         Ok::<_, io::Error>(TokioIo::new(stream))
                     }
                 });
@@ -83,23 +90,23 @@ pub(super) async fn dial(
             }
         }
     };
-    // Twice the time of the TCP connection, for the handshakes of TLS and HTTP/2.
+    // Allow twice the TCP connect timeout, to cover the TLS and HTTP/2 handshakes.
     match tokio::time::timeout(2 * connect, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => {
-            note_refusal(local, member.id, &error);
-            Err(unavailable(address, &deepest(&error)))
+            record_tls_rejection(local, member.id, &error);
+            Err(unavailable(address, &root_cause(&error)))
         }
         Err(_) => Err(unavailable(address, "no answer")),
     }
 }
 
-/// Connects to whoever is at `address` and shows itself as `name`, with the patience that a person has.
+/// Opens a TLS connection to `address` for a join request, and verifies that the server's certificate is for `name`.
 pub(super) async fn dial_once(
     address: SocketAddr,
     connector: TlsConnector,
     name: ServerName<'static>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Channel, Status> {
     let connect = tower::service_fn(move |_uri| {
         let (connector, name) = (connector.clone(), name.clone());
@@ -110,11 +117,11 @@ pub(super) async fn dial_once(
     });
     let endpoint = endpoint(address)?;
     let connecting = endpoint.connect_with_connector(connect);
-    match tokio::time::timeout(patience, connecting).await {
+    match tokio::time::timeout(timeout, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
-        // Whoever asks says at which address.
+        // The caller adds the address to the error message.
         Ok(Err(error)) => Err(Status::unavailable(
-            refusal(&error).unwrap_or_else(|| deepest(&error)),
+            tls_rejection_reason(&error).unwrap_or_else(|| root_cause(&error)),
         )),
         Err(_) => Err(Status::unavailable("no answer")),
     }
@@ -124,32 +131,37 @@ fn endpoint(address: SocketAddr) -> Result<Endpoint, Status> {
     Ok(Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| unavailable(address, &error.to_string()))?
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .http2_keep_alive_interval(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW))
 }
 
-/// A stream to `address`, which is one of as many `ways` to the same member.
-async fn reach(local: &Local, address: SocketAddr, ways: usize) -> io::Result<TcpStream> {
-    let connect = CONNECT + 2 * local.timing.rtt;
+/// Opens a TCP connection to `address`. If the member has more than one address, sets `TCP_USER_TIMEOUT` for a fast
+/// failover.
+async fn connect_tcp(
+    local: &LocalState,
+    address: SocketAddr,
+    member_ips: usize,
+) -> io::Result<TcpStream> {
+    let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
     let stream = tokio::time::timeout(connect, TcpStream::connect(address))
         .await
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     stream.set_nodelay(true)?;
-    if ways > 1 {
-        let patience = UNACKNOWLEDGED + 2 * local.timing.rtt;
-        let millis = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+    if member_ips > 1 {
+        let timeout = TCP_USER_TIMEOUT + 2 * local.timing.rtt;
+        let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         setsockopt(&stream, sockopt::TcpUserTimeout, &millis)?;
     }
     Ok(stream)
 }
 
-/// A connection whose other end is `member`: by the name in its certificate, by who signed it, and by
-/// what the members have agreed on.
-async fn secured(
-    local: &Local,
+/// Opens a TLS connection to `member`, and verifies its certificate by name, by issuer and against the committed member
+/// list.
+async fn connect_tls(
+    local: &LocalState,
     member: &Member,
     address: SocketAddr,
     tls: &Tls,
@@ -157,41 +169,41 @@ async fn secured(
     let name = tls
         .server_name(&member.name)
         .ok_or_else(|| io::Error::other("the member name is not valid in a certificate"))?;
-    let stream = reach(local, address, member.addresses.len()).await?;
+    let stream = connect_tcp(local, address, member.addresses.len()).await?;
     let connected = tls.connector().connect(name, stream).await;
     let stream = connected?;
-    let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    tls.check_member(local, member, shown)
+    let presented = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    tls.check_member(local, member, presented)
         .map_err(|failure| io::Error::new(io::ErrorKind::PermissionDenied, failure.to_string()))?;
     Ok(stream)
 }
 
-/// What TLS objects to looks like a member that is off, and never passes by itself: another cluster's certificate, a
-/// clock that is wrong, or no certificates at all.
-fn note_refusal(local: &Local, member: NodeId, error: &(dyn Error + 'static)) {
-    if let Some(reason) = refusal(error) {
-        local.note_rejection(member, &reason);
+/// Records a TLS error as a rejection reason. Such errors (another cluster's certificate, a wrong clock, no TLS) need
+/// an operator, and would otherwise look like a member that is down.
+fn record_tls_rejection(local: &LocalState, member: NodeId, error: &(dyn Error + 'static)) {
+    if let Some(reason) = tls_rejection_reason(error) {
+        local.record_rejection(member, &reason);
     }
 }
 
-/// The words of TLS in a failed connection, the same each time for the same reason.
-pub(crate) fn refusal(error: &(dyn Error + 'static)) -> Option<String> {
+/// The TLS error among the sources of `error`, if any, as a message that is always the same for the same cause.
+pub(crate) fn tls_rejection_reason(error: &(dyn Error + 'static)) -> Option<String> {
     let mut cause = Some(error);
     while let Some(error) = cause {
         let wrapped = error
             .downcast_ref::<io::Error>()
             .and_then(io::Error::get_ref);
         if let Some(refused) = wrapped.and_then(|inner| inner.downcast_ref()) {
-            return Some(words(refused));
+            return Some(describe_tls_error(refused));
         }
         cause = error.source();
     }
     None
 }
 
-fn words(refused: &rustls::Error) -> String {
+fn describe_tls_error(refused: &rustls::Error) -> String {
     if let rustls::Error::InvalidCertificate(reason) = refused
-        && let Some(what) = tls_files::about_dates(reason)
+        && let Some(what) = tls_files::validity_error_message(reason)
     {
         return format!("{what}: check the clocks of both machines");
     }
@@ -221,13 +233,14 @@ fn unavailable(address: SocketAddr, reason: &str) -> Status {
     Status::unavailable(format!("{address}: {reason}"))
 }
 
-/// The transport wraps its causes several times; the innermost is the one that says something.
-fn deepest(error: &(dyn Error + 'static)) -> String {
+/// The message of the innermost source of `error`. The transport wraps errors several times, and only the innermost is
+/// specific.
+fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {
         innermost = source;
     }
-    // What TLS objects to comes inside of an I/O error, and only its own kinds have words of their own.
+    // A TLS error is wrapped in an I/O error, and must be unwrapped for a readable message.
     let wrapped = innermost.downcast_ref::<io::Error>();
     let cause = wrapped.and_then(io::Error::get_ref);
     match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
@@ -244,17 +257,16 @@ mod tests {
     use super::*;
     use crate::peers::local::tests::pair_with_witness;
 
-    /// How long the kernel waits before it gives up is all that ends a connection on a way that has gone silent, while
-    /// there are no heartbeats.
+    /// Without HA heartbeats, only this kernel timeout closes a connection on a link that has failed silently.
     #[tokio::test]
-    async fn a_connection_gives_up_soon_where_there_is_another_way() {
+    async fn tcp_user_timeout_is_set_only_if_the_member_has_several_addresses() {
         let local = pair_with_witness(NodeId(1));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        for (ways, expected) in [(1, 0), (2, 100)] {
-            let stream = reach(&local, address, ways).await.unwrap();
-            let patience = getsockopt(&stream, sockopt::TcpUserTimeout).unwrap();
-            assert_eq!(patience, expected, "{ways} ways");
+        for (member_ips, expected) in [(1, 0), (2, 100)] {
+            let stream = connect_tcp(&local, address, member_ips).await.unwrap();
+            let timeout = getsockopt(&stream, sockopt::TcpUserTimeout).unwrap();
+            assert_eq!(timeout, expected, "{member_ips} ways");
         }
     }
 }

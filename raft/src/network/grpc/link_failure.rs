@@ -7,21 +7,22 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// Ready when heartbeats say that the way to `address` is dead, and not all those that lead to the same member are.
-pub(super) fn dies(
+/// Completes when the HA heartbeats report `address` as unreachable while another of the member's addresses, `all`, is
+/// not.
+pub(super) fn link_failed(
     address: IpAddr,
     all: Vec<IpAddr>,
-    local: &Local,
+    local: &LocalState,
 ) -> impl Future<Output = ()> + Send + 'static {
-    let mut dead = local.dead_ways.subscribe();
-    let gives_up = move |dead: &BTreeSet<IpAddr>| {
+    let mut dead = local.unreachable_addresses.subscribe();
+    let should_close = move |dead: &BTreeSet<IpAddr>| {
         dead.contains(&address) && all.iter().any(|other| !dead.contains(other))
     };
     async move {
-        if dead.wait_for(gives_up).await.is_err() {
-            // Nobody watches them any more.
+        if dead.wait_for(should_close).await.is_err() {
+            // The sender is gone, so no link failure can be reported any more.
             std::future::pending::<()>().await;
         }
         tracing::info!(event = "dead-way", %address, "moving a connection to another HA link");
@@ -41,28 +42,34 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_for_an_answer_hears_that_the_way_is_dead() {
+    async fn pending_read_is_aborted_when_its_link_fails_and_another_link_is_up() {
         let local = pair_with_witness(NodeId(1));
-        let [here, there] = [1, 2].map(|last| IpAddr::from([198, 18, 0, last]));
+        let [used, spare] = [1, 2].map(|last| IpAddr::from([198, 18, 0, last]));
         let (stream, mut other_end) = tokio::io::duplex(64);
-        let mut stream = Cancellable::new(stream, dies(here, vec![here, there], &local));
+        let mut stream = Cancellable::new(stream, link_failed(used, vec![used, spare], &local));
         other_end.write_all(b"word").await.unwrap();
         let mut word = [0; 4];
         stream.read_exact(&mut word).await.unwrap();
 
-        local.dead_ways.send_replace(BTreeSet::from([there]));
+        local
+            .unreachable_addresses
+            .send_replace(BTreeSet::from([spare]));
         let silence = tokio::time::timeout(Duration::from_secs(1), stream.read_u8());
-        assert!(silence.await.is_err(), "it is another way");
-        local.dead_ways.send_replace(BTreeSet::from([here, there]));
+        assert!(silence.await.is_err(), "a different link failed");
+        local
+            .unreachable_addresses
+            .send_replace(BTreeSet::from([used, spare]));
         let silence = tokio::time::timeout(Duration::from_secs(1), stream.read_u8());
-        assert!(silence.await.is_err(), "there is no other way");
+        assert!(silence.await.is_err(), "no other link is up");
 
         let (answer, ()) = tokio::join!(stream.read_u8(), async {
-            local.dead_ways.send_replace(BTreeSet::from([here]));
+            local
+                .unreachable_addresses
+                .send_replace(BTreeSet::from([used]));
         });
         assert_eq!(answer.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
-        // It does not come back to life.
-        local.dead_ways.send_replace(BTreeSet::new());
+        // The connection stays closed when the link recovers.
+        local.unreachable_addresses.send_replace(BTreeSet::new());
         assert!(stream.read_u8().await.is_err());
     }
 }

@@ -9,4 +9,4 @@ pub(crate) mod tls;
 mod transport;
 
 pub(crate) use tls::Tls;
-pub(crate) use transport::{Grpc, ask_to_join};
+pub(crate) use transport::{GrpcTransport, send_join_request};

@@ -16,24 +16,25 @@ use types::Instant;
 
 use super::dial::dial;
 use super::tls::Tls;
-use crate::group::MAX_MESSAGE;
-use crate::peers::local::Local;
+use crate::group::MAX_MESSAGE_BYTES;
+use crate::peers::local::LocalState;
 use crate::plan::Member;
-use crate::protocol::transport::Lane;
+use crate::protocol::transport::TrafficClass;
 
 pub(crate) const STREAM_WINDOW: u32 = 4 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
-/// Requests in a row that may go unanswered before the next address is tried. One alone says that the
-/// peer is busy, and a new connection would make it busier.
-const MISSES: u32 = 4;
+/// The number of consecutive timeouts after which the next address is tried. A single timeout suggests a busy peer,
+/// which a reconnect would load further.
+const MAX_CONSECUTIVE_TIMEOUTS: u32 = 4;
 
-/// One other member.
+/// The gRPC connections to one other member, one per traffic class.
 #[derive(Debug)]
 pub(crate) struct Peer {
-    local: Arc<Local>,
+    local: Arc<LocalState>,
     pub(super) member: Member,
     tls: Option<Tls>,
-    // Held while connecting, so that those who wait share the connection, or the failure, instead of trying one after the other.
+    // Locked while connecting, so that waiting callers share the resulting connection or error instead of each dialling
+    // in turn.
     urgent: Mutex<Connection>,
     bulk: Mutex<Connection>,
 }
@@ -41,129 +42,138 @@ pub(crate) struct Peer {
 #[derive(Debug, Default)]
 struct Connection {
     channel: Option<Channel>,
-    /// Place of the address in use among the peer's.
-    place: usize,
-    /// Counts the connections, so that a late complaint about an old one does not end the new one.
-    number: u64,
-    /// With which credentials it was made.
-    credentials: u64,
-    /// Requests in a row that this connection has left unanswered.
-    misses: Arc<AtomicU32>,
-    /// When all addresses had last been tried in vain, and what the last one said.
+    /// The index of the member's address that is in use.
+    address_index: usize,
+    /// Incremented for each new connection, so that a late failure on an old one does not close its successor.
+    serial: u64,
+    /// The renewal count of the TLS credentials with which the connection was opened.
+    credentials_version: u64,
+    /// The number of consecutive requests that timed out on this connection.
+    timeouts: Arc<AtomicU32>,
+    /// The time at which all addresses last failed, and the last error.
     failure: Option<(Instant, Status)>,
 }
 
-/// A connection to send one request on.
+/// A handle to an established connection, for sending one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Connected {
+pub(crate) struct ConnectionHandle {
     pub(super) client: PeeringClient<Channel>,
     pub(super) channel: Channel,
-    number: u64,
-    misses: Arc<AtomicU32>,
+    serial: u64,
+    timeouts: Arc<AtomicU32>,
 }
 
-impl Connected {
-    /// A request was answered.
-    pub(super) fn praise(&self) {
-        self.misses.store(0, Ordering::Relaxed);
+impl ConnectionHandle {
+    /// Resets the count of consecutive timeouts after a reply.
+    pub(super) fn record_success(&self) {
+        self.timeouts.store(0, Ordering::Relaxed);
     }
 }
 
 impl Peer {
-    pub(super) fn new(local: &Arc<Local>, member: Member, tls: Option<&Tls>) -> Self {
+    pub(super) fn new(local: &Arc<LocalState>, member: Member, tls: Option<&Tls>) -> Self {
         Self {
             local: Arc::clone(local),
             member,
             tls: tls.cloned(),
             urgent: Mutex::new(Connection {
-                place: 1,
+                address_index: 1,
                 ..Connection::default()
             }),
             bulk: Mutex::default(),
         }
     }
 
-    /// The lane's connection, made if there is none.
-    pub(crate) async fn connected(&self, lane: Lane) -> Result<Connected, Status> {
-        let asked = self.local.clock.now();
-        let mut connection = self.lane(lane).lock().await;
-        let renewed = self.tls.as_ref().map_or(0, Tls::number);
+    /// Returns the connection for the traffic class `class`, and connects if necessary.
+    pub(crate) async fn connected(&self, class: TrafficClass) -> Result<ConnectionHandle, Status> {
+        let requested_at = self.local.clock.now();
+        let mut connection = self.lane(class).lock().await;
+        let renewed = self.tls.as_ref().map_or(0, Tls::renewal_count);
         let channel = match &connection.channel {
-            Some(channel) if connection.credentials == renewed => channel.clone(),
-            // Made with credentials that have been renewed. What runs on it goes on; what begins now
-            // begins on a new connection, or on the old one if there is no other.
+            Some(channel) if connection.credentials_version == renewed => channel.clone(),
+            // The credentials were renewed since this connection was opened. Running requests stay on it. New requests
+            // use a new connection, or the old one if connecting fails.
             Some(old) => {
                 let old = old.clone();
-                let new = self.connect(&mut connection, renewed, asked).await;
+                let new = self.connect(&mut connection, renewed, requested_at).await;
                 new.unwrap_or(old)
             }
-            None => self.connect(&mut connection, renewed, asked).await?,
+            None => self.connect(&mut connection, renewed, requested_at).await?,
         };
         let client = PeeringClient::new(channel.clone())
-            .max_decoding_message_size(MAX_MESSAGE)
-            .max_encoding_message_size(MAX_MESSAGE);
-        Ok(Connected {
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        Ok(ConnectionHandle {
             client,
             channel,
-            number: connection.number,
-            misses: Arc::clone(&connection.misses),
+            serial: connection.serial,
+            timeouts: Arc::clone(&connection.timeouts),
         })
     }
 
-    /// A request on `connected` failed: the next one begins with another address, unless the peer
-    /// itself has refused it or is merely slow.
-    pub(crate) async fn complain(&self, lane: Lane, connected: &Connected, status: &Status) {
+    /// Records a failed request. Closes the connection, so that the next request uses the next address, unless the peer
+    /// rejected the request or has timed out only a few times.
+    pub(crate) async fn record_failure(
+        &self,
+        class: TrafficClass,
+        connected: &ConnectionHandle,
+        status: &Status,
+    ) {
         let merely_slow = status.code() == tonic::Code::DeadlineExceeded
-            && connected.misses.fetch_add(1, Ordering::Relaxed) + 1 < MISSES;
+            && connected.timeouts.fetch_add(1, Ordering::Relaxed) + 1 < MAX_CONSECUTIVE_TIMEOUTS;
         if merely_slow || status.code() == tonic::Code::FailedPrecondition {
             return;
         }
-        let mut connection = self.lane(lane).lock().await;
-        if connection.number == connected.number && connection.channel.take().is_some() {
-            connection.place += 1;
+        let mut connection = self.lane(class).lock().await;
+        if connection.serial == connected.serial && connection.channel.take().is_some() {
+            connection.address_index += 1;
         }
     }
 
-    fn lane(&self, lane: Lane) -> &Mutex<Connection> {
+    fn lane(&self, lane: TrafficClass) -> &Mutex<Connection> {
         match lane {
-            Lane::Urgent => &self.urgent,
-            Lane::Bulk => &self.bulk,
+            TrafficClass::Urgent => &self.urgent,
+            TrafficClass::Bulk => &self.bulk,
         }
     }
 
     async fn connect(
         &self,
         connection: &mut Connection,
-        credentials: u64,
-        asked: Instant,
+        credentials_version: u64,
+        requested_at: Instant,
     ) -> Result<Channel, Status> {
-        if let Some((_, why)) = connection.failure.as_ref().filter(|(at, _)| *at > asked) {
+        if let Some((_, why)) = connection
+            .failure
+            .as_ref()
+            .filter(|(at, _)| *at > requested_at)
+        {
             return Err(why.clone());
         }
         let addresses = &self.member.addresses;
         let mut last = Status::unavailable(format!("{} has no address", self.member.name));
-        let dead = self.local.dead_ways.borrow().clone();
-        let any_lives = addresses.iter().any(|way| !dead.contains(&way.ip()));
+        let dead = self.local.unreachable_addresses.borrow().clone();
+        let any_reachable = addresses.iter().any(|way| !dead.contains(&way.ip()));
         for _ in 0..addresses.len() {
-            let place = connection.place % addresses.len();
-            let Some(address) = addresses.get(place) else {
+            let address_index = connection.address_index % addresses.len();
+            let Some(address) = addresses.get(address_index) else {
                 break;
             };
-            if any_lives && dead.contains(&address.ip()) {
-                connection.place = place + 1;
+            if any_reachable && dead.contains(&address.ip()) {
+                connection.address_index = address_index + 1;
                 continue;
             }
             match dial(&self.local, &self.member, *address, self.tls.as_ref()).await {
                 Ok(channel) => {
                     connection.channel = Some(channel.clone());
-                    connection.credentials = credentials;
-                    connection.number += 1;
-                    connection.misses = Arc::default();
+                    connection.credentials_version = credentials_version;
+                    connection.serial += 1;
+                    connection.timeouts = Arc::default();
                     return Ok(channel);
                 }
                 Err(status) => last = status,
             }
-            connection.place = place + 1;
+            connection.address_index = address_index + 1;
         }
         connection.failure = Some((self.local.clock.now(), last.clone()));
         Err(last)
@@ -181,7 +191,7 @@ mod tests {
     use crate::plan::MemberKind;
 
     #[tokio::test]
-    async fn those_who_wait_for_a_connection_share_its_failure() {
+    async fn concurrent_callers_share_one_failed_connection_attempt() {
         let closed = TcpSocket::new_v4().unwrap();
         closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let member = Member {
@@ -192,16 +202,15 @@ mod tests {
         };
         let peer = Peer::new(&Arc::new(pair_with_witness(NodeId(1))), member, None);
         let listen_after_one_attempt = async {
-            let _turn = peer.bulk.lock().await;
+            let _guard = peer.bulk.lock().await;
             closed.listen(1).unwrap()
         };
-        let waiting = join_all((0..20).map(|_| peer.connected(Lane::Bulk)));
-        let (first, _listener, others) =
-            tokio::join!(biased; peer.connected(Lane::Bulk), listen_after_one_attempt, waiting);
+        let waiting = join_all((0..20).map(|_| peer.connected(TrafficClass::Bulk)));
+        let (first, _listener, others) = tokio::join!(biased; peer.connected(TrafficClass::Bulk), listen_after_one_attempt, waiting);
         assert!(first.is_err() && others.iter().all(Result::is_err));
         assert!(
-            peer.connected(Lane::Bulk).await.is_ok(),
-            "who comes later tries again"
+            peer.connected(TrafficClass::Bulk).await.is_ok(),
+            "a later caller connects again"
         );
     }
 }

@@ -2,29 +2,29 @@
 
 use tonic::{Code, Status};
 
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// For the one who asked.
-pub(crate) fn told(failure: Failure) -> Status {
+/// Converts a failure into the gRPC status that the server returns.
+pub(crate) fn to_status(failure: RpcFailure) -> Status {
     match failure {
-        Failure::Refused(reason) => Status::failed_precondition(reason),
-        Failure::Invalid(reason) => Status::invalid_argument(reason),
-        Failure::Untrusted(reason) => Status::unauthenticated(reason),
-        Failure::Late(reason) => Status::deadline_exceeded(reason),
-        // "Unavailable" stays reserved for what was never sent, which nobody can be told.
-        Failure::Unsent(reason) | Failure::Broken(reason) => Status::aborted(reason),
+        RpcFailure::Refused(reason) => Status::failed_precondition(reason),
+        RpcFailure::Invalid(reason) => Status::invalid_argument(reason),
+        RpcFailure::Unauthenticated(reason) => Status::unauthenticated(reason),
+        RpcFailure::TimedOut(reason) => Status::deadline_exceeded(reason),
+        // `Unavailable` is reserved for requests that were never sent, so a server must not return it.
+        RpcFailure::NotSent(reason) | RpcFailure::Broken(reason) => Status::aborted(reason),
     }
 }
 
-/// From the one who was asked, or from the way to it.
-pub(crate) fn heard(status: &Status) -> Failure {
+/// Converts a gRPC status from the server or the transport into a failure.
+pub(crate) fn from_status(status: &Status) -> RpcFailure {
     let reason = status.message().to_owned();
     match status.code() {
-        Code::Unavailable => Failure::Unsent(reason),
-        Code::FailedPrecondition => Failure::Refused(reason),
-        Code::InvalidArgument => Failure::Invalid(reason),
-        Code::Unauthenticated => Failure::Untrusted(reason),
-        Code::DeadlineExceeded => Failure::Late(reason),
+        Code::Unavailable => RpcFailure::NotSent(reason),
+        Code::FailedPrecondition => RpcFailure::Refused(reason),
+        Code::InvalidArgument => RpcFailure::Invalid(reason),
+        Code::Unauthenticated => RpcFailure::Unauthenticated(reason),
+        Code::DeadlineExceeded => RpcFailure::TimedOut(reason),
         Code::Ok
         | Code::Cancelled
         | Code::Unknown
@@ -36,7 +36,7 @@ pub(crate) fn heard(status: &Status) -> Failure {
         | Code::OutOfRange
         | Code::Unimplemented
         | Code::Internal
-        | Code::DataLoss => Failure::Broken(format!("{}: {reason}", status.code())),
+        | Code::DataLoss => RpcFailure::Broken(format!("{}: {reason}", status.code())),
     }
 }
 
@@ -45,10 +45,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_that_is_ignored_is_told_from_a_connection_that_breaks() {
-        // In the words of the versions that are out there.
-        let ignored = told(Failure::Broken("it gave no answer".to_owned()));
-        assert!(heard(&ignored).is_ignored());
-        assert!(!heard(&Status::unknown("transport error")).is_ignored());
+    fn ignored_peer_rpc_is_distinguished_from_a_broken_connection() {
+        // This is the exact text that released versions send.
+        let ignored = to_status(RpcFailure::Broken("it gave no answer".to_owned()));
+        assert!(from_status(&ignored).is_ignored());
+        assert!(!from_status(&Status::unknown("transport error")).is_ignored());
     }
 }

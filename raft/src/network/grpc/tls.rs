@@ -17,31 +17,33 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use types::Name;
 
 use crate::error::StartError;
-use crate::peers::local::Local;
-use crate::peers::roster::View;
+use crate::peers::local::LocalState;
+use crate::peers::roster::RosterView;
 use crate::plan::{Member, TlsFiles};
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// The credentials in use. Clones share them: a renewal reaches everybody.
+/// This member's TLS credentials. Clones share them, so a renewal applies to all.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     current: ArcSwap<Credentials>,
-    /// Counts the renewals, so that connections can tell that theirs are old.
-    number: AtomicU64,
-    /// The cluster's id, if its certificates carry it; those made by hand carry the bare name.
+    /// The number of renewals, by which connections detect that their credentials are outdated.
+    renewal_count: AtomicU64,
+    /// The cluster ID, if certificates include it in their name. Externally issued ones have only the member name.
     cluster: Option<Label>,
 }
 
 impl Tls {
-    /// Reads the files of the member `name` of `cluster`.
+    /// Loads the TLS files, and checks that the certificate is for the member `name` of `cluster`.
     pub(crate) fn load(files: &TlsFiles, cluster: &str, name: &Name) -> Result<Self, StartError> {
-        let credentials = read(files)?;
+        let credentials = read_credentials(files)?;
         let subject = subject(cluster, name);
-        let named = subject.filter(|subject| credentials.certificate().is_of(subject));
-        let proof = named.as_ref().and_then(|it| proof(files, &credentials, it));
+        let named = subject.filter(|subject| credentials.certificate().is_issued_to(subject));
+        let proof = named
+            .as_ref()
+            .and_then(|it| ca_key_proof(files, &credentials, it));
         let credentials = credentials
             .with_proof(proof)
             .map_err(|source| StartError::Tls {
@@ -51,10 +53,10 @@ impl Tls {
             })?;
         let tls = Self(Arc::new(Shared {
             current: ArcSwap::from_pointee(credentials),
-            number: AtomicU64::new(0),
+            renewal_count: AtomicU64::new(0),
             cluster: named.map(|subject| subject.cluster),
         }));
-        if tls.shows(name) {
+        if tls.is_valid_for(name) {
             return Ok(tls);
         }
         Err(StartError::TlsFileDamaged {
@@ -66,8 +68,8 @@ impl Tls {
         })
     }
 
-    /// Whether the certificate in use is for the member `name`, as the others will ask.
-    fn shows(&self, name: &Name) -> bool {
+    /// Whether the current certificate passes the name check that other members apply for `name`.
+    fn is_valid_for(&self, name: &Name) -> bool {
         let own = self.current();
         let parsed = ParsedCertificate::try_from(own.certificate().der());
         let verified = self.server_name(name).zip(parsed.ok());
@@ -76,28 +78,28 @@ impl Tls {
         })
     }
 
-    /// What is in use now.
+    /// The credentials currently in use.
     pub(crate) fn current(&self) -> Arc<Credentials> {
         self.0.current.load_full()
     }
 
-    /// How often it was renewed.
-    pub(crate) fn number(&self) -> u64 {
-        self.0.number.load(Ordering::Acquire)
+    /// The number of certificate renewals since startup.
+    pub(crate) fn renewal_count(&self) -> u64 {
+        self.0.renewal_count.load(Ordering::Acquire)
     }
 
-    /// From now on new connections use `credentials`.
+    /// Replaces the credentials for new connections.
     pub(crate) fn renew(&self, credentials: Credentials) {
         self.0.current.store(Arc::new(credentials));
-        self.0.number.fetch_add(1, Ordering::Release);
+        self.0.renewal_count.fetch_add(1, Ordering::Release);
     }
 
-    /// For one connection that another member makes.
+    /// A TLS acceptor with the current credentials, for one incoming connection.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.current().server())
     }
 
-    /// For one connection to another member.
+    /// A TLS connector with the current credentials, for one outgoing connection.
     pub(crate) fn connector(&self) -> TlsConnector {
         TlsConnector::from(self.current().client())
     }
@@ -118,20 +120,20 @@ impl Tls {
     /// Whether `member` may present the verified `chain`, according to the member list.
     pub(crate) fn check_member(
         &self,
-        local: &Local,
+        local: &LocalState,
         member: &Member,
         chain: &[CertificateDer<'_>],
-    ) -> Result<CertificateRecord, Failure> {
+    ) -> Result<CertificateRecord, RpcFailure> {
         let name = &member.name;
-        let refused = |reason: &str| Failure::Untrusted(format!("{name}: {reason}"));
-        let shown = chain.first().ok_or_else(|| refused("no certificate"))?;
+        let refused = |reason: &str| RpcFailure::Unauthenticated(format!("{name}: {reason}"));
+        let leaf = chain.first().ok_or_else(|| refused("no certificate"))?;
         let record =
             identify(local, chain).ok_or_else(|| refused("the certificate cannot be read"))?;
-        judged(&local.roster.now(), member, record)?;
+        check_listed_certificate(&local.roster.current(), member, record)?;
         let expected = self
             .server_name(name)
             .ok_or_else(|| refused("is not a valid certificate name"))?;
-        let parsed = ParsedCertificate::try_from(shown)
+        let parsed = ParsedCertificate::try_from(leaf)
             .map_err(|_| refused("the certificate cannot be read"))?;
         rustls::client::verify_server_name(&parsed, &expected)
             .map_err(|_| refused("the certificate belongs to another member"))?;
@@ -139,19 +141,19 @@ impl Tls {
     }
 }
 
-/// Whether the agreed list knows `member` by that certificate.
-pub(crate) fn judged(
-    view: &View,
+/// Checks that the committed member list accepts the certificate `presented` for `member`.
+pub(crate) fn check_listed_certificate(
+    view: &RosterView,
     member: &Member,
-    shown: CertificateRecord,
-) -> Result<(), Failure> {
+    presented: CertificateRecord,
+) -> Result<(), RpcFailure> {
     let name = &member.name;
-    match view.judge(member.id, shown) {
+    match view.certificate_status(member.id, presented) {
         CertificateStatus::NoList | CertificateStatus::Known => Ok(()),
-        CertificateStatus::NotAMember => Err(Failure::Untrusted(format!(
+        CertificateStatus::NotAMember => Err(RpcFailure::Unauthenticated(format!(
             "{name} is not a member of this cluster (any more)"
         ))),
-        CertificateStatus::OtherCertificate => Err(Failure::Untrusted(format!(
+        CertificateStatus::OtherCertificate => Err(RpcFailure::Unauthenticated(format!(
             "{name} has another certificate: this one was replaced"
         ))),
     }
@@ -164,8 +166,8 @@ fn subject(cluster: &str, name: &Name) -> Option<Subject> {
     })
 }
 
-/// Reads the files of a member.
-pub(crate) fn read(files: &TlsFiles) -> Result<Credentials, StartError> {
+/// Reads a member's CA certificate, certificate and key.
+pub(crate) fn read_credentials(files: &TlsFiles) -> Result<Credentials, StartError> {
     let read = |path: &Path| {
         identity::files::bytes(path).map_err(|source| StartError::TlsFile {
             path: path.to_owned(),
@@ -181,31 +183,37 @@ pub(crate) fn read(files: &TlsFiles) -> Result<Credentials, StartError> {
     )
 }
 
-/// `None` without a usable CA key; loading the signer reports why.
-fn proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<Proof> {
+/// Creates the proof that `node` holds the CA key. Returns `None` without a usable key; loading the signer reports why.
+fn ca_key_proof(files: &TlsFiles, credentials: &Credentials, node: &Subject) -> Option<Proof> {
     let key = identity::files::read(&files.issuing.as_ref()?.authority_key).ok()?;
     let certificate = credentials.authorities().first()?.clone();
     let authority = Authority::from_pem(node.cluster.clone(), certificate, &key).ok()?;
     Proof::new(&authority, node)
 }
 
-/// The certificate chain of a request's connection.
-pub(crate) fn shown<T>(request: &tonic::Request<T>) -> Arc<Vec<CertificateDer<'static>>> {
+/// The certificate chain that the client presented on the connection of `request`.
+pub(crate) fn client_chain<T>(request: &tonic::Request<T>) -> Arc<Vec<CertificateDer<'static>>> {
     request.peer_certs().unwrap_or_default()
 }
 
 /// The record to look up in the member list for a verified `chain`.
-pub(crate) fn identify(local: &Local, chain: &[CertificateDer<'_>]) -> Option<CertificateRecord> {
+pub(crate) fn identify(
+    local: &LocalState,
+    chain: &[CertificateDer<'_>],
+) -> Option<CertificateRecord> {
     let now_unix_s = local.clock.unix_millis() / 1_000;
     Some(lookup_record(
         &Presented::of(chain)?,
-        local.roster.now().list(),
+        local.roster.current().list(),
         now_unix_s,
     ))
 }
 
-/// A member that has missed a renewal recognizes it by its later expiry. That fails while the list holds a postdated
-/// certificate, so a holder of the CA key then counts as renewed. The list still refuses dismissed certificates.
+/// Builds the record under which `presented` is looked up in the member list.
+///
+/// A member that missed a renewal recognizes the new certificate by its later expiry. That fails while the list holds a
+/// postdated certificate, so a holder of the CA key then gets the maximum expiry. Certificates of removed members are
+/// still rejected.
 fn lookup_record(presented: &Presented, list: &Members, now_unix_s: u64) -> CertificateRecord {
     let mut record = record_of(&presented.certificate);
     let latest = now_unix_s.saturating_add(Authority::MEMBER_LIFETIME);
@@ -216,7 +224,7 @@ fn lookup_record(presented: &Presented, list: &Members, now_unix_s: u64) -> Cert
     record
 }
 
-/// What the list keeps of a certificate.
+/// The fingerprint and expiry time of `certificate`, as stored in the member list.
 pub(crate) fn record_of(certificate: &Certificate) -> CertificateRecord {
     CertificateRecord {
         fingerprint: certificate.fingerprint(),
@@ -228,19 +236,20 @@ pub(crate) fn record_of(certificate: &Certificate) -> CertificateRecord {
 mod tests {
     use identity::MemberKey;
     use raft_state::{
-        Certificates, ControlCommand, ControlState, MemberRecord, MemberStanding, MembersCommand,
+        CertificateUpdate, ControlCommand, ControlState, MemberRecord, MembersCommand,
+        MembershipState,
     };
     use types::{MemberKind, NodeId};
 
     use super::*;
 
     #[test]
-    fn a_postdated_record_hides_no_renewal_and_readmits_no_replaced_node() {
+    fn with_a_postdated_certificate_listed_renewals_are_accepted_and_replaced_nodes_are_not() {
         const NOW: u64 = 1_800_000_000;
         const YEAR: u64 = Authority::MEMBER_LIFETIME;
         let (id, name) = (NodeId(1), Name::from("a"));
         let subject = subject("lab", &name).unwrap();
-        let authority = Authority::found(subject.cluster.clone(), NOW).unwrap();
+        let authority = Authority::generate(subject.cluster.clone(), NOW).unwrap();
         let [replaced, postdated, unlisted] = [NOW, NOW + YEAR, NOW].map(|date| {
             let request = MemberKey::generate().unwrap().request(&subject).unwrap();
             authority
@@ -257,11 +266,11 @@ mod tests {
                 certificates: vec![record_of(certificate)],
                 software: String::new(),
                 since_unix_s: NOW,
-                standing: MemberStanding::Member,
+                membership_state: MembershipState::Member,
             };
             state.apply(&ControlCommand::Members(MembersCommand::SetMember {
                 record,
-                certificates: Certificates::Replace,
+                certificates: CertificateUpdate::Replace,
                 now_unix_s: NOW,
             }));
         }
@@ -272,7 +281,7 @@ mod tests {
             };
             state
                 .members()
-                .is_shown_by(id, lookup_record(&presented, state.members(), now))
+                .accepts_certificate(id, lookup_record(&presented, state.members(), now))
         };
         assert!(accepts(&unlisted, true, NOW));
         assert!(!accepts(&unlisted, false, NOW));

@@ -24,26 +24,26 @@ use tonic::{Code, Response, Status};
 use types::NodeId;
 
 use super::dial::dial_once;
-use super::peer::{Connected, Peer};
-use super::status::heard;
+use super::peer::{ConnectionHandle, Peer};
+use super::status::from_status;
 use super::tls::Tls;
-use crate::peers::local::Local;
-use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
+use crate::peers::local::LocalState;
+use crate::protocol::transport::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
 
-/// For a node to sign a certificate: it has to agree with the others first.
-const SIGNING: Duration = Duration::from_secs(5);
+/// The timeout of a certificate renewal request, for which the signing node must commit an entry.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// All other members. Connections are made when somebody is talked to, and made anew when the members
-/// have agreed on other addresses.
+/// The gRPC transport to all other members. It connects on first use, and reconnects when a member's committed
+/// addresses change.
 #[derive(Clone, Debug)]
-pub(crate) struct Grpc {
-    local: Arc<Local>,
+pub(crate) struct GrpcTransport {
+    local: Arc<LocalState>,
     tls: Option<Tls>,
     peers: Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>,
 }
 
-impl Grpc {
-    pub(crate) fn new(local: &Arc<Local>, tls: Option<&Tls>) -> Self {
+impl GrpcTransport {
+    pub(crate) fn new(local: &Arc<LocalState>, tls: Option<&Tls>) -> Self {
         Self {
             local: Arc::clone(local),
             tls: tls.cloned(),
@@ -51,11 +51,11 @@ impl Grpc {
         }
     }
 
-    fn peer(&self, node: NodeId) -> Result<Arc<Peer>, Failure> {
-        let view = self.local.roster.now();
+    fn peer(&self, node: NodeId) -> Result<Arc<Peer>, RpcFailure> {
+        let view = self.local.roster.current();
         let member = view
             .get(node)
-            .ok_or_else(|| Failure::Unsent(format!("node {node} is not a member")))?;
+            .ok_or_else(|| RpcFailure::NotSent(format!("node {node} is not a member")))?;
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&node)
             && peer.member == *member
@@ -69,86 +69,90 @@ impl Grpc {
     }
 }
 
-impl Grpc {
-    pub(crate) fn local(&self) -> &Local {
+impl GrpcTransport {
+    pub(crate) fn local(&self) -> &LocalState {
         &self.local
     }
 
-    /// Asks `node` something beside agreement.
-    pub(crate) async fn consult(
+    /// Sends a peer RPC to `node`, outside Raft, and returns the reply payload.
+    pub(crate) async fn call_peer(
         &self,
         node: NodeId,
         question: Bytes,
-        patience: Duration,
-    ) -> Result<Bytes, Failure> {
+        timeout: Duration,
+    ) -> Result<Bytes, RpcFailure> {
         let request = ConsultRequest {
             cluster_id: self.local.cluster_id.clone(),
-            source: u32::from(self.local.me.id.0),
+            source: u32::from(self.local.member.id.0),
             question,
             trace: crate::peers::traces::current(),
         };
         let peer = self.peer(node)?;
         let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;
-        Ok(ask(&peer, Lane::Bulk, patience, send).await?.answer)
+        Ok(send_request(&peer, TrafficClass::Bulk, timeout, send)
+            .await?
+            .answer)
     }
 
-    /// Asks `node` to sign a new certificate for this member.
+    /// Requests a new certificate for this member from `node`.
     pub(crate) async fn renew(
         &self,
         node: NodeId,
-        request: &identity::Request,
-    ) -> Result<Certificate, Failure> {
-        let question = RenewRequest {
+        request: &identity::CertificateRequest,
+    ) -> Result<Certificate, RpcFailure> {
+        let renewal = RenewRequest {
             cluster_id: self.local.cluster_id.clone(),
-            source: u32::from(self.local.me.id.0),
+            source: u32::from(self.local.member.id.0),
             public_key: request.public_key.clone().into(),
             signature: request.signature.clone().into(),
         };
-        let connected = self.peer(node)?.connected(Lane::Urgent).await;
-        let channel = connected.map_err(|status| heard(&status))?.channel;
+        let connected = self.peer(node)?.connected(TrafficClass::Urgent).await;
+        let channel = connected.map_err(|status| from_status(&status))?.channel;
         let mut client = AdmissionClient::new(channel);
-        let reply = within(SIGNING, client.renew(question)).await?;
+        let reply = with_timeout(RENEWAL_TIMEOUT, client.renew(renewal)).await?;
         Certificate::from_der(reply.certificate.to_vec())
-            .map_err(|error| Failure::Broken(error.to_string()))
+            .map_err(|error| RpcFailure::Broken(error.to_string()))
     }
 }
 
-/// Asks whoever is at `address` to be taken in.
-pub(crate) async fn ask_to_join(
+/// Sends a join request to the node at `address`.
+pub(crate) async fn send_join_request(
     address: SocketAddr,
     (config, name): (Arc<rustls::ClientConfig>, ServerName<'static>),
-    question: JoinRequest,
-    patience: Duration,
-) -> Result<JoinReply, Failure> {
-    let channel = dial_once(address, TlsConnector::from(config), name, patience)
+    request: JoinRequest,
+    timeout: Duration,
+) -> Result<JoinReply, RpcFailure> {
+    let channel = dial_once(address, TlsConnector::from(config), name, timeout)
         .await
-        .map_err(|status| heard(&status))?;
-    within(patience, AdmissionClient::new(channel).join(question)).await
+        .map_err(|status| from_status(&status))?;
+    with_timeout(timeout, AdmissionClient::new(channel).join(request)).await
 }
 
-async fn within<T>(
-    patience: Duration,
-    asking: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<T, Failure> {
-    match tokio::time::timeout(patience, asking).await {
+async fn with_timeout<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, RpcFailure> {
+    match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(heard(&status)),
-        Err(_) => Err(Failure::Late(format!("no answer within {patience:?}"))),
+        Ok(Err(status)) => Err(from_status(&status)),
+        Err(_) => Err(RpcFailure::TimedOut(format!(
+            "no answer within {timeout:?}"
+        ))),
     }
 }
 
-impl Transport for Grpc {
+impl Transport for GrpcTransport {
     fn call(
         &self,
         to: NodeId,
-        lane: Lane,
-        question: Request,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        class: TrafficClass,
+        request: Request,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            ask(&peer, lane, patience, async move |mut client| {
-                client.call(question).await
+            send_request(&peer, class, timeout, async move |mut client| {
+                client.call(request).await
             })
             .await
         })
@@ -158,15 +162,15 @@ impl Transport for Grpc {
         &self,
         to: NodeId,
         chunks: BoxStream<'static, SnapshotChunk>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            let connected = peer.connected(Lane::Bulk).boxed().await;
-            let connected = connected.map_err(|status| heard(&status))?;
+            let connected = peer.connected(TrafficClass::Bulk).boxed().await;
+            let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
-            let answer = tokio::time::timeout(patience, client.snapshot(chunks).boxed()).await;
-            conclude(&peer, Lane::Bulk, connected, patience, answer)
+            let result = tokio::time::timeout(timeout, client.snapshot(chunks).boxed()).await;
+            finish_request(&peer, TrafficClass::Bulk, connected, timeout, result)
                 .boxed()
                 .await
         })
@@ -175,14 +179,17 @@ impl Transport for Grpc {
     fn hello(
         &self,
         to: NodeId,
-        question: HelloRequest,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
+        request: HelloRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            ask(&peer, Lane::Urgent, patience, async move |mut client| {
-                client.hello(question).await
-            })
+            send_request(
+                &peer,
+                TrafficClass::Urgent,
+                timeout,
+                async move |mut client| client.hello(request).await,
+            )
             .await
         })
     }
@@ -192,89 +199,91 @@ impl Transport for Grpc {
     }
 }
 
-impl Streaming for Grpc {
-    /// HTTP/2's own pings end the stream of a dead peer.
+impl Streaming for GrpcTransport {
+    /// Opens a replication stream. Only opening has a timeout, because HTTP/2 pings end the stream of a dead peer.
     fn append(
         &self,
         to: NodeId,
-        lane: Lane,
-        questions: BoxStream<'static, Request>,
-        patience: Duration,
-    ) -> BoxFuture<'_, Result<Replies, Failure>> {
+        class: TrafficClass,
+        requests: BoxStream<'static, Request>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
         Box::pin(async move {
             let peer = self.peer(to)?;
-            let connected = peer.connected(lane).boxed().await;
-            let connected = connected.map_err(|status| heard(&status))?;
+            let connected = peer.connected(class).boxed().await;
+            let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
-            let opened = tokio::time::timeout(patience, client.append(questions).boxed())
+            let opened = tokio::time::timeout(timeout, client.append(requests).boxed())
                 .await
                 .unwrap_or_else(|_| Err(Status::deadline_exceeded("the stream did not open")));
             let replies = match opened {
                 Ok(response) => response.into_inner(),
                 Err(status) => {
-                    peer.complain(lane, &connected, &status).boxed().await;
-                    return Err(heard(&status));
+                    peer.record_failure(class, &connected, &status)
+                        .boxed()
+                        .await;
+                    return Err(from_status(&status));
                 }
             };
             let replies = replies.then(move |reply| {
                 let (peer, connected) = (Arc::clone(&peer), connected.clone());
-                async move { judge(&peer, lane, &connected, reply).await }
+                async move { record_stream_reply(&peer, class, &connected, reply).await }
             });
             Ok(replies.boxed())
         })
     }
 }
 
-/// Praises or gives up the connection on which `reply` came.
-async fn judge(
+/// Records a streamed `reply` as a success or failure of its connection, and converts the error.
+async fn record_stream_reply(
     peer: &Peer,
-    lane: Lane,
-    connected: &Connected,
+    class: TrafficClass,
+    connected: &ConnectionHandle,
     reply: Result<Reply, Status>,
-) -> Result<Reply, Failure> {
+) -> Result<Reply, RpcFailure> {
     match reply {
         Ok(reply) => {
-            connected.praise();
+            connected.record_success();
             Ok(reply)
         }
         Err(status) => {
-            peer.complain(lane, connected, &status).await;
-            Err(heard(&status))
+            peer.record_failure(class, connected, &status).await;
+            Err(from_status(&status))
         }
     }
 }
 
-/// Sends one request and gives the connection up if it fails or takes too long.
-async fn ask<T>(
+/// Sends one request within `timeout`, and records its success or failure on the connection.
+async fn send_request<T>(
     peer: &Peer,
-    lane: Lane,
-    patience: Duration,
+    class: TrafficClass,
+    timeout: Duration,
     send: impl AsyncFnOnce(PeeringClient<Channel>) -> Result<Response<T>, Status>,
-) -> Result<T, Failure> {
-    let connected = peer.connected(lane).await;
-    let connected = connected.map_err(|status| heard(&status))?;
-    let answer = tokio::time::timeout(patience, send(connected.client.clone())).await;
-    conclude(peer, lane, connected, patience, answer).await
+) -> Result<T, RpcFailure> {
+    let connected = peer.connected(class).await;
+    let connected = connected.map_err(|status| from_status(&status))?;
+    let result = tokio::time::timeout(timeout, send(connected.client.clone())).await;
+    finish_request(peer, class, connected, timeout, result).await
 }
 
-/// Says what became of a request.
-async fn conclude<T>(
+/// Records the result of a request on its connection, and converts the error.
+async fn finish_request<T>(
     peer: &Peer,
-    lane: Lane,
-    connected: Connected,
-    patience: Duration,
-    answer: Result<Result<Response<T>, Status>, tokio::time::error::Elapsed>,
-) -> Result<T, Failure> {
-    let failed = match answer {
+    class: TrafficClass,
+    connected: ConnectionHandle,
+    timeout: Duration,
+    result: Result<Result<Response<T>, Status>, tokio::time::error::Elapsed>,
+) -> Result<T, RpcFailure> {
+    let failed = match result {
         Ok(Ok(response)) => {
-            connected.praise();
+            connected.record_success();
             return Ok(response.into_inner());
         }
-        // "Unavailable" stays reserved for what was never sent.
+        // `Unavailable` is reserved for requests that were never sent.
         Ok(Err(status)) if status.code() == Code::Unavailable => Status::unknown(status.message()),
         Ok(Err(status)) => status,
-        Err(_) => Status::deadline_exceeded(format!("no answer within {patience:?}")),
+        Err(_) => Status::deadline_exceeded(format!("no answer within {timeout:?}")),
     };
-    peer.complain(lane, &connected, &failed).await;
-    Err(heard(&failed))
+    peer.record_failure(class, &connected, &failed).await;
+    Err(from_status(&failed))
 }

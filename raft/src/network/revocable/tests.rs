@@ -16,9 +16,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use types::NodeId;
 
 use crate::group::{MemberId, MemoryGroup, Types, Vote};
-use crate::network::{Clients, Leadership, Network, WitnessOrder};
+use crate::network::{ClientFactory, Leadership, Network, WitnessOrder};
 use crate::peers::local::tests::pair_with_witness;
-use crate::protocol::transport::{Failure, Lane, Replies, Streaming, Transport};
+use crate::protocol::transport::{Replies, RpcFailure, Streaming, TrafficClass, Transport};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -44,10 +44,10 @@ impl Transport for Retaining {
     fn call(
         &self,
         _: NodeId,
-        _: Lane,
+        _: TrafficClass,
         _: Request,
         _: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         future::pending().boxed()
     }
 
@@ -56,7 +56,7 @@ impl Transport for Retaining {
         _: NodeId,
         _: BoxStream<'static, SnapshotChunk>,
         _: Duration,
-    ) -> BoxFuture<'_, Result<Reply, Failure>> {
+    ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         future::pending().boxed()
     }
 
@@ -65,7 +65,7 @@ impl Transport for Retaining {
         _: NodeId,
         _: HelloRequest,
         _: Duration,
-    ) -> BoxFuture<'_, Result<HelloReply, Failure>> {
+    ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         future::pending().boxed()
     }
 
@@ -78,13 +78,13 @@ impl Streaming for Retaining {
     fn append(
         &self,
         _: NodeId,
-        _: Lane,
+        _: TrafficClass,
         requests: BoxStream<'static, Request>,
         _: Duration,
-    ) -> BoxFuture<'_, Result<Replies, Failure>> {
+    ) -> BoxFuture<'_, Result<Replies, RpcFailure>> {
         *self.requests.lock() = Some(requests);
         match self.opening {
-            Opening::Fails => future::err(Failure::Late("no headers".to_owned())).boxed(),
+            Opening::Fails => future::err(RpcFailure::TimedOut("no headers".to_owned())).boxed(),
             Opening::Hangs => future::pending().boxed(),
             Opening::Succeeds => future::ok(stream::pending().boxed()).boxed(),
         }
@@ -108,12 +108,12 @@ fn request() -> AppendEntriesRequest<Types<MemoryGroup>> {
 }
 
 fn network(transport: Arc<Retaining>) -> Network<MemoryGroup> {
-    let clients = Clients {
+    let clients = ClientFactory {
         local: Arc::new(pair_with_witness(NodeId(1))),
         peers: transport,
         id: member(1),
         generation: 1,
-        turn: WitnessOrder::new(None),
+        witness_order: WitnessOrder::new(None),
     };
     Network {
         clients,

@@ -4,67 +4,70 @@
 use std::sync::atomic::Ordering;
 
 use proto::raft::HelloReply;
-use raft_state::ControlLineage;
+use raft_state::ClusterGeneration;
 use types::{MemberKind, NodeId};
 
-use super::Local;
+use super::LocalState;
 
-impl Local {
-    /// From now on this member takes part in `generation`, or waits to.
-    pub(crate) fn enters(&self, generation: u64) {
+impl LocalState {
+    /// Records the number of the cluster generation that this member is in or is joining.
+    pub(crate) fn set_generation(&self, generation: u64) {
         self.generation.store(generation, Ordering::Relaxed);
     }
 
-    /// This life was a member of `lineage`, and gives up what it holds of it.
-    pub(crate) fn leaves(&self, lineage: ControlLineage) {
-        self.left.lock().insert(lineage);
+    /// Records that this incarnation was a member of `cluster_generation` and has discarded that log.
+    pub(crate) fn record_left(&self, cluster_generation: ClusterGeneration) {
+        self.left_generations.lock().insert(cluster_generation);
     }
 
-    /// Whether this life cannot become a member of `lineage` again: under its number it has acknowledged there what it has
-    /// forgotten since, and the others would take its vote for that of the member that knew.
-    pub(crate) fn has_left(&self, lineage: ControlLineage) -> bool {
-        self.left.lock().contains(&lineage)
+    /// Whether this incarnation has left `cluster_generation`. It must not rejoin under the same Raft node ID, because
+    /// it has discarded entries that it acknowledged there.
+    pub(crate) fn has_left(&self, cluster_generation: ClusterGeneration) -> bool {
+        self.left_generations.lock().contains(&cluster_generation)
     }
 
-    /// Whether `member` cannot mean well when it names `generation`, which began far later than anything that is known here.
-    /// A witness leads nobody further than one leap, and nodes are met again where one has led them.
-    pub(crate) fn is_out_of_reach(&self, generation: u64, member: NodeId) -> bool {
-        let agreed = self.roster.now().edition().generation;
-        let reach = match self.kind_of(member) {
+    /// Whether the `generation` reported by `member` is implausibly far ahead of any known here. A witness may be one
+    /// maximum step ahead. A node may be two, so that nodes still meet after a witness has moved one of them ahead.
+    pub(crate) fn is_implausible_generation(&self, generation: u64, member: NodeId) -> bool {
+        let committed = self.roster.current().version().generation;
+        let max_generation = match self.kind_of(member) {
             MemberKind::Node => {
-                let known = agreed.max(self.generation.load(Ordering::Relaxed));
-                known.saturating_add(2 * ControlLineage::LEAP)
+                let known = committed.max(self.generation.load(Ordering::Relaxed));
+                known.saturating_add(2 * ClusterGeneration::MAX_JUMP)
             }
-            MemberKind::Witness => agreed.saturating_add(ControlLineage::LEAP),
+            MemberKind::Witness => committed.saturating_add(ClusterGeneration::MAX_JUMP),
         };
-        generation > reach
+        generation > max_generation
     }
 
-    /// Whether this node has held something of a later generation than `lineage`, or of another lineage of the same one, as its
-    /// disk or the list of members in node.toml says. What was agreed on there, perhaps by this node alone, would be lost
-    /// without a word if it joined.
-    pub(crate) fn has_been_beyond(&self, lineage: ControlLineage) -> bool {
-        self.been_in().is_beyond(lineage)
+    /// Whether this node has held data of a later cluster generation than `cluster_generation`, or of a competing one
+    /// with the same number, according to its disk or `node.toml`. Joining would silently lose those commits.
+    pub(crate) fn had_data_beyond(&self, cluster_generation: ClusterGeneration) -> bool {
+        self.reached_generation().is_beyond(cluster_generation)
     }
 
-    /// Where this node has been. A witness holds nothing, and is nowhere.
-    pub(crate) fn been_in(&self) -> ReachedLineage {
+    /// The latest cluster generation for which this node has held data. Empty for a witness, which holds none.
+    pub(crate) fn reached_generation(&self) -> ReachedGeneration {
         if self.is_witness() {
-            return ReachedLineage::default();
+            return ReachedGeneration::default();
         }
-        let held = *self.latest_lineage.lock();
-        let listed = self.roster.now().edition().generation;
-        ReachedLineage {
+        let held = *self.latest_cluster_generation.lock();
+        let listed = self.roster.current().version().generation;
+        ReachedGeneration {
             generation: listed.max(held.map_or(0, |held| held.generation)),
             held,
         }
     }
 
-    /// This node goes over from the lineage `from`, of which it `held` something or not, to `to`: its disk notes the latter if both
-    /// are of one generation, since what it held is kept aside.
-    pub(crate) fn goes_over(&self, (from, held): (ControlLineage, bool), to: ControlLineage) {
-        let mut latest = self.latest_lineage.lock();
-        let generation = |latest: &Option<ControlLineage>| latest.map_or(0, |it| it.generation);
+    /// Updates the latest cluster generation when this node moves from `from` to `to`. `from` counts only if the node
+    /// `held` data there. `to` replaces one with the same number, because the old data is quarantined.
+    pub(crate) fn record_generation_change(
+        &self,
+        (from, held): (ClusterGeneration, bool),
+        to: ClusterGeneration,
+    ) {
+        let mut latest = self.latest_cluster_generation.lock();
+        let generation = |latest: &Option<ClusterGeneration>| latest.map_or(0, |it| it.generation);
         if held && from.generation >= generation(&latest) {
             *latest = Some(from);
         }
@@ -73,56 +76,61 @@ impl Local {
         }
     }
 
-    /// What is told of that, if this member holds nothing now.
-    pub(crate) fn lost_here(&self, is_formed: bool) -> HelloReply {
-        if is_formed {
+    /// A hello reply with only the fields that report the cluster generation whose data this member has lost. They are
+    /// empty if the control group is initialized.
+    pub(crate) fn lost_data_report(&self, is_initialized: bool) -> HelloReply {
+        if is_initialized {
             return HelloReply::default();
         }
-        let been = self.been_in();
+        let reached = self.reached_generation();
         HelloReply {
-            lost_generation: been.generation,
-            lost_lineage: been.held.map_or(0, ControlLineage::wire),
+            lost_generation: reached.generation,
+            lost_lineage: reached.held.map_or(0, ClusterGeneration::to_wire),
             ..HelloReply::default()
         }
     }
 
-    /// Whether a node that lost what it held does not join `lineage`, because it has been beyond.
-    pub(crate) fn is_too_early(&self, lineage: ControlLineage) -> bool {
-        self.lost().any(|lost| lost.is_beyond(lineage))
+    /// Whether a reachable node cannot join `cluster_generation` because it has lost data of a later or competing one.
+    pub(crate) fn peer_lost_data_beyond(&self, cluster_generation: ClusterGeneration) -> bool {
+        self.lost().any(|lost| lost.is_beyond(cluster_generation))
     }
 
-    /// The latest generation that a node has been in which is there and lost what it held: it joins no earlier one.
+    /// The highest cluster generation number whose data a reachable node has lost; 0 for none. That node joins no
+    /// earlier generation.
     pub(crate) fn lost_generation(&self) -> u64 {
         let generations = self.lost().map(|lost| lost.generation);
         generations.max().unwrap_or_default()
     }
 
-    /// Where other nodes have been that are there and lost what they held.
-    fn lost(&self) -> impl Iterator<Item = ReachedLineage> {
-        let there = self.other_nodes().filter(|node| self.is_there(*node));
-        let told = self.told.lock();
-        let lost = there.filter_map(|node| Some((node, told.get(&node)?.lost)));
-        let within_reach =
-            lost.filter(|(node, lost)| !self.is_out_of_reach(lost.generation, *node));
-        let lost: Vec<_> = within_reach.map(|(_, lost)| lost).collect();
+    /// For each other reachable node, the cluster generation whose data it reports as lost. Implausible reports are
+    /// skipped.
+    fn lost(&self) -> impl Iterator<Item = ReachedGeneration> {
+        let reachable = self.other_nodes().filter(|node| self.is_reachable(*node));
+        let statuses = self.peer_status.lock();
+        let lost = reachable.filter_map(|node| Some((node, statuses.get(&node)?.lost)));
+        let plausible =
+            lost.filter(|(node, lost)| !self.is_implausible_generation(lost.generation, *node));
+        let lost: Vec<_> = plausible.map(|(_, lost)| lost).collect();
         lost.into_iter()
     }
 }
 
-/// The lineage in which a node has held data.
+/// The latest cluster generation for which a node has held data.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct ReachedLineage {
-    /// The latest generation; 0 for none.
+pub(crate) struct ReachedGeneration {
+    /// The highest generation number; 0 for none.
     pub(crate) generation: u64,
-    /// The latest lineage, as far as it is known.
-    pub(crate) held: Option<ControlLineage>,
+    /// The full ID of the latest cluster generation, if known.
+    pub(crate) held: Option<ClusterGeneration>,
 }
 
-impl ReachedLineage {
-    /// Whether something may have been agreed on there that `lineage` lacks.
-    pub(crate) fn is_beyond(self, lineage: ControlLineage) -> bool {
-        let is_rival =
-            |held: ControlLineage| held.generation == lineage.generation && held != lineage;
-        self.generation > lineage.generation || self.held.is_some_and(is_rival)
+impl ReachedGeneration {
+    /// Whether this generation is later than `cluster_generation` or competes with it, and so may have commits that it
+    /// lacks.
+    pub(crate) fn is_beyond(self, cluster_generation: ClusterGeneration) -> bool {
+        let is_rival = |held: ClusterGeneration| {
+            held.generation == cluster_generation.generation && held != cluster_generation
+        };
+        self.generation > cluster_generation.generation || self.held.is_some_and(is_rival)
     }
 }

@@ -6,107 +6,115 @@ use std::time::Duration;
 use raft_state::Incarnation;
 use types::NodeId;
 
-use super::Local;
+use super::LocalState;
 use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId};
-use crate::store::{KvStore, Recovered};
+use crate::store::{KvStore, StoreContent};
 
-/// What is older than the other members' record of it.
+/// The part of this member that is older than the other members' record of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Outdated {
-    /// The member that the store belongs to.
+    /// The store was restored from a backup: a later incarnation has run since.
     Store,
-    /// This life: it has a double, or nobody told it which number comes next.
-    Life,
+    /// The running incarnation: a clone of this machine has a higher number, or no member was reachable when the number
+    /// was chosen.
+    Incarnation,
 }
 
-impl Local {
-    /// Prepares the stored vote for this incarnation; see [`Recovered::begin`].
+impl LocalState {
+    /// Prepares the stored vote for this incarnation; see [`StoreContent::prepare_vote`].
     pub(crate) fn prepare_vote(
         &self,
-        recovered: &mut Recovered<ControlGroup>,
+        recovered: &mut StoreContent<ControlGroup>,
         store: &mut impl KvStore,
     ) -> Result<(), StoreError> {
-        let me = MemberId {
-            node: self.me.id,
+        let local_id = MemberId {
+            node: self.member.id,
             incarnation: self.incarnation,
         };
-        recovered.begin(store, me, self.silence && !self.is_witness())
+        recovered.prepare_vote(store, local_id, self.started_isolated && !self.is_witness())
     }
 
-    /// Whether `in_force`, a life of this member's number that has voted or told of sessions, is unknown to this
-    /// disk: then what was promised in it is forgotten here.
-    pub(crate) fn has_not_seen(&self, in_force: Incarnation) -> bool {
-        let is_hidden = self.doubt.is_some_and(|doubt| doubt.hides(in_force));
-        let is_later = in_force > self.follows.unwrap_or(self.incarnation);
-        in_force != self.incarnation && (is_later || is_hidden)
+    /// Whether the local store has no record of `last_active`, an incarnation of this member that voted or published
+    /// sessions. The store then lacks that incarnation's votes and acknowledgements.
+    pub(crate) fn store_missed_incarnation(&self, last_active: Incarnation) -> bool {
+        let is_hidden = self
+            .suspected_rollback
+            .is_some_and(|suspected_rollback| suspected_rollback.contains(last_active));
+        let is_later = last_active > self.store_incarnation.unwrap_or(self.incarnation);
+        last_active != self.incarnation && (is_later || is_hidden)
     }
 
-    /// Whether it is still open if the store here is older than the last life of this number. With two members
-    /// it is of no account: as in `start`.
-    pub(crate) fn may_be_of_the_past(&self) -> bool {
-        self.follows.is_some()
-            && self.roster.now().members().len() > 2
-            && !*self.heard_of_lives.borrow()
+    /// Whether the store has yet to be checked for a restore from backup. As in `start`, a cluster of two members needs
+    /// no check.
+    pub(crate) fn needs_rollback_check(&self) -> bool {
+        self.store_incarnation.is_some()
+            && self.roster.current().members().len() > 2
+            && !*self.rollback_checked.borrow()
     }
 
-    /// That `life` of `node` is in force; the newest one that ever was. Whoever comes back with a disk of before it has
-    /// forgotten what it promised, whoever has forgotten that life as well.
-    pub(crate) fn was_in_force(
+    /// Records that `incarnation` of `node` has voted or published sessions, and returns the newest such incarnation.
+    /// The record lasts across generations, so that a store from before that incarnation is still detected.
+    pub(crate) fn record_active_incarnation(
         &self,
         node: NodeId,
-        life: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
     ) -> Option<Incarnation> {
-        let mut in_force = self.in_force.lock();
-        let newest = life.max(in_force.get(&node).copied())?;
-        in_force.insert(node, newest);
+        let mut last_active = self.last_active.lock();
+        let newest = incarnation.max(last_active.get(&node).copied())?;
+        last_active.insert(node, newest);
         Some(newest)
     }
 
-    /// That is settled: another node knows of no later life, or an operator has said that what is here counts.
-    pub(crate) fn is_of_now(&self) {
-        self.heard_of_lives.send_replace(true);
+    /// Marks the rollback check as complete: another node has replied about this member's incarnations, or an operator
+    /// has forced quorum.
+    pub(crate) fn complete_rollback_check(&self) {
+        self.rollback_checked.send_replace(true);
     }
 
-    /// Waits until that is settled. Cancel safe.
+    /// Waits until the rollback check is complete. Cancel safe.
     pub(crate) async fn settled(&self) {
-        let mut settled = self.heard_of_lives.subscribe();
-        // The sender lives as long as this.
+        let mut settled = self.rollback_checked.subscribe();
+        // The wait cannot fail, because `self` owns the sender.
         let _settled = settled.wait_for(|settled| *settled).await;
     }
 
-    /// The same, up to `patience`. Whether what is here is the newest: if not, it is about to be given up. Cancel safe.
-    pub(crate) async fn settles(&self, patience: Duration) -> bool {
-        let settled = !self.may_be_of_the_past()
-            || tokio::time::timeout(patience, self.settled()).await.is_ok();
-        settled && self.past.borrow().is_none()
+    /// Waits up to `timeout` for the rollback check. Returns whether the store and the incarnation are confirmed as
+    /// current. Cancel safe.
+    pub(crate) async fn is_confirmed_current(&self, timeout: Duration) -> bool {
+        let settled = !self.needs_rollback_check()
+            || tokio::time::timeout(timeout, self.settled()).await.is_ok();
+        settled && self.outdated.borrow().is_none()
     }
 
-    /// Something here turned out to be of the past.
-    pub(crate) fn outlived(&self, what: Outdated) {
-        self.past.send_replace(Some(what));
+    /// Records that the store or the running incarnation is outdated.
+    pub(crate) fn mark_outdated(&self, what: Outdated) {
+        self.outdated.send_replace(Some(what));
     }
 
-    /// Returns what is of the past here, as soon as something is. Cancel safe.
-    pub(crate) async fn past(&self) -> Outdated {
-        let mut past = self.past.subscribe();
+    /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.
+    pub(crate) async fn outdated(&self) -> Outdated {
+        let mut past = self.outdated.subscribe();
         let known = past.wait_for(Option::is_some).await;
-        known.ok().and_then(|past| *past).unwrap_or(Outdated::Life)
+        known
+            .ok()
+            .and_then(|past| *past)
+            .unwrap_or(Outdated::Incarnation)
     }
 
-    /// Waits until the store that is here is not about to be given up. Cancel safe.
-    pub(crate) async fn gives_up_nothing(&self) {
-        let mut past = self.past.subscribe();
-        // The sender lives as long as this.
-        let _so_it_is = past.wait_for(|past| *past != Some(Outdated::Store)).await;
+    /// Waits until the store is not marked as outdated. Cancel safe.
+    pub(crate) async fn wait_until_store_is_current(&self) {
+        let mut past = self.outdated.subscribe();
+        // The wait cannot fail, because `self` owns the sender.
+        let _current = past.wait_for(|past| *past != Some(Outdated::Store)).await;
     }
 
-    /// The store that was of the past is given up.
-    pub(crate) fn begins_anew(&self) {
-        self.past.send_if_modified(|past| {
-            let is_over = *past == Some(Outdated::Store);
-            *past = past.filter(|_| !is_over);
-            is_over
+    /// Clears the outdated mark of the store, after its content has been replaced.
+    pub(crate) fn clear_outdated_store(&self) {
+        self.outdated.send_if_modified(|past| {
+            let was_outdated = *past == Some(Outdated::Store);
+            *past = past.filter(|_| !was_outdated);
+            was_outdated
         });
     }
 }

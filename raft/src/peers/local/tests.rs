@@ -5,8 +5,8 @@ use types::Name;
 use super::*;
 use crate::plan::Listen;
 
-/// Nodes 1 and 2 and the witness 3, seen by `me`.
-pub(crate) fn pair_with_witness(me: NodeId) -> Local {
+/// The state of the member `local_id` in a cluster of nodes 1 and 2 and witness 3.
+pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
     let member = |id, kind| Member {
         id: NodeId(id),
         name: Name::from(format!("node-{id}")),
@@ -15,13 +15,13 @@ pub(crate) fn pair_with_witness(me: NodeId) -> Local {
     };
     let plan = ClusterPlan {
         cluster_id: "lab".to_owned(),
-        me,
+        local_id,
         members: vec![
             member(3, MemberKind::Witness),
             member(2, MemberKind::Node),
             member(1, MemberKind::Node),
         ],
-        edition: types::Edition::default(),
+        membership_version: types::MembershipVersion::default(),
         listen: Listen::Addresses(Vec::new()),
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
@@ -29,22 +29,22 @@ pub(crate) fn pair_with_witness(me: NodeId) -> Local {
         timing: Timing::default(),
         limits: Limits::default(),
     };
-    Local::new(&plan, Incarnation(1), Clock::start()).unwrap()
+    LocalState::new(&plan, Incarnation(1), Clock::start()).unwrap()
 }
 
 #[test]
-fn only_a_life_that_this_disk_has_not_seen_supersedes_this_one() {
+fn store_is_outdated_only_if_it_missed_a_later_incarnation() {
     let mut local = pair_with_witness(NodeId(1));
     local.incarnation = Incarnation(9);
-    let unseen = |local: &Local, life| local.has_not_seen(Incarnation(life));
+    let unseen = |local: &LocalState, number| local.store_missed_incarnation(Incarnation(number));
     assert!(unseen(&local, 10) && !unseen(&local, 9) && !unseen(&local, 8));
-    local.follows = Some(Incarnation(7));
+    local.store_incarnation = Some(Incarnation(7));
     assert!(unseen(&local, 10) && unseen(&local, 8));
     assert!(!unseen(&local, 9) && !unseen(&local, 7) && !unseen(&local, 0));
 }
 
 #[test]
-fn a_member_is_too_far_when_it_usually_answers_too_late() {
+fn excessive_rtt_is_reported_only_after_repeated_slow_replies() {
     let local = pair_with_witness(NodeId(1));
     let waits = local
         .timing
@@ -52,45 +52,49 @@ fn a_member_is_too_far_when_it_usually_answers_too_late() {
         .heartbeat
         .min(local.timing.state.heartbeat);
     let witness = NodeId(3);
-    local.answered_after(witness, waits / 2);
-    local.answered_after(witness, waits * 2);
-    assert_eq!(local.too_far(witness), None, "once is nothing");
+    local.record_rtt(witness, waits / 2);
+    local.record_rtt(witness, waits * 2);
+    assert_eq!(
+        local.excessive_rtt(witness),
+        None,
+        "one slow reply is tolerated"
+    );
     for _ in 0..20 {
-        local.answered_after(witness, waits * 2);
+        local.record_rtt(witness, waits * 2);
     }
-    assert!(local.too_far(witness).is_some());
-    local.answered_after(witness, waits / 2);
-    assert_eq!(local.too_far(witness), None);
+    assert!(local.excessive_rtt(witness).is_some());
+    local.record_rtt(witness, waits / 2);
+    assert_eq!(local.excessive_rtt(witness), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_trouble_of_a_member_that_has_died_is_no_trouble_any_more() {
+async fn fault_of_a_member_is_not_reported_while_it_is_unreachable() {
     let local = pair_with_witness(NodeId(1));
     let peer = NodeId(2);
-    let answer = HelloReply {
+    let reply = HelloReply {
         trouble: "no room".to_owned(),
         ..HelloReply::default()
     };
-    local.heard(peer);
-    local.told(peer, &answer);
-    assert_eq!(local.trouble_of(peer).as_deref(), Some("no room"));
-    tokio::time::advance(SILENT * 2).await;
-    assert_eq!(local.trouble_of(peer), None);
-    local.heard(peer);
+    local.mark_seen(peer);
+    local.record_peer_status(peer, &reply);
+    assert_eq!(local.fault_of(peer).as_deref(), Some("no room"));
+    tokio::time::advance(UNREACHABLE_AFTER * 2).await;
+    assert_eq!(local.fault_of(peer), None);
+    local.mark_seen(peer);
     assert!(
-        local.trouble_of(peer).is_some(),
-        "a silent moment changes no disk"
+        local.fault_of(peer).is_some(),
+        "the fault is kept across an outage"
     );
 }
 
 #[test]
-fn a_plan_that_contradicts_itself_is_refused() {
+fn plan_without_the_local_member_or_with_duplicate_ids_is_rejected() {
     let local = pair_with_witness(NodeId(2));
-    let plan = |me, members| ClusterPlan {
+    let plan = |local_id, members| ClusterPlan {
         cluster_id: "lab".to_owned(),
-        me,
+        local_id,
         members,
-        edition: types::Edition::default(),
+        membership_version: types::MembershipVersion::default(),
         listen: Listen::Addresses(Vec::new()),
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
@@ -98,8 +102,8 @@ fn a_plan_that_contradicts_itself_is_refused() {
         timing: Timing::default(),
         limits: Limits::default(),
     };
-    let refused = |plan| Local::new(&plan, Incarnation(1), Clock::start()).unwrap_err();
-    let members = local.roster.now().members().to_vec();
+    let refused = |plan| LocalState::new(&plan, Incarnation(1), Clock::start()).unwrap_err();
+    let members = local.roster.current().members().to_vec();
     assert!(matches!(
         refused(plan(NodeId(9), members.clone())),
         StartError::NotAMember(NodeId(9))

@@ -12,38 +12,38 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::time::Sleep;
 use tonic::Status;
 
-/// Before each message: whether it is compressed, and its length.
-const PREFIX: usize = 5;
+/// The length of the gRPC message prefix: a compression flag and a 32-bit length.
+const PREFIX_BYTES: usize = 5;
 
 /// A request body that yields only complete messages.
 pub(super) struct BufferedBody<B> {
     inner: B,
-    pieces: Pieces,
-    /// What is said behind the messages.
-    last: Option<Frame<Bytes>>,
-    /// Then it must have ended.
+    assembler: MessageAssembler,
+    /// The trailers frame, held until all buffered messages are delivered.
+    trailers: Option<Frame<Bytes>>,
+    /// The time by which the whole body must have arrived.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<B> BufferedBody<B> {
-    /// No message of `inner` may have more than `most` bytes.
-    pub(super) fn new(inner: B, most: usize) -> Self {
+    /// Wraps `inner`, and rejects any message longer than `max_bytes`.
+    pub(super) fn new(inner: B, max_bytes: usize) -> Self {
         Self {
             inner,
-            pieces: Pieces::new(most),
-            last: None,
+            assembler: MessageAssembler::new(max_bytes),
+            trailers: None,
             deadline: None,
         }
     }
 
-    /// The same; what has not come at the `end` does not come at all.
-    pub(super) fn until(mut self, end: Sleep) -> Self {
+    /// Fails the body if it is not complete when `end` fires.
+    pub(super) fn with_deadline(mut self, end: Sleep) -> Self {
         self.deadline = Some(Box::pin(end));
         self
     }
 
-    /// Whether it takes too long.
-    fn is_late(&mut self, context: &mut Context<'_>) -> bool {
+    /// Whether the deadline has passed.
+    fn deadline_passed(&mut self, context: &mut Context<'_>) -> bool {
         let deadline = self.deadline.as_mut();
         deadline.is_some_and(|deadline| deadline.as_mut().poll(context).is_ready())
     }
@@ -61,37 +61,37 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if let Some(bytes) = self.pieces.ready.pop_front() {
+            if let Some(bytes) = self.assembler.ready.pop_front() {
                 return Poll::Ready(Some(Ok(Frame::data(bytes))));
             }
-            if let Some(last) = self.last.take() {
+            if let Some(last) = self.trailers.take() {
                 return Poll::Ready(Some(Ok(last)));
             }
             let next = Pin::new(&mut self.inner).poll_frame(context);
-            if next.is_pending() && self.is_late(context) {
+            if next.is_pending() && self.deadline_passed(context) {
                 let late = Status::deadline_exceeded("timed out reading the request");
                 return Poll::Ready(Some(Err(late)));
             }
             match ready!(next) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => self.pieces.take(data)?,
+                    Ok(data) => self.assembler.push(data)?,
                     Err(other) => {
-                        self.pieces.release();
-                        self.last = Some(other);
+                        self.assembler.flush_partial();
+                        self.trailers = Some(other);
                     }
                 },
                 Some(Err(status)) => return Poll::Ready(Some(Err(status))),
-                None if self.pieces.gathered.is_empty() => return Poll::Ready(None),
-                // Half a message: the library says what is wrong with that.
-                None => self.pieces.release(),
+                None if self.assembler.partial.is_empty() => return Poll::Ready(None),
+                // The body ended within a message. Pass the rest on, so that tonic reports the error.
+                None => self.assembler.flush_partial(),
             }
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.pieces.ready.is_empty()
-            && self.pieces.gathered.is_empty()
-            && self.last.is_none()
+        self.assembler.ready.is_empty()
+            && self.assembler.partial.is_empty()
+            && self.trailers.is_none()
             && self.inner.is_end_stream()
     }
 
@@ -100,51 +100,51 @@ where
     }
 }
 
-/// Bytes as they come, put together to messages.
-struct Pieces {
-    most: usize,
-    /// Of a message that is not all there. Small pieces are copied together: kept as they came, each
-    /// would hold on to the buffer that it came in.
-    gathered: BytesMut,
-    /// Bytes of whole messages.
+/// Reassembles complete gRPC messages from arbitrary chunks of bytes.
+struct MessageAssembler {
+    max_bytes: usize,
+    /// The bytes of an incomplete message. They are copied, because each small chunk would otherwise keep its whole
+    /// receive buffer alive.
+    partial: BytesMut,
+    /// Complete messages that wait to be delivered.
     ready: VecDeque<Bytes>,
 }
 
-impl Pieces {
-    fn new(most: usize) -> Self {
+impl MessageAssembler {
+    fn new(max_bytes: usize) -> Self {
         Self {
-            most,
-            gathered: BytesMut::new(),
+            max_bytes,
+            partial: BytesMut::new(),
             ready: VecDeque::new(),
         }
     }
 
-    fn take(&mut self, mut data: Bytes) -> Result<(), Status> {
+    fn push(&mut self, mut data: Bytes) -> Result<(), Status> {
         while !data.is_empty() {
-            if self.gathered.is_empty() {
-                let whole = self.whole_in(&data)?;
+            if self.partial.is_empty() {
+                let whole = self.complete_len(&data)?;
                 if whole > 0 {
                     self.ready.push_back(data.split_to(whole));
                     continue;
                 }
             }
-            let missing = self.missing()?;
+            let missing = self.missing_bytes()?;
             let more = missing.min(data.len());
-            self.gathered
+            self.partial
                 .extend_from_slice(data.get(..more).unwrap_or_default());
             data.advance(more);
-            if more == missing && self.missing()? == 0 {
-                self.release();
+            if more == missing && self.missing_bytes()? == 0 {
+                self.flush_partial();
             }
         }
         Ok(())
     }
 
-    /// How many bytes at the beginning of `data` are whole messages.
-    fn whole_in(&self, data: &[u8]) -> Result<usize, Status> {
+    /// The number of leading bytes of `data` that form complete messages.
+    fn complete_len(&self, data: &[u8]) -> Result<usize, Status> {
         let mut whole = 0;
         while let Some(length) = self.length(data.get(whole..).unwrap_or_default())? {
-            let end = whole + PREFIX + length;
+            let end = whole + PREFIX_BYTES + length;
             if end > data.len() {
                 break;
             }
@@ -153,33 +153,34 @@ impl Pieces {
         Ok(whole)
     }
 
-    /// How many bytes have to come until there is a prefix, or behind it until there is a message.
-    fn missing(&self) -> Result<usize, Status> {
-        let expected = match self.length(&self.gathered)? {
-            None => PREFIX,
-            Some(length) => PREFIX + length,
+    /// The number of bytes still needed to complete the prefix or, after that, the message.
+    fn missing_bytes(&self) -> Result<usize, Status> {
+        let expected = match self.length(&self.partial)? {
+            None => PREFIX_BYTES,
+            Some(length) => PREFIX_BYTES + length,
         };
-        Ok(expected - self.gathered.len().min(expected))
+        Ok(expected - self.partial.len().min(expected))
     }
 
-    /// The length that the message at the beginning of `bytes` says to have.
+    /// The message length announced by the prefix at the start of `bytes`; `None` if the prefix is incomplete. Fails
+    /// above the size limit.
     fn length(&self, bytes: &[u8]) -> Result<Option<usize>, Status> {
-        let Some([_compressed, length @ ..]) = bytes.first_chunk::<PREFIX>() else {
+        let Some([_compressed, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
         let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
-        if length > self.most {
+        if length > self.max_bytes {
             return Err(Status::out_of_range(format!(
                 "a message of {length} bytes exceeds the limit of {}",
-                self.most
+                self.max_bytes
             )));
         }
         Ok(Some(length))
     }
 
-    fn release(&mut self) {
-        if !self.gathered.is_empty() {
-            let whole = std::mem::take(&mut self.gathered);
+    fn flush_partial(&mut self) {
+        if !self.partial.is_empty() {
+            let whole = std::mem::take(&mut self.partial);
             self.ready.push_back(whole.freeze());
         }
     }
@@ -189,7 +190,7 @@ impl Pieces {
 mod tests {
     use super::*;
 
-    const MOST: usize = 1_000;
+    const MAX_BYTES: usize = 1_000;
 
     fn message(length: usize) -> Vec<u8> {
         let prefix = u32::try_from(length).unwrap().to_be_bytes();
@@ -198,21 +199,25 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in_however_they_are_cut() {
+    fn grpc_messages_are_reassembled_from_chunks_of_any_size() {
         let stream: Vec<u8> = [0, 1, 700, 1_000, 3, 0, 250]
             .into_iter()
             .flat_map(message)
             .collect();
         for size in [1, 2, 5, 6, 99, 1_005, stream.len()] {
-            let mut pieces = Pieces::new(MOST);
+            let mut assembler = MessageAssembler::new(MAX_BYTES);
             let mut out = Vec::new();
             for piece in stream.chunks(size) {
-                pieces.take(Bytes::copy_from_slice(piece)).unwrap();
-                for whole in pieces.ready.drain(..) {
+                assembler.push(Bytes::copy_from_slice(piece)).unwrap();
+                for whole in assembler.ready.drain(..) {
                     out.extend_from_slice(&whole);
-                    // All that has come out so far are whole messages.
-                    let probe = Pieces::new(MOST);
-                    assert_eq!(probe.whole_in(&out).unwrap(), out.len(), "pieces of {size}");
+                    // The output so far consists of complete messages only.
+                    let probe = MessageAssembler::new(MAX_BYTES);
+                    assert_eq!(
+                        probe.complete_len(&out).unwrap(),
+                        out.len(),
+                        "pieces of {size}"
+                    );
                 }
             }
             assert_eq!(out, stream, "pieces of {size}");
@@ -220,27 +225,29 @@ mod tests {
     }
 
     #[test]
-    fn a_length_costs_nothing() {
-        let mut pieces = Pieces::new(MOST);
-        pieces.take(message(MOST)[..8].to_vec().into()).unwrap();
-        assert!(pieces.ready.is_empty());
+    fn announced_message_length_is_not_preallocated() {
+        let mut assembler = MessageAssembler::new(MAX_BYTES);
+        assembler
+            .push(message(MAX_BYTES)[..8].to_vec().into())
+            .unwrap();
+        assert!(assembler.ready.is_empty());
         assert!(
-            pieces.gathered.capacity() < 100,
+            assembler.partial.capacity() < 100,
             "{} bytes for 8",
-            pieces.gathered.capacity()
+            assembler.partial.capacity()
         );
     }
 
     #[test]
-    fn too_long_a_message_is_refused_at_its_first_bytes() {
-        for long in [MOST + 1, 64 << 20] {
+    fn oversized_message_is_rejected_at_its_length_prefix() {
+        for long in [MAX_BYTES + 1, 64 << 20] {
             let prefix = u32::try_from(long).unwrap().to_be_bytes();
             let bytes = [&[0], &prefix[..]].concat();
             for size in [1, 3, 5] {
-                let mut pieces = Pieces::new(MOST);
+                let mut assembler = MessageAssembler::new(MAX_BYTES);
                 let refused = bytes
                     .chunks(size)
-                    .map(|piece| pieces.take(Bytes::copy_from_slice(piece)))
+                    .map(|piece| assembler.push(Bytes::copy_from_slice(piece)))
                     .find_map(Result::err);
                 assert_eq!(refused.unwrap().code(), tonic::Code::OutOfRange);
             }

@@ -17,112 +17,119 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// Connections of one address: two lanes, twice that while old ones die, and an operator's tools.
-const PER_ADDRESS: usize = 32;
-/// Connections of all addresses that are no member's.
+/// The connection limit per source address: both traffic classes, doubled while old connections close, plus operator
+/// tools.
+const MAX_PER_ADDRESS: usize = 32;
+/// The total limit of unauthenticated connections from addresses that belong to no member.
 pub(super) const MAX_UNAUTHENTICATED: usize = 64;
-/// The same of those that have shown a member's certificate: members behind a translator of addresses, or thieves.
-const KNOWN: usize = 64;
-/// After the kernel could give no connection: there are no descriptors, and asking at once finds none.
-const REST: Duration = Duration::from_millis(100);
+/// The total limit of connections with a member certificate from non-member addresses: members behind NAT, or stolen
+/// certificates.
+const MAX_AUTHENTICATED_UNLISTED: usize = 64;
+/// The delay after `accept` fails, usually for lack of file descriptors, which an immediate retry would not fix.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The open connections, oldest first.
 #[derive(Debug, Default)]
 struct OpenConnections {
-    /// Of whoever comes next.
-    number: u64,
-    seats: BTreeMap<u64, OpenConnection>,
+    /// The ID of the next connection.
+    next_id: u64,
+    by_id: BTreeMap<u64, OpenConnection>,
 }
 
 #[derive(Debug)]
 struct OpenConnection {
     from: IpAddr,
-    /// It has shown a member's certificate.
-    is_known: bool,
-    /// Tells whoever has it that it is gone.
-    taken: Arc<Notify>,
+    /// Whether the client has presented a member certificate.
+    is_authenticated: bool,
+    /// Notifies the connection's owner when its slot is evicted.
+    evicted: Arc<Notify>,
 }
 
 /// Accepts connections within the limits.
 pub(super) struct ConnectionLimiter {
-    /// The addresses of the members, who change.
+    /// Returns the current addresses of the members.
     members: Box<dyn Fn() -> BTreeSet<IpAddr> + Send + Sync>,
-    inside: Mutex<OpenConnections>,
+    open: Mutex<OpenConnections>,
     refused: AtomicU64,
 }
 
 impl ConnectionLimiter {
-    /// Nobody is inside yet; `members` never have to queue behind strangers.
+    /// Creates a limiter without connections. The addresses from `members` are exempt from the total limits.
     pub(super) fn new(members: impl Fn() -> BTreeSet<IpAddr> + Send + Sync + 'static) -> Arc<Self> {
         Arc::new(Self {
             members: Box::new(members),
-            inside: Mutex::default(),
+            open: Mutex::default(),
             refused: AtomicU64::new(0),
         })
     }
 
-    /// Connections that come to `listener`, for ever.
-    pub(super) fn watch(
+    /// An endless stream of the connections on `listener` that are within the limits.
+    pub(super) fn incoming(
         self: Arc<Self>,
         listener: TcpListener,
     ) -> impl Stream<Item = io::Result<Admitted>> + Send {
-        futures::stream::unfold((self, listener), |(door, listener)| async move {
-            let guest = door.next(&listener).await;
-            Some((Ok(guest), (door, listener)))
+        futures::stream::unfold((self, listener), |(limiter, listener)| async move {
+            let connection = limiter.accept(&listener).await;
+            Some((Ok(connection), (limiter, listener)))
         })
     }
 
-    async fn next(self: &Arc<Self>, listener: &TcpListener) -> Admitted {
+    async fn accept(self: &Arc<Self>, listener: &TcpListener) -> Admitted {
         loop {
             match listener.accept().await {
                 Ok((stream, from)) => {
-                    // Without it votes wait for acknowledgements; a connection that cannot is dead.
+                    // Without `TCP_NODELAY`, votes wait for TCP acknowledgements. If setting it fails, the connection
+                    // is already dead.
                     let undelayed = stream.set_nodelay(true);
-                    if let Some(place) = self.place(from.ip().to_canonical())
+                    if let Some(permit) = self.try_admit(from.ip().to_canonical())
                         && undelayed.is_ok()
                     {
-                        return Admitted::new(stream, place);
+                        return Admitted::new(stream, permit);
                     }
                 }
                 Err(error) => {
-                    self.note_refusal(&format!("cannot accept a connection: {error}"));
-                    tokio::time::sleep(REST).await;
+                    self.record_refusal(&format!("cannot accept a connection: {error}"));
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    fn place(self: &Arc<Self>, from: IpAddr) -> Option<Permit> {
+    fn try_admit(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
         let members = (self.members)();
-        let mut inside = self.inside.lock();
-        let own = inside.seats.values().filter(|seat| seat.from == from);
+        let mut open = self.open.lock();
+        let own = open
+            .by_id
+            .values()
+            .filter(|connection| connection.from == from);
         let own = own.count();
-        let is_welcome = own < PER_ADDRESS
-            && (members.contains(&from) || inside.make_room(&members, from, false));
-        if !is_welcome {
-            let all = inside.seats.len();
-            drop(inside);
-            self.note_refusal(&format!("{from} has {own} of {all} open connections"));
+        let is_admitted = own < MAX_PER_ADDRESS
+            && (members.contains(&from) || open.find_slot(&members, from, false));
+        if !is_admitted {
+            let all = open.by_id.len();
+            drop(open);
+            self.record_refusal(&format!("{from} has {own} of {all} open connections"));
             return None;
         }
-        let taken = Arc::new(Notify::new());
-        let number = inside.number;
-        inside.number += 1;
-        let seat = OpenConnection {
+        let evicted = Arc::new(Notify::new());
+        let number = open.next_id;
+        open.next_id += 1;
+        let connection = OpenConnection {
             from,
-            is_known: false,
-            taken: Arc::clone(&taken),
+            is_authenticated: false,
+            evicted: Arc::clone(&evicted),
         };
-        inside.seats.insert(number, seat);
-        Some(Permit {
-            door: Arc::clone(self),
+        open.by_id.insert(number, connection);
+        Some(ConnectionPermit {
+            limiter: Arc::clone(self),
             number,
-            taken,
+            evicted,
         })
     }
 
-    /// Says so the first time and then at every power of two: a flood must not become a flood of lines.
-    fn note_refusal(&self, why: &str) {
+    /// Counts a refused connection, and logs it if the count is a power of two, so that a connection flood does not
+    /// flood the log.
+    fn record_refusal(&self, why: &str) {
         let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
         if refused.is_power_of_two() {
             tracing::warn!(
@@ -136,38 +143,54 @@ impl ConnectionLimiter {
 }
 
 impl OpenConnections {
-    /// Whether there is room for one more that is no member by its address, and `is_known` or not. Perhaps another one has to
-    /// go: the first that came of the network that has most places, or of the address that has most in the newcomer's own. So
-    /// nobody keeps the others out, however often they come again.
-    fn make_room(&mut self, members: &BTreeSet<IpAddr>, from: IpAddr, is_known: bool) -> bool {
-        let alike =
-            |seat: &OpenConnection| seat.is_known == is_known && !members.contains(&seat.from);
-        let alike = self.seats.iter().filter(|(_, seat)| alike(seat));
-        let places: Vec<_> = alike.map(|(number, seat)| (*number, seat.from)).collect();
-        if places.len() < if is_known { KNOWN } else { MAX_UNAUTHENTICATED } {
+    /// Finds a slot for a connection from the non-member address `from`, in the authenticated or the unauthenticated
+    /// pool. If the pool is full, evicts the oldest connection of the network with the most slots, or else of the
+    /// address with the most slots in the client's own network. So no client can lock out the others. Returns whether a
+    /// slot is free.
+    fn find_slot(
+        &mut self,
+        members: &BTreeSet<IpAddr>,
+        from: IpAddr,
+        is_authenticated: bool,
+    ) -> bool {
+        let alike = |connection: &OpenConnection| {
+            connection.is_authenticated == is_authenticated && !members.contains(&connection.from)
+        };
+        let alike = self
+            .by_id
+            .iter()
+            .filter(|(_, connection)| alike(connection));
+        let slots: Vec<_> = alike
+            .map(|(number, connection)| (*number, connection.from))
+            .collect();
+        if slots.len()
+            < if is_authenticated {
+                MAX_AUTHENTICATED_UNLISTED
+            } else {
+                MAX_UNAUTHENTICATED
+            }
+        {
             return true;
         }
         let own = network(from);
-        let near = places
-            .iter()
-            .filter(|(_, address)| network(*address) == own);
-        let networks = places
+        let near = slots.iter().filter(|(_, address)| network(*address) == own);
+        let networks = slots
             .iter()
             .map(|(number, address)| (*number, network(*address)));
-        let gives = first_of_largest(networks, own)
-            .or_else(|| first_of_largest(near.copied(), from))
-            .and_then(|number| self.seats.remove(&number));
-        if let Some(seat) = &gives {
-            seat.taken.notify_one();
+        let victim = oldest_of_largest_owner(networks, own)
+            .or_else(|| oldest_of_largest_owner(near.copied(), from))
+            .and_then(|number| self.by_id.remove(&number));
+        if let Some(connection) = &victim {
+            connection.evicted.notify_one();
         }
-        gives.is_some()
+        victim.is_some()
     }
 }
 
-/// The first place of whoever has most of `places`, if `own` has fewer, and would with one more.
-fn first_of_largest(places: impl Iterator<Item = (u64, IpAddr)>, own: IpAddr) -> Option<u64> {
+/// The oldest slot of the owner with the most `slots`, if that owner has at least two more than `own`.
+fn oldest_of_largest_owner(slots: impl Iterator<Item = (u64, IpAddr)>, own: IpAddr) -> Option<u64> {
     let mut owners = BTreeMap::<IpAddr, Vec<u64>>::new();
-    for (number, owner) in places {
+    for (number, owner) in slots {
         owners.entry(owner).or_default().push(number);
     }
     let has = owners.get(&own).map_or(0, Vec::len);
@@ -175,7 +198,8 @@ fn first_of_largest(places: impl Iterator<Item = (u64, IpAddr)>, own: IpAddr) ->
     (largest.len() > has + 1).then(|| largest.first().copied())?
 }
 
-/// Addresses that one machine can have as many of as it likes count as one: a whole /64 of IPv6.
+/// The key by which sources are grouped: the address for IPv4, and the /64 for IPv6, where one host can use any number
+/// of addresses.
 fn network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -185,8 +209,8 @@ fn network(address: IpAddr) -> IpAddr {
 
 impl fmt::Debug for ConnectionLimiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door")
-            .field("inside", &self.inside)
+        f.debug_struct("ConnectionLimiter")
+            .field("open", &self.open)
             .field("refused", &self.refused)
             .finish_non_exhaustive()
     }
@@ -194,53 +218,54 @@ impl fmt::Debug for ConnectionLimiter {
 
 /// One connection's slot, released on drop.
 #[derive(Debug)]
-pub(super) struct Permit {
-    door: Arc<ConnectionLimiter>,
+pub(super) struct ConnectionPermit {
+    limiter: Arc<ConnectionLimiter>,
     number: u64,
-    taken: Arc<Notify>,
+    evicted: Arc<Notify>,
 }
 
-impl Permit {
-    /// Whoever is here is a member, wherever it comes from: it stands in no stranger's way. Returns whether it may stay.
-    pub(super) fn vouch(&self) -> bool {
-        let members = (self.door.members)();
-        let mut inside = self.door.inside.lock();
-        let Some((from, was_known)) = inside
-            .seats
+impl ConnectionPermit {
+    /// Moves the connection to the authenticated pool after it has presented a member certificate. Returns `false` if
+    /// it was evicted or that pool is full.
+    pub(super) fn mark_authenticated(&self) -> bool {
+        let members = (self.limiter.members)();
+        let mut open = self.limiter.open.lock();
+        let Some((from, was_authenticated)) = open
+            .by_id
             .get(&self.number)
-            .map(|seat| (seat.from, seat.is_known))
+            .map(|connection| (connection.from, connection.is_authenticated))
         else {
             return false;
         };
         let may_stay =
-            was_known || members.contains(&from) || inside.make_room(&members, from, true);
-        if let Some(seat) = inside.seats.get_mut(&self.number) {
-            seat.is_known = may_stay;
+            was_authenticated || members.contains(&from) || open.find_slot(&members, from, true);
+        if let Some(connection) = open.by_id.get_mut(&self.number) {
+            connection.is_authenticated = may_stay;
         }
-        drop(inside);
+        drop(open);
         if !may_stay {
             let why =
                 format!("{from} presents a member certificate that too many other connections use");
-            self.door.note_refusal(&why);
+            self.limiter.record_refusal(&why);
         }
         may_stay
     }
 
-    /// Ready when somebody else needs the place more.
-    pub(super) fn is_taken(&self) -> impl Future<Output = ()> + Send + use<> {
-        let taken = Arc::clone(&self.taken);
-        async move { taken.notified().await }
+    /// Completes when this slot is evicted for another connection.
+    pub(super) fn evicted(&self) -> impl Future<Output = ()> + Send + use<> {
+        let evicted = Arc::clone(&self.evicted);
+        async move { evicted.notified().await }
     }
 }
 
-impl Drop for Permit {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.door.inside.lock().seats.remove(&self.number);
+        self.limiter.open.lock().by_id.remove(&self.number);
     }
 }
 
 /// An accepted connection.
-pub(super) type Admitted = proto::AdmittedConnection<TcpStream, Permit>;
+pub(super) type Admitted = proto::AdmittedConnection<TcpStream, ConnectionPermit>;
 
 #[cfg(test)]
 mod tests {
@@ -251,87 +276,98 @@ mod tests {
     }
 
     #[test]
-    fn an_address_gets_its_places_and_no_more_and_has_them_back() {
-        let door = ConnectionLimiter::new(|| [address(1)].into());
-        let mut places: Vec<_> = (0..PER_ADDRESS)
-            .map(|_| door.place(address(1)).unwrap())
+    fn connections_per_address_are_limited_and_released_on_drop() {
+        let limiter = ConnectionLimiter::new(|| [address(1)].into());
+        let mut slots: Vec<_> = (0..MAX_PER_ADDRESS)
+            .map(|_| limiter.try_admit(address(1)).unwrap())
             .collect();
-        assert!(door.place(address(1)).is_none());
-        places.pop();
-        assert!(door.place(address(1)).is_some());
-        drop(places);
-        assert!(door.inside.lock().seats.is_empty());
+        assert!(limiter.try_admit(address(1)).is_none());
+        slots.pop();
+        assert!(limiter.try_admit(address(1)).is_some());
+        drop(slots);
+        assert!(limiter.open.lock().by_id.is_empty());
     }
 
     #[test]
-    fn strangers_never_take_a_members_place() {
-        let door = ConnectionLimiter::new(|| [address(1)].into());
-        let strangers: Vec<_> = (2..=255)
-            .filter_map(|last| door.place(address(last)))
+    fn member_address_is_admitted_when_the_unauthenticated_pool_is_full() {
+        let limiter = ConnectionLimiter::new(|| [address(1)].into());
+        let clients: Vec<_> = (2..=255)
+            .filter_map(|last| limiter.try_admit(address(last)))
             .collect();
-        assert_eq!(strangers.len(), MAX_UNAUTHENTICATED);
-        assert!(door.place(address(1)).is_some());
+        assert_eq!(clients.len(), MAX_UNAUTHENTICATED);
+        assert!(limiter.try_admit(address(1)).is_some());
     }
 
     #[tokio::test]
-    async fn a_network_that_has_many_places_gives_one_to_a_newcomer() {
-        let door = ConnectionLimiter::new(BTreeSet::new);
-        let mut strangers: Vec<_> = (0..MAX_UNAUTHENTICATED)
+    async fn network_with_the_most_connections_loses_one_to_a_new_client() {
+        let limiter = ConnectionLimiter::new(BTreeSet::new);
+        let mut clients: Vec<_> = (0..MAX_UNAUTHENTICATED)
             .map(|index| {
-                if index < PER_ADDRESS {
+                if index < MAX_PER_ADDRESS {
                     2
                 } else {
                     3 + index % 2
                 }
             })
-            .map(|last| door.place(address(u8::try_from(last).unwrap())).unwrap())
-            .collect();
-        assert!(
-            door.place(address(2)).is_none(),
-            "an address has 32 at most"
-        );
-        let newcomer = door.place(address(9)).unwrap();
-        strangers.remove(0).is_taken().await;
-        let _again = door.place(address(3)).unwrap();
-        let _and_again = door.place(address(2));
-        assert!(door.inside.lock().seats.contains_key(&newcomer.number));
-    }
-
-    #[test]
-    fn a_whole_network_of_ipv6_counts_as_one() {
-        let door = ConnectionLimiter::new(BTreeSet::new);
-        let [near, far] = ["2001:db8::", "2001:db8:0:1::"].map(str::parse::<Ipv6Addr>);
-        let near = near.unwrap().to_bits();
-        let strangers: Vec<_> = (0..200)
-            .filter_map(|host| door.place(Ipv6Addr::from_bits(near + host).into()))
-            .collect();
-        assert_eq!(strangers.len(), MAX_UNAUTHENTICATED);
-        let _far = door.place(far.unwrap().into()).unwrap();
-        let near = |host| door.place(Ipv6Addr::from_bits(near + host).into());
-        assert!(near(1).is_none(), "all have one there");
-        drop(strangers);
-        let crowd: Vec<_> = (0..MAX_UNAUTHENTICATED as u128)
-            .map(|at| near(at % 2))
-            .collect();
-        assert_eq!(crowd.iter().flatten().count(), MAX_UNAUTHENTICATED - 1);
-        let _last = door.place(address(1)).unwrap();
-        assert!(near(9).is_some(), "on the same link as the crowd");
-    }
-
-    #[test]
-    fn members_from_elsewhere_take_no_strangers_places_and_not_all_others() {
-        let door = ConnectionLimiter::new(|| [address(1)].into());
-        let thieves: Vec<_> = (0..=255)
-            .filter_map(|last| {
-                door.place([198, 51, 100, last].into())
-                    .filter(Permit::vouch)
+            .map(|last| {
+                limiter
+                    .try_admit(address(u8::try_from(last).unwrap()))
+                    .unwrap()
             })
             .collect();
-        assert_eq!(thieves.len(), KNOWN);
-        assert!(thieves.iter().all(Permit::vouch), "twice is no more");
-        assert!(door.place(address(2)).is_some());
-        assert!(door.place(address(1)).unwrap().vouch());
+        assert!(
+            limiter.try_admit(address(2)).is_none(),
+            "an address has 32 at most"
+        );
+        let joining = limiter.try_admit(address(9)).unwrap();
+        clients.remove(0).evicted().await;
+        let _again = limiter.try_admit(address(3)).unwrap();
+        let _and_again = limiter.try_admit(address(2));
+        assert!(limiter.open.lock().by_id.contains_key(&joining.number));
+    }
+
+    #[test]
+    fn ipv6_addresses_in_one_64_prefix_count_as_one_network() {
+        let limiter = ConnectionLimiter::new(BTreeSet::new);
+        let [near, far] = ["2001:db8::", "2001:db8:0:1::"].map(str::parse::<Ipv6Addr>);
+        let near = near.unwrap().to_bits();
+        let clients: Vec<_> = (0..200)
+            .filter_map(|host| limiter.try_admit(Ipv6Addr::from_bits(near + host).into()))
+            .collect();
+        assert_eq!(clients.len(), MAX_UNAUTHENTICATED);
+        let _far = limiter.try_admit(far.unwrap().into()).unwrap();
+        let near = |host| limiter.try_admit(Ipv6Addr::from_bits(near + host).into());
+        assert!(
+            near(1).is_none(),
+            "each address in that network has only one connection"
+        );
+        drop(clients);
+        let flood: Vec<_> = (0..MAX_UNAUTHENTICATED as u128)
+            .map(|at| near(at % 2))
+            .collect();
+        assert_eq!(flood.iter().flatten().count(), MAX_UNAUTHENTICATED - 1);
+        let _last = limiter.try_admit(address(1)).unwrap();
+        assert!(near(9).is_some(), "another address in the flooding network");
+    }
+
+    #[test]
+    fn authenticated_clients_from_unlisted_addresses_have_their_own_bounded_pool() {
+        let limiter = ConnectionLimiter::new(|| [address(1)].into());
+        let thieves: Vec<_> = (0..=255)
+            .filter_map(|last| {
+                limiter
+                    .try_admit([198, 51, 100, last].into())
+                    .filter(ConnectionPermit::mark_authenticated)
+            })
+            .collect();
+        assert_eq!(thieves.len(), MAX_AUTHENTICATED_UNLISTED);
+        assert!(
+            thieves.iter().all(ConnectionPermit::mark_authenticated),
+            "authenticating again needs no second slot"
+        );
+        assert!(limiter.try_admit(address(2)).is_some());
+        assert!(limiter.try_admit(address(1)).unwrap().mark_authenticated());
         drop(thieves);
-        assert!(door.inside.lock().seats.is_empty());
+        assert!(limiter.open.lock().by_id.is_empty());
     }
 }

@@ -10,38 +10,40 @@ use raft_state::CertificateRecord;
 use rustls::pki_types::CertificateDer;
 
 use crate::network::grpc::tls::identify;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// Longer than a newcomer waits for its answer.
-const VISIT: Duration = Duration::from_secs(15);
+/// The lifetime limit of a non-member's connection. It exceeds the timeout of a join request.
+const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The credentials that a client presented.
 pub(super) struct ClientIdentity {
-    local: Arc<Local>,
-    shown: Option<CertificateRecord>,
+    local: Arc<LocalState>,
+    presented: Option<CertificateRecord>,
 }
 
 impl ClientIdentity {
-    pub(super) fn new(local: Arc<Local>, chain: &[CertificateDer<'_>]) -> Self {
+    pub(super) fn new(local: Arc<LocalState>, chain: &[CertificateDer<'_>]) -> Self {
         Self {
-            shown: identify(&local, chain),
+            presented: identify(&local, chain),
             local,
         }
     }
 
-    /// Whether it is a member, as far as certificates tell.
-    pub(super) fn is_known(&self) -> bool {
-        let view = self.local.roster.now();
-        self.shown.is_some_and(|shown| view.knows(shown))
+    /// Whether the member list accepts the client's certificate.
+    pub(super) fn is_member(&self) -> bool {
+        let view = self.local.roster.current();
+        self.presented
+            .is_some_and(|presented| view.accepts_certificate(presented))
     }
 
-    /// Ready when it has been here for too long, or is a member no more. A newcomer may have become one meanwhile.
-    pub(super) async fn overstays(self) {
+    /// Completes once `NON_MEMBER_TIMEOUT` has passed and the client is not a member. A joining client may become one
+    /// meanwhile, and a member may be removed later.
+    pub(super) async fn expired(self) {
         let mut roster = self.local.roster.watch();
-        tokio::time::sleep(VISIT).await;
-        while self.is_known() {
+        tokio::time::sleep(NON_MEMBER_TIMEOUT).await;
+        while self.is_member() {
             if roster.changed().await.is_err() {
-                // Nobody is let go any more.
+                // The member list can no longer change, so the connection never expires.
                 std::future::pending::<()>().await;
             }
         }
@@ -56,22 +58,22 @@ mod tests {
     use crate::peers::local::tests::pair_with_witness;
 
     #[tokio::test(start_paused = true)]
-    async fn who_shows_nothing_has_to_go_in_the_end() {
+    async fn connection_without_a_member_certificate_expires() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
-        let visitor = ClientIdentity::new(local, &[]);
-        let stay = tokio::time::timeout(VISIT * 2, visitor.overstays());
+        let client = ClientIdentity::new(local, &[]);
+        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, client.expired());
         assert!(stay.await.is_ok());
 
-        // As long as there is no list, every certificate of the authority is known.
+        // Until a member list is committed, every certificate from the CA is accepted.
         let member = ClientIdentity {
             local: Arc::new(pair_with_witness(NodeId(1))),
-            shown: Some(CertificateRecord {
+            presented: Some(CertificateRecord {
                 fingerprint: Fingerprint([7; 32]),
                 until_unix_s: 9,
             }),
         };
-        assert!(member.is_known());
-        let stay = tokio::time::timeout(VISIT * 2, member.overstays());
+        assert!(member.is_member());
+        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, member.expired());
         assert!(stay.await.is_err(), "a member may stay");
     }
 }

@@ -17,72 +17,73 @@ use types::NodeId;
 
 use super::connection_limits::{Admitted, ConnectionLimiter, MAX_UNAUTHENTICATED};
 use super::deadline::ClientIdentity;
-use super::request_limits::{MAX_JOIN, RequestLimitLayer};
-use super::service::Service;
-use crate::group::MAX_MESSAGE;
+use super::request_limits::{MAX_JOIN_BYTES, RequestLimitLayer};
+use super::service::GrpcService;
+use crate::group::MAX_MESSAGE_BYTES;
 use crate::network::grpc::cancellable::Cancellable;
-use crate::network::grpc::dial::refusal;
+use crate::network::grpc::dial::tls_rejection_reason;
 use crate::network::grpc::peer::{CONNECTION_WINDOW, STREAM_WINDOW};
 use crate::network::grpc::tls::Tls;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// Largest message to a witness: a piece of a snapshot. Entries come to it without content, and its whole
-/// process has to do with little memory.
-const MAX_TO_WITNESS: usize = 512 << 10;
-/// Requests at a time on one connection: proposals of the other node, which are passed on one by one.
-const STREAMS: u32 = 200;
-/// The same to a witness: two groups' heartbeats, entries, votes and snapshots.
-const STREAMS_TO_WITNESS: u32 = 32;
-/// For a handshake; whoever takes longer is hung up on.
-const HANDSHAKE: Duration = Duration::from_secs(2);
-/// Handshakes at a time: all strangers' that the door lets in, and as many of members.
-const HANDSHAKES: usize = 2 * MAX_UNAUTHENTICATED;
-/// A connection whose other end answers no ping for that long is given up.
+/// The size limit of a message to a witness, enough for one snapshot chunk. Entries arrive without payload, and a
+/// witness must run in little memory.
+const MAX_WITNESS_MESSAGE_BYTES: usize = 512 << 10;
+/// The limit of concurrent HTTP/2 streams per connection. Each proposal forwarded by the other node uses one.
+const MAX_STREAMS: u32 = 200;
+/// The limit of concurrent HTTP/2 streams per connection on a witness: heartbeats, entries, votes and snapshots of two
+/// groups.
+const MAX_WITNESS_STREAMS: u32 = 32;
+/// The time limit of a TLS handshake, after which the connection is closed.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limit of concurrent TLS handshakes: one per unauthenticated connection, and as many again for members.
+const MAX_CONCURRENT_HANDSHAKES: usize = 2 * MAX_UNAUTHENTICATED;
+/// The HTTP/2 ping interval, and the time without a ping reply after which a connection is closed.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// A connection on which certificates were shown. It ends when its place is taken, and when its time is over.
-type Secured = Cancellable<TlsStream<Cancellable<Admitted>>>;
+/// An accepted TLS connection. It closes when its slot is evicted, or when a non-member's time limit expires.
+type TlsConnection = Cancellable<TlsStream<Cancellable<Admitted>>>;
 
-/// Serves on all `listeners` until the end.
+/// Serves gRPC on all `listeners` until shutdown.
 pub(crate) async fn serve(
-    service: Service,
+    service: GrpcService,
     listeners: Vec<TcpListener>,
     tls: Option<Tls>,
     mut shutdown: Shutdown,
 ) {
     let local = Arc::clone(&service.server.local);
-    let door = ConnectionLimiter::new(move || {
-        let view = local.roster.now();
+    let limiter = ConnectionLimiter::new(move || {
+        let view = local.roster.current();
         let addresses = view.members().iter().flat_map(|member| &member.addresses);
         addresses.map(SocketAddr::ip).collect::<BTreeSet<_>>()
     });
     let members = Arc::clone(&service.server.local);
     let watched = listeners
         .into_iter()
-        .map(|listener| Arc::clone(&door).watch(listener).boxed());
+        .map(|listener| Arc::clone(&limiter).incoming(listener).boxed());
     let incoming = futures::stream::select_all(watched);
     let serving = async {
         match tls {
             None => {
-                let bounded = incoming.map(|guest| {
-                    guest.map(|guest| {
-                        let taken = guest.place().is_taken();
-                        Cancellable::new(guest, taken)
+                let bounded = incoming.map(|connection| {
+                    connection.map(|connection| {
+                        let evicted = connection.permit().evicted();
+                        Cancellable::new(connection, evicted)
                     })
                 });
                 serve_on(service, bounded).await;
             }
             Some(tls) => {
                 let secured = incoming
-                    .filter_map(|guest| async { guest.ok() })
-                    .map(move |guest| handshake(tls.clone(), Arc::clone(&members), guest))
-                    .buffer_unordered(HANDSHAKES)
+                    .filter_map(|connection| async { connection.ok() })
+                    .map(move |connection| handshake(tls.clone(), Arc::clone(&members), connection))
+                    .buffer_unordered(MAX_CONCURRENT_HANDSHAKES)
                     .filter_map(|stream| async { stream.map(Ok) });
                 serve_on(service, secured).await;
             }
         }
     };
-    // At the end connections are cut: a member that waits for its peers to hang up never ends.
+    // Drop the connections at shutdown; waiting for the peers to close them would never finish.
     tokio::select! {
         biased;
         () = shutdown.requested() => {}
@@ -90,42 +91,50 @@ pub(crate) async fn serve(
     }
 }
 
-/// The stream after its handshake, if that went well. Each begins with the credentials of its moment.
-async fn handshake(tls: Tls, local: Arc<Local>, guest: Admitted) -> Option<Secured> {
-    let from = guest.connect_info().remote_addr();
-    let taken = guest.place().is_taken();
-    let accepting = tls.acceptor().accept(Cancellable::new(guest, taken));
-    let reason = match tokio::time::timeout(HANDSHAKE, accepting).await {
-        Ok(Ok(stream)) => return visited(stream, local),
+/// Performs the TLS handshake with the current credentials; `None` if it fails or the connection is over a limit.
+async fn handshake(
+    tls: Tls,
+    local: Arc<LocalState>,
+    connection: Admitted,
+) -> Option<TlsConnection> {
+    let from = connection.connect_info().remote_addr();
+    let evicted = connection.permit().evicted();
+    let accepting = tls.acceptor().accept(Cancellable::new(connection, evicted));
+    let reason = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
+        Ok(Ok(stream)) => return apply_client_limits(stream, local),
         Ok(Err(error)) => {
             let member = from.and_then(|from| only_member_at(&local, from.ip()));
-            if let (Some(member), Some(reason)) = (member, refusal(&error)) {
-                local.note_rejection(member, &reason);
+            if let (Some(member), Some(reason)) = (member, tls_rejection_reason(&error)) {
+                local.record_rejection(member, &reason);
             }
             error.to_string()
         }
-        Err(_) => format!("no handshake within {HANDSHAKE:?}"),
+        Err(_) => format!("no handshake within {HANDSHAKE_TIMEOUT:?}"),
     };
     tracing::debug!(?from, %reason, "a connection was refused");
     None
 }
 
-/// Whoever is known may stay, unless there are too many that come from elsewhere, and all others have a short time.
-fn visited(stream: TlsStream<Cancellable<Admitted>>, local: Arc<Local>) -> Option<Secured> {
-    let (guest, session) = stream.get_ref();
-    let shown = session.peer_certificates().unwrap_or_default();
-    let visitor = ClientIdentity::new(local, shown);
-    let may_stay = !visitor.is_known() || guest.inner().place().vouch();
-    may_stay.then(|| Cancellable::new(stream, visitor.overstays()))
+/// Applies the limits for an established TLS connection. A member moves to the authenticated pool, or is dropped if
+/// that is full; any other client gets a time limit.
+fn apply_client_limits(
+    stream: TlsStream<Cancellable<Admitted>>,
+    local: Arc<LocalState>,
+) -> Option<TlsConnection> {
+    let (connection, session) = stream.get_ref();
+    let presented = session.peer_certificates().unwrap_or_default();
+    let client = ClientIdentity::new(local, presented);
+    let may_stay = !client.is_member() || connection.inner().permit().mark_authenticated();
+    may_stay.then(|| Cancellable::new(stream, client.expired()))
 }
 
-/// The member that is at this address, if it is the only one there.
-fn only_member_at(local: &Local, address: IpAddr) -> Option<NodeId> {
-    let view = local.roster.now();
+/// The other member with the IP `address`, if exactly one has it.
+fn only_member_at(local: &LocalState, address: IpAddr) -> Option<NodeId> {
+    let view = local.roster.current();
     let others = view
         .members()
         .iter()
-        .filter(|member| member.id != local.me.id);
+        .filter(|member| member.id != local.member.id);
     let mut there = others.filter(|member| {
         let mut addresses = member.addresses.iter();
         addresses.any(|at| at.ip() == address)
@@ -134,24 +143,24 @@ fn only_member_at(local: &Local, address: IpAddr) -> Option<NodeId> {
     there.next().is_none().then_some(member.id)
 }
 
-async fn serve_on<S, I>(service: Service, incoming: I)
+async fn serve_on<S, I>(service: GrpcService, incoming: I)
 where
     S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     I: Stream<Item = Result<S, std::io::Error>>,
 {
     let local = &service.server.local;
-    let (most, streams) = if local.is_witness() {
-        (MAX_TO_WITNESS, STREAMS_TO_WITNESS)
+    let (max_bytes, streams) = if local.is_witness() {
+        (MAX_WITNESS_MESSAGE_BYTES, MAX_WITNESS_STREAMS)
     } else {
-        (MAX_MESSAGE, STREAMS)
+        (MAX_MESSAGE_BYTES, MAX_STREAMS)
     };
-    let watchman = RequestLimitLayer::new(local, service.tls.is_some(), most);
-    let admission = AdmissionServer::new(service.clone()).max_decoding_message_size(MAX_JOIN);
+    let limits = RequestLimitLayer::new(local, service.tls.is_some(), max_bytes);
+    let admission = AdmissionServer::new(service.clone()).max_decoding_message_size(MAX_JOIN_BYTES);
     let peering = PeeringServer::new(service)
-        .max_decoding_message_size(most)
-        .max_encoding_message_size(MAX_MESSAGE);
+        .max_decoding_message_size(max_bytes)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let serving = tonic::transport::Server::builder()
-        .layer(watchman)
+        .layer(limits)
         .max_concurrent_streams(streams)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -9,5 +9,5 @@ mod service;
 mod sockets;
 
 pub(crate) use listen::serve;
-pub(crate) use service::Service;
+pub(crate) use service::GrpcService;
 pub(crate) use sockets::{adopt, bind};

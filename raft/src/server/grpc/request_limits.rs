@@ -19,62 +19,64 @@ use tower::{Layer, Service};
 
 use super::buffered_body::BufferedBody;
 use crate::network::grpc::tls::identify;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 
-/// The one question that needs no certificate.
-const JOIN: &str = "/tandem.raft.Admission/Join";
+/// The gRPC path of the join request, the only one that needs no client certificate.
+const JOIN_PATH: &str = "/tandem.raft.Admission/Join";
 /// The maximum number of concurrent join requests. A cluster has three members.
-const NEWCOMERS: usize = 16;
-/// For a newcomer to say what it wants.
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// Largest question of somebody who is no member yet.
-pub(super) const MAX_JOIN: usize = 16 << 10;
+const MAX_CONCURRENT_JOINS: usize = 16;
+/// The time limit for receiving the body of a join request.
+const JOIN_BODY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size limit of a request from a non-member.
+pub(super) const MAX_JOIN_BYTES: usize = 16 << 10;
 
 /// The class of a request's sender.
 enum Caller {
-    /// Its certificate is known.
+    /// The sender has a current member certificate, or the cluster does not use TLS.
     Member,
-    /// It may have something short to say.
+    /// The sender is joining, or has a certificate that the member list lacks. The join limits apply.
     JoiningNode,
-    /// It shows nothing.
-    Nobody,
+    /// The sender presented no certificate.
+    Anonymous,
 }
 
 /// Wraps a service in a [`RequestLimit`].
 #[derive(Clone)]
 pub(super) struct RequestLimitLayer {
-    pub(super) local: Arc<Local>,
-    /// Members show certificates.
-    pub(super) secured: bool,
-    /// Largest message of a member.
-    pub(super) most: usize,
-    newcomers: Arc<Semaphore>,
+    pub(super) local: Arc<LocalState>,
+    /// Whether members authenticate with TLS certificates.
+    pub(super) uses_tls: bool,
+    /// The size limit of a message from a member.
+    pub(super) max_message_bytes: usize,
+    join_permits: Arc<Semaphore>,
 }
 
 impl RequestLimitLayer {
-    pub(super) fn new(local: &Arc<Local>, secured: bool, most: usize) -> Self {
+    pub(super) fn new(local: &Arc<LocalState>, uses_tls: bool, max_message_bytes: usize) -> Self {
         Self {
             local: Arc::clone(local),
-            secured,
-            most,
-            newcomers: Arc::new(Semaphore::new(NEWCOMERS)),
+            uses_tls,
+            max_message_bytes,
+            join_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_JOINS)),
         }
     }
 
-    /// Who it is that asks.
-    fn look<B>(&self, request: &Request<B>) -> Caller {
-        if request.uri().path() == JOIN {
+    /// Classifies the sender of `request` by the path and the client certificate.
+    fn classify<B>(&self, request: &Request<B>) -> Caller {
+        if request.uri().path() == JOIN_PATH {
             return Caller::JoiningNode;
         }
-        if !self.secured {
+        if !self.uses_tls {
             return Caller::Member;
         }
         let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
-        let shown = connection.and_then(TlsConnectInfo::peer_certs);
-        match shown.and_then(|chain| identify(&self.local, &chain)) {
-            Some(shown) if self.local.roster.now().knows(shown) => Caller::Member,
+        let presented = connection.and_then(TlsConnectInfo::peer_certs);
+        match presented.and_then(|chain| identify(&self.local, &chain)) {
+            Some(presented) if self.local.roster.current().accepts_certificate(presented) => {
+                Caller::Member
+            }
             Some(_) => Caller::JoiningNode,
-            None => Caller::Nobody,
+            None => Caller::Anonymous,
         }
     }
 }
@@ -84,7 +86,7 @@ impl<S> Layer<S> for RequestLimitLayer {
 
     fn layer(&self, inner: S) -> RequestLimit<S> {
         RequestLimit {
-            watchman: self.clone(),
+            limits: self.clone(),
             inner,
         }
     }
@@ -93,7 +95,7 @@ impl<S> Layer<S> for RequestLimitLayer {
 /// A service wrapped by a [`RequestLimitLayer`].
 #[derive(Clone)]
 pub(super) struct RequestLimit<S> {
-    watchman: RequestLimitLayer,
+    limits: RequestLimitLayer,
     inner: S,
 }
 
@@ -111,14 +113,15 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match self.watchman.look(&request) {
+        match self.limits.classify(&request) {
             Caller::Member => {
-                let most = self.watchman.most;
-                let request = request.map(|body| Body::new(BufferedBody::new(body, most)));
+                let max_message_bytes = self.limits.max_message_bytes;
+                let request =
+                    request.map(|body| Body::new(BufferedBody::new(body, max_message_bytes)));
                 Box::pin(self.inner.call(request))
             }
             Caller::JoiningNode => self.handle_join(request),
-            Caller::Nobody => refused(&Status::unauthenticated(
+            Caller::Anonymous => refused(&Status::unauthenticated(
                 "no certificate of a member of this cluster",
             )),
         }
@@ -131,24 +134,24 @@ where
     S::Future: Send + 'static,
     S::Error: 'static,
 {
-    /// Hears something short, from a few at a time.
+    /// Serves a non-member's request under the join limits on size, duration and concurrency.
     fn handle_join(
         &mut self,
         request: Request<Body>,
     ) -> BoxFuture<'static, Result<Response<Body>, S::Error>> {
-        let Ok(place) = Arc::clone(&self.watchman.newcomers).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.limits.join_permits).try_acquire_owned() else {
             return refused(&Status::resource_exhausted(
                 "too many concurrent join requests: retry",
             ));
         };
-        let answer = self.inner.call(request.map(|body| {
-            let end = tokio::time::sleep(TIMEOUT);
-            Body::new(BufferedBody::new(body, MAX_JOIN).until(end))
+        let response = self.inner.call(request.map(|body| {
+            let end = tokio::time::sleep(JOIN_BODY_TIMEOUT);
+            Body::new(BufferedBody::new(body, MAX_JOIN_BYTES).with_deadline(end))
         }));
         Box::pin(async move {
-            let answer = answer.await;
-            drop(place);
-            answer
+            let response = response.await;
+            drop(permit);
+            response
         })
     }
 }

@@ -15,56 +15,68 @@ use tonic::{Request, Response, Status, Streaming};
 use types::NodeId;
 
 use crate::membership::join::issuer::Issuer;
-use crate::network::grpc::status::{heard, told};
-use crate::network::grpc::tls::{Tls, identify, judged, shown};
-use crate::peers::removal::Dismissed;
+use crate::network::grpc::status::{from_status, to_status};
+use crate::network::grpc::tls::{Tls, check_listed_certificate, client_chain, identify};
+use crate::peers::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 use crate::server::Server;
 
-/// A [`Server`] behind gRPC.
+/// Exposes a [`Server`] over gRPC.
 #[derive(Clone)]
-pub(crate) struct Service {
+pub(crate) struct GrpcService {
     pub(crate) server: Server,
-    /// The transport's certificates, if it has any; then they count.
+    /// The TLS credentials. If present, each sender's certificate is checked.
     pub(crate) tls: Option<Tls>,
-    /// Makes members, on nodes that can.
+    /// Admits members and signs certificates; `None` without the CA key.
     pub(crate) issuer: Option<Arc<Issuer>>,
 }
 
-/// A sender whose certificate was checked: it may go on as long as that is still true.
-struct Checked {
+/// An authenticated sender and its certificate, kept to re-check each later message of a stream.
+struct AuthenticatedSender {
     sender: Member,
-    shown: Option<CertificateRecord>,
+    presented: Option<CertificateRecord>,
 }
 
-impl Service {
-    /// Refuses a sender whose certificate is another's, or no member's (any more).
-    fn check<T>(&self, request: &Request<T>, header: Option<&Header>) -> Result<Checked, Status> {
-        let sender = self.server.sender(header).map_err(told)?;
+impl GrpcService {
+    /// Checks that the client certificate belongs to the current member that `header` names as the sender.
+    fn authenticate<T>(
+        &self,
+        request: &Request<T>,
+        header: Option<&Header>,
+    ) -> Result<AuthenticatedSender, Status> {
+        let sender = self.server.sender(header).map_err(to_status)?;
         self.check_member(request, sender)
     }
 
-    fn check_member<T>(&self, request: &Request<T>, sender: Member) -> Result<Checked, Status> {
+    fn check_member<T>(
+        &self,
+        request: &Request<T>,
+        sender: Member,
+    ) -> Result<AuthenticatedSender, Status> {
         let Some(tls) = &self.tls else {
-            return Ok(Checked {
+            return Ok(AuthenticatedSender {
                 sender,
-                shown: None,
+                presented: None,
             });
         };
-        let shown = tls
-            .check_member(&self.server.local, &sender, &shown(request))
-            .map_err(told)?;
-        Ok(Checked {
+        let presented = tls
+            .check_member(&self.server.local, &sender, &client_chain(request))
+            .map_err(to_status)?;
+        Ok(AuthenticatedSender {
             sender,
-            shown: Some(shown),
+            presented: Some(presented),
         })
     }
 
-    /// Whether what was checked when a stream began is still true.
-    fn still(&self, checked: &Checked) -> Result<(), Failure> {
-        match checked.shown {
-            Some(shown) => judged(&self.server.local.roster.now(), &checked.sender, shown),
+    /// Checks that the certificate with which a stream was opened is still in the member list.
+    fn recheck(&self, checked: &AuthenticatedSender) -> Result<(), RpcFailure> {
+        match checked.presented {
+            Some(presented) => check_listed_certificate(
+                &self.server.local.roster.current(),
+                &checked.sender,
+                presented,
+            ),
             None => Ok(()),
         }
     }
@@ -73,18 +85,18 @@ impl Service {
         &self,
         mut request: Request<Streaming<Message>>,
     ) -> Result<BoxStream<'static, Result<Reply, Status>>, Status> {
-        let first = first(&mut request).await?;
-        let checked = self.check(&request, first.header.as_ref())?;
+        let first = first_message(&mut request).await?;
+        let checked = self.authenticate(&request, first.header.as_ref())?;
         let service = self.clone();
         let rest = request.into_inner().map(move |message| {
-            let message = message.map_err(|e| heard(&e))?;
-            service.still(&checked).map(|()| message)
+            let message = message.map_err(|e| from_status(&e))?;
+            service.recheck(&checked).map(|()| message)
         });
-        let replies = self.server.append(first, rest.boxed()).map_err(told)?;
-        Ok(replies.map(|reply| reply.map_err(told)).boxed())
+        let replies = self.server.append(first, rest.boxed()).map_err(to_status)?;
+        Ok(replies.map(|reply| reply.map_err(to_status)).boxed())
     }
 
-    /// A question about how this member is comes from a member, too.
+    /// Checks that a hello request comes from the member that it names as its source.
     fn check_hello(&self, request: &Request<HelloRequest>) -> Result<(), Status> {
         if self.tls.is_none() {
             return Ok(());
@@ -94,16 +106,20 @@ impl Service {
         self.check_member(request, member).map(drop)
     }
 
-    /// How whoever asks ceased to be a member: its certificate says who it was.
-    fn dismissed(&self, request: &Request<HelloRequest>) -> Option<Dismissed> {
+    /// The removal of the sender of `request`, if its certificate belongs to a removed or replaced member.
+    fn removal_of_sender(&self, request: &Request<HelloRequest>) -> Option<RemovalNotice> {
         self.tls.as_ref()?;
         let source = NodeId(u8::try_from(request.get_ref().source).ok()?);
-        let print = identify(&self.server.local, &shown(request))?.fingerprint;
-        self.server.local.roster.now().dismissed(source, print)
+        let fingerprint = identify(&self.server.local, &client_chain(request))?.fingerprint;
+        self.server
+            .local
+            .roster
+            .current()
+            .removal_of(source, fingerprint)
     }
 
     fn member(&self, node: NodeId) -> Result<Member, Status> {
-        let known = self.server.local.roster.now().get(node).cloned();
+        let known = self.server.local.roster.current().get(node).cloned();
         known.ok_or_else(|| {
             Status::unauthenticated(format!("node {node} is not a member of this cluster"))
         })
@@ -111,25 +127,25 @@ impl Service {
 
     fn issuer(&self) -> Result<&Issuer, Status> {
         self.issuer.as_deref().ok_or_else(|| {
-            let name = &self.server.local.me.name;
+            let name = &self.server.local.member.name;
             Status::unimplemented(format!("{name} cannot add members: use another node"))
         })
     }
 }
 
-async fn first<T>(request: &mut Request<Streaming<T>>) -> Result<T, Status> {
+async fn first_message<T>(request: &mut Request<Streaming<T>>) -> Result<T, Status> {
     let first = request.get_mut().message().await?;
     first.ok_or_else(|| Status::invalid_argument("the stream is empty"))
 }
 
 #[tonic::async_trait]
-impl Peering for Service {
+impl Peering for GrpcService {
     type AppendStream = BoxStream<'static, Result<Reply, Status>>;
 
     async fn call(&self, request: Request<Message>) -> Result<Response<Reply>, Status> {
-        self.check(&request, request.get_ref().header.as_ref())?;
+        self.authenticate(&request, request.get_ref().header.as_ref())?;
         let reply = self.server.call(request.into_inner()).await;
-        reply.map(Response::new).map_err(told)
+        reply.map(Response::new).map_err(to_status)
     }
 
     async fn append(
@@ -137,7 +153,7 @@ impl Peering for Service {
         request: Request<Streaming<Message>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let service = self.clone();
-        // Headers go back at once; what is wrong with the first request is told as the first reply.
+        // Send the response headers at once; an error in the first request becomes the first reply.
         let opened = futures::stream::once(async move { service.open_append(request).await });
         let replies = opened.flat_map(|opened| match opened {
             Ok(replies) => replies,
@@ -150,22 +166,22 @@ impl Peering for Service {
         &self,
         mut request: Request<Streaming<SnapshotChunk>>,
     ) -> Result<Response<Reply>, Status> {
-        let first = first(&mut request).await?;
-        self.check(&request, first.header.as_ref())?;
+        let first = first_message(&mut request).await?;
+        self.authenticate(&request, first.header.as_ref())?;
         let rest = request
             .into_inner()
-            .map(|chunk| chunk.map_err(|e| heard(&e)));
+            .map(|chunk| chunk.map_err(|e| from_status(&e)));
         let reply = self.server.snapshot(first, rest.boxed()).await;
-        reply.map(Response::new).map_err(told)
+        reply.map(Response::new).map_err(to_status)
     }
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
-        if let Some(how) = self.dismissed(&request) {
-            return Ok(Response::new(self.server.farewell(how)));
+        if let Some(how) = self.removal_of_sender(&request) {
+            return Ok(Response::new(self.server.removal_reply(how)));
         }
         self.check_hello(&request)?;
         let reply = self.server.hello(request.get_ref());
-        reply.map(Response::new).map_err(told)
+        reply.map(Response::new).map_err(to_status)
     }
 
     async fn consult(
@@ -174,9 +190,10 @@ impl Peering for Service {
     ) -> Result<Response<ConsultReply>, Status> {
         let local = &self.server.local;
         let source = u8::try_from(request.get_ref().source).unwrap_or_default();
-        let Checked { sender, .. } = self.check_member(&request, self.member(NodeId(source))?)?;
-        // A witness may stand where its certificate is easy to steal, and whoever is answered here is an operator.
-        let is_other_node = sender.kind == MemberKind::Node && sender.id != local.me.id;
+        let AuthenticatedSender { sender, .. } =
+            self.check_member(&request, self.member(NodeId(source))?)?;
+        // Peer RPCs have an operator's rights, and a witness's certificate may be easy to steal.
+        let is_other_node = sender.kind == MemberKind::Node && sender.id != local.member.id;
         if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
             return Err(Status::permission_denied(
                 "only the other node of this cluster may send this request",
@@ -186,28 +203,28 @@ impl Peering for Service {
             question, trace, ..
         } = request.into_inner();
         let trace = crate::peers::traces::received(trace.as_ref()).unwrap_or_default();
-        let answer = local.rpc_handler.answer(question, trace).await;
+        let answer = local.rpc_handler.respond(question, trace).await;
         answer
             .map(|answer| Response::new(ConsultReply { answer }))
-            .map_err(told)
+            .map_err(to_status)
     }
 }
 
 #[tonic::async_trait]
-impl Admission for Service {
-    /// The one question that needs no certificate: the token's secret is checked instead.
+impl Admission for GrpcService {
+    /// Handles a join request. It needs no client certificate; the token's secret is checked instead.
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let reply = self.issuer()?.join(request.into_inner()).await;
-        reply.map(Response::new).map_err(told)
+        reply.map(Response::new).map_err(to_status)
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let issuer = self.issuer()?;
         let source = u8::try_from(request.get_ref().source).unwrap_or_default();
         let member = self.member(NodeId(source))?;
-        let Checked { sender, shown } = self.check_member(&request, member)?;
-        let reply = issuer.renew((sender.id, shown), request.into_inner());
+        let AuthenticatedSender { sender, presented } = self.check_member(&request, member)?;
+        let reply = issuer.renew((sender.id, presented), request.into_inner());
         let reply = reply.await;
-        reply.map(Response::new).map_err(told)
+        reply.map(Response::new).map_err(to_status)
     }
 }

@@ -10,12 +10,12 @@ use tokio::net::TcpListener;
 use crate::error::StartError;
 use crate::plan::Listen;
 
-/// Between two tries at an address that is in use, and how many there are.
-const PAUSE: Duration = Duration::from_millis(50);
-const PAUSES: u32 = 100;
+/// The delay between attempts to bind an address that is in use.
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_BIND_RETRIES: u32 = 100;
 const BACKLOG: i32 = 128;
 
-/// Takes the addresses on which other members reach this one.
+/// Binds the sockets on which this member accepts connections from other members.
 pub(crate) async fn bind(listen: Listen) -> Result<Vec<std::net::TcpListener>, StartError> {
     let addresses = match listen {
         Listen::Bound(listeners) => return Ok(listeners),
@@ -23,19 +23,21 @@ pub(crate) async fn bind(listen: Listen) -> Result<Vec<std::net::TcpListener>, S
     };
     let mut listeners = Vec::new();
     for address in addresses {
-        let listener = bind_to(address).await;
+        let listener = bind_with_retry(address).await;
         listeners.push(listener.map_err(|source| StartError::Listen { address, source })?);
     }
     Ok(listeners)
 }
 
-/// A former process that was killed lets go of its data directory first, and a moment later of its addresses.
-async fn bind_to(address: SocketAddr) -> io::Result<std::net::TcpListener> {
-    let mut pauses = 0..PAUSES;
+/// Binds `address`, and retries while it is in use. A killed predecessor releases its data directory a moment before
+/// its sockets.
+async fn bind_with_retry(address: SocketAddr) -> io::Result<std::net::TcpListener> {
+    let mut retries = 0..MAX_BIND_RETRIES;
     loop {
-        match std::net::TcpListener::bind(address).or_else(|error| bind_absent(address, error)) {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && pauses.next().is_some() => {
-                tokio::time::sleep(PAUSE).await;
+        match std::net::TcpListener::bind(address).or_else(|error| bind_unassigned(address, error))
+        {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && retries.next().is_some() => {
+                tokio::time::sleep(BIND_RETRY_INTERVAL).await;
             }
             bound => return bound,
         }
@@ -45,7 +47,7 @@ async fn bind_to(address: SocketAddr) -> io::Result<std::net::TcpListener> {
 /// Listens on `address` if `error` says that no device has it. Connections arrive once it is assigned.
 ///
 /// A direct cable to a dead peer has no carrier, and network managers then assign no address.
-fn bind_absent(address: SocketAddr, error: io::Error) -> io::Result<std::net::TcpListener> {
+fn bind_unassigned(address: SocketAddr, error: io::Error) -> io::Result<std::net::TcpListener> {
     if error.kind() != io::ErrorKind::AddrNotAvailable {
         return Err(error);
     }
@@ -61,7 +63,7 @@ fn bind_absent(address: SocketAddr, error: io::Error) -> io::Result<std::net::Tc
     Ok(socket.into())
 }
 
-/// Makes bound sockets usable by the current runtime.
+/// Registers bound listeners with the current tokio runtime.
 pub(crate) fn adopt(listeners: Vec<std::net::TcpListener>) -> Result<Vec<TcpListener>, StartError> {
     listeners
         .into_iter()
@@ -78,13 +80,13 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_address_that_is_about_to_be_free_is_waited_for() {
+    async fn bind_is_retried_until_the_address_is_free() {
         let former = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = former.local_addr().unwrap();
-        let refused = bind_to(address).await.unwrap_err();
+        let refused = bind_with_retry(address).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);
 
-        let (bound, ()) = tokio::join!(bind_to(address), async { drop(former) });
+        let (bound, ()) = tokio::join!(bind_with_retry(address), async { drop(former) });
         assert_eq!(bound.unwrap().local_addr().unwrap(), address);
     }
 }

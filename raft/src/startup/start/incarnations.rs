@@ -7,76 +7,81 @@ use std::time::Duration;
 
 use raft_state::Incarnation;
 
-use super::{Secured, control_store, unusable};
+use super::{TlsSetup, control_store, data_dir_error};
 use crate::consensus::voters::QUERY_TIMEOUT;
 use crate::error::StartError;
-use crate::network::grpc::Grpc;
-use crate::network::known_lives;
-use crate::peers::local::Local;
+use crate::network::grpc::GrpcTransport;
+use crate::network::query_incarnations;
+use crate::peers::local::LocalState;
 use crate::plan::ClusterPlan;
 use crate::protocol::transport::Peers;
 use crate::store::{SuspectedRollback, last_incarnation, next_incarnation};
 
-/// For the others to tell a machine with a new disk which lives its number has had; later starts remember.
-const FIRST_QUESTION: Duration = Duration::from_secs(2);
+/// The time to wait for other members to report earlier incarnations when the disk records none. Later starts use a
+/// shorter timeout.
+const FIRST_START_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This member's incarnations as known at startup.
 pub(super) struct Incarnations {
-    /// The newest of those that have begun before, by this disk and by the other nodes.
+    /// The newest earlier incarnation, according to the data directory and the other nodes.
     pub(super) last: Option<Incarnation>,
-    /// The newest that other nodes have heard in a group.
-    pub(super) in_force: Option<Incarnation>,
-    pub(super) begins: Incarnation,
-    /// No other node could say whether there were more.
-    pub(super) silence: bool,
+    /// The newest incarnation that voted or published sessions, according to the other nodes.
+    pub(super) last_active: Option<Incarnation>,
+    pub(super) current: Incarnation,
+    /// Whether no other node could report on earlier incarnations.
+    pub(super) isolated: bool,
 }
 
-/// Asks the disk and the others which lives there were.
-pub(super) async fn lives(
+/// Determines the earlier incarnations from the disk and the other members, and chooses the next one.
+pub(super) async fn determine_incarnations(
     plan: &ClusterPlan,
-    unborn: &Arc<Local>,
-    secured: Option<&Secured>,
+    provisional: &Arc<LocalState>,
+    secured: Option<&TlsSetup>,
 ) -> Result<Incarnations, StartError> {
-    let unusable = |source| unusable(plan, source);
-    let noted = last_incarnation(&plan.data_dir).map_err(unusable)?;
+    let unusable = |source| data_dir_error(plan, source);
+    let recorded = last_incarnation(&plan.data_dir).map_err(unusable)?;
     let used = last_incarnation(&control_store(plan)).map_err(unusable)?;
-    let patience = noted.map_or(FIRST_QUESTION, |_| QUERY_TIMEOUT);
-    let peers: Peers = Arc::new(Grpc::new(unborn, secured.map(|secured| &secured.tls)));
-    let told = known_lives(unborn, &peers, patience).await;
-    let now = unborn.clock.unix_millis() / 1_000;
+    let timeout = recorded.map_or(FIRST_START_QUERY_TIMEOUT, |_| QUERY_TIMEOUT);
+    let peers: Peers = Arc::new(GrpcTransport::new(
+        provisional,
+        secured.map(|secured| &secured.tls),
+    ));
+    let reported = query_incarnations(provisional, &peers, timeout).await;
+    let now = provisional.clock.unix_millis() / 1_000;
     let skip = rand::random();
-    let begins = next_incarnation(noted.max(used), now, told.newest, skip).map_err(unusable)?;
+    let current =
+        next_incarnation(recorded.max(used), now, reported.newest, skip).map_err(unusable)?;
     Ok(Incarnations {
-        last: noted.max(told.in_force),
-        in_force: told.in_force,
-        begins,
-        silence: told.silence,
+        last: recorded.max(reported.last_active),
+        last_active: reported.last_active,
+        current,
+        isolated: reported.isolated,
     })
 }
 
-/// What is unsettled about the store that is there, and was perhaps before this start. Two that
-/// agree need each other's votes: there it is of no account.
-pub(super) fn doubt(
+/// The suspected rollback of the store, if no other node could verify it at this start. One recorded by an earlier
+/// start is kept. A two-member cluster needs none, because each commit needs both votes.
+pub(super) fn suspected_rollback(
     plan: &ClusterPlan,
-    local: &Local,
+    local: &LocalState,
 ) -> std::io::Result<Option<SuspectedRollback>> {
     let store = control_store(plan);
     let Some(before) = local
-        .follows
-        .filter(|_| local.silence && plan.members.len() > 2)
+        .store_incarnation
+        .filter(|_| local.started_isolated && plan.members.len() > 2)
     else {
         return Ok(None);
     };
     let since = local.incarnation;
-    let earlier = SuspectedRollback::of(&store)?;
+    let earlier = SuspectedRollback::load(&store)?;
     Ok(Some(earlier.unwrap_or(SuspectedRollback { before, since })))
 }
 
-/// Forgets what was unsettled, as soon as it is not.
-pub(super) async fn settle(local: Arc<Local>, store: PathBuf) {
+/// Deletes the suspected-rollback file once the store is confirmed as current or has been replaced.
+pub(super) async fn clear_rollback_marker(local: Arc<LocalState>, store: PathBuf) {
     local.settled().await;
-    local.gives_up_nothing().await;
-    if let Err(error) = SuspectedRollback::forget(&store) {
+    local.wait_until_store_is_current().await;
+    if let Err(error) = SuspectedRollback::clear(&store) {
         tracing::warn!(%error, "cannot record that the store is current; it will be verified again at the next start");
     }
 }

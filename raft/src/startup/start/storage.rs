@@ -12,13 +12,13 @@ use tokio::sync::oneshot;
 use super::control_store;
 use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
-use crate::peers::local::Local;
+use crate::peers::local::LocalState;
 use crate::plan::{ClusterPlan, StoreKind};
 use crate::startup::assembly::{DeferredStart, is_restorable};
 use crate::store::{
-    DiskStore, KvStore, Recovered, ReopeningStore, SuspectedRollback, is_disk_fault,
-    last_incarnation, make_room, mark_outdated, note_incarnation, open_or_replace, probe,
-    read_copy, reserve_space, unwritable,
+    DiskStore, KvStore, ReopeningStore, StoreContent, SuspectedRollback, ensure_startup_space,
+    is_disk_fault, last_incarnation, mark_outdated, open_or_replace, probe, read_copy,
+    record_incarnation, reserve_space, unwritable,
 };
 
 /// The location and settings of the control group's store.
@@ -42,8 +42,8 @@ impl Storage {
     /// Returns the store and its content, or only the content if the disk is unwritable.
     pub(super) fn load(
         &self,
-        local: &Local,
-    ) -> Result<(Option<DiskStore>, Recovered<ControlGroup>), StartError> {
+        local: &LocalState,
+    ) -> Result<(Option<DiskStore>, StoreContent<ControlGroup>), StartError> {
         let fault = match self.open(local) {
             Ok((store, recovered)) => return Ok((Some(store), recovered)),
             Err(error) if is_disk_fault(&error) && self.path.is_dir() => error,
@@ -63,32 +63,38 @@ impl Storage {
     }
 
     /// Opens the store and records this incarnation. A damaged store is quarantined if another node can restore it.
-    fn open(&self, local: &Local) -> Result<(DiskStore, Recovered<ControlGroup>), StartError> {
-        let (path, begins) = (&self.path, local.incarnation);
+    fn open(
+        &self,
+        local: &LocalState,
+    ) -> Result<(DiskStore, StoreContent<ControlGroup>), StartError> {
+        let (path, incarnation) = (&self.path, local.incarnation);
         let unusable = |source| StartError::DataDir {
             path: self.data_dir.clone(),
             source,
         };
-        make_room(&self.data_dir)?;
+        ensure_startup_space(&self.data_dir)?;
         probe(path)?;
         local
-            .doubt
-            .map_or_else(|| SuspectedRollback::forget(path), |doubt| doubt.note(path))
+            .suspected_rollback
+            .map_or_else(
+                || SuspectedRollback::clear(path),
+                |suspected| suspected.save(path),
+            )
             .map_err(unusable)?;
         let (mut store, mut recovered) =
-            open_or_replace(path, self.kind, begins, !self.is_restorable)?;
-        // Once the store has this incarnation's number, the next start cannot see that it was behind.
-        if let Some(founded) = recovered.founded
-            && local.trails
-            && recovered.decides_alone(local.me.id)
+            open_or_replace(path, self.kind, incarnation, !self.is_restorable)?;
+        // Once the store records this incarnation, the next start could no longer detect that it was outdated.
+        if let Some(founded) = recovered.owner
+            && local.store_is_behind
+            && recovered.is_sole_voter(local.member.id)
         {
             mark_outdated(path, founded).map_err(unusable)?;
         }
         // In this order: see `store::incarnation`.
-        note_incarnation(path, begins)
-            .and_then(|()| note_incarnation(&self.data_dir, begins))
+        record_incarnation(path, incarnation)
+            .and_then(|()| record_incarnation(&self.data_dir, incarnation))
             .map_err(unusable)?;
-        *local.latest_lineage.lock() = store.latest_lineage();
+        *local.latest_cluster_generation.lock() = store.latest_cluster_generation();
         local.prepare_vote(&mut recovered, &mut store)?;
         reserve_space(&self.data_dir);
         Ok((store, recovered))
@@ -98,7 +104,7 @@ impl Storage {
     pub(super) fn into_store(
         self,
         opened: Option<DiskStore>,
-        local: Arc<Local>,
+        local: Arc<LocalState>,
     ) -> (ReopeningStore, Option<DeferredStart>) {
         let (path, kind) = (self.path.clone(), self.kind);
         if let Some(store) = opened {

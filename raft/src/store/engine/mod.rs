@@ -3,20 +3,20 @@
 //! An engine only stores bytes by key. Integrity is checked above it, in the same way for both.
 
 mod redb_file;
-mod sled_folder;
+mod sled_directory;
 
 use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
 use redb_file::RedbEngine;
-use sled_folder::SledEngine;
+use sled_directory::SledEngine;
 
 use crate::plan::StoreKind;
 
-/// One change of the engine's content: a new value, or none.
+/// One change to an engine's content: stores `value` under `key`, or deletes the key if it is `None`.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Raw {
+pub(super) struct RawChange {
     pub(super) key: Vec<u8>,
     pub(super) value: Option<Vec<u8>>,
 }
@@ -24,33 +24,33 @@ pub(super) struct Raw {
 /// A key and its value.
 pub(super) type Record = (Vec<u8>, Vec<u8>);
 
-/// Why an engine did not do what it was asked.
+/// The reason why a storage engine operation failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EngineError {
-    /// Its files are not what it wrote.
+    /// The engine's files are corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// Somebody else has its files open.
+    /// Another process or handle has the engine's files open.
     #[error("its files are open elsewhere")]
     InUse,
-    /// The operating system refused.
+    /// An I/O error that does not indicate corruption.
     #[error("I/O error")]
     Io(#[source] io::Error),
 }
 
-/// Whether the content is to blame: it ends too early, makes no sense, or cannot be read from the disk
-/// any more. All else (no room, no permission) says nothing about it.
+/// Classifies an I/O error. Truncated, invalid, missing or unreadable data counts as damage; other errors, such as a
+/// full disk or missing permissions, do not.
 impl From<io::Error> for EngineError {
     fn from(error: io::Error) -> Self {
         let unreadable = error.raw_os_error() == Some(nix::errno::Errno::EIO as i32);
-        let senseless = matches!(
+        let is_invalid = matches!(
             error.kind(),
             io::ErrorKind::UnexpectedEof
                 | io::ErrorKind::InvalidData
                 | io::ErrorKind::InvalidInput
                 | io::ErrorKind::NotFound
         );
-        if unreadable || senseless {
+        if unreadable || is_invalid {
             Self::Damaged(error.to_string())
         } else {
             Self::Io(error)
@@ -58,30 +58,30 @@ impl From<io::Error> for EngineError {
     }
 }
 
-/// A key-value library with its files in a folder of its own.
+/// A key-value storage engine that keeps its files in its own directory.
 pub(super) trait Engine: Debug + Send {
-    /// Makes all changes or none. They need not be on the disk yet. No value is empty.
-    fn apply(&mut self, changes: &[Raw]) -> Result<(), EngineError>;
-    /// Returns when everything applied before is on the disk.
+    /// Applies all `changes` atomically, without syncing. Values are never empty.
+    fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError>;
+    /// Syncs all applied changes to disk.
     fn sync(&mut self) -> Result<(), EngineError>;
-    /// One value.
+    /// The value stored under `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
-    /// Everything, by ascending key.
+    /// All records, in ascending key order.
     fn scan(&self) -> Result<Vec<Record>, EngineError>;
 }
 
 impl StoreKind {
     const fn data_file(self) -> &'static str {
         match self {
-            Self::Sled => sled_folder::DATA,
-            Self::Redb => redb_file::DATA,
+            Self::Sled => sled_directory::DATA_FILE,
+            Self::Redb => redb_file::DATA_FILE,
         }
     }
 
-    /// The library that wrote into `folder`.
-    pub(super) fn found_in(folder: &Path) -> Result<Self, EngineError> {
-        let there = |kind: Self| folder.join(kind.data_file()).try_exists();
-        match (there(Self::Sled)?, there(Self::Redb)?) {
+    /// Detects the engine that wrote `directory`, by its data file.
+    pub(super) fn detect(directory: &Path) -> Result<Self, EngineError> {
+        let exists = |kind: Self| directory.join(kind.data_file()).try_exists();
+        match (exists(Self::Sled)?, exists(Self::Redb)?) {
             (true, false) => Ok(Self::Sled),
             (false, true) => Ok(Self::Redb),
             (false, false) => Err(EngineError::Damaged("its data file is missing".to_owned())),
@@ -91,11 +91,11 @@ impl StoreKind {
         }
     }
 
-    /// Opens the files in `folder`, or makes them.
-    pub(super) fn open(self, folder: &Path) -> Result<Box<dyn Engine>, EngineError> {
+    /// Opens or creates this engine's files in `directory`.
+    pub(super) fn open(self, directory: &Path) -> Result<Box<dyn Engine>, EngineError> {
         Ok(match self {
-            Self::Sled => Box::new(SledEngine::open(folder)?),
-            Self::Redb => Box::new(RedbEngine::open(folder)?),
+            Self::Sled => Box::new(SledEngine::open(directory)?),
+            Self::Redb => Box::new(RedbEngine::open(directory)?),
         })
     }
 }

@@ -12,13 +12,13 @@ use redb::{
     Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
 };
 
-use super::{Engine, EngineError, Raw, Record};
+use super::{Engine, EngineError, RawChange, Record};
 use crate::store::files;
 
-/// Our name for redb's file.
-pub(super) const DATA: &str = "redb";
+/// The name of redb's data file in the store directory.
+pub(super) const DATA_FILE: &str = "redb";
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("control");
-/// A few hundred kilobytes are live; redb's default is a gigabyte.
+/// The page cache size. Only a few hundred kilobytes are live; redb's default is a gigabyte.
 const CACHE_BYTES: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -27,25 +27,25 @@ pub(super) struct RedbEngine {
 }
 
 impl RedbEngine {
-    pub(super) fn open(folder: &Path) -> Result<Self, EngineError> {
+    pub(super) fn open(directory: &Path) -> Result<Self, EngineError> {
         let mut db = Database::builder()
             .set_cache_size(CACHE_BYTES)
-            .create_with_backend(DataFile::open(folder.join(DATA))?)
+            .create_with_backend(DataFile::open(directory.join(DATA_FILE))?)
             .map_err(from_redb)?;
-        // Reads every page that counts; whether what it repaired is complete is judged above.
+        // Reads every live page. The ledger checks later whether a repaired database is complete.
         let _sound_or_repaired = db.check_integrity().map_err(from_redb)?;
         let engine = Self { db };
-        // Reading is simpler when the table is always there.
+        // Create the table now, so that reads can assume it exists.
         engine.commit(Durability::Immediate, &[])?;
         Ok(engine)
     }
 
-    fn commit(&self, durability: Durability, changes: &[Raw]) -> Result<(), EngineError> {
+    fn commit(&self, durability: Durability, changes: &[RawChange]) -> Result<(), EngineError> {
         let mut transaction = self.db.begin_write().map_err(from_redb)?;
         transaction.set_durability(durability).map_err(from_redb)?;
         {
             let mut table = transaction.open_table(TABLE).map_err(from_redb)?;
-            for Raw { key, value } in changes {
+            for RawChange { key, value } in changes {
                 match value {
                     Some(value) => drop(
                         table
@@ -61,7 +61,7 @@ impl RedbEngine {
 }
 
 impl Engine for RedbEngine {
-    fn apply(&mut self, changes: &[Raw]) -> Result<(), EngineError> {
+    fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError> {
         self.commit(Durability::None, changes)
     }
 
@@ -90,7 +90,8 @@ impl Engine for RedbEngine {
     }
 }
 
-/// The file, synced where all others are. It needs no lock: the folder has one.
+/// redb's file backend, which syncs through `files` like the rest of the store. It takes no lock, because the store
+/// directory has one.
 #[derive(Debug)]
 struct DataFile {
     file: File,
@@ -139,12 +140,12 @@ fn from_redb(error: impl Into<redb::Error>) -> EngineError {
     if matches!(error, redb::Error::PreviousIo) {
         return EngineError::Io(io::Error::other(error));
     }
-    // The format's number is a byte of the first page like any other, and no other number was ever written.
+    // Only one format version was ever written, so a different version byte means corruption.
     let of_another_format = matches!(error, redb::Error::UpgradeRequired(_))
         || matches!(&error, redb::Error::Corrupted(reason) if reason.contains("file format version"));
     if of_another_format {
         return EngineError::Damaged("its first page is corrupt".to_owned());
     }
-    // All others say what in the file makes no sense.
+    // All other errors describe invalid file content.
     EngineError::Damaged(error.to_string())
 }

@@ -35,19 +35,19 @@ use runtime::{Clock, Shutdown};
 use tokio::sync::{mpsc, watch};
 use types::Instant;
 
-use super::{Job, JobBox};
+use super::{JobBox, WriteJob};
 use crate::error::StoreError;
-use crate::store::health::{NoRoom, StorageHealth};
+use crate::store::health::{BlockedWrite, StorageHealth};
 use crate::store::keyspace::{Change, KvStore};
 
-/// Jobs that share one flush. A flush takes milliseconds, so that more hardly ever wait.
-const GROUP: usize = 256;
-/// Between two tries to write to a full disk.
-const TICK: Duration = Duration::from_secs(1);
-/// Between two looks at how much room there is, while nothing is wrong.
-const LOOK: Duration = Duration::from_secs(5);
-/// Between two looks at whether the store should be built anew: everything waits while it is.
-const TIDY: Duration = Duration::from_mins(3);
+/// The maximum number of jobs that share one sync. A sync takes milliseconds, so more are rarely queued.
+const MAX_JOBS_PER_SYNC: usize = 256;
+/// The tick interval of the storage loop, which is also the retry interval for a full or unwritable disk.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which free disk space is measured while the disk is healthy.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The minimum interval between checks whether to compact the store. Compaction blocks all writes.
+const COMPACTION_INTERVAL: Duration = Duration::from_mins(3);
 
 /// Sends ticks until the shutdown.
 pub(super) async fn tick(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
@@ -56,31 +56,30 @@ pub(super) async fn tick(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
         tokio::select! {
             biased;
             () = shutdown.requested() => return,
-            () = tokio::time::sleep(TICK) => {
-                // The last one may not have been taken yet, or the loop may be gone.
+            () = tokio::time::sleep(TICK_INTERVAL) => {
+                // Sending fails if the previous tick is still queued, or the loop has ended.
                 let _missed = ticks.try_send(());
             }
         }
     }
 }
 
-/// The one that owns the store.
+/// The storage loop, which owns the store and performs all queued writes.
 pub(super) struct Writer<S> {
     store: S,
     queue: mpsc::Receiver<Box<JobBox>>,
     ticks: mpsc::Receiver<()>,
     clock: Clock,
     health: watch::Sender<StorageHealth>,
-    /// Set by the first permanent failure, and never cleared: after it nobody knows what
-    /// the disk holds.
+    /// The first permanent failure. It is never cleared, because the disk's content is unknown afterwards.
     broken: Option<String>,
-    looked_at: Instant,
-    /// Entries were removed since the store was last looked at for waste.
-    untidy: bool,
-    tidied_at: Instant,
-    /// Something was written since the last tick.
+    space_checked_at: Instant,
+    /// Whether records were deleted since the last compaction check.
+    has_deletions: bool,
+    compacted_at: Instant,
+    /// Whether anything was written since the last tick.
     busy: bool,
-    /// Something was written that nobody waits for, and is not on the disk yet.
+    /// Whether there are writes that have not been synced yet.
     unsynced: bool,
 }
 
@@ -100,33 +99,33 @@ impl<S: KvStore> Writer<S> {
             clock,
             health,
             broken: None,
-            looked_at: now,
-            untidy: false,
-            // A store was built anew when it was opened, if it had to be.
-            tidied_at: now,
+            space_checked_at: now,
+            has_deletions: false,
+            // Opening the store has already compacted it if necessary.
+            compacted_at: now,
             busy: false,
             unsynced: false,
         }
     }
 
-    /// Writes until nobody is left who could want it.
+    /// Performs writes until every journal has been dropped.
     pub(super) async fn run(mut self) {
         self.await_writable().await;
-        self.look();
+        self.publish_headroom();
         loop {
-            // Cancel safe: a job or a tick is taken when its branch wins. Ticks come first, because the
+            // Cancel safe: a job or tick is dequeued only when its branch is selected. Ticks come first, because the
             // queue may never be empty.
             tokio::select! {
                 biased;
                 Some(()) = self.ticks.recv() => {
                     self.await_writable().await;
-                    self.settle().await;
-                    self.ticked();
+                    self.sync_if_idle().await;
+                    self.handle_tick();
                 }
                 job = self.queue.recv() => match job {
                     Some(first) => {
-                        self.serve(first.0).await;
-                        self.settle().await;
+                        self.process_jobs(first.0).await;
+                        self.sync_if_idle().await;
                     }
                     None => return,
                 },
@@ -134,25 +133,25 @@ impl<S: KvStore> Writer<S> {
         }
     }
 
-    /// Keeps `first` and whatever else is waiting.
-    async fn serve(&mut self, first: Job) {
+    /// Writes `first` and the other queued jobs as one batch, and runs their callbacks.
+    async fn process_jobs(&mut self, first: WriteJob) {
         let mut jobs = vec![first];
-        while jobs.len() < GROUP
+        while jobs.len() < MAX_JOBS_PER_SYNC
             && let Ok(next) = self.queue.try_recv()
         {
             jobs.push(next.0);
         }
-        self.writes_since(Some(self.clock.now()));
+        self.set_writing_since(Some(self.clock.now()));
         let outcome = match &self.broken {
             Some(text) => Err(text.clone()),
-            None => self.keep(&mut jobs).await.map_err(|error| {
+            None => self.write_jobs(&mut jobs).await.map_err(|error| {
                 let text = describe(&error);
                 tracing::error!(error = %text, "the store failed and accepts no more writes");
                 self.broken = Some(text.clone());
                 text
             }),
         };
-        self.writes_since(None);
+        self.set_writing_since(None);
         for job in jobs {
             if let Some(done) = job.done {
                 done(outcome.clone().map_err(io::Error::other));
@@ -160,38 +159,38 @@ impl<S: KvStore> Writer<S> {
         }
     }
 
-    /// Brings what nobody waits for to the disk as soon as nobody does: up to where entries are agreed on is such a
-    /// thing, and a node that is alone after a power cut runs no more than it knows to be.
-    async fn settle(&mut self) {
+    /// Syncs unsynced writes once the queue is empty. The commit index is such a write, and after a power loss an
+    /// isolated node applies only entries up to the stored index.
+    async fn sync_if_idle(&mut self) {
         if !self.unsynced || !self.queue.is_empty() || self.broken.is_some() {
             return;
         }
-        // On a full disk the sync could fail, which would close the engine. The limit is that of log entries, so that
-        // a restarted node knows each entry to be committed that it has applied.
-        let room = self.store.headroom();
-        if room.is_ok_and(|room| room.free < room.needed) {
+        // On a full disk the sync could fail, which would close the engine. Use the same space limit as for log
+        // entries, so that a restarted node knows every entry that it applied to be committed.
+        let headroom = self.store.headroom();
+        if headroom.is_ok_and(|headroom| headroom.free < headroom.needed) {
             return;
         }
         self.unsynced = false;
-        self.writes_since(Some(self.clock.now()));
+        self.set_writing_since(Some(self.clock.now()));
         let synced = self.sync().await;
-        self.writes_since(None);
+        self.set_writing_since(None);
         if let Err(error) = synced {
-            // Nobody knows what the disk holds after this.
+            // The disk's content is unknown after a failed sync.
             let text = describe(&error);
             tracing::error!(error = %text, "the store failed and accepts no more writes");
             self.broken = Some(text);
         }
     }
 
-    async fn keep(&mut self, jobs: &mut [Job]) -> Result<(), StoreError> {
+    async fn write_jobs(&mut self, jobs: &mut [WriteJob]) -> Result<(), StoreError> {
         let changes: Vec<Change> = jobs
             .iter_mut()
             .flat_map(|job| std::mem::take(&mut job.changes))
             .collect();
         self.retry(|store| store.write(&changes)).await?;
         self.busy = true;
-        self.untidy |= changes
+        self.has_deletions |= changes
             .iter()
             .any(|change| matches!(change, Change::Delete(_)));
         self.unsynced = true;
@@ -203,11 +202,11 @@ impl<S: KvStore> Writer<S> {
     }
 
     async fn sync(&mut self) -> Result<(), StoreError> {
-        let begun = self.clock.now();
+        let started = self.clock.now();
         self.store.before_sync().await;
         let synced = self.retry(S::sync).await;
         self.health.send_if_modified(|health| {
-            health.syncs.add(self.clock.now() - begun);
+            health.syncs.add(self.clock.now() - started);
             false
         });
         synced
@@ -223,14 +222,14 @@ impl<S: KvStore> Writer<S> {
             result => return result,
         };
         let since = self.clock.now();
-        self.show_full(since, &fault);
+        self.publish_blocked(since, &fault);
         let is_full = matches!(fault, StoreError::NoSpace { .. });
         if is_full {
             tracing::error!(
                 event = "storage-full", error = %fault,
                 "the control group is waiting for disk space; forwarding continues"
             );
-            self.tidy();
+            self.compact();
         } else {
             tracing::error!(
                 event = "storage-unwritable", error = %fault,
@@ -240,8 +239,8 @@ impl<S: KvStore> Writer<S> {
         let result = loop {
             match call(&mut self.store) {
                 Err(error) if is_transient(&error) => {
-                    self.show_full(since, &error);
-                    // A tick that lay there already only makes this try an early one.
+                    self.publish_blocked(since, &error);
+                    // A tick that was already queued only makes this retry an early one.
                     if self.ticks.recv().await.is_none() || self.queue.is_closed() {
                         return Err(error);
                     }
@@ -249,7 +248,7 @@ impl<S: KvStore> Writer<S> {
                 result => break result,
             }
         };
-        self.look();
+        self.publish_headroom();
         result?;
         let waited_s = (self.clock.now() - since).as_secs();
         if is_full {
@@ -277,55 +276,58 @@ impl<S: KvStore> Writer<S> {
         }
     }
 
-    fn ticked(&mut self) {
+    fn handle_tick(&mut self) {
         let now = self.clock.now();
-        if now - self.looked_at >= LOOK {
-            self.look();
+        if now - self.space_checked_at >= SPACE_CHECK_INTERVAL {
+            self.publish_headroom();
         }
-        let calm = !std::mem::take(&mut self.busy) && self.queue.is_empty();
-        if self.untidy && calm && self.broken.is_none() && now - self.tidied_at >= TIDY {
-            self.tidy();
+        let is_idle = !std::mem::take(&mut self.busy) && self.queue.is_empty();
+        if self.has_deletions
+            && is_idle
+            && self.broken.is_none()
+            && now - self.compacted_at >= COMPACTION_INTERVAL
+        {
+            self.compact();
         }
     }
 
-    /// Gives back what nobody needs, if it has become too much. A failure that matters shows at the next
-    /// write.
-    fn tidy(&mut self) {
-        self.untidy = false;
-        self.tidied_at = self.clock.now();
+    /// Rebuilds the store if deleted records take too much space. A serious failure shows at the next write.
+    fn compact(&mut self) {
+        self.has_deletions = false;
+        self.compacted_at = self.clock.now();
         if let Err(error) = self.store.rebuild_if_wasteful() {
             tracing::warn!(error = %describe(&error), "cannot rebuild the store");
         }
     }
 
-    /// Shows how much room there is.
-    fn look(&mut self) {
+    /// Publishes the free disk space, and clears any blocked-write report.
+    fn publish_headroom(&mut self) {
         self.publish(None);
     }
 
-    fn publish(&mut self, full: Option<NoRoom>) {
-        self.looked_at = self.clock.now();
-        let room = self
+    fn publish(&mut self, blocked: Option<BlockedWrite>) {
+        self.space_checked_at = self.clock.now();
+        let headroom = self
             .store
             .headroom()
             .inspect_err(|error| tracing::debug!(%error, "cannot determine free disk space"))
             .ok();
         self.health.send_modify(|health| {
-            health.room = room;
-            health.full = full;
+            health.headroom = headroom;
+            health.blocked = blocked;
         });
     }
 
-    /// Nobody is woken for it: whoever wants to know looks.
-    fn writes_since(&self, since: Option<Instant>) {
+    /// Sets the start time of the write in progress, without waking subscribers, which poll it.
+    fn set_writing_since(&self, since: Option<Instant>) {
         self.health.send_if_modified(|health| {
-            health.writing = since;
+            health.writing_since = since;
             false
         });
     }
 
-    /// Shows that `error` holds everything up.
-    fn show_full(&mut self, since: Instant, error: &StoreError) {
+    /// Publishes that `error` has blocked all writes from `since` on.
+    fn publish_blocked(&mut self, since: Instant, error: &StoreError) {
         let needed_bytes = match error {
             StoreError::NoSpace { needed_bytes, .. } => *needed_bytes,
             StoreError::Damaged { .. }
@@ -335,12 +337,12 @@ impl<S: KvStore> Writer<S> {
             | StoreError::InUse { .. }
             | StoreError::Io { .. } => 0,
         };
-        let full = NoRoom {
+        let blocked = BlockedWrite {
             since,
             needed_bytes,
             error: error.to_string(),
         };
-        self.publish(Some(full));
+        self.publish(Some(blocked));
     }
 }
 
@@ -352,7 +354,7 @@ const fn is_transient(error: &StoreError) -> bool {
     )
 }
 
-/// The error with its causes in one line: it crosses the consensus library as text.
+/// Formats `error` and its sources as one line, because openraft passes it on as text.
 fn describe(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();

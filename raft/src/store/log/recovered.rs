@@ -4,36 +4,36 @@ use std::collections::BTreeMap;
 use std::io;
 
 use openraft::entry::RaftEntry;
-use raft_state::{ControlLineage, Incarnation};
+use raft_state::{ClusterGeneration, Incarnation};
 
-use super::unshared::Unshared;
+use super::unshared::UnreplicatedCommits;
 use super::{Log, Quarantined, StoredSnapshot};
-use crate::error::{StoreError, Unsupported};
+use crate::error::{StoreError, UnsupportedFormat};
 use crate::group::{Group, LogId};
 use crate::store::codec::{decode, encode};
 use crate::store::keyspace::{Change, Key, KvStore};
 use crate::store::layout;
 use crate::store::version::check_record;
 
-/// What a durable store held when it was opened.
+/// The content of a durable store at the time it was opened.
 #[derive(Debug)]
-pub(crate) struct Recovered<G: Group> {
+pub(crate) struct StoreContent<G: Group> {
     pub(super) log: Log<G>,
     pub(crate) snapshot: Option<StoredSnapshot<G>>,
-    /// The member that the store belongs to; absent in a new store.
-    pub(crate) founded: Option<Incarnation>,
-    /// The lineage that it takes part in; absent in a new store and in an old one.
-    pub(crate) lineage: Option<ControlLineage>,
-    /// What lineages that lost have left here.
-    pub(crate) aside: Vec<Quarantined>,
+    /// The incarnation that initialized the store, which is part of the member's Raft node ID; `None` in a new store.
+    pub(crate) owner: Option<Incarnation>,
+    /// The store's cluster generation; `None` in a new store, or one from a release that recorded none.
+    pub(crate) cluster_generation: Option<ClusterGeneration>,
+    /// The quarantined data of superseded cluster generations.
+    pub(crate) quarantine: Vec<Quarantined>,
 }
 
-impl<G: Group> Recovered<G> {
-    /// Reads everything, and refuses what cannot have been written.
+impl<G: Group> StoreContent<G> {
+    /// Reads the whole store. Fails if its content is inconsistent or cannot be decoded.
     pub(crate) fn read(store: &impl KvStore) -> Result<Self, StoreError> {
         let value = |key| store.get(key);
         let damaged = |what: &str, error: &io::Error| unreadable(store, what, error);
-        let founded = value(Key::Founded)?
+        let owner = value(Key::Owner)?
             .map(|bytes| decode(&bytes).map_err(|error| damaged("its founder", &error)))
             .transpose()?;
         // Read in log order: a record that raises the cluster version precedes all records in its formats.
@@ -49,16 +49,16 @@ impl<G: Group> Recovered<G> {
             purged: read::<layout::LogId>(store, Key::Purged)?.map(Into::into),
             committed: read::<layout::LogId>(store, Key::Committed)?.map(Into::into),
             vote: read::<layout::Vote>(store, Key::Vote)?.map(Into::into),
-            unshared: Unshared::default(),
+            unreplicated: UnreplicatedCommits::default(),
         };
-        let begin = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
-        let mut next = begin;
+        let first_index = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
+        let mut next = first_index;
         for (index, bytes) in store.entries()? {
             check_record(Key::Entry(index), &bytes)?;
             let entry = layout::decode_entry::<G>(&bytes)
                 .map_err(|error| damaged(&format!("entry {index}"), &error))?;
-            if index < begin {
-                log.unshared.take(entry);
+            if index < first_index {
+                log.unreplicated.retain_if_needed(entry);
                 continue;
             }
             if index != next || entry.index() != index {
@@ -76,41 +76,41 @@ impl<G: Group> Recovered<G> {
         Ok(Self {
             log,
             snapshot,
-            founded,
-            lineage: read(store, Key::Lineage)?,
-            aside: read(store, Key::Aside)?.unwrap_or_default(),
+            owner,
+            cluster_generation: read(store, Key::ClusterGeneration)?,
+            quarantine: read(store, Key::Quarantine)?.unwrap_or_default(),
         })
     }
 
-    /// Reads everything, and makes a new store that of the life `incarnation`.
+    /// Reads the whole store, and records `incarnation` as the owner of a new one.
     pub(crate) fn claim(
         store: &mut impl KvStore,
         incarnation: Incarnation,
     ) -> Result<Self, StoreError> {
         let mut recovered = Self::read(store)?;
-        if recovered.founded.is_none() {
+        if recovered.owner.is_none() {
             if !recovered.is_blank() {
                 return Err(store.damaged("its owner record is missing".to_owned()));
             }
-            let founded = encode(&incarnation).map_err(|error| store.damaged(error.to_string()))?;
-            store.write(&[Change::Put(Key::Founded, founded)])?;
+            let owner = encode(&incarnation).map_err(|error| store.damaged(error.to_string()))?;
+            store.write(&[Change::Put(Key::Owner, owner)])?;
             store.sync()?;
-            recovered.founded = Some(incarnation);
+            recovered.owner = Some(incarnation);
         }
         Ok(recovered)
     }
 
-    /// Whether there is something that was agreed on, or may have been.
-    pub(crate) fn holds_anything(&self) -> bool {
+    /// Whether the store has any log entry or snapshot, committed or not.
+    pub(crate) fn has_data(&self) -> bool {
         !self.log.entries.is_empty() || self.snapshot.is_some()
     }
 
-    /// Whether there was something once, here or in a lineage that lost.
-    pub(crate) fn had_content(&self) -> bool {
-        !self.is_blank() || !self.aside.is_empty()
+    /// Whether the store has a vote, an entry, a snapshot or quarantined data.
+    pub(crate) fn had_data(&self) -> bool {
+        !self.is_blank() || !self.quarantine.is_empty()
     }
 
-    /// Whether nothing was ever written by a consensus.
+    /// Whether openraft has never written to the store: it has no vote, entry or snapshot.
     pub(crate) fn is_blank(&self) -> bool {
         self.log.vote.is_none() && self.log.entries.is_empty() && self.snapshot.is_none()
     }
@@ -126,9 +126,9 @@ pub(super) fn read<T: serde::de::DeserializeOwned>(
         .transpose()
 }
 
-/// An intact record that does not decode is either of a newer build or damaged.
+/// The error for an intact record that does not decode: it is either from a newer build or damaged.
 fn unreadable(store: &impl KvStore, what: &str, error: &io::Error) -> StoreError {
-    Unsupported::behind(error).map_or_else(
+    UnsupportedFormat::behind(error).map_or_else(
         || store.damaged(format!("{what} cannot be read: {error}")),
         StoreError::Unsupported,
     )

@@ -13,7 +13,7 @@ use super::*;
 use crate::group::MemoryGroup;
 use crate::plan::Limits;
 
-/// What a session takes the most room with: IPv6 through gateways, and the longest names.
+/// A session record of the maximum size: IPv6 with gateways, and the longest names.
 fn session(number: u64) -> SessionChange {
     let ip = |last| IpAddr::V6(Ipv6Addr::from_bits(u128::MAX - last));
     let forward = FlowKey {
@@ -25,7 +25,7 @@ fn session(number: u64) -> SessionChange {
         interface: Giid(interface),
         neighbor: ip(last),
     };
-    let name = |letter: &str| Name::from(letter.repeat(63));
+    let name = |message: &str| Name::from(message.repeat(63));
     SessionChange::Put(SessionRecord {
         id: SessionId(u128::from(number) << 100),
         owner: NodeId(1),
@@ -57,7 +57,7 @@ fn entry(index: u64, command: Option<StateCommand>) -> Entry<MemoryGroup> {
 }
 
 #[tokio::test]
-async fn entries_of_any_size_go_out_in_messages_that_the_transport_takes() {
+async fn large_entries_are_split_into_messages_within_the_transport_limit() {
     let largest = StateCommand::from(Batch {
         proposer: NodeId(1),
         incarnation: Incarnation(1),
@@ -69,13 +69,16 @@ async fn entries_of_any_size_go_out_in_messages_that_the_transport_takes() {
     let entries = (0..64).map(|index| (index, entry(index, Some(largest.clone()))));
     store.log.write().entries.extend(entries);
     let all = store.try_get_log_entries(0..64).await.unwrap();
-    assert!(encode(&all).unwrap().len() > MAX_MESSAGE);
+    assert!(encode(&all).unwrap().len() > MAX_MESSAGE_BYTES);
 
     let (mut next, mut messages) = (0, 0);
     while next < 64 {
         let entries = store.limited_get_log_entries(next, 64).await.unwrap();
         let length = encode(&entries).unwrap().len();
-        assert!(length <= MESSAGE + MESSAGE / 8, "{length}");
+        assert!(
+            length <= MAX_APPEND_BYTES + MAX_APPEND_BYTES / 8,
+            "{length}"
+        );
         assert_eq!(entries.first().map(RaftEntry::index), Some(next));
         next += entries.len() as u64;
         messages += 1;

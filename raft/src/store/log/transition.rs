@@ -1,21 +1,22 @@
-//! Rewrites the store when its lineage ends.
+//! Rewrites the store when its cluster generation ends.
 //!
-//! A forced quorum starts a new lineage from all local data. Stepping down leaves an empty log in
-//! the winning lineage. Each is one batch, so a crash leaves either the old store or the new one.
+//! A forced quorum starts a new generation from all local data. Stepping down leaves an empty log in the winning
+//! generation. Each is one batch, so a crash leaves either the old store or the new one.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use openraft::EntryPayload;
 use raft_state::{
-    ConfigRecord, ControlCommand, ControlLineage, ControlState, Incarnation, Survival, Versioned,
+    ClusterGeneration, ConfigRecord, ControlCommand, ControlState, ForcedQuorum, Incarnation,
+    Versioned,
 };
 use serde::{Deserialize, Serialize};
-use types::{Edition, NodeId, Revision};
+use types::{MembershipVersion, NodeId, Revision};
 
 use super::{
-    Change, Key, Log, LogId, LogStore, Recovered, SnapshotMeta, StoredSnapshot, Unshared, delete,
-    encode, encode_snapshot,
+    Change, Key, Log, LogId, LogStore, SnapshotMeta, StoreContent, StoredSnapshot,
+    UnreplicatedCommits, delete, encode, encode_snapshot,
 };
 use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId, Membership, StoredMembership, Vote};
@@ -24,71 +25,72 @@ use crate::store::layout::{encode_log_id, encode_vote};
 
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 
-/// The data that a node retains from a losing lineage.
+/// The data that a node retains from a superseded cluster generation.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct Quarantined {
-    pub(crate) lineage: ControlLineage,
+    pub(crate) cluster_generation: ClusterGeneration,
     /// A [`ControlState`], encoded with its version.
     state: Vec<u8>,
-    /// Configurations that its history had forgotten and its log had not.
+    /// Configurations that had dropped out of the state's history but were still in the log.
     pub(crate) earlier: Vec<ConfigRecord>,
-    /// Checksums of the candidates that the winner has been given: an operator may have dropped them since.
-    pub(crate) settled: BTreeSet<u64>,
+    /// The checksums of the candidates already handed to the winner. They are not sent again, because an operator may
+    /// have dropped them.
+    pub(crate) handed_over: BTreeSet<u64>,
 }
 
 impl Quarantined {
-    /// The state; what cannot be read stays where it is, for a version that can.
+    /// Decodes the quarantined state; `None` if this build cannot, in which case the data stays for a build that can.
     pub(crate) fn state(&self) -> Option<ControlState> {
         ControlState::decode(&self.state).ok()
     }
 
-    /// Bytes that holding it again takes: the state, and what is in its history once more.
+    /// The disk space needed to restore this data: the earlier configurations, the state, and its history again as log
+    /// entries.
     pub(crate) fn bytes(&self) -> usize {
         let earlier = self.earlier.iter().map(|record| record.text.len());
         earlier.sum::<usize>() + 2 * self.state.len()
     }
 }
 
-/// What makes a disk hold that this is all that is still kept aside.
-pub(crate) fn note_aside(aside: &[Quarantined]) -> io::Result<Change> {
-    if aside.is_empty() {
-        return Ok(Change::Delete(Key::Aside));
+/// The store change that replaces the quarantine record with `quarantine`, or deletes it if that is empty.
+pub(crate) fn quarantine_change(quarantine: &[Quarantined]) -> io::Result<Change> {
+    if quarantine.is_empty() {
+        return Ok(Change::Delete(Key::Quarantine));
     }
-    Ok(Change::Put(Key::Aside, encode(&aside)?))
+    Ok(Change::Put(Key::Quarantine, encode(&quarantine)?))
 }
 
-/// Configurations that lineages that lost have left in a control group's `store`: none where nothing waits to be handed
-/// over.
-pub fn kept_aside(store: &impl KvStore) -> Result<Vec<ConfigRecord>, StoreError> {
-    let aside: Option<Vec<Quarantined>> = super::read(store, Key::Aside)?;
+/// The configurations quarantined in a control group's `store` that still wait to be handed over.
+pub fn quarantined_configurations(store: &impl KvStore) -> Result<Vec<ConfigRecord>, StoreError> {
+    let quarantine: Option<Vec<Quarantined>> = super::read(store, Key::Quarantine)?;
     let mut kept = Vec::new();
-    for aside in aside.unwrap_or_default() {
-        if let Some(state) = aside.state() {
+    for quarantine in quarantine.unwrap_or_default() {
+        if let Some(state) = quarantine.state() {
             kept.extend(state.history().iter().cloned());
             let candidates = state.candidates().iter();
             kept.extend(candidates.map(|(_, candidate)| candidate.record.clone()));
         }
-        kept.extend(aside.earlier);
+        kept.extend(quarantine.earlier);
     }
     Ok(kept)
 }
 
-impl Recovered<ControlGroup> {
-    /// What is known to have been agreed on before anything runs. A node that has given way and not
-    /// caught up since goes on with what it had.
-    pub(crate) fn agreed(&self) -> ControlState {
+impl StoreContent<ControlGroup> {
+    /// The committed control state according to the store. For a node that has stepped down and not yet caught up, this
+    /// is its quarantined state.
+    pub(crate) fn committed_state(&self) -> ControlState {
         let upto = self.log.committed.map(|committed| committed.index());
-        let lost = self.aside.last().filter(|_| self.snapshot.is_none());
+        let lost = self.quarantine.last().filter(|_| self.snapshot.is_none());
         lost.and_then(Quarantined::state)
             .unwrap_or_else(|| state_upto(self.snapshot.as_ref(), &self.log, upto))
     }
 
-    /// Whether the member of `node` that the store belongs to could agree on something with itself.
-    pub(crate) fn decides_alone(&self, node: NodeId) -> bool {
-        let Some(incarnation) = self.founded else {
+    /// Whether the store's owner on `node` is the sole voter of the latest membership.
+    pub(crate) fn is_sole_voter(&self, node: NodeId) -> bool {
+        let Some(incarnation) = self.owner else {
             return false;
         };
-        let me = MemberId { node, incarnation }.to_u64();
+        let local_id = MemberId { node, incarnation }.to_u64();
         let of_snapshot = self
             .snapshot
             .as_ref()
@@ -103,36 +105,37 @@ impl Recovered<ControlGroup> {
             });
         let of_snapshot = of_snapshot.map(openraft::StoredMembership::membership);
         let newest = of_log.next_back().or(of_snapshot);
-        newest.is_some_and(|membership| membership.voter_ids().eq([me]))
+        newest.is_some_and(|membership| membership.voter_ids().eq([local_id]))
     }
 
-    /// Prepares the stored vote for the new incarnation `me`. `isolated`: this is a node, and no other node answered.
+    /// Prepares the stored vote for the new incarnation `local_id`. `isolated`: this is a node, and no other node
+    /// replied.
     ///
     /// Terms continue from the stored vote, so a restored store could reuse the log IDs of entries committed since the
     /// backup. A sole voter or an isolated node cannot rule that out, and uses its unique incarnation number as the
     /// term. The vote is synced before other members see it.
-    pub(crate) fn begin(
+    pub(crate) fn prepare_vote(
         &mut self,
         store: &mut impl KvStore,
-        me: MemberId,
+        local_id: MemberId,
         isolated: bool,
     ) -> Result<(), StoreError> {
-        let unsure = self.decides_alone(me.node) || isolated;
-        let (Some(vote), Some(incarnation)) = (&mut self.log.vote, self.founded) else {
+        let unsure = self.is_sole_voter(local_id.node) || isolated;
+        let (Some(vote), Some(incarnation)) = (&mut self.log.vote, self.owner) else {
             return Ok(());
         };
-        let term = me.incarnation.0.into();
+        let term = local_id.incarnation.0.into();
         if !unsure || vote.leader_id.term >= term {
             return Ok(());
         }
-        let node = me.node;
+        let node = local_id.node;
         *vote = Vote::<ControlGroup>::new(term, (MemberId { node, incarnation }).to_u64());
         let written = encode_vote(vote).map_err(|error| store.damaged(error.to_string()))?;
         store.write_at_start(&[Change::Put(Key::Vote, written)])?;
         store.sync()
     }
 
-    /// The last entry that is here, agreed on or not.
+    /// The last log index in the store, committed or not, including the snapshot.
     pub(crate) fn last_index(&self) -> Option<u64> {
         let covered = self
             .snapshot
@@ -142,24 +145,24 @@ impl Recovered<ControlGroup> {
         last.max(covered.max(self.log.purged).map(|last| last.index()))
     }
 
-    /// Where in the log that is. What was kept of a lineage that lost is older than anything.
-    pub(crate) fn edition(&self) -> Edition {
+    /// The cluster generation and log index of the committed state. Quarantined state gets the lowest version.
+    pub(crate) fn membership_version(&self) -> MembershipVersion {
         let covered = self
             .snapshot
             .as_ref()
             .and_then(|(meta, _)| meta.last_log_id);
         let last = covered.max(self.log.committed);
-        match (self.lineage, last) {
-            (Some(lineage), Some(last)) => Edition {
-                generation: lineage.generation,
+        match (self.cluster_generation, last) {
+            (Some(cluster_generation), Some(last)) => MembershipVersion {
+                generation: cluster_generation.generation,
                 index: last.index(),
             },
-            (None, _) | (_, None) => Edition::default(),
+            (None, _) | (_, None) => MembershipVersion::default(),
         }
     }
 }
 
-/// The snapshot's state with the entries behind it, up to an index.
+/// The state after applying the entries of `log` up to the index `upto` to `snapshot`.
 fn state_upto(
     snapshot: Option<&StoredSnapshot<ControlGroup>>,
     log: &Log<ControlGroup>,
@@ -181,19 +184,19 @@ fn state_upto(
     state
 }
 
-/// Everything that an instance held when it ended.
-pub(crate) struct Held {
+/// The log and snapshot of a control group instance that has been shut down.
+pub(crate) struct StoppedInstanceData {
     snapshot: Option<StoredSnapshot<ControlGroup>>,
     log: Log<ControlGroup>,
-    /// Where entries are on the disk that what was taken back stands in the place of; `None` if nothing was.
+    /// The indexes of the stored entries that restored quarantine data replaces; `None` if none was restored.
     replaced: Option<Vec<u64>>,
 }
 
 /// The batch to write and the store's resulting content.
-pub(crate) type Transition = (Vec<Change>, Recovered<ControlGroup>);
+pub(crate) type Transition = (Vec<Change>, StoreContent<ControlGroup>);
 
-impl Held {
-    /// Takes it from an instance that has ended.
+impl StoppedInstanceData {
+    /// Captures the `snapshot` and `log` of an instance that has been shut down.
     pub(crate) fn of(
         snapshot: Option<StoredSnapshot<ControlGroup>>,
         log: &LogStore<ControlGroup>,
@@ -205,59 +208,60 @@ impl Held {
         }
     }
 
-    /// What was kept aside, held again in place of everything that came after it: by a node that gave way
-    /// to another one, is no member there yet, and is to go on without it. `None` if it cannot be read.
-    pub(crate) fn taken_back(self, aside: &Quarantined) -> Option<Self> {
+    /// Replaces this data with the `quarantined` data. Used to force quorum on a node that stepped down but is not yet
+    /// a voter in the winning generation. Returns `None` if that data cannot be decoded.
+    pub(crate) fn restore_quarantined(self, quarantined: &Quarantined) -> Option<Self> {
         use openraft::vote::RaftLeaderIdExt;
-        let state = aside.state()?;
-        // The history forgets its beginning while others are added, and there is no log behind it here.
+        let state = quarantined.state()?;
+        // Keep the history as retained entries too: new commits evict its oldest records, and no log holds them.
         let history = state.history().iter();
-        let commits: Vec<_> = aside.earlier.iter().chain(history).cloned().collect();
-        // Where the log stood that was kept aside means nothing in a lineage that begins here. What counts
-        // is that there is a beginning, below every vote.
+        let commits: Vec<_> = quarantined.earlier.iter().chain(history).cloned().collect();
+        // The quarantined log's position is meaningless in the new generation. Any initial log ID below every vote will
+        // do.
         let index = u64::try_from(commits.len()).ok()?.saturating_add(1);
-        let beginning = LogId::<ControlGroup>::new(LeaderId::new_committed(0, 0), index);
+        let initial_id = LogId::<ControlGroup>::new(LeaderId::new_committed(0, 0), index);
         let meta = SnapshotMeta::<ControlGroup> {
-            last_log_id: Some(beginning),
+            last_log_id: Some(initial_id),
             last_membership: StoredMembership::<ControlGroup>::default(),
         };
         Some(Self {
             snapshot: Some((meta, state)),
             replaced: Some(self.log.indexes().collect()),
             log: Log {
-                purged: Some(beginning),
+                purged: Some(initial_id),
                 vote: self.log.vote,
-                unshared: Unshared::of(&commits),
+                unreplicated: UnreplicatedCommits::of(&commits),
                 ..Log::default()
             },
         })
     }
 
-    /// The state with the whole tail of the log, committed or not: somebody may have been told that it
-    /// is.
+    /// The state after applying the whole log, committed or not, because a client may have been told that an entry
+    /// committed.
     pub(crate) fn state(&self) -> ControlState {
         state_upto(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
     }
 
-    /// What the log holds of configurations that `state` has forgotten.
+    /// The configurations in the log that have dropped out of the history of `state`.
     fn earlier(&self, state: &ControlState) -> Vec<ConfigRecord> {
-        raft_state::forgotten(self.log.commands(), state.history())
+        raft_state::evicted_configs(self.log.commands(), state.history())
     }
 
-    /// The last revision that is known to be agreed on, and so in every later state of the lineage. The
-    /// tail of the log may hold others, of which the lineage knows nothing if it goes on elsewhere. Of what
-    /// was taken back only the beginning is known to be anybody else's.
-    pub(crate) fn agreed_revision(&self) -> Revision {
+    /// The last revision known to be committed, which every later state of this cluster generation contains. For
+    /// restored quarantine data it is the revision at its last forced quorum, since other nodes may lack anything
+    /// later.
+    pub(crate) fn committed_revision(&self) -> Revision {
         if self.replaced.is_some() {
             let state = self.state();
-            let begun = state.survivals().iter().next_back();
-            return begun.map_or_else(Revision::default, |survival| survival.revision);
+            let last_forced = state.forced_quorums().iter().next_back();
+            return last_forced
+                .map_or_else(Revision::default, |forced_quorum| forced_quorum.revision);
         }
         let upto = self.log.committed.map(|committed| committed.index());
         state_upto(self.snapshot.as_ref(), &self.log, upto).revision()
     }
 
-    /// Whether there is nothing that anybody could miss.
+    /// Whether there is no log entry and no snapshot.
     pub(crate) fn is_empty(&self) -> bool {
         self.last().is_none()
     }
@@ -271,27 +275,30 @@ impl Held {
         self.log.last().max(covered)
     }
 
-    /// A new beginning of `member` alone. `None` if nothing was ever agreed on that could go on.
-    pub(crate) fn refounded(
+    /// The store changes and resulting content for a forced quorum: a new cluster generation with `member` as the sole
+    /// voter. Returns `None` if there is no data to continue with.
+    pub(crate) fn force_quorum(
         &self,
         member: MemberId,
-        life: Incarnation,
-        survival: &Survival,
-        aside: Vec<Quarantined>,
+        incarnation: Incarnation,
+        forced_quorum: &ForcedQuorum,
+        quarantine: Vec<Quarantined>,
     ) -> io::Result<Option<Transition>> {
         let Some(last) = self.last() else {
             return Ok(None);
         };
         let mut state = self.state();
-        // Part of the beginning itself: no crash can part them.
-        state.apply(&ControlCommand::Survived(survival.clone()));
-        // The other node may go on, too, and neither may ever take part again in the state group that
-        // both were in: they would forget what they have said in it.
-        let generation = state.lineage().map_or(0, |lineage| lineage.generation);
+        // Record the forced quorum in the initial snapshot, so that a crash cannot separate the two.
+        state.apply(&ControlCommand::RecordForcedQuorum(forced_quorum.clone()));
+        // Start a new state generation. The other node may force quorum too, and neither may rejoin the old one, whose
+        // log they would have lost.
+        let generation = state
+            .state_generation()
+            .map_or(0, |cluster_generation| cluster_generation.generation);
         state.apply(&ControlCommand::FormState {
             generation: generation.saturating_add(1),
-            founder: member.node,
-            incarnation: life,
+            bootstrap_node: member.node,
+            incarnation,
         });
         let alone = Membership::new_with_defaults(vec![BTreeSet::from([member.to_u64()])], []);
         let meta = SnapshotMeta::<ControlGroup> {
@@ -299,15 +306,18 @@ impl Held {
             last_membership: StoredMembership::<ControlGroup>::new(Some(last), alone),
         };
         let mut log = self.log.clone();
-        let mut changes = log.forget(last.index());
-        log.unshared.goes_on_after(last.index());
+        let mut changes = log.purge_up_to(last.index());
+        log.unreplicated.reset_after(last.index());
         if let Some(replaced) = &self.replaced {
             changes.extend(replaced.iter().copied().map(delete));
-            changes.extend(log.unshared.changes()?);
-            changes.push(note_aside(&aside)?);
+            changes.extend(log.unreplicated.changes()?);
+            changes.push(quarantine_change(&quarantine)?);
         }
         changes.extend([
-            Change::Put(Key::Lineage, encode(&survival.lineage)?),
+            Change::Put(
+                Key::ClusterGeneration,
+                encode(&forced_quorum.cluster_generation)?,
+            ),
             Change::Put(
                 Key::Snapshot,
                 encode_snapshot::<ControlGroup>(&meta, &state)?,
@@ -315,55 +325,56 @@ impl Held {
             Change::Put(Key::Purged, encode_log_id(last)?),
             Change::Delete(Key::Committed),
         ]);
-        let recovered = Recovered {
+        let recovered = StoreContent {
             log: Log {
                 purged: Some(last),
                 vote: log.vote,
-                unshared: log.unshared,
+                unreplicated: log.unreplicated,
                 ..Log::default()
             },
             snapshot: Some((meta, state)),
-            founded: Some(member.incarnation),
-            lineage: Some(survival.lineage),
-            aside,
+            owner: Some(member.incarnation),
+            cluster_generation: Some(forced_quorum.cluster_generation),
+            quarantine,
         };
         Ok(Some((changes, recovered)))
     }
 
-    /// An empty place for `member` in the lineage `to`, with everything that was held in `from` beside it.
-    pub(crate) fn emptied(
+    /// The store changes and resulting content for stepping down: an empty log for `member` in the cluster generation
+    /// `to`. If `from` is set, the current data is quarantined under it.
+    pub(crate) fn step_down(
         &self,
         member: MemberId,
-        from: Option<ControlLineage>,
-        to: ControlLineage,
-        mut aside: Vec<Quarantined>,
+        from: Option<ClusterGeneration>,
+        to: ClusterGeneration,
+        mut quarantine: Vec<Quarantined>,
     ) -> io::Result<Transition> {
-        let mut changes = self.without_entries();
-        if let Some(lineage) = from {
+        let mut changes = self.delete_all_entries();
+        if let Some(cluster_generation) = from {
             let state = self.state();
-            aside.push(Quarantined {
-                lineage,
+            quarantine.push(Quarantined {
+                cluster_generation,
                 earlier: self.earlier(&state),
-                settled: BTreeSet::new(),
+                handed_over: BTreeSet::new(),
                 state: state.encode().map_err(io::Error::other)?,
             });
-            changes.push(note_aside(&aside)?);
+            changes.push(quarantine_change(&quarantine)?);
         }
-        changes.push(Change::Put(Key::Founded, encode(&member.incarnation)?));
-        changes.push(Change::Put(Key::Lineage, encode(&to)?));
+        changes.push(Change::Put(Key::Owner, encode(&member.incarnation)?));
+        changes.push(Change::Put(Key::ClusterGeneration, encode(&to)?));
         let gone = [Key::Vote, Key::Committed, Key::Purged, Key::Snapshot];
         changes.extend(gone.map(Change::Delete));
-        let recovered = Recovered {
+        let recovered = StoreContent {
             log: Log::default(),
             snapshot: None,
-            founded: Some(member.incarnation),
-            lineage: Some(to),
-            aside,
+            owner: Some(member.incarnation),
+            cluster_generation: Some(to),
+            quarantine,
         };
         Ok((changes, recovered))
     }
 
-    fn without_entries(&self) -> Vec<Change> {
+    fn delete_all_entries(&self) -> Vec<Change> {
         self.log.indexes().map(delete).collect()
     }
 }

@@ -18,62 +18,64 @@ use types::Revision;
 use super::{Change, Key, Log, delete, encode_entry};
 use crate::group::{ControlGroup, Entry, Group, LogId};
 
-/// What the shortest commit counts for: somebody will have to look at each.
-const LEAST_BYTES: usize = 16 << 10;
+/// The minimum size that a configuration commit counts as. This bounds their number, because an operator must review
+/// each one.
+const MIN_COMMIT_BYTES: usize = 16 << 10;
 
-/// What an entry counts for; nothing if it commits nothing.
+/// The bytes that `entry` counts towards the limit; 0 unless it commits a configuration.
 fn weight<G: Group>(entry: &Entry<G>) -> usize {
     let text = match &entry.payload {
-        EntryPayload::Normal(command) => G::commits(command),
+        EntryPayload::Normal(command) => G::config_size(command),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     };
-    text.map_or(0, |bytes| bytes.max(LEAST_BYTES))
+    text.map_or(0, |bytes| bytes.max(MIN_COMMIT_BYTES))
 }
 
-/// Entries that are kept, by index, and the first index that no other node is known to have.
+/// The purged configuration entries that no other node is known to have, by index, and the first such log index.
 #[derive(Clone, Debug)]
-pub(super) struct Unshared<G: Group> {
+pub(super) struct UnreplicatedCommits<G: Group> {
     entries: BTreeMap<u64, Entry<G>>,
-    begin: u64,
+    first_index: u64,
 }
 
-impl<G: Group> Default for Unshared<G> {
+impl<G: Group> Default for UnreplicatedCommits<G> {
     fn default() -> Self {
         Self {
             entries: BTreeMap::new(),
-            begin: 0,
+            first_index: 0,
         }
     }
 }
 
-impl<G: Group> Unshared<G> {
-    /// Takes over an entry that was purged. Returns whether it has to stay.
-    pub(super) fn take(&mut self, entry: Entry<G>) -> bool {
+impl<G: Group> UnreplicatedCommits<G> {
+    /// Retains a purged `entry` if it commits a configuration that no other node is known to have. Returns whether it
+    /// was retained.
+    pub(super) fn retain_if_needed(&mut self, entry: Entry<G>) -> bool {
         #[cfg(feature = "mutants")]
-        if crate::mutants::is(crate::mutants::Mutant::UnsharedForgotten) {
+        if crate::mutants::is_enabled(crate::mutants::Mutant::UnreplicatedCommitsPurged) {
             return false;
         }
-        let stays = weight::<G>(&entry) > 0 && entry.index() >= self.begin;
+        let stays = weight::<G>(&entry) > 0 && entry.index() >= self.first_index;
         if stays {
             self.entries.insert(entry.index(), entry);
         }
         stays
     }
 
-    /// Another lineage begins behind `last`: what comes there is not what anybody has in those places.
-    pub(super) fn goes_on_after(&mut self, last: u64) {
-        self.begin = self.begin.min(last.saturating_add(1));
+    /// Marks all indexes after `last` as unreplicated, because a new cluster generation writes different entries there.
+    pub(super) fn reset_after(&mut self, last: u64) {
+        self.first_index = self.first_index.min(last.saturating_add(1));
     }
 
-    /// Forgets what another node has, and returns where that was.
-    fn settle(&mut self) -> impl Iterator<Item = u64> + use<G> {
-        let kept = self.entries.split_off(&self.begin);
+    /// Drops the retained entries that another node now has, and returns their indexes.
+    fn drop_replicated(&mut self) -> impl Iterator<Item = u64> + use<G> {
+        let kept = self.entries.split_off(&self.first_index);
         std::mem::replace(&mut self.entries, kept).into_keys()
     }
 }
 
-impl Unshared<ControlGroup> {
-    /// What was kept aside of `earlier` configurations, in the places from 1 on.
+impl UnreplicatedCommits<ControlGroup> {
+    /// Builds retained entries from the quarantined configurations `earlier`, with indexes from 1.
     pub(super) fn of(earlier: &[ConfigRecord]) -> Self {
         let leader = LeaderId::<u64, u64>::new_committed(0, 0);
         let commits = earlier.iter().zip(1..).map(|(record, index)| {
@@ -90,11 +92,11 @@ impl Unshared<ControlGroup> {
         });
         Self {
             entries: commits.collect(),
-            begin: 0,
+            first_index: 0,
         }
     }
 
-    /// What makes a disk hold it.
+    /// The store changes that write the retained entries.
     pub(super) fn changes(&self) -> io::Result<Vec<Change>> {
         let entries = self.entries.iter();
         let put = |(index, entry): (&u64, _)| {
@@ -108,28 +110,33 @@ impl Unshared<ControlGroup> {
 }
 
 impl<G: Group> Log<G> {
-    /// Everything that is known of commits, oldest first: what was purged and had to stay, and the log.
+    /// All commands, oldest first: those of the retained purged entries, then those of the log.
     pub(super) fn commands(&self) -> impl Iterator<Item = &G::Command> {
-        let entries = self.unshared.entries.values().chain(self.entries.values());
+        let entries = self
+            .unreplicated
+            .entries
+            .values()
+            .chain(self.entries.values());
         entries.filter_map(|entry| match &entry.payload {
             EntryPayload::Normal(command) => Some(command),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         })
     }
 
-    /// Where there are entries, in the log and behind its beginning.
+    /// The indexes of all stored entries: the retained purged ones, then those of the log.
     pub(super) fn indexes(&self) -> impl Iterator<Item = u64> {
-        let entries = self.unshared.entries.keys().chain(self.entries.keys());
+        let entries = self.unreplicated.entries.keys().chain(self.entries.keys());
         entries.copied()
     }
 
-    /// Removes everything up to `index`, and returns what the disk must forget for it.
-    pub(super) fn forget(&mut self, index: u64) -> Vec<Change> {
+    /// Purges the entries up to `index`, retaining unreplicated configurations, and returns the deletions for the
+    /// store.
+    pub(super) fn purge_up_to(&mut self, index: u64) -> Vec<Change> {
         let kept = self.entries.split_off(&index.saturating_add(1));
         let removed = std::mem::replace(&mut self.entries, kept);
-        let mut gone: Vec<Change> = self.unshared.settle().map(delete).collect();
+        let mut gone: Vec<Change> = self.unreplicated.drop_replicated().map(delete).collect();
         for (index, entry) in removed {
-            if !self.unshared.take(entry) {
+            if !self.unreplicated.retain_if_needed(entry) {
                 gone.push(delete(index));
             }
         }
@@ -138,23 +145,28 @@ impl<G: Group> Log<G> {
 }
 
 impl<G: Group> super::LogStore<G> {
-    /// Another node has everything up to `index`.
-    pub(crate) fn is_shared(&self, index: u64) {
-        let begin = index.saturating_add(1);
-        let known = self.log.read().unshared.begin;
-        // Mostly it is no news, and readers need not wait for that.
-        if begin > known {
-            self.log.write().unshared.begin = begin;
+    /// Records that another node has all entries up to `index`.
+    pub(crate) fn mark_replicated(&self, index: u64) {
+        let first_index = index.saturating_add(1);
+        let known = self.log.read().unreplicated.first_index;
+        // Usually nothing changes, so avoid the write lock, which would block readers.
+        if first_index > known {
+            self.log.write().unreplicated.first_index = first_index;
         }
     }
 
-    /// How many commits no other node is known to have, in the log and behind it, if they take up `limit` bytes or more. All of
-    /// them are one value on the disk, once their lineage has lost.
-    pub(crate) fn is_full_beyond(&self, limit: usize) -> Option<u64> {
+    /// The number of configuration commits, purged or not, that no other node is known to have, if they take `limit`
+    /// bytes or more. The limit is needed because quarantine stores them all in one record.
+    pub(crate) fn unreplicated_count_at_limit(&self, limit: usize) -> Option<u64> {
         let log = self.log.read();
-        let Unshared { entries, begin } = &log.unshared;
-        let unshared = entries.range(begin..).chain(log.entries.range(begin..));
-        let weights = unshared.map(|(_, entry)| weight::<G>(entry));
+        let UnreplicatedCommits {
+            entries,
+            first_index,
+        } = &log.unreplicated;
+        let unreplicated = entries
+            .range(first_index..)
+            .chain(log.entries.range(first_index..));
+        let weights = unreplicated.map(|(_, entry)| weight::<G>(entry));
         let weights = weights.filter(|weight| *weight > 0);
         let (count, bytes) = weights.fold((0, 0_usize), |(count, bytes), weight| {
             (count + 1, bytes.saturating_add(weight))

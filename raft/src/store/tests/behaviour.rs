@@ -2,36 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use super::{KINDS, SeededRng, folder};
+use super::{KINDS, SeededRng, fast_temp_dir};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::keyspace::{Change, Key, KvStore};
 use crate::store::{DiskStore, MemoryStore};
 
-/// A place where a store is, and stays when the store is closed.
-enum Place {
+/// The backing storage of a store, which persists when the store is closed.
+enum Backend {
     Memory(MemoryStore),
     Disk(StoreKind, tempfile::TempDir),
 }
 
-impl Place {
-    fn open(&self) -> Opened {
+impl Backend {
+    fn open(&self) -> AnyStore {
         match self {
-            Self::Memory(store) => Opened::Memory(store.clone()),
-            Self::Disk(kind, folder) => Opened::Disk(Box::new(
-                DiskStore::open(&folder.path().join("store"), *kind).unwrap(),
+            Self::Memory(store) => AnyStore::Memory(store.clone()),
+            Self::Disk(kind, directory) => AnyStore::Disk(Box::new(
+                DiskStore::open(&directory.path().join("store"), *kind).unwrap(),
             )),
         }
     }
 }
 
-/// A store of any kind; the tests are written once for all of them.
-enum Opened {
+/// An open store of any kind, so that each test is written once for all kinds.
+enum AnyStore {
     Memory(MemoryStore),
     Disk(Box<DiskStore>),
 }
 
-impl KvStore for Opened {
+impl KvStore for AnyStore {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
         match self {
             Self::Memory(store) => store.write(changes),
@@ -69,12 +69,12 @@ impl KvStore for Opened {
 }
 
 /// Runs `test` on a new store of each kind; the output of a failed test ends with the kind.
-fn on_each_store(test: impl Fn(&Place)) {
+fn on_each_store(test: impl Fn(&Backend)) {
     println!("in memory");
-    test(&Place::Memory(MemoryStore::default()));
+    test(&Backend::Memory(MemoryStore::default()));
     for kind in KINDS {
         println!("{kind:?}");
-        test(&Place::Disk(kind, folder()));
+        test(&Backend::Disk(kind, fast_temp_dir()));
     }
 }
 
@@ -88,9 +88,9 @@ fn indices(store: &impl KvStore) -> Vec<u64> {
 }
 
 #[test]
-fn a_new_store_holds_nothing() {
-    on_each_store(|place| {
-        let store = place.open();
+fn new_store_is_empty() {
+    on_each_store(|backend| {
+        let store = backend.open();
         assert_eq!(store.entries().unwrap(), []);
         for key in [Key::Vote, Key::Committed, Key::Purged, Key::Snapshot] {
             assert_eq!(store.get(key).unwrap(), None);
@@ -99,9 +99,9 @@ fn a_new_store_holds_nothing() {
 }
 
 #[test]
-fn what_was_written_is_read_at_once_and_after_a_sync_from_the_disk() {
-    on_each_store(|place| {
-        let mut store = place.open();
+fn writes_are_readable_immediately_and_after_sync_and_reopen() {
+    on_each_store(|backend| {
+        let mut store = backend.open();
         store
             .write(&[Change::Put(Key::Vote, b"for A".to_vec()), entry(1, b"one")])
             .unwrap();
@@ -109,16 +109,16 @@ fn what_was_written_is_read_at_once_and_after_a_sync_from_the_disk() {
         store.sync().unwrap();
         drop(store);
 
-        let store = place.open();
+        let store = backend.open();
         assert_eq!(store.get(Key::Vote).unwrap(), Some(b"for A".to_vec()));
         assert_eq!(store.entries().unwrap(), [(1, b"one".to_vec())]);
     });
 }
 
 #[test]
-fn the_last_change_of_a_key_in_a_batch_counts() {
-    on_each_store(|place| {
-        let mut store = place.open();
+fn last_change_of_a_key_in_a_batch_wins() {
+    on_each_store(|backend| {
+        let mut store = backend.open();
         store
             .write(&[entry(1, b"before"), entry(2, b"before")])
             .unwrap();
@@ -134,14 +134,14 @@ fn the_last_change_of_a_key_in_a_batch_counts() {
         store.sync().unwrap();
         drop(store);
 
-        let entries = place.open().entries().unwrap();
+        let entries = backend.open().entries().unwrap();
         assert_eq!(entries, [(1, b"last".to_vec())]);
     });
 }
 
 #[test]
-fn entries_come_by_number_and_not_by_the_order_of_writing() {
-    on_each_store(|place| {
+fn entries_are_returned_in_index_order() {
+    on_each_store(|backend| {
         let sorted = [
             0,
             1,
@@ -152,7 +152,7 @@ fn entries_come_by_number_and_not_by_the_order_of_writing() {
             u64::from(u32::MAX) + 1,
             u64::MAX,
         ];
-        let mut store = place.open();
+        let mut store = backend.open();
         for index in [
             65_536,
             1,
@@ -168,15 +168,15 @@ fn entries_come_by_number_and_not_by_the_order_of_writing() {
         assert_eq!(indices(&store), sorted);
         store.sync().unwrap();
         drop(store);
-        assert_eq!(indices(&place.open()), sorted);
+        assert_eq!(indices(&backend.open()), sorted);
     });
 }
 
 #[test]
-fn values_of_every_size_come_back_and_may_grow_and_shrink() {
-    on_each_store(|place| {
-        let mut dice = SeededRng(7);
-        let mut store = place.open();
+fn values_of_any_size_round_trip_and_can_grow_and_shrink() {
+    on_each_store(|backend| {
+        let mut rng = SeededRng(7);
+        let mut store = backend.open();
         for length in [
             0,
             1,
@@ -190,7 +190,7 @@ fn values_of_every_size_come_back_and_may_grow_and_shrink() {
             5,
             0,
         ] {
-            let value = dice.bytes(length);
+            let value = rng.bytes(length);
             store
                 .write(&[
                     Change::Put(Key::Snapshot, value.clone()),
@@ -199,7 +199,7 @@ fn values_of_every_size_come_back_and_may_grow_and_shrink() {
                 .unwrap();
             store.sync().unwrap();
             drop(store);
-            store = place.open();
+            store = backend.open();
             let found = store.get(Key::Snapshot).unwrap();
             assert!(found.as_ref() == Some(&value), "length {length}");
             let entries = store.entries().unwrap();
@@ -213,9 +213,9 @@ fn values_of_every_size_come_back_and_may_grow_and_shrink() {
 }
 
 #[test]
-fn what_was_deleted_is_gone_and_deleting_nothing_is_nothing() {
-    on_each_store(|place| {
-        let mut store = place.open();
+fn delete_removes_entries_and_ignores_missing_keys() {
+    on_each_store(|backend| {
+        let mut store = backend.open();
         let many: Vec<Change> = (0..500).map(|index| entry(index, &[1; 50])).collect();
         store.write(&many).unwrap();
         let front = (0..300).map(Key::Entry).map(Change::Delete);
@@ -225,23 +225,24 @@ fn what_was_deleted_is_gone_and_deleting_nothing_is_nothing() {
         store.write(&[Change::Delete(Key::Vote)]).unwrap();
         store.sync().unwrap();
         drop(store);
-        assert_eq!(indices(&place.open()), (300..400).collect::<Vec<_>>());
+        assert_eq!(indices(&backend.open()), (300..400).collect::<Vec<_>>());
     });
 }
 
-/// Against a map: whatever is written, in whatever batches, and opened again at any time.
+/// Compares the store with a `BTreeMap` under random batches, syncs and reopens.
 #[test]
-fn a_store_does_what_a_map_does() {
-    on_each_store(|place| {
+fn store_matches_a_map_model_under_random_operations() {
+    on_each_store(|backend| {
         for seed in 1..=4 {
-            let mut dice = SeededRng(seed);
+            let mut rng = SeededRng(seed);
             let mut map: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
-            let mut store = place.open();
+            let mut store = backend.open();
             for (index, _) in store.entries().unwrap() {
                 store.write(&[Change::Delete(Key::Entry(index))]).unwrap();
             }
             for _ in 0..120 {
-                let batch: Vec<Change> = (0..dice.below(6)).map(|_| random(&mut dice)).collect();
+                let batch: Vec<Change> =
+                    (0..rng.below(6)).map(|_| random_change(&mut rng)).collect();
                 store.write(&batch).unwrap();
                 for change in batch {
                     match change {
@@ -250,12 +251,12 @@ fn a_store_does_what_a_map_does() {
                         Change::Put(..) | Change::Delete(_) => {}
                     }
                 }
-                match dice.below(12) {
+                match rng.below(12) {
                     0..=2 => store.sync().unwrap(),
                     3 => {
                         store.sync().unwrap();
                         drop(store);
-                        store = place.open();
+                        store = backend.open();
                     }
                     _ => {}
                 }
@@ -265,14 +266,14 @@ fn a_store_does_what_a_map_does() {
     });
 }
 
-fn random(dice: &mut SeededRng) -> Change {
-    let key = Key::Entry(dice.below(40));
-    if dice.below(3) == 0 {
+fn random_change(rng: &mut SeededRng) -> Change {
+    let key = Key::Entry(rng.below(40));
+    if rng.below(3) == 0 {
         return Change::Delete(key);
     }
-    let length = match dice.below(10) {
-        0 => dice.below(20_000),
-        _ => dice.below(200),
+    let length = match rng.below(10) {
+        0 => rng.below(20_000),
+        _ => rng.below(200),
     };
-    Change::Put(key, dice.bytes(length))
+    Change::Put(key, rng.bytes(length))
 }

@@ -6,12 +6,12 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use runtime::{Clock, Subsystem};
 
-use super::folder;
+use super::fast_temp_dir;
 use crate::group::{ControlGroup, Group, MemoryGroup, Types};
 use crate::plan::StoreKind;
 use crate::store::keyspace::KvStore;
 use crate::store::{
-    Applied, DiskStore, Journal, LogStore, Machine, MemoryStore, Observer, Recovered,
+    AppliedState, DiskStore, Journal, LogStore, MemoryStore, Observer, StateMachine, StoreContent,
 };
 
 /// An observer that does nothing.
@@ -22,12 +22,12 @@ impl<G: Group> Observer<G> for NullObserver {
     fn replaced(&self, _: u64, _: &G::State) {}
 }
 
-fn durable<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, Machine<G>) {
+fn durable_storage<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, StateMachine<G>) {
     let mut subsystem = Subsystem::default();
-    let mut recovered = Recovered::read(&store).unwrap();
+    let mut recovered = StoreContent::read(&store).unwrap();
     let snapshot = recovered.snapshot.take();
     let (journal, _) = Journal::on_thread(store, Clock::start(), &mut subsystem).unwrap();
-    let machine = Machine::new(
+    let machine = StateMachine::new(
         snapshot,
         Arc::default(),
         Arc::new(NullObserver),
@@ -38,18 +38,19 @@ fn durable<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, Machine<G>
 
 struct Disk(StoreKind);
 
-impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, Machine<ControlGroup>, Guard>
+impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, StateMachine<ControlGroup>, Guard>
     for Disk
 {
     async fn build(
         &self,
     ) -> Result<
-        (Guard, LogStore<ControlGroup>, Machine<ControlGroup>),
+        (Guard, LogStore<ControlGroup>, StateMachine<ControlGroup>),
         StorageError<Types<ControlGroup>>,
     > {
-        let folder = folder();
-        let (subsystem, log, machine) = durable(DiskStore::open(folder.path(), self.0).unwrap());
-        Ok((Guard(subsystem, Some(folder)), log, machine))
+        let directory = fast_temp_dir();
+        let (subsystem, log, machine) =
+            durable_storage(DiskStore::open(directory.path(), self.0).unwrap());
+        Ok((Guard(subsystem, Some(directory)), log, machine))
     }
 }
 
@@ -60,53 +61,55 @@ struct Guard(
 
 struct Memory;
 
-impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, Machine<ControlGroup>, Guard>
+impl StoreBuilder<Types<ControlGroup>, LogStore<ControlGroup>, StateMachine<ControlGroup>, Guard>
     for Memory
 {
     async fn build(
         &self,
     ) -> Result<
-        (Guard, LogStore<ControlGroup>, Machine<ControlGroup>),
+        (Guard, LogStore<ControlGroup>, StateMachine<ControlGroup>),
         StorageError<Types<ControlGroup>>,
     > {
-        let (subsystem, log, machine) = durable(MemoryStore::default());
+        let (subsystem, log, machine) = durable_storage(MemoryStore::default());
         Ok((Guard(subsystem, None), log, machine))
     }
 }
 
-/// The state group's log, which no store backs.
+/// Builds the state group's log, which is in memory only and has no store.
 struct Unbacked;
 
-impl StoreBuilder<Types<MemoryGroup>, LogStore<MemoryGroup>, Machine<MemoryGroup>, ()>
+impl StoreBuilder<Types<MemoryGroup>, LogStore<MemoryGroup>, StateMachine<MemoryGroup>, ()>
     for Unbacked
 {
     async fn build(
         &self,
-    ) -> Result<((), LogStore<MemoryGroup>, Machine<MemoryGroup>), StorageError<Types<MemoryGroup>>>
-    {
-        let applied = Arc::<Applied<MemoryGroup>>::default();
-        let machine = Machine::new(None, applied, Arc::new(NullObserver), Journal::None);
+    ) -> Result<
+        ((), LogStore<MemoryGroup>, StateMachine<MemoryGroup>),
+        StorageError<Types<MemoryGroup>>,
+    > {
+        let applied = Arc::<AppliedState<MemoryGroup>>::default();
+        let machine = StateMachine::new(None, applied, Arc::new(NullObserver), Journal::None);
         Ok(((), LogStore::in_memory(), machine))
     }
 }
 
-// The library's suite sleeps for some fifteen seconds in all; it asks nothing of the processor.
+// openraft's suite sleeps for about 15 s in total and uses almost no CPU.
 #[tokio::test]
-async fn the_log_on_sled_passes_the_consensus_suite() {
+async fn sled_log_passes_the_openraft_storage_suite() {
     Suite::test_all(Disk(StoreKind::Sled)).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_log_on_redb_passes_the_consensus_suite() {
+async fn redb_log_passes_the_openraft_storage_suite() {
     Suite::test_all(Disk(StoreKind::Redb)).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_store_in_memory_passes_the_consensus_suite() {
+async fn memory_store_passes_the_openraft_storage_suite() {
     Suite::test_all(Memory).await.unwrap();
 }
 
 #[tokio::test]
-async fn the_log_without_a_store_passes_the_consensus_suite() {
+async fn volatile_log_passes_the_openraft_storage_suite() {
     Suite::test_all(Unbacked).await.unwrap();
 }

@@ -1,15 +1,15 @@
 //! Store behaviour on a full disk and after space is freed. `waiting.rs` covers queued writes.
 
-use super::{KINDS, folder, put};
+use super::{KINDS, fast_temp_dir, put};
 use crate::error::StoreError;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Headroom, KvStore};
 
 #[test]
-fn a_write_that_finds_no_room_changes_nothing_and_succeeds_when_there_is_some() {
+fn write_on_a_full_disk_has_no_effect_and_succeeds_once_space_is_freed() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         store.write(&[put(0)]).unwrap();
         store.sync().unwrap();
@@ -36,7 +36,7 @@ fn a_write_that_finds_no_room_changes_nothing_and_succeeds_when_there_is_some() 
         }
         store.sync().unwrap();
         assert_eq!(store.entries().unwrap().len(), 1);
-        // A start has room of its own.
+        // A write at startup needs less free space.
         store.write_at_start(&[put(0)]).unwrap();
 
         store.reserve_bytes = reserve;
@@ -49,10 +49,10 @@ fn a_write_that_finds_no_room_changes_nothing_and_succeeds_when_there_is_some() 
 }
 
 #[test]
-fn what_a_store_keeps_free_is_there_for_building_it_anew() {
+fn rebuild_may_use_the_reserved_disk_space() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         store.write(&[put(0)]).unwrap();
         store.reserve_bytes = u64::MAX;
@@ -66,15 +66,15 @@ fn what_a_store_keeps_free_is_there_for_building_it_anew() {
 }
 
 #[test]
-fn a_store_that_failed_takes_no_more_writes() {
+fn failed_store_refuses_further_writes() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         store.write(&[put(0)]).unwrap();
         store.sync().unwrap();
-        // What replaces the store cannot be moved in, because its own place cannot be left.
-        std::fs::write(folder.path().join("store.old"), "in the way").unwrap();
+        // A file named `store.old` blocks the rename of the old directory, so the rebuild fails.
+        std::fs::write(directory.path().join("store.old"), "in the way").unwrap();
         store.rebuild().unwrap_err();
 
         for _ in 0..2 {

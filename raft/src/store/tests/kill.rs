@@ -7,16 +7,16 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{KINDS, SeededRng, folder};
+use super::{KINDS, SeededRng, fast_temp_dir};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
 
-/// Tells the process that it is the one to be killed, and where its store is.
-const PLACE: &str = "TANDEM_TEST_STORE";
+/// Environment variable with the store's path. It marks the process as the child to be killed.
+const STORE_PATH_ENV: &str = "TANDEM_TEST_STORE";
 const ROUNDS: u64 = 60;
-/// Entries that are kept; older ones are deleted.
-const KEPT: u64 = 200;
+/// Number of entries to retain; older ones are deleted.
+const RETAINED_ENTRIES: u64 = 200;
 
 fn value(index: u64) -> Vec<u8> {
     let length = if index.is_multiple_of(50) {
@@ -27,36 +27,41 @@ fn value(index: u64) -> Vec<u8> {
     SeededRng(index + 1).bytes(length)
 }
 
-fn last(store: &DiskStore) -> u64 {
+fn last_written_index(store: &DiskStore) -> u64 {
     let vote = store.get(Key::Vote).unwrap();
     vote.map_or(0, |vote| u64::from_be_bytes(vote.try_into().unwrap()))
 }
 
-/// Does nothing, unless it is the process that the other tests start.
+/// The child process of the other tests in this module. Does nothing in a normal test run.
 #[test]
 fn a_process_writes_until_it_is_killed() {
-    let Some(place) = std::env::var_os(PLACE) else {
+    let Some(store_path) = std::env::var_os(STORE_PATH_ENV) else {
         return;
     };
-    let place = Path::new(&place);
+    let store_path = Path::new(&store_path);
     let kind = KINDS
         .into_iter()
-        .find(|kind| place.ends_with(format!("{kind:?}")))
+        .find(|kind| store_path.ends_with(format!("{kind:?}")))
         .unwrap();
     let mut output = std::io::stdout().lock();
     writeln!(output, "\nopening 0").unwrap();
-    let mut store = DiskStore::open(place, kind).unwrap();
-    let mut last = last(&store);
-    let mut dice = SeededRng(last + 1);
+    let mut store = DiskStore::open(store_path, kind).unwrap();
+    let mut last = last_written_index(&store);
+    let mut rng = SeededRng(last + 1);
     loop {
-        let upto = last + 1 + dice.below(8);
+        let upto = last + 1 + rng.below(8);
         let mut batch = vec![Change::Put(Key::Vote, upto.to_be_bytes().to_vec())];
         for index in last + 1..=upto {
             batch.push(Change::Put(Key::Entry(index), value(index)));
-            batch.extend(index.checked_sub(KEPT).map(Key::Entry).map(Change::Delete));
+            batch.extend(
+                index
+                    .checked_sub(RETAINED_ENTRIES)
+                    .map(Key::Entry)
+                    .map(Change::Delete),
+            );
         }
         store.write(&batch).unwrap();
-        if dice.below(40) == 0 {
+        if rng.below(40) == 0 {
             store.rebuild().unwrap();
         }
         store.sync().unwrap();
@@ -65,22 +70,23 @@ fn a_process_writes_until_it_is_killed() {
     }
 }
 
-/// Runs a process until it has said `lines` things, kills it, and returns what it had confirmed.
-fn killed_after(place: &Path, lines: u64) -> u64 {
+/// Runs the child until it has printed more than `lines` progress lines, kills it, and returns the last index it
+/// acknowledged.
+fn run_child_and_kill(store_path: &Path, lines: u64) -> u64 {
     let me = std::env::current_exe().unwrap();
     let mut process = Command::new(me)
         .args(["--exact", "--nocapture", "--test-threads=1"])
         .arg("store::tests::kill::a_process_writes_until_it_is_killed")
-        .env(PLACE, place)
+        .env(STORE_PATH_ENV, store_path)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let mut said = BufReader::new(process.stdout.take().unwrap()).lines();
+    let mut child_output = BufReader::new(process.stdout.take().unwrap()).lines();
     let mut confirmed = 0;
     let mut seen = 0;
     let mut killed = false;
-    while let Some(Ok(line)) = said.next() {
+    while let Some(Ok(line)) = child_output.next() {
         let mut words = line.split(' ');
         if let (Some("opening" | "confirmed"), Some(number)) = (words.next(), words.next())
             && let Ok(number) = number.parse()
@@ -89,7 +95,7 @@ fn killed_after(place: &Path, lines: u64) -> u64 {
             seen += 1;
         }
         if seen > lines && !killed {
-            // What it still says until the end counts as well.
+            // Lines that the child prints before it dies also count.
             process.kill().unwrap();
             killed = true;
         }
@@ -99,40 +105,40 @@ fn killed_after(place: &Path, lines: u64) -> u64 {
     confirmed
 }
 
-fn survives(kind: StoreKind) {
-    let folder = folder();
-    let place = folder.path().join(format!("{kind:?}"));
-    let mut dice = SeededRng(41);
-    let mut promised = 0;
+fn check_writes_survive_kill(kind: StoreKind) {
+    let directory = fast_temp_dir();
+    let store_path = directory.path().join(format!("{kind:?}"));
+    let mut rng = SeededRng(41);
+    let mut acknowledged = 0;
     for round in 0..ROUNDS {
-        // Every fourth is killed while it opens the store.
-        let lines = if round % 4 == 0 { 0 } else { dice.below(40) };
-        promised = killed_after(&place, lines).max(promised);
+        // In every fourth round, the child is killed while it opens the store.
+        let lines = if round % 4 == 0 { 0 } else { rng.below(40) };
+        acknowledged = run_child_and_kill(&store_path, lines).max(acknowledged);
         if round % 4 == 1 {
             continue; // Killed again before anybody has looked.
         }
-        let store = DiskStore::open(&place, kind).unwrap();
-        let found = last(&store);
+        let store = DiskStore::open(&store_path, kind).unwrap();
+        let found = last_written_index(&store);
         assert!(
-            found >= promised,
-            "{kind:?}, round {round}: {found} of {promised}"
+            found >= acknowledged,
+            "{kind:?}, round {round}: {found} of {acknowledged}"
         );
-        let first = found.saturating_sub(KEPT) + 1;
+        let first = found.saturating_sub(RETAINED_ENTRIES) + 1;
         let expected = (first..=found).map(|index| (index, value(index)));
         assert!(
             store.entries().unwrap().into_iter().eq(expected),
             "{kind:?}, round {round}"
         );
     }
-    assert!(promised > ROUNDS, "{promised}");
+    assert!(acknowledged > ROUNDS, "{acknowledged}");
 }
 
 #[test]
-fn sled_keeps_what_was_confirmed_when_the_process_is_killed() {
-    survives(StoreKind::Sled);
+fn sled_keeps_acknowledged_writes_when_the_process_is_killed() {
+    check_writes_survive_kill(StoreKind::Sled);
 }
 
 #[test]
-fn redb_keeps_what_was_confirmed_when_the_process_is_killed() {
-    survives(StoreKind::Redb);
+fn redb_keeps_acknowledged_writes_when_the_process_is_killed() {
+    check_writes_survive_kill(StoreKind::Redb);
 }

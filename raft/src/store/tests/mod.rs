@@ -3,13 +3,13 @@
 mod behaviour;
 mod consensus;
 mod damage;
+mod disk_model;
 mod full_disk;
 mod kill;
 mod power_cut;
 mod rebuild;
 mod recovered;
 mod reopening;
-mod shadow;
 mod snapshot_race;
 mod waiting;
 mod watermark;
@@ -24,11 +24,11 @@ use super::keyspace::{Change, Key};
 use crate::group::{ControlGroup, Entry};
 use crate::plan::StoreKind;
 
-/// Both libraries.
+/// Both storage engines.
 const KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
 
-/// A folder in memory where there is one: these tests are about order, not about a disk's patience.
-fn folder() -> tempfile::TempDir {
+/// Creates a temporary directory, on tmpfs if possible: these tests check write ordering, not disk latency.
+fn fast_temp_dir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 
@@ -36,8 +36,8 @@ fn put(index: u64) -> Change {
     Change::Put(Key::Entry(index), vec![0x2a; 100])
 }
 
-/// An entry as a consensus writes it.
-fn blank(index: u64) -> Change {
+/// A write of a blank Raft log entry at `index`, encoded as the log store encodes it.
+fn put_blank_entry(index: u64) -> Change {
     let leader = openraft::impls::leader_id_adv::LeaderId::<u64, u64>::new_committed(1, 1);
     let entry = Entry::<ControlGroup>::new_blank(openraft::LogId::new(leader, index));
     Change::Put(Key::Entry(index), encode(&entry).unwrap())
@@ -45,7 +45,7 @@ fn blank(index: u64) -> Change {
 
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
-    for path in listing(from) {
+    for path in list_sorted(from) {
         let target = to.join(path.file_name().unwrap());
         if path.is_dir() {
             copy(&path, &target);
@@ -55,9 +55,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What is in a folder, in the order of names.
-fn listing(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap();
+/// The paths in a directory, sorted by name.
+fn list_sorted(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).unwrap();
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
@@ -67,7 +67,7 @@ fn listing(folder: &Path) -> Vec<PathBuf> {
 struct SeededRng(u64);
 
 impl SeededRng {
-    fn roll(&mut self) -> u64 {
+    fn next_random(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -75,7 +75,7 @@ impl SeededRng {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.roll() % limit
+        self.next_random() % limit
     }
 
     fn bytes(&mut self, length: u64) -> Vec<u8> {

@@ -4,41 +4,41 @@ use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::shadow::{Loss, Shadow};
-use super::{KINDS, SeededRng, folder};
+use super::disk_model::{DiskModel, UnsyncedLoss};
+use super::{KINDS, SeededRng, fast_temp_dir};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
 
-/// What a disk held after a power cut, and what had been confirmed by then.
-struct Cut {
-    place: PathBuf,
-    loss: Loss,
+/// A copy of the disk after a simulated power loss, with the numbers of acknowledged and of issued writes at that time.
+struct CrashImage {
+    directory: PathBuf,
+    loss: UnsyncedLoss,
     confirmed: u64,
     written: u64,
 }
 
-/// A record of all cuts that were made, and what decides how many there are.
+/// Collects the disk images of all simulated power losses, and tracks the numbers of acknowledged and of issued writes.
 #[derive(Clone, Default)]
-struct Cuts {
-    all: Rc<RefCell<Vec<Cut>>>,
+struct CrashRecorder {
+    all: Rc<RefCell<Vec<CrashImage>>>,
     confirmed: Rc<Cell<u64>>,
     written: Rc<Cell<u64>>,
 }
 
-impl Cuts {
-    /// Cuts the power, twice: with every loss, and with some.
-    fn cut(&self, shadow: &Shadow, into: &Path) {
+impl CrashRecorder {
+    /// Saves two disk images: one that lost all unsynced data, and one that lost a random part.
+    fn capture(&self, disk_model: &DiskModel, into: &Path) {
         let mut all = self.all.borrow_mut();
         let number = all.len();
         for loss in [
-            Loss::Everything,
-            Loss::Some(u64::try_from(number).unwrap() + 1),
+            UnsyncedLoss::Everything,
+            UnsyncedLoss::Random(u64::try_from(number).unwrap() + 1),
         ] {
-            let place = into.join(format!("cut-{number}-{loss:?}"));
-            shadow.cut(loss, &place);
-            all.push(Cut {
-                place,
+            let directory = into.join(format!("cut-{number}-{loss:?}"));
+            disk_model.write_crash_image(loss, &directory);
+            all.push(CrashImage {
+                directory,
                 loss,
                 confirmed: self.confirmed.get(),
                 written: self.written.get(),
@@ -46,11 +46,11 @@ impl Cuts {
         }
     }
 
-    /// Opens what each cut left.
+    /// Opens the store in each disk image and checks that it has all acknowledged writes.
     fn check(&self, kind: StoreKind) {
         for (number, cut) in self.all.take().into_iter().enumerate() {
             let what = format!("{kind:?}, cut {number}, lost: {:?}", cut.loss);
-            let store = DiskStore::open(&cut.place.join("data/store"), kind);
+            let store = DiskStore::open(&cut.directory.join("data/store"), kind);
             let store = store.unwrap_or_else(|error| panic!("{what}: {error}"));
             let found = store
                 .get(Key::Vote)
@@ -61,10 +61,10 @@ impl Cuts {
                 (confirmed..=written).contains(&found),
                 "{what}: {found} is neither confirmed ({confirmed}) nor later, up to {written}"
             );
-            // A batch is there as a whole or not at all, and so all entries are of the vote's time.
+            // Batches are atomic, so the entries must match the write number stored as the vote.
             let expected = content(found);
             assert!(store.entries().unwrap() == expected, "{what}");
-            std::fs::remove_dir_all(&cut.place).unwrap();
+            std::fs::remove_dir_all(&cut.directory).unwrap();
         }
     }
 }
@@ -74,18 +74,18 @@ fn number_in(value: &[u8]) -> u64 {
 }
 
 /// How many entries are kept; older ones are deleted.
-const KEPT: u64 = 10;
+const RETAINED_ENTRIES: u64 = 10;
 
 /// The entries after `writes` writes.
 fn content(writes: u64) -> Vec<(u64, Vec<u8>)> {
-    let first = writes.saturating_sub(KEPT) + 1;
+    let first = writes.saturating_sub(RETAINED_ENTRIES) + 1;
     (first..=writes)
         .map(|index| (index, value(index)))
         .collect()
 }
 
 fn value(index: u64) -> Vec<u8> {
-    // Some are larger than what the libraries keep in one piece, some than all that they keep together.
+    // Some values exceed what the engines store contiguously, and some exceed what they buffer at once.
     let length = match index {
         13 | 26 => 700_000,
         _ if index.is_multiple_of(9) => 40_000,
@@ -96,43 +96,46 @@ fn value(index: u64) -> Vec<u8> {
     value
 }
 
-/// One batch: a vote, an entry, and the end of an older entry.
+/// Writes one batch: a vote, a new entry and the deletion of an old entry.
 fn write(store: &mut DiskStore, number: u64) {
     let mut batch = vec![
         Change::Put(Key::Vote, number.to_be_bytes().to_vec()),
         Change::Put(Key::Entry(number), value(number)),
     ];
-    if let Some(old) = number.checked_sub(KEPT) {
+    if let Some(old) = number.checked_sub(RETAINED_ENTRIES) {
         batch.push(Change::Delete(Key::Entry(old)));
     }
     store.write(&batch).unwrap();
 }
 
-/// Runs `life` with the power cut at every sync of it, and then looks at what is left.
-fn with_cuts(kind: StoreKind, life: impl FnOnce(&Path, &Cuts)) {
-    let folder = folder();
-    let (running, left) = (folder.path().join("running"), folder.path().join("left"));
+/// Runs `workload`, simulates a power loss at each of its syncs, and then checks every resulting disk image.
+fn with_power_loss_at_each_sync(kind: StoreKind, workload: impl FnOnce(&Path, &CrashRecorder)) {
+    let directory = fast_temp_dir();
+    let (running, left) = (
+        directory.path().join("running"),
+        directory.path().join("left"),
+    );
     std::fs::create_dir_all(&running).unwrap();
-    let cuts = Cuts::default();
+    let cuts = CrashRecorder::default();
     let seen = cuts.clone();
-    Shadow::watch(&running, move |shadow| seen.cut(shadow, &left));
-    life(&running.join("data/store"), &cuts);
-    Shadow::unwatch();
+    DiskModel::watch(&running, move |disk_model| seen.capture(disk_model, &left));
+    workload(&running.join("data/store"), &cuts);
+    DiskModel::unwatch();
     cuts.check(kind);
 }
 
 #[test]
-fn nothing_that_was_confirmed_is_lost_when_the_power_fails() {
+fn acknowledged_writes_survive_power_loss() {
     for kind in KINDS {
         for seed in 1..=2 {
-            with_cuts(kind, |path, cuts| {
-                let mut dice = SeededRng(seed);
+            with_power_loss_at_each_sync(kind, |path, cuts| {
+                let mut rng = SeededRng(seed);
                 let mut store = DiskStore::open(path, kind).unwrap();
                 for number in 1..=40 {
                     cuts.written.set(number);
                     write(&mut store, number);
-                    // Some writes share a sync, as those of a busy moment do.
-                    if dice.below(3) != 0 {
+                    // Some writes share a sync, as they do under load.
+                    if rng.below(3) != 0 {
                         store.sync().unwrap();
                         cuts.confirmed.set(number);
                     }
@@ -143,9 +146,9 @@ fn nothing_that_was_confirmed_is_lost_when_the_power_fails() {
 }
 
 #[test]
-fn a_store_that_is_opened_again_and_again_loses_nothing_when_the_power_fails() {
+fn acknowledged_writes_survive_power_loss_during_repeated_reopening() {
     for kind in KINDS {
-        with_cuts(kind, |path, cuts| {
+        with_power_loss_at_each_sync(kind, |path, cuts| {
             for number in 1..=8 {
                 let mut store = DiskStore::open(path, kind).unwrap();
                 cuts.written.set(number);
@@ -158,9 +161,9 @@ fn a_store_that_is_opened_again_and_again_loses_nothing_when_the_power_fails() {
 }
 
 #[test]
-fn a_store_that_is_built_anew_loses_nothing_when_the_power_fails() {
+fn acknowledged_writes_survive_power_loss_during_rebuild() {
     for kind in KINDS {
-        with_cuts(kind, |path, cuts| {
+        with_power_loss_at_each_sync(kind, |path, cuts| {
             let mut store = DiskStore::open(path, kind).unwrap();
             for number in 1..=8 {
                 cuts.written.set(number);

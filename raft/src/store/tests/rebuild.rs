@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use super::{KINDS, copy, folder, put};
+use super::{KINDS, copy, fast_temp_dir, put};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
-use crate::store::files::bytes_in;
+use crate::store::files::disk_usage;
 use crate::store::keyspace::{Change, Key, KvStore};
 
-const LIVE: usize = 50;
+const LIVE_ENTRIES: usize = 50;
 
 /// A store with fifty live entries.
-fn filled(path: &Path, kind: StoreKind) -> DiskStore {
+fn filled_store(path: &Path, kind: StoreKind) -> DiskStore {
     let mut store = DiskStore::open(path, kind).unwrap();
     let batch: Vec<Change> = (0..50).map(put).collect();
     store.write(&batch).unwrap();
@@ -21,11 +21,11 @@ fn filled(path: &Path, kind: StoreKind) -> DiskStore {
 }
 
 #[test]
-fn a_store_full_of_what_was_deleted_shrinks_and_keeps_the_rest() {
+fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
-        let mut store = filled(&path, kind);
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
+        let mut store = filled_store(&path, kind);
         for round in 0..20 {
             let index = 1_000 + round % 2;
             store
@@ -35,56 +35,56 @@ fn a_store_full_of_what_was_deleted_shrinks_and_keeps_the_rest() {
         }
         let gone = [1_000, 1_001].map(Key::Entry).map(Change::Delete);
         store.write(&gone).unwrap();
-        let before = bytes_in(&path).unwrap();
+        let before = disk_usage(&path).unwrap();
 
         assert!(!store.rebuild_if_wasteful().unwrap(), "{kind:?}: {before}");
-        store.small_bytes = 1 << 20;
+        store.min_rebuild_bytes = 1 << 20;
         assert!(store.rebuild_if_wasteful().unwrap(), "{kind:?}: {before}");
 
-        let after = bytes_in(&path).unwrap();
+        let after = disk_usage(&path).unwrap();
         assert!(after * 2 < before, "{kind:?}: {after} of {before}");
-        // It goes on in its new files.
+        // The rebuilt store accepts further writes.
         store.write(&[put(50)]).unwrap();
         store.sync().unwrap();
         drop(store);
         let store = DiskStore::open(&path, kind).unwrap();
-        assert_eq!(store.entries().unwrap().len(), LIVE + 1);
+        assert_eq!(store.entries().unwrap().len(), LIVE_ENTRIES + 1);
     }
 }
 
 #[test]
-fn a_store_that_was_left_wasteful_shrinks_when_it_is_opened() {
+fn oversized_store_is_rebuilt_on_open() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
-        let mut store = filled(&path, kind);
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
+        let mut store = filled_store(&path, kind);
         let before = store.entries().unwrap();
         let large = vec![1; 17 << 20];
         store.write(&[Change::Put(Key::Snapshot, large)]).unwrap();
         store.sync().unwrap();
         store.write(&[Change::Delete(Key::Snapshot)]).unwrap();
         store.sync().unwrap();
-        let wasteful = bytes_in(&path).unwrap();
+        let wasteful = disk_usage(&path).unwrap();
         assert!(wasteful > 16 << 20, "{kind:?}: {wasteful}");
         drop(store);
 
         let store = DiskStore::open(&path, kind).unwrap();
 
-        let shrunk = bytes_in(&path).unwrap();
+        let shrunk = disk_usage(&path).unwrap();
         assert!(shrunk < 4 << 20, "{kind:?}: {shrunk}");
         assert_eq!(store.entries().unwrap(), before);
     }
 }
 
 #[test]
-fn a_store_of_the_other_library_is_refused_by_both_names_and_left_as_it_is() {
+fn store_of_another_engine_is_refused_and_left_unchanged() {
     for (written, wanted) in [
         (StoreKind::Sled, StoreKind::Redb),
         (StoreKind::Redb, StoreKind::Sled),
     ] {
-        let folder = folder();
-        let path = folder.path().join("store");
-        let before = filled(&path, written).entries().unwrap();
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
+        let before = filled_store(&path, written).entries().unwrap();
         for _ in 0..2 {
             let error = DiskStore::open(&path, wanted).unwrap_err();
             assert_eq!(
@@ -96,10 +96,10 @@ fn a_store_of_the_other_library_is_refused_by_both_names_and_left_as_it_is() {
                 )
             );
         }
-        let life = raft_state::Incarnation(1);
-        // Nor is it taken for a damaged one, alone or not.
+        let incarnation = raft_state::Incarnation(1);
+        // The store is not treated as damaged, with or without peers.
         for alone in [true, false] {
-            let refused = crate::store::open_or_replace(&path, wanted, life, alone);
+            let refused = crate::store::open_or_replace(&path, wanted, incarnation, alone);
             assert!(matches!(
                 refused,
                 Err(crate::error::StartError::Store(
@@ -112,16 +112,16 @@ fn a_store_of_the_other_library_is_refused_by_both_names_and_left_as_it_is() {
     }
 }
 
-/// The folders as each step of a replacement leaves them; see the table in `folder.rs`.
+/// Opens the store from the directory layout that each step of a replacement leaves; see the table in `folder.rs`.
 #[test]
-fn a_replacement_that_was_interrupted_is_ended_or_undone() {
+fn interrupted_directory_replacement_is_completed_or_rolled_back() {
     for kind in KINDS {
-        let folder = folder();
-        let (one, two) = (folder.path().join("one"), folder.path().join("two"));
-        let before = filled(&one, kind).entries().unwrap();
-        drop(filled(&two, kind));
+        let directory = fast_temp_dir();
+        let (one, two) = (directory.path().join("one"), directory.path().join("two"));
+        let before = filled_store(&one, kind).entries().unwrap();
+        drop(filled_store(&two, kind));
         let step = |name: &str, folders: [Option<&Path>; 3]| {
-            let place = folder.path().join(name);
+            let place = directory.path().join(name);
             for (from, suffix) in folders.into_iter().zip(["", ".new", ".old"]) {
                 if let Some(from) = from {
                     copy(from, &place.join(format!("store{suffix}")));
@@ -129,13 +129,13 @@ fn a_replacement_that_was_interrupted_is_ended_or_undone() {
             }
             let path = place.join("store");
             let found = DiskStore::open(&path, kind).unwrap().entries().unwrap();
-            let left: Vec<_> = super::listing(&place);
+            let left: Vec<_> = super::list_sorted(&place);
             assert_eq!(left, [path.clone(), place.join("store.lock")], "{name}");
             found
         };
-        let half = folder.path().join("half");
+        let half = directory.path().join("half");
         copy(&one, &half);
-        for file in super::listing(&half).into_iter().skip(1) {
+        for file in super::list_sorted(&half).into_iter().skip(1) {
             if file.is_file() {
                 std::fs::remove_file(file).unwrap();
             }

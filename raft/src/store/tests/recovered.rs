@@ -1,19 +1,21 @@
 //! Opening a store rejects content that Raft cannot have written.
 
-use super::blank;
+use super::put_blank_entry;
 use crate::error::StoreError;
 use crate::group::ControlGroup;
 use crate::store::keyspace::KvStore;
-use crate::store::{MemoryStore, Recovered};
+use crate::store::{MemoryStore, StoreContent};
 
 #[test]
-fn an_entry_that_is_missing_in_the_middle_is_damage() {
+fn gap_in_the_log_is_reported_as_damage() {
     let mut store = MemoryStore::default();
-    store.write(&[blank(0), blank(1)]).unwrap();
-    assert!(Recovered::<ControlGroup>::read(&store).is_ok());
-    store.write(&[blank(3)]).unwrap();
+    store
+        .write(&[put_blank_entry(0), put_blank_entry(1)])
+        .unwrap();
+    assert!(StoreContent::<ControlGroup>::read(&store).is_ok());
+    store.write(&[put_blank_entry(3)]).unwrap();
     assert!(matches!(
-        Recovered::<ControlGroup>::read(&store),
+        StoreContent::<ControlGroup>::read(&store),
         Err(StoreError::Damaged { .. })
     ));
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{KINDS, copy, folder, put};
+use super::{KINDS, copy, fast_temp_dir, put};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::{Change, DiskStore, Key, KvStore, ReopeningStore};
@@ -39,7 +39,7 @@ fn fail(root: &Path, kind: StoreKind) -> (ReopeningStore, PathBuf) {
 fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
     for kind in KINDS {
         for returned in ["synced", "latest"] {
-            let root = folder();
+            let root = fast_temp_dir();
             let (mut store, path) = fail(root.path(), kind);
             fs::rename(root.path().join(returned), &path).unwrap();
             store.sync().unwrap();
@@ -56,7 +56,7 @@ fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
 #[test]
 fn a_disk_that_returns_without_synced_writes_stays_closed() {
     for kind in KINDS {
-        let root = folder();
+        let root = fast_temp_dir();
         let (mut store, path) = fail(root.path(), kind);
         fs::rename(root.path().join("older"), &path).unwrap();
         for refused in [store.sync(), store.write(&[put(4)]), store.check_writable()] {

@@ -10,7 +10,7 @@ use runtime::{Clock, Subsystem};
 
 use super::consensus::NullObserver;
 use crate::group::{ControlGroup, SnapshotMeta, StoredMembership};
-use crate::store::{Journal, LogStore, Machine, MemoryStore, Recovered};
+use crate::store::{Journal, LogStore, MemoryStore, StateMachine, StoreContent};
 
 fn meta(index: u64) -> SnapshotMeta<ControlGroup> {
     let leader = LeaderId::<u64, u64>::new_committed(1, 1);
@@ -24,12 +24,16 @@ fn meta(index: u64) -> SnapshotMeta<ControlGroup> {
 async fn a_late_build_keeps_the_installed_snapshot() {
     for overlapping in [false, true] {
         let (store, mut subsystem) = (MemoryStore::default(), Subsystem::default());
-        let read = || Recovered::<ControlGroup>::read(&store).unwrap();
+        let read = || StoreContent::<ControlGroup>::read(&store).unwrap();
         let (journal, _) = Journal::on_task(store.clone(), Clock::start(), &mut subsystem);
         let mut log = LogStore::durable(read(), journal.clone());
         let (older, newer) = (Some((meta(5), ControlState::default())), meta(9));
-        let mut machine =
-            Machine::<ControlGroup>::new(older, Arc::default(), Arc::new(NullObserver), journal);
+        let mut machine = StateMachine::<ControlGroup>::new(
+            older,
+            Arc::default(),
+            Arc::new(NullObserver),
+            journal,
+        );
 
         let mut builder = machine.get_snapshot_builder().await;
         let install = machine.install_snapshot(&newer, ControlState::default());

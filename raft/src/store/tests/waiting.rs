@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "who waits does so beside the test, and ends with it"
+    reason = "waiting writers are spawned tasks that end with the test"
 )]
 
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use runtime::{Clock, Subsystem};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::{KINDS, folder, put};
+use super::{KINDS, fast_temp_dir, put};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::keyspace::{Change, Headroom, Key, KvStore};
 use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
-/// Longer than anything here takes; time is the test's own and costs nothing.
+/// Longer than any operation in these tests. The clock is paused, so the wait takes no real time.
 const TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The simulated disk's condition and the calls made to the store.
@@ -29,27 +29,27 @@ struct DiskState {
     broken: bool,
     writes: u32,
     syncs: u32,
-    /// Of the 50 bytes that are free unless the disk is full.
+    /// Bytes in use, out of the 50 that are free when the disk is not full.
     used: u64,
     rebuilds: u32,
-    /// The next rebuild makes room.
-    gives_back: bool,
+    /// The next rebuild frees disk space.
+    rebuild_frees_space: bool,
 }
 
-/// A store on a disk whose weather the test makes.
-struct Exposed<S> {
+/// Wraps a store and injects the disk faults that the test sets.
+struct FaultyStore<S> {
     store: S,
-    weather: Arc<Mutex<DiskState>>,
+    disk_state: Arc<Mutex<DiskState>>,
 }
 
-impl<S: KvStore> KvStore for Exposed<S> {
+impl<S: KvStore> KvStore for FaultyStore<S> {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
-        let mut weather = self.weather.lock();
-        weather.writes += 1;
-        if weather.broken {
+        let mut disk_state = self.disk_state.lock();
+        disk_state.writes += 1;
+        if disk_state.broken {
             return Err(self.store.damaged("it fell down".to_owned()));
         }
-        if weather.full {
+        if disk_state.full {
             return Err(StoreError::NoSpace {
                 path: "(test)".into(),
                 free_bytes: 3,
@@ -60,7 +60,7 @@ impl<S: KvStore> KvStore for Exposed<S> {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.weather.lock().syncs += 1;
+        self.disk_state.lock().syncs += 1;
         self.store.sync()
     }
 
@@ -77,7 +77,7 @@ impl<S: KvStore> KvStore for Exposed<S> {
     }
 
     fn headroom(&self) -> Result<Headroom, StoreError> {
-        let disk = self.weather.lock();
+        let disk = self.disk_state.lock();
         let free = if disk.full { 3 } else { 50 - disk.used };
         Ok(Headroom {
             free,
@@ -87,77 +87,80 @@ impl<S: KvStore> KvStore for Exposed<S> {
     }
 
     fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
-        let mut weather = self.weather.lock();
-        weather.rebuilds += 1;
-        if std::mem::take(&mut weather.gives_back) {
-            weather.full = false;
+        let mut disk_state = self.disk_state.lock();
+        disk_state.rebuilds += 1;
+        if std::mem::take(&mut disk_state.rebuild_frees_space) {
+            disk_state.full = false;
         }
         Ok(true)
     }
 }
 
-/// What comes sooner or later. Ticks go on for ever, so that waiting in vain would not end by itself.
-async fn soon<T>(coming: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(TIMEOUT, coming).await;
-    came.expect("it comes within an hour of the test's own time")
+/// Awaits `future` with a timeout. Periodic ticks never stop, so a hung test would otherwise run forever.
+async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    let came = tokio::time::timeout(TIMEOUT, future).await;
+    came.expect("the future completes within an hour of simulated time")
 }
 
-/// A journal on such a store.
-struct Rig {
+/// Test fixture: a journal on a store with injectable disk faults.
+struct JournalFixture {
     journal: Journal,
     storage: watch::Receiver<StorageHealth>,
-    weather: Arc<Mutex<DiskState>>,
+    disk_state: Arc<Mutex<DiskState>>,
     subsystem: Subsystem,
 }
 
-impl Rig {
-    fn on(store: impl KvStore) -> Self {
-        let weather = Arc::<Mutex<DiskState>>::default();
-        let exposed = Exposed {
+impl JournalFixture {
+    fn new(store: impl KvStore) -> Self {
+        let disk_state = Arc::<Mutex<DiskState>>::default();
+        let exposed = FaultyStore {
             store,
-            weather: Arc::clone(&weather),
+            disk_state: Arc::clone(&disk_state),
         };
         let mut subsystem = Subsystem::default();
         let (journal, storage) = Journal::on_task(exposed, Clock::start(), &mut subsystem);
         Self {
             journal,
             storage,
-            weather,
+            disk_state,
             subsystem,
         }
     }
 
-    fn fill(&self, full: bool) {
-        self.weather.lock().full = full;
+    fn set_disk_full(&self, full: bool) {
+        self.disk_state.lock().full = full;
     }
 
-    /// Hands a write over; the task ends with its answer.
+    /// Submits a write from a new task, which returns the write's result.
     async fn submit(&self, changes: Vec<Change>) -> JoinHandle<Result<(), String>> {
         let journal = self.journal.clone();
         let written = tokio::spawn(async move {
             let written = journal.write(changes).await;
             written.map_err(|error| error.to_string())
         });
-        // So that it is in the queue before what comes next.
+        // Let the task queue its write before the caller continues.
         tokio::task::yield_now().await;
         written
     }
 
-    async fn until(&mut self, what: impl FnMut(&StorageHealth) -> bool) -> StorageHealth {
-        soon(self.storage.wait_for(what)).await.unwrap().clone()
+    async fn wait_for_health(&mut self, what: impl FnMut(&StorageHealth) -> bool) -> StorageHealth {
+        with_timeout(self.storage.wait_for(what))
+            .await
+            .unwrap()
+            .clone()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn writes_wait_in_order_until_there_is_room() {
+async fn writes_wait_in_order_until_disk_space_is_freed() {
     let memory = MemoryStore::default();
-    let mut rig = Rig::on(memory.clone());
-    rig.fill(true);
+    let mut rig = JournalFixture::new(memory.clone());
+    rig.set_disk_full(true);
     let clock = Clock::start();
     let first = rig
         .submit(vec![put(1), Change::Put(Key::Vote, vec![1])])
         .await;
-    let full = rig.until(|health| health.full.is_some()).await;
+    let full = rig.wait_for_health(|health| health.blocked.is_some()).await;
     let later = rig
         .submit(vec![
             Change::Delete(Key::Entry(1)),
@@ -165,44 +168,47 @@ async fn writes_wait_in_order_until_there_is_room() {
         ])
         .await;
 
-    let waits = full.full.unwrap();
+    let waits = full.blocked.unwrap();
     assert_eq!(waits.needed_bytes, 7);
-    assert_eq!(full.room.unwrap().free, 3);
+    assert_eq!(full.headroom.unwrap().free, 3);
     assert!(waits.error.starts_with("no room for the store (test)"));
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert!(!first.is_finished() && !later.is_finished());
     assert_eq!(memory.get(Key::Vote).unwrap(), None);
-    // It has not begun to wait anew.
+    // Retries do not reset the start time of the wait.
     assert_eq!(
-        rig.storage.borrow().full.as_ref().unwrap().since,
+        rig.storage.borrow().blocked.as_ref().unwrap().since,
         waits.since
     );
 
-    rig.fill(false);
+    rig.set_disk_full(false);
     let made_room = clock.now();
-    soon(first).await.unwrap().unwrap();
+    with_timeout(first).await.unwrap().unwrap();
     assert!(clock.now() - made_room <= Duration::from_secs(1));
-    soon(later).await.unwrap().unwrap();
+    with_timeout(later).await.unwrap().unwrap();
     assert_eq!(memory.get(Key::Vote).unwrap(), Some(vec![2]));
     assert_eq!(memory.entries().unwrap(), []);
-    let room = rig.until(|health| health.full.is_none()).await.room;
+    let room = rig
+        .wait_for_health(|health| health.blocked.is_none())
+        .await
+        .headroom;
     assert_eq!(room.unwrap().free_percent(), 50);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_real_store_of_each_kind_goes_on_where_it_was() {
+async fn each_engine_resumes_writing_after_disk_space_is_freed() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let open = |kind: StoreKind| DiskStore::open(&path, kind).unwrap();
-        let rig = Rig::on(open(kind));
+        let rig = JournalFixture::new(open(kind));
         rig.journal.write(vec![put(0)]).await.unwrap();
-        rig.fill(true);
+        rig.set_disk_full(true);
         let waiting = rig.submit(vec![put(1)]).await;
         tokio::time::sleep(Duration::from_mins(1)).await;
         assert!(!waiting.is_finished(), "{kind:?}");
-        rig.fill(false);
-        soon(waiting).await.unwrap().unwrap();
+        rig.set_disk_full(false);
+        with_timeout(waiting).await.unwrap().unwrap();
         drop(rig.journal);
         rig.subsystem.stop(TIMEOUT).await;
         assert_eq!(open(kind).entries().unwrap().len(), 2, "{kind:?}");
@@ -210,80 +216,88 @@ async fn a_real_store_of_each_kind_goes_on_where_it_was() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn room_that_the_store_itself_can_give_back_is_found_at_once_and_sought_once() {
-    let rig = Rig::on(MemoryStore::default());
-    rig.weather.lock().gives_back = true;
-    rig.fill(true);
+async fn full_disk_triggers_exactly_one_immediate_rebuild() {
+    let rig = JournalFixture::new(MemoryStore::default());
+    rig.disk_state.lock().rebuild_frees_space = true;
+    rig.set_disk_full(true);
     let clock = Clock::start();
-    soon(rig.journal.write(vec![put(0)])).await.unwrap();
+    with_timeout(rig.journal.write(vec![put(0)])).await.unwrap();
     assert_eq!(clock.now(), types::Instant::START);
-    assert_eq!(rig.weather.lock().rebuilds, 1);
+    assert_eq!(rig.disk_state.lock().rebuilds, 1);
 
-    rig.fill(true);
+    rig.set_disk_full(true);
     let waiting = rig.submit(vec![put(1)]).await;
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_eq!(rig.weather.lock().rebuilds, 2);
-    // Tried again all the time.
-    assert!((60..=64).contains(&rig.weather.lock().writes));
+    assert_eq!(rig.disk_state.lock().rebuilds, 2);
+    // The write is retried about once per second.
+    assert!((60..=64).contains(&rig.disk_state.lock().writes));
     waiting.abort();
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_when_the_member_shuts_down_is_told_why_nothing_came_of_it() {
-    let rig = Rig::on(MemoryStore::default());
-    rig.fill(true);
+async fn waiting_write_fails_with_no_space_on_shutdown() {
+    let rig = JournalFixture::new(MemoryStore::default());
+    rig.set_disk_full(true);
     let waiting = rig.submit(vec![put(0)]).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let Rig {
+    let JournalFixture {
         journal, subsystem, ..
     } = rig;
     let stopping = tokio::spawn(subsystem.stop(TIMEOUT));
-    let told = soon(waiting).await.unwrap().unwrap_err();
-    assert!(told.starts_with("no room for the store (test)"), "{told}");
-    // Nothing overtakes what was not kept.
-    let later = soon(journal.write(vec![put(1)])).await.unwrap_err();
+    let reported = with_timeout(waiting).await.unwrap().unwrap_err();
+    assert!(
+        reported.starts_with("no room for the store (test)"),
+        "{reported}"
+    );
+    // A later write must not overtake the failed one.
+    let later = with_timeout(journal.write(vec![put(1)])).await.unwrap_err();
     assert!(later.to_string().starts_with("no room for the store"));
     drop(journal);
-    soon(stopping).await.unwrap();
+    with_timeout(stopping).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_when_nobody_else_is_left_is_told_as_well() {
-    let mut rig = Rig::on(MemoryStore::default());
-    rig.fill(true);
-    let (told, answer) = tokio::sync::oneshot::channel();
-    let done = Box::new(move |result| told.send(result).unwrap());
+async fn waiting_write_fails_with_no_space_when_the_journal_is_dropped() {
+    let mut rig = JournalFixture::new(MemoryStore::default());
+    rig.set_disk_full(true);
+    let (reported, answer) = tokio::sync::oneshot::channel();
+    let done = Box::new(move |result| reported.send(result).unwrap());
     rig.journal.submit(vec![put(0)], done).await;
-    rig.until(|health| health.full.is_some()).await;
+    rig.wait_for_health(|health| health.blocked.is_some()).await;
     rig.journal = Journal::None;
-    let told = soon(answer).await.unwrap().unwrap_err().to_string();
-    assert!(told.starts_with("no room for the store (test)"), "{told}");
+    let reported = with_timeout(answer).await.unwrap().unwrap_err().to_string();
+    assert!(
+        reported.starts_with("no room for the store (test)"),
+        "{reported}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_other_failure_is_for_good_even_while_one_waits_for_room() {
-    let mut rig = Rig::on(MemoryStore::default());
-    rig.fill(true);
+async fn store_damage_while_waiting_for_space_is_permanent() {
+    let mut rig = JournalFixture::new(MemoryStore::default());
+    rig.set_disk_full(true);
     let waiting = rig.submit(vec![put(0)]).await;
-    rig.until(|health| health.full.is_some()).await;
-    rig.weather.lock().broken = true;
-    let told = soon(waiting).await.unwrap().unwrap_err();
-    assert!(told.ends_with("it fell down"), "{told}");
-    *rig.weather.lock() = DiskState::default();
-    let told = soon(rig.journal.write(vec![put(1)])).await.unwrap_err();
-    assert!(told.to_string().ends_with("it fell down"), "{told}");
-    assert_eq!(rig.weather.lock().writes, 0);
+    rig.wait_for_health(|health| health.blocked.is_some()).await;
+    rig.disk_state.lock().broken = true;
+    let reported = with_timeout(waiting).await.unwrap().unwrap_err();
+    assert!(reported.ends_with("it fell down"), "{reported}");
+    *rig.disk_state.lock() = DiskState::default();
+    let reported = with_timeout(rig.journal.write(vec![put(1)]))
+        .await
+        .unwrap_err();
+    assert!(reported.to_string().ends_with("it fell down"), "{reported}");
+    assert_eq!(rig.disk_state.lock().writes, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_store_is_looked_at_for_waste_when_entries_went_and_nothing_happens_and_not_often() {
-    let rig = Rig::on(MemoryStore::default());
-    let rebuilds = || rig.weather.lock().rebuilds;
+async fn rebuild_check_runs_when_idle_after_deletions_and_is_rate_limited() {
+    let rig = JournalFixture::new(MemoryStore::default());
+    let rebuilds = || rig.disk_state.lock().rebuilds;
     rig.journal.write(vec![put(0)]).await.unwrap();
     tokio::time::sleep(Duration::from_mins(10)).await;
     assert_eq!(rebuilds(), 0, "nothing has been removed");
 
-    // As long as something happens every half second, it is not the time.
+    // With a write every 500 ms, the store is never idle.
     for _ in 0..600 {
         let gone = vec![Change::Delete(Key::Entry(0))];
         rig.journal.write(gone).await.unwrap();
@@ -303,12 +317,12 @@ async fn a_store_is_looked_at_for_waste_when_entries_went_and_nothing_happens_an
     assert_eq!(rebuilds(), 2, "nothing has been removed since");
 }
 
-/// The commit index is such a write.
+/// The commit index is one write that no caller awaits.
 #[tokio::test(start_paused = true)]
 async fn an_unawaited_write_is_synced_on_a_nearly_full_disk() {
-    let rig = Rig::on(MemoryStore::default());
-    rig.weather.lock().used = 44;
-    rig.journal.note(vec![put(0)]).await.unwrap();
+    let rig = JournalFixture::new(MemoryStore::default());
+    rig.disk_state.lock().used = 44;
+    rig.journal.write_unsynced(vec![put(0)]).await.unwrap();
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert_eq!(rig.weather.lock().syncs, 1);
+    assert_eq!(rig.disk_state.lock().syncs, 1);
 }

@@ -3,15 +3,15 @@
 
 use std::path::Path;
 
-use super::{KINDS, copy, folder, put};
+use super::{KINDS, copy, fast_temp_dir, put};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{Change, Key, KvStore};
 
-/// A store in `live` with one confirmed write, and a copy of it in `older`; then a second write.
-fn two_writes(folder: &Path, kind: StoreKind) -> DiskStore {
-    let (live, older) = (folder.join("live"), folder.join("older"));
+/// Creates a store in `live` with one synced write, copies it to `older`, and then makes a second, unsynced write.
+fn store_with_two_writes(directory: &Path, kind: StoreKind) -> DiskStore {
+    let (live, older) = (directory.join("live"), directory.join("older"));
     let mut store = DiskStore::open(&live, kind).unwrap();
     store.write(&[put(0)]).unwrap();
     store.sync().unwrap();
@@ -21,15 +21,15 @@ fn two_writes(folder: &Path, kind: StoreKind) -> DiskStore {
 }
 
 #[test]
-fn a_store_that_has_forgotten_a_confirmed_write_is_damaged() {
+fn store_that_lost_an_acknowledged_write_is_damaged() {
     for kind in KINDS {
-        let folder = folder();
-        let mut store = two_writes(folder.path(), kind);
+        let directory = fast_temp_dir();
+        let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
         drop(store);
-        let older = folder.path().join("older");
+        let older = directory.path().join("older");
         std::fs::copy(
-            folder.path().join("live/watermark"),
+            directory.path().join("live/watermark"),
             older.join("watermark"),
         )
         .unwrap();
@@ -47,29 +47,29 @@ fn a_store_that_has_forgotten_a_confirmed_write_is_damaged() {
 }
 
 #[test]
-fn a_store_that_has_forgotten_what_nobody_was_told_of_is_sound() {
+fn store_that_lost_only_unacknowledged_writes_opens_normally() {
     for kind in KINDS {
-        let folder = folder();
-        drop(two_writes(folder.path(), kind));
-        let store = DiskStore::open(&folder.path().join("older"), kind).unwrap();
+        let directory = fast_temp_dir();
+        drop(store_with_two_writes(directory.path(), kind));
+        let store = DiskStore::open(&directory.path().join("older"), kind).unwrap();
         assert_eq!(store.entries().unwrap().len(), 1);
     }
 }
 
 #[test]
-fn a_confirmation_that_was_cut_off_leaves_the_one_before() {
+fn torn_watermark_slot_falls_back_to_the_other_slot() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         for index in 0..5 {
             store.write(&[put(index)]).unwrap();
             store.sync().unwrap();
-            let torn = folder.path().join(format!("torn-{index}"));
-            for place in [0, 4096] {
+            let torn = directory.path().join(format!("torn-{index}"));
+            for offset in [0, 4096] {
                 copy(&path, &torn);
                 let mut bytes = std::fs::read(torn.join("watermark")).unwrap();
-                bytes[place + 12..place + 20].fill(0x77);
+                bytes[offset + 12..offset + 20].fill(0x77);
                 std::fs::write(torn.join("watermark"), bytes).unwrap();
                 let found = DiskStore::open(&torn, kind).unwrap().entries().unwrap();
                 assert_eq!(found.len(), usize::try_from(index).unwrap() + 1);
@@ -79,17 +79,20 @@ fn a_confirmation_that_was_cut_off_leaves_the_one_before() {
     }
 }
 
-/// What was done to the file, and what is said of it.
+/// A function that corrupts the watermark file, and the error text expected for it.
 type Damage = (fn(&Path), &'static str);
 
 #[test]
-fn a_store_without_a_watermark_that_can_be_read_is_damaged_and_the_file_is_named() {
-    const BOTH: &str = "cannot be read: both slots are damaged";
+fn unreadable_watermark_is_reported_as_damage_with_its_path() {
+    const BOTH_SLOTS_DAMAGED: &str = "cannot be read: both slots are damaged";
     let damages: [Damage; 5] = [
         (|path| std::fs::remove_file(path).unwrap(), "is missing"),
-        (|path| std::fs::write(path, []).unwrap(), BOTH),
-        (|path| cut(path, 10), BOTH),
-        (|path| flip(path, &[3, 4096 + 3]), BOTH),
+        (|path| std::fs::write(path, []).unwrap(), BOTH_SLOTS_DAMAGED),
+        (|path| truncate_file(path, 10), BOTH_SLOTS_DAMAGED),
+        (
+            |path| flip_bits_at(path, &[3, 4096 + 3]),
+            BOTH_SLOTS_DAMAGED,
+        ),
         (
             |path| {
                 std::fs::remove_file(path).unwrap();
@@ -99,55 +102,62 @@ fn a_store_without_a_watermark_that_can_be_read_is_damaged_and_the_file_is_named
         ),
     ];
     for kind in KINDS {
-        for (damage, said) in damages {
-            let folder = folder();
-            drop(two_writes(folder.path(), kind));
-            let path = folder.path().join("live");
+        for (damage, expected_text) in damages {
+            let directory = fast_temp_dir();
+            drop(store_with_two_writes(directory.path(), kind));
+            let path = directory.path().join("live");
             let watermark = path.join("watermark");
             damage(&watermark);
             let error = DiskStore::open(&path, kind).unwrap_err();
             assert!(matches!(error, StoreError::Damaged { .. }), "{error:?}");
-            let named = format!("its watermark {} {said}", watermark.display());
+            let named = format!("its watermark {} {expected_text}", watermark.display());
             assert!(error.to_string().ends_with(&named), "{error}");
         }
     }
 }
 
-/// Whatever single byte a disk flips, the other place still tells what was confirmed when the store was opened,
-/// and a store that has less is refused; the damaged place is written anew.
+/// After any single corrupt byte, the other slot still records the writes acknowledged at the last open, so a store
+/// with fewer is refused. The damaged slot is rewritten.
 #[test]
-fn a_flipped_byte_never_lets_a_store_pass_that_forgot_what_it_had_when_it_was_opened() {
+fn watermark_with_one_corrupt_byte_still_detects_lost_writes() {
     for kind in KINDS {
-        let folder = folder();
-        let mut store = two_writes(folder.path(), kind);
+        let directory = fast_temp_dir();
+        let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
         drop(store);
-        let (live, older) = (folder.path().join("live"), folder.path().join("older"));
-        // From here on both places name the second write, which the older store has not got.
+        let (live, older) = (
+            directory.path().join("live"),
+            directory.path().join("older"),
+        );
+        // After this open, both slots record the second write, which the older store lacks.
         drop(DiskStore::open(&live, kind).unwrap());
-        let sound = std::fs::read(live.join("watermark")).unwrap();
-        for place in [0, 7, 8, 15, 16, 23, 4096, 4103, 4104, 4111, 4112, 4119] {
-            std::fs::write(older.join("watermark"), &sound).unwrap();
-            flip(&older.join("watermark"), &[place]);
+        let intact = std::fs::read(live.join("watermark")).unwrap();
+        for offset in [0, 7, 8, 15, 16, 23, 4096, 4103, 4104, 4111, 4112, 4119] {
+            std::fs::write(older.join("watermark"), &intact).unwrap();
+            flip_bits_at(&older.join("watermark"), &[offset]);
             let error = DiskStore::open(&older, kind).unwrap_err().to_string();
             assert!(
                 error.ends_with("it contains 1 of 2 confirmed writes"),
                 "{error}"
             );
 
-            flip(&live.join("watermark"), &[place]);
+            flip_bits_at(&live.join("watermark"), &[offset]);
             drop(DiskStore::open(&live, kind).unwrap());
-            assert_eq!(std::fs::read(live.join("watermark")).unwrap(), sound);
+            assert_eq!(std::fs::read(live.join("watermark")).unwrap(), intact);
         }
     }
 }
 
-/// A power cut may leave the place damaged that was written last, and take writes with it. A vote is not among them.
+/// A power loss may damage the slot written last, so that its writes are no longer recorded. A vote is never among
+/// them.
 #[test]
-fn a_vote_is_confirmed_where_no_power_cut_reaches() {
+fn lost_vote_is_detected_whichever_watermark_slot_is_damaged() {
     for kind in KINDS {
-        let folder = folder();
-        let (live, older) = (folder.path().join("live"), folder.path().join("older"));
+        let directory = fast_temp_dir();
+        let (live, older) = (
+            directory.path().join("live"),
+            directory.path().join("older"),
+        );
         let mut store = DiskStore::open(&live, kind).unwrap();
         store.write(&[put(0)]).unwrap();
         store.sync().unwrap();
@@ -157,34 +167,34 @@ fn a_vote_is_confirmed_where_no_power_cut_reaches() {
             store.sync().unwrap();
         }
         drop(store);
-        let sound = std::fs::read(live.join("watermark")).unwrap();
-        for place in [0, 4096] {
-            std::fs::write(older.join("watermark"), &sound).unwrap();
-            flip(&older.join("watermark"), &[place]);
+        let intact = std::fs::read(live.join("watermark")).unwrap();
+        for offset in [0, 4096] {
+            std::fs::write(older.join("watermark"), &intact).unwrap();
+            flip_bits_at(&older.join("watermark"), &[offset]);
             let error = DiskStore::open(&older, kind).unwrap_err().to_string();
             assert!(error.contains("it contains 1 of "), "{error}");
         }
     }
 }
 
-fn flip(path: &Path, places: &[usize]) {
+fn flip_bits_at(path: &Path, offsets: &[usize]) {
     let mut bytes = std::fs::read(path).unwrap();
-    for place in places {
-        bytes[*place] ^= 0x10;
+    for offset in offsets {
+        bytes[*offset] ^= 0x10;
     }
     std::fs::write(path, bytes).unwrap();
 }
 
-fn cut(path: &Path, length: usize) {
+fn truncate_file(path: &Path, length: usize) {
     let bytes = std::fs::read(path).unwrap();
     std::fs::write(path, &bytes[..length]).unwrap();
 }
 
 #[test]
-fn a_store_that_another_process_has_open_is_not_called_damaged() {
+fn locked_store_is_reported_as_in_use_not_as_damaged() {
     for kind in KINDS {
-        let folder = folder();
-        let path = folder.path().join("store");
+        let directory = fast_temp_dir();
+        let path = directory.path().join("store");
         let _first = DiskStore::open(&path, kind).unwrap();
         assert!(matches!(
             DiskStore::open(&path, kind),

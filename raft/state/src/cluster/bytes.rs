@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Seven bits of a number in each byte, the lowest first; the high bit says that more follow.
-pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+/// Appends `varint` as an LEB128 varint: seven bits per byte, lowest first, with the high bit as continuation flag.
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     loop {
         let low = u8::try_from(number & 0x7f).unwrap_or_default();
         number >>= 7;
@@ -15,7 +15,7 @@ pub(super) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     }
 }
 
-/// Four or sixteen bytes; which, the reader must know.
+/// Appends the 4 or 16 bytes of `address`. The caller must encode the address family separately.
 pub(super) fn put_address(out: &mut Vec<u8>, address: IpAddr) {
     match address {
         IpAddr::V4(address) => out.extend_from_slice(&address.octets()),
@@ -23,13 +23,14 @@ pub(super) fn put_address(out: &mut Vec<u8>, address: IpAddr) {
     }
 }
 
-/// The length, then the text.
+/// Appends the length of `text` as a varint, followed by its UTF-8 bytes.
 pub(super) fn put_text(out: &mut Vec<u8>, text: &str) {
-    put_number(out, text.len() as u64);
+    put_varint(out, text.len() as u64);
     out.extend_from_slice(text.as_bytes());
 }
 
-/// Takes pieces from the front; `None` where there is no such piece.
+/// A cursor that decodes values from the front of a byte slice. Its methods return `None` on truncated or invalid
+/// input.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a>(&'a [u8]);
 
@@ -64,12 +65,12 @@ impl<'a> Reader<'a> {
         Some(first)
     }
 
-    pub(super) fn number(&mut self) -> Option<u64> {
+    pub(super) fn varint(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.byte()?;
             let bits = u64::from(byte & 0x7f);
-            // What does not fit is no number of ours.
+            // Reject values that overflow a `u64`.
             if bits << shift >> shift != bits {
                 return None;
             }
@@ -92,7 +93,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn text(&mut self) -> Option<&'a str> {
-        let len = usize::try_from(self.number()?).ok()?;
+        let len = usize::try_from(self.varint()?).ok()?;
         core::str::from_utf8(self.slice(len)?).ok()
     }
 }
@@ -105,22 +106,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_number_comes_back(number: u64) {
+        fn varints_round_trip(number: u64) {
             let mut bytes = Vec::new();
-            put_number(&mut bytes, number);
+            put_varint(&mut bytes, number);
             let mut reader = Reader::new(&bytes);
-            prop_assert_eq!(reader.number(), Some(number));
+            prop_assert_eq!(reader.varint(), Some(number));
             prop_assert!(reader.is_empty());
         }
     }
 
     #[test]
-    fn a_number_that_is_too_large_is_none() {
-        assert_eq!(Reader::new(&[0xff; 9]).number(), None);
+    fn truncated_or_overflowing_varint_is_rejected() {
+        assert_eq!(Reader::new(&[0xff; 9]).varint(), None);
         let mut largest = [0xff; 10];
         largest[9] = 1;
-        assert_eq!(Reader::new(&largest).number(), Some(u64::MAX));
+        assert_eq!(Reader::new(&largest).varint(), Some(u64::MAX));
         largest[9] = 2;
-        assert_eq!(Reader::new(&largest).number(), None);
+        assert_eq!(Reader::new(&largest).varint(), None);
     }
 }

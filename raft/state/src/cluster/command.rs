@@ -6,11 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use types::{NeighborRecord, NodeId};
 
-use super::packed::Packed;
+use super::packed::PackedChanges;
 use super::routes::RouteChanges;
 use crate::snapshot::Versioned;
 
-/// Which life of a node: counted up at each start, never used again.
+/// Identifies one run of a member's process. It increases at each start and is never reused.
 #[derive(
     Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize,
 )]
@@ -22,42 +22,42 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// What one node did in a few milliseconds.
+/// The session and neighbour changes of one node over a few milliseconds, proposed as one Raft entry.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Batch {
-    /// Who did it.
+    /// The node that made and proposed the changes.
     pub proposer: NodeId,
-    /// In which life.
+    /// The proposer's incarnation.
     pub incarnation: Incarnation,
-    /// Counts the batches of one life, from 1. A batch that is proposed again keeps its number, and
-    /// the second one changes nothing.
+    /// The batch number within the incarnation, from 1. A retried batch keeps its number, so it is applied only once.
     pub sequence: u64,
-    /// Sessions that began, changed, ended; at most one change of each.
-    pub sessions: Packed,
-    /// Neighbours that were resolved.
+    /// Sessions that were created, updated or deleted, with at most one change per session.
+    pub sessions: PackedChanges,
+    /// Neighbour entries that ARP or Neighbor Discovery resolved.
     pub neighbors: Vec<NeighborRecord>,
 }
 
-/// A change of the state group's state.
+/// A Raft command of the state group, which replicates sessions, neighbours and learned routes.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum StateCommand {
-    /// What one node did. Shared, because the log hands every entry to each peer and to `apply`.
+    /// Session and neighbour changes of one node. In an `Arc`, because the log passes each entry to every peer and to
+    /// `apply`.
     Batch(Arc<Batch>),
-    /// What a witness stores instead.
+    /// The empty placeholder that a witness stores instead of a command's content.
     Stripped,
-    /// What the routing stack has learnt.
+    /// Changes to the routes that the routing protocols have learned.
     Routes(Arc<RouteChanges>),
 }
 
 impl StateCommand {
-    /// About how many bytes it takes when it is written.
+    /// The approximate size of the encoded command, in bytes.
     pub fn written_len(&self) -> usize {
         match self {
             Self::Batch(batch) => {
                 batch.sessions.bytes_len() + batch.neighbors.len() * size_of::<NeighborRecord>()
             }
             Self::Stripped => 0,
-            Self::Routes(changes) => changes.delta.written_len(),
+            Self::Routes(changes) => changes.delta.max_encoded_len(),
         }
     }
 }
@@ -69,7 +69,7 @@ impl From<Batch> for StateCommand {
 }
 
 impl Versioned for StateCommand {
-    /// 2: sessions are packed.
+    /// Format version 2 has packed sessions.
     const VERSION: u8 = 2;
 }
 
@@ -91,18 +91,18 @@ impl fmt::Display for StateCommand {
     }
 }
 
-/// What became of a [`StateCommand`].
+/// The result of applying a [`StateCommand`].
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum StateOutcome {
-    /// The batch is part of the state.
+    /// The command was applied to the state.
     Applied {
-        /// Places in `Batch::sessions` of the changes that came too late: a newer one of the same
-        /// session was there already. Usually empty.
+        /// Indices in `Batch::sessions` of the changes that were ignored because the state has a newer change of that
+        /// session. Usually empty.
         stale: Vec<u32>,
     },
     /// This batch or a later one of its proposer was applied before.
     Duplicate,
-    /// Nothing to do: an entry of the consensus itself, or a witness that keeps nothing.
+    /// The entry has no effect: it is internal to Raft, or stripped for a witness.
     Nothing,
 }
 

@@ -1,7 +1,7 @@
 //! A leaf of a shard: changes with adjacent session IDs, in two allocations.
 //!
 //! ```text
-//!  places  [id, offset, len] [id, offset, len] …     sorted by ID
+//!  slots   [id, offset, len] [id, offset, len] …     sorted by ID
 //!  bytes   body | body | (garbage) | body | …        in arrival order
 //! ```
 //!
@@ -11,94 +11,93 @@ use types::SessionId;
 
 use super::packed::PackedChange;
 
-/// Changes of a full leaf: some 10 KiB, which is what its owner copies when a frozen clone has it too.
-pub(super) const FULL: usize = 128;
-/// Where a block grows by an eighth: doubling would waste more than it saves.
+/// Maximum number of changes in a leaf. That is about 10 KiB, which a write must copy if a snapshot shares the leaf.
+pub(super) const MAX_LEAF_CHANGES: usize = 128;
+/// A leaf's vectors grow by their length divided by this; doubling would waste too much memory.
 const GROWTH_DIVISOR: usize = 8;
-/// Garbage below this is not worth a copy.
-const LITTLE_GARBAGE: usize = 1024;
+/// A leaf with fewer unreferenced bytes than this is not compacted.
+const MIN_COMPACTION_BYTES: usize = 1024;
 
-/// Changes of neighbouring sessions.
+/// The latest encoded change of each session in a range of session IDs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
-    places: Vec<Place>,
+    slots: Vec<Slot>,
     bytes: Vec<u8>,
-    /// Bytes that no place names any more.
+    /// Number of bytes in `bytes` that no slot references.
     garbage: usize,
 }
 
-/// Where the body of a session's last change stands.
+/// An index entry: the location of a session's latest change in the leaf's byte buffer.
 #[derive(Clone, Copy, Debug)]
-struct Place {
-    /// Big-endian: in the order of the numbers, and without their alignment.
+struct Slot {
+    /// The session ID as big-endian bytes, which sort like the number and need no `u128` alignment.
     id: [u8; 16],
     offset: u32,
     len: u16,
 }
 
-impl Place {
+impl Slot {
     const fn id(&self) -> SessionId {
         SessionId(u128::from_be_bytes(self.id))
     }
 }
 
 impl Leaf {
-    /// An empty leaf with room for as much as `other` holds: neighbours are alike.
+    /// Creates an empty leaf with capacity for the content of `other`, because adjacent leaves have similar sizes.
     pub(super) fn sized_like(other: &Self) -> Self {
         Self {
-            places: Vec::with_capacity(other.places.len()),
+            slots: Vec::with_capacity(other.slots.len()),
             bytes: Vec::with_capacity(other.bytes.len() - other.garbage),
             garbage: 0,
         }
     }
 
     pub(super) const fn len(&self) -> usize {
-        self.places.len()
+        self.slots.len()
     }
 
     pub(super) fn first(&self) -> Option<SessionId> {
-        self.places.first().map(Place::id)
+        self.slots.first().map(Slot::id)
     }
 
     pub(super) fn last(&self) -> Option<SessionId> {
-        self.places.last().map(Place::id)
+        self.slots.last().map(Slot::id)
     }
 
     fn find(&self, id: SessionId) -> Result<usize, usize> {
-        // Ids of one processor ascend, so a new session's place is nearly always the last one.
-        match self.places.last() {
-            Some(last) if last.id() < id => Err(self.places.len()),
-            Some(_) | None => self
-                .places
-                .binary_search_by_key(&id.0, |place| place.id().0),
+        // A session processor allocates ascending IDs, so a new session nearly always goes at the end.
+        match self.slots.last() {
+            Some(last) if last.id() < id => Err(self.slots.len()),
+            Some(_) | None => self.slots.binary_search_by_key(&id.0, |slot| slot.id().0),
         }
     }
 
-    fn body(&self, place: &Place) -> &[u8] {
-        let start = place.offset as usize;
+    fn body(&self, slot: &Slot) -> &[u8] {
+        let start = slot.offset as usize;
         self.bytes
-            .get(start..start + usize::from(place.len))
+            .get(start..start + usize::from(slot.len))
             .unwrap_or_default()
     }
 
-    /// What is known of a session.
+    /// The latest change of session `id`, which may be a tombstone.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
-        let place = self.places.get(self.find(id).ok()?)?;
+        let slot = self.slots.get(self.find(id).ok()?)?;
         Some(PackedChange {
             id,
-            body: self.body(place),
+            body: self.body(slot),
         })
     }
 
-    /// Everything that is known, in the order of the ids.
+    /// All changes, ordered by session ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
-        self.places.iter().map(|place| PackedChange {
-            id: place.id(),
-            body: self.body(place),
+        self.slots.iter().map(|slot| PackedChange {
+            id: slot.id(),
+            body: self.body(slot),
         })
     }
 
-    /// Takes a change over, whatever was known; `false` if it does not fit.
+    /// Stores `change`, replacing any change of that session regardless of rank. Returns `false` if it is too large to
+    /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let (Ok(len), Ok(offset)) = (
             u16::try_from(change.body.len()),
@@ -107,11 +106,11 @@ impl Leaf {
             return false;
         };
         let found = self.find(change.id);
-        let known = found.ok().and_then(|at| self.places.get_mut(at));
-        if let Some(place) = known
-            && place.len == len
+        let known = found.ok().and_then(|at| self.slots.get_mut(at));
+        if let Some(slot) = known
+            && slot.len == len
         {
-            let start = place.offset as usize;
+            let start = slot.offset as usize;
             if let Some(body) = self.bytes.get_mut(start..start + usize::from(len)) {
                 body.copy_from_slice(change.body);
             }
@@ -119,70 +118,70 @@ impl Leaf {
         }
         grow(&mut self.bytes, change.body.len());
         self.bytes.extend_from_slice(change.body);
-        let place = Place {
+        let slot = Slot {
             id: change.id.0.to_be_bytes(),
             offset,
             len,
         };
         match found {
             Ok(at) => {
-                if let Some(old) = self.places.get_mut(at) {
-                    self.garbage += usize::from(core::mem::replace(old, place).len);
+                if let Some(old) = self.slots.get_mut(at) {
+                    self.garbage += usize::from(core::mem::replace(old, slot).len);
                 }
-                self.sweep();
+                self.compact_if_needed();
             }
             Err(at) => {
-                grow(&mut self.places, 1);
-                self.places.insert(at, place);
+                grow(&mut self.slots, 1);
+                self.slots.insert(at, slot);
             }
         }
         true
     }
 
-    /// Forgets a session.
+    /// Removes the change of session `id`, if there is one.
     pub(super) fn remove(&mut self, id: SessionId) {
         if let Ok(at) = self.find(id) {
-            self.garbage += usize::from(self.places.remove(at).len);
-            self.sweep();
+            self.garbage += usize::from(self.slots.remove(at).len);
+            self.compact_if_needed();
         }
     }
 
-    /// Takes everything from `id` on out of this leaf.
+    /// Moves all changes from `id` upwards into a new leaf, and returns it.
     pub(super) fn split_off(&mut self, id: SessionId) -> Self {
         let (Ok(at) | Err(at)) = self.find(id);
         let mut tail = Self {
-            places: self.places.split_off(at),
+            slots: self.slots.split_off(at),
             bytes: self.bytes.clone(),
             garbage: 0,
         };
-        tail.gather();
-        self.gather();
+        tail.compact();
+        self.compact();
         tail
     }
 
-    /// Takes over all changes of the leaf behind this one.
-    pub(super) fn join(&mut self, next: &Self) {
+    /// Copies all changes of the following leaf into this one.
+    pub(super) fn append(&mut self, next: &Self) {
         for change in next.iter() {
             self.put(change);
         }
     }
 
-    /// Moves everything together once half of it is garbage.
-    fn sweep(&mut self) {
-        if self.garbage >= LITTLE_GARBAGE.max(self.bytes.len() / 2) {
-            self.gather();
+    /// Compacts the byte buffer if at least half of it is garbage.
+    fn compact_if_needed(&mut self) {
+        if self.garbage >= MIN_COMPACTION_BYTES.max(self.bytes.len() / 2) {
+            self.compact();
         }
     }
 
-    /// Moves everything together.
-    fn gather(&mut self) {
-        let size = self.places.iter().map(|place| usize::from(place.len)).sum();
+    /// Rewrites the byte buffer without its garbage.
+    fn compact(&mut self) {
+        let size = self.slots.iter().map(|slot| usize::from(slot.len)).sum();
         let mut gathered = Vec::with_capacity(size);
-        for place in &mut self.places {
-            let start = place.offset as usize;
-            let body = self.bytes.get(start..start + usize::from(place.len));
-            // Below the old offset, which fitted.
-            place.offset = u32::try_from(gathered.len()).unwrap_or(u32::MAX);
+        for slot in &mut self.slots {
+            let start = slot.offset as usize;
+            let body = self.bytes.get(start..start + usize::from(slot.len));
+            // Cannot overflow: the buffer only shrinks.
+            slot.offset = u32::try_from(gathered.len()).unwrap_or(u32::MAX);
             gathered.extend_from_slice(body.unwrap_or_default());
         }
         self.bytes = gathered;

@@ -13,7 +13,7 @@ mod state;
 mod table;
 
 pub use command::{Batch, Incarnation, StateCommand, StateOutcome};
-pub use names::Names;
-pub use packed::{Packed, PackedChange};
-pub use routes::{AgreedRoutes, RouteChanges};
+pub use names::NameInterner;
+pub use packed::{PackedChange, PackedChanges};
+pub use routes::{CommittedRoutes, RouteChanges};
 pub use state::ClusterState;

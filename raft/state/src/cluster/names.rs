@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use types::Name;
 
-/// More names than any configuration has; then all are forgotten, and records share anew.
-const MOST: usize = 4096;
+/// Maximum number of interned names, more than any configuration has. The set is cleared when it is reached.
+const MAX_INTERNED_NAMES: usize = 4096;
 
-/// A million sessions of a service need its name once, not a million times: whoever unpacks records
-/// keeps one of these.
+/// A string interner for decoding session records, so that all sessions of a service or tenant share one copy of its
+/// name.
 #[derive(Clone, Debug, Default)]
-pub struct Names(BTreeSet<Name>);
+pub struct NameInterner(BTreeSet<Name>);
 
-impl Names {
-    pub(super) fn get(&mut self, text: &str) -> Name {
+impl NameInterner {
+    pub(super) fn intern(&mut self, text: &str) -> Name {
         if let Some(known) = self.0.get(text) {
             return known.clone();
         }
-        if self.0.len() >= MOST {
+        if self.0.len() >= MAX_INTERNED_NAMES {
             self.0.clear();
         }
         let name = Name::from(text);

@@ -9,44 +9,44 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::{Epoch, SessionChange, SessionId};
 
-use super::bytes::{Reader, put_number};
-use super::names::Names;
+use super::bytes::{Reader, put_varint};
+use super::names::NameInterner;
 use super::record;
 
-/// Changes of sessions: of each its length, its id, and its content.
+/// A sequence of encoded session changes. Each consists of its length, session ID and body.
 #[derive(Clone, Default, Eq, PartialEq)]
-pub struct Packed {
+pub struct PackedChanges {
     bytes: Vec<u8>,
     len: usize,
 }
 
-/// One change in a [`Packed`] or a table.
+/// One encoded session change, borrowed from a [`PackedChanges`] or from the session table.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PackedChange<'a> {
-    /// The session that changes.
+    /// The ID of the changed session.
     pub(super) id: SessionId,
-    /// Everything else, as `record` has it.
+    /// The change without its ID, in the encoding of the `record` module.
     pub(super) body: &'a [u8],
 }
 
 impl PackedChange<'_> {
-    /// The session that changes.
+    /// The ID of the changed session.
     pub const fn id(&self) -> SessionId {
         self.id
     }
 
-    /// Rank of this change among those of the same session; the higher one is true.
+    /// The change's (epoch, version). Of two changes to one session, the higher rank wins.
     pub fn rank(&self) -> (Epoch, u32) {
-        // What is in a `Packed` or a table was checked when it came.
+        // The bytes were validated when they were received, so decoding cannot fail.
         record::rank(&mut Reader::new(self.body)).unwrap_or_default()
     }
 
-    /// Whether the session lives after it.
+    /// Whether the change creates or updates the session, rather than deleting it.
     pub(super) fn is_live(&self) -> bool {
         record::is_live(self.body)
     }
 
-    /// [`SessionId::fingerprint`] of a session that lives after it, else zero.
+    /// The session's [`SessionId::fingerprint`], or zero if the change deletes the session.
     pub(super) fn fingerprint(&self) -> u64 {
         if self.is_live() {
             self.id.fingerprint(self.rank())
@@ -55,13 +55,13 @@ impl PackedChange<'_> {
         }
     }
 
-    /// The change as a value; `None` only for bytes that were never packed.
-    pub fn unpack(&self, names: &mut Names) -> Option<SessionChange> {
+    /// Decodes the change. Returns `None` only if the bytes are malformed.
+    pub fn unpack(&self, names: &mut NameInterner) -> Option<SessionChange> {
         record::read(self.id, self.body, names)
     }
 }
 
-impl Packed {
+impl PackedChanges {
     /// Appends a change.
     pub fn push(&mut self, change: &SessionChange) {
         let start = self.bytes.len();
@@ -73,33 +73,33 @@ impl Packed {
         if let (Ok(len @ 0..=0x7f), Some(place)) = (u8::try_from(len), self.bytes.get_mut(start)) {
             *place = len;
         } else {
-            // Long names or IPv6: the length takes a second byte, which moves the rest.
+            // With long names or IPv6 the length needs a second byte, so shift the rest.
             let mut long = Vec::new();
-            put_number(&mut long, len as u64);
+            put_varint(&mut long, len as u64);
             self.bytes.splice(start..=start, long);
         }
         self.len += 1;
     }
 
-    /// Appends a change that is packed already.
+    /// Appends a change that is already encoded.
     pub(super) fn push_packed(&mut self, change: PackedChange<'_>) {
-        put_number(&mut self.bytes, change.body.len() as u64);
+        put_varint(&mut self.bytes, change.body.len() as u64);
         self.bytes.extend_from_slice(&change.id.0.to_be_bytes());
         self.bytes.extend_from_slice(change.body);
         self.len += 1;
     }
 
-    /// How many changes there are.
+    /// The number of changes.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// How many bytes they take.
+    /// The encoded size of all changes, in bytes.
     pub(super) const fn bytes_len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no changes.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -107,30 +107,30 @@ impl Packed {
     /// All changes in order.
     pub fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
         let mut reader = Reader::new(&self.bytes);
-        std::iter::from_fn(move || next(&mut reader))
+        std::iter::from_fn(move || read_change(&mut reader))
     }
 
-    /// `bytes`, if they are changes from the first to the last one.
-    fn checked(bytes: Vec<u8>) -> Option<Self> {
-        let mut names = Names::default();
+    /// Wraps `bytes` after verifying that they consist entirely of valid changes.
+    fn from_bytes(bytes: Vec<u8>) -> Option<Self> {
+        let mut names = NameInterner::default();
         let mut reader = Reader::new(&bytes);
         let mut len = 0;
         while !reader.is_empty() {
-            next(&mut reader)?.unpack(&mut names)?;
+            read_change(&mut reader)?.unpack(&mut names)?;
             len += 1;
         }
         Some(Self { bytes, len })
     }
 }
 
-fn next<'a>(reader: &mut Reader<'a>) -> Option<PackedChange<'a>> {
-    let len = usize::try_from(reader.number()?).ok()?;
+fn read_change<'a>(reader: &mut Reader<'a>) -> Option<PackedChange<'a>> {
+    let len = usize::try_from(reader.varint()?).ok()?;
     let id = SessionId(u128::from_be_bytes(reader.array()?));
     let body = reader.slice(len)?;
     Some(PackedChange { id, body })
 }
 
-impl<'a> FromIterator<&'a SessionChange> for Packed {
+impl<'a> FromIterator<&'a SessionChange> for PackedChanges {
     fn from_iter<T: IntoIterator<Item = &'a SessionChange>>(changes: T) -> Self {
         let mut packed = Self::default();
         for change in changes {
@@ -140,7 +140,7 @@ impl<'a> FromIterator<&'a SessionChange> for Packed {
     }
 }
 
-impl FromIterator<SessionChange> for Packed {
+impl FromIterator<SessionChange> for PackedChanges {
     fn from_iter<T: IntoIterator<Item = SessionChange>>(changes: T) -> Self {
         let mut packed = Self::default();
         for change in changes {
@@ -150,32 +150,32 @@ impl FromIterator<SessionChange> for Packed {
     }
 }
 
-impl fmt::Debug for Packed {
+impl fmt::Debug for PackedChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut names = Names::default();
+        let mut names = NameInterner::default();
         let changes = self.iter().filter_map(|change| change.unpack(&mut names));
         f.debug_list().entries(changes).finish()
     }
 }
 
-impl Serialize for Packed {
+impl Serialize for PackedChanges {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.bytes)
     }
 }
 
-impl<'de> Deserialize<'de> for Packed {
+impl<'de> Deserialize<'de> for PackedChanges {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Bytes;
         impl Visitor<'_> for Bytes {
-            type Value = Packed;
+            type Value = PackedChanges;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("packed changes of sessions")
             }
 
-            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Packed, E> {
-                Packed::checked(bytes.to_vec())
+            fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<PackedChanges, E> {
+                PackedChanges::from_bytes(bytes.to_vec())
                     .ok_or_else(|| E::custom("cannot decode a session change"))
             }
         }

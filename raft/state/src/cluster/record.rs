@@ -25,39 +25,39 @@ use types::{
 };
 
 use super::bytes::Reader;
-use super::bytes::{put_address, put_number, put_text};
-use super::names::Names;
+use super::bytes::{put_address, put_text, put_varint};
+use super::names::NameInterner;
 
 const ENDED: u8 = 0;
 const LIVE: u8 = 1;
 /// An extension without a value: the peer session is encrypted.
 const ENCRYPTED: u8 = 10;
 
-// Families: set for IPv6.
+// Address family flags: set for IPv6.
 const FORWARD_SRC_V6: u16 = 1;
 const FORWARD_DST_V6: u16 = 1 << 1;
 const REVERSE_SRC_V6: u16 = 1 << 2;
 const REVERSE_DST_V6: u16 = 1 << 3;
 const FORWARD_HOP_V6: u16 = 1 << 4;
 const REVERSE_HOP_V6: u16 = 1 << 5;
-// What is left out because it follows.
+// Flags for fields that are omitted because they can be derived.
 const REVERSE_SRC_IS_DST: u16 = 1 << 6;
 const REVERSE_DST_IS_SRC: u16 = 1 << 7;
 const FORWARD_HOP_IS_DST: u16 = 1 << 8;
 const REVERSE_HOP_IS_SRC: u16 = 1 << 9;
-const REVERSE_LEAVES_AT_INGRESS: u16 = 1 << 10;
+const REVERSE_EGRESS_IS_INGRESS: u16 = 1 << 10;
 const SAME_PROTOCOL: u16 = 1 << 11;
-// What is there.
+// Flags for the session's state and its optional fields.
 const ESTABLISHED: u16 = 1 << 12;
-const TENANT: u16 = 1 << 13;
-const TCP: u16 = 1 << 14;
-const PEERING: u16 = 1 << 15;
+const HAS_TENANT: u16 = 1 << 13;
+const HAS_TCP_STATE: u16 = 1 << 14;
+const HAS_PEERING: u16 = 1 << 15;
 
-/// Appends everything of `change` but its id.
+/// Appends the encoding of `change`, without its session ID, to `out`.
 pub(super) fn write(change: &SessionChange, out: &mut Vec<u8>) {
     let (epoch, version) = change.rank();
-    put_number(out, epoch.0);
-    put_number(out, version.into());
+    put_varint(out, epoch.0);
+    put_varint(out, version.into());
     match change {
         SessionChange::Put(record) => {
             out.push(LIVE);
@@ -77,12 +77,12 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
         out.push(record.reverse.protocol.0);
     }
     if let Some(state) = record.tcp {
-        out.push(number_of(state));
+        out.push(encode_tcp_state(state));
     }
-    put_number(out, record.ingress.0.into());
-    put_number(out, record.forward_hop.interface.0.into());
-    if lacks(REVERSE_LEAVES_AT_INGRESS) {
-        put_number(out, record.reverse_hop.interface.0.into());
+    put_varint(out, record.ingress.0.into());
+    put_varint(out, record.forward_hop.interface.0.into());
+    if lacks(REVERSE_EGRESS_IS_INGRESS) {
+        put_varint(out, record.reverse_hop.interface.0.into());
     }
     put_endpoint(out, record.forward.src);
     put_endpoint(out, record.forward.dst);
@@ -98,9 +98,9 @@ fn write_live(record: &SessionRecord, out: &mut Vec<u8>) {
     if lacks(REVERSE_HOP_IS_SRC) {
         put_address(out, record.reverse_hop.neighbor);
     }
-    put_number(out, record.initial_timeout_ms.into());
-    put_number(out, record.timeout_ms.into());
-    put_number(out, record.opened_unix_ms);
+    put_varint(out, record.initial_timeout_ms.into());
+    put_varint(out, record.timeout_ms.into());
+    put_varint(out, record.opened_unix_ms);
     put_text(out, record.service.as_str());
     if let Some(tenant) = &record.tenant {
         put_text(out, tenant.as_str());
@@ -130,14 +130,14 @@ fn flags(record: &SessionRecord) -> u16 {
         (FORWARD_HOP_IS_DST, forward_hop.neighbor == forward.dst.ip),
         (REVERSE_HOP_IS_SRC, reverse_hop.neighbor == forward.src.ip),
         (
-            REVERSE_LEAVES_AT_INGRESS,
+            REVERSE_EGRESS_IS_INGRESS,
             reverse_hop.interface == record.ingress,
         ),
         (SAME_PROTOCOL, reverse.protocol == forward.protocol),
         (ESTABLISHED, record.established),
-        (TENANT, record.tenant.is_some()),
-        (TCP, record.tcp.is_some()),
-        (PEERING, record.peering.is_some()),
+        (HAS_TENANT, record.tenant.is_some()),
+        (HAS_TCP_STATE, record.tcp.is_some()),
+        (HAS_PEERING, record.peering.is_some()),
     ]
     .into_iter()
     .filter(|(_, holds)| *holds)
@@ -149,21 +149,21 @@ fn put_endpoint(out: &mut Vec<u8>, endpoint: Endpoint) {
     out.extend_from_slice(&endpoint.port.to_be_bytes());
 }
 
-/// The rank at the front.
+/// Reads the (epoch, version) at the start of an encoded change.
 pub(super) fn rank(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
-    let epoch = Epoch(reader.number()?);
-    let version = u32::try_from(reader.number()?).ok()?;
+    let epoch = Epoch(reader.varint()?);
+    let version = u32::try_from(reader.varint()?).ok()?;
     Some((epoch, version))
 }
 
-/// Whether `body` says that its session lives.
+/// Whether the encoded change `body` is a live session rather than a deletion.
 pub(super) fn is_live(body: &[u8]) -> bool {
     let mut reader = Reader::new(body);
     rank(&mut reader).is_some() && reader.byte() == Some(LIVE)
 }
 
-/// Reads what [`write()`] wrote for session `id`; `None` if it never did.
-pub(super) fn read(id: SessionId, body: &[u8], names: &mut Names) -> Option<SessionChange> {
+/// Decodes a `body` that [`write()`] produced for session `id`. Returns `None` if it is malformed.
+pub(super) fn read(id: SessionId, body: &[u8], names: &mut NameInterner) -> Option<SessionChange> {
     let mut reader = Reader::new(body);
     let (epoch, version) = rank(&mut reader)?;
     let mut change = match reader.byte()? {
@@ -184,7 +184,7 @@ fn read_live(
     id: SessionId,
     (epoch, version): (Epoch, u32),
     reader: &mut Reader<'_>,
-    names: &mut Names,
+    names: &mut NameInterner,
 ) -> Option<SessionRecord> {
     let flags = Flags(u16::from_le_bytes(reader.array()?));
     let owner = NodeId(reader.byte()?);
@@ -194,13 +194,13 @@ fn read_live(
     } else {
         Protocol(reader.byte()?)
     };
-    let tcp = flags.optional(TCP, || state_of(reader.byte()?))?;
-    let ingress = giid(reader)?;
-    let forward_leaves = giid(reader)?;
-    let reverse_leaves = if flags.has(REVERSE_LEAVES_AT_INGRESS) {
+    let tcp = flags.optional(HAS_TCP_STATE, || decode_tcp_state(reader.byte()?))?;
+    let ingress = read_interface_id(reader)?;
+    let forward_leaves = read_interface_id(reader)?;
+    let reverse_leaves = if flags.has(REVERSE_EGRESS_IS_INGRESS) {
         ingress
     } else {
-        giid(reader)?
+        read_interface_id(reader)?
     };
     let [src, dst, reverse_src, reverse_dst] = endpoints(reader, flags)?;
     let [forward_neighbor, reverse_neighbor] = neighbors(reader, flags, [dst.ip, src.ip])?;
@@ -226,12 +226,12 @@ fn read_live(
         },
         tcp,
         established: flags.has(ESTABLISHED),
-        initial_timeout_ms: u32::try_from(reader.number()?).ok()?,
-        timeout_ms: u32::try_from(reader.number()?).ok()?,
-        opened_unix_ms: reader.number()?,
-        service: names.get(reader.text()?),
-        tenant: flags.optional(TENANT, || Some(names.get(reader.text()?)))?,
-        peering: flags.optional(PEERING, || peering::read(reader, names).map(Box::new))?,
+        initial_timeout_ms: u32::try_from(reader.varint()?).ok()?,
+        timeout_ms: u32::try_from(reader.varint()?).ok()?,
+        opened_unix_ms: reader.varint()?,
+        service: names.intern(reader.text()?),
+        tenant: flags.optional(HAS_TENANT, || Some(names.intern(reader.text()?)))?,
+        peering: flags.optional(HAS_PEERING, || peering::read(reader, names).map(Box::new))?,
     })
 }
 
@@ -243,10 +243,10 @@ impl Flags {
         self.0 & flag != 0
     }
 
-    /// What `read` gives, if `flag` says that it is there.
+    /// Calls `read` if `flag` is set. Returns `Some(None)` if the flag is clear, and `None` if reading fails.
     #[expect(
         clippy::option_option,
-        reason = "the outer one is that of every reader here"
+        reason = "the outer option signals a decoding failure"
     )]
     fn optional<T>(self, flag: u16, read: impl FnOnce() -> Option<T>) -> Option<Option<T>> {
         if self.has(flag) {
@@ -257,7 +257,7 @@ impl Flags {
     }
 }
 
-/// Source and destination, forward and reverse.
+/// Reads the source and destination of the forward flow key, then those of the reverse key.
 fn endpoints(reader: &mut Reader<'_>, flags: Flags) -> Option<[Endpoint; 4]> {
     let src = endpoint(reader, flags.has(FORWARD_SRC_V6))?;
     let dst = endpoint(reader, flags.has(FORWARD_DST_V6))?;
@@ -274,7 +274,7 @@ fn endpoints(reader: &mut Reader<'_>, flags: Flags) -> Option<[Endpoint; 4]> {
     Some([src, dst, reverse_src, reverse_dst])
 }
 
-/// Who gets packets, forward and reverse: the ends themselves, if nobody else is named.
+/// Reads the forward and reverse next-hop addresses. An omitted one equals the corresponding address in `ends`.
 fn neighbors(reader: &mut Reader<'_>, flags: Flags, ends: [IpAddr; 2]) -> Option<[IpAddr; 2]> {
     let [forward, reverse] = ends;
     let forward = if flags.has(FORWARD_HOP_IS_DST) {
@@ -290,8 +290,8 @@ fn neighbors(reader: &mut Reader<'_>, flags: Flags, ends: [IpAddr; 2]) -> Option
     Some([forward, reverse])
 }
 
-fn giid(reader: &mut Reader<'_>) -> Option<Giid> {
-    u16::try_from(reader.number()?).ok().map(Giid)
+fn read_interface_id(reader: &mut Reader<'_>) -> Option<Giid> {
+    u16::try_from(reader.varint()?).ok().map(Giid)
 }
 
 fn endpoint(reader: &mut Reader<'_>, is_v6: bool) -> Option<Endpoint> {
@@ -300,7 +300,7 @@ fn endpoint(reader: &mut Reader<'_>, is_v6: bool) -> Option<Endpoint> {
     Some(Endpoint { ip, port })
 }
 
-const fn number_of(state: TcpState) -> u8 {
+const fn encode_tcp_state(state: TcpState) -> u8 {
     match state {
         TcpState::SynSent => 0,
         TcpState::SynReceived => 1,
@@ -313,7 +313,7 @@ const fn number_of(state: TcpState) -> u8 {
     }
 }
 
-const fn state_of(number: u8) -> Option<TcpState> {
+const fn decode_tcp_state(number: u8) -> Option<TcpState> {
     Some(match number {
         0 => TcpState::SynSent,
         1 => TcpState::SynReceived,
@@ -342,8 +342,8 @@ mod tests {
         let mut body = Vec::new();
         write(&change, &mut body);
         types::extensions::put(&mut body, 200, b"later");
-        assert_eq!(read(id, &body, &mut Names::default()), Some(change));
+        assert_eq!(read(id, &body, &mut NameInterner::default()), Some(change));
         body.pop();
-        assert_eq!(read(id, &body, &mut Names::default()), None);
+        assert_eq!(read(id, &body, &mut NameInterner::default()), None);
     }
 }

@@ -6,37 +6,43 @@
 use fib::{Delta, Fib};
 use serde::{Deserialize, Serialize};
 
-/// A step towards the table of the node that runs the routing stack.
+/// A route update that moves the replicated table towards that of the node running the routing protocols.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RouteChanges {
-    /// What is set and taken away.
+    /// The routes to set and to remove.
     pub delta: Delta,
-    /// The [checksum](Fib::checksum) of that table.
-    pub goal: u64,
+    /// The [checksum](Fib::checksum) of the proposer's complete table.
+    pub target_checksum: u64,
 }
 
-/// The agreed table. A clone is cheap and stays as it is.
+/// The replicated route table that Raft has committed. A clone is a cheap, immutable snapshot.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct AgreedRoutes {
-    /// The routes.
+pub struct CommittedRoutes {
+    /// The committed routes, as a forwarding table.
     pub fib: Fib,
-    /// It has been some node's whole table. A new generation of the group begins without routes, which does not mean that
-    /// there are none.
-    pub was_whole: bool,
+    /// Whether the table has ever matched a node's complete table. A new state generation starts empty, which does not
+    /// mean that no routes exist.
+    pub was_complete: bool,
 }
 
-impl AgreedRoutes {
+impl CommittedRoutes {
     pub(super) fn apply(&mut self, changes: &RouteChanges) {
         self.fib.apply(&changes.delta);
-        self.was_whole |= self.fib.checksum() == changes.goal;
+        self.was_complete |= self.fib.checksum() == changes.target_checksum;
     }
 
-    /// The next step towards `wanted`, of some `most` routes; `None` if that is what is agreed on. `turn` is another one each time.
-    pub fn step_to(&self, wanted: &Fib, most: usize, turn: u8) -> Option<RouteChanges> {
-        let goal = wanted.checksum();
-        (!self.was_whole || self.fib.checksum() != goal).then(|| RouteChanges {
-            delta: self.fib.delta_to(wanted, most, turn).0,
-            goal,
+    /// Returns the next update towards `wanted`, with about `max_routes` routes, or `None` if `wanted` is already
+    /// committed. `iteration` must differ between calls.
+    pub fn next_update(
+        &self,
+        wanted: &Fib,
+        max_routes: usize,
+        iteration: u8,
+    ) -> Option<RouteChanges> {
+        let target_checksum = wanted.checksum();
+        (!self.was_complete || self.fib.checksum() != target_checksum).then(|| RouteChanges {
+            delta: self.fib.delta_to(wanted, max_routes, iteration).0,
+            target_checksum,
         })
     }
 }
@@ -58,24 +64,24 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_whole_when_its_last_part_has_come_and_not_when_one_was_lost() {
-        let (mut agreed, wanted) = (AgreedRoutes::default(), table(0..30));
-        let first = agreed.step_to(&wanted, 20, 0).unwrap();
-        agreed.apply(&first);
-        let last = agreed.step_to(&wanted, 20, 1).unwrap();
-        assert!(!agreed.was_whole);
-        let mut next_generation = AgreedRoutes::default();
+    fn route_table_is_complete_only_after_all_updates_are_applied() {
+        let (mut committed, wanted) = (CommittedRoutes::default(), table(0..30));
+        let first = committed.next_update(&wanted, 20, 0).unwrap();
+        committed.apply(&first);
+        let last = committed.next_update(&wanted, 20, 1).unwrap();
+        assert!(!committed.was_complete);
+        let mut next_generation = CommittedRoutes::default();
         next_generation.apply(&last);
-        assert!(!next_generation.was_whole);
-        agreed.apply(&last);
-        assert!(agreed.was_whole && agreed.fib == wanted);
-        assert_eq!(agreed.step_to(&wanted, 20, 2), None);
+        assert!(!next_generation.was_complete);
+        committed.apply(&last);
+        assert!(committed.was_complete && committed.fib == wanted);
+        assert_eq!(committed.next_update(&wanted, 20, 2), None);
     }
 
     #[test]
-    fn routes_count_in_the_checksum_and_outlive_a_snapshot() {
+    fn routes_are_included_in_the_checksum_and_in_snapshots() {
         let mut state = ClusterState::default();
-        let changes = state.routes().step_to(&table(0..30), 100, 0).unwrap();
+        let changes = state.routes().next_update(&table(0..30), 100, 0).unwrap();
         let written = StateCommand::Routes(changes.into()).encode().unwrap();
         state.apply(&StateCommand::decode(&written).unwrap());
         assert_ne!(state.checksum(), ClusterState::default().checksum());

@@ -10,61 +10,61 @@ use std::sync::Arc;
 use types::{SessionId, ShardDigest};
 
 use super::leaf::{self, Leaf};
-use super::packed::{Packed, PackedChange};
+use super::packed::{PackedChange, PackedChanges};
 
-/// Tombstones of a shard; with all shards 65,536: two thirds of a second at 100,000 ended sessions a
-/// second.
-const TOMBSTONES: usize = 64;
-/// So many of them, the newest ones, are told to a new generation of the group: whoever else tells some as well, there is
-/// room for those of sessions that end meanwhile.
-const TOLD: usize = TOMBSTONES / 4;
-/// A leaf with fewer changes is joined with a neighbour that has few as well.
-const SPARSE: usize = leaf::FULL / 4;
-/// The first leaf takes every id below the second one's.
-const LOWEST: SessionId = SessionId(0);
+/// Maximum tombstones per shard. All shards hold 65,536, which is 0.65 s at 100,000 deletions per second.
+const MAX_TOMBSTONES: usize = 64;
+/// Number of a shard's newest tombstones that a node republishes to a new state generation. This leaves space for those
+/// of other nodes and of sessions that end meanwhile.
+const REPUBLISHED_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
+/// A leaf with fewer changes than this is merged with an adjacent leaf that is also small.
+const SPARSE_LEAF_CHANGES: usize = leaf::MAX_LEAF_CHANGES / 4;
+/// The key of the first leaf, so that it covers every ID below the second leaf.
+const LOWEST_ID: SessionId = SessionId(0);
 
-/// Sessions and tombstones.
+/// One shard of the replicated session table, with its live sessions and tombstones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
-    /// Each leaf by the lowest id that belongs into it.
+    /// The leaves, keyed by the lowest session ID that each covers.
     leaves: BTreeMap<SessionId, Arc<Leaf>>,
     /// Ids of the tombstones, oldest first.
-    ended: VecDeque<SessionId>,
-    /// What the live sessions sum up to. Derived.
+    tombstones: VecDeque<SessionId>,
+    /// The digest of the live sessions. Derived from the leaves.
     pub(super) digest: ShardDigest,
 }
 
 impl Shard {
-    /// What is known of a session.
+    /// The latest change of session `id`, which may be a tombstone.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
         self.leaf_of(id)?.get(id)
     }
 
-    /// Where a session is, if it is known.
+    /// The leaf whose ID range covers `id`.
     pub(super) fn leaf_of(&self, id: SessionId) -> Option<&Leaf> {
         let (_, leaf) = self.leaves.range(..=id).next_back()?;
         Some(leaf)
     }
 
-    /// Everything that is known, in the order of the ids.
+    /// All changes, including tombstones, ordered by session ID.
     pub(super) fn iter(&self) -> impl Iterator<Item = PackedChange<'_>> {
         self.leaves.values().flat_map(|leaf| leaf.iter())
     }
 
-    /// Takes a change over, whatever was known; `false` if it does not fit.
+    /// Stores `change`, replacing any change of that session regardless of rank. Returns `false` if it is too large to
+    /// index.
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id;
         let Some((_, leaf)) = self.leaves.range_mut(..=id).next_back() else {
-            return self.open(LOWEST, Leaf::default(), change);
+            return self.add_leaf(LOWEST_ID, Leaf::default(), change);
         };
-        if leaf.len() < leaf::FULL || leaf.get(id).is_some() {
+        if leaf.len() < leaf::MAX_LEAF_CHANGES || leaf.get(id).is_some() {
             return Arc::make_mut(leaf).put(change);
         }
-        // A full leaf ends where the new change belongs: so ids that ascend leave full leaves behind,
-        // also those of several processors side by side.
+        // Split a full leaf at the new ID. Ascending IDs then produce full leaves, even when several processors
+        // interleave.
         if leaf.last() < Some(id) {
             let next = Leaf::sized_like(leaf);
-            return self.open(id, next, change);
+            return self.add_leaf(id, next, change);
         }
         let leaf = Arc::make_mut(leaf);
         let tail = leaf.split_off(id);
@@ -75,8 +75,8 @@ impl Shard {
         fits
     }
 
-    /// Adds an empty leaf for everything from `lowest` on, and puts a change into it.
-    fn open(&mut self, lowest: SessionId, mut leaf: Leaf, change: PackedChange<'_>) -> bool {
+    /// Puts `change` into the empty `leaf`, and adds that leaf for the IDs from `lowest` upwards.
+    fn add_leaf(&mut self, lowest: SessionId, mut leaf: Leaf, change: PackedChange<'_>) -> bool {
         let fits = leaf.put(change);
         if fits {
             self.leaves.insert(lowest, Arc::new(leaf));
@@ -84,25 +84,29 @@ impl Shard {
         fits
     }
 
-    /// A tombstone was put; the oldest one goes if there are too many.
-    pub(super) fn bury(&mut self, id: SessionId) {
-        self.ended.push_back(id);
-        if self.ended.len() > TOMBSTONES
-            && let Some(oldest) = self.ended.pop_front()
+    /// Registers the new tombstone of `id`, and evicts the oldest one if there are too many.
+    pub(super) fn add_tombstone(&mut self, id: SessionId) {
+        self.tombstones.push_back(id);
+        if self.tombstones.len() > MAX_TOMBSTONES
+            && let Some(oldest) = self.tombstones.pop_front()
             && self.get(oldest).is_some_and(|known| !known.is_live())
         {
             self.remove(oldest);
         }
     }
 
-    /// Whether the session ended so lately that others may not know.
-    pub(super) fn has_just_ended(&self, id: SessionId) -> bool {
-        self.ended.iter().rev().take(TOLD).any(|ended| *ended == id)
+    /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
+    pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
+        self.tombstones
+            .iter()
+            .rev()
+            .take(REPUBLISHED_TOMBSTONES)
+            .any(|tombstones| *tombstones == id)
     }
 
-    /// The session with this tombstone lives again.
-    pub(super) fn unbury(&mut self, id: SessionId) {
-        self.ended.retain(|ended| *ended != id);
+    /// Unregisters the tombstone of `id`, because a newer change made the session live again.
+    pub(super) fn remove_tombstone(&mut self, id: SessionId) {
+        self.tombstones.retain(|tombstones| *tombstones != id);
     }
 
     fn remove(&mut self, id: SessionId) {
@@ -116,13 +120,13 @@ impl Shard {
             0 => {
                 self.leaves.remove(&lowest);
             }
-            1..SPARSE => self.join(lowest),
+            1..SPARSE_LEAF_CHANGES => self.merge_sparse_leaves(lowest),
             _ => {}
         }
     }
 
-    /// Joins a sparse leaf with its neighbours if they are sparse as well.
-    fn join(&mut self, lowest: SessionId) {
+    /// Merges the sparse leaf at `lowest` with its adjacent leaves if they are also small.
+    fn merge_sparse_leaves(&mut self, lowest: SessionId) {
         let above = (Bound::Excluded(lowest), Bound::Unbounded);
         let next = self.leaves.range(above).next().map(|(next, _)| *next);
         let last = self.leaves.range(..lowest).next_back();
@@ -132,28 +136,31 @@ impl Shard {
                 continue;
             };
             let len = |lowest| self.leaves.get(lowest).map_or(0, |leaf| leaf.len());
-            if len(&left) + len(&right) < 2 * SPARSE
+            if len(&left) + len(&right) < 2 * SPARSE_LEAF_CHANGES
                 && let Some(right) = self.leaves.remove(&right)
                 && let Some(left) = self.leaves.get_mut(&left)
             {
-                Arc::make_mut(left).join(&right);
+                Arc::make_mut(left).append(&right);
             }
         }
     }
 
-    /// The shard for a snapshot: all changes by id, and the order of the tombstones.
-    pub(super) fn stored(&self) -> (Packed, &VecDeque<SessionId>) {
-        let mut packed = Packed::default();
+    /// The shard's snapshot form: all changes by ID, and the tombstone IDs from oldest to newest.
+    pub(super) fn to_snapshot(&self) -> (PackedChanges, &VecDeque<SessionId>) {
+        let mut packed = PackedChanges::default();
         for change in self.iter() {
             packed.push_packed(change);
         }
-        (packed, &self.ended)
+        (packed, &self.tombstones)
     }
 
-    /// What [`Shard::stored`] made; `None` if it never did.
-    pub(super) fn restored(stored: &Packed, ended: VecDeque<SessionId>) -> Option<Self> {
+    /// Rebuilds a shard from the output of [`Shard::to_snapshot`]. Returns `None` if that is invalid.
+    pub(super) fn from_snapshot(
+        stored: &PackedChanges,
+        tombstones: VecDeque<SessionId>,
+    ) -> Option<Self> {
         let mut shard = Self {
-            ended,
+            tombstones,
             ..Self::default()
         };
         for change in stored.iter() {
@@ -166,10 +173,10 @@ impl Shard {
     }
 }
 
-/// Equal content, wherever it stands.
+/// Compares the content only, not its division into leaves.
 impl PartialEq for Shard {
     fn eq(&self, other: &Self) -> bool {
-        self.ended == other.ended && self.iter().eq(other.iter())
+        self.tombstones == other.tombstones && self.iter().eq(other.iter())
     }
 }
 

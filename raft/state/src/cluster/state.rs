@@ -10,30 +10,31 @@ use types::{
 };
 
 use super::command::{Batch, Incarnation, StateCommand, StateOutcome};
-use super::names::Names;
-use super::routes::AgreedRoutes;
-use super::table::{AHEAD, Table};
+use super::names::NameInterner;
+use super::routes::CommittedRoutes;
+use super::table::{PREFETCH_BATCH, ReplicatedSessions};
 use crate::checksum::Checksum;
 use crate::snapshot::{SnapshotError, Versioned};
 
-/// State of the state group. A clone is cheap and stays as it is: see `table`.
+/// The replicated state of the state group: sessions, neighbours and learned routes. A clone is a cheap copy-on-write
+/// snapshot; see `table`.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ClusterState {
-    sessions: Table,
+    sessions: ReplicatedSessions,
     neighbors: BTreeMap<(Giid, IpAddr), MacAddr>,
-    /// Derived from the neighbours.
+    /// The checksum of `neighbors`, recomputed after decoding.
     #[serde(skip)]
     neighbor_sum: Checksum,
-    /// The last batch of each node.
+    /// The incarnation and sequence number of each node's last applied batch.
     proposers: BTreeMap<NodeId, (Incarnation, u64)>,
-    routes: AgreedRoutes,
+    routes: CommittedRoutes,
 }
 
 impl ClusterState {
-    /// Neighbours beyond this number are not taken: no network that a pair serves has more.
+    /// Maximum number of replicated neighbours; further ones are ignored. No network that a node pair serves has more.
     pub const MAX_NEIGHBORS: usize = 65_536;
 
-    /// Applies `command`; every command has an outcome, whatever the state.
+    /// Applies `command` and returns its outcome. Never fails or panics, in any state.
     pub fn apply(&mut self, command: &StateCommand) -> StateOutcome {
         match command {
             StateCommand::Batch(batch) => self.apply_batch(batch),
@@ -46,19 +47,19 @@ impl ClusterState {
     }
 
     fn apply_batch(&mut self, batch: &Batch) -> StateOutcome {
-        let place = (batch.incarnation, batch.sequence);
+        let batch_id = (batch.incarnation, batch.sequence);
         if self
             .proposers
             .get(&batch.proposer)
-            .is_some_and(|last| *last >= place)
+            .is_some_and(|last| *last >= batch_id)
         {
             return StateOutcome::Duplicate;
         }
-        self.proposers.insert(batch.proposer, place);
+        self.proposers.insert(batch.proposer, batch_id);
         let mut stale = Vec::new();
         let mut ahead = batch.sessions.iter();
         for (index, change) in batch.sessions.iter().enumerate() {
-            if index % AHEAD == 0 {
+            if index % PREFETCH_BATCH == 0 {
                 self.sessions.prefetch(&mut ahead);
             }
             if !self.sessions.merge(change) {
@@ -66,12 +67,12 @@ impl ClusterState {
             }
         }
         for neighbor in &batch.neighbors {
-            self.learn(neighbor);
+            self.insert_neighbor(neighbor);
         }
         StateOutcome::Applied { stale }
     }
 
-    fn learn(&mut self, neighbor: &NeighborRecord) {
+    fn insert_neighbor(&mut self, neighbor: &NeighborRecord) {
         let key = (neighbor.interface, neighbor.ip);
         if self.neighbors.len() >= Self::MAX_NEIGHBORS && !self.neighbors.contains_key(&key) {
             return;
@@ -82,42 +83,42 @@ impl ClusterState {
         self.neighbor_sum += Checksum::of(&(key, neighbor.mac));
     }
 
-    /// The last batch of `proposer` that is part of this state: its life and its number.
+    /// The incarnation and sequence number of the last batch applied from `proposer`.
     pub fn last_batch(&self, proposer: NodeId) -> Option<(Incarnation, u64)> {
         self.proposers.get(&proposer).copied()
     }
 
-    /// What the routing stack has learnt.
-    pub const fn routes(&self) -> &AgreedRoutes {
+    /// The committed routes that the routing protocols have learned.
+    pub const fn routes(&self) -> &CommittedRoutes {
         &self.routes
     }
 
-    /// One session.
+    /// The record of the live session `id`, if there is one.
     pub fn session(&self, id: SessionId) -> Option<SessionRecord> {
         self.sessions.get(id)
     }
 
-    /// Every session, in an order that is the same on all nodes; unpacked one by one.
+    /// All live sessions, decoded lazily, in an order that is the same on all nodes.
     pub fn sessions(&self) -> impl Iterator<Item = SessionRecord> {
         self.sessions.iter()
     }
 
-    /// How many sessions there are.
+    /// The number of live sessions.
     pub const fn session_count(&self) -> usize {
         self.sessions.len()
     }
 
-    /// What the sessions sum up to, shard by shard; kept up to date with every change.
+    /// The per-shard digests of the live sessions, which are updated with every change.
     pub fn digest(&self) -> Digest {
         self.sessions.digest()
     }
 
-    /// [`ClusterState::digest`] in one figure.
-    pub const fn total(&self) -> ShardDigest {
-        self.sessions.total()
+    /// The digests of all shards, as in [`ClusterState::digest`], combined into one.
+    pub const fn total_digest(&self) -> ShardDigest {
+        self.sessions.total_digest()
     }
 
-    /// The living sessions of some shards ([`SessionId::shard`]) with their ranks.
+    /// The ID and (epoch, version) of each live session in the given shards ([`SessionId::shard`]).
     pub fn ranks_in(
         &self,
         shards: impl IntoIterator<Item = usize>,
@@ -125,9 +126,9 @@ impl ClusterState {
         self.sessions.ranks_in(shards)
     }
 
-    /// Rank of a session that lives.
-    pub fn living_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        self.sessions.living_rank(id)
+    /// The (epoch, version) of session `id`, if it is live.
+    pub fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        self.sessions.live_rank(id)
     }
 
     /// Every neighbour, in an order that is the same on all nodes.
@@ -141,34 +142,34 @@ impl ClusterState {
             })
     }
 
-    /// Rank of what is known of a session, living or recently ended.
+    /// The (epoch, version) of session `id`, if it is live or has a tombstone.
     pub fn rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
         self.sessions.rank(id)
     }
 
-    /// Whether it knows nothing of sessions, not even of one that has ended.
+    /// Whether the state has neither sessions nor tombstones.
     pub fn is_blank(&self) -> bool {
         self.sessions.changes().next().is_none()
     }
 
-    /// What this state knows and `other` does not, or knows only in an older form: what is left to tell when a new generation
-    /// was founded by somebody who had not heard everything. The latest ends as well: somebody who comes later may think that
-    /// the session lives.
-    pub fn missing_in<'a>(
+    /// The session changes that `other` lacks or has in an older version. A node republishes them when a node with
+    /// incomplete state starts a new state generation. Recent tombstones are included, because a node that joins later
+    /// may still hold those sessions as live.
+    pub fn sessions_missing_in<'a>(
         &'a self,
         other: &'a Self,
     ) -> impl Iterator<Item = SessionChange> + use<'a> {
-        let mut names = Names::default();
+        let mut names = NameInterner::default();
         self.sessions
             .changes()
             .filter(|change| match other.rank(change.id()) {
                 Some(known) => known < change.rank(),
-                None => change.is_live() || self.sessions.has_just_ended(change.id()),
+                None => change.is_live() || self.sessions.has_recent_tombstone(change.id()),
             })
             .filter_map(move |change| change.unpack(&mut names))
     }
 
-    /// Neighbours of which `other` knows nothing. What it knows is newer.
+    /// The neighbours for which `other` has no entry. Existing entries in `other` count as newer.
     pub fn neighbors_missing_in<'a>(
         &'a self,
         other: &'a Self,
@@ -178,28 +179,29 @@ impl ClusterState {
             .filter(|neighbor| !known.contains_key(&(neighbor.interface, neighbor.ip)))
     }
 
-    /// Takes over everything that `other` knows better.
-    pub fn absorb(&mut self, other: &Self) {
+    /// Merges the newer session changes and all neighbours of `other` into this state.
+    pub fn merge_from(&mut self, other: &Self) {
         for change in other.sessions.changes() {
             self.sessions.merge(change);
         }
         for neighbor in other.neighbors() {
-            self.learn(&neighbor);
+            self.insert_neighbor(&neighbor);
         }
     }
 
-    /// Whether the checksum is that of what this state holds, which a memory that was wrong spoils for good. Looks at every
-    /// session.
-    pub fn adds_up(&self) -> bool {
+    /// Recomputes the checksums and returns whether they match the incremental ones. A mismatch, as after memory
+    /// corruption, is permanent. Reads every session.
+    pub fn checksums_match(&self) -> bool {
         let neighbors = self.neighbors.iter();
         let neighbors = neighbors.fold(Checksum::default(), |mut sum, (key, mac)| {
             sum += Checksum::of(&(key, mac));
             sum
         });
-        neighbors == self.neighbor_sum && self.sessions.adds_up()
+        neighbors == self.neighbor_sum && self.sessions.checksums_match()
     }
 
-    /// Equal on nodes that hold the same sessions, neighbours and routes; kept up to date with every change.
+    /// The checksum of all sessions, neighbours and routes, updated with every change. It is equal on nodes with equal
+    /// state.
     pub fn checksum(&self) -> Checksum {
         let mut sum = self.sessions.checksum();
         sum += self.neighbor_sum;
@@ -209,10 +211,10 @@ impl ClusterState {
 }
 
 impl Versioned for ClusterState {
-    /// 2: sessions are packed. 3: routes.
+    /// Format version 2 has packed sessions, and version 3 adds routes.
     const VERSION: u8 = 3;
 
-    fn completed(mut self) -> Result<Self, SnapshotError> {
+    fn finish_decoding(mut self) -> Result<Self, SnapshotError> {
         for (key, mac) in &self.neighbors {
             self.neighbor_sum += Checksum::of(&(key, mac));
         }

@@ -14,29 +14,29 @@ use types::{
     DIGEST_SHARDS as SHARDS, Digest, Epoch, SessionChange, SessionId, SessionRecord, ShardDigest,
 };
 
-use super::names::Names;
-use super::packed::{Packed, PackedChange};
+use super::names::NameInterner;
+use super::packed::{PackedChange, PackedChanges};
 use super::shard::Shard;
 use crate::checksum::Checksum;
 
-/// Changes that are prefetched together.
-pub(super) const AHEAD: usize = 16;
+/// Number of changes that are prefetched together.
+pub(super) const PREFETCH_BATCH: usize = 16;
 
-/// Sessions and tombstones.
+/// The replicated session table: live sessions and tombstones, divided into shards.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct Table {
+pub(super) struct ReplicatedSessions {
     shards: Vec<Arc<Shard>>,
-    /// Derived from the shards.
+    /// The checksum of the live sessions. Derived from the shards.
     sum: Checksum,
-    /// Derived from the shards.
+    /// The number of live sessions. Derived from the shards.
     live: usize,
-    /// Derived from the shards: their digests in one.
+    /// The digests of all shards combined. Derived from the shards.
     total: ShardDigest,
 }
 
-impl Default for Table {
+impl Default for ReplicatedSessions {
     fn default() -> Self {
-        // All shards share one empty map until they differ.
+        // All shards share one empty allocation until they are first written.
         Self {
             shards: vec![Arc::default(); SHARDS],
             sum: Checksum::default(),
@@ -46,14 +46,14 @@ impl Default for Table {
     }
 }
 
-impl Table {
-    /// Takes `change` over unless a newer one of the same session is known; says whether it did.
+impl ReplicatedSessions {
+    /// Stores `change` unless the table has an equal or newer one for that session. Returns whether it was stored.
     pub(super) fn merge(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id();
         let Some(shard) = self.shards.get_mut(id.shard()) else {
             return false;
         };
-        // Looking before writing: a leaf that does not change must not be copied.
+        // Check before writing, so that an unchanged leaf is not copied.
         let known = shard.get(id);
         if known.is_some_and(|known| known.rank() >= change.rank()) {
             return false;
@@ -79,17 +79,17 @@ impl Table {
             self.live += 1;
         }
         match (was_ended, ends) {
-            (false, true) => shard.bury(id),
-            (true, false) => shard.unbury(id),
+            (false, true) => shard.add_tombstone(id),
+            (true, false) => shard.remove_tombstone(id),
             (false, false) | (true, true) => {}
         }
         true
     }
 
-    /// The first [`AHEAD`] of these changes are about to be merged. Changes nothing but how long that takes: each step towards a
-    /// known session waits for memory, and the same step of several waits once.
+    /// Loads the table entries of the first [`PREFETCH_BATCH`] of `changes` into the CPU cache before they are merged.
+    /// Doing each lookup step for all of them together overlaps their cache misses.
     pub(super) fn prefetch<'c>(&self, changes: impl Iterator<Item = PackedChange<'c>>) {
-        let mut leaves = [None; AHEAD];
+        let mut leaves = [None; PREFETCH_BATCH];
         for (place, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
             let shard = self.shards.get(id.shard());
             *place = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
@@ -101,39 +101,39 @@ impl Table {
     }
 
     pub(super) fn get(&self, id: SessionId) -> Option<SessionRecord> {
-        live(self.known(id)?, &mut Names::default())
+        decode_live_session(self.latest_change(id)?, &mut NameInterner::default())
     }
 
-    fn known(&self, id: SessionId) -> Option<PackedChange<'_>> {
+    fn latest_change(&self, id: SessionId) -> Option<PackedChange<'_>> {
         self.shards.get(id.shard())?.get(id)
     }
 
     /// Every live session, in an order that is the same on all nodes.
     pub(super) fn iter(&self) -> impl Iterator<Item = SessionRecord> {
-        let mut names = Names::default();
+        let mut names = NameInterner::default();
         self.changes()
-            .filter_map(move |change| live(change, &mut names))
+            .filter_map(move |change| decode_live_session(change, &mut names))
     }
 
-    /// Everything the table knows as changes: what a new table merges to become like this one.
+    /// All changes in the table, including tombstones. Merging them into an empty table reproduces this one.
     pub(super) fn changes(&self) -> impl Iterator<Item = PackedChange<'_>> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
-    /// Whether the session ended so lately that others may not know.
-    pub(super) fn has_just_ended(&self, id: SessionId) -> bool {
+    /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
+    pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
         let shard = self.shards.get(id.shard());
-        shard.is_some_and(|shard| shard.has_just_ended(id))
+        shard.is_some_and(|shard| shard.has_recent_tombstone(id))
     }
 
-    /// Rank of what is known of a session, living or ended.
+    /// The (epoch, version) of session `id`, if it is live or has a tombstone.
     pub(super) fn rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        Some(self.known(id)?.rank())
+        Some(self.latest_change(id)?.rank())
     }
 
-    /// Rank of a session that lives.
-    pub(super) fn living_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
-        self.known(id)
+    /// The (epoch, version) of session `id`, if it is live.
+    pub(super) fn live_rank(&self, id: SessionId) -> Option<(Epoch, u32)> {
+        self.latest_change(id)
             .filter(PackedChange::is_live)
             .map(|known| known.rank())
     }
@@ -146,8 +146,9 @@ impl Table {
         self.sum
     }
 
-    /// Whether the sums are those of what is in the table: a memory that was wrong spoils one or the other. Looks at everything.
-    pub(super) fn adds_up(&self) -> bool {
+    /// Recomputes the checksum and digest from all sessions, and returns whether they match the incremental ones.
+    /// Detects memory corruption.
+    pub(super) fn checksums_match(&self) -> bool {
         let (mut sum, mut total) = (Checksum::default(), ShardDigest::default());
         for change in self.changes() {
             total.add(change.fingerprint());
@@ -158,17 +159,17 @@ impl Table {
         (sum, total) == (self.sum, self.total)
     }
 
-    /// What the live sessions sum up to, shard by shard.
+    /// The per-shard digests of the live sessions.
     pub(super) fn digest(&self) -> Digest {
         Digest::from_shards(self.shards.iter().map(|shard| shard.digest))
     }
 
-    /// The same in one.
-    pub(super) const fn total(&self) -> ShardDigest {
+    /// The digests of all shards combined into one.
+    pub(super) const fn total_digest(&self) -> ShardDigest {
         self.total
     }
 
-    /// The live sessions of some shards with their ranks.
+    /// The ID and (epoch, version) of each live session in the given shards.
     pub(super) fn ranks_in(
         &self,
         shards: impl IntoIterator<Item = usize>,
@@ -182,8 +183,8 @@ impl Table {
             .map(|known| (known.id(), known.rank()))
     }
 
-    /// A table of these shards; `None` when they never were one.
-    fn restored(shards: Vec<(Packed, VecDeque<SessionId>)>) -> Option<Self> {
+    /// Rebuilds a table from the shards of a snapshot. Returns `None` if they are inconsistent.
+    fn from_snapshot(shards: Vec<(PackedChanges, VecDeque<SessionId>)>) -> Option<Self> {
         if shards.len() != SHARDS {
             return None;
         }
@@ -199,32 +200,35 @@ impl Table {
                 }
             }
             if !stored.is_empty() || !ended.is_empty() {
-                let shard = Shard::restored(&stored, ended)?;
+                let shard = Shard::from_snapshot(&stored, ended)?;
                 table.total.join(shard.digest);
                 *place = Arc::new(shard);
             }
         }
-        // The same id twice would be counted twice.
+        // Reject duplicate session IDs, which the loop above counted twice.
         let live = table.changes().filter(PackedChange::is_live).count();
         (live == table.live).then_some(table)
     }
 }
 
-impl Serialize for Table {
+impl Serialize for ReplicatedSessions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.shards.iter().map(|shard| shard.stored()))
+        serializer.collect_seq(self.shards.iter().map(|shard| shard.to_snapshot()))
     }
 }
 
-impl<'de> Deserialize<'de> for Table {
+impl<'de> Deserialize<'de> for ReplicatedSessions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         use serde::de::Error;
-        Self::restored(Vec::deserialize(deserializer)?)
+        Self::from_snapshot(Vec::deserialize(deserializer)?)
             .ok_or_else(|| D::Error::custom("sessions are in the wrong shard"))
     }
 }
 
-fn live(change: PackedChange<'_>, names: &mut Names) -> Option<SessionRecord> {
+fn decode_live_session(
+    change: PackedChange<'_>,
+    names: &mut NameInterner,
+) -> Option<SessionRecord> {
     match change.unpack(names)? {
         SessionChange::Put(record) => Some(record),
         SessionChange::Remove { .. } => None,

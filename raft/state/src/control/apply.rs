@@ -4,19 +4,19 @@ use std::net::IpAddr;
 
 use types::{Epoch, Name, NodeId, Revision};
 
-use super::candidate::{Candidate, Kept};
+use super::candidate::{Candidate, StoreResult};
+use super::cluster_generation::ClusterGeneration;
 use super::command::{ControlCommand, ControlOutcome};
+use super::commit_annotation::{CommitAnnotation, ConfirmationState};
 use super::convergence::Convergence;
 use super::failover_impact::FailoverImpact;
-use super::forced_quorum::Survival;
-use super::lineage::ControlLineage;
-use super::remark::{Remark, Trial};
+use super::forced_quorum::ForcedQuorum;
 use super::role_change::RoleChange;
-use super::state::{ConfigRecord, ControlState, Lineage, Role};
+use super::state::{ConfigRecord, ControlState, Role, StateGeneration};
 use crate::port_block;
 
 impl ControlState {
-    /// Applies `command`; every command has an outcome, whatever the state.
+    /// Applies `command` and returns its outcome. Never fails or panics, in any state.
     #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
     pub fn apply(&mut self, command: &ControlCommand) -> ControlOutcome {
         match command {
@@ -31,7 +31,7 @@ impl ControlState {
                 text,
                 author,
                 at_unix_ms,
-            } => match self.only_here_before(text.len()) {
+            } => match self.unreplicated_revisions_at_risk(text.len()) {
                 Some(count) => ControlOutcome::HistoryFull { count },
                 None => self.set_config(*base, text, author, *at_unix_ms),
             },
@@ -45,13 +45,13 @@ impl ControlState {
             ControlCommand::ReleasePortBlocks { node } => self.release_port_blocks(*node),
             ControlCommand::FormState {
                 generation,
-                founder,
+                bootstrap_node,
                 incarnation,
-            } => self.form_state(Lineage {
+            } => self.form_state_generation(StateGeneration {
                 generation: *generation,
-                founder: *founder,
+                bootstrap_node: *bootstrap_node,
                 incarnation: *incarnation,
-                under: self.under(),
+                cluster_generation_wire: self.cluster_generation_wire(),
             }),
             ControlCommand::RaiseClusterVersion(version) => {
                 self.cluster_version = self.cluster_version.max(*version);
@@ -62,56 +62,63 @@ impl ControlState {
                 self.keep_candidate(name, candidate)
             }
             ControlCommand::DropCandidate { name } => self.drop_candidate(name),
-            ControlCommand::Survived(survival) => {
-                self.survivals.record(survival);
-                ControlOutcome::SurvivalRecorded
+            ControlCommand::RecordForcedQuorum(forced_quorum) => {
+                self.forced_quorums.record(forced_quorum);
+                ControlOutcome::ForcedQuorumRecorded
             }
             ControlCommand::Members(command) => {
                 ControlOutcome::Members(self.members.apply(command))
             }
             ControlCommand::RecordRoleChange(change) => self.record_role_change(change),
-            ControlCommand::Maintain { node, work } => {
-                self.maintenances.set(*node, work.as_ref());
-                ControlOutcome::MaintenanceKnown
+            ControlCommand::SetMaintenance { node, window } => {
+                self.maintenance_windows.set(*node, window.as_ref());
+                ControlOutcome::MaintenanceRecorded
             }
             ControlCommand::RecordDrill(report) => {
                 self.drills.change(|kept| kept.record(report));
                 ControlOutcome::DrillRecorded
             }
-            ControlCommand::RecordAftermath(aftermath) => self.record_aftermath(aftermath),
-            ControlCommand::RecordConvergence(told) => self.record_convergence(told),
-            ControlCommand::KeepSurvival(survival) => self.keep_survival(survival),
-            ControlCommand::Remark(remark) => self.remark(remark),
-            ControlCommand::EndTrial {
+            ControlCommand::RecordFailoverImpact(aftermath) => {
+                self.record_failover_impact(aftermath)
+            }
+            ControlCommand::RecordConvergence(record) => self.record_convergence(record),
+            ControlCommand::RecordSupersededForcedQuorum(forced_quorum) => {
+                self.record_superseded_forced_quorum(forced_quorum)
+            }
+            ControlCommand::AnnotateCommit(annotation) => self.annotate_revision(annotation),
+            ControlCommand::EndConfirmedCommit {
                 revision,
                 confirmed,
-            } => self.end_trial(*revision, *confirmed),
+            } => self.end_confirmed_commit(*revision, *confirmed),
         }
     }
 
-    fn remark(&mut self, remark: &Remark) -> ControlOutcome {
-        self.remarks.change(|kept| kept.keep(remark, &self.history));
-        ControlOutcome::Remarked
+    fn annotate_revision(&mut self, annotation: &CommitAnnotation) -> ControlOutcome {
+        self.annotations
+            .change(|kept| kept.insert(annotation, &self.history));
+        ControlOutcome::CommitAnnotated
     }
 
-    fn end_trial(&mut self, revision: Revision, confirmed: bool) -> ControlOutcome {
+    fn end_confirmed_commit(&mut self, revision: Revision, confirmed: bool) -> ControlOutcome {
         let end = if confirmed {
-            Trial::Confirmed
+            ConfirmationState::Confirmed
         } else {
-            Trial::Lapsed
+            ConfirmationState::Expired
         };
         let mut trial = None;
         if let Some(record) = self.history.newest().filter(|it| it.revision == revision) {
-            self.remarks.change(|kept| trial = kept.decide(record, end));
+            self.annotations
+                .change(|kept| trial = kept.resolve_confirmation(record, end));
         }
-        ControlOutcome::Trial(trial)
+        ControlOutcome::Confirmation(trial)
     }
 
-    /// How many configurations only this node has, if one more of so many bytes would make it forget one of them.
-    fn only_here_before(&self, bytes: usize) -> Option<u64> {
-        let common = self.survivals.iter().next_back();
-        let common = common.map(|survival| survival.revision)?;
-        let forgotten = self.history.forgotten_for(bytes)?;
+    /// If committing a configuration of `bytes` bytes would evict a revision made since the last forced quorum, which
+    /// only this node has, returns the number of such revisions.
+    fn unreplicated_revisions_at_risk(&self, bytes: usize) -> Option<u64> {
+        let common = self.forced_quorums.iter().next_back();
+        let common = common.map(|forced_quorum| forced_quorum.revision)?;
+        let forgotten = self.history.newest_evicted_by(bytes)?;
         let count = self.revision().0.saturating_sub(common.0);
         (forgotten > common).then_some(count)
     }
@@ -134,7 +141,7 @@ impl ControlState {
             at_unix_ms,
         };
         if self.history.get(next.revision) == Some(&next) {
-            // The same proposal a second time: its first answer got lost. Others may have committed since.
+            // A retry of a proposal whose reply was lost. Later revisions may have been committed since.
             return ControlOutcome::ConfigSet {
                 revision: next.revision,
             };
@@ -165,18 +172,18 @@ impl ControlState {
         }
     }
 
-    fn record_aftermath(&mut self, aftermath: &FailoverImpact) -> ControlOutcome {
-        self.aftermaths.change(|kept| kept.record(aftermath));
+    fn record_failover_impact(&mut self, aftermath: &FailoverImpact) -> ControlOutcome {
+        self.failover_impacts.change(|kept| kept.record(aftermath));
         ControlOutcome::RoleChangeRecorded
     }
 
-    fn record_convergence(&mut self, told: &Convergence) -> ControlOutcome {
-        self.convergences.change(|kept| kept.record(told));
+    fn record_convergence(&mut self, record: &Convergence) -> ControlOutcome {
+        self.convergences.change(|kept| kept.record(record));
         ControlOutcome::RoleChangeRecorded
     }
 
     fn record_role_change(&mut self, change: &RoleChange) -> ControlOutcome {
-        if !self.role_changes.knows(change) {
+        if !self.role_changes.is_recorded_or_expired(change) {
             self.role_changes.change(|changes| changes.record(change));
         }
         ControlOutcome::RoleChangeRecorded
@@ -191,7 +198,7 @@ impl ControlState {
     ) -> ControlOutcome {
         if self.granted(node, address).len() == usize::from(held) && count > 0 {
             let blocks = self.port_blocks.entry(address).or_default();
-            let free: Vec<u16> = port_block::in_order_for(node)
+            let free: Vec<u16> = port_block::grant_order(node)
                 .filter(|block| !blocks.contains_key(block))
                 .take(usize::from(count))
                 .collect();
@@ -203,9 +210,9 @@ impl ControlState {
         }
     }
 
-    /// Whoever is a member may be using its blocks at this moment, and so may one of whom only nothing is
-    /// written down yet: certain is only a removal. What the others still translate with ports of these blocks
-    /// they hold as taken, whoever is granted the block.
+    /// Frees the NAT port blocks of `node`, but only if its removal is recorded: a member, or a node not yet listed,
+    /// may be using its blocks. Other nodes keep treating the ports of their existing sessions as in use, even after a
+    /// block is granted again.
     fn release_port_blocks(&mut self, node: NodeId) -> ControlOutcome {
         if self.members.removal(node).is_none() {
             return ControlOutcome::Nothing;
@@ -222,13 +229,13 @@ impl ControlState {
     fn keep_candidate(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
         let record = &candidate.record;
         if self.history.get(record.revision) == Some(record) {
-            return ControlOutcome::CandidateKnown {
+            return ControlOutcome::CandidateInHistory {
                 revision: record.revision,
             };
         }
-        match self.candidates.keep(name, candidate) {
-            Kept::As(name) => ControlOutcome::CandidateKept { name },
-            Kept::Full => ControlOutcome::CandidatesFull {
+        match self.candidates.store(name, candidate) {
+            StoreResult::StoredAs(name) => ControlOutcome::CandidateKept { name },
+            StoreResult::Full => ControlOutcome::CandidatesFull {
                 count: self.candidates.len().try_into().unwrap_or(u64::MAX),
                 bytes: self.candidates.bytes().try_into().unwrap_or(u64::MAX),
             },
@@ -243,31 +250,36 @@ impl ControlState {
         }
     }
 
-    /// Of a lineage that gave way; what led here did not.
-    fn keep_survival(&mut self, survival: &Survival) -> ControlOutcome {
-        if !self.survivals.holds(survival.lineage) {
-            self.given_way.record(survival);
+    /// Records a forced quorum of a cluster generation that stepped down, unless it is an ancestor of the current one.
+    fn record_superseded_forced_quorum(&mut self, forced_quorum: &ForcedQuorum) -> ControlOutcome {
+        if !self
+            .forced_quorums
+            .contains(forced_quorum.cluster_generation)
+        {
+            self.superseded_forced_quorums.record(forced_quorum);
         }
-        ControlOutcome::SurvivalRecorded
+        ControlOutcome::ForcedQuorumRecorded
     }
 
-    /// The lineage that decides now. A witness does not hear how lineages begin, but what is running when
-    /// it is taken in.
-    fn under(&self) -> u64 {
-        let begun = self.survivals.iter().next_back();
-        let begun = begun.map(|survival| survival.lineage);
-        let known = self.lineage.map_or(0, |current| current.under);
-        let last = begun.max(ControlLineage::from_wire(known));
-        last.map_or(0, ControlLineage::wire)
+    /// The current cluster generation in wire form. A witness receives no forced quorum records, so the one stored with
+    /// the state generation also counts.
+    fn cluster_generation_wire(&self) -> u64 {
+        let started = self.forced_quorums.iter().next_back();
+        let started = started.map(|forced_quorum| forced_quorum.cluster_generation);
+        let known = self
+            .state_generation
+            .map_or(0, |current| current.cluster_generation_wire);
+        let last = started.max(ClusterGeneration::from_wire(known));
+        last.map_or(0, ClusterGeneration::to_wire)
     }
 
-    fn form_state(&mut self, wanted: Lineage) -> ControlOutcome {
-        let current = self.lineage;
+    fn form_state_generation(&mut self, wanted: StateGeneration) -> ControlOutcome {
+        let current = self.state_generation;
         let next = current.map_or(1, |current| current.generation.saturating_add(1));
         if current != Some(wanted) && wanted.generation != next {
             return ControlOutcome::StateFormRefused { current };
         }
-        self.lineage = Some(wanted);
+        self.state_generation = Some(wanted);
         ControlOutcome::StateFormed
     }
 }

@@ -1,85 +1,86 @@
-//! Configurations committed in a losing lineage, kept by name for an operator to review.
+//! Configurations committed in a cluster generation that later stepped down, kept by name for an operator to review.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use types::{Name, NodeId};
 
+use super::cluster_generation::ClusterGeneration;
 use super::hashed::Hashed;
-use super::lineage::ControlLineage;
 use super::state::ConfigRecord;
 use crate::checksum::Checksum;
 
-/// A configuration that was committed and is not part of the running history.
+/// A configuration that was committed in a cluster generation that later stepped down. It is not in the running
+/// history, and is kept for an operator to review.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
-    /// The text, its number there, who committed it and when.
+    /// The configuration text, with its revision in that generation, its author and its commit time.
     pub record: ConfigRecord,
-    /// The node that held it.
+    /// The node that held the configuration.
     pub node: NodeId,
-    /// The lineage that it was committed in.
-    pub lineage: ControlLineage,
+    /// The cluster generation in which the configuration was committed.
+    pub cluster_generation: ClusterGeneration,
 }
 
-/// What became of a candidate that was handed in.
+/// The result of storing a candidate configuration.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) enum Kept {
-    /// It is here under this name, now or since earlier.
-    As(Name),
-    /// There is no room for it.
+pub(super) enum StoreResult {
+    /// The candidate is stored under this name, by this call or an earlier one.
+    StoredAs(Name),
+    /// The limit on the number or total size of candidates is reached.
     Full,
 }
 
-/// Candidates by name.
+/// The candidate configurations that await an operator's review, by name.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Candidates {
     by_name: BTreeMap<Name, Hashed<Candidate>>,
 }
 
 impl Candidates {
-    /// Most candidates at a time.
+    /// Maximum number of stored candidates.
     pub const MAX_COUNT: usize = 64;
-    /// Most bytes of text in all.
+    /// Maximum total size of the candidates' texts, in bytes.
     pub const MAX_BYTES: usize = 16 << 20;
 
-    /// All of them, by name.
+    /// All candidates, ordered by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Name, &Candidate)> {
         self.by_name
             .iter()
             .map(|(name, candidate)| (name, &**candidate))
     }
 
-    /// The one called `name`.
+    /// The candidate called `name`.
     pub fn get(&self, name: &str) -> Option<&Candidate> {
         self.by_name.get(name).map(|candidate| &**candidate)
     }
 
-    /// How many there are.
+    /// The number of stored candidates.
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Whether there are none.
+    /// Whether no candidate is stored.
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// Bytes of text that are kept.
+    /// The total size of the candidates' texts, in bytes.
     pub fn bytes(&self) -> usize {
         let texts = self.by_name.values();
         texts.map(|candidate| candidate.record.text.len()).sum()
     }
 
-    /// Keeps `candidate` as `name`, or as `name-2` and so on where another one has that name already.
-    /// Handing in the same candidate again finds it.
-    pub(super) fn keep(&mut self, name: &Name, candidate: &Candidate) -> Kept {
+    /// Stores `candidate` as `name`, or as `name-2` and so on if that name is taken. An equal candidate that is already
+    /// stored keeps its name.
+    pub(super) fn store(&mut self, name: &Name, candidate: &Candidate) -> StoreResult {
         if let Some((name, _)) = self.iter().find(|(_, known)| *known == candidate) {
-            return Kept::As(name.clone());
+            return StoreResult::StoredAs(name.clone());
         }
         let has_room = self.len() < Self::MAX_COUNT
             && self.bytes().saturating_add(candidate.record.text.len()) <= Self::MAX_BYTES;
         if !has_room {
-            return Kept::Full;
+            return StoreResult::Full;
         }
         let mut free = name.clone();
         let mut number = 1_u32;
@@ -89,15 +90,15 @@ impl Candidates {
         }
         self.by_name
             .insert(free.clone(), Hashed::new(candidate.clone()));
-        Kept::As(free)
+        StoreResult::StoredAs(free)
     }
 
-    /// Forgets the one called `name`.
+    /// Removes the candidate called `name`. Returns whether it existed.
     pub(super) fn remove(&mut self, name: &str) -> bool {
         self.by_name.remove(name).is_some()
     }
 
-    /// A hash that follows every candidate without reading it again.
+    /// A checksum of all candidates, computed from their cached hashes.
     pub(super) fn digest(&self) -> Checksum {
         let digests: Vec<_> = self
             .by_name

@@ -10,125 +10,126 @@ use serde::{Deserialize, Serialize};
 use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidate;
+use super::commit_annotation::{CommitAnnotation, ConfirmationState};
 use super::convergence::Convergence;
 use super::drill::DrillReport;
 use super::failover_impact::FailoverImpact;
-use super::forced_quorum::Survival;
+use super::forced_quorum::ForcedQuorum;
 use super::maintenance::Maintenance;
 use super::members::{MembersCommand, MembersOutcome};
-use super::remark::{Remark, Trial};
 use super::role_change::RoleChange;
-use super::state::{Lineage, Role};
+use super::state::{Role, StateGeneration};
 use crate::cluster::Incarnation;
 use crate::snapshot::Versioned;
 
-/// A change of the control group's state.
+/// A Raft command of the control group, which replicates the configuration, members, epochs and NAT port blocks.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum ControlCommand {
-    /// Make `text` the running configuration, if `base` still is.
+    /// Makes `text` the running configuration, if `base` is still the running revision.
     SetConfig {
         /// The revision that the author started from.
         base: Revision,
-        /// The whole configuration in the operators' grammar, validated before it was proposed.
+        /// The complete configuration in CLI syntax, validated before it was proposed.
         text: String,
-        /// Who commits it.
+        /// The user who commits the configuration.
         author: String,
-        /// When, in milliseconds of Unix time: for people only.
+        /// The commit time in Unix milliseconds, for display only.
         at_unix_ms: u64,
     },
-    /// Record that `node` is active for a redundancy group under `epoch`. It already is: roles are
-    /// taken at once and recorded afterwards.
+    /// Records that `node` is active for a redundancy group in `epoch`. A node takes the active role first and records
+    /// it afterwards.
     TakeRole {
         /// The redundancy group.
         group: Name,
-        /// Who took it.
+        /// The node that became active.
         node: NodeId,
-        /// Under which epoch.
+        /// The epoch in which the node is active.
         epoch: Epoch,
     },
-    /// Give `node` more port blocks of an external address.
+    /// Grants `node` more NAT port blocks of an external address.
     ClaimPortBlocks {
-        /// Who needs them.
+        /// The node that requests the blocks.
         node: NodeId,
         /// The external address.
         address: IpAddr,
-        /// How many granted blocks the node knows to hold; another number means that an earlier claim
-        /// was granted without its answer having arrived, and grants nothing.
+        /// The number of blocks that the node has seen granted. If the state has another number, the reply to an
+        /// earlier claim was lost, and nothing is granted.
         held: u16,
-        /// How many more it asks for.
+        /// The number of additional blocks requested.
         count: u16,
     },
-    /// Take back every granted block, of all addresses, of a node that was removed. Its number is never given
-    /// again, so nobody else would ever get them.
+    /// Frees all NAT port blocks of a removed node. Its ID is never reused, so the blocks would otherwise stay
+    /// allocated.
     ReleasePortBlocks {
-        /// Who had them.
+        /// The removed node.
         node: NodeId,
     },
-    /// Begin a new generation of the state group, founded by one member alone. The others join it.
+    /// Starts a new generation of the state group, with one node as its only member. The others then join.
     FormState {
-        /// The new generation; must be the next one.
+        /// The new state generation, which must be the current one plus 1.
         generation: u64,
-        /// Who begins it.
-        founder: NodeId,
-        /// Which life of that node.
+        /// The node that bootstraps the generation.
+        bootstrap_node: NodeId,
+        /// The incarnation of the bootstrapping node.
         incarnation: Incarnation,
     },
-    /// What a witness stores instead of most commands: it votes on log positions, not on content.
+    /// The empty placeholder that a witness stores instead of most commands. A witness votes on log positions and needs
+    /// no content.
     Stripped,
-    // Logs hold commands by their place in this list: new ones come at its end.
-    /// Keep a configuration of a lineage that lost.
+    // The log encodes a command by its position in this enum, so add new variants at the end.
+    /// Stores a configuration from a cluster generation that stepped down, for an operator to review.
     KeepCandidate {
-        /// What to call it; a number is added where another one has the name.
+        /// The candidate's name. A number is appended if the name is taken.
         name: Name,
-        /// What to keep.
+        /// The configuration to store.
         candidate: Candidate,
     },
-    /// An operator has decided about a candidate: forget it.
+    /// Deletes a candidate configuration after an operator has reviewed it.
     DropCandidate {
-        /// Its name.
+        /// The candidate's name.
         name: Name,
     },
-    /// Record that a node went on without the other one. It already does: this is the first command of
-    /// its lineage.
-    Survived(Survival),
-    /// Change who is a member.
+    /// Records that a node forced quorum and continues without its peer. This is the first command of the new cluster
+    /// generation.
+    RecordForcedQuorum(ForcedQuorum),
+    /// Changes the member list or the join tokens.
     Members(MembersCommand),
-    /// The same as [`ControlCommand::SetConfig`], refused if the history had to forget a configuration for it that only
-    /// this node has. Only earlier versions propose it: logs may still hold some.
+    /// Like [`ControlCommand::SetConfig`], but refused if it would evict a configuration that only this node has from
+    /// the history. Only earlier versions propose it, and logs may still contain it.
     SetConfigAlone {
-        /// As above.
+        /// The revision that the author started from.
         base: Revision,
-        /// As above.
+        /// The complete configuration in CLI syntax.
         text: String,
-        /// As above.
+        /// The user who commits the configuration.
         author: String,
-        /// As above.
+        /// The commit time in Unix milliseconds, for display only.
         at_unix_ms: u64,
     },
-    /// Keep what a node has seen of a role that it took or left.
+    /// Stores a node's record of taking or releasing the active role.
     RecordRoleChange(RoleChange),
-    /// Somebody begins to work on a node, or ends it.
-    Maintain {
-        /// Which node.
+    /// Starts or ends a maintenance window of a node.
+    SetMaintenance {
+        /// The node under maintenance.
         node: NodeId,
-        /// The work; `None` when there is no more.
-        work: Option<Maintenance>,
+        /// The maintenance window to start, or `None` to end the current one.
+        window: Option<Maintenance>,
     },
-    /// Keep on record that a node had gone on without the other one, in a lineage that gave way.
-    KeepSurvival(Survival),
-    /// Keep how a drill went.
+    /// Records a forced quorum of a cluster generation that has since stepped down.
+    RecordSupersededForcedQuorum(ForcedQuorum),
+    /// Stores the report of a failover drill.
     RecordDrill(DrillReport),
-    /// Keep what came of a takeover.
-    RecordAftermath(FailoverImpact),
-    /// A routing protocol is back after a takeover.
+    /// Stores the impact of a takeover, such as lost sessions.
+    RecordFailoverImpact(FailoverImpact),
+    /// Records the convergence of a routing protocol after a takeover.
     RecordConvergence(Convergence),
-    /// Keep what is said about the commit that follows.
-    Remark(Remark),
-    /// The running configuration was confirmed, or its time for that is over.
-    EndTrial {
-        /// Its revision.
+    /// Stores the annotation, such as the comment, of the commit that follows.
+    AnnotateCommit(CommitAnnotation),
+    /// Ends the confirmation period of the running configuration, by confirmation or by timeout.
+    EndConfirmedCommit {
+        /// The revision that awaits confirmation.
         revision: Revision,
-        /// Which of the two.
+        /// `true` if an operator confirmed the commit, `false` if the timeout expired.
         confirmed: bool,
     },
     /// Raise the cluster version. Every member must support it: a build of version 13 cannot decode this command.
@@ -136,7 +137,7 @@ pub enum ControlCommand {
 }
 
 impl ControlCommand {
-    /// Bytes of configurations in it, which are nearly all that is long.
+    /// The bytes of configuration text in the command, which dominate its size.
     pub fn text_len(&self) -> usize {
         match self {
             Self::SetConfig { text, .. } | Self::SetConfigAlone { text, .. } => text.len(),
@@ -147,21 +148,22 @@ impl ControlCommand {
             | Self::FormState { .. }
             | Self::Stripped
             | Self::DropCandidate { .. }
-            | Self::Survived(_)
+            | Self::RecordForcedQuorum(_)
             | Self::Members(_)
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
-            | Self::RecordAftermath(_)
+            | Self::RecordFailoverImpact(_)
             | Self::RecordConvergence(_)
-            | Self::Remark(_)
-            | Self::EndTrial { .. }
-            | Self::Maintain { .. }
+            | Self::AnnotateCommit(_)
+            | Self::EndConfirmedCommit { .. }
+            | Self::SetMaintenance { .. }
             | Self::RaiseClusterVersion(_)
-            | Self::KeepSurvival(_) => 0,
+            | Self::RecordSupersededForcedQuorum(_) => 0,
         }
     }
 
-    /// Leaves what a witness may hold: it has to know which state group to vote in, and no more.
+    /// Replaces the command with `Stripped`, unless a witness needs it: for the state generation, the cluster version
+    /// or the member list.
     pub fn strip(&mut self) {
         match self {
             Self::FormState { .. } | Self::RaiseClusterVersion(_) | Self::Stripped => {}
@@ -173,15 +175,15 @@ impl ControlCommand {
             | Self::ReleasePortBlocks { .. }
             | Self::KeepCandidate { .. }
             | Self::DropCandidate { .. }
-            | Self::Survived(_)
+            | Self::RecordForcedQuorum(_)
             | Self::RecordRoleChange(_)
             | Self::RecordDrill(_)
-            | Self::RecordAftermath(_)
+            | Self::RecordFailoverImpact(_)
             | Self::RecordConvergence(_)
-            | Self::Remark(_)
-            | Self::EndTrial { .. }
-            | Self::Maintain { .. }
-            | Self::KeepSurvival(_)
+            | Self::AnnotateCommit(_)
+            | Self::EndConfirmedCommit { .. }
+            | Self::SetMaintenance { .. }
+            | Self::RecordSupersededForcedQuorum(_)
             | Self::Members(_) => *self = Self::Stripped,
         }
     }
@@ -191,7 +193,7 @@ impl Versioned for ControlCommand {
     const VERSION: u8 = 1;
 }
 
-/// One line for logs; never the configuration's text.
+/// A one-line summary for logs, without the configuration text.
 impl fmt::Display for ControlCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -210,135 +212,143 @@ impl fmt::Display for ControlCommand {
             Self::ReleasePortBlocks { node } => write!(f, "release the port blocks of node {node}"),
             Self::FormState {
                 generation,
-                founder,
+                bootstrap_node,
                 ..
-            } => write!(f, "node {founder} forms state generation {generation}"),
+            } => write!(
+                f,
+                "node {bootstrap_node} forms state generation {generation}"
+            ),
             Self::Stripped => f.write_str("stripped"),
             Self::RaiseClusterVersion(version) => write!(f, "raise cluster version to {version}"),
             Self::KeepCandidate { name, .. } => write!(f, "keep candidate {name}"),
             Self::DropCandidate { name } => write!(f, "drop candidate {name}"),
-            Self::Survived(survival) => {
+            Self::RecordForcedQuorum(forced_quorum) => {
                 write!(
                     f,
                     "cluster generation {} started by {}",
-                    survival.lineage, survival.reason
+                    forced_quorum.cluster_generation, forced_quorum.reason
                 )
             }
             Self::Members(command) => command.fmt(f),
             Self::RecordRoleChange(RoleChange { node, epoch, .. }) => {
                 write!(f, "record the role change of node {node} in epoch {epoch}")
             }
-            Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tried),
-            Self::RecordAftermath(told) => {
-                write!(f, "record the failover impact of epoch {}", told.epoch)
+            Self::RecordDrill(report) => write!(f, "record a drill of node {}", report.tested_node),
+            Self::RecordFailoverImpact(record) => {
+                write!(f, "record the failover impact of epoch {}", record.epoch)
             }
-            Self::RecordConvergence(told) => {
-                write!(f, "record that {} has converged", told.protocol)
+            Self::RecordConvergence(record) => {
+                write!(f, "record that {} has converged", record.protocol)
             }
-            Self::Remark(remark) => write!(f, "remark on configuration {}", remark.revision),
-            Self::EndTrial { revision, .. } => {
+            Self::AnnotateCommit(annotation) => {
+                write!(f, "remark on configuration {}", annotation.revision)
+            }
+            Self::EndConfirmedCommit { revision, .. } => {
                 write!(f, "end the confirmation period of configuration {revision}")
             }
-            Self::Maintain { node, work } => {
-                let change = if work.is_some() { "begins" } else { "ends" };
+            Self::SetMaintenance { node, window } => {
+                let change = if window.is_some() { "begins" } else { "ends" };
                 write!(f, "maintenance of node {node} {change}")
             }
-            Self::KeepSurvival(Survival { lineage, .. }) => {
-                write!(f, "cluster generation {lineage} stepped down")
+            Self::RecordSupersededForcedQuorum(ForcedQuorum {
+                cluster_generation, ..
+            }) => {
+                write!(f, "cluster generation {cluster_generation} stepped down")
             }
         }
     }
 }
 
-/// What became of a [`ControlCommand`]. A refusal is an answer, not an error.
+/// The result of applying a [`ControlCommand`]. A refusal is an ordinary outcome, not an error.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum ControlOutcome {
-    /// The configuration runs under this revision.
+    /// The configuration was committed.
     ConfigSet {
-        /// Its revision.
+        /// The revision of the committed configuration.
         revision: Revision,
     },
-    /// Somebody else has committed since `base`.
+    /// Refused: the commit's base is no longer the running revision.
     ConfigStale {
         /// The running revision.
         current: Revision,
-        /// The oldest one that the history still holds.
+        /// The oldest revision still in the history.
         oldest: Revision,
     },
     /// The text is longer than [`super::ControlState::MAX_CONFIG_BYTES`].
     ConfigTooLarge {
-        /// Its length.
+        /// The text's length in bytes.
         bytes: u64,
     },
-    /// The role is recorded.
+    /// The node is recorded as active for the redundancy group.
     RoleTaken,
-    /// A role under this or a higher epoch is already recorded for somebody else.
+    /// Refused: another claim to the active role is recorded with the same or a higher epoch.
     RoleRefused {
-        /// Whom the group belongs to.
+        /// The recorded active node and its epoch.
         current: Role,
     },
-    /// All blocks that are granted to the node, old and new.
+    /// All NAT port blocks of one address that the node holds after its claim.
     PortBlocks {
         /// The external address.
         address: IpAddr,
         /// Block numbers, ascending.
         blocks: Vec<u16>,
     },
-    /// Every block of the node was taken back, now or since earlier.
+    /// All of the node's NAT port blocks are free, through this command or an earlier one.
     PortBlocksReleased,
-    /// The state group begins anew.
+    /// The requested state generation is the current one.
     StateFormed,
-    /// Another generation is already the running one.
+    /// Refused: the requested state generation is not the next one.
     StateFormRefused {
-        /// The running one, if there is one.
-        current: Option<Lineage>,
+        /// The current state generation, if there is one.
+        current: Option<StateGeneration>,
     },
-    /// Nothing to do: an entry of the consensus itself, or a witness that keeps nothing.
+    /// The entry has no result: for example, it is internal to Raft or stripped for a witness.
     Nothing,
-    // Members of two versions may talk to each other: new outcomes come at the end.
-    /// The candidate is kept, now or since earlier.
+    // Members of different versions exchange outcomes, so add new variants at the end.
+    /// The candidate is stored, by this command or an earlier one.
     CandidateKept {
-        /// Under this name.
+        /// The name under which the candidate is stored.
         name: Name,
     },
-    /// It need not be kept: the running history holds the same commit.
-    CandidateKnown {
-        /// Under this revision.
+    /// The candidate was not stored, because the running history contains the same commit.
+    CandidateInHistory {
+        /// The revision of that commit.
         revision: Revision,
     },
-    /// There is no room; whoever handed it in still has it, and an operator must drop others first.
+    /// Refused: the candidate list is full. The proposer still has the candidate, and an operator must drop others
+    /// first.
     CandidatesFull {
-        /// How many are kept.
+        /// The number of stored candidates.
         count: u64,
-        /// With how many bytes of text.
+        /// The total size of their texts, in bytes.
         bytes: u64,
     },
-    /// The candidate is forgotten.
+    /// The candidate was deleted.
     CandidateDropped,
     /// There is no candidate of this name.
     CandidateUnknown {
-        /// The name.
+        /// The requested name.
         name: Name,
     },
-    /// The foundation of the lineage is on record.
-    SurvivalRecorded,
-    /// What became of a change of members.
+    /// The forced quorum is recorded.
+    ForcedQuorumRecorded,
+    /// The result of a membership command.
     Members(MembersOutcome),
-    /// There is no room for another configuration that has to be kept until the other node has it.
+    /// Refused: the history is full of configurations that must be kept until the peer has them.
     HistoryFull {
-        /// How many there are of those.
+        /// The number of configurations that the peer lacks.
         count: u64,
     },
-    /// The change of a role is on record.
+    /// The role change, failover impact or convergence record is stored.
     RoleChangeRecorded,
-    /// It is known on which nodes somebody works.
-    MaintenanceKnown,
-    /// The report of a drill is kept.
+    /// The start or end of a maintenance window is recorded.
+    MaintenanceRecorded,
+    /// The drill report is stored.
     DrillRecorded,
-    /// A remark was heard.
-    Remarked,
-    /// How that configuration stands; `None` if it is not the running one, or never was on trial.
-    Trial(Option<Trial>),
+    /// The commit annotation was processed.
+    CommitAnnotated,
+    /// The confirmation state of the revision, or `None` if it is not the running one or never required confirmation.
+    Confirmation(Option<ConfirmationState>),
 }
 
 impl fmt::Display for ControlOutcome {
@@ -360,7 +370,7 @@ impl fmt::Display for ControlOutcome {
             }
             Self::Nothing => f.write_str("nothing"),
             Self::CandidateKept { name } => write!(f, "candidate {name} kept"),
-            Self::CandidateKnown { revision } => write!(f, "already configuration {revision}"),
+            Self::CandidateInHistory { revision } => write!(f, "already configuration {revision}"),
             Self::CandidatesFull { count, bytes } => {
                 write!(
                     f,
@@ -369,13 +379,13 @@ impl fmt::Display for ControlOutcome {
             }
             Self::CandidateDropped => f.write_str("candidate dropped"),
             Self::CandidateUnknown { name } => write!(f, "there is no candidate {name}"),
-            Self::SurvivalRecorded => f.write_str("forced quorum recorded"),
+            Self::ForcedQuorumRecorded => f.write_str("forced quorum recorded"),
             Self::Members(outcome) => outcome.fmt(f),
             Self::RoleChangeRecorded => f.write_str("role change recorded"),
             Self::DrillRecorded => f.write_str("drill recorded"),
-            Self::Remarked => f.write_str("remarked"),
-            Self::Trial(trial) => write!(f, "trial: {trial:?}"),
-            Self::MaintenanceKnown => f.write_str("maintenance recorded"),
+            Self::CommitAnnotated => f.write_str("remarked"),
+            Self::Confirmation(trial) => write!(f, "trial: {trial:?}"),
+            Self::MaintenanceRecorded => f.write_str("maintenance recorded"),
             Self::HistoryFull { count } => write!(
                 f,
                 "refused: {count} configurations are waiting to be replicated to the other \

@@ -8,45 +8,45 @@ use types::{Epoch, Name};
 
 use super::role_change::RoleChanges;
 
-/// One protocol after one takeover, by the node that took over.
+/// How one routing protocol converged after a takeover, as reported by the new active node.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Convergence {
-    /// The redundancy group that the routing stack goes with.
+    /// The redundancy group whose active node runs the routing protocols.
     pub group: Name,
-    /// The epoch that began.
+    /// The epoch that the takeover started.
     pub epoch: Epoch,
-    /// Its name.
+    /// The name of the routing protocol.
     pub protocol: String,
-    /// For how long its stale routes were held.
+    /// How long the protocol's stale routes were retained, in milliseconds.
     pub held_ms: u64,
-    /// What it still waited for when the hold time was over; nothing if it has converged.
+    /// What the protocol was still waiting for when the hold time expired. Empty if it converged.
     pub awaited: Vec<String>,
-    /// Stale routes that were taken out.
+    /// The number of stale routes that were removed.
     pub swept: u64,
-    /// Routes that were left.
+    /// The number of routes that remained.
     pub kept: u64,
-    /// Neighbours without graceful restart, each with the milliseconds until it had this router's routes again.
-    pub away_ms: Vec<(IpAddr, u64)>,
+    /// Neighbours without graceful restart, each with the milliseconds until it had relearned this router's routes.
+    pub neighbor_outage_ms: Vec<(IpAddr, u64)>,
 }
 
-/// Those of the last takeovers.
+/// The routing convergence records of the most recent takeovers.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Convergences(VecDeque<Convergence>);
 
 impl Convergences {
-    /// Those of one takeover.
-    pub fn of(&self, group: &Name, epoch: Epoch) -> impl Iterator<Item = &Convergence> {
+    /// The records of the takeover of `group` in `epoch`, one per protocol.
+    pub fn for_takeover(&self, group: &Name, epoch: Epoch) -> impl Iterator<Item = &Convergence> {
         let all = self.0.iter();
         all.filter(move |it| it.epoch == epoch && it.group == *group)
     }
 
-    /// Adds one; what a protocol goes through later in the same epoch is not of the takeover.
-    pub(super) fn record(&mut self, told: &Convergence) {
+    /// Adds a record, unless its protocol has one for this takeover: later reconvergence is not part of the takeover.
+    pub(super) fn record(&mut self, convergence: &Convergence) {
         if self
-            .of(&told.group, told.epoch)
-            .all(|it| it.protocol != told.protocol)
+            .for_takeover(&convergence.group, convergence.epoch)
+            .all(|it| it.protocol != convergence.protocol)
         {
-            self.0.push_back(told.clone());
+            self.0.push_back(convergence.clone());
         }
         if self.0.len() > RoleChanges::MAX_RECORDS {
             self.0.pop_front();

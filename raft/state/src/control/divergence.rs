@@ -1,11 +1,11 @@
-//! Computes the data that a losing lineage has and the winner lacks.
+//! Computes the data that the losing cluster generation has and the winning one lacks.
 
 use types::{Name, NodeId, Revision};
 
 use super::candidate::Candidate;
+use super::cluster_generation::ClusterGeneration;
 use super::command::ControlCommand;
-use super::forced_quorum::{Survival, Survivals};
-use super::lineage::ControlLineage;
+use super::forced_quorum::{ForcedQuorum, ForcedQuorums};
 use super::state::{ConfigRecord, ControlState};
 
 /// The claims that give `node` the NAT port blocks back that it was granted in `lost`.
@@ -30,24 +30,24 @@ pub fn port_claims_of(
     lost.port_blocks().keys().filter_map(claim).collect()
 }
 
-/// The commands that hand every configuration of `lost` over that `winner` may not have: those of its
-/// history, the `earlier` ones that this had forgotten, and those that it kept itself for lineages that lost before.
+/// Returns the commands that store, as candidates in `winner`, every configuration of `lost` that `winner` may lack:
+/// those in its history, the `earlier` ones evicted from it, and its own candidates.
 ///
-/// `node` held `lost`, as a member of `lineage`. Configurations from before the lineages parted are in
-/// both, even if the winner has forgotten some of them since, so they are not handed over; where nobody
-/// remembers when that was, everything is, and the winner sorts out what it knows.
-pub fn candidates_of(
+/// `node` held `lost` as a member of the given cluster generation. Configurations from before the generations diverged
+/// are skipped, even if the winner has evicted them. If the point of divergence is unknown, all are included and the
+/// winner discards duplicates.
+pub fn candidate_commands(
     lost: &ControlState,
     earlier: &[ConfigRecord],
-    (node, name, lineage): (NodeId, &Name, ControlLineage),
+    (node, name, cluster_generation): (NodeId, &Name, ClusterGeneration),
     winner: &ControlState,
 ) -> Vec<ControlCommand> {
-    let parted = parted_at(lost, winner);
+    let parted = last_common_revision(lost, winner);
     let committed = earlier
         .iter()
         .chain(lost.history().iter())
         .filter(|record| match winner.history().get(record.revision) {
-            // Another one under the same number: whoever lost went on from a disk that was older than it knew.
+            // A different commit with the same revision: the loser ran from a restored disk.
             Some(known) => known != *record,
             None => parted.is_none_or(|parted| record.revision > parted),
         })
@@ -56,7 +56,7 @@ pub fn candidates_of(
             candidate: Candidate {
                 record: record.clone(),
                 node,
-                lineage,
+                cluster_generation,
             },
         });
     let is_new = |kept: &&Candidate| {
@@ -72,32 +72,36 @@ pub fn candidates_of(
     committed.chain(kept).collect()
 }
 
-/// The commands that hand over when a node went on alone in `lost`, as far as `winner` does not know it: that order may have
-/// been the wrong one, and somebody will ask for it.
-pub fn survivals_of(lost: &ControlState, winner: &ControlState) -> Vec<ControlCommand> {
-    let is_new = |survival: &&Survival| {
-        let mut known = [winner.survivals(), winner.given_way()].into_iter();
-        !known.any(|known| known.holds(survival.lineage))
+/// Returns the commands that copy to `winner` the forced quorum records of `lost` that it lacks, so that an operator
+/// can audit them.
+pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec<ControlCommand> {
+    let is_new = |forced_quorum: &&ForcedQuorum| {
+        let mut known = [winner.forced_quorums(), winner.superseded_forced_quorums()].into_iter();
+        !known.any(|known| known.contains(forced_quorum.cluster_generation))
     };
-    let survivals = lost.given_way().iter().chain(lost.survivals().iter());
-    let new = survivals.filter(is_new).cloned();
-    new.map(ControlCommand::KeepSurvival).collect()
+    let forced_quorums = lost
+        .superseded_forced_quorums()
+        .iter()
+        .chain(lost.forced_quorums().iter());
+    let new = forced_quorums.filter(is_new).cloned();
+    new.map(ControlCommand::RecordSupersededForcedQuorum)
+        .collect()
 }
 
-/// The last revision that both are known to have had: the lowest with which one of them began a lineage
-/// that the other does not know.
-fn parted_at(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
-    let only_in = |here: &Survivals, there: &Survivals| {
-        let unknown = |survival: &&Survival| {
+/// The last revision known to be common to both states: the lowest one at which either forced a quorum that the other
+/// has no record of.
+fn last_common_revision(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
+    let only_in = |here: &ForcedQuorums, there: &ForcedQuorums| {
+        let unknown = |forced_quorum: &&ForcedQuorum| {
             let mut known = there.iter();
-            !known.any(|known| known.lineage == survival.lineage)
+            !known.any(|known| known.cluster_generation == forced_quorum.cluster_generation)
         };
         here.iter()
             .filter(unknown)
-            .map(|survival| survival.revision)
+            .map(|forced_quorum| forced_quorum.revision)
             .min()
     };
-    let (lost, winner) = (lost.survivals(), winner.survivals());
+    let (lost, winner) = (lost.forced_quorums(), winner.forced_quorums());
     let both = [only_in(lost, winner), only_in(winner, lost)];
     both.into_iter().flatten().min()
 }
@@ -106,7 +110,7 @@ fn parted_at(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
 mod tests {
     use super::*;
     use crate::cluster::Incarnation;
-    use crate::control::{ControlOutcome, SurvivalReason};
+    use crate::control::{ControlOutcome, ForcedQuorumReason};
 
     const A: NodeId = NodeId(1);
     const B: NodeId = NodeId(2);
@@ -122,28 +126,29 @@ mod tests {
         assert!(matches!(outcome, ControlOutcome::ConfigSet { .. }));
     }
 
-    fn survive(state: &mut ControlState, generation: u64, founder: NodeId) {
-        let survival = Survival {
-            lineage: ControlLineage {
+    fn force_quorum(state: &mut ControlState, generation: u64, bootstrap_node: NodeId) {
+        let forced_quorum = ForcedQuorum {
+            cluster_generation: ClusterGeneration {
                 generation,
-                life: Incarnation(9),
-                founder,
+                incarnation: Incarnation(9),
+                bootstrap_node,
             },
-            reason: SurvivalReason::Evidence,
+            reason: ForcedQuorumReason::Evidence,
             by: "policy".to_owned(),
             at_unix_ms: 1,
             revision: state.revision(),
         };
-        state.apply(&ControlCommand::Survived(survival));
+        state.apply(&ControlCommand::RecordForcedQuorum(forced_quorum));
     }
 
-    fn names(lost: &ControlState, winner: &ControlState) -> Vec<String> {
-        let lineage = ControlLineage {
+    fn candidate_names(lost: &ControlState, winner: &ControlState) -> Vec<String> {
+        let cluster_generation = ClusterGeneration {
             generation: 2,
-            life: Incarnation(9),
-            founder: B,
+            incarnation: Incarnation(9),
+            bootstrap_node: B,
         };
-        let commands = candidates_of(lost, &[], (B, &Name::from("b"), lineage), winner);
+        let commands =
+            candidate_commands(lost, &[], (B, &Name::from("b"), cluster_generation), winner);
         let name = |command| {
             let ControlCommand::KeepCandidate { name, .. } = command else {
                 panic!("{command}");
@@ -154,106 +159,118 @@ mod tests {
     }
 
     #[test]
-    fn what_was_committed_apart_is_handed_over_and_what_was_common_is_not() {
+    fn only_commits_after_the_divergence_become_candidates() {
         let mut common = ControlState::default();
         (1..=3).for_each(|number| commit(&mut common, &format!("common {number}")));
         let (mut winner, mut lost) = (common.clone(), common);
-        survive(&mut winner, 2, A);
-        // So much that the common part is forgotten there.
+        force_quorum(&mut winner, 2, A);
+        // Enough commits to evict the common revisions from the winner's history.
         (0..80).for_each(|number| commit(&mut winner, &format!("winner {number}")));
-        survive(&mut lost, 2, B);
+        force_quorum(&mut lost, 2, B);
         commit(&mut lost, "lost 4");
         commit(&mut lost, "lost 5");
-        assert_eq!(names(&lost, &winner), ["b-r4", "b-r5"]);
+        assert_eq!(candidate_names(&lost, &winner), ["b-r4", "b-r5"]);
     }
 
     #[test]
-    fn another_commit_under_a_number_that_should_be_common_is_handed_over() {
+    fn different_commit_with_a_common_revision_number_becomes_a_candidate() {
         let mut common = ControlState::default();
         commit(&mut common, "common");
         let (mut winner, mut lost) = (common.clone(), common);
         commit(&mut winner, "forgotten by the one that lost");
         commit(&mut lost, "by one that had forgotten it");
-        survive(&mut winner, 2, A);
-        assert_eq!(names(&lost, &winner), ["b-r2"]);
+        force_quorum(&mut winner, 2, A);
+        assert_eq!(candidate_names(&lost, &winner), ["b-r2"]);
     }
 
     #[test]
-    fn what_the_survivor_never_got_of_the_old_lineage_is_handed_over() {
+    fn commit_missed_by_the_node_that_forced_quorum_becomes_a_candidate() {
         let mut winner = ControlState::default();
         commit(&mut winner, "common");
         let mut lost = winner.clone();
         commit(&mut lost, "acknowledged by the one that died");
-        survive(&mut winner, 2, A);
+        force_quorum(&mut winner, 2, A);
         commit(&mut winner, "another");
-        assert_eq!(names(&lost, &winner), ["b-r2"]);
+        assert_eq!(candidate_names(&lost, &winner), ["b-r2"]);
     }
 
     #[test]
-    fn what_the_loser_kept_for_an_earlier_loser_is_handed_on() {
+    fn candidates_of_the_losing_generation_are_transferred_to_the_winner() {
         let mut winner = ControlState::default();
         commit(&mut winner, "common");
         let (mut first, mut second) = (winner.clone(), winner.clone());
-        survive(&mut first, 2, B);
+        force_quorum(&mut first, 2, B);
         commit(&mut first, "of the first to lose");
-        survive(&mut second, 2, A);
-        let lineage = ControlLineage {
+        force_quorum(&mut second, 2, A);
+        let cluster_generation = ClusterGeneration {
             generation: 2,
-            life: Incarnation(9),
-            founder: B,
+            incarnation: Incarnation(9),
+            bootstrap_node: B,
         };
-        for command in candidates_of(&first, &[], (B, &Name::from("b"), lineage), &second) {
+        for command in candidate_commands(
+            &first,
+            &[],
+            (B, &Name::from("b"), cluster_generation),
+            &second,
+        ) {
             second.apply(&command);
         }
-        survive(&mut winner, 3, A);
-        assert_eq!(names(&second, &winner), ["b-r2"]);
-        // Once, however often it is asked.
-        for command in candidates_of(&second, &[], (B, &Name::from("b"), lineage), &winner) {
+        force_quorum(&mut winner, 3, A);
+        assert_eq!(candidate_names(&second, &winner), ["b-r2"]);
+        // Each candidate is transferred only once.
+        for command in candidate_commands(
+            &second,
+            &[],
+            (B, &Name::from("b"), cluster_generation),
+            &winner,
+        ) {
             winner.apply(&command);
         }
-        assert_eq!(names(&second, &winner), [] as [&str; 0]);
+        assert_eq!(candidate_names(&second, &winner), [] as [&str; 0]);
     }
 
     #[test]
-    fn a_loser_without_commits_of_its_own_hands_over_no_more_than_that_it_went_on() {
+    fn losing_generation_without_commits_transfers_only_its_forced_quorum_record() {
         let mut winner = ControlState::default();
         commit(&mut winner, "common");
         let mut lost = winner.clone();
-        survive(&mut winner, 2, A);
-        survive(&mut lost, 2, B);
-        assert_eq!(names(&lost, &winner), [] as [&str; 0]);
-        let founders = |survivals: &Survivals| {
-            let founders = survivals.iter().map(|survival| survival.lineage.founder);
+        force_quorum(&mut winner, 2, A);
+        force_quorum(&mut lost, 2, B);
+        assert_eq!(candidate_names(&lost, &winner), [] as [&str; 0]);
+        let founders = |forced_quorums: &ForcedQuorums| {
+            let founders = forced_quorums
+                .iter()
+                .map(|forced_quorum| forced_quorum.cluster_generation.bootstrap_node);
             founders.collect::<Vec<_>>()
         };
         for expected in [1, 0] {
-            let commands = survivals_of(&lost, &winner);
+            let commands = forced_quorum_commands(&lost, &winner);
             assert_eq!(commands.len(), expected);
             for command in commands {
                 winner.apply(&command);
             }
-            assert_eq!(founders(winner.survivals()), [A]);
-            assert_eq!(founders(winner.given_way()), [B]);
+            assert_eq!(founders(winner.forced_quorums()), [A]);
+            assert_eq!(founders(winner.superseded_forced_quorums()), [B]);
         }
-        // Whoever wins next gets both.
+        // The next winner receives both records.
         let mut next = ControlState::default();
-        survive(&mut next, 3, B);
-        for command in survivals_of(&winner, &next) {
+        force_quorum(&mut next, 3, B);
+        for command in forced_quorum_commands(&winner, &next) {
             next.apply(&command);
         }
-        assert_eq!(founders(next.given_way()), [B, A]);
+        assert_eq!(founders(next.superseded_forced_quorums()), [B, A]);
     }
 
     #[test]
-    fn what_led_to_the_winner_did_not_give_way() {
+    fn ancestor_of_the_winning_generation_is_not_recorded_as_superseded() {
         let mut winner = ControlState::default();
-        survive(&mut winner, 2, A);
+        force_quorum(&mut winner, 2, A);
         let lost = winner.clone();
-        survive(&mut winner, 3, A);
-        assert_eq!(survivals_of(&lost, &winner), []);
-        for survival in lost.survivals().iter().cloned() {
-            winner.apply(&ControlCommand::KeepSurvival(survival));
+        force_quorum(&mut winner, 3, A);
+        assert_eq!(forced_quorum_commands(&lost, &winner), []);
+        for forced_quorum in lost.forced_quorums().iter().cloned() {
+            winner.apply(&ControlCommand::RecordSupersededForcedQuorum(forced_quorum));
         }
-        assert_eq!(winner.given_way().iter().len(), 0);
+        assert_eq!(winner.superseded_forced_quorums().iter().len(), 0);
     }
 }

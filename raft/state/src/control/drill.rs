@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId};
 
-/// How a drill has ended.
+/// The result of a failover drill.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum DrillOutcome {
-    /// The other node took the role, served, and gave it back.
+    /// The standby took the active role, forwarded traffic and returned the role.
     Passed,
-    /// It did not do one of these.
+    /// The standby failed to take the active role, to forward traffic or to return the role.
     Failed,
-    /// Something else came between: it proves nothing.
+    /// Another event interfered with the drill, so it proves nothing.
     Inconclusive,
 }
 
 impl DrillOutcome {
-    /// The word that operators read.
+    /// The outcome as shown to operators.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passed => "passed",
@@ -27,58 +27,58 @@ impl DrillOutcome {
     }
 }
 
-/// One drill, as the node saw it that lent its role.
+/// The report of one failover drill, by the node that was active before it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DrillReport {
     /// The redundancy group.
     pub group: Name,
-    /// The node that was tried.
-    pub tried: NodeId,
+    /// The standby node under test.
+    pub tested_node: NodeId,
     /// The group's highest epoch before the drill, and after it.
     pub epochs: (Epoch, Epoch),
-    /// When it began, in milliseconds of Unix time.
+    /// The start time, in Unix milliseconds.
     pub at_unix_ms: u64,
-    /// Who ordered it.
+    /// The user who requested the drill.
     pub by: String,
-    /// What was rehearsed, in the words of the order.
+    /// The kind of simulated failure, as named in the request.
     pub kind: String,
-    /// How it has ended.
+    /// The drill's result.
     pub outcome: DrillOutcome,
-    /// Why it has not passed; else empty.
+    /// The reason why the drill did not pass. Empty if it passed.
     pub finding: String,
-    /// Until the other node had the role, in microseconds; `None` if it never had.
+    /// Microseconds until the standby was active, or `None` if it never was.
     pub taken_after_us: Option<u64>,
-    /// How many of a hundred packets were missing there, at worst; `None` where too few passed to tell.
+    /// The worst packet loss on the tested node, in percent. `None` if there was too little traffic to measure it.
     pub loss_percent: Option<u8>,
 }
 
 impl DrillReport {
-    /// Whether a role under `epoch` was had for this drill.
+    /// Whether `epoch` of `group` started during this drill.
     pub fn covers(&self, group: &Name, epoch: Epoch) -> bool {
         let (before, after) = self.epochs;
         self.group == *group && before < epoch && epoch <= after
     }
 }
 
-/// The last reports, in the order in which they were agreed on.
+/// The most recent drill reports, in commit order.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DrillReports(VecDeque<DrillReport>);
 
 impl DrillReports {
-    /// Most that are kept.
+    /// Maximum number of stored reports.
     pub const MAX_RECORDS: usize = 32;
-    /// Most bytes of each text; the rest is cut off.
-    pub const MAX_TEXT: usize = 400;
+    /// Maximum length of each text field in bytes; longer ones are truncated.
+    pub const MAX_TEXT_BYTES: usize = 400;
 
-    /// Oldest first.
+    /// The reports, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &DrillReport> + Clone {
         self.0.iter()
     }
 
-    /// Adds one, unless it is there: a proposal without an answer is made again.
+    /// Adds `report`, unless it is already stored, as after a retried proposal.
     pub(super) fn record(&mut self, report: &DrillReport) {
         let short = |text: &str| {
-            let end = text.floor_char_boundary(Self::MAX_TEXT);
+            let end = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
             text.get(..end).unwrap_or_default().to_owned()
         };
         let report = DrillReport {
@@ -104,7 +104,7 @@ mod tests {
     fn report(at_unix_ms: u64) -> DrillReport {
         DrillReport {
             group: "pair".into(),
-            tried: NodeId(2),
+            tested_node: NodeId(2),
             epochs: (Epoch(0x101), Epoch(0x301)),
             at_unix_ms,
             by: "root".to_owned(),
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_reports_are_kept_each_once_and_no_longer_than_they_may_be() {
+    fn drill_reports_are_bounded_deduplicated_and_truncated() {
         let mut reports = DrillReports::default();
         for at in (0..40).flat_map(|at| [at, at]) {
             reports.record(&report(at));

@@ -8,38 +8,43 @@ use super::command::ControlCommand;
 use super::history::History;
 use super::state::{ConfigRecord, ControlState};
 
-/// What the commits among `commands`, the end of a log, made and `kept` does not hold any more, oldest first.
+/// Returns the configurations that `commands`, the tail of a log, committed and that the history `kept` has evicted,
+/// oldest first.
 ///
-/// A log holds what was refused as well, based on too early a revision or on one that did not exist, and does not say so.
-/// Whoever knows the revision that it begins with knows which: each commit is taken that is based on the one before it.
-/// Its beginning may be gone. So every revision counts from which a way leads to what `kept` begins with, and where several
-/// do, what was made on any of them: rather one that was refused than none that was not.
-pub fn forgotten<'a>(
+/// The log also contains refused commits, whose base was outdated or did not exist, and does not mark them. A commit
+/// succeeded if it was based on the previous successful one, but the start of the log may be purged. So every chain of
+/// commits that leads to the oldest revision in `kept` counts. Including a refused commit is better than omitting a
+/// successful one.
+pub fn evicted_configs<'a>(
     commands: impl Iterator<Item = &'a ControlCommand>,
     kept: &History,
 ) -> Vec<ConfigRecord> {
     let Some(oldest) = kept.iter().next().map(|record| record.revision) else {
         return Vec::new();
     };
-    let mut steps: Vec<Step<'_>> = Vec::new();
-    // Where the ways are, by the last steps to there, and where one has begun or been before.
+    let mut steps: Vec<ChainLink<'_>> = Vec::new();
+    // `ends` maps each revision that a chain has reached to the steps that reached it. `passed` has the revisions that
+    // chains have moved past.
     let mut ends = BTreeMap::<Revision, Vec<usize>>::new();
     let mut passed = BTreeSet::new();
-    for commit in commands.filter_map(Commit::of) {
-        if kept.iter().any(|kept| commit.made(kept)) {
+    for commit in commands.filter_map(LoggedCommit::from_command) {
+        if kept.iter().any(|kept| commit.produced(kept)) {
             break;
         }
         let Some(revision) = commit.revision() else {
             continue;
         };
-        let before = ends.get(&commit.base).cloned();
-        // The log may begin with a revision of which nothing was heard before.
-        if before.is_some() || !passed.contains(&commit.base) {
+        let predecessors = ends.get(&commit.base).cloned();
+        // The log may start at a revision that no earlier entry created.
+        if predecessors.is_some() || !passed.contains(&commit.base) {
             ends.entry(revision).or_default().push(steps.len());
-            let before = before.unwrap_or_default();
-            steps.push(Step { commit, before });
+            let predecessors = predecessors.unwrap_or_default();
+            steps.push(ChainLink {
+                commit,
+                predecessors,
+            });
         }
-        if !commit.may_find_no_room {
+        if !commit.may_hit_history_limit {
             ends.remove(&commit.base);
             passed.insert(commit.base);
         }
@@ -49,33 +54,33 @@ pub fn forgotten<'a>(
     let mut made = BTreeMap::new();
     while let Some(number) = last.pop() {
         if let Some(step) = steps.get_mut(number) {
-            last.append(&mut step.before);
+            last.append(&mut step.predecessors);
             made.insert(number, step.commit.record());
         }
     }
     made.into_values().flatten().collect()
 }
 
-/// A commit that was not refused if those before it were not.
-struct Step<'a> {
-    commit: Commit<'a>,
-    /// Those that may have made what it is based on; none if the log may not go back so far.
-    before: Vec<usize>,
+/// A commit in a chain, which succeeded if its predecessors did.
+struct ChainLink<'a> {
+    commit: LoggedCommit<'a>,
+    /// Indices of the commits that may have created its base. Empty if the base may predate the log.
+    predecessors: Vec<usize>,
 }
 
-/// What a command commits if it is not refused.
+/// The configuration that a logged command commits unless it is refused.
 #[derive(Clone, Copy)]
-struct Commit<'a> {
+struct LoggedCommit<'a> {
     base: Revision,
     text: &'a str,
     author: &'a str,
     at_unix_ms: u64,
-    /// It may have been refused although it is based on what was there.
-    may_find_no_room: bool,
+    /// The commit may have been refused despite a current base, because the history was full.
+    may_hit_history_limit: bool,
 }
 
-impl<'a> Commit<'a> {
-    fn of(command: &'a ControlCommand) -> Option<Self> {
+impl<'a> LoggedCommit<'a> {
+    fn from_command(command: &'a ControlCommand) -> Option<Self> {
         let (ControlCommand::SetConfig {
             base,
             text,
@@ -96,12 +101,12 @@ impl<'a> Commit<'a> {
             text,
             author,
             at_unix_ms: *at_unix_ms,
-            may_find_no_room: matches!(command, ControlCommand::SetConfigAlone { .. }),
+            may_hit_history_limit: matches!(command, ControlCommand::SetConfigAlone { .. }),
         };
         (text.len() <= ControlState::MAX_CONFIG_BYTES).then_some(commit)
     }
 
-    /// The revision that it makes, if it makes one: there is none after the last number.
+    /// The revision that the commit creates, or `None` on overflow.
     fn revision(&self) -> Option<Revision> {
         self.base.0.checked_add(1).map(Revision)
     }
@@ -115,8 +120,8 @@ impl<'a> Commit<'a> {
         })
     }
 
-    /// Whether `record` is what it made.
-    fn made(&self, record: &ConfigRecord) -> bool {
+    /// Whether `record` is the result of this commit.
+    fn produced(&self, record: &ConfigRecord) -> bool {
         self.revision() == Some(record.revision)
             && (self.text, self.author, self.at_unix_ms)
                 == (&record.text, &record.author, record.at_unix_ms)
@@ -140,8 +145,8 @@ mod tests {
         }
     }
 
-    /// A hundred commits, and after each what is refused: the same again, and what is based on something old or on
-    /// something that does not exist yet, or never will; and once what is too long, on the right revision.
+    /// A log of 100 commits, each followed by commits that are refused for an outdated or a future base. One more is
+    /// refused for its size.
     fn log() -> Vec<ControlCommand> {
         let tries = |base: u64| {
             [
@@ -161,8 +166,9 @@ mod tests {
         log
     }
 
-    /// What `log` made from `begin` on and its end does not hold any more, and what is found of it.
-    fn made_and_found(
+    /// Returns the configurations that `log` committed from index `begin` and later evicted, and those that
+    /// `evicted_configs` recovers from that part of the log.
+    fn evicted_and_recovered(
         log: &[ControlCommand],
         begin: usize,
     ) -> (Vec<ConfigRecord>, Vec<ConfigRecord>) {
@@ -176,16 +182,16 @@ mod tests {
         }
         let oldest = state.history().iter().next().unwrap().revision;
         made.retain(|record| record.revision < oldest);
-        let found = forgotten(log.iter().skip(begin), state.history());
+        let found = evicted_configs(log.iter().skip(begin), state.history());
         (made, found)
     }
 
     #[test]
-    fn whatever_a_log_holds_of_it_comes_back() {
+    fn evicted_configs_are_recovered_from_any_log_suffix() {
         let log = log();
         for begin in 0..log.len() {
-            let (made, found) = made_and_found(&log, begin);
-            // Of the first commit that is left it may not be known whether it was refused.
+            let (made, found) = evicted_and_recovered(&log, begin);
+            // Whether the first remaining commit was refused may be undecidable.
             assert!(found.ends_with(&made), "{begin}: {found:?}");
             assert!(found.len() <= made.len() + 1, "{begin}: {found:?}");
         }
@@ -193,7 +199,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_that_was_committed_is_taken_for_refused(
+        fn recovery_from_the_log_never_omits_a_committed_config(
             tries in vec((any::<bool>(), -4_i64..5), 150..400),
             begin in 0_usize..200,
         ) {
@@ -206,7 +212,7 @@ mod tests {
                 state.apply(&command);
                 log.push(command);
             }
-            let (made, found) = made_and_found(&log, begin.min(log.len()));
+            let (made, found) = evicted_and_recovered(&log, begin.min(log.len()));
             let mut rest = found.iter();
             for record in &made {
                 prop_assert!(rest.any(|found| found == record), "{record:?} of {found:?}");
@@ -215,13 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn a_history_that_has_forgotten_nothing_gives_nothing() {
+    fn no_configs_are_recovered_when_none_were_evicted() {
         let log: Vec<_> = (0..10).map(|base| set(base, "x")).collect();
         let mut state = ControlState::default();
         for command in &log {
             state.apply(command);
         }
-        assert_eq!(forgotten(log.iter(), state.history()), []);
-        assert_eq!(forgotten(log.iter(), ControlState::default().history()), []);
+        assert_eq!(evicted_configs(log.iter(), state.history()), []);
+        assert_eq!(
+            evicted_configs(log.iter(), ControlState::default().history()),
+            []
+        );
     }
 }

@@ -12,22 +12,23 @@ use super::role_change::RoleChanges;
 pub struct FailoverImpact {
     /// The redundancy group.
     pub group: Name,
-    /// The epoch that began.
+    /// The epoch that the takeover started.
     pub epoch: Epoch,
-    /// By how many microseconds the other node's clock was ahead, by its last heartbeats; `None` if it was never heard.
+    /// How far the peer's clock was ahead, in microseconds, according to its last heartbeats. `None` if no heartbeat
+    /// was received.
     pub clock_ahead_us: Option<i64>,
-    /// Sessions that did not go on.
+    /// The sessions that the failover interrupted.
     pub lost: LostSessions,
 }
 
 /// Sessions that a node lacked after a takeover, by reason.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct LostSessions {
-    /// TCP connections that went on and were not known.
+    /// TCP connections whose packets arrived but whose sessions had not been replicated.
     pub not_replicated: u64,
-    /// Agreed sessions for which its table had no room.
-    pub no_room: u64,
-    /// Sessions whose ports both nodes had given out, while they were apart.
+    /// Replicated sessions that did not fit into the node's session table.
+    pub table_full: u64,
+    /// Sessions whose NAT ports both nodes had allocated during a partition.
     pub port_collision: u64,
 }
 
@@ -36,17 +37,17 @@ pub struct LostSessions {
 pub struct FailoverImpacts(VecDeque<FailoverImpact>);
 
 impl FailoverImpacts {
-    /// That of one takeover.
-    pub fn of(&self, group: &Name, epoch: Epoch) -> Option<&FailoverImpact> {
+    /// The impact of the takeover of `group` in `epoch`.
+    pub fn for_takeover(&self, group: &Name, epoch: Epoch) -> Option<&FailoverImpact> {
         self.0
             .iter()
             .find(|it| it.epoch == epoch && it.group == *group)
     }
 
-    /// Adds one; a second word about the same takeover is nothing new.
-    pub(super) fn record(&mut self, aftermath: &FailoverImpact) {
-        if self.of(&aftermath.group, aftermath.epoch).is_none() {
-            self.0.push_back(aftermath.clone());
+    /// Adds a record, unless that takeover already has one.
+    pub(super) fn record(&mut self, impact: &FailoverImpact) {
+        if self.for_takeover(&impact.group, impact.epoch).is_none() {
+            self.0.push_back(impact.clone());
         }
         if self.0.len() > RoleChanges::MAX_RECORDS {
             self.0.pop_front();

@@ -6,80 +6,82 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::Revision;
 
-use super::lineage::ControlLineage;
+use super::cluster_generation::ClusterGeneration;
 
-/// On whose word a new lineage was begun.
+/// What triggered a forced quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum SurvivalReason {
-    /// The node's own evidence, as its policy demands it.
+pub enum ForcedQuorumReason {
+    /// The node forced quorum automatically, on the evidence of peer failure that its policy requires.
     Evidence,
-    /// An operator who knows better.
+    /// An operator forced quorum.
     Operator,
-    /// An operator who confirmed that the other node is off, and so ended a freeze.
-    Thaw,
+    /// An operator confirmed that the peer is off, to unfreeze commits.
+    Unfreeze,
 }
 
-impl SurvivalReason {
-    /// The word that commands print.
+impl ForcedQuorumReason {
+    /// The reason as shown in command output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Evidence => "evidence",
             Self::Operator => "operator",
-            Self::Thaw => "thaw",
+            Self::Unfreeze => "thaw",
         }
     }
 }
 
-impl fmt::Display for SurvivalReason {
+impl fmt::Display for ForcedQuorumReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())
     }
 }
 
-/// One foundation of a lineage by a survivor.
+/// The record of one forced quorum, in which a node started a new cluster generation without its peer.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Survival {
-    /// The lineage; its founder is the node that went on.
-    pub lineage: ControlLineage,
-    /// Why.
-    pub reason: SurvivalReason,
-    /// Who: the operator, or the policy.
+pub struct ForcedQuorum {
+    /// The new cluster generation, which includes the node that forced quorum.
+    pub cluster_generation: ClusterGeneration,
+    /// What triggered the forced quorum.
+    pub reason: ForcedQuorumReason,
+    /// The requester: an operator, or the policy.
     pub by: String,
-    /// When, in milliseconds of Unix time.
+    /// The time of the forced quorum, in Unix milliseconds.
     pub at_unix_ms: u64,
-    /// The last configuration that was known to be agreed on in the lineage before. The new one may begin
-    /// with a later one, of which the old lineage knows nothing.
+    /// The last revision known to be committed in the previous cluster generation. The new generation may start with a
+    /// later revision that the previous one never committed.
     pub revision: Revision,
 }
 
-/// The last foundations, oldest first.
+/// The most recent forced quorums, oldest first.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Survivals {
-    records: VecDeque<Survival>,
+pub struct ForcedQuorums {
+    records: VecDeque<ForcedQuorum>,
 }
 
-impl Survivals {
-    /// Most records that are kept.
+impl ForcedQuorums {
+    /// Maximum number of stored records.
     pub const MAX_RECORDS: usize = 64;
 
-    /// Oldest first.
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Survival> + ExactSizeIterator {
+    /// The records, oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &ForcedQuorum> + ExactSizeIterator {
         self.records.iter()
     }
 
-    /// Whether the foundation of `lineage` is among them.
-    pub fn holds(&self, lineage: ControlLineage) -> bool {
-        self.records.iter().any(|known| known.lineage == lineage)
+    /// Whether the forced quorum that started `cluster_generation` is recorded.
+    pub fn contains(&self, cluster_generation: ClusterGeneration) -> bool {
+        self.records
+            .iter()
+            .any(|known| known.cluster_generation == cluster_generation)
     }
 
-    /// Adds one; a second word about the same lineage changes nothing.
-    pub(super) fn record(&mut self, survival: &Survival) {
-        if self.holds(survival.lineage) {
+    /// Adds a record, unless its cluster generation already has one.
+    pub(super) fn record(&mut self, forced_quorum: &ForcedQuorum) {
+        if self.contains(forced_quorum.cluster_generation) {
             return;
         }
         if self.records.len() == Self::MAX_RECORDS {
             self.records.pop_front();
         }
-        self.records.push_back(survival.clone());
+        self.records.push_back(forced_quorum.clone());
     }
 }

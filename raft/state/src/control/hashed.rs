@@ -15,7 +15,7 @@ pub struct Hashed<T> {
 }
 
 impl<T: Serialize> Hashed<T> {
-    /// Seals `record`.
+    /// Wraps `record` and computes its hash.
     pub fn new(record: T) -> Self {
         Self {
             digest: Checksum::of(&record),
@@ -25,7 +25,7 @@ impl<T: Serialize> Hashed<T> {
 }
 
 impl<T: Clone + Serialize> Hashed<T> {
-    /// Changes the record here; whoever shares it keeps what it was.
+    /// Modifies the record and recomputes its hash. Clones keep the old value (copy on write).
     pub fn change(&mut self, change: impl FnOnce(&mut T)) {
         change(Arc::make_mut(&mut self.record));
         self.digest = Checksum::of(&*self.record);

@@ -16,9 +16,9 @@ pub struct History {
 }
 
 impl History {
-    /// Most records that are kept.
+    /// Maximum number of configurations in the history.
     pub const MAX_RECORDS: usize = 64;
-    /// Most bytes of text in all; the running configuration is kept whatever its size.
+    /// Maximum total size of the texts, in bytes. The running configuration is kept regardless of its size.
     pub const MAX_BYTES: usize = 16 << 20;
 
     /// A history that begins with `record`, if there is one.
@@ -33,7 +33,7 @@ impl History {
         self.records.back().map(|record| &**record)
     }
 
-    /// Everything that is kept, oldest first.
+    /// All configurations in the history, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &ConfigRecord> + ExactSizeIterator {
         self.records.iter().map(|record| &**record)
     }
@@ -43,22 +43,22 @@ impl History {
         self.iter().find(|record| record.revision == revision)
     }
 
-    /// Adds the newest record and forgets the oldest ones that have no room beside it.
+    /// Appends `record`, and evicts the oldest records as the limits require.
     pub(super) fn push(&mut self, record: ConfigRecord) {
-        for _ in 0..self.too_many_for(record.text.len()) {
+        for _ in 0..self.eviction_count(record.text.len()) {
             self.records.pop_front();
         }
         self.records.push_back(Hashed::new(record));
     }
 
-    /// The newest revision that is forgotten when one with so many `bytes` of text comes.
-    pub(super) fn forgotten_for(&self, bytes: usize) -> Option<Revision> {
-        let last = self.too_many_for(bytes).checked_sub(1)?;
+    /// The newest revision that adding a configuration of `bytes` bytes would evict.
+    pub(super) fn newest_evicted_by(&self, bytes: usize) -> Option<Revision> {
+        let last = self.eviction_count(bytes).checked_sub(1)?;
         self.iter().nth(last).map(|record| record.revision)
     }
 
-    /// How many of the oldest have no room beside another one with so many `bytes` of text.
-    fn too_many_for(&self, bytes: usize) -> usize {
+    /// The number of old records that adding a configuration of `bytes` bytes would evict.
+    fn eviction_count(&self, bytes: usize) -> usize {
         let mut left = bytes;
         let fits = |record: &&ConfigRecord| {
             left = left.saturating_add(record.text.len());
@@ -68,7 +68,7 @@ impl History {
         self.records.len() - kept.take_while(fits).count()
     }
 
-    /// A hash that follows every record without reading it again.
+    /// A checksum of all records, computed from their cached hashes.
     pub(super) fn digest(&self) -> Checksum {
         let digests: Vec<_> = self.records.iter().map(Hashed::digest).collect();
         Checksum::of(&digests)

@@ -5,60 +5,62 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::NodeId;
 
-/// Work on a node. It ends by itself: what was forgotten must not weaken the pair for ever.
+/// A maintenance window of a node. It expires automatically, so that a forgotten one cannot reduce redundancy forever.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// When it began, in milliseconds of Unix time.
-    pub begun_unix_ms: u64,
-    /// When it ends at the latest; each node judges that by its own clock.
+    /// The start time, in Unix milliseconds.
+    pub started_unix_ms: u64,
+    /// The latest end time, in Unix milliseconds. Each node compares it with its own clock.
     pub until_unix_ms: u64,
-    /// Who works there.
+    /// The operator who started the maintenance.
     pub by: String,
-    /// What for; may be empty.
+    /// The reason for the maintenance; may be empty.
     pub why: String,
 }
 
 impl Maintenance {
-    fn goes_on_at(&self, now_unix_ms: u64) -> bool {
+    fn is_active_at(&self, now_unix_ms: u64) -> bool {
         let left = self.until_unix_ms.saturating_sub(now_unix_ms);
-        (1..=Maintenances::LONGEST_MS).contains(&left)
+        (1..=MaintenanceWindows::MAX_DURATION_MS).contains(&left)
     }
 }
 
-/// The work on each node that was announced last, over or not.
+/// The latest maintenance window of each node, which may have expired.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Maintenances {
+pub struct MaintenanceWindows {
     nodes: BTreeMap<NodeId, Maintenance>,
 }
 
-impl Maintenances {
-    /// Most bytes of each text; the rest is cut off.
-    pub const MAX_TEXT: usize = 200;
-    /// The longest work, in milliseconds: a week. What seems to go on for longer is over, and the clock is wrong.
-    pub const LONGEST_MS: u64 = 7 * 86_400_000;
+impl MaintenanceWindows {
+    /// Maximum length of each text field in bytes; longer ones are truncated.
+    pub const MAX_TEXT_BYTES: usize = 200;
+    /// Maximum duration of a maintenance window in milliseconds: one week. A window with more time left implies a wrong
+    /// clock, and counts as expired.
+    pub const MAX_DURATION_MS: u64 = 7 * 86_400_000;
 
-    /// What is going on at `now`, in milliseconds of Unix time.
-    pub fn at(&self, now_unix_ms: u64) -> impl Iterator<Item = (NodeId, &Maintenance)> {
+    /// The maintenance windows that are active at `now_unix_ms`.
+    pub fn active_at(&self, now_unix_ms: u64) -> impl Iterator<Item = (NodeId, &Maintenance)> {
         self.nodes
             .iter()
-            .filter(move |(_, work)| work.goes_on_at(now_unix_ms))
+            .filter(move |(_, work)| work.is_active_at(now_unix_ms))
             .map(|(node, work)| (*node, work))
     }
 
-    /// The work on `node` at `now`, in milliseconds of Unix time.
-    pub fn of(&self, node: NodeId, now_unix_ms: u64) -> Option<&Maintenance> {
+    /// The maintenance window of `node`, if it is active at `now_unix_ms`.
+    pub fn active_for(&self, node: NodeId, now_unix_ms: u64) -> Option<&Maintenance> {
         let work = self.nodes.get(&node)?;
-        work.goes_on_at(now_unix_ms).then_some(work)
+        work.is_active_at(now_unix_ms).then_some(work)
     }
 
-    /// Begins or ends it. What was over when the new one began is forgotten.
+    /// Starts a maintenance window of `node` or, with `None`, ends it. Starting one also removes the windows that had
+    /// expired by then.
     pub(super) fn set(&mut self, node: NodeId, work: Option<&Maintenance>) {
         self.nodes.remove(&node);
         let Some(work) = work else { return };
         self.nodes
-            .retain(|_, other| other.until_unix_ms > work.begun_unix_ms);
+            .retain(|_, other| other.until_unix_ms > work.started_unix_ms);
         let short = |text: &str| {
-            let end = text.floor_char_boundary(Self::MAX_TEXT);
+            let end = text.floor_char_boundary(Self::MAX_TEXT_BYTES);
             text.get(..end).unwrap_or_default().to_owned()
         };
         let work = Maintenance {
@@ -74,9 +76,9 @@ impl Maintenances {
 mod tests {
     use super::*;
 
-    fn work(begun: u64, until: u64) -> Maintenance {
+    fn window(started: u64, until: u64) -> Maintenance {
         Maintenance {
-            begun_unix_ms: begun,
+            started_unix_ms: started,
             until_unix_ms: until,
             by: "root".to_owned(),
             why: "new fan".to_owned(),
@@ -84,38 +86,47 @@ mod tests {
     }
 
     #[test]
-    fn work_ends_by_itself_or_earlier() {
+    fn maintenance_ends_at_its_deadline_or_when_cleared() {
         let (a, b) = (NodeId(1), NodeId(2));
-        let mut works = Maintenances::default();
-        works.set(a, Some(&work(10, 20)));
-        works.set(b, Some(&work(11, 40)));
-        assert_eq!(works.of(a, 19), Some(&work(10, 20)));
-        assert_eq!(works.of(a, 20), None);
-        assert_eq!(works.at(19).count(), 2);
-        assert_eq!(works.at(20).map(|(node, _)| node).collect::<Vec<_>>(), [b]);
+        let mut works = MaintenanceWindows::default();
+        works.set(a, Some(&window(10, 20)));
+        works.set(b, Some(&window(11, 40)));
+        assert_eq!(works.active_for(a, 19), Some(&window(10, 20)));
+        assert_eq!(works.active_for(a, 20), None);
+        assert_eq!(works.active_at(19).count(), 2);
+        assert_eq!(
+            works
+                .active_at(20)
+                .map(|(node, _)| node)
+                .collect::<Vec<_>>(),
+            [b]
+        );
         works.set(b, None);
-        assert_eq!(works.at(20).count(), 0);
+        assert_eq!(works.active_at(20).count(), 0);
     }
 
     #[test]
-    fn a_clock_of_the_last_century_does_not_bring_old_work_back() {
-        let mut works = Maintenances::default();
-        works.set(NodeId(1), Some(&work(1_790_000_000_000, 1_790_000_060_000)));
-        assert_eq!(works.at(946_684_800_000).count(), 0);
-        assert_eq!(works.at(1_790_000_000_000).count(), 1);
+    fn clock_far_in_the_past_does_not_reactivate_expired_maintenance() {
+        let mut works = MaintenanceWindows::default();
+        works.set(
+            NodeId(1),
+            Some(&window(1_790_000_000_000, 1_790_000_060_000)),
+        );
+        assert_eq!(works.active_at(946_684_800_000).count(), 0);
+        assert_eq!(works.active_at(1_790_000_000_000).count(), 1);
     }
 
     #[test]
-    fn what_is_over_is_forgotten_and_long_texts_are_cut_between_letters() {
-        let mut works = Maintenances::default();
-        works.set(NodeId(1), Some(&work(10, 20)));
+    fn expired_maintenance_is_removed_and_long_texts_are_truncated_at_a_char_boundary() {
+        let mut works = MaintenanceWindows::default();
+        works.set(NodeId(1), Some(&window(10, 20)));
         let long = Maintenance {
             why: "ü".repeat(150),
-            ..work(20, 30)
+            ..window(20, 30)
         };
         works.set(NodeId(2), Some(&long));
         assert_eq!(works.nodes.len(), 1);
-        let kept = works.of(NodeId(2), 20).unwrap();
+        let kept = works.active_for(NodeId(2), 20).unwrap();
         assert_eq!(kept.why, "ü".repeat(100));
     }
 }

@@ -15,51 +15,51 @@ mod command;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Certificates, JoiningMember, MembersCommand, MembersOutcome, TokenRefusal};
+pub use command::{CertificateUpdate, JoiningMember, MembersCommand, MembersOutcome, TokenRefusal};
 
-/// A certificate that a member may show.
+/// The fingerprint and expiry of a certificate that a member may present.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct CertificateRecord {
-    /// Of the whole certificate.
+    /// The SHA-256 hash of the whole certificate.
     pub fingerprint: Fingerprint,
-    /// Its last second, in Unix time.
+    /// The certificate's expiry time (`notAfter`), in Unix seconds.
     pub until_unix_s: u64,
 }
 
-/// A member's standing.
+/// Whether a member is active in the cluster or being removed.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum MemberStanding {
-    /// It takes part.
+pub enum MembershipState {
+    /// A regular member.
     Member,
-    /// It is being removed: still heard, so that the change of members can be agreed on, but taken in
-    /// no more.
+    /// The member is being removed. Its messages are still accepted, so that the membership change can commit, but it
+    /// is not added to a Raft group again.
     Leaving,
 }
 
-/// One member.
+/// An entry in the cluster's member list.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct MemberRecord {
-    /// Its number, never given to another one.
+    /// The member's ID, which is never reused.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name, unique in the cluster.
     pub name: Name,
-    /// Whether it forwards.
+    /// Whether the member is a forwarding node or a witness.
     pub kind: MemberKind,
-    /// Where it is reached, in order of preference.
+    /// The member's addresses, in order of preference.
     pub addresses: Vec<SocketAddr>,
-    /// Newest first. None at all: it is known by name alone, until it has shown one.
+    /// The member's valid certificates, newest first. While this is empty, the member is identified by name only.
     pub certificates: Vec<CertificateRecord>,
-    /// The version of its software when it was last heard of.
+    /// The member's last reported software version.
     pub software: String,
-    /// Since when, in seconds of Unix time.
+    /// The time at which the member joined, in Unix seconds.
     pub since_unix_s: u64,
-    /// Whether it stays.
-    pub standing: MemberStanding,
+    /// Whether the member is being removed.
+    pub membership_state: MembershipState,
 }
 
 impl MemberRecord {
-    /// Whether it may show the certificate with that fingerprint.
-    pub fn shows(&self, fingerprint: Fingerprint) -> bool {
+    /// Whether the member may present the certificate with this fingerprint. Any is allowed while none is recorded.
+    pub fn allows_certificate(&self, fingerprint: Fingerprint) -> bool {
         self.certificates.is_empty()
             || self
                 .certificates
@@ -68,189 +68,195 @@ impl MemberRecord {
     }
 }
 
-/// A token that was given out.
+/// An issued join token, as the cluster stores it.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct TokenRecord {
-    /// What its holder will be.
+    /// Whether the token's holder joins as a node or as a witness.
     pub kind: MemberKind,
-    /// From then on it is refused, in seconds of Unix time.
+    /// The expiry time, in Unix seconds.
     pub expires_unix_s: u64,
-    /// The member whose place its holder takes.
+    /// The member that the token's holder replaces, if any.
     pub replaces: Option<NodeId>,
-    /// Who has used it.
+    /// The machine that has redeemed the token, if any.
     pub used: Option<TokenUse>,
 }
 
 impl TokenRecord {
-    /// Whether its holder is that member, or takes its place.
-    fn is_about(&self, id: NodeId) -> bool {
+    /// Whether the token was redeemed by member `id`, or is for replacing it.
+    fn concerns_member(&self, id: NodeId) -> bool {
         self.replaces == Some(id) || self.used.as_ref().is_some_and(|used| used.id == id)
     }
 }
 
-/// Who has used a token.
+/// The machine that redeemed a join token.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct TokenUse {
-    /// The newcomer's name.
+    /// The joining member's name.
     pub name: Name,
-    /// Of its public key: the same newcomer asks again with the same key.
+    /// The fingerprint of the joining member's public key, which identifies a retry of the same join.
     pub key: Fingerprint,
-    /// The number that was given to it.
+    /// The member ID assigned to the joining member.
     pub id: NodeId,
 }
 
 /// The result of checking a certificate against the member list.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum CertificateStatus {
-    /// The list is empty: whatever `node.toml` says.
+    /// The member list is empty, so `node.toml` defines the members.
     NoList,
-    /// It is one of this member's.
+    /// The certificate belongs to this member.
     Known,
-    /// There is no such member, or not any more.
+    /// The member does not exist or was removed.
     NotAMember,
-    /// The member has another one: this one was replaced.
+    /// The member exists, but this certificate is not among its current ones.
     OtherCertificate,
 }
 
-/// A machine that is no member any more, or soon is none.
+/// The record of a machine that was removed or replaced, or is being removed.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Dismissal {
-    /// Its number.
+pub struct MemberRemoval {
+    /// The former member's ID.
     pub id: NodeId,
-    /// Its name.
+    /// The former member's name.
     pub name: Name,
-    /// By what it was known.
+    /// The certificates that identified the former member.
     pub certificates: Vec<CertificateRecord>,
-    /// How it came.
-    pub cause: DismissalCause,
-    /// When, in seconds of Unix time.
+    /// Whether the member was removed or replaced.
+    pub cause: RemovalCause,
+    /// The time of the removal, in Unix seconds.
     pub at_unix_s: u64,
 }
 
-/// How a machine ceases to be a member.
+/// The reason why a machine is no longer a member.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum DismissalCause {
-    /// It was removed.
+pub enum RemovalCause {
+    /// An operator removed the member.
     Removed {
-        /// By whom, such as `uid 0 on a`.
+        /// The operator who requested the removal, such as `uid 0 on a`.
         by: String,
     },
-    /// Another machine has its name and number.
+    /// Another machine has taken over the member's name and ID.
     Replaced,
 }
 
-/// Members and open tokens.
+/// The cluster's member list, with join tokens and recent removals.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Members {
     records: BTreeMap<NodeId, MemberRecord>,
     tokens: BTreeMap<Fingerprint, TokenRecord>,
-    /// The highest number that was ever a member's.
-    highest: u8,
-    /// Who was a member and what became of that; the latest. The last field of the state: version 2 ended
-    /// before it.
-    dismissals: Vec<Dismissal>,
+    /// The highest member ID ever assigned.
+    highest_id: u8,
+    /// The most recent removals and replacements. Snapshot version 2 ends before this field.
+    removals: Vec<MemberRemoval>,
 }
 
 impl Members {
-    /// How many nodes a cluster has at most.
+    /// Maximum number of nodes in a cluster.
     pub const MAX_NODES: usize = 2;
-    /// How many witnesses.
+    /// Maximum number of witnesses in a cluster.
     pub const MAX_WITNESSES: usize = 1;
-    /// Tokens that may be open at a time.
+    /// Maximum number of unexpired join tokens.
     pub const MAX_TOKENS: usize = 32;
-    /// Dismissals that are remembered.
-    pub const MAX_DISMISSALS: usize = 32;
-    /// Certificates that a member may show: the newest, and those that old connections still carry.
+    /// Maximum number of stored removal records.
+    pub const MAX_REMOVALS: usize = 32;
+    /// Maximum number of certificates per member: the newest, and older ones that existing connections still use.
     pub const MAX_CERTIFICATES: usize = 4;
 
-    /// Whether `node.toml` alone decides.
+    /// Whether the list has no members, in which case `node.toml` defines them.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
-    /// Everybody, by number.
+    /// All members, ordered by ID.
     pub fn iter(&self) -> impl Iterator<Item = &MemberRecord> {
         self.records.values()
     }
 
-    /// One member.
+    /// The member with this ID.
     pub fn get(&self, id: NodeId) -> Option<&MemberRecord> {
         self.records.get(&id)
     }
 
-    /// One member, by name.
-    pub fn named(&self, name: &str) -> Option<&MemberRecord> {
+    /// The member with this name.
+    pub fn by_name(&self, name: &str) -> Option<&MemberRecord> {
         self.iter().find(|record| record.name.as_str() == name)
     }
 
-    /// Every token that was given out and not forgotten yet.
+    /// All stored join tokens, keyed by the hash of their secret.
     pub fn tokens(&self) -> impl Iterator<Item = (&Fingerprint, &TokenRecord)> {
         self.tokens.iter()
     }
 
-    /// Whether `node` may be who shows the certificate with that fingerprint.
-    pub fn judge(&self, node: NodeId, certificate: Fingerprint) -> CertificateStatus {
+    /// Checks whether the certificate with this fingerprint belongs to `node`.
+    pub fn certificate_status(&self, node: NodeId, certificate: Fingerprint) -> CertificateStatus {
         match self.records.get(&node) {
             None if self.is_empty() => CertificateStatus::NoList,
             None => CertificateStatus::NotAMember,
-            Some(record) if record.shows(certificate) => CertificateStatus::Known,
+            Some(record) if record.allows_certificate(certificate) => CertificateStatus::Known,
             Some(_) => CertificateStatus::OtherCertificate,
         }
     }
 
-    /// Whether it is that member which shows `certificate`, as far as this list can tell.
-    pub fn is_shown_by(&self, node: NodeId, certificate: CertificateRecord) -> bool {
+    /// Whether `certificate` is listed for `node`, or may be a renewal that the list does not have yet.
+    pub fn accepts_certificate(&self, node: NodeId, certificate: CertificateRecord) -> bool {
         let record = self.get(node);
-        record.is_some_and(|record| record.shows(certificate.fingerprint))
-            || self.may_be_news(node, certificate)
+        record.is_some_and(|record| record.allows_certificate(certificate.fingerprint))
+            || self.may_be_unlisted_renewal(node, certificate)
     }
 
-    /// Whether `certificate`, which the authority has signed for that member, may be a renewal of which this list
-    /// does not tell yet: it ends later than all that are known. Whoever was away while the others renewed would
-    /// else know nobody any more. What was taken from a member is older than what it has, or remembered.
-    pub fn may_be_news(&self, node: NodeId, certificate: CertificateRecord) -> bool {
+    /// Whether `certificate`, which the CA has signed for `node`, may be a renewal that this list does not have yet: it
+    /// expires no earlier than all listed ones. Without this, a member that was offline during a renewal would reject
+    /// its peers. A revoked certificate is either older than the listed ones or in a removal record.
+    pub fn may_be_unlisted_renewal(&self, node: NodeId, certificate: CertificateRecord) -> bool {
         let Some(record) = self.get(node) else {
             return false;
         };
         let ends = record.certificates.iter().map(|known| known.until_unix_s);
         ends.max()
             .is_some_and(|last| certificate.until_unix_s >= last)
-            && self.dismissal(node, certificate.fingerprint).is_none()
+            && self
+                .removal_for_certificate(node, certificate.fingerprint)
+                .is_none()
     }
 
-    /// Why who shows this certificate as `node` is a member no more. Certain, and for ever: numbers and
-    /// certificates are never given twice. While it is leaving, it is still heard.
-    pub fn dismissal(&self, node: NodeId, certificate: Fingerprint) -> Option<&Dismissal> {
+    /// The removal record of the machine that presents `certificate` as `node`, if it is no longer a member. That is
+    /// final, because IDs and certificates are never reused. Returns `None` while the member is still leaving.
+    pub fn removal_for_certificate(
+        &self,
+        node: NodeId,
+        certificate: Fingerprint,
+    ) -> Option<&MemberRemoval> {
         if self
             .get(node)
-            .is_some_and(|record| record.shows(certificate))
+            .is_some_and(|record| record.allows_certificate(certificate))
         {
             return None;
         }
-        let of_it = |dismissal: &&Dismissal| {
-            let mut certificates = dismissal.certificates.iter();
+        let of_it = |removal: &&MemberRemoval| {
+            let mut certificates = removal.certificates.iter();
             certificates.any(|known| known.fingerprint == certificate)
         };
-        let shown = self.dismissals.iter().rev().find(of_it);
+        let shown = self.removals.iter().rev().find(of_it);
         shown.or_else(|| self.removal(node))
     }
 
-    /// How the member of that number was removed, if it was.
-    pub fn removal(&self, node: NodeId) -> Option<&Dismissal> {
+    /// The removal record of `node`, if it is no longer in the list.
+    pub fn removal(&self, node: NodeId) -> Option<&MemberRemoval> {
         if self.get(node).is_some() {
             return None;
         }
-        let mut latest = self.dismissals.iter().rev();
-        latest.find(|dismissal| dismissal.id == node)
+        let mut latest = self.removals.iter().rev();
+        latest.find(|removal| removal.id == node)
     }
 
-    /// The member that may show this certificate, whatever it says who it is.
+    /// The member that has this certificate listed, regardless of the ID that its presenter claims.
     pub fn owner_of(&self, certificate: Fingerprint) -> Option<&MemberRecord> {
-        self.iter()
-            .find(|record| !record.certificates.is_empty() && record.shows(certificate))
+        self.iter().find(|record| {
+            !record.certificates.is_empty() && record.allows_certificate(certificate)
+        })
     }
 
-    /// What a witness may hold: it has to know whom to hear, but not who is invited.
+    /// A copy for a witness, which needs the members and their certificates but not the join tokens.
     #[must_use]
     pub fn stripped(&self) -> Self {
         Self {

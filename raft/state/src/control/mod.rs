@@ -2,7 +2,9 @@
 
 mod apply;
 mod candidate;
+mod cluster_generation;
 mod command;
+mod commit_annotation;
 mod convergence;
 mod divergence;
 mod drill;
@@ -11,34 +13,32 @@ mod failover_impact;
 mod forced_quorum;
 mod hashed;
 mod history;
-mod lineage;
 mod maintenance;
 mod members;
-mod remark;
 mod role_change;
 mod state;
+pub mod step_down;
 mod version1;
 mod version2;
 mod versions3to9;
-pub mod yielding;
 
 pub use candidate::{Candidate, Candidates};
+pub use cluster_generation::{ClusterGeneration, GenerationRank};
 pub use command::{ControlCommand, ControlOutcome};
+pub use commit_annotation::{CommitAnnotation, CommitAnnotations, ConfirmationState};
 pub use convergence::{Convergence, Convergences};
-pub use divergence::{candidates_of, port_claims_of, survivals_of};
+pub use divergence::{candidate_commands, forced_quorum_commands, port_claims_of};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
-pub use evicted::forgotten;
+pub use evicted::evicted_configs;
 pub use failover_impact::{FailoverImpact, FailoverImpacts, LostSessions};
-pub use forced_quorum::{Survival, SurvivalReason, Survivals};
+pub use forced_quorum::{ForcedQuorum, ForcedQuorumReason, ForcedQuorums};
 pub use hashed::Hashed;
 pub use history::History;
-pub use lineage::{ControlLineage, Standing};
-pub use maintenance::{Maintenance, Maintenances};
+pub use maintenance::{Maintenance, MaintenanceWindows};
 pub use members::{
-    CertificateRecord, CertificateStatus, Certificates, Dismissal, DismissalCause, JoiningMember,
-    MemberRecord, MemberStanding, Members, MembersCommand, MembersOutcome, TokenRecord,
-    TokenRefusal, TokenUse,
+    CertificateRecord, CertificateStatus, CertificateUpdate, JoiningMember, MemberRecord,
+    MemberRemoval, Members, MembersCommand, MembersOutcome, MembershipState, RemovalCause,
+    TokenRecord, TokenRefusal, TokenUse,
 };
-pub use remark::{Remark, Remarks, Trial};
 pub use role_change::{RoleChange, RoleChanges, TakeoverPhases};
-pub use state::{ConfigRecord, ControlState, Lineage, PortBlocks, Role};
+pub use state::{ConfigRecord, ControlState, PortBlocks, Role, StateGeneration};

@@ -5,75 +5,75 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, NodeId};
 
-/// A node took a role or left it.
+/// The record of a node taking or releasing the active role of a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RoleChange {
     /// The redundancy group.
     pub group: Name,
-    /// The epoch that began, or ended.
+    /// The epoch that the node started or ended.
     pub epoch: Epoch,
-    /// Who.
+    /// The node whose role changed.
     pub node: NodeId,
-    /// When it decided so, in milliseconds of Unix time by its own clock.
+    /// The time of the node's decision, in Unix milliseconds by its own clock.
     pub at_unix_ms: u64,
-    /// Why, in the words of the redundancy group.
+    /// The reason for the change, as the VRRP state machine reports it.
     pub cause: String,
-    /// How the takeover went; `None` for a role that was left.
+    /// The timing of the takeover, or `None` if the node released the role.
     pub takeover: Option<TakeoverPhases>,
 }
 
 /// The phases of a takeover, in microseconds before and after the decision.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct TakeoverPhases {
-    /// Before it: the last sign of the former active node; `None` when nobody was heard.
-    pub last_heard_us: Option<u64>,
-    /// Before it: the first sign that it is gone.
+    /// Microseconds from the last packet of the former active node to the decision. `None` if none was received.
+    pub last_seen_us: Option<u64>,
+    /// Microseconds from the first sign of the peer's failure to the decision.
     pub detected_us: u64,
-    /// After it: the session processors were told.
+    /// Microseconds from the decision until the session processors were notified.
     pub programmed_us: u64,
-    /// After it: the first announcement had left.
+    /// Microseconds from the decision until the first announcement was sent.
     pub announced_us: Option<u64>,
-    /// After it: the first packet was forwarded; `None` while none came.
+    /// Microseconds from the decision until the first packet was forwarded. `None` until one is.
     pub first_packet_us: Option<u64>,
-    /// Sessions that stood ready.
+    /// The number of sessions that were already installed at the takeover.
     pub sessions: u64,
 }
 
 impl RoleChange {
-    /// Epochs order what happened, whatever the clocks of the nodes say.
-    const fn place(&self) -> (Epoch, bool) {
+    /// Orders changes by epoch, with a takeover before its release, regardless of the nodes' clocks.
+    const fn sort_key(&self) -> (Epoch, bool) {
         (self.epoch, self.takeover.is_none())
     }
 }
 
-/// The last changes in the order of their epochs.
+/// The most recent role changes, ordered by epoch.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct RoleChanges {
     records: VecDeque<RoleChange>,
 }
 
 impl RoleChanges {
-    /// Most records that are kept.
+    /// Maximum number of stored role changes.
     pub const MAX_RECORDS: usize = 128;
-    /// Most bytes of a cause.
-    pub const MAX_CAUSE: usize = 200;
+    /// Maximum length of a role change's cause, in bytes.
+    pub const MAX_CAUSE_BYTES: usize = 200;
 
-    /// Oldest first.
+    /// The role changes, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &RoleChange> + ExactSizeIterator {
         self.records.iter()
     }
 
-    /// Whether this change is on record, or so old that it would not be.
-    pub fn knows(&self, change: &RoleChange) -> bool {
+    /// Whether `change` is already stored, or is too old for the full history.
+    pub fn is_recorded_or_expired(&self, change: &RoleChange) -> bool {
         let oldest = self.records.front();
         let is_full = self.records.len() == Self::MAX_RECORDS;
-        let is_older = oldest.is_some_and(|oldest| change.place() < oldest.place());
+        let is_older = oldest.is_some_and(|oldest| change.sort_key() < oldest.sort_key());
         (is_full && is_older) || self.find(change).is_ok()
     }
 
-    /// Adds one; a second word about the same change is nothing new.
+    /// Adds `change`, unless it is a duplicate, too old, or has an oversized cause.
     pub(super) fn record(&mut self, change: &RoleChange) {
-        if self.knows(change) || change.cause.len() > Self::MAX_CAUSE {
+        if self.is_recorded_or_expired(change) || change.cause.len() > Self::MAX_CAUSE_BYTES {
             return;
         }
         if let Err(place) = self.find(change) {
@@ -85,7 +85,7 @@ impl RoleChanges {
     }
 
     fn find(&self, change: &RoleChange) -> Result<usize, usize> {
-        let key = |change: &RoleChange| (change.place(), change.group.clone());
+        let key = |change: &RoleChange| (change.sort_key(), change.group.clone());
         self.records.binary_search_by_key(&key(change), key)
     }
 }
@@ -99,7 +99,7 @@ mod tests {
             group: "pair".into(),
             epoch: Epoch((count << 8) | 1),
             node: NodeId(1),
-            // Clocks differ.
+            // Timestamps run backwards, to simulate clock skew.
             at_unix_ms: 1_000_000 - count,
             cause: "startup".to_owned(),
             takeover: (!left).then(TakeoverPhases::default),
@@ -107,23 +107,23 @@ mod tests {
     }
 
     #[test]
-    fn changes_stand_in_the_order_of_their_epochs_each_once() {
+    fn role_changes_are_ordered_by_epoch_and_deduplicated() {
         let mut changes = RoleChanges::default();
-        for told in [
+        for reported in [
             change(2, false),
             change(1, true),
             change(1, false),
             change(2, false),
         ] {
-            changes.record(&told);
-            assert!(changes.knows(&told));
+            changes.record(&reported);
+            assert!(changes.is_recorded_or_expired(&reported));
         }
         let kept: Vec<_> = changes.iter().cloned().collect();
         assert_eq!(kept, [change(1, false), change(1, true), change(2, false)]);
     }
 
     #[test]
-    fn the_oldest_make_room_and_do_not_come_back() {
+    fn oldest_role_changes_are_evicted_and_not_added_again() {
         let mut changes = RoleChanges::default();
         for count in 1..=200 {
             changes.record(&change(count, false));
@@ -132,15 +132,18 @@ mod tests {
         let oldest = changes.iter().next().cloned();
         changes.record(&change(3, false));
         assert_eq!(changes.iter().next().cloned(), oldest);
-        assert!(changes.knows(&change(3, false)), "nobody tells it again");
-        assert!(!changes.knows(&change(201, false)));
+        assert!(
+            changes.is_recorded_or_expired(&change(3, false)),
+            "an evicted change is not proposed again"
+        );
+        assert!(!changes.is_recorded_or_expired(&change(201, false)));
     }
 
     #[test]
-    fn a_cause_that_is_too_long_is_no_record() {
+    fn role_change_with_an_oversized_cause_is_ignored() {
         let mut changes = RoleChanges::default();
         changes.record(&RoleChange {
-            cause: "x".repeat(RoleChanges::MAX_CAUSE + 1),
+            cause: "x".repeat(RoleChanges::MAX_CAUSE_BYTES + 1),
             ..change(1, false)
         });
         assert_eq!(changes.iter().len(), 0);

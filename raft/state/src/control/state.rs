@@ -8,15 +8,15 @@ use types::extensions::{self, Extensions};
 use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
 use super::candidate::Candidates;
+use super::commit_annotation::{CommitAnnotations, ConfirmationState};
 use super::convergence::Convergences;
 use super::drill::DrillReports;
 use super::failover_impact::FailoverImpacts;
-use super::forced_quorum::Survivals;
+use super::forced_quorum::ForcedQuorums;
 use super::hashed::Hashed;
 use super::history::History;
-use super::maintenance::Maintenances;
+use super::maintenance::MaintenanceWindows;
 use super::members::Members;
-use super::remark::{Remarks, Trial};
 use super::role_change::RoleChanges;
 use super::{version1, version2, versions3to9};
 use crate::checksum::Checksum;
@@ -26,59 +26,62 @@ use crate::snapshot::{SnapshotError, Versioned};
 /// A committed configuration.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ConfigRecord {
-    /// Counts the commits.
+    /// The revision number, which each commit increments.
     pub revision: Revision,
-    /// The whole configuration in the operators' grammar.
+    /// The complete configuration in CLI syntax.
     pub text: String,
-    /// Who committed it.
+    /// The user who committed the configuration.
     pub author: String,
-    /// When, in milliseconds of Unix time.
+    /// The commit time, in Unix milliseconds.
     pub at_unix_ms: u64,
 }
 
-/// Who is active for a redundancy group.
+/// The recorded active node of a redundancy group, with its epoch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Role {
     /// The active node.
     pub node: NodeId,
-    /// Since this epoch.
+    /// The epoch in which the node became active.
     pub epoch: Epoch,
 }
 
-/// Which state group is the true one. It lives in memory: when no majority of its members is left, a
-/// new one begins, and whoever still talks of an older generation is not heard.
+/// Identifies the current instance of the in-memory state group. When a majority of its members has lost its state, a
+/// new generation starts, and messages of older ones are rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Lineage {
-    /// Counts the foundations; 1 is the first.
+pub struct StateGeneration {
+    /// The generation number, starting at 1.
     pub generation: u64,
-    /// The member that began it.
-    pub founder: NodeId,
-    /// Which life of the founder.
+    /// The node that bootstrapped this generation.
+    pub bootstrap_node: NodeId,
+    /// The incarnation of the bootstrapping node.
     pub incarnation: Incarnation,
-    /// The control group's lineage that decided it, by its number; 0 in the first one. Lineages that went
-    /// on apart count their generations apart, too.
-    pub under: u64,
+    /// The wire number of the cluster generation that committed this state generation; 0 in the first. Diverged cluster
+    /// generations number their state generations independently.
+    pub cluster_generation_wire: u64,
 }
 
-impl Lineage {
-    /// The number that travels with every message: unequal for unequal generations, whichever life of a
-    /// founder began the lineage of the control group that decided them. Where these lineages have unequal
-    /// founders, two numbers are equal once in four billion times.
-    pub const fn wire(self) -> u64 {
-        // Odd: no two lives come to the same.
+impl StateGeneration {
+    /// Encodes the generation as the number that every state group message carries. It differs between state
+    /// generations, also if their cluster generations differ only by incarnation. If those were started by different
+    /// nodes, the chance of a collision is one in four billion.
+    pub const fn to_wire(self) -> u64 {
+        // An odd multiplier maps distinct incarnations to distinct values.
         const SPREAD: u64 = 0x9e37_79b9;
-        let life = self.under >> u32::BITS;
-        let under = self.under ^ life.wrapping_mul(SPREAD);
-        (under << u32::BITS) | (self.generation << 8) & 0xffff_ff00 | self.founder.0 as u64
+        let incarnation = self.cluster_generation_wire >> u32::BITS;
+        let cluster_generation_wire =
+            self.cluster_generation_wire ^ incarnation.wrapping_mul(SPREAD);
+        (cluster_generation_wire << u32::BITS)
+            | (self.generation << 8) & 0xffff_ff00
+            | self.bootstrap_node.0 as u64
     }
 
-    /// What counts the foundations in the number of [`Lineage::wire`].
+    /// Extracts the generation number from the result of [`StateGeneration::to_wire`].
     pub const fn generation_of(wire: u64) -> u64 {
         (wire >> 8) & 0x00ff_ffff
     }
 }
 
-/// Who was granted which blocks of ports, by external address.
+/// For each external address, the granted NAT port blocks and the node that owns each.
 pub type PortBlocks = BTreeMap<IpAddr, Hashed<BTreeMap<u16, NodeId>>>;
 
 /// The committed state of the control group.
@@ -88,17 +91,17 @@ pub struct ControlState {
     pub(super) roles: BTreeMap<Name, Role>,
     /// Granted blocks of each external address.
     pub(super) port_blocks: PortBlocks,
-    pub(super) lineage: Option<Lineage>,
+    pub(super) state_generation: Option<StateGeneration>,
     pub(super) candidates: Candidates,
-    pub(super) survivals: Survivals,
+    pub(super) forced_quorums: ForcedQuorums,
     pub(super) members: Members,
     pub(super) role_changes: Hashed<RoleChanges>,
-    pub(super) maintenances: Maintenances,
-    pub(super) given_way: Survivals,
+    pub(super) maintenance_windows: MaintenanceWindows,
+    pub(super) superseded_forced_quorums: ForcedQuorums,
     pub(super) drills: Hashed<DrillReports>,
-    pub(super) aftermaths: Hashed<FailoverImpacts>,
+    pub(super) failover_impacts: Hashed<FailoverImpacts>,
     pub(super) convergences: Hashed<Convergences>,
-    pub(super) remarks: Hashed<Remarks>,
+    pub(super) annotations: Hashed<CommitAnnotations>,
     // The fields from here on are extensions.
     #[serde(skip)]
     pub(super) cluster_version: ClusterVersion,
@@ -118,64 +121,64 @@ impl ControlState {
         self.history.newest()
     }
 
-    /// The running configuration and those before it.
+    /// The running configuration and its predecessors.
     pub const fn history(&self) -> &History {
         &self.history
     }
 
-    /// What was said about them.
-    pub fn remarks(&self) -> &Remarks {
-        &self.remarks
+    /// The comments and confirmation states of the commits.
+    pub fn annotations(&self) -> &CommitAnnotations {
+        &self.annotations
     }
 
-    /// How the running configuration stands, if it has to be confirmed.
-    pub fn trial(&self) -> Option<Trial> {
-        self.remarks.about(self.config()?)?.trial
+    /// The confirmation state of the running configuration, if it was committed with `commit confirmed`.
+    pub fn confirmation_state(&self) -> Option<ConfirmationState> {
+        self.annotations.for_commit(self.config()?)?.confirmation
     }
 
-    /// Configurations of lineages that lost, until an operator decides about them.
+    /// Configurations from cluster generations that stepped down, which await an operator's review.
     pub const fn candidates(&self) -> &Candidates {
         &self.candidates
     }
 
-    /// When a node went on without the other one: the foundations that led to this state.
-    pub const fn survivals(&self) -> &Survivals {
-        &self.survivals
+    /// The forced quorums that led to the current cluster generation.
+    pub const fn forced_quorums(&self) -> &ForcedQuorums {
+        &self.forced_quorums
     }
 
-    /// The same, of lineages that gave way to this one or to one before it.
-    pub const fn given_way(&self) -> &Survivals {
-        &self.given_way
+    /// The forced quorums of cluster generations that stepped down in favour of this one or of an ancestor.
+    pub const fn superseded_forced_quorums(&self) -> &ForcedQuorums {
+        &self.superseded_forced_quorums
     }
 
-    /// Who is a member, and who may become one.
+    /// The member list and the join tokens.
     pub const fn members(&self) -> &Members {
         &self.members
     }
 
-    /// Who took the roles and who left them.
+    /// The history of nodes taking and releasing the active role.
     pub fn role_changes(&self) -> &RoleChanges {
         &self.role_changes
     }
 
-    /// What came of the last takeovers.
-    pub fn aftermaths(&self) -> &FailoverImpacts {
-        &self.aftermaths
+    /// The impact of the most recent takeovers, such as lost sessions.
+    pub fn failover_impacts(&self) -> &FailoverImpacts {
+        &self.failover_impacts
     }
 
-    /// When routing protocols were back after the last takeovers.
+    /// How the routing protocols converged after the most recent takeovers.
     pub fn convergences(&self) -> &Convergences {
         &self.convergences
     }
 
-    /// How the last drills went.
+    /// The reports of the most recent failover drills.
     pub fn drills(&self) -> &DrillReports {
         &self.drills
     }
 
-    /// Which nodes somebody works on.
-    pub const fn maintenances(&self) -> &Maintenances {
-        &self.maintenances
+    /// The nodes' maintenance windows.
+    pub const fn maintenance_windows(&self) -> &MaintenanceWindows {
+        &self.maintenance_windows
     }
 
     /// Revision of the running configuration; 0 before the first commit.
@@ -184,17 +187,17 @@ impl ControlState {
             .map_or_else(Revision::default, |config| config.revision)
     }
 
-    /// Who is recorded as active for `group`.
+    /// The recorded active node and epoch of `group`.
     pub fn role(&self, group: &Name) -> Option<Role> {
         self.roles.get(group).copied()
     }
 
-    /// Every redundancy group that somebody was ever active for.
+    /// The recorded active node of every redundancy group that has ever had one.
     pub const fn roles(&self) -> &BTreeMap<Name, Role> {
         &self.roles
     }
 
-    /// The highest epoch that any group has seen.
+    /// The highest epoch recorded for any redundancy group.
     pub fn highest_epoch(&self) -> Epoch {
         self.roles
             .values()
@@ -203,7 +206,7 @@ impl ControlState {
             .unwrap_or_default()
     }
 
-    /// Blocks of `address` that are granted to `node`, ascending; preassigned ones are not among them.
+    /// The NAT port blocks of `address` granted to `node`, in ascending order. Preassigned blocks are not included.
     pub fn granted(&self, node: NodeId, address: IpAddr) -> Vec<u16> {
         self.port_blocks
             .get(&address)
@@ -231,40 +234,40 @@ impl ControlState {
         owners.into_iter().filter(removed).collect()
     }
 
-    /// The state group's running generation; `None` before the first one.
-    pub const fn lineage(&self) -> Option<Lineage> {
-        self.lineage
+    /// The current state generation, or `None` before the first one.
+    pub const fn state_generation(&self) -> Option<StateGeneration> {
+        self.state_generation
     }
 
-    /// What a witness may hold of this state: which state group to vote in, and whom to hear.
+    /// A copy with only what a witness stores: the state generation, the member list and the cluster version.
     #[must_use]
     pub fn stripped(&self) -> Self {
         Self {
-            lineage: self.lineage,
+            state_generation: self.state_generation,
             members: self.members.stripped(),
             cluster_version: self.cluster_version,
             ..Self::default()
         }
     }
 
-    /// Equal on nodes that hold the same state. It is asked for often, so the texts go in by the hash
-    /// that was made when they came.
+    /// A checksum of the whole state, equal on nodes with equal state. It is called often, so large parts contribute
+    /// their cached hashes.
     pub fn checksum(&self) -> Checksum {
         let Self {
             history,
             roles,
             port_blocks,
-            lineage,
+            state_generation,
             candidates,
-            survivals,
+            forced_quorums,
             members,
             role_changes,
-            maintenances,
-            given_way,
+            maintenance_windows,
+            superseded_forced_quorums,
             drills,
-            aftermaths,
+            failover_impacts,
             convergences,
-            remarks,
+            annotations,
             cluster_version,
         } = self;
         let blocks = port_blocks.iter();
@@ -275,17 +278,17 @@ impl ControlState {
             history.digest(),
             roles,
             blocks,
-            lineage,
+            state_generation,
             candidates.digest(),
-            survivals,
+            forced_quorums,
             members,
             role_changes.digest(),
-            maintenances,
-            given_way,
+            maintenance_windows,
+            superseded_forced_quorums,
             drills.digest(),
-            aftermaths.digest(),
+            failover_impacts.digest(),
             convergences.digest(),
-            remarks.digest(),
+            annotations.digest(),
         ));
         // At version 13 the result must equal that of a member without extensions.
         if *cluster_version == ClusterVersion::V13 {
@@ -297,7 +300,7 @@ impl ControlState {
 }
 
 /// Extension tag of the cluster version, a big-endian `u32`.
-const CLUSTER_VERSION: u8 = 1;
+const CLUSTER_VERSION_TAG: u8 = 1;
 
 impl Versioned for ControlState {
     const VERSION: u8 = 10;
@@ -312,20 +315,24 @@ impl Versioned for ControlState {
 
     fn write_extensions(&self, out: &mut Vec<u8>) {
         if self.cluster_version >= ClusterVersion::V14 {
-            extensions::put(out, CLUSTER_VERSION, &self.cluster_version.0.to_be_bytes());
+            extensions::put(
+                out,
+                CLUSTER_VERSION_TAG,
+                &self.cluster_version.0.to_be_bytes(),
+            );
         }
     }
 
     fn read_extensions(&mut self, extensions: Extensions<'_>) -> Result<(), SnapshotError> {
         self.cluster_version = extensions
-            .get(CLUSTER_VERSION)
+            .get(CLUSTER_VERSION_TAG)
             .and_then(|bytes| Some(ClusterVersion(u32::from_be_bytes(bytes.try_into().ok()?))))
             .filter(|version| *version >= ClusterVersion::V14)
             .ok_or(SnapshotError::Inconsistent("no valid cluster version"))?;
         Ok(())
     }
 
-    fn convert(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
+    fn decode_older(version: u8, content: &[u8]) -> Option<Result<Self, SnapshotError>> {
         match version {
             version1::VERSION => Some(version1::decode(content)),
             version2::VERSION => Some(version2::decode(content)),

@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use types::Name;
 
 use super::candidate::Candidates;
-use super::forced_quorum::Survivals;
+use super::forced_quorum::ForcedQuorums;
 use super::hashed::Hashed;
 use super::history::History;
-use super::maintenance::Maintenances;
+use super::maintenance::MaintenanceWindows;
 use super::members::Members;
 use super::state::{ConfigRecord, ControlState, PortBlocks, Role};
-use super::version2::Foundation;
+use super::version2::LegacyStateGeneration;
 use crate::snapshot::SnapshotError;
 
-/// What stands in front of it.
+/// The version byte of this snapshot format.
 pub(super) const VERSION: u8 = 1;
 
 #[derive(Serialize, Deserialize)]
@@ -23,27 +23,29 @@ struct Version1 {
     config: Option<ConfigRecord>,
     roles: BTreeMap<Name, Role>,
     port_blocks: PortBlocks,
-    lineage: Option<Foundation>,
+    lineage: Option<LegacyStateGeneration>,
 }
 
-/// The state with a history of one, no candidates and no survivals.
+/// Decodes a version 1 snapshot. Its configuration becomes the only history entry, and the later fields are empty.
 pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
     let old: Version1 = postcard::from_bytes(content).map_err(SnapshotError::Damaged)?;
     Ok(ControlState {
         history: History::starting_with(old.config),
         roles: old.roles,
         port_blocks: old.port_blocks,
-        lineage: old.lineage.map(|foundation| foundation.under(0)),
+        state_generation: old
+            .lineage
+            .map(|foundation| foundation.in_cluster_generation(0)),
         candidates: Candidates::default(),
-        survivals: Survivals::default(),
+        forced_quorums: ForcedQuorums::default(),
         members: Members::default(),
         role_changes: Hashed::default(),
-        maintenances: Maintenances::default(),
-        given_way: Survivals::default(),
+        maintenance_windows: MaintenanceWindows::default(),
+        superseded_forced_quorums: ForcedQuorums::default(),
         drills: Hashed::default(),
-        aftermaths: Hashed::default(),
+        failover_impacts: Hashed::default(),
         convergences: Hashed::default(),
-        remarks: Hashed::default(),
+        annotations: Hashed::default(),
         cluster_version: types::ClusterVersion::V13,
     })
 }
@@ -56,7 +58,7 @@ mod tests {
     use crate::snapshot::Versioned;
 
     #[test]
-    fn a_snapshot_of_version_1_is_read_with_its_configuration_as_the_whole_history() {
+    fn version_1_snapshot_decodes_with_its_config_as_the_only_history_entry() {
         let old = Version1 {
             config: Some(ConfigRecord {
                 revision: Revision(7),
@@ -90,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_of_version_1_is_called_damaged() {
+    fn corrupt_version_1_snapshot_is_reported_as_damaged() {
         assert!(matches!(
             ControlState::decode(&[VERSION, 0xff]),
             Err(SnapshotError::Damaged(_))

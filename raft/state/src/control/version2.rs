@@ -1,5 +1,5 @@
-//! Decodes control snapshots of version 2, which lack removed members and the lineage of each state
-//! group generation.
+//! Decodes control snapshots of version 2, which lack removed members and the cluster generation of each state
+//! generation.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,37 @@ use serde::{Deserialize, Serialize};
 use types::{Name, NodeId};
 
 use super::candidate::Candidates;
-use super::forced_quorum::Survivals;
+use super::forced_quorum::ForcedQuorums;
 use super::hashed::Hashed;
 use super::history::History;
-use super::maintenance::Maintenances;
+use super::maintenance::MaintenanceWindows;
 use super::members::Members;
-use super::state::{ControlState, Lineage, PortBlocks, Role};
+use super::state::{ControlState, PortBlocks, Role, StateGeneration};
 use crate::cluster::Incarnation;
 use crate::snapshot::SnapshotError;
 
-/// What stands in front of it.
+/// The version byte of this snapshot format.
 pub(super) const VERSION: u8 = 2;
 
-/// A generation of the state group, by itself.
+/// A state generation as snapshot versions 1 and 2 stored it, without its cluster generation.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Foundation {
+pub(super) struct LegacyStateGeneration {
     generation: u64,
     founder: NodeId,
     incarnation: Incarnation,
 }
 
-impl Foundation {
-    /// Decided in the control group's lineage `under`.
-    pub(super) const fn under(self, under: u64) -> Lineage {
-        Lineage {
+impl LegacyStateGeneration {
+    /// Converts to the current type, given the wire number of the cluster generation that committed it.
+    pub(super) const fn in_cluster_generation(
+        self,
+        cluster_generation_wire: u64,
+    ) -> StateGeneration {
+        StateGeneration {
             generation: self.generation,
-            founder: self.founder,
+            bootstrap_node: self.founder,
             incarnation: self.incarnation,
-            under,
+            cluster_generation_wire,
         }
     }
 }
@@ -44,36 +47,39 @@ struct Version2 {
     history: History,
     roles: BTreeMap<Name, Role>,
     port_blocks: PortBlocks,
-    lineage: Option<Foundation>,
+    lineage: Option<LegacyStateGeneration>,
     candidates: Candidates,
-    survivals: Survivals,
+    survivals: ForcedQuorums,
     members: Members,
 }
 
-/// The state whose generation was decided in the lineage that was begun last, and in which nobody was
-/// dismissed. That list is the last thing of a state, so the older content is the newer one without its
-/// end, and an empty list is written as its length.
+/// Decodes a version 2 snapshot, and attributes its state generation to the latest cluster generation. Version 2 ends
+/// before the list of removed members, so an empty list (a zero length byte) is appended first.
 pub(super) fn decode(content: &[u8]) -> Result<ControlState, SnapshotError> {
-    const NOBODY: u8 = 0;
-    let whole = [content, &[NOBODY]].concat();
+    const EMPTY_LIST: u8 = 0;
+    let whole = [content, &[EMPTY_LIST]].concat();
     let old: Version2 = postcard::from_bytes(&whole).map_err(SnapshotError::Damaged)?;
-    let begun = old.survivals.iter().next_back();
-    let under = begun.map_or(0, |survival| survival.lineage.wire());
+    let started = old.survivals.iter().next_back();
+    let under = started.map_or(0, |forced_quorum| {
+        forced_quorum.cluster_generation.to_wire()
+    });
     Ok(ControlState {
         history: old.history,
         roles: old.roles,
         port_blocks: old.port_blocks,
-        lineage: old.lineage.map(|foundation| foundation.under(under)),
+        state_generation: old
+            .lineage
+            .map(|foundation| foundation.in_cluster_generation(under)),
         candidates: old.candidates,
-        survivals: old.survivals,
+        forced_quorums: old.survivals,
         members: old.members,
         role_changes: Hashed::default(),
-        maintenances: Maintenances::default(),
-        given_way: Survivals::default(),
+        maintenance_windows: MaintenanceWindows::default(),
+        superseded_forced_quorums: ForcedQuorums::default(),
         drills: Hashed::default(),
-        aftermaths: Hashed::default(),
+        failover_impacts: Hashed::default(),
         convergences: Hashed::default(),
-        remarks: Hashed::default(),
+        annotations: Hashed::default(),
         cluster_version: types::ClusterVersion::V13,
     })
 }
@@ -84,19 +90,20 @@ mod tests {
 
     use super::*;
     use crate::control::{
-        Certificates, ControlLineage, MemberRecord, MemberStanding, MembersCommand, Survival,
-        SurvivalReason,
+        CertificateUpdate, ClusterGeneration, ForcedQuorum, ForcedQuorumReason, MemberRecord,
+        MembersCommand, MembershipState,
     };
     use crate::snapshot::Versioned;
     use crate::{CertificateRecord, ControlCommand};
 
     #[test]
-    fn a_generation_of_version_2_was_decided_in_the_last_lineage() {
-        let lineage = ControlLineage::first(NodeId(1)).next(NodeId(2), Incarnation(9));
-        let mut survivals = Survivals::default();
-        survivals.record(&Survival {
-            lineage,
-            reason: SurvivalReason::Evidence,
+    fn version_2_state_generation_is_attributed_to_the_latest_cluster_generation() {
+        let cluster_generation =
+            ClusterGeneration::first(NodeId(1)).next(NodeId(2), Incarnation(9));
+        let mut survivals = ForcedQuorums::default();
+        survivals.record(&ForcedQuorum {
+            cluster_generation,
+            reason: ForcedQuorumReason::Evidence,
             by: "policy".to_owned(),
             at_unix_ms: 1,
             revision: Revision(0),
@@ -105,7 +112,7 @@ mod tests {
             history: History::default(),
             roles: BTreeMap::new(),
             port_blocks: BTreeMap::new(),
-            lineage: Some(Foundation {
+            lineage: Some(LegacyStateGeneration {
                 generation: 4,
                 founder: NodeId(2),
                 incarnation: Incarnation(9),
@@ -115,12 +122,15 @@ mod tests {
             members: Members::default(),
         };
         let mut bytes = postcard::to_extend(&old, vec![VERSION]).unwrap();
-        assert_eq!(bytes.pop(), Some(0), "nobody was dismissed");
+        assert_eq!(bytes.pop(), Some(0), "the removal list is empty");
 
         let state = ControlState::decode(&bytes).unwrap();
 
-        let formed = state.lineage().unwrap();
-        assert_eq!((formed.generation, formed.under), (4, lineage.wire()));
+        let formed = state.state_generation().unwrap();
+        assert_eq!(
+            (formed.generation, formed.cluster_generation_wire),
+            (4, cluster_generation.to_wire())
+        );
         assert_eq!(
             ControlState::decode(&state.encode().unwrap()),
             Ok(state),
@@ -128,8 +138,8 @@ mod tests {
         );
     }
 
-    /// What version 2 wrote for a configuration `config` of revision 1 by `root` and a member 1 named `a`.
-    const WRITTEN: &[u8] = &[
+    /// A version 2 snapshot with the configuration `config` at revision 1 by `root`, and member 1 named `a`.
+    const VERSION_2_SNAPSHOT: &[u8] = &[
         2, 1, 1, 6, b'c', b'o', b'n', b'f', b'i', b'g', 4, b'r', b'o', b'o', b't', 9, 0, 0, 0, 0,
         0, 1, 1, 1, 1, b'a', 0, 0, 0, 1, b'0', 7, 0, 0, 1,
     ];
@@ -151,22 +161,22 @@ mod tests {
                 certificates: Vec::<CertificateRecord>::new(),
                 software: "0".to_owned(),
                 since_unix_s: 7,
-                standing: MemberStanding::Member,
+                membership_state: MembershipState::Member,
             },
-            certificates: Certificates::Add,
+            certificates: CertificateUpdate::Add,
             now_unix_s: 7,
         }));
         state
     }
 
     #[test]
-    fn a_snapshot_of_version_2_is_read_without_dismissals() {
-        assert_eq!(ControlState::decode(WRITTEN), Ok(state()));
+    fn version_2_snapshot_decodes_with_an_empty_removal_list() {
+        assert_eq!(ControlState::decode(VERSION_2_SNAPSHOT), Ok(state()));
     }
 
     #[test]
-    fn a_damaged_snapshot_of_version_2_is_called_damaged() {
-        let cut = WRITTEN.split_last().unwrap().1;
+    fn corrupt_version_2_snapshot_is_reported_as_damaged() {
+        let cut = VERSION_2_SNAPSHOT.split_last().unwrap().1;
         for damaged in [&[VERSION, 0xff][..], cut] {
             assert!(matches!(
                 ControlState::decode(damaged),

@@ -3,19 +3,20 @@
 use super::state::ControlState;
 use crate::snapshot::SnapshotError;
 
-/// New parts come last, so the older content is the newer one without its end, and an empty part is written as its length.
-/// `None` for other versions.
+/// Decodes a snapshot of versions 3 to 9, or returns `None` for another version. Later versions only added collections
+/// at the end, so each missing one is appended as empty: a zero length byte.
 pub(super) fn decode(version: u8, content: &[u8]) -> Option<Result<ControlState, SnapshotError>> {
-    const NOTHING: u8 = 0;
+    const EMPTY_LIST: u8 = 0;
     let missing: &[u8] = match version {
-        // Changes of roles, maintenance, who gave way, drills, what came of takeovers, and of routing after them; remarks.
-        3 => &[NOTHING; 7],
+        // Role changes, maintenance windows, superseded forced quorums, drills, failover impacts, convergence records
+        // and commit annotations.
+        3 => &[EMPTY_LIST; 7],
         // The last six of these.
-        4 => &[NOTHING; 6],
-        5 => &[NOTHING; 5],
-        6 => &[NOTHING; 4],
-        7 => &[NOTHING; 2],
-        8 => &[NOTHING],
+        4 => &[EMPTY_LIST; 6],
+        5 => &[EMPTY_LIST; 5],
+        6 => &[EMPTY_LIST; 4],
+        7 => &[EMPTY_LIST; 2],
+        8 => &[EMPTY_LIST],
         9 => &[],
         _ => return None,
     };
@@ -32,7 +33,7 @@ mod tests {
     use crate::snapshot::Versioned;
 
     #[test]
-    fn older_snapshots_are_read_without_what_came_later() {
+    fn snapshots_of_versions_3_to_8_decode_with_later_fields_empty() {
         let mut state = ControlState::default();
         state.apply(&ControlCommand::SetConfig {
             base: Revision(0),

@@ -10,33 +10,34 @@ use types::{Epoch, Instant, NodeId, Probe, SwitchoverReason};
 use super::event::MemberId;
 use crate::advert::Priority;
 
-/// One effect. The list's order is part of its meaning: the gate closes or lingers before a priority 0 leaves,
-/// and opens before the first advert and announcement do.
+/// An effect that a redundancy group requests. Order matters: the epoch fence closes or starts draining before priority
+/// 0 is sent, and opens before the first advertisement and announcement.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
-    /// Forward from now on, under this epoch.
+    /// Open the epoch fence, and forward under this epoch.
     OpenGate(Epoch),
-    /// Forward what still comes, until the gate closes or opens again, but let no switch look for the virtual routers here.
-    Linger,
-    /// Neither forward nor answer any more.
+    /// Keep forwarding until the epoch fence closes or reopens, but stop sending from the virtual MAC addresses, so
+    /// that switches do not relearn them here.
+    Drain,
+    /// Close the epoch fence: stop forwarding and answering for the virtual addresses.
     CloseGate,
     /// Send one ADVERTISEMENT.
     Advertise {
-        /// On whose device.
+        /// The member on whose interface to send.
         member: MemberId,
-        /// With which priority.
+        /// The priority to advertise.
         priority: Priority,
     },
     /// Start the announcement schedule of a member's addresses (gratuitous ARP, unsolicited NA).
     Announce {
-        /// Whose addresses.
+        /// The member whose virtual addresses to announce.
         member: MemberId,
     },
     /// Send this conflict probe on every member that has a link.
     Probe(Probe),
-    /// Send a heartbeat on every HA link without waiting for the next one's time.
+    /// Send a heartbeat on every HA link now, ahead of the schedule.
     Heartbeat,
-    /// Tell people and other parts of the node.
+    /// Notify operators and other subsystems.
     Report(Report),
 }
 
@@ -47,30 +48,30 @@ pub enum Report {
     Transition(Transition),
     /// The peer is Active too, under a lower epoch.
     Conflict {
-        /// Our epoch, which wins.
+        /// The local epoch, which wins.
         ours: Epoch,
-        /// The peer's.
+        /// The peer's lower epoch.
         theirs: Epoch,
     },
-    /// Both were Active because they had lost each other, and this node gives way: the transition follows.
+    /// Both nodes were Active after losing contact, and this node steps down. A `Transition` report follows.
     DualActive(DualActive),
-    /// The peer has noticed and is Active no longer.
+    /// The dual-active conflict has ended, because the peer has stepped down.
     ConflictOver,
-    /// We stay Active and claim a newer epoch, because a higher one than ours had been used.
+    /// This node stays Active and claims a new epoch, because a higher epoch than its own had been used.
     EpochRaised {
-        /// The epoch until now.
+        /// The previous epoch.
         from: Epoch,
-        /// The epoch from now on.
+        /// The newly claimed epoch.
         to: Epoch,
     },
-    /// The role that we handed over has been taken.
+    /// Another router has taken the active role that this node released.
     HandedOver {
-        /// How long after we gave it away.
+        /// The time between the release and the takeover.
         after: Duration,
     },
-    /// The peer says over the HA link that it is Active, but no member hears its adverts.
+    /// The peer's heartbeats report Active, but no member receives its advertisements.
     AdvertsUnheard {
-        /// The peer.
+        /// The peer's node ID.
         peer: NodeId,
     },
 }
@@ -78,11 +79,11 @@ pub enum Report {
 /// A dual-active incident, reported once by the node that steps down.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct DualActive {
-    /// What told it.
+    /// How the conflict was detected.
     pub found_by: DetectionSource,
-    /// For how long this node had had the role without being in touch with the other one.
+    /// An upper bound on the dual-active time: how long this node was Active without contact with its peer.
     pub at_most: Duration,
-    /// When it gave way.
+    /// When this node stepped down.
     pub ended_at: Instant,
 }
 
@@ -95,7 +96,7 @@ pub enum DetectionSource {
     Advertisement,
     /// Conflict probes alone, by ARP or Neighbor Discovery.
     Probe,
-    /// The epoch that the cluster has on record, which may have come by the witness.
+    /// A higher epoch recorded in the control group, which may have arrived through the witness.
     Cluster,
 }
 
@@ -115,21 +116,21 @@ impl fmt::Display for DualActive {
     }
 }
 
-/// Name of a group's state.
+/// The state of a redundancy group, without associated data.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub enum StateName {
     /// Not started or stopped.
     Initialize,
-    /// Standby, ready.
+    /// On standby with all links up, ready to take over.
     Backup,
-    /// Forwarding.
+    /// Holding the active role and forwarding.
     Active,
-    /// A member's link is down.
+    /// On standby with a member's link down.
     Fault,
 }
 
 impl StateName {
-    /// The text that operators read.
+    /// The state's name in operator output.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Initialize => "initialize",
@@ -149,19 +150,19 @@ impl fmt::Display for StateName {
 /// A change of the group's state, for the log and for the failover timeline.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct Transition {
-    /// The state until now.
+    /// The previous state.
     pub from: StateName,
-    /// The state from now on.
+    /// The new state.
     pub to: StateName,
     /// The epoch that begins (to Active) or ends (from Active), else the highest one known.
     pub epoch: Epoch,
-    /// Why.
+    /// The reason for the transition.
     pub cause: Cause,
-    /// When the Active router was last heard, by advert or heartbeat.
+    /// When the last advertisement or heartbeat of the Active router was received.
     pub last_heard_at: Option<Instant>,
-    /// When the first evidence for the cause came in.
+    /// When the cause was first detected.
     pub detected_at: Instant,
-    /// When the decision fell.
+    /// When the transition was decided.
     pub decided_at: Instant,
 }
 
@@ -170,35 +171,35 @@ pub struct Transition {
 pub enum Cause {
     /// The node started.
     Startup,
-    /// The node stops in order.
+    /// The node is shutting down gracefully.
     Shutdown,
     /// `Active_Down_Timer` of every member ran out.
     ActiveDownTimer,
-    /// The same where nobody had been Active, or nobody wanted the role that this node had given away.
+    /// The down timers expired, and either no router had been Active or none took the role that this node had released.
     NobodyElse,
     /// Heartbeats and adverts of the Active peer stopped.
     PeerSilent,
     /// The Active router sent priority 0.
     PriorityZero,
-    /// The Active peer said over an HA link that it gives way, and why if it does so in peace.
+    /// The Active peer reported in a heartbeat that it stepped down, with the reason if that was a planned switchover.
     PeerReleased(Option<SwitchoverReason>),
-    /// A higher epoch than ours was claimed.
+    /// Another node claimed this epoch, which is higher than the local one.
     HigherEpoch(Epoch),
-    /// A router of a third party is better by the rules of VRRP.
+    /// The third-party router with this address won the VRRP election.
     BetterRouter(IpAddr),
-    /// The peer has more links, or its epoch is not known and it is better by priority and node number.
+    /// The peer has more links, or its epoch is unknown and it wins by priority and node ID.
     BetterPeer(NodeId),
     /// A member's link went down.
     LinkDown(MemberId),
     /// The last link that was down came back.
     LinkRestored,
-    /// The role was handed over.
+    /// This node released the active role in a switchover.
     Release(SwitchoverReason),
 }
 
 impl Cause {
-    /// Without its details, as monitoring systems read it.
-    pub const fn word(self) -> &'static str {
+    /// A stable label for the cause, without its details, for monitoring systems.
+    pub const fn label(self) -> &'static str {
         match self {
             Self::Startup => "startup",
             Self::Shutdown => "shutdown",
@@ -225,9 +226,9 @@ impl fmt::Display for Cause {
             Self::NobodyElse => f.write_str("no other router is active"),
             Self::PeerSilent => f.write_str("heartbeats and adverts of the peer stopped"),
             Self::PriorityZero => f.write_str("the active router resigned"),
-            Self::PeerReleased(parting) => {
+            Self::PeerReleased(reason) => {
                 f.write_str("the peer stepped down")?;
-                f.write_str(match parting {
+                f.write_str(match reason {
                     None => "",
                     Some(SwitchoverReason::Order) => ": operator request",
                     Some(SwitchoverReason::Stop) => ": it is shutting down",

@@ -14,60 +14,65 @@ use crate::election::{self, Verdict};
 use crate::router::{RouterEvent, RouterState};
 
 impl Group {
-    pub(super) fn heard_as_active(
+    pub(super) fn on_advert_as_active(
         &mut self,
         id: MemberId,
         advert: Advert,
         now: Instant,
     ) -> Vec<Action> {
         // The peer may still advertise a new member in another group, from an address that this group has not learned.
-        if self.peer.is_in_touch() && self.members.iter().any(|it| it.id == id && it.is_new) {
+        if self.peer.has_two_way_heartbeats()
+            && self.members.iter().any(|it| it.id == id && it.is_new)
+        {
             return Vec::new();
         }
         if !self.peer.sends_from(advert.source) || advert.priority == Priority::RELEASE {
-            // A third party is no part of a rehearsal.
-            let mut actions = self.speak_again();
-            actions.extend(self.heard_by_rfc(id, advert, now));
+            // A third-party router ends a simulated failure.
+            let mut actions = self.end_simulated_failure();
+            actions.extend(self.elect_by_rfc(id, advert, now));
             return actions;
         }
-        if let Some(silence) = self.silence {
-            return if self.may_be_replaced() {
-                self.replaced(silence, now)
+        if let Some(silence) = self.simulated_failure {
+            return if self.peer_can_take_over() {
+                self.on_drill_takeover(silence, now)
             } else {
-                self.speak_again()
+                self.end_simulated_failure()
             };
         }
-        match (self.peer.audible(), self.peer.node()) {
-            // Its heartbeat brings the epoch, which decides; an answer here would only echo.
+        match (self.peer.current_claim(), self.peer.node()) {
+            // The peer's heartbeat carries its epoch, which decides; replying to the advertisement would only cause a
+            // reply loop.
             (Some(claim), _) if claim.hears_us => Vec::new(),
             (Some(_) | None, Some(node)) => {
                 self.resolve_dual_active(id, PeerMessage::Advert(advert.priority, node), now)
             }
-            (Some(_) | None, None) => self.heard_by_rfc(id, advert, now),
+            (Some(_) | None, None) => self.elect_by_rfc(id, advert, now),
         }
     }
 
-    /// A third party, or a resignation: RFC 9568 §6.4.3 decides, and the group follows its member.
-    fn heard_by_rfc(&mut self, id: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
+    /// Handles a third-party or priority 0 advertisement by RFC 9568 §6.4.3. The whole group follows the member's
+    /// result.
+    fn elect_by_rfc(&mut self, id: MemberId, advert: Advert, now: Instant) -> Vec<Action> {
         let Some(member) = self.members.get_mut(usize::from(id.0)) else {
             return Vec::new();
         };
-        let mut answers = member.drive(RouterEvent::Heard(advert), now);
+        let mut answers = member.drive(RouterEvent::AdvertReceived(advert), now);
         match member.router.state() {
             RouterState::Active { .. } => {
                 if advert.priority != Priority::RELEASE {
-                    // Its adverts have moved the virtual MAC in the switches: call it back.
+                    // The other router's advertisements have moved the virtual MAC address in the switches; move it
+                    // back.
                     answers.push(Action::Announce { member: id });
                 }
                 answers
             }
             RouterState::Initialize | RouterState::Backup { .. } => {
-                member.note(advert, now);
-                self.active_heard_at = Some(now);
-                // A peer whose heartbeats were never heard is judged like anybody.
+                member.record_advert(advert, now);
+                self.active_last_seen_at = Some(now);
+                // A peer from which no heartbeat was ever received is treated like a third-party router.
                 let report = self.report_dual_active(DetectionSource::Advertisement, now);
                 let report = report.filter(|_| self.peer.sends_from(advert.source));
-                // The one that heard is Backup already; the others leave their addresses free.
+                // The receiving member is already Backup; the other members release their addresses.
                 let actions = self.step_down(Cause::BetterRouter(advert.source), now);
                 report.into_iter().chain(actions).collect()
             }
@@ -80,7 +85,7 @@ impl Group {
         epoch: Epoch,
         now: Instant,
     ) -> Vec<Action> {
-        self.highest = self.highest.max(claim.epoch);
+        self.highest_epoch = self.highest_epoch.max(claim.epoch);
         if claim.state == PeerState::Active {
             let verdict = election::by_epoch(epoch, claim.epoch);
             match (self.precedence(&claim), verdict) {
@@ -100,7 +105,7 @@ impl Group {
                     now,
                 ),
                 (Ordering::Less | Ordering::Equal, Verdict::Stay) => {
-                    self.insist(epoch, claim.epoch)
+                    self.defend_active_role(epoch, claim.epoch)
                 }
             }
         } else {
@@ -113,31 +118,37 @@ impl Group {
             if claim.epoch > epoch {
                 actions.extend(self.raise_epoch(epoch));
             }
-            if !self.may_be_replaced() {
-                actions.extend(self.speak_again());
+            if !self.peer_can_take_over() {
+                actions.extend(self.end_simulated_failure());
             }
             actions
         }
     }
 
-    /// Who comes first of two that are Active, whatever their epochs are; `Less` is this node.
+    /// Compares two Active nodes by links and uptime, whatever their epochs are; `Less` means that this node wins.
     ///
-    /// Uptime never makes a node give way: the senior claims a higher epoch, and that does. So one of them stays, also while only
-    /// one was told to use it, and whatever their clocks say, since both compare the same two numbers.
+    /// Uptime alone never makes a node step down: the older node claims a higher epoch, and the other yields to that.
+    /// So exactly one stays Active even if only one has the tie-breaker enabled, and whatever their clocks show,
+    /// because both compare the same two start times.
     fn precedence(&self, claim: &PeerClaim) -> Ordering {
-        let is_tie = (self.plan.priority, self.lost()) == (claim.priority, claim.lost);
+        let is_tie = (self.plan.priority, self.total_penalty()) == (claim.priority, claim.lost);
         let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
-        if is_tie && is_senior && !self.is_silent() {
+        if is_tie && is_senior && !self.is_simulating_failure() {
             Ordering::Less
         } else {
             self.links_down().cmp(&claim.links_down())
         }
     }
 
-    pub(super) fn seen_epoch(&mut self, seen: Epoch, is_past: bool, now: Instant) -> Vec<Action> {
+    pub(super) fn on_cluster_epoch(
+        &mut self,
+        seen: Epoch,
+        is_past: bool,
+        now: Instant,
+    ) -> Vec<Action> {
         match self.role {
             Role::Active { epoch } if seen > epoch => {
-                self.highest = self.highest.max(seen);
+                self.highest_epoch = self.highest_epoch.max(seen);
                 if is_past || seen.owner() == Some(self.plan.node) || self.has_just_won(now) {
                     self.raise_epoch(epoch)
                 } else {
@@ -145,15 +156,15 @@ impl Group {
                 }
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => {
-                self.highest = self.highest.max(seen);
+                self.highest_epoch = self.highest_epoch.max(seen);
                 Vec::new()
             }
         }
     }
 
-    /// The peer is Active under a lower epoch. It gives way on our heartbeat; what its frames have
-    /// moved in switches and neighbour tables is moved back now, and once more when it is over.
-    fn insist(&mut self, ours: Epoch, theirs: Epoch) -> Vec<Action> {
+    /// Handles a peer that is Active under a lower epoch, and will step down on the next heartbeat. Announces the
+    /// addresses now, and again when the conflict ends, to correct switches and neighbour caches.
+    fn defend_active_role(&mut self, ours: Epoch, theirs: Epoch) -> Vec<Action> {
         if self.peer.in_conflict {
             return Vec::new();
         }
@@ -164,17 +175,20 @@ impl Group {
         actions
     }
 
-    /// From now on this node is Active under an epoch above every one ever seen.
+    /// Makes this node Active under a new epoch above every epoch seen so far.
     pub(super) fn claim_next_epoch(&mut self) -> Epoch {
-        let epoch = self.highest.max(self.elsewhere).next_for(self.plan.node);
-        self.highest = epoch;
-        self.claimed = epoch;
+        let epoch = self
+            .highest_epoch
+            .max(self.other_groups_epoch)
+            .next_for(self.plan.node);
+        self.highest_epoch = epoch;
+        self.last_claimed_epoch = epoch;
         self.role = Role::Active { epoch };
         epoch
     }
 
-    /// A higher epoch than ours was used by somebody who is not Active, or who took over with fewer links while we were not
-    /// heard. Without a newer one our records would lose against that one's.
+    /// Claims a new epoch while staying Active. A higher one was used by a node that is no longer Active, or that took
+    /// over with fewer links while out of contact, and its records would otherwise outrank the local ones.
     pub(super) fn raise_epoch(&mut self, from: Epoch) -> Vec<Action> {
         let to = self.claim_next_epoch();
         let mut actions = vec![
@@ -182,25 +196,26 @@ impl Group {
             Action::Heartbeat,
             Action::Report(Report::EpochRaised { from, to }),
         ];
-        actions.extend(self.speak_again());
+        actions.extend(self.end_simulated_failure());
         actions
     }
 
-    /// Somebody else has the role already: all members go at once and say nothing on the wire.
+    /// Steps down because another node is already Active: all members become Backup at once, without sending priority
+    /// 0.
     pub(super) fn yield_all(
         &mut self,
         cause: Cause,
         found_by: DetectionSource,
         now: Instant,
     ) -> Vec<Action> {
-        if let Some(silence) = self.silence {
-            return self.replaced(silence, now);
+        if let Some(silence) = self.simulated_failure {
+            return self.on_drill_takeover(silence, now);
         }
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
         actions.extend(self.drive_all(RouterEvent::Yield, now));
         self.role = Role::Backup(Backup::holding_until(now));
-        self.active_heard_at = Some(now);
+        self.active_last_seen_at = Some(now);
         self.peer.in_conflict = false;
         actions.push(Action::Heartbeat);
         actions.extend(self.report_dual_active(found_by, now));
@@ -208,10 +223,13 @@ impl Group {
         actions
     }
 
-    /// Nothing of a peer that preempts, which has been heard all the time; nor of a process that has stood still, and learns in
-    /// one moment that it was out of touch and that it has been replaced.
+    /// Builds the dual-active report. Returns `None` if contact was never lost, as with a preempting peer, or if a
+    /// stalled process detects the loss of contact and its replacement in the same instant.
     fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
-        let since = self.peer.apart_since.filter(|since| *since < now)?;
+        let since = self
+            .peer
+            .out_of_contact_since
+            .filter(|since| *since < now)?;
         Some(Action::Report(Report::DualActive(DualActive {
             found_by,
             at_most: now - since,
@@ -219,8 +237,8 @@ impl Group {
         })))
     }
 
-    /// The role is given away in peace. Packets go on through this node until another one has it, and if nobody takes it, it
-    /// comes back after `hold_until`.
+    /// Releases the active role in a planned switchover. This node keeps forwarding until another one takes over, and
+    /// reclaims the role after `hold_until` if none does.
     pub(super) fn hand_over(
         &mut self,
         cause: Cause,
@@ -230,20 +248,20 @@ impl Group {
         match self.role {
             Role::Active { .. } => {
                 let from = self.state_name();
-                let mut actions = vec![Action::Linger];
+                let mut actions = vec![Action::Drain];
                 actions.extend(self.drive_all(RouterEvent::Withdraw, now));
-                let parting = if let Cause::Release(parting) = cause {
-                    parting
+                let reason = if let Cause::Release(reason) = cause {
+                    reason
                 } else {
                     SwitchoverReason::OutOfReach
                 };
-                self.role = Role::Backup(Backup::released(parting, now, hold_until));
+                self.role = Role::Backup(Backup::released(reason, now, hold_until));
                 self.peer.in_conflict = false;
                 actions.push(Action::Heartbeat);
                 actions.push(self.transition(from, cause, now, now));
-                let peer = self.peer.audible();
+                let peer = self.peer.current_claim();
                 if peer.is_some_and(|claim| claim.state == PeerState::Active) {
-                    actions.extend(self.note_successor(now));
+                    actions.extend(self.on_successor_active(now));
                 }
                 actions
             }

@@ -11,156 +11,157 @@ use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
 use crate::tracking::PriorityPenalty;
 
-/// What speaks for the Active router being gone, beyond its silence.
+/// Evidence that the Active router is gone, in addition to its missing advertisements.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Evidence {
-    /// Nothing.
+enum TakeoverEvidence {
+    /// There is no additional evidence.
     None,
     /// Heartbeats of the Active peer have stopped.
     HeartbeatsStopped(Instant),
-    /// It sent priority 0.
+    /// The Active router sent priority 0.
     Resigned(Instant),
-    /// The Active peer said over an HA link that it gives way.
-    GaveWay(Instant),
+    /// The Active peer reported in a heartbeat that it stepped down.
+    SteppedDown(Instant),
 }
 
-impl Evidence {
+impl TakeoverEvidence {
     const fn at(self) -> Option<Instant> {
         match self {
             Self::None => None,
-            Self::HeartbeatsStopped(at) | Self::Resigned(at) | Self::GaveWay(at) => Some(at),
+            Self::HeartbeatsStopped(at) | Self::Resigned(at) | Self::SteppedDown(at) => Some(at),
         }
     }
 
-    /// `parting` is the peer's last word.
-    const fn cause(self, parting: Option<SwitchoverReason>) -> Cause {
+    /// The takeover cause for this evidence. `parting` is the switchover reason in the peer's last heartbeat.
+    const fn cause(self, reason: Option<SwitchoverReason>) -> Cause {
         match self {
             Self::None => Cause::ActiveDownTimer,
             Self::HeartbeatsStopped(_) => Cause::PeerSilent,
             Self::Resigned(_) => Cause::PriorityZero,
-            Self::GaveWay(_) => Cause::PeerReleased(parting),
+            Self::SteppedDown(_) => Cause::PeerReleased(reason),
         }
     }
 }
 
-/// For frames that were on their way to this node when switches learnt of the next one. The last that left here may have
-/// called a switch back: the next node's second advert or announcement, which comes before this, sets it right.
-const LAST_FRAMES: Duration = Duration::from_millis(110);
+/// How long draining continues after another node has taken over, for frames that are still in flight. The last frames
+/// sent here may make a switch relearn this port; the new Active node's second advertisement or announcement corrects
+/// that within this time.
+const MAX_DRAIN_AFTER_TAKEOVER: Duration = Duration::from_millis(110);
 
 /// Forwarding that continues briefly after a switchover.
 #[derive(Clone, Copy, Debug)]
 struct Drain {
-    begun_at: Instant,
-    /// Nothing comes any more; `None` until somebody else has the role.
+    started_at: Instant,
+    /// When draining ends; `None` until another router is Active.
     ends_at: Option<Instant>,
 }
 
-/// What a group remembers while it is Backup.
+/// The state of a group in the Backup role.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backup {
-    /// Not before, whatever happens.
+    /// No takeover happens before this time.
     hold_until: Instant,
-    /// What the peer hears meanwhile: that the role is offered, or that we leave.
-    pub(super) told: PeerState,
-    /// Why this node has given the role away, unless it has lost it otherwise.
-    pub(super) parting: Option<SwitchoverReason>,
-    /// We still forward.
+    /// The state that heartbeats report until `hold_until`: `Released` to offer the role, or else `Initialize`.
+    pub(super) reported_state: PeerState,
+    /// Why this node released the active role; `None` unless it was a switchover.
+    pub(super) switchover_reason: Option<SwitchoverReason>,
+    /// Set while this node still forwards after a switchover.
     drain: Option<Drain>,
-    /// Not before, because our own thread was late; granted once in each silence.
+    /// Delays a takeover because the local thread ran late. It is granted at most once until the next advertisement.
     grace_until: Option<Instant>,
-    evidence: Evidence,
-    /// That the Active peer's adverts are missing has been reported.
-    unheard_reported: bool,
+    evidence: TakeoverEvidence,
+    /// Whether the Active peer's missing advertisements have been reported.
+    missing_adverts_reported: bool,
 }
 
 impl Backup {
     pub(super) const fn holding_until(hold_until: Instant) -> Self {
         Self {
             hold_until,
-            told: PeerState::Initialize,
-            parting: None,
+            reported_state: PeerState::Initialize,
+            switchover_reason: None,
             drain: None,
             grace_until: None,
-            evidence: Evidence::None,
-            unheard_reported: false,
+            evidence: TakeoverEvidence::None,
+            missing_adverts_reported: false,
         }
     }
 
-    /// The role was handed over `now`, and is not wanted back before `hold_until`. What is not for anybody is an offer to a
-    /// peer that lacks no more than this node.
+    /// The state after releasing the role at `now`; it is not reclaimed before `hold_until`. Unless the reason allows
+    /// any successor, the role is offered only to a peer with at least as many links.
     pub(super) const fn released(
-        parting: SwitchoverReason,
+        reason: SwitchoverReason,
         now: Instant,
         hold_until: Instant,
     ) -> Self {
         Self {
-            told: if parting.is_for_anybody() {
+            reported_state: if reason.is_unconditional() {
                 PeerState::Initialize
             } else {
                 PeerState::Released
             },
-            parting: Some(parting),
+            switchover_reason: Some(reason),
             drain: Some(Drain {
-                begun_at: now,
+                started_at: now,
                 ends_at: None,
             }),
             ..Self::holding_until(hold_until)
         }
     }
 
-    /// Whether what still comes is forwarded.
-    pub(super) const fn lingers(&self) -> bool {
+    /// Whether this node still forwards after a switchover.
+    pub(super) const fn is_draining(&self) -> bool {
         self.drain.is_some()
     }
 
-    /// Nothing comes any more.
-    pub(super) const fn stop_lingering(&mut self) {
+    pub(super) const fn stop_draining(&mut self) {
         self.drain = None;
     }
 
-    /// Until when, once that is known.
-    pub(super) fn lingers_until(&self) -> Option<Instant> {
+    /// When draining ends; `None` if not draining, or until another router is Active.
+    pub(super) fn drain_deadline(&self) -> Option<Instant> {
         self.drain?.ends_at
     }
 
-    /// Holding is not "ready to take over", and the peer must not wait for us.
-    pub(super) fn told_to_peer(&self, has_all_links: bool, now: Instant) -> PeerState {
+    /// The state to report in heartbeats. During the hold time this node is not ready to take over, and the peer must
+    /// not wait for it.
+    pub(super) fn heartbeat_state(&self, has_all_links: bool, now: Instant) -> PeerState {
         if now >= self.hold_until && has_all_links {
             PeerState::Backup
         } else if now >= self.hold_until {
             PeerState::Fault
         } else {
-            self.told
+            self.reported_state
         }
     }
 
-    /// One interval more for an advert that our own sleep may have cost us, but not for ever: a
-    /// machine that is always late must still take over.
+    /// Delays a takeover by one interval if the local thread was late and may have missed an advertisement. This
+    /// happens only once, because a machine that is always late must still take over.
     pub(super) fn allow_for_lateness(&mut self, late: Duration, interval: Duration, now: Instant) {
         if late >= interval && self.grace_until.is_none() {
             self.grace_until = Some(now + interval);
         }
     }
 
-    /// What the Active router says beside its adverts has stopped.
-    pub(super) fn note_silence(&mut self, now: Instant) {
-        if self.evidence == Evidence::None {
-            self.evidence = Evidence::HeartbeatsStopped(now);
+    /// Records that the Active router's heartbeats or other liveness signals have stopped.
+    pub(super) fn record_liveness_loss(&mut self, now: Instant) {
+        if self.evidence == TakeoverEvidence::None {
+            self.evidence = TakeoverEvidence::HeartbeatsStopped(now);
         }
     }
 
-    /// An Active router spoke: whatever spoke for its death is void.
-    const fn forget_suspicions(&mut self) {
+    /// Clears all evidence of failure, after an advertisement from an Active router.
+    const fn clear_failure_evidence(&mut self) {
         self.grace_until = None;
-        self.evidence = Evidence::None;
-        self.unheard_reported = false;
+        self.evidence = TakeoverEvidence::None;
+        self.missing_adverts_reported = false;
     }
 }
 
 impl Group {
-    /// Somebody else is Active, and has told the switches so: what is still under way to us comes within a moment.
-    pub(super) fn note_successor(&mut self, now: Instant) -> Option<Action> {
-        let rest = self.plan.interval.duration().min(LAST_FRAMES);
+    /// Records that another router is Active and has updated the switches, and schedules the end of draining.
+    pub(super) fn on_successor_active(&mut self, now: Instant) -> Option<Action> {
+        let rest = self.plan.interval.duration().min(MAX_DRAIN_AFTER_TAKEOVER);
         let Role::Backup(backup) = &mut self.role else {
             return None;
         };
@@ -169,34 +170,35 @@ impl Group {
             return None;
         }
         drain.ends_at = Some(now + rest);
-        let after = now - drain.begun_at;
-        // Should that one die next, we are needed.
+        let after = now - drain.started_at;
+        // End the hold time, so that this node can take over if the successor fails.
         backup.hold_until = backup.hold_until.min(now);
         Some(Action::Report(Report::HandedOver { after }))
     }
 
-    /// The last packets have come.
-    pub(super) fn leave_if_due(&mut self, now: Instant) -> Vec<Action> {
+    /// Closes the epoch fence once the drain period has ended.
+    pub(super) fn finish_drain_if_due(&mut self, now: Instant) -> Vec<Action> {
         match &mut self.role {
-            Role::Backup(backup) if backup.lingers_until().is_some_and(|end| end <= now) => {
-                backup.stop_lingering();
+            Role::Backup(backup) if backup.drain_deadline().is_some_and(|end| end <= now) => {
+                backup.stop_draining();
                 vec![Action::CloseGate]
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
         }
     }
 
-    /// When the group takes over unless it hears something; `None` while the peer's word forbids it.
+    /// When the group takes over unless an advertisement arrives; `None` while the peer's heartbeats block a takeover.
     pub(super) fn takeover_due_at(&self, backup: &Backup) -> Option<Instant> {
-        if backup.unheard_reported && self.forbidden_by().is_some() {
+        if backup.missing_adverts_reported && self.blocking_peer_claim().is_some() {
             None
         } else {
-            self.silence_ends_at(backup)
+            self.earliest_takeover_at(backup)
         }
     }
 
-    /// The last of the members' down timers, and every reason to wait longer.
-    fn silence_ends_at(&self, backup: &Backup) -> Option<Instant> {
+    /// The earliest takeover time: the latest of the members' down timers, extended by the hold time, the grace period
+    /// and the election delay.
+    fn earliest_takeover_at(&self, backup: &Backup) -> Option<Instant> {
         let has_advertising_link = self.has_advertising_link();
         let down_at = self
             .members
@@ -206,71 +208,73 @@ impl Group {
                 let mut down_at = member.active_down_at()?;
                 if !member.advertises() {
                     // No advertisement restarts this member's timer.
-                    down_at = down_at.max(self.active_heard_at.unwrap_or_default());
+                    down_at = down_at.max(self.active_last_seen_at.unwrap_or_default());
                 }
-                // What the peer's heartbeats say counts only where the peer is the Active router.
+                // Heartbeat evidence applies only to members on which the peer is the Active router.
                 let is_peer = member
-                    .last
+                    .last_advert
                     .is_none_or(|last| self.peer.sends_from(last.source));
                 Some(match backup.evidence {
-                    Evidence::GaveWay(at) if is_peer => down_at.min(at),
-                    Evidence::HeartbeatsStopped(at) if is_peer => {
+                    TakeoverEvidence::SteppedDown(at) if is_peer => down_at.min(at),
+                    TakeoverEvidence::HeartbeatsStopped(at) if is_peer => {
                         member.quick_down_at(at).unwrap_or(down_at)
                     }
-                    Evidence::None
-                    | Evidence::Resigned(_)
-                    | Evidence::GaveWay(_)
-                    | Evidence::HeartbeatsStopped(_) => down_at,
+                    TakeoverEvidence::None
+                    | TakeoverEvidence::Resigned(_)
+                    | TakeoverEvidence::SteppedDown(_)
+                    | TakeoverEvidence::HeartbeatsStopped(_) => down_at,
                 })
             })
             .max()?;
         let grace = match backup.evidence {
-            // Its own word needs no second thought.
-            Evidence::GaveWay(_) => None,
-            Evidence::None | Evidence::Resigned(_) | Evidence::HeartbeatsStopped(_) => {
-                backup.grace_until
-            }
+            // The peer has reported stepping down, so no grace period is needed.
+            TakeoverEvidence::SteppedDown(_) => None,
+            TakeoverEvidence::None
+            | TakeoverEvidence::Resigned(_)
+            | TakeoverEvidence::HeartbeatsStopped(_) => backup.grace_until,
         };
         let due = down_at
             .max(backup.hold_until)
             .max(grace.unwrap_or(Instant::START));
-        Some(due + self.courtesy(backup))
+        Some(due + self.election_delay(backup))
     }
 
-    /// Two Backups that hear each other: the one with more links goes first, else the better one, so that a common start does
-    /// not begin with two Active nodes. The other follows when nothing came of it. Who lacks something and hears nobody lets
-    /// others go first as well, and whoever offers the role have it back.
-    fn courtesy(&self, backup: &Backup) -> Duration {
-        let downs = match self.peer.audible() {
+    /// The extra delay that lets a better Backup take over first, so that a simultaneous start does not produce two
+    /// Active nodes. More links win, then the better priority. Without heartbeats, a node with a penalty also waits, so
+    /// that other routers can take over or reclaim an offered role.
+    fn election_delay(&self, backup: &Backup) -> Duration {
+        let downs = match self.peer.current_claim() {
             Some(claim) => u32::from(match claim.state {
-                PeerState::Backup | PeerState::Fault => claim.merit() > self.merit(),
-                // It offers the role to whoever has no fewer links.
+                PeerState::Backup | PeerState::Fault => {
+                    claim.takeover_rank() > self.takeover_rank()
+                }
+                // The peer offers the role only to a node with at least as many links.
                 PeerState::Released => claim.links_down() < self.links_down(),
                 PeerState::Initialize | PeerState::Active => false,
             }),
             None => match backup.evidence {
-                Evidence::Resigned(_) if self.lost() > 0 => 2,
-                Evidence::None
-                | Evidence::HeartbeatsStopped(_)
-                | Evidence::Resigned(_)
-                | Evidence::GaveWay(_) => u32::from(self.links_down() > 0),
+                TakeoverEvidence::Resigned(_) if self.total_penalty() > 0 => 2,
+                TakeoverEvidence::None
+                | TakeoverEvidence::HeartbeatsStopped(_)
+                | TakeoverEvidence::Resigned(_)
+                | TakeoverEvidence::SteppedDown(_) => u32::from(self.links_down() > 0),
             },
         };
         self.plan.interval.active_down_interval(self.plan.priority) * downs
     }
 
-    /// The peer that says over an HA link that it is Active, unless we preempt it. When its adverts
-    /// are missing all the same, a path is broken and no node; a second Active would not mend it. Neighbours that it has
-    /// lost are its own business: it gives way by itself.
-    fn forbidden_by(&self) -> Option<PeerClaim> {
-        self.peer.audible().filter(|claim| {
+    /// The peer's last heartbeat, if it reports Active and this node does not preempt it. Missing advertisements then
+    /// indicate a broken path rather than a failed node, which a second Active node would not fix. A peer that has lost
+    /// tracked neighbours steps down by itself.
+    fn blocking_peer_claim(&self) -> Option<PeerClaim> {
+        self.peer.current_claim().filter(|claim| {
             let preempts = self.preempts() && self.effective_priority() > claim.priority;
             claim.state == PeerState::Active && !preempts
         })
     }
 
     pub(super) fn take_over_if_due(&mut self, now: Instant) -> Vec<Action> {
-        let forbidden = self.forbidden_by();
+        let forbidden = self.blocking_peer_claim();
         let Role::Backup(backup) = self.role else {
             return Vec::new();
         };
@@ -284,7 +288,7 @@ impl Group {
             None => self.become_active(backup, now),
             Some(claim) => {
                 self.role = Role::Backup(Backup {
-                    unheard_reported: true,
+                    missing_adverts_reported: true,
                     ..backup
                 });
                 vec![Action::Report(Report::AdvertsUnheard { peer: claim.node })]
@@ -292,12 +296,12 @@ impl Group {
         }
     }
 
-    /// All members in the same instant, under an epoch above every one ever seen.
+    /// Makes all members Active at once, under an epoch above every epoch seen so far.
     fn become_active(&mut self, backup: Backup, now: Instant) -> Vec<Action> {
         let evidence = backup.evidence;
-        let is_unclaimed = backup.lingers() && backup.lingers_until().is_none();
-        let had_no_rival = is_unclaimed || self.active_heard_at.is_none();
-        let cause = if evidence == Evidence::None && had_no_rival {
+        let is_unclaimed = backup.is_draining() && backup.drain_deadline().is_none();
+        let had_no_rival = is_unclaimed || self.active_last_seen_at.is_none();
+        let cause = if evidence == TakeoverEvidence::None && had_no_rival {
             Cause::NobodyElse
         } else {
             let peer = self.peer.last_claim();
@@ -305,9 +309,9 @@ impl Group {
         };
         let from = self.state_name();
         let epoch = self.claim_next_epoch();
-        self.peer.note_takeover(now);
+        self.peer.record_takeover(now);
         self.clear_conflict();
-        self.weigh(now);
+        self.update_effective_priority(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self
             .drive_all(RouterEvent::Promote, now)
@@ -321,56 +325,60 @@ impl Group {
         actions
     }
 
-    pub(super) fn heard_as_backup(
+    pub(super) fn on_advert_as_backup(
         &mut self,
         id: MemberId,
         advert: Advert,
         now: Instant,
     ) -> Vec<Action> {
-        let is_surpassed = advert.priority <= Priority::LEAST_WHOLE
+        let is_surpassed = advert.priority <= Priority::MIN_WITH_ALL_LINKS
             && advert.priority < self.effective_priority()
-            && self.is_whole_and_alone();
-        let advert = self.peer.as_configured(advert);
+            && self.is_healthy_without_heartbeats();
+        let advert = self.peer.with_configured_priority(advert);
         let Role::Backup(backup) = &mut self.role else {
             return Vec::new();
         };
         if advert.priority == Priority::RELEASE {
-            if backup.evidence == Evidence::None {
-                backup.evidence = Evidence::Resigned(now);
+            if backup.evidence == TakeoverEvidence::None {
+                backup.evidence = TakeoverEvidence::Resigned(now);
             }
-            self.resigned(id, advert, now);
+            self.on_priority_zero(id, advert, now);
         } else if is_surpassed {
-            // It says that it lacks something. Discarded as in Preempt_Mode: the timer runs on, whatever the mode is.
+            // The sender's priority signals a lost link or lost neighbours. Discard the advertisement as in
+            // `Preempt_Mode`, whatever the configured mode, so that the timer keeps running.
         } else if let Some(member) = self.members.get_mut(usize::from(id.0)) {
-            backup.forget_suspicions();
-            member.note(advert, now);
-            member.drive(RouterEvent::Heard(advert), now);
-            self.active_heard_at = Some(now);
-            return self.note_successor(now).into_iter().collect();
+            backup.clear_failure_evidence();
+            member.record_advert(advert, now);
+            member.drive(RouterEvent::AdvertReceived(advert), now);
+            self.active_last_seen_at = Some(now);
+            return self.on_successor_active(now).into_iter().collect();
         }
         Vec::new()
     }
 
-    /// Whether this node has all links, reaches something, and has no word of its peer. Somebody may work on it: a link that
-    /// nobody else has comes first.
-    fn is_whole_and_alone(&self) -> bool {
+    /// Whether this node has all links, has priority left after tracking penalties, and receives no heartbeats.
+    /// Maintenance is ignored, because serving a link that no other router has takes precedence.
+    fn is_healthy_without_heartbeats(&self) -> bool {
         let PriorityPenalty {
             lost, returning, ..
-        } = self.weight.handicap;
-        let tracked = self.plan.priority.less(lost.saturating_add(returning));
-        self.links_down() == 0 && tracked > Priority::LOWEST && self.peer.audible().is_none()
+        } = self.priority_state.penalty;
+        let tracked = self
+            .plan
+            .priority
+            .with_penalty(lost.saturating_add(returning));
+        self.links_down() == 0 && tracked > Priority::LOWEST && self.peer.current_claim().is_none()
     }
 
-    /// Priority 0 of our peer on one member speaks for all members on which the peer is Active,
-    /// since its group shares one fate; a third party speaks for itself.
-    fn resigned(&mut self, id: MemberId, advert: Advert, now: Instant) {
+    /// Handles a priority 0 advertisement. The peer's applies to all members on which the peer is Active, because its
+    /// group fails over together; a third party's applies only to the receiving member.
+    fn on_priority_zero(&mut self, id: MemberId, advert: Advert, now: Instant) {
         let from_peer = self.peer.sends_from(advert.source);
         for member in &mut self.members {
             let last_was_peer = member
-                .last
+                .last_advert
                 .is_some_and(|last| self.peer.sends_from(last.source));
             if member.id == id || (from_peer && last_was_peer) {
-                member.drive(RouterEvent::Heard(advert), now);
+                member.drive(RouterEvent::AdvertReceived(advert), now);
             }
         }
     }
@@ -385,10 +393,10 @@ impl Group {
             return Vec::new();
         };
         if claim.state == PeerState::Active {
-            backup.evidence = Evidence::None;
-            self.note_successor(now).into_iter().collect()
+            backup.evidence = TakeoverEvidence::None;
+            self.on_successor_active(now).into_iter().collect()
         } else if was_active && is_stepping_down(claim.state) {
-            backup.evidence = Evidence::GaveWay(now);
+            backup.evidence = TakeoverEvidence::SteppedDown(now);
             self.take_over_if_due(now)
         } else {
             Vec::new()
@@ -400,7 +408,7 @@ impl Group {
             return Vec::new();
         };
         if last.state == PeerState::Active {
-            backup.note_silence(now);
+            backup.record_liveness_loss(now);
         }
         self.take_over_if_due(now)
     }

@@ -21,8 +21,8 @@ use super::{Group, Role};
 use crate::advert::Priority;
 use crate::election::{self, Verdict};
 
-/// For a claim to be agreed on, an election included.
-const ON_RECORD: Duration = Duration::from_secs(2);
+/// The time allowed for an epoch claim to be committed in the control group, including a Raft election.
+const EPOCH_COMMIT_TIME: Duration = Duration::from_secs(2);
 
 /// A message from the other Active node.
 #[derive(Clone, Copy, Debug)]
@@ -34,42 +34,44 @@ pub(super) enum PeerMessage {
 /// The state of a dual-active conflict.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conflict {
-    row: Option<Row>,
-    /// When the other one last was wrong.
-    beaten_at: Option<Instant>,
-    /// When it is told a second time that the role stays here.
-    pub(super) reminder: Option<Instant>,
+    round: Option<ConflictRound>,
+    /// When this node last won the comparison with the other Active node.
+    last_won_at: Option<Instant>,
+    /// When to assert the active role a second time.
+    pub(super) reassert_at: Option<Instant>,
 }
 
-/// Words that follow each other within three intervals. What an earlier row has said may be of another claim.
+/// A series of messages from the other Active node, each within three intervals of the previous one. Earlier rounds are
+/// ignored, because they may concern another epoch claim.
 #[derive(Clone, Copy, Debug)]
-struct Row {
+struct ConflictRound {
     first_at: Instant,
     last_at: Instant,
     advert: Option<(Priority, NodeId)>,
     probe: Option<Probe>,
-    /// When it was last told that it is wrong.
+    /// When this node last asserted its role in reply.
     answered_at: Option<Instant>,
-    /// It is right, and one more probe says that it was heard.
+    /// The peer has won, and one more probe is scheduled to acknowledge the peer's probe.
     is_conceded: bool,
 }
 
-impl Row {
-    /// Its probe, if it has had ours.
-    fn mutual(&self) -> Option<Probe> {
+impl ConflictRound {
+    /// The peer's probe, if it acknowledges a probe of this node.
+    fn acknowledging_probe(&self) -> Option<Probe> {
         self.probe.filter(|theirs| theirs.hears_us)
     }
 }
 
 impl Conflict {
-    /// Whether a probe of the other one has come in the present row.
+    /// Whether a probe from the peer has arrived in the current round.
     pub(super) fn has_probe(&self, interval: Duration, now: Instant) -> bool {
-        self.row(interval, now)
-            .is_some_and(|row| row.probe.is_some())
+        self.round(interval, now)
+            .is_some_and(|round| round.probe.is_some())
     }
 
-    fn row(&self, interval: Duration, now: Instant) -> Option<Row> {
-        self.row.filter(|row| now - row.last_at < interval * 3)
+    fn round(&self, interval: Duration, now: Instant) -> Option<ConflictRound> {
+        self.round
+            .filter(|round| now - round.last_at < interval * 3)
     }
 }
 
@@ -77,12 +79,12 @@ impl Group {
     pub(super) fn resolve_dual_active(
         &mut self,
         id: MemberId,
-        word: PeerMessage,
+        message: PeerMessage,
         now: Instant,
     ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let known = self.conflict.row(interval, now);
-        let mut row = known.unwrap_or(Row {
+        let known = self.conflict.round(interval, now);
+        let mut round = known.unwrap_or(ConflictRound {
             first_at: now,
             last_at: now,
             advert: None,
@@ -90,39 +92,39 @@ impl Group {
             answered_at: None,
             is_conceded: false,
         });
-        row.last_at = now;
-        let is_news = match word {
+        round.last_at = now;
+        let is_new = match message {
             PeerMessage::Advert(priority, node) => {
-                row.advert = Some((priority, node));
+                round.advert = Some((priority, node));
                 known.is_none()
             }
-            PeerMessage::Probe(probe) => row.probe.replace(probe).is_none(),
+            PeerMessage::Probe(probe) => round.probe.replace(probe).is_none(),
         };
-        self.probing.answer(is_news, now);
-        self.conflict.row = Some(row);
-        let is_due = now - row.first_at >= interval * 5 / 8;
-        match self.judge(&row) {
+        self.probing.schedule_reply(is_new, now);
+        self.conflict.round = Some(round);
+        let is_due = now - round.first_at >= interval * 5 / 8;
+        match self.decide_conflict(&round) {
             None => Vec::new(),
             Some((Verdict::Stay, _)) => {
-                self.end_holds();
-                let mut actions = self.outbid(&row, now);
-                actions.extend(self.stay(id, row, now));
+                self.clear_probe_holds();
+                let mut actions = self.raise_epoch_if_outranked(&round, now);
+                actions.extend(self.assert_as_winner(id, round, now));
                 actions
             }
             Some((Verdict::Yield, cause)) => {
-                (self.conflict.beaten_at, self.conflict.reminder) = (None, None);
+                (self.conflict.last_won_at, self.conflict.reassert_at) = (None, None);
                 if is_due {
-                    let by = row
+                    let by = round
                         .advert
                         .map_or(DetectionSource::Probe, |_| DetectionSource::Advertisement);
                     return self.yield_all(cause, by, now);
                 }
-                // If its "heard" were lost, the other one might give way too, by priority.
-                if row.mutual().is_some() && !row.is_conceded {
-                    self.probing.repeat_at(row.first_at + interval / 2);
-                    self.conflict.row = Some(Row {
+                // Repeat the acknowledgement: if it were lost, the peer might step down too, by priority.
+                if round.acknowledging_probe().is_some() && !round.is_conceded {
+                    self.probing.repeat_at(round.first_at + interval / 2);
+                    self.conflict.round = Some(ConflictRound {
                         is_conceded: true,
-                        ..row
+                        ..round
                     });
                 }
                 Vec::new()
@@ -130,54 +132,64 @@ impl Group {
         }
     }
 
-    /// Who wins by its links needs the higher epoch as well, or its records would lose against the loser's.
-    fn outbid(&mut self, row: &Row, now: Instant) -> Vec<Action> {
+    /// Raises the epoch after winning by link count, because the loser's records would otherwise outrank the winner's.
+    fn raise_epoch_if_outranked(&mut self, round: &ConflictRound, now: Instant) -> Vec<Action> {
         match self.role {
-            Role::Active { epoch } if self.highest > epoch && row.mutual().is_some() => {
-                self.probing.answer(false, now);
+            Role::Active { epoch }
+                if self.highest_epoch > epoch && round.acknowledging_probe().is_some() =>
+            {
+                self.probing.schedule_reply(false, now);
                 self.raise_epoch(epoch)
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
         }
     }
 
-    /// The other one is told that it is wrong, but not with each word: it might think the same of this node for a moment.
-    fn stay(&mut self, id: MemberId, mut row: Row, now: Instant) -> Vec<Action> {
+    /// Asserts the active role after winning. Replies are rate limited, because the peer may briefly consider itself
+    /// the winner too.
+    fn assert_as_winner(
+        &mut self,
+        id: MemberId,
+        mut round: ConflictRound,
+        now: Instant,
+    ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let was_right = self.conflict.beaten_at.replace(now).is_some();
-        let answered_at = row.answered_at.filter(|_| was_right);
+        let was_right = self.conflict.last_won_at.replace(now).is_some();
+        let answered_at = round.answered_at.filter(|_| was_right);
         if answered_at.is_some_and(|at| now - at < interval * 5 / 8) {
             return Vec::new();
         }
-        row.answered_at = Some(now);
-        self.conflict.row = Some(row);
+        round.answered_at = Some(now);
+        self.conflict.round = Some(round);
         if answered_at.is_some() {
             return self.assert_role(id);
         }
-        self.conflict.reminder = Some(now + interval * 3 / 4);
+        self.conflict.reassert_at = Some(now + interval * 3 / 4);
         vec![self.advert_on(id)]
     }
 
-    /// This node takes the role: nothing of an earlier time goes on.
+    /// Resets the conflict and probing state when this node becomes Active.
     pub(super) fn clear_conflict(&mut self) {
         self.conflict = Conflict::default();
-        self.probing.begin();
-        self.end_holds();
+        self.probing.restart();
+        self.clear_probe_holds();
     }
 
-    /// Whether the cluster's news of a higher epoch may be of a claim that has given way to this node since.
+    /// Whether this node won a conflict so recently that a higher epoch from the control group may be the loser's
+    /// claim.
     pub(super) fn has_just_won(&self, now: Instant) -> bool {
         self.conflict
-            .beaten_at
-            .is_some_and(|at| now - at < ON_RECORD)
+            .last_won_at
+            .is_some_and(|at| now - at < EPOCH_COMMIT_TIME)
     }
 
-    /// The second word to a rival. That one's own last frames may have called the switches away, so it is said on all members.
-    pub(super) fn remind_rival(&mut self, now: Instant) -> Vec<Action> {
-        if self.conflict.reminder.take_if(|at| *at <= now).is_none() {
+    /// Asserts the active role a second time, if due. It does so on all members, because the peer's last frames may
+    /// have moved the virtual MAC addresses in the switches.
+    pub(super) fn reassert_if_due(&mut self, now: Instant) -> Vec<Action> {
+        if self.conflict.reassert_at.take_if(|at| *at <= now).is_none() {
             return Vec::new();
         }
-        self.probing.answer(true, now);
+        self.probing.schedule_reply(true, now);
         let linked = self.members.iter().filter(|member| member.link_up);
         linked
             .flat_map(|member| self.assert_role(member.id))
@@ -193,9 +205,10 @@ impl Group {
         Action::Advertise { member, priority }
     }
 
-    /// Who is right, and why it would be the other one; `None` while nothing says so that both know.
-    fn judge(&self, row: &Row) -> Option<(Verdict, Cause)> {
-        if let (Role::Active { epoch }, Some(theirs)) = (self.role, row.mutual()) {
+    /// Decides the conflict, and returns the cause that applies if this node loses. Returns `None` until both nodes
+    /// have the same information.
+    fn decide_conflict(&self, round: &ConflictRound) -> Option<(Verdict, Cause)> {
+        if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.acknowledging_probe()) {
             let sender = theirs.sender()?;
             let count = theirs.lead_over(epoch).map(|lead| epoch.count() + lead);
             let whole = count.map_or(Epoch::NONE, |count| Epoch::new(count, sender));
@@ -205,17 +218,18 @@ impl Group {
                 Ordering::Equal => (election::by_epoch(epoch, whole), Cause::HigherEpoch(whole)),
             });
         }
-        let theirs = row.advert?;
-        Some((self.judge_by_priority(theirs), Cause::BetterPeer(theirs.1)))
+        let theirs = round.advert?;
+        Some((self.decide_by_priority(theirs), Cause::BetterPeer(theirs.1)))
     }
 
-    /// Its heartbeats may come, although ours do not get there.
-    fn judge_by_priority(&self, theirs: (Priority, NodeId)) -> Verdict {
+    /// Decides by priority and node ID. Link counts take precedence if the peer's heartbeats arrive, even if only in
+    /// that direction.
+    fn decide_by_priority(&self, theirs: (Priority, NodeId)) -> Verdict {
         let links_down = self.links_down();
-        let heard = self.peer.audible().map(|claim| claim.links_down());
-        match heard.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
+        let peer_links_down = self.peer.current_claim().map(|claim| claim.links_down());
+        match peer_links_down.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
             Ordering::Less => Verdict::Stay,
-            // Missing links are in the priorities.
+            // The priorities already include the penalties for links that are down.
             Ordering::Equal => {
                 let ours = (self.effective_priority(), self.plan.node);
                 election::by_node(ours, theirs)

@@ -1,11 +1,11 @@
 //! Computes the effective priority: the configured priority less penalties for lost neighbours and links.
 //!
-//! Maintenance counts as losing all neighbours, which is less than any link, so the node still serves links
-//! that its peer cannot.
+//! Maintenance counts as losing all neighbours, which is less than any link, so the node still serves links that its
+//! peer cannot.
 //!
-//! Penalties never cause preemption within the pair. The nodes exchange them, and the caller decides on a
-//! switchover because it knows more, such as whether the peer has all sessions. Third-party routers see the
-//! lower priority slightly later, so that the peer goes first.
+//! Penalties never cause preemption within the pair. The nodes exchange them, and the caller decides on a switchover
+//! because it has more information, such as whether the peer has all sessions. Third-party routers see the lower
+//! priority slightly later, so that the peer goes first.
 
 use core::cmp::Reverse;
 use core::time::Duration;
@@ -14,164 +14,179 @@ use types::{Instant, NodeId};
 
 use super::action::Action;
 use super::event::PeerClaim;
-use super::peer::Hearing;
+use super::peer::HeartbeatStatus;
 use super::{Group, Role};
 use crate::advert::Priority;
-use crate::tracking::{PriorityPenalty, question_interval};
+use crate::tracking::{PriorityPenalty, tracking_interval};
 
-/// For the pair to sort it out before others hear of it.
-const PAIR_FIRST: Duration = Duration::from_secs(1);
+/// The delay before a tracking penalty lowers the advertised priority, so that the pair can switch over before
+/// third-party routers react.
+const PENALTY_ADVERT_DELAY: Duration = Duration::from_secs(1);
 
-/// What a link that is down takes from a node's worth, for each virtual router on it: more than tracked neighbours together
-/// usually do.
-pub const LINK: u16 = 1024;
-/// What maintenance takes, and tracked neighbours at most.
-const MOST_BUT_A_LINK: u16 = LINK - 1;
+/// The priority penalty for each virtual router whose link is down. It exceeds the total penalty for tracked
+/// neighbours.
+pub const LINK_DOWN_PENALTY: u16 = 1024;
+/// The penalty for maintenance, and the maximum total penalty for tracked neighbours.
+const MAX_TRACKING_PENALTY: u16 = LINK_DOWN_PENALTY - 1;
 
-/// How many virtual routers without a link are in what a node says that it has lost.
+/// The number of virtual routers with a link down that the total penalty `lost` of a heartbeat encodes.
 pub const fn links_down(lost: u16) -> u16 {
-    lost / LINK
+    lost / LINK_DOWN_PENALTY
 }
 
-/// What tracking makes of a node.
+/// A node's tracking penalties and the resulting effective priority.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Weight {
-    pub(super) handicap: PriorityPenalty,
+pub(super) struct PriorityState {
+    pub(super) penalty: PriorityPenalty,
     pub(super) in_maintenance: bool,
-    /// Since when something has been lost.
+    /// Since when at least one tracked neighbour has been lost.
     lost_since: Option<Instant>,
-    /// What adverts say and elections count with.
+    /// The effective priority, as used in advertisements and elections.
     pub(super) priority: Priority,
 }
 
-impl Weight {
+impl PriorityState {
     pub(super) fn of(priority: Priority) -> Self {
         Self {
-            handicap: PriorityPenalty::default(),
+            penalty: PriorityPenalty::default(),
             in_maintenance: false,
             lost_since: None,
             priority,
         }
     }
 
-    /// As it counts.
-    const fn handicap(&self) -> PriorityPenalty {
+    /// The tracking penalty in effect, which is the maximum during maintenance.
+    const fn penalty(&self) -> PriorityPenalty {
         if self.in_maintenance {
             PriorityPenalty {
-                lost: MOST_BUT_A_LINK,
+                lost: MAX_TRACKING_PENALTY,
                 doubtful: 0,
                 returning: 0,
             }
         } else {
-            self.handicap
+            self.penalty
         }
     }
 }
 
-/// Links first, then the priority less tracked neighbours, then the number. The greater one goes first.
-type Merit = (Reverse<u16>, Priority, NodeId);
+/// The takeover order of two Backups: fewest links down, then priority less tracking penalties, then node ID. The
+/// greater value goes first.
+type TakeoverRank = (Reverse<u16>, Priority, NodeId);
 
-const fn merit(priority: Priority, lost: u16, node: NodeId) -> Merit {
-    (Reverse(links_down(lost)), priority.less(lost % LINK), node)
+const fn takeover_rank(priority: Priority, lost: u16, node: NodeId) -> TakeoverRank {
+    (
+        Reverse(links_down(lost)),
+        priority.with_penalty(lost % LINK_DOWN_PENALTY),
+        node,
+    )
 }
 
 impl PeerClaim {
-    /// By which two that stand by agree on who goes first.
-    pub(super) const fn merit(&self) -> Merit {
-        merit(self.priority, self.lost, self.node)
+    /// The peer's rank, by which two Backups determine which takes over first.
+    pub(super) const fn takeover_rank(&self) -> TakeoverRank {
+        takeover_rank(self.priority, self.lost, self.node)
     }
 
-    /// How many of its virtual routers have no link.
+    /// The number of the sender's virtual routers whose link is down.
     pub const fn links_down(&self) -> u16 {
         links_down(self.lost)
     }
 }
 
 impl Group {
-    /// Our priority, as adverts carry it and elections count with it.
+    /// The local priority after penalties, as used in advertisements and elections.
     pub const fn effective_priority(&self) -> Priority {
-        self.weight.priority
+        self.priority_state.priority
     }
 
-    /// As the peer computes it from our heartbeats.
-    pub(super) fn merit(&self) -> Merit {
-        merit(self.plan.priority, self.lost(), self.plan.node)
+    /// This node's takeover rank, equal to what the peer computes from its heartbeats.
+    pub(super) fn takeover_rank(&self) -> TakeoverRank {
+        takeover_rank(self.plan.priority, self.total_penalty(), self.plan.node)
     }
 
-    /// Time between two questions to a tracked neighbour.
-    pub fn question_interval(&self) -> Duration {
-        question_interval(self.plan.interval)
+    /// The time between two probes of a tracked neighbour.
+    pub fn tracking_interval(&self) -> Duration {
+        tracking_interval(self.plan.interval)
     }
 
-    /// How many of our virtual routers have no link.
+    /// The number of local virtual routers whose link is down.
     pub(super) fn links_down(&self) -> u16 {
         let down = self.members.iter().filter(|member| !member.link_up);
-        // As many as can be told.
+        // Limit the count to what a heartbeat can encode.
         u16::try_from(down.count())
             .unwrap_or(u16::MAX)
             .min(links_down(u16::MAX))
     }
 
-    /// What we do not reach, as the peer hears it: [`LINK`] for each virtual router without one, and the weight of tracked
-    /// neighbours, of which who might get the role counts every doubt.
-    pub fn lost(&self) -> u16 {
-        let PriorityPenalty { lost, doubtful, .. } = self.weight.handicap();
+    /// The total penalty that heartbeats report: [`LINK_DOWN_PENALTY`] for each virtual router whose link is down, plus
+    /// the weights of lost tracked neighbours. A standby also counts doubtful neighbours.
+    pub fn total_penalty(&self) -> u16 {
+        let PriorityPenalty { lost, doubtful, .. } = self.priority_state.penalty();
         let neighbors = match self.role {
             Role::Active { .. } => lost,
             Role::Initialize | Role::Backup(_) => lost.saturating_add(doubtful),
         };
-        // Many neighbours are no link.
-        let links = self.links_down().saturating_mul(LINK);
-        links.saturating_add(neighbors.min(MOST_BUT_A_LINK))
+        // Cap the neighbour penalty, so that it never reads as a link that is down.
+        let links = self.links_down().saturating_mul(LINK_DOWN_PENALTY);
+        links.saturating_add(neighbors.min(MAX_TRACKING_PENALTY))
     }
 
-    /// The peer hears of it at once, before any advert with another priority.
-    pub(super) fn reaches(&mut self, change: impl FnOnce(&mut Weight)) -> Vec<Action> {
-        let before = self.lost();
-        change(&mut self.weight);
-        if self.lost() == before {
+    /// Applies `change` to the penalties. If the total changes, a heartbeat is sent at once, before any advertisement
+    /// with the new priority.
+    pub(super) fn update_penalties(
+        &mut self,
+        change: impl FnOnce(&mut PriorityState),
+    ) -> Vec<Action> {
+        let before = self.total_penalty();
+        change(&mut self.priority_state);
+        if self.total_penalty() == before {
             Vec::new()
         } else {
             vec![Action::Heartbeat]
         }
     }
 
-    /// After each event: what the virtual routers count with. Who wants the role must be sure of its neighbours.
-    pub(super) fn weigh(&mut self, now: Instant) {
+    /// Recomputes the virtual routers' effective priority after each event. A Backup also counts returning neighbours
+    /// as lost, and doubtful ones if it preempts.
+    pub(super) fn update_effective_priority(&mut self, now: Instant) {
         let PriorityPenalty {
             lost,
             doubtful,
             returning,
-        } = self.weight.handicap();
-        // Others would hear of it, and a peer without a word of ours could take it for the better node's.
-        let is_unheard = match self.peer.hearing {
-            Hearing::Never => false,
-            Hearing::Audible(claim) => !claim.hears_us,
-            Hearing::Silent(_) => true,
+        } = self.priority_state.penalty();
+        // Advertise no tracking penalty while the peer receives no heartbeats, or it could mistake itself for the
+        // better node.
+        let is_out_of_contact = match self.peer.heartbeats {
+            HeartbeatStatus::NeverReceived => false,
+            HeartbeatStatus::Receiving(claim) => !claim.hears_us,
+            HeartbeatStatus::TimedOut(_) => true,
         };
-        let since = self.weight.lost_since.unwrap_or(now);
-        self.weight.lost_since = (lost > 0).then_some(since);
+        let since = self.priority_state.lost_since.unwrap_or(now);
+        self.priority_state.lost_since = (lost > 0).then_some(since);
         let counts = match self.role {
-            Role::Active { .. } if is_unheard => 0,
-            Role::Active { .. } if now >= since + PAIR_FIRST => lost,
+            Role::Active { .. } if is_out_of_contact => 0,
+            Role::Active { .. } if now >= since + PENALTY_ADVERT_DELAY => lost,
             Role::Active { .. } => 0,
             Role::Initialize | Role::Backup(_) if self.plan.preempt_mode => {
                 lost.saturating_add(returning).saturating_add(doubtful)
             }
             Role::Initialize | Role::Backup(_) => lost.saturating_add(returning),
         };
-        // Of a link everybody hears at once: whoever has it is better.
-        let links = self.links_down().saturating_mul(LINK);
-        let left = self.plan.priority.less(links.saturating_add(counts));
-        self.weight.priority = if links == 0 {
-            left.max(Priority::LEAST_WHOLE.min(self.plan.priority))
+        // A link penalty is advertised at once, because any router that has the link is better.
+        let links = self.links_down().saturating_mul(LINK_DOWN_PENALTY);
+        let left = self
+            .plan
+            .priority
+            .with_penalty(links.saturating_add(counts));
+        self.priority_state.priority = if links == 0 {
+            left.max(Priority::MIN_WITH_ALL_LINKS.min(self.plan.priority))
         } else {
             left
         };
         let preempts = self.preempts();
         for member in &mut self.members {
             member.router.set_preempt_mode(preempts);
-            member.router.set_priority(self.weight.priority);
+            member.router.set_priority(self.priority_state.priority);
         }
     }
 }

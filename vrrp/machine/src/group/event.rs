@@ -11,7 +11,7 @@ use crate::advert::{Advert, Family, Priority};
 use crate::timers::AdvertInterval;
 use crate::tracking::PriorityPenalty;
 
-/// A member's place in its group's plan.
+/// The index of a member in its group's plan.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 pub struct MemberId(pub u8);
 
@@ -24,9 +24,9 @@ impl fmt::Display for MemberId {
 /// One virtual router of the group.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct MemberPlan {
-    /// Which virtual router.
+    /// The virtual router ID.
     pub vrid: Vrid,
-    /// Of which family.
+    /// The virtual router's address family.
     pub family: Family,
     /// The source address of its advertisements. If that is unspecified, the member sends none and follows the group.
     pub source: IpAddr,
@@ -35,25 +35,26 @@ pub struct MemberPlan {
 /// The configuration of a redundancy group.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct GroupPlan {
-    /// This node.
+    /// The local node's ID.
     pub node: NodeId,
-    /// Our weight in every member. No node of a pair is the owner: the addresses belong to both.
+    /// The local priority of every member. Neither node of a pair is the address owner, because the addresses belong to
+    /// both.
     pub priority: Priority,
-    /// Whether a better priority takes the role from a living peer.
+    /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt_mode: bool,
-    /// Whether, of two Active nodes with one priority, the one stays that has run for longer.
+    /// Whether the node with the longer uptime wins when two Active nodes have equal priority.
     pub uptime_tiebreaker: bool,
-    /// When this process began, in nanoseconds of Unix time.
+    /// When this process started, in nanoseconds of Unix time.
     pub boot: u64,
     /// `Advertisement_Interval` of every member.
     pub interval: AdvertInterval,
-    /// The virtual routers that share one fate.
+    /// The virtual routers that fail over together.
     pub members: Vec<MemberPlan>,
-    /// The peer's advert addresses, as far as the configuration knows them; more are learnt.
+    /// The configured source addresses of the peer's advertisements; more are learned at runtime.
     pub peer_sources: Vec<IpAddr>,
-    /// The highest epoch that this node remembers.
+    /// The highest epoch that this node has stored from earlier runs.
     pub initial_epoch: Epoch,
-    /// How long after its start this node leaves the role to others.
+    /// How long after startup this node waits before it may take over.
     pub start_hold: Duration,
 }
 
@@ -74,21 +75,21 @@ impl GroupPlan {
     }
 }
 
-/// Why no group can be made from a plan.
+/// Why a redundancy group's plan is invalid.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum InvalidGroup {
-    /// A group without members has nothing to own.
+    /// The plan has no virtual routers.
     #[error("a redundancy group needs at least one virtual router")]
     NoMembers,
     /// More members than a [`MemberId`] can number.
     #[error("{0} virtual routers are more than a redundancy group can have (255)")]
     TooManyMembers(usize),
-    /// 0 means something else on the wire.
+    /// The priority is 0, which is reserved for releasing the active role.
     #[error("a redundancy group's priority is 1 to 255, not {0}")]
     ReservedPriority(Priority),
 }
 
-/// Whether a peer that was Active and now says this has left the addresses to us.
+/// Whether a formerly Active peer that now reports `state` has released the virtual addresses to this node.
 pub(super) const fn is_stepping_down(state: PeerState) -> bool {
     match state {
         PeerState::Initialize | PeerState::Fault | PeerState::Released => true,
@@ -96,24 +97,25 @@ pub(super) const fn is_stepping_down(state: PeerState) -> bool {
     }
 }
 
-/// A heartbeat's content, as far as the election reads it. We send the same about ourselves.
+/// The fields of a heartbeat that the election uses. Each node sends them about itself.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct PeerClaim {
-    /// The sender.
+    /// The sender's node ID.
     pub node: NodeId,
-    /// Its role.
+    /// The sender's state in the redundancy group.
     pub state: PeerState,
-    /// The epoch under which it is Active, else the highest that it has seen.
+    /// The epoch under which the sender is Active, or else the highest that it has seen.
     pub epoch: Epoch,
-    /// Its weight as configured.
+    /// The sender's configured priority, without penalties.
     pub priority: Priority,
-    /// What it does not reach takes from that: tracked neighbours their weight, a link [`LINK`](super::LINK).
+    /// The sender's total priority penalty: the weights of its lost tracked neighbours, plus [`LINK`](super::LINK) for
+    /// each link that is down.
     pub lost: u16,
-    /// Why it has given the role away, if it has not had it since.
+    /// Why the sender released the active role, if it has not been Active since.
     pub parting: Option<SwitchoverReason>,
-    /// Whether it hears our heartbeats, too.
+    /// Whether the sender receives the recipient's heartbeats.
     pub hears_us: bool,
-    /// When its process began, in nanoseconds of Unix time.
+    /// When the sender's process started, in nanoseconds of Unix time.
     pub boot: u64,
 }
 
@@ -122,15 +124,15 @@ pub struct PeerClaim {
 pub enum Event {
     /// The process is ready; links that are up have been reported.
     Startup,
-    /// The process ends in order.
+    /// The process is shutting down gracefully.
     Shutdown,
-    /// Time has passed and everything that had arrived by then has been handed over.
+    /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
-    /// A valid advert of another router reached a member.
+    /// A member received a valid advertisement from another router.
     Heard {
-        /// Where it came in.
+        /// The member that received the advertisement.
         member: MemberId,
-        /// What it says.
+        /// The received advertisement.
         advert: Advert,
     },
     /// A member's device has a carrier and is up.
@@ -138,42 +140,43 @@ pub enum Event {
     /// A member's device lost its carrier or was taken down.
     LinkDown(MemberId),
 
-    /// The advert addresses of the peer, learnt over an HA link.
+    /// The source addresses of the peer's advertisements, learned over an HA link.
     PeerSources(Vec<IpAddr>),
-    /// A heartbeat came in.
+    /// A heartbeat was received from the peer.
     PeerHeartbeat(PeerClaim),
     /// No heartbeat on any HA link for the detection time.
     PeerSilent,
-    /// The router has a second node from now on, or no longer.
+    /// The router has gained (`true`) or lost (`false`) its second node.
     Paired(bool),
-    /// A conflict probe for its address reached a member.
+    /// A member received a conflict probe for its virtual address.
     Probed {
-        /// Where it came in.
+        /// The member that received the probe.
         member: MemberId,
-        /// What it says.
+        /// The received probe.
         probe: Probe,
     },
     /// BFD (RFC 5882 §3) or liveness probes have lost the other router on a member's link, with this detection time.
     RouterSilent(MemberId, Duration),
-    /// Somebody else (the cluster's log) knows of this epoch.
+    /// This epoch was seen in the control group's log.
     SeenEpoch(Epoch),
     /// The cluster's log has this epoch, but its owner does not seem to run. An Active node claims a higher one.
     PastEpoch(Epoch),
-    /// Another group of the router has got as far as this epoch. That moves nothing; the next claim is above it, so that the
-    /// epochs of all groups tell in which order things happened.
+    /// Another redundancy group of the router has reached this epoch. The role does not change, but the next claim will
+    /// be higher, so that epochs order events across all groups.
     OtherGroupsEpoch(Epoch),
-    /// The peer is to take over as if this node were dead.
+    /// Simulate a node failure for a drill, so that the peer takes over.
     PlayDead,
-    /// Links that are said to be down from now on are so for a drill, or no longer: packets still pass there.
+    /// Starts (`true`) or ends fault injection: links reported down meanwhile are down only for a drill, and still
+    /// carry packets.
     InjectedFault(bool),
-    /// A role that was lent for a drill is wanted back now.
+    /// Request the active role back after a drill.
     Recall,
-    /// The role is handed over.
+    /// Release the active role in a switchover.
     Release(SwitchoverReason),
-    /// Tracked neighbours answer no longer, or again.
+    /// The penalty for unreachable tracked neighbours has changed.
     Tracked(PriorityPenalty),
-    /// Somebody works on this node, or no longer: the role had better be elsewhere.
+    /// Maintenance mode starts (`true`) or ends. During maintenance the peer is preferred for the active role.
     Maintenance(bool),
-    /// Our own thread woke this much too late: its silence is not the peer's.
+    /// The local thread woke this much too late, so missing advertisements do not indicate a peer failure.
     Late(Duration),
 }

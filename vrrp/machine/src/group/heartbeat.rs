@@ -6,12 +6,12 @@ use types::{Instant, PeerState};
 
 use super::action::Action;
 use super::event::{MemberId, PeerClaim};
-use super::peer::Hearing;
+use super::peer::HeartbeatStatus;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
 impl Group {
-    pub(super) fn heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
+    pub(super) fn on_heartbeat(&mut self, claim: PeerClaim, now: Instant) -> Vec<Action> {
         if claim.node == self.plan.node {
             return Vec::new();
         }
@@ -23,61 +23,65 @@ impl Group {
             self.start_settling(now);
         }
         let was_active = self.peer.claimed_active();
-        self.peer.hearing = Hearing::Audible(claim);
-        self.hear_more_than_probes();
+        self.peer.heartbeats = HeartbeatStatus::Receiving(claim);
+        self.record_advert_or_heartbeat();
         if claim.state == PeerState::Active {
-            self.active_heard_at = Some(now);
+            self.active_last_seen_at = Some(now);
         }
         if !claim.hears_us {
-            self.peer.apart_since.get_or_insert(now);
+            self.peer.out_of_contact_since.get_or_insert(now);
         } else if claim.state != PeerState::Active || !matches!(self.role, Role::Active { .. }) {
-            self.peer.apart_since = None;
+            self.peer.out_of_contact_since = None;
         }
         match self.role {
             Role::Initialize => {
-                self.highest = self.highest.max(claim.epoch);
+                self.highest_epoch = self.highest_epoch.max(claim.epoch);
                 Vec::new()
             }
             Role::Backup(_) => {
-                self.highest = self.highest.max(claim.epoch);
+                self.highest_epoch = self.highest_epoch.max(claim.epoch);
                 self.heartbeat_as_backup(claim, was_active, now)
             }
             Role::Active { epoch } => self.heartbeat_as_active(claim, epoch, now),
         }
     }
 
-    pub(super) fn peer_silent(&mut self, now: Instant) -> Vec<Action> {
-        let Some(claim) = self.peer.audible() else {
+    pub(super) fn on_heartbeat_timeout(&mut self, now: Instant) -> Vec<Action> {
+        let Some(claim) = self.peer.current_claim() else {
             return Vec::new();
         };
-        self.peer.hearing = Hearing::Silent(claim);
+        self.peer.heartbeats = HeartbeatStatus::TimedOut(claim);
         self.peer.in_conflict = false;
-        self.peer.apart_since.get_or_insert(now);
+        self.peer.out_of_contact_since.get_or_insert(now);
         match self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => self.peer_silent_as_backup(claim, now),
             Role::Active { .. } => {
-                self.probing.lose_sight();
-                // Nobody is left for whom it could play dead.
-                self.speak_again()
+                self.probing.on_heartbeat_timeout();
+                // End a simulated failure, because no peer is left to take over.
+                self.end_simulated_failure()
             }
         }
     }
 
-    /// That member waits for no more adverts, unless one came in the second half of the silence. Others that still hear an
-    /// Active router keep the group Backup.
-    pub(super) fn router_silent(
+    /// Handles a liveness failure on one member by expiring its down timer, unless an advertisement arrived in the
+    /// second half of the detection time `silence`. Other members that still receive advertisements keep the group
+    /// Backup.
+    pub(super) fn on_liveness_timeout(
         &mut self,
         id: MemberId,
         silence: Duration,
         now: Instant,
     ) -> Vec<Action> {
         let member = self.members.get_mut(usize::from(id.0));
-        let member = member.filter(|it| it.last.is_none_or(|last| last.at + silence / 2 < now));
+        let member = member.filter(|it| {
+            it.last_advert
+                .is_none_or(|last| last.at + silence / 2 < now)
+        });
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
             member.held_until = None;
             member.drive(RouterEvent::Expire, now);
-            backup.note_silence(now);
+            backup.record_liveness_loss(now);
         }
         self.take_over_if_due(now)
     }

@@ -16,16 +16,16 @@ use crate::router::RouterEvent;
 impl Group {
     pub(super) fn link_up(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
-        let Some(member) = self.member_whose_link_is(id, false) else {
+        let Some(member) = self.member_with_link_state(id, false) else {
             return Vec::new();
         };
         member.link_up = true;
-        member.last = None;
+        member.last_advert = None;
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(_) => {
                 member.drive(RouterEvent::Listen, now);
-                self.tell_if_other_than(from, Cause::LinkRestored, now)
+                self.publish_link_change(from, Cause::LinkRestored, now)
             }
             Role::Active { .. } => {
                 let mut actions = member.drive(RouterEvent::Promote, now);
@@ -37,45 +37,45 @@ impl Group {
 
     pub(super) fn link_down(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
-        let Some(member) = self.member_whose_link_is(id, true) else {
+        let Some(member) = self.member_with_link_state(id, true) else {
             return Vec::new();
         };
         member.link_up = false;
-        // Nobody would hear its resignation.
-        let _unheard = member.drive(RouterEvent::Shutdown, now);
+        // Discard the priority 0 advertisement, which cannot be sent on a link that is down.
+        let _unsendable = member.drive(RouterEvent::Shutdown, now);
         let cause = Cause::LinkDown(id);
         match role {
             Role::Initialize => Vec::new(),
             Role::Backup(mut backup) => {
                 let mut actions = Vec::new();
-                if backup.lingers() && !self.has_link() && !self.is_feint {
-                    backup.stop_lingering();
+                if backup.is_draining() && !self.has_link() && !self.is_fault_injected {
+                    backup.stop_draining();
                     self.role = Role::Backup(backup);
                     actions.push(Action::CloseGate);
                 }
-                actions.extend(self.tell_if_other_than(from, cause, now));
+                actions.extend(self.publish_link_change(from, cause, now));
                 actions
             }
-            Role::Active { .. } if self.is_feint => self.lend_for_a_link(now),
+            Role::Active { .. } if self.is_fault_injected => self.on_injected_link_down(now),
             Role::Active { .. } if !self.has_link() => self.step_down(cause, now),
-            Role::Active { .. } if self.is_unsurpassed() => vec![Action::Heartbeat],
+            Role::Active { .. } if self.peer_is_no_better() => vec![Action::Heartbeat],
             Role::Active { .. } => {
-                // Packets of the other links pass until somebody else has the role, if anybody wants it.
+                // Keep forwarding on the other links until another router takes over, if any does.
                 let down = self.plan.interval.active_down_interval(self.plan.priority);
                 self.hand_over(cause, now + down, now)
             }
         }
     }
 
-    /// Whether the peer is heard, and has no more links than this node or is not ready.
-    pub(super) fn is_unsurpassed(&self) -> bool {
-        self.peer.audible().is_some_and(|claim| {
+    /// Whether the peer's heartbeats arrive, and show that it is not ready or has no more links than this node.
+    pub(super) fn peer_is_no_better(&self) -> bool {
+        self.peer.current_claim().is_some_and(|claim| {
             let is_ready = matches!(claim.state, PeerState::Backup | PeerState::Fault);
             !is_ready || claim.links_down() >= self.links_down()
         })
     }
 
-    /// Others may have the role; this node listens.
+    /// Closes the epoch fence, sends priority 0 and becomes Backup, without draining.
     pub(super) fn step_down(&mut self, cause: Cause, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
@@ -87,8 +87,8 @@ impl Group {
         actions
     }
 
-    /// The peer hears of any change, people of one that has a name.
-    fn tell_if_other_than(&self, from: StateName, cause: Cause, now: Instant) -> Vec<Action> {
+    /// Sends a heartbeat, and also reports a transition if the state is no longer `from`.
+    fn publish_link_change(&self, from: StateName, cause: Cause, now: Instant) -> Vec<Action> {
         let mut actions = vec![Action::Heartbeat];
         if self.state_name() != from {
             actions.push(self.transition(from, cause, now, now));
@@ -96,12 +96,12 @@ impl Group {
         actions
     }
 
-    fn member_whose_link_is(&mut self, id: MemberId, up: bool) -> Option<&mut Member> {
+    fn member_with_link_state(&mut self, id: MemberId, up: bool) -> Option<&mut Member> {
         let member = self.members.get_mut(usize::from(id.0))?;
         (member.link_up == up).then_some(member)
     }
 
-    /// Whether there is anything to serve.
+    /// Whether at least one member's link is up.
     pub(super) fn has_link(&self) -> bool {
         self.members.iter().any(|member| member.link_up)
     }
@@ -120,8 +120,8 @@ impl Group {
             .collect()
     }
 
-    /// A frame may be read after its link has gone.
-    pub(super) fn is_linked(&self, member: MemberId) -> bool {
+    /// Whether `member`'s link is up. A frame may still be read after its link has gone down.
+    pub(super) fn is_link_up(&self, member: MemberId) -> bool {
         let place = self.members.get(usize::from(member.0));
         place.is_some_and(|member| member.link_up)
     }

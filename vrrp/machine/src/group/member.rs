@@ -23,10 +23,10 @@ pub(super) struct Member {
     pub(super) id: MemberId,
     pub(super) router: VirtualRouter,
     pub(super) link_up: bool,
-    /// A change that is still settling has added it.
+    /// Whether the member was added by a configuration change that the peer may not have applied yet.
     pub(super) is_new: bool,
-    pub(super) last: Option<LastAdvert>,
-    /// Until then a probe, and nothing else, says that the peer is Active here.
+    pub(super) last_advert: Option<LastAdvert>,
+    /// Until this time the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
     pub(super) held_until: Option<Instant>,
 }
 
@@ -44,12 +44,12 @@ impl Member {
             }),
             link_up: false,
             is_new: false,
-            last: None,
+            last_advert: None,
             held_until: None,
         }
     }
 
-    /// Hands `event` to the virtual router; its wishes become the group's, with the member's name.
+    /// Passes `event` to the virtual router, and converts its actions into group actions for this member.
     pub(super) fn drive(&mut self, event: RouterEvent, now: Instant) -> Vec<Action> {
         let member = self.id;
         self.router
@@ -62,20 +62,20 @@ impl Member {
             .collect()
     }
 
-    /// Whether it takes part in the election.
+    /// Whether the member sends advertisements and takes part in the election.
     pub(super) const fn advertises(&self) -> bool {
         !self.router.plan().source.is_unspecified()
     }
 
-    /// Remembers who spoke; the election itself is `drive`'s.
-    pub(super) const fn note(&mut self, advert: Advert, now: Instant) {
-        self.last = Some(LastAdvert {
+    /// Records the time and source of `advert`. The election itself happens in `drive`.
+    pub(super) const fn record_advert(&mut self, advert: Advert, now: Instant) {
+        self.last_advert = Some(LastAdvert {
             at: now,
             source: advert.source,
         });
     }
 
-    /// When the Active router counts as gone here; `None` unless Backup.
+    /// When the Active router is considered down on this member; `None` unless Backup.
     pub(super) fn active_down_at(&self) -> Option<Instant> {
         match self.router.state() {
             RouterState::Backup { active_down_at } => self.held_until.max(Some(active_down_at)),
@@ -83,11 +83,11 @@ impl Member {
         }
     }
 
-    /// The same once heartbeats have stopped at `silent_at`: one and a half intervals without an
-    /// advert then suffice, and the skew keeps its place in the order of Backups.
+    /// The shortened down deadline once heartbeats have stopped at `silent_at`: one and a half intervals without an
+    /// advertisement, plus the skew time that orders the Backups.
     pub(super) fn quick_down_at(&self, silent_at: Instant) -> Option<Instant> {
         let down_at = self.active_down_at()?;
-        let last = self.last?;
+        let last = self.last_advert?;
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;
         let quick = silent_at.max(missing_at) + self.skew();

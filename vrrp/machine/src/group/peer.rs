@@ -7,48 +7,48 @@ use types::{Instant, NodeId, PeerState};
 use super::event::PeerClaim;
 use crate::advert::{Advert, Priority};
 
-/// Whether the peer is heard on at least one HA link.
+/// Whether the peer's heartbeats arrive on at least one HA link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Hearing {
-    /// Not since the start.
-    Never,
-    /// Yes; this is what it said last.
-    Audible(PeerClaim),
-    /// Not any more; this is what it said last.
-    Silent(PeerClaim),
+pub(super) enum HeartbeatStatus {
+    /// No heartbeat has been received since startup.
+    NeverReceived,
+    /// Heartbeats are arriving; this is the latest one.
+    Receiving(PeerClaim),
+    /// Heartbeats have timed out; this is the last one received.
+    TimedOut(PeerClaim),
 }
 
-/// The other node.
+/// A redundancy group's state about the peer node.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
-    /// The addresses its adverts come from.
+    /// The source addresses of the peer's advertisements.
     sources: Vec<IpAddr>,
-    /// What the HA links say.
-    pub(super) hearing: Hearing,
-    /// Both of us are Active and we have said so.
+    /// The status of the peer's heartbeats on the HA links.
+    pub(super) heartbeats: HeartbeatStatus,
+    /// Whether both nodes are Active and this node has reported the conflict.
     pub(super) in_conflict: bool,
-    /// Since when the two do not hear each other both ways, or this node has the role if that came later. It ends when they do,
-    /// and no more than one is Active.
-    pub(super) apart_since: Option<Instant>,
+    /// When two-way heartbeats stopped, or when this node became Active if that was later. Cleared once heartbeats pass
+    /// both ways and at most one node is Active.
+    pub(super) out_of_contact_since: Option<Instant>,
 }
 
 impl Peer {
     pub(super) const fn new(sources: Vec<IpAddr>) -> Self {
         Self {
             sources,
-            hearing: Hearing::Never,
+            heartbeats: HeartbeatStatus::NeverReceived,
             in_conflict: false,
-            apart_since: Some(Instant::START),
+            out_of_contact_since: Some(Instant::START),
         }
     }
 
-    /// This node takes the role.
-    pub(super) fn note_takeover(&mut self, now: Instant) {
-        self.apart_since = self.apart_since.and(Some(now));
+    /// Records that this node became Active, which restarts a running out-of-contact period.
+    pub(super) fn record_takeover(&mut self, now: Instant) {
+        self.out_of_contact_since = self.out_of_contact_since.and(Some(now));
     }
 
-    /// Adds addresses; old ones stay, since a late advert may still carry them.
-    pub(super) fn learn(&mut self, sources: Vec<IpAddr>) {
+    /// Adds advertisement source addresses. Old ones are kept, because a late advertisement may still use them.
+    pub(super) fn add_sources(&mut self, sources: Vec<IpAddr>) {
         for source in sources {
             if !self.sources.contains(&source) {
                 self.sources.push(source);
@@ -56,15 +56,15 @@ impl Peer {
         }
     }
 
-    /// Whether an advert from `source` is the peer's and no third party's.
+    /// Whether an advertisement from `source` belongs to the peer rather than a third-party router.
     pub(super) fn sends_from(&self, source: IpAddr) -> bool {
         self.sources.contains(&source)
     }
 
-    /// An advert of the peer with the weight that it was given, if its heartbeats tell that: what it has lost of it is no
-    /// reason to take over.
-    pub(super) fn as_configured(&self, advert: Advert) -> Advert {
-        match self.audible() {
+    /// Restores the configured priority, known from heartbeats, in an advertisement of the peer, so that its penalties
+    /// do not trigger preemption.
+    pub(super) fn with_configured_priority(&self, advert: Advert) -> Advert {
+        match self.current_claim() {
             Some(PeerClaim { priority, lost, .. })
                 if lost > 0
                     && advert.priority != Priority::RELEASE
@@ -76,33 +76,33 @@ impl Peer {
         }
     }
 
-    /// What it says now; `None` when nobody hears it.
-    pub(super) const fn audible(&self) -> Option<PeerClaim> {
-        match self.hearing {
-            Hearing::Audible(claim) => Some(claim),
-            Hearing::Never | Hearing::Silent(_) => None,
+    /// The peer's latest heartbeat; `None` unless heartbeats are arriving.
+    pub(super) const fn current_claim(&self) -> Option<PeerClaim> {
+        match self.heartbeats {
+            HeartbeatStatus::Receiving(claim) => Some(claim),
+            HeartbeatStatus::NeverReceived | HeartbeatStatus::TimedOut(_) => None,
         }
     }
 
     /// Whether heartbeats pass both ways.
-    pub(super) fn is_in_touch(&self) -> bool {
-        self.audible().is_some_and(|claim| claim.hears_us)
+    pub(super) fn has_two_way_heartbeats(&self) -> bool {
+        self.current_claim().is_some_and(|claim| claim.hears_us)
     }
 
-    /// What it said last, heard or not.
+    /// The peer's last heartbeat, even if heartbeats have timed out since.
     pub(super) const fn last_claim(&self) -> Option<PeerClaim> {
-        match self.hearing {
-            Hearing::Audible(claim) | Hearing::Silent(claim) => Some(claim),
-            Hearing::Never => None,
+        match self.heartbeats {
+            HeartbeatStatus::Receiving(claim) | HeartbeatStatus::TimedOut(claim) => Some(claim),
+            HeartbeatStatus::NeverReceived => None,
         }
     }
 
-    /// Its number, once it has spoken.
+    /// The peer's node ID, once a heartbeat has been received.
     pub(super) fn node(&self) -> Option<NodeId> {
         self.last_claim().map(|claim| claim.node)
     }
 
-    /// Whether the last heartbeat said Active.
+    /// Whether the last heartbeat reported Active.
     pub(super) fn claimed_active(&self) -> bool {
         self.last_claim()
             .is_some_and(|claim| claim.state == PeerState::Active)

@@ -12,71 +12,88 @@ use super::dual_active::PeerMessage;
 use super::event::MemberId;
 use super::{Group, Role};
 
-/// Between two probes while nobody answers. The peer may be away for weeks, and every host has to look at each of them.
-const PACE: Duration = Duration::from_secs(1);
-/// The same in a contest that does not end. Switches close a port at which ARP comes much faster.
-const HURRIED: Duration = Duration::from_millis(200);
-/// For how long a probe keeps a Backup from taking over: two may be lost.
-pub const PROBE_HOLDS: Duration = Duration::from_millis(3_500);
-/// Takeovers that probes may add to the highest epoch within [`PACE`]. Anybody can send them, and must not use up the numbers.
-const BELIEVED: u64 = 1_000;
+/// The time between two conflict probes while there is no reply. It is long because the peer may be down for weeks, and
+/// every host must process each probe.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two probes during an unresolved dual-active conflict. Switches disable a port that sends ARP much
+/// faster.
+const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a conflict probe keeps a Backup from taking over. This tolerates two lost probes.
+pub const PROBE_HOLD_TIME: Duration = Duration::from_millis(3_500);
+/// How far probes may advance the highest epoch's takeover count within [`PROBE_INTERVAL`]. Probes are unauthenticated,
+/// and must not be able to exhaust the epochs.
+const MAX_PROBE_EPOCH_ADVANCE: u64 = 1_000;
 
-/// When probes go, and whether those that come are all there is.
+/// The schedule of conflict probes, and whether the peer's probes are the only sign of it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Probing {
-    /// See [`Event::Paired`](super::Event::Paired).
+    /// Whether the router has a second node; see [`Event::Paired`](super::Event::Paired).
     pub(super) is_paired: bool,
     sent_at: Instant,
     next_at: Instant,
-    /// Until when probes are believed up to which count of takeovers.
-    ceiling: (Instant, u64),
-    /// One more goes then, whatever has gone before.
-    again_at: Option<Instant>,
-    /// An advert or a heartbeat has come since this node started, took the role, or lost sight of its peer with it.
-    hears_more: bool,
+    /// The end of the current rate limit window, and the highest takeover count accepted from probes in it.
+    epoch_limit: (Instant, u64),
+    /// When to send one extra probe, regardless of the regular schedule.
+    extra_probe_at: Option<Instant>,
+    /// Whether an advertisement or heartbeat has arrived since this node started, became Active, or lost the peer's
+    /// heartbeats while Active.
+    received_advert_or_heartbeat: bool,
 }
 
 impl Probing {
-    /// Under a new claim the first one goes at once.
-    pub(super) const fn begin(&mut self) {
-        (self.next_at, self.again_at, self.hears_more) = (Instant::START, None, false);
+    /// Resets the schedule for a new epoch claim, so that the first probe is sent at once.
+    pub(super) const fn restart(&mut self) {
+        (
+            self.next_at,
+            self.extra_probe_at,
+            self.received_advert_or_heartbeat,
+        ) = (Instant::START, None, false);
     }
 
-    /// One more goes `at` that time, unless one more is planned already.
+    /// Schedules one extra probe for `at`, unless one is scheduled already.
     pub(super) fn repeat_at(&mut self, at: Instant) {
-        self.again_at.get_or_insert(at);
+        self.extra_probe_at.get_or_insert(at);
     }
 
-    /// Heartbeats have stopped, so probes may be all that comes from now on.
-    pub(super) const fn lose_sight(&mut self) {
-        self.hears_more = false;
+    /// Records that heartbeats have stopped, so that only probes may arrive from now on.
+    pub(super) const fn on_heartbeat_timeout(&mut self) {
+        self.received_advert_or_heartbeat = false;
     }
 
-    /// The other node is Active too. It is told at once what `is_news` to it, and soon in case that was lost.
-    pub(super) fn answer(&mut self, is_news: bool, now: Instant) {
-        let at = if is_news { now } else { self.sent_at + HURRIED };
+    /// Schedules a reply to the other Active node: at once if the probe `is_new` information for it, or else after a
+    /// short interval in case the last one was lost.
+    pub(super) fn schedule_reply(&mut self, is_new: bool, now: Instant) {
+        let at = if is_new {
+            now
+        } else {
+            self.sent_at + CONFLICT_PROBE_INTERVAL
+        };
         self.next_at = self.next_at.min(at);
     }
 }
 
 impl Group {
-    /// Whether this node is Backup only because the Active one's probes come: no advert does, and no heartbeat.
+    /// Whether this node stays Backup only because of the Active node's conflict probes, with no advertisements or
+    /// heartbeats arriving.
     pub fn is_held_by_probes(&self, now: Instant) -> bool {
         let mut holds = self.members.iter().filter_map(|member| member.held_until);
         matches!(self.role, Role::Backup(_)) && holds.any(|until| now < until)
     }
 
-    /// When the next one goes; `None` while there is no reason.
+    /// When the next conflict probe is due; `None` unless this node is Active and out of contact with its peer.
     pub(super) fn probe_due_at(&self) -> Option<Instant> {
         let Probing {
-            next_at, again_at, ..
+            next_at,
+            extra_probe_at,
+            ..
         } = self.probing;
         let is_active = matches!(self.role, Role::Active { .. });
-        (is_active && self.is_apart()).then(|| again_at.map_or(next_at, |at| at.min(next_at)))
+        (is_active && self.is_out_of_contact())
+            .then(|| extra_probe_at.map_or(next_at, |at| at.min(next_at)))
     }
 
-    /// Adds a probe to the `actions` of a step, if one is due. Adverts go before it, so that nobody who can hear those thinks
-    /// that probes are all there is.
+    /// Appends a probe to `actions` if one is due. Advertisements precede it, so that a peer that can receive them does
+    /// not rely on probes alone.
     pub(super) fn probe_if_due(&mut self, actions: &mut Vec<Action>, now: Instant) {
         let (Role::Active { epoch }, Some(due_at)) = (self.role, self.probe_due_at()) else {
             return;
@@ -84,8 +101,8 @@ impl Group {
         if now < due_at {
             return;
         }
-        (self.probing.sent_at, self.probing.next_at) = (now, now + PACE);
-        self.probing.again_at.take_if(|at| *at <= now);
+        (self.probing.sent_at, self.probing.next_at) = (now, now + PROBE_INTERVAL);
+        self.probing.extra_probe_at.take_if(|at| *at <= now);
         if !actions
             .iter()
             .any(|it| matches!(it, Action::Advertise { .. }))
@@ -94,59 +111,65 @@ impl Group {
             actions.extend(linked.map(|member| self.advert_on(member.id)));
         }
         actions.push(Action::Probe(Probe {
-            epoch: Probe::told(epoch),
+            epoch: Probe::truncate_epoch(epoch),
             links_down: u8::try_from(self.links_down()).unwrap_or(u8::MAX),
             hears_us: self.conflict.has_probe(self.plan.interval.duration(), now),
         }));
     }
 
-    /// Nothing proves who has sent a probe, so it counts only while heartbeats cannot tell.
-    pub(super) fn probed(&mut self, id: MemberId, probe: Probe, now: Instant) -> Vec<Action> {
+    /// Handles a received conflict probe. Probes are unauthenticated, so they count only while two-way heartbeats are
+    /// unavailable.
+    pub(super) fn on_probe(&mut self, id: MemberId, probe: Probe, now: Instant) -> Vec<Action> {
         let peer = probe.sender().filter(|sender| {
             *sender != self.plan.node && self.peer.node().is_none_or(|peer| peer == *sender)
         });
-        let counts = self.is_apart() && self.is_linked(id) && !self.is_silent();
+        let counts =
+            self.is_out_of_contact() && self.is_link_up(id) && !self.is_simulating_failure();
         let Some(sender) = peer.filter(|_| counts) else {
             return Vec::new();
         };
-        // Who takes the role for a reason must not lose it again for an old epoch.
-        if let Some(lead) = probe.lead_over(self.highest) {
-            if self.probing.ceiling.0 <= now {
-                self.probing.ceiling = (now + PACE, self.highest.count() + BELIEVED);
+        // Track the probe's epoch, so that a later legitimate takeover does not lose to it.
+        if let Some(lead) = probe.lead_over(self.highest_epoch) {
+            if self.probing.epoch_limit.0 <= now {
+                self.probing.epoch_limit = (
+                    now + PROBE_INTERVAL,
+                    self.highest_epoch.count() + MAX_PROBE_EPOCH_ADVANCE,
+                );
             }
-            let count = (self.highest.count() + lead).min(self.probing.ceiling.1);
-            self.highest = self.highest.max(Epoch::new(count, sender));
+            let count = (self.highest_epoch.count() + lead).min(self.probing.epoch_limit.1);
+            self.highest_epoch = self.highest_epoch.max(Epoch::new(count, sender));
         }
-        // Who has more links would win, and so takes over.
-        let needs_probes = !self.probing.hears_more || !self.has_advertising_link();
+        // A node with more links would win the conflict, so a probe does not hold it back.
+        let needs_probes =
+            !self.probing.received_advert_or_heartbeat || !self.has_advertising_link();
         let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
-            Some(member) if holds => member.held_until = Some(now + PROBE_HOLDS),
-            Some(_) | None => self.end_holds(),
+            Some(member) if holds => member.held_until = Some(now + PROBE_HOLD_TIME),
+            Some(_) | None => self.clear_probe_holds(),
         }
         match self.role {
             Role::Active { .. } => {
                 return self.resolve_dual_active(id, PeerMessage::Probe(probe), now);
             }
-            Role::Backup(_) if holds => self.active_heard_at = Some(now),
+            Role::Backup(_) if holds => self.active_last_seen_at = Some(now),
             Role::Initialize | Role::Backup(_) => {}
         }
         Vec::new()
     }
 
-    /// An advert or a heartbeat has come, so their timers tell whether the peer lives.
-    pub(super) fn hear_more_than_probes(&mut self) {
-        self.probing.hears_more = true;
-        self.end_holds();
+    /// Records that an advertisement or heartbeat arrived, so that their timers replace the probe holds.
+    pub(super) fn record_advert_or_heartbeat(&mut self) {
+        self.probing.received_advert_or_heartbeat = true;
+        self.clear_probe_holds();
     }
 
-    pub(super) fn end_holds(&mut self) {
+    pub(super) fn clear_probe_holds(&mut self) {
         for member in &mut self.members {
             member.held_until = None;
         }
     }
 
-    fn is_apart(&self) -> bool {
-        self.probing.is_paired && !self.peer.is_in_touch()
+    fn is_out_of_contact(&self) -> bool {
+        self.probing.is_paired && !self.peer.has_two_way_heartbeats()
     }
 }

@@ -61,9 +61,9 @@ impl Group {
         {
             self.start_settling(now);
         }
-        self.peer.learn(plan.peer_sources.clone());
+        self.peer.add_sources(plan.peer_sources.clone());
         (self.plan, self.members) = (plan, members);
-        self.weigh(now);
+        self.update_effective_priority(now);
 
         // The peer learns a new priority before an advertisement carries it. Running members ignore both events.
         let mut actions = vec![Action::Heartbeat];
@@ -81,7 +81,7 @@ impl Group {
                 now,
             ));
         }
-        Ok(self.hush(actions))
+        Ok(self.suppress_if_simulating_failure(actions))
     }
 
     /// Whether a priority changed, or a member was added, less than [`SETTLE_TIME`] ago.

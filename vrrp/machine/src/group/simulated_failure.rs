@@ -19,97 +19,106 @@ use super::backup::Backup;
 use super::{Group, Role};
 use crate::router::RouterEvent;
 
-/// Advertisement intervals for which an Active router is silent in a rehearsal: with any priority, twice what the peer needs to
-/// notice.
-pub const REHEARSAL: u32 = 8;
+/// The maximum length of a simulated node failure, in advertisement intervals. At any priority, this is twice the
+/// peer's detection time.
+pub const SIMULATED_FAILURE_INTERVALS: u32 = 8;
 
-/// An Active router that says nothing.
+/// A simulated node failure, during which the Active router forwards but sends no advertisements or heartbeats.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Silence {
-    begun_at: Instant,
-    /// Nobody wants the role.
+pub(super) struct SimulatedFailure {
+    started_at: Instant,
+    /// When the simulation ends if no other router has taken over.
     pub(super) ends_at: Instant,
 }
 
 impl Group {
-    /// Whether others are to take this node for dead: nothing may leave it, heartbeats neither.
-    pub const fn is_silent(&self) -> bool {
-        self.silence.is_some()
+    /// Whether this node is simulating its failure, and so must send no advertisements, probes or heartbeats.
+    pub const fn is_simulating_failure(&self) -> bool {
+        self.simulated_failure.is_some()
     }
 
-    /// Nobody would take the role over from a node that has none, or is not heard anyway.
-    pub(super) fn play_dead(&mut self, now: Instant) -> Vec<Action> {
-        let is_heard = self.peer.audible().is_some_and(|claim| claim.hears_us);
+    /// Starts a simulated node failure, but only if this node is Active and has two-way heartbeats with a peer that can
+    /// take over.
+    pub(super) fn start_simulated_failure(&mut self, now: Instant) -> Vec<Action> {
+        let has_contact = self
+            .peer
+            .current_claim()
+            .is_some_and(|claim| claim.hears_us);
         let has_role = matches!(self.role, Role::Active { .. });
-        if has_role && is_heard && self.may_be_replaced() && !self.is_silent() {
-            self.silence = Some(Silence {
-                begun_at: now,
-                ends_at: now + self.plan.interval.duration() * REHEARSAL,
+        if has_role && has_contact && self.peer_can_take_over() && !self.is_simulating_failure() {
+            self.simulated_failure = Some(SimulatedFailure {
+                started_at: now,
+                ends_at: now + self.plan.interval.duration() * SIMULATED_FAILURE_INTERVALS,
             });
         }
         Vec::new()
     }
 
-    /// Whether the peer is there, and has no fewer links: else a rehearsal would cost something.
-    pub(super) fn may_be_replaced(&self) -> bool {
-        self.peer.audible().is_some_and(|claim| match claim.state {
-            PeerState::Backup | PeerState::Fault | PeerState::Active => {
-                claim.links_down() <= self.links_down()
-            }
-            PeerState::Initialize | PeerState::Released => false,
-        })
+    /// Whether the peer is running and has at least as many links, so that a simulated failure loses no traffic.
+    pub(super) fn peer_can_take_over(&self) -> bool {
+        self.peer
+            .current_claim()
+            .is_some_and(|claim| match claim.state {
+                PeerState::Backup | PeerState::Fault | PeerState::Active => {
+                    claim.links_down() <= self.links_down()
+                }
+                PeerState::Initialize | PeerState::Released => false,
+            })
     }
 
-    /// A link is said to be down. The role is offered as it would be then, and wanted back as after any drill.
-    pub(super) fn lend_for_a_link(&mut self, now: Instant) -> Vec<Action> {
-        if self.is_unsurpassed() {
+    /// Handles an injected link failure. The role is offered as for a real one, and requested back as after any drill.
+    pub(super) fn on_injected_link_down(&mut self, now: Instant) -> Vec<Action> {
+        if self.peer_is_no_better() {
             return vec![Action::Heartbeat];
         }
         let down = self.plan.interval.active_down_interval(self.plan.priority);
         let actions = self.hand_over(Cause::Release(SwitchoverReason::Drill), now + down, now);
         if let Role::Backup(backup) = &mut self.role {
-            backup.told = PeerState::Released;
+            backup.reported_state = PeerState::Released;
         }
         actions
     }
 
-    /// The peer hears at once that a drill is over.
-    pub(super) fn recall(&mut self) -> Vec<Action> {
+    /// Notifies the peer at once that the drill is over, to request the role back.
+    pub(super) fn request_role_back(&mut self) -> Vec<Action> {
         match &mut self.role {
-            Role::Backup(backup) if backup.parting == Some(SwitchoverReason::Drill) => {
-                backup.parting = Some(SwitchoverReason::Recall);
+            Role::Backup(backup) if backup.switchover_reason == Some(SwitchoverReason::Drill) => {
+                backup.switchover_reason = Some(SwitchoverReason::Recall);
                 vec![Action::Heartbeat]
             }
             Role::Initialize | Role::Backup(_) | Role::Active { .. } => Vec::new(),
         }
     }
 
-    /// What of `actions` a dead node would have done. A silence ends with the role.
-    pub(super) fn hush(&mut self, mut actions: Vec<Action>) -> Vec<Action> {
+    /// Removes the actions that send packets while a failure is simulated. The simulation ends when this node leaves
+    /// the Active state.
+    pub(super) fn suppress_if_simulating_failure(
+        &mut self,
+        mut actions: Vec<Action>,
+    ) -> Vec<Action> {
         if !matches!(self.role, Role::Active { .. }) {
-            self.silence = None;
+            self.simulated_failure = None;
         }
-        if self.is_silent() {
+        if self.is_simulating_failure() {
             actions.retain(|action| match action {
                 Action::Advertise { .. }
                 | Action::Announce { .. }
                 | Action::Probe(_)
                 | Action::Heartbeat => false,
-                Action::OpenGate(_) | Action::Linger | Action::CloseGate | Action::Report(_) => {
-                    true
-                }
+                Action::OpenGate(_) | Action::Drain | Action::CloseGate | Action::Report(_) => true,
             });
         }
         actions
     }
 
-    /// Everybody hears again where the role is.
-    pub(super) fn speak_again(&mut self) -> Vec<Action> {
-        if self.silence.take().is_none() {
+    /// Ends a simulated failure, if any, and reasserts the active role with a heartbeat, advertisements and
+    /// announcements.
+    pub(super) fn end_simulated_failure(&mut self) -> Vec<Action> {
+        if self.simulated_failure.take().is_none() {
             return Vec::new();
         }
         let mut actions = vec![Action::Heartbeat];
-        // The HA links may have gone meanwhile.
+        // Advertise as well, because the HA links may have failed meanwhile.
         let priority = self.effective_priority();
         let linked = self.members.iter().filter(|member| member.link_up);
         actions.extend(linked.map(|member| Action::Advertise {
@@ -120,22 +129,26 @@ impl Group {
         actions
     }
 
-    /// The peer has taken the role from a node that it took for dead: now it may hear that it was lent.
-    pub(super) fn replaced(&mut self, silence: Silence, now: Instant) -> Vec<Action> {
+    /// Handles the peer's takeover during a simulated failure: starts draining, and reports the drill in a heartbeat.
+    pub(super) fn on_drill_takeover(
+        &mut self,
+        silence: SimulatedFailure,
+        now: Instant,
+    ) -> Vec<Action> {
         let from = self.state_name();
-        self.silence = None;
+        self.simulated_failure = None;
         self.peer.in_conflict = false;
-        let mut actions = vec![Action::Linger];
+        let mut actions = vec![Action::Drain];
         actions.extend(self.drive_all(RouterEvent::Yield, now));
         self.role = Role::Backup(Backup::released(
             SwitchoverReason::Drill,
-            silence.begun_at,
+            silence.started_at,
             now,
         ));
-        self.active_heard_at = Some(now);
+        self.active_last_seen_at = Some(now);
         actions.push(Action::Heartbeat);
         actions.push(self.transition(from, Cause::Release(SwitchoverReason::Drill), now, now));
-        actions.extend(self.note_successor(now));
+        actions.extend(self.on_successor_active(now));
         actions
     }
 }

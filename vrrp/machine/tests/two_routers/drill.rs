@@ -5,26 +5,26 @@ use std::time::Duration;
 use types::SwitchoverReason;
 use vrrp_machine::{Event, MemberId};
 
-use crate::two_routers::world::{Setup, World, ms};
+use crate::two_routers::world::{Setup, Simulation, ms};
 
-fn parting(world: &World) -> Option<SwitchoverReason> {
+fn switchover_reason(world: &Simulation) -> Option<SwitchoverReason> {
     world.nodes[0].group.claim(true, ms(0)).parting
 }
 
 #[test]
-fn a_feint_moves_the_role_as_a_lost_link_does_and_costs_no_packet() {
+fn injected_link_failure_moves_the_role_without_packet_loss() {
     for members in [&[0][..], &[0, 1]] {
-        let mut world = World::settled(&Setup::default());
-        world.give(0, Event::InjectedFault(true));
+        let mut world = Simulation::settled(&Setup::default());
+        world.dispatch(0, Event::InjectedFault(true));
         for member in members {
-            world.give(0, Event::LinkDown(MemberId(*member)));
+            world.dispatch(0, Event::LinkDown(MemberId(*member)));
         }
-        assert!(world.nodes[0].lingers && world.nodes[0].gate.is_some());
+        assert!(world.nodes[0].is_draining && world.nodes[0].gate.is_some());
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active(), [1]);
         assert_eq!(world.outage, Duration::ZERO);
         assert_eq!(
-            parting(&world),
+            switchover_reason(&world),
             Some(SwitchoverReason::Drill),
             "it is wanted back"
         );
@@ -32,15 +32,15 @@ fn a_feint_moves_the_role_as_a_lost_link_does_and_costs_no_packet() {
 }
 
 #[test]
-fn only_what_was_lent_is_called_back() {
-    for (given, told) in [
+fn recall_applies_only_to_a_role_released_for_a_drill() {
+    for (given, reported) in [
         (SwitchoverReason::Drill, SwitchoverReason::Recall),
         (SwitchoverReason::Order, SwitchoverReason::Order),
     ] {
-        let mut world = World::settled(&Setup::default());
-        world.give(0, Event::Release(given));
+        let mut world = Simulation::settled(&Setup::default());
+        world.dispatch(0, Event::Release(given));
         world.run_for(Duration::from_millis(100));
-        world.give(0, Event::Recall);
-        assert_eq!(parting(&world), Some(told));
+        world.dispatch(0, Event::Recall);
+        assert_eq!(switchover_reason(&world), Some(reported));
     }
 }

@@ -11,42 +11,42 @@ use types::{Epoch, Instant, SwitchoverReason};
 use vrrp_machine::Event;
 
 use self::script::{Fault, fault};
-use crate::two_routers::pace::INTERVAL;
-use crate::two_routers::world::{LATENCY, MEMBERS, Node, Setup, World, plan};
+use crate::two_routers::fixtures::INTERVAL;
+use crate::two_routers::world::{LATENCY, MEMBER_COUNT, Node, Setup, Simulation, plan};
 
-/// For whoever can forward to do so, once nothing new happens: two down intervals of a node that is worse off, and the time
-/// after which a role that nobody wanted is taken back.
-const RECOVERY: Duration = Duration::from_millis(300);
+/// The time allowed for forwarding to resume after the last fault: two down intervals of a degraded node, plus the time
+/// after which an untaken role is reclaimed.
+const MAX_RECOVERY_TIME: Duration = Duration::from_millis(300);
 
-/// What is added to that once a probe may have come without its adverts.
-const HELD: Duration = Duration::from_millis(3_500);
+/// The extra recovery time allowed once a probe may have arrived without its advertisements.
+const PROBE_HOLD_ALLOWANCE: Duration = Duration::from_millis(3_500);
 
-/// After this time with the role, everybody who can hear it has heard of it.
-const SETTLED: Duration = Duration::from_millis(60);
+/// After a node has been Active for this long, every node in contact with it has learned of that.
+const ROLE_PROPAGATION_TIME: Duration = Duration::from_millis(60);
 
-/// For the node that has the role to see that the other one has more links.
-const PLACEMENT: Duration = Duration::from_millis(50);
+/// The time that the Active node takes to detect that its peer has more links.
+const PLACEMENT_DELAY: Duration = Duration::from_millis(50);
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases.max(1_000), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_pair_forwards_whenever_it_can_and_agrees_when_it_can_talk(
+    fn pair_restores_forwarding_and_resolves_dual_active_under_random_faults(
         priorities in prop_oneof![Just([200, 110]), Just([110, 200]), Just([100, 100])],
         preempt in any::<bool>(),
         by_uptime in any::<[bool; 2]>(),
         random in 1_u64..,
         script in proptest::collection::vec((pause(), fault()), 1..40),
     ) {
-        let mut trial = Trial::new(Setup { priorities, preempt, by_uptime, ..Setup::default() }, random);
+        let mut trial = FaultTrial::new(Setup { priorities, preempt, by_uptime, ..Setup::default() }, random);
         for (millis, fault) in script {
             trial.run_for(Duration::from_millis(millis))?;
-            trial.strike(fault);
+            trial.inject(fault);
         }
-        trial.run_for(RECOVERY * 2)?;
-        trial.mend();
-        trial.run_for(RECOVERY * 4)?;
-        trial.world.forget();
+        trial.run_for(MAX_RECOVERY_TIME * 2)?;
+        trial.repair_all();
+        trial.run_for(MAX_RECOVERY_TIME * 4)?;
+        trial.world.reset_measurements();
         trial.run_for(Duration::from_secs(1))?;
         let world = &trial.world;
         prop_assert_eq!(world.active().len(), 1, "one of them, when all is well");
@@ -55,21 +55,21 @@ proptest! {
     }
 }
 
-/// They count for a moment more, in which the other node's advertisements are heard already.
+/// Heartbeats stay valid briefly after they stop, while the peer's advertisements already arrive.
 #[test]
-fn a_conflict_ends_soon_where_heartbeats_have_just_stopped() {
+fn dual_active_ends_quickly_when_heartbeats_have_just_stopped() {
     let priorities = [110, 200];
     let setup = Setup {
         priorities,
         preempt: false,
         ..Setup::default()
     };
-    let mut trial = Trial::new(setup, 1);
+    let mut trial = FaultTrial::new(setup, 1);
     let sleep = Fault::Sleep {
         node: 1,
         millis: 48,
     };
-    let ha = |deaf| Fault::Ha { deaf };
+    let ha = |rx_blocked| Fault::Ha { rx_blocked };
     for (millis, fault) in [
         (0, sleep),
         (4, ha([false, true])),
@@ -77,57 +77,57 @@ fn a_conflict_ends_soon_where_heartbeats_have_just_stopped() {
         (11, ha([false, true])),
     ] {
         trial.run_for(Duration::from_millis(millis)).unwrap();
-        trial.strike(fault);
+        trial.inject(fault);
     }
-    trial.run_for(RECOVERY * 2).unwrap();
+    trial.run_for(MAX_RECOVERY_TIME * 2).unwrap();
 }
 
-/// Often too short to recover, sometimes long enough.
+/// Generates the milliseconds between two faults: often too short for a recovery, sometimes long enough.
 fn pause() -> impl Strategy<Value = u64> {
     prop_oneof![3 => 0_u64..150, 1 => 400_u64..900]
 }
 
-struct Trial {
-    world: World,
+struct FaultTrial {
+    world: Simulation,
     setup: Setup,
-    /// The highest epoch that each node has claimed or heard of, which its disk keeps.
-    kept: [Epoch; 2],
-    /// Since when nothing new has happened.
-    calm_since: Instant,
-    /// Since when both have the role and could tell each other over the HA link, or by all LANs alone.
+    /// The highest epoch that each node has claimed or received, as stored on its disk.
+    stored_epochs: [Epoch; 2],
+    /// When the last fault was injected or ended.
+    stable_since: Instant,
+    /// Since when both nodes have been Active with a working HA link, and with all LANs working, respectively.
     conflict_since: [Option<Instant>; 2],
-    dark_since: Option<Instant>,
+    outage_since: Option<Instant>,
     has_lost_adverts: bool,
-    /// Since when each node has the role, lacks nothing and is heard.
-    sound_since: [Option<Instant>; 2],
-    /// Which node had the role and all its links a moment ago.
+    /// Since when each node has been Active with all links up and its heartbeats arriving.
+    healthy_active_since: [Option<Instant>; 2],
+    /// Whether each node was Active with all links up at the previous check.
     was_active: [bool; 2],
-    /// Since when one with fewer links has the role, as the other one can know.
-    outweighed_since: Option<Instant>,
+    /// Since when the node with fewer links has been Active while its peer could detect that.
+    misplaced_since: Option<Instant>,
 }
 
-impl Trial {
+impl FaultTrial {
     fn new(setup: Setup, random: u64) -> Self {
-        let mut world = World::settled(&setup);
+        let mut world = Simulation::settled(&setup);
         world.random = random;
         Self {
-            calm_since: world.now,
+            stable_since: world.now,
             world,
             setup,
-            kept: [Epoch::NONE; 2],
+            stored_epochs: [Epoch::NONE; 2],
             conflict_since: [None; 2],
-            dark_since: None,
+            outage_since: None,
             has_lost_adverts: false,
-            sound_since: [None; 2],
+            healthy_active_since: [None; 2],
             was_active: [false; 2],
-            outweighed_since: None,
+            misplaced_since: None,
         }
     }
 
-    fn strike(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         let world = &mut self.world;
         if !matches!(fault, Fault::Start(node) if world.nodes[node].alive) {
-            self.calm_since = world.now;
+            self.stable_since = world.now;
         }
         match fault {
             Fault::Kill(node) => world.kill(node),
@@ -137,28 +137,30 @@ impl Trial {
                 again.preempt_mode = self.setup.preempt;
                 again.uptime_tiebreaker = self.setup.by_uptime[node];
                 again.boot += world.now.as_nanos();
-                again.initial_epoch = self.kept[node];
+                again.initial_epoch = self.stored_epochs[node];
                 world.restart(node, again);
             }
             Fault::Link { node, member, up }
                 if world.nodes[node].links[usize::from(member)] != up =>
             {
-                world.link(node, member, up);
+                world.set_link(node, member, up);
             }
             Fault::Switch { first, member, up } => {
                 for node in [first, 1 - first] {
                     if world.nodes[node].links[usize::from(member)] != up {
-                        world.link(node, member, up);
+                        world.set_link(node, member, up);
                     }
                 }
             }
-            Fault::Lan { member, deaf } => world.lan_deaf[usize::from(member)] = deaf,
-            Fault::Ha { deaf } => world.ha_deaf = deaf,
+            Fault::Lan { member, rx_blocked } => {
+                world.lan_rx_blocked[usize::from(member)] = rx_blocked
+            }
+            Fault::Ha { rx_blocked } => world.ha_rx_blocked = rx_blocked,
             Fault::Sleep { node, millis } => {
                 world.sleep(node, Duration::from_millis(millis));
-                self.calm_since += Duration::from_millis(millis);
+                self.stable_since += Duration::from_millis(millis);
             }
-            Fault::Loss(percent) => world.loss = percent,
+            Fault::Loss(percent) => world.loss_percent = percent,
             Fault::Filter { adverts, probes } => {
                 (world.drops_adverts, world.drops_probes) = (adverts, probes);
             }
@@ -166,37 +168,39 @@ impl Trial {
                 if let [active] = world.active()[..]
                     && world.nodes[active].is_awake()
                 {
-                    world.give(active, Event::Release(SwitchoverReason::Order));
-                    self.sound_since = [None; 2];
+                    world.dispatch(active, Event::Release(SwitchoverReason::Order));
+                    self.healthy_active_since = [None; 2];
                     self.was_active = [false; 2];
                 }
             }
-            Fault::Rehearsal => {
+            Fault::SimulatedFailure => {
                 if let [active] = world.active()[..]
                     && world.nodes[active].is_awake()
                 {
-                    world.give(active, Event::PlayDead);
-                    self.sound_since = [None; 2];
+                    world.dispatch(active, Event::PlayDead);
+                    self.healthy_active_since = [None; 2];
                 }
             }
             Fault::Maintenance { node, begins } if world.nodes[node].alive => {
-                world.give(node, Event::Maintenance(begins));
+                world.dispatch(node, Event::Maintenance(begins));
             }
             Fault::Start(_) | Fault::Link { .. } | Fault::Maintenance { .. } => {}
         }
     }
 
-    fn mend(&mut self) {
-        self.strike(Fault::Ha { deaf: [false; 2] });
-        self.strike(Fault::Loss(0));
+    fn repair_all(&mut self) {
+        self.inject(Fault::Ha {
+            rx_blocked: [false; 2],
+        });
+        self.inject(Fault::Loss(0));
         (self.world.drops_adverts, self.world.drops_probes) = (false, false);
-        for member in 0..MEMBERS {
-            self.strike(Fault::Lan {
+        for member in 0..MEMBER_COUNT {
+            self.inject(Fault::Lan {
                 member,
-                deaf: [false; 2],
+                rx_blocked: [false; 2],
             });
             for node in [0, 1] {
-                self.strike(Fault::Link {
+                self.inject(Fault::Link {
                     node,
                     member,
                     up: true,
@@ -204,8 +208,8 @@ impl Trial {
             }
         }
         for node in [0, 1] {
-            self.strike(Fault::Start(node));
-            self.strike(Fault::Maintenance {
+            self.inject(Fault::Start(node));
+            self.inject(Fault::Maintenance {
                 node,
                 begins: false,
             });
@@ -223,101 +227,107 @@ impl Trial {
 
     fn check(&mut self) -> Result<(), TestCaseError> {
         let now = self.world.now;
-        for (kept, node) in self.kept.iter_mut().zip(&self.world.nodes) {
+        for (kept, node) in self.stored_epochs.iter_mut().zip(&self.world.nodes) {
             *kept = (*kept).max(node.group.highest_epoch());
         }
-        self.has_lost_adverts |= self.world.loss > 0 || self.world.drops_adverts;
-        self.somebody_forwards(now)?;
-        self.conflicts_end(now)?;
-        self.the_better_one_serves(now)?;
-        self.nobody_takes_over_for_nothing(now)
+        self.has_lost_adverts |= self.world.loss_percent > 0 || self.world.drops_adverts;
+        self.check_outage_is_bounded(now)?;
+        self.check_dual_active_is_bounded(now)?;
+        self.check_node_with_more_links_is_active(now)?;
+        self.check_no_needless_takeover(now)
     }
 
     fn is_in_time(&self, recovery: Duration) -> bool {
-        recovery <= RECOVERY || (self.has_lost_adverts && recovery <= RECOVERY + HELD)
+        recovery <= MAX_RECOVERY_TIME
+            || (self.has_lost_adverts && recovery <= MAX_RECOVERY_TIME + PROBE_HOLD_ALLOWANCE)
     }
 
-    fn somebody_forwards(&mut self, now: Instant) -> Result<(), TestCaseError> {
+    fn check_outage_is_bounded(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let nodes = &self.world.nodes;
-        let is_dark = !nodes.iter().any(|node| node.forwards(now));
+        let is_outage = !nodes.iter().any(|node| node.forwards(now));
         let could = nodes
             .iter()
             .any(|node| node.is_awake() && node.links.contains(&true));
-        self.dark_since = (is_dark && could).then(|| self.dark_since.unwrap_or(now));
-        if let Some(since) = self.dark_since {
-            let since = since.max(self.calm_since);
+        self.outage_since = (is_outage && could).then(|| self.outage_since.unwrap_or(now));
+        if let Some(since) = self.outage_since {
+            let since = since.max(self.stable_since);
             let lasts = now.saturating_since(since);
             prop_assert!(self.is_in_time(lasts), "nobody forwards since {since}");
         }
         Ok(())
     }
 
-    fn conflicts_end(&mut self, now: Instant) -> Result<(), TestCaseError> {
+    fn check_dual_active_is_bounded(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
         let conflict = world.active().len() == 2 && world.nodes.iter().all(Node::is_awake);
         let whole = world.nodes.iter().all(|node| !node.links.contains(&false));
-        let by_ha = world.loss == 0 && world.ha_deaf == [false; 2];
-        let passes = !world.drops_adverts && !world.lan_deaf.as_flattened().contains(&true);
-        let by_lan = world.loss == 0 && whole && passes;
-        for (since, (heard, most)) in self.conflict_since.iter_mut().zip([
+        let by_ha = world.loss_percent == 0 && world.ha_rx_blocked == [false; 2];
+        let passes = !world.drops_adverts && !world.lan_rx_blocked.as_flattened().contains(&true);
+        let by_lan = world.loss_percent == 0 && whole && passes;
+        for (since, (can_communicate, most)) in self.conflict_since.iter_mut().zip([
             (by_ha, INTERVAL + LATENCY * 2),
-            // What heartbeats said counts until three are missed; only then is the other one a rival, for an interval.
+            // Heartbeats stay valid until three are missed; resolving the conflict over the LANs then takes one more
+            // interval.
             (by_lan, INTERVAL * 4 + LATENCY * 2),
         ]) {
-            *since = (conflict && heard).then(|| since.unwrap_or(now));
+            *since = (conflict && can_communicate).then(|| since.unwrap_or(now));
             let lasts = since.map(|since| now - since).unwrap_or_default();
             prop_assert!(lasts <= most, "both have had the role for {lasts:?}");
         }
         Ok(())
     }
 
-    /// With heartbeats the role is given, as `ha::placement` does it; without them it is taken.
-    fn the_better_one_serves(&mut self, now: Instant) -> Result<(), TestCaseError> {
+    /// Checks that the node with more links becomes Active: by a switchover as in `ha::placement` if heartbeats work,
+    /// or else by a VRRP takeover.
+    fn check_node_with_more_links_is_active(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
         let links = |node: usize| world.nodes[node].links.iter().filter(|up| **up).count();
         let outweighed = match world.active()[..] {
-            [active] if links(active) < links(1 - active) && world.loss == 0 => Some(active),
+            [active] if links(active) < links(1 - active) && world.loss_percent == 0 => {
+                Some(active)
+            }
             _ => None,
         };
         let both_awake = world.nodes.iter().all(Node::is_awake);
         let outweighed = outweighed.filter(|_| both_awake);
         let Some(active) = outweighed else {
-            self.outweighed_since = None;
+            self.misplaced_since = None;
             return Ok(());
         };
         let other = 1 - active;
-        let by_ha = world.ha_deaf == [false; 2];
+        let by_ha = world.ha_rx_blocked == [false; 2];
         let is_whole = !world.nodes[other].links.contains(&false);
-        let by_vrrp = world.ha_deaf == [true; 2] && is_whole;
+        let by_vrrp = world.ha_rx_blocked == [true; 2] && is_whole;
         if !by_ha && !by_vrrp {
-            self.outweighed_since = None;
+            self.misplaced_since = None;
             return Ok(());
         }
-        let since = *self.outweighed_since.get_or_insert(now);
-        let lasts = now.saturating_since(since.max(self.calm_since));
+        let since = *self.misplaced_since.get_or_insert(now);
+        let lasts = now.saturating_since(since.max(self.stable_since));
         prop_assert!(
             self.is_in_time(lasts),
             "node {active} has the role with fewer links"
         );
-        if by_ha && now - since >= PLACEMENT {
+        if by_ha && now - since >= PLACEMENT_DELAY {
             self.world
-                .give(active, Event::Release(SwitchoverReason::OutOfReach));
+                .dispatch(active, Event::Release(SwitchoverReason::OutOfReach));
             self.was_active = [false; 2];
         }
         Ok(())
     }
 
-    /// A node that lacks nothing and is heard keeps the role, whatever becomes of the other one.
-    fn nobody_takes_over_for_nothing(&mut self, now: Instant) -> Result<(), TestCaseError> {
+    /// Checks that an Active node with all links and working heartbeats keeps the role, whatever happens to its peer.
+    fn check_no_needless_takeover(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
-        for (node, since) in self.sound_since.iter_mut().enumerate() {
+        for (node, since) in self.healthy_active_since.iter_mut().enumerate() {
             let (this, other) = (&world.nodes[node], &world.nodes[1 - node]);
-            // In a rehearsal it is meant to lose it.
-            let is_silent = this.group.is_silent();
-            let is_heard = world.loss == 0 && !world.ha_deaf[1 - node] && !is_silent;
-            let is_sound = this.is_awake() && !this.links.contains(&false) && is_heard;
-            let is_settled = since.is_some_and(|since| now - since >= SETTLED);
-            if is_sound && is_settled && !self.setup.preempt {
+            // During a simulated failure the node is meant to lose the role.
+            let is_silent = this.group.is_simulating_failure();
+            let heartbeats_arrive =
+                world.loss_percent == 0 && !world.ha_rx_blocked[1 - node] && !is_silent;
+            let is_healthy = this.is_awake() && !this.links.contains(&false) && heartbeats_arrive;
+            let is_settled = since.is_some_and(|since| now - since >= ROLE_PROPAGATION_TIME);
+            if is_healthy && is_settled && !self.setup.preempt {
                 prop_assert!(this.is_active(now), "node {node} lost the role for nothing");
             }
             let has_all = this.is_awake() && !this.links.contains(&false);
@@ -330,7 +340,7 @@ impl Trial {
                 );
             }
             self.was_active[node] = has_all && this.is_active(now);
-            let keeps = is_sound && this.is_active(now) && (is_settled || other.gate.is_none());
+            let keeps = is_healthy && this.is_active(now) && (is_settled || other.gate.is_none());
             *since = keeps.then(|| since.unwrap_or(now));
         }
         Ok(())

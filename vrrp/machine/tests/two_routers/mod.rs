@@ -1,4 +1,4 @@
-//! Two nodes with two members each, 10 ms adverts, and everything that can happen between them.
+//! Simulation tests of two nodes with two members each and 10 ms advertisements, under node and link faults.
 
 #![expect(
     clippy::unwrap_used,
@@ -9,9 +9,9 @@
 
 mod drill;
 mod faults;
+mod fixtures;
 mod handover;
 mod links;
-mod pace;
 mod probes;
 mod reconfigure;
 mod split;

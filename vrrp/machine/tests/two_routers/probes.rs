@@ -1,26 +1,26 @@
-//! No heartbeats, and LANs that pass ARP but no VRRP.
+//! Tests of conflict probes, without heartbeats and on LANs that pass ARP but not VRRP.
 
 use std::time::Duration;
 
 use types::{Epoch, Instant, Probe, SwitchoverReason};
 use vrrp_machine::{Action, Cause, DetectionSource, Event, MemberId};
 
-use crate::two_routers::pace::{INTERVAL, last_cause};
-use crate::two_routers::split::reports;
-use crate::two_routers::world::{Setup, World, plan};
+use crate::two_routers::fixtures::{INTERVAL, last_cause};
+use crate::two_routers::split::dual_active_reports;
+use crate::two_routers::world::{Setup, Simulation, plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// When either node has probed.
-fn probes(world: &World) -> Vec<Instant> {
+/// The times at which either node sent a conflict probe.
+fn probe_times(world: &Simulation) -> Vec<Instant> {
     let actions = world.nodes.iter().flat_map(|node| &node.actions);
     let probes = actions.filter(|(_, action)| matches!(action, Action::Probe(_)));
     probes.map(|(at, _)| *at).collect()
 }
 
-/// Both are Active, the second node under the higher epoch, and nothing passes.
-fn apart() -> World {
-    let mut world = World::settled(&Setup::default());
+/// A fully partitioned pair in which both nodes are Active, the second under the higher epoch.
+fn partitioned_pair() -> Simulation {
+    let mut world = Simulation::settled(&Setup::default());
     (world.lan_cut, world.ha_cut, world.drops_adverts) = ([true; 2], true, true);
     world.run_for(SECOND);
     assert_eq!(world.active(), [0, 1]);
@@ -28,37 +28,44 @@ fn apart() -> World {
 }
 
 #[test]
-fn the_epoch_decides_within_an_interval_of_the_first_probe_and_the_loser_stays_away() {
+fn probes_resolve_dual_active_by_epoch_within_one_interval_and_hold_the_loser() {
     for phase in 0..20 {
-        let mut world = apart();
+        let mut world = partitioned_pair();
         world.run_for(SECOND * phase / 20 + INTERVAL / 7);
-        world.forget();
+        world.reset_measurements();
         world.lan_cut = [false, phase % 2 == 0];
         let healed = world.now;
         world.run_for(SECOND * 20);
         assert_eq!(world.active(), [1]);
         let winner = world.nodes[1].gate.unwrap();
         assert_eq!(last_cause(&world, 0), Cause::HigherEpoch(winner));
-        let unnoticed = probes(&world).into_iter().min().unwrap() - healed;
+        let unnoticed = probe_times(&world).into_iter().min().unwrap() - healed;
         assert!(unnoticed <= SECOND);
         assert!(
             world.dual_active <= unnoticed + INTERVAL,
             "in phase {phase}"
         );
         assert_eq!(world.outage, Duration::ZERO);
-        assert!(matches!(reports(&world)[..], [(DetectionSource::Probe, _)]));
-        assert!(probes(&world).len() <= 20 + 6, "{:?}", probes(&world));
+        assert!(matches!(
+            dual_active_reports(&world)[..],
+            [(DetectionSource::Probe, _)]
+        ));
+        assert!(
+            probe_times(&world).len() <= 20 + 6,
+            "{:?}",
+            probe_times(&world)
+        );
     }
 }
 
 #[test]
-fn the_loser_takes_over_when_probes_stop_under_an_epoch_above_theirs() {
-    let mut world = apart();
-    world.give(1, Event::SeenEpoch(Epoch((40 << 8) | 2)));
+fn held_backup_takes_over_with_a_higher_epoch_when_probes_stop() {
+    let mut world = partitioned_pair();
+    world.dispatch(1, Event::SeenEpoch(Epoch((40 << 8) | 2)));
     world.lan_cut = [false; 2];
     world.run_for(SECOND * 5);
     let winner = world.nodes[1].gate.unwrap();
-    world.forget();
+    world.reset_measurements();
     world.kill(1);
     world.run_for(SECOND * 5);
     assert!(world.nodes[0].gate > Some(winner));
@@ -66,34 +73,34 @@ fn the_loser_takes_over_when_probes_stop_under_an_epoch_above_theirs() {
 }
 
 #[test]
-fn who_has_more_links_has_the_role_whatever_the_epochs_are() {
-    let mut world = apart();
-    world.link(1, 1, false);
+fn node_with_more_links_wins_dual_active_regardless_of_epoch() {
+    let mut world = partitioned_pair();
+    world.set_link(1, 1, false);
     world.run_for(SECOND);
     world.lan_cut = [false; 2];
     let lost = world.nodes[1].gate;
     world.run_for(SECOND * 2);
     assert!(world.nodes[0].gate > lost);
-    world.forget();
+    world.reset_measurements();
     world.run_for(SECOND * 10);
     assert_eq!(world.active(), [0]);
     assert_eq!(world.transitions(1), []);
 }
 
 #[test]
-fn probes_delay_no_takeover_where_adverts_pass() {
-    let mut world = World::settled(&Setup::default());
+fn probes_do_not_delay_a_takeover_when_adverts_are_delivered() {
+    let mut world = Simulation::settled(&Setup::default());
     world.ha_cut = true;
     world.run_for(SECOND * 3 / 2);
-    assert_eq!(probes(&world).len(), 2);
+    assert_eq!(probe_times(&world).len(), 2);
     world.kill(0);
     world.run_for(SECOND);
     assert!(world.outage <= INTERVAL * 4, "{:?}", world.outage);
 }
 
 #[test]
-fn nodes_that_hear_each_other_neither_probe_nor_believe_a_probe() {
-    let mut world = World::settled(&Setup::default());
+fn nodes_with_two_way_heartbeats_neither_send_nor_accept_probes() {
+    let mut world = Simulation::settled(&Setup::default());
     let probe = Probe {
         epoch: Epoch((999 << 8) | 2),
         links_down: 0,
@@ -101,39 +108,39 @@ fn nodes_that_hear_each_other_neither_probe_nor_believe_a_probe() {
     };
     for _ in 0..300 {
         let member = MemberId(0);
-        world.give(0, Event::Probed { member, probe });
+        world.dispatch(0, Event::Probed { member, probe });
         world.run_for(INTERVAL);
     }
-    assert_eq!((world.active(), probes(&world)), (vec![0], vec![]));
+    assert_eq!((world.active(), probe_times(&world)), (vec![0], vec![]));
     assert!(world.nodes[0].group.highest_epoch() < probe.epoch);
 }
 
-/// It is right by its priority and is never heard, so the contest has no end.
+/// One node wins by priority, but its frames never reach the other, so the conflict is never resolved.
 #[test]
-fn an_endless_contest_makes_five_probes_a_second() {
-    let mut world = apart();
+fn unresolved_dual_active_sends_at_most_five_probes_a_second() {
+    let mut world = partitioned_pair();
     (world.lan_cut, world.drops_adverts) = ([false; 2], false);
-    world.lan_deaf = [[false, true]; 2];
+    world.lan_rx_blocked = [[false, true]; 2];
     world.run_for(SECOND);
-    world.forget();
+    world.reset_measurements();
     world.run_for(SECOND * 10);
     assert!(
-        probes(&world).len() <= 10 * (5 + 1) + 2,
+        probe_times(&world).len() <= 10 * (5 + 1) + 2,
         "{}",
-        probes(&world).len()
+        probe_times(&world).len()
     );
 }
 
 #[test]
-fn lost_frames_delay_the_end_and_do_not_prevent_it() {
+fn dual_active_is_resolved_despite_frame_loss() {
     for seed in 1..200 {
-        let mut world = apart();
+        let mut world = partitioned_pair();
         (world.lan_cut, world.drops_adverts) = ([false; 2], seed % 2 == 0);
-        (world.loss, world.random) = (30, seed);
+        (world.loss_percent, world.random) = (30, seed);
         world.run_for(SECOND * 2);
-        world.loss = 0;
+        world.loss_percent = 0;
         world.run_for(SECOND * 4);
-        world.forget();
+        world.reset_measurements();
         world.run_for(SECOND * 4);
         assert_eq!(
             world.dual_active + world.outage,
@@ -144,20 +151,20 @@ fn lost_frames_delay_the_end_and_do_not_prevent_it() {
 }
 
 #[test]
-fn probes_also_hold_who_has_given_way_to_the_clusters_record_or_has_started_again() {
-    let mut world = World::settled(&Setup::default());
+fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
+    let mut world = Simulation::settled(&Setup::default());
     (world.ha_cut, world.drops_adverts) = (true, true);
     while world.active().len() < 2 {
         world.run_for(INTERVAL / 10);
     }
     world.run_for(INTERVAL / 10);
-    world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
+    world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
     world.run_for(SECOND * 10);
     assert!(matches!(
-        reports(&world)[..],
+        dual_active_reports(&world)[..],
         [(DetectionSource::Cluster, _)]
     ));
-    world.forget();
+    world.reset_measurements();
     let mut again = plan(1, 200);
     again.start_hold = SECOND;
     world.restart(0, again);
@@ -169,25 +176,25 @@ fn probes_also_hold_who_has_given_way_to_the_clusters_record_or_has_started_agai
 }
 
 #[test]
-fn bfd_ends_the_hold_once_it_is_silent_on_every_link() {
-    // Who is held has heard adverts in its time.
-    let mut world = World::settled(&Setup::default());
-    world.give(0, Event::Release(SwitchoverReason::Order));
+fn bfd_failure_on_every_link_ends_the_probe_hold() {
+    // The held node has received advertisements earlier.
+    let mut world = Simulation::settled(&Setup::default());
+    world.dispatch(0, Event::Release(SwitchoverReason::Order));
     world.run_for(SECOND);
     (world.ha_cut, world.drops_adverts) = (true, true);
     world.run_for(SECOND * 2);
     assert_eq!(world.active(), [0]);
     world.kill(0);
     for (member, active) in [(0, vec![]), (1, vec![1])] {
-        world.give(1, Event::RouterSilent(MemberId(member), INTERVAL * 3));
+        world.dispatch(1, Event::RouterSilent(MemberId(member), INTERVAL * 3));
         world.run_for(INTERVAL * 2);
         assert_eq!(world.active(), active);
     }
 }
 
 #[test]
-fn forged_probes_do_not_use_up_the_epochs() {
-    let mut world = World::settled(&Setup::default());
+fn forged_probes_cannot_exhaust_the_epoch_counter() {
+    let mut world = Simulation::settled(&Setup::default());
     world.kill(1);
     world.run_for(SECOND);
     for links_down in [0].into_iter().chain([9; 500]) {
@@ -197,7 +204,7 @@ fn forged_probes_do_not_use_up_the_epochs() {
             hears_us: true,
         };
         let member = MemberId(0);
-        world.give(0, Event::Probed { member, probe });
+        world.dispatch(0, Event::Probed { member, probe });
         world.run_for(INTERVAL / 10);
     }
     assert_eq!((world.active(), world.outage), (vec![0], Duration::ZERO));
@@ -205,11 +212,11 @@ fn forged_probes_do_not_use_up_the_epochs() {
 }
 
 #[test]
-fn a_lost_link_of_the_winner_ends_the_hold_with_its_next_probe() {
-    let mut world = apart();
+fn probe_reporting_a_link_down_lets_the_held_backup_take_over() {
+    let mut world = partitioned_pair();
     world.lan_cut = [false; 2];
     world.run_for(SECOND * 2);
-    world.link(1, 1, false);
+    world.set_link(1, 1, false);
     world.run_for(SECOND + INTERVAL * 10);
     assert_eq!(world.active(), [0]);
 }

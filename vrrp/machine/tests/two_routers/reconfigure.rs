@@ -6,7 +6,7 @@ use std::time::Duration;
 use vrrp_machine::MemberOrigin::{Added, Kept};
 use vrrp_machine::{Action, AdvertInterval, GroupPlan, MemberId, MemberOrigin, SETTLE_TIME};
 
-use super::world::{Setup, World, plan};
+use super::world::{Setup, Simulation, plan};
 
 const SAME: [MemberOrigin; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
 const APART: Duration = Duration::from_secs(2);
@@ -16,9 +16,9 @@ fn in_both_orders(
     preempt: bool,
     changed: impl Fn(u8) -> GroupPlan,
     origins: &[MemberOrigin],
-) -> [World; 2] {
+) -> [Simulation; 2] {
     [[1, 2], [2, 1]].map(|order| {
-        let mut world = World::settled(&Setup {
+        let mut world = Simulation::settled(&Setup {
             preempt,
             ..Setup::default()
         });
@@ -69,7 +69,7 @@ fn replacing_a_member_keeps_the_role_and_the_protection() {
 
 #[test]
 fn a_new_interval_is_advertised_at_once() {
-    let mut world = World::settled(&Setup::default());
+    let mut world = Simulation::settled(&Setup::default());
     world.reconfigure(
         0,
         GroupPlan {
@@ -90,7 +90,7 @@ fn a_member_without_advertisements_counts_for_link_tracking() {
     };
     for mut world in in_both_orders(false, following, &[SAME[0], Added { link_up: true }]) {
         assert_eq!(world.active(), [0]);
-        world.link(0, 1, false);
+        world.set_link(0, 1, false);
         world.run_for(APART);
         assert_eq!(world.active(), [1]);
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use types::{Epoch, NodeId};
 use vrrp_machine::{Action, Cause, DetectionSource, Event, Report};
 
-use crate::two_routers::pace::{INTERVAL, last_cause};
-use crate::two_routers::world::{LATENCY, Setup, World};
+use crate::two_routers::fixtures::{INTERVAL, last_cause};
+use crate::two_routers::world::{LATENCY, Setup, Simulation};
 
-/// What either node has said of two that were Active.
-pub(crate) fn reports(world: &World) -> Vec<(DetectionSource, Duration)> {
+/// The dual-active reports of both nodes: how each incident was detected, and its maximum duration.
+pub(crate) fn dual_active_reports(world: &Simulation) -> Vec<(DetectionSource, Duration)> {
     let actions = world.nodes.iter().flat_map(|node| &node.actions);
     let reports = actions.filter_map(|(_, action)| match action {
         Action::Report(Report::DualActive(it)) => Some((it.found_by, it.at_most)),
@@ -19,45 +19,45 @@ pub(crate) fn reports(world: &World) -> Vec<(DetectionSource, Duration)> {
 }
 
 #[test]
-fn each_time_is_reported_once_with_what_has_ended_it() {
-    for (lan_cut, ha_cut, messenger) in [
+fn dual_active_incident_is_reported_once_with_its_detection_source() {
+    for (lan_cut, ha_cut, expected_source) in [
         (true, false, DetectionSource::Heartbeat),
         (false, true, DetectionSource::Advertisement),
         (true, true, DetectionSource::Cluster),
     ] {
-        let mut world = World::settled(&Setup::default());
+        let mut world = Simulation::settled(&Setup::default());
         (world.lan_cut, world.ha_cut) = ([true; 2], true);
         world.run_for(Duration::from_millis(1_500));
         (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
-        if messenger == DetectionSource::Cluster {
-            world.give(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
+        if expected_source == DetectionSource::Cluster {
+            world.dispatch(0, Event::SeenEpoch(world.nodes[1].gate.unwrap()));
         }
         world.run_for(INTERVAL * 2);
-        let [(found_by, at_most)] = reports(&world)[..] else {
-            panic!("{:?}", reports(&world));
+        let [(found_by, at_most)] = dual_active_reports(&world)[..] else {
+            panic!("{:?}", dual_active_reports(&world));
         };
-        assert_eq!(found_by, messenger);
+        assert_eq!(found_by, expected_source);
         assert!((world.dual_active..world.dual_active + INTERVAL * 4).contains(&at_most));
     }
 }
 
 #[test]
-fn who_wins_by_adverts_does_not_give_way_to_the_record_of_the_loser() {
-    let mut world = World::settled(&Setup::default());
+fn dual_active_winner_does_not_yield_to_the_losers_committed_epoch() {
+    let mut world = Simulation::settled(&Setup::default());
     (world.lan_cut, world.ha_cut) = ([true; 2], true);
     world.run_for(Duration::from_secs(1));
     let lost = world.nodes[1].gate.unwrap();
     world.drops_probes = true;
     world.lan_cut = [false; 2];
     world.run_for(INTERVAL * 5);
-    world.give(0, Event::SeenEpoch(lost));
+    world.dispatch(0, Event::SeenEpoch(lost));
     assert_eq!(world.active(), [0]);
     assert!(world.nodes[0].gate > Some(lost));
 }
 
 #[test]
-fn who_is_preempted_reports_nothing() {
-    let mut world = World::new(&Setup {
+fn preemption_is_not_reported_as_dual_active() {
+    let mut world = Simulation::new(&Setup {
         preempt: true,
         ..Setup::default()
     });
@@ -66,12 +66,12 @@ fn who_is_preempted_reports_nothing() {
         world.run_for(Duration::from_secs(1));
         assert_eq!(world.active(), [node]);
     }
-    assert_eq!(reports(&world), []);
+    assert_eq!(dual_active_reports(&world), []);
 }
 
 #[test]
-fn a_split_of_the_lan_alone_makes_no_second_active() {
-    let mut world = World::settled(&Setup::default());
+fn partition_of_only_one_lan_does_not_cause_dual_active() {
+    let mut world = Simulation::settled(&Setup::default());
     world.lan_cut[0] = true;
     world.ha_cut = true;
     world.run_for(Duration::from_secs(5));
@@ -79,10 +79,10 @@ fn a_split_of_the_lan_alone_makes_no_second_active() {
     assert_eq!(world.dual_active, Duration::ZERO);
 }
 
-/// LAN and WAN are split, but the peer says that it is Active: a path is broken, no node.
+/// LAN and WAN are partitioned, but the peer's heartbeats report Active, so a path has failed rather than a node.
 #[test]
-fn a_split_of_all_lans_is_reported_but_moves_nothing_while_the_peer_speaks() {
-    let mut world = World::settled(&Setup::default());
+fn partition_of_all_lans_is_reported_without_takeover_while_heartbeats_arrive() {
+    let mut world = Simulation::settled(&Setup::default());
     world.lan_cut = [true; 2];
     world.run_for(Duration::from_secs(2));
     assert_eq!(world.active(), [0]);
@@ -93,8 +93,8 @@ fn a_split_of_all_lans_is_reported_but_moves_nothing_while_the_peer_speaks() {
         .collect();
     let unheard = Action::Report(Report::AdvertsUnheard { peer: NodeId(1) });
     assert_eq!(reports, [unheard]);
-    // The peer's death is noticed all the same, and there is no skew left to wait for.
-    world.forget();
+    // The peer's failure is still detected, and the skew time has already elapsed.
+    world.reset_measurements();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
@@ -106,19 +106,19 @@ fn a_split_of_all_lans_is_reported_but_moves_nothing_while_the_peer_speaks() {
 }
 
 #[test]
-fn a_complete_split_heals_by_epoch_within_one_interval() {
-    let mut world = World::settled(&Setup::default());
+fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval() {
+    let mut world = Simulation::settled(&Setup::default());
     world.lan_cut = [true; 2];
     world.ha_cut = true;
     world.run_for(Duration::from_secs(1));
     assert_eq!(
         world.active(),
         [0, 1],
-        "nobody can know better during the split"
+        "both are Active during the partition"
     );
     let winner = world.nodes[1].gate.unwrap();
     assert!(winner > world.nodes[0].gate.unwrap());
-    world.forget();
+    world.reset_measurements();
     world.lan_cut = [false; 2];
     world.ha_cut = false;
     world.run_for(Duration::from_secs(1));
@@ -142,13 +142,13 @@ fn a_complete_split_heals_by_epoch_within_one_interval() {
         .iter()
         .filter(|(_, action)| matches!(action, Action::Announce { .. }))
         .count();
-    assert!(announced >= 2, "switches and neighbours are called back");
+    assert!(announced >= 2, "the addresses are announced again");
 }
 
-/// The HA link stays cut, and all members must agree on one winner: by epoch, or by priority where no probes tell that. It heals at each moment between two
-/// adverts, whichever of the two speaks next.
+/// The HA link stays cut, and all members must agree on one winner: by epoch, or by priority if probes are dropped. The
+/// partition heals at each phase between two advertisements, whichever node sends next.
 #[test]
-fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_advert() {
+fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
     for (priorities, drops_probes, winner) in [
         ([100, 100], true, 1),
         ([110, 100], true, 0),
@@ -156,7 +156,7 @@ fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_adve
         ([110, 100], false, 1),
     ] {
         for phase in 0..20 {
-            let mut world = World::settled(&Setup {
+            let mut world = Simulation::settled(&Setup {
                 priorities,
                 ..Setup::default()
             });
@@ -164,7 +164,7 @@ fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_adve
             (world.lan_cut, world.ha_cut) = ([true; 2], true);
             world.run_for(Duration::from_secs(1) + INTERVAL * phase / 20);
             assert_eq!(world.active(), [0, 1]);
-            world.forget();
+            world.reset_measurements();
             world.lan_cut = [false; 2];
             let healed = world.now;
             world.run_for(Duration::from_secs(1));
@@ -180,13 +180,13 @@ fn a_split_that_heals_without_ha_links_ends_within_an_interval_of_the_first_adve
 }
 
 #[test]
-fn an_epoch_from_the_cluster_log_ends_an_older_claim() {
-    let mut world = World::settled(&Setup::default());
+fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
+    let mut world = Simulation::settled(&Setup::default());
     let ours = world.nodes[0].gate.unwrap();
-    world.give(0, Event::SeenEpoch(ours));
-    assert_eq!(world.active(), [0], "our own epoch is no news");
+    world.dispatch(0, Event::SeenEpoch(ours));
+    assert_eq!(world.active(), [0], "the node's own epoch changes nothing");
     let newer = ours.next_for(NodeId(2));
-    world.give(0, Event::SeenEpoch(newer));
+    world.dispatch(0, Event::SeenEpoch(newer));
     assert_eq!(world.active(), Vec::<usize>::new());
     assert_eq!(last_cause(&world, 0), Cause::HigherEpoch(newer));
     world.run_for(Duration::from_millis(500));
@@ -196,13 +196,13 @@ fn an_epoch_from_the_cluster_log_ends_an_older_claim() {
     assert!(world.nodes[active].gate.unwrap() > newer);
 }
 
-/// A node that lost its memory claims a low epoch; the standby remembers better.
+/// A node that has lost its stored epoch claims a low one, while the standby has seen a higher one.
 #[test]
-fn an_active_node_claims_anew_when_its_epoch_turns_out_to_be_old() {
-    let mut world = World::settled(&Setup::default());
+fn active_node_raises_its_epoch_when_the_standby_reports_a_higher_one() {
+    let mut world = Simulation::settled(&Setup::default());
     let ours = world.nodes[0].gate.unwrap();
     let forgotten = Epoch(ours.0 + (5 << 8));
-    world.give(1, Event::SeenEpoch(forgotten));
+    world.dispatch(1, Event::SeenEpoch(forgotten));
     world.run_for(Duration::from_millis(20));
     assert_eq!(world.active(), [0]);
     assert!(world.nodes[0].gate.unwrap() > forgotten);
@@ -210,14 +210,14 @@ fn an_active_node_claims_anew_when_its_epoch_turns_out_to_be_old() {
 }
 
 #[test]
-fn by_uptime_the_senior_of_two_equals_stays_whoever_took_the_role_last() {
+fn uptime_tiebreaker_keeps_the_older_node_active_at_equal_priority() {
     for (priorities, by_uptime, stays) in [
         ([100, 100], [true, true], 0),
         ([100, 100], [true, false], 0),
         ([100, 100], [false, true], 1),
         ([110, 100], [true, true], 1),
     ] {
-        let mut world = World::new(&Setup {
+        let mut world = Simulation::new(&Setup {
             priorities,
             by_uptime,
             ..Setup::default()
@@ -227,7 +227,7 @@ fn by_uptime_the_senior_of_two_equals_stays_whoever_took_the_role_last() {
             world.run_for(Duration::from_secs(1));
         }
         for is_cut in [true, false] {
-            world.forget();
+            world.reset_measurements();
             (world.lan_cut, world.ha_cut) = ([is_cut; 2], is_cut);
             world.run_for(Duration::from_secs(1));
         }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use types::{NodeId, SwitchoverReason};
 use vrrp_machine::{Action, Cause, Event, GroupState, MemberId, Priority, StateName};
 
-use crate::two_routers::pace::{DOWN, INTERVAL, SKEW, last_cause};
-use crate::two_routers::world::{Setup, World, ms};
+use crate::two_routers::fixtures::{DOWN_INTERVAL, INTERVAL, SKEW_TIME, last_cause};
+use crate::two_routers::world::{Setup, Simulation, ms};
 
 #[test]
-fn a_common_start_makes_exactly_one_active_and_never_two() {
+fn simultaneous_start_elects_exactly_one_active_node() {
     for priorities in [[200, 110], [110, 200], [100, 100]] {
-        let mut world = World::new(&Setup {
+        let mut world = Simulation::new(&Setup {
             priorities,
             ..Setup::default()
         });
@@ -21,21 +21,21 @@ fn a_common_start_makes_exactly_one_active_and_never_two() {
         let better = usize::from(priorities[1] >= priorities[0]);
         assert_eq!(world.active(), [better], "{priorities:?}");
         assert_eq!(world.dual_active, Duration::ZERO, "{priorities:?}");
-        assert!(world.outage <= DOWN * 2, "{:?}", world.outage);
+        assert!(world.outage <= DOWN_INTERVAL * 2, "{:?}", world.outage);
     }
 }
 
-/// Without HA links both claim in the same instant; VRRP's own rules must still leave one. The
-/// addresses of LAN and WAN name different winners, so that only the group's rule can be at work.
+/// Without HA links both nodes become Active at once, and advertisements alone must leave one. The LAN and WAN
+/// addresses would select different winners, so only the group's tie-break can decide.
 #[test]
-fn a_common_start_of_equals_without_ha_links_ends_with_one_active() {
-    let mut world = World::new(&Setup {
+fn simultaneous_start_at_equal_priority_without_ha_links_leaves_one_active() {
+    let mut world = Simulation::new(&Setup {
         priorities: [100, 100],
         ..Setup::default()
     });
     world.start(0);
     world.start(1);
-    // They have met before the link broke, so each knows the other's addresses.
+    // The nodes exchange heartbeats before the link fails, so each has the other's addresses.
     world.run_until(ms(20));
     world.ha_cut = true;
     world.run_until(ms(500));
@@ -45,7 +45,7 @@ fn a_common_start_of_equals_without_ha_links_ends_with_one_active() {
 
 #[test]
 fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
-    let mut world = World::settled(&Setup::default());
+    let mut world = Simulation::settled(&Setup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_millis(100));
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
         [0],
         "the loss of the HA link alone does nothing"
     );
-    world.forget();
+    world.reset_measurements();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
@@ -66,23 +66,23 @@ fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
 }
 
 #[test]
-fn silent_heartbeats_shorten_the_wait_for_a_dead_node() {
+fn heartbeat_timeout_speeds_up_takeover_from_a_dead_node() {
     for killed_at_us in [0, 1_300, 4_900, 7_500, 9_900] {
-        let mut world = World::settled(&Setup::default());
+        let mut world = Simulation::settled(&Setup::default());
         world.run_for(Duration::from_micros(killed_at_us));
         world.kill(0);
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active(), [1]);
         // 15 ms without heartbeat or 15 ms without advert, then the skew.
-        let bound = Duration::from_millis(15) + crate::two_routers::world::LATENCY + SKEW;
+        let bound = Duration::from_millis(15) + crate::two_routers::world::LATENCY + SKEW_TIME;
         assert!(world.outage <= bound, "{:?}", world.outage);
         assert_eq!(last_cause(&world, 1), Cause::PeerSilent);
     }
 }
 
 #[test]
-fn a_takeover_has_a_higher_epoch_and_opens_the_gate_before_it_speaks() {
-    let mut world = World::settled(&Setup::default());
+fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
+    let mut world = Simulation::settled(&Setup::default());
     let before = world.nodes[0].gate.unwrap();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
@@ -113,9 +113,9 @@ fn a_takeover_has_a_higher_epoch_and_opens_the_gate_before_it_speaks() {
 
 #[test]
 fn a_lost_link_moves_the_whole_group_at_once() {
-    let mut world = World::settled(&Setup::default());
+    let mut world = Simulation::settled(&Setup::default());
     world.lan_cut[0] = true;
-    world.link(0, 0, false);
+    world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
     assert!(
@@ -134,35 +134,35 @@ fn a_lost_link_moves_the_whole_group_at_once() {
         }
     );
     assert_eq!(world.nodes[0].gate, None);
-    // What comes on the other link passes until the peer is heard. The dead link stays silent, the living one resigns.
-    let said: Vec<_> = world.nodes[0]
+    // The node drains on its other link until the peer is Active. It sends priority 0 only on the working link.
+    let actions_taken: Vec<_> = world.nodes[0]
         .actions
         .iter()
         .map(|(_, a)| a.clone())
         .collect();
-    assert_eq!(said[0], Action::Linger);
+    assert_eq!(actions_taken[0], Action::Drain);
     assert_eq!(
-        said[1],
+        actions_taken[1],
         Action::Advertise {
             member: MemberId(1),
             priority: Priority::RELEASE
         }
     );
-    assert_eq!(said[2], Action::Heartbeat);
+    assert_eq!(actions_taken[2], Action::Heartbeat);
 }
 
 #[test]
 fn a_lost_link_moves_the_group_by_priority_zero_when_the_ha_links_are_cut_too() {
-    let mut world = World::settled(&Setup::default());
+    let mut world = Simulation::settled(&Setup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_millis(50));
-    world.forget();
+    world.reset_measurements();
     world.lan_cut[0] = true;
-    world.link(0, 0, false);
+    world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active(), [1]);
     assert!(
-        world.outage <= SKEW + crate::two_routers::world::LATENCY,
+        world.outage <= SKEW_TIME + crate::two_routers::world::LATENCY,
         "{:?}",
         world.outage
     );
@@ -170,8 +170,8 @@ fn a_lost_link_moves_the_group_by_priority_zero_when_the_ha_links_are_cut_too() 
 }
 
 #[test]
-fn a_late_thread_waits_one_interval_more_and_only_once() {
-    let mut world = World::settled(&Setup::default());
+fn late_thread_delays_takeover_by_one_interval_only_once() {
+    let mut world = Simulation::settled(&Setup::default());
     world.kill(0);
     world.run_for(Duration::from_millis(20));
     let awake = world.now + Duration::from_millis(200);

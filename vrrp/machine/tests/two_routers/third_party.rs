@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use vrrp_machine::{Action, Cause, Event, MemberId, Priority};
 
-use crate::two_routers::pace::{INTERVAL, foreign, last_cause};
-use crate::two_routers::world::{Setup, World, ms};
+use crate::two_routers::fixtures::{INTERVAL, last_cause, third_party_advert};
+use crate::two_routers::world::{Setup, Simulation, ms};
 
 #[test]
-fn a_third_party_that_is_better_gets_the_whole_group_and_resignations_elsewhere() {
-    let mut world = World::settled(&Setup::default());
+fn better_third_party_router_makes_all_members_step_down() {
+    let mut world = Simulation::settled(&Setup::default());
     world.kill(1);
     world.run_for(Duration::from_millis(50));
-    world.forget();
-    world.give(0, foreign(MemberId(0), 250));
+    world.reset_measurements();
+    world.dispatch(0, third_party_advert(MemberId(0), 250));
     assert_eq!(world.active(), Vec::<usize>::new());
     assert_eq!(
         last_cause(&world, 0),
@@ -31,19 +31,19 @@ fn a_third_party_that_is_better_gets_the_whole_group_and_resignations_elsewhere(
 }
 
 #[test]
-fn a_worse_third_party_is_told_at_once_and_the_switches_are_called_back() {
-    let mut world = World::settled(&Setup::default());
+fn lower_priority_third_party_advert_triggers_an_advert_and_announcement() {
+    let mut world = Simulation::settled(&Setup::default());
     let epoch = world.nodes[0].gate;
-    world.forget();
-    world.give(0, foreign(MemberId(1), 20));
+    world.reset_measurements();
+    world.dispatch(0, third_party_advert(MemberId(1), 20));
     assert_eq!(world.nodes[0].gate, epoch);
-    let said: Vec<_> = world.nodes[0]
+    let actions_taken: Vec<_> = world.nodes[0]
         .actions
         .iter()
         .map(|(_, a)| a.clone())
         .collect();
     assert_eq!(
-        said,
+        actions_taken,
         [
             Action::Advertise {
                 member: MemberId(1),
@@ -56,14 +56,14 @@ fn a_worse_third_party_is_told_at_once_and_the_switches_are_called_back() {
     );
 }
 
-/// A third party is Active on the LAN. That our peer dies does not make us Active there.
+/// A third-party router is Active on the LAN, so the peer's failure does not cause a takeover.
 #[test]
-fn a_living_third_party_keeps_the_group_backup_when_the_peer_goes_silent() {
-    let mut world = World::settled(&Setup::default());
-    world.give(0, foreign(MemberId(0), 250));
+fn active_third_party_router_keeps_the_group_backup_when_the_peer_dies() {
+    let mut world = Simulation::settled(&Setup::default());
+    world.dispatch(0, third_party_advert(MemberId(0), 250));
     for _ in 0..50 {
-        world.give(0, foreign(MemberId(0), 250));
-        world.give(1, foreign(MemberId(0), 250));
+        world.dispatch(0, third_party_advert(MemberId(0), 250));
+        world.dispatch(1, third_party_advert(MemberId(0), 250));
         world.run_for(INTERVAL);
         if world.now > ms(1_200) {
             world.kill(0);
@@ -75,18 +75,18 @@ fn a_living_third_party_keeps_the_group_backup_when_the_peer_goes_silent() {
 /// RFC 9568 §6.4.1, and §6.1: the owner preempts whatever the mode is.
 #[test]
 fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
-    let mut world = World::new(&Setup {
+    let mut world = Simulation::new(&Setup {
         priorities: [255, 100],
         ..Setup::default()
     });
     world.start(0);
-    world.give(0, foreign(MemberId(0), 254));
+    world.dispatch(0, third_party_advert(MemberId(0), 254));
     world.run_for(Duration::ZERO);
     assert_eq!(world.active(), [0]);
     for up in [false, true] {
-        world.link(0, 1, up);
+        world.set_link(0, 1, up);
         for _ in 0..10 {
-            world.give(0, foreign(MemberId(0), 254));
+            world.dispatch(0, third_party_advert(MemberId(0), 254));
             world.run_for(INTERVAL);
         }
         assert_eq!(world.active() == [0], up);
@@ -95,21 +95,21 @@ fn an_owner_takes_its_addresses_at_once_and_again_when_its_links_return() {
 }
 
 #[test]
-fn silence_of_bfd_ends_the_wait_on_all_links_or_on_none_and_a_fresh_advert_refutes_it() {
+fn bfd_failure_causes_takeover_only_on_all_links_and_without_recent_adverts() {
     let silent =
         |member, millis| Event::RouterSilent(MemberId(member), Duration::from_millis(millis));
-    let mut world = World::settled(&Setup::default());
+    let mut world = Simulation::settled(&Setup::default());
     world.ha_cut = true;
     world.run_for(Duration::from_secs(1));
     for member in [0, 1] {
-        world.give(1, silent(member, 30));
+        world.dispatch(1, silent(member, 30));
     }
     assert_eq!(world.active(), [0]);
 
     world.kill(0);
     world.run_for(Duration::from_millis(4));
-    world.give(1, silent(0, 6));
+    world.dispatch(1, silent(0, 6));
     assert_eq!(world.active(), Vec::<usize>::new());
-    world.give(1, silent(1, 6));
+    world.dispatch(1, silent(1, 6));
     assert_eq!(world.active(), [1]);
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use vrrp_machine::{Action, Event, MemberId, PriorityPenalty};
 
-use crate::two_routers::pace::{INTERVAL, foreign};
-use crate::two_routers::world::{Setup, World, plan};
+use crate::two_routers::fixtures::{INTERVAL, third_party_advert};
+use crate::two_routers::world::{Setup, Simulation, plan};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -23,18 +23,18 @@ fn returning(weight: u16) -> Event {
     })
 }
 
-/// Node 0 has 200, node 1 has 110.
-fn preempting() -> World {
-    World::settled(&Setup {
+/// A settled pair with preemption enabled. Node 0 has priority 200, and node 1 has 110.
+fn preempting() -> Simulation {
+    Simulation::settled(&Setup {
         preempt: true,
         ..Setup::default()
     })
 }
 
 #[test]
-fn the_peer_leaves_the_role_to_who_has_lost_more() {
-    for mut world in [World::settled(&Setup::default()), preempting()] {
-        world.give(0, lost(150));
+fn standby_does_not_preempt_an_active_node_that_lost_tracked_neighbors() {
+    for mut world in [Simulation::settled(&Setup::default()), preempting()] {
+        world.dispatch(0, lost(150));
         world.run_for(SECOND * 5);
         assert_eq!(world.active(), [0]);
         assert!(
@@ -46,18 +46,18 @@ fn the_peer_leaves_the_role_to_who_has_lost_more() {
     }
 }
 
-/// One node notices a moment before the other one, each time that the gateway comes and goes.
+/// Each time the gateway fails or recovers, one node detects that shortly before the other.
 #[test]
-fn without_ha_links_a_neighbour_that_comes_and_goes_for_both_moves_nothing() {
+fn neighbor_flapping_for_both_nodes_causes_no_failover_without_ha_links() {
     let mut world = preempting();
     world.ha_cut = true;
     world.run_for(SECOND);
-    world.forget();
+    world.reset_measurements();
     for first in [0, 1, 0, 1] {
         for event in [lost(150), returning(150), lost(0)] {
-            world.give(first, event.clone());
+            world.dispatch(first, event.clone());
             world.run_for(Duration::from_millis(90));
-            world.give(1 - first, event);
+            world.dispatch(1 - first, event);
             world.run_for(SECOND * 2);
             assert_eq!(world.active(), [0]);
         }
@@ -66,23 +66,23 @@ fn without_ha_links_a_neighbour_that_comes_and_goes_for_both_moves_nothing() {
 }
 
 #[test]
-fn a_node_that_may_preempt_comes_back_when_it_is_sure_of_its_neighbours() {
+fn node_preempts_only_after_its_tracked_neighbors_have_fully_recovered() {
     let mut world = preempting();
-    world.give(0, lost(150));
-    world.link(0, 0, false);
+    world.dispatch(0, lost(150));
+    world.set_link(0, 0, false);
     world.run_for(SECOND);
-    world.link(0, 0, true);
-    world.give(0, returning(150));
+    world.set_link(0, 0, true);
+    world.dispatch(0, returning(150));
     world.run_for(SECOND);
     assert_eq!(world.active(), [1]);
-    world.give(0, lost(0));
+    world.dispatch(0, lost(0));
     world.run_for(SECOND);
     assert_eq!(world.active(), [0]);
 }
 
-/// Its process has just started, and has not heard of its neighbours yet.
+/// The node has just restarted, and has no replies from its neighbours yet.
 #[test]
-fn a_node_that_may_preempt_does_not_while_it_doubts() {
+fn node_does_not_preempt_while_its_tracked_neighbors_are_unconfirmed() {
     let mut world = preempting();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
@@ -93,42 +93,42 @@ fn a_node_that_may_preempt_does_not_while_it_doubts() {
         doubtful: 150,
         ..PriorityPenalty::default()
     };
-    world.give(0, Event::Tracked(doubts));
+    world.dispatch(0, Event::Tracked(doubts));
     world.run_for(SECOND * 3);
     assert_eq!(world.active(), [1]);
-    world.give(0, lost(0));
+    world.dispatch(0, lost(0));
     world.run_for(SECOND);
     assert_eq!(world.active(), [0]);
 }
 
-/// A router that reaches nothing is still better than none.
+/// A router that reaches no tracked neighbour is still better than none.
 #[test]
-fn who_has_lost_everything_takes_over_from_a_dead_node_all_the_same() {
-    let mut world = World::settled(&Setup::default());
-    world.give(1, lost(250));
+fn standby_that_lost_all_tracked_neighbors_still_replaces_a_dead_node() {
+    let mut world = Simulation::settled(&Setup::default());
+    world.dispatch(1, lost(250));
     world.kill(0);
     world.run_for(Duration::from_millis(50));
     assert_eq!(world.active(), [1]);
 }
 
-/// The pair has the first second for itself.
+/// The advertised priority stays unchanged for one second, so that the pair can switch over first.
 #[test]
-fn a_third_router_hears_of_it_after_a_second() {
-    let mut world = World::settled(&Setup::default());
-    world.give(0, lost(150));
+fn tracking_penalty_lowers_the_advertised_priority_after_one_second() {
+    let mut world = Simulation::settled(&Setup::default());
+    world.dispatch(0, lost(150));
     world.run_for(Duration::from_millis(990));
-    world.give(0, foreign(MemberId(0), 80));
+    world.dispatch(0, third_party_advert(MemberId(0), 80));
     assert_eq!(world.active(), [0]);
-    let said = |world: &World| {
+    let advertised_priority = |world: &Simulation| {
         let mut actions = world.nodes[0].actions.iter().rev();
         actions.find_map(|(_, action)| match action {
             Action::Advertise { priority, .. } => Some(priority.get()),
             _ => None,
         })
     };
-    assert_eq!(said(&world), Some(200));
+    assert_eq!(advertised_priority(&world), Some(200));
     world.run_for(INTERVAL * 3);
-    assert_eq!(said(&world), Some(50));
-    world.give(0, foreign(MemberId(0), 80));
+    assert_eq!(advertised_priority(&world), Some(50));
+    world.dispatch(0, third_party_advert(MemberId(0), 80));
     assert_eq!(world.active(), Vec::<usize>::new());
 }

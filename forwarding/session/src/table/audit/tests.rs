@@ -9,123 +9,143 @@ use types::{
 use super::*;
 use crate::table::Stamp;
 
-const A: Stamp = Stamp {
+const STAMP_A: Stamp = Stamp {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const B: Stamp = Stamp {
+const STAMP_B: Stamp = Stamp {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 
 #[test]
-fn a_standby_takes_what_it_lacks_and_gives_up_what_nobody_knows() {
+fn standby_repair_installs_missing_sessions_and_removes_uncommitted_ones() {
     let mut table = standby();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, A, 1)), at(0), &mut gone);
-    table.install(&SessionChange::Put(record(2, A, 3)), at(0), &mut gone);
+    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
+    table.install(&SessionChange::Put(record(2, STAMP_A, 3)), at(0), &mut gone);
 
-    let lacking = apply_repair(&mut table, 3, None, Some(record(3, A, 1)));
-    assert!(matches!(lacking, Repaired::Added(_)), "{lacking:?}");
-    let unknown = apply_repair(&mut table, 1, Some((A.epoch, 1)), None);
-    assert_eq!(unknown, Repaired::Removed);
-    // Its own last words were never agreed on: the agreed ones count, although they are older.
-    let newer = apply_repair(&mut table, 2, Some((A.epoch, 3)), Some(record(2, A, 2)));
-    assert!(matches!(newer, Repaired::Added(_)), "{newer:?}");
-
-    let agreed: Digest = [&record(2, A, 2), &record(3, A, 1)].into_iter().collect();
-    assert_eq!(*table.digest(), agreed);
-    assert_eq!(
-        table.pending_changes(),
-        0,
-        "a standby tells nobody anything"
+    let lacking = apply_repair(&mut table, 3, None, Some(record(3, STAMP_A, 1)));
+    assert!(matches!(lacking, RepairOutcome::Added(_)), "{lacking:?}");
+    let unknown = apply_repair(&mut table, 1, Some((STAMP_A.epoch, 1)), None);
+    assert_eq!(unknown, RepairOutcome::Removed);
+    // The local changes were never committed, so the committed record wins although it is older.
+    let newer = apply_repair(
+        &mut table,
+        2,
+        Some((STAMP_A.epoch, 3)),
+        Some(record(2, STAMP_A, 2)),
     );
+    assert!(matches!(newer, RepairOutcome::Added(_)), "{newer:?}");
+
+    let committed: Digest = [&record(2, STAMP_A, 2), &record(3, STAMP_A, 1)]
+        .into_iter()
+        .collect();
+    assert_eq!(*table.digest(), committed);
+    assert_eq!(table.pending_changes(), 0, "a standby publishes nothing");
 }
 
 #[test]
-fn an_active_node_tells_again_what_the_cluster_has_missed() {
+fn active_node_republishes_sessions_that_the_cluster_has_missed() {
     let mut table = active();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, A, 1)), at(0), &mut gone);
-    table.install(&SessionChange::Put(record(2, A, 2)), at(0), &mut gone);
-    let first = take(&mut table);
-    assert_eq!(first.len(), 2, "as the active one it vouches for both");
+    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
+    table.install(&SessionChange::Put(record(2, STAMP_A, 2)), at(0), &mut gone);
+    let first = take_changes(&mut table);
+    assert_eq!(first.len(), 2, "the active node republishes both");
 
-    let unknown = apply_repair(&mut table, 1, Some((B.epoch, 1)), None);
-    let newer = apply_repair(&mut table, 2, Some((B.epoch, 1)), Some(record(2, A, 2)));
+    let unknown = apply_repair(&mut table, 1, Some((STAMP_B.epoch, 1)), None);
+    let newer = apply_repair(
+        &mut table,
+        2,
+        Some((STAMP_B.epoch, 1)),
+        Some(record(2, STAMP_A, 2)),
+    );
 
-    assert_eq!([unknown, newer], [Repaired::ToldAgain; 2]);
-    let told = take(&mut table);
-    let ranks: Vec<_> = told.iter().map(SessionChange::rank).collect();
-    assert_eq!(ranks, [(B.epoch, 2), (B.epoch, 2)]);
+    assert_eq!([unknown, newer], [RepairOutcome::Republished; 2]);
+    let published = take_changes(&mut table);
+    let ranks: Vec<_> = published.iter().map(SessionChange::rank).collect();
+    assert_eq!(ranks, [(STAMP_B.epoch, 2), (STAMP_B.epoch, 2)]);
 }
 
 #[test]
-fn an_active_node_ends_again_what_it_has_ended_and_takes_what_it_should_have_inherited() {
+fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
     let mut table = active();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, A, 1)), at(0), &mut gone);
-    take(&mut table);
+    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
+    take_changes(&mut table);
 
-    // Told under the present epoch and not here any more: its end got lost.
-    let ended = apply_repair(&mut table, 7, None, Some(record(7, B, 4)));
-    assert_eq!(ended, Repaired::EndedAgain);
+    // Published in the current epoch but absent here, so its removal was lost.
+    let ended = apply_repair(&mut table, 7, None, Some(record(7, STAMP_B, 4)));
+    assert_eq!(ended, RepairOutcome::RemovalRepublished);
     assert_eq!(
-        take(&mut table),
+        take_changes(&mut table),
         [SessionChange::Remove {
             id: SessionId(7),
-            epoch: B.epoch,
+            epoch: STAMP_B.epoch,
             version: 5
         }]
     );
 
-    let inherited = apply_repair(&mut table, 8, None, Some(record(8, A, 4)));
-    assert!(matches!(inherited, Repaired::Added(_)), "{inherited:?}");
-    let told = take(&mut table);
-    assert_eq!(told.first().map(SessionChange::id), Some(SessionId(8)));
+    let inherited = apply_repair(&mut table, 8, None, Some(record(8, STAMP_A, 4)));
+    assert!(
+        matches!(inherited, RepairOutcome::Added(_)),
+        "{inherited:?}"
+    );
+    let published = take_changes(&mut table);
+    assert_eq!(published.first().map(SessionChange::id), Some(SessionId(8)));
 
-    let newer = apply_repair(&mut table, 1, Some((B.epoch, 1)), Some(record(1, B, 6)));
-    assert!(matches!(newer, Repaired::Replaced(_)), "{newer:?}");
+    let newer = apply_repair(
+        &mut table,
+        1,
+        Some((STAMP_B.epoch, 1)),
+        Some(record(1, STAMP_B, 6)),
+    );
+    assert!(matches!(newer, RepairOutcome::Replaced(_)), "{newer:?}");
 }
 
 #[test]
-fn what_has_changed_since_it_was_compared_is_left_alone() {
+fn repair_is_skipped_if_the_session_changed_since_the_comparison() {
     let mut table = standby();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, A, 2)), at(0), &mut gone);
+    table.install(&SessionChange::Put(record(1, STAMP_A, 2)), at(0), &mut gone);
     let before = table.digest().clone();
 
-    for (id, held, agreed) in [
-        // It was older when it was compared.
-        (1, Some((A.epoch, 1)), None),
-        // It was not here yet.
-        (1, None, Some(record(1, A, 3))),
-        // It is gone meanwhile.
-        (2, Some((A.epoch, 1)), None),
+    for (id, held, committed) in [
+        // The session was older at the comparison.
+        (1, Some((STAMP_A.epoch, 1)), None),
+        // The session was absent at the comparison.
+        (1, None, Some(record(1, STAMP_A, 3))),
+        // The session has been removed since.
+        (2, Some((STAMP_A.epoch, 1)), None),
         // There is no difference any more.
-        (1, Some((A.epoch, 2)), Some(record(1, A, 2))),
+        (1, Some((STAMP_A.epoch, 2)), Some(record(1, STAMP_A, 2))),
     ] {
         assert_eq!(
-            apply_repair(&mut table, id, held, agreed),
-            Repaired::Outdated
+            apply_repair(&mut table, id, held, committed),
+            RepairOutcome::Outdated
         );
     }
     assert_eq!(*table.digest(), before);
 }
 
 #[test]
-fn every_session_of_the_chosen_shards_is_listed_once_in_pieces() {
+fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
     let mut table = standby();
     let mut gone = Vec::new();
     for number in 0..50 {
-        table.install(&SessionChange::Put(record(number, A, 1)), at(0), &mut gone);
+        table.install(
+            &SessionChange::Put(record(number, STAMP_A, 1)),
+            at(0),
+            &mut gone,
+        );
     }
     let chosen = [SessionId(3).shard(), SessionId(4).shard()];
     let set: ShardSet = chosen.into_iter().collect();
     let mut held = Vec::new();
     let mut from = Some(0);
     while let Some(place) = from {
-        from = table.held(&set, place, 7, &mut held);
+        from = table.list_for_audit(&set, place, 7, &mut held);
     }
     let mut ids: Vec<_> = held.iter().map(|held| held.id).collect();
     ids.sort_unstable();
@@ -137,47 +157,47 @@ fn every_session_of_the_chosen_shards_is_listed_once_in_pieces() {
 }
 
 #[test]
-fn what_waits_to_be_told_is_no_difference() {
+fn session_with_unpublished_changes_is_neither_listed_nor_repaired() {
     let mut table = active();
     let mut gone = Vec::new();
-    table.install(&SessionChange::Put(record(1, A, 1)), at(0), &mut gone);
+    table.install(&SessionChange::Put(record(1, STAMP_A, 1)), at(0), &mut gone);
     let all: ShardSet = (0..types::DIGEST_SHARDS).collect();
     let mut held = Vec::new();
-    table.held(&all, 0, 100, &mut held);
+    table.list_for_audit(&all, 0, 100, &mut held);
     assert_eq!(held, []);
     assert_eq!(
-        apply_repair(&mut table, 1, Some((A.epoch, 1)), None),
-        Repaired::Outdated
+        apply_repair(&mut table, 1, Some((STAMP_A.epoch, 1)), None),
+        RepairOutcome::Outdated
     );
 }
 
 fn apply_repair(
-    table: &mut Table,
+    table: &mut SessionTable,
     id: u128,
-    held: Option<(Epoch, u32)>,
-    agreed: Option<SessionRecord>,
-) -> Repaired {
+    local_rank: Option<(Epoch, u32)>,
+    committed: Option<SessionRecord>,
+) -> RepairOutcome {
     let repair = Repair {
         id: SessionId(id),
-        held,
-        agreed,
+        local_rank,
+        committed,
     };
     table.repair(&repair, at(1), &mut Vec::new())
 }
 
-fn take(table: &mut Table) -> Vec<SessionChange> {
+fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(&PerGroup::all(B), usize::MAX, &mut changes);
+    table.take_changes(&PerGroup::all(STAMP_B), usize::MAX, &mut changes);
     changes
 }
 
-fn standby() -> Table {
-    Table::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
+fn standby() -> SessionTable {
+    SessionTable::new(100, ahash::RandomState::with_seeds(1, 2, 3, 4))
 }
 
-fn active() -> Table {
+fn active() -> SessionTable {
     let mut table = standby();
-    table.adopt(GroupId::First, at(0));
+    table.activate(GroupId::First, at(0));
     table
 }
 

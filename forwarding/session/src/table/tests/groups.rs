@@ -1,39 +1,45 @@
-//! Two tables that are both active, each for a redundancy group of its own.
+//! Tests of two active tables that each own a different redundancy group.
 
 use super::*;
 
-const OF_B: GroupId = GroupId::Second;
+const GROUP_B: GroupId = GroupId::Second;
 
-fn both() -> (Table, Table) {
-    let mut b = Table::new(1000, hasher());
-    b.adopt(OF_B, at(0));
-    (active(), b)
+fn two_active_tables() -> (SessionTable, SessionTable) {
+    let mut b = SessionTable::new(1000, hasher());
+    b.activate(GROUP_B, at(0));
+    (active_table(), b)
 }
 
-/// As node b opens it. An id that differed in its group alone would be that of a session which has moved.
-fn of_b(new: NewSession) -> NewSession {
+/// Gives `new` an ID allocated by node B. An ID that differed only in its group would denote a session that has moved
+/// between groups.
+fn with_node_b_id(new: NewSession) -> NewSession {
     NewSession {
-        id: SessionId(new.id.0 | crate::SessionIds::new(B.owner, 0, 7).make(OF_B).0),
+        id: SessionId(
+            new.id.0
+                | crate::SessionIdGenerator::new(STAMP_B.owner, 0, 7)
+                    .generate(GROUP_B)
+                    .0,
+        ),
         ..new
     }
 }
 
-fn hear(table: &mut Table, changes: &[SessionChange]) {
+fn install_all(table: &mut SessionTable, changes: &[SessionChange]) {
     for change in changes {
         table.install(change, at(1), &mut Vec::new());
     }
 }
 
 #[test]
-fn a_group_that_comes_gives_its_own_sessions_their_time_again_and_no_others() {
-    let (mut a, mut b) = both();
+fn group_takeover_restarts_idle_timers_of_that_group_only() {
+    let (mut a, mut b) = two_active_tables();
     let own = a.open(udp(1), at(0)).unwrap();
     let timeout = a.get(own).unwrap().idle_timeout();
-    b.open(of_b(udp(2)), at(0)).unwrap();
-    hear(&mut a, &take(&mut b, B));
+    b.open(with_node_b_id(udp(2)), at(0)).unwrap();
+    install_all(&mut a, &take_changes(&mut b, STAMP_B));
 
     let taken_over = at(0) + timeout / 2;
-    a.adopt(OF_B, taken_over);
+    a.activate(GROUP_B, taken_over);
     let groups = |gone: Vec<SessionRecord>| gone.iter().map(|it| it.id.group()).collect::<Vec<_>>();
     let second = Duration::from_secs(1);
     assert_eq!(
@@ -42,21 +48,21 @@ fn a_group_that_comes_gives_its_own_sessions_their_time_again_and_no_others() {
     );
     assert_eq!(
         groups(expire(&mut a, taken_over + timeout + second)),
-        [OF_B]
+        [GROUP_B]
     );
 }
 
-/// Both ends of a conversation begin it at once, each at the node that owns what leaves towards the other.
+/// Both endpoints initiate at the same time, each through the node that owns its egress interface.
 #[test]
-fn of_two_sessions_with_the_same_keys_that_of_the_first_group_stays_everywhere() {
-    let (mut a, mut b) = both();
+fn first_group_wins_a_flow_key_conflict_on_both_nodes() {
+    let (mut a, mut b) = two_active_tables();
     a.open(udp(1), at(0)).unwrap();
-    b.open(of_b(udp(1)), at(0)).unwrap();
-    let mut log = [take(&mut b, B), take(&mut a, A)].concat();
-    hear(&mut a, &log);
-    hear(&mut b, &log);
-    log = [take(&mut a, A), take(&mut b, B)].concat();
-    let ended = of_b(udp(1)).id;
+    b.open(with_node_b_id(udp(1)), at(0)).unwrap();
+    let mut log = [take_changes(&mut b, STAMP_B), take_changes(&mut a, STAMP_A)].concat();
+    install_all(&mut a, &log);
+    install_all(&mut b, &log);
+    log = [take_changes(&mut a, STAMP_A), take_changes(&mut b, STAMP_B)].concat();
+    let ended = with_node_b_id(udp(1)).id;
     assert!(
         matches!(log[..], [SessionChange::Remove { id, .. }] if id == ended),
         "{log:?}"

@@ -1,26 +1,26 @@
-//! How long a session lives, by protocol and state.
+//! Tests of session timeouts by protocol and state.
 
 use super::*;
 
 #[test]
-fn udp_is_established_by_the_first_packet_back() {
-    let mut table = active();
+fn udp_is_established_by_the_first_reply() {
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
     assert_eq!(
         table.touch(hit(slot, Direction::Forward), None, 100, at(1)),
-        Touched::default()
+        Transitions::default()
     );
     let touched = table.touch(hit(slot, Direction::Reverse), None, 60, at(2));
     assert_eq!(
         touched,
-        Touched {
+        Transitions {
             established: true,
             closed: false
         }
     );
     assert_eq!(
         table.touch(hit(slot, Direction::Reverse), None, 60, at(3)),
-        Touched::default()
+        Transitions::default()
     );
     let session = table.get(slot).unwrap();
     assert_eq!(
@@ -40,19 +40,19 @@ fn udp_is_established_by_the_first_packet_back() {
     assert_eq!(session.last_seen(), at(3));
 }
 
-/// A step: who sends what, what that changes, and how long the session may be idle afterwards.
+/// Each step has a direction, a segment, the expected state change and the resulting idle timeout in seconds.
 #[test]
-fn tcp_ages_by_its_state() {
+fn tcp_idle_timeout_depends_on_connection_state() {
     let (forward, reverse) = (Direction::Forward, Direction::Reverse);
-    let established = Touched {
+    let established = Transitions {
         established: true,
         closed: false,
     };
-    let closed = Touched {
+    let closed = Transitions {
         established: false,
         closed: true,
     };
-    let none = Touched::default();
+    let none = Transitions::default();
     for steps in [
         vec![
             (forward, Syn, none, 10),
@@ -64,7 +64,7 @@ fn tcp_ages_by_its_state() {
             (reverse, Ack, closed, 240),
             (forward, Syn, none, 10),
         ],
-        // Refused: no reason to remember that for long.
+        // A refused connection keeps the short initial timeout.
         vec![(reverse, Rst, closed, 10), (forward, Syn, none, 10)],
         // A reset that may be forged shortens the idle time and closes nothing.
         vec![
@@ -74,7 +74,7 @@ fn tcp_ages_by_its_state() {
             (forward, Ack, none, 1900),
         ],
     ] {
-        let mut table = active();
+        let mut table = active_table();
         let slot = table.open(tcp(1, Syn), at(0)).unwrap();
         for (direction, segment, touched, idle) in steps {
             let context = format!("{direction:?} {segment:?}");
@@ -87,8 +87,8 @@ fn tcp_ages_by_its_state() {
 }
 
 #[test]
-fn a_connection_older_than_its_session_is_established_by_the_first_segment_back() {
-    let mut table = active();
+fn midstream_tcp_session_is_established_by_the_first_reply() {
+    let mut table = active_table();
     let slot = table.open(tcp(1, Ack), at(0)).unwrap();
     assert_eq!(
         table.get(slot).unwrap().record().tcp,
@@ -96,7 +96,7 @@ fn a_connection_older_than_its_session_is_established_by_the_first_segment_back(
     );
     assert_eq!(
         table.touch(hit(slot, Direction::Forward), Some(Ack), 40, at(0)),
-        Touched::default()
+        Transitions::default()
     );
     assert_eq!(
         table.get(slot).unwrap().idle_timeout(),
@@ -111,8 +111,8 @@ fn a_connection_older_than_its_session_is_established_by_the_first_segment_back(
 }
 
 #[test]
-fn an_operators_shorter_timeout_holds_for_closing_connections_too() {
-    let mut table = active();
+fn shorter_configured_timeout_also_applies_to_closing_connections() {
+    let mut table = active_table();
     let timeouts = Timeouts {
         initial_ms: 2_000,
         established_ms: 5_000,
@@ -139,21 +139,21 @@ fn an_operators_shorter_timeout_holds_for_closing_connections_too() {
     );
 }
 
-/// RFC 4787 REQ-5: a mapping that was only used outwards lives as long on the node that takes over.
+/// RFC 4787 REQ-5: a mapping with only outbound traffic keeps its timeout on the node that takes over.
 #[test]
-fn a_replicated_session_that_nobody_has_answered_keeps_its_own_initial_timeout() {
+fn replicated_unreplied_session_keeps_its_initial_timeout() {
     let timeouts = Timeouts {
         initial_ms: 120_000,
         established_ms: 180_000,
     };
-    let mut owner = active();
+    let mut owner = active_table();
     let new = NewSession { timeouts, ..udp(1) };
     owner.open(new, at(0)).unwrap();
-    let changes = take(&mut owner, A);
+    let changes = take_changes(&mut owner, STAMP_A);
 
-    let mut other = Table::new(10, hasher());
+    let mut other = SessionTable::new(10, hasher());
     let installed = other.install(&changes[0], at(0), &mut Vec::new());
-    let Installed::Added(slot) = installed else {
+    let InstallOutcome::Added(slot) = installed else {
         panic!("{installed:?}");
     };
     let session = other.get(slot).unwrap();
@@ -162,8 +162,8 @@ fn a_replicated_session_that_nobody_has_answered_keeps_its_own_initial_timeout()
 }
 
 #[test]
-fn idle_sessions_end_and_busy_ones_stay() {
-    let mut table = active();
+fn idle_sessions_expire_and_busy_ones_stay() {
+    let mut table = active_table();
     let idle = table.open(udp(1), at(0)).unwrap();
     let busy = table.open(udp(2), at(0)).unwrap();
     for second in 1..=30 {
@@ -174,10 +174,10 @@ fn idle_sessions_end_and_busy_ones_stay() {
     assert!(table.get(idle).is_none() && table.get(busy).is_some());
 }
 
-/// The timer of the old, long timeout must not keep what has closed meanwhile.
+/// The timer of the longer established timeout must not keep a closed session alive.
 #[test]
 fn a_state_with_a_shorter_timeout_takes_effect_at_once() {
-    let mut table = active();
+    let mut table = active_table();
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
     table.touch(hit(slot, Direction::Reverse), Some(SynAck), 40, at(0));
     table.touch(hit(slot, Direction::Forward), Some(Ack), 40, at(0));
@@ -188,22 +188,22 @@ fn a_state_with_a_shorter_timeout_takes_effect_at_once() {
 
 /// Invariant 4 of the design: a takeover copies nothing and touches no session.
 #[test]
-fn on_standby_nothing_ends_and_a_takeover_counts_every_session_as_seen_now() {
-    let mut table = Table::new(200_000, hasher());
+fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
+    let mut table = SessionTable::new(200_000, hasher());
     let mut gone = Vec::new();
     for number in 0..100_000 {
-        table.install(&put(number, A, 1), at(0), &mut gone);
+        table.install(&put(number, STAMP_A, 1), at(0), &mut gone);
     }
     assert!(
         !table.expire(at(10_000), usize::MAX, &mut gone, |_| None),
         "timers stand still on standby"
     );
-    table.adopt(GroupId::First, at(10_000));
+    table.activate(GroupId::First, at(10_000));
     assert!(
         !table.expire(at(10_000), 1000, &mut gone, |_| None),
         "nothing is due at the takeover"
     );
-    let mut looks = 0;
+    let mut expiry_batches = 0;
     for tick in 0..1000 {
         while table.expire(
             at(10_000) + Duration::from_millis(tick * 100),
@@ -211,7 +211,7 @@ fn on_standby_nothing_ends_and_a_takeover_counts_every_session_as_seen_now() {
             &mut gone,
             |_| None,
         ) {
-            looks += 1;
+            expiry_batches += 1;
         }
     }
     assert_eq!(
@@ -220,16 +220,16 @@ fn on_standby_nothing_ends_and_a_takeover_counts_every_session_as_seen_now() {
         "100 s are less than UDP's 180 s"
     );
     assert!(
-        looks < 1000,
-        "looks are spread over the timeout: {looks} hundreds"
+        expiry_batches < 1000,
+        "looks are spread over the timeout: {expiry_batches} hundreds"
     );
     while table.expire(at(10_181), 1000, &mut gone, |_| None) {}
     assert_eq!((gone.len(), table.len()), (100_000, 0));
 }
 
 #[test]
-fn expiry_looks_at_no_more_timers_than_it_is_allowed() {
-    let mut table = active();
+fn expiry_processes_at_most_its_budget_of_timers() {
+    let mut table = active_table();
     for number in 0..100 {
         table.open(udp(number), at(0)).unwrap();
     }

@@ -3,8 +3,8 @@
 use super::*;
 
 #[test]
-fn both_directions_lead_to_the_session_and_leave_translated() {
-    let mut table = active();
+fn lookup_finds_both_directions_and_outgoing_keys_are_translated() {
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
     let session = table.get(slot).unwrap();
     assert_eq!(session.mapping(), Some((endpoint(18, 1), endpoint(19, 1))));
@@ -14,9 +14,12 @@ fn both_directions_lead_to_the_session_and_leave_translated() {
     ] {
         assert_eq!(
             table.lookup(&session.key(direction)),
-            Some(Hit { slot, direction })
+            Some(SessionMatch { slot, direction })
         );
-        assert_eq!(session.outgoing(direction), session.key(other).reversed());
+        assert_eq!(
+            session.outgoing_key(direction),
+            session.key(other).reversed()
+        );
     }
     assert_eq!(
         table.lookup(&session.key(Direction::Forward).reversed()),
@@ -26,8 +29,8 @@ fn both_directions_lead_to_the_session_and_leave_translated() {
 }
 
 #[test]
-fn a_table_takes_no_more_than_its_limit_and_no_key_twice() {
-    let mut table = Table::new(2, hasher());
+fn open_fails_on_duplicate_key_or_full_table() {
+    let mut table = SessionTable::new(2, hasher());
     table.open(udp(1), at(0)).unwrap();
     let twice = NewSession {
         id: SessionId(99),
@@ -42,15 +45,15 @@ fn a_table_takes_no_more_than_its_limit_and_no_key_twice() {
     assert_eq!((table.len(), table.limit()), (2, 2));
 }
 
-/// A million sessions are to fit into some 240 MB, indexes included.
+/// A million sessions must fit into about 240 MB, indexes included.
 #[test]
 fn a_session_takes_176_bytes() {
     assert_eq!(size_of::<Option<Session>>(), 176);
 }
 
 #[test]
-fn shares_count_what_is_there_and_tell_once_what_came_and_went() {
-    let mut table = active();
+fn per_service_counts_report_opened_and_ended_sessions_once() {
+    let mut table = active_table();
     let of_mail = NewSession {
         service: Name::from("mail"),
         ..udp(3)
@@ -59,7 +62,7 @@ fn shares_count_what_is_there_and_tell_once_what_came_and_went() {
     table.remove(second);
     table.remove(mail);
     let mut take = || {
-        let shares = table.take_shares().into_iter();
+        let shares = table.take_breakdown().into_iter();
         let mut shares: Vec<_> = shares
             .map(|it| [it.sessions, it.opened, it.ended])
             .collect();

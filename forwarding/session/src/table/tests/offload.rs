@@ -5,7 +5,7 @@ use super::*;
 const FORWARD: Direction = Direction::Forward;
 const REVERSE: Direction = Direction::Reverse;
 
-fn evicted_flows(table: &mut Table) -> Vec<FlowKey> {
+fn evicted_flows(table: &mut SessionTable) -> Vec<FlowKey> {
     let flows = core::iter::from_fn(|| table.next_evicted_flow());
     let mut keys: Vec<_> = flows.map(|flow| flow.key).collect();
     keys.reverse();
@@ -13,8 +13,8 @@ fn evicted_flows(table: &mut Table) -> Vec<FlowKey> {
 }
 
 #[test]
-fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_coming() {
-    let mut table = active();
+fn flow_is_offloaded_on_second_packet_and_retried_with_backoff() {
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
     let offloaded: Vec<u32> = (1..=20)
         .filter(|_| {
@@ -42,13 +42,13 @@ fn a_direction_is_taught_with_its_second_packet_and_again_when_packets_keep_comi
 
     table.remove(slot);
     assert_eq!(evicted_flows(&mut table), [forward]);
-    assert_eq!(evicted_flows(&mut table), [], "told once");
+    assert_eq!(evicted_flows(&mut table), [], "evicted only once");
 }
 
-/// What is taken back from the fast path belongs to the session it was of, and to nobody who has its keys now.
+/// The counters of an evicted flow are credited to its original session, never to a newer session with the same keys.
 #[test]
-fn packets_that_the_fast_path_counted_are_the_sessions_own() {
-    let mut table = active();
+fn fast_path_counters_are_credited_to_the_original_session() {
+    let mut table = active_table();
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
     for (direction, segment) in [(FORWARD, Syn), (REVERSE, SynAck), (FORWARD, Ack)] {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
@@ -56,36 +56,40 @@ fn packets_that_the_fast_path_counted_are_the_sessions_own() {
     assert!(table.offload_flow(hit(slot, FORWARD), 1, |_| false));
     table.touch(hit(slot, REVERSE), Some(Fin), 60, at(1));
     let flow = table.next_evicted_flow().unwrap();
-    let repeated = OffloadUsage {
+    let offload_usage = OffloadUsage {
         volume: Volume {
             packets: 7,
             bytes: 700,
         },
-        last: Some(at(5)),
+        last_packet_at: Some(at(5)),
     };
-    let same = table.goes_on(&flow).unwrap();
+    let same = table.session_of_evicted(&flow).unwrap();
     assert_eq!(same, hit(slot, FORWARD));
-    table.credit(same, repeated);
+    table.credit(same, offload_usage);
     let session = table.get(slot).unwrap();
     let counted = session.volume(FORWARD);
     assert_eq!((counted.packets, counted.bytes), (9, 820));
     assert_eq!(session.last_seen(), at(5));
 
     table.remove(slot);
-    assert_eq!(table.goes_on(&flow), None);
+    assert_eq!(table.session_of_evicted(&flow), None);
     let again = NewSession {
         id: SessionId(77),
         ..tcp(1, Syn)
     };
     table.open(again, at(9)).unwrap();
-    assert_eq!(table.goes_on(&flow), None, "another session with its keys");
+    assert_eq!(
+        table.session_of_evicted(&flow),
+        None,
+        "another session with its keys"
+    );
 }
 
 #[test]
-fn a_connection_is_taught_between_its_handshake_and_its_first_fin() {
-    let mut table = active();
+fn tcp_flow_is_offloaded_between_handshake_and_first_fin() {
+    let mut table = active_table();
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
-    let step = |table: &mut Table, direction, segment| {
+    let step = |table: &mut SessionTable, direction, segment| {
         table.touch(hit(slot, direction), Some(segment), 60, at(0));
         table.offload_flow(hit(slot, direction), 1, |_| false)
     };
@@ -101,16 +105,16 @@ fn a_connection_is_taught_between_its_handshake_and_its_first_fin() {
 
 #[test]
 fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
-    let mut table = active();
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
     for _ in 0..2 {
         table.touch(hit(slot, FORWARD), None, 100, at(0));
     }
-    let mut asked = 0;
-    let mut expire = |table: &mut Table, now, seen| {
+    let mut fast_path_reads = 0;
+    let mut expire = |table: &mut SessionTable, now, seen| {
         let mut gone = Vec::new();
         while table.expire(now, 10, &mut gone, |_| {
-            asked += 1;
+            fast_path_reads += 1;
             seen
         }) {}
         gone.len()
@@ -123,28 +127,28 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
         "its time runs from then"
     );
     assert_eq!(expire(&mut table, at(19), Some(at(8))), 1);
-    assert_eq!(asked, 2, "only when it would end otherwise");
+    assert_eq!(fast_path_reads, 2, "only when it would end otherwise");
 }
 
-/// What a standby is told makes it hot: the other node's sessions are known to its fast path before it takes over.
+/// A hot standby offloads replicated sessions to its fast path before it takes over.
 #[test]
-fn a_standby_teaches_what_it_is_told_and_takes_it_back() {
-    let mut table = Table::new(1000, hasher());
+fn standby_offloads_replicated_sessions_and_evicts_removed_ones() {
+    let mut table = SessionTable::new(1000, hasher());
     let mut gone = Vec::new();
-    let Installed::Added(slot) = table.install(&put(1, A, 1), at(0), &mut gone) else {
+    let InstallOutcome::Added(slot) = table.install(&put(1, STAMP_A, 1), at(0), &mut gone) else {
         panic!("a new session");
     };
     assert!(
         table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1)
     );
     assert!(!table.offload_replicated(slot, FORWARD, 1), "once");
-    let installed = table.install(&put(1, A, 2), at(0), &mut gone);
-    assert_eq!(installed, Installed::Updated(slot));
+    let installed = table.install(&put(1, STAMP_A, 2), at(0), &mut gone);
+    assert_eq!(installed, InstallOutcome::Updated(slot));
     assert!(
         !table.offload_replicated(slot, FORWARD, 1),
         "nothing has changed"
     );
     assert_eq!(evicted_flows(&mut table), []);
-    table.install(&remove(1, A, 3), at(0), &mut gone);
+    table.install(&remove(1, STAMP_A, 3), at(0), &mut gone);
     assert_eq!(evicted_flows(&mut table), [udp(1).forward, udp(1).reverse]);
 }

@@ -4,49 +4,56 @@ use super::*;
 
 #[test]
 fn changes_are_merged_by_session_and_stamped_in_order() {
-    let mut table = active();
+    let mut table = active_table();
     let slot = table.open(tcp(1, Syn), at(0)).unwrap();
     table.touch(hit(slot, Direction::Reverse), Some(SynAck), 40, at(0));
     assert_eq!(table.pending_changes(), 1);
-    let changes = take(&mut table, A);
-    assert_eq!(ranks(&changes), [(A.epoch, 1)]);
+    let changes = take_changes(&mut table, STAMP_A);
+    assert_eq!(ranks(&changes), [(STAMP_A.epoch, 1)]);
     let SessionChange::Put(record) = &changes[0] else {
         panic!("{changes:?}")
     };
     assert_eq!(
         (record.owner, record.tcp),
-        (A.owner, Some(TcpState::SynReceived))
+        (STAMP_A.owner, Some(TcpState::SynReceived))
     );
-    assert_eq!(take(&mut table, A), [], "nothing happened since");
+    assert_eq!(
+        take_changes(&mut table, STAMP_A),
+        [],
+        "nothing happened since"
+    );
     table.touch(hit(slot, Direction::Forward), None, 40, at(1));
     assert_eq!(
-        take(&mut table, A),
+        take_changes(&mut table, STAMP_A),
         [],
-        "a packet that changes no state is no news"
+        "a packet that changes no state is not published"
     );
 
     table.touch(hit(slot, Direction::Forward), Some(Ack), 40, at(1));
-    assert_eq!(ranks(&take(&mut table, A)), [(A.epoch, 2)]);
+    assert_eq!(
+        ranks(&take_changes(&mut table, STAMP_A)),
+        [(STAMP_A.epoch, 2)]
+    );
     table.touch(hit(slot, Direction::Forward), Some(Fin), 40, at(1));
     assert_eq!(
-        ranks(&take(&mut table, B)),
-        [(B.epoch, 1)],
-        "a new epoch counts anew"
+        ranks(&take_changes(&mut table, STAMP_B)),
+        [(STAMP_B.epoch, 1)],
+        "a new epoch restarts the version"
     );
     table.remove(slot);
     let end = SessionChange::Remove {
         id: SessionId(1),
-        epoch: B.epoch,
+        epoch: STAMP_B.epoch,
         version: 2,
     };
-    assert_eq!(take(&mut table, B), [end]);
+    assert_eq!(take_changes(&mut table, STAMP_B), [end]);
 }
 
 #[test]
-fn a_new_way_out_is_news_and_the_same_one_is_not() {
-    let mut table = active();
+fn reroute_is_published_only_if_the_next_hop_changes() {
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
-    take(&mut table, A);
+    take_changes(&mut table, STAMP_A);
     let hops = table.get(slot).unwrap().hops();
     assert!(!table.reroute(slot, hops, at(1)));
     assert_eq!(table.pending_changes(), 0);
@@ -59,27 +66,27 @@ fn a_new_way_out_is_news_and_the_same_one_is_not() {
     assert_eq!(table.pending_changes(), 1);
     let session = table.get(slot).unwrap();
     assert_eq!(session.hops(), elsewhere);
-    // The fast path forgets when it saw a packet last.
+    // Rerouting refreshes `last_seen`, because evicting the flow discards the fast path's timestamp.
     assert_eq!(session.last_seen(), at(1));
 }
 
 #[test]
-fn a_session_that_came_and_went_between_two_calls_is_never_told() {
-    let mut table = active();
+fn session_opened_and_removed_between_batches_is_never_published() {
+    let mut table = active_table();
     for number in 0..1000 {
         let slot = table.open(udp(number), at(0)).unwrap();
         table.remove(slot);
     }
     assert_eq!(table.pending_changes(), 0);
-    assert_eq!(take(&mut table, A), []);
+    assert_eq!(take_changes(&mut table, STAMP_A), []);
 }
 
-/// The new one may have the keys and the port of the old one, and the other node has to let go first.
+/// A new session may reuse the keys and NAT port of a removed one, so the peer node must release those first.
 #[test]
-fn what_ended_is_told_before_what_began() {
-    let mut table = active();
+fn removals_are_published_before_new_sessions() {
+    let mut table = active_table();
     let slot = table.open(udp(1), at(0)).unwrap();
-    take(&mut table, A);
+    take_changes(&mut table, STAMP_A);
     table.remove(slot);
     table
         .open(
@@ -91,7 +98,10 @@ fn what_ended_is_told_before_what_began() {
         )
         .unwrap();
     let mut changes = Vec::new();
-    assert_eq!(table.take_changes(&PerGroup::all(A), 1, &mut changes), 1);
+    assert_eq!(
+        table.take_changes(&PerGroup::all(STAMP_A), 1, &mut changes),
+        1
+    );
     assert!(matches!(
         changes[0],
         SessionChange::Remove {
@@ -99,17 +109,20 @@ fn what_ended_is_told_before_what_began() {
             ..
         }
     ));
-    assert_eq!(table.take_changes(&PerGroup::all(A), 10, &mut changes), 1);
+    assert_eq!(
+        table.take_changes(&PerGroup::all(STAMP_A), 10, &mut changes),
+        1
+    );
     assert!(matches!(&changes[1], SessionChange::Put(record) if record.id == SessionId(77)));
 }
 
 #[test]
-fn removals_that_nobody_takes_stay_within_bounds() {
-    let mut table = Table::new(10, hasher());
-    table.adopt(GroupId::First, at(0));
+fn queue_of_unpublished_removals_is_bounded() {
+    let mut table = SessionTable::new(10, hasher());
+    table.activate(GroupId::First, at(0));
     for number in 0..25 {
-        let installed = table.install(&put(number, A, 1), at(0), &mut Vec::new());
-        let Installed::Added(slot) = installed else {
+        let installed = table.install(&put(number, STAMP_A, 1), at(0), &mut Vec::new());
+        let InstallOutcome::Added(slot) = installed else {
             panic!("{installed:?}");
         };
         table.remove(slot);

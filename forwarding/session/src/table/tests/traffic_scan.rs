@@ -2,23 +2,24 @@
 
 use super::*;
 
-const NOTHING: (u64, u64, u64) = (0, 0, 0);
+const NO_TRAFFIC: (u64, u64, u64) = (0, 0, 0);
 
-/// A round at this second, while the fast path has so many packets of 100 bytes of each flow: bytes of both directions, and packets.
-fn round(table: &mut Table, second: u64, packets: u64) -> (u64, u64, u64) {
+/// Runs one scan round at `second`, with the fast path reporting `packets` packets of 100 bytes per flow. Returns
+/// forward bytes, reverse bytes and packets.
+fn scan_round(table: &mut SessionTable, second: u64, packets: u64) -> (u64, u64, u64) {
     let bytes = packets * 100;
-    let next = table.survey(at(second), |_, _| Volume { packets, bytes });
+    let next = table.scan_traffic(at(second), |_, _| Volume { packets, bytes });
     assert_eq!(next, at(second + 1));
     let mut sum = Traffic::default();
     table
-        .take_shares()
+        .take_breakdown()
         .iter()
-        .for_each(|it| sum.add(it.carried.0));
+        .for_each(|it| sum.add(it.traffic.0));
     (sum.forward_bytes, sum.reverse_bytes, sum.packets)
 }
 
-/// A session whose opener has sent two packets of 100 bytes, and whose next ones the fast path repeats.
-fn offloaded(table: &mut Table, number: u32) -> Slot {
+/// Opens a session, counts two forward packets of 100 bytes, and offloads the forward flow.
+fn open_offloaded(table: &mut SessionTable, number: u32) -> Slot {
     let slot = table.open(udp(number), at(0)).unwrap();
     for _ in 0..2 {
         table.touch(hit(slot, Direction::Forward), None, 100, at(0));
@@ -28,81 +29,80 @@ fn offloaded(table: &mut Table, number: u32) -> Slot {
 }
 
 #[test]
-fn a_round_finds_what_has_come_since_the_last_one_on_either_path() {
-    let mut table = active();
-    let slot = offloaded(&mut table, 1);
-    assert_eq!(round(&mut table, 1, 0), (200, 0, 2));
+fn scan_counts_new_traffic_from_slow_and_fast_path() {
+    let mut table = active_table();
+    let slot = open_offloaded(&mut table, 1);
+    assert_eq!(scan_round(&mut table, 1, 0), (200, 0, 2));
     table.touch(hit(slot, Direction::Reverse), None, 1_000, at(1));
-    assert_eq!(round(&mut table, 3, 10), (1_000, 1_000, 11));
+    assert_eq!(scan_round(&mut table, 3, 10), (1_000, 1_000, 11));
     assert_eq!(table.bandwidth(slot), 8_000);
-    assert_eq!(round(&mut table, 4, 10), NOTHING);
+    assert_eq!(scan_round(&mut table, 4, 10), NO_TRAFFIC);
     assert_eq!(table.bandwidth(slot), 0);
     assert_eq!(
-        round(&mut table, 5, 0),
-        NOTHING,
+        scan_round(&mut table, 5, 0),
+        NO_TRAFFIC,
         "the fast path has lost the flow"
     );
-    assert_eq!(round(&mut table, 6, 1), (100, 0, 1));
+    assert_eq!(scan_round(&mut table, 6, 1), (100, 0, 1));
 }
 
 #[test]
-fn a_session_that_has_no_turn_is_counted_at_its_end_and_leaves_nothing_to_the_next_one_in_its_place()
- {
-    let mut table = active();
-    let first = offloaded(&mut table, 1);
-    assert_eq!(round(&mut table, 1, 7), (900, 0, 9));
+fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
+    let mut table = active_table();
+    let first = open_offloaded(&mut table, 1);
+    assert_eq!(scan_round(&mut table, 1, 7), (900, 0, 9));
     table.remove(first);
-    let second = offloaded(&mut table, 2);
+    let second = open_offloaded(&mut table, 2);
     assert_eq!(first, second);
     table.remove(second);
-    table.take_shares();
-    assert_eq!(round(&mut table, 2, 0), (200, 0, 2));
-    assert_eq!(round(&mut table, 3, 0), NOTHING);
-    assert_eq!(table.take_shares(), []);
+    table.take_breakdown();
+    assert_eq!(scan_round(&mut table, 2, 0), (200, 0, 2));
+    assert_eq!(scan_round(&mut table, 3, 0), NO_TRAFFIC);
+    assert_eq!(table.take_breakdown(), []);
 }
 
 #[test]
-fn neither_another_table_nor_a_time_as_standby_makes_old_packets_new() {
-    let (mut table, mut other) = (active(), active());
-    let slot = offloaded(&mut table, 1);
-    round(&mut table, 1, 50);
-    table.pause(GroupId::First);
+fn traffic_is_not_recounted_after_migration_or_standby_period() {
+    let (mut table, mut other) = (active_table(), active_table());
+    let slot = open_offloaded(&mut table, 1);
+    scan_round(&mut table, 1, 50);
+    table.deactivate(GroupId::First);
     assert_eq!(
-        (round(&mut table, 2, 50), table.bandwidth(slot)),
-        (NOTHING, 0)
+        (scan_round(&mut table, 2, 50), table.bandwidth(slot)),
+        (NO_TRAFFIC, 0)
     );
-    table.adopt(GroupId::First, at(2));
-    assert_eq!(round(&mut table, 3, 51), (100, 0, 1));
-    other.take_over(table.give_place(slot.0).unwrap(), at(3), &mut Vec::new());
-    assert_eq!(round(&mut other, 4, 52), (100, 0, 1));
+    table.activate(GroupId::First, at(2));
+    assert_eq!(scan_round(&mut table, 3, 51), (100, 0, 1));
+    other.insert_migrated(table.extract_at(slot.0).unwrap(), at(3), &mut Vec::new());
+    assert_eq!(scan_round(&mut other, 4, 52), (100, 0, 1));
 }
 
 #[test]
-fn many_sessions_are_asked_about_in_small_pieces() {
-    let mut table = active();
+fn scan_reads_fast_path_counters_in_bounded_batches() {
+    let mut table = active_table();
     for number in 1..=300 {
-        offloaded(&mut table, number);
+        open_offloaded(&mut table, number);
     }
     let mut now = at(1);
-    let pieces = [(); 3].map(|()| {
-        let mut questions = 0;
-        now = table.survey(now, |_, _| {
-            questions += 1;
+    let batches = [(); 3].map(|()| {
+        let mut counter_reads = 0;
+        now = table.scan_traffic(now, |_, _| {
+            counter_reads += 1;
             Volume::default()
         });
-        questions
+        counter_reads
     });
-    assert_eq!((pieces, now), ([128, 128, 44], at(2)));
+    assert_eq!((batches, now), ([128, 128, 44], at(2)));
 }
 
 #[test]
-fn a_session_that_leaves_elsewhere_is_counted_there() {
-    let mut table = active();
-    let slot = offloaded(&mut table, 1);
+fn rerouted_session_is_counted_on_its_new_egress_interface() {
+    let mut table = active_table();
+    let slot = open_offloaded(&mut table, 1);
     let mut hops = table.get(slot).unwrap().hops();
     hops.forward.interface = Giid(3);
     table.reroute(slot, hops, at(1));
-    let shares = table.take_shares().into_iter();
+    let shares = table.take_breakdown().into_iter();
     let used: Vec<_> = shares
         .filter(|it| it.sessions > 0)
         .map(|it| it.egress)

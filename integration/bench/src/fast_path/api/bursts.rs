@@ -11,47 +11,52 @@ use std::thread::{Scope, ScopedJoinHandle};
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::clients::{ClientMix, Pace, Seen};
+use super::clients::{ClientMix, ClientStats, ReconnectRate};
 use super::means;
-use crate::fast_path::traffic::{Carousel, Offer};
-use crate::fast_path::{FEW, Measurement, interleave};
+use crate::fast_path::traffic::{FrameSource, Recirculator};
+use crate::fast_path::{FEW_SESSIONS, Measurement, interleave};
 use crate::forwarding::{LAB_CORE, NODE_CORE, pin};
-use crate::steal::Ticks;
+use crate::steal::CpuTicks;
 use lab::sys;
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 
-/// Some visits in a row, which share the calm between them and so are one turn. Each pair is without any client, and with all.
+/// The means over consecutive client bursts. They share their idle slices, so they count as one sample. Each pair is
+/// without and with clients.
 pub(super) struct Batch {
     pub(super) visits: usize,
-    /// Packets a second.
+    /// The forwarding rate, in packets per second.
     pub(super) rates: [f64; 2],
-    /// The share of the forwarding core's time that the host has taken.
+    /// The steal time of the forwarding core, as a fraction.
     pub(super) stolen: [f64; 2],
 }
 
-/// Lets the crowd in and out.
+/// Connects and disconnects all API clients on demand.
 struct Bursts<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
-    network: &'env Single,
-    crowd: &'env ClientMix,
-    pace: Pace,
-    /// The crowd's thread, which stays as long as the sender.
-    present: Option<(ScopedJoinHandle<'scope, Result<Seen>>, SyncSender<()>)>,
-    seen: &'env mut Seen,
+    network: &'env SingleNodeNetwork,
+    clients: &'env ClientMix,
+    pace: ReconnectRate,
+    /// The clients' thread while they are connected, and the sender whose drop stops it.
+    present: Option<(
+        ScopedJoinHandle<'scope, Result<ClientStats>>,
+        SyncSender<()>,
+    )>,
+    seen: &'env mut ClientStats,
 }
 
 impl Measurement<'_> {
-    /// Coming and leaving do not count.
-    pub(super) fn visits(
+    /// Measures forwarding with and without the clients. The time spent connecting and disconnecting is excluded.
+    pub(super) fn measure_bursts(
         &self,
-        network: &Single,
-        (crowd, pace, seen): (&ClientMix, Pace, &mut Seen),
-        packets: (&mut Offer, &mut Carousel),
+        network: &SingleNodeNetwork,
+        (clients, pace, seen): (&ClientMix, ReconnectRate, &mut ClientStats),
+        packets: (&mut FrameSource, &mut Recirculator),
     ) -> Result<Batch> {
-        // Coming and leaving take over a second: at its pace a steady visit has to be longer to be worth that. A batch ends calm.
+        // Connecting and disconnecting take over a second, so steady bursts are made longer. A batch ends without
+        // clients.
         let (stretch, seconds) = match pace {
-            Pace::Steady => (4, 10),
-            Pace::Storm => (1, 2),
+            ReconnectRate::Steady => (4, 10),
+            ReconnectRate::Storm => (1, 2),
         };
         let bench = Measurement { seconds, ..*self };
         let before = seen.recoveries;
@@ -60,42 +65,43 @@ impl Measurement<'_> {
                 let mut visits = Bursts {
                     scope,
                     network,
-                    crowd,
+                    clients,
                     pace,
                     present: None,
                     seen: &mut *seen,
                 };
-                let (mut calm, mut busy, mut since) = (Ticks::default(), Ticks::default(), None);
+                let (mut idle, mut busy, mut since) =
+                    (CpuTicks::default(), CpuTicks::default(), None);
                 let mut switch = |are_wanted| {
                     let sum = if visits.present.is_some() {
                         &mut busy
                     } else {
-                        &mut calm
+                        &mut idle
                     };
-                    if let Some((before, after)) = since.zip(Ticks::of_core(LAB_CORE)) {
+                    if let Some((before, after)) = since.zip(CpuTicks::of_core(LAB_CORE)) {
                         sum.add_between(before, after);
                     }
-                    visits.are_there(are_wanted)?;
-                    since = Ticks::of_core(LAB_CORE);
+                    visits.set_connected(are_wanted)?;
+                    since = CpuTicks::of_core(LAB_CORE);
                     Ok(())
                 };
-                let slices = bench.slices(packets, FEW, |slice| {
+                let slices = bench.slices(packets, FEW_SESSIONS, |slice| {
                     switch(interleave::is_disturbed(slice / stretch))
                 })?;
                 switch(false)?;
                 let mean = |rates: &[f64]| means(rates.iter().map(|it| [*it; 2]))[0];
                 let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
-                let turns: Vec<_> = interleave::of(&slices).collect();
+                let turns: Vec<_> = interleave::rate_pairs(&slices).collect();
                 Ok(Batch {
                     visits: turns.len(),
                     rates: means(turns.iter().copied()),
-                    stolen: [calm, busy].map(Ticks::share_stolen),
+                    stolen: [idle, busy].map(CpuTicks::stolen_fraction),
                 })
             })
         };
         let batch: Result<_> = match pace {
-            Pace::Steady => visit(),
-            Pace::Storm => without_sleep(NODE_CORE, visit)?,
+            ReconnectRate::Steady => visit(),
+            ReconnectRate::Storm => with_spinning_core(NODE_CORE, visit)?,
         };
         ensure!(
             batch.is_err() || seen.recoveries > before,
@@ -105,14 +111,14 @@ impl Measurement<'_> {
     }
 }
 
-/// During `work` a thread takes all the time of `core` that nobody else wants.
-fn without_sleep<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
+/// Runs `work` while a lowest-priority thread spins on `core`, so that the core never idles.
+fn with_spinning_core<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let filler = scope.spawn(|| {
             pin(core)?;
-            sys::run_last()?;
-            // Not `spin_loop`, at which a hypervisor takes the core away.
+            sys::set_idle_priority()?;
+            // Not `spin_loop`, which makes a hypervisor deschedule the core.
             while !std::hint::black_box(is_over.load(Ordering::Relaxed)) {}
             anyhow::Ok(())
         });
@@ -126,10 +132,11 @@ fn without_sleep<T>(core: usize, work: impl FnOnce() -> T) -> Result<T> {
 }
 
 impl Bursts<'_, '_> {
-    /// Returns when all clients are connected, or when the last one has gone. What fails in a visit is the error of its end.
-    fn are_there(&mut self, wanted: bool) -> Result<()> {
+    /// Connects all clients if `wanted`, otherwise disconnects them, and waits until that is done. An error during a
+    /// burst is returned on disconnect.
+    fn set_connected(&mut self, wanted: bool) -> Result<()> {
         if wanted && self.present.is_none() {
-            self.come();
+            self.connect();
         } else if let Some((thread, stay)) = self.present.take_if(|_| !wanted) {
             drop(stay);
             let seen = thread
@@ -140,14 +147,14 @@ impl Bursts<'_, '_> {
         Ok(())
     }
 
-    fn come(&mut self) {
+    fn connect(&mut self) {
         let ((coming, have_come), (stay, staying)) =
             (mpsc::sync_channel::<()>(0), mpsc::sync_channel(0));
-        let (network, crowd, pace) = (self.network, self.crowd, self.pace);
+        let (network, clients, pace) = (self.network, self.clients, self.pace);
         let thread = self.scope.spawn(move || {
             network.node.run(move || {
                 pin(NODE_CORE)?;
-                crowd.visit(
+                clients.run_burst(
                     pace,
                     || drop(coming),
                     || staying.try_recv() == Err(TryRecvError::Disconnected),

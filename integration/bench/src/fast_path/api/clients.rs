@@ -14,49 +14,50 @@ use tokio::sync::watch;
 
 use super::connection::{ADDRESS, Connection, Connector};
 
-/// Clients that connect at a time.
-const AT_ONCE: u32 = 10;
-/// Between two requests of one client: within its twenty a second.
-const PAUSE: Duration = Duration::from_millis(100);
-/// By then the buffers have been full for the ten seconds after which a client is closed.
-const STUCK: Duration = Duration::from_secs(17);
+/// Number of clients that connect concurrently.
+const CONCURRENT_CLIENTS: u32 = 10;
+/// Interval between two requests of one client, within its limit of twenty per second.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the stalled client keeps sending: enough to fill the buffers, plus the ten seconds after which the node
+/// disconnects it.
+const STALL_DURATION: Duration = Duration::from_secs(17);
 
-/// Long answers that are more than the buffers take, and fewer than the requests that a client may make at once.
-const CLOG: usize = 15;
+/// Number of requests with long replies that overflows the socket buffers but stays within a client's burst limit.
+const BUFFER_FILL_REQUESTS: usize = 15;
 
 /// Recoveries per second in a steady burst.
-pub(super) const STEADY: u32 = 200;
+pub(super) const STEADY_RECOVERY_RATE: u32 = 200;
 
-/// How fast the restless ones come back.
+/// The rate at which the reconnecting clients recover their sessions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Pace {
-    /// [`STEADY`] in all.
+pub(super) enum ReconnectRate {
+    /// A total of [`STEADY_RECOVERY_RATE`] recoveries per second.
     Steady,
-    /// As soon as the node has answered: its core has no rest.
+    /// Each client reconnects as soon as the node has replied, which saturates the node's core.
     Storm,
 }
 
-/// The clients of each round.
+/// The mix of WebSocket clients that runs in each round.
 pub(super) struct ClientMix {
-    pub(super) door: Connector,
+    pub(super) connector: Connector,
     pub(super) idle: usize,
     pub(super) reconnects: u32,
     pub(super) clock: Clock,
-    /// Meanwhile its thread sleeps; its connections stay.
-    pub(super) stands_still: watch::Sender<bool>,
+    /// While `true`, the clients' thread sleeps and their connections stay open.
+    pub(super) paused: watch::Sender<bool>,
 }
 
-/// What they have seen.
+/// The measurements taken by the clients.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct ClientStats {
     pub(super) recoveries: u32,
-    /// Those.
+    /// The total time taken by the recoveries.
     pub(super) took: Duration,
-    /// Of the good client, which stands still with the others.
+    /// The longest ping round trip of the well-behaved client, including the time for which all clients are paused.
     pub(super) slowest_pong: Duration,
 }
 
-impl Seen {
+impl ClientStats {
     pub(super) fn add(&mut self, more: &Self) {
         self.recoveries += more.recoveries;
         self.took += more.took;
@@ -65,46 +66,51 @@ impl Seen {
 }
 
 impl ClientMix {
-    /// On this thread, until the restless ones have had enough and the stuck one has been closed.
-    pub(super) fn come_and_go(&self) -> Result<Seen> {
-        let each = self.reconnects.div_ceil(AT_ONCE);
-        self.around(async {
-            let restless = self.restless(Pace::Storm, |recoveries| recoveries == each);
-            Ok(tokio::try_join!(restless, self.stuck())?.0)
+    /// Runs the clients on this thread, until all recoveries are done and the stalled client has been disconnected.
+    pub(super) fn run_round(&self) -> Result<ClientStats> {
+        let each = self.reconnects.div_ceil(CONCURRENT_CLIENTS);
+        self.with_background_clients(async {
+            let restless =
+                self.run_reconnecting(ReconnectRate::Storm, |recoveries| recoveries == each);
+            Ok(tokio::try_join!(restless, self.run_stalled())?.0)
         })
     }
 
-    /// On this thread: tells when all are there, and stays until it `is_over`.
-    pub(super) fn visit(
+    /// Runs the clients on this thread until `is_over` returns true. Calls `on_connected` once all are connected.
+    pub(super) fn run_burst(
         &self,
-        pace: Pace,
-        are_there: impl FnOnce(),
+        pace: ReconnectRate,
+        on_connected: impl FnOnce(),
         is_over: impl Fn() -> bool,
-    ) -> Result<Seen> {
-        self.around(async {
-            let stuck = self.clogged().await?;
-            are_there();
-            let recovered = self.restless(pace, |_| is_over()).await?;
-            stuck.catch_up_and_leave().await.map(|()| recovered)
+    ) -> Result<ClientStats> {
+        self.with_background_clients(async {
+            let stuck = self.open_stalled().await?;
+            on_connected();
+            let recovered = self.run_reconnecting(pace, |_| is_over()).await?;
+            stuck.drain_and_log_out().await.map(|()| recovered)
         })
     }
 
-    /// The idle, the mad and the good are there as long as the others, who say how many recoveries took how long.
-    fn around(&self, others: impl Future<Output = Result<(u32, Duration)>>) -> Result<Seen> {
+    /// Runs `others` alongside the idle, garbage-sending and well-behaved clients. `others` returns the number of
+    /// recoveries and their duration.
+    fn with_background_clients(
+        &self,
+        others: impl Future<Output = Result<(u32, Duration)>>,
+    ) -> Result<ClientStats> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
         runtime.block_on(async {
-            let (mut good, mut slowest_pong) = (self.door.session().await?, Duration::ZERO);
-            // Those that lose are not needed any more.
+            let (mut good, mut slowest_pong) = (self.connector.session().await?, Duration::ZERO);
+            // The other branches are dropped when one completes.
             let (recoveries, took) = tokio::select! {
-                done = self.beside_idle(others) => done?,
+                done = self.with_idle_clients(others) => done?,
                 failed = self.ping(&mut good, &mut slowest_pong) => match failed? {},
-                failed = self.mad() => match failed? {},
-                failed = self.obey() => match failed? {},
+                failed = self.send_garbage() => match failed? {},
+                failed = self.handle_pauses() => match failed? {},
             };
-            good.leave().await?;
-            Ok(Seen {
+            good.log_out().await?;
+            Ok(ClientStats {
                 recoveries,
                 took,
                 slowest_pong,
@@ -112,107 +118,121 @@ impl ClientMix {
         })
     }
 
-    async fn obey(&self) -> Result<Infallible> {
-        let mut stands_still = self.stands_still.subscribe();
+    async fn handle_pauses(&self) -> Result<Infallible> {
+        let mut paused = self.paused.subscribe();
         loop {
-            stands_still.wait_for(|it| *it).await?;
+            paused.wait_for(|it| *it).await?;
             // Blocks the thread, and so all other clients.
-            let going_on = tokio::task::unconstrained(stands_still.wait_for(|it| !*it));
-            futures::executor::block_on(going_on)?;
+            let resumed = tokio::task::unconstrained(paused.wait_for(|it| !*it));
+            futures::executor::block_on(resumed)?;
         }
     }
 
-    /// They read, which answers the node's pings, and say nothing.
-    async fn beside_idle<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let coming = futures::stream::iter(0..self.idle).map(|_| self.door.session());
-        let mut all: Vec<Connection> = coming.buffered(AT_ONCE as usize).try_collect().await?;
-        let mut heard = futures::stream::select_all(all.iter_mut().map(|it| &mut it.socket));
+    /// Runs `work` while the idle clients are connected. They only read, which answers the node's pings.
+    async fn with_idle_clients<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let coming = futures::stream::iter(0..self.idle).map(|_| self.connector.session());
+        let mut all: Vec<Connection> = coming
+            .buffered(CONCURRENT_CLIENTS as usize)
+            .try_collect()
+            .await?;
+        let mut incoming = futures::stream::select_all(all.iter_mut().map(|it| &mut it.socket));
         let listening = async {
-            while heard.next().await.is_some() {}
+            while incoming.next().await.is_some() {}
             std::future::pending().await
         };
         let done = tokio::select! {
             done = work => done?,
             never = listening => never,
         };
-        drop(heard);
+        drop(incoming);
         let leaving = futures::stream::iter(all).map(Ok);
         leaving
-            .try_for_each_concurrent(AT_ONCE as usize, Connection::leave)
+            .try_for_each_concurrent(CONCURRENT_CLIENTS as usize, Connection::log_out)
             .await?;
         Ok(done)
     }
 
-    /// Each of them recovers until its count `is_enough`.
-    async fn restless(
+    /// Runs the reconnecting clients, each until `is_enough` accepts its recovery count. Returns the total count and
+    /// the elapsed time.
+    async fn run_reconnecting(
         &self,
-        pace: Pace,
+        pace: ReconnectRate,
         is_enough: impl Fn(u32) -> bool,
     ) -> Result<(u32, Duration)> {
-        let begun = self.clock.now();
+        let started = self.clock.now();
         let one = async |_| {
-            let (mut talk, mut recoveries) = (self.door.session().await?, 0);
-            let mut turns = tokio::time::interval(Duration::from_secs(AT_ONCE.into()) / STEADY);
+            let (mut connection, mut recoveries) = (self.connector.session().await?, 0);
+            let mut turns = tokio::time::interval(
+                Duration::from_secs(CONCURRENT_CLIENTS.into()) / STEADY_RECOVERY_RATE,
+            );
             while !is_enough(recoveries) {
-                if pace == Pace::Steady {
+                if pace == ReconnectRate::Steady {
                     turns.tick().await;
                 }
-                talk = self.door.recover(talk).await?;
+                connection = self.connector.recover(connection).await?;
                 recoveries += 1;
             }
-            talk.leave().await.map(|()| recoveries)
+            connection.log_out().await.map(|()| recoveries)
         };
-        let all = futures::future::try_join_all((0..AT_ONCE).map(one)).await?;
-        Ok((all.iter().sum(), self.clock.now() - begun))
+        let all = futures::future::try_join_all((0..CONCURRENT_CLIENTS).map(one)).await?;
+        Ok((all.iter().sum(), self.clock.now() - started))
     }
 
-    /// Has asked for long answers, and read none.
-    async fn clogged(&self) -> Result<Connection> {
-        let mut talk = self.door.session().await?;
+    /// Opens a connection that has requested long replies and reads none of them.
+    async fn open_stalled(&self) -> Result<Connection> {
+        let mut connection = self.connector.session().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
         let subscriptions: Vec<_> = (200..208).map(wide).collect();
-        talk.ask(json!({ "type": "subscribe", "subscriptions": subscriptions }))
+        connection
+            .call(json!({ "type": "subscribe", "subscriptions": subscriptions }))
             .await?;
-        for _ in 0..CLOG {
-            talk.say(&long_request()).await?;
+        for _ in 0..BUFFER_FILL_REQUESTS {
+            connection.send(&long_request()).await?;
         }
-        Ok(talk)
+        Ok(connection)
     }
 
-    /// Goes on with that until it is closed.
-    async fn stuck(&self) -> Result<()> {
-        let (mut talk, until) = (self.clogged().await?, self.clock.now() + STUCK);
-        while self.clock.now() < until && talk.say(&long_request()).await.is_ok() {
-            tokio::time::sleep(PAUSE).await;
+    /// Runs a client that keeps requesting long replies without reading, until it is disconnected.
+    async fn run_stalled(&self) -> Result<()> {
+        let (mut connection, until) = (
+            self.open_stalled().await?,
+            self.clock.now() + STALL_DURATION,
+        );
+        while self.clock.now() < until && connection.send(&long_request()).await.is_ok() {
+            tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Random bytes, in the place of TLS and in that of a frame.
-    async fn mad(&self) -> Result<Infallible> {
+    /// Repeatedly sends random bytes in place of a TLS handshake and in place of a WebSocket frame.
+    async fn send_garbage(&self) -> Result<Infallible> {
         let mut random = Random::new(64);
         loop {
             let noise: Vec<_> = (0..600).flat_map(|_| random.next().to_le_bytes()).collect();
             let _or_closed = TcpStream::connect(ADDRESS).await?.write_all(&noise).await;
             let _or_closed = self
-                .door
+                .connector
                 .open()
                 .await?
                 .socket
                 .get_mut()
                 .write_all(&noise)
                 .await;
-            tokio::time::sleep(PAUSE / 5).await;
+            tokio::time::sleep(REQUEST_INTERVAL / 5).await;
         }
     }
 
-    async fn ping(&self, talk: &mut Connection, slowest: &mut Duration) -> Result<Infallible> {
+    async fn ping(
+        &self,
+        connection: &mut Connection,
+        slowest: &mut Duration,
+    ) -> Result<Infallible> {
         loop {
-            let begun = self.clock.now();
-            talk.ask(json!({ "type": "ping" })).await?;
-            *slowest = (self.clock.now() - begun).max(*slowest);
-            tokio::time::sleep(PAUSE).await;
+            let started = self.clock.now();
+            connection.call(json!({ "type": "ping" })).await?;
+            *slowest = (self.clock.now() - started).max(*slowest);
+            tokio::time::sleep(REQUEST_INTERVAL).await;
         }
     }
 }

@@ -17,19 +17,20 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 
-/// On the node's own host.
+/// The API address, on the loopback interface of the node's host.
 pub(super) const ADDRESS: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 8443));
-/// The clients' key, and its SHA-256.
+/// The clients' API key and its SHA-256 hash.
 const KEY: (&str, &str) = (
     "key-of-viewer",
     "8caead4f5ec94805ff1f6d411af6407820a671437f1e7838c1a3357ff4f9001e",
 );
-/// Of the kernel and of the library: a client that does not read is noticed soon, and a thousand take little.
-const BUFFER: u16 = 4_096;
-/// For any answer.
+/// Size of the kernel's and the library's receive buffer. It is small, so that a stalled client is detected soon and a
+/// thousand clients use little memory.
+const RECEIVE_BUFFER_BYTES: u16 = 4_096;
+/// Timeout for connecting and for each reply.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What lets the node serve the crowd, which has one address and one key.
+/// The configuration that lets the node serve all benchmark clients, which share one address and one key.
 pub(super) fn configuration() -> String {
     let lines = [
         format!("router single node a api-address {}", ADDRESS.ip()),
@@ -50,7 +51,7 @@ pub(super) fn configuration() -> String {
         .concat()
 }
 
-/// The way in.
+/// Opens WebSocket connections to the node over TLS.
 pub(super) struct Connector(TlsConnector);
 
 /// A connection of a recoverable session. Dropping it sends no close frame.
@@ -61,7 +62,7 @@ pub(super) struct Connection {
 }
 
 impl Connector {
-    /// To the node that has its files in `home`, and has made its certificate.
+    /// Creates a connector that trusts the self-signed certificate of the node whose files are in `home`.
     pub(super) fn of(home: &Path) -> Result<Self> {
         let file = home.join(format!("data/api-{}.crt", ADDRESS.ip()));
         let mut roots = rustls::RootCertStore::empty();
@@ -70,7 +71,7 @@ impl Connector {
         Ok(Self(Arc::new(tls.with_no_client_auth()).into()))
     }
 
-    /// A connection on which nothing has been said.
+    /// Opens a connection without sending any request.
     pub(super) async fn open(&self) -> Result<Connection> {
         tokio::time::timeout(TIMEOUT, self.connect())
             .await
@@ -79,12 +80,12 @@ impl Connector {
 
     async fn connect(&self) -> Result<Connection> {
         let socket = TcpSocket::new_v4()?;
-        socket.set_recv_buffer_size(BUFFER.into())?;
+        socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES.into())?;
         let stream = socket.connect(ADDRESS).await?;
         stream.set_nodelay(true)?;
         let stream = self.0.connect(ADDRESS.ip().into(), stream).await?;
         let url = format!("wss://{ADDRESS}/api/v1/ws");
-        let small = WebSocketConfig::default().read_buffer_size(BUFFER.into());
+        let small = WebSocketConfig::default().read_buffer_size(RECEIVE_BUFFER_BYTES.into());
         let (socket, _) =
             tokio_tungstenite::client_async_with_config(url, stream, Some(small)).await?;
         Ok(Connection {
@@ -94,17 +95,19 @@ impl Connector {
         })
     }
 
-    /// A new session.
+    /// Opens a connection, authenticates and enables session recovery.
     pub(super) async fn session(&self) -> Result<Connection> {
-        let mut talk = self.open().await?;
-        talk.ask(json!({ "type": "auth", "api_key": KEY.0 }))
+        let mut connection = self.open().await?;
+        connection
+            .call(json!({ "type": "auth", "api_key": KEY.0 }))
             .await?;
-        talk.ask(json!({ "type": "enable_session_recovery" }))
+        connection
+            .call(json!({ "type": "enable_session_recovery" }))
             .await?;
-        Ok(talk)
+        Ok(connection)
     }
 
-    /// Drops a connection, and goes on with its session on another one.
+    /// Drops a connection and recovers its session on a new one.
     pub(super) async fn recover(
         &self,
         Connection {
@@ -114,24 +117,25 @@ impl Connector {
         }: Connection,
     ) -> Result<Connection> {
         drop(socket);
-        let mut talk = Connection {
+        let mut connection = Connection {
             last,
             ..self.open().await?
         };
         let request = json!({ "type": "recover_session", "recovery_token": token, "last_seq_id": last, "api_key": KEY.0 });
-        talk.ask(request).await?;
-        Ok(talk)
+        connection.call(request).await?;
+        Ok(connection)
     }
 }
 
 impl Connection {
-    pub(super) async fn say(&mut self, request: &Value) -> Result<()> {
+    pub(super) async fn send(&mut self, request: &Value) -> Result<()> {
         Ok(self.socket.send(Message::text(request.to_string())).await?)
     }
 
-    /// Reads up to the response. An error unless that is a success, and all numbers follow each other.
-    pub(super) async fn ask(&mut self, request: Value) -> Result<()> {
-        self.say(&request).await?;
+    /// Sends `request` and reads up to its response. Fails unless the response is a success and all sequence numbers
+    /// are consecutive.
+    pub(super) async fn call(&mut self, request: Value) -> Result<()> {
+        self.send(&request).await?;
         loop {
             let frame = tokio::time::timeout(TIMEOUT, self.socket.next()).await?;
             let Message::Text(text) =
@@ -154,15 +158,15 @@ impl Connection {
         }
     }
 
-    /// Ends the session, and reads all that has waited, until the node closes.
-    pub(super) async fn catch_up_and_leave(mut self) -> Result<()> {
-        self.say(&json!({ "type": "logout" })).await?;
+    /// Logs out, and reads all pending messages until the node closes the connection.
+    pub(super) async fn drain_and_log_out(mut self) -> Result<()> {
+        self.send(&json!({ "type": "logout" })).await?;
         while let Some(Ok(_)) = tokio::time::timeout(TIMEOUT, self.socket.next()).await? {}
         Ok(())
     }
 
-    /// Ends the session, which has to be there still.
-    pub(super) async fn leave(mut self) -> Result<()> {
-        self.ask(json!({ "type": "logout" })).await
+    /// Logs out. Fails if the session no longer exists.
+    pub(super) async fn log_out(mut self) -> Result<()> {
+        self.call(json!({ "type": "logout" })).await
     }
 }

@@ -19,24 +19,24 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::interleave::is_disturbed;
-use super::routers::Running;
-use super::traffic::{Carousel, Offer};
-use super::{FEW, Measurement, Traffic, begin, interleave};
+use super::routers::RunningRouter;
+use super::traffic::{FrameSource, Recirculator};
+use super::{FEW_SESSIONS, Measurement, Traffic, interleave, wait_for_forwarding};
 use crate::forwarding::session::own_mac;
-use crate::forwarding::{Family, Frames, NODE_CORE, check_cores, pin};
-use crate::report::{Case, Layout, case, object, verdict};
+use crate::forwarding::{Family, FrameSizes, NODE_CORE, check_cores, pin};
+use crate::report::{BenchCase, Layout, case, json_report, print_verdicts};
 use bursts::Batch;
-use clients::{ClientMix, Pace, Seen};
+use clients::{ClientMix, ClientStats, ReconnectRate};
 use connection::Connector;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::topology::Single;
+use lab::topology::SingleNodeNetwork;
 
-/// By so much the node may grow after its second round, when the allocator has seen it all.
-const GROWTH_MIB: f64 = 16.0;
+/// Maximum growth of the node's memory after the second round, by which time the allocator has warmed up.
+const MAX_GROWTH_MIB: f64 = 16.0;
 
-/// Benchmark options.
+/// Options of `tandem lab bench api`.
 #[derive(Args, Clone, Debug)]
 #[command(
     after_help = "Needs root and two cores, and takes 50 minutes. With few bursts the error margin is too wide to meet the target.
@@ -70,34 +70,36 @@ pub struct ApiArgs {
     pub json: bool,
 }
 
-/// One round, or all visits of one pace.
+/// The results of one long round, or of all bursts at one rate.
 struct Round {
-    /// Packets a second, while the crowd stands still or is away, and while it is busy.
-    turns: Vec<[f64; 2]>,
-    seen: Seen,
-    /// Of the node, when the crowd has gone.
+    /// Pairs of forwarding rates in packets per second: with the clients paused or absent, and with the clients active.
+    rate_pairs: Vec<[f64; 2]>,
+    stats: ClientStats,
+    /// The node's memory use after the clients have disconnected.
     memory_mib: f64,
 }
 
 impl Round {
-    fn of(turns: Vec<[f64; 2]>, seen: Seen, running: &Running) -> Result<Self> {
+    fn of(rate_pairs: Vec<[f64; 2]>, stats: ClientStats, running: &RunningRouter) -> Result<Self> {
         let memory_mib = f64::from(u32::try_from(running.memory()? >> 10)?) / 1_024.0;
         Ok(Self {
-            turns,
-            seen,
+            rate_pairs,
+            stats,
             memory_mib,
         })
     }
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &ApiArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
 fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
     check_cores()?;
-    runtime::resident::most_descriptors();
+    runtime::resident::raise_descriptor_limit();
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let bench = Measurement {
@@ -106,108 +108,112 @@ fn perform(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         seconds: 2,
     };
     progress.step("starting the node");
-    let network = Single::build()?;
-    let mut carousel = Carousel::start(&network.sink, "wan0", &network.generator)?;
+    let network = SingleNodeNetwork::build()?;
+    let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
     let config = connection::configuration();
-    let mut running = Running::tandem(&network, sandbox, (&[NODE_CORE], 1), &config)?;
+    let mut running = RunningRouter::tandem(&network, sandbox, (&[NODE_CORE], 1), &config)?;
     let mut offer = offer(&network)?;
-    begin(&mut offer, &carousel, &mut running, clock)?;
-    bench.establish(&mut offer, FEW)?;
-    let crowd = ClientMix {
-        door: Connector::of(&sandbox.directory().join("a"))?,
+    wait_for_forwarding(&mut offer, &carousel, &mut running, clock)?;
+    bench.establish(&mut offer, FEW_SESSIONS)?;
+    let client_mix = ClientMix {
+        connector: Connector::of(&sandbox.directory().join("a"))?,
         idle: args.idle.into(),
         reconnects: args.reconnects.div_ceil(args.rounds),
         clock,
-        stands_still: watch::Sender::new(false),
+        paused: watch::Sender::new(false),
     };
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
         progress.step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
-            crowd.stands_still.send_replace(!is_disturbed(slice));
+            client_mix.paused.send_replace(!is_disturbed(slice));
             Ok(())
         };
-        let slices = || bench.slices((&mut offer, &mut carousel), FEW, switch);
-        rounds.push(round(&network, &running, &crowd, slices)?);
+        let slices = || bench.slices((&mut offer, &mut carousel), FEW_SESSIONS, switch);
+        rounds.push(round(&network, &running, &client_mix, slices)?);
         running.check()?;
     }
-    let closed = running.figure("websocket", "slow-disconnects")?;
+    let closed = running.metric("websocket", "slow-disconnects")?;
     let (mut cases, mut visited) = (Vec::new(), Vec::new());
-    for pace in [Pace::Steady, Pace::Storm] {
-        let (mut batches, mut seen) = (Vec::<Batch>::new(), Seen::default());
+    for pace in [ReconnectRate::Steady, ReconnectRate::Storm] {
+        let (mut batches, mut stats) = (Vec::<Batch>::new(), ClientStats::default());
         while let made = batches.iter().map(|it| it.visits).sum::<usize>()
-            && (made < args.visits.into() || seen.recoveries < args.reconnects)
+            && (made < args.visits.into() || stats.recoveries < args.reconnects)
         {
-            progress.step(&so_far(args, pace, made, seen.recoveries));
+            progress.step(&burst_progress(args, pace, made, stats.recoveries));
             let packets = (&mut offer, &mut carousel);
-            batches.push(bench.visits(&network, (&crowd, pace, &mut seen), packets)?);
+            batches.push(bench.measure_bursts(
+                &network,
+                (&client_mix, pace, &mut stats),
+                packets,
+            )?);
         }
         running.check()?;
-        let detached = bench.left_behind(&running)?;
-        cases.extend(of_visits(pace, &batches, &seen, detached)?);
+        let detached = bench.detached_sessions(&running)?;
+        cases.extend(burst_cases(pace, &batches, &stats, detached)?);
         let rates = batches.iter().map(|it| it.rates).collect();
-        visited.push((pace, Round::of(rates, seen, &running)?));
+        visited.push((pace, Round::of(rates, stats, &running)?));
     }
-    cases.extend(of_rounds(&rounds, &visited, closed)?);
+    cases.extend(round_cases(&rounds, &visited, closed)?);
     progress.end();
     args.table.print(table(&rounds, &visited));
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
-        println!("{}", object("api", "by case", &cases, &json!(null)));
+        println!("{}", json_report("api", "by case", &cases, &json!(null)));
     }
     Ok(passed)
 }
 
-fn so_far(args: &ApiArgs, pace: Pace, made: usize, recovered: u32) -> String {
+fn burst_progress(args: &ApiArgs, pace: ReconnectRate, made: usize, recovered: u32) -> String {
     let (who, visits, reconnects) = (name(pace), args.visits, args.reconnects);
     format!("{who}: {made} ({visits} at least) with {recovered} recoveries ({reconnects} at least)")
 }
 
-fn offer(network: &Single) -> Result<Offer> {
+fn offer(network: &SingleNodeNetwork) -> Result<FrameSource> {
     let traffic = Traffic {
         family: Family::Ipv4,
-        frames: Frames::Of([64]),
+        frames: FrameSizes::Fixed([64]),
     };
     let ends = traffic.ends(
         own_mac(&network.generator, "lan0")?,
         own_mac(&network.node, "lan0")?,
     );
-    Offer::new(&network.generator, ends, FEW, &traffic.lengths())
+    FrameSource::new(&network.generator, ends, FEW_SESSIONS, &traffic.lengths())
 }
 
-/// `slices` counts the packets of some turns.
+/// Runs one long round. Each call of `slices` measures the forwarding rate in a series of time slices.
 fn round(
-    network: &Single,
-    running: &Running,
-    crowd: &ClientMix,
+    network: &SingleNodeNetwork,
+    running: &RunningRouter,
+    client_mix: &ClientMix,
     mut slices: impl FnMut() -> Result<Vec<f64>>,
 ) -> Result<Round> {
-    let (turns, seen) = std::thread::scope(|scope| {
+    let (rate_pairs, stats) = std::thread::scope(|scope| {
         let clients = scope.spawn(|| {
             network
                 .node
-                .run(|| pin(NODE_CORE).and_then(|()| crowd.come_and_go()))?
+                .run(|| pin(NODE_CORE).and_then(|()| client_mix.run_round()))?
         });
         let mut rates = Vec::new();
         while !clients.is_finished() {
             let counted = slices();
-            crowd.stands_still.send_replace(false);
-            // Those in which the crowd has left would flatter the node.
-            rates.extend(interleave::of(&counted?).filter(|_| !clients.is_finished()));
+            client_mix.paused.send_replace(false);
+            // Discard the slices in which the clients had finished, which would understate the cost.
+            rates.extend(interleave::rate_pairs(&counted?).filter(|_| !clients.is_finished()));
         }
-        let seen = clients
+        let stats = clients
             .join()
             .map_err(|_| anyhow!("the client thread exited"))??;
-        anyhow::Ok((rates, seen))
+        anyhow::Ok((rates, stats))
     })?;
-    Round::of(turns, seen, running)
+    Round::of(rate_pairs, stats, running)
 }
 
 impl Measurement<'_> {
-    /// Detached sessions, once the node's figures have caught up with the last client's leaving.
-    fn left_behind(&self, running: &Running) -> Result<f64> {
-        let figure = |name| running.figure("websocket", name);
-        self.until("the clients to disconnect", || {
+    /// The number of detached sessions, once the node's metrics show that the last client has disconnected.
+    fn detached_sessions(&self, running: &RunningRouter) -> Result<f64> {
+        let figure = |name| running.metric("websocket", name);
+        self.wait_until("the clients to disconnect", || {
             Ok(figure("sessions attached")? < 1.0)
         })?;
         figure("sessions detached")
@@ -221,14 +227,14 @@ fn means(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
     [calm / count, busy / count]
 }
 
-const fn name(pace: Pace) -> &'static str {
+const fn name(pace: ReconnectRate) -> &'static str {
     match pace {
-        Pace::Steady => "steady bursts",
-        Pace::Storm => "storms",
+        ReconnectRate::Steady => "steady bursts",
+        ReconnectRate::Storm => "storms",
     }
 }
 
-fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
+fn table(rounds: &[Round], visits: &[(ReconnectRate, Round)]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "",
@@ -245,31 +251,39 @@ fn table(rounds: &[Round], visits: &[(Pace, Round)]) -> Table {
         .iter()
         .map(|(pace, all)| (name(*pace).to_owned(), all));
     for (name, round) in named.chain(visits) {
-        let [calm, beside] = means(round.turns.iter().copied()).map(|it| it / 1e3);
+        let [calm, beside] = means(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
         table.add_row([
             name,
             format!("{calm:.0} kpps"),
             format!("{beside:.0} kpps"),
-            format!("{} in {:.1?}", round.seen.recoveries, round.seen.took),
-            format!("{:.1?}", round.seen.slowest_pong),
+            format!("{} in {:.1?}", round.stats.recoveries, round.stats.took),
+            format!("{:.1?}", round.stats.slowest_pong),
             format!("{:.1} MiB", round.memory_mib),
         ]);
     }
     table
 }
 
-/// What `who` costs of forwarding in these turns, and `against` what.
-fn cost(who: &str, turns: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<Case> {
-    let (cost, doubt) = interleave::cost(turns).context("too few samples")?;
-    let name = format!("{who} cost {cost:.1} ± {doubt:.1} % of forwarding, against {against}");
-    Ok(case(&name, cost, None, ("within 3", cost + doubt < 3.0)))
+/// The result for the forwarding cost of `who` over these pairs of rates. `against` names the baseline.
+fn cost(who: &str, rate_pairs: impl Iterator<Item = [f64; 2]>, against: &str) -> Result<BenchCase> {
+    let (cost, margin) = interleave::cost(rate_pairs).context("too few samples")?;
+    let name = format!("{who} cost {cost:.1} ± {margin:.1} % of forwarding, against {against}");
+    Ok(case(&name, cost, None, ("within 3", cost + margin < 3.0)))
 }
 
-fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Result<[Case; 2]> {
+fn burst_cases(
+    pace: ReconnectRate,
+    batches: &[Batch],
+    stats: &ClientStats,
+    detached: f64,
+) -> Result<[BenchCase; 2]> {
     let [calm, busy] = means(batches.iter().map(|it| it.stolen)).map(|it| it * 100.0);
     let (awake, least) = match pace {
-        Pace::Steady => ("", clients::STEADY * 9 / 10),
-        Pace::Storm => (" whose core is kept awake", 2 * clients::STEADY),
+        ReconnectRate::Steady => ("", clients::STEADY_RECOVERY_RATE * 9 / 10),
+        ReconnectRate::Storm => (
+            " whose core is kept awake",
+            2 * clients::STEADY_RECOVERY_RATE,
+        ),
     };
     let against = format!(
         "a node without clients{awake} (the machine's host took {busy:.1} % beside them, {calm:.1} % without)"
@@ -278,9 +292,9 @@ fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Resul
         name(pace),
         batches.iter().map(|it| it.visits).sum::<usize>(),
     );
-    let recoveries = seen.recoveries;
-    let rate = f64::from(recoveries) / seen.took.as_secs_f64();
-    // The stuck one of the last round may still be waited for.
+    let recoveries = stats.recoveries;
+    let rate = f64::from(recoveries) / stats.took.as_secs_f64();
+    // The stalled client of the last round may still have a detached session.
     let are_real = rate >= f64::from(least) && detached < 2.0;
     Ok([
         cost(who, batches.iter().map(|it| it.rates), &against)?,
@@ -298,14 +312,18 @@ fn of_visits(pace: Pace, batches: &[Batch], seen: &Seen, detached: f64) -> Resul
     ])
 }
 
-fn of_rounds(rounds: &[Round], visits: &[(Pace, Round)], closed: f64) -> Result<Vec<Case>> {
-    let all = rounds.iter().flat_map(|it| it.turns.iter().copied());
+fn round_cases(
+    rounds: &[Round],
+    visits: &[(ReconnectRate, Round)],
+    closed: f64,
+) -> Result<Vec<BenchCase>> {
+    let all = rounds.iter().flat_map(|it| it.rate_pairs.iter().copied());
     let every = || rounds.iter().chain(visits.iter().map(|(_, all)| all));
     let second = rounds.get(1).context("too few rounds")?.memory_mib;
     let later = every().skip(2).map(|it| it.memory_mib);
     let grown = later.fold(second, f64::max) - second;
     let slowest = every()
-        .map(|it| it.seen.slowest_pong)
+        .map(|it| it.stats.slowest_pong)
         .max()
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
@@ -315,7 +333,7 @@ fn of_rounds(rounds: &[Round], visits: &[(Pace, Round)], closed: f64) -> Result<
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,
             None,
-            ("below 16", grown < GROWTH_MIB),
+            ("below 16", grown < MAX_GROWTH_MIB),
         ),
         case(
             &format!("a good client waits {slowest:.0?} at most"),

@@ -5,13 +5,13 @@ use forwarding::io::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
 use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};
-use xdp::{DevicePlace, Flow, Flows, Groups, Mode, Place, Program, Receiver};
+use xdp::{DevicePlace, Flow, Flows, Groups, Mode, NextHopSlot, Program, Receiver};
 
 use lab::sys::PacketRing;
 
-/// Room as a node makes it: for both directions of a million sessions, and for frames that wait.
-const FLOWS: u32 = 2_000_000;
-const FRAMES: u32 = 8_192;
+/// Capacity of the flow map, as on a node: both directions of a million sessions.
+const FLOW_CAPACITY: u32 = 2_000_000;
+const RX_FRAME_CAPACITY: u32 = 8_192;
 
 /// How frames are received.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -19,7 +19,7 @@ pub(super) enum RxMode {
     Socket,
     Ring,
     Driver,
-    /// And each one's session gets both its entries in the fast path's map.
+    /// `AF_XDP`, and additionally inserts both flows of each frame's session into the fast path's map.
     DriverAndMap,
 }
 
@@ -42,10 +42,10 @@ enum RxSocket {
     Driver(Receiver),
 }
 
-/// Whichever way frames come, they have passed the fast path's program, and they leave as a node's do.
+/// Relays frames between two devices. In every mode, they pass the XDP program and are sent as a node sends them.
 pub(super) struct Relay {
-    entrance: RxSocket,
-    exit: RawSocket,
+    rx: RxSocket,
+    tx: RawSocket,
     batch: RxBatch,
     flows: Option<Flows>,
     device: DevicePlace,
@@ -53,28 +53,28 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// For frames to `mac`, in the namespace of the calling thread.
-    pub(super) fn open(way: RxMode, mac: MacAddr) -> anyhow::Result<Self> {
+    /// Opens a relay for frames addressed to `mac`, in the calling thread's network namespace.
+    pub(super) fn open(mode: RxMode, mac: MacAddr) -> anyhow::Result<Self> {
         let lan = if_nametoindex("lan0")?;
-        let (mut program, control, _next_hops) = Program::load(FLOWS)?;
+        let (mut program, control, _next_hops) = Program::load(FLOW_CAPACITY)?;
         let device = program.attach(lan, Mode::Driver)?;
         let gate = EpochGate::closed();
         gate.copy_to(control.gate(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
-        program.take_for(device, [mac; 3])?;
-        let entrance = match way {
+        program.redirect_to_xsk(device, [mac; 3])?;
+        let rx = match mode {
             RxMode::Socket => RxSocket::Socket(RawSocket::open(lan, None)?),
             RxMode::Ring => RxSocket::Ring(PacketRing::open("lan0")?),
             RxMode::Driver | RxMode::DriverAndMap => {
-                let receiver = program.receiver(lan, 0, FRAMES)?;
+                let receiver = program.receiver(lan, 0, RX_FRAME_CAPACITY)?;
                 RxSocket::Driver(receiver.context("the device has no receive queue")?)
             }
         };
         Ok(Self {
-            entrance,
-            exit: RawSocket::open_send_only(if_nametoindex("wan0")?)?,
+            rx,
+            tx: RawSocket::open_send_only(if_nametoindex("wan0")?)?,
             batch: RxBatch::default(),
-            flows: (way == RxMode::DriverAndMap)
+            flows: (mode == RxMode::DriverAndMap)
                 .then(|| program.flows())
                 .transpose()?,
             device,
@@ -82,11 +82,11 @@ impl Relay {
         })
     }
 
-    /// Passes on a batch of what waits, and does not wait; how many frames those were.
-    pub(super) fn turn(&mut self) -> anyhow::Result<u64> {
+    /// Relays one batch of pending frames without blocking, and returns their number.
+    pub(super) fn relay_batch(&mut self) -> anyhow::Result<u64> {
         let batch = &mut self.batch;
         batch.clear();
-        match &mut self.entrance {
+        match &mut self.rx {
             RxSocket::Socket(socket) => socket.receive(batch)?,
             RxSocket::Ring(ring) => ring.receive(|frame| {
                 batch.push(frame, Offload::None);
@@ -96,13 +96,13 @@ impl Relay {
             }
         }
         for frame in batch.frames() {
-            self.exit.queue(frame, Offload::None);
+            self.tx.queue(frame, Offload::None);
         }
-        let sent = self.exit.flush().packets;
+        let sent = self.tx.flush().packets;
         if let Some(flows) = &mut self.flows {
             for flow in batch
                 .frames()
-                .filter_map(|frame| both_ways(frame, self.device))
+                .filter_map(|frame| session_flows(frame, self.device))
                 .flatten()
             {
                 flows.put(&flow);
@@ -113,17 +113,17 @@ impl Relay {
     }
 }
 
-/// The flows of the session that `frame` begins.
-fn both_ways(frame: &[u8], ingress: DevicePlace) -> Option<[Flow; 2]> {
+/// The forward and reverse flows of the session that `frame` opens.
+fn session_flows(frame: &[u8], ingress: DevicePlace) -> Option<[Flow; 2]> {
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
-    let (key, next_hop) = (ip.flow_key()?, Place::all().next()?);
+    let (key, next_hop) = (ip.flow_key()?, NextHopSlot::all().next()?);
     Some([key, key.reversed()].map(|key| Flow {
         ingress,
         mac: ip.dst_mac,
-        arrives: key,
-        leaves: key,
+        ingress_key: key,
+        egress_key: key,
         next_hop,
         generation: 0,
         groups: Groups::default(),

@@ -13,55 +13,55 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use nix::unistd::Pid;
 
-use crate::forwarding::{LAB_CORE, NODE_CORE, pin, place};
-use crate::peer::{finish, program};
+use crate::forwarding::{LAB_CORE, NODE_CORE, pin, set_affinity};
+use crate::peer::{program, run_to_completion};
 use lab::host::{Change, Host};
 use lab::link::Wire;
 use lab::observe::Observer;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::dual_router;
-use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, everywhere, net};
+use lab::topology::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, default_prefix, net};
 use lab::topology::svr_peers::{PeerOptions, adjacency, authority};
 
-/// The wires between the routers, with their networks; the branch has .1 there and the hub .2.
+/// The links between the routers: device, network and vector name. The branch has host address .1 and the hub .2.
 const WIRES: [(&str, &str, &str); 2] = [
     ("net0", "198.51.100", "first"),
     ("net1", "198.19.1", "second"),
 ];
 
-/// UDP to this port of the sink prefers the second wire; all else the first.
-pub(super) const BYSTANDER: u16 = 99;
+/// The destination port of the UDP traffic that prefers the second link. All other traffic prefers the first.
+pub(super) const SECOND_PATH_PORT: u16 = 99;
 
-/// All four hosts.
+/// The topology: generator, branch router, hub router and sink.
 pub(super) struct Chain {
-    pub(super) branch: Site,
-    pub(super) hub: Site,
+    pub(super) branch: ChainRouter,
+    pub(super) hub: ChainRouter,
     pub(super) generator: Host,
     pub(super) sink: Host,
     pub(super) first: Wire,
 }
 
-/// One of the routers.
-pub(super) struct Site {
+/// The branch or the hub router.
+pub(super) struct ChainRouter {
     process: Option<Process>,
     pub(super) host: Host,
     name: &'static str,
-    /// Its number on the wires.
+    /// The host part of the router's addresses on the links between the routers.
     number: u8,
-    /// The device towards its own host, and its address there.
+    /// The device that faces the generator or the sink, and the router's address on it.
     home: (&'static str, std::net::Ipv4Addr),
     directory: PathBuf,
     program: PathBuf,
 }
 
 impl Chain {
-    /// Links up, no router running.
+    /// Creates the hosts and links, without starting the routers.
     pub(super) fn build(sandbox: &Sandbox) -> Result<Self> {
         let site = |name, number, home| {
             let host = Host::new(name)?;
-            host.set("ipv6.conf.default.disable_ipv6", "1")?;
-            anyhow::Ok(Site {
+            host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
+            anyhow::Ok(ChainRouter {
                 process: None,
                 host,
                 name,
@@ -80,7 +80,7 @@ impl Chain {
             let (device, via) = site.home;
             Wire::between(host, &site.host, device)?;
             let route = Change::Route {
-                to: everywhere(),
+                to: default_prefix(),
                 via: via.into(),
             };
             host.apply(&[Change::Address(device, net(address, 24)), route])?;
@@ -94,27 +94,28 @@ impl Chain {
         })
     }
 
-    /// Makes both Tandem: peers with these options, or plain routers.
+    /// Starts Tandem on both routers: as SVR peers with the options `peers`, or as plain routers for `None`.
     pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
         self.branch.start(peers)?;
         self.hub.start(peers)
     }
 
-    /// Makes both Linux, which routes by the first wire.
-    pub(super) fn linux(&self) -> Result<()> {
+    /// Configures both routers for Linux forwarding over the first link.
+    pub(super) fn configure_linux(&self) -> Result<()> {
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
-            let ((device, address), own, far) = (site.home, site.number, other.number);
+            let ((device, address), own, remote) = (site.home, site.number, other.number);
             let beyond = net(other.home.1, 24).trunc();
             site.ip(&format!("address add {address}/24 dev {device}"))?;
             site.ip(&format!("address add 198.51.100.{own}/24 dev net0"))?;
-            site.ip(&format!("route add {beyond} via 198.51.100.{far}"))?;
-            site.host.set("ipv4.ip_forward", "1")?;
+            site.ip(&format!("route add {beyond} via 198.51.100.{remote}"))?;
+            site.host.set_sysctl("ipv4.ip_forward", "1")?;
         }
-        // What is redirected to it would vanish otherwise.
-        Ok(self.branch.host.receive_in_batches("lan0")?)
+        // Otherwise, frames that XDP redirects to this device would be dropped.
+        Ok(self.branch.host.enable_gro("lan0")?)
     }
 
-    /// From now on it routes by a tunnel there: GRE, or VXLAN where the kernel has no GRE. Says which.
+    /// Routes the traffic through a tunnel on the first link: GRE, or VXLAN if the kernel lacks GRE. Returns the name
+    /// for the report.
     pub(super) fn tunnel(&self) -> Result<&'static str> {
         let has_gre = self
             .branch
@@ -126,14 +127,14 @@ impl Chain {
             "vxlan id 1 dstport 4789"
         };
         for (site, other) in [(&self.branch, &self.hub), (&self.hub, &self.branch)] {
-            let (own, far) = (site.number, other.number);
+            let (own, remote) = (site.number, other.number);
             for line in [
                 format!(
-                    "link add tun0 up type {kind} local 198.51.100.{own} remote 198.51.100.{far}"
+                    "link add tun0 up type {kind} local 198.51.100.{own} remote 198.51.100.{remote}"
                 ),
                 format!("address add 198.19.2.{own}/24 dev tun0"),
                 format!(
-                    "route replace {} via 198.19.2.{far}",
+                    "route replace {} via 198.19.2.{remote}",
                     net(other.home.1, 24).trunc()
                 ),
             ] {
@@ -148,14 +149,14 @@ impl Chain {
     }
 }
 
-impl Site {
-    /// Starts its node, without anything that a former one has stored.
+impl ChainRouter {
+    /// Starts the router's node with an empty data directory.
     pub(super) fn start(&mut self, peers: Option<PeerOptions>) -> Result<()> {
         if self.directory.exists() {
             std::fs::remove_dir_all(&self.directory)?;
         }
         std::fs::create_dir_all(&self.directory)?;
-        let file = dual_router::alone(self.name, self.name, &self.directory);
+        let file = dual_router::single_node_bootstrap(self.name, self.name, &self.directory);
         let bootstrap = self.directory.join(file.name);
         std::fs::write(
             &bootstrap,
@@ -164,27 +165,27 @@ impl Site {
         std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
         let mut command = Command::new(&self.program);
         command.args(["node", "--config"]).arg(bootstrap);
-        place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
         let process = Process::start(&self.host, self.name, command, &self.directory.join("log"));
         pin(LAB_CORE)?;
         self.process = Some(process?);
         Ok(())
     }
 
-    /// Kills it.
+    /// Kills the router's node, if it is running.
     pub(super) fn kill(&mut self) -> Result<()> {
         self.process.take().map_or(Ok(()), |mut it| Ok(it.kill()?))
     }
 
-    /// From now on its threads keep off the core that forwards.
-    pub(super) fn step_aside(&self) -> Result<()> {
+    /// Moves all threads of the node off the forwarding core.
+    pub(super) fn leave_forwarding_core(&self) -> Result<()> {
         for (id, _) in self.threads()? {
-            place(Pid::from_raw(id), &[NODE_CORE])?;
+            set_affinity(Pid::from_raw(id), &[NODE_CORE])?;
         }
         Ok(())
     }
 
-    /// How long its session processors have run.
+    /// The CPU time used by the node's session processors.
     pub(super) fn processor_time(&self) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for (id, _) in self
@@ -192,13 +193,13 @@ impl Site {
             .iter()
             .filter(|(_, name)| name.starts_with("SessionProc"))
         {
-            let figures = std::fs::read_to_string(format!("/proc/{id}/schedstat"))?;
-            sum += Duration::from_nanos(figures.split(' ').next().unwrap_or_default().parse()?);
+            let fields = std::fs::read_to_string(format!("/proc/{id}/schedstat"))?;
+            sum += Duration::from_nanos(fields.split(' ').next().unwrap_or_default().parse()?);
         }
         Ok(sum)
     }
 
-    /// Bytes and frames that have come in by `device`, as the kernel counts them.
+    /// The kernel's counts of the bytes and frames received on `device`.
     pub(super) fn received(&self, device: &str) -> Result<(f64, f64)> {
         let table = self
             .host
@@ -206,24 +207,24 @@ impl Site {
         let rows = table
             .lines()
             .filter_map(|line| line.trim().strip_prefix(device)?.strip_prefix(':'));
-        let mut figures = rows.flat_map(str::split_whitespace).map(str::parse);
-        let mut next = || anyhow::Ok(figures.next().context("no such device")??);
+        let mut fields = rows.flat_map(str::split_whitespace).map(str::parse);
+        let mut next = || anyhow::Ok(fields.next().context("no such device")??);
         Ok((next()?, next()?))
     }
 
-    /// Whoever looks at it.
+    /// A client that queries the router's node.
     pub(super) fn observer(&self) -> Observer {
         Observer::new(&self.program, &self.directory.join("tandem.sock"))
     }
 
-    /// A figure of `show stats`.
-    pub(super) fn figure(&self, family: &str, metric: &str) -> Result<f64> {
-        let value = self.observer().figure(family, metric)?;
+    /// Reads one of the node's metrics with `show stats`.
+    pub(super) fn metric(&self, family: &str, metric: &str) -> Result<f64> {
+        let value = self.observer().metric(family, metric)?;
         value.with_context(|| format!("{} has no metric {metric}", self.name))
     }
 
-    /// How many it has forwarded in the session to [`BYSTANDER`].
-    pub(super) fn packets_of_bystander(&self) -> Result<u64> {
+    /// The number of packets that the router has forwarded in the session to [`SECOND_PATH_PORT`].
+    pub(super) fn second_path_packets(&self) -> Result<u64> {
         let reply = self.observer().show("sessions --service bystander")?;
         let packets = reply.pointer("/sessions/0/forward/volume/packets");
         packets
@@ -250,7 +251,7 @@ impl Site {
     fn ip(&self, line: &str) -> Result<()> {
         std::fs::create_dir_all(&self.directory)?;
         let words: Vec<_> = line.split(' ').collect();
-        finish(
+        run_to_completion(
             &self.host,
             "ip",
             Command::new(program("ip")?),
@@ -261,7 +262,7 @@ impl Site {
 
     fn configuration(&self, peers: Option<PeerOptions>) -> String {
         let (name, own, (device, address)) = (self.name, self.number, self.home);
-        let (other, far, beyond) = if own == 1 {
+        let (other, remote, beyond) = if own == 1 {
             ("hub", 2, SERVER)
         } else {
             ("branch", 1, CLIENT)
@@ -275,14 +276,15 @@ impl Site {
         let of = |device| {
             format!("{router} node {name} device-interface {device} network-interface {device}")
         };
-        let mut text = authority(peers.unwrap_or_default()) + &bystander(&router, delivery);
+        let mut text =
+            authority(peers.unwrap_or_default()) + &second_path_service(&router, delivery);
         let _infallible = writeln!(
             text,
             "config authority name lab\nconfig authority tenant lan name lan\n\
              config authority service files address 203.0.113.0/24\nconfig authority service files scope public\n\
              {router} service-route files service-name files\n{router} service-route files {delivery}\n\
              {router} node {name} session-processor-mode manual\n{router} node {name} session-processor-count 1\n\
-             {router} routing default-instance static-route {} 1 next-hop 198.51.100.{far}",
+             {router} routing default-instance static-route {} 1 next-hop 198.51.100.{remote}",
             net(beyond, 24).trunc()
         );
         let wires = WIRES.map(|(device, network, _)| (device, format!("{network}.{own}")));
@@ -301,7 +303,7 @@ impl Site {
         {
             let _infallible = writeln!(text, "{} inter-router-security lab", of(device));
             text += &adjacency(
-                &format!("{} adjacency {network}.{far} {other}", of(device)),
+                &format!("{} adjacency {network}.{remote} {other}", of(device)),
                 vector,
                 options,
             );
@@ -310,11 +312,11 @@ impl Site {
     }
 }
 
-fn bystander(router: &str, delivery: &str) -> String {
+fn second_path_service(router: &str, delivery: &str) -> String {
     let service = "config authority service bystander";
     format!(
         "config authority service-policy second vector second priority 1\n\
-         {service} address {SERVER}/32\n{service} transport udp port-range {BYSTANDER}\n\
+         {service} address {SERVER}/32\n{service} transport udp port-range {SECOND_PATH_PORT}\n\
          {service} scope public\n{service} service-policy second\n\
          {router} service-route bystander service-name bystander\n{router} service-route bystander {delivery}\n"
     )

@@ -12,30 +12,32 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::alone;
 use super::chain::Chain;
+use super::standalone_case;
 use super::streams::Streams;
 use crate::fast_path::Measurement;
-use crate::forwarding::{LAB_CORE, NODE_CORE, place};
-use crate::peer::{finish, program};
-use crate::report::{Case, median};
+use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
+use crate::peer::{program, run_to_completion};
+use crate::report::{BenchCase, median};
 use lab::cluster::{Cluster, Member};
 use lab::host::Host;
 use lab::observe::Observer;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::{self, FILES, Hub, NAT_RULES, PROVIDER, PeerOptions};
+use lab::topology::svr_peers::{self, FILE_SERVER, Hub, NAT_RULES, PROVIDER, PeerOptions};
 use lab::topology::{PairWitness, Side, SiteOptions};
 
-/// For so long the servers go on when the router has all sessions again.
-const AFTERWARDS: Duration = Duration::from_secs(1);
-/// Shorter than a restart, and three of them longer.
-const CLOSE_HELLOS_MS: u32 = 300;
+/// How long the servers keep sending after the router has recovered all sessions.
+const POST_RECOVERY_TIME: Duration = Duration::from_secs(1);
+/// A BFD interval that is shorter than a hub restart, while three intervals are longer.
+const FAST_BFD_MS: u32 = 300;
 
 impl Measurement<'_> {
-    pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<Case> {
+    pub(super) fn hub_restart(&self, count: u16, options: PeerOptions) -> Result<BenchCase> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(Some(options))?;
-        self.until("a path", || Ok(status(&chain.branch.observer())? == "up"))?;
+        self.wait_until("a path", || {
+            Ok(path_status(&chain.branch.observer())? == "up")
+        })?;
         self.give_line_rate(&chain.sink, "wan0")?;
         let all = Streams::start(&chain.generator, (&chain.sink, SERVER), count, self.clock)?;
         let lost = self.clock.now();
@@ -45,23 +47,27 @@ impl Measurement<'_> {
         self.recovery(("the hub restarts", options), &hub, (all, count, lost))
     }
 
-    /// The hub cannot find the branch then. That one knocks when a hello has not come, so hellos are closer than the hub is away.
-    pub(super) fn hub_restart_behind_nat(&self, count: u16, options: PeerOptions) -> Result<Case> {
+    /// Measures a hub restart with the branch behind NAT, where the hub cannot initiate. The branch starts hole
+    /// punching after a missed BFD hello, so the interval is shorter than the restart.
+    pub(super) fn hub_restart_behind_nat(
+        &self,
+        count: u16,
+        options: PeerOptions,
+    ) -> Result<BenchCase> {
         let options = PeerOptions {
-            bfd_ms: CLOSE_HELLOS_MS,
+            bfd_ms: FAST_BFD_MS,
             ..options
         };
         let (_branch, mut hub, all) = self.behind_nat("restart", count, options)?;
         let lost = self.clock.now();
         hub.wipe()?;
         hub.start()?;
-        let what = format!(
-            "the hub restarts, the branch is behind a NAT with BFD at {CLOSE_HELLOS_MS} ms"
-        );
+        let what =
+            format!("the hub restarts, the branch is behind a NAT with BFD at {FAST_BFD_MS} ms");
         self.recovery((&what, options), &hub.observer(), (all, count, lost))
     }
 
-    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<Case> {
+    pub(super) fn takeover(&self, count: u16, options: PeerOptions) -> Result<BenchCase> {
         let (mut branch, _hub, all) = self.behind_nat("takeover", count, options)?;
         let lost = self.clock.now();
         branch.halt(Side::A)?;
@@ -72,7 +78,8 @@ impl Measurement<'_> {
         )
     }
 
-    /// A branch of two routers, the kernel's NAT with a strict firewall, the hub, and downloads through them.
+    /// Builds a branch of two routers behind a kernel NAT with a strict firewall, and the hub, and starts downloads
+    /// through them.
     fn behind_nat(
         &self,
         name: &str,
@@ -90,14 +97,14 @@ impl Measurement<'_> {
             ..SiteOptions::default()
         };
         let files = |member, home: &_| match member {
-            Member::Node(side) => svr_peers::one_of_two(side, home, timers, options),
+            Member::Node(side) => svr_peers::dual_router_branch_files(side, home, timers, options),
             Member::Witness => Vec::new(),
         };
-        place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+        set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
         let mut branch = Cluster::prepare(PairWitness::build()?, tandem, &home, files)?;
         let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
         let nft = Command::new(program("nft")?);
-        finish(
+        run_to_completion(
             &branch.network().server,
             "nft",
             nft,
@@ -107,45 +114,46 @@ impl Measurement<'_> {
         hub.start()?;
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
-            self.until("a router", || {
-                Ok(branch.ha(side)?.ready && status(&branch.observer(side))? == wanted)
+            self.wait_until("a router", || {
+                Ok(branch.ha(side)?.ready && path_status(&branch.observer(side))? == wanted)
             })?;
         }
         self.give_line_rate(&hub.server, "lan0")?;
         let all = Streams::start(
             &branch.network().client,
-            (&hub.server, FILES),
+            (&hub.server, FILE_SERVER),
             count,
             self.clock,
         )?;
         Ok((branch, hub, all))
     }
 
-    /// Makes a server's device send like a card of 100 Mbit/s with a queue. All its timers fire in one go, and a virtual wire
-    /// has no queue: it drops what does not fit a ring of 256 frames, which nobody empties until the last timer is done.
+    /// Shapes a server's device to 100 Mbit/s with a queue. Its retransmission timers all fire at once, and a veth has
+    /// no queue: it drops what exceeds its ring of 256 frames, which is not drained until the last timer has run.
     fn give_line_rate(&self, server: &Host, device: &str) -> Result<()> {
         let line = format!("qdisc add dev {device} root tbf rate 100mbit burst 64kb limit 16mb");
         let words: Vec<_> = line.split(' ').collect();
         let tc = Command::new(program("tc")?);
-        finish(server, "tc", tc, &words, self.sandbox.directory())
+        run_to_completion(server, "tc", tc, &words, self.sandbox.directory())
     }
 
-    /// Times count from when `router` has got the role, as it tells itself, to the end of the question that finds them over.
+    /// Measures the recovery at `router`. Times run from when it reports becoming active to the end of the query that
+    /// shows completion.
     fn recovery(
         &self,
         (what, options): (&str, PeerOptions),
         router: &Observer,
         (all, count, lost): (Streams, u16, Instant),
-    ) -> Result<Case> {
+    ) -> Result<BenchCase> {
         let count = u32::from(count);
         let rebuilt = |wanted: u32| {
             let has_them =
-                || Ok(router.figure("session-recovery", "rebuilt")? >= Some(wanted.into()));
-            self.until("the sessions", has_them)
+                || Ok(router.metric("session-recovery", "rebuilt")? >= Some(wanted.into()));
+            self.wait_until("the sessions", has_them)
                 .map(|()| self.clock.now())
         };
         let recovered = [rebuilt(count.div_ceil(2))?, rebuilt(count)?];
-        std::thread::sleep(AFTERWARDS);
+        std::thread::sleep(POST_RECOVERY_TIME);
         let all = all.finish()?;
         let peers = router.show("peers")?;
         let up = peers.get("active_since_unix_ms").and_then(Value::as_u64);
@@ -158,7 +166,7 @@ impl Measurement<'_> {
         let [half, whole] = recovered.map(after);
         let resumed = all
             .iter()
-            .filter(|it| it.is_whole())
+            .filter(|it| it.is_complete())
             .filter_map(|it| it.arrivals.iter().map(|at| after(*at)).find(|ms| *ms > 0.0));
         let mut times: Vec<_> = resumed.collect();
         times.sort_by(f64::total_cmp);
@@ -180,7 +188,7 @@ impl Measurement<'_> {
             "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst,
         });
         let name = format!("{count} downloads, {what}, {}", options.recovery);
-        Ok(alone(
+        Ok(standalone_case(
             name,
             half,
             bar,
@@ -190,8 +198,8 @@ impl Measurement<'_> {
     }
 }
 
-/// Of its first path.
-fn status(router: &Observer) -> Result<Value> {
+/// The status of the first SVR path of `router`.
+fn path_status(router: &Observer) -> Result<Value> {
     Ok(router
         .show("peers")?
         .pointer("/paths/0/status")

@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use super::chain::Chain;
 use crate::fast_path::Measurement;
-use crate::forwarding::{LAB_CORE, NODE_CORE, place};
+use crate::forwarding::{LAB_CORE, NODE_CORE, set_affinity};
 use crate::peer::{check_programs, output, program};
-use crate::report::{Case, at_least};
+use crate::report::{BenchCase, ratio_case};
 
 const ROUNDS: u16 = 3;
 const TARGET: f64 = 1.5;
@@ -35,7 +35,7 @@ impl Drop for Tunnel {
 }
 
 impl Measurement<'_> {
-    pub(super) fn encrypted_throughput(&self) -> Result<Case> {
+    pub(super) fn encrypted_throughput(&self) -> Result<BenchCase> {
         check_programs(&[
             ("ethtool", "ethtool"),
             ("iperf3", "iperf3"),
@@ -48,11 +48,11 @@ impl Measurement<'_> {
                 encrypted: true,
                 ..PeerOptions::default()
             }))?;
-            place(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
+            set_affinity(Pid::from_raw(0), &[LAB_CORE, NODE_CORE])?;
             self.iperf(&chain)?
         };
         let chain = Chain::build(self.sandbox)?;
-        chain.linux()?;
+        chain.configure_linux()?;
         let (branch, hub) = (&chain.branch.host, &chain.hub.host);
         let (near, far) = (self.wireguard(branch, 1)?, self.wireguard(hub, 2)?);
         add_peer(
@@ -68,7 +68,7 @@ impl Measurement<'_> {
             "192.0.2.0/24",
         )?;
         let theirs = self.iperf(&chain)?;
-        Ok(at_least(
+        Ok(ratio_case(
             "encrypted iperf3, Mbit/s",
             &ours,
             ("wireguard-go", &theirs),
@@ -88,7 +88,7 @@ impl Measurement<'_> {
             &["--foreground", &device],
             &directory.join(format!("{device}.log")),
         )?;
-        self.until("wireguard-go to start", || {
+        self.wait_until("wireguard-go to start", || {
             Ok(output(
                 host,
                 "wg",
@@ -120,7 +120,7 @@ impl Measurement<'_> {
             .sink
             .run(|| std::net::TcpListener::bind((SERVER, 0)))??;
         let address = listener.local_addr()?;
-        self.until("the routers to forward", || {
+        self.wait_until("the routers to forward", || {
             Ok(chain.generator.run(|| {
                 std::net::TcpStream::connect_timeout(&address, Duration::from_millis(300)).is_ok()
             })?)
@@ -142,8 +142,8 @@ impl Measurement<'_> {
                 &["--server", "--forceflush", "-p", &port],
                 &log,
             )?;
-            self.until("iperf3 to listen", || {
-                Ok(process.last_words(5).contains("listening"))
+            self.wait_until("iperf3 to listen", || {
+                Ok(process.log_tail(5).contains("listening"))
             })?;
             let text = output(
                 &chain.generator,

@@ -11,65 +11,67 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow};
 use serde_json::{Value, json};
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
-use wire::build::{Remade, Segment, remake};
-use wire::svr::{Attributes, Control, Header, IV_LEN, Key, Numbers, Period, View, write};
+use wire::build::{FrameParts, Segment, remake};
+use wire::svr::{
+    Attributes, Control, Header, IV_LEN, Key, TcpNumbers, TimeWindow, WaypointPair, write,
+};
 
-use super::chain::{Chain, Site};
-use super::{Loaded, SESSIONS, alone};
+use super::chain::{Chain, ChainRouter};
+use super::{LoadedChain, SESSIONS, standalone_case};
 use crate::fast_path::traffic::sender;
 use crate::fast_path::{Measurement, interleave};
 use crate::forwarding::session::own_mac;
 use crate::forwarding::{NODE_CORE, pin};
-use crate::report::Case;
+use crate::report::BenchCase;
 use lab::link::Wire;
-use lab::sys::{BATCH, FrameSender, run_first};
+use lab::sys::{FrameSender, MAX_SEND_BATCH, set_realtime_priority};
 use lab::topology::svr_peers::SECRET;
 
-/// Forged requests a second.
-const FLOOD: f64 = 100_000.0;
-/// For so many times the bench's seconds forwarding is measured.
-const LONGER: u64 = 10;
-/// Between two looks whether a batch is due.
-const PAUSE: Duration = Duration::from_micros(200);
-/// The wire at whose end nobody listens.
-const ASIDE: &str = "aside0";
-/// On the hub's network, and not the hub.
-const STRANGER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
+/// Forged requests per second.
+const FLOOD_RATE: f64 = 100_000.0;
+/// Factor by which this measurement is longer than the benchmark's `--seconds`.
+const DURATION_FACTOR: u64 = 10;
+/// Interval for checking whether the next batch is due.
+const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
+/// The device of the link on which no router listens.
+const UNUSED_DEVICE: &str = "aside0";
+/// An address on the hub's network that does not belong to the hub.
+const SPOOFED_SOURCE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 
-/// Makes requests about a session that exists, each wrong in one thing only.
+/// Builds forged metadata requests for an existing session, each invalid in exactly one respect.
 struct Forger {
-    /// Of the hub's packets in that session.
+    /// The flow key of the hub's packets in the targeted session.
     key: FlowKey,
-    /// The branch's, and the hub's.
+    /// The MAC addresses of the branch and the hub.
     macs: [MacAddr; 2],
 }
 
-/// What has happened while the flood went one way.
+/// The totals for the time in which the flood was sent on one of the two links.
 #[derive(Clone, Copy, Debug, Default)]
-struct Spent {
+struct FloodStats {
     lasted: Duration,
     sent: u32,
-    /// In the calls that send, which run the receiver's driver as well.
+    /// The time spent in send calls, which also run the receiver's XDP program.
     sending: Duration,
-    /// By the branch's session processor.
+    /// The CPU time of the branch's session processor.
     processing: Duration,
 }
 
 impl Measurement<'_> {
-    pub(super) fn forged(&self, loaded: &mut Loaded) -> Result<Case> {
-        let Loaded {
+    pub(super) fn measure_forgery(&self, loaded: &mut LoadedChain) -> Result<BenchCase> {
+        let LoadedChain {
             carousel,
             offer,
             chain,
         } = loaded;
         let (branch, hub) = (&chain.branch, &chain.hub.host);
-        Wire::between(hub, &chain.sink, ASIDE)?;
+        Wire::between(hub, &chain.sink, UNUSED_DEVICE)?;
         let maker = Forger::of(chain)?;
-        let links = [sender(hub, ASIDE)?, sender(hub, "net0")?];
-        let before = refused(branch)?;
+        let links = [sender(hub, UNUSED_DEVICE)?, sender(hub, "net0")?];
+        let before = rejected_counts(branch)?;
         let (is_on, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let long = Measurement {
-            seconds: self.seconds * LONGER,
+            seconds: self.seconds * DURATION_FACTOR,
             ..*self
         };
         let switch = |slice| {
@@ -87,77 +89,78 @@ impl Measurement<'_> {
                     .map_err(|_| anyhow!("the flood thread exited"))??,
             ))
         })?;
-        let after = refused(branch)?;
-        let believed = branch.figure("session-recovery", "received-enable-metadata")?;
-        let slowdown = interleave::cost(interleave::of(&rates)).context("too few samples")?;
-        let counted = [after[0] - before[0], after[1] - before[1], believed];
-        Ok(judge(slowdown, spent, counted))
+        let after = rejected_counts(branch)?;
+        let accepted = branch.metric("session-recovery", "received-enable-metadata")?;
+        let slowdown =
+            interleave::cost(interleave::rate_pairs(&rates)).context("too few samples")?;
+        let counted = [after[0] - before[0], after[1] - before[1], accepted];
+        Ok(forgery_case(slowdown, spent, counted))
     }
 
-    /// By the first of the `links` while it is off, by the second while it is on.
+    /// Sends the flood to the branch while `is_on` is set, and on the unused link otherwise, until `is_over`.
     fn flood(
         &self,
         maker: &Forger,
         [aside, to_branch]: &[FrameSender; 2],
-        branch: &Site,
+        branch: &ChainRouter,
         [is_on, is_over]: [&AtomicBool; 2],
-    ) -> Result<[Spent; 2]> {
+    ) -> Result<[FloodStats; 2]> {
         pin(NODE_CORE)?;
-        // Else the session processor that a request wakes would run in the time of its sending.
-        run_first();
-        let [mut calm, mut flooded] = [Spent::default(); 2];
+        // Otherwise, a session processor woken by a request would preempt the sender and inflate its send time.
+        set_realtime_priority();
+        let [mut baseline, mut flooded] = [FloodStats::default(); 2];
         while !is_over.load(Ordering::Relaxed) {
             let was_on = is_on.load(Ordering::Relaxed);
             let (link, all) = if was_on {
                 (to_branch, &mut flooded)
             } else {
-                (aside, &mut calm)
+                (aside, &mut baseline)
             };
             let frames = maker.batch(self.clock.unix_millis())?;
-            let (processed, begun, mut sent) = (branch.processor_time()?, self.clock.now(), 0);
+            let (processed, started, mut sent) = (branch.processor_time()?, self.clock.now(), 0);
             while is_on.load(Ordering::Relaxed) == was_on && !is_over.load(Ordering::Relaxed) {
                 let now = self.clock.now();
-                if f64::from(sent) <= (now - begun).as_secs_f64() * FLOOD {
+                if f64::from(sent) <= (now - started).as_secs_f64() * FLOOD_RATE {
                     sent += u32::try_from(link.send(&frames).unwrap_or(0))?;
                     all.sending += self.clock.now() - now;
                 }
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(SEND_POLL_INTERVAL);
             }
             all.sent += sent;
-            all.lasted += self.clock.now() - begun;
+            all.lasted += self.clock.now() - started;
             all.processing += branch.processor_time()?.saturating_sub(processed);
         }
-        Ok([calm, flooded])
+        Ok([baseline, flooded])
     }
 }
 
-/// `slowdown` and `doubt` are percent of the packets that the other core forwards.
-fn judge(
-    (slowdown, doubt): (f64, f64),
-    [calm, flooded]: [Spent; 2],
-    [forged, stale, believed]: [f64; 3],
-) -> Case {
-    let more = |of: fn(&Spent) -> Duration| {
+/// Evaluates the results. `slowdown` and its error `margin` are in percent of the other core's forwarding rate.
+fn forgery_case(
+    (slowdown, margin): (f64, f64),
+    [baseline, flooded]: [FloodStats; 2],
+    [forged, stale, accepted]: [f64; 3],
+) -> BenchCase {
+    let more = |of: fn(&FloodStats) -> Duration| {
         100.0
             * (of(&flooded).div_duration_f64(flooded.lasted)
-                - of(&calm).div_duration_f64(calm.lasted))
+                - of(&baseline).div_duration_f64(baseline.lasted))
     };
     let (driver, processor) = (more(|it| it.sending), more(|it| it.processing));
     let sent = f64::from(flooded.sent);
     let (cost, rate) = (slowdown + driver, sent / flooded.lasted.as_secs_f64());
     let bar = format!(
-        "{rate:.0} a second cost {cost:.1} ± {doubt:.1} % of a core that forwards (target 10), \
+        "{rate:.0} a second cost {cost:.1} ± {margin:.1} % of a core that forwards (target 10), \
          {driver:.1} of them in XDP, and {processor:.1} % of the session processor's; of {sent}, \
-         {forged} are counted for their key and {stale} as replayed or from elsewhere, {believed} \
+         {forged} are counted for their key and {stale} as replayed or from elsewhere, {accepted} \
          accepted"
     );
     let details = json!({
-        "doubt_percent": doubt, "driver_percent": driver, "processor_percent": processor,
+        "doubt_percent": margin, "driver_percent": driver, "processor_percent": processor,
         "sent": sent, "forged": forged, "stale": stale,
     });
     let is_counted = forged > sent * 0.3 && stale > sent * 0.6;
-    let pass = cost + doubt < 10.0 && believed < 1.0 && is_counted && rate > FLOOD * 0.9;
-    alone("forged requests".to_owned(), cost, bar, pass, details)
+    let pass = cost + margin < 10.0 && accepted < 1.0 && is_counted && rate > FLOOD_RATE * 0.9;
+    standalone_case("forged requests".to_owned(), cost, bar, pass, details)
 }
 
 impl Forger {
@@ -183,24 +186,24 @@ impl Forger {
         })
     }
 
-    /// In turn: with a wrong key; with the right one and older than the session's last word, as an overheard one is; with the
-    /// right one from another address.
+    /// Builds a batch that cycles through three forgeries: a wrong key; the right key with an old timestamp, as in a
+    /// replay; and the right key from another address.
     fn batch(&self, unix_ms: u64) -> Result<Vec<Vec<u8>>> {
         let (hub, new) = (self.key.src, u64::MAX);
         let kinds = [
             ("a guess", new, hub),
             (SECRET, 1, hub),
-            (SECRET, new, Endpoint::new(STRANGER.into(), hub.port)),
+            (SECRET, new, Endpoint::new(SPOOFED_SOURCE.into(), hub.port)),
         ];
         let attributes = Attributes {
-            my_view: Some(View::of(&self.key).mirrored()),
+            my_view: Some(WaypointPair::of(&self.key).mirrored()),
             ..Attributes::default()
         };
         let frames = kinds.map(|(secret, sent_us, src)| {
             let header = Header {
                 security_id: Some(1),
                 control: Some(Control::EnableMetadata),
-                wayport: Some(hub.port),
+                responder_port: Some(hub.port),
                 router: Some("hub"),
                 receiver: Some("branch"),
                 sent_us: Some(sent_us),
@@ -214,28 +217,28 @@ impl Forger {
                 &attributes,
                 Some((&key, [0; IV_LEN])),
             )?;
-            key.sign(&mut payload, Some(Period::of(unix_ms)));
-            let remade = Remade {
+            key.sign(&mut payload, Some(TimeWindow::of(unix_ms)));
+            let remade = FrameParts {
                 dst_mac: self.macs[0],
                 src_mac: self.macs[1],
                 key: FlowKey { src, ..self.key },
                 tos: 0,
                 ttl: 255,
-                segment: Segment::Own(Numbers::default()),
+                segment: Segment::Own(TcpNumbers::default()),
                 data: &payload,
             };
             remake(&mut frame, &remade).context("no such frame")?;
             Ok(frame)
         });
         let frames = frames.into_iter().collect::<Result<Vec<_>>>()?;
-        Ok(frames.into_iter().cycle().take(BATCH).collect())
+        Ok(frames.into_iter().cycle().take(MAX_SEND_BATCH).collect())
     }
 }
 
-/// What it has refused for its key, and as stale.
-fn refused(site: &Site) -> Result<[f64; 2]> {
+/// The router's counts of metadata rejected for an invalid HMAC and as stale.
+fn rejected_counts(site: &ChainRouter) -> Result<[f64; 2]> {
     Ok([
-        site.figure("metadata", "hmac invalid")?,
-        site.figure("metadata", "stale")?,
+        site.metric("metadata", "hmac invalid")?,
+        site.metric("metadata", "stale")?,
     ])
 }

@@ -18,31 +18,31 @@ use comfy_table::Table;
 use runtime::Clock;
 use serde_json::{Value, json};
 
-use super::datagram::Ends;
-use super::traffic::{Carousel, Offer};
-use super::{FIRST_CLIENT, Measurement, all};
+use super::datagram::Endpoints;
+use super::traffic::{FrameSource, Recirculator};
+use super::{FIRST_CLIENT, Measurement, drained_total};
 use crate::forwarding::check_cores;
 use crate::forwarding::session::own_mac;
 use crate::peer::check_programs;
-use crate::report::{Case, Layout, object, verdict};
+use crate::report::{BenchCase, Layout, json_report, print_verdicts};
 use chain::Chain;
-use lab::failure::Audience;
+use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::svr_peers::PeerOptions;
 use path_failure::ProbeSession;
 
-/// Sessions while packets are counted.
+/// Number of sessions during the packet rate measurement.
 const SESSIONS: u32 = 8_192;
-/// Packets a second while session processors see them: all four of them share two cores with the generator.
-const PACE: f64 = 20_000.0;
-/// Without the check sequence.
-const FRAME: usize = 60;
-/// After so long a responder acknowledges metadata that no packet answers.
-const ONE_WAY: Duration = Duration::from_millis(600);
+/// Packets per second while traffic takes the slow path, where both routers share two cores with the generator.
+const SLOW_PATH_RATE: f64 = 20_000.0;
+/// Length of each frame, without the FCS.
+const FRAME_BYTES: usize = 60;
+/// The delay after which a responder acknowledges metadata if no reverse packet has done so.
+const ONE_WAY_ACK_DELAY: Duration = Duration::from_millis(600);
 
-/// Benchmark options.
+/// Options of `tandem lab bench svr`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "\
 Needs root, two cores, ip and tc (iproute2), and nft (nftables).
@@ -88,26 +88,28 @@ pub enum Part {
     Encryption,
 }
 
-/// What one way of carrying packets costs.
-struct Figures {
+/// The results of one transport: SVR, plain forwarding or a tunnel.
+struct TransportResult {
     name: &'static str,
     pps: f64,
-    /// Bytes more in each frame between the routers.
+    /// The additional bytes per frame between the routers.
     overhead: f64,
-    /// Time of both session processors for a first packet.
+    /// The CPU time of both routers' session processors per first packet.
     first: Option<Duration>,
 }
 
-/// A chain with traffic.
-struct Loaded {
-    carousel: Carousel,
-    offer: Offer,
+/// A router chain with its traffic generator.
+struct LoadedChain {
+    carousel: Recirculator,
+    offer: FrameSource,
     chain: Chain,
 }
 
-/// Runs the measurement; to be called before the process starts any thread.
+/// Runs the benchmark. Must be called before the process starts any thread.
 pub(crate) fn run(args: &SvrArgs) -> ExitCode {
-    sandbox::perform(Audience::of(args.json), |sandbox| perform(args, sandbox))
+    sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
+        perform(args, sandbox)
+    })
 }
 
 fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
@@ -121,7 +123,7 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         seconds: args.seconds.into(),
     };
     let wants = |part| args.part.is_empty() || args.part.contains(&part);
-    let (mut cases, mut ways) = (Vec::new(), Vec::new());
+    let (mut cases, mut transports) = (Vec::new(), Vec::new());
     if wants(Part::Forwarding) {
         progress.step("Tandem, plain forwarding");
         let (plain, _) = bench.tandem(None)?;
@@ -130,21 +132,21 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         progress.step("Tandem, between waypoints");
         let (ours, _) = bench.tandem(Some(PeerOptions::default()))?;
         cases.push(case(&ours, &plain, &tunnel));
-        ways.extend([ours, plain, routed, tunnel]);
+        transports.extend([ours, plain, routed, tunnel]);
     }
     if wants(Part::Forgery) {
         progress.step("forged requests for metadata");
         let (_, mut loaded) = bench.tandem(Some(PeerOptions::default()))?;
-        cases.push(bench.forged(&mut loaded)?);
+        cases.push(bench.measure_forgery(&mut loaded)?);
     }
     if wants(Part::PathFailure) {
-        for talker in [ProbeSession::Beside, ProbeSession::Among] {
+        for probe in [ProbeSession::OnSurvivingPath, ProbeSession::OnFailingPath] {
             progress.step(&format!(
                 "a path with {} sessions fails, {}",
                 args.moved,
-                talker.as_str()
+                probe.as_str()
             ));
-            cases.push(bench.path_failure(args.moved, talker)?);
+            cases.push(bench.path_failure(args.moved, probe)?);
         }
         progress.step("the same with traffic in all of them");
         cases.push(bench.busy_path_failure(args.moved)?);
@@ -160,17 +162,17 @@ fn perform(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         cases.push(bench.encrypted_throughput()?);
     }
     progress.end();
-    if !ways.is_empty() {
-        args.table.print(table(&ways));
+    if !transports.is_empty() {
+        args.table.print(table(&transports));
     }
-    let passed = verdict(&cases);
+    let passed = print_verdicts(&cases);
     if args.json {
-        println!("{}", object("svr", "by case", &cases, &Value::Null));
+        println!("{}", json_report("svr", "by case", &cases, &Value::Null));
     }
     Ok(passed)
 }
 
-fn table(ways: &[Figures]) -> Table {
+fn table(transports: &[TransportResult]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "two routers, 64 bytes",
@@ -178,12 +180,12 @@ fn table(ways: &[Figures]) -> Table {
         "overhead per frame",
         "a first packet",
     ]);
-    for figures in ways {
+    for result in transports {
         table.add_row([
-            figures.name.to_owned(),
-            format!("{:.0} kpps", figures.pps / 1e3),
-            format!("{:.0} bytes", figures.overhead),
-            figures
+            result.name.to_owned(),
+            format!("{:.0} kpps", result.pps / 1e3),
+            format!("{:.0} bytes", result.overhead),
+            result
                 .first
                 .map(|it| format!("{it:.1?}"))
                 .unwrap_or_default(),
@@ -192,10 +194,10 @@ fn table(ways: &[Figures]) -> Table {
     table
 }
 
-fn case(ours: &Figures, plain: &Figures, tunnel: &Figures) -> Case {
+fn case(ours: &TransportResult, plain: &TransportResult, tunnel: &TransportResult) -> BenchCase {
     let ratio = ours.pps / tunnel.pps;
-    let micros = |figures: &Figures| figures.first.map(|it| it.as_secs_f64() * 1e6);
-    Case {
+    let micros = |result: &TransportResult| result.first.map(|it| it.as_secs_f64() * 1e6);
+    BenchCase {
         name: "established sessions".to_owned(),
         ours: Some(ours.pps),
         peer: Some(tunnel.pps),
@@ -213,22 +215,28 @@ fn case(ours: &Figures, plain: &Figures, tunnel: &Figures) -> Case {
     }
 }
 
-/// A figure that has a bar and nobody beside it.
-fn alone(name: String, ours: f64, bar: String, pass: bool, details: Value) -> Case {
-    Case {
+/// A result that has a target but no baseline for comparison.
+fn standalone_case(
+    name: String,
+    ours: f64,
+    target: String,
+    pass: bool,
+    details: Value,
+) -> BenchCase {
+    BenchCase {
         name,
         ours: Some(ours),
         peer: None,
         peer_name: String::new(),
         ratio: None,
-        bar,
+        bar: target,
         pass: Some(pass),
         details,
     }
 }
 
 impl Measurement<'_> {
-    fn recoveries(&self, downloads: u16, recovery: &'static str) -> Result<[Case; 3]> {
+    fn recoveries(&self, downloads: u16, recovery: &'static str) -> Result<[BenchCase; 3]> {
         let options = PeerOptions {
             recovery,
             ..PeerOptions::default()
@@ -240,7 +248,7 @@ impl Measurement<'_> {
         ])
     }
 
-    fn tandem(&self, peers: Option<PeerOptions>) -> Result<(Figures, Loaded)> {
+    fn tandem(&self, peers: Option<PeerOptions>) -> Result<(TransportResult, LoadedChain)> {
         let mut chain = Chain::build(self.sandbox)?;
         chain.start(peers)?;
         let mut loaded = self.load(chain, SESSIONS)?;
@@ -248,73 +256,76 @@ impl Measurement<'_> {
             anyhow::Ok(chain.branch.processor_time()? + chain.hub.processor_time()?)
         };
         let before = time(&loaded.chain)?;
-        loaded.offer.send_paced(SESSIONS, PACE, self.clock)?;
-        all(&loaded.carousel)?;
+        loaded
+            .offer
+            .send_paced(SESSIONS, SLOW_PATH_RATE, self.clock)?;
+        drained_total(&loaded.carousel)?;
         let first = time(&loaded.chain)?.saturating_sub(before) / SESSIONS;
         self.settle(&mut loaded, SESSIONS)?;
-        loaded.chain.branch.step_aside()?;
-        loaded.chain.hub.step_aside()?;
+        loaded.chain.branch.leave_forwarding_core()?;
+        loaded.chain.hub.leave_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
-        let figures = self.count(name, &mut loaded)?;
+        let result = self.count(name, &mut loaded)?;
         Ok((
-            Figures {
+            TransportResult {
                 first: Some(first),
-                ..figures
+                ..result
             },
             loaded,
         ))
     }
 
-    /// Without a tunnel, which no tunnel can beat, and with one.
-    fn linux(&self) -> Result<[Figures; 2]> {
+    /// Measures Linux without a tunnel, which is the upper bound for any tunnel, and with one.
+    fn linux(&self) -> Result<[TransportResult; 2]> {
         let chain = Chain::build(self.sandbox)?;
-        chain.linux()?;
+        chain.configure_linux()?;
         let mut loaded = self.load(chain, SESSIONS)?;
         let routed = self.count("Linux, plain forwarding", &mut loaded)?;
         Ok([routed, self.count(loaded.chain.tunnel()?, &mut loaded)?])
     }
 
-    /// Waits until packets get through, with sessions that are not among the `sessions` to come.
-    fn load(&self, chain: Chain, sessions: u32) -> Result<Loaded> {
-        let carousel = Carousel::start(&chain.sink, "wan0", &chain.generator)?;
-        let ends = Ends {
+    /// Attaches the generator for `sessions` sessions, and waits until the chain forwards. The probe packets use a
+    /// separate session.
+    fn load(&self, chain: Chain, sessions: u32) -> Result<LoadedChain> {
+        let carousel = Recirculator::start(&chain.sink, "wan0", &chain.generator)?;
+        let ends = Endpoints {
             client_mac: own_mac(&chain.generator, "lan0")?,
             router_mac: own_mac(&chain.branch.host, "lan0")?,
             client: FIRST_CLIENT.into(),
             server: SERVER.into(),
         };
-        let scout = chain
+        let probe_socket = chain
             .generator
             .run(|| std::net::UdpSocket::bind("0.0.0.0:0"))??;
-        self.until("the routers to forward", || {
-            scout.send_to(&[0; FRAME], (SERVER, 9))?;
+        self.wait_until("the routers to forward", || {
+            probe_socket.send_to(&[0; FRAME_BYTES], (SERVER, 9))?;
             Ok(carousel.total()? > 0)
         })?;
-        // A router asks once a second which devices take what it redirects.
+        // A router checks once a second which devices accept XDP-redirected frames.
         std::thread::sleep(Duration::from_millis(1_500));
-        let offer = Offer::new(&chain.generator, ends, sessions, &[FRAME])?;
-        Ok(Loaded {
+        let offer = FrameSource::new(&chain.generator, ends, sessions, &[FRAME_BYTES])?;
+        Ok(LoadedChain {
             carousel,
             offer,
             chain,
         })
     }
 
-    /// Sessions that have had their first packets get more, until a round of them has gone without metadata.
-    fn settle(&self, loaded: &mut Loaded, sessions: u32) -> Result<()> {
+    /// Sends more packets in the opened sessions until a whole round needs no metadata.
+    fn settle(&self, loaded: &mut LoadedChain, sessions: u32) -> Result<()> {
         let (offer, branch) = (&mut loaded.offer, loaded.chain.branch.observer());
-        std::thread::sleep(ONE_WAY);
-        offer.send_paced(sessions * 2, PACE, self.clock)?;
-        self.until("sessions without metadata", || {
-            let before = branch.figure("metadata", "added")?;
-            offer.send_paced(sessions * 2, PACE * 2.0, self.clock)?;
-            all(&loaded.carousel)?;
-            Ok(branch.figure("metadata", "added")? == before)
+        std::thread::sleep(ONE_WAY_ACK_DELAY);
+        offer.send_paced(sessions * 2, SLOW_PATH_RATE, self.clock)?;
+        self.wait_until("sessions without metadata", || {
+            let before = branch.metric("metadata", "added")?;
+            offer.send_paced(sessions * 2, SLOW_PATH_RATE * 2.0, self.clock)?;
+            drained_total(&loaded.carousel)?;
+            Ok(branch.metric("metadata", "added")? == before)
         })
     }
 
-    fn count(&self, name: &'static str, loaded: &mut Loaded) -> Result<Figures> {
-        let Loaded {
+    fn count(&self, name: &'static str, loaded: &mut LoadedChain) -> Result<TransportResult> {
+        let LoadedChain {
             carousel,
             offer,
             chain,
@@ -327,7 +338,7 @@ impl Measurement<'_> {
             .zip(before)
             .map(|(now, then)| (now.0 - then.0) / (now.1 - then.1));
         let (inside, between) = sizes.next().zip(sizes.next()).unwrap_or_default();
-        Ok(Figures {
+        Ok(TransportResult {
             name,
             pps,
             overhead: (between - inside).abs(),

@@ -15,28 +15,28 @@ use types::Instant;
 use crate::fast_path::DEADLINE;
 use lab::host::Host;
 
-/// What a server sends at once, and how often; the servers take turns.
-const PIECE: usize = 1_000;
+/// Bytes that each server sends per `PERIOD`. The servers' sends are staggered.
+const CHUNK_BYTES: usize = 1_000;
 const PERIOD: Duration = Duration::from_millis(200);
 
-/// All of them, in a thread of their own. Dropped, they end.
+/// All downloads, running in one thread. They stop when this is dropped.
 pub(super) struct Streams {
     is_ending: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<Vec<Download>>>>,
 }
 
-/// One connection.
+/// One TCP connection, with both its ends.
 pub(super) struct Download {
     client: TcpStream,
     server: TcpStream,
     sent: usize,
     got: usize,
-    /// Each time that something has come.
+    /// The time of each read that returned data.
     pub(super) arrivals: Vec<Instant>,
 }
 
 impl Streams {
-    /// Returns when they have run for a second.
+    /// Starts `count` downloads, and returns after they have run for a second.
     pub(super) fn start(
         client: &Host,
         (server, address): (&Host, Ipv4Addr),
@@ -69,7 +69,7 @@ impl Streams {
         })
     }
 
-    /// Servers send no more; waits for what they have sent. Fails for a reset, and for a wrong byte.
+    /// Stops the servers and waits until the clients have received all data. Fails on a reset or corrupt data.
     pub(super) fn finish(mut self) -> Result<Vec<Download>> {
         self.is_ending.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("the downloads have ended")?;
@@ -86,13 +86,13 @@ impl Drop for Streams {
 }
 
 impl Download {
-    /// Whether all that was sent has come.
-    pub(super) const fn is_whole(&self) -> bool {
+    /// Whether the client has received all that was sent.
+    pub(super) const fn is_complete(&self) -> bool {
         self.got == self.sent
     }
 
     fn send(&mut self) -> Result<()> {
-        let piece: Vec<_> = content(self.sent).take(PIECE).collect();
+        let piece: Vec<_> = content(self.sent).take(CHUNK_BYTES).collect();
         match self.server.write(&piece) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
             written => self.sent += written.context("a server's connection has ended")?,
@@ -119,9 +119,9 @@ impl Download {
     }
 }
 
-/// The bytes from `place` on; they repeat after a prime number of them.
-fn content(place: usize) -> impl Iterator<Item = u8> {
-    (0..251).cycle().skip(place % 251)
+/// The download's bytes from `offset` on. The pattern's period is a prime.
+fn content(offset: usize) -> impl Iterator<Item = u8> {
+    (0..251).cycle().skip(offset % 251)
 }
 
 fn pump(mut all: Vec<Download>, is_ending: &AtomicBool, clock: Clock) -> Result<Vec<Download>> {
@@ -141,7 +141,7 @@ fn pump(mut all: Vec<Download>, is_ending: &AtomicBool, clock: Clock) -> Result<
                 next.send()?;
                 due += pause;
             }
-        } else if all.iter().all(Download::is_whole) || now > due + DEADLINE {
+        } else if all.iter().all(Download::is_complete) || now > due + DEADLINE {
             return Ok(all);
         }
         std::thread::sleep(Duration::from_millis(1));

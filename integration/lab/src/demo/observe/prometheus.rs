@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Member;
-use crate::demo::testbed::{READY_DEADLINE, Testbed};
+use crate::demo::testbed::{READY_TIMEOUT, Testbed};
 use crate::host::Host;
 use crate::process::Process;
 use crate::topology::Side;
@@ -18,10 +18,10 @@ use crate::topology::pair_witness::WITNESS;
 
 const PROGRAM: &str = "/usr/bin/prometheus";
 pub(super) const ADDRESS: SocketAddrV4 = SocketAddrV4::new(WITNESS, 9090);
-/// For one answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for the response to one query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// It ends when this is dropped.
+/// A running Prometheus server, which is killed on drop.
 pub(super) struct Prometheus {
     _process: Process,
 }
@@ -35,19 +35,19 @@ pub(super) fn check_installed() -> anyhow::Result<()> {
 }
 
 impl Prometheus {
-    /// With its files in `home`, and the API key `key`.
-    pub(super) fn start(stage: &Testbed, home: &Path, key: &str) -> anyhow::Result<Self> {
+    /// Starts Prometheus with its files in `home`. It scrapes both nodes with the API key `key`.
+    pub(super) fn start(testbed: &Testbed, home: &Path, key: &str) -> anyhow::Result<Self> {
         let certificate = |side: Side| {
-            let data = stage.cluster.home(Member::Node(side)).join("data");
+            let data = testbed.cluster.home(Member::Node(side)).join("data");
             data.join(format!("api-{}.crt", side.ha0()))
         };
-        let deadline = stage.clock.now() + READY_DEADLINE;
+        let deadline = testbed.clock.now() + READY_TIMEOUT;
         while !Side::BOTH.iter().all(|side| certificate(*side).exists()) {
             ensure!(
-                stage.clock.now() < deadline,
+                testbed.clock.now() < deadline,
                 "the nodes do not serve their API"
             );
-            std::thread::sleep(TIMEOUT / 50);
+            std::thread::sleep(QUERY_TIMEOUT / 50);
         }
         let job = |side: Side| {
             json!({
@@ -65,14 +65,14 @@ impl Prometheus {
             .current_dir(home)
             .args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"])
             .arg(format!("--web.listen-address={ADDRESS}"));
-        let process = Process::start(host(stage), "prometheus", command, &home.join("log"))?;
+        let process = Process::start(host(testbed), "prometheus", command, &home.join("log"))?;
         Ok(Self { _process: process })
     }
 
     /// The value of `query` for each node.
-    pub(super) fn ask(stage: &Testbed, query: &str) -> anyhow::Result<[f64; 2]> {
-        let mut stream = host(stage).run(|| TcpStream::connect(ADDRESS))??;
-        stream.set_read_timeout(Some(TIMEOUT))?;
+    pub(super) fn query(testbed: &Testbed, query: &str) -> anyhow::Result<[f64; 2]> {
+        let mut stream = host(testbed).run(|| TcpStream::connect(ADDRESS))??;
+        stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
         let query = format!("sum by (job) ({query})");
         let escaped: Vec<_> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
         let request = format!(
@@ -97,6 +97,6 @@ impl Prometheus {
     }
 }
 
-fn host(stage: &Testbed) -> &Host {
-    &stage.cluster.network().witness
+fn host(testbed: &Testbed) -> &Host {
+    &testbed.cluster.network().witness
 }

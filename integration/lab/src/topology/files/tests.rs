@@ -26,24 +26,28 @@ fn each_node_has_its_own_utility_addresses() {
 }
 
 #[test]
-fn the_products_own_checks_accept_the_files() {
-    for arbiter in [Arbiter::Witness, Arbiter::Freeze, Arbiter::Survive] {
+fn generated_pair_files_pass_validation() {
+    for quorum_mode in [
+        QuorumMode::Witness,
+        QuorumMode::Freeze,
+        QuorumMode::ForceQuorum,
+    ] {
         let options = SiteOptions {
             election_timeout_ms: Some(150),
-            arbiter,
+            quorum_mode,
             udp_timeout: Some(Duration::from_secs(10)),
             tracks_server: true,
             ..SiteOptions::default()
         };
-        for member in arbiter.members() {
+        for member in quorum_mode.members() {
             for file in files(*member, Path::new("/run/lab"), options) {
-                accepted(&file, *member);
+                assert_valid(&file, *member);
             }
         }
     }
 }
 
-fn accepted(file: &MemberFile, member: Member) {
+fn assert_valid(file: &MemberFile, member: Member) {
     let problems = match file.name {
         "node.toml" => config::bootstrap::read(&file.text).map(drop),
         _ => config::parse(&file.text)

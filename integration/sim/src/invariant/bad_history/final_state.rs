@@ -6,35 +6,35 @@ use types::{SessionChange, SessionId};
 use super::*;
 
 #[test]
-fn content_on_its_way_to_the_witness_or_held_by_it_is_rejected() {
-    let carried = |to| Observation::Carried {
+fn payload_sent_to_or_stored_by_the_witness_is_a_violation() {
+    let carried = |to| Observation::MessageSent {
         to,
         bytes: b"..set secret 7..",
     };
     assert!(verdict("blind_witness", &[carried(MemberKind::Node)]).is_ok());
     assert!(verdict("blind_witness", &[carried(MemberKind::Witness)]).is_err());
     let holds = state(&[set(0, "a")]);
-    let entry = Content::Consensus;
+    let entry = AppliedContent::Consensus;
     assert!(verdict("blind_witness", &[applied(W, 1, &entry, &holds)]).is_err());
 }
 
 #[test]
-fn nodes_that_differ_in_the_end_are_rejected() {
+fn differing_final_states_or_missing_leader_are_a_violation() {
     let (one, other) = (state(&[set(0, "a")]), state(&[set(0, "b")]));
-    let members = |b: Final| End {
-        members: vec![end(A, &one), b],
-        living: Vec::new(),
+    let members = |b: FinalMember| FinalCluster {
+        members: vec![final_state(A, &one), b],
+        expected_sessions: Vec::new(),
     };
-    let same = members(end(B, &one));
+    let same = members(final_state(B, &one));
     assert!(verdict("equal_in_the_end", &[Observation::Ended(&same)]).is_ok());
-    let differ = members(end(B, &other));
+    let differ = members(final_state(B, &other));
     assert!(verdict("equal_in_the_end", &[Observation::Ended(&differ)]).is_err());
-    let leaderless = End {
-        members: vec![Final {
+    let leaderless = FinalCluster {
+        members: vec![FinalMember {
             leaders: [None, Some(A)],
-            ..end(A, &one)
+            ..final_state(A, &one)
         }],
-        living: Vec::new(),
+        expected_sessions: Vec::new(),
     };
     assert!(verdict("equal_in_the_end", &[Observation::Ended(&leaderless)]).is_err());
 }
@@ -50,75 +50,85 @@ fn batch(change: SessionChange) -> StateCommand {
 }
 
 /// A session of node 1, open or ended.
-const fn opened(version: u32, ended: bool) -> Opened {
-    Opened {
+const fn opened(version: u32, ended: bool) -> OpenedSession {
+    OpenedSession {
         id: SessionId(7),
         node: A,
-        life: 1,
+        incarnation: 1,
         version,
         ended,
     }
 }
 
-/// Node 2 in the end, after `command`.
-fn after(command: &StateCommand) -> Final {
+/// The final state of node 2 after applying `command`.
+fn final_state_after(command: &StateCommand) -> FinalMember {
     let mut state = ClusterState::default();
     state.apply(command);
-    Final {
+    FinalMember {
         state,
-        ..end(B, &ControlState::default())
+        ..final_state(B, &ControlState::default())
     }
 }
 
 #[test]
-fn a_session_of_a_living_node_that_is_not_known_as_it_is_is_rejected() {
-    let with = |state: Final, session| {
-        let all = End {
+fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
+    let with = |state: FinalMember, session| {
+        let all = FinalCluster {
             members: vec![state],
-            living: vec![session],
+            expected_sessions: vec![session],
         };
         verdict("no_lost_session", &[Observation::Ended(&all)])
     };
-    let lives = batch(opened(2, false).change());
-    let nothing = || end(B, &ControlState::default());
-    assert_eq!(with(after(&lives), opened(2, false)), Ok(()));
+    let open_session = batch(opened(2, false).change());
+    let nothing = || final_state(B, &ControlState::default());
+    assert_eq!(
+        with(final_state_after(&open_session), opened(2, false)),
+        Ok(())
+    );
     assert_eq!(with(nothing(), opened(2, true)), Ok(()));
     assert!(with(nothing(), opened(1, false)).is_err());
-    assert!(with(after(&lives), opened(3, false)).is_err());
-    assert!(with(after(&lives), opened(3, true)).is_err());
+    assert!(with(final_state_after(&open_session), opened(3, false)).is_err());
+    assert!(with(final_state_after(&open_session), opened(3, true)).is_err());
 }
 
 #[test]
-fn what_a_node_has_applied_and_forgotten_is_rejected_in_the_same_life() {
+fn session_rollback_within_one_incarnation_is_a_violation() {
     let command = |version, ended| batch(opened(version, ended).change());
-    let ends = |applied: &StateCommand, life, last: Final| {
-        let content = Content::Command(applied.encode().unwrap());
+    let ends = |applied: &StateCommand, incarnation, last: FinalMember| {
+        let content = AppliedContent::Command(applied.encode().unwrap());
         let applied = Observation::Applied {
             member: B,
-            life,
+            incarnation,
             kind: MemberKind::Node,
-            place: place(GroupName::State, 1),
+            position: log_position(GroupName::State, 1),
             content: &content,
-            state: Applied::State(Sessions::default()),
+            state: AppliedState::State(SessionSummary::default()),
         };
-        let all = End {
+        let all = FinalCluster {
             members: vec![last],
-            living: Vec::new(),
+            expected_sessions: Vec::new(),
         };
         verdict("nothing_forgotten", &[applied, Observation::Ended(&all)])
     };
-    let (lives, ended) = (command(1, false), command(2, true));
-    let nothing = || end(B, &ControlState::default());
-    assert_eq!(ends(&lives, 1, after(&lives)), Ok(()));
-    assert_eq!(ends(&lives, 1, after(&ended)), Ok(()));
-    assert!(ends(&lives, 1, nothing()).is_err());
-    assert_eq!(ends(&lives, 0, nothing()), Ok(()), "it has died since");
+    let (open_session, ended) = (command(1, false), command(2, true));
+    let nothing = || final_state(B, &ControlState::default());
+    assert_eq!(
+        ends(&open_session, 1, final_state_after(&open_session)),
+        Ok(())
+    );
+    assert_eq!(ends(&open_session, 1, final_state_after(&ended)), Ok(()));
+    assert!(ends(&open_session, 1, nothing()).is_err());
+    assert_eq!(
+        ends(&open_session, 0, nothing()),
+        Ok(()),
+        "it has died since"
+    );
     assert_eq!(ends(&ended, 1, nothing()), Ok(()));
-    assert!(ends(&ended, 1, after(&lives)).is_err());
+    assert!(ends(&ended, 1, final_state_after(&open_session)).is_err());
 }
 
 #[test]
-fn a_group_that_ends_without_a_reason_of_its_disk_is_rejected() {
+fn stopped_raft_group_is_a_violation() {
     let stopped = Observation::Stopped {
         member: A,
         reason: "panicked",

@@ -1,28 +1,28 @@
 //! Histories in which a port block, generation, epoch or role has two owners or none.
 
-use raft_state::{Certificates, MemberRecord, MemberStanding, MembersCommand};
+use raft_state::{CertificateUpdate, MemberRecord, MembersCommand, MembershipState};
 
 use super::*;
 
 #[test]
-fn a_block_of_two_nodes_and_a_claim_that_counts_twice_are_rejected() {
+fn shared_port_block_or_doubly_applied_claim_is_a_violation() {
     let of = |node| request(1, node, 0, claim(node, 0));
     let (a, b) = (of(A), of(B));
     let answer = RequestOutcome::Outcome(ControlOutcome::PortBlocks {
         address: "198.51.100.1".parse().unwrap(),
         blocks: vec![16],
     });
-    let both = [told(&a, &answer, 1), told(&b, &answer, 2)];
+    let both = [replied(&a, &answer, 1), replied(&b, &answer, 2)];
     assert!(verdict("no_port_twice", &both).is_err());
 
     let (once, twice) = (state(&[claim(A, 0)]), state(&[claim(A, 0), claim(A, 1)]));
-    let again = Content::Command(claim(A, 0).encode().unwrap());
+    let again = AppliedContent::Command(claim(A, 0).encode().unwrap());
     let history = [applied(A, 1, &again, &once), applied(A, 2, &again, &twice)];
     assert!(verdict("no_port_twice", &history).is_err());
 }
 
 #[test]
-fn only_a_removed_nodes_block_becomes_another_ones() {
+fn port_block_may_change_owner_only_after_its_node_is_removed() {
     let member = |id| {
         ControlCommand::Members(MembersCommand::SetMember {
             record: MemberRecord {
@@ -33,9 +33,9 @@ fn only_a_removed_nodes_block_becomes_another_ones() {
                 certificates: Vec::new(),
                 software: String::new(),
                 since_unix_s: 0,
-                standing: MemberStanding::Member,
+                membership_state: MembershipState::Member,
             },
-            certificates: Certificates::Add,
+            certificates: CertificateUpdate::Add,
             now_unix_s: 0,
         })
     };
@@ -46,7 +46,7 @@ fn only_a_removed_nodes_block_becomes_another_ones() {
         count: u16::MAX,
     };
     let before = [member(A), member(B), claim(A, 0)];
-    let dismiss = ControlCommand::Members(MembersCommand::Dismiss {
+    let dismiss = ControlCommand::Members(MembersCommand::StartRemoval {
         id: A,
         by: "root".to_owned(),
         now_unix_s: 0,
@@ -56,11 +56,11 @@ fn only_a_removed_nodes_block_becomes_another_ones() {
     let removed = [&before[..], &[dismiss, remove, release, all(B)]].concat();
     let stolen = [member(A), member(B), all(B)];
     let [before, removed, stolen] = [&before[..], &removed, &stolen].map(state);
-    let entry = Content::Consensus;
+    let entry = AppliedContent::Consensus;
     let seen = [
         applied(B, 1, &entry, &before),
         applied(B, 9, &entry, &removed),
-        // It lags.
+        // Node A lags behind.
         applied(A, 1, &entry, &before),
     ];
     assert_eq!(verdict("no_port_twice", &seen), Ok(()));
@@ -72,28 +72,28 @@ fn only_a_removed_nodes_block_becomes_another_ones() {
 }
 
 #[test]
-fn a_generation_of_two_founders_or_of_none_is_rejected() {
-    let form = |founder| ControlCommand::FormState {
+fn state_generation_without_exactly_one_bootstrap_node_is_a_violation() {
+    let form = |bootstrap_node| ControlCommand::FormState {
         generation: 1,
-        founder,
+        bootstrap_node,
         incarnation: Incarnation(1),
     };
     let (one, other) = (state(&[form(A)]), state(&[form(B)]));
-    let entry = Content::Consensus;
+    let entry = AppliedContent::Consensus;
     let history = [applied(A, 1, &entry, &one), applied(B, 1, &entry, &other)];
     assert!(verdict("one_generation", &history).is_err());
     let undecided = Observation::Applied {
         member: A,
-        life: 1,
+        incarnation: 1,
         kind: MemberKind::Node,
-        place: place(GroupName::State, 1),
+        position: log_position(GroupName::State, 1),
         content: &entry,
-        state: Applied::State(Sessions::default()),
+        state: AppliedState::State(SessionSummary::default()),
     };
     assert!(verdict("one_generation", &[undecided]).is_err());
 }
 
-fn take(node: NodeId, epoch: Epoch) -> ControlCommand {
+fn take_role(node: NodeId, epoch: Epoch) -> ControlCommand {
     ControlCommand::TakeRole {
         group: Name::from("lan-wan"),
         node,
@@ -102,40 +102,47 @@ fn take(node: NodeId, epoch: Epoch) -> ControlCommand {
 }
 
 #[test]
-fn an_epoch_of_two_owners_is_rejected_in_whatever_lineage() {
+fn epoch_with_two_owners_is_a_violation_across_cluster_generations() {
     let epoch = Epoch::NONE.next_for(A);
-    let (mine, stolen) = (state(&[take(A, epoch)]), state(&[take(B, epoch)]));
+    let (mine, stolen) = (state(&[take_role(A, epoch)]), state(&[take_role(B, epoch)]));
     assert!(verdict("one_owner", &[applied_in(0x201, A, &stolen)]).is_err());
     let apart = [applied_in(0x201, A, &mine), applied_in(0x202, B, &stolen)];
     assert!(verdict("one_owner", &apart).is_err());
-    let agreed = [applied_in(0x201, A, &mine), applied_in(0x202, B, &mine)];
-    assert_eq!(verdict("one_owner", &agreed), Ok(()));
+    let committed = [applied_in(0x201, A, &mine), applied_in(0x202, B, &mine)];
+    assert_eq!(verdict("one_owner", &committed), Ok(()));
 }
 
 #[test]
-fn a_role_of_an_older_epoch_is_rejected_however_it_comes() {
+fn role_reverting_to_an_older_epoch_is_a_violation() {
     let first = Epoch::NONE.next_for(A);
     let second = first.next_for(B);
-    let command = |node, epoch| Content::Command(take(node, epoch).encode().unwrap());
-    let (old, new) = (state(&[take(A, first)]), state(&[take(B, second)]));
+    let command = |node, epoch| AppliedContent::Command(take_role(node, epoch).encode().unwrap());
+    let (old, new) = (
+        state(&[take_role(A, first)]),
+        state(&[take_role(B, second)]),
+    );
     let (low, high) = (command(A, first), command(B, second));
     let rises = [applied(A, 1, &low, &old), applied(A, 2, &high, &new)];
     assert_eq!(verdict("one_owner", &rises), Ok(()));
-    // By an entry, by a snapshot, and by being forgotten.
+    // The role reverts through an entry, through a snapshot, or by disappearing.
     let none = ControlState::default();
-    for (content, fallen) in [(&low, &old), (&Content::Snapshot, &old), (&low, &none)] {
+    for (content, fallen) in [
+        (&low, &old),
+        (&AppliedContent::Snapshot, &old),
+        (&low, &none),
+    ] {
         let falls = [applied(A, 1, &high, &new), applied(A, 2, content, fallen)];
         assert!(verdict("one_owner", &falls).is_err(), "{content:?}");
     }
-    // Only a claim changes a role, and it does.
+    // A role changes only through a claim, and a valid claim must change it.
     let by_itself = [
         applied(A, 1, &low, &old),
-        applied(A, 2, &Content::Consensus, &new),
+        applied(A, 2, &AppliedContent::Consensus, &new),
     ];
     assert!(verdict("one_owner", &by_itself).is_err());
     let ignored = [applied(A, 1, &low, &old), applied(A, 2, &high, &old)];
     assert!(verdict("one_owner", &ignored).is_err());
-    // Who starts again applies from an older place on.
+    // A restarted member reapplies the log from an earlier index.
     let again = [
         applied(A, 1, &low, &old),
         applied(A, 2, &high, &new),
@@ -145,17 +152,17 @@ fn a_role_of_an_older_epoch_is_rejected_however_it_comes() {
 }
 
 #[test]
-fn answers_about_a_role_that_nobody_ends_with_are_rejected() {
+fn role_reply_inconsistent_with_the_final_state_is_a_violation() {
     let first = Epoch::NONE.next_for(A);
     let second = first.next_for(B);
     let third = second.next_for(A);
-    let current = state(&[take(B, second)]);
-    let recorded = applied(B, 1, &Content::Snapshot, &current);
-    let all = End {
-        members: vec![end(B, &current)],
-        living: Vec::new(),
+    let current = state(&[take_role(B, second)]);
+    let recorded = applied(B, 1, &AppliedContent::Snapshot, &current);
+    let all = FinalCluster {
+        members: vec![final_state(B, &current)],
+        expected_sessions: Vec::new(),
     };
-    let claim = |node, epoch| request(1, node, 0, take(node, epoch));
+    let claim = |node, epoch| request(1, node, 0, take_role(node, epoch));
     let taken = RequestOutcome::Outcome(ControlOutcome::RoleTaken);
     let refused = |node, epoch| {
         RequestOutcome::Outcome(ControlOutcome::RoleRefused {
@@ -165,15 +172,19 @@ fn answers_about_a_role_that_nobody_ends_with_are_rejected() {
     let (late, right, newer) = (claim(A, first), claim(B, second), claim(A, third));
     let lost = refused(B, second);
     let at_once = |request: &Request, answer: &RequestOutcome| {
-        verdict("one_owner", &[recorded, told(request, answer, 1)])
+        verdict("one_owner", &[recorded, replied(request, answer, 1)])
     };
     let in_the_end = |request: &Request, answer: &RequestOutcome| {
-        let history = [recorded, told(request, answer, 1), Observation::Ended(&all)];
+        let history = [
+            recorded,
+            replied(request, answer, 1),
+            Observation::Ended(&all),
+        ];
         verdict("one_owner", &history)
     };
     assert_eq!(in_the_end(&right, &taken), Ok(()));
     assert_eq!(in_the_end(&late, &lost), Ok(()));
-    // Agreed on by one that died before anybody saw it apply that.
+    // Committed by a member that crashed before its apply was observed.
     assert_eq!(in_the_end(&late, &taken), Ok(()));
     let wrong = [
         (&newer, &lost),

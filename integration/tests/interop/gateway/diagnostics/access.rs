@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration::reply::word;
+use integration::reply::string_field;
 use integration::{Pair, api, wait};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -61,7 +61,7 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
     let pair = api::start(sandbox, TANDEM, &access)?;
     let commit = |line: &str| {
         pair.configure(Side::A, &[line])
-            .and_then(|()| pair.both_run_the_same())
+            .and_then(|()| pair.wait_for_same_config())
     };
     commit(&format!("security s key 1 secret {SECRET}"))?;
     let empty = json!({});
@@ -75,7 +75,7 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
         post(&pair, path, &empty, "403")?;
     }
     ensure!(
-        word(
+        string_field(
             &post(&pair, "system/support-bundle", &empty, "200")?,
             "data"
         )
@@ -86,7 +86,7 @@ pub(super) fn rest_calls_follow_roles_and_the_bundle_has_no_secret(
     let ping = json!({ "destination": "192.0.2.100", "count": 1, "timeout_ms": 10_000 });
     let reply = post(&pair, "ping?node=b", &ping, "200")?;
     ensure!(
-        word(&reply, "node") == "b" && reply.get("received") == Some(&json!(1)),
+        string_field(&reply, "node") == "b" && reply.get("received") == Some(&json!(1)),
         "{reply}"
     );
     post(&pair, "capture", &empty, "403")?;
@@ -120,7 +120,7 @@ fn check_bundle(pair: &Pair) -> Result<()> {
 }
 
 fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
-    let id = word(
+    let id = string_field(
         &post(
             pair,
             "capture",
@@ -131,7 +131,7 @@ fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
     );
     post(pair, "ping", ping, "200")?;
     wait::until_true("the request and the reply", || {
-        Ok(word(
+        Ok(string_field(
             &post(pair, "capture/read", &json!({ "id": id }), "200")?,
             "ended_by",
         ) == "count")
@@ -144,8 +144,8 @@ fn capture_and_check_audit(pair: &Pair, ping: &Value) -> Result<()> {
         "not authorized",
     ];
     wait::until_true("the audit records", || {
-        pair.tell(Side::A, &["show", "events", "audit", "--json"])?
-            .is(0, &audited)
+        pair.run_cli(Side::A, &["show", "events", "audit", "--json"])?
+            .expect_exit(0, &audited)
             .map(|()| true)
     })?;
     Ok(())

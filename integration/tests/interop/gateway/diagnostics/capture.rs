@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration::reply::word;
-use integration::sockets::{there_and_back, udp};
-use integration::{Files, Pair};
+use integration::reply::string_field;
+use integration::sockets::{udp, udp_round_trip};
+use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -101,19 +101,19 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
     let mut pair = Pair::prepare(
         sandbox,
         TANDEM,
-        Files {
+        PairOptions {
             edit: &edit,
-            ..Files::default()
+            ..PairOptions::default()
         },
     )?;
-    pair.network.take_redirected()?;
+    pair.network.enable_xdp_redirect()?;
     Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     let client = udp(&pair.network.client, CLIENT.into())?;
     let server = udp(&pair.network.server, SERVER.into())?;
     let exchange = || {
         (0..50).try_for_each(|it| {
-            there_and_back(&client, &server, 20 + it * 23, WAN_ADDRESS.into()).map(drop)
+            udp_round_trip(&client, &server, 20 + it * 23, WAN_ADDRESS.into()).map(drop)
         })
     };
     exchange()?;
@@ -127,7 +127,7 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
     let interfaces = pair.list(active, "interfaces", "interfaces")?;
     let is_unprivileged = interfaces
         .iter()
-        .any(|it| word(it, "fast_path_missing").contains("not permitted"));
+        .any(|it| string_field(it, "fast_path_missing").contains("not permitted"));
     let note = if is_unprivileged {
         String::new()
     } else {
@@ -149,9 +149,9 @@ fn offloaded_flow(sandbox: &Sandbox, level: &str) -> Result<()> {
 }
 
 pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     pair.configure(active, &DENY)?;
-    pair.both_run_the_same()?;
+    pair.wait_for_same_config()?;
     let client = udp(&pair.network.client, CLIENT.into())?;
     let send = |host: u8| client.send_to(&[0; 500], (IpAddr::from([203, 0, 113, host]), 9));
 
@@ -193,14 +193,14 @@ pub(super) fn a_capture_has_drop_reasons_and_keeps_its_limits(sandbox: &Sandbox)
     ] {
         expect(&pair, active, line, 1, &[error])?;
     }
-    pair.tell(
+    pair.run_cli(
         active,
         &[
             "shell",
             &format!("capture duration 1 write {file} tcp port 7"),
         ],
     )?
-    .did("0 packets captured, 0 lost; ended by duration")?;
+    .expect_success("0 packets captured, 0 lost; ended by duration")?;
     ensure!(decode(&pair, &file)?.is_empty());
     Ok(())
 }

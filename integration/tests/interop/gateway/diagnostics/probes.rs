@@ -1,8 +1,8 @@
 //! Ping, service-ping, traceroute and `clear arp` against Linux hosts.
 
 use anyhow::{Result, ensure};
-use integration::sockets::{there_and_back, udp};
-use integration::{Files, Pair};
+use integration::sockets::{udp, udp_round_trip};
+use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -37,8 +37,8 @@ const PINGS: &[(&str, i32, &[&str])] = &[
 fn add_second_hop(pair: &Pair) -> Result<()> {
     let (server, far) = (&pair.network.server, &pair.network.witness);
     let process = pair.process_id(Member::Witness)?;
-    server.set("ipv4.ip_forward", "1")?;
-    server.set("ipv4.icmp_ratemask", "0")?;
+    server.set_sysctl("ipv4.ip_forward", "1")?;
+    server.set_sysctl("ipv4.icmp_ratemask", "0")?;
     run(
         server,
         &format!("ip link add far0 up mtu 1400 type veth peer name far1 netns {process}"),
@@ -52,12 +52,12 @@ fn add_second_hop(pair: &Pair) -> Result<()> {
 }
 
 pub(super) fn probes_work_on_both_nodes_and_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, Files::default())?;
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, PairOptions::default())?;
     let standby = active.other();
     add_second_hop(&pair)?;
     pair.configure(active, &DENY)?;
     pair.configure(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
-    pair.both_run_the_same()?;
+    pair.wait_for_same_config()?;
     probes_of_the_active_node(&pair, active)?;
     let ping = "ping 203.0.113.10 -c 1 --timeout 10";
     expect(
@@ -78,17 +78,17 @@ pub(super) fn probes_work_on_both_nodes_and_without_a_quorum(sandbox: &Sandbox) 
 
     pair.kill(Member::Witness)?;
     pair.fail(active)?;
-    pair.active(standby)?;
+    pair.wait_until_active(standby)?;
     expect(&pair, standby, "clear arp", 0, &["cleared"])?;
     expect(&pair, standby, ping, 0, &["from 203.0.113.1 "])?;
-    pair.tell(
+    pair.run_cli(
         standby,
         &[
             "shell",
             "service-ping 203.0.113.10 tenant lan count 1 timeout 10",
         ],
     )?
-    .did("1 received")
+    .expect_success("1 received")
 }
 
 fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
@@ -97,7 +97,7 @@ fn clear_arp_finds_a_new_mac_address(pair: &Pair, active: Side) -> Result<()> {
     let server = udp(&pair.network.server, SERVER.into())?;
     let exchange = || {
         (0..10)
-            .try_for_each(|_| there_and_back(&client, &server, 100, WAN_ADDRESS.into()).map(drop))
+            .try_for_each(|_| udp_round_trip(&client, &server, 100, WAN_ADDRESS.into()).map(drop))
     };
     exchange()?;
     run(

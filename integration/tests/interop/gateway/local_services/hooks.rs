@@ -1,7 +1,7 @@
 //! Role-change hooks.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, tcp_pair};
+use integration::sockets::{tcp_pair, transfer_bulk};
 use integration::wait;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -44,7 +44,7 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
     let standby = active.other();
     has_run(active, ACTIVE)?;
     has_run(standby, STANDBY)?;
-    let alarms = pair.alarmed(active, "hook-failed")?.concat();
+    let alarms = pair.wait_for_alarm(active, "hook-failed")?.concat();
     ensure!(
         ["cannot start", "killed after 200 ms", "exit status: 3"]
             .iter()
@@ -55,7 +55,7 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
     std::fs::write("/run/hold", "")?;
     pair.fail(active)?;
     let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    bulk(&mut client, &mut server)?;
+    transfer_bulk(&mut client, &mut server)?;
     has_run(standby, STANDBY)?;
     std::fs::remove_file("/run/hold")?;
     has_run(standby, ACTIVE)?;
@@ -87,7 +87,7 @@ pub(super) fn a_hook_with_a_user_inherits_no_privileges(sandbox: &Sandbox) -> Re
         can_change_user &= nix::unistd::chown(log.as_str(), Some(nobody.uid), None).is_ok();
     }
     let (pair, active) = start(sandbox, HOOKS_WITH_USERS, "")?;
-    let alarms = pair.alarmed(active, "hook-failed")?.concat();
+    let alarms = pair.wait_for_alarm(active, "hook-failed")?.concat();
     ensure!(alarms.contains("no user no-such-account"), "{alarms}");
     let log = std::fs::read_to_string(format!("/run/{}", active.name()))?;
     let expected =

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, bytes, connect, receive, stays_silent, udp_to};
+use integration::sockets::{bytes, connect, expect_no_datagram, receive, transfer_bulk, udp_to};
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::host::Host;
@@ -97,7 +97,7 @@ pub(super) fn ssh_and_the_web_page_follow_the_role(sandbox: &Sandbox) -> Result<
     FAMILIES
         .into_iter()
         .try_for_each(|it| serves(&pair, active, it))?;
-    pair.verdict(active, "protected")?;
+    pair.wait_for_verdict(active, "protected")?;
     pair.fail(active)?;
     FAMILIES
         .into_iter()
@@ -133,7 +133,7 @@ pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<(
             let _may_be_refused = socket.send(b"time");
             Ok(pair.dropped(active, reason)? > count)
         })?;
-        stays_silent(&ntp, Duration::from_millis(200))
+        expect_no_datagram(&ntp, Duration::from_millis(200))
     };
     is_dropped(client, "no-service")?;
     configure(&pair, active, "lan", &["host-service ntp enabled true"])?;
@@ -165,12 +165,12 @@ pub(super) fn only_the_access_policy_opens_a_port(sandbox: &Sandbox) -> Result<(
         &format!("ip route add 198.19.240.1 via {}", active.lan()),
     )?;
     udp_to(client, "198.19.240.1:123".parse()?)?.send(b"time")?;
-    stays_silent(&ntp, Duration::from_millis(300))?;
+    expect_no_datagram(&ntp, Duration::from_millis(300))?;
     ensure!(run(node, "ip route")? == routes);
 
     pair.kill(Member::Node(active))?;
     pair.start(Member::Node(active))?;
-    pair.ready()?;
+    pair.wait_until_ready()?;
     pair.terminate(Member::Node(active))?;
     let after = kernel_state(pair.host(Member::Node(active)))?;
     ensure!(after == before, "{before}\n{after}");
@@ -192,7 +192,7 @@ fn carries_tcp_and_fragments(pair: &Pair, active: Side) -> Result<()> {
             configure(pair, active, "lan", &["address 192.0.2.9 prefix-length 24"])?;
             run(node, "ip rule del table 7400")?;
         }
-        bulk(&mut near, &mut far)?;
+        transfer_bulk(&mut near, &mut far)?;
 
         let query = udp_to(client, (gateway, 53).into())?;
         query.send(b"query")?;

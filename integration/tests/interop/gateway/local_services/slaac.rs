@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::sockets::{bulk, connect, listener};
+use integration::sockets::{connect, listener, transfer_bulk};
 use integration::{Pair, packages, wait};
 use lab::Trunk;
 use lab::cluster::Member;
@@ -18,7 +18,7 @@ use super::{configure, prints, run, start};
 fn slaac_host(pair: &Pair, trunk: &Trunk, vlan: u16) -> Result<Host> {
     let name = format!("v{vlan}");
     let host = trunk.host(&pair.network.switch, &name, vlan)?;
-    host.set("ipv6.conf.lan0.accept_ra", "1")?;
+    host.set_sysctl("ipv6.conf.lan0.accept_ra", "1")?;
     configure(
         pair,
         Side::A,
@@ -67,18 +67,18 @@ pub(super) fn slaac_hosts_on_a_trunk_keep_their_router(sandbox: &Sandbox) -> Res
     for host in &hosts {
         connections.push((connect(host, server.local_addr()?)?, server.accept()?.0));
     }
-    pair.copied(2)?;
+    pair.wait_for_replication(2)?;
 
     // A switchover, then a failure.
     pair.terminate(Member::Node(first))?;
     pair.start(Member::Node(first))?;
-    let active = pair.ready()?;
+    let active = pair.wait_until_ready()?;
     run(guest, "ip -6 route flush proto ra")?;
     pair.fail(active)?;
     prints(guest, "ip -6 route show default", "via fe80:")?;
     for (host, (client, server)) in hosts.iter().zip(&mut connections) {
         run(host, "ip neigh flush all")?;
-        bulk(client, server)?;
+        transfer_bulk(client, server)?;
     }
     // The takeover causes only three advertisements, so the others are solicited.
     for _ in 0..4 {
@@ -103,8 +103,8 @@ pub(super) fn slaac_hosts_on_a_trunk_keep_their_router(sandbox: &Sandbox) -> Res
     )?;
     prints(staff, "ip -6 address show deprecated", "2001:db8:10:")?;
     prints(staff, "ip -6 address show -deprecated", "2001:db8:11:")?;
-    let lost_route = || Ok(monitor.last_words(100).contains("Deleted default"));
-    ensure!(!lost_route()?, "{}", monitor.last_words(100));
+    let lost_route = || Ok(monitor.log_tail(100).contains("Deleted default"));
+    ensure!(!lost_route()?, "{}", monitor.log_tail(100));
     configure(&pair, survivor, "v10", &["router-advertisement false"])?;
     wait::until_true("the final advertisement", lost_route)
 }

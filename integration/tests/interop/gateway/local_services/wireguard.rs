@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{bulk, connect, listener};
+use integration::sockets::{connect, listener, transfer_bulk};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
@@ -66,25 +66,25 @@ pub(super) fn the_wireguard_recipe_survives_a_node_failure(sandbox: &Sandbox) ->
     let mut remote = connect(&pair.network.server, listener.local_addr()?)?;
     let (mut local, from) = listener.accept()?;
     ensure!(from.ip().to_string() == "198.19.1.2", "{from}");
-    bulk(&mut remote, &mut local)?;
+    transfer_bulk(&mut remote, &mut local)?;
     let clash = ["a", "b"].map(|it| {
         format!("config authority router pair node {it} device-interface linux interface-name ha0")
     });
-    let refusal = pair.tell(active, &["shell", &clash[0], &clash[1], "commit"])?;
+    let refusal = pair.run_cli(active, &["shell", &clash[0], &clash[1], "commit"])?;
     ensure!(
         refusal.exit != Some(0) && refusal.text.contains("already exists"),
         "{refusal:?}"
     );
 
-    pair.verdict(active, "protected")?;
-    pair.copied(1)?;
+    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_replication(1)?;
     pair.fail(active)?;
     // The client starts a new handshake after 15 s without a reply, and TCP has backed off by then.
     for stream in [&remote, &local] {
         stream.set_read_timeout(Some(Duration::from_secs(70)))?;
         stream.set_write_timeout(Some(Duration::from_secs(70)))?;
     }
-    bulk(&mut remote, &mut local)?;
+    transfer_bulk(&mut remote, &mut local)?;
     let survivor = Member::Node(active.other());
     pair.terminate(survivor)?;
     let links = run(pair.host(survivor), "ip -br link")?;

@@ -9,34 +9,34 @@ use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
-use super::{LINK_LOCAL, OTHER, Router, own, plug_in};
+use super::{LINK_LOCAL, OTHER_ROUTER_HOST, Router, create_router_host, lan_addresses};
 
-/// keepalived in a host of its own.
+/// A keepalived process on its own host.
 pub(crate) struct Keepalived {
     process: Process,
-    speech: Speech,
+    mode: VrrpMode,
     _host: Host,
 }
 
-/// Which VRRP it speaks.
+/// The VRRP version and transport that keepalived uses.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Speech {
-    /// RFC 3768: IPv4 alone, and whole seconds.
+pub(super) enum VrrpMode {
+    /// VRRP version 2 (RFC 3768): IPv4 only, with intervals in whole seconds.
     VersionTwo,
-    /// RFC 5798 and 9568.
+    /// VRRP version 3 (RFC 5798 and 9568) by multicast.
     Multicast,
-    /// The same, to each node.
+    /// VRRP version 3 by unicast to each node.
     Unicast,
 }
 
 impl Keepalived {
-    pub(super) fn speaking(speech: Speech, pair: &Pair, priority: u8) -> Result<Self> {
+    pub(super) fn start_in_mode(mode: VrrpMode, pair: &Pair, priority: u8) -> Result<Self> {
         let name = format!("other{priority}");
-        let host = plug_in(pair, &name)?;
+        let host = create_router_host(pair, &name)?;
         let home = pair.directory().join(&name);
         std::fs::create_dir_all(&home)?;
         let file = home.join("keepalived.conf");
-        std::fs::write(&file, configuration(speech, priority))?;
+        std::fs::write(&file, configuration(mode, priority))?;
         let mut command = Command::new(program("keepalived")?);
         command.arg("--use-file").arg(&file);
         command.arg("--pid").arg(home.join("pid"));
@@ -51,7 +51,7 @@ impl Keepalived {
         let process = Process::start(&host, &name, command, &home.join("log"))?;
         Ok(Self {
             process,
-            speech,
+            mode,
             _host: host,
         })
     }
@@ -59,15 +59,15 @@ impl Keepalived {
 
 impl Router for Keepalived {
     fn start(pair: &Pair, priority: u8) -> Result<Self> {
-        Self::speaking(Speech::Multicast, pair, priority)
+        Self::start_in_mode(VrrpMode::Multicast, pair, priority)
     }
 
-    fn is(&self, state: &str) -> Result<()> {
-        let instances: &[_] = match self.speech {
-            Speech::VersionTwo => &["lan4"],
-            Speech::Multicast | Speech::Unicast => &["lan4", "lan6"],
+    fn expect_state(&self, state: &str) -> Result<()> {
+        let instances: &[_] = match self.mode {
+            VrrpMode::VersionTwo => &["lan4"],
+            VrrpMode::Multicast | VrrpMode::Unicast => &["lan4", "lan6"],
         };
-        let log = self.process.last_words(1_000);
+        let log = self.process.log_tail(1_000);
         for instance in instances {
             let entering = format!("({instance}) Entering ");
             let last = log.lines().rfind(|line| line.contains(&entering));
@@ -84,8 +84,9 @@ impl Router for Keepalived {
     }
 }
 
-/// The start delay gives its sockets the time to hear us before it judges that nobody is there.
-fn configuration(speech: Speech, priority: u8) -> String {
+/// Builds `keepalived.conf`. The startup delay lets keepalived receive Tandem's advertisements before it would take
+/// over.
+fn configuration(mode: VrrpMode, priority: u8) -> String {
     let instance = |name: &str, interval: &str, addresses: &str, more: &str| {
         format!(
             "vrrp_instance {name} {{
@@ -107,11 +108,11 @@ fn configuration(speech: Speech, priority: u8) -> String {
     let both = |four: &str, six: &str| {
         instance("lan4", "0.1", &v4, four) + &instance("lan6", "0.1", &v6, six)
     };
-    let (number, instances) = match speech {
-        Speech::VersionTwo => (2, instance("lan4", "1", &v4, "")),
-        Speech::Multicast => (3, both("", "")),
-        Speech::Unicast => {
-            let [[a4, a6], [b4, b6], [own4, own6]] = [2, 3, OTHER].map(own);
+    let (number, instances) = match mode {
+        VrrpMode::VersionTwo => (2, instance("lan4", "1", &v4, "")),
+        VrrpMode::Multicast => (3, both("", "")),
+        VrrpMode::Unicast => {
+            let [[a4, a6], [b4, b6], [own4, own6]] = [2, 3, OTHER_ROUTER_HOST].map(lan_addresses);
             let peers = |own, a, b| {
                 format!("unicast_ttl 255\nunicast_src_ip {own}\nunicast_peer {{\n{a}\n{b}\n}}")
             };

@@ -10,18 +10,18 @@ use lab::host::Host;
 use lab::process::Process;
 use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
-use super::{LINK_LOCAL, Router, plug_in};
+use super::{LINK_LOCAL, Router, create_router_host};
 
-/// vrrpd in a host of its own.
+/// FRR's vrrpd on its own host.
 pub(crate) struct Vrrpd {
     frr: Frr,
     _host: Host,
 }
 
 impl Router for Vrrpd {
-    /// It makes no devices itself: each family needs one with the virtual MAC address.
+    /// Also creates a macvlan device with the virtual MAC address for each family, since vrrpd does not.
     fn start(pair: &Pair, priority: u8) -> Result<Self> {
-        let host = plug_in(pair, "vrrpd")?;
+        let host = create_router_host(pair, "vrrpd")?;
         for (family, address) in [
             (1, format!("{LAN_GATEWAY}/24")),
             (2, format!("{LAN_GATEWAY_V6}/64")),
@@ -54,11 +54,11 @@ impl Router for Vrrpd {
         Ok(Self { frr, _host: host })
     }
 
-    fn is(&self, state: &str) -> Result<()> {
+    fn expect_state(&self, state: &str) -> Result<()> {
         let routers = self.frr.show("vrrp")?;
         for family in ["/v4/status", "/v6/status"] {
-            let said = routers.first().and_then(|router| router.pointer(family));
-            ensure!(said == Some(&state.into()), "{routers:#?}");
+            let status = routers.first().and_then(|router| router.pointer(family));
+            ensure!(status == Some(&state.into()), "{routers:#?}");
         }
         Ok(())
     }

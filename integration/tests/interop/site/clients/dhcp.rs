@@ -55,9 +55,9 @@ impl Dhclient {
         let mut process = self.spawn("-d")?;
         Ok(Client::new(POLL, move || {
             ensure!(
-                process.ended()?.is_none(),
+                process.try_wait()?.is_none(),
                 "dhclient exited: {}",
-                process.last_words(3)
+                process.log_tail(3)
             );
             let address = self.await_ack(self.acks()?.lines().count())?;
             let first = self.await_ack(0)?;

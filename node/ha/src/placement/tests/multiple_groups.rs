@@ -3,28 +3,38 @@
 use super::*;
 
 #[test]
-fn a_group_that_is_cut_off_from_the_first_one_follows_it_and_does_not_insist() {
-    let stray = Facts {
-        company: GroupAffinity::Lost,
-        theirs: None,
-        successor: PeerReadiness::Nobody,
+fn group_split_from_the_first_group_tries_to_join_it_every_ten_seconds() {
+    let stray = PlacementFacts {
+        affinity: GroupAffinity::Split,
+        peer: None,
+        peer_readiness: PeerReadiness::Unavailable,
         ..facts()
     };
     let mut placement = Placement::default();
-    let outlooks = [0, 9_000, 10_000].map(|at| look(&mut placement, Policy::Never, &stray, at));
+    let outlooks =
+        [0, 9_000, 10_000].map(|at| evaluate(&mut placement, FailbackPolicy::Never, &stray, at));
     assert_eq!(
         outlooks,
-        [NextAction::Joins, NextAction::IsStranded, NextAction::Joins]
+        [
+            NextAction::JoinFirstGroup,
+            NextAction::Stranded,
+            NextAction::JoinFirstGroup
+        ]
     );
-    let useless = Facts {
-        company: GroupAffinity::Useless,
+    let useless = PlacementFacts {
+        affinity: GroupAffinity::SplitPeerIsolated,
         ..stray
     };
-    let outlook = look(&mut Placement::default(), Policy::Never, &useless, 0);
-    assert_eq!(outlook, NextAction::IsStranded);
-    let heard = Facts {
-        theirs: Some(cut_off(110)),
+    let outlook = evaluate(
+        &mut Placement::default(),
+        FailbackPolicy::Never,
+        &useless,
+        0,
+    );
+    assert_eq!(outlook, NextAction::Stranded);
+    let received = PlacementFacts {
+        peer: Some(with_link_down(110)),
         ..stray
     };
-    assert_eq!(later(heard), NextAction::IsStranded);
+    assert_eq!(action_after_change(received), NextAction::Stranded);
 }

@@ -1,9 +1,9 @@
 //! Checks the measured health of services and shared links.
 
 use crate::measured::{Impact, LinkFault, LinkFaultKind};
-use crate::verdict::{Check, Failed, NodeFacts, PairFacts, Verdict};
+use crate::verdict::{Check, CheckFailure, NodeFacts, PairFacts, Verdict};
 
-pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
+pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let mut shared = Vec::new();
     for node in nodes {
         for fault in node.service_faults() {
@@ -15,7 +15,7 @@ pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
                 shared.push((&fault.kind, &fault.subject));
                 fault.message.clone()
             };
-            failed.push(Failed {
+            failed.push(CheckFailure {
                 check: Check::Services,
                 verdict: if fault.impact == Impact::Essential {
                     Verdict::Unprotected
@@ -24,15 +24,15 @@ pub(super) fn services(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
                 },
                 found,
                 next_step: fault.next_step.clone(),
-                may_go: !fault.impact.is_local() || node.active.is_some(),
+                allows_switchover: !fault.impact.is_local() || node.active.is_some(),
                 alarm: Some(fault.kind.clone()),
             });
         }
     }
 }
 
-pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
-    let is_peer_absent = facts.peer.as_ref().is_none_or(|it| !it.heard);
+pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
+    let is_peer_absent = facts.peer.as_ref().is_none_or(|it| !it.has_heartbeats);
     // A peer of an earlier release sends no hellos.
     let both_check = nodes
         .iter()
@@ -59,7 +59,7 @@ pub(super) fn links(facts: &PairFacts, nodes: &[&NodeFacts], failed: &mut Vec<Fa
     }
 }
 
-fn link(node: &NodeFacts, fault: &LinkFault) -> Failed {
+fn link(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
     let (name, network) = (&node.name, &fault.description);
     let (verdict, found, next_step) = match fault.kind {
         LinkFaultKind::Isolated => (
@@ -84,12 +84,12 @@ fn link(node: &NodeFacts, fault: &LinkFault) -> Failed {
             "check the switch, and that both nodes' ports pass this network and EtherType 0x88b5",
         ),
     };
-    Failed {
+    CheckFailure {
         check: Check::Interfaces,
         verdict,
         found,
         next_step: next_step.to_owned(),
-        may_go: verdict == Verdict::Degraded
+        allows_switchover: verdict == Verdict::Degraded
             || (fault.kind == LinkFaultKind::Isolated && node.active.is_some()),
         alarm: None,
     }
@@ -99,10 +99,10 @@ fn link(node: &NodeFacts, fault: &LinkFault) -> Failed {
 mod tests {
     use super::*;
     use crate::measured::{Measurements, ServiceFault};
-    use crate::verdict::judge;
+    use crate::verdict::evaluate;
     use crate::verdict::tests::healthy;
 
-    fn failed(here: Measurements, there: Option<Measurements>) -> Vec<Failed> {
+    fn failed(here: Measurements, there: Option<Measurements>) -> Vec<CheckFailure> {
         let mut facts = healthy();
         facts.here.traffic.measured = Some(here);
         facts
@@ -114,7 +114,7 @@ mod tests {
             .unwrap()
             .traffic
             .measured = there;
-        judge(&facts).failed
+        evaluate(&facts).failed
     }
 
     fn service(impact: Impact) -> Measurements {
@@ -146,7 +146,7 @@ mod tests {
     fn a_shared_fault_is_listed_once_and_allows_a_switchover() {
         let failed = failed(service(Impact::Shared), Some(service(Impact::Shared)));
         assert!(
-            matches!(&failed[..], [it] if it.may_go && it.verdict == Verdict::Degraded),
+            matches!(&failed[..], [it] if it.allows_switchover && it.verdict == Verdict::Degraded),
             "{failed:?}"
         );
     }
@@ -155,7 +155,7 @@ mod tests {
     fn a_standby_without_an_essential_service_does_not_protect_the_pair() {
         let failed = failed(Measurements::default(), Some(service(Impact::Essential)));
         assert!(
-            matches!(&failed[..], [it] if !it.may_go && it.verdict == Verdict::Unprotected),
+            matches!(&failed[..], [it] if !it.allows_switchover && it.verdict == Verdict::Unprotected),
             "{failed:?}"
         );
     }

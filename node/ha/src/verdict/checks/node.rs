@@ -2,38 +2,38 @@
 
 use core::time::Duration;
 
-use super::{DISK_LOW_PERCENT, VERIFICATION_HOLDS, in_words};
+use super::{DISK_LOW_PERCENT, MAX_VERIFICATION_AGE, format_duration};
 use crate::readiness::MAX_LAG;
 use crate::verdict::{
-    Check, Failed, NodeFacts, Outdated, PeerFacts, Quorum, RoutingFault, Verdict,
+    Check, CheckFailure, NodeFacts, PeerFacts, Quorum, RestartReason, RoutingFault, Verdict,
 };
 
-/// Wall clocks that differ by more are not both right; members tell theirs in whole seconds.
-const CLOCKS_APART: Duration = Duration::from_secs(5);
+/// The clock check fails at this offset between the nodes. Members exchange their time in whole seconds.
+const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(5);
 
-/// Faults that drop traffic now.
-pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<Failed>) {
+/// Reports the faults that currently make `node` drop traffic.
+pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(names) = &node.traffic.no_next_hop {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::NextHop,
             &format!("no live next hop for {names}"),
             "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'",
         ));
     }
     if node.traffic.nat_exhausted {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::NatPorts,
             "new sessions are refused because the source NAT ports for their destination are exhausted",
             "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout",
         ));
     }
     if let Some(devices) = &node.traffic.virtual_mac_blocked {
-        failed.push(node.lacks(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
+        failed.push(node.degraded(Check::VirtualMac, &format!("frames to the virtual MAC address on {devices} do not reach the active node"),
 "allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
              promiscuous mode), or set 'vrrp use-physical-address true'"));
     }
     if node.traffic.table_full {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::SessionTable,
             "new sessions are refused because the session table is full",
             "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host",
@@ -41,112 +41,114 @@ pub(super) fn traffic(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<Failed>) {
+pub(super) fn each_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for interface in node
         .interfaces_down
         .iter()
         .filter(|it| !node.is_isolated_on(it))
     {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Interfaces,
             &format!("interface {interface} is down"),
             "check 'tandem show interfaces' on that node, then the cable and the switch",
         ));
     }
     for neighbor in &node.neighbors_lost {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Neighbors,
             &format!("tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"),
             "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes",
         ));
     }
     for condition in &node.conditions_failed {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Conditions,
             &format!("tracked {condition} is down or has only just recovered"),
             "see 'tandem show redundancy-groups' on that node for the priority penalty",
         ));
     }
-    for found in &node.contested {
-        failed.push(node.lacks(
+    for found in &node.address_conflicts {
+        failed.push(node.degraded(
             Check::Addresses,
             found,
             "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
              own MAC address, look for a second active router or a switching loop",
         ));
     }
-    if node.keeps_candidates {
-        failed.push(node.lacks(
+    if node.has_waiting_candidates {
+        failed.push(node.degraded(
             Check::Candidates,
             "configurations committed during a partition are waiting because the candidate list is full",
             "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
              …'; the waiting ones are then added automatically",
         ));
     }
-    suits(node, failed);
+    configuration(node, failed);
     routing(node, failed);
     replication(node, failed);
     drift(node, failed);
     storage(node, failed);
 }
 
-/// A stack that cannot run will not converge either: that keeps the role nowhere. Nor does a neighbour that is missed.
-fn routing(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    let is_broken = node.routing.iter().any(RoutingFault::is_a_breakdown);
+/// Reports routing faults. A broken stack or a missing neighbour does not block a switchover, because waiting would not
+/// fix it.
+fn routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+    let is_broken = node.routing.iter().any(RoutingFault::is_stack_failure);
     for lack in &node.routing {
         let (found, next_step) = (lack.to_string(), lack.next_step());
         failed.push(if is_broken || matches!(lack, RoutingFault::Neighbor(_)) {
-            node.lacks_while_active(Check::Routing, &found, next_step)
+            node.degraded_allowing_switchover(Check::Routing, &found, next_step)
         } else {
-            node.lacks(Check::Routing, &found, next_step)
+            node.degraded(Check::Routing, &found, next_step)
         });
     }
 }
 
-/// Whether it does what the configuration says.
-fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
+/// Reports where `node` does not match its configuration: kernel addresses, unusable devices, a pending restart or an
+/// old revision.
+fn configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for found in &node.kernel_addresses {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Addresses,
             found,
             "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine",
         ));
     }
     for found in &node.out_of_service {
-        failed.push(node.lacks_while_active(
+        failed.push(node.degraded_allowing_switchover(
             Check::Devices,
             &format!("interface {found}"),
             "fix the device; the interface then enters service automatically",
         ));
     }
-    if let Some(outdated) = node.needs_start {
+    if let Some(outdated) = node.needs_restart {
         let (found, next_step) = match outdated {
-            Outdated::Settings => (
+            RestartReason::Settings => (
                 "the redundancy-group has changed since it started; the old one still applies",
                 "restart that node when convenient, the standby first",
             ),
-            Outdated::Groups => (
+            RestartReason::Groups => (
                 "the redundancy-groups have changed since it started; the old groups still apply",
                 "restart both nodes, one at a time: until then their groups do not match and none reverts automatically",
             ),
-            Outdated::Addresses => (
+            RestartReason::Addresses => (
                 "a shared interface or address family was added since it started and is not in service",
                 "restart that node, the standby first",
             ),
         };
-        let lacks = node.lacks_while_active(Check::Configuration, found, next_step);
-        failed.push(Failed {
-            may_go: match outdated {
-                Outdated::Settings => true,
-                Outdated::Addresses => lacks.may_go,
-                Outdated::Groups => false,
+        let lacks = node.degraded_allowing_switchover(Check::Configuration, found, next_step);
+        failed.push(CheckFailure {
+            allows_switchover: match outdated {
+                RestartReason::Settings => true,
+                RestartReason::Addresses => lacks.allows_switchover,
+                RestartReason::Groups => false,
             },
             ..lacks
         });
     }
     if node.revision != node.running {
         let (committed, running) = (node.revision, node.running);
-        failed.push(node.lacks_while_active(
+        failed.push(node.degraded_allowing_switchover(
             Check::Configuration,
             &format!("configuration {committed} is committed, {running} is running"),
             "check that node's log for why the data plane rejected it, and commit a corrected configuration",
@@ -154,11 +156,12 @@ fn suits(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-/// Groups that have ended on one of the `nodes`. As long as the other one has a quorum all goes on, with one member less.
-pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
+/// Reports Raft groups that have stopped on one of `nodes`. The verdict is milder while the other node still has a
+/// quorum.
+pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let control = nodes.iter().map(|node| &node.control);
     let state = nodes.iter().map(|node| &node.state);
-    // Sessions are copied by the state group.
+    // A stopped state group is more severe, because it replicates the sessions.
     for (group, quorums, without) in [
         ("control", control.collect::<Vec<_>>(), Verdict::Degraded),
         ("state", state.collect(), Verdict::Unprotected),
@@ -166,9 +169,9 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
         let goes_on = quorums.contains(&&Quorum::Ok);
         for (node, quorum) in nodes.iter().zip(quorums) {
             if let Quorum::Stopped { why } = quorum {
-                failed.push(Failed {
+                failed.push(CheckFailure {
                     verdict: if goes_on { without } else { Verdict::NoQuorum },
-                    ..node.lacks(
+                    ..node.degraded(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
                         "fix the cause and restart the node; forwarding continues meanwhile",
@@ -179,15 +182,16 @@ pub(super) fn stopped(nodes: &[&NodeFacts], failed: &mut Vec<Failed>) {
     }
 }
 
-/// Links that the active node lacks and uses on the other one, while that one lacks others itself.
-pub(super) fn lent([active, other]: [&NodeFacts; 2], failed: &mut Vec<Failed>) {
+/// Reports links that the active node uses through its peer while the peer has other links down, so that both nodes are
+/// needed.
+pub(super) fn links_via_peer([active, other]: [&NodeFacts; 2], failed: &mut Vec<CheckFailure>) {
     if active.active.is_none() || other.interfaces_down.is_empty() {
         return;
     }
     let lacks = active.interfaces_down.iter();
     for interface in lacks.filter(|name| !other.interfaces_down.contains(name)) {
-        failed.push(Failed {
-            may_go: false,
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Interfaces,
             verdict: Verdict::Unprotected,
@@ -200,10 +204,10 @@ pub(super) fn lent([active, other]: [&NodeFacts; 2], failed: &mut Vec<Failed>) {
     }
 }
 
-/// Wall clocks that say different things: certificates, tokens and histories go by them.
-pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<Failed> {
-    (peer.apart >= CLOCKS_APART).then(|| Failed {
-        may_go: true,
+/// Reports an offset between the nodes' wall clocks, on which certificates, tokens and histories depend.
+pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<CheckFailure> {
+    (peer.clock_offset >= MAX_CLOCK_OFFSET).then(|| CheckFailure {
+        allows_switchover: true,
         alarm: None,
         check: Check::Clocks,
         verdict: Verdict::Degraded,
@@ -211,7 +215,7 @@ pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<Failed> {
             "the clocks of node {} and node {} are {} apart",
             here.name,
             peer.name,
-            in_words(peer.apart)
+            format_duration(peer.clock_offset)
         ),
         next_step:
             "correct the wrong clock (check 'timedatectl' on both nodes) and synchronize both with a time server"
@@ -219,11 +223,11 @@ pub(super) fn clocks(here: &NodeFacts, peer: &PeerFacts) -> Option<Failed> {
     })
 }
 
-/// Interfaces on which the standby does not hear the active node.
-pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    for interface in &node.interfaces_deaf {
+/// Reports the interfaces on which the standby receives no advertisements from the active node.
+pub(super) fn missing_advertisements(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+    for interface in &node.missing_adverts_on {
         let name = &node.name;
-        let (beside, next_step) = if node.interfaces_reached.contains(interface) {
+        let (beside, next_step) = if node.filtered_adverts_on.contains(interface) {
             (
                 "although its own port works",
                 "a filter or a switch blocks VRRP (IP protocol 112, to 224.0.0.18 and ff02::12), or the network \
@@ -241,11 +245,12 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
                 ),
             )
         };
-        failed.push(Failed {
-            may_go: false,
+        failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Interfaces,
-            // One of the two is cut off. If it is the active one, and the other one hears hosts there, the role goes by itself.
+            // One of the nodes is isolated. If it is the active one and the standby reaches hosts there, the role moves
+            // automatically.
             verdict: Verdict::Unprotected,
             found: format!(
                 "node {name}: the active node's advertisements do not arrive on {interface}, {beside}"
@@ -256,8 +261,8 @@ pub(super) fn deaf(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
-    // It was repaired by the other members, and nobody knows what becomes of the disk.
+fn storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+    // The store was restored from the other members, but the disk may be failing.
     if let Some(newest) = node.storage.damaged.last() {
         let found = match node.storage.damaged.len() {
             1 => format!("its store was damaged and restored from the cluster: {newest}"),
@@ -265,15 +270,15 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
                 "its store was damaged {count} times and restored from the cluster: {newest} was the last"
             ),
         };
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Storage,
             &found,
             "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
              clear this check",
         ));
     }
-    if let Some(why) = &node.storage.lacks_room {
-        failed.push(node.lacks(
+    if let Some(why) = &node.storage.write_error {
+        failed.push(node.degraded(
             Check::Storage,
             why,
             "check that the data directory's disk is writable and has free space; the node resumes automatically \
@@ -282,7 +287,7 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
     } else if let Some(free) = node.storage.free_percent
         && free < DISK_LOW_PERCENT
     {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Storage,
             &format!("{free} % of the data directory's disk is free"),
             "free disk space before the control group stalls",
@@ -290,9 +295,9 @@ fn storage(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
+fn replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.lag > MAX_LAG {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Replication,
             &format!("session replication is {} ms behind", node.lag.as_millis()),
             "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links",
@@ -300,15 +305,15 @@ fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
     if node.capacity > 0 && node.pending.saturating_mul(2) > node.capacity {
         let (pending, capacity) = (node.pending, node.capacity);
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Replication,
             &format!("{pending} session changes are queued (limit {capacity})"),
             "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'",
         ));
     }
-    if node.untold > 0 {
-        let untold = node.untold;
-        failed.push(node.lacks(
+    if node.republish_backlog > 0 {
+        let untold = node.republish_backlog;
+        failed.push(node.degraded(
             Check::Replication,
             &format!(
                 "{untold} session changes remain to be republished: the state group was recreated"
@@ -316,9 +321,9 @@ fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
             "no action needed: this takes seconds unless the node or the HA links are overloaded",
         ));
     }
-    if node.refused_lately > 0 {
-        let refused = node.refused_lately;
-        failed.push(node.lacks(
+    if node.recently_refused > 0 {
+        let refused = node.recently_refused;
+        failed.push(node.degraded(
             Check::Refusals,
             &format!("{refused} session changes were dropped in the last minute"),
             "no action needed: they are republished when the queue has room; see 'tandem show ha drift'",
@@ -326,19 +331,19 @@ fn replication(node: &NodeFacts, failed: &mut Vec<Failed>) {
     }
 }
 
-fn drift(node: &NodeFacts, failed: &mut Vec<Failed>) {
+fn drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     if node.shards_different > 0 {
         let shards = node.shards_different;
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Drift,
             &format!("{shards} shards differ from the committed session table"),
             "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'",
         ));
     } else if node
         .verified_ago
-        .is_some_and(|ago| ago > VERIFICATION_HOLDS)
+        .is_some_and(|ago| ago > MAX_VERIFICATION_AGE)
     {
-        failed.push(node.lacks(
+        failed.push(node.degraded(
             Check::Drift,
             "the session tables have not been verified for minutes",
             "check 'tandem show ha drift' and the load of the session processors",
@@ -347,9 +352,9 @@ fn drift(node: &NodeFacts, failed: &mut Vec<Failed>) {
 }
 
 impl NodeFacts {
-    fn lacks(&self, check: Check, found: &str, next_step: &str) -> Failed {
-        Failed {
-            may_go: false,
+    fn degraded(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
+        CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check,
             verdict: Verdict::Degraded,
@@ -358,11 +363,17 @@ impl NodeFacts {
         }
     }
 
-    /// The same. If the active node lacks it, the other one may have it: the role can go there.
-    fn lacks_while_active(&self, check: Check, found: &str, next_step: &str) -> Failed {
-        Failed {
-            may_go: self.active.is_some(),
-            ..self.lacks(check, found, next_step)
+    /// Like `degraded`, but allows a switchover if this node is the active one, because its peer may not have the
+    /// fault.
+    fn degraded_allowing_switchover(
+        &self,
+        check: Check,
+        found: &str,
+        next_step: &str,
+    ) -> CheckFailure {
+        CheckFailure {
+            allows_switchover: self.active.is_some(),
+            ..self.degraded(check, found, next_step)
         }
     }
 }

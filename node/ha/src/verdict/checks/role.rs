@@ -2,34 +2,34 @@
 
 use super::node;
 use crate::readiness::NodeRole;
-use crate::verdict::{Check, Failed, GroupFacts, PairFacts, Verdict};
+use crate::verdict::{Check, CheckFailure, GroupFacts, PairFacts, Verdict};
 
-/// Makes a check of the router's only group, or of each of several, which is named then.
-pub(super) fn of_each_group(
+/// Runs `check` for each redundancy group. With several groups, each finding is prefixed with the group's name.
+pub(super) fn for_each_group(
     facts: &PairFacts,
-    failed: &mut Vec<Failed>,
-    check: fn(&PairFacts, &mut Vec<Failed>),
+    failed: &mut Vec<CheckFailure>,
+    check: fn(&PairFacts, &mut Vec<CheckFailure>),
 ) {
     if facts.groups.is_empty() {
         check(facts, failed);
     }
     for group in &facts.groups {
         let mut found = Vec::new();
-        check(&facts.of_group(group), &mut found);
-        failed.extend(found.into_iter().map(|found| Failed {
+        check(&facts.for_group(group), &mut found);
+        failed.extend(found.into_iter().map(|found| CheckFailure {
             found: format!("redundancy-group {}: {}", group.name, found.found),
             ..found
         }));
     }
 }
 
-pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
+pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let here = facts.here.active;
     let peer = facts.peer.as_ref();
     let there = peer.and_then(|peer| peer.active);
     match (here, there) {
-        (Some(here), Some(there)) => failed.push(Failed {
-            may_go: false,
+        (Some(here), Some(there)) => failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Roles,
             verdict: Verdict::SplitBrain,
@@ -38,8 +38,8 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
              shared interfaces"
                 .to_owned(),
         }),
-        (None, None) if peer.map_or(!facts.hears_other_router, |peer| peer.heard) => failed.push(Failed {
-            may_go: false,
+        (None, None) if peer.map_or(!facts.sees_other_router, |peer| peer.has_heartbeats) => failed.push(CheckFailure {
+            allows_switchover: false,
             alarm: None,
             check: Check::Roles,
             verdict: Verdict::Unprotected,
@@ -49,13 +49,13 @@ pub(super) fn roles(facts: &PairFacts, failed: &mut Vec<Failed>) {
                  or another router is active, such as a removed node that is still running"
                     .to_owned(),
         }),
-        // Silent, the peer may be active: that is the next check's business.
+        // An unreachable peer may be active; the peer check reports that case.
         (Some(_), None) | (None, Some(_) | None) => {}
     }
 }
 
-/// The one that is not active.
-pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
+/// Checks that the standby node is ready.
+pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let report = facts.peer.as_ref().and_then(|peer| peer.report.as_ref());
     let standby = if facts.here.active.is_some() {
         report
@@ -70,8 +70,8 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
         NodeRole::Syncing | NodeRole::StandbyNotReady => Verdict::Degraded,
         NodeRole::Joining | NodeRole::Isolated | NodeRole::Failed => Verdict::Unprotected,
     };
-    failed.push(Failed {
-        may_go: false,
+    failed.push(CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::Standby,
         verdict,
@@ -87,19 +87,19 @@ pub(super) fn standby(facts: &PairFacts, failed: &mut Vec<Failed>) {
     });
 }
 
-/// Links that either node uses on the other one.
-pub(super) fn lent(facts: &PairFacts, failed: &mut Vec<Failed>) {
+/// Reports links that either node uses through its peer.
+pub(super) fn links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(there) = facts.peer.as_ref().and_then(|peer| peer.report.as_ref()) {
-        node::lent([&facts.here, there], failed);
-        node::lent([there, &facts.here], failed);
+        node::links_via_peer([&facts.here, there], failed);
+        node::links_via_peer([there, &facts.here], failed);
     }
 }
 
-/// A group whose heartbeats do not pass, while those of the first one do.
-pub(super) fn unheard(group: &GroupFacts) -> Option<Failed> {
-    let port = group.unheard_at?;
-    Some(Failed {
-        may_go: false,
+/// Reports a group whose heartbeats are blocked while those of the first group pass.
+pub(super) fn blocked_heartbeats(group: &GroupFacts) -> Option<CheckFailure> {
+    let port = group.blocked_port?;
+    Some(CheckFailure {
+        allows_switchover: false,
         alarm: None,
         check: Check::HaLinks,
         verdict: Verdict::Degraded,

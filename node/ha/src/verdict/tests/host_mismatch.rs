@@ -3,30 +3,30 @@
 use super::*;
 
 #[test]
-fn a_machine_that_does_not_suit_the_configuration_degrades_a_pair() {
+fn kernel_address_unusable_device_or_pending_restart_degrades_the_verdict() {
     assert_eq!(
-        after(|facts| report(facts).kernel_addresses = any()),
+        verdict_after(|facts| report(facts).kernel_addresses = any_finding()),
         (Verdict::Degraded, vec![Check::Addresses])
     );
     assert_eq!(
-        after(|facts| report(facts).out_of_service = any()),
+        verdict_after(|facts| report(facts).out_of_service = any_finding()),
         (Verdict::Degraded, vec![Check::Devices])
     );
     assert_eq!(
-        after(|facts| report(facts).needs_start = Some(Outdated::Settings)),
+        verdict_after(|facts| report(facts).needs_restart = Some(RestartReason::Settings)),
         (Verdict::Degraded, vec![Check::Configuration])
     );
 }
 
 #[test]
-fn the_role_does_not_go_to_an_older_configuration() {
+fn switchover_is_not_allowed_to_a_peer_with_an_older_configuration() {
     let mut facts = healthy();
     (facts.here.revision, facts.here.running) = (Revision(7), Revision(6));
     for (there, may_go) in [(7, true), (5, false)] {
-        peer(&mut facts).runs_other = Some(Revision(there));
-        let failed = judge(&facts).failed;
+        peer(&mut facts).differing_revision = Some(Revision(there));
+        let failed = evaluate(&facts).failed;
         assert_eq!(
-            failed.iter().all(|failed| failed.may_go),
+            failed.iter().all(|failed| failed.allows_switchover),
             may_go,
             "{failed:?}"
         );
@@ -34,33 +34,35 @@ fn the_role_does_not_go_to_an_older_configuration() {
 }
 
 #[test]
-fn what_the_active_node_lacks_does_not_keep_the_role_there() {
+fn configuration_faults_of_the_active_node_do_not_block_a_switchover() {
     type Change = fn(&mut PairFacts);
     let table: [(Change, bool); 7] = [
         (
-            |facts| facts.here.needs_start = Some(Outdated::Addresses),
+            |facts| facts.here.needs_restart = Some(RestartReason::Addresses),
             true,
         ),
         (
-            |facts| report(facts).needs_start = Some(Outdated::Addresses),
+            |facts| report(facts).needs_restart = Some(RestartReason::Addresses),
             false,
         ),
         (
-            |facts| report(facts).needs_start = Some(Outdated::Settings),
+            |facts| report(facts).needs_restart = Some(RestartReason::Settings),
             true,
         ),
-        (|facts| facts.here.out_of_service = any(), true),
-        (|facts| report(facts).out_of_service = any(), false),
+        (|facts| facts.here.out_of_service = any_finding(), true),
+        (|facts| report(facts).out_of_service = any_finding(), false),
         (|facts| facts.here.running = Revision(2), true),
         (|facts| report(facts).running = Revision(2), false),
     ];
     for (place, (change, may_go)) in table.into_iter().enumerate() {
         let mut facts = healthy();
         change(&mut facts);
-        let failed = judge(&facts).failed;
+        let failed = evaluate(&facts).failed;
         assert!(!failed.is_empty(), "{place}");
         assert!(
-            failed.iter().all(|failed| failed.may_go == may_go),
+            failed
+                .iter()
+                .all(|failed| failed.allows_switchover == may_go),
             "{place}: {failed:?}"
         );
     }

@@ -1,18 +1,19 @@
 //! Snapshots of the interface, VRRP, route and session channels.
 
-use recovery::{Names, Row, TOP};
+use recovery::{MAX_TOP_SESSIONS, Row, RowEventTypes};
 use serde_json::{Value, json};
 
-use super::{SnapshotSource, each, latest, list, pick, with, word};
+use super::{SnapshotSource, every_change, latest_only, list, pick, string_field, with_field};
 
-/// With more routes or sessions than this, their channel has only the number.
-const ROUTES: u64 = 2_000;
-const SESSIONS: u64 = 500;
+/// Maximum number of routes listed on their channel. With more, only the count is sent; `MAX_LISTED_SESSIONS` is the
+/// same limit for sessions.
+const MAX_LISTED_ROUTES: u64 = 2_000;
+const MAX_LISTED_SESSIONS: u64 = 500;
 
 impl SnapshotSource<'_> {
     pub(super) async fn interfaces(&self) -> Vec<Row> {
         let state = (
-            each("interface.updated"),
+            every_change("interface.updated"),
             &[
                 "name",
                 "device",
@@ -24,7 +25,7 @@ impl SnapshotSource<'_> {
             ][..],
         );
         let rates = (
-            latest("interface.rates"),
+            latest_only("interface.rates"),
             &[
                 "name",
                 "rx_packets",
@@ -59,8 +60,8 @@ impl SnapshotSource<'_> {
             "adverts_received",
         ][..];
         let views = [
-            (each("vrrp.updated"), state),
-            (latest("vrrp.timers"), timers),
+            (every_change("vrrp.updated"), state),
+            (latest_only("vrrp.timers"), timers),
         ];
         self.tables(
             ("ShowVrrp", "virtual_routers"),
@@ -71,7 +72,7 @@ impl SnapshotSource<'_> {
     }
 
     pub(super) async fn routes(&self) -> Option<Vec<Row>> {
-        let names = Names {
+        let names = RowEventTypes {
             added: "route.added",
             changed: "route.changed",
             removed: "route.withdrawn",
@@ -79,26 +80,29 @@ impl SnapshotSource<'_> {
         };
         let mut rows = Vec::new();
         for (table, call) in [("fib", "ShowFib"), ("rib", "ShowRib")] {
-            let (total, routes) = self.few(call, "routes", ROUTES).await?;
-            let data = json!({ "table": table, "total": total, "is_listed": total <= ROUTES });
+            let (total, routes) = self
+                .list_if_small(call, "routes", MAX_LISTED_ROUTES)
+                .await?;
+            let data =
+                json!({ "table": table, "total": total, "is_listed": total <= MAX_LISTED_ROUTES });
             rows.push(Row {
                 key: table.to_owned(),
-                names: latest("routes.summary"),
+                names: latest_only("routes.summary"),
                 data,
             });
             for route in routes {
                 let [prefix, origin, via] =
-                    ["prefix", "origin", "via"].map(|name| word(&route, name));
+                    ["prefix", "origin", "via"].map(|name| string_field(&route, name));
                 let family = if prefix.contains(':') { "ipv6" } else { "ipv4" };
                 let key = format!(
                     "{table} {prefix} {origin} {via} {}",
-                    word(&route, "interface")
+                    string_field(&route, "interface")
                 );
                 rows.push(Row {
                     key,
                     names,
-                    data: with(
-                        with(with(route, "table", table), "family", family),
+                    data: with_field(
+                        with_field(with_field(route, "table", table), "family", family),
                         "protocol",
                         origin,
                     ),
@@ -109,23 +113,27 @@ impl SnapshotSource<'_> {
     }
 
     pub(super) async fn sessions(&self) -> Option<Vec<Row>> {
-        // Who asks for sessions makes the processors walk their tables; the verdict has the number.
+        // Take the count from the HA status, because listing sessions makes the processors scan their tables.
         let total = self
-            .ask(None, "ShowHa", &Value::Null)
+            .call_node(None, "ShowHa", &Value::Null)
             .await?
             .get("sessions")?
             .as_u64()?;
-        let listed = if total <= SESSIONS {
+        let listed = if total <= MAX_LISTED_SESSIONS {
             Some(
-                self.ask(None, "ShowSessions", &json!({ "limit": SESSIONS }))
-                    .await?,
+                self.call_node(
+                    None,
+                    "ShowSessions",
+                    &json!({ "limit": MAX_LISTED_SESSIONS }),
+                )
+                .await?,
             )
         } else {
             None
         };
         let summary = Row {
             key: "summary".to_owned(),
-            names: latest("sessions.summary"),
+            names: latest_only("sessions.summary"),
             data: json!({ "total": total, "is_listed": listed.is_some() }),
         };
         Some(
@@ -138,12 +146,12 @@ impl SnapshotSource<'_> {
         )
     }
 
-    /// The busiest sessions of both nodes: each knows what it has forwarded itself.
+    /// Ranks the busiest sessions of both nodes. Each node measures only the traffic that it forwards.
     pub(in crate::web) async fn top(&self) -> Vec<Row> {
         let replies = self
-            .both(
+            .call_both_nodes(
                 "ShowSessions",
-                &json!({ "limit": TOP, "top_bandwidth": true }),
+                &json!({ "limit": MAX_TOP_SESSIONS, "top_bandwidth": true }),
             )
             .await;
         let mut all = Vec::new();
@@ -159,55 +167,61 @@ impl SnapshotSource<'_> {
         all.sort_by_key(|(_, it)| std::cmp::Reverse(rate(it)));
         let row = |(rank, (node, it)): (u64, (&String, &Value))| Row {
             key: format!("top/{rank:02}"),
-            names: latest("sessions.top"),
-            data: with(
-                with(with(brief(it), "rank", rank), "node", &**node),
+            names: latest_only("sessions.top"),
+            data: with_field(
+                with_field(
+                    with_field(session_summary(it), "rank", rank),
+                    "node",
+                    &**node,
+                ),
                 "bits_per_second",
                 rate(it),
             ),
         };
-        (1..=TOP).zip(all).map(row).collect()
+        (1..=MAX_TOP_SESSIONS).zip(all).map(row).collect()
     }
 
-    /// Two rows for each item of both nodes' lists.
+    /// Builds two rows, one for each of `views`, for every item in both nodes' lists.
     async fn tables(
         &self,
         (call, name): (&str, &str),
         keys: &[&str],
-        views: [(Names, &[&str]); 2],
+        views: [(RowEventTypes, &[&str]); 2],
     ) -> Vec<Row> {
         let mut rows = Vec::new();
-        for (node, reply) in self.both(call, &Value::Null).await {
+        for (node, reply) in self.call_both_nodes(call, &Value::Null).await {
             for item in reply.iter().flat_map(|reply| list(reply, name)) {
                 let key = keys
                     .iter()
-                    .map(|key| word(item, key))
+                    .map(|key| string_field(item, key))
                     .collect::<Vec<_>>()
                     .join("/");
                 rows.extend(views.map(|(names, fields)| Row {
                     key: format!("{}/{node}/{key}", names.changed),
                     names,
-                    data: with(pick(item, fields), "node", &*node),
+                    data: with_field(pick(item, fields), "node", &*node),
                 }));
             }
         }
         rows
     }
 
-    /// How many there are, and all of them if that is no more than `most`.
-    async fn few(&self, call: &str, name: &str, most: u64) -> Option<(u64, Vec<Value>)> {
+    /// Returns the total number of items, and the items themselves if there are at most `limit`.
+    async fn list_if_small(&self, call: &str, name: &str, limit: u64) -> Option<(u64, Vec<Value>)> {
         let total = self
-            .ask(None, call, &json!({ "limit": 1 }))
+            .call_node(None, call, &json!({ "limit": 1 }))
             .await?
             .get("total")?
             .as_u64()?;
-        if total > most {
+        if total > limit {
             return Some((total, Vec::new()));
         }
         Some((
             total,
             list(
-                &self.ask(None, call, &json!({ "limit": most })).await?,
+                &self
+                    .call_node(None, call, &json!({ "limit": limit }))
+                    .await?,
                 name,
             )
             .cloned()
@@ -217,21 +231,21 @@ impl SnapshotSource<'_> {
 }
 
 fn session(it: &Value) -> Row {
-    let names = Names {
+    let names = RowEventTypes {
         added: "session.created",
         changed: "session.moved",
         removed: "session.closed",
         is_conflated: true,
     };
     Row {
-        key: word(it, "id"),
+        key: string_field(it, "id"),
         names,
-        data: with(brief(it), "stream", true),
+        data: with_field(session_summary(it), "stream", true),
     }
 }
 
-/// What tells a session from others.
-fn brief(it: &Value) -> Value {
+/// The identifying fields of a session.
+fn session_summary(it: &Value) -> Value {
     let flow = pick(
         it.get("forward").unwrap_or(&Value::Null),
         &[
@@ -245,5 +259,9 @@ fn brief(it: &Value) -> Value {
         ],
     );
     let named = pick(it, &["id", "service", "tenant", "owner"]);
-    with(with(named, "proto", word(it, "protocol")), "forward", flow)
+    with_field(
+        with_field(named, "proto", string_field(it, "protocol")),
+        "forward",
+        flow,
+    )
 }

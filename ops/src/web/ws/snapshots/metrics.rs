@@ -1,47 +1,47 @@
 //! Snapshots and backfill of the `metrics` channel, for both nodes.
 
 use futures::StreamExt as _;
-use recovery::{Backfill, BackfillQuery, Names, Row};
+use recovery::{Backfill, BackfillQuery, Row, RowEventTypes};
 use serde_json::{Value, json};
 use types::stat::{Family, Metric};
 
-use super::{SnapshotSource, list, word};
+use super::{SnapshotSource, list, string_field};
 
 impl SnapshotSource<'_> {
     pub(super) async fn metrics(&self) -> Vec<Row> {
         let of_family = async |family: Family| {
-            let (asked, mut rows) = (json!({ "words": [family.table().path] }), Vec::new());
-            for (node, reply) in self.both("ShowStats", &asked).await {
+            let (request, mut rows) = (json!({ "words": [family.table().path] }), Vec::new());
+            for (node, reply) in self.call_both_nodes("ShowStats", &request).await {
                 let stats = reply.iter().flat_map(|reply| list(reply, "stats"));
                 rows.extend(stats.map(|stat| series(family, &node, stat)));
             }
             rows
         };
-        // The other node takes only so many questions at once.
+        // Limit the concurrency, because the peer accepts only a few calls at once.
         let families = futures::stream::iter(Family::ALL);
         families.map(of_family).buffered(5).concat().await
     }
 
-    /// A point has the last value of its time, so that it is what a tick would have said.
-    pub(in crate::web) async fn past(&self, recall: &BackfillQuery) -> Option<Backfill> {
+    /// Reads the metric history for a backfill. Each point has the last value of its interval, as a live tick would.
+    pub(in crate::web) async fn backfill(&self, query: &BackfillQuery) -> Option<Backfill> {
         let mut past = Backfill::new();
-        for id in &recall.ids {
-            let labels = recall.labels.iter().flat_map(|(name, value)| [name, value]);
-            let mut asked = json!({
+        for id in &query.ids {
+            let labels = query.labels.iter().flat_map(|(name, value)| [name, value]);
+            let mut request = json!({
                 "words": std::iter::once(id).chain(labels).collect::<Vec<_>>(),
-                "since_ms": recall.since.as_millis(), "points": recall.points,
+                "since_ms": query.since.as_millis(), "points": query.points,
             });
-            if let Some(node) = &recall.node {
-                asked = super::with(asked, "of_node", node.as_str());
+            if let Some(node) = &query.node {
+                request = super::with_field(request, "of_node", node.as_str());
             }
             let (family, reply) = (
                 Metric::find(id)?.family,
-                self.ask(None, "QueryStats", &asked).await?,
+                self.call_node(None, "QueryStats", &request).await?,
             );
             let point =
                 |it: &Value| Some((it.get("to_unix_ms")?.as_u64()?, it.get("last")?.as_f64()?));
             for history in list(&reply, "series") {
-                let key = series(family, &word(history, "node"), history).key;
+                let key = series(family, &string_field(history, "node"), history).key;
                 past.insert(key, list(history, "points").filter_map(point).collect());
             }
         }
@@ -54,13 +54,13 @@ fn series(family: Family, node: &str, stat: &Value) -> Row {
     let id = format!(
         "/stats/{}/{}",
         table.path,
-        word(stat, "metric").replace(' ', "/")
+        string_field(stat, "metric").replace(' ', "/")
     );
     let labels = table.labels.iter().zip(list(stat, "labels"));
     let labels: Value = labels.map(|(name, value)| (*name, value.clone())).collect();
     Row {
         key: format!("{id} {node} {labels}"),
-        names: Names::default(),
+        names: RowEventTypes::default(),
         data: json!({ "id": id, "node": node, "labels": labels, "value": stat.get("value") }),
     }
 }

@@ -3,12 +3,12 @@
 use types::retention::parse_span;
 use types::stat::Metric;
 
-use super::Fault;
+use super::InvalidValue;
 use crate::text;
 
-pub(super) fn check_span(text: &str) -> Result<(), Fault> {
+pub(super) fn check_duration(text: &str) -> Result<(), InvalidValue> {
     let fault = || {
-        Fault::new(
+        InvalidValue::new(
             "it is not a duration",
             "type a number with s, m, h or d, such as 5m",
         )
@@ -16,13 +16,13 @@ pub(super) fn check_span(text: &str) -> Result<(), Fault> {
     parse_span(text).map(drop).ok_or_else(fault)
 }
 
-pub(super) fn check_metric(text: &str) -> Result<(), Fault> {
+pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
     if Metric::find(text).is_some() {
         return Ok(());
     }
     let typed = format!("/stats/{}", text.strip_prefix("/stats/").unwrap_or(text));
     let all: Vec<_> = Metric::all().map(Metric::id).collect();
-    // Who errs about the middle of a path more often has its end right than the other way round.
+    // A mistyped path usually has the right last segment, so try the metrics that end with it first.
     let end = typed.rsplit('/').next();
     let ids = all.iter().map(String::as_str);
     let same_end = ids.clone().filter(|id| id.rsplit('/').next() == end);
@@ -31,12 +31,12 @@ pub(super) fn check_metric(text: &str) -> Result<(), Fault> {
         || "'tandem show stats' lists them".to_owned(),
         |near| format!("did you mean {near}?"),
     );
-    Err(Fault::new("there is no such metric", next_step))
+    Err(InvalidValue::new("there is no such metric", next_step))
 }
 
-pub(super) fn check_text(text: &str) -> Result<(), Fault> {
+pub(super) fn check_text(text: &str) -> Result<(), InvalidValue> {
     if text.contains(char::is_control) {
-        return Err(Fault::new(
+        return Err(InvalidValue::new(
             "it has a control character",
             "type one plain line",
         ));
@@ -44,29 +44,29 @@ pub(super) fn check_text(text: &str) -> Result<(), Fault> {
     Ok(())
 }
 
-pub(super) fn check_pattern(text: &str) -> Result<(), Fault> {
+pub(super) fn check_pattern(text: &str) -> Result<(), InvalidValue> {
     regex_lite::Regex::new(text).map(drop).map_err(|error| {
-        Fault::new(
+        InvalidValue::new(
             format!("it is not a regular expression ({error})"),
             "type one such as 'wan|lan'",
         )
     })
 }
 
-pub(super) fn check_hash(text: &str, method: &str) -> Result<(), Fault> {
-    /// 256 bits in Base64.
-    const SHORTEST: usize = 43;
+pub(super) fn check_hash(text: &str, method: &str) -> Result<(), InvalidValue> {
+    /// The length of a 256-bit hash in Base64.
+    const MIN_HASH_LEN: usize = 43;
     let rest = text.strip_prefix(method).unwrap_or_default();
-    if rest.len() >= SHORTEST && rest.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if rest.len() >= MIN_HASH_LEN && rest.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         format!("it is not a hash that begins with {method}"),
         "generate it in the shell: 'set password USER', or 'create api-key NAME'",
     ))
 }
 
-pub(super) fn check_origin(text: &str) -> Result<(), Fault> {
+pub(super) fn check_origin(text: &str) -> Result<(), InvalidValue> {
     let is_origin = |rest: &str| {
         let (host, port) = match rest.rsplit_once(':') {
             Some((host, port)) if !rest.ends_with(']') => (host, port),
@@ -90,13 +90,13 @@ pub(super) fn check_origin(text: &str) -> Result<(), Fault> {
     if rest.is_some_and(is_origin) {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it is not a URL that ends with its host or port",
         "type one such as https://noc.example:8443",
     ))
 }
 
-pub(super) fn check_url(text: &str) -> Result<(), Fault> {
+pub(super) fn check_url(text: &str) -> Result<(), InvalidValue> {
     let path_start = text
         .match_indices('/')
         .nth(2)
@@ -105,37 +105,37 @@ pub(super) fn check_url(text: &str) -> Result<(), Fault> {
     if check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_path_byte) {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it is not an http or https URL without a user name or query",
         "type one such as https://noc.example:9090/api/v1/otlp",
     ))
 }
 
-pub(super) fn check_url_with_query(text: &str) -> Result<(), Fault> {
+pub(super) fn check_url_with_query(text: &str) -> Result<(), InvalidValue> {
     let (url, query) = text.split_once('?').unwrap_or((text, ""));
     let is_allowed = |byte| is_path_byte(byte) || b"?[]".contains(&byte);
     if check_url(url).is_ok() && query.len() <= 1_024 && query.bytes().all(is_allowed) {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it is not an http or https URL without a user name or fragment",
         "type one such as https://lists.example/drop.txt, with at most 255 characters of path and 1024 of query",
     ))
 }
 
-/// The path characters of RFC 3986.
+/// Whether RFC 3986 allows `byte` in a URL path.
 fn is_path_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&byte)
 }
 
-pub(super) fn check_credential(text: &str) -> Result<(), Fault> {
+pub(super) fn check_credential(text: &str) -> Result<(), InvalidValue> {
     let is_printable = text
         .bytes()
         .all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if is_printable && !text.is_empty() && text.trim() == text {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it cannot be the value of a header",
         "type printable ASCII, with no space at either end",
     ))

@@ -4,20 +4,20 @@ use std::net::IpAddr;
 
 use types::{Name, Protocol};
 
-use super::{Fault, check_name, check_prefix};
+use super::{InvalidValue, check_name, check_prefix};
 use crate::text;
 use crate::valid::{Addresses, IcmpType, IpProtocol, PortRange, Ports, Term};
 
-/// What a condition or a set member names.
+/// The kind of value in a firewall condition or set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TermKind {
     /// A tenant.
     Tenant,
     /// A network-interface.
     Interface,
-    /// Addresses.
+    /// An IP address, prefix, range or address-set.
     Addresses,
-    /// Ports.
+    /// A port, port range or port-set.
     Ports,
     /// An IP protocol.
     Protocol,
@@ -25,13 +25,13 @@ pub enum TermKind {
     IcmpType,
 }
 
-/// A value that may stand in a condition.
+/// A type that can be parsed from the value of a firewall condition.
 pub(crate) trait Parse: Sized {
-    fn parse(text: &str) -> Result<Self, Fault>;
+    fn parse(text: &str) -> Result<Self, InvalidValue>;
 }
 
 impl TermKind {
-    /// The list whose entries are values by their names.
+    /// The configuration list whose entry names are valid values of this kind, if any.
     pub const fn list(self) -> Option<&'static str> {
         match self {
             Self::Tenant => Some("tenant"),
@@ -42,7 +42,7 @@ impl TermKind {
         }
     }
 
-    /// The values that are keywords.
+    /// The keywords that are valid values of this kind.
     pub fn words(self) -> Vec<&'static str> {
         match self {
             Self::Addresses => vec!["router"],
@@ -52,8 +52,8 @@ impl TermKind {
         }
     }
 
-    /// The standard spelling of a value without `!`.
-    pub(crate) fn spell(self, text: &str) -> Result<String, Fault> {
+    /// Validates a value without a leading `!` and returns its standard spelling.
+    pub(crate) fn normalize(self, text: &str) -> Result<String, InvalidValue> {
         match self {
             Self::Tenant => check_name(text, "_-.").map(|()| text.to_owned()),
             Self::Interface => check_name(text, "_-").map(|()| text.to_owned()),
@@ -64,11 +64,11 @@ impl TermKind {
         }
     }
 
-    /// The same for a value that may start with `!`.
-    pub(crate) fn spell_negatable(self, text: &str) -> Result<String, Fault> {
+    /// Validates a value that may start with `!` and returns its standard spelling.
+    pub(crate) fn normalize_negatable(self, text: &str) -> Result<String, InvalidValue> {
         match text.strip_prefix('!') {
-            Some(rest) => self.spell(rest).map(|it| format!("!{it}")),
-            None => self.spell(text),
+            Some(rest) => self.normalize(rest).map(|it| format!("!{it}")),
+            None => self.normalize(text),
         }
     }
 
@@ -88,7 +88,7 @@ impl TermKind {
 }
 
 impl<T: Parse> Parse for Term<T> {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         let rest = text.strip_prefix('!');
         Ok(Self {
             value: T::parse(rest.unwrap_or(text))?,
@@ -98,13 +98,13 @@ impl<T: Parse> Parse for Term<T> {
 }
 
 impl Parse for Name {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         check_name(text, "_-.").map(|()| text.into())
     }
 }
 
 impl Parse for Addresses {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         if text.eq_ignore_ascii_case("router") {
             return Ok(Self::Router);
         }
@@ -120,14 +120,14 @@ impl Parse for Addresses {
             return if first.is_ipv4() == last.is_ipv4() && first <= last {
                 Ok(Self::Range(first, last))
             } else {
-                Err(Fault::new(
+                Err(InvalidValue::new(
                     "a range needs two addresses of one family, the lower one first",
                     "type one such as 192.0.2.10-192.0.2.20",
                 ))
             };
         }
         set_name(text).map(Self::Set).ok_or_else(|| {
-            Fault::new(
+            InvalidValue::new(
                 "it is not an address, a prefix, a range or the name of a set",
                 "type one such as 192.0.2.0/24, 192.0.2.10-192.0.2.20 or subnet:lan; \
                  put a DNS name in the host-name of an address-set",
@@ -137,7 +137,7 @@ impl Parse for Addresses {
 }
 
 impl Parse for Ports {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         if let Some(name) = set_name(text) {
             return Ok(Self::Set(name));
         }
@@ -146,7 +146,7 @@ impl Parse for Ports {
             (Some(first @ 1..), Some(last)) if first <= last => {
                 Ok(Self::Range(PortRange { first, last }))
             }
-            _ => Err(Fault::new(
+            _ => Err(InvalidValue::new(
                 "it is not a port from 1 to 65535, an ascending range or the name of a set",
                 "type one such as 443 or 8000-8080, and repeat the line for several",
             )),
@@ -155,12 +155,12 @@ impl Parse for Ports {
 }
 
 impl Parse for IpProtocol {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         let numbered = number(text).filter(|it| (1..=254).contains(it));
         keyword(&Self::NAMES, text)
             .or(numbered.map(|it| Self::Number(Protocol(it))))
             .ok_or_else(|| {
-                Fault::new(
+                InvalidValue::new(
                     "it is not an IP protocol",
                     format!("type one of {}", TermKind::Protocol.describe()),
                 )
@@ -169,14 +169,14 @@ impl Parse for IpProtocol {
 }
 
 impl Parse for IcmpType {
-    fn parse(text: &str) -> Result<Self, Fault> {
+    fn parse(text: &str) -> Result<Self, InvalidValue> {
         keyword(&Self::NAMES, text)
             .or(number(text).map(|it| Self {
                 v4: Some(it),
                 v6: Some(it),
             }))
             .ok_or_else(|| {
-                Fault::new(
+                InvalidValue::new(
                     "it is not an ICMP type",
                     format!("type one of {}", TermKind::IcmpType.describe()),
                 )
@@ -191,7 +191,7 @@ pub(crate) fn set_name(text: &str) -> Option<Name> {
 }
 
 /// A DNS name (RFC 1123 §2.1), with an optional trailing dot.
-pub(super) fn check_host_name(text: &str) -> Result<(), Fault> {
+pub(super) fn check_host_name(text: &str) -> Result<(), InvalidValue> {
     let name = text.strip_suffix('.').unwrap_or(text);
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
@@ -202,7 +202,7 @@ pub(super) fn check_host_name(text: &str) -> Result<(), Fault> {
     if name.len() <= 253 && name.split('.').all(is_label) && name.parse::<IpAddr>().is_err() {
         return Ok(());
     }
-    Err(Fault::new(
+    Err(InvalidValue::new(
         "it is not a DNS name",
         "type one such as updates.example.com, without wildcards",
     ))
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_have_one_spelling() {
+    fn condition_values_are_normalized_to_their_standard_spelling() {
         for (kind, typed, spelt) in [
             (TermKind::Addresses, "!192.0.2.1/32", "!192.0.2.1"),
             (
@@ -244,7 +244,7 @@ mod tests {
             (TermKind::Protocol, "!ESP", "!esp"),
             (TermKind::IcmpType, "8", "8"),
         ] {
-            assert_eq!(kind.spell_negatable(typed).unwrap(), spelt);
+            assert_eq!(kind.normalize_negatable(typed).unwrap(), spelt);
         }
     }
 
@@ -267,7 +267,7 @@ mod tests {
             (TermKind::IcmpType, "ping"),
             (TermKind::Tenant, "!"),
         ] {
-            assert!(kind.spell_negatable(text).is_err(), "{text}");
+            assert!(kind.normalize_negatable(text).is_err(), "{text}");
         }
     }
 
@@ -279,12 +279,12 @@ mod tests {
         })]
 
         #[test]
-        fn a_standard_spelling_reads_as_itself(
+        fn normalizing_a_condition_value_is_idempotent(
             text in "!?(subnet:|192\\.0\\.2\\.|2001:db8::)?[0-9a-f]{0,3}([-/](192\\.0\\.2\\.)?[0-9]{0,3})?|\\PC{0,8}",
         ) {
             for kind in [TermKind::Addresses, TermKind::Ports, TermKind::Protocol, TermKind::IcmpType] {
-                if let Ok(spelt) = kind.spell_negatable(&text) {
-                    prop_assert_eq!(kind.spell_negatable(&spelt), Ok(spelt.clone()));
+                if let Ok(spelt) = kind.normalize_negatable(&text) {
+                    prop_assert_eq!(kind.normalize_negatable(&spelt), Ok(spelt.clone()));
                 }
             }
         }

@@ -10,7 +10,7 @@ fn accepts(kind: Kind, good: &[&str], bad: &[&str]) {
 }
 
 #[test]
-fn numbers_keep_their_range_and_their_step() {
+fn numbers_must_be_in_range_and_a_multiple_of_the_step() {
     accepts(
         Kind::number(1, 255),
         &["1", "255", "010"],
@@ -35,7 +35,7 @@ fn numbers_keep_their_range_and_their_step() {
 }
 
 #[test]
-fn names_have_the_letters_of_names() {
+fn names_are_checked_for_length_and_allowed_characters() {
     let long = "n".repeat(63);
     let longer = "n".repeat(64);
     accepts(
@@ -51,7 +51,7 @@ fn names_have_the_letters_of_names() {
 }
 
 #[test]
-fn devices_have_names_that_linux_takes() {
+fn device_names_must_be_valid_on_linux() {
     accepts(
         Kind::Device,
         &["eth0", "enp3s0f1", "wan0.100", "123456789012345"],
@@ -91,7 +91,7 @@ fn prefixes_have_no_host_bits() {
 }
 
 #[test]
-fn macs_are_stations() {
+fn mac_addresses_must_be_unicast_and_nonzero() {
     accepts(
         Kind::Mac,
         &["02:00:00:00:00:01", "00:00:5E:00:01:0A"],
@@ -127,7 +127,7 @@ fn sources_are_tenants_prefixes_or_both() {
 }
 
 #[test]
-fn a_fault_says_what_would_be_right() {
+fn invalid_value_error_suggests_a_valid_value() {
     let fault = Kind::Prefix.check("192.0.2.1/24").unwrap_err();
     assert_eq!(fault.next_step, "did you mean 192.0.2.0/24?");
     let fault = Kind::Only("combo").check("conductor").unwrap_err();

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::access::{
@@ -23,14 +23,14 @@ pub(super) fn access(authority: &Block) -> Result<Access, Problem> {
             name: user.get(&NAME)?,
             uid: user.find(&UID)?,
             password_hash: user.find(&PASSWORD_HASH)?.map(Secret),
-            roles: each(block.blocks(&ROLE).filter(is_had), role)?,
+            roles: build_all(block.blocks(&ROLE).filter(is_had), role)?,
         })
     };
     Ok(Access {
-        users: each(block.blocks(&USER), user)?,
-        api_keys: each(block.blocks(&API_KEY), api_key)?,
+        users: build_all(block.blocks(&USER), user)?,
+        api_keys: build_all(block.blocks(&API_KEY), api_key)?,
         password_policy: PasswordPolicy {
-            deny: policy.get(&DENY)?,
+            max_failures: policy.get(&DENY)?,
             unlock_time: Duration::from_secs(policy.get(&UNLOCK_TIME)?),
         },
     })
@@ -39,7 +39,7 @@ pub(super) fn access(authority: &Block) -> Result<Access, Problem> {
 fn role(block: &Block) -> Result<Role, Problem> {
     Ok(Role {
         capabilities: block.all(&CAPABILITY)?,
-        resources: each(block.blocks(&RESOURCE), |it| it.get(&RESOURCE_ID))?,
+        resources: build_all(block.blocks(&RESOURCE), |it| it.get(&RESOURCE_ID))?,
     })
 }
 

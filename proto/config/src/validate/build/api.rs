@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::api::{
@@ -35,8 +35,8 @@ pub(super) fn api(router: &Block) -> Result<Api, Problem> {
         recovery_ttl: Duration::from_secs(block.get(&RECOVERY_TTL)?),
         peer_ack_timeout: Duration::from_millis(block.get(&PEER_ACK_TIMEOUT)?),
         prometheus: block.get(&PROMETHEUS)?,
-        trusted: each(block.blocks(&TRUSTED_PREFIX), |it| it.get(&PREFIX))?,
-        origins: each(block.blocks(&ALLOWED_ORIGIN), |it| it.get(&ORIGIN))?,
+        trusted: build_all(block.blocks(&TRUSTED_PREFIX), |it| it.get(&PREFIX))?,
+        origins: build_all(block.blocks(&ALLOWED_ORIGIN), |it| it.get(&ORIGIN))?,
     })
 }
 
@@ -49,10 +49,10 @@ pub(super) fn reports(authority: &Block) -> Result<Vec<Report>, Problem> {
             series: it.find(&GRAPH_SERIES)?,
         })
     };
-    each(authority.blocks(&REPORT), |it| {
+    build_all(authority.blocks(&REPORT), |it| {
         Ok(Report {
             name: it.get(&NAME)?,
-            graphs: each(it.blocks(&GRAPH), graph)?,
+            graphs: build_all(it.blocks(&GRAPH), graph)?,
         })
     })
 }

@@ -21,7 +21,7 @@ use crate::valid::{
 use crate::value::Value;
 
 pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
-    let policies = each(block.blocks(&SERVICE_POLICY), policy)?;
+    let policies = build_all(block.blocks(&SERVICE_POLICY), policy)?;
     let mut services = Vec::new();
     for service in block.blocks(&SERVICE) {
         if service.get(&SERVICE_ENABLED)? {
@@ -30,17 +30,17 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
     }
     Ok(Authority {
         name: block.get(&AUTHORITY_NAME)?,
-        tenants: each(block.blocks(&TENANT), tenant)?,
+        tenants: build_all(block.blocks(&TENANT), tenant)?,
         services,
         firewall: super::firewall::firewall(block)?,
         session_types: SessionTypes {
             tcp: protocol_timeouts(&TCP_TIMEOUTS),
             udp: protocol_timeouts(&UDP_TIMEOUTS),
             icmp: protocol_timeouts(&ICMP_TIMEOUTS),
-            overrides: each(block.blocks(&SESSION_TYPE), session_type)?,
+            overrides: build_all(block.blocks(&SESSION_TYPE), session_type)?,
         },
         service_policies: policies,
-        securities: each(block.blocks(&SECURITY), peer::security)?,
+        securities: build_all(block.blocks(&SECURITY), peer::security)?,
         session_recovery: peer::recovery(block)?,
         shelves: monitoring::shelves(block)?,
         reports: super::api::reports(block)?,
@@ -49,8 +49,8 @@ pub(super) fn authority(block: &Block) -> Result<Authority, Problem> {
     })
 }
 
-/// Builds every block, or stops at the first that cannot be built.
-pub(super) fn each<'a, T>(
+/// Applies `build` to every block, and stops at the first error.
+pub(super) fn build_all<'a, T>(
     blocks: impl Iterator<Item = &'a Block>,
     build: impl Fn(&'a Block) -> Result<T, Problem>,
 ) -> Result<Vec<T>, Problem> {
@@ -66,7 +66,7 @@ fn tenant(block: &Block) -> Result<Tenant, Problem> {
     };
     Ok(Tenant {
         name: block.get(&TENANT_NAME)?,
-        members: each(block.blocks(&TENANT_MEMBER), member)?,
+        members: build_all(block.blocks(&TENANT_MEMBER), member)?,
     })
 }
 
@@ -100,8 +100,8 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
         interfaces: block.all(&crate::schema::nat::INTERFACE_ADDRESS)?,
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: transports(block)?,
-        access: each(block.blocks(&ACCESS_POLICY), access)?,
-        multicast_senders: each(
+        access: build_all(block.blocks(&ACCESS_POLICY), access)?,
+        multicast_senders: build_all(
             block.blocks(&crate::schema::multicast::SENDER_POLICY),
             access,
         )?,
@@ -113,13 +113,13 @@ fn service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem
     })
 }
 
-/// What a service-policy says that nobody changed.
+/// The schema default of `transport-state-enforcement`.
 fn default_enforcement() -> Option<TransportStateEnforcement> {
     Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
 }
 
 pub(super) fn transports(block: &Block) -> Result<Vec<Transport>, Problem> {
-    let mut all = each(block.blocks(&TRANSPORT), transport)?;
+    let mut all = build_all(block.blocks(&TRANSPORT), transport)?;
     for entry in block.blocks(&IP_PROTOCOL) {
         all.push(Transport {
             protocol: TransportProtocol::Other(entry.get(&PROTOCOL_NUMBER)?),
@@ -137,7 +137,7 @@ fn transport(block: &Block) -> Result<Transport, Problem> {
     };
     Ok(Transport {
         protocol: block.get(&PROTOCOL)?,
-        ports: each(block.blocks(&PORT_RANGE), range)?,
+        ports: build_all(block.blocks(&PORT_RANGE), range)?,
     })
 }
 

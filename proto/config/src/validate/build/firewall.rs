@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::DESCRIPTION;
@@ -26,7 +26,7 @@ pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
     rules.sort_by_key(|it| it.number);
     Ok(Firewall {
         rules,
-        assertions: each(firewall.blocks(&ASSERTION), |block| {
+        assertions: build_all(firewall.blocks(&ASSERTION), |block| {
             Ok(Assertion {
                 name: block.get(&NAME)?,
                 description: block.find(&DESCRIPTION)?,
@@ -34,8 +34,8 @@ pub(super) fn firewall(authority: &Block) -> Result<Firewall, Problem> {
                 reaches: block.get(&REACHES)?,
             })
         })?,
-        address_sets: each(authority.blocks(&ADDRESS_SET), address_set)?,
-        port_sets: each(authority.blocks(&PORT_SET), |block| {
+        address_sets: build_all(authority.blocks(&ADDRESS_SET), address_set)?,
+        port_sets: build_all(authority.blocks(&PORT_SET), |block| {
             Ok(PortSet {
                 name: block.get(&NAME)?,
                 ports: block.all(&SET_PORT)?,

@@ -1,6 +1,6 @@
 //! Builds the host services of a network-interface.
 
-use super::authority::{each, transports};
+use super::authority::{build_all, transports};
 use crate::candidate::Block;
 use crate::keyword;
 use crate::problem::Problem;
@@ -24,7 +24,7 @@ pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Probl
         let is_enabled: bool = block.get(&HOST_SERVICE_ENABLED)?;
         // A disabled entry of an address closes what the interface's entry opens.
         if is_enabled || address.is_some() {
-            let access = each(block.blocks(&ACCESS_POLICY).filter(|_| is_enabled), policy)?;
+            let access = build_all(block.blocks(&ACCESS_POLICY).filter(|_| is_enabled), policy)?;
             services.push(HostService {
                 kind,
                 address,

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::{Giid, InterfaceAddress, VlanId, Vrid};
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
@@ -38,8 +38,8 @@ pub(super) fn device(device: &view::Device<'_>) -> Result<DeviceInterface, Probl
         host_device,
         shared_phys_address: block.find(&SHARED_PHYS_ADDRESS)?,
         vrrp: device.vrrp.map(vrrp).transpose()?,
-        unicast_peers: each(peers, |peer| peer.get(&PEER_ADDRESS))?,
-        network_interfaces: each(block.blocks(&NETWORK_INTERFACE), network_interface)?,
+        unicast_peers: build_all(peers, |peer| peer.get(&PEER_ADDRESS))?,
+        network_interfaces: build_all(block.blocks(&NETWORK_INTERFACE), network_interface)?,
     })
 }
 
@@ -69,11 +69,11 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         tenant: block.find(&INTERFACE_TENANT)?,
         host_services: super::host_service::host_services(block)?,
         router_advertisement: super::router_advertisement::settings(block)?,
-        neighborhoods: each(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
+        neighborhoods: build_all(block.blocks(&NEIGHBORHOOD), |block| block.get(&NAME))?,
         source_nat: block.get(&SOURCE_NAT)?,
         egress_pool: block.find(&crate::schema::nat::EGRESS_POOL)?,
         bidirectional_nat: super::nat::mappings(block)?,
-        addresses: each(block.blocks(&ADDRESS), address)?,
+        addresses: build_all(block.blocks(&ADDRESS), address)?,
     })
 }
 

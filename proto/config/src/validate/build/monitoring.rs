@@ -5,7 +5,7 @@ use core::time::Duration;
 use types::alarm::Thresholds;
 use types::retention::Retention;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::alarm::{
@@ -18,7 +18,7 @@ use crate::schema::metrics::{
     DESCRIPTION, ENABLED, FILTER, FILTER_VALUE, METRIC, METRIC_ID, METRICS, METRICS_PROFILE,
     PARAMETER, PROFILE, PROFILE_NAME, PROFILE_RETENTION, RETENTION, SYSTEM, TIERS,
 };
-use crate::valid::{KeptProfile, Monitoring, Shelf};
+use crate::valid::{Monitoring, RetainedProfile, Shelf};
 
 pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring, Problem> {
     let profile = router.within(&THRESHOLD_PROFILE);
@@ -48,26 +48,28 @@ pub(super) fn monitoring(authority: &Block, router: &Block) -> Result<Monitoring
             ..session_processing
         },
         retention,
-        profiles: each(metrics.blocks(&PROFILE), |used| kept(authority, used))?,
+        profiles: build_all(metrics.blocks(&PROFILE), |used| {
+            retained_profile(authority, used)
+        })?,
     })
 }
 
-fn kept(authority: &Block, used: &Block) -> Result<KeptProfile, Problem> {
+fn retained_profile(authority: &Block, used: &Block) -> Result<RetainedProfile, Problem> {
     let mut profiles = authority.blocks(&METRICS_PROFILE);
     let profile = profiles.find(|profile| profile.key() == used.key());
     let profile = profile.ok_or_else(|| used.missing(&PROFILE_NAME))?;
     let metric = |it: &Block| Ok((it.get(&METRIC_ID)?, it.find(&DESCRIPTION)?));
     let filter = |it: &Block| Ok((it.get(&PARAMETER)?, it.all(&FILTER_VALUE)?));
-    Ok(KeptProfile {
+    Ok(RetainedProfile {
         name: profile.get(&NAME)?,
         retention: used.get(&PROFILE_RETENTION)?,
-        metrics: each(profile.blocks(&METRIC), metric)?,
-        filters: each(profile.blocks(&FILTER), filter)?,
+        metrics: build_all(profile.blocks(&METRIC), metric)?,
+        filters: build_all(profile.blocks(&FILTER), filter)?,
     })
 }
 
 pub(super) fn shelves(authority: &Block) -> Result<Vec<Shelf>, Problem> {
-    each(authority.within(&SHELVING).blocks(&SHELF), |shelf| {
+    build_all(authority.within(&SHELVING).blocks(&SHELF), |shelf| {
         Ok(Shelf {
             name: shelf.get(&NAME)?,
             category: shelf.find(&CATEGORY)?,

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use types::Giid;
 
-use super::authority::each;
+use super::authority::build_all;
 use super::router::reference;
 use crate::candidate::Block;
 use crate::problem::Problem;
@@ -50,7 +50,7 @@ pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, P
         return Ok(None);
     };
     Ok(Some(Pim {
-        interfaces: each(block.blocks(&schema::PIM_INTERFACE), |entry| {
+        interfaces: build_all(block.blocks(&schema::PIM_INTERFACE), |entry| {
             Ok(PimInterface {
                 giid: giid(router, entry)?,
                 is_passive: entry.get(&schema::PASSIVE)?,
@@ -58,10 +58,10 @@ pub(super) fn pim(router: &Router<'_>, routing: &Block) -> Result<Option<Pim>, P
                 dr_priority: entry.get(&schema::DR_PRIORITY)?,
             })
         })?,
-        rendezvous_points: each(block.blocks(&schema::RP), |it| {
+        rendezvous_points: build_all(block.blocks(&schema::RP), |it| {
             Ok((it.get(&schema::GROUP_RANGE)?, it.get(&schema::RP_ADDRESS)?))
         })?,
-        ssm_ranges: each(block.blocks(&schema::SSM_RANGE), |it| {
+        ssm_ranges: build_all(block.blocks(&schema::SSM_RANGE), |it| {
             it.get(&schema::GROUP_RANGE)
         })?,
         restart_time: Duration::from_secs(block.get(&schema::RESTART_TIME)?),

@@ -1,6 +1,6 @@
 //! Builds source NAT pools and 1:1 mappings.
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::nat as schema;
@@ -14,16 +14,16 @@ pub(super) fn pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
             tenants: entry.all(&schema::POOL_TENANT)?,
         })
     };
-    each(router.blocks(&schema::NAT_POOL), |pool| {
+    build_all(router.blocks(&schema::NAT_POOL), |pool| {
         Ok(NatPool {
             name: pool.key().into(),
-            entries: each(pool.blocks(&schema::ADDRESS_POOL), entry)?,
+            entries: build_all(pool.blocks(&schema::ADDRESS_POOL), entry)?,
         })
     })
 }
 
 pub(super) fn mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
-    each(interface.blocks(&schema::BIDIRECTIONAL_NAT), |block| {
+    build_all(interface.blocks(&schema::BIDIRECTIONAL_NAT), |block| {
         Ok(BidirectionalNat {
             local: block.get(&schema::LOCAL_IP)?,
             remote: block.get(&schema::REMOTE_IP)?,

@@ -1,8 +1,8 @@
-//! Securities, adjacencies, and what service-policies say of paths.
+//! Builds security policies, adjacencies and path policies.
 
 use core::time::Duration;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::keyword::{HmacMode, RecoveryMode};
 use crate::problem::Problem;
@@ -15,7 +15,7 @@ use crate::value::Percentage;
 
 pub(super) fn security(block: &Block) -> Result<Security, Problem> {
     let key = |key: &Block| Ok((key.get(&schema::KEY_ID)?, Secret(key.get(&schema::SECRET)?)));
-    let mut keys: Vec<(u32, _)> = each(block.blocks(&schema::KEY), key)?;
+    let mut keys: Vec<(u32, _)> = build_all(block.blocks(&schema::KEY), key)?;
     let sends = block.find(&schema::SEND_KEY)?;
     keys.sort_by_key(|(id, _)| (Some(*id) != sends, *id));
     Ok(Security {
@@ -53,7 +53,7 @@ pub(super) fn path_policy(policy: &Block) -> Result<PathPolicy, Problem> {
         limits: policy
             .get::<bool>(&schema::PATH_QUALITY_FILTER)?
             .then_some(limits),
-        vectors: each(policy.blocks(&schema::VECTOR_COST), vector)?,
+        vectors: build_all(policy.blocks(&schema::VECTOR_COST), vector)?,
     })
 }
 
@@ -72,9 +72,9 @@ pub(super) fn adjacencies<'a>(
 
 fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<Adjacency, Problem> {
     let lacks = |leaf| interface.block.missing(leaf);
-    let local = peer::local(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
+    let local = peer::local_waypoint(interface, path.remote).ok_or_else(|| lacks(&IP_ADDRESS))?;
     let bfd = path.block.within(&schema::PATH_BFD);
-    let ports = path.far.within(&schema::WAYPORTS);
+    let ports = path.remote_block.within(&schema::WAYPOINT_PORTS);
     Ok(Adjacency {
         via: interface.reference().ok_or_else(|| lacks(&GLOBAL_ID))?,
         peer: path.peer.into(),
@@ -84,7 +84,7 @@ fn adjacency(interface: &view::Interface<'_>, path: &peer::Path<'_>) -> Result<A
         security: interface.block.get(&schema::INTER_ROUTER_SECURITY)?,
         vector: path.block.find(&schema::VECTOR)?,
         cost: path.block.get(&schema::COST)?,
-        ports: ports.get(&schema::FIRST_WAYPORT)?..=ports.get(&schema::LAST_WAYPORT)?,
+        ports: ports.get(&schema::FIRST_WAYPOINT_PORT)?..=ports.get(&schema::LAST_WAYPOINT_PORT)?,
         max_waypoints: path.block.get(&schema::MAX_WAYPOINTS)?,
         nat_keepalive: Duration::from_secs(path.block.get(&schema::NAT_KEEPALIVE)?),
         bfd: Bfd {

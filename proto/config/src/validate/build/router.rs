@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::authority::each;
+use super::authority::build_all;
 use super::{api, interface, monitoring, peer, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
@@ -19,8 +19,8 @@ use crate::schema::interface::GLOBAL_ID;
 use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
 use crate::schema::peer::{PEER_NAME, ROUTE_PEER};
 use crate::schema::router::{
-    BETWEEN_NODES, BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME,
-    HOP_INTERFACE, HOP_NODE, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER,
+    BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
+    HOP_NODE, INTER_NODE_BFD, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER,
     NEXT_HOP, REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, SERVICE_NAME,
     SERVICE_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_OTHER_ROUTER,
     TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
@@ -31,7 +31,7 @@ use crate::schema::routing::{
 };
 use crate::valid::{
     Bfd, Condition, Delivery, Member, NextHop, Node, NodeInterface, RedundancyGroup, Revert,
-    Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, Tracked,
+    Router, ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, TrackedHost,
 };
 use crate::validate::view;
 
@@ -57,16 +57,16 @@ pub(super) fn router<'a>(
         .flat_map(|routing| routing.blocks(&STATIC_ROUTE));
     Ok(Router {
         name: block.get(&NAME)?,
-        peering_name: crate::validate::peer::name(view).into(),
+        peering_name: crate::validate::peer::peering_name(view).into(),
         adjacencies: peer::adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         session_limits: super::sessions::limits(block)?,
         dns_timeout: super::sessions::dns_timeout(block)?,
         resolvers: block.within(&DNS).all(&DNS_SERVER)?,
-        redundancy_groups: each(block.blocks(&REDUNDANCY_GROUP), group)?,
-        service_routes: each(routes, |route| service_route(view, route))?,
+        redundancy_groups: build_all(block.blocks(&REDUNDANCY_GROUP), group)?,
+        service_routes: build_all(routes, |route| service_route(view, route))?,
         nat_pools: super::nat::pools(block)?,
-        static_routes: each(static_routes, |route| static_route(view, route))?,
+        static_routes: build_all(static_routes, |route| static_route(view, route))?,
         protocols: routing::protocols(view)?,
         membership_interfaces: super::multicast::membership_interfaces(view)?,
         monitoring: monitoring::monitoring(authority, block)?,
@@ -84,7 +84,7 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
         })
     };
     let tracked = |tracked: &Block| {
-        Ok(Tracked {
+        Ok(TrackedHost {
             address: tracked.get(&TRACK_ADDRESS)?,
             gateway: tracked.find(&TRACK_GATEWAY)?,
             tcp_port: tracked.find(&TRACK_TCP_PORT)?,
@@ -96,9 +96,9 @@ fn group(block: &Block) -> Result<RedundancyGroup, Problem> {
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
-        members: each(block.blocks(&MEMBER), member)?,
-        tracked: each(block.blocks(&TRACK), tracked)?,
-        bfd: block.block(&BETWEEN_NODES).map(bfd).transpose()?.flatten(),
+        members: build_all(block.blocks(&MEMBER), member)?,
+        tracked: build_all(block.blocks(&TRACK), tracked)?,
+        bfd: block.block(&INTER_NODE_BFD).map(bfd).transpose()?.flatten(),
         conditions: conditions(block)?,
         revert: block.block(&REVERT).map(revert).transpose()?,
         drill_interval: block.find(&DRILL_INTERVAL)?,
@@ -172,9 +172,13 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
     {
         Delivery::LearnedRoutes
     } else if block.block(&ROUTE_PEER).is_some() {
-        Delivery::Peers(each(block.blocks(&ROUTE_PEER), |it| it.get(&PEER_NAME))?)
+        Delivery::Peers(build_all(block.blocks(&ROUTE_PEER), |it| {
+            it.get(&PEER_NAME)
+        })?)
     } else {
-        Delivery::NextHops(each(block.blocks(&NEXT_HOP), |hop| next_hop(router, hop))?)
+        Delivery::NextHops(build_all(block.blocks(&NEXT_HOP), |hop| {
+            next_hop(router, hop)
+        })?)
     };
     Ok(ServiceRoute {
         name: block.get(&NAME)?,
@@ -184,7 +188,7 @@ fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRout
     })
 }
 
-/// The gateways of a hop: its own, and for the other IP version the interface's first.
+/// Builds a next hop. Its gateway for each IP version is `gateway-ip`, or else the interface's first gateway.
 fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> {
     let interface = router.named_interface(hop, &HOP_NODE, &HOP_INTERFACE)?;
     let own: Option<IpAddr> = hop.find(&GATEWAY_IP)?;
@@ -230,7 +234,7 @@ fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute,
     } else {
         let via =
             |hop| reference(router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?);
-        StaticTarget::OnLink(each(block.blocks(&NEXT_HOP_INTERFACE), via)?)
+        StaticTarget::OnLink(build_all(block.blocks(&NEXT_HOP_INTERFACE), via)?)
     };
     Ok(StaticRoute {
         prefix: block.get(&DESTINATION_PREFIX)?,

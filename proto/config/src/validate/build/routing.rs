@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use ipnet::IpNet;
 
-use super::authority::each;
+use super::authority::build_all;
 use super::router::reference;
 use crate::candidate::Block;
 use crate::keyword::OspfAuthenticationType;
@@ -36,12 +36,12 @@ pub(super) fn protocols(router: &Router<'_>) -> Result<Option<Protocols>, Proble
     let bgp = routing.block(&bgp::BGP).map(|block| bgp(routing, block));
     Ok(Some(Protocols {
         router_id: routing.get(&ROUTER_ID)?,
-        loopbacks: each(routing.blocks(&LOOPBACK), |it| it.get(&LOOPBACK_ADDRESS))?,
+        loopbacks: build_all(routing.blocks(&LOOPBACK), |it| it.get(&LOOPBACK_ADDRESS))?,
         placement: ha.get(&PREFER)?,
         hold_fib_time: Duration::from_secs(ha.get(&HOLD_FIB_TIME)?),
         pim: super::multicast::pim(router, routing)?,
         bgp: bgp.transpose()?,
-        ospf: each(routing.blocks(&ospf::OSPF), |block| ospf(router, block))?,
+        ospf: build_all(routing.blocks(&ospf::OSPF), |block| ospf(router, block))?,
     }))
 }
 
@@ -58,10 +58,10 @@ fn bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         restart: restart.get(&bgp::RESTART_MODE)?,
         restart_time_s: restart.get(&bgp::RESTART_TIME)?,
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
-        networks: each(block.blocks(&bgp::NETWORK), |it| it.get(&policy::PREFIX))?,
+        networks: build_all(block.blocks(&bgp::NETWORK), |it| it.get(&policy::PREFIX))?,
         redistribute: redistributed(routing, block)?,
         standby: attributes(block.within(&bgp::STANDBY))?,
-        neighbors: each(block.blocks(&bgp::NEIGHBOR), |it| {
+        neighbors: build_all(block.blocks(&bgp::NEIGHBOR), |it| {
             neighbor(routing, block, it)
         })?,
     })
@@ -133,11 +133,11 @@ fn statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
             block.find(&policy::UP_TO)?.unwrap_or(prefix.prefix_len()),
         ))
     };
-    let mut statements = each(policy.blocks(&policy::STATEMENT), |block| {
+    let mut statements = build_all(policy.blocks(&policy::STATEMENT), |block| {
         Ok(Statement {
             sequence: block.get(&policy::SEQUENCE)?,
             permission: block.get(&policy::ACTION)?,
-            prefixes: each(block.blocks(&policy::MATCH), matched)?,
+            prefixes: build_all(block.blocks(&policy::MATCH), matched)?,
             communities: block.all(&policy::MATCH_COMMUNITY)?,
             as_paths: block.all(&policy::MATCH_AS_PATH)?,
             added_communities: block.within(&policy::SET).all(&policy::ADD_COMMUNITY)?,
@@ -157,7 +157,7 @@ fn attributes(block: &Block) -> Result<Attributes, Problem> {
 }
 
 fn redistributed(routing: &Block, block: &Block) -> Result<Vec<Redistribution>, Problem> {
-    each(block.blocks(&REDISTRIBUTE), |entry| {
+    build_all(block.blocks(&REDISTRIBUTE), |entry| {
         Ok(Redistribution {
             source: entry.get(&SOURCE)?,
             policy: named_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
@@ -173,7 +173,7 @@ fn authentication(interface: &Block) -> Result<OspfAuthentication, Problem> {
         }
         OspfAuthenticationType::Md5 => {
             let keys: Vec<(u8, String)> =
-                each(interface.blocks(&ospf::MESSAGE_DIGEST_KEY), |key| {
+                build_all(interface.blocks(&ospf::MESSAGE_DIGEST_KEY), |key| {
                     Ok((key.get(&ospf::KEY_ID)?, key.get(&ospf::KEY_VALUE)?))
                 })?;
             OspfAuthentication::Md5(keys.into_iter().collect())

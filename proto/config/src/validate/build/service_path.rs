@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::authority::each;
+use super::authority::build_all;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::nat::{NAT_TARGET, PORT_TARGET};
@@ -44,7 +44,7 @@ fn reachability(router: &Block, block: &Block) -> Result<Reachability, Problem> 
     Ok(Reachability {
         is_enforced: block.get(&schema::ENFORCEMENT)?,
         hold_down: Duration::from_secs(block.get(&schema::HOLD_DOWN)?),
-        probes: each(
+        probes: build_all(
             block.blocks(&schema::PROBE).filter(|it| is_enabled(it)),
             profile,
         )?,

@@ -44,14 +44,15 @@ pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
     for route in block.blocks(&CLIENT_ROUTE) {
         check_on_link(route, &ROUTE_GATEWAY, subnet, findings);
         if let Some(IpNet::V6(_)) = route.peek(&ROUTE_DESTINATION) {
-            findings.error(route.complain("DHCP carries only IPv4 routes", "type an IPv4 prefix"));
+            findings
+                .error(route.block_problem("DHCP carries only IPv4 routes", "type an IPv4 prefix"));
         }
     }
     for custom in block.blocks(&CUSTOM) {
         if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
             custom.peek::<u8>(&CODE)
         {
-            findings.error(custom.complain(
+            findings.error(custom.block_problem(
                 "the server sets this option itself",
                 "use the option's own setting, if it has one",
             ));
@@ -63,7 +64,7 @@ pub(super) fn check(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
 
 pub(super) fn check_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
     if block.words(leaf).count() > MAX_SERVERS {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             leaf,
             format!("it has more than {MAX_SERVERS} values"),
             "remove some",
@@ -78,7 +79,7 @@ pub(super) fn check_ipv4(block: &Block, leaf: &'static Leaf, findings: &mut Find
         .iter()
         .find(|ip| ip.is_ipv6() || ip.is_unspecified())
     {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             leaf,
             format!("{ip} is not the IPv4 address of a host"),
             "type one such as 192.0.2.53",
@@ -99,7 +100,7 @@ pub(super) fn check_on_link(
         .iter()
         .find(|ip| !is_host(ip))
     {
-        findings.error(block.blame(
+        findings.error(block.leaf_problem(
             leaf,
             format!("{ip} is not a host address of {}", subnet.trunc()),
             "type an address of that subnet",
@@ -117,7 +118,7 @@ fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
             "int32" => text.parse::<i32>().ok()?.to_be_bytes().into(),
             "boolean" => vec![text.parse::<bool>().ok()?.into()],
             "ipv4-address" => text.parse::<Ipv4Addr>().ok()?.octets().into(),
-            "binary" => hexadecimal(text)?,
+            "binary" => parse_hex_bytes(text)?,
             _ => text.into(),
         })
     };
@@ -126,14 +127,14 @@ fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
         .map(|word| encode_one(&word.text))
         .collect();
     let values = values.ok_or_else(|| {
-        custom.blame(
+        custom.leaf_problem(
             &VALUE,
             format!("a value is not of type {kind}"),
             "correct it, or the encoded-type",
         )
     })?;
     if kind == "string" && values.len() > 1 {
-        return Err(custom.blame(
+        return Err(custom.leaf_problem(
             &VALUE,
             "an option cannot be an array of strings",
             "keep one value",
@@ -142,8 +143,8 @@ fn encode(custom: &Block) -> Result<Vec<u8>, Problem> {
     Ok(values.concat())
 }
 
-/// Reads bytes such as `01:c0`.
-pub(super) fn hexadecimal(text: &str) -> Option<Vec<u8>> {
+/// Parses colon-separated hexadecimal bytes, such as `01:c0`.
+pub(super) fn parse_hex_bytes(text: &str) -> Option<Vec<u8>> {
     text.split(':')
         .map(|byte| {
             u8::from_str_radix(byte, 16)

@@ -60,7 +60,7 @@ fn subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
         .zip(address.peek(&PREFIX_LENGTH))
         .and_then(|(ip, length)| Ipv4Net::new(ip, length).ok());
     net.ok_or_else(|| {
-        entry.complain(
+        entry.block_problem(
             "a DHCP server needs an IPv4 subnet",
             "put it below an IPv4 address with a prefix-length",
         )
@@ -74,11 +74,11 @@ fn host(assignment: &Block) -> Result<DhcpHost, Problem> {
     ) {
         (Some(mac), None) => Ok(DhcpHost::Mac(mac)),
         (None, Some(id)) => Ok(DhcpHost::Identifier(
-            options::hexadecimal(&id)
+            options::parse_hex_bytes(&id)
                 .filter(|bytes| bytes.len() > 1)
                 .unwrap_or_else(|| id.into_bytes()),
         )),
-        _ => Err(assignment.complain(
+        _ => Err(assignment.block_problem(
             "it must identify one host",
             "set either link-layer-address or client-identifier",
         )),
@@ -103,7 +103,7 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
                 .or(entry.block(&STATIC_ASSIGNMENT))
                 .is_none()
             {
-                findings.error(entry.complain(
+                findings.error(entry.block_problem(
                     "it has no address to lease",
                     "add an address-pool or a static-assignment",
                 ));
@@ -123,11 +123,11 @@ pub(super) fn check(router: &Router<'_>, findings: &mut Findings) {
             if build(address, entry)
                 .is_ok_and(|server| server.scopes().any(|(_, it)| is_too_long(it)))
             {
-                findings.error(entry.complain(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
+                findings.error(entry.block_problem(format!("a client would get more than {MAX_ROUTES} routes or {MAX_CUSTOM_BYTES} bytes of custom options"), "remove some"));
             }
         }
         if total > MAX_ADDRESSES {
-            findings.error(node.block.complain(
+            findings.error(node.block.block_problem(
                 format!("its DHCP pools have {total} addresses"),
                 format!("reduce them to {MAX_ADDRESSES}"),
             ));
@@ -154,13 +154,13 @@ fn check_pools(
             continue;
         };
         if last < first {
-            findings.error(pool.blame(
+            findings.error(pool.leaf_problem(
                 &END_ADDRESS,
                 "it is below the start-address",
                 "swap the two",
             ));
         } else if let Some(ip) = reserved.range(IpAddr::V4(first)..=IpAddr::V4(last)).next() {
-            findings.error(pool.complain(
+            findings.error(pool.block_problem(
                 format!("it contains {ip}, an address of the router or a gateway"),
                 "shorten or split the pool",
             ));
@@ -169,7 +169,7 @@ fn check_pools(
             .next_back()
             .filter(|(_, end)| **end >= first)
         {
-            findings.error(pool.complain(
+            findings.error(pool.block_problem(
                 format!("it overlaps address-pool {other}"),
                 "shorten one of the two",
             ));
@@ -201,14 +201,14 @@ fn check_assignments(
             .peek::<IpAddr>(&ASSIGNED_ADDRESS)
             .is_some_and(|ip| reserved.contains(&ip) || !addresses.insert(ip))
         {
-            findings.error(block.complain(
+            findings.error(block.block_problem(
                 "the router, a gateway or another assignment has this address",
                 "choose a free address",
             ));
         }
         match host(block).map(|host| hosts.insert(host, block.key())) {
             Ok(None) => {}
-            Ok(Some(other)) => findings.error(block.complain(
+            Ok(Some(other)) => findings.error(block.block_problem(
                 format!("static-assignment {other} is for the same host"),
                 "keep one of the two",
             )),

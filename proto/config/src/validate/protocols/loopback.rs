@@ -46,7 +46,7 @@ pub(super) fn check(
         } else {
             continue;
         };
-        findings.error(block.blame(&LOOPBACK_ADDRESS, reason, next_step));
+        findings.error(block.leaf_problem(&LOOPBACK_ADDRESS, reason, next_step));
     }
     for neighbor in neighbors() {
         check_source(routing, neighbor, findings);
@@ -60,7 +60,7 @@ fn check_source(routing: &Block, neighbor: &Block, findings: &mut Findings) {
     };
     let Some(loopback) = routing.blocks(&LOOPBACK).find(|it| it.key() == name) else {
         return findings.error_with(|| {
-            local.unknown(
+            local.unknown_reference(
                 &bgp::ROUTING_INTERFACE,
                 "routing interface",
                 routing.blocks(&LOOPBACK).map(Block::key),
@@ -71,7 +71,7 @@ fn check_source(routing: &Block, neighbor: &Block, findings: &mut Findings) {
         .peek::<IpAddr>(&LOOPBACK_ADDRESS)
         .zip(neighbor.peek::<IpAddr>(&bgp::NEIGHBOR_ADDRESS));
     if ends.is_some_and(|(ours, theirs)| ours.is_ipv4() != theirs.is_ipv4()) {
-        findings.error(local.blame(
+        findings.error(local.leaf_problem(
             &bgp::ROUTING_INTERFACE,
             "its address is of the other IP version",
             "name an interface of the neighbor's IP version",

@@ -18,7 +18,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
         if block.peek(leaf).is_some_and(|secret: String| {
             secret.len() > limit && secret != crate::secrets::placeholder(leaf)
         }) {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 leaf,
                 format!("it has more than {limit} characters"),
                 "type a shorter secret",
@@ -38,7 +38,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
         ),
         Some(_) | None => return,
     };
-    findings.error(interface.blame(&ospf::AUTHENTICATION_TYPE, reason, next_step));
+    findings.error(interface.leaf_problem(&ospf::AUTHENTICATION_TYPE, reason, next_step));
 }
 
 pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
@@ -51,7 +51,7 @@ pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Fin
         .blocks(&ospf::AREA)
         .flat_map(|it| it.blocks(&ospf::INTERFACE));
     if period >= router.within(&HA).within(&HA_ROUTING).peek(&HOLD_FIB_TIME) {
-        findings.warning(restart.blame(
+        findings.warning(restart.leaf_problem(
             &ospf::RESTART_TIME,
             "held routes may expire before the restart ends",
             "make it shorter than ha routing hold-fib-time",
@@ -59,7 +59,7 @@ pub(super) fn check_restart(router: &Block, protocol: &Block, findings: &mut Fin
     } else if interfaces
         .any(|it| it.peek(&ospf::PASSIVE) == Some(false) && period <= it.peek(&ospf::DEAD_INTERVAL))
     {
-        findings.warning(restart.blame(
+        findings.warning(restart.leaf_problem(
             &ospf::RESTART_TIME,
             "an adjacency may need a whole dead-interval to return",
             "type at least twice the dead-interval",

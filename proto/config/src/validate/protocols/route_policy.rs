@@ -5,7 +5,7 @@ use ipnet::IpNet;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::routing::{REDISTRIBUTE, REDISTRIBUTE_POLICY};
-use crate::schema::{Fault, Leaf, bgp, ospf, policy};
+use crate::schema::{InvalidValue, Leaf, bgp, ospf, policy};
 
 const WELL_KNOWN: [&str; 5] = [
     "no-export",
@@ -35,7 +35,7 @@ pub(super) fn check(routing: &Block, findings: &mut Findings) {
         );
         check_values(set, &policy::ADD_COMMUNITY, community_fault, findings);
         if set.words(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
-            findings.error(set.complain(
+            findings.error(set.block_problem(
                 format!("it adds more than {MAX_COMMUNITIES} communities"),
                 "remove some",
             ));
@@ -82,14 +82,15 @@ fn check_reference(
     };
     let policies = || routing.blocks(&policy::POLICY);
     let Some(named) = policies().find(|it| it.key() == name.text) else {
-        return findings.error_with(|| block.unknown(leaf, "policy", policies().map(Block::key)));
+        return findings
+            .error_with(|| block.unknown_reference(leaf, "policy", policies().map(Block::key)));
     };
     for &setting in refused {
         if named
             .blocks(&policy::STATEMENT)
             .any(|it| it.has(setting) || it.within(&policy::SET).has(setting))
         {
-            findings.error(block.blame(
+            findings.error(block.leaf_problem(
                 leaf,
                 format!(
                     "the policy uses {}, which does not apply here",
@@ -109,7 +110,7 @@ fn check_prefixes(statement: &Block, findings: &mut Findings) {
         };
         let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
         if !(least..=most).contains(&up_to) {
-            findings.error(matched.blame(
+            findings.error(matched.leaf_problem(
                 &policy::UP_TO,
                 format!("no prefix within {prefix} has this length"),
                 format!("type a number from {least} to {most}"),
@@ -121,7 +122,7 @@ fn check_prefixes(statement: &Block, findings: &mut Findings) {
 fn check_values(
     block: &Block,
     leaf: &'static Leaf,
-    fault: fn(&str) -> Option<Fault>,
+    fault: fn(&str) -> Option<InvalidValue>,
     findings: &mut Findings,
 ) {
     for word in block
@@ -129,12 +130,12 @@ fn check_values(
         .filter(|it| leaf.kind.check(&it.text).is_ok())
     {
         if let Some(fault) = fault(&word.text) {
-            findings.error(block.wrong(leaf, word, fault));
+            findings.error(block.invalid_value(leaf, word, fault));
         }
     }
 }
 
-fn community_fault(text: &str) -> Option<Fault> {
+fn community_fault(text: &str) -> Option<InvalidValue> {
     let is_half = |half: &str| half.parse::<u16>().is_ok_and(|it| it.to_string() == half);
     // FRR 8 takes 0:0 for a wildcard.
     let is_numeric = text != "0:0"
@@ -142,7 +143,7 @@ fn community_fault(text: &str) -> Option<Fault> {
             .split_once(':')
             .is_some_and(|(high, low)| is_half(high) && is_half(low));
     (!is_numeric && !WELL_KNOWN.contains(&text)).then(|| {
-        Fault::new(
+        InvalidValue::new(
             "it is not a community",
             format!(
                 "type two numbers up to 65535, as in 64500:10, or one of {}",
@@ -152,10 +153,10 @@ fn community_fault(text: &str) -> Option<Fault> {
     })
 }
 
-fn as_path_fault(text: &str) -> Option<Fault> {
+fn as_path_fault(text: &str) -> Option<InvalidValue> {
     // Nested repetition takes exponential memory in the C library.
     let is_valid = text.len() <= 255
         && text.matches('(').count() <= 8
         && regex_lite::Regex::new(AS_PATH_SYNTAX).is_ok_and(|it| it.is_match(text));
-    (!is_valid).then(|| Fault::new("it is not an AS path expression", "type one such as _64511$: up to 255 characters and 8 groups, of digits and _^$.*+?|()[-]"))
+    (!is_valid).then(|| InvalidValue::new("it is not an AS path expression", "type one such as _64511$: up to 255 characters and 8 groups, of digits and _^$.*+?|()[-]"))
 }

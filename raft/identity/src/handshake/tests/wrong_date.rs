@@ -4,7 +4,7 @@ use super::*;
 use crate::Proof;
 
 const EXPIRED: u64 = 0;
-const POSTDATED: u64 = NOW + LONG;
+const POSTDATED: u64 = NOW + LONG_LIFETIME_SECS;
 
 fn subject(name: &str) -> Subject {
     Subject {
@@ -30,7 +30,7 @@ fn issued(authority: &Authority, name: &str, date: u64, signer: Option<&Authorit
 /// Whether `a` connects to `b` and `b` to `a`, each identified by its member certificate.
 fn connect(a: &Credentials, b: &Credentials) -> [bool; 2] {
     [(a, b, "b"), (b, a, "a")].map(|(client, server, name)| {
-        let seen = shake((client.client(), name_of("west", name)), server);
+        let seen = run_handshake((client.client(), server_name_of("west", name)), server);
         seen.inspect(|it| assert_eq!(*it, Some(client.certificate().fingerprint())))
             .is_ok()
     })
@@ -38,9 +38,13 @@ fn connect(a: &Credentials, b: &Credentials) -> [bool; 2] {
 
 #[test]
 fn only_the_ca_key_makes_up_for_an_expired_certificate() {
-    let [west, twin] = [(); 2].map(|()| Authority::found(label("west"), NOW).unwrap());
+    let [west, punt_interface] = [(); 2].map(|()| Authority::generate(label("west"), NOW).unwrap());
     let a = issued(&west, "a", EXPIRED, Some(&west));
-    for (signer, expected) in [(Some(&west), true), (Some(&twin), false), (None, false)] {
+    for (signer, expected) in [
+        (Some(&west), true),
+        (Some(&punt_interface), false),
+        (None, false),
+    ] {
         assert_eq!(
             connect(&a, &issued(&west, "b", EXPIRED, signer)),
             [expected; 2]
@@ -50,21 +54,25 @@ fn only_the_ca_key_makes_up_for_an_expired_certificate() {
 
 #[test]
 fn only_a_node_accepts_a_postdated_certificate_and_only_from_its_ca() {
-    let [west, twin] = [(); 2].map(|()| Authority::found(label("west"), POSTDATED).unwrap());
+    let [west, punt_interface] =
+        [(); 2].map(|()| Authority::generate(label("west"), POSTDATED).unwrap());
     let node = issued(&west, "a", POSTDATED, Some(&west));
     let postdated = issued(&west, "b", POSTDATED, None);
     assert_eq!(connect(&node, &postdated), [true; 2]);
-    assert_eq!(connect(&member(&west, "a", LONG), &postdated), [false; 2]);
     assert_eq!(
-        connect(&node, &issued(&twin, "b", POSTDATED, None)),
+        connect(&member(&west, "a", LONG_LIFETIME_SECS), &postdated),
+        [false; 2]
+    );
+    assert_eq!(
+        connect(&node, &issued(&punt_interface, "b", POSTDATED, None)),
         [false; 2]
     );
 }
 
 #[test]
 fn a_client_that_does_not_ask_gets_no_proof() {
-    let west = Authority::found(label("west"), NOW).unwrap();
+    let west = Authority::generate(label("west"), NOW).unwrap();
     let node = issued(&west, "a", EXPIRED, Some(&west));
-    let refused = shake(client_of_token(&token(&west)).unwrap(), &node).unwrap_err();
+    let refused = run_handshake(join_client_config(&token(&west)).unwrap(), &node).unwrap_err();
     assert!(refused.contains("expired"), "{refused}");
 }

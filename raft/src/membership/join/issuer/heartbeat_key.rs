@@ -11,16 +11,16 @@ use tokio::sync::Notify;
 use types::{Fingerprint, Name};
 
 use super::refused;
-use crate::protocol::transport::Failure;
+use crate::protocol::transport::RpcFailure;
 
-/// The file with it, and who brought the one that is in it.
+/// The heartbeat key file, and the join that last rotated the key.
 #[derive(Debug)]
 pub(super) struct HeartbeatKey {
-    /// `None` where node.toml names none.
+    /// The path of the key file; `None` if `node.toml` names none.
     file: Option<PathBuf>,
     renewed: Notify,
-    /// By the token.
-    brought_by: Mutex<Option<Fingerprint>>,
+    /// The hash of the join token for which the key was last rotated.
+    rotated_for: Mutex<Option<Fingerprint>>,
 }
 
 impl HeartbeatKey {
@@ -28,51 +28,58 @@ impl HeartbeatKey {
         Self {
             file,
             renewed: Notify::new(),
-            brought_by: Mutex::default(),
+            rotated_for: Mutex::default(),
         }
     }
 
-    /// The file's text. A node could not run without it, and would take a vote all the same; `me` is where it is lacking.
-    pub(super) fn read(&self, me: &Name) -> Result<String, Failure> {
+    /// Reads the key file. A failure rejects the join, because a node without the key could not run but would count as
+    /// a voter. `local_name` appears in the error.
+    pub(super) fn read(&self, local_name: &Name) -> Result<String, RpcFailure> {
         let lacking = |what: &str| {
             refused(format!(
-                "{what}, and a joining node needs the heartbeat key: restore it on {me}, or \
+                "{what}, and a joining node needs the heartbeat key: restore it on {local_name}, or \
                  use a token from another node; the token is still valid"
             ))
         };
         let Some(path) = &self.file else {
             return Err(lacking(&format!(
-                "node.toml of {me} names no heartbeat-key-file"
+                "node.toml of {local_name} names no heartbeat-key-file"
             )));
         };
         match files::read(path) {
-            Ok(key) if key.trim().is_empty() => {
-                Err(lacking(&format!("{} on {me} is empty", path.display())))
-            }
+            Ok(key) if key.trim().is_empty() => Err(lacking(&format!(
+                "{} on {local_name} is empty",
+                path.display()
+            ))),
             Ok(key) => Ok(key),
             Err(error) => Err(lacking(&format!(
-                "{} on {me} cannot be read ({})",
+                "{} on {local_name} cannot be read ({})",
                 path.display(),
                 error.source
             ))),
         }
     }
 
-    /// The key that the holder of `token` brings: the same one, however often it asks.
-    pub(super) fn renew(&self, me: &Name, token: Fingerprint) -> Result<String, Failure> {
-        // One question after the other.
-        let mut brought_by = self.brought_by.lock();
-        let present = self.read(me)?;
-        let (Some(path), Some(key)) = (&self.file, identity::pair_key()) else {
+    /// Rotates the key for the node that joins with `token`, and returns it. A retry with the same token gets the same
+    /// key.
+    pub(super) fn rotate(
+        &self,
+        local_name: &Name,
+        token: Fingerprint,
+    ) -> Result<String, RpcFailure> {
+        // The lock serializes concurrent join requests.
+        let mut rotated_for = self.rotated_for.lock();
+        let present = self.read(local_name)?;
+        let (Some(path), Some(key)) = (&self.file, identity::generate_heartbeat_key()) else {
             return Ok(present);
         };
-        if *brought_by == Some(token) {
+        if *rotated_for == Some(token) {
             return Ok(present);
         }
-        // What a link leads to is replaced, and not the link.
+        // Replace the target of a symbolic link, not the link.
         let path = path.canonicalize().unwrap_or_else(|_| path.clone());
         if let Err(error) = files::replace(&path, &key, files::Readers::Owner) {
-            // The new one may be there all the same.
+            // The new key may have been written despite the error.
             match files::read(&path) {
                 Ok(text) if text == key => {}
                 Ok(text) if text == present => {
@@ -80,19 +87,19 @@ impl HeartbeatKey {
                     return Ok(present);
                 }
                 Ok(_) | Err(_) => {
-                    return Err(Failure::Late(format!(
-                        "{me} cannot write its heartbeat key ({error}): retry"
+                    return Err(RpcFailure::TimedOut(format!(
+                        "{local_name} cannot write its heartbeat key ({error}): retry"
                     )));
                 }
             }
         }
-        *brought_by = Some(token);
+        *rotated_for = Some(token);
         self.renewed.notify_one();
         Ok(key)
     }
 
-    /// Returns when the file has another key than at the last call. Cancel safe, for one who waits.
-    pub(super) async fn renewed(&self) {
+    /// Waits until the key has been rotated since the previous call. Cancel safe; supports one waiter.
+    pub(super) async fn rotated(&self) {
         self.renewed.notified().await;
     }
 }

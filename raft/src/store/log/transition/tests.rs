@@ -1,8 +1,8 @@
-//! Tests the store's content after a lineage change, including an interrupted one.
+//! Tests the store's content after a change of cluster generation, including an interrupted one.
 
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderIdExt;
-use raft_state::{Incarnation, SurvivalReason};
+use raft_state::{ForcedQuorumReason, Incarnation};
 use types::{NodeId, Revision};
 
 use super::*;
@@ -12,13 +12,13 @@ use crate::store::{KvStore, MemoryStore};
 
 mod initial_term;
 
-const ME: MemberId = MemberId {
+const LOCAL_ID: MemberId = MemberId {
     node: NodeId(2),
     incarnation: Incarnation(7),
 };
 
-/// It began long after [`ME`] had become a member.
-const LIFE: Incarnation = Incarnation(9);
+/// The running incarnation, later than the one with which [`LOCAL_ID`] became a member.
+const INCARNATION: Incarnation = Incarnation(9);
 
 fn set(base: u64) -> ControlCommand {
     ControlCommand::SetConfig {
@@ -34,28 +34,28 @@ fn id(term: u64, index: u64) -> LogId<ControlGroup> {
     openraft::LogId::new(leader, index)
 }
 
-fn first() -> ControlLineage {
-    ControlLineage::first(NodeId(1))
+fn first() -> ClusterGeneration {
+    ClusterGeneration::first(NodeId(1))
 }
 
-fn survival() -> Survival {
-    Survival {
-        lineage: first().next(ME.node, LIFE),
-        reason: SurvivalReason::Evidence,
+fn forced_quorum() -> ForcedQuorum {
+    ForcedQuorum {
+        cluster_generation: first().next(LOCAL_ID.node, INCARNATION),
+        reason: ForcedQuorumReason::Evidence,
         by: "policy".to_owned(),
         at_unix_ms: 9,
         revision: Revision(3),
     }
 }
 
-/// A disk with three commits in its log, as a follower has it: nothing is known to be committed.
+/// A follower's store with three configuration entries in its log, none of them known to be committed.
 fn disk() -> MemoryStore {
     let mut store = MemoryStore::default();
     let vote =
         openraft::impls::Vote::<openraft::impls::leader_id_adv::LeaderId<u64, u64>>::new(3, 1);
     let mut changes = vec![
-        Change::Put(Key::Founded, encode(&ME.incarnation).unwrap()),
-        Change::Put(Key::Lineage, encode(&first()).unwrap()),
+        Change::Put(Key::Owner, encode(&LOCAL_ID.incarnation).unwrap()),
+        Change::Put(Key::ClusterGeneration, encode(&first()).unwrap()),
         Change::Put(Key::Vote, encode(&vote).unwrap()),
     ];
     for index in 0..3 {
@@ -67,32 +67,35 @@ fn disk() -> MemoryStore {
     store
 }
 
-fn held(store: &MemoryStore) -> Held {
-    let recovered = Recovered::<ControlGroup>::read(store).unwrap();
-    Held {
+fn instance_data(store: &MemoryStore) -> StoppedInstanceData {
+    let recovered = StoreContent::<ControlGroup>::read(store).unwrap();
+    StoppedInstanceData {
         snapshot: recovered.snapshot,
         log: recovered.log,
         replaced: None,
     }
 }
 
-/// The same store again after its process has ended.
-fn reopened(store: &MemoryStore) -> Recovered<ControlGroup> {
-    Recovered::read(store).unwrap()
+/// The content that a restarted process would read from `store`.
+fn reopened(store: &MemoryStore) -> StoreContent<ControlGroup> {
+    StoreContent::read(store).unwrap()
 }
 
 #[test]
-fn a_survivor_goes_on_with_the_whole_log_whether_committed_or_not() {
+fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
     let mut store = disk();
-    let (changes, begun) = held(&store)
-        .refounded(ME, LIFE, &survival(), Vec::new())
+    let (changes, started) = instance_data(&store)
+        .force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
         .unwrap()
         .unwrap();
     store.write(&changes).unwrap();
 
     let after = reopened(&store);
-    assert_eq!(after.lineage, Some(survival().lineage));
-    assert_eq!(after.founded, Some(ME.incarnation));
+    assert_eq!(
+        after.cluster_generation,
+        Some(forced_quorum().cluster_generation)
+    );
+    assert_eq!(after.owner, Some(LOCAL_ID.incarnation));
     assert!(after.log.entries.is_empty());
     assert_eq!(
         after.log.commands().count(),
@@ -102,80 +105,87 @@ fn a_survivor_goes_on_with_the_whole_log_whether_committed_or_not() {
     let (meta, state) = after.snapshot.unwrap();
     assert_eq!(state.revision(), Revision(3));
     assert_eq!(
-        state.survivals().iter().collect::<Vec<_>>(),
-        [&survival()],
-        "the beginning and its record cannot be parted"
+        state.forced_quorums().iter().collect::<Vec<_>>(),
+        [&forced_quorum()],
+        "the initial snapshot records the forced quorum"
     );
-    let formed = raft_state::Lineage {
+    let formed = raft_state::StateGeneration {
         generation: 1,
-        founder: ME.node,
-        incarnation: LIFE,
-        under: survival().lineage.wire(),
+        bootstrap_node: LOCAL_ID.node,
+        incarnation: INCARNATION,
+        cluster_generation_wire: forced_quorum().cluster_generation.to_wire(),
     };
-    assert_eq!(state.lineage(), Some(formed), "sessions begin anew, too");
+    assert_eq!(
+        state.state_generation(),
+        Some(formed),
+        "a new state generation starts too"
+    );
     assert_eq!(meta.last_log_id, Some(id(3, 2)));
     let voters: Vec<_> = meta.last_membership.membership().voter_ids().collect();
-    assert_eq!(voters, [ME.to_u64()]);
-    // What goes on in the same process is what a crash would find.
-    let (begun_meta, begun_state) = begun.snapshot.unwrap();
+    assert_eq!(voters, [LOCAL_ID.to_u64()]);
+    // The running process continues with the same content that a restart would read.
+    let (begun_meta, begun_state) = started.snapshot.unwrap();
     assert_eq!((begun_meta, begun_state), (meta, state));
-    assert_eq!(begun.log.purged, after.log.purged);
-    assert_eq!(begun.log.vote, after.log.vote);
+    assert_eq!(started.log.purged, after.log.purged);
+    assert_eq!(started.log.vote, after.log.vote);
     assert!(after.log.vote.is_some());
 }
 
 #[test]
-fn who_gives_way_keeps_everything_aside_and_begins_with_nothing_else() {
+fn stepping_down_quarantines_all_data_and_leaves_an_empty_log() {
     let mut store = disk();
-    let to = first().next(NodeId(1), LIFE);
-    let (changes, begun) = held(&store)
-        .emptied(ME, Some(first()), to, Vec::new())
+    let to = first().next(NodeId(1), INCARNATION);
+    let (changes, started) = instance_data(&store)
+        .step_down(LOCAL_ID, Some(first()), to, Vec::new())
         .unwrap();
     store.write(&changes).unwrap();
 
     let after = reopened(&store);
     assert!(after.is_blank());
-    assert_eq!((after.lineage, begun.lineage), (Some(to), Some(to)));
-    assert_eq!(after.aside, begun.aside);
-    let [aside] = after.aside.as_slice() else {
-        panic!("{:?}", after.aside);
+    assert_eq!(
+        (after.cluster_generation, started.cluster_generation),
+        (Some(to), Some(to))
+    );
+    assert_eq!(after.quarantine, started.quarantine);
+    let [quarantine] = after.quarantine.as_slice() else {
+        panic!("{:?}", after.quarantine);
     };
-    assert_eq!(aside.lineage, first());
-    assert_eq!(aside.state().unwrap().revision(), Revision(3));
+    assert_eq!(quarantine.cluster_generation, first());
+    assert_eq!(quarantine.state().unwrap().revision(), Revision(3));
 
-    // Giving way again before anything was handed over loses nothing.
-    let again = to.next(NodeId(1), LIFE);
-    let (changes, _) = held(&store)
-        .emptied(ME, Some(to), again, after.aside)
+    // Stepping down again before the handover loses nothing.
+    let again = to.next(NodeId(1), INCARNATION);
+    let (changes, _) = instance_data(&store)
+        .step_down(LOCAL_ID, Some(to), again, after.quarantine)
         .unwrap();
     store.write(&changes).unwrap();
-    assert_eq!(reopened(&store).aside.len(), 2);
+    assert_eq!(reopened(&store).quarantine.len(), 2);
 }
 
 #[test]
-fn who_never_was_part_of_anything_cannot_go_on_alone() {
+fn quorum_cannot_be_forced_with_an_empty_store() {
     let store = MemoryStore::default();
-    let turn = held(&store)
-        .refounded(ME, LIFE, &survival(), Vec::new())
+    let transition = instance_data(&store)
+        .force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
         .unwrap();
-    assert!(turn.is_none());
+    assert!(transition.is_none());
 }
 
-/// Whoever starts with a log is never taken for an empty newcomer, however little is known of it yet.
+/// A member that starts with a log must never be treated as a new, empty member.
 #[test]
 fn a_store_with_a_log_is_not_empty() {
-    assert!(!held(&disk()).is_empty());
-    assert!(reopened(&disk()).holds_anything());
-    assert!(held(&MemoryStore::default()).is_empty());
+    assert!(!instance_data(&disk()).is_empty());
+    assert!(reopened(&disk()).has_data());
+    assert!(instance_data(&MemoryStore::default()).is_empty());
 }
 
-/// A disk on which the power fails after so many writes.
-struct Failing {
+/// A store whose writes fail after `writes_left` writes, which simulates a power loss.
+struct FailingStore {
     disk: MemoryStore,
     writes_left: u32,
 }
 
-impl KvStore for Failing {
+impl KvStore for FailingStore {
     fn write(&mut self, changes: &[Change]) -> Result<(), StoreError> {
         let Some(left) = self.writes_left.checked_sub(1) else {
             return Err(self.disk.damaged("the power is gone".to_owned()));
@@ -201,119 +211,132 @@ impl KvStore for Failing {
     }
 }
 
-/// Gives way, and hands over, on a disk that fails after `writes`. What was done before is found done.
-fn give_way_until_the_power_fails(disk: &MemoryStore, writes: u32) {
-    let mut store = Failing {
+/// Steps down and completes the handover, on a store that fails after `writes` writes. Steps completed by an earlier
+/// call are skipped.
+fn step_down_until_power_loss(disk: &MemoryStore, writes: u32) {
+    let mut store = FailingStore {
         disk: disk.clone(),
         writes_left: writes,
     };
-    let to = first().next(NodeId(1), LIFE);
+    let to = first().next(NodeId(1), INCARNATION);
     let found = reopened(disk);
-    if found.lineage != Some(to) {
-        let from = found.lineage;
-        let turn = held(disk).emptied(ME, from, to, found.aside).unwrap();
-        if store.write(&turn.0).is_err() {
+    if found.cluster_generation != Some(to) {
+        let from = found.cluster_generation;
+        let transition = instance_data(disk)
+            .step_down(LOCAL_ID, from, to, found.quarantine)
+            .unwrap();
+        if store.write(&transition.0).is_err() {
             return;
         }
     }
-    // Here the winner has answered for every candidate.
-    if !reopened(disk).aside.is_empty() {
-        let _power_gone = store.write(&[Change::Delete(Key::Aside)]);
+    // At this point the winner has accepted every candidate.
+    if !reopened(disk).quarantine.is_empty() {
+        let _power_gone = store.write(&[Change::Delete(Key::Quarantine)]);
     }
 }
 
 #[test]
-fn a_crash_after_any_write_ends_where_no_crash_does() {
+fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
     for first_life in 0..3 {
         for second_life in 0..3 {
             let disk = disk();
             for writes in [first_life, second_life] {
-                give_way_until_the_power_fails(&disk, writes);
+                step_down_until_power_loss(&disk, writes);
                 let found = reopened(&disk);
-                let holds = found.lineage == Some(first());
-                let state = held(&disk).state();
-                // At any moment the commits are in the log or aside, or were handed over.
+                let holds = found.cluster_generation == Some(first());
+                let state = instance_data(&disk).state();
+                // At any moment the commits are in the log, quarantined or handed over.
                 assert!(
                     !holds || state.revision() == Revision(3),
                     "{first_life}, {second_life}"
                 );
                 assert!(holds || found.is_blank());
             }
-            give_way_until_the_power_fails(&disk, u32::MAX);
+            step_down_until_power_loss(&disk, u32::MAX);
             let end = reopened(&disk);
-            assert!(end.is_blank() && end.aside.is_empty());
-            assert_eq!(end.lineage, Some(first().next(NodeId(1), LIFE)));
+            assert!(end.is_blank() && end.quarantine.is_empty());
+            assert_eq!(
+                end.cluster_generation,
+                Some(first().next(NodeId(1), INCARNATION))
+            );
         }
     }
 }
 
 #[test]
-fn only_what_is_known_to_be_agreed_on_is_called_common() {
+fn committed_revision_excludes_the_uncommitted_log_tail() {
     let mut store = disk();
-    assert_eq!(held(&store).agreed_revision(), Revision(0));
+    assert_eq!(instance_data(&store).committed_revision(), Revision(0));
     let second = encode(&id(3, 1)).unwrap();
     store.write(&[Change::Put(Key::Committed, second)]).unwrap();
-    let held_now = held(&store);
-    assert_eq!(held_now.agreed_revision(), Revision(2));
+    let held_now = instance_data(&store);
+    assert_eq!(held_now.committed_revision(), Revision(2));
     assert_eq!(held_now.state().revision(), Revision(3));
-    // What was taken back is this node's alone from where its lineage began.
-    let begun = held_now.refounded(ME, LIFE, &survival(), Vec::new());
-    let (changes, begun) = begun.unwrap().unwrap();
+    // In restored quarantine data, only this node has the revisions after its forced quorum.
+    let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    let (changes, started) = started.unwrap().unwrap();
     store.write(&changes).unwrap();
-    let lineage = begun.lineage.unwrap();
-    let next = lineage.next(NodeId(1), LIFE);
-    let (changes, given_way) = held(&store)
-        .emptied(ME, Some(lineage), next, Vec::new())
+    let cluster_generation = started.cluster_generation.unwrap();
+    let next = cluster_generation.next(NodeId(1), INCARNATION);
+    let (changes, stepped_down) = instance_data(&store)
+        .step_down(LOCAL_ID, Some(cluster_generation), next, Vec::new())
         .unwrap();
     store.write(&changes).unwrap();
-    let back = held(&store).taken_back(&given_way.aside[0]).unwrap();
-    assert_eq!(back.agreed_revision(), survival().revision);
+    let back = instance_data(&store)
+        .restore_quarantined(&stepped_down.quarantine[0])
+        .unwrap();
+    assert_eq!(back.committed_revision(), forced_quorum().revision);
 }
 
-/// Whatever the winner has sent before it died: nothing, or a commit that would fit.
+/// Covers a winner that sent nothing before it failed, and one that sent an applicable commit.
 #[test]
-fn who_gave_way_to_a_node_that_is_gone_goes_on_with_what_it_kept_aside() {
+fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
     let mut entry = Entry::<ControlGroup>::new_blank(id(3, 0));
     entry.payload = EntryPayload::Normal(set(3));
     let of_winner = Change::Put(Key::Entry(0), encode(&entry).unwrap());
     for sent in [vec![], vec![of_winner]] {
         let mut store = disk();
-        let to = first().next(NodeId(1), LIFE);
-        let given_way = held(&store).emptied(ME, Some(first()), to, Vec::new());
-        store.write(&given_way.unwrap().0).unwrap();
-        assert!(held(&store).is_empty());
+        let to = first().next(NodeId(1), INCARNATION);
+        let stepped_down = instance_data(&store).step_down(LOCAL_ID, Some(first()), to, Vec::new());
+        store.write(&stepped_down.unwrap().0).unwrap();
+        assert!(instance_data(&store).is_empty());
         store.write(&sent).unwrap();
-        let aside = reopened(&store).aside;
+        let quarantine = reopened(&store).quarantine;
 
-        let back = held(&store).taken_back(&aside[0]).unwrap();
-        let survival = Survival {
-            lineage: to.next(ME.node, LIFE),
-            ..survival()
+        let back = instance_data(&store)
+            .restore_quarantined(&quarantine[0])
+            .unwrap();
+        let survival = ForcedQuorum {
+            cluster_generation: to.next(LOCAL_ID.node, INCARNATION),
+            ..forced_quorum()
         };
-        let refounded = back.refounded(ME, LIFE, &survival, aside);
+        let refounded = back.force_quorum(LOCAL_ID, INCARNATION, &survival, quarantine);
         let (changes, recovered) = refounded.unwrap().unwrap();
         store.write(&changes).unwrap();
 
         let again = reopened(&store);
         for found in [&recovered, &again] {
-            assert_eq!(found.lineage, Some(survival.lineage));
-            assert_eq!(found.agreed().revision(), Revision(3));
+            assert_eq!(found.cluster_generation, Some(survival.cluster_generation));
+            assert_eq!(found.committed_state().revision(), Revision(3));
             assert!(found.log.entries.is_empty());
             let (meta, state) = found.snapshot.as_ref().unwrap();
             assert_eq!(meta.last_log_id, found.log.purged);
             assert!(meta.last_log_id.is_some(), "it has begun");
-            let last = state.survivals().iter().last();
-            assert_eq!(last.map(|last| last.lineage), Some(survival.lineage));
+            let last = state.forced_quorums().iter().last();
+            assert_eq!(
+                last.map(|last| last.cluster_generation),
+                Some(survival.cluster_generation)
+            );
         }
-        let kept = "nothing is forgotten before its time";
-        assert_eq!(again.aside, recovered.aside, "{kept}");
-        assert_eq!(again.aside.len(), 1, "{kept}");
+        let kept = "the quarantine is kept";
+        assert_eq!(again.quarantine, recovered.quarantine, "{kept}");
+        assert_eq!(again.quarantine.len(), 1, "{kept}");
     }
 }
 
-/// Somebody may have looked at none of it yet, and the next winner has to get it all.
+/// An operator may not have seen these configurations yet, so the next winner must get them all.
 #[test]
-fn what_a_history_had_forgotten_is_carried_from_one_lineage_to_the_next() {
+fn configurations_evicted_from_the_history_survive_repeated_generation_changes() {
     let mut store = disk();
     for index in 3..100 {
         let mut entry = Entry::<ControlGroup>::new_blank(id(3, index));
@@ -321,35 +344,40 @@ fn what_a_history_had_forgotten_is_carried_from_one_lineage_to_the_next() {
         let put = Change::Put(Key::Entry(index), encode(&entry).unwrap());
         store.write(&[put]).unwrap();
     }
-    let mut lineage = first();
-    let mut aside = Vec::new();
+    let mut cluster_generation = first();
+    let mut quarantine = Vec::new();
     for round in 0..3 {
-        let held_now = held(&store);
-        let held_now = match aside.last() {
-            Some(last) => held_now.taken_back(last).unwrap(),
+        let held_now = instance_data(&store);
+        let held_now = match quarantine.last() {
+            Some(last) => held_now.restore_quarantined(last).unwrap(),
             None => held_now,
         };
-        let survival = Survival {
-            lineage: lineage.next(ME.node, LIFE),
-            ..survival()
+        let survival = ForcedQuorum {
+            cluster_generation: cluster_generation.next(LOCAL_ID.node, INCARNATION),
+            ..forced_quorum()
         };
-        let begun = held_now.refounded(ME, LIFE, &survival, Vec::new());
-        store.write(&begun.unwrap().unwrap().0).unwrap();
+        let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &survival, Vec::new());
+        store.write(&started.unwrap().unwrap().0).unwrap();
 
-        lineage = survival.lineage.next(NodeId(1), LIFE);
-        let given_way = held(&store).emptied(ME, Some(survival.lineage), lineage, Vec::new());
-        store.write(&given_way.unwrap().0).unwrap();
+        cluster_generation = survival.cluster_generation.next(NodeId(1), INCARNATION);
+        let stepped_down = instance_data(&store).step_down(
+            LOCAL_ID,
+            Some(survival.cluster_generation),
+            cluster_generation,
+            Vec::new(),
+        );
+        store.write(&stepped_down.unwrap().0).unwrap();
         assert_eq!(store.entries().unwrap(), []);
-        aside = reopened(&store).aside;
-        let earlier = &aside[0].earlier;
+        quarantine = reopened(&store).quarantine;
+        let earlier = &quarantine[0].earlier;
         let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
         assert_eq!(revisions, (1..=36).collect::<Vec<_>>(), "{round}");
     }
 }
 
-/// The history of what was taken back is in no log, and forgets its beginning like any other.
+/// The history of restored quarantine data is in no log, and new commits evict its oldest records.
 #[test]
-fn what_was_taken_back_is_carried_on_when_the_history_forgets_it() {
+fn restored_configurations_are_retained_after_eviction_from_the_history() {
     let mut store = disk();
     let append = |store: &mut MemoryStore, from: u64, bases: core::ops::Range<u64>| {
         for (index, base) in (from..).zip(bases) {
@@ -360,20 +388,27 @@ fn what_was_taken_back_is_carried_on_when_the_history_forgets_it() {
         }
     };
     append(&mut store, 3, 3..100);
-    let to = first().next(NodeId(1), LIFE);
-    let given_way = held(&store).emptied(ME, Some(first()), to, Vec::new());
-    store.write(&given_way.unwrap().0).unwrap();
+    let to = first().next(NodeId(1), INCARNATION);
+    let stepped_down = instance_data(&store).step_down(LOCAL_ID, Some(first()), to, Vec::new());
+    store.write(&stepped_down.unwrap().0).unwrap();
 
-    let aside = reopened(&store).aside;
-    let back = held(&store).taken_back(&aside[0]).unwrap();
-    let begun = back.refounded(ME, LIFE, &survival(), Vec::new());
-    store.write(&begun.unwrap().unwrap().0).unwrap();
+    let quarantine = reopened(&store).quarantine;
+    let back = instance_data(&store)
+        .restore_quarantined(&quarantine[0])
+        .unwrap();
+    let started = back.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    store.write(&started.unwrap().unwrap().0).unwrap();
     let next = reopened(&store).last_index().unwrap() + 1;
     append(&mut store, next, 100..164);
 
-    let given_way = held(&store).emptied(ME, Some(survival().lineage), to, Vec::new());
-    store.write(&given_way.unwrap().0).unwrap();
-    let earlier = &reopened(&store).aside[0].earlier;
+    let stepped_down = instance_data(&store).step_down(
+        LOCAL_ID,
+        Some(forced_quorum().cluster_generation),
+        to,
+        Vec::new(),
+    );
+    store.write(&stepped_down.unwrap().0).unwrap();
+    let earlier = &reopened(&store).quarantine[0].earlier;
     let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
     assert_eq!(revisions, (1..=100).collect::<Vec<_>>());
 }

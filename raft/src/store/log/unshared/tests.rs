@@ -1,14 +1,14 @@
 //! Tests the retention of purged configuration entries.
 
 use super::*;
-use crate::store::log::{LogStore, Recovered};
+use crate::store::log::{LogStore, StoreContent};
 use crate::store::{KvStore, MemoryStore};
 
 fn id(index: u64) -> LogId<ControlGroup> {
     LogId::<ControlGroup>::new(LeaderId::new_committed(1, 1), index)
 }
 
-/// The commit that makes revision `index + 1`.
+/// The log entry at `index` that commits revision `index + 1`.
 fn commit(index: u64) -> Entry<ControlGroup> {
     let mut entry = Entry::<ControlGroup>::new_blank(id(index));
     entry.payload = EntryPayload::Normal(ControlCommand::SetConfig {
@@ -20,7 +20,7 @@ fn commit(index: u64) -> Entry<ControlGroup> {
     entry
 }
 
-/// A store with so many commits in its log, and its log.
+/// A store with `commits` configuration entries, and the log read from it.
 fn log(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
     let mut store = MemoryStore::default();
     let entries = (0..commits).map(|index| {
@@ -30,19 +30,19 @@ fn log(commits: u64) -> (MemoryStore, Log<ControlGroup>) {
         )
     });
     store.write(&entries.collect::<Vec<_>>()).unwrap();
-    let log = Recovered::<ControlGroup>::read(&store).unwrap().log;
+    let log = StoreContent::<ControlGroup>::read(&store).unwrap().log;
     (store, log)
 }
 
 fn kept(log: &Log<ControlGroup>) -> Vec<u64> {
-    log.unshared.entries.keys().copied().collect()
+    log.unreplicated.entries.keys().copied().collect()
 }
 
 #[test]
-fn what_no_other_node_has_outlasts_the_log_and_a_restart() {
+fn unreplicated_commits_stay_in_the_store_after_a_purge() {
     let (mut store, mut log) = log(20);
-    log.unshared.begin = 5;
-    store.write(&log.forget(9)).unwrap();
+    log.unreplicated.first_index = 5;
+    store.write(&log.purge_up_to(9)).unwrap();
     assert_eq!(kept(&log), [5, 6, 7, 8, 9]);
     assert_eq!(log.commands().count(), 15);
 
@@ -54,30 +54,40 @@ fn what_no_other_node_has_outlasts_the_log_and_a_restart() {
         .collect();
     assert_eq!(indexes, (5..20).collect::<Vec<_>>());
 
-    log.unshared.begin = 8;
-    assert_eq!(log.forget(9), [5, 6, 7].map(delete));
+    log.unreplicated.first_index = 8;
+    assert_eq!(log.purge_up_to(9), [5, 6, 7].map(delete));
     assert_eq!(kept(&log), [8, 9]);
-    log.unshared.begin = u64::MAX;
-    assert_eq!(log.forget(19).len(), 2 + 10);
+    log.unreplicated.first_index = u64::MAX;
+    assert_eq!(log.purge_up_to(19).len(), 2 + 10);
     assert_eq!(log.indexes().count(), 0);
 }
 
 #[test]
-fn it_is_full_when_so_many_bytes_wait_for_another_node() {
+fn limit_is_reached_when_unreplicated_commits_fill_it() {
     let store = LogStore::<ControlGroup>::in_memory();
     store
         .log
         .write()
         .entries
         .extend((0..10).map(|index| (index, commit(index))));
-    let room = 4 * LEAST_BYTES;
-    assert_eq!(store.is_full_beyond(room), Some(10));
-    assert_eq!(store.is_full_beyond(10 * LEAST_BYTES + 1), None);
-    store.log.write().forget(3);
-    assert_eq!(store.is_full_beyond(room), Some(10), "purged or not");
-    store.is_shared(6);
-    assert_eq!(store.is_full_beyond(room), None);
-    assert_eq!(store.is_full_beyond(3 * LEAST_BYTES), Some(3));
-    store.is_shared(u64::MAX);
-    assert_eq!(store.is_full_beyond(1), None);
+    let limit = 4 * MIN_COMMIT_BYTES;
+    assert_eq!(store.unreplicated_count_at_limit(limit), Some(10));
+    assert_eq!(
+        store.unreplicated_count_at_limit(10 * MIN_COMMIT_BYTES + 1),
+        None
+    );
+    store.log.write().purge_up_to(3);
+    assert_eq!(
+        store.unreplicated_count_at_limit(limit),
+        Some(10),
+        "purged or not"
+    );
+    store.mark_replicated(6);
+    assert_eq!(store.unreplicated_count_at_limit(limit), None);
+    assert_eq!(
+        store.unreplicated_count_at_limit(3 * MIN_COMMIT_BYTES),
+        Some(3)
+    );
+    store.mark_replicated(u64::MAX);
+    assert_eq!(store.unreplicated_count_at_limit(1), None);
 }

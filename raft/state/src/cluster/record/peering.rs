@@ -6,33 +6,33 @@
 
 use core::num::NonZeroU32;
 
-use types::peering::{Far, PathId, View};
-use types::{End, FlowKey, Peering, Protocol};
+use types::peering::{PathId, RemoteEnd, WaypointPair};
+use types::{FlowKey, Peering, Protocol, SvrRole};
 
 use super::{Flags, endpoint, put_endpoint};
-use crate::cluster::bytes::{Reader, put_number, put_text};
-use crate::cluster::names::Names;
+use crate::cluster::bytes::{Reader, put_text, put_varint};
+use crate::cluster::names::NameInterner;
 
 const RESPONDER: u16 = 1;
-const FAR: u16 = 1 << 1;
-const TRANSLATED: u16 = 1 << 2;
-/// Set for an IPv6 address in the first endpoint; the bits above it are those of the others.
+const HAS_REMOTE: u16 = 1 << 1;
+const HAS_TRANSLATED: u16 = 1 << 2;
+/// Flag set if the first endpoint has an IPv6 address. The higher bits are for the following endpoints.
 const FIRST_V6: u16 = 1 << 3;
 
 pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     let FlowKey { src, dst, protocol } = peering.context;
-    let translated = peering.far.and_then(|far| far.translated);
+    let translated = peering.remote.and_then(|far| far.translated);
     let view = peering
-        .far
+        .remote
         .iter()
         .flat_map(|far| [far.view.own, far.view.peer]);
     let endpoints = [src, dst].into_iter().chain(view).chain(translated);
     let families = endpoints.clone().zip(0..);
     let families = families.map(|(it, place)| (FIRST_V6 << place, it.ip.is_ipv6()));
     let flags = [
-        (RESPONDER, peering.end == End::Responder),
-        (FAR, peering.far.is_some()),
-        (TRANSLATED, translated.is_some()),
+        (RESPONDER, peering.end == SvrRole::Responder),
+        (HAS_REMOTE, peering.remote.is_some()),
+        (HAS_TRANSLATED, translated.is_some()),
     ];
     let set = flags
         .into_iter()
@@ -41,9 +41,9 @@ pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     let [flags, _] = set.fold(0_u16, |all, (flag, _)| all | flag).to_le_bytes();
     out.push(flags);
     out.extend(peering.uuid.to_be_bytes());
-    // One number, which is no longer for a session without a second path.
-    let second = peering.second.map_or(0, |it| it.0.get());
-    put_number(out, u64::from(second) << 32 | u64::from(peering.moves));
+    // Pack both into one varint, so that a session without a second path needs no extra bytes.
+    let second = peering.duplicate_path.map_or(0, |it| it.0.get());
+    put_varint(out, u64::from(second) << 32 | u64::from(peering.moves));
     out.push(protocol.0);
     for endpoint in endpoints {
         put_endpoint(out, endpoint);
@@ -51,36 +51,36 @@ pub(super) fn write(peering: &Peering, out: &mut Vec<u8>) {
     put_text(out, peering.peer.as_str());
 }
 
-pub(super) fn read(reader: &mut Reader<'_>, names: &mut Names) -> Option<Peering> {
+pub(super) fn read(reader: &mut Reader<'_>, names: &mut NameInterner) -> Option<Peering> {
     let flags = Flags(reader.byte()?.into());
     let uuid = u128::from_be_bytes(reader.array()?);
-    let both = reader.number()?;
+    let both = reader.varint()?;
     let moves = u32::try_from(both & u64::from(u32::MAX)).ok()?;
-    let second = NonZeroU32::new(u32::try_from(both >> 32).ok()?).map(PathId);
+    let duplicate_path = NonZeroU32::new(u32::try_from(both >> 32).ok()?).map(PathId);
     let protocol = Protocol(reader.byte()?);
     let mut at = |place: u16| endpoint(reader, flags.has(FIRST_V6 << place));
     let (src, dst) = (at(0)?, at(1)?);
-    let far = flags.optional(FAR, || {
-        Some(Far {
-            view: View {
+    let remote = flags.optional(HAS_REMOTE, || {
+        Some(RemoteEnd {
+            view: WaypointPair {
                 own: at(2)?,
                 peer: at(3)?,
             },
-            translated: flags.optional(TRANSLATED, || at(4))?,
+            translated: flags.optional(HAS_TRANSLATED, || at(4))?,
         })
     })?;
     Some(Peering {
         end: if flags.has(RESPONDER) {
-            End::Responder
+            SvrRole::Responder
         } else {
-            End::Initiator
+            SvrRole::Initiator
         },
-        peer: names.get(reader.text()?),
+        peer: names.intern(reader.text()?),
         uuid,
         context: FlowKey { src, dst, protocol },
         moves,
-        far,
-        second,
+        remote,
+        duplicate_path,
         encrypted: false,
     })
 }

@@ -7,20 +7,20 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use types::SessionId;
 
-use super::{LOWEST, Shard};
-use crate::cluster::leaf::FULL;
+use super::{LOWEST_ID, Shard};
+use crate::cluster::leaf::MAX_LEAF_CHANGES;
 use crate::cluster::packed::PackedChange;
 
-/// What happens to a shard.
+/// An operation on a shard in the property test.
 #[derive(Clone, Debug)]
 enum Step {
-    /// New sessions of one processor, with ascending ids.
+    /// One session processor creates sessions with ascending IDs.
     Open { processor: u8, sessions: u16 },
-    /// One session of any id, known or not.
+    /// Inserts or replaces the session with an arbitrary ID.
     Put { id: u16, len: usize },
     /// The oldest sessions of one processor end.
     End { processor: u8, sessions: u16 },
-    /// One session ends.
+    /// Removes one arbitrary existing session.
     Remove { which: Index },
 }
 
@@ -39,17 +39,17 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A shard, and a plain map that takes the same steps.
+/// A shard and a plain map as its reference model. Both receive the same operations.
 #[derive(Default)]
-struct Both {
+struct ShardWithModel {
     shard: Shard,
     plain: BTreeMap<SessionId, Vec<u8>>,
     opened: [u128; 3],
 }
 
-impl Both {
+impl ShardWithModel {
     fn put(&mut self, id: SessionId, len: usize) {
-        // Bytes that tell which session and which change they belong to.
+        // Make the bytes depend on the session and the change, so that a mix-up is detected.
         let mark = u8::try_from((id.0 + len as u128) % 251).unwrap_or_default();
         let body = vec![mark; len];
         assert!(self.shard.put(PackedChange { id, body: &body }));
@@ -61,7 +61,7 @@ impl Both {
         self.plain.remove(&id);
     }
 
-    fn take(&mut self, step: &Step) {
+    fn apply(&mut self, step: &Step) {
         match *step {
             Step::Open {
                 processor,
@@ -105,19 +105,19 @@ impl Both {
             assert_eq!(found, Some(body.as_slice()));
         }
         for (lowest, leaf) in &self.shard.leaves {
-            assert!((1..=FULL).contains(&leaf.len()) && leaf.first() >= Some(*lowest));
+            assert!((1..=MAX_LEAF_CHANGES).contains(&leaf.len()) && leaf.first() >= Some(*lowest));
         }
     }
 }
 
 proptest! {
     #[test]
-    fn a_shard_is_a_map(steps in vec(step(), 0..40)) {
-        let mut both = Both::default();
+    fn shard_matches_a_map_model_and_its_clones_are_unaffected(steps in vec(step(), 0..40)) {
+        let mut both = ShardWithModel::default();
         for step in &steps {
             let frozen = both.shard.clone();
             let before = both.plain.clone();
-            both.take(step);
+            both.apply(step);
             both.check();
             let frozen = frozen.iter().map(|change| (change.id, change.body.to_vec()));
             prop_assert!(frozen.eq(before), "a clone has changed");
@@ -127,24 +127,28 @@ proptest! {
 
 /// Ascending ids fill their leaves, from one processor or from several.
 #[test]
-fn new_sessions_leave_full_leaves_behind() {
-    let mut both = Both::default();
+fn ascending_session_ids_produce_full_leaves() {
+    let mut both = ShardWithModel::default();
     for round in 0..5_000_u128 {
         for processor in 0..3_u128 {
             both.put(SessionId(processor << 64 | round), 60);
         }
     }
     both.check();
-    let full = both.shard.leaves.values().filter(|leaf| leaf.len() == FULL);
+    let full = both
+        .shard
+        .leaves
+        .values()
+        .filter(|leaf| leaf.len() == MAX_LEAF_CHANGES);
     let full = full.count();
-    assert!(full >= 15_000 / FULL - 3, "{full} full leaves");
+    assert!(full >= 15_000 / MAX_LEAF_CHANGES - 3, "{full} full leaves");
     assert!(both.shard.leaves.len() <= full + 6);
 }
 
-/// A session that stays alone among thousands that ended keeps no leaf of its own.
+/// A session that remains after thousands around it ended must not occupy a leaf of its own.
 #[test]
-fn what_long_lived_sessions_leave_is_joined() {
-    let mut both = Both::default();
+fn sparse_leaves_of_long_lived_sessions_are_merged() {
+    let mut both = ShardWithModel::default();
     (0..50_000).for_each(|id| both.put(SessionId(id), 60));
     for id in (0..50_000).filter(|id| id % 500 != 0) {
         both.remove(SessionId(id));
@@ -153,12 +157,12 @@ fn what_long_lived_sessions_leave_is_joined() {
     assert!(both.shard.leaves.len() <= 10, "{}", both.shard.leaves.len());
 }
 
-/// Descending ids all belong into the first leaf.
+/// Each descending ID is inserted into the first leaf.
 #[test]
-fn descending_ids_fill_leaves_too() {
-    let mut both = Both::default();
+fn descending_session_ids_produce_at_least_half_full_leaves() {
+    let mut both = ShardWithModel::default();
     (1..=5_000).rev().for_each(|id| both.put(SessionId(id), 60));
     both.check();
-    assert!(both.shard.leaves.contains_key(&LOWEST));
-    assert!(both.shard.leaves.len() <= 2 * 5_000 / FULL);
+    assert!(both.shard.leaves.contains_key(&LOWEST_ID));
+    assert!(both.shard.leaves.len() <= 2 * 5_000 / MAX_LEAF_CHANGES);
 }

@@ -7,15 +7,15 @@ mod ownership;
 use super::*;
 use crate::cluster::Incarnation;
 use crate::control::{
-    Candidates, Certificates, ControlLineage, History, MemberRecord, MemberStanding,
-    MembersCommand, Survival, SurvivalReason,
+    Candidates, CertificateUpdate, ClusterGeneration, ForcedQuorum, ForcedQuorumReason, History,
+    MemberRecord, MembersCommand, MembershipState,
 };
 use crate::snapshot::{SnapshotError, Versioned};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-fn set(base: u64, text: &str) -> ControlCommand {
+fn set_config(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),
         text: text.to_owned(),
@@ -24,7 +24,7 @@ fn set(base: u64, text: &str) -> ControlCommand {
     }
 }
 
-fn take(node: NodeId, epoch: Epoch) -> ControlCommand {
+fn take_role(node: NodeId, epoch: Epoch) -> ControlCommand {
     ControlCommand::TakeRole {
         group: Name::from("lan-wan"),
         node,
@@ -33,21 +33,21 @@ fn take(node: NodeId, epoch: Epoch) -> ControlCommand {
 }
 
 #[test]
-fn the_checksum_follows_every_part_of_the_state() {
+fn checksum_covers_every_part_of_the_control_state() {
     let mut state = ControlState::default();
     let mut seen = vec![state.checksum()];
-    let survival = ControlCommand::Survived(Survival {
-        lineage: ControlLineage::first(A).next(B, Incarnation(9)),
-        reason: SurvivalReason::Evidence,
+    let forced_quorum = ControlCommand::RecordForcedQuorum(ForcedQuorum {
+        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
+        reason: ForcedQuorumReason::Evidence,
         by: "policy".to_owned(),
         at_unix_ms: 7,
         revision: Revision(1),
     });
     for command in [
-        set(0, "a"),
-        keep("b", candidate(4, "x")),
-        survival,
-        claim(A, 0, 1),
+        set_config(0, "a"),
+        keep_candidate("b", candidate(4, "x")),
+        forced_quorum,
+        claim_port_blocks(A, 0, 1),
     ] {
         state.apply(&command);
         assert!(!seen.contains(&state.checksum()), "{command}");
@@ -57,7 +57,7 @@ fn the_checksum_follows_every_part_of_the_state() {
     assert_eq!(copy.checksum(), state.checksum());
 }
 
-fn claim(node: NodeId, held: u16, count: u16) -> ControlCommand {
+fn claim_port_blocks(node: NodeId, held: u16, count: u16) -> ControlCommand {
     ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),
@@ -75,11 +75,11 @@ fn candidate(revision: u64, text: &str) -> Candidate {
             at_unix_ms: 7,
         },
         node: B,
-        lineage: ControlLineage::first(A).next(B, Incarnation(9)),
+        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
     }
 }
 
-fn keep(name: &str, candidate: Candidate) -> ControlCommand {
+fn keep_candidate(name: &str, candidate: Candidate) -> ControlCommand {
     ControlCommand::KeepCandidate {
         name: Name::from(name),
         candidate,

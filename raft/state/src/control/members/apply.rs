@@ -3,15 +3,16 @@
 use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
 
 use super::{
-    Certificates, Dismissal, DismissalCause, JoiningMember, MemberRecord, MemberStanding, Members,
-    MembersCommand, MembersOutcome, TokenRecord, TokenRefusal, TokenUse,
+    CertificateUpdate, JoiningMember, MemberRecord, MemberRemoval, Members, MembersCommand,
+    MembersOutcome, MembershipState, RemovalCause, TokenRecord, TokenRefusal, TokenUse,
 };
 
-/// A newcomer has asked both nodes within so many seconds. More is the difference of their clocks.
-const AT_ONCE_S: u64 = 60;
+/// Maximum time, in seconds, between a joining member's requests to the two nodes. A larger difference is attributed to
+/// clock skew.
+const CONCURRENT_JOIN_WINDOW_SECS: u64 = 60;
 
 impl Members {
-    /// Applies `command`; every command has an outcome, whatever the state.
+    /// Applies `command` and returns its outcome. Never fails or panics, in any state.
     pub(in crate::control) fn apply(&mut self, command: &MembersCommand) -> MembersOutcome {
         match command {
             MembersCommand::AddToken {
@@ -29,9 +30,9 @@ impl Members {
             }
             MembersCommand::RedeemToken {
                 hash,
-                newcomer,
+                joining,
                 now_unix_s,
-            } => match self.redeem(*hash, newcomer, *now_unix_s) {
+            } => match self.redeem(*hash, joining, *now_unix_s) {
                 Ok((id, kind, certificates)) => MembersOutcome::Redeemed {
                     kind,
                     id,
@@ -39,8 +40,8 @@ impl Members {
                 },
                 Err(refusal) => MembersOutcome::TokenRefused(refusal),
             },
-            MembersCommand::BeginList { records } => {
-                self.begin(records);
+            MembersCommand::InitializeList { records } => {
+                self.initialize(records);
                 MembersOutcome::MemberSet
             }
             MembersCommand::RevokeTokens { hashes } => MembersOutcome::TokensRevoked {
@@ -51,21 +52,23 @@ impl Members {
                 certificates,
                 now_unix_s,
             } => self.set(record, *certificates, *now_unix_s),
-            MembersCommand::Retire { id } => match self.leave(*id) {
-                Ok(_) => MembersOutcome::Retiring,
+            MembersCommand::MarkLeaving { id } => match self.mark_leaving(*id) {
+                Ok(_) => MembersOutcome::Leaving,
                 Err(refusal) => refusal,
             },
             MembersCommand::RemoveMember { id } => self.remove(*id),
-            MembersCommand::Dismiss { id, by, now_unix_s } => self.dismiss(*id, by, *now_unix_s),
+            MembersCommand::StartRemoval { id, by, now_unix_s } => {
+                self.start_removal(*id, by, *now_unix_s)
+            }
         }
     }
 
-    /// Marks a member as leaving, if another node stays: of two operators who remove each other's node at once, one is
-    /// too late.
-    fn leave(&mut self, id: NodeId) -> Result<&MemberRecord, MembersOutcome> {
+    /// Marks a member as leaving, unless it is the last remaining node. If two operators remove each other's node
+    /// concurrently, the second is refused.
+    fn mark_leaving(&mut self, id: NodeId) -> Result<&MemberRecord, MembersOutcome> {
         let stays = |other: &MemberRecord| {
             let is_node = other.kind == MemberKind::Node;
-            other.id != id && is_node && other.standing == MemberStanding::Member
+            other.id != id && is_node && other.membership_state == MembershipState::Member
         };
         let another_stays = self.iter().any(stays);
         let record = self
@@ -75,48 +78,48 @@ impl Members {
         if record.kind == MemberKind::Node && !another_stays {
             return Err(MembersOutcome::LastNode);
         }
-        record.standing = MemberStanding::Leaving;
+        record.membership_state = MembershipState::Leaving;
         Ok(record)
     }
 
-    fn dismiss(&mut self, id: NodeId, by: &str, now: u64) -> MembersOutcome {
-        let record = match self.leave(id) {
+    fn start_removal(&mut self, id: NodeId, by: &str, now: u64) -> MembersOutcome {
+        let record = match self.mark_leaving(id) {
             Ok(record) => record,
             Err(refusal) => return refusal,
         };
-        let dismissal = Dismissal {
+        let removal = MemberRemoval {
             id,
             name: record.name.clone(),
             certificates: Vec::new(),
-            cause: DismissalCause::Removed { by: by.to_owned() },
+            cause: RemovalCause::Removed { by: by.to_owned() },
             at_unix_s: now,
         };
-        // The same a second time: whoever asked last is named.
-        self.dismissals
-            .retain(|known| known.id != id || known.cause == DismissalCause::Replaced);
-        self.remember(dismissal);
-        MembersOutcome::Retiring
+        // A repeated command replaces the record, so the latest requester is kept.
+        self.removals
+            .retain(|known| known.id != id || known.cause == RemovalCause::Replaced);
+        self.record_removal(removal);
+        MembersOutcome::Leaving
     }
 
     fn remove(&mut self, id: NodeId) -> MembersOutcome {
         let Some(record) = self.records.remove(&id) else {
             return MembersOutcome::NotAMember;
         };
-        // Its name is free, so nobody is on the way with it any more.
-        self.tokens.retain(|_, token| !token.is_about(id));
-        let dismissed = self.dismissals.iter_mut().rev();
-        let mut dismissed = dismissed.filter(|known| known.cause != DismissalCause::Replaced);
-        if let Some(dismissal) = dismissed.find(|known| known.id == id) {
-            dismissal.certificates = record.certificates;
+        // Drop the member's tokens: its name is free again, and no join under it is pending.
+        self.tokens.retain(|_, token| !token.concerns_member(id));
+        let removed = self.removals.iter_mut().rev();
+        let mut removed = removed.filter(|known| known.cause != RemovalCause::Replaced);
+        if let Some(removal) = removed.find(|known| known.id == id) {
+            removal.certificates = record.certificates;
         }
         MembersOutcome::Removed
     }
 
-    fn remember(&mut self, dismissal: Dismissal) {
-        if self.dismissals.len() >= Self::MAX_DISMISSALS {
-            self.dismissals.remove(0);
+    fn record_removal(&mut self, removal: MemberRemoval) {
+        if self.removals.len() >= Self::MAX_REMOVALS {
+            self.removals.remove(0);
         }
-        self.dismissals.push(dismissal);
+        self.removals.push(removal);
     }
 
     fn add_token(
@@ -127,7 +130,7 @@ impl Members {
         now: u64,
     ) -> Result<(), TokenRefusal> {
         if self.tokens.contains_key(&hash) {
-            // The same proposal a second time: its first answer got lost.
+            // A retry of a proposal whose reply was lost.
             return Ok(());
         }
         self.tokens.retain(|_, token| token.expires_unix_s > now);
@@ -138,8 +141,8 @@ impl Members {
         let earlier = match replaces {
             None => None,
             Some(name) => {
-                let gone = || TokenRefusal::NobodyToReplace { name: name.clone() };
-                Some(self.named(name.as_str()).ok_or_else(gone)?)
+                let gone = || TokenRefusal::NoMemberToReplace { name: name.clone() };
+                Some(self.by_name(name.as_str()).ok_or_else(gone)?)
             }
         };
         let token = TokenRecord {
@@ -155,12 +158,12 @@ impl Members {
     fn redeem(
         &mut self,
         hash: Fingerprint,
-        newcomer: &JoiningMember,
+        joining: &JoiningMember,
         now: u64,
-    ) -> Result<(NodeId, MemberKind, Certificates), TokenRefusal> {
+    ) -> Result<(NodeId, MemberKind, CertificateUpdate), TokenRefusal> {
         let token = self.tokens.get(&hash).ok_or(TokenRefusal::Unknown)?;
         if let Some(used) = &token.used
-            && (used.key != newcomer.key || used.name != newcomer.name)
+            && (used.key != joining.key || used.name != joining.name)
         {
             return Err(TokenRefusal::Used {
                 name: used.name.clone(),
@@ -172,64 +175,73 @@ impl Members {
         }
         let (kind, replaces, is_new) = (token.kind, token.replaces, token.used.is_none());
         let id = match (&token.used, replaces) {
-            // It asks again, because it has not heard the answer.
+            // The same machine retries, because it did not receive the reply.
             (Some(used), _) => used.id,
-            (None, Some(id)) => self.may_replace(id, newcomer)?,
-            (None, None) => self.may_join(kind, newcomer)?,
+            (None, Some(id)) => self.check_replacement(id, joining)?,
+            (None, None) => self.check_new_member(kind, joining)?,
         };
         if is_new && replaces.is_some() {
-            // The machine whose place it takes may still ask again with its own, and there may be several to replace it.
+            // Drop the member's other tokens: the replaced machine could retry with its own, and several replacement
+            // tokens may exist.
             self.tokens
-                .retain(|known, token| *known == hash || !token.is_about(id));
+                .retain(|known, token| *known == hash || !token.concerns_member(id));
         }
         let used = TokenUse {
-            name: newcomer.name.clone(),
-            key: newcomer.key,
+            name: joining.name.clone(),
+            key: joining.key,
             id,
         };
         if let Some(token) = self.tokens.get_mut(&hash) {
             token.used = Some(used);
         }
         let certificates = match replaces {
-            Some(_) => Certificates::Replace,
-            None => Certificates::Add,
+            Some(_) => CertificateUpdate::Replace,
+            None => CertificateUpdate::Add,
         };
         Ok((id, kind, certificates))
     }
 
-    /// The number that `newcomer` would get for the token with that hash, or why none.
+    /// Returns the ID that `joining` would get by redeeming the token with this `hash`, or the reason for refusal.
     ///
-    /// Stricter than redeeming it: whoever asks again may ask for other addresses than the first time, and
-    /// those are another member's as little as the first ones.
-    pub fn would_take(
+    /// This is stricter than redeeming: it also checks that the addresses of a retried request, which may have changed,
+    /// belong to no other member.
+    pub fn check_redemption(
         &self,
         hash: Fingerprint,
-        newcomer: &JoiningMember,
+        joining: &JoiningMember,
         now: u64,
     ) -> Result<NodeId, TokenRefusal> {
-        let (id, _kind, _certificates) = self.clone().redeem(hash, newcomer, now)?;
-        self.check_addresses(newcomer, Some(id))?;
+        let (id, _kind, _certificates) = self.clone().redeem(hash, joining, now)?;
+        self.check_addresses(joining, Some(id))?;
         Ok(id)
     }
 
-    /// The number of the member whose place `newcomer` takes.
-    fn may_replace(&self, id: NodeId, newcomer: &JoiningMember) -> Result<NodeId, TokenRefusal> {
-        let gone = || TokenRefusal::NobodyToReplace {
-            name: newcomer.name.clone(),
+    /// Checks that `joining` may replace member `id`, and returns that ID.
+    fn check_replacement(
+        &self,
+        id: NodeId,
+        joining: &JoiningMember,
+    ) -> Result<NodeId, TokenRefusal> {
+        let gone = || TokenRefusal::NoMemberToReplace {
+            name: joining.name.clone(),
         };
         let replaced = self.records.get(&id).ok_or_else(gone)?;
-        if replaced.name != newcomer.name {
+        if replaced.name != joining.name {
             return Err(TokenRefusal::OtherName {
-                name: newcomer.name.clone(),
+                name: joining.name.clone(),
                 wanted: replaced.name.clone(),
             });
         }
-        self.check_addresses(newcomer, Some(id))?;
+        self.check_addresses(joining, Some(id))?;
         Ok(id)
     }
 
-    /// The number of a member that was not there before.
-    fn may_join(&self, kind: MemberKind, newcomer: &JoiningMember) -> Result<NodeId, TokenRefusal> {
+    /// Checks that `joining` may be added as a new member, and returns the next unused ID.
+    fn check_new_member(
+        &self,
+        kind: MemberKind,
+        joining: &JoiningMember,
+    ) -> Result<NodeId, TokenRefusal> {
         let invited = self.tokens.values().filter_map(|token| {
             let used = token.used.as_ref()?;
             let is_member = self.records.contains_key(&used.id);
@@ -238,13 +250,13 @@ impl Members {
         let invited: Vec<_> = invited.collect();
         let members = self.iter().map(|record| (&record.name, record.id));
         let mut names = members.chain(invited.iter().map(|(_, used)| (&used.name, used.id)));
-        if let Some((name, id)) = names.find(|(name, _)| **name == newcomer.name) {
+        if let Some((name, id)) = names.find(|(name, _)| **name == joining.name) {
             return Err(TokenRefusal::NameTaken {
                 name: name.clone(),
                 id,
             });
         }
-        self.check_addresses(newcomer, None)?;
+        self.check_addresses(joining, None)?;
         let of_kind = self.iter().filter(|record| record.kind == kind).count()
             + invited.iter().filter(|(of, _)| *of == kind).count();
         let (limit, shown) = match kind {
@@ -255,23 +267,23 @@ impl Members {
             return Err(TokenRefusal::Full { kind, limit: shown });
         }
         let reserved = invited.iter().map(|(_, used)| used.id.0).max();
-        let highest = self.highest.max(reserved.unwrap_or_default());
-        let next = highest.checked_add(1).ok_or(TokenRefusal::NoNumber)?;
+        let highest = self.highest_id.max(reserved.unwrap_or_default());
+        let next = highest.checked_add(1).ok_or(TokenRefusal::IdsExhausted)?;
         Ok(NodeId(next))
     }
 
     fn check_addresses(
         &self,
-        newcomer: &JoiningMember,
+        joining: &JoiningMember,
         except: Option<NodeId>,
     ) -> Result<(), TokenRefusal> {
-        let count = newcomer.addresses.len();
+        let count = joining.addresses.len();
         if !(1..=MAX_MEMBER_ADDRESSES).contains(&count) {
             let count = u64::try_from(count).unwrap_or(u64::MAX);
             return Err(TokenRefusal::Addresses { count });
         }
         for record in self.iter().filter(|record| Some(record.id) != except) {
-            let taken = newcomer
+            let taken = joining
                 .addresses
                 .iter()
                 .find(|address| record.addresses.contains(address));
@@ -285,8 +297,8 @@ impl Members {
         Ok(())
     }
 
-    /// Remembers the certificates of the machine whose place `new` takes.
-    fn replaced(&mut self, new: &MemberRecord, now: u64) {
+    /// Records the replacement, with the certificates of the machine that `new` replaces.
+    fn record_replacement(&mut self, new: &MemberRecord, now: u64) {
         let Some(old) = self.records.get(&new.id) else {
             return;
         };
@@ -297,28 +309,30 @@ impl Members {
         if certificates.is_empty() {
             return;
         }
-        let dismissal = Dismissal {
+        let removal = MemberRemoval {
             id: old.id,
             name: old.name.clone(),
             certificates,
-            cause: DismissalCause::Replaced,
+            cause: RemovalCause::Replaced,
             at_unix_s: now,
         };
-        self.remember(dismissal);
+        self.record_removal(removal);
     }
 
-    /// Whether `new` comes from somebody who did not know yet that its member was removed, or is another machine now.
-    /// Behind the newest certificate a renewal names the one that it was asked for with. A newcomer that asked two nodes
-    /// has the certificate of the second one, whatever the first one still does.
-    fn is_overtaken(&self, new: &MemberRecord, mode: Certificates) -> bool {
+    /// Whether `new` is stale, because its member has since been removed or replaced. A renewal lists the certificate
+    /// that authenticated it after the new one. A joining member that sent its request to both nodes keeps the
+    /// certificate of the second, whichever commits last.
+    fn is_stale_update(&self, new: &MemberRecord, mode: CertificateUpdate) -> bool {
         let mut shown = new.certificates.iter().skip(1);
         let is_older = match (mode, self.records.get(&new.id)) {
-            (Certificates::Add, _) => !shown.all(|shown| self.is_shown_by(new.id, *shown)),
-            (Certificates::Replace, Some(known)) => {
-                let later = known.since_unix_s.saturating_sub(new.since_unix_s);
-                (1..=AT_ONCE_S).contains(&later)
+            (CertificateUpdate::Add, _) => {
+                !shown.all(|shown| self.accepts_certificate(new.id, *shown))
             }
-            (Certificates::Replace, None) => false,
+            (CertificateUpdate::Replace, Some(known)) => {
+                let later = known.since_unix_s.saturating_sub(new.since_unix_s);
+                (1..=CONCURRENT_JOIN_WINDOW_SECS).contains(&later)
+            }
+            (CertificateUpdate::Replace, None) => false,
         };
         self.removal(new.id).is_some() || is_older
     }
@@ -333,31 +347,31 @@ impl Members {
         revoked
     }
 
-    /// Only once: whoever proposes it again finds it done.
-    fn begin(&mut self, records: &[MemberRecord]) {
-        if self.is_empty() && self.highest == 0 {
+    /// Initializes the list with `records`. Has no effect if it was initialized before.
+    fn initialize(&mut self, records: &[MemberRecord]) {
+        if self.is_empty() && self.highest_id == 0 {
             let all = records.iter().map(|record| (record.id, record.clone()));
             self.records = all.collect();
             let ids = self.records.keys().map(|id| id.0);
-            self.highest = ids.max().unwrap_or_default();
+            self.highest_id = ids.max().unwrap_or_default();
         }
     }
 
-    fn set(&mut self, new: &MemberRecord, mode: Certificates, now: u64) -> MembersOutcome {
-        if self.is_overtaken(new, mode) {
+    fn set(&mut self, new: &MemberRecord, mode: CertificateUpdate, now: u64) -> MembersOutcome {
+        if self.is_stale_update(new, mode) {
             return MembersOutcome::NotAMember;
         }
-        let namesake = self.named(new.name.as_str()).map(|record| record.id);
+        let namesake = self.by_name(new.name.as_str()).map(|record| record.id);
         if let Some(id) = namesake
             && id != new.id
         {
             return MembersOutcome::NameTaken { id };
         }
         let mut record = new.clone();
-        if mode == Certificates::Replace {
-            self.replaced(new, now);
+        if mode == CertificateUpdate::Replace {
+            self.record_replacement(new, now);
         }
-        if let (Some(old), Certificates::Add) = (self.records.get(&new.id), mode) {
+        if let (Some(old), CertificateUpdate::Add) = (self.records.get(&new.id), mode) {
             let unknown = old.certificates.iter().filter(|certificate| {
                 let known = new.certificates.iter();
                 let mut known = known.map(|certificate| certificate.fingerprint);
@@ -365,11 +379,11 @@ impl Members {
             });
             record.certificates.extend(unknown.copied());
             record.since_unix_s = old.since_unix_s;
-            // Whoever is leaving does not stay by renewing its certificate.
-            record.standing = old.standing;
+            // Renewing a certificate does not cancel a removal.
+            record.membership_state = old.membership_state;
         }
         record.certificates.truncate(Self::MAX_CERTIFICATES);
-        self.highest = self.highest.max(record.id.0);
+        self.highest_id = self.highest_id.max(record.id.0);
         self.records.insert(record.id, record);
         MembersOutcome::MemberSet
     }

@@ -8,68 +8,68 @@ use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
 
 use super::MemberRecord;
 
-/// A change of the list of members. Times are the proposer's, in seconds of Unix time.
+/// A command that changes the member list or the join tokens. Times come from the proposer's clock, in Unix seconds.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum MembersCommand {
-    /// Let whoever knows the secret behind `hash` become a member, once.
+    /// Adds a join token, which lets the holder of its secret join once.
     AddToken {
-        /// Of the secret.
+        /// The hash of the token's secret.
         hash: Fingerprint,
-        /// What it will be.
+        /// Whether the holder joins as a node or as a witness.
         kind: MemberKind,
-        /// Until when.
+        /// The token's expiry time.
         expires_unix_s: u64,
-        /// The name of the member whose place it takes.
+        /// The name of the member that the holder replaces, if any.
         replaces: Option<Name>,
-        /// Now: tokens that have expired are forgotten.
+        /// The current time, used to remove expired tokens.
         now_unix_s: u64,
     },
-    /// Somebody came with the secret. It is given a number; it becomes a member by `SetMember`.
+    /// Redeems a join token and assigns a member ID. A later `SetMember` adds the member to the list.
     RedeemToken {
-        /// Of the secret.
+        /// The hash of the token's secret.
         hash: Fingerprint,
-        /// Who came.
-        newcomer: JoiningMember,
-        /// Now.
+        /// The machine that presented the token.
+        joining: JoiningMember,
+        /// The current time, used to check the token's expiry.
         now_unix_s: u64,
     },
-    /// Write down a member.
+    /// Adds a member to the list, or updates it.
     SetMember {
-        /// All about it; its certificates are those that are new.
+        /// The member's record, with only its new certificates.
         record: MemberRecord,
-        /// What becomes of the certificates that it has.
-        certificates: Certificates,
-        /// Now: certificates that have expired are forgotten.
+        /// Whether the member's existing certificates stay valid.
+        certificates: CertificateUpdate,
+        /// The current time, used to remove expired certificates.
         now_unix_s: u64,
     },
-    /// Begin to remove a member.
-    Retire {
-        /// Which.
+    /// Marks a member as leaving, without a removal record.
+    MarkLeaving {
+        /// The member to remove.
         id: NodeId,
     },
-    /// It is removed: nothing that it says is heard any more.
+    /// Deletes a member from the list. Its messages are rejected from then on.
     RemoveMember {
-        /// Which.
+        /// The member to delete.
         id: NodeId,
     },
-    /// Begin to remove a member, and remember who wanted it.
-    Dismiss {
-        /// Which.
+    /// Marks a member as leaving, and records who requested its removal.
+    StartRemoval {
+        /// The member to remove.
         id: NodeId,
-        /// Who.
+        /// The operator who requested the removal.
         by: String,
-        /// Now.
+        /// The time of the request.
         now_unix_s: u64,
     },
-    /// Write down everybody who was there before there was a list. All at once: whoever is not on a list is not heard, and
-    /// with half of them on it there might be no quorum left to write down the others.
-    BeginList {
-        /// All about them.
+    /// Initializes the member list with the existing members. They are added atomically: unlisted members are rejected,
+    /// so a partial list could lose quorum.
+    InitializeList {
+        /// The records of all existing members.
         records: Vec<MemberRecord>,
     },
-    /// Make tokens worthless that nobody has used yet.
+    /// Revokes join tokens that have not been redeemed.
     RevokeTokens {
-        /// Of their secrets.
+        /// The hashes of the tokens' secrets.
         hashes: Vec<Fingerprint>,
     },
 }
@@ -77,33 +77,33 @@ pub enum MembersCommand {
 /// The machine that redeems a token.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct JoiningMember {
-    /// Its name.
+    /// The requested member name.
     pub name: Name,
-    /// Of its public key.
+    /// The fingerprint of the machine's public key.
     pub key: Fingerprint,
-    /// Where it will be reached.
+    /// The addresses at which other members will reach the machine.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// What becomes of the certificates that a member has, when it gets a new one.
+/// Whether a member's new certificate is added to its existing ones or replaces them.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
-pub enum Certificates {
-    /// They go on: connections that were made with them are still there.
+pub enum CertificateUpdate {
+    /// The existing certificates stay valid, because open connections still use them.
     Add,
-    /// They are another machine's: it is not heard any more.
+    /// The existing certificates belong to a replaced machine, and are rejected from now on.
     Replace,
 }
 
 impl MembersCommand {
-    /// Whether a witness may hold it.
+    /// Whether a witness stores this command. Token commands are stripped.
     pub(in crate::control) const fn is_for_witnesses(&self) -> bool {
         match self {
             Self::AddToken { .. } | Self::RedeemToken { .. } | Self::RevokeTokens { .. } => false,
             Self::SetMember { .. }
-            | Self::Retire { .. }
+            | Self::MarkLeaving { .. }
             | Self::RemoveMember { .. }
-            | Self::Dismiss { .. }
-            | Self::BeginList { .. } => true,
+            | Self::StartRemoval { .. }
+            | Self::InitializeList { .. } => true,
         }
     }
 }
@@ -112,12 +112,14 @@ impl fmt::Display for MembersCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::AddToken { kind, .. } => write!(f, "add a token for a {kind}"),
-            Self::RedeemToken { newcomer, .. } => write!(f, "{} redeems a token", newcomer.name),
+            Self::RedeemToken { joining, .. } => write!(f, "{} redeems a token", joining.name),
             Self::SetMember { record, .. } => write!(f, "set member {} {}", record.id, record.name),
-            Self::Retire { id } => write!(f, "retire member {id}"),
+            Self::MarkLeaving { id } => write!(f, "retire member {id}"),
             Self::RemoveMember { id } => write!(f, "remove member {id}"),
-            Self::Dismiss { id, by, .. } => write!(f, "replace member {id} with {by}"),
-            Self::BeginList { records } => {
+            Self::StartRemoval { id, by, .. } => {
+                write!(f, "start removing member {id}, requested by {by}")
+            }
+            Self::InitializeList { records } => {
                 write!(f, "initialize a list of {} members", records.len())
             }
             Self::RevokeTokens { hashes } => write!(f, "revoke {} tokens", hashes.len()),
@@ -125,122 +127,122 @@ impl fmt::Display for MembersCommand {
     }
 }
 
-/// What became of a [`MembersCommand`].
+/// The result of applying a [`MembersCommand`].
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum MembersOutcome {
-    /// The token is open.
+    /// The token is stored and can be redeemed.
     TokenAdded,
-    /// The newcomer has this number.
+    /// The token was redeemed, and the joining member has an ID.
     Redeemed {
-        /// What it will be.
+        /// Whether the member joins as a node or as a witness.
         kind: MemberKind,
-        /// Its number.
+        /// The assigned member ID.
         id: NodeId,
-        /// What becomes of the certificates that this number has.
-        certificates: Certificates,
+        /// Whether existing certificates of this member ID stay valid.
+        certificates: CertificateUpdate,
     },
-    /// The token is not taken.
+    /// The token could not be added or redeemed.
     TokenRefused(TokenRefusal),
-    /// The member is written down.
+    /// The member's record is stored.
     MemberSet,
-    /// Another member has its name.
+    /// Refused: another member has the same name.
     NameTaken {
-        /// Which.
+        /// The member that has the name.
         id: NodeId,
     },
-    /// It is leaving.
-    Retiring,
-    /// It is gone.
+    /// The member is marked as leaving.
+    Leaving,
+    /// The member was deleted from the list.
     Removed,
     /// There is no such member.
     NotAMember,
-    /// Nobody can use these tokens any more; others had been used before.
+    /// The listed tokens were revoked. Requested tokens that are not listed were already redeemed or unknown.
     TokensRevoked {
-        /// Of their secrets.
+        /// The hashes of the revoked tokens' secrets.
         hashes: Vec<Fingerprint>,
     },
-    /// It stays: no other node does.
+    /// Refused: the member is the last remaining node.
     LastNode,
 }
 
-/// Why a token is not taken, or not given out.
+/// The reason why a join token cannot be issued or redeemed.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize, thiserror::Error)]
 pub enum TokenRefusal {
-    /// Nobody gave it out, or long ago.
+    /// The token was never issued, was revoked, or expired long ago.
     #[error(
         "the cluster does not know this token: it is for another cluster, revoked, or long \
          expired"
     )]
     Unknown,
-    /// Too late.
+    /// The token has expired.
     #[error("the token expired {ago_s} s ago: ask for a new one")]
     Expired {
-        /// How long ago.
+        /// Seconds since the token expired.
         ago_s: u64,
     },
-    /// Somebody was quicker.
+    /// Another machine has already redeemed the token.
     #[error(
         "the token was used already, by {name}: if that was not you, remove that member and \
          create a new token. If it joined as a node, it has the cluster's keys, and only a \
          new cluster locks it out"
     )]
     Used {
-        /// By whom.
+        /// The name of the member that redeemed the token.
         name: Name,
     },
-    /// A name is one member's.
+    /// Another member has the requested name.
     #[error("member {id} has the name {name} already: choose another name, or replace that member")]
     NameTaken {
-        /// The name.
+        /// The requested name.
         name: Name,
-        /// Whose it is.
+        /// The member that has the name.
         id: NodeId,
     },
     /// The holder must take the replaced member's name.
     #[error("the token is for {wanted}, not for {name}")]
     OtherName {
-        /// Who came.
+        /// The name that the joining machine requested.
         name: Name,
-        /// Who is meant.
+        /// The name of the member that the token replaces.
         wanted: Name,
     },
-    /// An address is one member's.
+    /// Another member uses one of the requested addresses.
     #[error("member {id} already uses the address {address}")]
     AddressTaken {
-        /// The address.
+        /// The conflicting address.
         address: SocketAddr,
-        /// Whose it is.
+        /// The member that uses the address.
         id: NodeId,
     },
-    /// No address, or too many.
+    /// The request has no address, or too many.
     #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {count}")]
     Addresses {
-        /// How many came.
+        /// The number of addresses in the request.
         count: u64,
     },
-    /// Who is to be replaced is not there.
+    /// The member to replace does not exist.
     #[error("there is no member {name} to replace")]
-    NobodyToReplace {
-        /// Who.
+    NoMemberToReplace {
+        /// The name of the member to replace.
         name: Name,
     },
-    /// There are two nodes and one witness at most.
+    /// The cluster has its maximum of two nodes or one witness.
     #[error(
         "the cluster has {limit} members of kind {kind} already: remove one ('tandem cluster remove'), or replace it ('tandem cluster replace')"
     )]
     Full {
-        /// Of this kind.
+        /// The kind of member whose limit is reached.
         kind: MemberKind,
-        /// So many.
+        /// The maximum number of members of that kind.
         limit: u8,
     },
-    /// Numbers are never used twice, and all are used.
+    /// All member IDs have been assigned, and IDs are never reused.
     #[error("all 255 member IDs have been used")]
-    NoNumber,
-    /// Too many are open.
+    IdsExhausted,
+    /// The limit of unexpired tokens is reached.
     #[error("{count} tokens are open: wait until some have expired")]
     TooMany {
-        /// How many.
+        /// The number of unexpired tokens.
         count: u64,
     },
 }
@@ -254,7 +256,7 @@ impl fmt::Display for MembersOutcome {
             Self::TokenRefused(refusal) => write!(f, "refused: {refusal}"),
             Self::MemberSet => f.write_str("member set"),
             Self::NameTaken { id } => write!(f, "refused: member {id} has this name"),
-            Self::Retiring => f.write_str("member is leaving"),
+            Self::Leaving => f.write_str("member is leaving"),
             Self::Removed => f.write_str("member removed"),
             Self::NotAMember => f.write_str("there is no such member"),
             Self::LastNode => f.write_str(

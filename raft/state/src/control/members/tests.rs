@@ -12,9 +12,9 @@ mod tokens;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const W: NodeId = NodeId(3);
-const SOON: u64 = 1_000;
+const TOKEN_EXPIRY_UNIX_S: u64 = 1_000;
 
-fn print(number: u8) -> Fingerprint {
+fn test_fingerprint(number: u8) -> Fingerprint {
     Fingerprint([number; 32])
 }
 
@@ -29,16 +29,16 @@ fn record(id: NodeId, name: &str, certificate: u8) -> MemberRecord {
         kind: MemberKind::Node,
         addresses: vec![address(id.0)],
         certificates: vec![CertificateRecord {
-            fingerprint: print(certificate),
+            fingerprint: test_fingerprint(certificate),
             until_unix_s: 10_000,
         }],
         software: "0.1.0".to_owned(),
         since_unix_s: 5,
-        standing: MemberStanding::Member,
+        membership_state: MembershipState::Member,
     }
 }
 
-fn set(record: MemberRecord, certificates: Certificates) -> MembersCommand {
+fn set_member(record: MemberRecord, certificates: CertificateUpdate) -> MembersCommand {
     MembersCommand::SetMember {
         record,
         certificates,
@@ -46,28 +46,28 @@ fn set(record: MemberRecord, certificates: Certificates) -> MembersCommand {
     }
 }
 
-fn add(token: u8, kind: MemberKind, replaces: Option<&str>) -> MembersCommand {
+fn add_token(token: u8, kind: MemberKind, replaces: Option<&str>) -> MembersCommand {
     MembersCommand::AddToken {
-        hash: print(token),
+        hash: test_fingerprint(token),
         kind,
-        expires_unix_s: SOON,
+        expires_unix_s: TOKEN_EXPIRY_UNIX_S,
         replaces: replaces.map(Name::from),
         now_unix_s: 10,
     }
 }
 
-fn newcomer(name: &str, key: u8) -> JoiningMember {
+fn joining_member(name: &str, key: u8) -> JoiningMember {
     JoiningMember {
         name: Name::from(name),
-        key: print(key),
+        key: test_fingerprint(key),
         addresses: vec![address(key)],
     }
 }
 
-fn redeem(token: u8, newcomer: JoiningMember, now_unix_s: u64) -> MembersCommand {
+fn redeem(token: u8, joining: JoiningMember, now_unix_s: u64) -> MembersCommand {
     MembersCommand::RedeemToken {
-        hash: print(token),
-        newcomer,
+        hash: test_fingerprint(token),
+        joining,
         now_unix_s,
     }
 }
@@ -76,7 +76,7 @@ fn redeemed(kind: MemberKind, id: NodeId) -> MembersOutcome {
     MembersOutcome::Redeemed {
         kind,
         id,
-        certificates: Certificates::Add,
+        certificates: CertificateUpdate::Add,
     }
 }
 
@@ -87,22 +87,25 @@ fn refused(outcome: MembersOutcome) -> TokenRefusal {
     refusal
 }
 
-/// A cluster of A alone with one open token for a node.
-fn inviting() -> Members {
+/// A member list with node A and one unused join token for a node.
+fn members_with_open_token() -> Members {
     let mut members = Members::default();
-    members.apply(&set(record(A, "a", 1), Certificates::Add));
-    members.apply(&add(100, MemberKind::Node, None));
+    members.apply(&set_member(record(A, "a", 1), CertificateUpdate::Add));
+    members.apply(&add_token(100, MemberKind::Node, None));
     members
 }
 
 #[test]
-fn a_token_is_taken_once_and_again_only_from_the_same_newcomer() {
-    let mut members = inviting();
-    let first = members.apply(&redeem(100, newcomer("b", 20), 20));
+fn redeemed_token_is_accepted_again_only_from_the_same_machine() {
+    let mut members = members_with_open_token();
+    let first = members.apply(&redeem(100, joining_member("b", 20), 20));
     assert_eq!(first, redeemed(MemberKind::Node, B));
-    // Its answer got lost.
-    assert_eq!(members.apply(&redeem(100, newcomer("b", 20), 30)), first);
-    for thief in [newcomer("b", 21), newcomer("c", 20)] {
+    // A retry after a lost reply.
+    assert_eq!(
+        members.apply(&redeem(100, joining_member("b", 20), 30)),
+        first
+    );
+    for thief in [joining_member("b", 21), joining_member("c", 20)] {
         assert_eq!(
             refused(members.apply(&redeem(100, thief, 30))),
             TokenRefusal::Used {
@@ -113,32 +116,36 @@ fn a_token_is_taken_once_and_again_only_from_the_same_newcomer() {
 }
 
 #[test]
-fn a_token_is_refused_from_its_last_second_on_and_one_that_nobody_gave_always() {
-    let mut members = inviting();
+fn expired_and_unknown_tokens_are_refused() {
+    let mut members = members_with_open_token();
     assert_eq!(
-        refused(members.apply(&redeem(100, newcomer("b", 20), SOON))),
+        refused(members.apply(&redeem(100, joining_member("b", 20), TOKEN_EXPIRY_UNIX_S))),
         TokenRefusal::Expired { ago_s: 0 }
     );
     assert_eq!(
-        refused(members.apply(&redeem(101, newcomer("b", 20), 20))),
+        refused(members.apply(&redeem(101, joining_member("b", 20), 20))),
         TokenRefusal::Unknown
     );
-    // A refusal uses nothing up.
-    let outcome = members.apply(&redeem(100, newcomer("b", 20), SOON - 1));
+    // A refused request does not consume the token.
+    let outcome = members.apply(&redeem(
+        100,
+        joining_member("b", 20),
+        TOKEN_EXPIRY_UNIX_S - 1,
+    ));
     assert_eq!(outcome, redeemed(MemberKind::Node, B));
 }
 
 #[test]
-fn names_and_addresses_are_each_one_members() {
-    let mut members = inviting();
+fn join_with_a_name_or_address_in_use_is_refused() {
+    let mut members = members_with_open_token();
     assert_eq!(
-        refused(members.apply(&redeem(100, newcomer("a", 20), 20))),
+        refused(members.apply(&redeem(100, joining_member("a", 20), 20))),
         TokenRefusal::NameTaken {
             name: Name::from("a"),
             id: A
         }
     );
-    let mut neighbour = newcomer("b", 20);
+    let mut neighbour = joining_member("b", 20);
     neighbour.addresses = vec![address(20), address(A.0)];
     assert_eq!(
         refused(members.apply(&redeem(100, neighbour.clone(), 20))),
@@ -152,11 +159,11 @@ fn names_and_addresses_are_each_one_members() {
         refused(members.apply(&redeem(100, neighbour, 20))),
         TokenRefusal::Addresses { count: 0 }
     );
-    // Also the name of somebody who is on the way.
-    members.apply(&redeem(100, newcomer("w", 20), 20));
-    members.apply(&add(101, MemberKind::Witness, None));
+    // The name of a member that is still joining is also reserved.
+    members.apply(&redeem(100, joining_member("w", 20), 20));
+    members.apply(&add_token(101, MemberKind::Witness, None));
     assert_eq!(
-        refused(members.apply(&redeem(101, newcomer("w", 21), 20))),
+        refused(members.apply(&redeem(101, joining_member("w", 21), 20))),
         TokenRefusal::NameTaken {
             name: Name::from("w"),
             id: B
@@ -165,108 +172,123 @@ fn names_and_addresses_are_each_one_members() {
 }
 
 #[test]
-fn there_are_two_nodes_and_one_witness_at_most() {
-    let mut members = inviting();
-    members.apply(&redeem(100, newcomer("b", 20), 20));
-    members.apply(&add(101, MemberKind::Node, None));
+fn cluster_is_limited_to_two_nodes_and_one_witness() {
+    let mut members = members_with_open_token();
+    members.apply(&redeem(100, joining_member("b", 20), 20));
+    members.apply(&add_token(101, MemberKind::Node, None));
     assert_eq!(
-        refused(members.apply(&redeem(101, newcomer("c", 21), 20))),
+        refused(members.apply(&redeem(101, joining_member("c", 21), 20))),
         TokenRefusal::Full {
             kind: MemberKind::Node,
             limit: 2
         }
     );
-    members.apply(&add(102, MemberKind::Witness, None));
+    members.apply(&add_token(102, MemberKind::Witness, None));
     assert_eq!(
-        members.apply(&redeem(102, newcomer("w", 22), 20)),
+        members.apply(&redeem(102, joining_member("w", 22), 20)),
         redeemed(MemberKind::Witness, W)
     );
 }
 
 #[test]
-fn a_number_is_never_used_again() {
-    let mut members = inviting();
-    members.apply(&redeem(100, newcomer("b", 20), 20));
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
+fn member_id_is_never_reused() {
+    let mut members = members_with_open_token();
+    members.apply(&redeem(100, joining_member("b", 20), 20));
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
     assert_eq!(
         members.apply(&MembersCommand::RemoveMember { id: B }),
         MembersOutcome::Removed
     );
-    members.apply(&add(101, MemberKind::Node, None));
+    members.apply(&add_token(101, MemberKind::Node, None));
     assert_eq!(
-        members.apply(&redeem(101, newcomer("b", 21), 20)),
+        members.apply(&redeem(101, joining_member("b", 21), 20)),
         redeemed(MemberKind::Node, NodeId(3))
     );
 }
 
 #[test]
-fn who_replaces_a_member_takes_its_number_and_name_and_ends_its_certificates() {
-    let mut members = inviting();
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
+fn replacement_inherits_id_and_name_and_invalidates_old_certificates() {
+    let mut members = members_with_open_token();
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
     assert_eq!(
-        refused(members.apply(&add(101, MemberKind::Node, Some("c")))),
-        TokenRefusal::NobodyToReplace {
+        refused(members.apply(&add_token(101, MemberKind::Node, Some("c")))),
+        TokenRefusal::NoMemberToReplace {
             name: Name::from("c")
         }
     );
-    members.apply(&add(101, MemberKind::Witness, Some("b")));
+    members.apply(&add_token(101, MemberKind::Witness, Some("b")));
     assert_eq!(
-        refused(members.apply(&redeem(101, newcomer("c", 21), 20))),
+        refused(members.apply(&redeem(101, joining_member("c", 21), 20))),
         TokenRefusal::OtherName {
             name: Name::from("c"),
             wanted: Name::from("b")
         }
     );
-    // The kind is the replaced member's, and its own address is free for it.
-    let mut again = newcomer("b", 21);
+    // The replacement inherits the member's kind, and may reuse its address.
+    let mut again = joining_member("b", 21);
     again.addresses = vec![address(B.0)];
     assert_eq!(
         members.apply(&redeem(101, again, 20)),
         MembersOutcome::Redeemed {
             kind: MemberKind::Node,
             id: B,
-            certificates: Certificates::Replace
+            certificates: CertificateUpdate::Replace
         }
     );
-    assert_eq!(members.judge(B, print(2)), CertificateStatus::Known);
-    members.apply(&set(record(B, "b", 9), Certificates::Replace));
     assert_eq!(
-        members.judge(B, print(2)),
+        members.certificate_status(B, test_fingerprint(2)),
+        CertificateStatus::Known
+    );
+    members.apply(&set_member(record(B, "b", 9), CertificateUpdate::Replace));
+    assert_eq!(
+        members.certificate_status(B, test_fingerprint(2)),
         CertificateStatus::OtherCertificate
     );
-    assert_eq!(members.judge(B, print(9)), CertificateStatus::Known);
+    assert_eq!(
+        members.certificate_status(B, test_fingerprint(9)),
+        CertificateStatus::Known
+    );
 }
 
 #[test]
-fn two_members_never_have_one_name() {
-    let mut members = inviting();
+fn duplicate_member_name_is_refused() {
+    let mut members = members_with_open_token();
     assert_eq!(
-        members.apply(&set(record(B, "a", 2), Certificates::Add)),
+        members.apply(&set_member(record(B, "a", 2), CertificateUpdate::Add)),
         MembersOutcome::NameTaken { id: A }
     );
     assert_eq!(members.get(B), None);
 }
 
 #[test]
-fn without_a_list_nobody_is_judged_and_without_certificates_the_name_will_do() {
+fn certificates_are_not_checked_without_a_member_list_or_recorded_fingerprints() {
     let mut members = Members::default();
-    assert_eq!(members.judge(A, print(1)), CertificateStatus::NoList);
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(1)),
+        CertificateStatus::NoList
+    );
     let mut by_hand = record(B, "b", 0);
     by_hand.certificates.clear();
-    members.apply(&set(by_hand, Certificates::Add));
-    assert_eq!(members.judge(B, print(77)), CertificateStatus::Known);
-    assert_eq!(members.judge(A, print(1)), CertificateStatus::NotAMember);
-    assert_eq!(members.owner_of(print(77)), None);
+    members.apply(&set_member(by_hand, CertificateUpdate::Add));
+    assert_eq!(
+        members.certificate_status(B, test_fingerprint(77)),
+        CertificateStatus::Known
+    );
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(1)),
+        CertificateStatus::NotAMember
+    );
+    assert_eq!(members.owner_of(test_fingerprint(77)), None);
 }
 
 #[test]
-fn a_witness_knows_whom_to_hear_but_not_who_is_invited() {
+fn witness_stores_the_member_list_but_no_join_tokens() {
     let commands = [
-        set(record(A, "a", 1), Certificates::Add),
-        add(100, MemberKind::Node, None),
-        redeem(100, newcomer("b", 20), 20),
-        set(record(B, "b", 2), Certificates::Add),
-        MembersCommand::Retire { id: A },
+        set_member(record(A, "a", 1), CertificateUpdate::Add),
+        add_token(100, MemberKind::Node, None),
+        redeem(100, joining_member("b", 20), 20),
+        set_member(record(B, "b", 2), CertificateUpdate::Add),
+        MembersCommand::MarkLeaving { id: A },
     ];
     let (mut node, mut witness) = (ControlState::default(), ControlState::default());
     for command in commands {
@@ -278,7 +300,7 @@ fn a_witness_knows_whom_to_hear_but_not_who_is_invited() {
     assert_eq!(witness, node.stripped());
     assert_eq!(witness.members().tokens().count(), 0);
     assert_eq!(
-        witness.members().judge(B, print(2)),
+        witness.members().certificate_status(B, test_fingerprint(2)),
         CertificateStatus::Known
     );
 }
@@ -288,38 +310,39 @@ fn commands() -> impl Strategy<Value = MembersCommand> {
     let name = prop_oneof![Just("a"), Just("b"), Just("c")];
     prop_oneof![
         (0..4_u8, kind, proptest::option::of(name.clone()))
-            .prop_map(|(token, kind, replaces)| add(token, kind, replaces)),
+            .prop_map(|(token, kind, replaces)| add_token(token, kind, replaces)),
         (0..4_u8, name.clone(), 10..13_u8, 0..1_200_u64)
-            .prop_map(|(token, name, key, now)| redeem(token, newcomer(name, key), now)),
-        (1..5_u8, name, 0..4_u8, any::<bool>()).prop_map(|(id, name, certificate, add)| set(
-            record(NodeId(id), name, certificate),
-            if add {
-                Certificates::Add
-            } else {
-                Certificates::Replace
-            }
-        )),
-        (1..5_u8).prop_map(|id| MembersCommand::Retire { id: NodeId(id) }),
+            .prop_map(|(token, name, key, now)| redeem(token, joining_member(name, key), now)),
+        (1..5_u8, name, 0..4_u8, any::<bool>()).prop_map(
+            |(id, name, certificate, add)| set_member(
+                record(NodeId(id), name, certificate),
+                if add {
+                    CertificateUpdate::Add
+                } else {
+                    CertificateUpdate::Replace
+                }
+            )
+        ),
+        (1..5_u8).prop_map(|id| MembersCommand::MarkLeaving { id: NodeId(id) }),
         (1..5_u8).prop_map(|id| MembersCommand::RemoveMember { id: NodeId(id) }),
     ]
 }
 
 proptest! {
-    /// Whatever happens: a token is one newcomer's, a name one member's.
+    /// Under any command sequence, a token is redeemed by only one key, and member names stay unique.
     #[test]
-    fn no_token_makes_two_members(commands in proptest::collection::vec(commands(), 0..60)) {
+    fn token_admits_at_most_one_member_and_names_stay_unique(commands in proptest::collection::vec(commands(), 0..60)) {
         let mut members = Members::default();
         let mut owners: BTreeMap<Fingerprint, Fingerprint> = BTreeMap::new();
         for command in &commands {
             let outcome = members.apply(command);
-            // A token that was forgotten, with the member that it replaces too, may be given out anew;
-            // secrets are random, so it is not.
+            // The test may reissue the hash of a deleted token. Real secrets are random and never repeat.
             owners.retain(|hash, _| members.tokens().any(|(open, _)| open == hash));
-            if let (MembersCommand::RedeemToken { hash, newcomer, .. }, MembersOutcome::Redeemed { .. }) =
+            if let (MembersCommand::RedeemToken { hash, joining, .. }, MembersOutcome::Redeemed { .. }) =
                 (command, &outcome)
             {
-                let owner = owners.entry(*hash).or_insert(newcomer.key);
-                prop_assert_eq!(*owner, newcomer.key);
+                let owner = owners.entry(*hash).or_insert(joining.key);
+                prop_assert_eq!(*owner, joining.key);
             }
             let mut names: Vec<_> = members.iter().map(|record| record.name.clone()).collect();
             let count = names.len();
@@ -331,29 +354,29 @@ proptest! {
 }
 
 #[test]
-fn a_machine_that_was_replaced_does_not_come_back_with_its_old_token() {
+fn replaced_machine_cannot_rejoin_with_its_old_token() {
     for replaced_before in [false, true] {
-        let mut members = inviting();
-        members.apply(&redeem(100, newcomer("b", 20), 20));
-        members.apply(&set(record(B, "b", 2), Certificates::Add));
+        let mut members = members_with_open_token();
+        members.apply(&redeem(100, joining_member("b", 20), 20));
+        members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
         let (mut old, mut machine) = (100, 20);
         if replaced_before {
-            members.apply(&add(101, MemberKind::Node, Some("b")));
-            members.apply(&redeem(101, newcomer("b", 21), 20));
-            members.apply(&set(record(B, "b", 3), Certificates::Replace));
+            members.apply(&add_token(101, MemberKind::Node, Some("b")));
+            members.apply(&redeem(101, joining_member("b", 21), 20));
+            members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Replace));
             (old, machine) = (101, 21);
         }
         for token in [102, 103] {
-            members.apply(&add(token, MemberKind::Node, Some("b")));
+            members.apply(&add_token(token, MemberKind::Node, Some("b")));
         }
-        members.apply(&redeem(102, newcomer("b", 22), 20));
-        // Nor does anybody else with a token that was made for the same purpose and not needed.
+        members.apply(&redeem(102, joining_member("b", 22), 20));
+        // Unused replacement tokens for the same member are refused too.
         for (token, machine) in [(old, machine), (103, 23)] {
-            let again = members.apply(&redeem(token, newcomer("b", machine), 30));
+            let again = members.apply(&redeem(token, joining_member("b", machine), 30));
             assert_eq!(refused(again), TokenRefusal::Unknown);
         }
-        // The new one may ask again.
-        let again = members.apply(&redeem(102, newcomer("b", 22), 30));
+        // The replacement may retry its own request.
+        let again = members.apply(&redeem(102, joining_member("b", 22), 30));
         assert!(
             matches!(again, MembersOutcome::Redeemed { id: B, .. }),
             "{again}"

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use crate::two_routers::world::MEMBERS;
+use crate::two_routers::world::MEMBER_COUNT;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fault {
@@ -19,31 +19,31 @@ pub(super) enum Fault {
         member: u8,
         up: bool,
     },
-    /// Who gets nothing on this LAN.
+    /// Sets which of the two nodes receive nothing on this member's LAN.
     Lan {
         member: u8,
-        deaf: [bool; 2],
+        rx_blocked: [bool; 2],
     },
-    /// Who gets nothing on the HA link.
+    /// Sets which of the two nodes receive nothing on the HA link.
     Ha {
-        deaf: [bool; 2],
+        rx_blocked: [bool; 2],
     },
     Sleep {
         node: usize,
         millis: u64,
     },
-    /// What all wires lose, in percent.
+    /// Sets the packet loss of all links, in percent.
     Loss(u64),
-    /// What the LANs drop.
+    /// Sets whether the LANs drop advertisements and probes.
     Filter {
         adverts: bool,
         probes: bool,
     },
-    /// An operator moves the role.
+    /// An operator requests a switchover.
     Switchover,
-    /// Whoever has the role plays dead.
-    Rehearsal,
-    /// Somebody works on a node, or no longer.
+    /// The Active node simulates its own failure.
+    SimulatedFailure,
+    /// A node enters or leaves maintenance mode.
     Maintenance {
         node: usize,
         begins: bool,
@@ -52,15 +52,15 @@ pub(super) enum Fault {
 
 pub(super) fn fault() -> impl Strategy<Value = Fault> {
     let node = || 0_usize..2;
-    let member = || 0..MEMBERS;
-    let deaf = || prop_oneof![2 => Just([false; 2]), 3 => any::<[bool; 2]>()];
+    let member = || 0..MEMBER_COUNT;
+    let rx_blocked = || prop_oneof![2 => Just([false; 2]), 3 => any::<[bool; 2]>()];
     prop_oneof![
         1 => node().prop_map(Fault::Kill),
         2 => node().prop_map(Fault::Start),
         3 => (node(), member(), any::<bool>())
             .prop_map(|(node, member, up)| Fault::Link { node, member, up }),
-        2 => (member(), deaf()).prop_map(|(member, deaf)| Fault::Lan { member, deaf }),
-        2 => deaf().prop_map(|deaf| Fault::Ha { deaf }),
+        2 => (member(), rx_blocked()).prop_map(|(member, rx_blocked)| Fault::Lan { member, rx_blocked }),
+        2 => rx_blocked().prop_map(|rx_blocked| Fault::Ha { rx_blocked }),
         1 => (node(), 1_u64..80).prop_map(|(node, millis)| Fault::Sleep { node, millis }),
         2 => (node(), member(), any::<bool>())
             .prop_map(|(first, member, up)| Fault::Switch { first, member, up }),
@@ -68,7 +68,7 @@ pub(super) fn fault() -> impl Strategy<Value = Fault> {
         1 => (prop::bool::weighted(0.3), prop::bool::weighted(0.3))
             .prop_map(|(adverts, probes)| Fault::Filter { adverts, probes }),
         1 => Just(Fault::Switchover),
-        1 => Just(Fault::Rehearsal),
+        1 => Just(Fault::SimulatedFailure),
         1 => (node(), any::<bool>())
             .prop_map(|(node, begins)| Fault::Maintenance { node, begins }),
     ]

@@ -8,7 +8,7 @@
     clippy::unwrap_used,
     clippy::indexing_slicing,
     unreachable_pub,
-    reason = "test support: what it offers is for its one test file"
+    reason = "test support that only one test target uses"
 )]
 
 use std::time::Duration;
@@ -22,49 +22,49 @@ use vrrp_machine::{
 mod node;
 mod wire;
 
+use node::FENCE_LEASE;
 pub use node::Node;
-use node::VOUCHED;
 use wire::Message;
 
 pub const LATENCY: Duration = Duration::from_micros(100);
-const HEARTBEAT: Duration = Duration::from_millis(5);
-pub const MEMBERS: u8 = 2;
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5);
+pub const MEMBER_COUNT: u8 = 2;
 
 pub fn ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
-pub struct World {
+pub struct Simulation {
     pub now: Instant,
     pub nodes: [Node; 2],
     /// Which LANs are cut between the nodes.
-    pub lan_cut: [bool; MEMBERS as usize],
+    pub lan_cut: [bool; MEMBER_COUNT as usize],
     pub ha_cut: bool,
-    /// The LANs drop VRRP, and nothing else.
+    /// Whether the LANs drop VRRP advertisements.
     pub drops_adverts: bool,
-    /// They drop conflict probes.
+    /// Whether the LANs drop conflict probes.
     pub drops_probes: bool,
-    /// Who gets nothing on which LAN.
-    pub lan_deaf: [[bool; 2]; MEMBERS as usize],
-    /// Who gets nothing on the HA link.
-    pub ha_deaf: [bool; 2],
-    /// What each wire loses, in percent.
-    pub loss: u64,
-    /// For the loss, xorshift.
+    /// For each LAN, which nodes receive nothing on it.
+    pub lan_rx_blocked: [[bool; 2]; MEMBER_COUNT as usize],
+    /// Which nodes receive nothing on the HA link.
+    pub ha_rx_blocked: [bool; 2],
+    /// The packet loss of each link, in percent.
+    pub loss_percent: u64,
+    /// The xorshift state that selects the lost packets.
     pub random: u64,
     wire: Vec<(Instant, usize, Message)>,
     /// How long both nodes had the role at the same time.
     pub dual_active: Duration,
     /// How long both nodes forwarded at the same time.
     pub both_forward: Duration,
-    /// How long no gate was open since the last [`World::forget`].
+    /// How long neither node has forwarded since the last [`Simulation::reset_measurements`].
     pub outage: Duration,
 }
 
 pub struct Setup {
     pub priorities: [u8; 2],
     pub preempt: bool,
-    /// Who uses the uptime tiebreaker; the first node has run for longer.
+    /// Which nodes use the uptime tie-breaker; the first node has run for longer.
     pub by_uptime: [bool; 2],
     pub start_hold: Duration,
 }
@@ -107,7 +107,7 @@ pub fn plan(node: u8, priority: u8) -> GroupPlan {
     }
 }
 
-impl World {
+impl Simulation {
     pub fn new(setup: &Setup) -> Self {
         let node = |id: u8, priority| Node {
             group: Group::new(GroupPlan {
@@ -119,26 +119,26 @@ impl World {
             .unwrap(),
             alive: false,
             gate: None,
-            lingers: false,
+            is_draining: false,
             actions: Vec::new(),
-            links: [true; MEMBERS as usize],
+            links: [true; MEMBER_COUNT as usize],
             asleep_until: None,
-            vouched_until: Instant::START,
+            fence_valid_until: Instant::START,
             heartbeat_at: Instant::FAR_FUTURE,
-            peer_heard_at: None,
+            peer_last_seen_at: None,
             grace_until: Instant::START,
         };
         let [first, second] = setup.priorities;
         Self {
             now: Instant::START,
             nodes: [node(1, first), node(2, second)],
-            lan_cut: [false; MEMBERS as usize],
+            lan_cut: [false; MEMBER_COUNT as usize],
             ha_cut: false,
             drops_adverts: false,
             drops_probes: false,
-            lan_deaf: [[false; 2]; MEMBERS as usize],
-            ha_deaf: [false; 2],
-            loss: 0,
+            lan_rx_blocked: [[false; 2]; MEMBER_COUNT as usize],
+            ha_rx_blocked: [false; 2],
+            loss_percent: 0,
             random: 1,
             wire: Vec::new(),
             dual_active: Duration::ZERO,
@@ -147,13 +147,13 @@ impl World {
         }
     }
 
-    /// Both nodes are up and the better one is Active since long.
+    /// A pair that has run for one second, with the better node Active and the measurements reset.
     pub fn settled(setup: &Setup) -> Self {
         let mut world = Self::new(setup);
         world.start(0);
         world.start(1);
         world.run_until(ms(1_000));
-        world.forget();
+        world.reset_measurements();
         world
     }
 
@@ -161,45 +161,45 @@ impl World {
         self.nodes[node].alive = true;
         self.nodes[node].asleep_until = None;
         self.nodes[node].heartbeat_at = self.now;
-        self.nodes[node].vouched_until = self.now + VOUCHED;
-        for member in 0..MEMBERS {
+        self.nodes[node].fence_valid_until = self.now + FENCE_LEASE;
+        for member in 0..MEMBER_COUNT {
             if self.nodes[node].links[usize::from(member)] {
-                self.give(node, Event::LinkUp(MemberId(member)));
+                self.dispatch(node, Event::LinkUp(MemberId(member)));
             }
         }
-        self.give(node, Event::Paired(true));
-        self.give(node, Event::Startup);
+        self.dispatch(node, Event::Paired(true));
+        self.dispatch(node, Event::Startup);
     }
 
-    /// SIGKILL: not a word more, and the gate goes with the process.
+    /// Simulates SIGKILL: the node sends nothing more, and its epoch fence disappears with the process.
     pub fn kill(&mut self, node: usize) {
         self.nodes[node].alive = false;
         self.nodes[node].gate = None;
-        self.nodes[node].lingers = false;
+        self.nodes[node].is_draining = false;
     }
 
-    /// The killed node's process starts again with nothing but an empty memory.
+    /// Restarts a killed node with `plan` and no remembered state.
     pub fn restart(&mut self, node: usize, plan: GroupPlan) {
         self.nodes[node].group = Group::new(plan).unwrap();
-        self.nodes[node].peer_heard_at = None;
+        self.nodes[node].peer_last_seen_at = None;
         self.start(node);
     }
 
-    /// The carrier of one of its links comes or goes.
-    pub fn link(&mut self, node: usize, member: u8, up: bool) {
+    /// Sets the carrier of one of a node's links.
+    pub fn set_link(&mut self, node: usize, member: u8, up: bool) {
         self.nodes[node].links[usize::from(member)] = up;
         let event = if up { Event::LinkUp } else { Event::LinkDown };
         if self.nodes[node].alive && self.nodes[node].asleep_until.is_none() {
-            self.give(node, event(MemberId(member)));
+            self.dispatch(node, event(MemberId(member)));
         }
     }
 
-    /// SIGSTOP, or a machine without time for it.
+    /// Stalls a node for `time`, as SIGSTOP or CPU starvation would.
     pub fn sleep(&mut self, node: usize, time: Duration) {
         self.nodes[node].asleep_until = Some(self.now + time);
     }
 
-    pub fn forget(&mut self) {
+    pub fn reset_measurements(&mut self) {
         self.dual_active = Duration::ZERO;
         self.both_forward = Duration::ZERO;
         self.outage = Duration::ZERO;
@@ -222,7 +222,7 @@ impl World {
                 Action::Report(Report::Transition(transition)) => Some(*transition),
                 Action::Report(_)
                 | Action::OpenGate(_)
-                | Action::Linger
+                | Action::Drain
                 | Action::CloseGate
                 | Action::Advertise { .. }
                 | Action::Announce { .. }
@@ -241,7 +241,7 @@ impl World {
         self.advance(end);
     }
 
-    /// The next moment at which something happens, if that is not after `end`.
+    /// Advances to the next event and processes it. Returns `false` if there is none up to `end`.
     pub fn step(&mut self, end: Instant) -> bool {
         let Some(next) = self.next_moment().filter(|next| *next <= end) else {
             return false;
@@ -251,13 +251,13 @@ impl World {
         self.deliver();
         for (node, late) in woken.into_iter().enumerate() {
             if self.nodes[node].is_awake() {
-                self.serve(node, late);
+                self.run_timers(node, late);
             }
         }
         true
     }
 
-    /// How late a node is that has slept until now.
+    /// Wakes a node whose stall has ended, and returns how late it is; zero for any other node.
     fn wake(&mut self, node: usize) -> Duration {
         let sleeper = &mut self.nodes[node];
         if sleeper.asleep_until.is_none_or(|until| until > self.now) {
@@ -268,21 +268,21 @@ impl World {
         let late = self.now - sleeper.heartbeat_at;
         if sleeper.alive {
             for (member, up) in (0..).zip(links) {
-                self.link(node, member, up);
+                self.set_link(node, member, up);
             }
         }
         late
     }
 
-    /// One event into one node, and its wishes fulfilled in order.
-    pub fn give(&mut self, node: usize, event: Event) {
+    /// Passes `event` to a node's group, and performs the resulting actions in order.
+    pub fn dispatch(&mut self, node: usize, event: Event) {
         let actions = self.nodes[node].group.handle(event, self.now);
         for action in actions {
             self.nodes[node].actions.push((self.now, action.clone()));
             self.act(node, &action);
         }
         let active = matches!(self.nodes[node].group.state(), GroupState::Active { .. });
-        let has_gate = self.nodes[node].gate.is_some() && !self.nodes[node].lingers;
+        let has_gate = self.nodes[node].gate.is_some() && !self.nodes[node].is_draining;
         assert_eq!(has_gate, active, "gate open iff Active");
     }
 
@@ -324,13 +324,13 @@ impl World {
         let nodes = self.nodes.iter().filter(|node| node.alive);
         let timers = nodes.flat_map(|node| match node.asleep_until {
             Some(until) => {
-                let expires = node.forwards(self.now).then_some(node.vouched_until);
+                let expires = node.forwards(self.now).then_some(node.fence_valid_until);
                 [Some(until), expires, None]
             }
             None => [
                 Some(node.heartbeat_at),
                 node.group.next_deadline(),
-                node.silent_at(),
+                node.heartbeat_timeout_at(),
             ],
         });
         wire.map(|(at, ..)| *at)
@@ -339,31 +339,31 @@ impl World {
             .map(|at| at.max(self.now))
     }
 
-    /// What the shell does once it has read everything, `late` by so much.
-    fn serve(&mut self, node: usize, late: Duration) {
-        self.nodes[node].vouched_until = self.now + VOUCHED;
-        if late >= HEARTBEAT {
-            let heard_at = self.nodes[node].peer_heard_at;
-            // Once in each silence.
+    /// Runs a node's timers as the driver does after draining its sockets. `late` is how late its thread woke.
+    fn run_timers(&mut self, node: usize, late: Duration) {
+        self.nodes[node].fence_valid_until = self.now + FENCE_LEASE;
+        if late >= HEARTBEAT_INTERVAL {
+            let heard_at = self.nodes[node].peer_last_seen_at;
+            // The grace period is granted only once per received heartbeat.
             if heard_at.is_some_and(|at| self.nodes[node].grace_until < at) {
-                self.nodes[node].grace_until = self.now + HEARTBEAT;
+                self.nodes[node].grace_until = self.now + HEARTBEAT_INTERVAL;
             }
         }
-        if late >= HEARTBEAT * 2 {
-            self.give(node, Event::Late(late));
+        if late >= HEARTBEAT_INTERVAL * 2 {
+            self.dispatch(node, Event::Late(late));
         }
-        let silent_at = self.nodes[node].silent_at();
+        let silent_at = self.nodes[node].heartbeat_timeout_at();
         if silent_at.is_some_and(|at| at <= self.now) {
-            self.nodes[node].peer_heard_at = None;
-            self.give(node, Event::PeerSilent);
+            self.nodes[node].peer_last_seen_at = None;
+            self.dispatch(node, Event::PeerSilent);
         }
         if self.nodes[node].heartbeat_at <= self.now {
-            self.nodes[node].heartbeat_at = self.now + HEARTBEAT;
+            self.nodes[node].heartbeat_at = self.now + HEARTBEAT_INTERVAL;
             self.heartbeat(node);
         }
         let due = self.nodes[node].group.next_deadline();
         if due.is_some_and(|due| due <= self.now) {
-            self.give(node, Event::Tick);
+            self.dispatch(node, Event::Tick);
         }
     }
 }

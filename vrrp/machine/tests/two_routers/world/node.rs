@@ -5,47 +5,47 @@ use std::time::Duration;
 use types::{Epoch, Instant};
 use vrrp_machine::{Action, Group};
 
-use super::MEMBERS;
+use super::MEMBER_COUNT;
 
-const DETECTION: Duration = Duration::from_millis(15);
-pub(super) const VOUCHED: Duration = Duration::from_millis(20);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(15);
+pub(super) const FENCE_LEASE: Duration = Duration::from_millis(20);
 
 pub struct Node {
     pub group: Group,
     pub alive: bool,
     pub gate: Option<Epoch>,
-    /// The gate is open for what still comes.
-    pub lingers: bool,
+    /// Whether the node is draining: its epoch fence is still open after a switchover.
+    pub is_draining: bool,
     pub actions: Vec<(Instant, Action)>,
-    /// Which of its links have a carrier.
-    pub links: [bool; MEMBERS as usize],
-    /// Until when it stands still.
+    /// Which of the node's links have a carrier.
+    pub links: [bool; MEMBER_COUNT as usize],
+    /// When the node's stall ends.
     pub asleep_until: Option<Instant>,
-    /// Until when its gate counts.
-    pub(super) vouched_until: Instant,
+    /// When the lease of the node's epoch fence expires.
+    pub(super) fence_valid_until: Instant,
     pub(super) heartbeat_at: Instant,
-    pub(super) peer_heard_at: Option<Instant>,
-    /// The peer is not silent before, because this node was late.
+    pub(super) peer_last_seen_at: Option<Instant>,
+    /// The peer's heartbeats do not time out before this, because this node's thread was late.
     pub(super) grace_until: Instant,
 }
 
 impl Node {
-    /// Whether packets pass through it at `now`.
+    /// Whether the node forwards packets at `now`.
     pub fn forwards(&self, now: Instant) -> bool {
-        self.gate.is_some() && now < self.vouched_until
+        self.gate.is_some() && now < self.fence_valid_until
     }
 
-    /// Whether it has the role and can act.
+    /// Whether the node has the active role and is forwarding, not draining.
     pub fn is_active(&self, now: Instant) -> bool {
-        self.forwards(now) && !self.lingers
+        self.forwards(now) && !self.is_draining
     }
 
     pub fn is_awake(&self) -> bool {
         self.alive && self.asleep_until.is_none()
     }
 
-    pub(super) fn silent_at(&self) -> Option<Instant> {
-        let heard_at = self.peer_heard_at?;
-        Some((heard_at + DETECTION).max(self.grace_until))
+    pub(super) fn heartbeat_timeout_at(&self) -> Option<Instant> {
+        let last_seen_at = self.peer_last_seen_at?;
+        Some((last_seen_at + HEARTBEAT_TIMEOUT).max(self.grace_until))
     }
 }

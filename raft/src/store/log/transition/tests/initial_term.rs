@@ -4,68 +4,75 @@ use super::*;
 
 const NOW: u64 = 1_790_000_000;
 
-/// What is left of a vote for `leader` in term 3, which it has won, when a life begins: its term, and whether
-/// it counts as won.
-fn after(leader: MemberId, mut store: MemoryStore, silence: bool) -> (u64, bool) {
+/// Starts a new incarnation on a store with a committed vote for `leader` in term 3. Returns the resulting term, and
+/// whether the vote is still committed.
+fn vote_after_start(leader: MemberId, mut store: MemoryStore, isolated: bool) -> (u64, bool) {
     let mut recovered = reopened(&store);
     let mut vote = Vote::<ControlGroup>::new(3, leader.to_u64());
     vote.committed = true;
     recovered.log.vote = Some(vote);
-    let me = MemberId {
+    let local_id = MemberId {
         incarnation: Incarnation(NOW.try_into().unwrap()),
-        ..ME
+        ..LOCAL_ID
     };
     let before = store.get(Key::Vote).unwrap();
-    recovered.begin(&mut store, me, silence).unwrap();
-    let begins = recovered.log.vote.unwrap();
+    recovered
+        .prepare_vote(&mut store, local_id, isolated)
+        .unwrap();
+    let prepared = recovered.log.vote.unwrap();
     let kept = store.get(Key::Vote).unwrap();
-    if begins == vote {
+    if prepared == vote {
         assert_eq!(kept, before);
     } else {
-        assert_eq!(kept, Some(encode(&begins).unwrap()), "others will hear it");
+        assert_eq!(
+            kept,
+            Some(encode(&prepared).unwrap()),
+            "the vote is stored before other members see it"
+        );
     }
-    (begins.leader_id.term, begins.committed)
+    (prepared.leader_id.term, prepared.committed)
 }
 
 #[test]
-fn terms_count_on_where_another_node_was_heard() {
+fn stored_term_is_kept_if_another_node_replied_at_startup() {
     let other = MemberId {
         node: NodeId(1),
-        ..ME
+        ..LOCAL_ID
     };
-    for leader in [ME, other] {
-        assert_eq!(after(leader, disk(), false), (3, true));
+    for leader in [LOCAL_ID, other] {
+        assert_eq!(vote_after_start(leader, disk(), false), (3, true));
     }
 }
 
 #[test]
-fn whoever_heard_no_other_node_leads_in_a_term_of_its_life_alone() {
+fn isolated_node_uses_its_incarnation_number_as_the_term() {
     let other = MemberId {
         node: NodeId(1),
-        ..ME
+        ..LOCAL_ID
     };
-    assert_eq!(after(ME, disk(), true), (NOW, false));
-    assert_eq!(after(other, disk(), true), (NOW, false));
+    assert_eq!(vote_after_start(LOCAL_ID, disk(), true), (NOW, false));
+    assert_eq!(vote_after_start(other, disk(), true), (NOW, false));
 }
 
 #[test]
-fn so_does_one_whose_own_vote_is_enough() {
+fn sole_voter_uses_its_incarnation_number_as_the_term() {
     let mut store = disk();
-    let turn = held(&store).refounded(ME, LIFE, &survival(), Vec::new());
-    store.write(&turn.unwrap().unwrap().0).unwrap();
-    assert!(reopened(&store).decides_alone(ME.node));
+    let transition =
+        instance_data(&store).force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    store.write(&transition.unwrap().unwrap().0).unwrap();
+    assert!(reopened(&store).is_sole_voter(LOCAL_ID.node));
     assert!(
-        !reopened(&store).decides_alone(NodeId(9)),
-        "somebody else does, and this node only learns of it"
+        !reopened(&store).is_sole_voter(NodeId(9)),
+        "a different node is the sole voter"
     );
-    assert_eq!(after(ME, store, false), (NOW, false));
+    assert_eq!(vote_after_start(LOCAL_ID, store, false), (NOW, false));
 }
 
 #[test]
-fn an_empty_store_has_nothing_to_lead_with() {
+fn empty_store_gets_no_vote_at_startup() {
     let mut store = MemoryStore::default();
-    let mut recovered = Recovered::<ControlGroup>::read(&store).unwrap();
-    recovered.begin(&mut store, ME, true).unwrap();
+    let mut recovered = StoreContent::<ControlGroup>::read(&store).unwrap();
+    recovered.prepare_vote(&mut store, LOCAL_ID, true).unwrap();
     assert!(recovered.is_blank());
     assert_eq!(store.get(Key::Vote).unwrap(), None);
     assert_eq!(recovered.last_index(), None);

@@ -3,16 +3,16 @@
 use super::*;
 
 #[test]
-fn a_commit_on_an_old_base_is_refused_and_changes_nothing() {
+fn commit_on_an_outdated_base_revision_is_refused_without_effect() {
     let mut state = ControlState::default();
     assert_eq!(
-        state.apply(&set(0, "a")),
+        state.apply(&set_config(0, "a")),
         ControlOutcome::ConfigSet {
             revision: Revision(1)
         }
     );
     assert_eq!(
-        state.apply(&set(0, "b")),
+        state.apply(&set_config(0, "b")),
         ControlOutcome::ConfigStale {
             current: Revision(1),
             oldest: Revision(1),
@@ -22,38 +22,38 @@ fn a_commit_on_an_old_base_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_commit_proposed_twice_is_one_commit() {
+fn retried_commit_is_idempotent() {
     let mut state = ControlState::default();
-    let first = state.apply(&set(0, "a"));
-    assert_eq!(state.apply(&set(0, "a")), first);
+    let first = state.apply(&set_config(0, "a"));
+    assert_eq!(state.apply(&set_config(0, "a")), first);
     assert_eq!(state.revision(), Revision(1));
 
-    // Others are not held up by whose answer got lost.
-    state.apply(&set(1, "b"));
-    assert_eq!(state.apply(&set(0, "a")), first);
+    // A retry after a lost reply gets the same outcome, even after later commits.
+    state.apply(&set_config(1, "b"));
+    assert_eq!(state.apply(&set_config(0, "a")), first);
     assert_eq!(state.config().unwrap().text, "b");
 }
 
 #[test]
-fn a_configuration_that_no_message_carries_is_refused() {
+fn oversized_configuration_is_refused() {
     let mut state = ControlState::default();
     let long = "x".repeat(ControlState::MAX_CONFIG_BYTES + 1);
     assert_eq!(
-        state.apply(&set(0, &long)),
+        state.apply(&set_config(0, &long)),
         ControlOutcome::ConfigTooLarge { bytes: 4_194_305 }
     );
     assert_eq!(state, ControlState::default());
 }
 
 #[test]
-fn the_history_keeps_the_newest_64_and_never_more_than_16_mebibytes_of_text() {
+fn config_history_keeps_at_most_64_revisions_and_16_mib() {
     let mut state = ControlState::default();
-    (0..70).for_each(|base| drop(state.apply(&set(base, "small"))));
+    (0..70).for_each(|base| drop(state.apply(&set_config(base, "small"))));
     assert_eq!(state.history().iter().len(), History::MAX_RECORDS);
     assert_eq!(state.history().get(Revision(6)), None);
 
     let large = "x".repeat(ControlState::MAX_CONFIG_BYTES);
-    (70..76).for_each(|base| drop(state.apply(&set(base, &large))));
+    (70..76).for_each(|base| drop(state.apply(&set_config(base, &large))));
     let kept: Vec<_> = state
         .history()
         .iter()
@@ -64,12 +64,12 @@ fn the_history_keeps_the_newest_64_and_never_more_than_16_mebibytes_of_text() {
         current: Revision(76),
         oldest: Revision(73),
     };
-    assert_eq!(state.apply(&set(1, "late")), refused);
+    assert_eq!(state.apply(&set_config(1, "late")), refused);
     assert_eq!(state.config().unwrap().revision, Revision(76));
 }
 
-/// As earlier versions proposed it.
-fn alone(base: u64, text: &str) -> ControlCommand {
+/// Builds the `SetConfigAlone` command, which earlier versions propose for a commit without the peer.
+fn set_config_alone(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfigAlone {
         base: Revision(base),
         text: text.to_owned(),
@@ -79,43 +79,49 @@ fn alone(base: u64, text: &str) -> ControlCommand {
 }
 
 #[test]
-fn a_node_that_is_alone_forgets_nothing_that_only_it_has() {
+fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
     let mut state = ControlState::default();
-    (0..3).for_each(|base| drop(state.apply(&set(base, "common"))));
-    state.apply(&ControlCommand::Survived(Survival {
-        lineage: ControlLineage::first(A).next(B, Incarnation(9)),
-        reason: SurvivalReason::Evidence,
+    (0..3).for_each(|base| drop(state.apply(&set_config(base, "common"))));
+    state.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
+        cluster_generation: ClusterGeneration::first(A).next(B, Incarnation(9)),
+        reason: ForcedQuorumReason::Evidence,
         by: "policy".to_owned(),
         at_unix_ms: 7,
         revision: Revision(3),
     }));
     for base in 3..67 {
-        let outcome = state.apply(&alone(base, "alone"));
+        let outcome = state.apply(&set_config_alone(base, "alone"));
         assert!(
             matches!(outcome, ControlOutcome::ConfigSet { .. }),
             "{base}"
         );
     }
     let full = ControlOutcome::HistoryFull { count: 64 };
-    assert_eq!(state.apply(&alone(67, "one more")), full);
+    assert_eq!(state.apply(&set_config_alone(67, "one more")), full);
     assert_eq!(state.history().get(Revision(4)).unwrap().text, "alone");
-    // The other node is back, and has them all.
+    // After the peer has rejoined it has all revisions, so an ordinary commit succeeds.
     assert!(matches!(
-        state.apply(&set(67, "one more")),
+        state.apply(&set_config(67, "one more")),
         ControlOutcome::ConfigSet { .. }
     ));
 }
 
 #[test]
-fn a_candidate_is_kept_once_under_a_name_that_is_free() {
+fn config_candidate_is_stored_once_under_an_unused_name() {
     let mut state = ControlState::default();
     let kept = |name: &str| ControlOutcome::CandidateKept {
         name: Name::from(name),
     };
-    assert_eq!(state.apply(&keep("b-r4", candidate(4, "x"))), kept("b-r4"));
-    assert_eq!(state.apply(&keep("b-r4", candidate(4, "x"))), kept("b-r4"));
     assert_eq!(
-        state.apply(&keep("b-r4", candidate(4, "y"))),
+        state.apply(&keep_candidate("b-r4", candidate(4, "x"))),
+        kept("b-r4")
+    );
+    assert_eq!(
+        state.apply(&keep_candidate("b-r4", candidate(4, "x"))),
+        kept("b-r4")
+    );
+    assert_eq!(
+        state.apply(&keep_candidate("b-r4", candidate(4, "y"))),
         kept("b-r4-2")
     );
     assert_eq!(state.candidates().len(), 2);
@@ -123,12 +129,12 @@ fn a_candidate_is_kept_once_under_a_name_that_is_free() {
 }
 
 #[test]
-fn a_commit_that_the_history_holds_needs_no_candidate() {
+fn config_already_in_the_history_is_not_stored_as_a_candidate() {
     let mut state = ControlState::default();
-    state.apply(&set(0, "x"));
+    state.apply(&set_config(0, "x"));
     assert_eq!(
-        state.apply(&keep("b-r1", candidate(1, "x"))),
-        ControlOutcome::CandidateKnown {
+        state.apply(&keep_candidate("b-r1", candidate(1, "x"))),
+        ControlOutcome::CandidateInHistory {
             revision: Revision(1)
         }
     );
@@ -136,21 +142,21 @@ fn a_commit_that_the_history_holds_needs_no_candidate() {
 }
 
 #[test]
-fn candidates_without_room_are_refused_and_none_makes_way_for_another() {
+fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
     let mut state = ControlState::default();
     for revision in 0..64 {
-        state.apply(&keep("b", candidate(revision, "x")));
+        state.apply(&keep_candidate("b", candidate(revision, "x")));
     }
     let full = ControlOutcome::CandidatesFull {
         count: 64,
         bytes: 64,
     };
-    let one_more = keep("b", candidate(64, "x"));
+    let one_more = keep_candidate("b", candidate(64, "x"));
     assert_eq!(state.apply(&one_more), full);
     assert_eq!(state.candidates().len(), 64);
-    // One that is there already needs no room.
+    // A candidate that is already stored is accepted despite the limit.
     assert!(matches!(
-        state.apply(&keep("b", candidate(63, "x"))),
+        state.apply(&keep_candidate("b", candidate(63, "x"))),
         ControlOutcome::CandidateKept { .. }
     ));
 
@@ -173,9 +179,9 @@ fn candidates_without_room_are_refused_and_none_makes_way_for_another() {
 
     let large = "x".repeat(Candidates::MAX_BYTES);
     let mut state = ControlState::default();
-    state.apply(&keep("b", candidate(1, &large)));
+    state.apply(&keep_candidate("b", candidate(1, &large)));
     assert!(matches!(
-        state.apply(&keep("b", candidate(2, "x"))),
+        state.apply(&keep_candidate("b", candidate(2, "x"))),
         ControlOutcome::CandidatesFull { count: 1, .. }
     ));
 }

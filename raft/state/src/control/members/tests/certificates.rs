@@ -3,147 +3,168 @@
 use super::*;
 
 #[test]
-fn a_renewed_certificate_is_known_beside_the_old_one_until_that_expires() {
-    let mut members = inviting();
-    members.apply(&set(record(A, "a", 2), Certificates::Add));
+fn old_certificate_stays_valid_after_renewal_until_it_expires() {
+    let mut members = members_with_open_token();
+    members.apply(&set_member(record(A, "a", 2), CertificateUpdate::Add));
     for certificate in [1, 2] {
         assert_eq!(
-            members.judge(A, print(certificate)),
+            members.certificate_status(A, test_fingerprint(certificate)),
             CertificateStatus::Known
         );
     }
     let later = MembersCommand::SetMember {
         record: record(A, "a", 3),
-        certificates: Certificates::Add,
+        certificates: CertificateUpdate::Add,
         now_unix_s: 10_000,
     };
     members.apply(&later);
     assert_eq!(
-        members.judge(A, print(1)),
+        members.certificate_status(A, test_fingerprint(1)),
         CertificateStatus::OtherCertificate
     );
-    assert_eq!(members.judge(A, print(3)), CertificateStatus::Known);
-    // The same proposal a second time changes nothing.
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(3)),
+        CertificateStatus::Known
+    );
+    // Repeating the command has no effect.
     let before = members.clone();
     members.apply(&later);
     assert_eq!(members, before);
 }
 
 #[test]
-fn a_member_shows_its_newest_certificates_alone() {
-    let mut members = inviting();
+fn only_the_four_newest_certificates_of_a_member_are_accepted() {
+    let mut members = members_with_open_token();
     for certificate in 2..10 {
-        members.apply(&set(record(A, "a", certificate), Certificates::Add));
+        members.apply(&set_member(
+            record(A, "a", certificate),
+            CertificateUpdate::Add,
+        ));
     }
     assert_eq!(members.get(A).unwrap().certificates.len(), 4);
     assert_eq!(
-        members.judge(A, print(5)),
+        members.certificate_status(A, test_fingerprint(5)),
         CertificateStatus::OtherCertificate
     );
-    assert_eq!(members.judge(A, print(6)), CertificateStatus::Known);
-    assert_eq!(members.owner_of(print(6)).unwrap().id, A);
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(6)),
+        CertificateStatus::Known
+    );
+    assert_eq!(members.owner_of(test_fingerprint(6)).unwrap().id, A);
 }
 
 #[test]
-fn who_leaves_does_not_stay_by_renewing_and_is_nobody_once_removed() {
-    let mut members = inviting();
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
-    members.apply(&MembersCommand::Retire { id: B });
-    members.apply(&set(record(B, "b", 3), Certificates::Add));
+fn renewal_does_not_cancel_removal_and_removed_member_is_rejected() {
+    let mut members = members_with_open_token();
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
+    members.apply(&MembersCommand::MarkLeaving { id: B });
+    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Add));
     let leaving = members.get(B).unwrap();
-    assert_eq!(leaving.standing, MemberStanding::Leaving);
+    assert_eq!(leaving.membership_state, MembershipState::Leaving);
     members.apply(&MembersCommand::RemoveMember { id: B });
-    assert_eq!(members.judge(B, print(3)), CertificateStatus::NotAMember);
-    assert_eq!(members.owner_of(print(3)), None);
+    assert_eq!(
+        members.certificate_status(B, test_fingerprint(3)),
+        CertificateStatus::NotAMember
+    );
+    assert_eq!(members.owner_of(test_fingerprint(3)), None);
     for command in [
         MembersCommand::RemoveMember { id: B },
-        MembersCommand::Retire { id: B },
+        MembersCommand::MarkLeaving { id: B },
     ] {
         assert_eq!(members.apply(&command), MembersOutcome::NotAMember);
     }
 }
 
 #[test]
-fn a_later_certificate_may_be_a_renewal_and_an_earlier_or_a_taken_one_is_none() {
+fn unlisted_certificate_counts_as_renewal_only_if_newer_and_not_revoked() {
     let shown = |certificate, until_unix_s| CertificateRecord {
-        fingerprint: print(certificate),
+        fingerprint: test_fingerprint(certificate),
         until_unix_s,
     };
     let mut members = Members::default();
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
-    assert!(members.may_be_news(B, shown(7, 10_001)));
-    assert!(!members.may_be_news(B, shown(7, 9_999)));
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
+    assert!(members.may_be_unlisted_renewal(B, shown(7, 10_001)));
+    assert!(!members.may_be_unlisted_renewal(B, shown(7, 9_999)));
     assert!(
-        !members.may_be_news(W, shown(7, 10_001)),
-        "nobody of that number is a member"
+        !members.may_be_unlisted_renewal(W, shown(7, 10_001)),
+        "no member has that ID"
     );
-    // Both machines were taken in within one second.
-    members.apply(&set(record(B, "b", 3), Certificates::Replace));
+    // Both machines joined in the same second, so their certificates expire together.
+    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Replace));
     assert!(
-        !members.may_be_news(B, shown(2, 10_000)),
-        "its place was taken"
+        !members.may_be_unlisted_renewal(B, shown(2, 10_000)),
+        "the machine was replaced"
     );
 }
 
 #[test]
-fn the_certificate_in_use_stays_however_often_another_one_is_asked_for() {
-    let mut members = inviting();
+fn certificate_in_use_stays_valid_across_repeated_renewals() {
+    let mut members = members_with_open_token();
     let in_use = record(A, "a", 1).certificates;
     for certificate in 2..10 {
         let mut renewed = record(A, "a", certificate);
         renewed.certificates.extend(&in_use);
-        members.apply(&set(renewed, Certificates::Add));
+        members.apply(&set_member(renewed, CertificateUpdate::Add));
     }
-    assert_eq!(members.judge(A, print(1)), CertificateStatus::Known);
-    assert_eq!(members.judge(A, print(9)), CertificateStatus::Known);
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(1)),
+        CertificateStatus::Known
+    );
+    assert_eq!(
+        members.certificate_status(A, test_fingerprint(9)),
+        CertificateStatus::Known
+    );
 }
 
-/// It was agreed on where the others were not, and that lineage lost.
+/// The certificate was committed during a partition, in a cluster generation that later stepped down.
 #[test]
-fn a_certificate_that_the_list_does_not_name_can_be_renewed() {
-    let mut members = inviting();
+fn unlisted_certificate_can_be_renewed() {
+    let mut members = members_with_open_token();
     let mut renewed = record(A, "a", 7);
     renewed.certificates.extend(record(A, "a", 3).certificates);
     assert_eq!(
-        members.judge(A, print(3)),
+        members.certificate_status(A, test_fingerprint(3)),
         CertificateStatus::OtherCertificate
     );
-    let outcome = members.apply(&set(renewed, Certificates::Add));
+    let outcome = members.apply(&set_member(renewed, CertificateUpdate::Add));
     assert_eq!(outcome, MembersOutcome::MemberSet);
     for certificate in [1, 3, 7] {
         assert_eq!(
-            members.judge(A, print(certificate)),
+            members.certificate_status(A, test_fingerprint(certificate)),
             CertificateStatus::Known
         );
     }
 }
 
 #[test]
-fn a_renewal_that_a_removal_or_another_machine_has_overtaken_is_refused() {
-    let mut members = inviting();
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
+fn certificate_renewal_after_removal_or_replacement_is_refused() {
+    let mut members = members_with_open_token();
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
     let mut renewed = record(B, "b", 3);
     renewed.certificates.extend(record(B, "b", 2).certificates);
 
     let mut replaced = members.clone();
-    replaced.apply(&set(record(B, "b", 7), Certificates::Replace));
-    let outcome = replaced.apply(&set(renewed.clone(), Certificates::Add));
+    replaced.apply(&set_member(record(B, "b", 7), CertificateUpdate::Replace));
+    let outcome = replaced.apply(&set_member(renewed.clone(), CertificateUpdate::Add));
     assert_eq!(outcome, MembersOutcome::NotAMember);
-    assert_eq!(replaced.judge(B, print(7)), CertificateStatus::Known);
     assert_eq!(
-        replaced.judge(B, print(3)),
+        replaced.certificate_status(B, test_fingerprint(7)),
+        CertificateStatus::Known
+    );
+    assert_eq!(
+        replaced.certificate_status(B, test_fingerprint(3)),
         CertificateStatus::OtherCertificate
     );
 
     let by = "root".to_owned();
-    members.apply(&MembersCommand::Dismiss {
+    members.apply(&MembersCommand::StartRemoval {
         id: B,
         by,
         now_unix_s: 10,
     });
     members.apply(&MembersCommand::RemoveMember { id: B });
     for late in [renewed, record(B, "b", 3)] {
-        let outcome = members.apply(&set(late, Certificates::Add));
+        let outcome = members.apply(&set_member(late, CertificateUpdate::Add));
         assert_eq!(outcome, MembersOutcome::NotAMember);
         assert_eq!(members.get(B), None);
     }

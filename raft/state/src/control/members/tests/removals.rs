@@ -3,74 +3,96 @@
 use super::*;
 
 #[test]
-fn who_was_removed_is_told_by_whom_and_who_is_leaving_is_still_heard() {
+fn leaving_member_is_accepted_until_removed_and_removal_names_the_requester() {
     let mut members = Members::default();
-    members.apply(&set(record(A, "a", 1), Certificates::Add));
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
-    let dismiss = MembersCommand::Dismiss {
+    members.apply(&set_member(record(A, "a", 1), CertificateUpdate::Add));
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
+    let dismiss = MembersCommand::StartRemoval {
         id: B,
         by: "uid 0 on a".to_owned(),
         now_unix_s: 77,
     };
-    assert_eq!(members.apply(&dismiss), MembersOutcome::Retiring);
-    // Its vote is still needed, so that the others can agree on its end.
-    assert_eq!(members.dismissal(B, print(2)), None);
-    members.apply(&set(record(B, "b", 3), Certificates::Add));
+    assert_eq!(members.apply(&dismiss), MembersOutcome::Leaving);
+    // The member's vote is still needed to commit its removal.
+    assert_eq!(
+        members.removal_for_certificate(B, test_fingerprint(2)),
+        None
+    );
+    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Add));
     members.apply(&MembersCommand::RemoveMember { id: B });
     for shown in [2, 3] {
-        let dismissal = members.dismissal(B, print(shown)).unwrap();
-        assert_eq!(dismissal.at_unix_s, 77);
+        let removal = members
+            .removal_for_certificate(B, test_fingerprint(shown))
+            .unwrap();
+        assert_eq!(removal.at_unix_s, 77);
         let by = "uid 0 on a".to_owned();
-        assert_eq!(dismissal.cause, DismissalCause::Removed { by });
+        assert_eq!(removal.cause, RemovalCause::Removed { by });
     }
-    assert_eq!(members.dismissal(A, print(1)), None);
     assert_eq!(
-        members.dismissal(W, print(9)),
+        members.removal_for_certificate(A, test_fingerprint(1)),
+        None
+    );
+    assert_eq!(
+        members.removal_for_certificate(W, test_fingerprint(9)),
         None,
-        "nobody knows that one yet"
+        "W was never a member"
     );
     assert_eq!(members.apply(&dismiss), MembersOutcome::NotAMember);
 }
 
 #[test]
-fn of_two_nodes_that_are_removed_at_once_one_stays() {
-    let mut members = inviting();
-    members.apply(&set(record(A, "a", 1), Certificates::Add));
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
-    let dismiss = |id| MembersCommand::Dismiss {
+fn concurrent_removal_of_both_nodes_keeps_the_last_node() {
+    let mut members = members_with_open_token();
+    members.apply(&set_member(record(A, "a", 1), CertificateUpdate::Add));
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
+    let dismiss = |id| MembersCommand::StartRemoval {
         id,
         by: "uid 0".to_owned(),
         now_unix_s: 7,
     };
-    assert_eq!(members.apply(&dismiss(A)), MembersOutcome::Retiring);
+    assert_eq!(members.apply(&dismiss(A)), MembersOutcome::Leaving);
     let before = members.clone();
     assert_eq!(members.apply(&dismiss(B)), MembersOutcome::LastNode);
     assert_eq!(members, before);
-    // Whoever asks a second time is told the same.
-    assert_eq!(members.apply(&dismiss(A)), MembersOutcome::Retiring);
+    // A repeated command has the same outcome.
+    assert_eq!(members.apply(&dismiss(A)), MembersOutcome::Leaving);
     members.apply(&MembersCommand::RemoveMember { id: A });
     assert_eq!(members.apply(&dismiss(B)), MembersOutcome::LastNode);
 }
 
 #[test]
-fn a_replaced_machine_is_told_apart_from_the_one_in_its_place() {
+fn replaced_machine_is_distinguished_from_its_replacement_by_certificate() {
     let mut members = Members::default();
-    members.apply(&set(record(B, "b", 2), Certificates::Add));
-    members.apply(&set(record(B, "b", 3), Certificates::Replace));
-    let old = members.dismissal(B, print(2)).unwrap();
-    assert_eq!(old.cause, DismissalCause::Replaced);
-    assert_eq!(members.dismissal(B, print(3)), None);
-    assert_eq!(members.removal(B), None, "its number is a member's");
+    members.apply(&set_member(record(B, "b", 2), CertificateUpdate::Add));
+    members.apply(&set_member(record(B, "b", 3), CertificateUpdate::Replace));
+    let old = members
+        .removal_for_certificate(B, test_fingerprint(2))
+        .unwrap();
+    assert_eq!(old.cause, RemovalCause::Replaced);
+    assert_eq!(
+        members.removal_for_certificate(B, test_fingerprint(3)),
+        None
+    );
+    assert_eq!(members.removal(B), None, "the ID is still in use");
 }
 
 #[test]
-fn dismissals_are_forgotten_before_they_are_many() {
+fn oldest_removal_records_are_evicted_at_the_limit() {
     let mut members = Members::default();
     for certificate in 1..=100 {
-        let mode = Certificates::Replace;
-        members.apply(&set(record(B, "b", certificate), mode));
+        let mode = CertificateUpdate::Replace;
+        members.apply(&set_member(record(B, "b", certificate), mode));
     }
-    assert_eq!(members.dismissals.len(), Members::MAX_DISMISSALS);
-    assert!(members.dismissal(B, print(99)).is_some());
-    assert_eq!(members.dismissal(B, print(7)).map(|known| known.id), None);
+    assert_eq!(members.removals.len(), Members::MAX_REMOVALS);
+    assert!(
+        members
+            .removal_for_certificate(B, test_fingerprint(99))
+            .is_some()
+    );
+    assert_eq!(
+        members
+            .removal_for_certificate(B, test_fingerprint(7))
+            .map(|known| known.id),
+        None
+    );
 }

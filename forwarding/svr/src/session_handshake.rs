@@ -1,0 +1,386 @@
+//! The metadata handshake and recovery of one session, for initiator and responder.
+//!
+//! ```text
+//!  Opening, Moving ── context, acknowledgement ─────┐
+//!  Answering ── a packet without metadata ──────────┤
+//!     ┌──────────────────◄──── anything of the session, or "it exists" ──┐
+//!     ▼                                             │                    │
+//!  Active ◄─────────────────────────────────────────┘ ── silence ─► Suspect ─► Probing
+//!     │  ▲ context, acknowledgement: recovered                           │
+//!     ▼  │                                                               │
+//!   Resync ◄───────── "enable metadata", or the peer has restarted ──────┘
+//! ```
+//!
+//! A request for metadata proves only that the peer is alive. Only signed metadata about the
+//! session ends a resync.
+
+mod state;
+
+use core::time::Duration;
+
+use types::{Instant, SvrRole};
+use wire::svr::HealthCheck;
+
+pub use state::{Retries, State};
+
+/// The time between two health checks of a session.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before the context is first retransmitted in a packet of its own. The delay doubles with each retry.
+const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How often the retry interval may double. A restarted router may need a minute to learn its routes.
+const MAX_BACKOFF_DOUBLINGS: u8 = 5;
+/// After this many consecutive contexts, or contexts for this long, the flow counts as one-way, and the acknowledgement
+/// is sent in a packet of its own.
+const ONE_WAY_THRESHOLD: (u8, Duration) = (8, Duration::from_millis(500));
+/// The minimum time between two packets that the router generates for one session, so that packets in flight do not
+/// each trigger a reply.
+const MIN_CONTROL_PACKET_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Orders the signed messages of an SVR peer, also across its restarts and takeovers.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct MessageStamp {
+    /// When the peer's current process was first seen, on the local clock.
+    pub met_at: Instant,
+    /// The message's send time in Unix microseconds, on the peer's clock.
+    pub sent_us: u64,
+}
+
+/// An input to the metadata handshake of an SVR session.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Event {
+    /// A packet of the session is about to be sent to the peer.
+    Sending,
+    /// A packet without metadata was received from the peer.
+    PlainPacket,
+    /// The peer sent the session's context.
+    Context,
+    /// The peer sent the session's context and requires an acknowledgement.
+    ContextNeedsAck,
+    /// The peer acknowledged the local context.
+    Acknowledged,
+    /// The peer requested the context with *enable metadata*.
+    EnableMetadata,
+    /// The peer sent a health check for the session.
+    Check,
+    /// The peer replied to a health check with *session exists*.
+    SessionExists,
+    /// The peer restarted without its sessions at the given time.
+    PeerRestarted(Instant),
+    /// A NAT on the path to the peer lost its mappings, as detected at the given time.
+    NatRemapped(Instant),
+    /// The initiator moved the session to other waypoints, or its TCP connection is reopening.
+    Moved,
+    /// The initiator moved a non-TCP session, whose context can be sent between the new waypoints without waiting for a
+    /// data packet.
+    DatagramSessionMoved,
+    /// The peer reported that it no longer uses the session's current waypoints.
+    WaypointsAbandoned,
+    /// The responder's path is down.
+    PathDown,
+    /// The responder's path is up.
+    PathUp,
+    /// Nothing was received from the peer within the inactivity timeout.
+    InactivityTimeout,
+    /// A periodic timer event, which drives retransmissions.
+    Tick,
+}
+
+/// Metadata to send to the SVR peer, in the current packet if that is bound for the peer.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum MetadataMessage {
+    /// The context, which identifies and describes the session.
+    Context,
+    /// The acknowledgement of the peer's context.
+    Acknowledgement,
+    /// A health check, which tests whether the peer still has the session.
+    Check(HealthCheck),
+    /// The *session exists* reply to a health check.
+    SessionExists,
+    /// *Enable metadata*, sent out of band to report that the session's waypoints no longer work.
+    EnableMetadata,
+    /// The [sequence number](crate::DuplicationSequence) of a packet that is duplicated over two paths.
+    SequenceNumber(u64),
+}
+
+/// A change in the health of an SVR session, which is counted for operators.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum HealthEvent {
+    /// The session entered [`State::Suspect`].
+    Suspect,
+    /// The session entered [`State::Probing`].
+    Probing,
+    /// The peer restored the session, this long after its loss was detected.
+    Recovered(Duration),
+    /// The peer did not reply within the retry limit.
+    Lost,
+}
+
+/// The output of the metadata handshake for one event.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct HandshakeOutput {
+    /// The metadata to send to the peer.
+    pub message: Option<MetadataMessage>,
+    /// The health change to count for operators.
+    pub health_event: Option<HealthEvent>,
+}
+
+/// The metadata handshake and recovery state machine of one session.
+#[derive(Clone, Copy, Debug)]
+pub struct MetadataHandshake {
+    end: SvrRole,
+    state: State,
+    last_received_at: Instant,
+    /// When the peer last confirmed the session, or was last assumed to have lost it.
+    confirmed_at: Instant,
+    last_message: Option<MessageStamp>,
+    /// The number of consecutive contexts received, and when the first of them arrived.
+    contexts: Option<(u8, Instant)>,
+    /// No control packet is generated before this time.
+    next_control_packet_at: Instant,
+    keepalive_at: Instant,
+}
+
+impl MetadataHandshake {
+    /// Creates the handshake state: `Active` if the peer already has the session (`is_known`), or else `Opening`.
+    pub const fn new(end: SvrRole, is_known: bool, now: Instant) -> Self {
+        Self {
+            end,
+            state: if is_known {
+                State::Active
+            } else {
+                State::Opening
+            },
+            last_received_at: now,
+            confirmed_at: now,
+            last_message: None,
+            contexts: None,
+            next_control_packet_at: now,
+            keepalive_at: now,
+        }
+    }
+
+    /// The current handshake state.
+    pub const fn state(&self) -> State {
+        self.state
+    }
+
+    /// Whether the state is `Active`, in which the session's packets need no metadata.
+    pub const fn is_active(&self) -> bool {
+        matches!(self.state, State::Active)
+    }
+
+    /// When the last packet of the session that this state machine was notified of arrived from the peer.
+    pub const fn last_received_at(&self) -> Instant {
+        self.last_received_at
+    }
+
+    /// Records that the fast path received a packet from the peer at `at`.
+    pub fn record_received(&mut self, at: Instant) {
+        self.last_received_at = self.last_received_at.max(at);
+    }
+
+    /// Whether a signed message with `stamp` is newer than all earlier ones. The clocks of two machines are never
+    /// compared.
+    pub fn is_newest(&self, stamp: MessageStamp) -> bool {
+        self.last_message.is_none_or(|last| stamp > last)
+    }
+
+    /// Records `stamp`, and returns whether it is newer than all earlier ones. A replay of the message then returns
+    /// `false`.
+    pub fn accept_if_newest(&mut self, stamp: MessageStamp) -> bool {
+        let is_news = self.is_newest(stamp);
+        self.last_message = self.last_message.max(Some(stamp));
+        is_news
+    }
+
+    /// Returns whether a NAT keepalive is due, and if so starts the next `interval`.
+    pub fn take_keepalive(&mut self, interval: Duration, now: Instant) -> bool {
+        let is_due = self.keepalive_at + interval <= now;
+        if is_due {
+            self.keepalive_at = now;
+        }
+        is_due
+    }
+
+    /// Processes `event`, and returns what to send and to count.
+    pub fn handle(&mut self, event: Event, now: Instant) -> HandshakeOutput {
+        match event {
+            Event::Sending => self.on_sending(now),
+            Event::PlainPacket | Event::SessionExists => self.on_peer_alive(now, None),
+            Event::Check => self.on_peer_alive(now, Some(MetadataMessage::SessionExists)),
+            Event::Acknowledged => self.on_confirmed(State::Active, now),
+            Event::Context => self.on_context(now),
+            Event::ContextNeedsAck => HandshakeOutput {
+                message: self.rate_limited(MetadataMessage::Acknowledgement, now),
+                ..self.on_confirmed(State::Active, now)
+            },
+            Event::EnableMetadata => self.resync(now),
+            Event::PeerRestarted(at) if at > self.confirmed_at => {
+                self.confirmed_at = now;
+                self.state = State::Active;
+                self.resync(now)
+            }
+            Event::NatRemapped(at) if at > self.last_received_at && self.can_start_probing() => {
+                let due = Retries::first(now, Duration::ZERO);
+                self.enter(State::Probing(due), Some(HealthEvent::Probing))
+            }
+            Event::Moved => self.enter(State::Opening, None),
+            Event::DatagramSessionMoved => self.enter(
+                State::Moving(Retries::first(now, INITIAL_RETRY_INTERVAL)),
+                None,
+            ),
+            Event::WaypointsAbandoned => self.enter(State::AwaitingMove, None),
+            Event::PathDown if self.state != State::AwaitingMove => {
+                self.enter(State::Stranded, None)
+            }
+            Event::PathUp if self.state == State::Stranded => self.enter(State::Active, None),
+            Event::InactivityTimeout if self.is_active() => {
+                self.enter(State::Suspect, Some(HealthEvent::Suspect))
+            }
+            Event::Tick => self.tick(now),
+            Event::PeerRestarted(_)
+            | Event::NatRemapped(_)
+            | Event::PathDown
+            | Event::PathUp
+            | Event::InactivityTimeout => HandshakeOutput::default(),
+        }
+    }
+
+    /// The message to send out of band when `message` is attached to a packet of the session. A NAT or firewall that
+    /// has lost the session blocks the responder's health checks, and only the initiator can reopen it.
+    pub fn out_of_band_message(&self, say: MetadataMessage) -> Option<MetadataMessage> {
+        (say == MetadataMessage::Check(HealthCheck::Retry) && self.end == SvrRole::Responder)
+            .then_some(MetadataMessage::EnableMetadata)
+    }
+
+    const fn can_start_probing(&self) -> bool {
+        matches!(self.state, State::Active | State::Suspect)
+    }
+
+    fn on_sending(&mut self, now: Instant) -> HandshakeOutput {
+        let (message, health_event) = match &mut self.state {
+            State::Opening | State::Moving(_) | State::Answering | State::Resync(_) => {
+                (Some(MetadataMessage::Context), None)
+            }
+            State::Stranded | State::AwaitingMove => (
+                self.rate_limited(MetadataMessage::EnableMetadata, now),
+                None,
+            ),
+            State::Suspect => {
+                self.state = State::Probing(Retries::first(now, CHECK_INTERVAL));
+                (
+                    Some(MetadataMessage::Check(HealthCheck::Request)),
+                    Some(HealthEvent::Probing),
+                )
+            }
+            State::Probing(tries) if tries.next <= now => (
+                Some(MetadataMessage::Check(HealthCheck::Retry)),
+                tries.record_retry(now + CHECK_INTERVAL),
+            ),
+            State::Active | State::Probing(_) => (None, None),
+        };
+        HandshakeOutput {
+            message,
+            health_event,
+        }
+    }
+
+    /// Handles a sign that the peer has the session. It does not end a resync, because the packet may have been sent
+    /// before the peer lost the session.
+    fn on_peer_alive(&mut self, now: Instant, message: Option<MetadataMessage>) -> HandshakeOutput {
+        self.last_received_at = now;
+        self.contexts = None;
+        self.state = match self.state {
+            State::Answering | State::Active | State::Suspect | State::Probing(_) => State::Active,
+            State::Opening
+            | State::Moving(_)
+            | State::Resync(_)
+            | State::Stranded
+            | State::AwaitingMove => self.state,
+        };
+        HandshakeOutput {
+            message,
+            health_event: None,
+        }
+    }
+
+    fn on_context(&mut self, now: Instant) -> HandshakeOutput {
+        let (count, since) = self.contexts.unwrap_or((0, now));
+        let (many, long) = ONE_WAY_THRESHOLD;
+        let is_one_way = count + 1 >= many || now.saturating_since(since) >= long;
+        self.contexts = (!is_one_way).then_some((count + 1, since));
+        let next = match self.end {
+            SvrRole::Responder if !is_one_way => State::Answering,
+            SvrRole::Responder | SvrRole::Initiator => State::Active,
+        };
+        let say = is_one_way.then(|| self.rate_limited(MetadataMessage::Acknowledgement, now));
+        HandshakeOutput {
+            message: say.flatten(),
+            ..self.on_confirmed(next, now)
+        }
+    }
+
+    fn on_confirmed(&mut self, next: State, now: Instant) -> HandshakeOutput {
+        (self.last_received_at, self.confirmed_at) = (now, now);
+        let note = match self.state {
+            State::Resync(tries) => Some(HealthEvent::Recovered(now.saturating_since(tries.since))),
+            State::Opening
+            | State::Moving(_)
+            | State::Answering
+            | State::Active
+            | State::Suspect
+            | State::Probing(_)
+            | State::Stranded
+            | State::AwaitingMove => None,
+        };
+        self.enter(next, note)
+    }
+
+    fn resync(&mut self, now: Instant) -> HandshakeOutput {
+        self.state = match self.state {
+            State::Opening | State::Moving(_) | State::Resync(_) => self.state,
+            State::Answering
+            | State::Active
+            | State::Suspect
+            | State::Probing(_)
+            | State::Stranded
+            | State::AwaitingMove => State::Resync(Retries::first(now, INITIAL_RETRY_INTERVAL)),
+        };
+        HandshakeOutput {
+            message: Some(MetadataMessage::Context),
+            health_event: None,
+        }
+    }
+
+    fn tick(&mut self, now: Instant) -> HandshakeOutput {
+        let (State::Resync(tries) | State::Moving(tries)) = &mut self.state else {
+            return HandshakeOutput::default();
+        };
+        if tries.next > now {
+            return HandshakeOutput::default();
+        }
+        let health_event = tries.record_retry(
+            now + INITIAL_RETRY_INTERVAL * (1 << tries.count.min(MAX_BACKOFF_DOUBLINGS)),
+        );
+        HandshakeOutput {
+            message: Some(MetadataMessage::Context),
+            health_event,
+        }
+    }
+
+    fn rate_limited(&mut self, say: MetadataMessage, now: Instant) -> Option<MetadataMessage> {
+        let may = self.next_control_packet_at <= now;
+        if may {
+            self.next_control_packet_at = now + MIN_CONTROL_PACKET_INTERVAL;
+        }
+        may.then_some(say)
+    }
+
+    const fn enter(&mut self, state: State, health_event: Option<HealthEvent>) -> HandshakeOutput {
+        self.state = state;
+        HandshakeOutput {
+            message: None,
+            health_event,
+        }
+    }
+}

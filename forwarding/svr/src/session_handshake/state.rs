@@ -1,0 +1,84 @@
+//! Handshake states and the retry counter.
+
+use core::time::Duration;
+
+use types::Instant;
+
+use super::HealthEvent;
+
+/// A session is reported as lost after this many requests without a reply. The session is kept, and the retries
+/// continue.
+const LOST_AFTER_ATTEMPTS: u8 = 3;
+
+/// The state of an SVR session's metadata handshake.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum State {
+    /// The initiator's packets carry the context, because the session is new or has new waypoints.
+    Opening,
+    /// Like `Opening`, but the context is also sent in packets of its own, because only the responder may have traffic.
+    Moving(Retries),
+    /// The responder's packets carry the context.
+    Answering,
+    /// The handshake is complete, and packets carry no metadata.
+    Active,
+    /// Nothing was received from the peer within the inactivity timeout.
+    Suspect,
+    /// Health checks are being sent to test whether the peer still has the session.
+    Probing(Retries),
+    /// The peer has lost the session, and the context is being sent again.
+    Resync(Retries),
+    /// The responder's path is down, and only the initiator can choose another.
+    Stranded,
+    /// The initiator has chosen another path, and needs the sequence numbers of a TCP segment to move the session
+    /// there.
+    AwaitingMove,
+}
+
+/// The retry state of a request that has had no reply.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct Retries {
+    pub(super) since: Instant,
+    pub(super) next: Instant,
+    pub(super) count: u8,
+}
+
+impl State {
+    /// The state's name in operator output.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Answering => "answering",
+            Self::Active => "active",
+            Self::Suspect => "suspect",
+            Self::Probing(tries) | Self::Resync(tries) | Self::Moving(tries)
+                if tries.is_exhausted() =>
+            {
+                "lost"
+            }
+            Self::Moving(_) => "moving",
+            Self::Probing(_) => "probing",
+            Self::Resync(_) => "resync",
+            Self::Stranded | Self::AwaitingMove => "stranded",
+        }
+    }
+}
+
+impl Retries {
+    pub(super) fn first(now: Instant, wait: Duration) -> Self {
+        Self {
+            since: now,
+            next: now + wait,
+            count: 1,
+        }
+    }
+
+    pub(super) fn record_retry(&mut self, next: Instant) -> Option<HealthEvent> {
+        self.next = next;
+        self.count = self.count.saturating_add(1);
+        (self.count == LOST_AFTER_ATTEMPTS + 1).then_some(HealthEvent::Lost)
+    }
+
+    const fn is_exhausted(self) -> bool {
+        self.count > LOST_AFTER_ATTEMPTS
+    }
+}

@@ -1,0 +1,377 @@
+//! A pair without a witness in which the remaining node forces a quorum automatically.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use integration::consensus::{ClusterStatus, ForcedQuorumRecord};
+use integration::partition::DataNetwork::{Lan, Wan};
+use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
+use lab::cluster::Member;
+use lab::harness::{Case, case};
+use lab::link::Cut;
+use lab::sandbox::Sandbox;
+use lab::topology::files::HOLD_TIME;
+use lab::topology::pair_witness::{CLIENT, SERVER};
+use lab::topology::{QuorumMode, Side};
+use lab::traffic::unix_nanos;
+
+use crate::TANDEM;
+use crate::support::Load;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(surviving_node_forces_quorum_and_its_peer_rejoins),
+    case!(isolated_node_does_not_force_quorum_and_rejoins_its_peer).slow(),
+    case!(when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate).slow(),
+    case!(no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan).slow(),
+    case!(no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only).slow(),
+    case!(no_quorum_is_forced_automatically_in_a_cluster_with_a_witness).slow(),
+];
+
+/// The number of TCP connections in each test.
+const CONNECTIONS: u32 = 20;
+/// Long enough for the conditions of a forced quorum to be met, if they ever will be: peer silence and tie-breaker
+/// replies.
+const OBSERVATION_TIME: Duration = HOLD_TIME.saturating_mul(3);
+
+fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, gone) = start(sandbox)?;
+    let left = gone.other();
+    let mut load = Load::start(&pair, CONNECTIONS)?;
+    pair.wait_for_replication(load.sessions())?;
+
+    pair.kill(Member::Node(gone))?;
+    let killed_at = unix_nanos();
+    let alone = wait_for_forced_quorum(&pair, left)?;
+    let took = Duration::from_nanos(unix_nanos().saturating_sub(killed_at));
+    ensure!(took >= HOLD_TIME, "it has waited for {took:?} only");
+    let [forced_quorum] = alone.forced_quorums.as_slice() else {
+        bail!("{alone:?}");
+    };
+    ensure!(
+        forced_quorum.matches(2, left.name(), "evidence") && forced_quorum.by == "policy",
+        "{alone:?}"
+    );
+    let ha = pair.wait_for_verdict(left, "unprotected")?;
+    ensure!(
+        ha.pointer("/leaders/control") == Some(&left.name().into()),
+        "{ha}"
+    );
+    load.wait_until_flowing()?;
+    load.open(&pair, 5)?;
+    let text = pair.with_tenant("alone")?;
+    pair.commit(left, &text)?
+        .expect_success("Configuration 2 is committed")?;
+
+    pair.start(Member::Node(gone))?;
+    ensure!(pair.wait_until_ready()? == left, "the role has moved");
+    let together = pair.wait_until_settled()?;
+    ensure!(together.generation == alone.generation, "{together:?}");
+    ensure!(
+        together.forced_quorums == alone.forced_quorums,
+        "{together:?}"
+    );
+    ensure!(together.candidates.is_empty(), "{together:?}");
+    ensure!(pair.wait_for_same_config()? == text);
+    wait_until_protected(&pair)?;
+    pair.wait_for_replication(load.sessions())?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
+}
+
+/// The node's links keep their carrier, so it stays active. Only the unreachable tie-breakers show that it is the
+/// isolated one.
+fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, cut_off) = start(sandbox)?;
+    let left = cut_off.other();
+    let load = Load::start(&pair, CONNECTIONS)?;
+    pair.wait_for_replication(load.sessions())?;
+
+    pair.partition(cut_off, &[Lan, Wan])?;
+    let alone = wait_for_forced_quorum(&pair, left)?;
+    let text = pair.with_tenant("alone")?;
+    pair.commit(left, &text)?
+        .expect_success("Configuration 2 is committed")?;
+    pair.wait_for_cluster_status(cut_off, "no anchor", |seen| {
+        seen.state == "waiting" && seen.has_reason("no anchor answers")
+    })?;
+    let refused = pair.commit(cut_off, &pair.with_tenant("lost")?)?;
+    refused.expect_exit(
+        1,
+        &["nothing was changed", "tandem request cluster force-quorum"],
+    )?;
+    wait::throughout(OBSERVATION_TIME, || {
+        let seen = pair.cluster_status(cut_off)?;
+        ensure!(
+            seen.generation.0 == 1 && seen.state == "waiting",
+            "{seen:?}"
+        );
+        Ok(())
+    })?;
+    load.wait_until_flowing()?;
+
+    pair.heal_partition(cut_off, &[Lan, Wan])?;
+    pair.wait_until_ready()?;
+    let together = pair.wait_until_settled()?;
+    ensure!(together.generation == alone.generation, "{together:?}");
+    ensure!(together.candidates.is_empty(), "{together:?}");
+    ensure!(pair.wait_for_same_config()? == text);
+    wait_until_protected(&pair)?;
+    load.wait_until_flowing()?;
+    load.stop_and_verify()
+}
+
+/// One node keeps the LAN and the other the WAN, so each reaches a tie-breaker but not its peer.
+fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first) = start(sandbox)?;
+    let second = first.other();
+    pair.partition(first, &[Wan])?;
+    pair.partition(second, &[Lan])?;
+    let texts = [first, second].map(|side| pair.with_tenant(&format!("of-{}", side.name())));
+    let [of_first, of_second] = texts;
+    let (of_first, of_second) = (of_first?, of_second?);
+    for (side, text) in [(first, &of_first), (second, &of_second)] {
+        wait_for_forced_quorum(&pair, side)?;
+        pair.commit(side, text)?
+            .expect_success("Configuration 2 is committed")?;
+    }
+
+    pair.heal_partition(first, &[Wan])?;
+    pair.heal_partition(second, &[Lan])?;
+    let owner = pair.wait_until_ready()?;
+    let kept = |seen: &ClusterStatus| !seen.candidates.is_empty();
+    pair.wait_for_cluster_status(first, "a candidate", kept)?;
+    let together = pair.wait_until_settled()?;
+    let (winner, won, lost) = if together.generation.1 == first.name() {
+        (first, &of_first, &of_second)
+    } else {
+        (second, &of_second, &of_first)
+    };
+    ensure!(
+        together.generation == (2, winner.name().into()),
+        "{together:?}"
+    );
+    let name = format!("{}-r2", winner.other().name());
+    ensure!(together.candidates == [name.clone()], "{together:?}");
+    wait_for_both_forced_quorum_records(&pair, winner)?;
+    ensure!(
+        pair.wait_for_same_config()? == *won,
+        "the winner's text runs"
+    );
+    for side in Side::BOTH {
+        let shown = pair.run_cli(side, &["show", "config", "--candidate", &name])?;
+        shown.expect_success(lost)?;
+        expect_candidate_reported(&pair, side, &name)?;
+    }
+    ensure!(pair.wait_until_ready()? == owner, "the role has moved");
+
+    let drop = ["request", "cluster", "drop-candidate", &name];
+    pair.run_cli(first, &drop)?.expect_success("is deleted")?;
+    wait_until_protected(&pair)?;
+    ensure!(pair.wait_until_settled()?.candidates.is_empty());
+    pair.wait_for_replication(0)?;
+    Ok(())
+}
+
+/// Waits until both nodes list both forced quorums, including that of the node that stepped down.
+fn wait_for_both_forced_quorum_records(pair: &Pair, winner: Side) -> Result<()> {
+    for side in Side::BOTH {
+        pair.wait_for_cluster_status(side, "who went on", |seen| {
+            let founders = seen.forced_quorums.iter();
+            let gave_way = |of: Side| {
+                let bootstrap_node =
+                    |forced_quorum: &&ForcedQuorumRecord| forced_quorum.node == of.name();
+                founders
+                    .clone()
+                    .find(bootstrap_node)
+                    .map(|it| it.stepped_down)
+            };
+            let known = [winner, winner.other()].map(gave_way);
+            founders.len() == 2 && known == [Some(false), Some(true)]
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks that a node reports the candidate `name` in `show ha`, and once in its log.
+fn expect_candidate_reported(pair: &Pair, side: Side, name: &str) -> Result<()> {
+    wait::until("the check of candidates", || {
+        let ha = pair.wait_for_verdict(side, "degraded")?;
+        let checks = ha.get("checks").context("checks")?.to_string();
+        ensure!(
+            checks.contains("\"candidates\"") && checks.contains(name),
+            "{checks}"
+        );
+        Ok(Some(()))
+    })?;
+    let log = pair.log_tail(Member::Node(side), 10_000);
+    let count = log.matches("event=\"candidate\"").count();
+    ensure!(count == 1, "it was told {count} times:\n{log}");
+    Ok(())
+}
+
+/// Heartbeats and Raft are cut. A standby sends nothing on the LAN by itself, so the active node must probe it.
+fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox) -> Result<()> {
+    let (mut pair, active) = start_advertising(sandbox, VRRP_ONLY_ADVERTISEMENT_MS)?;
+    let load = Load::start(&pair, CONNECTIONS)?;
+    pair.wait_for_replication(load.sessions())?;
+    let before = pair.cluster_status(active)?;
+
+    pair.network.cut_ha(active)?;
+    // While an election is still possible, commits are attempted and their outcome is unknown.
+    for side in Side::BOTH {
+        pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
+            let settled =
+                seen.state == "waiting" && !seen.has_reason("an election may be under way");
+            settled && seen.has_reason("the peer is heard on")
+        })?;
+    }
+    let refused = pair.commit(active, &pair.with_tenant("lost")?)?;
+    refused.expect_exit(
+        1,
+        &["nothing was changed", "is still running and reachable on"],
+    )?;
+    let survive = pair.run_cli(active, &["request", "cluster", "survive"])?;
+    survive.expect_exit(5, &["the peer is heard on", "--force"])?;
+    let thaw = pair.run_cli(active, &["request", "cluster", "thaw"])?;
+    thaw.expect_exit(1, &["the peer is heard on", "it is still running"])?;
+    pair.expect_no_failover(active, OBSERVATION_TIME)?;
+    for side in Side::BOTH {
+        let seen = pair.cluster_status(side)?;
+        ensure!(seen.generation == before.generation, "{seen:?}");
+    }
+    load.wait_until_flowing()?;
+
+    pair.network.restore_ha(active)?;
+    ensure!(pair.wait_until_ready()? == active, "the role has moved");
+    ensure!(pair.wait_until_settled()? == before);
+    let text = pair.with_tenant("together")?;
+    pair.commit(active, &text)?
+        .expect_success("Configuration 2 is committed")?;
+    ensure!(pair.wait_for_same_config()? == text);
+    wait_until_protected(&pair)?;
+    load.stop_and_verify()
+}
+
+/// Cuts the HA links of a pair whose VRRP interfaces have only IPv6 addresses.
+fn no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only(sandbox: &Sandbox) -> Result<()> {
+    let files = PairOptions {
+        quorum_mode: QuorumMode::ForceQuorum,
+        edit: &|_, text| without_ipv4(text),
+        ..PairOptions::default()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    wait_until_protected(&pair)?;
+    pair.network.cut_ha(active)?;
+    for side in Side::BOTH {
+        pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
+            let received =
+                ["lan0", "wan0"].map(|on| seen.has_reason(&format!("the peer is heard on {on}")));
+            seen.state == "waiting" && received == [true; 2]
+        })?;
+    }
+    pair.expect_no_failover(active, OBSERVATION_TIME)
+}
+
+/// The policy would allow the isolated node to force a quorum, but its peer still commits with the witness, and those
+/// commits must stand.
+fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandbox) -> Result<()> {
+    let policy = |name: &str, text: &str| match name {
+        "node.toml" if !text.contains("node = \"witness\"") => {
+            let tie_breakers = format!("anchors = [\"{CLIENT}\", \"{SERVER}\"]");
+            format!(
+                "{text}\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"2s\"\n{tie_breakers}\n"
+            )
+        }
+        _ => text.to_owned(),
+    };
+    let files = PairOptions {
+        edit: &policy,
+        ..PairOptions::default()
+    };
+    let (mut pair, first) = Pair::start_all(sandbox, TANDEM, files)?;
+    let second = first.other();
+    pair.partition(first, &[Wan])?;
+    let lan = &pair.network.node(second).lan;
+    pair.network.cut(second, lan, Cut::Silent)?;
+
+    let text = pair.with_tenant("with-the-witness")?;
+    wait::until("the other node to agree with the witness", || {
+        pair.commit(second, &text)?
+            .expect_success("Configuration 2 is committed")?;
+        Ok(Some(()))
+    })?;
+    wait::throughout(OBSERVATION_TIME, || {
+        let seen = pair.cluster_status(first)?;
+        ensure!(seen.generation.0 == 1, "{seen:?}");
+        Ok(())
+    })?;
+    let survive = pair.run_cli(first, &["request", "cluster", "survive"])?;
+    survive.expect_exit(
+        5,
+        &["the witness (witness) does not answer either", "--force"],
+    )?;
+
+    pair.network.restore(second, lan)?;
+    pair.heal_partition(first, &[Wan])?;
+    pair.wait_until_ready()?;
+    let together = pair.wait_until_settled()?;
+    ensure!(
+        together.forced_quorums.is_empty() && together.candidates.is_empty(),
+        "{together:?}"
+    );
+    ensure!(pair.wait_for_same_config()? == text);
+    Ok(())
+}
+
+/// A configuration whose interfaces have no IPv4 address.
+fn without_ipv4(text: &str) -> String {
+    let mut kept = String::new();
+    let mut lines = text.lines();
+    while let Some(line) = lines.next() {
+        let mut words = line.split_whitespace();
+        let word = (words.next(), words.next());
+        let is_ipv4 = |address: &str| address.parse::<Ipv4Addr>().is_ok();
+        if let (Some("address"), Some(address)) = word
+            && is_ipv4(address)
+        {
+            lines.by_ref().find(|line| line.trim() == "exit");
+        } else if word != (Some("source-nat"), Some("true")) {
+            kept = kept + line + "\n";
+        }
+    }
+    kept
+}
+
+/// Starts a pair whose nodes may force a quorum automatically. Also returns the active side.
+fn start(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    start_advertising(sandbox, PairOptions::default().advertisement_ms)
+}
+
+fn start_advertising(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Side)> {
+    let files = PairOptions {
+        quorum_mode: QuorumMode::ForceQuorum,
+        advertisement_ms,
+        ..PairOptions::default()
+    };
+    let (pair, active) = Pair::start_all(sandbox, TANDEM, files)?;
+    wait_until_protected(&pair)?;
+    Ok((pair, active))
+}
+
+fn wait_until_protected(pair: &Pair) -> Result<()> {
+    for side in Side::BOTH {
+        pair.wait_for_verdict(side, "protected")?;
+    }
+    Ok(())
+}
+
+/// Waits until a node has forced a quorum and its new cluster generation is settled.
+fn wait_for_forced_quorum(pair: &Pair, side: Side) -> Result<ClusterStatus> {
+    let own = (2, side.name().to_owned());
+    pair.wait_for_cluster_status(side, "a generation of its own", |seen| {
+        seen.generation == own && seen.state == "settled"
+    })
+}

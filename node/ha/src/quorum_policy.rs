@@ -1,0 +1,238 @@
+//! Decides whether a node may force quorum without its peer.
+//!
+//! One of two nodes has no majority and cannot distinguish a dead peer from a partition. It forces quorum only if every
+//! check passes for the configured hold time:
+//!
+//! ```text
+//!   quorum ─────────────────────────────────────────────► HasQuorum
+//!   no quorum, for less than an election takes ─────────► Waiting
+//!   no quorum, policy is witness or freeze ─────────────► Frozen
+//!   no quorum, policy is survive:
+//!        an HA link is up, or the peer's advertisements arrive ───► Waiting, and silence restarts
+//!        silence is shorter than the hold time ───────────────────► Waiting
+//!        no tie-breaker replies: this node may be isolated ───────► Waiting
+//!        otherwise ───────────────────────────────────────────────► Forcing, and Action::ForceQuorum
+//! ```
+//!
+//! Silence counts only while this node is running. After a local stall the peer's packets may still be queued in the
+//! kernel, so the stall is excluded and an extra delay applies.
+
+use core::time::Duration;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use types::{Instant, Name};
+
+mod reason;
+#[cfg(test)]
+mod tests;
+
+pub use reason::{QuorumDecision, WaitReason};
+
+/// A loss of quorum shorter than this is attributed to an election or a slow disk.
+pub const ELECTION_GRACE: Duration = Duration::from_secs(2);
+/// A longer gap between two samples means that this node was stalled.
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
+/// Minimum wait after a stall, so that packets queued in the kernel are received first.
+const POST_STALL_DELAY: Duration = Duration::from_secs(1);
+/// Delay before forcing a quorum again if the previous attempt had no effect.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What a node does when the control group has no quorum.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum QuorumLossPolicy {
+    /// The witness's vote decides, and the node without it waits.
+    Witness,
+    /// The configuration is read-only until the peer is back or an operator confirms that it is off.
+    Freeze,
+    /// The node forces a quorum once all checks show that the peer is down.
+    Survive {
+        /// How long the peer must have been silent on all paths.
+        hold: Duration,
+    },
+}
+
+/// Inputs to the force-quorum decision, sampled ten times a second.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct QuorumFacts {
+    /// Whether the control group has a quorum.
+    pub quorum: bool,
+    /// The HA links on which the peer's heartbeats arrive.
+    pub links_up: Vec<Name>,
+    /// The shared interfaces on which the peer has advertised since the last sample or, as a standby, replies to
+    /// probes.
+    pub adverts_on: Vec<Name>,
+    /// Each configured tie-breaker address, and whether it has replied recently.
+    pub tie_breakers: Vec<(IpAddr, bool)>,
+}
+
+/// An input to the state machine.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Event {
+    /// A new sample of the quorum and the peer's reachability.
+    Sample(QuorumFacts),
+}
+
+/// An action for the caller to perform.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum Action {
+    /// The decision has changed, and should be reported to operators.
+    Report(QuorumDecision),
+    /// Force a quorum: start a new cluster generation with only this node.
+    ForceQuorum {
+        /// How long the peer has been silent on all paths.
+        silent_for: Duration,
+    },
+}
+
+/// The state machine that decides when to force quorum.
+#[derive(Clone, Debug)]
+pub struct ForceQuorumMachine {
+    policy: QuorumLossPolicy,
+    verdict: QuorumDecision,
+    last_sample_at: Option<Instant>,
+    /// Since when there has been no quorum.
+    no_quorum_since: Option<Instant>,
+    /// Since when nothing has been received from the peer.
+    silent_since: Option<Instant>,
+    /// When a quorum was last forced.
+    tried_at: Option<Instant>,
+}
+
+impl ForceQuorumMachine {
+    /// Creates the state machine, initially assuming a quorum.
+    pub const fn new(policy: QuorumLossPolicy) -> Self {
+        Self {
+            policy,
+            verdict: QuorumDecision::HasQuorum,
+            last_sample_at: None,
+            no_quorum_since: None,
+            silent_since: None,
+            tried_at: None,
+        }
+    }
+
+    /// The latest decision.
+    pub const fn verdict(&self) -> &QuorumDecision {
+        &self.verdict
+    }
+
+    /// When the decision may change through time alone. The next sample is due by then.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let lacking_since = self.no_quorum_since?;
+        let grace_ends_at = lacking_since + ELECTION_GRACE;
+        match self.policy {
+            QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => Some(grace_ends_at),
+            QuorumLossPolicy::Survive { hold } => {
+                let held = self.silent_since? + hold;
+                Some(grace_ends_at.max(held))
+            }
+        }
+    }
+
+    /// Processes a sample, and returns the actions to perform.
+    pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        let Event::Sample(facts) = event;
+        self.update_timers(&facts, now);
+        self.last_sample_at = Some(now);
+        let verdict = self.decide(&facts, now);
+        let mut actions = Vec::new();
+        if !verdict.is_equivalent(&self.verdict) {
+            actions.push(Action::Report(verdict.clone()));
+        }
+        self.verdict = verdict;
+        if self.verdict == QuorumDecision::Forcing {
+            let due = self
+                .tried_at
+                .is_none_or(|tried| now - tried >= RETRY_INTERVAL);
+            if let Some(since) = self.silent_since.filter(|_| due) {
+                self.tried_at = Some(now);
+                actions.push(Action::ForceQuorum {
+                    silent_for: now - since,
+                });
+            }
+        } else {
+            self.tried_at = None;
+        }
+        actions
+    }
+
+    /// Updates since when the quorum has been lost, and since when the peer has been silent.
+    fn update_timers(&mut self, facts: &QuorumFacts, now: Instant) {
+        self.no_quorum_since = if facts.quorum {
+            None
+        } else {
+            self.no_quorum_since.or(Some(now))
+        };
+        if !facts.links_up.is_empty() || !facts.adverts_on.is_empty() {
+            self.silent_since = None;
+            return;
+        }
+        let since = self.silent_since.unwrap_or(now);
+        let gap = self
+            .last_sample_at
+            .map_or(Duration::ZERO, |last| now - last);
+        self.silent_since = Some(if gap > STALL_THRESHOLD {
+            self.exclude_stall(since, gap, now)
+        } else {
+            since
+        });
+    }
+
+    /// Moves the start of the peer's silence forward, to exclude a local stall of length `asleep`.
+    fn exclude_stall(&self, since: Instant, gap: Duration, now: Instant) -> Instant {
+        let moved = since + gap;
+        let hold = match self.policy {
+            QuorumLossPolicy::Survive { hold } => hold,
+            QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => Duration::ZERO,
+        };
+        // At least `POST_STALL_DELAY` of the hold time remains, however long the peer has been silent.
+        let counted = now
+            .saturating_since(moved)
+            .min(hold.saturating_sub(POST_STALL_DELAY));
+        Instant::from_nanos(now.as_nanos().saturating_sub(nanos(counted)))
+    }
+
+    fn decide(&self, facts: &QuorumFacts, now: Instant) -> QuorumDecision {
+        let Some(lacking_since) = self.no_quorum_since else {
+            return QuorumDecision::HasQuorum;
+        };
+        let lacking = now - lacking_since;
+        let mut reasons = Vec::new();
+        if lacking < ELECTION_GRACE {
+            reasons.push(WaitReason::Election {
+                left: ELECTION_GRACE.saturating_sub(lacking),
+            });
+        }
+        let hold = match self.policy {
+            QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze if !reasons.is_empty() => {
+                return QuorumDecision::Waiting(reasons);
+            }
+            QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => return QuorumDecision::Frozen,
+            QuorumLossPolicy::Survive { hold } => hold,
+        };
+        let received = |name: &Name| WaitReason::PeerReachable { on: name.clone() };
+        reasons.extend(facts.links_up.iter().map(received));
+        reasons.extend(facts.adverts_on.iter().map(received));
+        let silent = self
+            .silent_since
+            .map_or(Duration::ZERO, |since| now - since);
+        if silent < hold {
+            reasons.push(WaitReason::Hold {
+                left: hold.saturating_sub(silent),
+            });
+        }
+        if !facts.tie_breakers.iter().any(|(_, answers)| *answers) {
+            reasons.push(WaitReason::NoTieBreaker);
+        }
+        if reasons.is_empty() {
+            QuorumDecision::Forcing
+        } else {
+            QuorumDecision::Waiting(reasons)
+        }
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,119 @@
+//! The force-quorum decision and the reasons for deferring it.
+
+use core::fmt;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+
+/// The force-quorum decision.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum QuorumDecision {
+    /// The control group has a quorum.
+    HasQuorum,
+    /// There is no quorum, and these reasons prevent acting on that yet.
+    Waiting(Vec<WaitReason>),
+    /// There is no quorum, and the policy waits for the peer's return or for an operator.
+    Frozen,
+    /// All checks show that the peer is down, so this node forces a quorum.
+    Forcing,
+}
+
+impl QuorumDecision {
+    /// The decision's name in command output.
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::HasQuorum => "settled",
+            Self::Waiting(_) => "waiting",
+            Self::Frozen => "frozen",
+            Self::Forcing => "surviving",
+        }
+    }
+
+    /// Whether both decisions are equal, ignoring the remaining times.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Waiting(mine), Self::Waiting(theirs)) => {
+                mine.len() == theirs.len()
+                    && mine
+                        .iter()
+                        .zip(theirs)
+                        .all(|(mine, theirs)| mine.is_equivalent(theirs))
+            }
+            (
+                Self::HasQuorum | Self::Waiting(_) | Self::Frozen | Self::Forcing,
+                Self::HasQuorum | Self::Waiting(_) | Self::Frozen | Self::Forcing,
+            ) => self == other,
+        }
+    }
+}
+
+impl fmt::Display for QuorumDecision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+/// Why a node does not force quorum yet.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub enum WaitReason {
+    /// The loss of quorum may be only a leader election.
+    Election {
+        /// The time left until an election is ruled out.
+        left: Duration,
+    },
+    /// Messages from the peer still arrive.
+    PeerReachable {
+        /// The HA link or shared interface on which they arrive.
+        on: Name,
+    },
+    /// The peer has not been silent for long enough.
+    Hold {
+        /// The remaining hold time.
+        left: Duration,
+    },
+    /// No tie-breaker replies, so this node may be the isolated one.
+    NoTieBreaker,
+}
+
+impl WaitReason {
+    fn is_equivalent(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Election { .. }, Self::Election { .. })
+            | (Self::Hold { .. }, Self::Hold { .. }) => true,
+            (
+                Self::Election { .. }
+                | Self::PeerReachable { .. }
+                | Self::Hold { .. }
+                | Self::NoTieBreaker,
+                Self::Election { .. }
+                | Self::PeerReachable { .. }
+                | Self::Hold { .. }
+                | Self::NoTieBreaker,
+            ) => self == other,
+        }
+    }
+}
+
+impl fmt::Display for WaitReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Election { left } => {
+                write!(
+                    f,
+                    "an election may be under way for {} ms",
+                    left.as_millis()
+                )
+            }
+            Self::PeerReachable { on } => write!(f, "the peer is heard on {on}"),
+            Self::Hold { left } => {
+                write!(
+                    f,
+                    "the peer must stay silent for {} ms more",
+                    left.as_millis()
+                )
+            }
+            Self::NoTieBreaker => f.write_str("no anchor answers: this node may be isolated"),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Tests of each force-quorum rule and its timing.
+
+use super::*;
+
+const HOLD: Duration = Duration::from_secs(3);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+fn at(ms: u64) -> Instant {
+    Instant::START + Duration::from_millis(ms)
+}
+
+fn healthy() -> QuorumFacts {
+    QuorumFacts {
+        quorum: true,
+        links_up: vec![Name::from("ha0")],
+        adverts_on: Vec::new(),
+        tie_breakers: vec![
+            ("192.0.2.254".parse().unwrap(), true),
+            ("198.51.100.254".parse().unwrap(), false),
+        ],
+    }
+}
+
+fn silent() -> QuorumFacts {
+    QuorumFacts {
+        quorum: false,
+        links_up: Vec::new(),
+        ..healthy()
+    }
+}
+
+/// Drives the state machine with one sample every 100 ms.
+struct Harness {
+    machine: ForceQuorumMachine,
+    now_ms: u64,
+}
+
+impl Harness {
+    fn new(policy: QuorumLossPolicy) -> Self {
+        let mut watch = Self {
+            machine: ForceQuorumMachine::new(policy),
+            now_ms: 0,
+        };
+        assert_eq!(watch.sample(&healthy()), []);
+        watch
+    }
+
+    fn with_survive_policy() -> Self {
+        Self::new(QuorumLossPolicy::Survive { hold: HOLD })
+    }
+
+    fn sample(&mut self, facts: &QuorumFacts) -> Vec<Action> {
+        let event = Event::Sample(facts.clone());
+        self.machine.handle(event, at(self.now_ms))
+    }
+
+    /// Feeds the same facts for `duration`, and returns the times in milliseconds at which a quorum was forced.
+    fn run_for(&mut self, facts: &QuorumFacts, duration: Duration) -> Vec<u64> {
+        let mut attempts = Vec::new();
+        for _ in 0..duration.as_millis() / SAMPLE_INTERVAL.as_millis() {
+            self.now_ms += 100;
+            for action in self.sample(facts) {
+                match action {
+                    Action::ForceQuorum { silent_for } => {
+                        assert!(silent_for >= HOLD);
+                        attempts.push(self.now_ms);
+                    }
+                    Action::Report(_) => {}
+                }
+            }
+        }
+        attempts
+    }
+
+    fn wait_reasons(&self) -> &[WaitReason] {
+        match self.machine.verdict() {
+            QuorumDecision::Waiting(doubts) => doubts,
+            QuorumDecision::HasQuorum | QuorumDecision::Frozen | QuorumDecision::Forcing => &[],
+        }
+    }
+}
+
+#[test]
+fn quorum_is_forced_after_the_peer_is_silent_for_the_hold_time() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(watch.run_for(&silent(), Duration::from_secs(4)), [3100]);
+    assert_eq!(watch.machine.verdict(), &QuorumDecision::Forcing);
+}
+
+#[test]
+fn forcing_a_quorum_is_retried_until_it_takes_effect() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(
+        watch.run_for(&silent(), Duration::from_secs(7)),
+        [3100, 5100]
+    );
+    let alone = QuorumFacts {
+        quorum: true,
+        ..silent()
+    };
+    assert_eq!(watch.run_for(&alone, Duration::from_secs(7)), []);
+    assert_eq!(watch.machine.verdict(), &QuorumDecision::HasQuorum);
+}
+
+#[test]
+fn flapping_ha_link_restarts_the_hold_time() {
+    let mut watch = Harness::with_survive_policy();
+    let flap = QuorumFacts {
+        links_up: vec![Name::from("ha1")],
+        ..silent()
+    };
+    for _ in 0..10 {
+        assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+        assert_eq!(watch.run_for(&flap, SAMPLE_INTERVAL), []);
+    }
+    assert_eq!(
+        watch.wait_reasons(),
+        [
+            WaitReason::PeerReachable {
+                on: Name::from("ha1")
+            },
+            WaitReason::Hold { left: HOLD }
+        ]
+    );
+}
+
+#[test]
+fn single_advertisement_from_the_peer_restarts_the_hold_time() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+    let advert = QuorumFacts {
+        adverts_on: vec![Name::from("lan")],
+        ..silent()
+    };
+    assert_eq!(watch.run_for(&advert, SAMPLE_INTERVAL), []);
+    assert_eq!(watch.run_for(&silent(), Duration::from_secs(3)), []);
+    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL), [6_100]);
+}
+
+#[test]
+fn quorum_is_not_forced_while_no_tie_breaker_replies() {
+    let mut watch = Harness::with_survive_policy();
+    let mut facts = silent();
+    for (_, answers) in &mut facts.tie_breakers {
+        *answers = false;
+    }
+    assert_eq!(watch.run_for(&facts, Duration::from_mins(1)), []);
+    assert_eq!(watch.wait_reasons(), [WaitReason::NoTieBreaker]);
+    facts.tie_breakers.clear();
+    assert_eq!(watch.run_for(&facts, Duration::from_mins(1)), []);
+    // The peer's earlier silence still counts once a tie-breaker replies.
+    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+}
+
+#[test]
+fn silent_ha_links_do_not_force_a_quorum_while_one_exists() {
+    let mut watch = Harness::with_survive_policy();
+    let alone = QuorumFacts {
+        quorum: true,
+        ..silent()
+    };
+    assert_eq!(watch.run_for(&alone, Duration::from_mins(1)), []);
+    // The links were silent for long; the quorum has only just gone.
+    assert_eq!(watch.run_for(&silent(), ELECTION_GRACE), []);
+    assert!(matches!(
+        watch.wait_reasons(),
+        [WaitReason::Election { .. }]
+    ));
+    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+}
+
+#[test]
+fn witness_and_freeze_policies_never_force_a_quorum() {
+    for policy in [QuorumLossPolicy::Witness, QuorumLossPolicy::Freeze] {
+        let mut watch = Harness::new(policy);
+        assert_eq!(watch.run_for(&silent(), ELECTION_GRACE), []);
+        assert!(matches!(
+            watch.wait_reasons(),
+            [WaitReason::Election { .. }]
+        ));
+        assert_eq!(watch.run_for(&silent(), Duration::from_mins(10)), []);
+        assert_eq!(watch.machine.verdict(), &QuorumDecision::Frozen);
+    }
+}
+
+#[test]
+fn stalled_node_waits_one_second_before_forcing_a_quorum() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(watch.run_for(&silent(), Duration::from_millis(2_900)), []);
+    // A stall of ten seconds, during which the peer may have been sending.
+    watch.now_ms += 10_000;
+    assert_eq!(watch.run_for(&silent(), Duration::from_secs(1)), []);
+    assert_eq!(watch.run_for(&silent(), SAMPLE_INTERVAL).len(), 1);
+}
+
+#[test]
+fn local_stall_does_not_count_towards_the_hold_time() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(watch.run_for(&silent(), Duration::from_secs(1)), []);
+    watch.now_ms += 60_000;
+    assert_eq!(watch.run_for(&silent(), Duration::from_secs(2)), []);
+    assert_eq!(
+        watch.run_for(&silent(), Duration::from_millis(300)).len(),
+        1
+    );
+}
+
+#[test]
+fn decision_changes_are_reported_once_ignoring_countdowns() {
+    let mut watch = Harness::with_survive_policy();
+    let mut reports = Vec::new();
+    for facts in [silent(), silent(), silent(), healthy()] {
+        watch.now_ms += 100;
+        reports.extend(watch.sample(&facts));
+    }
+    assert!(
+        matches!(
+            reports.as_slice(),
+            [
+                Action::Report(QuorumDecision::Waiting(_)),
+                Action::Report(QuorumDecision::HasQuorum)
+            ]
+        ),
+        "{reports:?}"
+    );
+}
+
+#[test]
+fn next_deadline_is_the_later_of_election_grace_and_hold_time() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(watch.machine.next_deadline(), None);
+    watch.run_for(&silent(), SAMPLE_INTERVAL);
+    assert_eq!(watch.machine.next_deadline(), Some(at(100) + HOLD));
+    let mut watch = Harness::new(QuorumLossPolicy::Freeze);
+    watch.run_for(&silent(), SAMPLE_INTERVAL);
+    assert_eq!(
+        watch.machine.next_deadline(),
+        Some(at(100) + ELECTION_GRACE)
+    );
+}

@@ -1,0 +1,194 @@
+//! Decides whether the local session table is complete enough to reset unknown connections.
+//!
+//! After a takeover, a session's record may still be in transit, or beyond a partition that has just healed.
+//! A reset would end that connection, whereas a silent drop only causes a retransmission. The node therefore
+//! resets only after it has been active, connected to the state group and up to date for [`SETTLE_TIME`] without
+//! interruption.
+
+use core::time::Duration;
+
+use types::{Instant, SessionSyncState};
+
+/// How long the node must be active and up to date before its table counts as complete. A returning member learns of
+/// the leader from the first heartbeat, but only later how much it has missed.
+pub const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// Whether this node has a peer, and whether its heartbeats arrive.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum PeerReachability {
+    /// The cluster has one node.
+    None,
+    /// The peer's heartbeats arrive on no HA link.
+    Unreachable,
+    /// The peer's heartbeats arrive on at least one HA link.
+    Reachable,
+}
+
+/// Inputs to the sync state.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct SyncFacts {
+    /// The reachability of the peer, which may have sessions that this node lacks.
+    pub peer: PeerReachability,
+    /// Whether this node forwards.
+    pub active: bool,
+    /// Whether the state group has a leader and everything committed is applied here.
+    pub state_current: bool,
+}
+
+/// Tracks how long the node has been active and in sync.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SyncStateTracker {
+    /// Whether this node has a peer, or had one and its table has not been complete since.
+    had_peer: bool,
+    in_sync_since: Option<Instant>,
+}
+
+impl SyncStateTracker {
+    /// Updates the tracker with `facts`, and returns the sync state at `now`.
+    pub fn update(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
+        let sync_state = self.state_with_peer(facts, now);
+        if facts.peer != PeerReachability::None {
+            self.had_peer = true;
+            return sync_state;
+        }
+        // Sessions from a removed peer may still be in transit.
+        self.had_peer &= sync_state != SessionSyncState::Complete;
+        if self.had_peer {
+            sync_state
+        } else {
+            SessionSyncState::Complete
+        }
+    }
+
+    /// The sync state, assuming that there is a peer. The timer also runs on a single node, because a peer that joins
+    /// later has no sessions that this node lacks.
+    fn state_with_peer(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
+        if !facts.active || !facts.state_current {
+            self.in_sync_since = None;
+            return if facts.peer == PeerReachability::Reachable || facts.state_current {
+                SessionSyncState::CatchingUp
+            } else {
+                SessionSyncState::Severed
+            };
+        }
+        let since = *self.in_sync_since.get_or_insert(now);
+        if now - since < SETTLE_TIME {
+            SessionSyncState::CatchingUp
+        } else {
+            SessionSyncState::Complete
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IN_SYNC: SyncFacts = SyncFacts {
+        peer: PeerReachability::Reachable,
+        active: true,
+        state_current: true,
+    };
+
+    fn at(seconds: u64) -> Instant {
+        Instant::START + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn single_node_table_is_complete_immediately() {
+        let alone = SyncFacts {
+            peer: PeerReachability::None,
+            state_current: false,
+            ..IN_SYNC
+        };
+        assert_eq!(
+            SyncStateTracker::default().update(alone, at(0)),
+            SessionSyncState::Complete
+        );
+    }
+
+    #[test]
+    fn table_stays_complete_when_a_peer_joins() {
+        let mut judge = SyncStateTracker::default();
+        let alone = SyncFacts {
+            peer: PeerReachability::None,
+            ..IN_SYNC
+        };
+        judge.update(alone, at(0));
+        assert_eq!(judge.update(alone, at(5)), SessionSyncState::Complete);
+        assert_eq!(judge.update(IN_SYNC, at(6)), SessionSyncState::Complete);
+    }
+
+    #[test]
+    fn table_settles_once_after_the_peer_is_removed() {
+        let mut judge = SyncStateTracker::default();
+        let standby = SyncFacts {
+            active: false,
+            ..IN_SYNC
+        };
+        judge.update(standby, at(0));
+        // The active node was removed, and this one takes over.
+        let alone = SyncFacts {
+            peer: PeerReachability::None,
+            ..IN_SYNC
+        };
+        assert_eq!(judge.update(alone, at(1)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(alone, at(3)), SessionSyncState::Complete);
+        let without_state = SyncFacts {
+            state_current: false,
+            ..alone
+        };
+        assert_eq!(
+            judge.update(without_state, at(4)),
+            SessionSyncState::Complete
+        );
+    }
+
+    #[test]
+    fn table_is_complete_only_two_seconds_after_a_takeover() {
+        let mut judge = SyncStateTracker::default();
+        let standby = SyncFacts {
+            active: false,
+            ..IN_SYNC
+        };
+        assert_eq!(judge.update(standby, at(0)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(IN_SYNC, at(10)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(IN_SYNC, at(11)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+    }
+
+    #[test]
+    fn healed_partition_restarts_the_settle_time() {
+        let mut judge = SyncStateTracker::default();
+        judge.update(IN_SYNC, at(0));
+        assert_eq!(judge.update(IN_SYNC, at(2)), SessionSyncState::Complete);
+        let cut_off = SyncFacts {
+            peer: PeerReachability::Unreachable,
+            state_current: false,
+            ..IN_SYNC
+        };
+        assert_eq!(judge.update(cut_off, at(3)), SessionSyncState::Severed);
+        let received = SyncFacts {
+            state_current: false,
+            ..IN_SYNC
+        };
+        assert_eq!(judge.update(received, at(9)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(IN_SYNC, at(10)), SessionSyncState::CatchingUp);
+        assert_eq!(judge.update(IN_SYNC, at(12)), SessionSyncState::Complete);
+    }
+
+    #[test]
+    fn table_becomes_complete_with_a_dead_peer_and_a_quorum() {
+        let mut judge = SyncStateTracker::default();
+        // The witness and this node are a quorum.
+        let with_witness = SyncFacts {
+            peer: PeerReachability::Unreachable,
+            ..IN_SYNC
+        };
+        judge.update(with_witness, at(0));
+        assert_eq!(
+            judge.update(with_witness, at(2)),
+            SessionSyncState::Complete
+        );
+    }
+}

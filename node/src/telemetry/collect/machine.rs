@@ -1,0 +1,222 @@
+//! Host and process metrics from `/proc` (proc(5)), named by OpenTelemetry's semantic conventions.
+//!
+//! Drivers and sensors can be slow, so a blocking thread polls them and exporters use its latest result.
+
+use std::path::Path;
+use std::time::Duration;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::{TimeVal, TimeValLike as _};
+
+use telemetry::{Measure, kinds};
+use types::Instant;
+
+use super::ports::PortSampler;
+use super::sensors;
+use crate::process::format::count_to_f64;
+use crate::process::threads::{TICKS_PER_SECOND, numbers};
+use crate::status::ha::answer_ha;
+use crate::telemetry::{POLL_INTERVAL, Telemetry};
+
+/// How often the host metrics are read.
+const HOST_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Refreshes [`Telemetry::machine`] periodically while OTLP metrics or Prometheus are enabled.
+pub(in crate::telemetry) async fn poll_host_metrics(ctx: &Telemetry) {
+    let mut ports = PortSampler::default();
+    loop {
+        if !ctx.view.exporter.exports(telemetry::Signal::Metrics)
+            && !ctx.view.api_settings().is_some_and(|it| it.prometheus)
+        {
+            ctx.machine.send_replace(Vec::new());
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        let (interfaces, now) = (
+            ctx.view.data_plane.interfaces().list(),
+            ctx.view.clock.now(),
+        );
+        let asked = tokio::task::spawn_blocking(move || {
+            let all = [
+                system_measures(|name| read(&format!("/proc/{name}"))),
+                process_measures(now),
+                ports.sample(&interfaces, now),
+                sensors::all(Path::new("/sys/class/hwmon")),
+            ];
+            (ports, all.concat())
+        });
+        let (next, mut all) = asked.await.unwrap_or_default();
+        ports = next;
+        if let Some(disk) = answer_ha(&ctx.view).storage.filter(|it| it.total_bytes > 0) {
+            let used = disk.total_bytes.saturating_sub(disk.free_bytes);
+            let states = [("used", used), ("free", disk.free_bytes)];
+            all.extend(kinds::FILESYSTEM_USAGE.by_attribute(
+                &[],
+                "system.filesystem.state",
+                states,
+            ));
+            all.push(kinds::FILESYSTEM_LIMIT.of(&[], disk.total_bytes));
+        }
+        ctx.machine.send_replace(all);
+        tokio::time::sleep(HOST_POLL_INTERVAL).await;
+    }
+}
+
+/// Reads a file; returns an empty string if it is missing or unreadable.
+pub(super) fn read(path: &str) -> String {
+    std::fs::read_to_string(path).unwrap_or_default()
+}
+
+fn first(text: &str, name: &str) -> Option<f64> {
+    numbers(text, name).first().copied()
+}
+
+/// System-wide memory, CPU, paging and socket metrics. `file` returns the content of a path below `/proc`.
+fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measure> {
+    let mut all = memory_measures(&file("meminfo"));
+    all.extend(first(&file("uptime"), "").map(|it| kinds::SYSTEM_UPTIME.of(&[], it)));
+    if let [user, nice, system, idle, iowait, irq, softirq, steal, ..] =
+        *numbers(&file("stat"), "cpu ")
+    {
+        #[rustfmt::skip]
+        let modes = [
+            ("user", user), ("nice", nice), ("system", system), ("idle", idle),
+            ("iowait", iowait), ("interrupt", irq + softirq), ("steal", steal),
+        ];
+        let modes = modes.map(|(mode, ticks)| (mode, ticks / TICKS_PER_SECOND));
+        all.extend(kinds::CPU_TIME.by_attribute(&[], "cpu.mode", modes));
+    }
+    let vmstat = file("vmstat");
+    let figures = |names: [&str; 2]| first(&vmstat, names[0]).zip(first(&vmstat, names[1]));
+    if let Some((faults, major)) = figures(["pgfault ", "pgmajfault "]) {
+        let types = [("major", major), ("minor", faults - major)];
+        all.extend(kinds::PAGING_FAULTS.by_attribute(&[], "system.paging.fault.type", types));
+    }
+    if let Some((came, went)) = figures(["pswpin ", "pswpout "]) {
+        let ways = [("in", came), ("out", went)];
+        all.extend(kinds::PAGING_OPERATIONS.by_attribute(&[], "system.paging.direction", ways));
+    }
+    let sockets = file("self/net/sockstat") + &file("self/net/sockstat6");
+    let transports = [("tcp", "TCP"), ("udp", "UDP")]
+        .into_iter()
+        .filter_map(|(word, name)| {
+            let [v4, v6] =
+                ["", "6"].map(|family| first(&sockets, &format!("{name}{family}: inuse")));
+            Some((word, v4? + v6.unwrap_or(0.0)))
+        });
+    all.extend(kinds::CONNECTIONS.by_attribute(&[], "network.transport", transports));
+    all
+}
+
+fn memory_measures(meminfo: &str) -> Vec<Measure> {
+    let count = |name: &str| first(meminfo, &format!("{name}:"));
+    let bytes = |name| count(name).map(|kib| kib * 1_024.0);
+    let mut all = Vec::new();
+    if let [Some(total), Some(free), Some(buffers), Some(cached)] =
+        ["MemTotal", "MemFree", "Buffers", "Cached"].map(bytes)
+    {
+        let used = total - free - buffers - cached;
+        let states = [
+            ("used", used),
+            ("free", free),
+            ("buffers", buffers),
+            ("cached", cached),
+        ];
+        all.extend(kinds::MEMORY_USAGE.by_attribute(&[], "system.memory.state", states));
+        all.push(kinds::MEMORY_LIMIT.of(&[], total));
+    }
+    let swap = bytes("SwapTotal").zip(bytes("SwapFree"));
+    let huge = count("HugePages_Total").zip(count("HugePages_Free"));
+    for (pool, state, usage, utilization) in [
+        (
+            swap,
+            "system.paging.state",
+            &kinds::PAGING_USAGE,
+            &kinds::PAGING_UTILIZATION,
+        ),
+        (
+            huge,
+            "system.memory.linux.hugepages.state",
+            &kinds::HUGEPAGES_USAGE,
+            &kinds::HUGEPAGES_UTILIZATION,
+        ),
+    ] {
+        let Some((total, free)) = pool else { continue };
+        let states = [("used", total - free), ("free", free)];
+        all.extend(usage.by_attribute(&[], state, states));
+        all.extend(utilization.by_attribute(
+            &[],
+            state,
+            states.map(|(word, it)| (word, it / total.max(1.0))),
+        ));
+    }
+    for (kind, value) in [
+        (&kinds::HUGEPAGES_LIMIT, count("HugePages_Total")),
+        (&kinds::HUGEPAGES_RESERVED, count("HugePages_Rsvd")),
+        (&kinds::HUGEPAGES_SURPLUS, count("HugePages_Surp")),
+        (&kinds::HUGEPAGES_SIZE, bytes("Hugepagesize")),
+    ] {
+        all.extend(value.map(|it| kind.of(&[], it)));
+    }
+    all
+}
+
+fn process_measures(now: Instant) -> Vec<Measure> {
+    let mut all = vec![kinds::UPTIME.of(&[], (now - Instant::START).as_secs_f64())];
+    let threads = first(&read("/proc/self/status"), "Threads:");
+    all.extend(threads.map(|it| kinds::THREADS.of(&[], it)));
+    // Skip the descriptor that reads the directory itself.
+    let open = std::fs::read_dir("/proc/self/fd")
+        .ok()
+        .map(|it| it.skip(1).count());
+    all.extend(open.map(|it| kinds::DESCRIPTORS.of(&[], it)));
+    if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
+        let seconds = |time: TimeVal| count_to_f64(time.num_microseconds().unsigned_abs()) / 1e6;
+        let modes = [
+            ("user", seconds(usage.user_time())),
+            ("system", seconds(usage.system_time())),
+        ];
+        let switches = [
+            ("voluntary", usage.voluntary_context_switches()),
+            ("involuntary", usage.involuntary_context_switches()),
+        ];
+        let switches = switches.map(|(word, count)| (word, u64::try_from(count).unwrap_or(0)));
+        all.extend(kinds::PROCESS_TIME.by_attribute(&[], "cpu.mode", modes));
+        all.extend(kinds::CONTEXT_SWITCHES.by_attribute(
+            &[],
+            "process.context_switch.type",
+            switches,
+        ));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn proc_values_convert_to_base_units_and_missing_files_yield_no_metrics() {
+        assert_eq!(system_measures(|_| String::new()), []);
+        let all = system_measures(|name| {
+            match name {
+                "meminfo" => "MemTotal: 10 kB\nMemFree: 1 kB\nBuffers: 2 kB\nCached: 3 kB\nSwapTotal: 8 kB\nSwapFree: 6 kB\n",
+                "stat" => "cpu  250 0 0 0 0 10 40 0\n",
+                "vmstat" => "pgfault 9\npgmajfault 2\n",
+                "self/net/sockstat" => "sockets: used 9\nTCP: inuse 4 orphan 0\n",
+                "self/net/sockstat6" => "TCP6: inuse 3\n",
+                _ => "",
+            }
+            .to_owned()
+        });
+        for wanted in [
+            kinds::MEMORY_USAGE.of(&[("system.memory.state", "used")], 4_096.0),
+            kinds::PAGING_UTILIZATION.of(&[("system.paging.state", "used")], 0.25),
+            kinds::CPU_TIME.of(&[("cpu.mode", "interrupt")], 0.5),
+            kinds::PAGING_FAULTS.of(&[("system.paging.fault.type", "minor")], 7.0),
+            kinds::CONNECTIONS.of(&[("network.transport", "tcp")], 7.0),
+        ] {
+            assert!(all.contains(&wanted), "{wanted:?}");
+        }
+    }
+}

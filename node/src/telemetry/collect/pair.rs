@@ -1,0 +1,162 @@
+//! Metrics of the HA verdict, replication, Raft, HA links and VRRP.
+
+use ha::verdict::Check;
+use telemetry::{Measure, kinds};
+use vrrp::frame::Invalid;
+use vrrp::{LinkStatus, MemberStatus};
+
+use super::{ERROR, INTERFACE};
+use crate::process::format;
+use crate::status::NodeView;
+use crate::telemetry::seconds;
+
+#[rustfmt::skip]
+const VERDICTS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
+/// The VRRP states of RFC 9568 §6.4.
+const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
+const DIRECTION: &str = "network.io.direction";
+
+pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measure> {
+    let judgement = ctx.verdict.borrow().judgement.clone();
+    let mut all = kinds::VERDICT.one_hot(&[], ("state", VERDICTS), judgement.verdict.as_str());
+    let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
+    let checks = Check::ALL.map(|it| (it.as_str(), u64::from(passes(it))));
+    all.extend(kinds::READINESS.by_attribute(&[], "check", checks));
+    all.extend(peer_measures(ctx));
+    all.extend(raft_measures(ctx));
+    let status = ctx.roles.first_status();
+    all.extend(
+        status
+            .iter()
+            .flat_map(|it| &it.links)
+            .flat_map(ha_link_measures),
+    );
+    for member in ctx.roles.statuses().iter().flat_map(|it| &it.members) {
+        all.extend(virtual_router_measures(
+            &format::interface(&ctx.data_plane, member.giid),
+            member,
+        ));
+    }
+    all
+}
+
+/// Replication lag and clock offset relative to the peer. Values that the peer has not reported are omitted.
+fn peer_measures(ctx: &NodeView) -> Vec<Measure> {
+    let (Some(peer), Some(pair)) = (ctx.site.peer(), ctx.verdict.borrow().pair.clone()) else {
+        return Vec::new();
+    };
+    let named = [("tandem.peer.node", peer.name.as_str())];
+    let (here, there) = (
+        Some(&pair.here),
+        pair.peer.as_ref().and_then(|it| it.report.as_ref()),
+    );
+    let mut all = Vec::new();
+    for (direction, from, to) in [("receive", there, here), ("transmit", here, there)] {
+        let way = [named.as_slice(), &[(DIRECTION, direction)]].concat();
+        all.extend(from.map(|it| kinds::SYNC_LAG.of(&way, it.pending)));
+        all.extend(to.map(|it| kinds::SYNC_DELAY.of(&way, it.lag.as_secs_f64())));
+    }
+    let ahead_us = ctx.roles.first_status().and_then(|it| it.clock_ahead_us());
+    all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.of(&named, seconds(us))));
+    all
+}
+
+fn raft_measures(ctx: &NodeView) -> Vec<Measure> {
+    let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
+    let on_disk = control.status().group.to_string();
+    let mut all = vec![kinds::RAFT_FSYNC.of(&[("group", &on_disk)], control.storage().syncs)];
+    for (status, stats) in [
+        (control.status(), control.stats()),
+        (state.status(), state.stats()),
+    ] {
+        let leads = status.leader == Some(ctx.site.id);
+        let (name, role) = (
+            status.group.to_string(),
+            if leads { "leader" } else { "follower" },
+        );
+        let group = [("group", name.as_str())];
+        let outcomes = [
+            ("success", stats.proposals),
+            ("failure", stats.failed_proposals),
+        ];
+        all.extend(kinds::RAFT_ROLE.one_hot(&group, ("role", &["leader", "follower"]), role));
+        all.extend(kinds::RAFT_PROPOSALS.by_attribute(&group, "outcome", outcomes));
+        all.push(kinds::RAFT_COMMIT.of(&group, stats.proposal_times));
+    }
+    all
+}
+
+fn ha_link_measures(link: &LinkStatus) -> Vec<Measure> {
+    let (named, bytes) = (
+        [("link", link.name.as_str())],
+        forwarding::byte_counts_by_address(link.local.ip()),
+    );
+    let mut all = bytes
+        .map(|it| kinds::LINK_IO.by_direction(&named, it))
+        .unwrap_or_default();
+    all.push(kinds::LINK_RTT.of(&named, link.round_trips));
+    all
+}
+
+fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measure> {
+    let (family, vrid) = (
+        it.family.to_string().to_lowercase(),
+        it.vrid.get().to_string(),
+    );
+    let router = &[
+        (INTERFACE, interface),
+        ("network.type", &family),
+        ("tandem.vrrp.vrid", &vrid),
+    ];
+    let errors = Invalid::ALL.iter().map(|reason| {
+        let found = it.invalid.iter().find(|(known, _)| known == reason);
+        (error_type(*reason), found.map_or(0, |(_, count)| *count))
+    });
+    let errors = errors.chain([("address_list", it.address_list_mismatches)]);
+    let garp = it.announcements;
+    let packets = [
+        ("burst", it.announcements_sent - garp.refreshes),
+        ("refresh", garp.refreshes),
+    ];
+    let bursts = [
+        ("takeover", garp.first_bursts),
+        ("conflict", garp.repeated_bursts),
+    ];
+    let suppressed = [("rate_limit", garp.over_rate), ("conflict", garp.too_soon)];
+    let steps = it.state_changes.iter().map(|(step, count)| {
+        let [from, to] = [step.from, step.to].map(|state| state.to_string().to_lowercase());
+        let way = [("from", from.as_str()), ("to", &to), ("cause", step.cause)];
+        kinds::VRRP_TRANSITIONS.of(&[router.as_slice(), &way].concat(), *count)
+    });
+    [
+        kinds::VRRP_STATE.one_hot(router, ("state", VRRP_STATES), &it.state.to_string()),
+        steps.collect(),
+        vec![kinds::VRRP_PRIORITY.of(router, u64::from(it.priority))],
+        kinds::VRRP_ADVERTISEMENTS.by_direction(router, [it.adverts_received, it.adverts_sent]),
+        kinds::VRRP_PRIORITY_ZERO
+            .by_direction(router, [it.resignations_received, it.resignations_sent]),
+        kinds::VRRP_ERRORS.by_attribute(router, ERROR, errors),
+        kinds::GARP_PACKETS.by_attribute(router, "reason", packets),
+        kinds::GARP_BURSTS.by_attribute(router, "reason", bursts),
+        kinds::GARP_SUPPRESSED.by_attribute(router, "reason", suppressed),
+    ]
+    .concat()
+}
+
+/// The `error.type` label of an invalid advertisement, using the metric catalogue's name where it defines one.
+const fn error_type(reason: Invalid) -> &'static str {
+    match reason {
+        Invalid::Incomplete => "length",
+        Invalid::NoInterval => "interval",
+        Invalid::NotGroup => "destination",
+        Invalid::NoAddress => "no_address",
+        Invalid::NotLinkLocal => "not_link_local",
+        Invalid::Malformed
+        | Invalid::Own
+        | Invalid::Ttl
+        | Invalid::Version
+        | Invalid::Kind
+        | Invalid::Checksum
+        | Invalid::Vrid => reason.as_str(),
+    }
+}

@@ -1,0 +1,111 @@
+//! Metrics of routing protocols and peer paths.
+
+use forwarding::{PathCounter, PathSnapshot};
+use proto::ops::{BgpNeighbor, OspfNeighbor};
+use telemetry::{Measure, kinds};
+
+use super::INTERFACE;
+use crate::process::format::count_to_f64;
+use crate::status::NodeView;
+use crate::status::routing::answer_routing;
+
+/// The BGP states of RFC 4271 §8.2.2.
+#[rustfmt::skip]
+const BGP_STATES: &[&str] = &["idle", "connect", "active", "opensent", "openconfirm", "established"];
+/// The OSPF neighbour states of RFC 2328 §10.1.
+#[rustfmt::skip]
+const OSPF_STATES: &[&str] = &["down", "attempt", "init", "2_way", "exstart", "exchange", "loading", "full"];
+
+pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measure> {
+    let (updates, restarts) = {
+        let view = ctx.routing.borrow();
+        let restarts = view.stack.iter().flat_map(|stack| {
+            stack.protocols.iter().filter(|(origin, protocol)| {
+                let has_stale = stack.stale.len_of(**origin) > 0;
+                protocol.holds_since().is_some()
+                    && (has_stale || view.updates.is_restarting(**origin))
+            })
+        });
+        (view.updates, restarts.count())
+    };
+    let mut all = vec![
+        kinds::PROGRAMMING.of(&[], updates.latencies),
+        kinds::CONVERGENCE.of(&[], updates.holds),
+        kinds::RESTART.of(&[], updates.restarts),
+        kinds::RESTARTS.of(&[], restarts),
+    ];
+    let routing = answer_routing(ctx);
+    all.extend(routing.bgp_neighbors.iter().flat_map(bgp_measures));
+    all.extend(routing.ospf_neighbors.iter().flat_map(ospf_measures));
+    all.extend(
+        ctx.data_plane
+            .status()
+            .peers()
+            .paths
+            .iter()
+            .flat_map(peer_path_measures),
+    );
+    all
+}
+
+/// BFD and latency metrics of one peer path, with the same labels as in the metric registry.
+fn peer_path_measures(
+    PathSnapshot {
+        plan,
+        state,
+        counters,
+        ..
+    }: &PathSnapshot,
+) -> Vec<Measure> {
+    let way = format!("{}/{}", plan.interface_name, state.remote);
+    let path = &[("peer", plan.peer.as_str()), ("path", &way)];
+    let hellos = [PathCounter::ReceivedHello, PathCounter::SentHello].map(|it| counters.get(it));
+    let mut all = kinds::BFD_PACKETS.by_direction(path, hellos);
+    all.extend([
+        kinds::BFD_MISSED.of(path, counters.get(PathCounter::MissedHello)),
+        kinds::PATH_FLAPS.of(path, counters.get(PathCounter::Flap)),
+        kinds::PATH_LATENCY.of(path, counters.latencies.get()),
+    ]);
+    all
+}
+
+fn bgp_measures(neighbor: &BgpNeighbor) -> Vec<Measure> {
+    let peer = &[("network.peer.address", neighbor.address.as_str())];
+    let mut all = kinds::BGP_STATE.one_hot(
+        peer,
+        ("state", BGP_STATES),
+        normalize_state(&neighbor.state),
+    );
+    all.extend(
+        kinds::BGP_PREFIXES
+            .by_direction(peer, [neighbor.prefixes_accepted, neighbor.prefixes_sent]),
+    );
+    all.extend(
+        neighbor
+            .uptime_ms
+            .map(|ms| kinds::BGP_UPTIME.of(peer, count_to_f64(ms) / 1e3)),
+    );
+    all
+}
+
+fn ospf_measures(neighbor: &OspfNeighbor) -> Vec<Measure> {
+    let attributes = [
+        (INTERFACE, neighbor.interface.as_str()),
+        ("tandem.ospf.router_id", &neighbor.router_id),
+        ("tandem.ospf.version", &neighbor.version.to_string()),
+    ];
+    kinds::OSPF_STATE.one_hot(
+        &attributes,
+        ("state", OSPF_STATES),
+        normalize_state(&neighbor.state),
+    )
+}
+
+/// Strips FRR's suffix from a state such as `Full/DR` or `Idle (Admin)`, and unifies the two OSPF daemons' spellings of
+/// 2-Way.
+fn normalize_state(state: &str) -> &str {
+    match state.split(['/', ' ']).next().unwrap_or(state) {
+        "Twoway" => "2-Way",
+        word => word,
+    }
+}

@@ -1,0 +1,154 @@
+//! Metrics of the API, alarms, events, commits and the metric store.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alarms::{AlarmDefinition, CATALOG, Event, JournalView};
+use recovery::{HubStats, RecoveryAttempt};
+use telemetry::{Measure, kinds};
+use types::alarm::Severity;
+
+use super::ERROR;
+use crate::status::NodeView;
+use crate::telemetry::{JournalReader, Telemetry};
+
+const SEVERITY: &str = "tandem.alarm.severity";
+const DIRECTION: &str = "network.io.direction";
+/// Maps the journal's name of an alarm change to the label of the resulting state.
+const ALARM_CHANGES: [(&str, &str); 3] = [
+    ("add", "raised"),
+    ("acknowledge", "acknowledged"),
+    ("clear", "cleared"),
+];
+
+pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measure> {
+    let (kept, short) = (*ctx.records.store_stats.borrow(), [("tier", "short")]);
+    let journal = Arc::clone(&ctx.records.snapshot.borrow().view);
+    let mut all = vec![
+        kinds::SAMPLE.of(&short, kept.write_times),
+        kinds::SAMPLES_LATE.of(&short, kept.late),
+        kinds::REQUESTS.of(&[("url.scheme", "https")], ctx.web.calls()),
+        kinds::EVENTS_LOST.of(&[(ERROR, "queue_full")], ctx.records.dropped_entries()),
+    ];
+    all.extend(websocket_measures(&ctx.web.hub_stats()));
+    all.extend(journal_measures(&journal));
+    all
+}
+
+/// Records the outcome and duration of a commit request.
+pub(crate) fn count_commit(ctx: &Telemetry, outcome: &str, took: Duration) {
+    ctx.tally.add(&kinds::COMMITS, &[("outcome", outcome)], 1.0);
+    ctx.tally
+        .time(&kinds::COMMIT, &[("outcome", outcome)], took);
+}
+
+fn websocket_measures(now: &HubStats) -> Vec<Measure> {
+    let states = [
+        ("attached", now.attached),
+        ("detached", now.detached),
+        ("claimed", now.claims),
+    ];
+    let sent = [(DIRECTION, "transmit")];
+    let channels = || {
+        now.counts
+            .channels()
+            .map(|(channel, it)| (channel.as_str(), it))
+    };
+    let events: u64 = channels().map(|(_, it)| it.messages).sum();
+    [
+        kinds::WS_SESSIONS.by_attribute(&[], "state", states),
+        kinds::WS_MESSAGES.by_attribute(
+            &sent,
+            "channel",
+            channels().map(|(name, it)| (name, it.messages)),
+        ),
+        kinds::WS_MESSAGES.by_direction(&[], [now.counts.requests, now.counts.messages - events]),
+        kinds::WS_CONFLATED.by_attribute(
+            &[],
+            "channel",
+            channels().map(|(name, it)| (name, it.conflated)),
+        ),
+        // Rate-limited attempts are rejected unprocessed, so they have no duration.
+        vec![kinds::RECOVERIES.of(&[("outcome", "rate_limited")], now.counts.limited)],
+    ]
+    .concat()
+}
+
+/// Event counts by topic, and active alarms by severity and category. Every alarm class has a series, even at zero.
+fn journal_measures(journal: &JournalView) -> Vec<Measure> {
+    let class = |it: &AlarmDefinition| (it.severity.as_str(), it.category.as_str());
+    let mut alarms: BTreeMap<_, u64> = CATALOG.iter().map(|it| (class(it), 0)).collect();
+    for key in journal.alarms.keys() {
+        *alarms
+            .entry(class(AlarmDefinition::of(&key.kind)))
+            .or_default() += 1;
+    }
+    let mut events = BTreeMap::<_, u64>::new();
+    for event in &journal.events {
+        *events.entry(event.topic.as_str()).or_default() += 1;
+    }
+    let mut all = kinds::EVENTS.by_attribute(&[], "channel", events);
+    all.extend(alarms.into_iter().map(|((severity, category), count)| {
+        kinds::ALARMS.of(
+            &[(SEVERITY, severity), ("tandem.alarm.category", category)],
+            count,
+        )
+    }));
+    all
+}
+
+/// Creates the commit and recovery series at zero, before their first occurrence.
+pub(in crate::telemetry) fn init_rare_series(ctx: &Telemetry) {
+    ctx.tally.register(&kinds::REPLAYED, &[]);
+    for kind in [&kinds::COMMITS, &kinds::COMMIT] {
+        ctx.tally.register(kind, &[("outcome", "committed")]);
+    }
+    for kind in [&kinds::RECOVERIES, &kinds::RECOVERY] {
+        for outcome in ["ok", "ok_peer", "token_unknown", "gap"] {
+            ctx.tally.register(kind, &[("outcome", outcome)]);
+        }
+    }
+}
+
+/// The `outcome` label of a WebSocket recovery, using the metric catalogue's name where it defines one.
+pub(in crate::telemetry) fn recovery_outcome(attempt: &RecoveryAttempt) -> String {
+    match attempt.outcome {
+        Ok(_) if attempt.has_moved => "ok_peer".to_owned(),
+        Ok(_) => "ok".to_owned(),
+        Err("API_KEY_VERIFICATION_FAILED") => "key".to_owned(),
+        Err(code) => code.trim_start_matches("RECOVERY_").to_ascii_lowercase(),
+    }
+}
+
+/// Counts the alarm transitions that this node records in the journal.
+pub(in crate::telemetry) struct AlarmCounter(JournalReader);
+
+impl AlarmCounter {
+    pub(in crate::telemetry) fn new(ctx: &Telemetry) -> Self {
+        for (severity, _) in Severity::WORDS {
+            for (_, to) in ALARM_CHANGES {
+                ctx.tally.register(
+                    &kinds::ALARM_TRANSITIONS,
+                    &[(SEVERITY, severity), ("to", to)],
+                );
+            }
+        }
+        Self(JournalReader::default())
+    }
+
+    pub(in crate::telemetry) fn update(&mut self, ctx: &Telemetry) {
+        self.0.for_each_new(ctx, |event: &Event| {
+            if let Some((change, key)) = &event.alarm
+                && let Some((_, to)) = ALARM_CHANGES.iter().find(|(known, _)| known == change)
+            {
+                let severity = AlarmDefinition::of(&key.kind).severity.as_str();
+                ctx.tally.add(
+                    &kinds::ALARM_TRANSITIONS,
+                    &[(SEVERITY, severity), ("to", to)],
+                    1.0,
+                );
+            }
+        });
+    }
+}

@@ -1,0 +1,62 @@
+//! The gRPC metadata of an operator's call: credentials and target node.
+
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::{Request, Status};
+use types::access::Credentials;
+
+const NODE: &str = "tandem-node";
+const USER: &str = "tandem-user-bin";
+const PASSWORD: &str = "tandem-password-bin";
+const KEY: &str = "tandem-key-bin";
+
+/// The credentials and target node of a call.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct CallMetadata {
+    /// The credentials that the caller presents.
+    pub credentials: Credentials,
+    /// The target node; `None` means the node that received the call.
+    pub node: Option<String>,
+}
+
+impl CallMetadata {
+    /// Extracts the credentials and target node from gRPC metadata. An undecodable value becomes an empty string, so
+    /// that authentication fails instead of falling back to the caller's Unix account.
+    pub fn of(metadata: &MetadataMap) -> Self {
+        let text = |name| {
+            let bytes = metadata.get_bin(name)?.to_bytes().unwrap_or_default();
+            Some(String::from_utf8_lossy(&bytes).into_owned())
+        };
+        let credentials = match (text(KEY), text(USER)) {
+            (Some(key), _) => Credentials::Key(key),
+            (None, Some(user)) => Credentials::Password(user, text(PASSWORD).unwrap_or_default()),
+            (None, None) => Credentials::None,
+        };
+        let node = metadata
+            .get(NODE)
+            .map(|node| node.to_str().unwrap_or_default().to_owned());
+        Self { credentials, node }
+    }
+}
+
+impl Interceptor for CallMetadata {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let shown = match &self.credentials {
+            Credentials::None => Vec::new(),
+            Credentials::Password(user, password) => vec![(USER, user), (PASSWORD, password)],
+            Credentials::Key(key) => vec![(KEY, key)],
+        };
+        for (name, value) in shown {
+            request
+                .metadata_mut()
+                .insert_bin(name, MetadataValue::from_bytes(value.as_bytes()));
+        }
+        if let Some(node) = &self.node {
+            let node = node
+                .parse()
+                .map_err(|_| Status::invalid_argument("invalid node name"))?;
+            request.metadata_mut().insert(NODE, node);
+        }
+        Ok(request)
+    }
+}

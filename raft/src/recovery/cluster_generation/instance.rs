@@ -1,0 +1,134 @@
+//! Starts a control group instance from the store, and shuts it down.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ControlState};
+use tokio::sync::watch;
+use types::MembershipVersion;
+
+use crate::consensus::instance::RaftInstance;
+use crate::consensus::propose::Proposer;
+use crate::group::{ControlGroup, Group, MemberId};
+use crate::network::{ClientFactory, WitnessOrder};
+use crate::peers::local::LocalState;
+use crate::store::{
+    AppliedState, Journal, LogStore, Observer, SharedSnapshot, StateMachine, StoppedInstanceData,
+    StoreContent,
+};
+
+/// The time for openraft to drop its state machine after shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Publishes the latest control state after each change. It updates the roster before it notifies subscribers.
+#[derive(Clone)]
+pub(crate) struct ControlStatePublisher {
+    pub(crate) states: Arc<watch::Sender<Arc<ControlState>>>,
+    pub(crate) local: Arc<LocalState>,
+    /// The number of the current cluster generation.
+    pub(crate) generation: u64,
+}
+
+impl ControlStatePublisher {
+    pub(super) fn publish(&self, index: u64, state: &ControlState) {
+        let membership_version = MembershipVersion {
+            generation: self.generation,
+            index,
+        };
+        self.local.set_cluster_version(state.cluster_version());
+        self.local
+            .roster
+            .update(state.members(), membership_version);
+        if let Some(removal) = state.members().removal(self.local.member.id) {
+            self.local.record_removal(removal.into());
+        }
+        self.states.send_replace(Arc::new(state.clone()));
+    }
+}
+
+impl Observer<ControlGroup> for ControlStatePublisher {
+    fn applied(&self, index: u64, state: &ControlState, _: &ControlCommand, _: &ControlOutcome) {
+        self.publish(index, state);
+    }
+
+    /// An empty state is not published, so a node that rejoins in another cluster generation keeps its previous state
+    /// until it has caught up.
+    fn replaced(&self, index: u64, state: &ControlState) {
+        if *state != ControlState::default() {
+            self.publish(index, state);
+        }
+    }
+}
+
+/// A running control group instance, with the handles needed to shut it down and recover its data.
+pub(super) struct ControlInstance {
+    pub(super) running: RaftInstance<ControlGroup>,
+    pub(super) cluster_generation: ClusterGeneration,
+    snapshot: SharedSnapshot<ControlGroup>,
+    machine: watch::Sender<()>,
+}
+
+impl ControlInstance {
+    /// Starts the control group in `cluster_generation`, from the recovered content of its store.
+    pub(super) async fn start(
+        control: &Proposer<ControlGroup>,
+        (cluster_generation, mut recovered): (ClusterGeneration, StoreContent<ControlGroup>),
+        journal: &Journal,
+        publisher: &ControlStatePublisher,
+    ) -> Result<Self, String> {
+        let local = &control.local;
+        let id = MemberId {
+            node: local.member.id,
+            incarnation: recovered.owner.unwrap_or(local.incarnation),
+        };
+        let started_with_data = recovered.has_data();
+        let mut machine = StateMachine::new(
+            recovered.snapshot.take(),
+            Arc::<AppliedState<ControlGroup>>::default(),
+            Arc::new(ControlStatePublisher {
+                generation: cluster_generation.generation,
+                ..publisher.clone()
+            }),
+            journal.clone(),
+        )
+        .with_probe(local.probe(ControlGroup::NAME, cluster_generation.to_wire()));
+        let (snapshot, end) = (machine.shared_snapshot(), machine.drop_signal());
+        let log = LogStore::durable(recovered, journal.clone());
+        let clients = ClientFactory {
+            local: Arc::clone(local),
+            peers: Arc::clone(&control.peers),
+            id,
+            generation: cluster_generation.to_wire(),
+            witness_order: WitnessOrder::new(log.watch_synced()),
+        };
+        let running = RaftInstance::start(clients, machine, log, started_with_data).await?;
+        Ok(Self {
+            running,
+            cluster_generation,
+            snapshot,
+            machine: end,
+        })
+    }
+
+    /// Shuts the instance down and returns its log and snapshot; openraft writes nothing afterwards. The wait has no
+    /// time limit while `is_disk_blocked` returns `true`.
+    pub(super) async fn shut_down(
+        self,
+        is_disk_blocked: impl Fn() -> bool,
+    ) -> Result<StoppedInstanceData, String> {
+        if self.running.raft.shutdown().await.is_err() {
+            return Err("the Raft instance did not shut down cleanly".to_owned());
+        }
+        // The state machine may still be writing a snapshot.
+        while tokio::time::timeout(SHUTDOWN_TIMEOUT, self.machine.closed())
+            .await
+            .is_err()
+        {
+            if !is_disk_blocked() {
+                return Err("the Raft instance did not release its state".to_owned());
+            }
+        }
+        let snapshot = self.snapshot.lock().clone();
+        Ok(StoppedInstanceData::of(snapshot, &self.running.log))
+    }
+}

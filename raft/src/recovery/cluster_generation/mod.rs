@@ -1,0 +1,27 @@
+//! Supervises the control group across forced quorums.
+//!
+//! ```text
+//!   empty store ──► join a lineage, or bootstrap the first one
+//!        ▲                   │
+//!        │                   ▼
+//!        │             lineage runs ◄── one write: next generation, sole voter, all data kept
+//!        │                   │                      ▲
+//!        │                   ├── force quorum ──────┘
+//!        │                   ▼
+//!        └── one write: quarantine ◄── another lineage wins
+//! ```
+//!
+//! [`ControlSupervisor`] owns and replaces the Raft instance; other modules find it in the instance slot.
+//! `raft_state::step_down` decides which side steps down, and `store::Held` computes the new store.
+//! This module has the tasks, messages and sequencing.
+
+mod instance;
+mod quarantine;
+mod request;
+mod supervisor;
+mod task;
+
+pub(crate) use instance::ControlStatePublisher;
+pub use request::{ClusterGenerationStatus, ForceQuorumError};
+pub(crate) use request::{ForceQuorumRequest, YieldRequest};
+pub(crate) use supervisor::{ControlSupervisor, SupervisorInputs};

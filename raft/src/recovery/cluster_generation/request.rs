@@ -1,0 +1,64 @@
+//! Force-quorum and yield requests to the supervisor, and the status that it publishes.
+
+use raft_state::step_down::{StepDownReply, StepDownRequest};
+use raft_state::{ClusterGeneration, ForcedQuorumReason, GenerationRank};
+use tokio::sync::oneshot;
+use types::NodeId;
+
+/// A request to force quorum, that is, to continue as the sole voter in a new cluster generation.
+pub(crate) struct ForceQuorumRequest {
+    pub(crate) reason: ForcedQuorumReason,
+    pub(crate) by: String,
+    pub(crate) done: oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>,
+}
+
+/// Another node's offer to step down in favour of this cluster generation, with the channel for the reply.
+pub(crate) struct YieldRequest {
+    pub(crate) request: StepDownRequest,
+    pub(crate) reply: oneshot::Sender<StepDownReply>,
+}
+
+/// The reason why quorum cannot be forced.
+#[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
+pub enum ForceQuorumError {
+    /// The control group already has a quorum.
+    #[error("cannot force quorum: the control group has a quorum already")]
+    HasQuorum,
+    /// This node sees a leader but is not a voter yet, so it cannot tell whether there is a quorum.
+    #[error(
+        "cannot force quorum: this node is still a learner; run the command on the node that \
+         is a voter ('tandem show cluster')"
+    )]
+    StillLearner,
+    /// This node has never been in the control group, so it has no data to continue with.
+    #[error("cannot force quorum: this node has not joined the cluster yet and has no data")]
+    Empty,
+    /// This member is a witness, which holds no data.
+    #[error("cannot force quorum: this member is a witness and has no data")]
+    Witness,
+    /// The control group has stopped on this member, or its disk accepts no writes.
+    #[error("the control group has stopped here: {0}")]
+    Stopped(String),
+}
+
+/// This member's cluster generation and step-down state.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct ClusterGenerationStatus {
+    /// The cluster generation that this member is in; `None` until it has selected one.
+    pub cluster_generation: Option<ClusterGeneration>,
+    /// Whether the store is empty and the member is still looking for a cluster generation to join or bootstrap.
+    pub is_blank: bool,
+    /// This node's rank against a competing cluster generation; `None` unless it is the leader.
+    pub rank: Option<GenerationRank>,
+    /// Whether commits are frozen because this node may have to step down for another node that forced quorum.
+    pub frozen: bool,
+    /// The number of superseded cluster generations with quarantined data that is not handed over yet.
+    pub quarantined_generations: usize,
+    /// The disk space needed to restore the most recently quarantined data.
+    pub quarantine_bytes: usize,
+    /// Whether the handover is blocked by a full candidate list. An operator must drop candidates.
+    pub candidates_full: bool,
+    /// The other voter of a two-member cluster, if it has restarted with an empty store. Its former vote is permanently
+    /// lost.
+    pub lost_voter: Option<NodeId>,
+}

@@ -1,0 +1,379 @@
+//! The task that owns the control group instance and switches it between cluster generations.
+
+use std::future::Future;
+
+use proto::raft::HelloReply;
+use raft_state::{ClusterGeneration, ForcedQuorum};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::instance::{ControlInstance, ControlStatePublisher};
+use super::request::{ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, YieldRequest};
+use super::task::{ClusterGenerationTask, GenerationEnd, reported_generations};
+use crate::consensus::propose::Proposer;
+use crate::group::{ControlGroup, MemberId};
+use crate::peers::local::Outdated;
+use crate::recovery::bootstrap::{may_bootstrap, wait_reason};
+use crate::recovery::data_loss::DataLossReporter;
+use crate::store::{
+    Change, Journal, Key, Quarantined, StoppedInstanceData, StorageHealth, StoreContent,
+};
+
+/// The error for operators if another node knows a later incarnation of this member, as with a cloned machine.
+const SUPERSEDED_INCARNATION_MESSAGE: &str = "the other node knows a later incarnation of this member: the store was restored from a \
+ backup, or another machine uses this member's certificate. Stop any such machine, then \
+ restart this member";
+
+const OUTDATED_STORE_MESSAGE: &str = "the store is outdated: this member had a later incarnation. Commits that it made as sole \
+ voter are quarantined; other members have the rest. Rejoining the cluster as a new member";
+
+/// The supervisor's inputs: force-quorum requests, yield requests and the latest hello replies.
+pub(crate) struct SupervisorInputs {
+    pub(crate) force_quorum_requests: mpsc::Receiver<ForceQuorumRequest>,
+    pub(crate) yield_requests: mpsc::Receiver<YieldRequest>,
+    pub(crate) hello_replies: watch::Receiver<Vec<HelloReply>>,
+}
+
+/// Owns the control group's Raft instance, and restarts it for each cluster generation.
+pub(crate) struct ControlSupervisor {
+    pub(crate) control: Proposer<ControlGroup>,
+    pub(crate) journal: Journal,
+    pub(crate) publisher: ControlStatePublisher,
+    pub(crate) view: watch::Sender<ClusterGenerationStatus>,
+    pub(crate) storage: watch::Receiver<StorageHealth>,
+}
+
+/// The reply channel of a force-quorum request, which is answered once the next instance runs.
+type PendingReply = Option<oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>>;
+
+impl ControlSupervisor {
+    /// Runs until it is dropped. After the control group has stopped permanently, it rejects all force-quorum requests.
+    pub(crate) async fn run(
+        self,
+        recovered: StoreContent<ControlGroup>,
+        mut channels: SupervisorInputs,
+    ) {
+        let reason = self.run_generations(recovered, &mut channels).await;
+        if self.control.slot.stopped().is_none() {
+            tracing::error!(%reason, "the control group stopped on this member");
+            self.control.slot.stop(reason.clone());
+        }
+        while let Some(request) = channels.force_quorum_requests.recv().await {
+            let stopped = ForceQuorumError::Stopped(reason.clone());
+            // The requester may have stopped waiting.
+            let _caller_gone = request.done.send(Err(stopped));
+        }
+    }
+
+    /// Runs one cluster generation after another, and returns the reason why the group stopped permanently.
+    async fn run_generations(
+        &self,
+        mut recovered: StoreContent<ControlGroup>,
+        channels: &mut SupervisorInputs,
+    ) -> String {
+        let mut pending_reply: PendingReply = None;
+        let mut store_is_behind = self.control.local.store_is_behind;
+        loop {
+            let cluster_generation = match self.stored_generation(&recovered) {
+                Some(cluster_generation) => cluster_generation,
+                None => self.select_generation(channels).await,
+            };
+            if recovered.cluster_generation.is_none()
+                && let Err(error) = self.store_generation(cluster_generation).await
+            {
+                return error.to_string();
+            }
+            self.control
+                .local
+                .set_generation(cluster_generation.generation);
+            let quarantine = std::mem::take(&mut recovered.quarantine);
+            // Only the store found at process start can be outdated.
+            let is_sole_voter = recovered.is_sole_voter(self.control.local.member.id);
+            let is_outdated = std::mem::take(&mut store_is_behind) && is_sole_voter;
+            let parts = (cluster_generation, recovered);
+            let started =
+                ControlInstance::start(&self.control, parts, &self.journal, &self.publisher);
+            let instance = match started.await {
+                Ok(instance) => instance,
+                Err(reason) => return reason,
+            };
+            if pending_reply.is_some() {
+                // This node is the sole voter, so start the election immediately.
+                let _ended = instance.running.raft.trigger().elect(false).await;
+            }
+            // An outdated sole voter would accept proposals until its instance ends.
+            if !is_outdated {
+                self.control.slot.set(Some(instance.running.clone()));
+            }
+            if let Some(done) = pending_reply.take() {
+                let _caller_gone = done.send(Ok(cluster_generation));
+            }
+            let mut task = ClusterGenerationTask::new(self, &instance, quarantine);
+            let end = if is_outdated {
+                GenerationEnd::Outdated(Outdated::Store)
+            } else {
+                task.run(channels).await
+            };
+            let quarantine = task.into_quarantine();
+            self.control.slot.set(None);
+            match self
+                .transition(end, (instance, is_sole_voter), quarantine)
+                .await
+            {
+                Ok((next, request)) => (recovered, pending_reply) = (next, request),
+                Err(reason) => return reason,
+            }
+        }
+    }
+
+    /// The cluster generation recorded in the store. A non-empty store from a release that recorded none is in the
+    /// first generation.
+    fn stored_generation(
+        &self,
+        recovered: &StoreContent<ControlGroup>,
+    ) -> Option<ClusterGeneration> {
+        let before = || {
+            let bootstrap_node = self.control.local.bootstrap_node()?;
+            (!recovered.is_blank()).then(|| ClusterGeneration::first(bootstrap_node))
+        };
+        recovered.cluster_generation.or_else(before)
+    }
+
+    /// Selects a cluster generation for an empty store: the best one that another member is in, or the first one if
+    /// this node may bootstrap the cluster.
+    async fn select_generation(&self, channels: &mut SupervisorInputs) -> ClusterGeneration {
+        let local = &self.control.local;
+        self.view.send_replace(ClusterGenerationStatus {
+            is_blank: true,
+            ..ClusterGenerationStatus::default()
+        });
+        let mut reporter = DataLossReporter::new(local, false);
+        loop {
+            // Cancel safe: each branch only waits.
+            tokio::select! {
+                biased;
+                Some(request) = channels.force_quorum_requests.recv() => {
+                    let _caller_gone = request.done.send(Err(ForceQuorumError::Empty));
+                }
+                // Dropping the yield request closes its reply channel, which rejects it.
+                Some(_nothing_to_say) = channels.yield_requests.recv() => {}
+                () = tokio::time::sleep(crate::recovery::bootstrap::RETRY_INTERVAL) => {}
+            }
+            let hello_replies = channels.hello_replies.borrow_and_update().clone();
+            let data_loss = reporter.check(local, &hello_replies);
+            *local.wait_reason.lock() =
+                Some(data_loss.unwrap_or_else(|| wait_reason(local, &hello_replies)));
+            if let Some(best) = reported_generations(local, &hello_replies)
+                .into_iter()
+                .max()
+            {
+                if local.had_data_beyond(best.cluster_generation) {
+                    continue;
+                }
+                return best.cluster_generation;
+            }
+            // A member with data whose group is not running yet reports no generation, but will soon.
+            let no_cluster_exists = !hello_replies.iter().any(|reply| reply.control_formed);
+            if no_cluster_exists && may_bootstrap(local, hello_replies.len()) {
+                return ClusterGeneration::first(local.member.id);
+            }
+        }
+    }
+
+    async fn store_generation(&self, cluster_generation: ClusterGeneration) -> std::io::Result<()> {
+        let value = crate::store::encode(&cluster_generation)?;
+        self.journal
+            .write(vec![Change::Put(Key::ClusterGeneration, value)])
+            .await
+    }
+
+    /// Writes `quarantine` as the remaining quarantined data. A failure is only logged, because handing a configuration
+    /// over twice is harmless.
+    pub(super) fn store_quarantine(
+        &self,
+        quarantine: &[Quarantined],
+    ) -> impl Future<Output = ()> + Send + 'static {
+        let (journal, change) = (
+            self.journal.clone(),
+            crate::store::quarantine_change(quarantine),
+        );
+        async move {
+            let written = match change {
+                Ok(change) => journal.write(vec![change]).await,
+                Err(error) => Err(error),
+            };
+            if let Err(error) = written {
+                tracing::warn!(%error, "cannot record the candidate handover");
+            }
+        }
+    }
+
+    /// Shuts `instance` down, rewrites the store according to `end`, and returns the content for the next instance.
+    /// `is_sole_voter` comes from the store, because openraft's metrics lag after startup.
+    async fn transition(
+        &self,
+        end: GenerationEnd,
+        (instance, is_sole_voter): (ControlInstance, bool),
+        quarantine: Vec<Quarantined>,
+    ) -> Result<(StoreContent<ControlGroup>, PendingReply), String> {
+        let cluster_generation = instance.cluster_generation;
+        let (to, keeps_data) = match end {
+            GenerationEnd::Failed(reason) => return Err(reason),
+            GenerationEnd::ForceQuorum(request) => {
+                return self.force_quorum(request, instance, quarantine).await;
+            }
+            GenerationEnd::Outdated(Outdated::Incarnation) => {
+                let _held = self.shut_down_instance(instance).await?;
+                return Err(SUPERSEDED_INCARNATION_MESSAGE.to_owned());
+            }
+            GenerationEnd::Outdated(Outdated::Store) => {
+                let incarnation = self.control.local.incarnation;
+                tracing::error!(
+                    store_of = instance.running.id.incarnation.0,
+                    life = incarnation.0,
+                    "{OUTDATED_STORE_MESSAGE}"
+                );
+                // Quarantine only a sole voter's data; the other members have everything else.
+                (
+                    cluster_generation,
+                    is_sole_voter || instance.running.has_quorum_alone(),
+                )
+            }
+            GenerationEnd::Yield(to) => {
+                tracing::warn!(from = %cluster_generation, %to, "stepping down; data that only this node has is quarantined");
+                (to, true)
+            }
+            // Entries may have arrived just before the shutdown; quarantine those too.
+            GenerationEnd::Adopt(to) => (to, true),
+        };
+        // Use a new member ID, because the old one may have voted in the target generation.
+        let member = MemberId {
+            incarnation: self.control.local.incarnation,
+            ..instance.running.id
+        };
+        let held = self.shut_down_instance(instance).await?;
+        if to != cluster_generation {
+            self.control.local.roster.reset_version(to.generation);
+        }
+        let had_data = !held.is_empty();
+        let from = (keeps_data && had_data).then_some(cluster_generation);
+        let transition = held.step_down(member, from, to, quarantine);
+        let recovered = self.write(transition).await?;
+        self.control
+            .local
+            .record_generation_change((cluster_generation, had_data), to);
+        // Clear the mark only now that the outdated content is replaced.
+        self.control.local.clear_outdated_store();
+        Ok((recovered, None))
+    }
+
+    /// Shuts `instance` down, and rewrites the store as a new cluster generation with this node as the sole voter.
+    async fn force_quorum(
+        &self,
+        request: ForceQuorumRequest,
+        instance: ControlInstance,
+        mut quarantine: Vec<Quarantined>,
+    ) -> Result<(StoreContent<ControlGroup>, PendingReply), String> {
+        let (member, cluster_generation) = (instance.running.id, instance.cluster_generation);
+        // A member that never voted holds at most a prefix of the leader's log, so its quarantined data takes
+        // precedence.
+        let may_have_voted = instance.running.may_have_voted();
+        let held = self.shut_down_instance(instance).await?;
+        let held = match quarantine.pop_if(|last| !may_have_voted && last.state().is_some()) {
+            Some(last) => {
+                let unreadable = "cannot read this node's quarantined data";
+                held.restore_quarantined(&last).ok_or(unreadable)?
+            }
+            None => held,
+        };
+        let forced_quorum = self.forced_quorum_record(&request, cluster_generation, &held);
+        match held.force_quorum(
+            member,
+            self.control.local.incarnation,
+            &forced_quorum,
+            quarantine,
+        ) {
+            Ok(Some(transition)) => {
+                let recovered = self.write(Ok(transition)).await?;
+                let founded = forced_quorum.cluster_generation;
+                self.control
+                    .local
+                    .record_generation_change((founded, true), founded);
+                // By forcing quorum, the operator has declared the local store current.
+                self.control.local.complete_rollback_check();
+                self.control.local.clear_outdated_store();
+                // Publish now, so that no subscriber mistakes the previous generation's state for the new one's.
+                let membership_version = recovered.membership_version();
+                let publisher = ControlStatePublisher {
+                    generation: membership_version.generation,
+                    ..self.publisher.clone()
+                };
+                publisher.publish(membership_version.index, &recovered.committed_state());
+                tracing::warn!(
+                    lineage = %forced_quorum.cluster_generation,
+                    reason = %forced_quorum.reason,
+                    by = forced_quorum.by,
+                    "quorum forced; this node is the sole voter"
+                );
+                Ok((recovered, Some(request.done)))
+            }
+            // Not expected: the request is rejected earlier if this node has no data.
+            Ok(None) => Err("no data to force quorum with".to_owned()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn shut_down_instance(
+        &self,
+        instance: ControlInstance,
+    ) -> Result<StoppedInstanceData, String> {
+        let local = &self.control.local;
+        let (cluster_generation, id) = (instance.cluster_generation, instance.running.id);
+        let was_initialized = instance.running.is_initialized();
+        let clock = local.clock;
+        let held = instance
+            .shut_down(|| self.storage.borrow().fault(clock.now()).is_some())
+            .await?;
+        // Entries may have arrived and been acknowledged just before the shutdown.
+        if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {
+            local.record_left(cluster_generation);
+        }
+        Ok(held)
+    }
+
+    fn forced_quorum_record(
+        &self,
+        request: &ForceQuorumRequest,
+        cluster_generation: ClusterGeneration,
+        held: &StoppedInstanceData,
+    ) -> ForcedQuorum {
+        let local = &self.control.local;
+        let next = cluster_generation.next(local.member.id, local.incarnation);
+        // Skip past any generation whose data the other node has lost, because it joins no earlier one.
+        let lost = ClusterGeneration {
+            generation: local.lost_generation(),
+            ..cluster_generation
+        };
+        let next = if lost.generation >= next.generation {
+            lost.next(local.member.id, local.incarnation)
+        } else {
+            next
+        };
+        ForcedQuorum {
+            cluster_generation: next,
+            reason: request.reason,
+            by: request.by.clone(),
+            at_unix_ms: local.clock.unix_millis(),
+            revision: held.committed_revision(),
+        }
+    }
+
+    async fn write(
+        &self,
+        transition: std::io::Result<(Vec<Change>, StoreContent<ControlGroup>)>,
+    ) -> Result<StoreContent<ControlGroup>, String> {
+        let (changes, recovered) = transition.map_err(|error| error.to_string())?;
+        let written = self.journal.write(changes).await;
+        written.map_err(|error| error.to_string())?;
+        Ok(recovered)
+    }
+}

@@ -1,0 +1,430 @@
+//! The event loop that runs for the duration of one cluster generation.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::WatchReceiver;
+use proto::raft::HelloReply;
+use raft_state::step_down::{Action, Event, StepDownMachine, StepDownRequest};
+use raft_state::{ClusterGeneration, ControlState};
+use tokio::sync::{OwnedRwLockWriteGuard, oneshot, watch};
+use types::{Instant, MembershipVersion, NodeId};
+
+use super::instance::ControlInstance;
+use super::quarantine::{
+    HandoverOutcome, hand_over, wait_for_candidate_space, wait_until_caught_up,
+};
+use super::request::{ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, YieldRequest};
+use super::supervisor::{ControlSupervisor, SupervisorInputs};
+use crate::consensus::health::Health;
+use crate::consensus::instance::RaftInstance;
+use crate::group::{ControlGroup, MemberId};
+use crate::network::send_yield_request;
+use crate::peers::local::Outdated;
+use crate::recovery::bootstrap::join_or_bootstrap;
+use crate::store::Quarantined;
+
+mod hello_replies;
+
+pub(super) use hello_replies::reported_generations;
+
+/// The interval at which the control group's commit index is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long to wait for all members listed in `node.toml`, before that list is overridden by an older one from the log.
+const MEMBER_LIST_GRACE_PERIOD: Duration = Duration::from_mins(1);
+
+/// The reason why this member leaves its cluster generation.
+pub(super) enum GenerationEnd {
+    /// This node forces quorum and continues as the sole voter.
+    ForceQuorum(ForceQuorumRequest),
+    /// This member steps down and joins the given cluster generation. Its data is quarantined.
+    Yield(ClusterGeneration),
+    /// This member has no data of the generation that it was joining, and joins the given one instead.
+    Adopt(ClusterGeneration),
+    /// The Raft instance has stopped, with a reason for the operator.
+    Failed(String),
+    /// The store or the running incarnation is outdated: other members know a later incarnation of this member.
+    Outdated(Outdated),
+}
+
+/// The completion of one of the cluster generation task's pending futures.
+enum Wakeup {
+    Joined,
+    Tick,
+    HelloReplies(Vec<HelloReply>, watch::Receiver<Vec<HelloReply>>),
+    GateClosed(OwnedRwLockWriteGuard<()>),
+    Machine(Event),
+    HandedOver(HandoverOutcome),
+    /// The candidate list may have space again.
+    RetryHandover,
+}
+
+type PendingWork<'a> = FuturesUnordered<BoxFuture<'a, Wakeup>>;
+
+/// The event loop of one cluster generation.
+pub(super) struct ClusterGenerationTask<'a> {
+    supervisor: &'a ControlSupervisor,
+    running: RaftInstance<ControlGroup>,
+    cluster_generation: ClusterGeneration,
+    machine: StepDownMachine,
+    /// The quarantined data of superseded cluster generations that is still to be handed over.
+    quarantine: Vec<Quarantined>,
+    /// The guard that keeps the proposal gate closed while commits are frozen.
+    gate_guard: Option<OwnedRwLockWriteGuard<()>>,
+    /// The ID and reply channel of the yield request that the state machine is handling.
+    pending_yield: Option<(u64, oneshot::Sender<raft_state::step_down::StepDownReply>)>,
+    candidates_full: bool,
+    /// The other voter of a two-member cluster, if it has restarted with an empty store.
+    lost_voter: Option<NodeId>,
+    started_at: Instant,
+    /// The members seen in this cluster generation since the task started.
+    seen_members: BTreeSet<MemberId>,
+    /// Quarantined data that a newer build wrote and this one cannot decode. It stays on disk for that build.
+    unreadable: Vec<Quarantined>,
+}
+
+impl<'a> ClusterGenerationTask<'a> {
+    pub(super) fn new(
+        supervisor: &'a ControlSupervisor,
+        instance: &ControlInstance,
+        quarantine: Vec<Quarantined>,
+    ) -> Self {
+        let local = &supervisor.control.local;
+        // Higher than every request ID of this node's earlier incarnations and earlier cluster generations.
+        let first_request_id = (u64::from(local.incarnation.0) << 32)
+            | (instance.cluster_generation.generation & u64::from(u16::MAX)) << 16;
+        Self {
+            supervisor,
+            running: instance.running.clone(),
+            cluster_generation: instance.cluster_generation,
+            machine: StepDownMachine::new(
+                local.member.name.clone(),
+                instance.cluster_generation,
+                first_request_id,
+            ),
+            quarantine,
+            gate_guard: None,
+            pending_yield: None,
+            candidates_full: false,
+            lost_voter: None,
+            started_at: local.clock.now(),
+            seen_members: BTreeSet::new(),
+            unreadable: Vec::new(),
+        }
+    }
+
+    /// Consumes the task, and returns the quarantined data that was not handed over.
+    pub(super) fn into_quarantine(mut self) -> Vec<Quarantined> {
+        self.unreadable.append(&mut self.quarantine);
+        self.unreadable
+    }
+
+    /// Runs until this member must leave the cluster generation, and returns the reason.
+    pub(super) async fn run(&mut self, channels: &mut SupervisorInputs) -> GenerationEnd {
+        let running = self.running.clone();
+        let mut work = PendingWork::new();
+        let (control, has_quarantine) = (&self.supervisor.control, !self.quarantine.is_empty());
+        let joining = join_or_bootstrap(
+            control,
+            self.running.clone(),
+            (self.is_bootstrap_node(), has_quarantine),
+        );
+        work.push(Box::pin(async move {
+            joining.await;
+            Wakeup::Joined
+        }));
+        work.push(Self::next_tick());
+        work.push(Self::next_hello_replies(channels.hello_replies.clone()));
+        loop {
+            self.publish_status();
+            // Cancel safe: each branch consumes its event only when it is selected.
+            let end = tokio::select! {
+                biased;
+                reason = running.wait_until_stopped() => Some(GenerationEnd::Failed(reason)),
+                // A store initialized by this incarnation holds nothing from an earlier one, so it cannot be outdated.
+                what = control.local.outdated() => {
+                    let is_obsolete = what == Outdated::Store && self.has_fresh_store();
+                    if is_obsolete {
+                        control.local.clear_outdated_store();
+                    }
+                    (!is_obsolete).then_some(GenerationEnd::Outdated(what))
+                }
+                Some(request) = channels.force_quorum_requests.recv() => self.handle_force_quorum(request),
+                Some(asked) = channels.yield_requests.recv() => self.on_yield_request(asked, &work),
+                Some(wakeup) = work.next() => self.on_wakeup(wakeup, &work),
+            };
+            if let Some(end) = end {
+                return end;
+            }
+        }
+    }
+
+    /// Whether the running instance's store was initialized by the current incarnation.
+    fn has_fresh_store(&self) -> bool {
+        self.running.id.incarnation == self.supervisor.control.local.incarnation
+    }
+
+    /// Whether this node may initialize the group: only in the first cluster generation, and only as its bootstrap
+    /// node.
+    fn is_bootstrap_node(&self) -> bool {
+        self.cluster_generation == ClusterGeneration::first(self.supervisor.control.local.member.id)
+    }
+
+    fn next_tick<'w>() -> BoxFuture<'w, Wakeup> {
+        Box::pin(async {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            Wakeup::Tick
+        })
+    }
+
+    fn next_hello_replies<'w>(
+        mut replies: watch::Receiver<Vec<HelloReply>>,
+    ) -> BoxFuture<'w, Wakeup> {
+        Box::pin(async move {
+            if replies.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+            let latest = replies.borrow_and_update().clone();
+            Wakeup::HelloReplies(latest, replies)
+        })
+    }
+
+    /// Publishes the generation status for operators and for hello replies.
+    fn publish_status(&self) {
+        let view = ClusterGenerationStatus {
+            cluster_generation: Some(self.cluster_generation),
+            is_blank: false,
+            rank: self.machine.rank(),
+            frozen: self.machine.is_frozen(),
+            quarantined_generations: self.quarantine.len(),
+            quarantine_bytes: self.quarantine.last().map_or(0, Quarantined::bytes),
+            candidates_full: self.candidates_full,
+            lost_voter: self.lost_voter,
+        };
+        self.supervisor.view.send_if_modified(|shown| {
+            let has_changed = *shown != view;
+            *shown = view;
+            has_changed
+        });
+    }
+
+    fn handle_force_quorum(&self, request: ForceQuorumRequest) -> Option<GenerationEnd> {
+        let local = &self.supervisor.control.local;
+        let timeout = local.timing.control.election_max * 2;
+        let health = self
+            .supervisor
+            .control
+            .slot
+            .health(local.clock.now(), timeout);
+        let refused = if local.is_witness() {
+            ForceQuorumError::Witness
+        } else if !self.has_data() {
+            ForceQuorumError::Empty
+        } else if health == Health::Ok
+            && !self.machine.is_frozen()
+            && !local.peer_lost_data_beyond(self.cluster_generation)
+        {
+            if self.running.is_voter() {
+                ForceQuorumError::HasQuorum
+            } else {
+                ForceQuorumError::StillLearner
+            }
+        } else {
+            return Some(GenerationEnd::ForceQuorum(request));
+        };
+        // The requester may have stopped waiting.
+        let _caller_gone = request.done.send(Err(refused));
+        None
+    }
+
+    /// Whether this node has data to force quorum with: an initialized log, or the data that it quarantined when it
+    /// stepped down.
+    fn has_data(&self) -> bool {
+        let kept = self.quarantine.last().and_then(Quarantined::state);
+        self.running.is_initialized() || kept.is_some()
+    }
+
+    fn on_yield_request(
+        &mut self,
+        asked: YieldRequest,
+        work: &PendingWork<'a>,
+    ) -> Option<GenerationEnd> {
+        self.pending_yield = Some((asked.request.request_id, asked.reply));
+        let end = self.handle_event(Event::RequestReceived(asked.request), work);
+        self.pending_yield = None;
+        end
+    }
+
+    fn on_wakeup(&mut self, happened: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
+        match happened {
+            Wakeup::Joined | Wakeup::RetryHandover => {
+                self.hand_over(work);
+                None
+            }
+            Wakeup::Tick => {
+                work.push(Self::next_tick());
+                self.running
+                    .update_replicated_index(&self.supervisor.control.local);
+                let committed = self.committed();
+                committed.inspect(|committed| self.correct_membership_version(*committed));
+                self.handle_event(Event::Committed(committed), work)
+                    .or_else(|| self.handle_event(Event::Tick, work))
+            }
+            Wakeup::HelloReplies(replies, receiver) => {
+                work.push(Self::next_hello_replies(receiver));
+                self.handle_hello_replies(&replies, work)
+            }
+            // The freeze ended before the proposals in flight had completed.
+            Wakeup::GateClosed(_) if !self.machine.is_frozen() => None,
+            Wakeup::GateClosed(guard) => {
+                self.gate_guard = Some(guard);
+                match self.committed() {
+                    Some(committed) => {
+                        self.handle_event(Event::ProposalsDrained { committed }, work)
+                    }
+                    // This member is no longer the leader, so it has no final commit index to report.
+                    None => self.handle_event(Event::PeerStoreEmpty, work),
+                }
+            }
+            Wakeup::Machine(event) => self.handle_event(event, work),
+            Wakeup::HandedOver(HandoverOutcome::Complete(unreadable)) => {
+                self.candidates_full = false;
+                self.quarantine.clear();
+                self.unreadable = unreadable;
+                let noting = self.supervisor.store_quarantine(&self.unreadable);
+                work.push(Box::pin(async move {
+                    noting.await;
+                    std::future::pending().await
+                }));
+                None
+            }
+            Wakeup::HandedOver(HandoverOutcome::CandidatesFull(left)) => {
+                self.candidates_full = true;
+                self.quarantine = left;
+                let noting = self.supervisor.store_quarantine(&self.quarantine);
+                let agreed = self.supervisor.publisher.states.subscribe();
+                work.push(Box::pin(async move {
+                    noting.await;
+                    wait_for_candidate_space(agreed).await;
+                    Wakeup::RetryHandover
+                }));
+                None
+            }
+        }
+    }
+
+    fn hand_over(&self, work: &PendingWork<'a>) {
+        if self.quarantine.is_empty() {
+            return;
+        }
+        let (running, control) = (self.running.clone(), &self.supervisor.control);
+        let (quarantine, committed) = (
+            self.quarantine.clone(),
+            self.supervisor.publisher.states.subscribe(),
+        );
+        work.push(Box::pin(async move {
+            wait_until_caught_up(&running).await;
+            let winner: Arc<ControlState> = Arc::clone(&committed.borrow());
+            Wakeup::HandedOver(hand_over(control, quarantine, &winner).await)
+        }));
+    }
+
+    /// The commit index, if this member is the leader and has applied an entry of its own term. Only then can the value
+    /// never decrease.
+    fn committed(&self) -> Option<u64> {
+        if !self.running.raft.is_leader() {
+            return None;
+        }
+        let metrics = self.running.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let applied = metrics.last_applied?;
+        (applied.committed_leader_id().term == metrics.current_term).then(|| applied.index())
+    }
+
+    /// Overrides the member list of `node.toml` if its version is beyond the leader's commit index, `committed`. All
+    /// members were then restored from an earlier backup, so the list in the log applies again. Before that, it waits
+    /// up to a minute until every listed member has been seen.
+    fn correct_membership_version(&self, committed: u64) {
+        let local = &self.supervisor.control.local;
+        let mut others = local.others();
+        let all_seen = others.all(|node| local.last_seen_ago(node).is_some());
+        if !all_seen && local.clock.now() - self.started_at < MEMBER_LIST_GRACE_PERIOD {
+            return;
+        }
+        let roster = &local.roster;
+        let generation = self.cluster_generation.generation;
+        let applied = self.running.applied().unwrap_or_default();
+        let at = |index| MembershipVersion { generation, index };
+        let last = at(committed.max(applied));
+        let Some(reported) = roster
+            .seed_version_if_current()
+            .filter(|reported| *reported > last)
+        else {
+            return;
+        };
+        tracing::warn!(
+            %reported,
+            %last,
+            "ignoring the member list in node.toml: it is newer than the restored cluster \
+             state"
+        );
+        roster.reset_version(generation);
+        let state = Arc::clone(&self.supervisor.publisher.states.borrow());
+        roster.update(state.members(), at(applied));
+    }
+
+    /// Passes `event` to the step-down state machine, and performs the resulting actions.
+    fn handle_event(&mut self, event: Event, work: &PendingWork<'a>) -> Option<GenerationEnd> {
+        let now = self.supervisor.control.local.clock.now();
+        let mut end = None;
+        for action in self.machine.handle(event, now) {
+            match action {
+                Action::StopProposals => {
+                    tracing::warn!(
+                        "another node also forced quorum and takes precedence; commits are \
+                         frozen on this node"
+                    );
+                    let gate = self.running.gate.clone();
+                    work.push(Box::pin(
+                        async move { Wakeup::GateClosed(gate.close().await) },
+                    ));
+                }
+                Action::ResumeProposals => {
+                    tracing::info!("configurations can be committed again");
+                    self.gate_guard = None;
+                }
+                Action::SendRequest(request) => self.start_yield_request(request, work),
+                Action::SendReply { request_id, reply } => {
+                    if let Some((_, sender)) =
+                        self.pending_yield.take_if(|(id, _)| *id == request_id)
+                    {
+                        // The requester may have stopped waiting; it retries.
+                        let _caller_gone = sender.send(reply);
+                    }
+                }
+                Action::StepDown { to } => end = Some(GenerationEnd::Yield(to)),
+            }
+        }
+        end
+    }
+
+    fn start_yield_request(&self, request: StepDownRequest, work: &PendingWork<'a>) {
+        let clients = self.supervisor.control.clients(&self.running);
+        let local = &self.supervisor.control.local;
+        let Some(rival) = local.other_nodes().next() else {
+            return;
+        };
+        work.push(Box::pin(async move {
+            let request_id = request.request_id;
+            match send_yield_request(&clients, rival, &request).await {
+                Some(reply) => Wakeup::Machine(Event::ReplyReceived { request_id, reply }),
+                // The state machine retries by itself.
+                None => std::future::pending().await,
+            }
+        }));
+    }
+}

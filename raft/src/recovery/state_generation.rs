@@ -1,0 +1,422 @@
+//! Supervises the generations of the state group.
+//!
+//! The group is in memory and cannot continue once a majority has restarted. One node then
+//! bootstraps a new generation and the others join. The control group commits which generation is
+//! current, and messages for any other are rejected. Members republish their old state, which is
+//! safe because changes merge by rank.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use raft_state::{ClusterState, ControlCommand, ControlState, StateGeneration};
+use tokio::sync::watch;
+use types::{Instant, NodeId};
+
+use crate::consensus::health::Health;
+use crate::consensus::instance::RaftInstance;
+use crate::consensus::propose::Proposer;
+use crate::consensus::voters::{QUERY_TIMEOUT, bootstrap_group, request_admission};
+use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
+use crate::network::{WitnessOrder, hello, query_incarnations};
+use crate::peers::join_stall;
+use crate::peers::local::Outdated;
+use crate::replication::changes::ChangeHub;
+use crate::replication::pending::PendingChanges;
+use crate::store::{Journal, LogStore, Observer, StateMachine};
+
+mod due;
+
+use due::{apply_leader_health, is_new_generation_due};
+
+/// The interval at which the state group's health is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Keeps this member in the state generation that the control group has committed, and starts a new one when needed.
+pub(crate) struct StateGroupSupervisor {
+    pub(crate) control: Proposer<ControlGroup>,
+    pub(crate) state: Proposer<MemoryGroup>,
+    pub(crate) committed: watch::Receiver<Arc<ControlState>>,
+    pub(crate) hub: Arc<ChangeHub>,
+    pub(crate) pending: Arc<PendingChanges>,
+    /// The number of generations started because of a stalled join, since the other node was last a voter.
+    pub(crate) stall_recoveries: u32,
+}
+
+/// The reason why this member left a state generation.
+enum GenerationEnd {
+    /// The control group committed another state generation.
+    Superseded,
+    /// The Raft instance failed to start or stopped, for the given reason.
+    Failed(String),
+}
+
+impl StateGroupSupervisor {
+    /// Runs until it is dropped, or the state group stops permanently on this member.
+    pub(crate) async fn run(mut self) {
+        // State from earlier generations that the running one may still lack.
+        let mut carried = ClusterState::default();
+        let mut unhealthy_since = self.now();
+        loop {
+            let state_generation = self.committed.borrow_and_update().state_generation();
+            let Some(state_generation) = state_generation else {
+                let unhealthy_for = self.now() - unhealthy_since;
+                self.propose_if_due(None, false, unhealthy_for).await;
+                self.wait_for_control_change().await;
+                continue;
+            };
+            match self.run_generation(state_generation, &mut carried).await {
+                GenerationEnd::Superseded => unhealthy_since = self.now(),
+                GenerationEnd::Failed(_) if self.state.slot.stopped().is_some() => return,
+                GenerationEnd::Failed(reason) => {
+                    tracing::error!(%reason, "the state group stopped on this member");
+                    self.state.slot.stop(reason);
+                    return;
+                }
+            }
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.state.local.clock.now()
+    }
+
+    /// Waits for a change of the committed control state, at most for `POLL_INTERVAL`. Cancel safe.
+    async fn wait_for_control_change(&mut self) {
+        let changed = self.committed.changed();
+        // A timeout is fine, because the caller checks the state anyway. After the control group has stopped, `changed`
+        // fails at once on every call, so sleep to avoid a busy loop.
+        if let Ok(Err(_ended)) = tokio::time::timeout(POLL_INTERVAL, changed).await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn run_generation(
+        &mut self,
+        state_generation: StateGeneration,
+        carried: &mut ClusterState,
+    ) -> GenerationEnd {
+        let (running, log) = match self.start(state_generation).await {
+            Ok(started) => started,
+            Err(reason) => return GenerationEnd::Failed(reason),
+        };
+        self.pending.set_expected_backlog(carried.session_count());
+        self.state.slot.set(Some(running.clone()));
+        if self.is_bootstrap_node(state_generation) {
+            let founding = bootstrap_group(&running).await;
+            tracing::info!(
+                generation = state_generation.generation,
+                founding,
+                "state group bootstrapped"
+            );
+        }
+        let mut has_republished = false;
+        let mut unhealthy_since = self.now();
+        let end = loop {
+            if self.committed.borrow_and_update().state_generation() != Some(state_generation) {
+                break GenerationEnd::Superseded;
+            }
+            if !running.is_voter() {
+                self.join_generation(&running).await;
+            } else if !has_republished {
+                has_republished = true;
+                self.republish(carried);
+            }
+            self.recover_stalled_join(state_generation, &running).await;
+            let local = &self.state.local;
+            let is_healthy = self.state_health() == Health::Ok && self.removed_leader().is_none();
+            // A member that is being removed may see a leader that has no quorum without it.
+            let stays = local.roster.current().may_join(local.member.id);
+            let needs_no_new_generation = is_healthy && stays && running.is_voter();
+            local
+                .state_group_healthy
+                .store(needs_no_new_generation, Ordering::Relaxed);
+            // An isolated member cannot tell whether the generation is healthy without it.
+            if is_healthy || !self.control_is_healthy() {
+                unhealthy_since = self.now();
+            } else {
+                let unhealthy_for = self.now() - unhealthy_since;
+                self.propose_if_due(Some(state_generation), has_republished, unhealthy_for)
+                    .await;
+            }
+            // Cancel safe: both only wait.
+            tokio::select! {
+                biased;
+                reason = running.wait_until_stopped() => break GenerationEnd::Failed(reason),
+                () = self.wait_for_control_change() => {}
+            }
+        };
+        self.state
+            .local
+            .state_group_healthy
+            .store(false, Ordering::Relaxed);
+        if self.state.slot.stopped().is_some() {
+            return end;
+        }
+        self.remember_voters(&running);
+        self.state.slot.set(None);
+        self.carry_over_state(&log, carried);
+        if running.raft.shutdown().await.is_err() {
+            tracing::warn!("the previous state group generation did not shut down cleanly");
+        }
+        end
+    }
+
+    /// On the leader, starts the next generation if the other node's join has stalled.
+    async fn recover_stalled_join(
+        &mut self,
+        state_generation: StateGeneration,
+        running: &RaftInstance<MemoryGroup>,
+    ) {
+        let local = &self.state.local;
+        let stays = |node: &NodeId| local.roster.current().may_join(*node);
+        let Some(node) = local.other_nodes().find(stays) else {
+            return;
+        };
+        let Some(waited) = local.join_stalled_for(node, state_generation.generation) else {
+            if self.stall_recoveries > 0 && running.voting_incarnation(node).is_some() {
+                self.stall_recoveries = 0;
+            }
+            return;
+        };
+        if waited < join_stall::timeout(self.stall_recoveries)
+            || !running.raft.is_leader()
+            || !self.control_is_healthy()
+        {
+            return;
+        }
+        tracing::warn!(event = "join-stalled", %node, ?waited, "the node has not become a voter; restarting the state group");
+        self.stall_recoveries = self.stall_recoveries.saturating_add(1);
+        local.state_group_healthy.store(false, Ordering::Relaxed);
+        self.propose_generation(state_generation.generation + 1)
+            .await;
+    }
+
+    /// Whether this incarnation of this node must bootstrap `state_generation`.
+    fn is_bootstrap_node(&self, state_generation: StateGeneration) -> bool {
+        let local = &self.state.local;
+        #[cfg(feature = "mutants")]
+        if crate::mutants::is_enabled(crate::mutants::Mutant::EveryNodeBootstraps) {
+            return !local.is_witness();
+        }
+        state_generation.bootstrap_node == local.member.id
+            && state_generation.incarnation == local.incarnation
+    }
+
+    /// Requests to become a voter, and stops waiting once this member is one or the generation changes. A reply can
+    /// take seconds, and the bootstrap node needs none.
+    async fn join_generation(&self, running: &RaftInstance<MemoryGroup>) {
+        let mut committed = self.committed.clone();
+        // Cancel safe: an abandoned join request may still take effect, which is harmless.
+        tokio::select! {
+            biased;
+            () = running.wait_until_voter() => {}
+            _another_generation_or_the_end = committed.wait_for(|state| {
+                state.state_generation().is_none_or(|current| current.to_wire() != running.generation)
+            }) => {}
+            () = self.check_rollback_and_join(running) => {}
+        }
+    }
+
+    /// Completes the rollback check, and then sends the join request. A restored store is detected by a later
+    /// incarnation that other nodes remember, and joining would replace that record.
+    async fn check_rollback_and_join(&self, running: &RaftInstance<MemoryGroup>) {
+        let local = &self.state.local;
+        if local.needs_rollback_check() {
+            let known = query_incarnations(local, &self.state.peers, QUERY_TIMEOUT).await;
+            match known.last_active {
+                Some(incarnation) if local.store_missed_incarnation(incarnation) => {
+                    local.mark_outdated(Outdated::Store);
+                    local.complete_rollback_check();
+                }
+                Some(_) => local.complete_rollback_check(),
+                None if running.raft.is_leader() => {}
+                None => return,
+            }
+        }
+        request_admission(&self.state, running).await;
+    }
+
+    /// Records the voters of the ending generation as active incarnations, because no other record of them remains.
+    fn remember_voters(&self, running: &RaftInstance<MemoryGroup>) {
+        for voter in running.voters() {
+            let incarnation = Some(voter.incarnation);
+            self.state
+                .local
+                .record_active_incarnation(voter.node, incarnation);
+        }
+    }
+
+    /// Merges the state of the ending generation into `carried`, to be republished in the next one.
+    fn carry_over_state(&self, log: &LogStore<MemoryGroup>, carried: &mut ClusterState) {
+        let mut known = self.hub.applied_state().state();
+        // The leader may have acknowledged entries whose commit has not reached this member.
+        for command in log.commands() {
+            known.apply(&command);
+        }
+        if carried.is_blank() {
+            // The usual case: everything was republished, so the state can be moved instead of merged.
+            *carried = known;
+        } else {
+            carried.merge_from(&known);
+        }
+    }
+
+    async fn start(
+        &self,
+        state_generation: StateGeneration,
+    ) -> Result<(RaftInstance<MemoryGroup>, LogStore<MemoryGroup>), String> {
+        let local = &self.state.local;
+        let id = MemberId {
+            node: local.member.id,
+            incarnation: local.incarnation,
+        };
+        let mut clients = self.control_clients(id);
+        clients.generation = state_generation.to_wire();
+        let observer: Arc<dyn Observer<MemoryGroup>> = self.hub.clone();
+        let probe = local.probe(MemoryGroup::NAME, state_generation.to_wire());
+        let machine = StateMachine::new(
+            None,
+            Arc::clone(self.hub.applied_state()),
+            observer,
+            Journal::None,
+        )
+        .with_probe(probe);
+        let log = LogStore::in_memory();
+        let running = RaftInstance::start(clients, machine, log.clone(), false).await?;
+        Ok((running, log))
+    }
+
+    fn control_clients(&self, id: MemberId) -> crate::network::ClientFactory {
+        crate::network::ClientFactory {
+            local: Arc::clone(&self.state.local),
+            peers: self.state.peers.clone(),
+            id,
+            generation: 0,
+            witness_order: WitnessOrder::new(None),
+        }
+    }
+
+    /// Queues the sessions and neighbours of `carried` that the running generation lacks.
+    fn republish(&self, carried: &mut ClusterState) {
+        let known = std::mem::take(carried);
+        let missing = self
+            .hub
+            .applied_state()
+            .with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
+        #[cfg(feature = "mutants")]
+        let missing = mutated(missing, self.state.local.member.id);
+        let neighbors = self
+            .hub
+            .applied_state()
+            .with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
+        if !missing.is_empty() || !neighbors.is_empty() {
+            self.pending.record_republish();
+            tracing::info!(
+                changes = missing.len(),
+                neighbors = neighbors.len(),
+                "republishing state to the new generation"
+            );
+        }
+        self.pending.requeue(missing, neighbors);
+        self.pending.set_expected_backlog(0);
+    }
+
+    fn state_health(&self) -> Health {
+        let timeout = self.state.local.timing.state.election_max * 2;
+        self.state.slot.health(self.now(), timeout)
+    }
+
+    /// The state group's leader, if it is removed or leaving but cannot learn that through the control group. Such a
+    /// leader would never remove itself.
+    fn removed_leader(&self) -> Option<NodeId> {
+        let leader = self.state.slot.running()?.leader()?.node;
+        let stays = self.state.local.roster.current().may_join(leader);
+        let control = self.control.slot.running()?;
+        // A disk failure may have stopped the leader's control group.
+        let follows_control = || {
+            let is_member = !control.incarnations(leader).is_empty();
+            is_member
+                && !self
+                    .state
+                    .local
+                    .has_group_stopped(leader, GroupName::Control)
+        };
+        (!stays && !follows_control()).then_some(leader)
+    }
+
+    /// Whether the control group, which commits state generations, has a quorum.
+    fn control_is_healthy(&self) -> bool {
+        let timing = &self.control.local.timing;
+        // Leader contact older than the delay for a new generation is too old to base that decision on.
+        let timeout = (timing.control.election_max * 2).min(timing.new_generation_delay);
+        self.control.slot.health(self.now(), timeout) == Health::Ok
+    }
+
+    /// Proposes the next state generation if the current one has been unhealthy for long enough, and no reachable
+    /// member reports it as healthy.
+    async fn propose_if_due(
+        &self,
+        current: Option<StateGeneration>,
+        was_voter: bool,
+        unhealthy_for: Duration,
+    ) {
+        let local = &self.state.local;
+        // A short outage is an election. Before the first generation there is no reason to wait.
+        if local.is_witness() || (current.is_some() && unhealthy_for < QUERY_TIMEOUT) {
+            return;
+        }
+        let mut replies = hello(local, &self.state.peers, QUERY_TIMEOUT).await;
+        // Ignore members in another cluster generation. Keep those in none yet, which hold no data.
+        let cluster_generation = self.control.slot.running();
+        let cluster_generation = cluster_generation.map_or(0, |running| running.generation);
+        replies.retain(|reply| [0, cluster_generation].contains(&reply.control_lineage));
+        let outcast = self.removed_leader();
+        if outcast.is_some() && !was_voter && unhealthy_for < 2 * local.timing.new_generation_delay
+        {
+            // The removed leader may hold the only copy of the state, and may still admit this node.
+            return;
+        }
+        apply_leader_health(outcast.into_iter().chain([local.member.id]), &mut replies);
+        // A member that is being removed may see a leader that has no quorum without it.
+        let view = local.roster.current();
+        let stays = |node| u8::try_from(node).is_ok_and(|node| view.may_join(NodeId(node)));
+        replies.retain(|reply| stays(reply.node));
+        let generation = current.map_or(0, |current| current.generation);
+        if !is_new_generation_due(local, &replies, generation, was_voter, unhealthy_for) {
+            return;
+        }
+        self.propose_generation(generation + 1).await;
+    }
+
+    async fn propose_generation(&self, generation: u64) {
+        let local = &self.state.local;
+        let command = ControlCommand::FormState {
+            generation,
+            bootstrap_node: local.member.id,
+            incarnation: local.incarnation,
+        };
+        // The result shows in the committed control state.
+        if let Err(error) = self.control.propose(&command).await {
+            tracing::debug!(%error, "cannot start a new state group generation yet");
+        }
+    }
+}
+
+/// Drops the changes that the enabled mutant fails to republish.
+#[cfg(feature = "mutants")]
+fn mutated(
+    mut missing: Vec<types::SessionChange>,
+    local_id: types::NodeId,
+) -> Vec<types::SessionChange> {
+    use types::SessionChange;
+
+    use crate::mutants::{Mutant, is_enabled};
+    missing.retain(|change| match change {
+        SessionChange::Put(record) => {
+            record.owner == local_id || !is_enabled(Mutant::PeerSessionsNotRepublished)
+        }
+        SessionChange::Remove { .. } => !is_enabled(Mutant::RemovalsNotRepublished),
+    });
+    missing
+}

@@ -1,0 +1,61 @@
+//! A file that holds one number and is replaced atomically.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use super::files;
+
+/// The result of reading a file that holds one number.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum StoredNumber {
+    /// The file does not exist.
+    Missing,
+    /// The file is truncated, or does not contain a number.
+    Damaged,
+    Value(u64),
+}
+
+/// Atomically replaces `file` with `number`, and syncs it.
+pub(super) fn write(file: &Path, number: u64) -> io::Result<()> {
+    let fresh = files::with_suffix(file, "new");
+    let mut written = File::create(&fresh)?;
+    writeln!(written, "{number}")?;
+    files::sync_file(&written, &fresh)?;
+    fs::rename(&fresh, file)?;
+    files::sync_parent(file)
+}
+
+/// Reads the number that [`write`] has written.
+pub(super) fn read(file: &Path) -> io::Result<StoredNumber> {
+    let text = match identity::files::read(file) {
+        Ok(text) => text,
+        Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
+            return Ok(StoredNumber::Missing);
+        }
+        Err(error) if error.source.kind() == io::ErrorKind::InvalidData => String::new(),
+        Err(error) => return Err(error.source),
+    };
+    // A truncated number would parse as a different one, so require the final newline.
+    let number = text.strip_suffix('\n').and_then(|text| text.parse().ok());
+    Ok(number.map_or(StoredNumber::Damaged, StoredNumber::Value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_file_round_trips_and_a_truncated_one_reads_as_damaged() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("number");
+        assert_eq!(read(&file).unwrap(), StoredNumber::Missing);
+        write(&file, 41).unwrap();
+        write(&file, 42).unwrap();
+        assert_eq!(read(&file).unwrap(), StoredNumber::Value(42));
+        for damaged in [&b"42"[..], b"", b"x\n", &[0xff, 0xfe, b'\n']] {
+            fs::write(&file, damaged).unwrap();
+            assert_eq!(read(&file).unwrap(), StoredNumber::Damaged, "{damaged:?}");
+        }
+    }
+}

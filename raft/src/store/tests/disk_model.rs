@@ -1,0 +1,157 @@
+//! Models the on-disk state of a directory after a power loss.
+//!
+//! The kernel guarantees only the file content and directory entries of the last sync. Any later
+//! block, length or name may or may not be durable.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::{SeededRng, list_sorted};
+use crate::store::files::observer;
+
+/// Identifies a file or directory across renames: its inode number and, because inodes are reused, its creation time.
+type FileIdentity = (u64, std::time::SystemTime);
+
+#[derive(Default)]
+struct SyncedState {
+    files: BTreeMap<FileIdentity, Vec<u8>>,
+    directories: BTreeMap<FileIdentity, Vec<(String, FileIdentity)>>,
+}
+
+/// Tracks which files and directory entries below `root` have been synced, to simulate a power loss.
+pub(super) struct DiskModel {
+    root: PathBuf,
+    disk: Rc<RefCell<SyncedState>>,
+}
+
+/// How much unsynced data a simulated power loss discards.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum UnsyncedLoss {
+    /// All unsynced data is lost.
+    Everything,
+    /// A random part of the unsynced data is lost, chosen with this seed.
+    Random(u64),
+}
+
+impl DiskModel {
+    /// Records this thread's syncs below `root`, and calls `then` after each sync.
+    pub(super) fn watch(root: &Path, mut then: impl FnMut(&Self) + 'static) {
+        let shadow = Self {
+            root: root.to_owned(),
+            disk: Rc::default(),
+        };
+        observer::watch(move |path| {
+            shadow.record_sync(path);
+            then(&shadow);
+        });
+    }
+
+    pub(super) fn unwatch() {
+        observer::unwatch();
+    }
+
+    fn record_sync(&self, path: &Path) {
+        let mut disk = self.disk.borrow_mut();
+        if !path.is_dir() {
+            disk.files.insert(identity(path), fs::read(path).unwrap());
+            return;
+        }
+        let names = list_sorted(path);
+        for path in names.iter().filter(|path| synced_by_sled(path)) {
+            disk.files.insert(identity(path), fs::read(path).unwrap());
+        }
+        let names = names.iter().map(|path| (name(path), identity(path)));
+        disk.directories.insert(identity(path), names.collect());
+    }
+
+    /// Writes to `target` the content that `root` would have after a power loss at this moment.
+    pub(super) fn write_crash_image(&self, loss: UnsyncedLoss, target: &Path) {
+        let mut rng = match loss {
+            UnsyncedLoss::Everything => None,
+            UnsyncedLoss::Random(seed) => Some(SeededRng(seed)),
+        };
+        self.write_directory(&self.root, identity(&self.root), &mut rng, target);
+    }
+
+    fn write_directory(
+        &self,
+        live: &Path,
+        id: FileIdentity,
+        rng: &mut Option<SeededRng>,
+        target: &Path,
+    ) {
+        fs::create_dir_all(target).unwrap();
+        let disk = self.disk.borrow();
+        let now = by_identity(&self.root);
+        let named_early = rng.as_mut().is_some_and(|rng| rng.below(2) == 0) && live.is_dir();
+        let names = if named_early {
+            let names = list_sorted(live);
+            let names = names.iter().map(|path| (name(path), identity(path)));
+            names.collect()
+        } else {
+            disk.directories.get(&id).cloned().unwrap_or_default()
+        };
+        for (name, id) in names {
+            let (live, target) = (now.get(&id), target.join(&name));
+            let is_folder =
+                disk.directories.contains_key(&id) || live.is_some_and(|path| path.is_dir());
+            if is_folder {
+                let gone = PathBuf::new();
+                self.write_directory(live.unwrap_or(&gone), id, rng, &target);
+            } else {
+                let synced = disk.files.get(&id).cloned().unwrap_or_default();
+                let later = live.map(|path| fs::read(path).unwrap());
+                fs::write(target, mix_blocks(synced, later, rng)).unwrap();
+            }
+        }
+    }
+}
+
+/// Whether `path` is a sled snapshot file. sled syncs it before renaming it, which the sync observer does not see.
+fn synced_by_sled(path: &Path) -> bool {
+    name(path).starts_with("snap.") && !name(path).contains("generating")
+}
+
+/// Returns a file's content after a power loss: each block is chosen at random from the `record_sync` or the `later`
+/// version.
+fn mix_blocks(synced: Vec<u8>, later: Option<Vec<u8>>, rng: &mut Option<SeededRng>) -> Vec<u8> {
+    const BLOCK: usize = 4096;
+    let (Some(later), Some(rng)) = (later, rng) else {
+        return synced;
+    };
+    let longer = rng.below(2) == 0;
+    let mut bytes = synced;
+    let length = if longer { later.len() } else { bytes.len() };
+    bytes.resize(length, 0);
+    for (block, from) in bytes.chunks_mut(BLOCK).zip(later.chunks(BLOCK)) {
+        if rng.below(2) == 0 {
+            let common = block.len().min(from.len());
+            block[..common].copy_from_slice(&from[..common]);
+        }
+    }
+    bytes
+}
+
+fn identity(path: &Path) -> FileIdentity {
+    let metadata = fs::metadata(path).unwrap();
+    (metadata.ino(), metadata.created().unwrap())
+}
+
+fn name(path: &Path) -> String {
+    path.file_name().unwrap().to_str().unwrap().to_owned()
+}
+
+fn by_identity(directory: &Path) -> BTreeMap<FileIdentity, PathBuf> {
+    let mut all = BTreeMap::new();
+    for path in list_sorted(directory) {
+        if path.is_dir() {
+            all.extend(by_identity(&path));
+        }
+        all.insert(identity(&path), path);
+    }
+    all
+}

@@ -1,0 +1,282 @@
+//! The state machine that decides which side steps down when two cluster generations meet.
+//!
+//! ```text
+//!            peer has a higher generation ────────────────────────────► StepDown
+//!   Open ── equal generation, peer has higher rank ────────► Closing
+//!     ▲                                                        │ no proposals in flight
+//!     │◄────────── own rank is now higher ─────────────────────┤
+//!     │                                                        ▼
+//!     └◄── peer rejects: this node wins ────────────────── Frozen ── accepted ──► StepDown
+//! ```
+//!
+//! A node that expects to lose freezes its rank and then requests to step down. The peer accepts only if its own rank
+//! is higher. Ranks never decrease, so an acceptance stays valid, and if both nodes send a request, exactly one is
+//! accepted. A node never steps down while its rank can grow, and a lost reply never unfreezes it: only the peer, a
+//! higher generation or an operator does.
+//!
+//! Safety depends only on the ranks given to this machine, even if the group runs on briefly. The caller must:
+//!
+//! - report a rank only while it leads the group, so that it never decreases, even across restarts;
+//! - never reuse a request ID;
+//! - never reply for the old cluster generation after [`Action::Yield`].
+
+mod messages;
+
+use core::time::Duration;
+
+use types::{Instant, Name};
+
+use super::cluster_generation::{ClusterGeneration, GenerationRank};
+
+pub use messages::{Action, Event, StepDownReply, StepDownRequest};
+
+/// Interval at which an unanswered step-down request is resent.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+enum Phase {
+    Open,
+    Closing {
+        winner: GenerationRank,
+    },
+    Frozen {
+        winner: GenerationRank,
+        request_id: u64,
+        retry_at: Instant,
+    },
+    SteppedDown,
+}
+
+/// One node's side of the protocol that decides which of two cluster generations steps down.
+#[derive(Clone, Debug)]
+pub struct StepDownMachine {
+    name: Name,
+    cluster_generation: ClusterGeneration,
+    /// The commit index that this node reports in its rank. It does not change while frozen.
+    committed: Option<u64>,
+    phase: Phase,
+    next_request_id: u64,
+}
+
+impl StepDownMachine {
+    /// Creates the machine for node `name` in `cluster_generation`. `first_request_id` must exceed every request ID of
+    /// the node's earlier incarnations.
+    pub const fn new(
+        name: Name,
+        cluster_generation: ClusterGeneration,
+        first_request_id: u64,
+    ) -> Self {
+        Self {
+            name,
+            cluster_generation,
+            committed: None,
+            phase: Phase::Open,
+            next_request_id: first_request_id,
+        }
+    }
+
+    /// The cluster generation that this node belongs to.
+    pub const fn cluster_generation(&self) -> ClusterGeneration {
+        self.cluster_generation
+    }
+
+    /// Whether proposals are refused because this node may have to step down.
+    pub const fn is_frozen(&self) -> bool {
+        match self.phase {
+            Phase::Closing { .. } | Phase::Frozen { .. } | Phase::SteppedDown => true,
+            Phase::Open => false,
+        }
+    }
+
+    /// This node's rank, or `None` while it has no commit index as leader.
+    pub fn rank(&self) -> Option<GenerationRank> {
+        self.committed.map(|committed| GenerationRank {
+            cluster_generation: self.cluster_generation,
+            committed,
+            name: self.name.clone(),
+        })
+    }
+
+    /// The time at which the next [`Event::Tick`] is due, if a request is outstanding.
+    pub const fn next_deadline(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Frozen { retry_at, .. } => Some(retry_at),
+            Phase::Open | Phase::Closing { .. } | Phase::SteppedDown => None,
+        }
+    }
+
+    /// Processes `event`, and returns the actions for the caller to perform.
+    pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
+        if self.phase == Phase::SteppedDown {
+            return match event {
+                Event::GenerationChanged(cluster_generation) => {
+                    self.on_generation_changed(cluster_generation)
+                }
+                Event::RequestReceived(request) => vec![retry_later(request.request_id)],
+                Event::Committed(_)
+                | Event::PeerRank(_)
+                | Event::PeerStoreEmpty
+                | Event::ProposalsDrained { .. }
+                | Event::ReplyReceived { .. }
+                | Event::Tick => Vec::new(),
+            };
+        }
+        match event {
+            Event::Committed(committed) => self.on_commit_index(committed),
+            Event::GenerationChanged(cluster_generation) => {
+                self.on_generation_changed(cluster_generation)
+            }
+            Event::PeerRank(peer_rank) => self.on_peer_rank(peer_rank),
+            Event::PeerStoreEmpty => self.open(),
+            Event::ProposalsDrained { committed } => self.on_proposals_drained(committed, now),
+            Event::RequestReceived(request) => self.on_request(request),
+            Event::ReplyReceived { request_id, reply } => self.on_reply(request_id, reply),
+            Event::Tick => self.tick(now),
+        }
+    }
+
+    fn on_commit_index(&mut self, committed: Option<u64>) -> Vec<Action> {
+        match self.phase {
+            Phase::Open | Phase::Closing { .. } => self.committed = committed,
+            // The peer may be acting on the commit index that it was sent.
+            Phase::Frozen { .. } | Phase::SteppedDown => {}
+        }
+        Vec::new()
+    }
+
+    fn on_generation_changed(&mut self, cluster_generation: ClusterGeneration) -> Vec<Action> {
+        self.cluster_generation = cluster_generation;
+        self.committed = None;
+        self.open()
+    }
+
+    /// Accepts proposals again. This is always safe: replies still in flight carry the ID of an ended freeze and are
+    /// ignored.
+    fn open(&mut self) -> Vec<Action> {
+        let was_frozen = self.is_frozen();
+        self.phase = Phase::Open;
+        was_frozen
+            .then_some(Action::ResumeProposals)
+            .into_iter()
+            .collect()
+    }
+
+    fn on_peer_rank(&mut self, peer_rank: GenerationRank) -> Vec<Action> {
+        if peer_rank.cluster_generation.generation > self.cluster_generation.generation {
+            return self.step_down(peer_rank.cluster_generation);
+        }
+        let conflict = peer_rank.cluster_generation.generation
+            == self.cluster_generation.generation
+            && peer_rank.cluster_generation != self.cluster_generation;
+        if conflict
+            && self.phase == Phase::Open
+            && self.rank().is_some_and(|local| local < peer_rank)
+        {
+            self.phase = Phase::Closing { winner: peer_rank };
+            return vec![Action::StopProposals];
+        }
+        Vec::new()
+    }
+
+    fn on_proposals_drained(&mut self, committed: u64, now: Instant) -> Vec<Action> {
+        let Phase::Closing { winner } = &self.phase else {
+            return Vec::new();
+        };
+        let winner = winner.clone();
+        self.committed = Some(committed);
+        if self.rank().is_none_or(|local| local > winner) {
+            // The proposals in flight have raised this node's rank above the peer's.
+            self.phase = Phase::Open;
+            return vec![Action::ResumeProposals];
+        }
+        let request_id = self.next_request_id;
+        self.next_request_id += 1;
+        self.phase = Phase::Frozen {
+            winner,
+            request_id,
+            retry_at: now + RETRY_INTERVAL,
+        };
+        self.send_request(request_id)
+    }
+
+    fn tick(&mut self, now: Instant) -> Vec<Action> {
+        let Phase::Frozen {
+            request_id,
+            retry_at,
+            ..
+        } = &mut self.phase
+        else {
+            return Vec::new();
+        };
+        if now < *retry_at {
+            return Vec::new();
+        }
+        *retry_at = now + RETRY_INTERVAL;
+        let request_id = *request_id;
+        self.send_request(request_id)
+    }
+
+    fn send_request(&self, request_id: u64) -> Vec<Action> {
+        let request = self.rank().map(|rank| StepDownRequest { request_id, rank });
+        request.map(Action::SendRequest).into_iter().collect()
+    }
+
+    fn on_request(&mut self, request: StepDownRequest) -> Vec<Action> {
+        let StepDownRequest { request_id, rank } = request;
+        if rank.cluster_generation == self.cluster_generation {
+            return vec![retry_later(request_id)];
+        }
+        if rank.cluster_generation.generation > self.cluster_generation.generation {
+            let mut actions = vec![Action::SendReply {
+                request_id,
+                reply: StepDownReply::Refused,
+            }];
+            actions.extend(self.step_down(rank.cluster_generation));
+            return actions;
+        }
+        let reply = match self.rank() {
+            None => StepDownReply::RetryLater,
+            Some(local) if local > rank => StepDownReply::Accepted,
+            Some(_) => StepDownReply::Refused,
+        };
+        let mut actions = vec![Action::SendReply { request_id, reply }];
+        actions.extend(self.on_peer_rank(rank));
+        actions
+    }
+
+    fn on_reply(&mut self, asked: u64, reply: StepDownReply) -> Vec<Action> {
+        let Phase::Frozen {
+            winner, request_id, ..
+        } = &self.phase
+        else {
+            return Vec::new();
+        };
+        // A reply to an earlier request was based on another commit index.
+        if *request_id != asked {
+            return Vec::new();
+        }
+        match reply {
+            StepDownReply::Accepted => {
+                let to = winner.cluster_generation;
+                self.step_down(to)
+            }
+            StepDownReply::Refused => self.open(),
+            StepDownReply::RetryLater => Vec::new(),
+        }
+    }
+
+    fn step_down(&mut self, to: ClusterGeneration) -> Vec<Action> {
+        self.phase = Phase::SteppedDown;
+        vec![Action::StepDown { to }]
+    }
+}
+
+const fn retry_later(request_id: u64) -> Action {
+    Action::SendReply {
+        request_id,
+        reply: StepDownReply::RetryLater,
+    }
+}
+
+#[cfg(test)]
+mod tests;

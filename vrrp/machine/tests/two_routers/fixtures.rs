@@ -1,0 +1,27 @@
+//! Test timers and a third-party router.
+
+use std::time::Duration;
+
+use vrrp_machine::{Advert, AdvertInterval, Cause, Event, MemberId, Priority};
+
+use crate::two_routers::world::Simulation;
+
+pub(crate) const INTERVAL: Duration = Duration::from_millis(10);
+/// The `Active_Down_Interval` at priority 110: three intervals plus the skew time.
+pub(crate) const DOWN_INTERVAL: Duration = Duration::from_micros(35_704);
+pub(crate) const SKEW_TIME: Duration = Duration::from_micros(5_704);
+
+pub(crate) fn third_party_advert(member: MemberId, priority: u8) -> Event {
+    Event::Heard {
+        member,
+        advert: Advert {
+            priority: Priority::received(priority),
+            interval: AdvertInterval::from_centiseconds(1).unwrap(),
+            source: "192.0.2.77".parse().unwrap(),
+        },
+    }
+}
+
+pub(crate) fn last_cause(world: &Simulation, node: usize) -> Cause {
+    world.transitions(node).last().unwrap().cause
+}

@@ -1,0 +1,208 @@
+//! Performs the state machine's actions: epoch fence changes first and last, packets in between, then
+//! reports.
+
+use std::time::Duration;
+
+use nix::poll::ppoll;
+use nix::sys::time::TimeSpec;
+use types::{Instant, PeerState};
+use vrrp_machine::group::links_down;
+use vrrp_machine::{Action, Cause, Event as MachineEvent, MemberId, Priority, Report, StateName};
+
+use super::Driver;
+use crate::event::{Event, Transition};
+use crate::status::Handover;
+
+/// The time between the three copies of a priority 0 advertisement. They are repeated so that one lost frame does not
+/// cost a down interval.
+const RESIGN_REPEAT_INTERVAL: Duration = Duration::from_millis(1);
+const RESIGN_REPEATS: u32 = 2;
+
+/// The cause and timestamps of one step's actions, for the failover timeline.
+#[derive(Debug, Default)]
+struct StepRecord {
+    cause: Option<Cause>,
+    gate_at: Option<Instant>,
+    announced_at: Option<Instant>,
+}
+
+impl Driver {
+    /// Passes `event` to the state machine, and performs the resulting actions in order.
+    pub(super) fn dispatch(&mut self, event: MachineEvent, now: Instant) {
+        let actions = self.group.handle(event, now);
+        self.perform(actions, now);
+    }
+
+    pub(super) fn perform(&mut self, actions: Vec<Action>, now: Instant) {
+        let mut done = StepRecord::default();
+        let acted = !actions.is_empty();
+        for action in actions {
+            self.act(action, &mut done, now);
+        }
+        if acted {
+            for (member, (_, router)) in self.members.iter_mut().zip(self.group.routers()) {
+                member.record_state(router, done.cause, now);
+            }
+        }
+    }
+
+    fn act(&mut self, action: Action, done: &mut StepRecord, now: Instant) {
+        match action {
+            Action::OpenGate(epoch) => {
+                self.outputs.gate.open(epoch);
+                done.gate_at = Some(self.outputs.clock.now());
+                self.resignations.clear();
+            }
+            Action::Drain => {
+                self.outputs.gate.start_drain();
+                self.stop_announcing(done);
+            }
+            Action::CloseGate => {
+                self.outputs.gate.close();
+                self.stop_announcing(done);
+            }
+            Action::Advertise { member, priority } => {
+                self.advertise(member, priority);
+                if priority == Priority::RELEASE {
+                    let again =
+                        (1..=RESIGN_REPEATS).map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
+                    self.resignations.extend(again);
+                }
+            }
+            Action::Announce { member } => {
+                if let Some(member) = self.members.get_mut(usize::from(member.0)) {
+                    member.announcer.start(now);
+                    if member.announce_due(now) && done.announced_at.is_none() {
+                        done.announced_at = Some(self.outputs.clock.now());
+                    }
+                }
+            }
+            Action::Probe(probe) => {
+                for member in self.members.iter_mut().filter(|member| member.link_up) {
+                    member.send_probe(probe);
+                }
+            }
+            Action::Heartbeat => self.send_heartbeats(now),
+            Action::Report(report) => {
+                if let Report::Transition(change) = report {
+                    done.cause = Some(change.cause);
+                }
+                self.report(&report, done, now);
+            }
+        }
+    }
+
+    /// Stops announcing the virtual addresses, and records when the epoch fence changed.
+    fn stop_announcing(&mut self, done: &mut StepRecord) {
+        done.gate_at = Some(self.outputs.clock.now());
+        for member in &mut self.members {
+            member.announcer.stop();
+        }
+    }
+
+    fn advertise(&mut self, member: MemberId, priority: Priority) {
+        let interval = self
+            .group
+            .routers()
+            .find(|(id, _)| *id == member)
+            .map(|(_, router)| router.plan().interval);
+        if let Some(interval) = interval
+            && let Some(member) = self.members.get_mut(usize::from(member.0))
+        {
+            member.advertise(priority, interval);
+        }
+    }
+
+    fn report(&mut self, report: &Report, done: &StepRecord, now: Instant) {
+        let event = match *report {
+            Report::Transition(change) => {
+                let transition = Transition {
+                    from: change.from,
+                    to: change.to,
+                    epoch: change.epoch,
+                    cause: change.cause,
+                    is_peer_process_gone: self.links.is_refused()
+                        || self
+                            .peer
+                            .is_some_and(|it| it.state == PeerState::Initialize),
+                    is_link_lost: links_down(self.former_active_penalty(change.to)) > 0,
+                    dual_active: self
+                        .last_dual_active
+                        .filter(|it| it.ended_at == now && change.from == StateName::Active),
+                    last_seen_at: change.last_heard_at,
+                    detected_at: change.detected_at,
+                    decided_at: change.decided_at,
+                    gate_at: done.gate_at,
+                    announced_at: done.announced_at,
+                };
+                self.last_transition = Some(transition);
+                if change.from == StateName::Active {
+                    self.last_departure = Some(change.cause);
+                }
+                self.transitions += 1;
+                self.next_status_at = now;
+                Event::Transition(transition)
+            }
+            Report::Conflict {
+                ours: local_epoch,
+                theirs: peer_epoch,
+            } => Event::Conflict {
+                local_epoch,
+                peer_epoch,
+            },
+            Report::DualActive(report) => {
+                self.last_dual_active = Some(report);
+                return;
+            }
+            Report::ConflictOver => {
+                self.conflict_over_at = Some(now);
+                self.next_status_at = now;
+                Event::ConflictOver
+            }
+            Report::HandedOver { after } => {
+                // A repeated priority 0 advertisement would make the switches relearn the virtual MAC address on this
+                // node's port.
+                self.resignations.clear();
+                self.last_handover = Some(Handover { at: now, after });
+                self.next_status_at = now;
+                Event::HandedOver { after }
+            }
+            Report::EpochRaised { from, to } => Event::EpochRaised { from, to },
+            Report::AdvertsUnheard { peer } => Event::AdvertsMissing { peer },
+        };
+        self.emit_event(event);
+    }
+
+    /// The priority penalty of the node that is losing the role, when this node changes to state `to`.
+    fn former_active_penalty(&self, to: StateName) -> u16 {
+        if to == StateName::Active {
+            self.peer.map_or(0, |it| it.lost)
+        } else {
+            self.group.total_penalty()
+        }
+    }
+
+    pub(super) fn emit_event(&self, event: Event) {
+        if let Err(lost) = self.outputs.events.offer(event) {
+            // The outlet counts the dropped event; the log shows which one it was.
+            tracing::error!(?lost, "VRRP event queue is full");
+        }
+    }
+
+    pub(super) fn repeat_resignations(&mut self, now: Instant) {
+        while let Some((_, member)) = self.resignations.pop_front_if(|(at, _)| *at <= now) {
+            self.advertise(member, Priority::RELEASE);
+        }
+    }
+
+    /// Sends the remaining priority 0 repeats at shutdown, each with heartbeats.
+    pub(super) fn finish_resigning(&mut self) {
+        while let Some((at, _)) = self.resignations.front() {
+            let timeout = TimeSpec::from(self.outputs.clock.until(*at));
+            let _elapsed = ppoll(&mut [], Some(timeout), None);
+            let now = self.outputs.clock.now();
+            self.repeat_resignations(now);
+            self.send_heartbeats(now);
+        }
+    }
+}
